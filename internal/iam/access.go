@@ -14,14 +14,20 @@ import (
 // Reasons says whether a subject has a permission or a role on a resource, and lists
 // every binding that grants it.
 type Reasons struct {
-	Allowed  bool
-	Path     []Resource  // the resource and its ancestors, the resource first; no ancestors for a caller without a role there
-	Bindings []BindingAt // nearest first; Subject is the subject itself or one of its groups
-	Token    string      // consistency token of the view
+	Allowed bool
+	// Path holds the resource followed by its ancestors. Callers who ask about themselves
+	// and have no role on the resource do not get the ancestors.
+	Path []Resource
+	// Bindings are the bindings that grant the access, starting with those nearest to the
+	// resource. Each names either the subject itself or one of its groups.
+	Bindings []BindingAt
+	// Token is the consistency token of the view that was read.
+	Token string
 }
 
-// mayAsk refuses callers that ask about the access of another subject without
-// permission to list the resource's bindings.
+// mayAsk returns an error unless the caller may ask which access who has on a resource.
+// Callers may ask about themselves. To ask about another subject, they need permission to
+// list the resource's bindings.
 func (s *Service) mayAsk(ctx context.Context, v *authz.ReservedView, caller *Caller, who Subject, on Resource) error {
 	permission, err := s.permissionOn(v, on, "listAccessBindings")
 	if err != nil {
@@ -73,7 +79,8 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 			out.Bindings = append(out.Bindings, w.BindingAt)
 		}
 	}
-	if !hasRole && who == caller.Subject { // it may be the resource of another organization
+	// The resource may belong to another organization, so do not reveal its ancestors.
+	if !hasRole && who == caller.Subject {
 		out.Path = out.Path[:min(len(out.Path), 1)]
 	}
 	if out.Allowed != (len(out.Bindings) > 0) {
@@ -91,8 +98,8 @@ func (m membership) subjects() []tuple.Subject {
 	return out
 }
 
-// roleGrants reports whether a role is or includes the role name, or grants the
-// permission name.
+// roleGrants reports whether holding role gives a subject name, which is a permission or
+// a role. A role gives itself, its permissions, and everything that its included roles give.
 func (s *Service) roleGrants(v *authz.ReservedView, role, name string) (bool, error) {
 	if role == name {
 		return true, nil
@@ -135,11 +142,14 @@ func (s *Service) Who(ctx context.Context, call *Call, name string, on Resource,
 	return all[from:to], next, nil
 }
 
+// subjectTypes are the types of subjects that a binding can name.
 var subjectTypes = []tuple.Subject{
 	{Type: "iam." + string(UserAccount)}, {Type: "iam." + string(FederatedUser)}, {Type: "iam." + string(ServiceAccount)},
 	{Type: groupType, Relation: memberRelation}, {Type: "iam." + string(System)},
 }
 
+// subjectsOf returns the subjects of the bindings that grant a permission or role on a
+// resource. The argument asked is the schema's name for that permission or role.
 func subjectsOf(ctx context.Context, v *authz.ReservedView, asked string, on Resource) ([]Subject, error) {
 	var all []Subject
 	for _, t := range subjectTypes {
@@ -184,6 +194,8 @@ func (s *Service) What(ctx context.Context, call *Call, who Subject, on Resource
 	return all[from:to], next, nil
 }
 
+// bindingsOn returns the direct and inherited bindings that apply to who on a resource.
+// The membership m must be that of who.
 func (l *listing) bindingsOn(ctx context.Context, m membership, who Subject, on Resource) ([]BindingAt, error) {
 	if err := l.s.mayAsk(ctx, l.now, l.caller, who, on); err != nil {
 		return nil, err
@@ -199,9 +211,9 @@ func (l *listing) bindingsOn(ctx context.Context, m membership, who Subject, on 
 	return out, nil
 }
 
-// visibleGrants returns the bindings of m in organizations whose bindings the caller
-// may list, or all of them if callers ask about themselves. Bindings of public
-// groups are listed only if the question is about such a group.
+// visibleGrants returns the bindings of who and its groups, which m lists. Callers who ask
+// about another subject get only the bindings in organizations whose bindings they may
+// list. Bindings of a public group, such as allUsers, are left out unless who is that group.
 func (l *listing) visibleGrants(ctx context.Context, m membership, who Subject) ([]BindingAt, error) {
 	for _, public := range []tuple.Subject{allUsers, authenticated} {
 		if public != who.tuple() {
@@ -213,15 +225,15 @@ func (l *listing) visibleGrants(ctx context.Context, m membership, who Subject) 
 	if err != nil || who == l.caller.Subject {
 		return withoutOrganization(all), err
 	}
-	may := map[string]bool{}
+	canList := map[string]bool{}
 	var out []BindingAt
 	for _, g := range all {
-		ok, asked := may[g.organization]
+		ok, asked := canList[g.organization]
 		if !asked {
 			if ok, err = l.caller.allows(ctx, l.now, listOrganizationBindings, Resource{OrganizationKind, g.organization}); err != nil {
 				return nil, err
 			}
-			may[g.organization] = ok
+			canList[g.organization] = ok
 		}
 		if ok {
 			out = append(out, g.BindingAt)
@@ -306,7 +318,7 @@ func (s *Service) SubjectBindings(ctx context.Context, call *Call, subjectID, or
 	return withoutOrganization(all[from:to]), next, nil
 }
 
-// subjectWithID returns the subject with an ID, whose type it looks up.
+// subjectWithID finds out which type of subject has the given ID, and returns that subject.
 func subjectWithID(v *authz.ReservedView, id string) (Subject, error) {
 	if system := (Subject{System, id}); system.check("subject_id") == nil {
 		return system, nil

@@ -8,16 +8,18 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// AccessKey is a static AWS-compatible key of a service account. Verifying a signature takes
-// the secret itself, so it is stored, sealed by the data key.
+// AccessKey is a static AWS-compatible key of a service account. The secret is needed to
+// verify signatures, so it is stored in encrypted form instead of as a hash.
 type AccessKey struct {
 	ID          string `json:"id"`
 	AccountID   string `json:"accountId"`
 	CreatedAt   int64  `json:"createdAt"` // Unix nanoseconds
 	Description string `json:"description,omitempty"`
-	Sealed      []byte `json:"sealed,omitempty"` // not in operations
+	// Sealed is the secret, encrypted with the data key. Operations omit it.
+	Sealed []byte `json:"sealed,omitempty"`
 
-	LastUsedAt int64 `json:"-"` // Unix nanoseconds, 0 = never; see lastuse.go
+	// LastUsedAt is the time of the last use in Unix nanoseconds, or 0 if the key was never used.
+	LastUsedAt int64 `json:"-"`
 
 	// Token is a consistency token of a view that includes a newly created key. It
 	// is not stored.
@@ -29,21 +31,24 @@ func (k *AccessKey) KeyID() string { return credential.AccessKeyID(k.ID) }
 
 func (k *AccessKey) resource() Resource { return Resource{AccessKeyKind, k.ID} }
 
-// withoutSecret returns the key for an operation, which outlives the key.
+// withoutSecret returns a copy of the key without its encrypted secret. Operations store
+// this copy, because they are kept after the key has been deleted.
 func (k *AccessKey) withoutSecret() *AccessKey {
 	public := *k
 	public.Sealed = nil
 	return &public
 }
 
+// accessKeyContext returns the encryption context that ties an encrypted secret to its key.
 func accessKeyContext(id string) string { return "access key " + id }
 
 func newAccessKey(under *credential.DataKey, id, secret string) *AccessKey {
 	return &AccessKey{ID: id, Sealed: under.Seal([]byte(secret), accessKeyContext(id))}
 }
 
-// CreateAccessKey creates a static key for an account ("" = the caller's own). The secret is
-// returned once, so a call that repeats an idempotency key fails.
+// CreateAccessKey creates a static key for a service account. An empty accountID means the
+// caller's own account. The secret is returned only once, so a call that repeats an
+// idempotency key fails.
 func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, description string) (k *AccessKey, secret string, err error) {
 	if err := checkDescription(description); err != nil {
 		return nil, "", err
@@ -75,8 +80,8 @@ func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, de
 	return op.AccessKey, secret, nil
 }
 
-// accessKeyAt reads a static key, nil = there is none. Keys whose data key was discarded count
-// as deleted.
+// accessKeyAt returns a static key, or nil if it does not exist. A key whose secret was
+// encrypted with a discarded data key counts as deleted.
 func accessKeyAt(v *authz.ReservedView, id string) (*AccessKey, error) {
 	var data dataKeyRecord
 	if _, err := load(v, dataKeyKey, &data); err != nil {
@@ -94,23 +99,23 @@ func accessKeyAt(v *authz.ReservedView, id string) (*AccessKey, error) {
 	return &k, err
 }
 
-// AccessKey returns a static key. An account may see its own.
+// AccessKey returns a static key. A service account needs no permission to get its own keys.
 func (s *Service) AccessKey(ctx context.Context, call *Call, id string) (*AccessKey, error) {
 	return ownedKey(ctx, s, call, "access_key_id", Resource{AccessKeyKind, id}, accessKeyAt)
 }
 
-// AccessKeys lists the static keys of an account ("" = the caller's own), newest first.
-// Accounts may list their own keys.
+// AccessKeys lists the static keys of a service account, newest first. An empty accountID
+// means the caller's own account. An account needs no permission to list its own keys.
 func (s *Service) AccessKeys(ctx context.Context, call *Call, accountID string, p Page) ([]*AccessKey, string, error) {
 	return ownedKeys(ctx, s, call, accountID, AccessKeyKind, "iam.accessKeys.list", p, accessKeyAt)
 }
 
-// accessKey reads a static key that is to be changed, by a caller who has a permission on it.
+// accessKey loads a static key and checks that the caller has the given permission on it.
 func (c *change) accessKey(id, permission string) (*AccessKey, error) {
 	return changedKey(c, "access_key_id", Resource{AccessKeyKind, id}, permission, accessKeyAt)
 }
 
-// UpdateAccessKey changes a static key's description, if fields names it.
+// UpdateAccessKey sets the description of a static key if fields contains FieldDescription.
 func (s *Service) UpdateAccessKey(ctx context.Context, call *Call, id, description string, fields []string) (*Operation, error) {
 	if err := checkDescription(description); err != nil {
 		return nil, err

@@ -12,11 +12,13 @@ import (
 type Account struct {
 	ID        string `json:"id"`
 	FolderID  string `json:"folderId"`
-	CloudID   string `json:"cloudId"`   // scope of the name
+	CloudID   string `json:"cloudId"`   // the name is unique within this cloud
 	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
 	About
-	Suspended bool  `json:"suspended,omitempty"`
-	ExpiresAt int64 `json:"expiresAt,omitempty"` // Unix nanoseconds, 0 = never
+	Suspended bool `json:"suspended,omitempty"`
+	// ExpiresAt is the time in Unix nanoseconds from which the account can no longer
+	// authenticate. Zero means that the account does not expire.
+	ExpiresAt int64 `json:"expiresAt,omitempty"`
 }
 
 func (a *Account) resource() Resource { return Resource{ServiceAccountKind, a.ID} }
@@ -28,7 +30,8 @@ type AccountUpdate struct {
 	ID string
 	About
 	ExpiresAt int64
-	Fields    []string // FieldName, FieldDescription, FieldLabels, FieldExpiresAt
+	// Fields selects what to change: FieldName, FieldDescription, FieldLabels or FieldExpiresAt.
+	Fields []string
 }
 
 // CreateAccount creates a service account in a folder.
@@ -62,6 +65,8 @@ func (s *Service) CreateAccount(ctx context.Context, call *Call, folder string, 
 	})
 }
 
+// checkExpiry rejects an expiry time, in Unix nanoseconds, that is not in the future.
+// Zero means no expiry and is valid.
 func (c *change) checkExpiry(ns int64) error {
 	if ns != 0 && ns <= c.view.Time {
 		return invalid("expires_at", "", "the time is in the past", "use a time in the future, or none")
@@ -74,13 +79,13 @@ func (c *change) checkExpiry(ns int64) error {
 func (c *change) putAccount(a *Account) {
 	c.put(accountKey(a.ID), a)
 	if a.Suspended || a.ExpiresAt != 0 {
-		c.put(disabledKey(a.ID), disabled{a.Suspended, a.ExpiresAt})
+		c.put(disabledKey(a.ID), disabled{Suspended: a.Suspended, ExpiresAt: a.ExpiresAt})
 	} else {
 		c.drop(disabledKey(a.ID))
 	}
 }
 
-// account reads an account for a change. The caller needs a permission on it.
+// account loads a service account and checks that the caller has the given permission on it.
 func (c *change) account(id, permission string) (*Account, error) {
 	if err := checkID("service_account_id", id); err != nil {
 		return nil, err
@@ -170,7 +175,9 @@ func (s *Service) UpdateAccount(ctx context.Context, call *Call, u AccountUpdate
 	})
 }
 
-// mayChangeExpiry refuses callers that may not change an account's expiry time.
+// mayChangeExpiry returns an error unless the caller may set an account's expiry time.
+// A later expiry extends the account's access and an earlier one takes access away, so the
+// two cases need different rights.
 func (c *change) mayChangeExpiry(a *Account, expiresAt int64) error {
 	if expiresAt == a.ExpiresAt {
 		return nil
@@ -194,6 +201,7 @@ func (s *Service) ReactivateAccount(ctx context.Context, call *Call, id string) 
 	return s.switchAccount(ctx, call, id, false, "ReactivateServiceAccount", "Reactivate service account", "iam.serviceAccounts.reactivate")
 }
 
+// switchAccount suspends or reactivates a service account.
 func (s *Service) switchAccount(ctx context.Context, call *Call, id string, suspend bool, kind, description, permission string) (*Operation, error) {
 	return s.change(ctx, call, kind, description, func(c *change) error {
 		a, err := c.account(id, permission)
@@ -203,11 +211,13 @@ func (s *Service) switchAccount(ctx context.Context, call *Call, id string, susp
 		if a.Suspended == suspend {
 			return newError(apierr.AccountState, "the service account is already in this state", "no change is necessary")
 		}
-		may := c.mayActAs // the account regains all its access
+		// Reactivation gives the account all its access back, so the caller must be allowed to
+		// act as the account.
+		authorize := c.mayActAs
 		if suspend {
-			may = c.mayRemoveAccess
+			authorize = c.mayRemoveAccess
 		}
-		if err := may(a.subject()); err != nil {
+		if err := authorize(a.subject()); err != nil {
 			return err
 		}
 		a.Suspended, c.write.Reserved = suspend, suspend

@@ -16,16 +16,23 @@ import (
 // APIKey is a secret text with which a service account authenticates to services. Only its
 // hash is stored.
 type APIKey struct {
-	ID          string   `json:"id"` // follows from the secret; see credential.HashedID
-	AccountID   string   `json:"accountId"`
-	CreatedAt   int64    `json:"createdAt"` // Unix nanoseconds
-	Description string   `json:"description,omitempty"`
-	Scopes      []string `json:"scopes,omitempty"`    // none = the default ones
-	ExpiresAt   int64    `json:"expiresAt,omitempty"` // Unix nanoseconds, 0 = never
-	Masked      string   `json:"masked"`              // end of the secret
-	Hash        []byte   `json:"hash"`                // SHA-256 of the secret
+	// ID is derived from the secret by credential.HashedID.
+	ID          string `json:"id"`
+	AccountID   string `json:"accountId"`
+	CreatedAt   int64  `json:"createdAt"` // Unix nanoseconds
+	Description string `json:"description,omitempty"`
+	// Scopes limit the permissions that the key can be used for. If there are none, the
+	// default scopes of the role catalogue apply.
+	Scopes []string `json:"scopes,omitempty"`
+	// ExpiresAt is the expiry time in Unix nanoseconds, or 0 if the key does not expire.
+	ExpiresAt int64 `json:"expiresAt,omitempty"`
+	// Masked shows only the end of the secret, so that people can recognize the key.
+	Masked string `json:"masked"`
+	// Hash is the SHA-256 hash of the secret.
+	Hash []byte `json:"hash"`
 
-	LastUsedAt int64 `json:"-"` // Unix nanoseconds, 0 = never; see lastuse.go
+	// LastUsedAt is the time of the last use in Unix nanoseconds, or 0 if the key was never used.
+	LastUsedAt int64 `json:"-"`
 
 	// Token is a consistency token of a view that includes a newly created key. It
 	// is not stored.
@@ -40,15 +47,16 @@ type APIKeyUpdate struct {
 	Description string
 	Scopes      []string
 	ExpiresAt   int64
-	Fields      []string // FieldDescription, FieldScopes, FieldExpiresAt
+	// Fields selects what to change: FieldDescription, FieldScopes or FieldExpiresAt.
+	Fields []string
 }
 
 // maxScopes is the maximum number of scopes of an API key.
 const maxScopes = 100
 
-// CreateAPIKey creates an API key for k.AccountID ("" = the caller's own account) with the
-// description, scopes and expiry of k. It returns the secret and does not store it, so a
-// call that repeats an idempotency key fails.
+// CreateAPIKey creates an API key with the account, description, scopes and expiry of k.
+// An empty k.AccountID means the caller's own account. The secret is returned but not
+// stored, so a call that repeats an idempotency key fails.
 func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (created *APIKey, secret string, err error) {
 	if err := checkDescription(k.Description); err != nil {
 		return nil, "", err
@@ -118,7 +126,7 @@ func (s *Service) APIKeyScopes(ctx context.Context, call *Call, p Page) ([]strin
 	return ids[from:to], next, nil
 }
 
-// apiKeyAt reads an API key, nil = there is none.
+// apiKeyAt returns an API key, or nil if it does not exist.
 func apiKeyAt(v *authz.ReservedView, id string) (*APIKey, error) {
 	var k APIKey
 	if found, err := load(v, apiKeyKey(id), &k); err != nil || !found {
@@ -129,24 +137,24 @@ func apiKeyAt(v *authz.ReservedView, id string) (*APIKey, error) {
 	return &k, err
 }
 
-// APIKey returns an API key. An account may see its own.
+// APIKey returns an API key. A service account needs no permission to get its own keys.
 func (s *Service) APIKey(ctx context.Context, call *Call, id string) (*APIKey, error) {
 	return ownedKey(ctx, s, call, "api_key_id", Resource{APIKeyKind, id}, apiKeyAt)
 }
 
-// APIKeys lists the API keys of an account ("" = the caller's own), newest first. Accounts
-// may list their own keys.
+// APIKeys lists the API keys of a service account, newest first. An empty accountID means
+// the caller's own account. An account needs no permission to list its own keys.
 func (s *Service) APIKeys(ctx context.Context, call *Call, accountID string, p Page) ([]*APIKey, string, error) {
 	return ownedKeys(ctx, s, call, accountID, APIKeyKind, "iam.apiKeys.list", p, apiKeyAt)
 }
 
-// apiKey reads an API key that is to be changed, by a caller who has a permission on it.
+// apiKey loads an API key and checks that the caller has the given permission on it.
 func (c *change) apiKey(id, permission string) (*APIKey, error) {
 	return changedKey(c, "api_key_id", Resource{APIKeyKind, id}, permission, apiKeyAt)
 }
 
-// UpdateAPIKey changes an API key. Who changes its scopes or expiry must be allowed to
-// create it.
+// UpdateAPIKey changes an API key. To change its scopes or expiry, the caller must also be
+// allowed to act as the key's service account.
 func (s *Service) UpdateAPIKey(ctx context.Context, call *Call, u APIKeyUpdate) (*Operation, error) {
 	if err := checkDescription(u.Description); err != nil {
 		return nil, err
@@ -212,10 +220,12 @@ func (s *Service) apiKeyCaller(v *authz.ReservedView, secret string) (*Caller, e
 
 func (s *Service) countRefusedAPIKey(v *authz.ReservedView, secret string, err error) {
 	id, _ := credential.HashedID(apiKeyPrefix, secret)
-	account, _ := parentOf(v, Resource{APIKeyKind, id}) // "" = there is no such key
+	// If the key does not exist, the account is empty.
+	account, _ := parentOf(v, Resource{APIKeyKind, id})
 	s.credentials.count(Authenticated, ofAPIKey, account.ID, id, err)
 }
 
+// newAPIKeyCaller verifies an API key against its stored record and caches the caller.
 func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret string) (*Caller, error) {
 	id, hash := credential.HashedID(apiKeyPrefix, secret)
 	k, err := apiKeyAt(v, id)
@@ -228,7 +238,12 @@ func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret s
 		return nil, newError(apierr.APIKeyExpired, "the API key has expired", "extend its expiry or use another one")
 	}
 	c := &Caller{
-		Subject: Subject{ServiceAccount, k.AccountID}, KeyID: id, ExpiresAt: k.ExpiresAt / 1e9, until: k.ExpiresAt, scoped: true, scopes: k.Scopes,
+		Subject:   Subject{ServiceAccount, k.AccountID},
+		KeyID:     id,
+		ExpiresAt: k.ExpiresAt / 1e9,
+		until:     k.ExpiresAt,
+		scoped:    true,
+		scopes:    k.Scopes,
 		dependsOn: []authz.Requirement{{Kind: authz.RecordUnchanged, Record: apiKeyKey(id)}},
 	}
 	if err := c.mustBeUsable(v, c.Subject); err != nil {
@@ -253,10 +268,13 @@ func (c *Caller) inScope(known *catalogue.Catalogue, permission string) bool {
 
 // MissingScope says that the scopes of an API key do not include a permission.
 type MissingScope struct {
-	AnyOf []string // the scopes that do; none = API keys cannot be used for it
+	// AnyOf lists the scopes that do include the permission. If it is empty, no API key can
+	// be used for the permission.
+	AnyOf []string
 }
 
-// missingScope returns nil if the caller's credential can be used for a permission.
+// missingScope describes the scope that the caller's API key lacks for a permission. It
+// returns nil if the caller's credential can be used for the permission.
 func (s *Service) missingScope(v *authz.ReservedView, c *Caller, permission string) (*MissingScope, error) {
 	known, err := s.catalogueAt(v)
 	if err != nil || c.inScope(known, permission) {

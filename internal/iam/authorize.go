@@ -12,25 +12,41 @@ import (
 // AuthorizeRequest asks whether a caller may do something. At most one of Token, APIKey,
 // Signature and Subject is set. Without any, the caller is anonymous.
 type AuthorizeRequest struct {
-	Token       string // IAM token
-	APIKey      string // limits the caller to permissions in its scopes, so roles are denied
-	Signature   *Signature
-	Subject     Subject // a user or service account that the calling service has authenticated itself
-	Permission  string  // or a role: checks whether the caller has it, directly, inherited or included in another role
-	Path        []Resource
-	Explain     bool // fill Binding and Path
+	// Token is an IAM token.
+	Token string
+	// APIKey is the secret of an API key. It limits the caller to the permissions in the
+	// key's scopes, so a request that asks for a role is denied.
+	APIKey string
+	// Signature is the signature of a request that was signed with an access key.
+	Signature *Signature
+	// Subject is a user or service account that the calling service has authenticated itself.
+	Subject Subject
+	// Permission is the permission to check. It may also name a role, which the caller can
+	// hold directly, by inheritance, or as part of another role.
+	Permission string
+	// Path is the resource, optionally followed by its ancestors.
+	Path []Resource
+	// Explain asks for the fields of Authorized that explain the decision.
+	Explain     bool
 	Consistency authz.Consistency
 }
 
 // Authorized is the answer to an AuthorizeRequest.
 type Authorized struct {
 	Allowed bool
-	Caller  *Caller    // shared: read only
-	Binding *BindingAt // the binding that allows, with Explain
-	Path    []Resource // with Explain: the request's path, extended up to the organization
-	Token   string     // consistency token of the view
+	// Caller is the authenticated caller. It is shared and must not be modified.
+	Caller *Caller
+	// Token is the consistency token of the view that was read.
+	Token string
 
-	MissingScope *MissingScope // with Explain: why the API key does not allow it
+	// The remaining fields are set only if the request has Explain.
+
+	// Binding is a binding that allows the request, or nil if it is denied.
+	Binding *BindingAt
+	// Path is the request's path, extended up to the organization.
+	Path []Resource
+	// MissingScope is set if the scopes of the API key do not include the permission.
+	MissingScope *MissingScope
 }
 
 // maxPath is the maximum number of elements in a path.
@@ -38,11 +54,11 @@ const maxPath = 128
 
 // Authorize says whether a caller has a permission on the first resource of a path.
 //
-// The path leads from the resource to its ancestors. Services may ask about
-// resources that they have not registered: such a resource grants what the bindings
-// on it grant, and otherwise inherits from the next element. From the first
-// registered element on, the stored hierarchy decides; the path may end there and
-// must not contradict it. If no element is registered, the answer is denied.
+// The path leads from the resource to its ancestors. It may begin with resources that are
+// not registered. For such a resource, Authorize checks the bindings on the resource itself
+// and then moves on to the next element. From the first registered element on, the stored
+// hierarchy decides. The path may end at that element, and if it continues, it must match
+// the stored hierarchy. A request that no binding allows is denied.
 func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Authorized, err error) {
 	v, err := s.tenant.View(ctx, r.Consistency)
 	defer func() {
@@ -67,7 +83,8 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Autho
 	}
 	out.Allowed = by >= 0
 	if r.Explain {
-		escaping := v // a copy, so that v does not escape to the heap without Explain
+		// Copy v, so that it escapes to the heap only for requests with Explain.
+		escaping := v
 		if out.Binding, out.Path, err = s.explain(ctx, &escaping, caller, r.Permission, r.Path, by); err == nil {
 			out.MissingScope, err = s.missingScope(&escaping, caller, r.Permission)
 		}
@@ -75,8 +92,9 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Autho
 	return out, err
 }
 
-// recorded describes a question for the decision log. c is nil if the request has failed before its
-// identity was known; then the subject is the given one, if any.
+// recorded describes a question for the decision log. If the request failed before
+// authentication, c is nil, and the log shows the subject that the request gave.
+// Oversized paths, kinds and IDs are truncated.
 func recorded(c *Caller, given Subject, a Action) authz.ReservedQuestion {
 	switch {
 	case c == nil:
@@ -103,14 +121,14 @@ func orNotInitialized(err error) error {
 
 // callerOfRequest returns the caller that a request asks about.
 func (s *Service) callerOfRequest(v *authz.ReservedView, token, apiKey string, g *Signature, who Subject) (*Caller, error) {
-	given := 0
-	for _, is := range [...]bool{token != "", apiKey != "", g != nil, who != Subject{}} {
-		if is {
-			given++
+	identities := 0
+	for _, isSet := range [...]bool{token != "", apiKey != "", g != nil, who != Subject{}} {
+		if isSet {
+			identities++
 		}
 	}
 	switch {
-	case given > 1:
+	case identities > 1:
 		return nil, invalid("identity", "", "more than one of token, API key, signature and subject is set", "send only one of them")
 	case token != "":
 		return s.caller(v, token)
@@ -125,8 +143,8 @@ func (s *Service) callerOfRequest(v *authz.ReservedView, token, apiKey string, g
 // parentRow describes the tuples that store a resource's parent.
 var parentRow = authz.Row{Type: resourceType, Relation: parentRelation, SubjectType: resourceType}
 
-// decide returns the index of the path element on which the engine allows the
-// request, or -1.
+// decide checks a permission along a path, as described at Authorize. It returns the index
+// of the path element on which the caller has the permission, or -1 if the request is denied.
 func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, permission string, path []Resource) (by int, err error) {
 	name, err := s.schemaName(v, permission)
 	if err != nil {
@@ -152,21 +170,23 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, 
 	}
 	for i, r := range path {
 		o := r.object()
-		parent, below, named := v.First(&parentRow, o.ID)
-		if !named { // no tuple names it, so it has no bindings
+		parent, hasParent, isMentioned := v.First(&parentRow, o.ID)
+		// A resource that no tuple mentions has no bindings.
+		if !isMentioned {
 			if !tuple.ValidID(r.ID) {
 				return -1, at(fmt.Sprintf("resource_path[%d]", i), notAnID(r.ID))
 			}
 			continue
 		}
-		stored := below || r.Kind == OrganizationKind
+		stored := hasParent || r.Kind == OrganizationKind
 		if stored {
 			if err := mustMatchHierarchy(v, path, i, parent); err != nil {
 				return -1, err
 			}
 		}
 		if len(c.revokedIn) > 0 {
-			escaping := *v // a copy, so that v does not escape to the heap for other callers
+			// Copy v, so that it escapes to the heap only for callers with a revoked login.
+			escaping := *v
 			if revoked, err := c.isRevokedOn(&escaping, path[i:]...); err != nil || revoked {
 				return -1, err
 			}
@@ -190,8 +210,8 @@ func unknownKind(kind string) *Error {
 		Message: fmt.Sprintf("unknown resource kind %q", kind), Fix: "use one from \"pemba iam kinds\""}
 }
 
-// mustMatchHierarchy refuses a path that contradicts the stored hierarchy after its i-th
-// element, whose stored parent is parent ("" = none).
+// mustMatchHierarchy returns an error unless the elements after path[i] are its stored
+// ancestors. The argument parent is the stored parent of path[i], or empty if it has none.
 func mustMatchHierarchy(v *authz.ReservedView, path []Resource, i int, parent string) error {
 	for k := i + 1; k < len(path); k++ {
 		if !path[k].is(parent) {
@@ -212,8 +232,9 @@ func (r Resource) is(text string) bool {
 	return len(text) == n+1+len(r.ID) && text[:n] == r.Kind && text[n] == '/' && text[n+1:] == r.ID
 }
 
-// check refuses a resource whose kind or ID is malformed. It need not check every
-// rule for IDs: an ID that breaks one is not stored.
+// check rejects a resource whose kind is malformed or whose ID has an invalid length. It
+// does not check the characters of the ID, because an ID with invalid characters is never
+// stored and so matches nothing.
 func (r *Resource) check() error {
 	if !isKind(r.Kind) {
 		return invalid("type", r.Kind, "invalid resource kind", "use SERVICE.RESOURCE, for example compute.instance")
@@ -228,27 +249,30 @@ func notAnID(id string) *Error {
 	return invalid("id", id, fmt.Sprintf("an ID has 1 to %d bytes, without spaces and '#'", maxResourceID), "set it to the ID of the resource")
 }
 
+// Maximum lengths of a resource's kind and ID, in bytes.
 const (
 	maxKind       = 64
 	maxResourceID = 256
 )
 
+// isKind reports whether kind consists of 1 to maxKind ASCII letters, digits, '-', '_' and '.'.
 func isKind(kind string) bool {
 	for i := range len(kind) {
 		b := kind[i]
-		if (b|0x20 < 'a' || b|0x20 > 'z') && (b < '0' || b > '9') && b != '-' && b != '_' && b != '.' {
+		lower := b | 0x20 // converts an ASCII letter to lower case
+		if (lower < 'a' || lower > 'z') && (b < '0' || b > '9') && b != '-' && b != '_' && b != '.' {
 			return false
 		}
 	}
 	return kind != "" && len(kind) <= maxKind
 }
 
-// explain returns the binding that allows path[by] (nil if by is -1) and the path
-// extended up to the organization.
+// explain returns a binding that allows the request, and the path extended up to the
+// organization. The index by is the result of decide. If it is -1, the binding is nil.
 func (s *Service) explain(ctx context.Context, v *authz.ReservedView, c *Caller, name string, path []Resource, by int) (*BindingAt, []Resource, error) {
 	fullPath := path
 	for i, r := range path {
-		if _, below := parentOf(v, r); !below {
+		if _, hasParent := parentOf(v, r); !hasParent {
 			continue
 		}
 		up, err := pathOf(v, r)

@@ -52,7 +52,8 @@ func bindingOf(t tuple.Tuple) BindingAt {
 // isRole reports whether a relation stores bindings of a role.
 func isRole(relation string) bool { return strings.HasPrefix(relation, rolePrefix) }
 
-// roleOf returns the role of a role relation. Role IDs contain no '_'.
+// roleOf returns the ID of the role whose bindings a relation stores. Relation names have
+// '_' where role IDs have '-'. This is reversible, because role IDs never contain '_'.
 func roleOf(relation string) string {
 	return strings.ReplaceAll(strings.TrimPrefix(relation, rolePrefix), "_", "-")
 }

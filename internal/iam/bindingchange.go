@@ -16,15 +16,15 @@ import (
 // It must exceed the time between reading a view and committing a change.
 const bindingsTTL = time.Hour
 
-// bindingsKey holds the ID of the operation that last changed the bindings of a
-// resource. SetBindings requires it to be unchanged at commit.
+// bindingsKey returns the key of the record that holds the ID of the last operation on a
+// resource's bindings. SetBindings uses this record to detect concurrent changes.
 func bindingsKey(on Resource) string { return "bindings/" + on.String() }
 
 // SetBindings replaces all bindings of a resource, including those that are added
 // concurrently.
 func (s *Service) SetBindings(ctx context.Context, call *Call, on Resource, bindings []Binding) (*Operation, error) {
 	if len(bindings) > MaxBindings {
-		return nil, tooManyBindings(0, len(bindings), on) // replaces all
+		return nil, tooManyBindings(0, len(bindings), on)
 	}
 	for i, b := range bindings {
 		if err := b.check(); err != nil {
@@ -61,13 +61,17 @@ func (s *Service) UpdateBindings(ctx context.Context, call *Call, on Resource, d
 	})
 }
 
+// setField and updateField return the name of the i-th binding in a request, for errors.
 func setField(i int) string    { return fmt.Sprintf("access_bindings[%d]", i) }
 func updateField(i int) string { return fmt.Sprintf("access_binding_deltas[%d].access_binding", i) }
 
-func tooManyBindings(has, n int, on Resource) *Error {
+// tooManyBindings returns the error for a change that would raise the number of bindings
+// on a resource from before to after, which is over the limit.
+func tooManyBindings(before, after int, on Resource) *Error {
 	return &Error{Reason: apierr.TooManyBindings, Value: on.String(),
-		Message: fmt.Sprintf("%s would have %d access bindings; the limit is %d", on, n, MaxBindings), Fix: "grant roles to groups instead of single subjects",
-		Err: &LimitError{"iam.accessBindings.count", MaxBindings, int64(has), int64(n)}}
+		Message: fmt.Sprintf("%s would have %d access bindings; the limit is %d", on, after, MaxBindings),
+		Fix:     "grant roles to groups instead of single subjects",
+		Err:     &LimitError{Name: "iam.accessBindings.count", Limit: MaxBindings, Usage: int64(before), Required: int64(after)}}
 }
 
 // check refuses a malformed binding. It reads no stored data.
@@ -78,20 +82,27 @@ func (b *Binding) check() error {
 	return b.Subject.check("subject")
 }
 
-// bindings is a change of the bindings on one resource.
+// bindings collects the changes that one call makes to the bindings of one resource.
 type bindings struct {
-	c            *change
-	on           Resource
-	organization string // that contains the resource
-	before       map[Binding]bool
-	now          int               // number of bindings after the change
-	adds         bool              // a binding is added
-	removed      []BindingAt       // bindings that are removed
-	subjects     map[Subject]error // result of checking each subject
-	grants       map[string]error  // result of mayGrant for each role
+	c  *change
+	on Resource
+	// organization is the ID of the organization that contains the resource.
+	organization string
+	// before holds the bindings that existed before the change.
+	before map[Binding]bool
+	// now is the number of bindings after the edits made so far.
+	now int
+	// adds is true if the change adds at least one binding.
+	adds bool
+	// removed lists the bindings that the change removes.
+	removed []BindingAt
+	// subjects and grants cache the results of mustBeSubject and mayGrant.
+	subjects map[Subject]error
+	grants   map[string]error
 }
 
-// beginBindings checks that the caller may change bindings on a resource.
+// beginBindings checks that the caller may change the bindings of a resource, and starts
+// to collect the changes.
 func (c *change) beginBindings(on Resource) (*bindings, error) {
 	permission, err := c.s.permissionOn(c.view, on, "updateAccessBindings")
 	if err != nil {
@@ -138,8 +149,9 @@ func (c *change) requireTuple(k tuple.Key) {
 	}
 }
 
-// set replaces all bindings. It writes no tuple for bindings that stay: the
-// requirements on bindingsKey and on their subjects guarantee that they still exist.
+// set replaces all bindings with wanted. Bindings that already exist are not written again.
+// They cannot disappear before the commit, because the commit fails if the resource's
+// bindings or the record of one of the subjects have changed.
 func (b *bindings) set(wanted []Binding) error {
 	b.c.write.Require = append(b.c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: bindingsKey(b.on)})
 	wantedSet := map[Binding]bool{}
@@ -216,7 +228,8 @@ func (b *bindings) add(w Binding) error {
 	return nil
 }
 
-// mayGrant calls change.mayGrant once per role.
+// mayGrant returns an error unless the caller may grant a role on the resource. It caches
+// the result for each role.
 func (b *bindings) mayGrant(r *Role) error {
 	err, known := b.grants[r.ID]
 	if !known {
@@ -250,9 +263,12 @@ func (b *bindings) remove(w Binding) error {
 	return nil
 }
 
+// finish checks the limit on the number of bindings, and that the resource keeps an owner.
 func (b *bindings) finish() error {
 	b.c.write.Reserved = !b.adds
-	if b.now > MaxBindings && b.now > len(b.before) { // concurrent updates can exceed the limit
+	// Concurrent updates can leave a resource over the limit, so reject only changes that
+	// increase the number.
+	if b.now > MaxBindings && b.now > len(b.before) {
 		return tooManyBindings(len(b.before), b.now, b.on)
 	}
 	return b.c.keepOwners(b.removed)

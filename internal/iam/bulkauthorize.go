@@ -10,17 +10,20 @@ import (
 // Action is one question of a BulkRequest.
 type Action struct {
 	Permission string
-	Path       []Resource // leaf first
+	Path       []Resource // the resource, followed by its ancestors
 }
 
 // BulkFilter selects which results of a BulkRequest are returned.
 type BulkFilter uint8
 
-// The filters.
+// Values of BulkFilter.
 const (
-	AllResults  BulkFilter = iota
-	FirstFailed            // the first that is not allowed, if any
-	AllFailed              // those that are not allowed
+	// AllResults returns the result of every action.
+	AllResults BulkFilter = iota
+	// FirstFailed returns only the first action that is denied, if there is one.
+	FirstFailed
+	// AllFailed returns all actions that are denied.
+	AllFailed
 )
 
 // MaxActions is the maximum number of actions in one BulkRequest.
@@ -28,13 +31,19 @@ const MaxActions = 1000
 
 // BulkRequest asks about many actions of one caller at a single view.
 type BulkRequest struct {
-	Token       string // this and the next three: see AuthorizeRequest
-	APIKey      string
-	Signature   *Signature
-	Subject     Subject
-	Actions     []Action
-	Permissions []string     // without Actions: every permission
-	Paths       [][]Resource // is checked on every one of these paths
+	// Token, APIKey, Signature and Subject identify the caller, as in AuthorizeRequest.
+	Token     string
+	APIKey    string
+	Signature *Signature
+	Subject   Subject
+
+	// Actions lists the questions.
+	Actions []Action
+	// Permissions and Paths are an alternative to Actions. They form a matrix, in which
+	// every permission is checked on every path.
+	Permissions []string
+	Paths       [][]Resource
+
 	Filter      BulkFilter
 	Explain     bool
 	Consistency authz.Consistency
@@ -42,18 +51,22 @@ type BulkRequest struct {
 
 // ActionResult is the answer to one action.
 type ActionResult struct {
-	Action      // with Explain its path is extended up to the organization
-	Index   int // of the action; without Actions: index of the permission * len(Paths) + index of the path
+	// Action is the question. With Explain, its path is extended up to the organization.
+	Action
+	// Index is the position of the action in the request. For a matrix, it is the index of
+	// the permission times len(Paths), plus the index of the path.
+	Index   int
 	Allowed bool
-	Binding *BindingAt // the binding that allows, with Explain
-
-	MissingScope *MissingScope // see Authorized
+	// Binding is a binding that allows the action. It is set only with Explain.
+	Binding *BindingAt
+	// MissingScope is set, with Explain, if the API key's scopes do not include the permission.
+	MissingScope *MissingScope
 }
 
-// BulkAnswer holds the selected results in the order of the actions; without
-// Actions, ordered by permission, then by path.
+// BulkAnswer holds the results that the request's filter selects, in the order of the
+// actions. The results of a matrix are ordered by permission and then by path.
 type BulkAnswer struct {
-	Caller  *Caller // shared: read only
+	Caller  *Caller // shared, must not be modified
 	Results []ActionResult
 	Token   string // consistency token of the view
 }
@@ -91,21 +104,23 @@ func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (_ *BulkAns
 		if err != nil {
 			return nil, at(fmt.Sprintf("%s[%d]", field, i), err)
 		}
-		if allowed[i] = result.Allowed; result.Allowed && r.Filter != AllResults {
+		allowed[i] = result.Allowed
+		if result.Allowed && r.Filter != AllResults {
 			continue
 		}
 		result.Index = i
 		out.Results = append(out.Results, result)
 		if r.Filter == FirstFailed {
-			actions = actions[:i+1] // the others were not decided
+			// The remaining actions are not decided, so keep them out of the decision log.
+			actions = actions[:i+1]
 			break
 		}
 	}
 	return out, nil
 }
 
-// actions returns the questions and the name of the request field that they come
-// from, for errors.
+// actions returns the questions of the request, with a matrix expanded into a list. It
+// also returns the name of the request field that holds them, for use in errors.
 func (r *BulkRequest) actions() (actions []Action, field string, err error) {
 	matrix := len(r.Permissions) > 0 || len(r.Paths) > 0
 	n := len(r.Actions)
@@ -133,14 +148,15 @@ func (r *BulkRequest) actions() (actions []Action, field string, err error) {
 	return actions, "matrix", nil
 }
 
-func (s *Service) answer(ctx context.Context, v *authz.ReservedView, caller *Caller, a Action, why bool) (ActionResult, error) {
+// answer decides one action and, if explain is set, adds the explanation.
+func (s *Service) answer(ctx context.Context, v *authz.ReservedView, caller *Caller, a Action, explain bool) (ActionResult, error) {
 	out := ActionResult{Action: a}
 	by, err := s.decide(ctx, v, caller, a.Permission, a.Path)
 	if err != nil {
 		return out, err
 	}
 	out.Allowed = by >= 0
-	if why {
+	if explain {
 		if out.Binding, out.Path, err = s.explain(ctx, v, caller, a.Permission, a.Path, by); err == nil {
 			out.MissingScope, err = s.missingScope(v, caller, a.Permission)
 		}

@@ -14,23 +14,41 @@ import (
 
 // Caller is an authenticated subject, or an anonymous one.
 type Caller struct {
-	Subject      Subject // zero = anonymous
-	Impersonator Subject // the account that requested the token for Subject; zero = Subject itself
-	KeyID        string  // API key, static access key, or credential that the token was made with, "" = none
-	TokenID      string
-	ExpiresAt    int64  // of the token or key, Unix seconds, 0 = never
-	SessionName  string // of an ephemeral access key, for logs
+	// Subject is who makes the call. It is zero for an anonymous caller.
+	Subject Subject
+	// Impersonator is the subject that requested a token in order to act as Subject. It is
+	// zero if Subject authenticated itself.
+	Impersonator Subject
+	// KeyID identifies the caller's API key or static access key, or the credential that the
+	// caller's token was created with. It is empty if there is no such credential.
+	KeyID   string
+	TokenID string
+	// ExpiresAt is the expiry of the token or key in Unix seconds, or 0 if it does not expire.
+	ExpiresAt int64
+	// SessionName is the name that was given to an ephemeral access key, for use in logs.
+	SessionName string
 
-	scoped bool     // an API key: it can be used only for permissions in its scopes
-	scopes []string // none = the default ones
+	// scoped is true if the caller used an API key, which is valid only for the permissions
+	// in its scopes. If scopes is empty, the default scopes apply.
+	scoped bool
+	scopes []string
 
-	revokedIn    []string // Login.RevokedIn of the token's login
-	organization string   // only of tokens; see TokenSubject
+	// revokedIn lists the organizations in which the token's login has been revoked.
+	revokedIn []string
+	// organization is the ID of the organization that the subject belongs to. It is set only
+	// for tokens and ephemeral keys, and not for user accounts, which organizations share.
+	organization string
 
-	subjects  []tuple.Subject     // Subject and the system groups that contain it
-	dependsOn []authz.Requirement // the records that this Caller was derived from
-	until     int64               // when the derivation expires, Unix nanoseconds, 0 = never
-	usedAt    atomic.Int64        // last time that was passed to lastUses, Unix nanoseconds
+	// subjects holds Subject, followed by the system groups that contain it.
+	subjects []tuple.Subject
+	// dependsOn lists the records that authentication has read. The Caller is valid only
+	// while they are unchanged.
+	dependsOn []authz.Requirement
+	// until is the time in Unix nanoseconds at which the Caller becomes invalid even if no
+	// record changes. Zero means never.
+	until int64
+	// usedAt is the last time of use that was reported to lastUses, in Unix nanoseconds.
+	usedAt atomic.Int64
 }
 
 // IsAnonymous reports whether the call carries no authentication.
@@ -42,7 +60,8 @@ var (
 )
 
 // caller returns the caller that a token authenticates at a view, and counts the
-// authentication; "" is anonymous. The result is shared: do not change it.
+// authentication in the metrics. An empty token yields the anonymous caller. The result is
+// shared and must not be modified.
 func (s *Service) caller(v *authz.ReservedView, token string) (*Caller, error) {
 	if token == "" {
 		return anonymous, nil
@@ -52,8 +71,8 @@ func (s *Service) caller(v *authz.ReservedView, token string) (*Caller, error) {
 	return c, err
 }
 
-// callerOfCall is like caller, but counts one authentication for each call, although changes
-// that are tried again authenticate their caller again.
+// callerOfCall authenticates the token of a call. A change that is retried authenticates
+// its caller again, but only the first authentication is counted in the metrics.
 func (s *Service) callerOfCall(v *authz.ReservedView, call *Call) (*Caller, error) {
 	if call.isCounted && call.Token != "" {
 		c, _, err := s.callerOfToken(v, call.Token)
@@ -63,7 +82,8 @@ func (s *Service) callerOfCall(v *authz.ReservedView, call *Call) (*Caller, erro
 	return s.caller(v, call.Token)
 }
 
-// callerOfToken returns no claims if the token is invalid.
+// callerOfToken verifies a token and returns its caller and its claims. The claims are nil
+// if the token is malformed, wrongly signed or expired.
 func (s *Service) callerOfToken(v *authz.ReservedView, token string) (*Caller, *credential.Claims, error) {
 	claims, err := s.verifyToken(v, token)
 	if err != nil {
@@ -73,8 +93,9 @@ func (s *Service) callerOfToken(v *authz.ReservedView, token string) (*Caller, *
 	return c, claims, err
 }
 
-// callerWith returns the caller that valid claims name. session is the name of a session, if
-// the claims are of a session token.
+// callerWith returns the caller that verified claims describe, from the cache if possible.
+// It checks that the token is not revoked, and that its subject and credential are still
+// valid. For an ephemeral access key, session is the session name. Otherwise it is empty.
 func (s *Service) callerWith(v *authz.ReservedView, key callerKey, claims *credential.Claims, session string) (*Caller, error) {
 	if c := s.callers.find(v, key); c != nil {
 		return c, nil
@@ -107,8 +128,8 @@ func (s *Service) callerWith(v *authz.ReservedView, key callerKey, claims *crede
 	return c, s.complete(v, key, c)
 }
 
-// mustHaveCredential refuses a token if the credential that it was made with has ended.
-// The prefix of its ID shows its type.
+// mustHaveCredential rejects a token if the key, login or federated credential that it was
+// created with is no longer valid. The prefix of c.KeyID tells which of these it was.
 func (c *Caller) mustHaveCredential(v *authz.ReservedView, claims *credential.Claims) error {
 	switch {
 	case c.KeyID == "":
@@ -138,7 +159,7 @@ func (s *Service) complete(v *authz.ReservedView, key callerKey, c *Caller) erro
 	return nil
 }
 
-// callerOf returns a caller that another service has authenticated.
+// callerOf returns the caller for a subject that another service has already authenticated.
 func (s *Service) callerOf(v *authz.ReservedView, who Subject) (*Caller, error) {
 	switch {
 	case who == (Subject{}) || who == Subject{System, AllUsers}:
@@ -179,6 +200,8 @@ func (s *Service) verifyToken(v *authz.ReservedView, token string) (*credential.
 	return claims, nil
 }
 
+// mustNotBeRevoked rejects a revoked token, and makes the caller depend on the token
+// staying unrevoked.
 func (c *Caller) mustNotBeRevoked(v *authz.ReservedView) error {
 	for _, key := range revocations(c.TokenID) {
 		if _, revoked := v.Record(key); revoked {
@@ -189,7 +212,9 @@ func (c *Caller) mustNotBeRevoked(v *authz.ReservedView) error {
 	return nil
 }
 
-// mustBeUsable refuses a subject that does not exist or may not authenticate.
+// mustBeUsable rejects a subject that does not exist, is suspended or has expired. It adds
+// the records that it reads to c.dependsOn, and lowers c.until to the subject's expiry.
+// The zero subject is accepted.
 func (c *Caller) mustBeUsable(v *authz.ReservedView, who Subject) error {
 	if who == (Subject{}) {
 		return nil
@@ -226,8 +251,8 @@ func (c *Caller) mustBeUsable(v *authz.ReservedView, who Subject) error {
 	return nil
 }
 
-// isKnown reports whether a service account or a user of this type exists, and returns the
-// federation of a federated user.
+// isKnown reports whether the service account or user who exists in the record with the
+// given key. For a federated user, it also returns the ID of the federation.
 func isKnown(v *authz.ReservedView, key string, who Subject) (exists bool, federation string, err error) {
 	if who.Type == ServiceAccount {
 		_, ok := v.Record(key)
@@ -238,14 +263,16 @@ func isKnown(v *authz.ReservedView, key string, who Subject) (exists bool, feder
 	return found && u.Type == who.Type, u.FederationID, err
 }
 
-// disabled says why an account may not authenticate. Accounts without this record may.
+// disabled is the record of an account or user that is suspended or has an expiry time.
+// Other accounts and users have no such record.
 type disabled struct {
-	Suspended bool  `json:"suspended,omitempty"`
-	ExpiresAt int64 `json:"expiresAt,omitempty"` // Unix nanoseconds, 0 = never
+	Suspended bool `json:"suspended,omitempty"`
+	// ExpiresAt is the expiry time in Unix nanoseconds, or 0 if there is none.
+	ExpiresAt int64 `json:"expiresAt,omitempty"`
 }
 
-// mustNotBeDisabled refuses a suspended or expired account. It returns when the account expires, in
-// Unix nanoseconds, 0 = never.
+// mustNotBeDisabled rejects a suspended or expired account. Otherwise it returns the
+// account's expiry time in Unix nanoseconds, or 0 if the account does not expire.
 func mustNotBeDisabled(v *authz.ReservedView, who Subject) (expiresAt int64, err error) {
 	var o disabled
 	_, err = load(v, disabledKey(who.ID), &o)
@@ -260,8 +287,9 @@ func mustNotBeDisabled(v *authz.ReservedView, who Subject) (expiresAt int64, err
 	return o.ExpiresAt, nil
 }
 
-// implied returns the system groups of a subject. A subject that is not stored is
-// only in the public groups.
+// implied returns the system groups that a subject is automatically a member of. Every
+// subject is in allUsers and allAuthenticatedUsers. A user is also in the group of all users
+// of their federation and of each of their organizations.
 func (s *Service) implied(v *authz.ReservedView, who Subject) ([]tuple.Subject, error) {
 	if who == (Subject{}) {
 		return nil, nil
@@ -283,8 +311,8 @@ func (s *Service) implied(v *authz.ReservedView, who Subject) ([]tuple.Subject, 
 	return out, nil
 }
 
-// identities returns the caller with its system groups. A Caller that was not looked up
-// counts as anonymous.
+// identities returns the caller's subject, followed by its system groups. A Caller that did
+// not come from authentication, such as the zero value, counts as anonymous.
 func (c *Caller) identities() []tuple.Subject {
 	if c.subjects == nil {
 		return anonymous.subjects
@@ -304,8 +332,10 @@ func (s *Service) Authenticate(ctx context.Context, token string, at authz.Consi
 	return s.caller(v, token)
 }
 
-// TokenSubject returns the subject of a token that is valid by local data, otherwise "", and the
-// organization that has created it, "" for a user account. It is for accounting, never for decisions.
+// TokenSubject returns the subject of a token and the organization that the subject belongs
+// to. The organization is empty for a user account, and both results are empty for an invalid
+// token. TokenSubject reads this node's data, which may be stale, so use it for accounting
+// and never for access decisions.
 func (s *Service) TokenSubject(ctx context.Context, token string) (subject, organization string) {
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Any})
 	if err != nil {

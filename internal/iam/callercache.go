@@ -11,24 +11,31 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// Size of the cache.
+// The cache is set-associative: a key hashes to one of callerSets sets, and each set has
+// callerWays slots.
 const (
 	callerSets = 1 << 12
 	callerWays = 4
 )
 
-// callerKey is the address of a token's claims, which are the same while the token
-// cache holds them, or else the hash of an API key or a subject.
+// callerKey identifies a cached caller. Exactly one field is set, depending on how the
+// caller was authenticated.
 type callerKey struct {
-	claims  *credential.Claims
-	apiKey  [sha256.Size]byte
+	// claims identifies an IAM token. The token cache returns the same pointer for as long
+	// as it holds the token.
+	claims *credential.Claims
+	// apiKey is the hash of an API key's secret.
+	apiKey [sha256.Size]byte
+	// subject is a subject that another service has authenticated.
 	subject Subject
-	signer  string // ID of an access key whose signature has been verified
+	// signer is the ID of an access key whose signature has been verified.
+	signer string
 }
 
-// callerCache caches callers with the records that they were derived from. An entry
-// is valid while the same record values, compared by address, are stored. Entries
-// are evicted only to make room. Safe for concurrent use without a lock.
+// callerCache caches authenticated callers, together with the records that authentication
+// has read. An entry is valid while the store still holds the same record values. Stored
+// values are immutable, so it is enough to compare their addresses. Entries are evicted only
+// to make room. The cache is lock-free and safe for concurrent use.
 type callerCache struct {
 	seed maphash.Seed
 	sets [callerSets]callerSet
@@ -37,13 +44,15 @@ type callerCache struct {
 
 type callerSet [callerWays]atomic.Pointer[cachedCaller]
 
-// cachedCaller is immutable except for checkedAt.
+// cachedCaller is an entry of a callerCache. It is immutable except for checkedAt.
 type cachedCaller struct {
 	key     callerKey
 	caller  *Caller
 	records []recordValue // in the order of caller.dependsOn
 
-	checkedAt atomic.Uint64 // state of the store for which the records were last compared, 0 = none
+	// checkedAt is the StateID of the last view at which the records were found unchanged,
+	// or 0. Views with the same StateID skip the comparison.
+	checkedAt atomic.Uint64
 }
 
 // recordValue is the value of a record. Holding it prevents garbage collection, so no
@@ -53,6 +62,7 @@ type recordValue struct {
 	found bool
 }
 
+// set returns the set of slots that a key hashes to.
 func (k *callerCache) set(key callerKey) *callerSet {
 	var h uint64
 	switch {
@@ -68,7 +78,7 @@ func (k *callerCache) set(key callerKey) *callerSet {
 	return &k.sets[h%callerSets]
 }
 
-// find returns the caller if its records are unchanged at v.
+// find returns the cached caller for key, or nil if there is none that is valid at v.
 func (k *callerCache) find(v *authz.ReservedView, key callerKey) *Caller {
 	set := k.set(key)
 	for i := range set {
@@ -82,6 +92,7 @@ func (k *callerCache) find(v *authz.ReservedView, key callerKey) *Caller {
 	return nil
 }
 
+// isValidAt reports whether the caller has not expired and its records are unchanged at v.
 func (k *cachedCaller) isValidAt(v *authz.ReservedView) bool {
 	c := k.caller
 	if c.until != 0 && c.until <= v.Time {
@@ -93,7 +104,8 @@ func (k *cachedCaller) isValidAt(v *authz.ReservedView) bool {
 	}
 	for i := range c.dependsOn {
 		value, found := v.Record(c.dependsOn[i].Record)
-		if seen := &k.records[i]; found != seen.found || len(value) != len(seen.value) || unsafe.SliceData(value) != unsafe.SliceData(seen.value) {
+		seen := &k.records[i]
+		if found != seen.found || len(value) != len(seen.value) || unsafe.SliceData(value) != unsafe.SliceData(seen.value) {
 			return false
 		}
 	}
@@ -101,19 +113,19 @@ func (k *cachedCaller) isValidAt(v *authz.ReservedView) bool {
 	return true
 }
 
-// put caches a caller that was derived at v.
+// put caches a caller that was authenticated at v.
 func (k *callerCache) put(v *authz.ReservedView, key callerKey, c *Caller) {
 	known := &cachedCaller{key: key, caller: c, records: make([]recordValue, len(c.dependsOn))}
 	for i := range c.dependsOn {
 		known.records[i].value, known.records[i].found = v.Record(c.dependsOn[i].Record)
 	}
 	set := k.set(key)
-	at := int(k.next.Add(1) % callerWays)
+	slot := int(k.next.Add(1) % callerWays)
 	for i := range set {
 		if old := set[i].Load(); old == nil || old.key == key {
-			at = i
+			slot = i
 			break
 		}
 	}
-	set[at].Store(known)
+	set[slot].Store(known)
 }

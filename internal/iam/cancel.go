@@ -21,13 +21,15 @@ func (s *Service) CancelOperation(ctx context.Context, call *Call, id string) (*
 		if err != nil {
 			return nil, err
 		}
-		if op.Token, err = s.tenant.Commit(ctx, c.by(), c.write); !isConflict(err) {
+		op.Token, err = s.tenant.Commit(ctx, c.by(), c.write)
+		if !isConflict(err) {
 			return op, err
 		}
 	}
 	return nil, &Error{Reason: apierr.TooBusy, Message: "the operation keeps changing", Fix: "try again later"}
 }
 
+// cancel collects the writes that cancel an operation, and returns the canceled operation.
 func (c *change) cancel(id string) (*Operation, error) {
 	var op Operation
 	found, err := load(c.view, operationKey(id), &op)
@@ -37,7 +39,7 @@ func (c *change) cancel(id string) (*Operation, error) {
 	if err := c.caller.mustNotBeRevokedOn(c.view, op.scope(c.view)); err != nil {
 		return nil, err
 	}
-	// Other callers must not learn about the operation's state.
+	// Check the permission first, so that errors do not reveal the operation's state to others.
 	if op.CreatedBy != c.caller.Subject.ID {
 		if err := c.mayDelete(op.Resource); err != nil {
 			return nil, err
@@ -88,14 +90,16 @@ func (c *change) cancelDeletion(r Resource) error {
 		if err != nil {
 			return err
 		}
-		status, f.Status, f.DeleteAfter = f.Status, Active, 0
+		status = f.Status
+		f.Status, f.DeleteAfter = Active, 0
 		c.put(folderKey(r.ID), f)
 	case CloudKind:
 		cloud, err := c.cloud(r.ID, "resource-manager.clouds.delete")
 		if err != nil {
 			return err
 		}
-		status, cloud.Status, cloud.DeleteAfter = cloud.Status, Active, 0
+		status = cloud.Status
+		cloud.Status, cloud.DeleteAfter = Active, 0
 		c.put(cloudKey(r.ID), cloud)
 	case OrganizationKind:
 		if err := c.mayDelete(r); err != nil {
@@ -105,7 +109,8 @@ func (c *change) cancelDeletion(r Resource) error {
 		if found, err := c.load(organizationKey(r.ID), &o); err != nil || !found {
 			return orNotFound(err, r)
 		}
-		status, o.Status, o.DeleteAfter = o.Status, Active, 0
+		status = o.Status
+		o.Status, o.DeleteAfter = Active, 0
 		c.put(organizationKey(r.ID), &o)
 	}
 	if status != PendingDeletion {

@@ -9,33 +9,37 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Maximum size of one command of a cascading deletion: far below the engine's
-// limits, so that other commands are not delayed. Variables for tests.
+// These limits bound one command of a cascading deletion. They are far below the engine's
+// limits, so that other commands are not delayed. They are variables so that tests can
+// lower them.
 var (
 	cascadeTuples  = 2_000
-	cascadeRecords = 250 // each of them is also a requirement
-	cascadeCounts  = 80
+	cascadeRecords = 250 // each record also adds a requirement to the command
+	cascadeCounts  = 80  // quota counters
 )
 
-// cascade adds to a change the removal of everything that refers to a deleted resource
-// or subject. If one command cannot hold all of it, its methods return false and the
-// rest needs another command.
+// cascade removes everything that refers to a deleted resource or subject, by adding writes
+// to a change. That may be more than one command can hold. The methods therefore report
+// whether they are done. If they return false, the caller must commit the change and
+// continue with a new one.
 type cascade struct {
-	c    *change
+	c *change
+	// gone holds the tuples that this cascade has already removed.
 	gone map[tuple.Key]bool
 }
 
 func newCascade(c *change) *cascade { return &cascade{c, map[tuple.Key]bool{}} }
 
+// isFull reports whether the command has reached one of its size limits.
 func (w *cascade) isFull() bool {
 	return len(w.c.write.Updates) >= cascadeTuples || len(w.c.write.Records) >= cascadeRecords || len(w.c.write.Counts) >= cascadeCounts
 }
 
-// removeTuples removes the tuples that f selects, except those of the relation but. It
-// reports whether that is all of them.
-func (w *cascade) removeTuples(f tuple.Filter, but string) bool {
+// removeTuples removes the tuples that match f, except those with the relation keep. It
+// returns false if the command became full before all of them were removed.
+func (w *cascade) removeTuples(f tuple.Filter, keep string) bool {
 	for t := range w.c.view.Tuples(f) {
-		if t.Relation == but || w.gone[t.Key()] {
+		if t.Relation == keep || w.gone[t.Key()] {
 			continue
 		}
 		if w.isFull() {
@@ -61,15 +65,15 @@ func (w *cascade) removeSubject(who Subject) bool {
 	return w.removeTuples(f, "") && w.removeTuples(tuple.Filter{Type: markers.Type, ID: markers.ID}, "")
 }
 
-// grantedTo selects the tuples of resources that name a subject: its bindings and
-// other relations.
+// grantedTo returns a filter for all tuples that relate a resource to who. Most of these
+// tuples are access bindings.
 func grantedTo(who Subject) tuple.Filter {
 	t := who.tuple()
 	return tuple.Filter{Type: resourceType, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: plain(t)}
 }
 
-// removeResource removes the bindings on a resource and finally its parent tuple. Until then,
-// a traversal from the parent still finds the resource.
+// removeResource removes all tuples of a resource. The parent tuple goes last, so that a
+// later command can still find a partly removed resource through its parent.
 func (w *cascade) removeResource(r Resource) bool {
 	if r.Kind == FederatedCredentialKind {
 		return w.removeFederatedCredential(r.ID)
@@ -78,8 +82,8 @@ func (w *cascade) removeResource(r Resource) bool {
 	return w.removeTuples(f, parentRelation) && w.removeTuples(f, "")
 }
 
-// removeCredentials removes the children of a service account: its keys, and credentials that
-// other services have registered. These have no children themselves.
+// removeCredentials removes the children of a service account, which are its keys and the
+// credentials that other services have registered. None of these has children of its own.
 func (w *cascade) removeCredentials(account Resource) bool {
 	to := account.subject()
 	for t := range w.c.view.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: to.Type, SubjectID: to.ID}) {
@@ -98,8 +102,8 @@ func (w *cascade) removeCredentials(account Resource) bool {
 	return true
 }
 
-// removeAll removes everything that refers to a resource and to its subject (zero = none).
-// Bindings of a group are removed before its members.
+// removeAll removes everything that refers to the resource r or to the subject who. Either
+// may be zero. The bindings of a group are removed before its members.
 func (w *cascade) removeAll(r Resource, who Subject) bool {
 	if who != (Subject{}) && !w.removeSubject(who) {
 		return false
@@ -113,12 +117,12 @@ func (w *cascade) removeAll(r Resource, who Subject) bool {
 	return r == (Resource{}) || w.removeResource(r)
 }
 
-// removeReferences removes everything that refers to a resource that the change deletes, and to
-// its subject (zero = none). If one command cannot hold all of it, it schedules a
-// job, and the operation is done when the job is.
+// removeReferences removes everything that refers to a resource r and a subject who that
+// the change deletes. Either may be zero. If one command cannot hold all the removals, it
+// schedules a job, and the operation is done only when the job has finished.
 //
-// References that are added concurrently are removed an hour later. Until then they
-// grant nothing, because their target does not exist.
+// References that concurrent changes add are removed by maintenance an hour or two later.
+// Until then they grant nothing, because their target does not exist.
 func (c *change) removeReferences(r Resource, who Subject) error {
 	c.write.Reserved = true
 	if r != (Resource{}) {
@@ -139,8 +143,8 @@ func (c *change) removeReferences(r Resource, who Subject) error {
 	return nil
 }
 
-// mayRemoveAccess refuses to delete or suspend a subject that has an owner's role, unless the
-// caller has the same role and another owner remains.
+// mayRemoveAccess returns an error unless the caller may delete or suspend who. If who owns
+// a cloud or an organization, the caller must own it too, and another owner must remain.
 func (c *change) mayRemoveAccess(who Subject) error {
 	if err := c.mustShareOwnerRoles(who); err != nil {
 		return err
@@ -148,29 +152,29 @@ func (c *change) mayRemoveAccess(who Subject) error {
 	return c.keepOwnersWithout(who)
 }
 
-// mustShareOwnerRoles refuses callers that lack an owner's role which a subject has, on the
-// same resource. It protects against taking that role from the subject and against
-// joining a group that has it.
+// mustShareOwnerRoles returns an error unless the caller owns every cloud and organization
+// that who owns through a direct binding. This keeps non-owners from removing an owner, and
+// from joining a group of owners.
 func (c *change) mustShareOwnerRoles(who Subject) error {
 	for _, role := range []string{CloudOwner, OrganizationOwner} {
 		f := grantedTo(who)
 		f.Relation = catalogue.RelationOf(role)
-		none := true
+		hasRole := false
 		for t := range c.view.Tuples(f) {
-			none = false
+			hasRole = true
 			if err := c.require(role, resourceOf(t.Object.ID)); err != nil {
 				return err
 			}
 		}
-		if none {
+		if !hasRole {
 			c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.NoTuple, Filter: f})
 		}
 	}
 	return nil
 }
 
-// lateReferences names a resource and subject whose references must be searched once
-// more.
+// lateReferences is the record of a deleted resource and subject. When the record expires,
+// maintenance removes references to them that were added concurrently with the deletion.
 type lateReferences struct {
 	Resource Resource `json:"resource,omitzero"`
 	Subject  Subject  `json:"subject,omitzero"`
@@ -178,6 +182,7 @@ type lateReferences struct {
 
 const recheckPrefix = "stragglers/"
 
+// recheckLater schedules a second search for references to a deleted resource and subject.
 func (c *change) recheckLater(r Resource, who Subject) {
 	key := recheckPrefix + r.String() + "/" + who.String()
 	if _, scheduled := c.view.Record(key); !scheduled {
@@ -186,7 +191,7 @@ func (c *change) recheckLater(r Resource, who Subject) {
 	}
 }
 
-// mustBeUnused refuses to delete an account that a resource runs as.
+// mustBeUnused returns an error if a resource, such as a virtual machine, runs as the account.
 func (c *change) mustBeUnused(a *Account) error {
 	for _, relation := range []string{accountRelation, nodeAccountRelation} {
 		f := grantedTo(Subject{ServiceAccount, a.ID})

@@ -15,6 +15,7 @@ func (w *cascade) runJob(d *deletion) (gone bool, err error) {
 	case groupMappingJob:
 		return w.removeMappedMembers(d)
 	case FolderKind, CloudKind:
+		// These are deleted with their contents after the switch.
 	case OrganizationKind:
 		if d.Subject != (Subject{}) {
 			return w.removeSubjectFrom(d.Resource, d.Subject)
@@ -39,12 +40,14 @@ func withClouds(v *authz.ReservedView, r Resource) []Resource {
 	return all
 }
 
-// removeOwnerBindings removes the bindings on a cloud or organization that is being deleted.
-// This happens in earlier commands, so that later ones need not preserve an owner for it.
+// removeOwnerBindings removes the bindings on a folder, cloud or organization that is being
+// deleted. It returns true only if earlier commands have removed all of them. The commands
+// that delete the contents then see no owners, and so do not refuse to delete the last one.
 func (w *cascade) removeOwnerBindings(r Resource) (gone bool) {
 	keep := parentRelation
 	if r.Kind == OrganizationKind {
-		keep = userRelation // lists the users to be deleted
+		// The user tuples are still needed to find the users that must be deleted.
+		keep = userRelation
 	}
 	all := w.removeTuples(tuple.Filter{Type: resourceType, ID: r.String()}, keep)
 	return all && len(w.gone) == 0
@@ -100,16 +103,17 @@ func (w *cascade) deleteLeaf(r Resource) (gone bool, err error) {
 		c.dropCredential(r)
 	case WorkloadFederationKind:
 		return w.deleteWorkloadFederation(r)
-	case FederatedCredentialKind: // removeResource drops its record
+	case FederatedCredentialKind:
+		// removeResource also deletes the record of a federated credential.
 	default:
 		c.recheckLater(r, Subject{})
 	}
 	return w.removeResource(r), nil
 }
 
-// deleteAccount deletes a service account. An account with an owner's role needs a command
-// of its own, because the check for remaining owners reads the view before the
-// command.
+// deleteAccount deletes a service account. An account that is an owner gets a command of its
+// own, because the check that another owner remains does not see deletions that are in the
+// same command.
 func (w *cascade) deleteAccount(r Resource) (gone bool, err error) {
 	c, who := w.c, Subject{ServiceAccount, r.ID}
 	if c.hasOwnerRole(who) {

@@ -11,29 +11,36 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxAttempts is how often a change is evaluated again after a conflict.
+// maxAttempts is how many times a change is attempted if it conflicts with other changes.
 const maxAttempts = 10
 
-// change is one attempt at a change: the view it reads, the writes it collects, and
-// the requirements that must still hold at commit. Not safe for concurrent use.
+// change is one attempt to modify the IAM's data. It reads one view and collects writes,
+// which are committed as a single command. It also collects requirements, which are
+// conditions that must still hold at commit. If one does not, the commit fails with a
+// conflict. A change is not safe for concurrent use.
 type change struct {
 	ctx    context.Context
 	s      *Service
 	call   *Call
 	view   *authz.ReservedView
 	caller *Caller
-	user   *Caller // for whom the caller acts, nil = itself
-	op     *Operation
-	write  authz.ReservedWrite
+	// user is the end user on whose behalf the caller acts, or nil. See Call.UserToken.
+	user  *Caller
+	op    *Operation
+	write authz.ReservedWrite
 
-	requiredTuples map[tuple.Key]bool // tuples that are already in write.Require
-	operationBytes int64              // size of the stored operation
-	reportedUsers  int                // users in c.op that events of earlier commands have named
+	// requiredTuples holds the tuples that write already requires, to avoid duplicates.
+	requiredTuples map[tuple.Key]bool
+	// operationBytes is the approximate stored size of op.
+	operationBytes int64
+	// reportedUsers is the number of users in op that the audit events of earlier batches of
+	// the same call have already reported. See changeUsers.
+	reportedUsers int
 }
 
-// change evaluates and commits a change and retries it after conflicts. It calls do
-// once per attempt; do checks permissions with require, collects the writes, and
-// fills the operation.
+// change evaluates and commits a change, and retries it after conflicts. It calls do once
+// per attempt. That function must check the caller's permissions with c.require, collect the
+// writes, and fill in c.op.
 func (s *Service) change(ctx context.Context, call *Call, kind, description string, do func(c *change) error) (*Operation, error) {
 	call.kind = kind
 	var last error
@@ -94,7 +101,7 @@ func (s *Service) begin(ctx context.Context, call *Call) (*change, error) {
 	return c, c.authenticateUser()
 }
 
-// as sets the caller of a change that the system makes for a caller.
+// as makes caller the one whose permissions the change checks, and returns c.
 func (c *change) as(caller *Caller) *change {
 	c.caller = caller
 	return c
@@ -125,8 +132,8 @@ func (c *change) require(permission string, on Resource) error {
 	return nil
 }
 
-// has is like require, but reports the result, for changes that several permissions
-// or roles allow. The commit requires the permission only if the result is true.
+// has reports whether the caller has a permission or role on a resource. If so, it makes
+// the commit fail if the caller has lost that permission or role by then.
 func (c *change) has(name string, on Resource) (bool, error) {
 	by, err := c.s.witness(c.ctx, c.view, c.caller, name, on)
 	if err != nil || by == nil {
@@ -143,12 +150,14 @@ func (c *change) load(key string, out any) (bool, error) {
 	return load(c.view, key, out)
 }
 
+// put writes a record, encoded as JSON.
 func (c *change) put(key string, v any) { c.putBytes(key, encode(v)) }
 
 func (c *change) putBytes(key string, value []byte) {
 	c.write.Records = append(c.write.Records, authz.RecordUpdate{Key: key, Value: value})
 }
 
+// drop deletes a record.
 func (c *change) drop(key string) {
 	c.write.Records = append(c.write.Records, authz.RecordUpdate{Key: key, Delete: true})
 }
@@ -195,7 +204,8 @@ func (c *change) rename(scope Resource, kind, from, to, id string) error {
 	return c.claim(scope, kind, to, id)
 }
 
-// repeated returns the operation of an earlier call with the same idempotency key.
+// repeated returns the operation of an earlier call with the same idempotency key, or nil
+// if there was no such call.
 func (c *change) repeated() (*Operation, error) {
 	if c.call.Idempotency == "" {
 		return nil, nil
@@ -214,13 +224,15 @@ func (c *change) repeated() (*Operation, error) {
 		return nil, err
 	} else if !found {
 		return nil, &Error{Reason: apierr.RequestRepeated, Field: "idempotency-key", Value: c.call.Idempotency,
-			Message: fmt.Sprintf("this request was already completed, and its operation %s has been deleted", done.Operation), Fix: "read the resource to see the result"}
+			Message: fmt.Sprintf("this request was already completed, and its operation %s has been deleted", done.Operation),
+			Fix:     "read the resource to see the result"}
 	}
 	op.Token = c.view.Token
 	return &op, nil
 }
 
-// at prefixes the field of an error with a path in the request.
+// at returns a copy of err whose Field is prefixed with path, the position of the faulty
+// value in the request. Errors that are not an *Error are returned unchanged.
 func at(path string, err error) error {
 	var e *Error
 	if err == nil || !errors.As(err, &e) {

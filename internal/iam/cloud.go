@@ -26,12 +26,13 @@ func (c *Cloud) resource() Resource { return Resource{CloudKind, c.ID} }
 type CloudUpdate struct {
 	ID string
 	About
-	Fields []string // FieldName, FieldDescription, FieldLabels
+	// Fields selects what to change: FieldName, FieldDescription or FieldLabels.
+	Fields []string
 }
 
-// CreateCloud creates a cloud in an organization and makes the caller its owner. The
-// caller needs a permission on the organization. While the organization has no
-// cloud, being one of its users is enough.
+// CreateCloud creates a cloud in an organization and makes the caller its owner. The caller
+// needs permission to create clouds, except that any user of the organization may create a
+// cloud while the organization has none.
 func (s *Service) CreateCloud(ctx context.Context, call *Call, organizationID string, about About) (*Operation, error) {
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, err
@@ -59,6 +60,7 @@ func (s *Service) CreateCloud(ctx context.Context, call *Call, organizationID st
 	})
 }
 
+// roleTuple returns the tuple that grants a role to who on a resource.
 func roleTuple(role string, on Resource, who Subject) tuple.Tuple {
 	return BindingAt{on, Binding{role, who}}.tuple()
 }
@@ -81,10 +83,11 @@ func (c *change) mayCreateCloud(in Resource) error {
 	return c.caller.mustNotBeRevokedOn(c.view, in)
 }
 
-// cloudsKey holds the number of clouds in an organization. It is also the usage of a quota.
+// cloudsKey returns the key of the record that counts the clouds in an organization. The
+// quota of clouds uses the same record.
 func cloudsKey(organizationID string) string { return "clouds/" + organizationID }
 
-// cloud reads a cloud for a change. The caller needs a permission on it.
+// cloud loads a cloud and checks that the caller has the given permission on it.
 func (c *change) cloud(id, permission string) (*Cloud, error) {
 	if err := checkID("cloud_id", id); err != nil {
 		return nil, err
@@ -116,8 +119,8 @@ func (s *Service) Cloud(ctx context.Context, call *Call, id string) (*Cloud, err
 	return &c, nil
 }
 
-// Clouds lists the clouds of an organization ("" = all organizations) that the
-// caller may get, by name. If name is set, it returns only clouds with that name.
+// Clouds lists the clouds that the caller may get, sorted by name. If organizationID or name
+// is not empty, it lists only the clouds in that organization or with that name.
 func (s *Service) Clouds(ctx context.Context, call *Call, organizationID, name string, p Page) ([]*Cloud, string, error) {
 	l, err := s.list(ctx, call, p, "clouds "+organizationID+" "+name)
 	if err != nil {
@@ -170,7 +173,8 @@ func (s *Service) UpdateCloud(ctx context.Context, call *Call, u CloudUpdate) (*
 	})
 }
 
-// DeleteCloud deletes a cloud with all its folders. See DeleteFolder.
+// DeleteCloud deletes a cloud with all its folders at the time deleteAfter, in Unix
+// nanoseconds. Zero means in 24 hours. Until then, CancelOperation can cancel the deletion.
 func (s *Service) DeleteCloud(ctx context.Context, call *Call, id string, deleteAfter int64) (*Operation, error) {
 	op, err := s.change(ctx, call, "DeleteCloud", "Delete cloud", func(c *change) error {
 		cloud, err := c.cloud(id, "resource-manager.clouds.delete")

@@ -10,8 +10,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// credentialType is what a caller authenticates or gets a token with. An IAM token counts as
-// the credential that it was created with, if that is known.
+// credentialType is a type of credential, as distinguished in the metrics. A request with an
+// IAM token is counted under the credential that the token was created with, if that is known.
 type credentialType uint8
 
 const (
@@ -22,11 +22,14 @@ const (
 	ofEphemeralKey
 	ofFederatedCredential
 	ofRefreshToken
-	ofIDToken // of a person
-	credentialTypes
+	ofIDToken       // a person's ID token, not a workload's
+	credentialTypes // the number of types
 )
 
-var credentialNames = [credentialTypes]string{"iam_token", "authorized_key", "api_key", "access_key", "ephemeral_key", "federated_credential", "refresh_token", "id_token"}
+var credentialNames = [credentialTypes]string{
+	"iam_token", "authorized_key", "api_key", "access_key", "ephemeral_key",
+	"federated_credential", "refresh_token", "id_token",
+}
 
 // typeOfKey returns the type of the credential that a token was created with.
 func typeOfKey(id string) credentialType {
@@ -41,36 +44,44 @@ func typeOfKey(id string) credentialType {
 	return ofToken
 }
 
-// CredentialEvent is what credentials are counted for.
+// CredentialEvent is a way of using a credential that the metrics count.
 type CredentialEvent uint8
 
-// The events.
+// Values of CredentialEvent.
 const (
-	Authenticated CredentialEvent = iota // a request with the credential, or with a token that it created
-	TokenCreated                         // an IAM token was requested with it
-	credentialEvents
+	// Authenticated is a request with the credential, or with a token created from it.
+	Authenticated CredentialEvent = iota
+	// TokenCreated is a request to exchange the credential for an IAM token.
+	TokenCreated
+	credentialEvents // the number of events
 )
 
 const (
-	resultCodes    = apierr.MaxCode + 1 // 0 = success
+	// resultCodes is the number of status codes, including 0 for success.
+	resultCodes = apierr.MaxCode + 1
+	// maxCountedKeys limits the number of keys that are counted individually.
 	maxCountedKeys = 1000
-	furtherKeys    = "other"
+	// furtherKeys is the label under which all keys beyond maxCountedKeys are counted.
+	furtherKeys = "other"
 )
 
-// CredentialCount is how often an event had a result since the node started.
+// CredentialCount says how often a type of credential was used with one result since the
+// node started.
 type CredentialCount struct {
 	Event      CredentialEvent
 	Credential string
-	Code       apierr.Code // 0 = success
+	// Code is the status code of the result, or 0 for success.
+	Code apierr.Code
 
-	// With Config.CountKeys. "" = not known or not of a service account, "other" = one of
-	// those that were used after the first 1,000.
+	// AccountID and KeyID identify the key of a service account, if Config.CountKeys is set.
+	// They are empty for unknown keys and for credentials of people. Only the first 1,000
+	// keys are counted individually. For all later keys, both fields are "other".
 	AccountID, KeyID string
 
 	N uint64
 }
 
-// keyCounts are the counts of one credential, or of all.
+// keyCounts holds the counters of one key, or of a group of keys that are counted together.
 type keyCounts struct {
 	account, key string
 	n            [credentialEvents][credentialTypes][resultCodes]atomic.Uint64
@@ -78,14 +89,20 @@ type keyCounts struct {
 
 // credentialCounts counts how credentials are used. Safe for concurrent use.
 type credentialCounts struct {
+	// byKey enables separate counters for each key of a service account.
 	byKey bool
-	all   keyCounts // without byKey; else those without a known key
-	other keyCounts // with byKey: what keys has no room for
-	mu    sync.RWMutex
-	keys  map[string]*keyCounts // with byKey, by ID; guarded by mu
+	// all counts the events that are not attributed to a particular key.
+	all keyCounts
+	// other counts the events of keys for which keys has no room.
+	other keyCounts
+
+	mu sync.RWMutex
+	// keys maps the ID of a key to its counters. It is guarded by mu.
+	keys map[string]*keyCounts
 }
 
-// count counts an event. key is "" if it is not known.
+// count counts one use of a credential, with err as its result. The account and key are
+// empty if they are not known.
 func (c *credentialCounts) count(event CredentialEvent, with credentialType, account, key string, err error) {
 	code := apierr.Code(0)
 	if err != nil {
@@ -96,13 +113,14 @@ func (c *credentialCounts) count(event CredentialEvent, with credentialType, acc
 			code = apierr.CodeUnauthenticated
 		}
 	}
-	of := &c.all
+	counts := &c.all
 	if c.byKey && key != "" && account != "" {
-		of = c.of(account, key)
+		counts = c.of(account, key)
 	}
-	of.n[event][with][code].Add(1)
+	counts.n[event][with][code].Add(1)
 }
 
+// of returns the counters of a key, and creates them if there is room.
 func (c *credentialCounts) of(account, key string) *keyCounts {
 	c.mu.RLock()
 	k := c.keys[key]
@@ -116,7 +134,8 @@ func (c *credentialCounts) of(account, key string) *keyCounts {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if k = c.keys[key]; k == nil {
+	k = c.keys[key]
+	if k == nil {
 		if len(c.keys) >= maxCountedKeys {
 			return &c.other
 		}
@@ -126,7 +145,7 @@ func (c *credentialCounts) of(account, key string) *keyCounts {
 	return k
 }
 
-// countClaims counts an authentication with a token. claims are nil if it is invalid.
+// countClaims counts an authentication with an IAM token. If the token is invalid, claims is nil.
 func (c *credentialCounts) countClaims(claims *credential.Claims, err error) {
 	if claims == nil {
 		c.count(Authenticated, ofToken, "", "", err)
@@ -139,7 +158,8 @@ func (c *credentialCounts) countClaims(claims *credential.Claims, err error) {
 	c.count(Authenticated, typeOfKey(claims.KeyID), account, claims.KeyID, err)
 }
 
-// accountOfKey returns the service account that owns the key of a token, "" = a person's.
+// accountOfKey returns the ID of the service account whose key a token was created with. It
+// returns "" if the token goes back to a person's login.
 func accountOfKey(claims *credential.Claims) string {
 	who := Subject{SubjectType(claims.SubjectType), claims.SubjectID}
 	if claims.ImpersonatorID != "" {
@@ -166,7 +186,10 @@ func (s *Service) CredentialCounts() []CredentialCount {
 			for with := range k.n[event] {
 				for code := range k.n[event][with] {
 					if n := k.n[event][with][code].Load(); n > 0 {
-						out = append(out, CredentialCount{CredentialEvent(event), credentialNames[with], apierr.Code(code), k.account, k.key, n})
+						out = append(out, CredentialCount{
+							Event: CredentialEvent(event), Credential: credentialNames[with], Code: apierr.Code(code),
+							AccountID: k.account, KeyID: k.key, N: n,
+						})
 					}
 				}
 			}

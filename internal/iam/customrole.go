@@ -20,8 +20,10 @@ const (
 	maxAllCustomRoles  = 5000 // in all organizations
 	MaxRolePermissions = 1000 // per custom role
 
-	maxAllGrants          = catalogue.MaxCustomGrants // sum of the permissions of all custom roles
-	maxOrganizationGrants = maxAllGrants / 4          // the same, in one organization
+	// maxAllGrants limits the total number of permissions in all custom roles.
+	maxAllGrants = catalogue.MaxCustomGrants
+	// maxOrganizationGrants limits that total within one organization.
+	maxOrganizationGrants = maxAllGrants / 4
 )
 
 // FieldPermissions is a field of RoleUpdate.
@@ -33,11 +35,12 @@ type RoleUpdate struct {
 	Name        string
 	Description string
 	Permissions []string
-	Fields      []string // FieldName, FieldDescription, FieldPermissions
+	// Fields selects what to change: FieldName, FieldDescription or FieldPermissions.
+	Fields []string
 }
 
-// CreateRole creates a custom role in an organization. Callers may include only
-// permissions that they have there.
+// CreateRole creates a custom role in an organization. The role may contain only permissions
+// that the caller has on that organization.
 func (s *Service) CreateRole(ctx context.Context, call *Call, organizationID, name, description string, permissions []string) (*Operation, error) {
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, err
@@ -148,8 +151,8 @@ func (r *Role) checkUpdate() error {
 	return r.check()
 }
 
-// customRole reads a custom role for a change. The caller needs a permission on its
-// organization.
+// customRole loads a custom role and returns it with its organization. It checks that the
+// caller has the given permission on the organization.
 func (c *change) customRole(id, permission string) (*Role, Resource, error) {
 	if err := checkID("role_id", id); err != nil {
 		return nil, Resource{}, err
@@ -196,16 +199,16 @@ func (c *change) addRoleID(r *Role) error {
 	return nil
 }
 
-// roleCountKey holds the number of custom roles in an organization.
+// roleCountKey returns the key of the record that counts an organization's custom roles.
 func roleCountKey(organization string) string { return "custom-roles/" + organization }
 
-// countRoles adds by to that number and returns the result.
-func (c *change) countRoles(organization string, by int) (n int, err error) {
+// countRoles adds delta to the number of an organization's custom roles and returns the sum.
+func (c *change) countRoles(organization string, delta int) (n int, err error) {
 	key := roleCountKey(organization)
 	if _, err := c.load(key, &n); err != nil {
 		return 0, err
 	}
-	n += by
+	n += delta
 	c.put(key, n)
 	return n, nil
 }
@@ -250,8 +253,9 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 	return c.countGrants(len(sorted) - had)
 }
 
-// checkOrganizationGrants refuses to add permissions to the custom roles of an organization beyond its share.
-// It needs no requirements of its own, because every change of them also changes grantCountKey.
+// checkOrganizationGrants returns an error if adding this many permissions would take an
+// organization's custom roles over maxOrganizationGrants. It adds no requirements to the commit,
+// because countGrants already detects concurrent changes of any role's permissions.
 func (c *change) checkOrganizationGrants(organization string, added int) error {
 	var all int
 	if _, err := load(c.view, grantCountKey, &all); err != nil || all+added <= maxOrganizationGrants {
@@ -280,27 +284,29 @@ func (c *change) checkOrganizationGrants(organization string, added int) error {
 		Err:     &LimitError{"iam.rolePermissions.count", maxOrganizationGrants, int64(n - added), int64(n)}}
 }
 
-// grantCountKey holds the sum of the permissions of all custom roles.
+// grantCountKey is the key of the record that counts the permissions in all custom roles.
 const grantCountKey = "custom-grants"
 
-// countGrants adds by to that sum and refuses more than the schema has room for.
-func (c *change) countGrants(by int) error {
+// countGrants adds delta to the number of permissions in all custom roles. It rejects an
+// increase beyond maxAllGrants.
+func (c *change) countGrants(delta int) error {
 	var n int
 	if _, err := c.load(grantCountKey, &n); err != nil {
 		return err
 	}
-	if n += by; by > 0 && n > maxAllGrants {
+	n += delta
+	if delta > 0 && n > maxAllGrants {
 		return &Error{Reason: apierr.TooManyGrants,
 			Message: fmt.Sprintf("all custom roles together would have %d permissions; the limit is %d", n, maxAllGrants),
 			Fix:     "delete unused roles, or use predefined roles",
-			Err:     &LimitError{"iam.rolePermissions.count", maxAllGrants, int64(n - by), int64(n)}}
+			Err:     &LimitError{"iam.rolePermissions.count", maxAllGrants, int64(n - delta), int64(n)}}
 	}
 	c.put(grantCountKey, n)
 	return nil
 }
 
-// isOrphaning reports whether a change was refused because stored tuples use what it
-// removes.
+// isOrphaning reports whether a change failed because it removes a relation from the schema
+// that stored tuples still use.
 func isOrphaning(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Reason == apierr.SchemaOrphansTuples

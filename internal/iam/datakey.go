@@ -11,8 +11,10 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// dataKeyRecord holds the data key, sealed by the master key. It is generated when it is
-// first needed. Replacing the master key seals the same data key again.
+// dataKeyRecord is the stored form of the data key, which encrypts the secrets of access keys
+// and OAuth clients. The data key is generated when it is first needed, and is itself encrypted
+// (sealed) with the master key. A new master key therefore has to re-encrypt only the data key
+// and not every secret.
 type dataKeyRecord struct {
 	ID     string `json:"id"`
 	Sealed []byte `json:"sealed"`
@@ -20,9 +22,10 @@ type dataKeyRecord struct {
 
 const dataKeyContext = "data key"
 
-// decoyID is in place of the IDs in dataKey.decoy. No access key has it.
+// decoyID is the key ID and account ID of dataKey.decoy. No real access key has this ID.
 const decoyID = accessKeyPrefix + "00000000000000000"
 
+// open decrypts the data key.
 func (r *dataKeyRecord) open(master *credential.MasterKey) (*credential.DataKey, error) {
 	raw, err := master.Open(r.Sealed, dataKeyContext)
 	if err != nil {
@@ -39,17 +42,21 @@ func sealDataKey(master *credential.MasterKey, k *credential.DataKey) dataKeyRec
 	return dataKeyRecord{k.ID(), master.Seal(k.Marshal(), dataKeyContext)}
 }
 
-// dataKey is a decoded dataKeyRecord.
+// dataKey is the decrypted data key, with values derived from it.
 type dataKey struct {
 	*credential.DataKey
-	sessions *credential.DataKey // makes session tokens
-	record   []byte
-	decoy    []byte // record of an access key that belongs to no account
+	// sessions is the key that protects the session tokens of ephemeral access keys.
+	sessions *credential.DataKey
+	// record is the stored value that the key was read from.
+	record []byte
+	// decoy is the record of an access key that belongs to no account. Signatures that name
+	// an unknown key are verified against it, so that they take as long as any other.
+	decoy []byte
 }
 
-// dataKey returns the data key at a view, nil = there is none yet. It fails with UNAVAILABLE
-// if this node lacks the master key, because other nodes may have it. A running node whose
-// master key has been replaced keeps the data key that it has opened.
+// dataKey returns the data key at a view, or nil if none has been generated yet. If this node
+// lacks the master key, it fails with UNAVAILABLE, so that the client tries another node. A node
+// that has already decrypted the data key keeps using it after the master key is replaced.
 func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 	record, ok := v.Record(dataKeyKey)
 	if !ok {
@@ -76,7 +83,8 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 		}
 		k.sessions = k.ForCluster(restoredAs(v))
 		decoy := newAccessKey(k.DataKey, decoyID, credential.NewAccessSecret())
-		decoy.AccountID, decoy.CreatedAt = decoyID, v.Time // as long as a real one
+		// Fill in the fields, so that the decoy takes as long to decode as a real record.
+		decoy.AccountID, decoy.CreatedAt = decoyID, v.Time
 		k.decoy = encode(decoy)
 	}
 	s.data.Store(k)
@@ -117,7 +125,8 @@ func (k *dataKey) orNil() *credential.DataKey {
 	return k.DataKey
 }
 
-// needDataKey returns the data key and a consistency token of a view that includes it.
+// needDataKey returns the data key, and a consistency token of a view that includes it. If
+// there is no data key yet, it generates and commits one.
 func (s *Service) needDataKey(ctx context.Context, v *authz.ReservedView) (*dataKey, string, error) {
 	k, err := s.dataKey(v)
 	if err != nil || k != nil {
@@ -137,8 +146,8 @@ func (s *Service) needDataKey(ctx context.Context, v *authz.ReservedView) (*data
 	return k, v.Token, err
 }
 
-// resealDataKey seals the data key with another master key.
-func (c *change) resealDataKey(old, own *credential.MasterKey) error {
+// resealDataKey decrypts the data key with the master key old and encrypts it with next.
+func (c *change) resealDataKey(old, next *credential.MasterKey) error {
 	var r dataKeyRecord
 	found, err := c.load(dataKeyKey, &r)
 	if err != nil || !found {
@@ -148,6 +157,6 @@ func (c *change) resealDataKey(old, own *credential.MasterKey) error {
 	if err != nil {
 		return err
 	}
-	c.put(dataKeyKey, sealDataKey(own, k))
+	c.put(dataKeyKey, sealDataKey(next, k))
 	return nil
 }

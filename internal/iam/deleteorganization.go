@@ -10,9 +10,10 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// DeleteOrganization deletes an organization with everything in it, and the users who belong to
-// no other one. See DeleteFolder. The caller must be an operator. The first organization, whose
-// owners are the operators, cannot be deleted.
+// DeleteOrganization deletes an organization with everything in it, including the users who
+// belong to no other organization. The deletion starts at deleteAfter, in Unix nanoseconds, or
+// in 24 hours if that is 0. The caller must be an operator, that is, an owner of the first
+// organization. The first organization itself cannot be deleted.
 func (s *Service) DeleteOrganization(ctx context.Context, call *Call, id string, deleteAfter int64) (*Operation, error) {
 	if err := checkID("organization_id", id); err != nil {
 		return nil, err
@@ -21,6 +22,7 @@ func (s *Service) DeleteOrganization(ctx context.Context, call *Call, id string,
 		if err := c.mustOperate(); err != nil {
 			return err
 		}
+		// mustOperate has set the operation's resource to the first organization.
 		first := c.op.Resource
 		if id == first.ID {
 			return newError(apierr.FirstOrganization, "the first organization cannot be deleted", "delete its clouds instead")
@@ -33,19 +35,21 @@ func (s *Service) DeleteOrganization(ctx context.Context, call *Call, id string,
 		if o.Status, o.DeleteAfter, err = c.deleteLater(o.resource(), o.Status, deleteAfter); err != nil {
 			return err
 		}
-		c.op.Above = []Resource{first} // where operators find it
+		// List the operation under the first organization, where operators can find it.
+		c.op.Above = []Resource{first}
 		c.put(organizationKey(id), &o)
 		return nil
 	})
 	return s.finish(ctx, op, err, deletion{Resource: Resource{OrganizationKind, id}})
 }
 
-// deleteOrganization deletes an organization without clouds, groups and federations: first its
-// users, then its custom roles.
+// deleteOrganization deletes an organization whose clouds, groups and federations are already
+// gone. It removes the users, then the custom roles, and finally the organization's records.
 func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
 	c := w.c
 	for t := range c.view.Tuples(tuple.Filter{Type: resourceType, ID: r.String(), Relation: userRelation}) {
-		if w.gone[t.Key()] { // deleted with a federation
+		// Skip users that this command has already deleted with their federation.
+		if w.gone[t.Key()] {
 			continue
 		}
 		if w.isFull() {
@@ -56,7 +60,8 @@ func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
 		}
 	}
 	if len(c.write.Updates) > 0 {
-		return false, nil // a role is deleted when nothing refers to it any more
+		// Commit these removals first. A role can be deleted only when no tuple refers to it.
+		return false, nil
 	}
 	if gone, err := w.deleteRoles(r); err != nil || !gone {
 		return false, err
@@ -73,7 +78,8 @@ func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
 	return w.removeResource(r), nil
 }
 
-// deleteMember removes a user from an organization that is being deleted. t lists the user.
+// deleteMember removes a user from an organization that is being deleted, and deletes the user
+// if they belong to no other. The tuple t lists the user in the organization.
 func (w *cascade) deleteMember(t tuple.Tuple) error {
 	c, in := w.c, resourceOf(t.Object.ID)
 	var u User
@@ -81,7 +87,8 @@ func (w *cascade) deleteMember(t tuple.Tuple) error {
 	if err != nil {
 		return err
 	}
-	if u.leave(in.ID); found && len(u.Organizations) > 0 {
+	u.leave(in.ID)
+	if found && len(u.Organizations) > 0 {
 		c.put(userKey(u.ID), &u)
 	} else if err := w.deleteUser(t.Subject.ID); err != nil {
 		return err

@@ -14,19 +14,26 @@ import (
 const (
 	defaultDeleteDelay = 24 * time.Hour
 	maxDeleteDelay     = 365 * 24 * time.Hour
-	maxDeleters        = 16 // operations that can wait for one deletion
+	// maxDeleters limits the number of operations that can wait for one job.
+	maxDeleters = 16
 )
 
-// deletion is a job of several commands: it deletes a folder, cloud or organization with
-// everything in it, or removes references to something that was deleted. With an organization
-// and a user, it removes what the user had there. After each command, any node can continue
-// the job.
+// deletion is a stored job for a deletion that may need several commands. After each command,
+// any node can continue the job. What the job does depends on its Resource and Subject:
+//
+//   - For a folder, cloud, organization or federation, it deletes the resource and its contents.
+//   - For an organization and a user, it removes the user's access in that organization.
+//   - For the kind groupMappingJob, it removes the memberships that a group mapping has created.
+//   - Otherwise, it removes the references to a resource or subject that is already deleted.
 type deletion struct {
-	Resource    Resource `json:"resource"`
-	Subject     Subject  `json:"subject,omitzero"`
-	Operations  []string `json:"operations"` // operations that end with the job
-	DeleteAfter int64    `json:"deleteAfter,omitempty"`
-	Markers     []marker `json:"markers,omitempty"` // of a groupMappingJob
+	Resource Resource `json:"resource"`
+	Subject  Subject  `json:"subject,omitzero"`
+	// Operations holds the IDs of the operations that are done when the job is.
+	Operations []string `json:"operations"`
+	// DeleteAfter is the earliest time at which the job may start, in Unix nanoseconds.
+	DeleteAfter int64 `json:"deleteAfter,omitempty"`
+	// Markers identifies the mapping items whose memberships a groupMappingJob removes.
+	Markers []marker `json:"markers,omitempty"`
 }
 
 func (d *deletion) key() string { return "deletion/" + d.Resource.String() + "/" + d.Subject.String() }
@@ -39,7 +46,7 @@ func (d *deletion) listed() tuple.Tuple {
 	return tuple.Tuple{Object: deletionsObject, Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: d.key()}}
 }
 
-// deletionsObject lists the jobs. See also expiryBucket.
+// deletionsObject is the object whose tuples list all unfinished jobs.
 var deletionsObject = tuple.Object{Type: expiryType, ID: "deletions"}
 
 func (c *change) saveJob(d *deletion) {
@@ -47,31 +54,32 @@ func (c *change) saveJob(d *deletion) {
 	c.add(d.listed())
 }
 
-// deleteLater schedules the deletion of a folder, cloud or organization at a time in Unix
-// nanoseconds, and returns the new status of the resource.
-func (c *change) deleteLater(r Resource, now Status, after int64) (Status, int64, error) {
+// deleteLater schedules the deletion of a folder, cloud or organization that currently has the
+// given status. The time after is in Unix nanoseconds, and 0 selects the default delay. It
+// returns the new status of the resource and the time of the deletion.
+func (c *change) deleteLater(r Resource, status Status, after int64) (Status, int64, error) {
 	c.write.Reserved = true
-	switch at := c.view.Time; {
+	switch now := c.view.Time; {
 	case after == 0:
-		after = at + int64(defaultDeleteDelay)
-	case after > at+int64(maxDeleteDelay):
-		return now, 0, invalid("delete_after", "", "the time is more than a year ahead", "use an earlier time")
+		after = now + int64(defaultDeleteDelay)
+	case after > now+int64(maxDeleteDelay):
+		return status, 0, invalid("delete_after", "", "the time is more than a year ahead", "use an earlier time")
 	}
-	if now == Deleting {
-		return now, 0, beingDeleted(r)
+	if status == Deleting {
+		return status, 0, beingDeleted(r)
 	}
 	d := deletion{Resource: r}
 	if _, err := c.load(d.key(), &d); err != nil {
-		return now, 0, err
+		return status, 0, err
 	}
 	if len(d.Operations) == maxDeleters {
-		return now, 0, newError(apierr.TooManyOperations, "too many operations are waiting for this deletion", "wait until they have finished")
+		return status, 0, newError(apierr.TooManyOperations, "too many operations are waiting for this deletion", "wait until they have finished")
 	}
 	d.Operations, d.DeleteAfter = append(d.Operations, c.op.ID), after
 	c.saveJob(&d)
 	c.op.Resource, c.op.Done, c.op.DeleteAfter = r, false, after
 	if err := c.deletes(r); err != nil {
-		return now, 0, err
+		return status, 0, err
 	}
 	if d.isDue(c.view.Time) {
 		return Deleting, after, nil
@@ -79,30 +87,30 @@ func (c *change) deleteLater(r Resource, now Status, after int64) (Status, int64
 	return PendingDeletion, after, nil
 }
 
-// keepOwnersOutside refuses a deletion that would leave a cloud or organization
-// without an owner because all its direct owners are accounts inside the deleted
-// resource. Deleting an owner's account requires the same owner's role.
+// keepOwnersOutside checks that the cloud or organization above keeps an owner when the resource
+// gone is deleted with all service accounts in it. If one of those accounts is an owner, the
+// caller must be an owner too.
 func (c *change) keepOwnersOutside(above, gone Resource) error {
 	return c.keepOtherOwners(above, gone.String(), func(who Subject) (bool, error) {
-		path, err := pathOf(c.view, Resource{ServiceAccountKind, who.ID}) // a user has no parent, so the path is just the user
+		path, err := pathOf(c.view, Resource{ServiceAccountKind, who.ID})
 		return who.Type == ServiceAccount && slices.Contains(path, gone), err
 	})
 }
 
-// keepOtherOwners refuses a change that takes access from all direct owners of a cloud or
-// organization. isGone selects the owners that lose access; errors call them gone. If there
-// are any, the caller must have the owner's role, too.
+// keepOtherOwners checks that a cloud or organization keeps an owner when the subjects for which
+// isGone returns true lose their access. If one of those subjects is an owner, the caller must be
+// an owner too. The text gone describes the subjects in the error message.
 func (c *change) keepOtherOwners(of Resource, gone string, isGone func(Subject) (bool, error)) error {
 	role := ownerOf(of.Kind)
 	row := roleTuple(role, of, Subject{})
 	losesOwner, others := false, []Subject{}
 	for t := range c.view.Tuples(tuple.Filter{Type: row.Object.Type, ID: row.Object.ID, Relation: row.Relation}) {
 		who := subjectOf(t.Subject)
-		is, err := isGone(who)
+		losesAccess, err := isGone(who)
 		if err != nil {
 			return err
 		}
-		if is {
+		if losesAccess {
 			losesOwner = true
 		} else {
 			others = append(others, who)
@@ -120,9 +128,9 @@ func (c *change) keepOtherOwners(of Resource, gone string, isGone func(Subject) 
 	return nil
 }
 
-// finish runs the deletion of an operation that is not done, if it is due. If that
-// fails or the call's deadline passes, background maintenance completes the job; the
-// operation is returned as it is.
+// finish takes the results of a change that may have scheduled the job d, and runs that job if
+// it is due. It returns the operation in its new state. If the job fails or the call's deadline
+// passes, finish returns op unchanged, and background maintenance completes the job later.
 func (s *Service) finish(ctx context.Context, op *Operation, err error, d deletion) (*Operation, error) {
 	if err != nil || op.Done {
 		return op, err
@@ -183,7 +191,8 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 		if err != nil && len(c.write.Updates) == 0 {
 			return false, err
 		}
-		if more = !gone || err != nil; !more {
+		more = !gone || err != nil
+		if !more {
 			status = EventDone
 			if err := c.end(&d, false); err != nil {
 				return false, err
@@ -232,7 +241,7 @@ func (c *change) markDeleting(r Resource) (marked bool, err error) {
 	return false, nil
 }
 
-// end ends a job and its operations.
+// end deletes a job and marks its operations as done.
 func (c *change) end(d *deletion, canceled bool) error {
 	c.drop(d.key())
 	c.remove(d.listed())
@@ -251,9 +260,13 @@ func (c *change) end(d *deletion, canceled bool) error {
 	return nil
 }
 
-// systemChange starts a change that the system itself makes.
+// systemChange starts a change that the server makes on its own behalf. The change may use the
+// store's memory reserve, so that it also succeeds when the store is full.
 func (s *Service) systemChange(ctx context.Context, v *authz.ReservedView) *change {
-	return &change{ctx: ctx, s: s, call: &Call{}, view: v, caller: &Caller{}, requiredTuples: map[tuple.Key]bool{}, write: authz.ReservedWrite{At: v, Reserved: true}}
+	return &change{
+		ctx: ctx, s: s, call: &Call{}, view: v, caller: &Caller{}, requiredTuples: map[tuple.Key]bool{},
+		write: authz.ReservedWrite{At: v, Reserved: true},
+	}
 }
 
 // maintenance is the name of background maintenance in the audit log.

@@ -10,17 +10,19 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// NamedResource is a resource with its current name, "" = it has none.
+// NamedResource is a resource with its current name, which is empty if it has none.
 type NamedResource struct {
 	Resource
 	Name string
 }
 
-// NamedSubject is a subject with what one organization knows about it.
+// NamedSubject is a subject with the name and email address that one organization knows it by.
 type NamedSubject struct {
 	Subject
 	Name, Email string
-	Parent      NamedResource // folder of an account, federation of a user; zero = none
+	// Parent is the folder of a service account or the federation of a federated user.
+	// It is zero for other subjects.
+	Parent NamedResource
 }
 
 // NamedGrant is a binding with the names of its parts.
@@ -36,7 +38,8 @@ func nameResource(v *authz.ReservedView, r Resource) (NamedResource, error) {
 	return NamedResource{r, name}, err
 }
 
-// nameSubject returns no names if the subject is deleted or does not belong to the organization.
+// nameSubject looks up the name, email address and parent of a subject. It leaves them empty if
+// the subject has been deleted or does not belong to the organization.
 func nameSubject(v *authz.ReservedView, who Subject, organization string) (out NamedSubject, err error) {
 	out.Subject = who
 	switch who.Type {
@@ -51,7 +54,8 @@ func nameSubject(v *authz.ReservedView, who Subject, organization string) (out N
 		}
 	case GroupSubject:
 		var g Group
-		if _, err = load(v, groupKey(who.ID), &g); g.OrganizationID == organization {
+		_, err = load(v, groupKey(who.ID), &g)
+		if g.OrganizationID == organization {
 			out.Name = g.Name
 		}
 	case ServiceAccount:
@@ -119,9 +123,9 @@ func (s *Service) Grants(ctx context.Context, call *Call, on Resource, p Page) (
 	return l.namedGrants(all)
 }
 
-// SearchSubjects lists the users, groups and service accounts of an organization whose name or email
-// address contains query, or whose ID it is. The caller must be allowed to grant roles somewhere in
-// the organization.
+// SearchSubjects searches the users, groups and service accounts of an organization. A subject
+// matches if its name or email address contains query, ignoring case, or if its ID equals query.
+// The caller must be allowed to grant roles somewhere in the organization.
 func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, query string, p Page) ([]NamedSubject, string, error) {
 	if err := checkID("organization_id", organization); err != nil {
 		return nil, "", err
@@ -156,8 +160,8 @@ func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, 
 	return all[from:to], next, nil
 }
 
-// mustGrantIn refuses callers who may grant roles nowhere in an organization. The error is the same
-// if it does not exist.
+// mustGrantIn returns an error unless the caller may grant roles on at least one resource in an
+// organization. The error does not reveal whether the organization exists.
 func (s *Service) mustGrantIn(ctx context.Context, v *authz.ReservedView, caller *Caller, organization string) error {
 	grants, err := membershipOf(v, caller.identities()).grants(ctx, v)
 	if err != nil {

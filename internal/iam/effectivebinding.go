@@ -8,15 +8,18 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// effectiveBinding is a binding that applies to a subject on a resource, and the tuples that
-// prove it: while all of them exist, the binding applies.
+// effectiveBinding is a binding that applies to a subject on a resource, either directly or
+// through a group or an ancestor of the resource.
 type effectiveBinding struct {
 	BindingAt
+	// keys are the tuples that make the binding apply: the parent tuples up to the binding's
+	// resource, the binding itself, and the group membership if there is one.
 	keys []tuple.Key
 }
 
-// membership maps each identity of a subject (itself, its groups, system groups) to
-// the tuple that proves it. nil means that no tuple is needed.
+// membership holds all identities under which a subject can be granted roles: the subject
+// itself, its groups and its system groups. A group maps to the tuple that makes the subject a
+// member. The other identities need no tuple and map to nil.
 type membership map[tuple.Subject]*tuple.Key
 
 // memberships returns all identities of a subject.
@@ -31,8 +34,8 @@ func (s *Service) memberships(v *authz.ReservedView, who Subject) (membership, e
 	return membershipOf(v, append([]tuple.Subject{who.tuple(), allUsers}, implied...)), nil
 }
 
-// membershipOf returns a subject with its system groups, and the groups that contain the
-// subject, which comes first.
+// membershipOf builds the membership of the subject identities[0]. The other identities are the
+// subject's system groups. The ordinary groups are read from v.
 func membershipOf(v *authz.ReservedView, identities []tuple.Subject) membership {
 	m := membership{}
 	for _, t := range identities {
@@ -46,6 +49,8 @@ func membershipOf(v *authz.ReservedView, identities []tuple.Subject) membership 
 	return m
 }
 
+// plain returns the value of tuple.Filter.SubjectRelation that matches exactly the relation of t.
+// An empty relation in a filter would match every relation.
 func plain(t tuple.Subject) string {
 	if t.Relation == "" {
 		return tuple.Plain
@@ -53,8 +58,8 @@ func plain(t tuple.Subject) string {
 	return t.Relation
 }
 
-// effectiveBindings yields the bindings that apply to any identity in m on a path, nearest
-// first.
+// effectiveBindings yields the bindings of m's identities on path[0] and then on each of its
+// ancestors, which are the remaining elements of path.
 func (m membership) effectiveBindings(v *authz.ReservedView, path []Resource) iter.Seq[effectiveBinding] {
 	return func(yield func(effectiveBinding) bool) {
 		var above []tuple.Key
@@ -75,8 +80,8 @@ func (m membership) effectiveBindings(v *authz.ReservedView, path []Resource) it
 	}
 }
 
-// bindingsOn returns the tuples of the bindings that apply on a resource itself, sorted by role
-// and subject.
+// bindingsOn returns the tuples of the bindings that m's identities have directly on a resource,
+// sorted by role and subject. Inherited bindings are not included.
 func (m membership) bindingsOn(v *authz.ReservedView, on Resource) []tuple.Tuple {
 	var out []tuple.Tuple
 	for t := range v.TuplesOf(on.object(), isRole) {

@@ -10,14 +10,20 @@ import (
 
 // EphemeralKeyRequest asks for an ephemeral AWS-compatible key.
 type EphemeralKeyRequest struct {
-	AccountID   string        // another account that the caller may impersonate, "" = the caller
-	SessionName string        // for the logs of services: 1 to 64 letters, digits and _+=,.@-
-	Policy      string        // must be empty
-	Duration    time.Duration // 0 = as long as possible
+	// AccountID is the service account that the key acts as. The caller must be allowed to
+	// impersonate it. If AccountID is empty, the key acts as the caller.
+	AccountID string
+	// SessionName identifies the key in the logs of services. It consists of 1 to 64 letters,
+	// digits and the characters _+=,.@-.
+	SessionName string
+	// Policy must be empty, because session policies are not supported.
+	Policy string
+	// Duration limits the lifetime of the key. Zero selects the longest possible lifetime.
+	Duration time.Duration
 }
 
-// EphemeralKey is an AWS-compatible key that is not stored: the session token contains what
-// its verification needs.
+// EphemeralKey is a short-lived AWS-compatible key. The server does not store it, because the
+// session token contains everything that is needed to verify its signatures.
 type EphemeralKey struct {
 	ID, Secret, SessionToken string
 	ExpiresAt                int64 // Unix seconds
@@ -25,11 +31,12 @@ type EphemeralKey struct {
 
 var sessionNamePattern = regexp.MustCompile(`^[\w+=,.@-]{1,64}$`)
 
-// ephemeralPrefix begins the IDs of ephemeral keys, which have no resource.
+// ephemeralPrefix is the prefix of the IDs of ephemeral keys.
 const ephemeralPrefix = "ajx"
 
-// CreateEphemeralKey creates an ephemeral key. It ends with the caller's token and with
-// everything that ends that token. Any node whose data includes call.Seen accepts the key.
+// CreateEphemeralKey creates an ephemeral key. The key is valid no longer than the caller's
+// token, so revoking that token also revokes the key. A node accepts the key as soon as it has
+// caught up with the consistency token in call.Seen.
 func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r EphemeralKeyRequest) (*EphemeralKey, error) {
 	if r.Policy != "" {
 		return nil, invalid("policy", "", "session policies are not supported", "omit it, and grant the service account only the roles that it needs")
@@ -70,5 +77,5 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 	call.Seen = seen
 	session := &credential.Session{AccessKeyID: credential.NewID(ephemeralPrefix), Name: r.SessionName, Claims: claims}
 	token, secret := data.sessions.SignSession(session)
-	return &EphemeralKey{session.AccessKeyID, secret, token, claims.ExpiresAt}, nil
+	return &EphemeralKey{ID: session.AccessKeyID, Secret: secret, SessionToken: token, ExpiresAt: claims.ExpiresAt}, nil
 }

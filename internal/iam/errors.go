@@ -11,6 +11,7 @@ import (
 // Error is the type of all errors that a Service returns. Package apierr lists their reasons.
 type Error = authz.Error
 
+// invalid returns the error for an invalid value in a request field. fix tells the user what to do.
 func invalid(field, value, message, fix string) *Error {
 	return &Error{Reason: apierr.InvalidField, Field: field, Value: value, Message: message, Fix: fix}
 }
@@ -25,11 +26,12 @@ func newError(reason apierr.Reason, message, fix string) *Error {
 	return &Error{Reason: reason, Message: message, Fix: fix}
 }
 
+// exists returns the error for a name or ID that is already taken.
 func exists(field, value, message string) *Error {
 	return &Error{Reason: apierr.ResourceExists, Field: field, Value: value, Message: message, Fix: "use the existing one or another name"}
 }
 
-// denied names the missing permission and the resource.
+// denied returns the error for a subject that lacks a permission on a resource.
 func denied(who Subject, permission string, on Resource) *Error {
 	name := who.String()
 	if who == (Subject{}) {
@@ -41,18 +43,19 @@ func denied(who Subject, permission string, on Resource) *Error {
 		Metadata: map[string]string{"permission": permission, "resource": on.String(), "subject": name}}
 }
 
+// internalError wraps an unexpected error. Clients see only the message "internal error".
 func internalError(what string, err error) *Error {
 	return &Error{Reason: apierr.Internal, Message: "internal error", Err: fmt.Errorf("%s: %w", what, err)}
 }
 
-// isConflict reports whether something that the change depends on has changed since
-// its view.
+// isConflict reports whether a commit failed because data that the change had read was modified
+// in the meantime. The change can then be retried with a newer view.
 func isConflict(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Reason == apierr.RequirementFailed
 }
 
-// orNotFound returns err if it is not nil, else the error that r does not exist.
+// orNotFound returns err if it is not nil, and otherwise a "not found" error for r.
 func orNotFound(err error, r Resource) error {
 	if err != nil {
 		return err

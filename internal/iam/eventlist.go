@@ -14,23 +14,30 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxEventPage is the size of the records on a page of events, in bytes, unless it has only one.
+// maxEventPage limits the total size of the audit records on one page, in bytes. A single record
+// may exceed it.
 const maxEventPage = 1 << 20
 
 // EventQuery selects events.
 type EventQuery struct {
-	On           Resource  // and everything below it, zero = all
-	Since, Until time.Time // at or after Since, and before Until; zero = no limit
-	SubjectID    string    // of the caller or its impersonator, "" = all
-	NewestFirst  bool
-	Page         Page
+	// On selects the events of a resource and of everything below it. Zero selects all.
+	On Resource
+	// Since and Until select events at or after Since and before Until. A zero time is no limit.
+	Since, Until time.Time
+	// SubjectID, if not empty, selects the events whose caller or impersonator has this ID.
+	SubjectID   string
+	NewestFirst bool
+	Page        Page
 }
 
 // EventPage is a page of events.
 type EventPage struct {
-	Events  []*RecordedEvent // may be empty although more follow
-	Next    string           // token of the next page, "" = there are no more
-	Missing []string         // IDs of members whose refused calls are missing
+	// Events may be empty even if more pages follow.
+	Events []*RecordedEvent
+	// Next is the token of the next page. It is empty on the last page.
+	Next string
+	// Missing lists the cluster members whose records of refused calls could not be included.
+	Missing []string
 }
 
 // RecordedEvent is an event with its record in the audit trail. It contains only what its
@@ -39,16 +46,20 @@ type RecordedEvent struct {
 	Event
 	Record *audit.Record
 
-	PathNames         []string // of the resources in Path, "" = unknown; current ones except the first
+	// PathNames holds the names of the resources in Path. The first is the name at the time of
+	// the event, and the others are current names. An unknown name is empty.
+	PathNames         []string
 	SubjectNames      Names
 	ImpersonatorNames Names
 
 	Bindings []BindingAtDelta
 	Members  []MemberDelta
-	Deleted  []Resource // together with the resource of the event
+	// Deleted lists the resources that were deleted together with the event's resource.
+	Deleted []Resource
 }
 
-// Names are the current names of a subject. Other organizations than its own do not see them.
+// Names holds the current names of a subject and its federation. They are shown only in events
+// of an organization that the subject belongs to.
 type Names struct {
 	Name           string
 	FederationID   string
@@ -61,8 +72,9 @@ type BindingAtDelta struct {
 	BindingAt
 }
 
-// Events returns events of the audit trail on whose resource the caller has the permission
-// listEvents. If the resource no longer exists, its nearest ancestor that does counts.
+// Events returns a page of the audit trail. It includes only events on whose resource the caller
+// has the permission audit-trails.events.list. For a deleted resource, the permission is checked
+// on its nearest ancestor that still exists.
 func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventPage, error) {
 	if q.Page.Size < 0 || q.Page.Size > MaxPage {
 		return nil, badPageSize(q.Page.Size)
@@ -78,10 +90,13 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 	if err := s.prepare(&r); err != nil {
 		return nil, err
 	}
+	// Halve the number of events until the page fits into maxEventPage.
 	for limit := cmp.Or(int(q.Page.Size), DefaultPage); ; limit /= 2 {
 		r.size, r.err = 0, nil
-		page, err := s.readTrail(ctx, audit.Query{Since: q.Since, Until: q.Until, From: q.Page.Token, NewestFirst: q.NewestFirst, Match: r.selects, Limit: limit})
-		if err = cmp.Or(r.err, err); err != nil {
+		page, err := s.readTrail(ctx, audit.Query{
+			Since: q.Since, Until: q.Until, From: q.Page.Token, NewestFirst: q.NewestFirst, Match: r.selects, Limit: limit,
+		})
+		if err := cmp.Or(r.err, err); err != nil {
 			return nil, err
 		}
 		if r.size <= maxEventPage || limit == 1 {
@@ -90,8 +105,8 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 	}
 }
 
-// readTrail reads a page of the audit trail. One call reads at a time: a page can take seconds of
-// CPU, also for callers who may see nothing of it.
+// readTrail reads a page of the audit trail. Only one call reads at a time, because a page can
+// take seconds of CPU time even if the caller may see none of its events.
 func (s *Service) readTrail(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	busy := &Error{Reason: apierr.AuditBusy, Message: "this node is busy reading the audit trail for other callers", Fix: "try again later"}
 	if err := acquire(ctx, s.trailSlot, busy); err != nil {
@@ -110,7 +125,8 @@ func checkMoment(field string, t time.Time) error {
 	return invalid(field, t.Format(time.RFC3339), "the time is out of range", "use a time between 1970 and 2261, or none")
 }
 
-// prepare checks what the caller must be allowed to do at all.
+// prepare sets r.first. If the query names an existing resource, it also checks that the caller
+// may list that resource's events.
 func (s *Service) prepare(r *eventReader) error {
 	var err error
 	if r.first, err = firstOrganization(r.view); err != nil || r.on == (Resource{}) {
@@ -128,16 +144,20 @@ type eventReader struct {
 	view   *authz.ReservedView
 	caller *Caller
 	on     Resource
-	first  Resource // organization
+	// first is the first organization. Events without a path belong to it.
+	first Resource
 
 	subjectID string
 
-	may  map[Resource]bool // results of maySee
-	size int               // of the selected records
-	err  error
+	// may caches the results of maySee.
+	may map[Resource]bool
+	// size is the total size of the records selected so far, in bytes.
+	size int
+	// err is the first error that occurred in selects, which cannot return errors.
+	err error
 }
 
-// selects reports whether a record has an event that the caller wants and may see.
+// selects reports whether a record has an event that matches the query and that the caller may see.
 func (r *eventReader) selects(record *audit.Record) bool {
 	e, err := r.eventIn(record)
 	if err != nil || e == nil || r.on != (Resource{}) && !slices.Contains(e.Path, r.on) && !isDeletion(record, r.on) {
@@ -161,9 +181,9 @@ func (r *eventReader) selects(record *audit.Record) bool {
 	return ok
 }
 
-// eventIn returns the event of a record, nil = it has none. An event of several organizations
-// gets the path of one that the caller wants and may see. Other events without a path belong to
-// the first organization.
+// eventIn decodes the event of a record, or returns nil if there is none. It gives every event
+// a path. An event that several organizations share gets the path of one of them, as chosen by
+// inOwnOrganization. Any other event without a path is assigned to the first organization.
 func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
 	if len(record.Event) == 0 {
 		return nil, nil
@@ -181,8 +201,9 @@ func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
 	return &e, nil
 }
 
-// inOwnOrganization returns an event of several organizations as that of one, nil = the caller
-// wants or may see none of them.
+// inOwnOrganization rewrites an event that several organizations share, so that it names only
+// one that matches the query and whose events the caller may see. It returns nil if there is no
+// such organization.
 func (r *eventReader) inOwnOrganization(e *Event) (*Event, error) {
 	for _, id := range e.Organizations {
 		in := Resource{OrganizationKind, id}
@@ -203,7 +224,7 @@ func (r *eventReader) inOwnOrganization(e *Event) (*Event, error) {
 	return nil, nil
 }
 
-// isDeletion reports whether a change has deleted a resource.
+// isDeletion reports whether the recorded command deleted the resource r.
 func isDeletion(record *audit.Record, r Resource) bool {
 	parent := r.object().String() + "#" + parentRelation + "@"
 	return slices.ContainsFunc(record.Deleted, func(t string) bool { return strings.HasPrefix(t, parent) })
@@ -219,8 +240,9 @@ func sizeOf(record *audit.Record) int {
 	return size
 }
 
-// scopeOf returns the nearest resource on the path of an event that still exists there. Other
-// services choose the IDs of their resources, so a deleted one may exist again elsewhere.
+// scopeOf returns the resource on which the permission to see an event is checked. That is the
+// first resource of the event's path that still exists under the same ancestors. The ancestors
+// matter because the ID of a deleted resource may have been registered again elsewhere.
 func scopeOf(v *authz.ReservedView, path []Resource) (Resource, bool, error) {
 	for i, r := range path {
 		if r.Kind == OrganizationKind {
@@ -255,7 +277,7 @@ func (r *eventReader) maySee(on Resource) (bool, error) {
 	return ok, err
 }
 
-// page translates a page of records.
+// page converts a page of audit records into a page of events.
 func (r *eventReader) page(from *audit.Page) (*EventPage, error) {
 	page := &EventPage{Missing: from.Missing}
 	if !from.End {
@@ -271,6 +293,7 @@ func (r *eventReader) page(from *audit.Page) (*EventPage, error) {
 	return page, nil
 }
 
+// read converts an audit record into an event, with names and the changes that its tuples show.
 func (r *eventReader) read(record *audit.Record) (*RecordedEvent, error) {
 	if record.Kind == audit.Gap {
 		return &RecordedEvent{Record: record, Event: Event{Kind: gapEvent}}, nil
@@ -303,7 +326,8 @@ func (r *eventReader) read(record *audit.Record) (*RecordedEvent, error) {
 	return out, r.addChanges(out)
 }
 
-// subjectNames returns the names of a subject, if it belongs to an organization.
+// subjectNames returns the names of a subject, or empty names if it does not belong to the
+// organization in.
 func subjectNames(v *authz.ReservedView, who Subject, in Resource) (out Names, err error) {
 	if who.Type == ServiceAccount {
 		path, err := pathOf(v, Resource{ServiceAccountKind, who.ID})
@@ -327,30 +351,30 @@ func subjectNames(v *authz.ReservedView, who Subject, in Resource) (out Names, e
 	return out, err
 }
 
-// addChanges adds what the tuples of a command say about bindings, members and deletions.
-// Bindings on other resources are included if the caller may read their events, too.
+// addChanges fills in e.Bindings, e.Members and e.Deleted from the tuples that the command wrote
+// and deleted. A tuple that was both deleted and written has not changed and is skipped.
 func (r *eventReader) addChanges(e *RecordedEvent) error {
-	replaced := map[tuple.Key]bool{}
+	added := map[tuple.Key]bool{}
 	for _, text := range e.Record.Written {
 		t, err := tuple.ParseTuple(text)
 		if err != nil {
 			return internalError("read the event "+e.Record.ID, err)
 		}
-		replaced[t.Key()] = true
+		added[t.Key()] = true
 	}
 	for _, text := range e.Record.Deleted {
 		t, err := tuple.ParseTuple(text)
 		if err != nil {
 			return internalError("read the event "+e.Record.ID, err)
 		}
-		if replaced[t.Key()] {
-			delete(replaced, t.Key())
+		if added[t.Key()] {
+			delete(added, t.Key())
 		} else if err := r.addChange(e, t.Key(), true); err != nil {
 			return err
 		}
 	}
 	for _, text := range e.Record.Written {
-		if t, _ := tuple.ParseTuple(text); replaced[t.Key()] {
+		if t, _ := tuple.ParseTuple(text); added[t.Key()] {
 			if err := r.addChange(e, t.Key(), false); err != nil {
 				return err
 			}
@@ -359,6 +383,8 @@ func (r *eventReader) addChanges(e *RecordedEvent) error {
 	return nil
 }
 
+// addChange adds one written or removed tuple to e. Bindings and members of other resources than
+// the event's own are added only if the caller may also see the events of those resources.
 func (r *eventReader) addChange(e *RecordedEvent, k tuple.Key, removed bool) error {
 	on := resourceOf(k.Object.ID)
 	switch {
@@ -385,6 +411,7 @@ func (r *eventReader) addChange(e *RecordedEvent, k tuple.Key, removed bool) err
 		e.Members = append(e.Members, d)
 		return nil
 	}
-	e.Bindings = append(e.Bindings, BindingAtDelta{removed, BindingAt{on, Binding{roleOf(k.Relation), subjectOf(k.Subject)}}})
+	binding := Binding{RoleID: roleOf(k.Relation), Subject: subjectOf(k.Subject)}
+	e.Bindings = append(e.Bindings, BindingAtDelta{Remove: removed, BindingAt: BindingAt{on, binding}})
 	return nil
 }

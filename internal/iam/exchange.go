@@ -8,14 +8,18 @@ import (
 	"github.com/pemba-authz/pemba/internal/oidc"
 )
 
-// IDTokenError says why an ID token is rejected. Its sender may know the reason only if
-// IsSigned is true.
+// IDTokenError says why an ID token was rejected. The reason may be shown to the sender of the
+// token only if IsSigned is true, that is, if the token's signature is valid.
 type IDTokenError = oidc.Error
 
-// Exchange exchanges an ID token for an IAM token. The audience says whose: "" is a user
-// account, the ID of a federation is one of its users, and the ID of a service account is a
-// workload that is linked to it. No other authentication is needed. A rejected ID token is
-// an *IDTokenError.
+// Exchange exchanges an OpenID Connect ID token for an IAM token. No other authentication is
+// needed. The audience selects whom the IAM token is for:
+//
+//   - An empty audience signs in a user account.
+//   - The ID of a federation signs in a user of that federation.
+//   - The ID of a service account lets a linked workload act as that account.
+//
+// If the ID token is rejected, the error is an *IDTokenError.
 func (s *Service) Exchange(ctx context.Context, call *Call, audience, idToken string) (*Session, error) {
 	call.kind, call.audience = loginEvent, audience
 	if audience == "" {

@@ -12,22 +12,24 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// FederatedCredential lets one workload of a federation act as a service account.
+// FederatedCredential lets one workload, such as a CI job, act as a service account. The workload
+// authenticates with an ID token that a WorkloadFederation accepts.
 type FederatedCredential struct {
 	ID           string `json:"id"`
 	AccountID    string `json:"accountId"`
 	FederationID string `json:"federationId"`
-	Workload     string `json:"workload"`  // "sub" of its ID tokens, exactly
-	CreatedAt    int64  `json:"createdAt"` // Unix nanoseconds
+	// Workload must equal the "sub" claim of the workload's ID tokens.
+	Workload  string `json:"workload"`
+	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
 }
 
 const (
-	// federatedCredentialPrefix begins the IDs of federated credentials, so that
-	// Claims.KeyID shows what a token was made with.
+	// federatedCredentialPrefix is the prefix of the IDs of federated credentials. It shows that a
+	// token's KeyID refers to a federated credential.
 	federatedCredentialPrefix = "ajw"
 
-	// maxFederatedCredentials is the maximum number per account and per federation. A
-	// change of a federation examines all accounts that it is linked to.
+	// maxFederatedCredentials limits the federated credentials of one account and of one
+	// federation. It bounds the work of changing a federation, which checks every linked account.
 	maxFederatedCredentials = 200
 
 	maxWorkload = 1000 // characters
@@ -35,7 +37,7 @@ const (
 
 func (k *FederatedCredential) resource() Resource { return Resource{FederatedCredentialKind, k.ID} }
 
-// listed returns the tuple that adds the credential to those of its federation.
+// listed returns the tuple that adds the credential to its federation's list of credentials.
 func (k *FederatedCredential) listed() tuple.Tuple {
 	return tuple.Tuple{Object: credentialsOf(k.FederationID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: federatedCredentialKey(k.ID)}}
 }
@@ -79,8 +81,8 @@ func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, acc
 	})
 }
 
-// mustShareOrganization refuses an account and a federation of different organizations.
-// Their folders must be active.
+// mustShareOrganization returns an error unless the account and the federation are in the same
+// organization and both their folders are active.
 func (c *change) mustShareOrganization(a *Account, f *WorkloadFederation) error {
 	var organizations [2]string
 	for i, id := range []string{a.FolderID, f.FolderID} {
@@ -101,25 +103,25 @@ func (c *change) mustShareOrganization(a *Account, f *WorkloadFederation) error 
 	return nil
 }
 
-// checkCredentialLimits refuses a credential that exists or for which there is no room. The commit
-// requires that no other credential has been added to the federation.
+// checkCredentialLimits rejects a new credential that duplicates an existing one or would exceed
+// maxFederatedCredentials. The commit fails if the federation's credentials change concurrently.
 func (c *change) checkCredentialLimits(k *FederatedCredential) error {
 	list := credentialsOf(k.FederationID)
 	c.write.Require = append(c.write.Require, c.rowUnmodified(list, holdsRelation))
-	n := 0
+	federationCount := 0
 	for range c.view.Tuples(tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}) {
-		n++
+		federationCount++
 	}
-	of, err := federatedCredentials(c.view, k.AccountID)
+	accountCredentials, err := federatedCredentials(c.view, k.AccountID)
 	if err != nil {
 		return err
 	}
-	for _, other := range of {
+	for _, other := range accountCredentials {
 		if other.FederationID == k.FederationID && other.Workload == k.Workload {
 			return exists("external_subject_id", k.Workload, fmt.Sprintf("the federated credential %s already links this subject to the service account", other.ID))
 		}
 	}
-	if max(n, len(of)) >= maxFederatedCredentials {
+	if max(federationCount, len(accountCredentials)) >= maxFederatedCredentials {
 		return newError(apierr.TooManyCredentials,
 			fmt.Sprintf("a service account and a workload identity federation can each have at most %d federated credentials", maxFederatedCredentials),
 			"delete one, or use another account or another federation with the same issuer")
@@ -188,12 +190,14 @@ func (s *Service) DeleteFederatedCredential(ctx context.Context, call *Call, id 
 			return err
 		}
 		c.op.Resource, c.op.Parent = k.resource(), Resource{ServiceAccountKind, k.AccountID}
-		return c.removeReferences(k.resource(), Subject{}) // with its record
+		// This also deletes the credential's record.
+		return c.removeReferences(k.resource(), Subject{})
 	})
 }
 
-// mustBeFederated refuses a token if its federated credential has been deleted, or if its
-// federation has been deleted, is disabled or has been since the token was issued.
+// mustBeFederated rejects a workload's token if its federated credential or its federation has
+// been deleted. It also rejects the token if the federation is disabled now, or was disabled at
+// any time since the token was issued.
 func (c *Caller) mustBeFederated(v *authz.ReservedView, claims *credential.Claims) error {
 	var k FederatedCredential
 	var f WorkloadFederation
@@ -217,8 +221,9 @@ func (c *Caller) mustBeFederated(v *authz.ReservedView, claims *credential.Claim
 	return nil
 }
 
-// removeFederatedCredential deletes a federated credential: first the bindings on it, then
-// in one command its record and its places in the lists of its account and its federation.
+// removeFederatedCredential deletes a federated credential, and returns false if the command
+// became full first. It begins with the bindings on the credential. The record and the entries
+// in the lists of the account and the federation are then removed together, in one command.
 func (w *cascade) removeFederatedCredential(id string) bool {
 	k := FederatedCredential{ID: id}
 	resource := tuple.Filter{Type: resourceType, ID: k.resource().String()}

@@ -14,39 +14,44 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Federation is a set of users of an organization whom an identity provider
-// authenticates.
+// Federation is a set of users in an organization who sign in through the same external identity
+// provider.
 type Federation struct {
 	ID             string `json:"id"`
 	OrganizationID string `json:"organizationId"`
 	CreatedAt      int64  `json:"createdAt"` // Unix nanoseconds
 	About
-	CreateUsers bool         `json:"createUsers,omitempty"` // at their first login
-	IgnoreCase  bool         `json:"ignoreCase,omitempty"`  // names are compared in lower case; fixed while there are users
-	Provider    Provider     `json:"provider,omitzero"`
-	SAML        SAMLSettings `json:"saml,omitzero"`
-	Deleting    bool         `json:"deleting,omitempty"` // its users cannot authenticate
+	// CreateUsers adds unknown users automatically when they first sign in.
+	CreateUsers bool `json:"createUsers,omitempty"`
+	// IgnoreCase makes user names case-insensitive. It cannot change while there are users.
+	IgnoreCase bool         `json:"ignoreCase,omitempty"`
+	Provider   Provider     `json:"provider,omitzero"`
+	SAML       SAMLSettings `json:"saml,omitzero"`
+	// Deleting is set once the deletion has started. The users can then no longer authenticate.
+	Deleting bool `json:"deleting,omitempty"`
 }
 
-// SAMLSettings are stored for clients of the vendor's API, which require them. Only
-// CookieMaxAge has an effect.
+// SAMLSettings are the SAML fields of a federation in Yandex Cloud's API. They are stored because
+// clients of that API require them, but only CookieMaxAge has an effect.
 type SAMLSettings struct {
-	Issuer              string `json:"issuer,omitempty"`
-	URL                 string `json:"url,omitempty"`
-	Binding             int32  `json:"binding,omitempty"`      // number in the vendor's API
-	CookieMaxAge        int64  `json:"cookieMaxAge,omitempty"` // of logins, nanoseconds, 0 = DefaultLoginAge
-	EncryptedAssertions bool   `json:"encryptedAssertions,omitempty"`
-	ForceAuthentication bool   `json:"forceAuthentication,omitempty"`
+	Issuer string `json:"issuer,omitempty"`
+	URL    string `json:"url,omitempty"`
+	// Binding is the SAML binding, as the numeric value of the API's enum.
+	Binding int32 `json:"binding,omitempty"`
+	// CookieMaxAge is the maximum age of a login in nanoseconds. Zero means DefaultLoginAge.
+	CookieMaxAge        int64 `json:"cookieMaxAge,omitempty"`
+	EncryptedAssertions bool  `json:"encryptedAssertions,omitempty"`
+	ForceAuthentication bool  `json:"forceAuthentication,omitempty"`
 }
 
 func (f *Federation) resource() Resource { return Resource{FederationKind, f.ID} }
 
-// users is the system group of the federation's users.
+// users returns the system group that contains all users of the federation.
 func (f *Federation) users() Subject { return Subject{System, "group:federation:" + f.ID + ":users"} }
 
-// nameID returns the form in which the federation stores a user's name. Characters whose
-// lower-case form has another upper-case form, such as the Kelvin sign, stay as they are:
-// otherwise two names of the identity provider could be one user.
+// nameID returns the form in which the federation stores a user's name. With IgnoreCase, that is
+// lower case, except for characters that do not convert back to themselves. For example, the
+// Kelvin sign is not mapped to 'k', because two different people could otherwise become one user.
 func (f *Federation) nameID(name string) string {
 	if !f.IgnoreCase {
 		return name
@@ -59,8 +64,8 @@ func (f *Federation) nameID(name string) string {
 	}, name)
 }
 
-// federationAt returns a federation at a view, nil if it does not exist. A record that is not
-// JSON is left over from a federation that had no users when federations became resources.
+// federationAt returns a federation, or nil if it does not exist. A record that is not a JSON
+// object counts as missing.
 func federationAt(v *authz.ReservedView, id string) (*Federation, error) {
 	if data, _ := v.Record(federationKey(id)); len(data) == 0 || data[0] != '{' {
 		return nil, nil
@@ -70,14 +75,15 @@ func federationAt(v *authz.ReservedView, id string) (*Federation, error) {
 	return &f, err
 }
 
-// federationRecord reads a federation. The change fails if it has changed when it commits.
+// federationRecord returns a federation, or nil if it does not exist. It makes the commit fail
+// if the federation changes in the meantime.
 func (c *change) federationRecord(id string) (*Federation, error) {
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: federationKey(id)})
 	return federationAt(c.view, id)
 }
 
-// federationOf returns the federation of a user, nil if who has none. The change fails if it
-// has changed when it commits.
+// federationOf returns the federation of a federated user, or nil for any other subject. It makes
+// the commit fail if the federation changes in the meantime.
 func (c *change) federationOf(who Subject) (*Federation, error) {
 	if who.Type != FederatedUser {
 		return nil, nil
@@ -89,7 +95,8 @@ func (c *change) federationOf(who Subject) (*Federation, error) {
 	return c.federationRecord(u.FederationID)
 }
 
-// federation reads a federation for a change. The caller needs a permission on it.
+// federation loads a federation and checks that the caller has the given permission on it. It
+// fails if the federation is being deleted.
 func (c *change) federation(id, permission string) (*Federation, error) {
 	if err := checkID("federation_id", id); err != nil {
 		return nil, err
@@ -110,7 +117,9 @@ func (c *change) federation(id, permission string) (*Federation, error) {
 // FederationUpdate changes the named fields of a federation.
 type FederationUpdate struct {
 	Federation
-	Fields []string // FieldName, FieldDescription, FieldLabels and the following
+	// Fields selects what to change: FieldName, FieldDescription, FieldLabels, or one of the
+	// federation fields declared below.
+	Fields []string
 }
 
 // Fields of a federation, as named in updates.
@@ -124,8 +133,8 @@ const (
 	FieldSAMLSecurity = "security_settings"
 )
 
-// CreateFederation creates a federation in an organization. Its users can sign in after
-// SetProvider.
+// CreateFederation creates a federation in an organization. Its users cannot sign in until
+// SetProvider has configured an identity provider.
 func (s *Service) CreateFederation(ctx context.Context, call *Call, f Federation) (*Operation, error) {
 	if err := checkID("organization_id", f.OrganizationID); err != nil {
 		return nil, err
@@ -189,8 +198,8 @@ func (s *Service) Federations(ctx context.Context, call *Call, organizationID, n
 	return all[from:to], next, nil
 }
 
-// UpdateFederation changes a federation's metadata and settings, but not how its users sign
-// in: see SetProvider.
+// UpdateFederation changes a federation's metadata and settings. To change its identity
+// provider, use SetProvider.
 func (s *Service) UpdateFederation(ctx context.Context, call *Call, u FederationUpdate) (*Operation, error) {
 	if err := u.About.checkUpdate(); err != nil {
 		return nil, err
@@ -245,7 +254,8 @@ func (s *SAMLSettings) update(u *SAMLSettings, fields []string) {
 	}
 }
 
-// mustHaveNoUsers refuses to change how names are compared while there are names.
+// mustHaveNoUsers returns an error if a federation has users. It guards changes of IgnoreCase,
+// after which the stored user names would no longer match.
 func (c *change) mustHaveNoUsers(f *Federation) error {
 	c.write.Require = append(c.write.Require, c.rowUnmodified(f.resource().object(), userRelation))
 	for range usersOf(c.view, f) {
@@ -254,9 +264,9 @@ func (c *change) mustHaveNoUsers(f *Federation) error {
 	return nil
 }
 
-// DeleteFederation deletes a federation and its users with everything that refers to them.
-// Its users can no longer authenticate when the call returns, even if the operation is not
-// done. An organization or cloud whose last owner is one of them is a reason to refuse.
+// DeleteFederation deletes a federation and its users, with everything that refers to them. The
+// users can no longer authenticate when the call returns, even if the operation is not done yet.
+// The call fails if it would leave the organization or one of its clouds without an owner.
 func (s *Service) DeleteFederation(ctx context.Context, call *Call, id string) (*Operation, error) {
 	gone := Federation{ID: id}
 	op, err := s.change(ctx, call, "DeleteFederation", "Delete federation", func(c *change) error {

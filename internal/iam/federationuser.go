@@ -8,18 +8,20 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// MaxFederationUsers is the maximum number of users in one call.
+// MaxFederationUsers is the maximum number of users that one call can add or change.
 const MaxFederationUsers = 1000
 
-// Users that one command adds, and those that it removes, suspends or reactivates.
+// Batch sizes of changeUsers. One command adds up to usersAdded users, or deletes, suspends or
+// reactivates up to usersChanged users.
 const (
 	usersAdded   = 300
 	usersChanged = 40
 )
 
-// changeUsers changes many users of a federation. One command cannot hold all of them, so
-// the change is not atomic; repeating it completes it. Each command has an operation, and
-// the last one, which is returned, names everything that was changed.
+// changeUsers applies do to the user names or IDs in all, in batches of the given size. Each batch
+// is a separate command with its own operation, so the call is not atomic. After a failure, the
+// client can repeat the call to complete it. changeUsers returns the operation of the last batch,
+// which lists the users of all batches.
 func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description, permission, federationID string, all []string, size int,
 	do func(c *change, f *Federation, batch []string) error) (op *Operation, err error) {
 	if len(all) == 0 || len(all) > MaxFederationUsers {
@@ -28,11 +30,14 @@ func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description
 	n := 0
 	call.kind = kind
 	for batch := range slices.Chunk(all, size) {
-		part, before := *call, op
-		if n++; call.Idempotency != "" && n > 1 {
-			part.Idempotency = fmt.Sprintf("%s\x00%d", call.Idempotency, n)
+		batchCall := *call
+		before := op
+		n++
+		// Each batch needs its own idempotency key.
+		if call.Idempotency != "" && n > 1 {
+			batchCall.Idempotency = fmt.Sprintf("%s\x00%d", call.Idempotency, n)
 		}
-		if op, err = s.change(ctx, &part, kind, description, func(c *change) error {
+		op, err = s.change(ctx, &batchCall, kind, description, func(c *change) error {
 			f, err := c.federation(federationID, permission)
 			if err != nil {
 				return err
@@ -43,16 +48,17 @@ func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description
 				c.reportedUsers = len(before.Users) + len(before.SubjectIDs)
 			}
 			return do(c, f, batch)
-		}); err != nil {
+		})
+		if err != nil {
 			return nil, err
 		}
-		call.Seen = part.Seen
+		call.Seen = batchCall.Seen
 	}
 	return op, nil
 }
 
-// AddFederationUsers adds users with these names to a federation. Users who exist already
-// stay as they are, and the operation names them, too.
+// AddFederationUsers adds users with the given names to a federation. Users who already exist
+// are left unchanged, but the operation lists them too.
 func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federationID string, names []string) (*Operation, error) {
 	for i, name := range names {
 		u := User{Type: FederatedUser, Login: name, FederationID: "any"}
@@ -60,7 +66,8 @@ func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federation
 			return nil, at(fmt.Sprintf("name_ids[%d]", i), err)
 		}
 	}
-	return s.changeUsers(ctx, call, "AddFederatedUserAccounts", "Add users to federation", "organization-manager.federations.addUserAccounts", federationID, names, usersAdded,
+	const permission = "organization-manager.federations.addUserAccounts"
+	return s.changeUsers(ctx, call, "AddFederatedUserAccounts", "Add users to federation", permission, federationID, names, usersAdded,
 		func(c *change, f *Federation, batch []string) error {
 			if _, err := c.activeOrganization(f.OrganizationID); err != nil {
 				return err
@@ -89,7 +96,7 @@ func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federation
 		})
 }
 
-// federatedUser returns the user of a federation with a name, nil if there is none.
+// federatedUser returns the federation's user with the given name, or nil if there is none.
 func (c *change) federatedUser(f *Federation, name string) (*User, error) {
 	u := User{Type: FederatedUser, FederationID: f.ID}
 	id, found := c.view.Record(nameKey(u.loginScope(), userKind, f.nameID(name)))
@@ -144,14 +151,18 @@ func (s *Service) FederationUsers(ctx context.Context, call *Call, id, name stri
 		for who := range usersOf(l.view, f) {
 			ids = append(ids, who.ID)
 		}
-	} else if id, found := l.view.Record(nameKey((&User{Type: FederatedUser, FederationID: id}).loginScope(), userKind, f.nameID(name))); found {
-		ids = []string{string(id)}
+	} else {
+		scope := (&User{Type: FederatedUser, FederationID: id}).loginScope()
+		if userID, found := l.view.Record(nameKey(scope, userKind, f.nameID(name))); found {
+			ids = []string{string(userID)}
+		}
 	}
 	return l.users(ids)
 }
 
-// usersWithIDs returns the users of a federation among ids, without duplicates. The operation
-// names them, and the IDs of all others.
+// usersWithIDs loads the federation's users with the given IDs, skipping duplicates. It adds
+// their IDs to the operation's SubjectIDs. IDs that are not users of the federation go to
+// MissingIDs.
 func (c *change) usersWithIDs(f *Federation, ids []string) ([]*User, error) {
 	var out []*User
 	for _, id := range ids {
@@ -175,7 +186,8 @@ func (c *change) usersWithIDs(f *Federation, ids []string) ([]*User, error) {
 
 // DeleteFederationUsers deletes users of a federation with everything that refers to them.
 func (s *Service) DeleteFederationUsers(ctx context.Context, call *Call, federationID string, ids []string) (*Operation, error) {
-	return s.changeUsers(ctx, call, "DeleteFederatedUserAccounts", "Delete users of federation", "organization-manager.federations.deleteUserAccounts", federationID, ids, usersChanged,
+	const permission = "organization-manager.federations.deleteUserAccounts"
+	return s.changeUsers(ctx, call, "DeleteFederatedUserAccounts", "Delete users of federation", permission, federationID, ids, usersChanged,
 		func(c *change, f *Federation, batch []string) error {
 			users, err := c.usersWithIDs(f, batch)
 			if err != nil {
@@ -195,10 +207,11 @@ func (s *Service) DeleteFederationUsers(ctx context.Context, call *Call, federat
 		})
 }
 
-// SuspendFederationUsers stops users of a federation from authenticating until
-// ReactivateFederationUsers. reason is for the operation.
+// SuspendFederationUsers stops users of a federation from authenticating until they are
+// reactivated. The reason is recorded in the operation.
 func (s *Service) SuspendFederationUsers(ctx context.Context, call *Call, federationID string, ids []string, reason string) (*Operation, error) {
-	return s.changeUsers(ctx, call, "SuspendFederatedUserAccounts", "Suspend users of federation", "organization-manager.federations.suspendUserAccounts", federationID, ids, usersChanged,
+	const permission = "organization-manager.federations.suspendUserAccounts"
+	return s.changeUsers(ctx, call, "SuspendFederatedUserAccounts", "Suspend users of federation", permission, federationID, ids, usersChanged,
 		func(c *change, f *Federation, batch []string) error {
 			users, err := c.usersWithIDs(f, batch)
 			if err != nil {
@@ -218,7 +231,8 @@ func (s *Service) SuspendFederationUsers(ctx context.Context, call *Call, federa
 // ReactivateFederationUsers reverses SuspendFederationUsers. The users regain all their
 // access, so the caller must be allowed to act as each of them.
 func (s *Service) ReactivateFederationUsers(ctx context.Context, call *Call, federationID string, ids []string) (*Operation, error) {
-	return s.changeUsers(ctx, call, "ReactivateFederatedUserAccounts", "Reactivate users of federation", "organization-manager.federations.reactivateUserAccounts", federationID, ids, usersChanged,
+	const permission = "organization-manager.federations.reactivateUserAccounts"
+	return s.changeUsers(ctx, call, "ReactivateFederatedUserAccounts", "Reactivate users of federation", permission, federationID, ids, usersChanged,
 		func(c *change, f *Federation, batch []string) error {
 			users, err := c.usersWithIDs(f, batch)
 			if err != nil {
@@ -238,8 +252,9 @@ func isOneOf(users []*User) func(*User) bool {
 	return func(u *User) bool { return slices.ContainsFunc(users, func(o *User) bool { return o.ID == u.ID }) }
 }
 
-// mayRemoveUsers refuses to take access from users if the organization or one of its clouds
-// would have no other owner. Where one of them is an owner, the caller must be one, too.
+// mayRemoveUsers returns an error unless the caller may take all access from the users for whom
+// isGone returns true. If one of them owns the organization or one of its clouds, the caller must
+// own that resource too, and another owner must remain.
 func (c *change) mayRemoveUsers(organizationID string, isGone func(*User) bool) error {
 	for _, r := range withClouds(c.view, Resource{OrganizationKind, organizationID}) {
 		if err := c.keepOtherOwners(r, "these users", func(who Subject) (bool, error) {
@@ -253,8 +268,9 @@ func (c *change) mayRemoveUsers(organizationID string, isGone func(*User) bool) 
 	return nil
 }
 
-// deleteUser deletes a user with everything that refers to them. What does not fit into the
-// command is left to a job: without the user's record it grants nothing.
+// deleteUser deletes a user and everything that refers to them. References that do not fit into
+// the command are left to a job. They grant nothing in the meantime, because the user's record
+// is already gone.
 func (w *cascade) deleteUser(id string) error {
 	c := w.c
 	var u User
@@ -278,9 +294,9 @@ func (c *change) dropUser(u *User) {
 	}
 }
 
-// joinFederation refuses a new user of a federation that does not exist or belongs to
-// another organization. Its users would otherwise receive everything that the other
-// organization granted to the federation.
+// joinFederation checks that a new user's federation exists and belongs to the given organization,
+// and normalizes the user's login. Without this check, one organization could add users to the
+// federation of another, and they would get all roles that are granted to that federation.
 func (c *change) joinFederation(u *User, organizationID string) error {
 	f, err := c.federationRecord(u.FederationID)
 	switch {

@@ -7,8 +7,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// Status is the lifecycle state of a folder or cloud. Nothing can be created in one
-// that is not Active.
+// Status is the lifecycle state of a folder, cloud or organization. New resources can be created
+// in it only while it is Active.
 type Status string
 
 const (
@@ -33,7 +33,8 @@ func (f *Folder) resource() Resource { return Resource{FolderKind, f.ID} }
 type FolderUpdate struct {
 	ID string
 	About
-	Fields []string // FieldName, FieldDescription, FieldLabels
+	// Fields selects what to change: FieldName, FieldDescription or FieldLabels.
+	Fields []string
 }
 
 // CreateFolder creates a folder in a cloud.
@@ -63,7 +64,7 @@ func (s *Service) CreateFolder(ctx context.Context, call *Call, cloudID string, 
 	})
 }
 
-// folder reads a folder for a change. The caller needs a permission on it.
+// folder loads a folder and checks that the caller has the given permission on it.
 func (c *change) folder(id, permission string) (*Folder, error) {
 	if err := checkID("folder_id", id); err != nil {
 		return nil, err
@@ -137,10 +138,10 @@ func (s *Service) UpdateFolder(ctx context.Context, call *Call, u FolderUpdate) 
 	})
 }
 
-// DeleteFolder deletes a folder with everything in it after deleteAfter, in Unix
-// nanoseconds: 0 means in 24 hours, a time in the past means immediately. Until then
-// the folder is PendingDeletion and CancelOperation restores it. The operation is
-// done when everything is deleted. That takes several commands, so it is not atomic.
+// DeleteFolder deletes a folder with everything in it at the time deleteAfter, in Unix
+// nanoseconds. Zero means in 24 hours, and a time in the past means immediately. Until then, the
+// folder has the status PendingDeletion, and CancelOperation can restore it. The deletion takes
+// several commands and is not atomic. The operation is done when everything has been deleted.
 func (s *Service) DeleteFolder(ctx context.Context, call *Call, id string, deleteAfter int64) (*Operation, error) {
 	op, err := s.change(ctx, call, "DeleteFolder", "Delete folder", func(c *change) error {
 		f, err := c.folder(id, "resource-manager.folders.delete")

@@ -7,8 +7,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// mustBeSubject refuses a subject that does not exist or does not belong to the
-// resource's organization, and requires that this is still true at commit.
+// mustBeSubject returns an error unless who exists and belongs to the organization of the
+// resource whose bindings are being changed. It caches the result for each subject.
 func (b *bindings) mustBeSubject(who Subject) error {
 	err, known := b.subjects[who]
 	if !known {
@@ -18,8 +18,8 @@ func (b *bindings) mustBeSubject(who Subject) error {
 	return err
 }
 
-// mustBelongTo refuses a subject that does not belong to an organization. The commit
-// requires the records that prove it to be unchanged.
+// mustBelongTo returns an error unless who belongs to an organization. It makes the commit fail
+// if the subject's record changes in the meantime, within the limits of loadOptional.
 func (c *change) mustBelongTo(who Subject, organization string) error {
 	ok, err := c.belongsTo(who, organization)
 	if err != nil || ok {
@@ -29,10 +29,11 @@ func (c *change) mustBelongTo(who Subject, organization string) error {
 		Message: fmt.Sprintf("there is no %s in organization %s", who, organization), Fix: "check the ID; subjects of other organizations cannot get roles here"}
 }
 
-// maxRequirements is the number of requirements above which a change omits the optional
-// ones (see loadOptional). A command allows 1,000.
+// maxRequirements is the number of commit requirements at which a change stops adding optional
+// ones. It leaves room below the 1,000 requirements that a command may have.
 const maxRequirements = 800
 
+// belongsTo reports whether a subject exists and belongs to an organization.
 func (c *change) belongsTo(who Subject, organization string) (bool, error) {
 	switch who.Type {
 	case ServiceAccount:
@@ -56,10 +57,12 @@ func (c *change) belongsTo(who Subject, organization string) (bool, error) {
 	return false, nil
 }
 
-// loadOptional is like load, but omits the requirement if the change already has
-// many. Use it only for records of subjects whose IDs are never reused: if one is
-// deleted before the commit, the new tuple grants nothing and is removed later. Do
-// not use it for users, who may leave one organization and stay in another.
+// loadOptional reads a record. Like change.load, it makes the commit fail if the record changes,
+// but only while the change has fewer than maxRequirements requirements.
+//
+// Use it only for service accounts and groups. If one of them is deleted before the commit, its
+// ID is never reused, so a new tuple that names it grants nothing. Do not use it for users, who
+// can leave an organization and still exist.
 func (c *change) loadOptional(key string, out any) (bool, error) {
 	if len(c.write.Require) < maxRequirements {
 		return c.load(key, out)
@@ -70,11 +73,12 @@ func (c *change) loadOptional(key string, out any) (bool, error) {
 // hasSystemGroup reports whether a public or system group can be used in an
 // organization.
 func (c *change) hasSystemGroup(who Subject, organization string) (bool, error) {
-	of, id, ok := who.systemGroup()
+	scope, id, ok := who.systemGroup()
 	switch {
-	case !ok: // public
+	case !ok:
+		// Public groups, such as allUsers, can be used everywhere.
 		return true, nil
-	case of == "organization":
+	case scope == "organization":
 		return id == organization, nil
 	}
 	f, err := c.federationRecord(id)

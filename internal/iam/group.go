@@ -24,7 +24,8 @@ func (g *Group) resource() Resource { return Resource{GroupKind, g.ID} }
 type GroupUpdate struct {
 	ID string
 	About
-	Fields []string // FieldName, FieldDescription, FieldLabels
+	// Fields selects what to change: FieldName, FieldDescription or FieldLabels.
+	Fields []string
 }
 
 // CreateGroup creates a group in an organization. Names of groups may contain
@@ -65,7 +66,7 @@ func checkGroupName(name string) error {
 	return invalid("name", name, "invalid group name", "use 1 to 63 letters, digits, '-', '_' and '.', beginning with a letter and ending with a letter or digit")
 }
 
-// group reads a group for a change. The caller needs a permission on it.
+// group loads a group and checks that the caller has the given permission on it.
 func (c *change) group(id, permission string) (*Group, error) {
 	if err := checkID("group_id", id); err != nil {
 		return nil, err
@@ -141,8 +142,8 @@ func (s *Service) UpdateGroup(ctx context.Context, call *Call, u GroupUpdate) (*
 	})
 }
 
-// DeleteGroup deletes a group with its memberships and bindings. If the group has an
-// owner's role, the caller must have the same role.
+// DeleteGroup deletes a group with its memberships and bindings. If the group owns a cloud or an
+// organization, the caller must own it too.
 func (s *Service) DeleteGroup(ctx context.Context, call *Call, id string) (*Operation, error) {
 	op, err := s.change(ctx, call, "DeleteGroup", "Delete group", func(c *change) error {
 		g, err := c.group(id, "organization-manager.groups.delete")
@@ -152,8 +153,7 @@ func (s *Service) DeleteGroup(ctx context.Context, call *Call, id string) (*Oper
 		c.release(Resource{OrganizationKind, g.OrganizationID}, GroupKind, g.Name)
 		c.drop(groupKey(id))
 		c.op.Resource = g.resource()
-		// Members must not change until the commit: a deleted group must not grant
-		// anything.
+		// Fail if a member is added concurrently. That member would be left in the deleted group.
 		c.write.Require = append(c.write.Require, c.rowUnmodified(g.members(), memberRelation))
 		return c.removeReferences(g.resource(), g.subject())
 	})
@@ -161,7 +161,7 @@ func (s *Service) DeleteGroup(ctx context.Context, call *Call, id string) (*Oper
 	return s.finish(ctx, op, err, deletion{Resource: g.resource(), Subject: g.subject()})
 }
 
-// deleteGroup deletes a group as a part of its organization.
+// deleteGroup deletes a group of an organization that is being deleted.
 func (w *cascade) deleteGroup(r Resource) (gone bool, err error) {
 	c, g := w.c, Group{ID: r.ID}
 	if found, err := c.load(groupKey(r.ID), &g); err != nil {
@@ -179,10 +179,12 @@ func (g *Group) subject() Subject { return Subject{GroupSubject, g.ID} }
 // maxGroupBindings is the maximum number of bindings that mayGrantAllRolesOf examines.
 const maxGroupBindings = 1_000
 
-// mayGrantAllRolesOf refuses callers that could not grant everything that a group or a
-// service account holds: for adding members to the group, and for acting as the account.
+// mayGrantAllRolesOf returns an error unless the caller could grant every role that who holds.
+// Adding a member to a group and acting as a service account both pass on those roles, so they
+// must not let the caller bypass the restrictions of mayGrant.
 func (c *change) mayGrantAllRolesOf(who Subject) error {
-	roles := map[string]*Role{} // by ID; nil = nothing to check
+	// roles caches the results of restrictedRole by role ID.
+	roles := map[string]*Role{}
 	n := 0
 	for t := range c.view.Tuples(grantedTo(who)) {
 		if !isRole(t.Relation) {
@@ -200,7 +202,8 @@ func (c *change) mayGrantAllRolesOf(who Subject) error {
 		if role == nil {
 			continue
 		}
-		if n++; n > maxGroupBindings {
+		n++
+		if n > maxGroupBindings {
 			return newError(apierr.TooManyBindingsToCompare,
 				fmt.Sprintf("%s has more than %d access bindings, which is too many to check whether you have the same permissions", who, maxGroupBindings),
 				"distribute them over several groups or accounts")

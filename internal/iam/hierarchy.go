@@ -8,7 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxLevels is the maximum depth of resources below an organization.
+// maxLevels is the maximum number of levels in the resource tree, including the organization.
 const maxLevels = 16
 
 // parentOf returns the parent of a resource.
@@ -28,7 +28,8 @@ func pathOf(v *authz.ReservedView, r Resource) ([]Resource, error) {
 		if len(path) == maxLevels {
 			return nil, internalError("find the path of a resource", fmt.Errorf("more than %d levels above %s", maxLevels, path[0]))
 		}
-		path, r = append(path, up), up
+		path = append(path, up)
+		r = up
 	}
 }
 
@@ -46,7 +47,7 @@ func organizationAbove(v *authz.ReservedView, r Resource) (Resource, bool, error
 	return Resource{}, false, nil
 }
 
-// children returns the direct children of r of a kind, newest first.
+// children returns the IDs of the direct children of r that have the given kind, newest first.
 func children(v *authz.ReservedView, r Resource, kind string) []string {
 	to := r.subject()
 	var ids []string
@@ -58,8 +59,8 @@ func children(v *authz.ReservedView, r Resource, kind string) []string {
 	return ids
 }
 
-// activeOrganization reads the organization in which a change creates something. It must be
-// active now and at commit.
+// activeOrganization loads an organization and returns an error if it is being deleted or is
+// scheduled for deletion. It makes the commit fail if the organization changes in the meantime.
 func (c *change) activeOrganization(id string) (*Organization, error) {
 	var o Organization
 	found, err := c.load(organizationKey(id), &o)
@@ -72,7 +73,8 @@ func (c *change) activeOrganization(id string) (*Organization, error) {
 	return &o, nil
 }
 
-// activeCloud is like activeOrganization, for a cloud and its organization.
+// activeCloud loads a cloud and requires that the cloud and its organization are active, both
+// now and at commit.
 func (c *change) activeCloud(id string) (*Cloud, error) {
 	var cloud Cloud
 	found, err := c.load(cloudKey(id), &cloud)
@@ -86,7 +88,8 @@ func (c *change) activeCloud(id string) (*Cloud, error) {
 	return &cloud, err
 }
 
-// activeFolder is like activeCloud, for a folder and its cloud.
+// activeFolder loads a folder and requires that the folder, its cloud and its organization are
+// active, both now and at commit.
 func (c *change) activeFolder(id string) (*Folder, error) {
 	var f Folder
 	found, err := c.load(folderKey(id), &f)
@@ -100,9 +103,8 @@ func (c *change) activeFolder(id string) (*Folder, error) {
 	return &f, err
 }
 
-// mustBeActive refuses to create anything in a resource that does not exist or has
-// an ancestor that is not active, and requires the same at commit. It returns the
-// resource and its ancestors, the resource first.
+// mustBeActive requires that a resource exists and that neither it nor an ancestor is being
+// deleted, both now and at commit. It returns the resource followed by its ancestors.
 func (c *change) mustBeActive(in Resource) ([]Resource, error) {
 	path, err := pathOf(c.view, in)
 	if err != nil {
@@ -129,7 +131,8 @@ func (c *change) mustBeActive(in Resource) ([]Resource, error) {
 	return path, nil
 }
 
-// rowUnmodified requires that the tuples of an object and relation are unchanged.
+// rowUnmodified returns the commit requirement that no tuple with this object and relation has
+// been added or removed.
 func (c *change) rowUnmodified(o tuple.Object, relation string) authz.Requirement {
 	return authz.Requirement{Kind: authz.RowUnmodified, Key: tuple.Key{Object: o, Relation: relation}}
 }

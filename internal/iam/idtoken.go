@@ -13,13 +13,14 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// usedIDTokens lists the ID tokens of one person that have started a login and have not expired.
-// The person is identified by issuer and subject, because several federations may accept a token.
+// usedIDTokens lists the unexpired ID tokens with which one person has signed in, so that no
+// token can be used twice. There is one list per issuer and "sub" claim, not per user, because
+// several federations may accept the same token.
 type usedIDTokens struct {
-	Tokens []usedIDToken `json:"tokens"` // by expiry
+	Tokens []usedIDToken `json:"tokens"` // sorted by expiry
 
-	// Tokens that expire at or before Floor count as used, Unix seconds. It is the expiry of the
-	// last token that was removed from a full list.
+	// Floor is the expiry, in Unix seconds, of the last token that was dropped because the list
+	// was full. All tokens that expire at or before Floor count as used.
 	Floor int64 `json:"floor,omitempty"`
 }
 
@@ -37,7 +38,8 @@ const (
 	usedIDTokenLag = time.Hour
 )
 
-// useIDToken refuses an ID token that has started a login, and otherwise records that it does now.
+// useIDToken records that an ID token has been used to sign in. It returns an error if the token
+// was used before.
 func (c *change) useIDToken(issuer string, claims *oidc.Claims) error {
 	person := sha256.Sum256([]byte(issuer + "\x00" + claims.Subject))
 	key := usedIDTokenRecords + hex.EncodeToString(person[:])
@@ -50,19 +52,22 @@ func (c *change) useIDToken(issuer string, claims *oidc.Claims) error {
 		return &IDTokenError{IsSigned: true, Err: errors.New("it has already started a login; sign in again")}
 	}
 	now := time.Unix(0, c.view.Time)
-	used.Tokens = append(slices.DeleteFunc(used.Tokens, func(t usedIDToken) bool { return t.ExpiresAt < now.Add(-usedIDTokenLag).Unix() }), token)
+	used.Tokens = slices.DeleteFunc(used.Tokens, func(t usedIDToken) bool { return t.ExpiresAt < now.Add(-usedIDTokenLag).Unix() })
+	used.Tokens = append(used.Tokens, token)
 	slices.SortStableFunc(used.Tokens, func(a, b usedIDToken) int { return cmp.Compare(a.ExpiresAt, b.ExpiresAt) })
 	if len(used.Tokens) > maxUsedIDTokens {
 		used.Floor, used.Tokens = used.Tokens[0].ExpiresAt, used.Tokens[1:]
 	}
 	c.put(key, &used)
-	const century = 100 * 365 * 24 * 3600 // later times would overflow
+	// Keep the record until its last token has expired. The cap avoids overflowing a Duration.
+	const century = 100 * 365 * 24 * 3600
 	seconds := min(used.Tokens[len(used.Tokens)-1].ExpiresAt-now.Unix(), century)
 	c.reschedule(key, time.Duration(seconds)*time.Second+usedIDTokenLag)
 	return nil
 }
 
-// reschedule is like expire, but cancels earlier schedules of the record.
+// reschedule schedules a record for deletion after life, and cancels any other scheduled
+// deletion of that record.
 func (c *change) reschedule(key string, life time.Duration) {
 	for t := range c.view.Tuples(tuple.Filter{Type: expiryType, SubjectType: recordType, SubjectID: key, SubjectRelation: tuple.Plain}) {
 		if t.Object != expiryBucket(c.view.Time+int64(life)) {

@@ -12,7 +12,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// Key is an authorized key of a service account. Only its public half is stored.
+// Key is an authorized key, an RSA key with which a service account signs its requests for IAM
+// tokens. Only the public half is stored.
 type Key struct {
 	ID          string `json:"id"`
 	AccountID   string `json:"accountId"`
@@ -21,7 +22,8 @@ type Key struct {
 	Bits        int    `json:"bits"` // 2048 to 4096
 	PublicPEM   string `json:"publicPem"`
 
-	LastUsedAt int64 `json:"-"` // Unix nanoseconds, 0 = never; see lastuse.go
+	// LastUsedAt is the time of the last use in Unix nanoseconds, or 0 if the key was never used.
+	LastUsedAt int64 `json:"-"`
 
 	// Token is a consistency token of a view that includes a newly created key. It
 	// is not stored.
@@ -30,7 +32,8 @@ type Key struct {
 
 func (k *Key) resource() Resource { return Resource{KeyKind, k.ID} }
 
-// ownAccount returns account, or the caller's own account if that is "".
+// ownAccount validates and returns the given account ID. If the ID is empty, it returns the ID
+// of the caller, which must then be a service account.
 func (c *Caller) ownAccount(account string) (string, error) {
 	if account != "" {
 		return account, checkID("service_account_id", account)
@@ -41,10 +44,11 @@ func (c *Caller) ownAccount(account string) (string, error) {
 	return c.Subject.ID, nil
 }
 
-// CreateKey generates an RSA key of 2048 (0 = 2048) or 4096 bits for an account (""
-// = the caller's own). It returns the private half as PEM and does not store it, so
-// a call that repeats an idempotency key fails. A node generates one key at a time;
-// a call fails if it cannot start before its deadline.
+// CreateKey generates an authorized key for a service account. An empty accountID means the
+// caller's own account. The size must be 2048 or 4096 bits, and 0 selects 2048.
+//
+// The private key is returned as PEM but not stored, so a call that repeats an idempotency key
+// fails. A node generates one key at a time. The call fails if its deadline passes while it waits.
 func (s *Service) CreateKey(ctx context.Context, call *Call, accountID, description string, bits int) (k *Key, privatePEM string, err error) {
 	bits = cmp.Or(bits, 2048)
 	if bits != 2048 && bits != 4096 {
@@ -72,11 +76,12 @@ func (s *Service) CreateKey(ctx context.Context, call *Call, accountID, descript
 
 func keyAlreadyCreated(id string) *Error {
 	return &Error{Reason: apierr.KeyMadeBefore, Value: id, Metadata: map[string]string{"key_id": id},
-		Message: fmt.Sprintf("this call already created key %s, and its secret cannot be returned again", id), Fix: "delete this key and repeat the call with a new idempotency key"}
+		Message: fmt.Sprintf("this call already created key %s, and its secret cannot be returned again", id),
+		Fix:     "delete this key and repeat the call with a new idempotency key"}
 }
 
-// mayCreateKey checks the caller's permission before the key is generated, which
-// takes seconds.
+// mayCreateKey checks in advance that the caller may create the key. Generating a key takes
+// seconds, which must not be spent on a call that will be refused.
 func (s *Service) mayCreateKey(ctx context.Context, call *Call, accountID string) error {
 	c, err := s.begin(ctx, call)
 	if err != nil {
@@ -93,8 +98,9 @@ func (s *Service) mayCreateKey(ctx context.Context, call *Call, accountID string
 	return err
 }
 
-// keyAccount reads an account ("" = the caller's own) for which a key is to be created. The
-// caller needs a permission on it and must be allowed to act as it.
+// keyAccount loads the service account for which a key is to be created. An empty accountID
+// means the caller's own account. The caller needs the given permission on the account and must
+// be allowed to act as it.
 func (c *change) keyAccount(accountID, permission string) (*Account, error) {
 	accountID, err := c.caller.ownAccount(accountID)
 	if err != nil {
@@ -111,7 +117,8 @@ func (c *change) keyAccount(accountID, permission string) (*Account, error) {
 	return a, err
 }
 
-// acquire takes a place in a semaphore. It returns busy if the deadline passes first.
+// acquire waits for a slot in a semaphore. It returns the error busy if the deadline of ctx
+// passes first.
 func acquire(ctx context.Context, semaphore chan struct{}, busy *Error) error {
 	select {
 	case semaphore <- struct{}{}:
@@ -124,7 +131,7 @@ func acquire(ctx context.Context, semaphore chan struct{}, busy *Error) error {
 	}
 }
 
-// generateKey generates a key. One call runs at a time.
+// generateKey generates an RSA key pair. Concurrent calls run one after another.
 func (s *Service) generateKey(ctx context.Context, bits int) (private, public string, err error) {
 	busy := &Error{Reason: apierr.KeyMakerBusy, Message: "this node is busy creating other keys",
 		Fix: "try again, or create the key yourself and send the public key"}
@@ -139,8 +146,8 @@ func (s *Service) generateKey(ctx context.Context, bits int) (private, public st
 	return private, public, nil
 }
 
-// AddKey adds an authorized key to an account ("" = the caller's own). The caller
-// keeps the private half.
+// AddKey adds an existing public key to a service account as an authorized key. An empty
+// accountID means the caller's own account.
 func (s *Service) AddKey(ctx context.Context, call *Call, accountID, description, publicPEM string) (*Key, error) {
 	if err := checkDescription(description); err != nil {
 		return nil, err
@@ -172,12 +179,12 @@ func (s *Service) addKey(ctx context.Context, call *Call, accountID string, key 
 	return op.Key, nil
 }
 
-// key reads a key that is to be changed, by a caller who has a permission on it.
+// key loads an authorized key and checks that the caller has the given permission on it.
 func (c *change) key(id, permission string) (*Key, error) {
 	return changedKey(c, "key_id", Resource{KeyKind, id}, permission, keyAt)
 }
 
-// keyAt reads an authorized key, nil = there is none.
+// keyAt returns an authorized key, or nil if it does not exist.
 func keyAt(v *authz.ReservedView, id string) (*Key, error) {
 	var k Key
 	if found, err := load(v, keyKey(id), &k); err != nil || !found {
@@ -188,18 +195,18 @@ func keyAt(v *authz.ReservedView, id string) (*Key, error) {
 	return &k, err
 }
 
-// Key returns an authorized key. An account may see its own.
+// Key returns an authorized key. A service account needs no permission to get its own keys.
 func (s *Service) Key(ctx context.Context, call *Call, id string) (*Key, error) {
 	return ownedKey(ctx, s, call, "key_id", Resource{KeyKind, id}, keyAt)
 }
 
-// Keys lists the authorized keys of an account ("" = the caller's own), newest
-// first. Accounts may list their own keys.
+// Keys lists the authorized keys of a service account, newest first. An empty accountID means
+// the caller's own account. An account needs no permission to list its own keys.
 func (s *Service) Keys(ctx context.Context, call *Call, accountID string, p Page) ([]*Key, string, error) {
 	return ownedKeys(ctx, s, call, accountID, KeyKind, "iam.keys.list", p, keyAt)
 }
 
-// UpdateKey changes a key's description, if fields names it.
+// UpdateKey sets the description of an authorized key if fields contains FieldDescription.
 func (s *Service) UpdateKey(ctx context.Context, call *Call, id, description string, fields []string) (*Operation, error) {
 	if err := checkDescription(description); err != nil {
 		return nil, err

@@ -13,28 +13,32 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// keyringRecord holds the keys that sign IAM tokens. Their private halves are
-// sealed, so logs, snapshots and backups do not reveal them.
+// keyringRecord is the stored form of the keys that sign IAM tokens. The private keys are sealed,
+// that is, encrypted with the master key, so that logs, snapshots and backups do not reveal them.
 type keyringRecord struct {
 	Current string      `json:"current"` // ID of the key that signs new tokens
 	Keys    []sealedKey `json:"keys"`
 }
 
+// sealedKey is one signing key of a keyringRecord.
 type sealedKey struct {
 	ID        string `json:"id"`
 	Public    []byte `json:"public"`
 	Sealed    []byte `json:"sealed"`
 	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
-	RetiredAt int64  `json:"retiredAt,omitempty"`
+	// RetiredAt is when a newer key replaced this one, in Unix nanoseconds, or 0.
+	RetiredAt int64 `json:"retiredAt,omitempty"`
 }
 
-// keyring is a decoded keyringRecord. Public halves verify tokens; only signing
-// needs the master key.
+// keyring is a decoded keyringRecord. A node can verify tokens without the master key, but needs
+// it to sign them.
 type keyring struct {
-	record  []byte
-	keys    map[string]ed25519.PublicKey
-	current *credential.SigningKey // nil = this node cannot unseal it
-	locked  *Error                 // why it cannot; nil = it can
+	record []byte
+	keys   map[string]ed25519.PublicKey
+	// current is the key that signs new tokens. If this node cannot decrypt it, current is nil
+	// and locked says why.
+	current *credential.SigningKey
+	locked  *Error
 }
 
 func (k *keyring) public(id string) (ed25519.PublicKey, bool) {
@@ -42,7 +46,7 @@ func (k *keyring) public(id string) (ed25519.PublicKey, bool) {
 	return key, ok
 }
 
-// signer returns the current signing key, or why this node cannot unseal it.
+// signer returns the current signing key, or an error if this node cannot decrypt it.
 func (k *keyring) signer() (*credential.SigningKey, error) {
 	if k.locked != nil {
 		return nil, k.locked
@@ -92,10 +96,9 @@ func (s *Service) keyring(v *authz.ReservedView) (*keyring, error) {
 	return k, nil
 }
 
-// open unseals the current signing key, or takes it from before if that has unsealed
-// the same key: a node whose master key has been replaced continues to sign until
-// the next rotation. The ID is derived from the public half, so equal IDs mean equal
-// keys.
+// open decrypts the current signing key k. If the previous keyring, before, already holds that
+// key, open reuses it. This lets a node whose master key has been replaced continue to sign until
+// the next rotation. Comparing IDs is enough, because an ID is derived from the public key.
 func (s *Service) open(k *sealedKey, before *keyring) (*credential.SigningKey, *Error) {
 	if before != nil && before.current != nil && before.current.ID == k.ID {
 		return before.current, nil
@@ -121,18 +124,18 @@ func (s *Service) open(k *sealedKey, before *keyring) (*credential.SigningKey, *
 
 // masterOf returns the configured master key with this fingerprint.
 func (s *Service) masterOf(fingerprint string) (*credential.MasterKey, *Error) {
-	has := []string{}
+	configured := []string{}
 	for _, k := range []*credential.MasterKey{s.config.Master, s.config.Old} {
 		switch {
 		case k == nil:
 		case k.Fingerprint() == fingerprint:
 			return k, nil
 		default:
-			has = append(has, k.Fingerprint())
+			configured = append(configured, k.Fingerprint())
 		}
 	}
 	return nil, &Error{Reason: apierr.OtherMasterKey,
-		Message: fmt.Sprintf("the IAM secrets are encrypted with master key %s, but this node has %s", fingerprint, strings.Join(has, " and ")),
+		Message: fmt.Sprintf("the IAM secrets are encrypted with master key %s, but this node has %s", fingerprint, strings.Join(configured, " and ")),
 		Fix:     "start it with the master key of the other nodes or, after a restore, of the time of the backup"}
 }
 

@@ -9,17 +9,22 @@ import (
 )
 
 const (
-	lastUsePeriod = time.Minute // between writes
-	lastUseWait   = time.Second // for a write, also when the node stops
-	maxLastUses   = 200         // written in one command
+	// lastUsePeriod is the interval at which a node writes the collected times.
+	lastUsePeriod = time.Minute
+	// lastUseWait is the timeout for writing them, which also applies during shutdown.
+	lastUseWait = time.Second
+	// maxLastUses is the maximum number of times that one command writes.
+	maxLastUses = 200
 )
 
-// lastUses collects when credentials were used. Every node writes what it has seen once a
-// minute, and only the first use of a credential in an hour, so a time that is read later
-// is less than an hour old. A node that crashes loses the uses of its last minute.
+// lastUses collects the times at which credentials were used. Each node writes its collected
+// times once a minute, so a crash loses the uses of the last minute. To save writes, only the
+// first use of a credential in each hour is stored. A stored time can therefore be up to an hour
+// earlier than the actual last use.
 type lastUses struct {
-	mu    sync.Mutex
-	times map[string]int64 // by ID of the credential, Unix nanoseconds; guarded by mu
+	mu sync.Mutex
+	// times maps a credential's ID to its time of use in Unix nanoseconds. It is guarded by mu.
+	times map[string]int64
 }
 
 // record records that a credential was used at a time.
@@ -34,8 +39,8 @@ func (u *lastUses) record(id string, ns int64) {
 	}
 }
 
-// noteCaller records that the API key of a caller was used. It costs a comparison, except
-// once an hour.
+// noteCaller records that a caller's API key or access key was used. It takes the lock only once
+// an hour for each cached caller, so it is cheap enough to call for every request.
 func (u *lastUses) noteCaller(c *Caller, ns int64) {
 	if last := c.usedAt.Load(); isLaterHour(last, ns) && c.usedAt.CompareAndSwap(last, ns) {
 		u.record(c.KeyID, ns)
@@ -57,15 +62,16 @@ func (u *lastUses) take(n int) map[string]int64 {
 	return out
 }
 
+// isLaterHour reports whether ns is in a later clock hour than last. Both are Unix nanoseconds.
 func isLaterHour(last, ns int64) bool { return ns/int64(time.Hour) > last/int64(time.Hour) }
 
-// lastUse returns when a credential was last used, 0 = never.
+// lastUse returns when a credential was last used, in Unix nanoseconds, or 0 if it never was.
 func lastUse(v *authz.ReservedView, id string) (ns int64, err error) {
 	_, err = load(v, lastUseKey(id), &ns)
 	return ns, err
 }
 
-// writeLastUses writes the collected times. What fails is tried again next time.
+// writeLastUses stores the collected times. Times that cannot be written are kept for the next call.
 func (s *Service) writeLastUses(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, lastUseWait)
 	defer cancel()

@@ -16,30 +16,44 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Login is what a user gets for an ID token: a refresh token, and IAM tokens for it. It is never
-// extended: only a new sign-in shows that the identity provider still accepts the user.
+// Login is the stored state of one sign-in. A user gets a login in exchange for an ID token, and
+// can then use its refresh token to get IAM tokens. A login is never extended, because only a new
+// sign-in shows that the identity provider still accepts the user.
 type Login struct {
-	ID           string `json:"id"`
-	UserID       string `json:"userId"`
-	FederationID string `json:"federationId,omitempty"` // "" = user account
-	Issuer       string `json:"issuer"`                 // that authenticated the user
-	ClientID     string `json:"clientId"`               // of the application, at the issuer
-	Restricted   int    `json:"restricted,omitempty"`   // Provider.Restricted at the beginning
-	Restored     string `json:"restored,omitempty"`     // restoredAs at the beginning
-	UserAgent    string `json:"userAgent,omitempty"`
-	CreatedAt    int64  `json:"createdAt"` // Unix nanoseconds
-	ExpiresAt    int64  `json:"expiresAt"` // Unix nanoseconds; the stored value is an upper bound, see end
-	Hash         []byte `json:"hash"`      // of the refresh token; nil = a login of the console
+	ID     string `json:"id"`
+	UserID string `json:"userId"`
+	// FederationID is the user's federation. It is empty for a user account.
+	FederationID string `json:"federationId,omitempty"`
+	// Issuer is the identity provider that authenticated the user.
+	Issuer string `json:"issuer"`
+	// ClientID is the OAuth client that the user signed in with.
+	ClientID string `json:"clientId"`
+	// Restricted is the value that Provider.Restricted had at sign-in. The login ends when
+	// that value changes.
+	Restricted int `json:"restricted,omitempty"`
+	// Restored is the result of restoredAs at sign-in. The login is not valid in a cluster
+	// that was restored from a backup afterwards.
+	Restored  string `json:"restored,omitempty"`
+	UserAgent string `json:"userAgent,omitempty"`
+	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
+	// ExpiresAt is the latest time at which the login ends, in Unix nanoseconds. Changes of
+	// the provider can end it earlier. The method end returns the actual time.
+	ExpiresAt int64 `json:"expiresAt"`
+	// Hash is the hash of the refresh token. It is nil for a login to the web console.
+	Hash []byte `json:"hash"`
 
-	// RevokedIn has the IDs of the organizations in which the login is no longer valid. It stays
-	// valid in the user's others. See revokeLogin.
+	// RevokedIn lists the IDs of the organizations in which the login has been revoked. The
+	// login stays valid in the user's other organizations.
 	RevokedIn []string `json:"revokedIn,omitempty"`
 
-	LastUsedAt int64 `json:"-"` // Unix nanoseconds, 0 = never; see lastuse.go
+	// LastUsedAt is the time of the last use in Unix nanoseconds, or 0 if none is recorded.
+	LastUsedAt int64 `json:"-"`
 }
 
 const (
-	maxLogins    = 20  // of a user, and as many in the console
+	// maxLogins limits the logins of one user. Logins to the web console are counted
+	// separately, with the same limit.
+	maxLogins    = 20
 	maxUserAgent = 256 // bytes
 )
 
@@ -57,7 +71,7 @@ func (l *Login) listed() tuple.Tuple {
 	return tuple.Tuple{Object: loginsOf(l.UserID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: loginKey(l.ID)}}
 }
 
-// isConsole reports whether the login is of the web console, and so has no refresh token.
+// isConsole reports whether this is a login to the web console, which has no refresh token.
 func (l *Login) isConsole() bool { return l.Hash == nil }
 
 // subject returns the user.
@@ -82,7 +96,8 @@ func loginsAt(v *authz.ReservedView, userID string) ([]*Login, error) {
 		var err error
 		if l.ExpiresAt, err = l.end(v); err != nil {
 			return nil, err
-		} else if l.ExpiresAt <= v.Time {
+		}
+		if l.ExpiresAt <= v.Time {
 			continue
 		}
 		if l.LastUsedAt, err = lastUse(v, l.ID); err != nil {
@@ -94,8 +109,8 @@ func loginsAt(v *authz.ReservedView, userID string) ([]*Login, error) {
 	return out, nil
 }
 
-// dropEndedLogins deletes the logins of a user that are not among current. Otherwise they would
-// stay until their stored expiry, without counting toward maxLogins.
+// dropEndedLogins deletes up to maxLogins stored logins of a user that are not in current. Logins
+// that ended early do not count toward the limit, so they could otherwise pile up until they expire.
 func (c *change) dropEndedLogins(userID string, current []*Login) {
 	o, n := loginsOf(userID), 0
 	for t := range c.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
@@ -116,15 +131,18 @@ func (c *change) dropLogin(l *Login) {
 	}
 }
 
-// Session is what a user can continue with.
+// Session holds the tokens that a successful sign-in or refresh returns.
 type Session struct {
-	Token        string // IAM token
-	ExpiresAt    int64  // of Token, Unix seconds
-	RefreshToken string // of a new login, else ""
+	// Token is the IAM token.
+	Token string
+	// ExpiresAt is the expiry of Token in Unix seconds.
+	ExpiresAt int64
+	// RefreshToken is set only if the call has started a new login that can be refreshed.
+	RefreshToken string
 }
 
-// login exchanges an ID token for a session of the user whom it names. federationID is ""
-// for user accounts.
+// login verifies an ID token, starts a login for the user that it names, and returns the tokens
+// of that login. For user accounts, federationID is empty.
 func (s *Service) login(ctx context.Context, call *Call, federationID, idToken string) (session *Session, err error) {
 	defer func() { s.credentials.count(TokenCreated, ofIDToken, "", "", err) }()
 	for range maxAttempts {
@@ -146,7 +164,9 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		if err != nil {
 			return nil, err
 		}
-		c := s.systemChange(ctx, v) // may use the memory reserve: people must sign in to delete data
+		// A system change may use the memory reserve. When the store is full, people must still be
+		// able to sign in and delete data.
+		c := s.systemChange(ctx, v)
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(federationID)})
 		claims.TrustEmail = p.TrustEmail
 		l, refreshToken, err := c.login(call, federationID, &p, claims)
@@ -160,7 +180,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		if err != nil {
 			return nil, err
 		}
-		// The view must have the login and perhaps the user.
+		// Read a view that includes the new login, and the user if this sign-in created them.
 		if v, err = s.view(ctx, authz.Consistency{Mode: authz.AtLeast, Token: token}); err != nil {
 			return nil, err
 		}
@@ -186,17 +206,20 @@ func (s *Service) verifyIDToken(ctx context.Context, call *Call, p *Provider, id
 	return claims, cmp.Or(claims.CheckClient(p.ClientIDs), err)
 }
 
-// unverified makes an error of an issuer one of the ID token: its sender must not learn why
-// this server cannot reach an address.
+// unverified wraps an error from contacting the issuer in an *IDTokenError that is not marked as
+// signed, which hides the reason from the sender. Otherwise anonymous callers could use the errors
+// to explore this server's network. An *IDTokenError or *Error is returned unchanged.
 func unverified(err error) error {
-	if e, own := (*IDTokenError)(nil), (*Error)(nil); errors.As(err, &e) || errors.As(err, &own) {
+	var tokenErr *IDTokenError
+	var iamErr *Error
+	if errors.As(err, &tokenErr) || errors.As(err, &iamErr) {
 		return err
 	}
 	return &IDTokenError{Err: err}
 }
 
-// rejected makes an error about the subject an error of the ID token: its signature is valid,
-// so the sender may know the reason.
+// rejected converts a "not found" or "unauthenticated" error about an ID token's subject into an
+// *IDTokenError. The token's signature has been verified, so the sender may learn the reason.
 func rejected(err error) error {
 	var e *Error
 	if errors.As(err, &e) && (e.Code() == apierr.CodeNotFound || e.Code() == apierr.CodeUnauthenticated) {
@@ -205,7 +228,9 @@ func rejected(err error) error {
 	return err
 }
 
-// login adds a login of the user whom verified claims name.
+// login collects the writes for a new login of the user that the verified claims name. It returns
+// the login and its refresh token, which is empty for the web console. If the user has too many
+// logins, the oldest ones are deleted.
 func (c *change) login(call *Call, federationID string, p *Provider, claims *oidc.Claims) (*Login, string, error) {
 	if err := c.useIDToken(p.Issuer, claims); err != nil {
 		return nil, "", err
@@ -226,7 +251,8 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	}
 	now, age := c.view.Time, p.maxLoginAge()
 	l := &Login{
-		ID: credential.NewID(loginPrefix), UserID: u.ID, FederationID: federationID, Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, Restored: restoredAs(c.view),
+		ID: credential.NewID(loginPrefix), UserID: u.ID, FederationID: federationID,
+		Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, Restored: restoredAs(c.view),
 		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now,
 	}
 	var token string
@@ -254,29 +280,31 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	return l, token, c.setLoginEvent(call, l)
 }
 
-// completeClaims reads UserInfo if the ID token lacks a claim that the sign-in uses. If that fails,
-// the sign-in continues only if it can do without the claim.
+// completeClaims fetches claims from the issuer's UserInfo endpoint if the ID token lacks the
+// user's name, groups or email address and the sign-in would use them. If the endpoint cannot be
+// read, the sign-in continues only if the missing claims are optional.
 func (c *change) completeClaims(accessToken, federationID string, p *Provider, m *GroupMapping, claims *oidc.Claims) error {
 	f, err := federationAt(c.view, federationID)
 	if err != nil || accessToken == "" {
 		return err
 	}
-	_, nameless := p.nameIn(claims)
+	_, nameErr := p.nameIn(claims)
 	needsGroups := len(m.activeItems()) > 0 && claims.Lacks(p.groupsClaim())
-	required := nameless != nil || needsGroups
+	required := nameErr != nil || needsGroups
 	wanted := needsGroups || claims.Lacks(p.nameClaim()) || f != nil && f.CreateUsers && claims.Lacks("email")
 	if !wanted {
 		return nil
 	}
 	err = c.s.config.Issuers.AddUserInfo(c.ctx, p.Issuer, claims, accessToken)
-	if refused := (*IDTokenError)(nil); err == nil || !required && !errors.As(err, &refused) {
+	var refused *IDTokenError
+	if err == nil || !required && !errors.As(err, &refused) {
 		return nil
 	}
 	return unverified(err)
 }
 
-// userOf returns the user whom verified claims name. Where the federation says so, it creates
-// one who does not exist.
+// userOf returns the user that the verified claims name. If there is no such user and the
+// federation has CreateUsers set, it creates the user.
 func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (*User, error) {
 	name, err := p.nameIn(claims)
 	if err != nil {
@@ -314,7 +342,7 @@ func unknownUser(name string) *Error {
 	return &Error{Reason: apierr.UserNotFound, Value: name, Message: fmt.Sprintf("there is no user %q", name), Fix: "have an administrator add you"}
 }
 
-// usableUser returns a user who may authenticate.
+// usableUser loads a user and returns an error if the user is suspended or does not exist.
 func (c *change) usableUser(id string) (*User, error) {
 	var u User
 	if found, err := c.load(userKey(id), &u); err != nil || !found {
@@ -325,8 +353,8 @@ func (c *change) usableUser(id string) (*User, error) {
 	return &u, err
 }
 
-// shortText returns the beginning of a text that a client has sent, without what cannot be
-// printed.
+// shortText makes a client's text safe to store. It truncates the text to maxBytes and drops
+// invalid UTF-8. If unprintable characters remain, it returns "".
 func shortText(text string, maxBytes int) string {
 	text = strings.ToValidUTF8(text[:min(len(text), maxBytes)], "")
 	if !isText(text, maxBytes) {
@@ -352,8 +380,8 @@ func loginEnded() *Error {
 	return newError(apierr.LoginEnded, "the login has ended", "sign in again")
 }
 
-// mustHaveLogin refuses a caller whose login has ended, also because the identity provider
-// has changed since.
+// mustHaveLogin rejects a caller whose login has expired, was revoked, or has ended because the
+// identity provider's settings changed. It also limits the caller's validity to that of the login.
 func (c *Caller) mustHaveLogin(v *authz.ReservedView, id string) error {
 	var l Login
 	found, err := load(v, loginKey(id), &l)
@@ -368,7 +396,9 @@ func (c *Caller) mustHaveLogin(v *authz.ReservedView, id string) error {
 		c.until = end
 	}
 	c.ExpiresAt, c.revokedIn = min(c.ExpiresAt, end/1e9), l.RevokedIn
-	if c.Subject.Type == ServiceAccount { // impersonated, and so of no use outside the account's organization
+	// A service account has a login only if a user impersonates it. Such a token ends when the
+	// login is revoked in the account's organization.
+	if c.Subject.Type == ServiceAccount {
 		if revoked, err := c.isRevokedOn(v, Resource{ServiceAccountKind, c.Subject.ID}); err != nil || revoked {
 			return orElse(err, loginEnded())
 		}
@@ -379,7 +409,8 @@ func (c *Caller) mustHaveLogin(v *authz.ReservedView, id string) error {
 	return nil
 }
 
-// Refresh exchanges a refresh token for an IAM token, which ends with the login.
+// Refresh exchanges a refresh token for an IAM token. The IAM token is valid no longer than the
+// login that the refresh token belongs to.
 func (s *Service) Refresh(ctx context.Context, call *Call, token string) (session *Session, err error) {
 	defer func() { s.credentials.count(TokenCreated, ofRefreshToken, "", "", err) }()
 	call.kind = loginEvent
@@ -396,7 +427,9 @@ func (s *Service) Refresh(ctx context.Context, call *Call, token string) (sessio
 	if err != nil || !found || subtle.ConstantTimeCompare(credential.HashRefreshToken(token), l.Hash) == 0 || l.ExpiresAt <= v.Time {
 		return nil, orElse(err, invalidRefreshToken())
 	}
-	if l.ExpiresAt, err = l.end(v); err != nil || l.ExpiresAt/1e9 <= v.Time/1e9 { // tokens last whole seconds
+	l.ExpiresAt, err = l.end(v)
+	// Compare whole seconds, because that is the precision of a token's expiry.
+	if err != nil || l.ExpiresAt/1e9 <= v.Time/1e9 {
 		return nil, orElse(err, loginEnded())
 	}
 	return s.session(v, call, &l)

@@ -19,17 +19,18 @@ const (
 
 func (p *Provider) maxLoginAge() time.Duration { return cmp.Or(p.MaxLoginAge, DefaultLoginAge) }
 
-// endOldLogins must accompany a change of the maximum age at the time now. Logins that have ended
-// by then must not return if the age is raised.
+// endOldLogins must be called when the maximum login age changes. It permanently ends the logins
+// that are already older than the previous maximum, from. Otherwise raising the maximum would
+// make them valid again. The time now is in Unix nanoseconds.
 func (p *Provider) endOldLogins(from, to time.Duration, now int64) {
 	if from != to {
 		p.LoginsSince = max(p.LoginsSince, now-int64(cmp.Or(from, DefaultLoginAge)))
 	}
 }
 
-// end returns when the login ends, in Unix nanoseconds. The current maximum age applies also to
-// logins that began with a higher one. The result is 0 if
-// the ID token of the login might no longer be accepted.
+// end returns when the login ends, in Unix nanoseconds. The provider's current maximum age applies
+// even if it was higher at sign-in. The result is 0 if the login has already been invalidated by
+// a change of the provider or by a restore from a backup.
 func (l *Login) end(v *authz.ReservedView) (int64, error) {
 	p, err := providerAt(v, l.FederationID)
 	if err != nil || p.Issuer != l.Issuer || p.Restricted != l.Restricted || l.CreatedAt <= p.LoginsSince || l.Restored != restoredAs(v) {

@@ -9,9 +9,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// Logins lists the logins of a user ("" = the caller), oldest first. For other users, the
-// caller needs the permission iam.refreshTokens.list on one of the user's organizations, and sees
-// the logins that are valid there. Operators see all.
+// Logins lists the logins of a user, oldest first. An empty userID means the caller. To list the
+// logins of another user, the caller needs the permission iam.refreshTokens.list on one of that
+// user's organizations, and sees only the logins that are valid there. Operators see all logins.
 func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page) ([]*Login, string, error) {
 	l, err := s.list(ctx, call, p, "logins "+userID)
 	if err != nil {
@@ -39,19 +39,24 @@ func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page)
 	return all[from:to], next, nil
 }
 
-// LoginFilter selects logins of one user: one by its ID or its refresh token, or all with
-// the other fields.
+// LoginFilter selects logins of one user. If ID or RefreshToken is set, it selects that single
+// login. Otherwise it selects all logins that match the remaining fields.
 type LoginFilter struct {
 	ID           string
 	RefreshToken string
-	UserID       string // "" = the caller
-	ClientID     string // "" = all
-	UserAgent    string // "" = all
+	// UserID is the user whose logins are selected. If it is empty, the caller is meant.
+	UserID string
+	// ClientID and UserAgent narrow the selection if they are not empty.
+	ClientID  string
+	UserAgent string
 }
 
-// RevokeLogins ends logins with their refresh tokens and IAM tokens. The operation names them.
-// The user, operators and callers with the refresh token end them everywhere. Others end them in
-// those of the user's organizations on which they have the permission iam.refreshTokens.revoke.
+// RevokeLogins ends the selected logins, which invalidates their refresh tokens and IAM tokens.
+// The operation lists their IDs.
+//
+// If the caller is the user, an operator or the holder of the refresh token, the logins end
+// everywhere. Otherwise they end only in the user's organizations on which the caller has the
+// permission iam.refreshTokens.revoke.
 func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (*Operation, error) {
 	return s.change(ctx, call, "RevokeRefreshToken", "Revoke refresh tokens", func(c *change) error {
 		userID, selected, err := c.selectLogins(&f)
@@ -63,12 +68,14 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 			return err
 		}
 		scope := loginScope{everywhere: true, organizations: u.Organizations}
-		if hasToken := f.ID == "" && f.RefreshToken != ""; userID != c.caller.Subject.ID && !hasToken {
+		hasToken := f.ID == "" && f.RefreshToken != ""
+		if userID != c.caller.Subject.ID && !hasToken {
 			if scope, err = c.loginScope("iam.refreshTokens.revoke", &u); err != nil {
 				return err
 			}
 		}
-		if selected = slices.DeleteFunc(selected, scope.excludes); len(selected) == 0 && f.ID != "" {
+		selected = slices.DeleteFunc(selected, scope.excludes)
+		if len(selected) == 0 && f.ID != "" {
 			return noLogin()
 		}
 		if len(scope.organizations) == 1 {
@@ -93,7 +100,8 @@ func noLogin() *Error {
 // selectLogins returns the selected logins and their user.
 func (c *change) selectLogins(f *LoginFilter) (userID string, selected []*Login, err error) {
 	if f.ID == "" && f.RefreshToken == "" {
-		if userID = f.UserID; userID == "" {
+		userID = f.UserID
+		if userID == "" {
 			userID = c.caller.Subject.ID
 		}
 		all, err := loginsAt(c.view, userID)

@@ -15,10 +15,12 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A mapped membership is an ordinary member tuple, plus a marker for each item of the mapping that
-// gives it. The membership is removed with its last marker. One that was added by hand has none.
+// A group mapping adds a user to a group with an ordinary member tuple. It also stores a marker
+// for each mapping item that gave the user this membership. When the last marker is removed, so is
+// the membership. A membership that an administrator has added by hand has no markers.
 
-// marker identifies an item of a mapping: GROUP/HASH, with a hash of the external group.
+// marker identifies an item of a group mapping. It has the form GROUP/HASH, where GROUP is the
+// group's ID and HASH is a hash of the external group's name.
 type marker string
 
 func (item GroupMappingItem) marker() marker {
@@ -51,7 +53,7 @@ func markersAt(v *authz.ReservedView, userID string) []marker {
 	return all
 }
 
-// groupsOf returns the IDs of the groups of markers.
+// groupsOf returns the set of group IDs that the markers refer to.
 func groupsOf(markers []marker) map[string]bool {
 	ids := map[string]bool{}
 	for _, m := range markers {
@@ -60,11 +62,13 @@ func groupsOf(markers []marker) map[string]bool {
 	return ids
 }
 
-// maxMarkerRequirements is the number of requirements above which a change omits those that tell a
-// mapped membership from one that is added by hand at the same time. It then counts as mapped.
+// maxMarkerRequirements is the number of commit requirements at which a change stops guarding
+// against a race between a sign-in and an administrator who add the same membership. If that race
+// then happens, the membership counts as created by the mapping.
 const maxMarkerRequirements = 400
 
-// setMarkers replaces the markers of a user, and removes the memberships that have none left.
+// setMarkers changes a user's markers from have to want. It removes the user from each group for
+// which the user had a marker and no longer has any.
 func (c *change) setMarkers(userID string, have, want []marker) {
 	c.write.Require = append(c.write.Require, c.rowUnmodified(markersOf(userID), holdsRelation))
 	for _, m := range want {
@@ -84,8 +88,8 @@ func (c *change) setMarkers(userID string, have, want []marker) {
 	}
 }
 
-// setMappedGroups makes a user who signs in a mapped member of exactly the groups that the claims
-// map to.
+// setMappedGroups updates a user's mapped memberships at sign-in, so that they match the external
+// groups in the claims. Memberships that were added by hand are left alone.
 func (c *change) setMappedGroups(u *User, m *GroupMapping, p *Provider, claims *oidc.Claims) error {
 	if m == nil {
 		return nil
@@ -111,13 +115,15 @@ func (c *change) setMappedGroups(u *User, m *GroupMapping, p *Provider, claims *
 			if len(c.write.Require) < maxMarkerRequirements {
 				c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.NoTuple, Filter: t.Key().Filter()})
 			}
-			c.add(t) // if the group is deleted concurrently, this grants nothing and is removed later
+			// If the group is deleted concurrently, this tuple grants nothing and is removed later.
+			c.add(t)
 		}
 	}
 	return nil
 }
 
-// groupsIn returns the groups that verified claims name. An absent claim names none.
+// groupsIn returns the external groups that the verified claims list. It returns none if the
+// groups claim is absent.
 func (p *Provider) groupsIn(claims *oidc.Claims) (map[string]bool, error) {
 	value, err := claims.Lookup(p.groupsClaim())
 	if err != nil || value == nil {
@@ -138,7 +144,8 @@ func (p *Provider) groupsIn(claims *oidc.Claims) (map[string]bool, error) {
 	return groups, nil
 }
 
-// unmark turns a mapped membership into one that is managed by hand.
+// unmark removes a user's markers for a group, so that the group mapping no longer controls that
+// membership. It is called when an administrator adds or removes the member by hand.
 func (c *change) unmark(g *Group, who Subject) {
 	if who.Type != FederatedUser {
 		return
@@ -153,12 +160,13 @@ func (c *change) unmark(g *Group, who Subject) {
 	}
 }
 
-// groupMappingJob is the kind in the resource of a job that removes mapped memberships. Its ID is
-// that of the federation.
+// groupMappingJob is the value of Resource.Kind in a deletion job that removes mapped memberships.
+// The Resource.ID of such a job is the ID of the federation.
 const groupMappingJob = "group-mapping"
 
-// removeMappedMembersLater adds the memberships of items to a job. The change cannot remove them
-// itself: until it has committed, sign-ins may add more.
+// removeMappedMembersLater schedules a job that removes the memberships created by the given
+// items. The current change cannot remove them itself, because sign-ins can add more of them
+// until it has committed.
 func (c *change) removeMappedMembersLater(job deletion, items []GroupMappingItem) error {
 	if len(items) == 0 {
 		return nil
@@ -177,7 +185,8 @@ func (c *change) removeMappedMembersLater(job deletion, items []GroupMappingItem
 	return nil
 }
 
-// removeMappedMembers removes the memberships of a job's items, unless these are active again.
+// removeMappedMembers removes the memberships that the job's mapping items have created. It skips
+// items that have become active again since the job was scheduled.
 func (w *cascade) removeMappedMembers(d *deletion) (gone bool, err error) {
 	c := w.c
 	mapping, err := c.groupMapping(d.Resource.ID)

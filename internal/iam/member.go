@@ -13,7 +13,8 @@ type MemberDelta struct {
 	Remove bool    `json:"remove,omitempty"`
 	Member Subject `json:"member"`
 
-	GroupID string `json:"-"` // only in events whose resource is not the group
+	// GroupID is set only in audit events, and only if the event's resource is not the group.
+	GroupID string `json:"-"`
 }
 
 // MaxMemberDeltas is the maximum number of deltas in one call.
@@ -31,8 +32,10 @@ func (s *Service) GroupMembers(ctx context.Context, call *Call, id string, p Pag
 	return s.members(ctx, call, id, p, "members ", func(*authz.ReservedView, Subject) bool { return true })
 }
 
-// members lists the members of a group that selects accepts. list names the selection.
-func (s *Service) members(ctx context.Context, call *Call, id string, p Page, list string, selects func(*authz.ReservedView, Subject) bool) ([]Subject, string, error) {
+// members lists the members of a group for which selects returns true. The name list identifies
+// this kind of listing in page tokens.
+func (s *Service) members(ctx context.Context, call *Call, id string, p Page, list string,
+	selects func(*authz.ReservedView, Subject) bool) ([]Subject, string, error) {
 	if err := checkID("group_id", id); err != nil {
 		return nil, "", err
 	}
@@ -55,11 +58,12 @@ func (s *Service) members(ctx context.Context, call *Call, id string, p Page, li
 	return all[from:to], next, nil
 }
 
-// UpdateGroupMembers adds and removes members of a group: users and service accounts
-// of its organization. New members gain everything that the group holds. So if the
-// group has an owner's role, the caller needs the same role, and with Config.Strict
-// the caller needs everything that the group holds. If several deltas name the same
-// member, the last one counts.
+// UpdateGroupMembers adds and removes members of a group. Members must be users or service
+// accounts of the group's organization. If several deltas name the same member, the last counts.
+//
+// New members gain all roles of the group. So if the group owns a cloud or an organization, the
+// caller must own it too. With Config.Strict, a caller who adds members must hold every
+// permission that the group holds.
 func (s *Service) UpdateGroupMembers(ctx context.Context, call *Call, id string, deltas []MemberDelta) (*Operation, error) {
 	if len(deltas) == 0 || len(deltas) > MaxMemberDeltas {
 		return nil, invalid("member_deltas", "", fmt.Sprintf("a call can change 1 to %d members", MaxMemberDeltas), "use several calls")
@@ -76,7 +80,8 @@ func (s *Service) UpdateGroupMembers(ctx context.Context, call *Call, id string,
 	})
 }
 
-// updateMembers applies the deltas that are the last ones for their members.
+// updateMembers applies deltas to a group. For each member, it applies only the delta whose index
+// is in last.
 func (c *change) updateMembers(id string, deltas []MemberDelta, last map[Subject]int) error {
 	g, err := c.group(id, "organization-manager.groups.updateMembers")
 	if err != nil {
@@ -112,16 +117,17 @@ func (s Subject) checkMember() error {
 	return s.check("subject")
 }
 
+// updateMember applies one delta, and lists it in the operation if it has an effect.
 func (c *change) updateMember(g *Group, d MemberDelta) error {
 	t := g.member(d.Member)
-	is := c.view.Has(t.Key())
+	isMember := c.view.Has(t.Key())
 	if d.Remove {
 		c.remove(t)
 	} else {
-		// Omit the requirement: one for each of 1,000 members would exceed a
-		// command's limit. IDs are never reused, so a member that is deleted before
-		// the commit has no access, and its membership is removed later. For users who
-		// leave the organization but still exist, there is one requirement in the end.
+		// Discard the requirements that mustBelongTo adds, because one for each of 1,000 members
+		// would exceed the limit of a command. This is safe. A member that is deleted concurrently
+		// gains nothing, because IDs are never reused. A user who leaves the organization
+		// concurrently is caught by the single requirement on departuresKey in updateMembers.
 		n := len(c.write.Require)
 		if err := c.mustBelongTo(d.Member, g.OrganizationID); err != nil {
 			return err
@@ -130,7 +136,7 @@ func (c *change) updateMember(g *Group, d MemberDelta) error {
 		c.add(t)
 	}
 	c.unmark(g, d.Member)
-	if is == d.Remove {
+	if isMember == d.Remove {
 		c.op.Members = append(c.op.Members, d)
 	}
 	return nil

@@ -12,8 +12,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Operation describes one change, so that clients can look it up. It is done when it
-// is returned, except for deletions that wait or need several commands.
+// Operation is the stored description of one change, which clients can look up later. Most
+// operations are already done when they are returned. The exceptions are deletions that are
+// delayed or need several commands.
 type Operation struct {
 	ID          string `json:"id"`
 	Kind        string `json:"kind"` // such as "CreateServiceAccount"
@@ -22,52 +23,61 @@ type Operation struct {
 	ModifiedAt  int64  `json:"modifiedAt"`
 	CreatedBy   string `json:"createdBy"` // ID of the subject
 
-	// Impersonator is the account that got the token for CreatedBy, zero = CreatedBy itself.
+	// Impersonator is the subject that acted as CreatedBy. It is zero without impersonation.
 	Impersonator Subject `json:"impersonator,omitzero"`
 
-	Done     bool `json:"done"`
-	Canceled bool `json:"canceled,omitempty"` // done without effect
+	Done bool `json:"done"`
+	// Canceled is true if the operation ended without having an effect.
+	Canceled bool `json:"canceled,omitempty"`
 
-	// Resource is the changed resource. Parent is the one that contains it, where
-	// clients need that.
+	// Resource is the changed resource. Parent is the resource that contains it. Parent is set
+	// only for operations whose clients need it.
 	Resource Resource `json:"resource"`
 	Parent   Resource `json:"parent,omitzero"`
 
-	// Organizations replace Resource if the change concerns several that must not learn about
-	// each other.
+	// Organizations is set instead of Resource if the change concerns several organizations,
+	// which must not learn about each other.
 	Organizations []string `json:"organizations,omitempty"`
 
-	// Above are the ancestors of a resource that the operation deletes, the nearest first.
+	// Above lists the ancestors of the resource that the operation deletes, nearest first. They
+	// are stored here because the hierarchy no longer shows them after the deletion.
 	Above []Resource `json:"above,omitempty"`
 
-	// At most one of these is the result.
-	Account      *Account       `json:"account,omitempty"`
-	Folder       *Folder        `json:"folder,omitempty"`
-	Cloud        *Cloud         `json:"cloud,omitempty"`
-	Organization *Organization  `json:"organization,omitempty"`
-	Initialized  *Initialized   `json:"initialized,omitempty"`
-	Group        *Group         `json:"group,omitempty"`
-	User         *User          `json:"user,omitempty"`
-	Key          *Key           `json:"key,omitempty"`
-	APIKey       *APIKey        `json:"apiKey,omitempty"`
-	AccessKey    *AccessKey     `json:"accessKey,omitempty"`
-	Role         *Role          `json:"role,omitempty"`
-	Federation   *Federation    `json:"federation,omitempty"`
-	Users        []*User        `json:"users,omitempty"`
-	SubjectIDs   []string       `json:"subjectIds,omitempty"` // of users
-	MissingIDs   []string       `json:"missingIds,omitempty"` // of users who did not exist
-	Reason       string         `json:"reason,omitempty"`     // for suspending users
-	LoginIDs     []string       `json:"loginIds,omitempty"`
-	Deltas       []BindingDelta `json:"deltas,omitempty"`  // only those that had an effect
-	Members      []MemberDelta  `json:"members,omitempty"` // only those that had an effect
+	// The following fields hold the result. Which of them are set depends on Kind.
+	Account      *Account      `json:"account,omitempty"`
+	Folder       *Folder       `json:"folder,omitempty"`
+	Cloud        *Cloud        `json:"cloud,omitempty"`
+	Organization *Organization `json:"organization,omitempty"`
+	Initialized  *Initialized  `json:"initialized,omitempty"`
+	Group        *Group        `json:"group,omitempty"`
+	User         *User         `json:"user,omitempty"`
+	Key          *Key          `json:"key,omitempty"`
+	APIKey       *APIKey       `json:"apiKey,omitempty"`
+	AccessKey    *AccessKey    `json:"accessKey,omitempty"`
+	Role         *Role         `json:"role,omitempty"`
+	Federation   *Federation   `json:"federation,omitempty"`
+	Users        []*User       `json:"users,omitempty"`
+	// SubjectIDs lists the users that the operation has affected.
+	SubjectIDs []string `json:"subjectIds,omitempty"`
+	// MissingIDs lists the requested users that did not exist.
+	MissingIDs []string `json:"missingIds,omitempty"`
+	// Reason is the reason that the caller gave for suspending users.
+	Reason   string   `json:"reason,omitempty"`
+	LoginIDs []string `json:"loginIds,omitempty"`
+	// Deltas and Members list only the changes that had an effect.
+	Deltas  []BindingDelta `json:"deltas,omitempty"`
+	Members []MemberDelta  `json:"members,omitempty"`
 
 	WorkloadFederation  *WorkloadFederation  `json:"workloadFederation,omitempty"`
 	FederatedCredential *FederatedCredential `json:"federatedCredential,omitempty"`
 
-	GroupMapping  *GroupMapping       `json:"groupMapping,omitempty"`  // without items
-	MappingDeltas []GroupMappingDelta `json:"mappingDeltas,omitempty"` // only those that had an effect
+	// GroupMapping is the changed mapping, without its items.
+	GroupMapping *GroupMapping `json:"groupMapping,omitempty"`
+	// MappingDeltas lists only the changes that had an effect.
+	MappingDeltas []GroupMappingDelta `json:"mappingDeltas,omitempty"`
 
-	DeleteAfter int64 `json:"deleteAfter,omitempty"` // of a pending deletion, Unix nanoseconds
+	// DeleteAfter is the time at which a scheduled deletion starts, in Unix nanoseconds.
+	DeleteAfter int64 `json:"deleteAfter,omitempty"`
 
 	// Token is a consistency token of a view that includes the change. It is not
 	// stored.
@@ -85,6 +95,8 @@ type idempotent struct {
 	Operation string   `json:"operation"`
 }
 
+// idempotencyKey returns the key of the record for the call's idempotency key. It includes the
+// caller, so different callers can use the same idempotency key.
 func (c *change) idempotencyKey() string {
 	sum := sha256.Sum256([]byte(c.caller.Subject.String() + "\x00" + c.call.Idempotency))
 	return "idempotency/" + hex.EncodeToString(sum[:])
@@ -103,7 +115,8 @@ func (c *change) record() {
 	for _, id := range op.Organizations {
 		c.add(tuple.Tuple{Object: tuple.Object{Type: operationType, ID: op.ID}, Relation: onRelation, Subject: Resource{OrganizationKind, id}.subject()})
 	}
-	if len(op.Above) > 0 { // the deletion is listed for the parent, too
+	// List a deletion among the operations of the parent, too.
+	if len(op.Above) > 0 {
 		c.add(tuple.Tuple{Object: tuple.Object{Type: operationType, ID: op.ID}, Relation: onRelation, Subject: op.Above[0].subject()})
 	}
 	if c.call.Idempotency != "" {
@@ -113,27 +126,27 @@ func (c *change) record() {
 	}
 }
 
-// expire schedules the deletion of a record. See maintenance.go.
+// expire schedules a record for deletion by background maintenance once life has passed.
 func (c *change) expire(key string, life time.Duration) {
 	c.add(tuple.Tuple{Object: expiryBucket(c.view.Time + int64(life)), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: key}})
 }
 
-// expiryBucket returns the object that lists the records that expire in the hour of
-// ns, in Unix nanoseconds.
+// expiryBucket returns the object whose tuples list all records that expire in the same hour as
+// ns. The time ns is in Unix nanoseconds.
 func expiryBucket(ns int64) tuple.Object {
 	return tuple.Object{Type: expiryType, ID: fmt.Sprint(ns/int64(time.Hour) + 1)}
 }
 
-// deletes names the ancestors of a resource that the change deletes.
+// deletes stores the ancestors of r in the operation, because the change is about to delete r.
 func (c *change) deletes(r Resource) error {
 	path, err := pathOf(c.view, r)
 	c.op.Above = path[min(1, len(path)):]
 	return err
 }
 
-// scope returns the resource whose operations a caller must be able to list to see the
-// operation: the changed one or, after its deletion, the nearest ancestor that still exists.
-// The ID of a deleted resource may belong to a resource elsewhere now.
+// scope returns the resource on which permissions to see the operation are checked. Usually that
+// is the changed resource. After a deletion it is the nearest ancestor that still exists, because
+// the deleted resource's ID may now belong to somebody else's resource.
 func (op *Operation) scope(v *authz.ReservedView) Resource {
 	if !op.Done || op.Canceled {
 		return op.Resource
@@ -146,9 +159,9 @@ func (op *Operation) scope(v *authz.ReservedView) Resource {
 	return op.Resource
 }
 
-// Operation returns an operation. The caller must have made it or be allowed to list the
-// operations of the changed resource. For a deleted resource, its nearest ancestor that still
-// exists counts.
+// Operation returns an operation. The caller must have started it, or must be allowed to list the
+// operations of the changed resource. If that resource has been deleted, the permission is checked
+// on its nearest ancestor that still exists.
 func (s *Service) Operation(ctx context.Context, call *Call, id string) (*Operation, error) {
 	v, caller, err := s.read(ctx, call)
 	if err != nil {
@@ -189,8 +202,9 @@ func noOperation(id string) *Error {
 		Message: fmt.Sprintf("there is no operation %q", id), Fix: "finished operations are deleted after 14 days, or earlier if there are many"}
 }
 
-// mustListOperation refuses callers who may list the operations neither of an operation's scope,
-// nor of resources of its kind there.
+// mustListOperation returns an error unless the caller may list the operations of op.scope. If
+// that scope is an ancestor of a deleted resource, it is also enough to have the listOperations
+// permission for the deleted resource's kind on the ancestor.
 func (s *Service) mustListOperation(ctx context.Context, v *authz.ReservedView, caller *Caller, op *Operation) error {
 	c, err := s.catalogueAt(v)
 	if err != nil {

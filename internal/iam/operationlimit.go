@@ -11,28 +11,34 @@ import (
 )
 
 const (
-	// maxOperationBytes is the approximate maximum size of all finished operations.
+	// maxOperationBytes is the approximate limit on the total size of finished operations.
 	maxOperationBytes = 64 << 20
 
 	// operationOverhead is the size of an operation's tuples, names and index entries, in
 	// bytes.
 	operationOverhead = 600
 
-	maxDeletedOperations = 1_000 // in one command
+	// maxDeletedOperations limits the operations that one command deletes.
+	maxDeletedOperations = 1_000
 )
 
-// operationLimit tells when this node has created enough operations that the oldest must be
-// deleted. Each node counts only its own: a shared counter would be a conflict between all
-// changes.
+// operationLimit decides when to look for old operations to delete. It triggers a cleanup whenever
+// this node has created operations worth 1/32 of the size limit. Each node counts only its own
+// operations, because a shared counter would make all changes conflict with each other.
 type operationLimit struct {
-	bytes   int64         // for the finished operations of all nodes
-	created atomic.Int64  // bytes that this node has created since the last deletion
-	reached chan struct{} // capacity 1
+	// bytes is the limit on the total size of the finished operations of all nodes.
+	bytes int64
+	// created is the size of the operations that this node has created since its last cleanup.
+	created atomic.Int64
+	// reached signals that a cleanup is due. It has a capacity of 1.
+	reached chan struct{}
 }
 
+// set initializes l with a size limit in bytes.
 func (l *operationLimit) set(bytes int64) {
 	l.bytes, l.reached = bytes, make(chan struct{}, 1)
-	l.created.Store(bytes) // after a restart, the first change looks for earlier ones
+	// Start above the threshold, so that the first change after a restart triggers a cleanup.
+	l.created.Store(bytes)
 }
 
 // count counts an operation that this node has created.
@@ -86,10 +92,11 @@ func (s *Service) deleteOldOperations(ctx context.Context) error {
 	return nil
 }
 
-// deleteOldOperations adds to a command the deletion of finished operations that do not fit
-// into limit bytes, and reports whether there may be more than it can hold. It reads the
-// expiry buckets from the newest to those of the next day, which contain idempotency keys,
-// too, and will be deleted soon.
+// deleteOldOperations adds the deletion of old operations to the command, and reports whether more
+// remain than the command can hold. It walks the expiry buckets from newest to oldest, keeps the
+// operations that fit into limit bytes, and deletes the finished ones beyond that. It skips the
+// buckets that expire within about a day, because maintenance deletes those soon and they also
+// hold idempotency keys.
 func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
 	c := w.c
 	now := c.view.Time
@@ -101,7 +108,8 @@ func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
 			if !found || !strings.HasPrefix(key, "operation/") {
 				continue
 			}
-			if limit -= int64(len(record)) + operationOverhead; limit >= 0 {
+			limit -= int64(len(record)) + operationOverhead
+			if limit >= 0 {
 				continue
 			}
 			if len(c.write.Records) == maxDeletedOperations {
@@ -115,8 +123,9 @@ func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
 	return false, nil
 }
 
-// deleteOperation deletes an operation that an expiry bucket lists, unless it is not done or
-// has finished so much later that another bucket lists it, too.
+// deleteOperation deletes the operation that the tuple listed puts into an expiry bucket. It keeps
+// an operation that is not done. It also keeps one that finished in a later hour than it started,
+// because a later bucket is responsible for that operation.
 func (w *cascade) deleteOperation(listed tuple.Tuple) error {
 	c := w.c
 	var op Operation
@@ -128,7 +137,7 @@ func (w *cascade) deleteOperation(listed tuple.Tuple) error {
 	}
 	c.drop(listed.Subject.ID)
 	c.remove(listed)
-	// Not removeTuples, which stops at the size of a step of a deletion.
+	// Do not use removeTuples here, because it stops at the smaller size limit of a cascade.
 	for t := range c.view.Tuples(tuple.Filter{Type: operationType, ID: op.ID}) {
 		c.remove(t)
 	}

@@ -24,15 +24,17 @@ func (o *Organization) resource() Resource { return Resource{OrganizationKind, o
 type OrganizationUpdate struct {
 	ID string
 	About
-	Title  string
-	Fields []string // FieldName, FieldTitle, FieldDescription, FieldLabels
+	Title string
+	// Fields selects what to change: FieldName, FieldTitle, FieldDescription or FieldLabels.
+	Fields []string
 }
 
-// maxOrganizations bounds the record that lists them.
+// maxOrganizations limits the number of organizations, because a single record lists them all.
 const maxOrganizations = 1000
 
-// CreateOrganization creates another organization with a cloud, a folder, and a service account
-// that owns them and has an authorized key. The caller must be an operator and gets no role in it.
+// CreateOrganization creates an organization with a cloud, a folder, and a service account that
+// owns them and has an authorized key. The caller must be an operator, that is, an owner of the
+// first organization. The caller gets no role in the new organization.
 func (s *Service) CreateOrganization(ctx context.Context, call *Call, r InitializeRequest) (*Operation, error) {
 	bits, err := r.check()
 	if err != nil {
@@ -42,7 +44,8 @@ func (s *Service) CreateOrganization(ctx context.Context, call *Call, r Initiali
 		if err := c.mustOperate(); err != nil {
 			return err
 		}
-		if err := c.mayActAs(c.caller.Subject); err != nil { // impersonated tokens must not create keys
+		// This call creates a key, which a token obtained by impersonation must not do.
+		if err := c.mayActAs(c.caller.Subject); err != nil {
 			return err
 		}
 		var ids []string

@@ -29,7 +29,8 @@ func credentialKey(id string) string {
 	return keyKey(id)
 }
 
-// dropCredential deletes the records of a key of a service account. Other resources have none.
+// dropCredential deletes the records of an authorized key, API key or access key. It does nothing
+// for other kinds of resources.
 func (c *change) dropCredential(r Resource) {
 	switch r.Kind {
 	case KeyKind, APIKeyKind, AccessKeyKind:
@@ -38,9 +39,9 @@ func (c *change) dropCredential(r Resource) {
 	}
 }
 
-// ownedKey returns a key of a service account, which at reads. field is the request's field
-// with its ID. An account may see its own keys.
-func ownedKey[K any](ctx context.Context, s *Service, call *Call, field string, r Resource, at func(*authz.ReservedView, string) (*K, error)) (*K, error) {
+// ownedKey returns the key r of a service account, which it loads with read. The caller must be
+// that account or have permission to get the key. Errors about the ID name the request field field.
+func ownedKey[K any](ctx context.Context, s *Service, call *Call, field string, r Resource, read func(*authz.ReservedView, string) (*K, error)) (*K, error) {
 	if err := checkID(field, r.ID); err != nil {
 		return nil, err
 	}
@@ -48,7 +49,7 @@ func ownedKey[K any](ctx context.Context, s *Service, call *Call, field string, 
 	if err != nil {
 		return nil, err
 	}
-	k, err := at(v, r.ID)
+	k, err := read(v, r.ID)
 	if err != nil || k == nil {
 		return nil, orNotFound(err, r)
 	}
@@ -58,22 +59,22 @@ func ownedKey[K any](ctx context.Context, s *Service, call *Call, field string, 
 	return k, nil
 }
 
-// changedKey returns a key of a service account that the change updates or deletes, which at reads.
-// field is the request's field with its ID. The caller needs a permission on it.
-func changedKey[K any](c *change, field string, r Resource, permission string, at func(*authz.ReservedView, string) (*K, error)) (*K, error) {
+// changedKey loads the key r with read, for a change that updates or deletes it. It checks that the
+// caller has the given permission on the key, and makes the commit fail if the key changes first.
+func changedKey[K any](c *change, field string, r Resource, permission string, read func(*authz.ReservedView, string) (*K, error)) (*K, error) {
 	if err := checkID(field, r.ID); err != nil {
 		return nil, err
 	}
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: credentialKey(r.ID)})
-	k, err := at(c.view, r.ID)
+	k, err := read(c.view, r.ID)
 	if err != nil || k == nil {
 		return nil, orNotFound(err, r)
 	}
 	return k, c.require(permission, r)
 }
 
-// deleteOwnedKey deletes a key of a service account. If the account is an owner, the caller must be
-// one, too.
+// deleteOwnedKey deletes a key of a service account. If the account owns a cloud or an
+// organization, the caller must own it too.
 func (c *change) deleteOwnedKey(r Resource, accountID string) error {
 	if err := c.mustShareAllOwnerRoles(Subject{ServiceAccount, accountID}); err != nil {
 		return err
@@ -83,9 +84,11 @@ func (c *change) deleteOwnedKey(r Resource, accountID string) error {
 	return c.removeReferences(r, Subject{})
 }
 
-// ownedKeys lists the keys of a kind of a service account ("" = the caller's own), newest
-// first. Accounts may list their own keys; others need a permission on the account.
-func ownedKeys[K any](ctx context.Context, s *Service, call *Call, accountID, kind, permission string, p Page, at func(*authz.ReservedView, string) (*K, error)) ([]*K, string, error) {
+// ownedKeys lists one kind of keys of a service account, newest first, and loads each with read.
+// An empty accountID means the caller's own account. An account may list its own keys. Any other
+// caller needs the given permission on the account.
+func ownedKeys[K any](ctx context.Context, s *Service, call *Call, accountID, kind, permission string, p Page,
+	read func(*authz.ReservedView, string) (*K, error)) ([]*K, string, error) {
 	l, err := s.list(ctx, call, p, kind+" "+accountID)
 	if err != nil {
 		return nil, "", err
@@ -103,7 +106,7 @@ func ownedKeys[K any](ctx context.Context, s *Service, call *Call, accountID, ki
 	from, to, next := l.cut(len(ids))
 	var out []*K
 	for _, id := range ids[from:to] {
-		if k, err := at(l.view, id); err != nil {
+		if k, err := read(l.view, id); err != nil {
 			return nil, "", err
 		} else if k != nil {
 			out = append(out, k)

@@ -30,42 +30,45 @@ func ownerOf(kind string) string {
 	return ""
 }
 
-// keepOwners refuses a change that would leave a cloud or an organization without an
-// owner. gone are the bindings that the change removes. Only users and service
-// accounts with a direct binding who can authenticate count as owners; groups do
-// not, because they may be empty. The commit requires one remaining owner to still
-// be one, so two concurrent changes cannot remove the last two owners.
+// keepOwners returns an error if removing the bindings in gone would leave a cloud or an
+// organization without an owner. Only users and service accounts that have a direct binding and
+// can authenticate count as owners. Groups do not count, because they may be empty.
+//
+// The commit requires that one remaining owner is still an owner, so that two concurrent changes
+// cannot remove the last two owners.
 func (c *change) keepOwners(gone []BindingAt) error {
-	going := map[BindingAt]bool{}
+	removed := map[BindingAt]bool{}
 	for _, b := range gone {
-		going[b] = true
+		removed[b] = true
 	}
-	kept := map[Resource]bool{}
+	checked := map[Resource]bool{}
 	for _, b := range gone {
-		if b.RoleID != ownerOf(b.Resource.Kind) || kept[b.Resource] {
+		if b.RoleID != ownerOf(b.Resource.Kind) || checked[b.Resource] {
 			continue
 		}
-		kept[b.Resource] = true
-		if err := c.keepOwner(b.Resource, b.RoleID, going); err != nil {
+		checked[b.Resource] = true
+		if err := c.keepOwner(b.Resource, b.RoleID, removed); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *change) keepOwner(of Resource, role string, going map[BindingAt]bool) error {
+// keepOwner looks for an owner of a resource who remains after the change. It first examines the
+// bindings that the change adds, and then the stored bindings that are not in removed.
+func (c *change) keepOwner(of Resource, role string, removed map[BindingAt]bool) error {
 	for _, u := range c.write.Updates {
 		if u.Op == authz.Delete || u.Tuple.Object != of.object() || u.Tuple.Relation != catalogue.RelationOf(role) {
 			continue
 		}
-		if b := bindingOf(u.Tuple); c.canOwn(b.Subject, of) { // added by this change
+		if b := bindingOf(u.Tuple); c.canOwn(b.Subject, of) {
 			return nil
 		}
 	}
 	o := of.object()
 	for t := range c.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: catalogue.RelationOf(role)}) {
 		b := bindingOf(t)
-		if going[b] || !c.canOwn(b.Subject, of) {
+		if removed[b] || !c.canOwn(b.Subject, of) {
 			continue
 		}
 		c.requireTuple(t.Key())
@@ -74,9 +77,10 @@ func (c *change) keepOwner(of Resource, role string, going map[BindingAt]bool) e
 	return newError(apierr.LastOwner, fmt.Sprintf("%s would have no owner", of), "grant "+role+" to another subject first")
 }
 
-// canOwn reports whether a subject belongs to the organization of a resource, can authenticate
-// and has no expiry time, and makes the commit require that. A user may have left the
-// organization while their bindings there are still being removed.
+// canOwn reports whether who counts as an owner of a resource. That takes a user or service account
+// that belongs to the resource's organization, can authenticate, and has no expiry time. If so,
+// the commit requires that this is still true. An owner binding alone is not enough, because the
+// bindings of a user who has left the organization are removed with a delay.
 func (c *change) canOwn(who Subject, of Resource) bool {
 	key := userKey(who.ID)
 	switch who.Type {
@@ -90,9 +94,9 @@ func (c *change) canOwn(who Subject, of Resource) bool {
 	if err != nil {
 		return false
 	}
-	there, err := c.belongsTo(who, top.ID)
-	_, ends := c.view.Record(disabledKey(who.ID)) // suspended or expiring accounts do not count as owners
-	if err != nil || !there || ends {
+	belongs, err := c.belongsTo(who, top.ID)
+	_, suspendedOrExpiring := c.view.Record(disabledKey(who.ID))
+	if err != nil || !belongs || suspendedOrExpiring {
 		return false
 	}
 	if f, err := c.federationOf(who); err != nil || f != nil && f.Deleting {
@@ -104,13 +108,12 @@ func (c *change) canOwn(who Subject, of Resource) bool {
 	return true
 }
 
-// keepOwnersWithout is keepOwners for all bindings of a subject that is being
-// deleted.
+// keepOwnersWithout returns an error if a cloud or an organization would have no owner without who.
 func (c *change) keepOwnersWithout(who Subject) error {
 	return c.keepOwners(slices.Collect(ownerBindings(c.view, who)))
 }
 
-// ownerBindings yields the bindings that give a subject itself an owner's role.
+// ownerBindings yields the bindings that make who a direct owner of a cloud or an organization.
 func ownerBindings(v *authz.ReservedView, who Subject) iter.Seq[BindingAt] {
 	return func(yield func(BindingAt) bool) {
 		for _, role := range []string{CloudOwner, OrganizationOwner} {
@@ -125,19 +128,20 @@ func ownerBindings(v *authz.ReservedView, who Subject) iter.Seq[BindingAt] {
 	}
 }
 
-// mayActAs refuses callers that may not act as a service account or a user. Every
-// operation that gives access to them calls it: creating credentials, running resources
-// as the account, reactivating it, extending its expiry, changing how users sign in.
-// Operations that only remove access (deleting keys, suspending) do not, because they
-// stop attacks.
+// mayActAs returns an error unless the caller may act as a service account or a user. Every
+// operation that gives somebody the account's access calls it, such as creating a key, running a
+// resource as the account, reactivating it, or changing how users sign in. Operations that only
+// remove access do not call it, because they are needed to stop an attack.
 //
-//   - A token that was made by impersonation never does: what it leaves behind would
-//     outlive its revocation.
-//   - Accounts and users may act as themselves.
-//   - Where the account or one of its groups has the role of an owner, or a custom role with
-//     permissions that only owners have, the caller must hold that, too.
-//   - Where the account may register the resources of a service, the caller must, too.
-//   - With Config.Strict, the caller must hold all that the account and its groups hold.
+// The rules are:
+//
+//   - A token obtained by impersonation is always refused, because a key created with it would
+//     stay valid after the token is revoked.
+//   - Otherwise, accounts and users may act as themselves.
+//   - If the account may register the resources of a service, the caller must be allowed to, too.
+//   - If the account or one of its groups has an owner role, or permissions reserved for owners,
+//     the caller must have the same role or permissions.
+//   - With Config.Strict, the caller must have every permission of the account and its groups.
 func (c *change) mayActAs(account Subject) error {
 	if err := c.mustActDirectly(account.String()); err != nil {
 		return err
@@ -153,19 +157,20 @@ func (c *change) mayActAs(account Subject) error {
 	return c.eachIdentity(account, c.mayGrantAllRolesOf)
 }
 
-// mustActDirectly refuses tokens that were made by impersonation. what is the account that
-// the caller wants to act as.
-func (c *change) mustActDirectly(what string) error {
+// mustActDirectly rejects a caller whose token was obtained by impersonation. The error reports
+// target as the account that the caller tried to act as.
+func (c *change) mustActDirectly(target string) error {
 	if c.caller.Impersonator == (Subject{}) {
 		return nil
 	}
-	return &Error{Reason: apierr.ImpersonationChain, Value: what,
-		Message: fmt.Sprintf("the token for %s was created by %s through impersonation, and such tokens cannot create credentials or act as other accounts", c.caller.Subject, c.caller.Impersonator),
-		Fix:     fmt.Sprintf("use a token that %s created itself", c.caller.Impersonator)}
+	return &Error{Reason: apierr.ImpersonationChain, Value: target,
+		Message: fmt.Sprintf("the token for %s was created by %s through impersonation, and such tokens cannot create credentials or act as other accounts",
+			c.caller.Subject, c.caller.Impersonator),
+		Fix: fmt.Sprintf("use a token that %s created itself", c.caller.Impersonator)}
 }
 
-// mustShareAllOwnerRoles refuses callers that lack an owner's role which an account or one of
-// its groups has, on the same resource.
+// mustShareAllOwnerRoles returns an error unless the caller owns every cloud and organization that
+// an account owns, whether directly or through a group.
 func (c *change) mustShareAllOwnerRoles(account Subject) error {
 	if account == c.caller.Subject {
 		return nil
@@ -180,8 +185,8 @@ func (c *change) mustShareAllOwnerRoles(account Subject) error {
 	})
 }
 
-// eachIdentity calls do with an account or a user and each group that it is in. It leaves out
-// public groups, because every subject is in them.
+// eachIdentity calls do for an account or user, and then for each group that it belongs to. It
+// skips the public groups, because every caller is in them too.
 func (c *change) eachIdentity(account Subject, do func(who Subject) error) error {
 	if err := do(account); err != nil {
 		return err

@@ -15,20 +15,23 @@ import (
 
 // Page selects a part of a list.
 type Page struct {
-	Size  int64  // 0 = DefaultPage
-	Token string // from the previous page, "" = first page
+	// Size is the maximum number of entries. Zero selects DefaultPage.
+	Size int64
+	// Token is the token that the previous page returned. It is empty for the first page.
+	Token string
 }
 
-// Limits of a page.
+// The default and maximum number of entries on a page.
 const (
 	DefaultPage = 100
 	MaxPage     = 1000
 )
 
-// A page token contains the revision of the first page's view and an offset. A MAC
-// binds it to its list.
+// pageMAC is the length of the MAC in a page token, in bytes.
 const pageMAC = 16
 
+// pageToken returns the token of the page that starts at offset. The token contains the revision
+// at which the first page was read, the offset, and a MAC that ties both to the named list.
 func (s *Service) pageToken(list string, revision, offset uint64) string {
 	raw := binary.AppendUvarint(nil, revision)
 	raw = binary.AppendUvarint(raw, offset)
@@ -65,19 +68,25 @@ func splitPage(token string) (raw, sum []byte, revision, offset uint64, ok bool)
 	return raw, sum, revision, offset, m > 0 && n+m == len(raw)
 }
 
-// listing is one page of a list. All pages read the first page's view, so the list
-// stays consistent. Permissions are checked at the view that the call requests.
+// listing is the state of a request for one page of a list.
 type listing struct {
-	s      *Service
-	name   string // name of the list, with all parameters that select its entries
-	view   *authz.ReservedView
+	s *Service
+	// name identifies the list, including all parameters that select its entries. A page token
+	// is valid only for the same name.
+	name string
+	// view supplies the entries. It is the view of the first page, so that all pages are
+	// consistent with each other.
+	view *authz.ReservedView
+	// now is the view that this call requested. Permissions are checked against it, so that an
+	// old page token does not extend revoked access.
 	now    *authz.ReservedView
 	caller *Caller
 	size   int
 	offset int
 }
 
-// list starts a page of the list with this name.
+// list authenticates the caller, verifies the page token, and returns the state for reading one
+// page of the list with the given name.
 func (s *Service) list(ctx context.Context, call *Call, p Page, name string) (*listing, error) {
 	if p.Size < 0 || p.Size > MaxPage {
 		return nil, badPageSize(p.Size)
@@ -112,7 +121,8 @@ func (l *listing) must(ctx context.Context, on Resource, action string) error {
 	return l.s.mustGet(ctx, l.now, l.caller, on, action)
 }
 
-// cut returns the range of the page within n entries and the token of the next page.
+// cut returns the bounds of the page within a list of n entries, and the token of the next page.
+// The token is empty on the last page.
 func (l *listing) cut(n int) (from, to int, next string) {
 	from = min(l.offset, n)
 	to = min(from+l.size, n)

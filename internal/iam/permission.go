@@ -32,9 +32,9 @@ func (c *Caller) must(ctx context.Context, v *authz.ReservedView, permission str
 	return nil
 }
 
-// witness returns a binding that allows the caller a permission or a role, or nil if the engine
-// denies it. While the tuples of the binding exist, the decision holds, regardless of other
-// changes, because the schema has only unions and arrows, never an exclusion.
+// witness returns a binding that gives the caller a permission or role on a resource, or nil if
+// the engine denies it. The decision stays valid as long as the binding's tuples exist, whatever
+// else changes, because the IAM's schema has no exclusions.
 func (s *Service) witness(ctx context.Context, v *authz.ReservedView, c *Caller, name string, on Resource) (*effectiveBinding, error) {
 	if ok, err := c.allows(ctx, v, name, on); err != nil || !ok {
 		return nil, err

@@ -15,9 +15,12 @@ import (
 
 // quota counts the resources of a kind in a cloud or an organization.
 type quota struct {
-	id    string // the vendor's: SERVICE.RESOURCES.count
-	kind  string // of the counted resources
-	scope string // kind of the resource that has the limit
+	// id is the quota's ID in the API, of the form SERVICE.RESOURCES.count.
+	id string
+	// kind is the kind of the resources that are counted.
+	kind string
+	// scope is the kind of the resource that has the limit: CloudKind or OrganizationKind.
+	scope string
 }
 
 var quotas = []quota{
@@ -36,8 +39,8 @@ const maxQuotaLimit = 1_000_000_000
 
 func (q *quota) service() string { return serviceOf(q.id) }
 
-// usageKey holds the number of resources in use: the tuples that place a resource of the kind
-// below the scope.
+// usageKey returns the key of the record that counts the resources in the cloud or organization
+// with the ID scope.
 func (q *quota) usageKey(scope string) string {
 	if q.kind == CloudKind {
 		return cloudsKey(scope)
@@ -45,10 +48,12 @@ func (q *quota) usageKey(scope string) string {
 	return "quota-usage/" + q.id + "/" + scope
 }
 
-// limitKey holds the highest number of resources. Without this record, there is no limit.
+// limitKey returns the key of the record that holds the limit for the cloud or organization with
+// the ID scope. If that record does not exist, there is no limit.
 func (q *quota) limitKey(scope string) string { return "quota-limit/" + q.id + "/" + scope }
 
-// quotaOf returns the quota with an ID that a resource has.
+// quotaOf returns the quota with the given ID. It fails unless the quota applies to the kind of
+// the resource on.
 func quotaOf(on Resource, id string) (*quota, error) {
 	i := slices.IndexFunc(quotas, func(q quota) bool { return q.id == id })
 	if i < 0 {
@@ -65,8 +70,9 @@ func quotaOf(on Resource, id string) (*quota, error) {
 
 // Quota is the limit and the usage of a quota.
 type Quota struct {
-	ID    string
-	Limit *int64 // nil = none
+	ID string
+	// Limit is nil if there is no limit.
+	Limit *int64
 	Usage int64
 }
 
@@ -86,7 +92,7 @@ func (s *Service) Quota(ctx context.Context, call *Call, on Resource, id string)
 	return q.at(v, on.ID), nil
 }
 
-// Quotas lists the quotas of a service that a cloud or an organization has.
+// Quotas lists the quotas of one service in a cloud or an organization.
 func (s *Service) Quotas(ctx context.Context, call *Call, on Resource, service string, p Page) ([]*Quota, string, error) {
 	if err := checkID("resource.id", on.ID); err != nil {
 		return nil, "", err
@@ -115,7 +121,7 @@ func (s *Service) Quotas(ctx context.Context, call *Call, on Resource, service s
 	return all[from:to], next, nil
 }
 
-// QuotaServices lists the services with quotas that a kind of resource has.
+// QuotaServices lists the services that have quotas for a kind of resource.
 func (s *Service) QuotaServices(ctx context.Context, call *Call, kind string, p Page) ([]string, string, error) {
 	services, err := quotaServices(kind)
 	if err != nil {
@@ -142,8 +148,8 @@ func quotaServices(kind string) ([]string, error) {
 	return services, nil
 }
 
-// maySeeQuotas refuses callers without permission for the quotas of a service or for all
-// quotas. The resource must exist.
+// maySeeQuotas returns an error unless the resource exists and the caller may read its quotas.
+// Either the service's own permission or the general one of the quota manager is enough.
 func (c *Caller) maySeeQuotas(ctx context.Context, v *authz.ReservedView, service string, on Resource) error {
 	if !resourceExists(v, on) {
 		return notFound(on)
@@ -154,6 +160,7 @@ func (c *Caller) maySeeQuotas(ctx context.Context, v *authz.ReservedView, servic
 	return c.must(ctx, v, "quota-manager.quotaLimits.get", on)
 }
 
+// at returns the usage and limit of the quota in the cloud or organization with the ID scope.
 func (q *quota) at(v *authz.ReservedView, scope string) *Quota {
 	out := &Quota{ID: q.id}
 	out.Usage, _ = numberAt(v, q.usageKey(scope))
@@ -163,7 +170,7 @@ func (q *quota) at(v *authz.ReservedView, scope string) *Quota {
 	return out
 }
 
-// numberAt returns the number in a record that the store counts with.
+// numberAt returns the decimal number in a usage or limit record, and whether there is one.
 func numberAt(v *authz.ReservedView, key string) (int64, bool) {
 	text, ok := v.Record(key)
 	if !ok {
@@ -173,8 +180,8 @@ func numberAt(v *authz.ReservedView, key string) (int64, bool) {
 	return n, err == nil
 }
 
-// SetQuotaLimit changes the limit of a quota, nil = none. The resources that exist stay, even
-// if there are more. The caller must be an operator.
+// SetQuotaLimit sets the limit of a quota, or removes it if limit is nil. Existing resources are
+// kept even if they exceed the new limit. The caller must be an operator.
 func (s *Service) SetQuotaLimit(ctx context.Context, call *Call, on Resource, id string, limit *int64) (*Operation, error) {
 	q, err := quotaOf(on, id)
 	if err != nil {
@@ -215,10 +222,10 @@ func (c *change) dropLimits(r Resource) {
 	}
 }
 
-// count updates the usage of a quota if t adds a resource to the tree (by = 1) or removes it
-// (by = -1). The store compares the usage with the limit, so concurrent changes do not
-// conflict.
-func (c *change) count(t tuple.Tuple, by int64) {
+// count updates the usage of a quota if t is the parent tuple of a counted resource. The delta is 1
+// if the change adds t and -1 if it removes t. The store applies the delta and compares the sum
+// with the limit, so concurrent changes do not conflict.
+func (c *change) count(t tuple.Tuple, delta int64) {
 	if t.Relation != parentRelation {
 		return
 	}
@@ -226,8 +233,9 @@ func (c *change) count(t tuple.Tuple, by int64) {
 	if q == nil {
 		return
 	}
-	if by < 0 {
-		c.requireTuple(t.Key()) // a concurrent change may remove it, too
+	if delta < 0 {
+		// Without this, two concurrent deletions would both decrement the usage.
+		c.requireTuple(t.Key())
 	}
 	key := q.usageKey(scope)
 	i := slices.IndexFunc(c.write.Counts, func(n authz.Count) bool { return n.Record == key })
@@ -235,11 +243,11 @@ func (c *change) count(t tuple.Tuple, by int64) {
 		i = len(c.write.Counts)
 		c.write.Counts = append(c.write.Counts, authz.Count{Record: key, Limit: q.limitKey(scope)})
 	}
-	c.write.Counts[i].Add += by
+	c.write.Counts[i].Add += delta
 }
 
-// quotaFor returns the quota that counts the resource that t places in the tree, and the ID of
-// the cloud or organization that has it. nil = there is none.
+// quotaFor returns the quota that counts the resource whose parent tuple is t, and the ID of the
+// cloud or organization that it is counted in. The quota is nil if the resource is not counted.
 func (c *change) quotaFor(t tuple.Tuple) (*quota, string) {
 	kind := resourceOf(t.Object.ID).Kind
 	i := slices.IndexFunc(quotas, func(q quota) bool { return q.kind == kind })
@@ -260,8 +268,8 @@ func (c *change) quotaFor(t tuple.Tuple) (*quota, string) {
 	return nil, ""
 }
 
-// parentOf returns the parent of a resource that exists or that the change creates, such as
-// the folder of a new organization.
+// parentOf returns the parent of a resource. Unlike the function parentOf, it also finds the
+// parents of resources that this change creates.
 func (c *change) parentOf(r Resource) (Resource, bool) {
 	if up, ok := parentOf(c.view, r); ok {
 		return up, true
@@ -274,8 +282,8 @@ func (c *change) parentOf(r Resource) (Resource, bool) {
 	return Resource{}, false
 }
 
-// LimitError is the cause of an error with the code ResourceExhausted if a quota or a fixed
-// limit does not allow a change. Repeating the call does not help.
+// LimitError describes the quota or fixed limit that a change would exceed. It is the cause of an
+// *Error with the code ResourceExhausted. Retrying the call does not help.
 type LimitError struct {
 	Name     string // ID of the quota or name of the fixed limit, SERVICE.RESOURCES.count
 	Limit    int64
@@ -287,7 +295,8 @@ func (e *LimitError) Error() string {
 	return fmt.Sprintf("%s: limit %d, usage %d, required %d", e.Name, e.Limit, e.Usage, e.Required)
 }
 
-// overLimit returns err, or if a quota has refused the change, an error that names it.
+// overLimit converts a commit error caused by a quota into an error that names the quota. It
+// returns other errors unchanged.
 func (c *change) overLimit(err error) error {
 	var e *authz.OverLimit
 	if !errors.As(err, &e) {
@@ -311,7 +320,8 @@ func checkQuotaLimit(limit *int64) error {
 	return nil
 }
 
-// CheckQuota refuses a quota that resources of a kind do not have, and an invalid limit.
+// CheckQuota returns an error if the quota id does not apply to a kind of resource, or if the
+// limit is out of range.
 func CheckQuota(kind, id string, limit *int64) error {
 	if _, err := quotaOf(Resource{kind, "any"}, id); err != nil {
 		return err

@@ -7,7 +7,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// read returns the view that a call requests, and its caller.
+// read returns a view with the consistency that a call requests, and the authenticated caller.
+// It rejects anonymous callers.
 func (s *Service) read(ctx context.Context, call *Call) (*authz.ReservedView, *Caller, error) {
 	v, err := s.view(ctx, call.consistency())
 	if err != nil {
@@ -28,8 +29,8 @@ func (s *Service) readAt(v *authz.ReservedView, call *Call) (*authz.ReservedView
 	return v, caller, nil
 }
 
-// mustGet returns an error if the caller may not perform an action, such as "get",
-// on a resource or the resource does not exist.
+// mustGet returns an error unless a resource exists and the caller may perform an action on it,
+// such as "get" or "delete".
 func (s *Service) mustGet(ctx context.Context, v *authz.ReservedView, caller *Caller, on Resource, action string) error {
 	permission, err := s.permissionOn(v, on, action)
 	if err != nil {

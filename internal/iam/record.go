@@ -22,11 +22,11 @@ func organizationKey(id string) string { return "organization/" + id }
 func cloudKey(id string) string        { return "cloud/" + id }
 func folderKey(id string) string       { return "folder/" + id }
 func accountKey(id string) string      { return "account/" + id }
-func disabledKey(id string) string     { return "off/" + id } // why an account may not authenticate
+func disabledKey(id string) string     { return "off/" + id }
 func keyKey(id string) string          { return "key/" + id }
 func accessKeyKey(id string) string    { return "access-key/" + id }
 func apiKeyKey(id string) string       { return "api-key/" + id }
-func lastUseKey(id string) string      { return "last-use/" + id } // Unix nanoseconds; see lastuse.go
+func lastUseKey(id string) string      { return "last-use/" + id }
 func groupKey(id string) string        { return "group/" + id }
 func userKey(id string) string         { return "user/" + id }
 func roleKey(id string) string         { return "role/" + id }
@@ -37,8 +37,8 @@ func revokedKey(token string) string   { return "revoked/" + token }
 func workloadFederationKey(id string) string  { return "workload-federation/" + id }
 func federatedCredentialKey(id string) string { return "federated-credential/" + id }
 
-// nameKey holds the ID of the resource that uses a name. Names are unique per scope
-// and kind.
+// nameKey returns the key of the record that maps a name to the ID of its resource. Names are
+// unique per scope and kind.
 func nameKey(scope Resource, kind, name string) string {
 	return "name/" + scope.String() + "/" + kind + "/" + name
 }
@@ -55,7 +55,7 @@ func load(v *authz.ReservedView, key string, out any) (bool, error) {
 	return true, nil
 }
 
-// encode is the inverse of load.
+// encode returns the JSON encoding of a record.
 func encode(v any) []byte {
 	data, err := json.Marshal(v)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// DescribeRefusal tells the audit trail who has made a call and on which resource, if err
-// means that it was refused.
+// DescribeRefusal adds the caller and the resource to the audit record of a refused call. It does
+// nothing unless err is a "permission denied" or "unauthenticated" error.
 func (s *Service) DescribeRefusal(ctx context.Context, call *Call, err error) {
 	var refused *Error
 	if !errors.As(err, &refused) || refused.Code() != apierr.CodePermissionDenied && refused.Code() != apierr.CodeUnauthenticated {
@@ -19,9 +19,10 @@ func (s *Service) DescribeRefusal(ctx context.Context, call *Call, err error) {
 	}
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Any})
 	if err != nil {
-		return // the record has no event
+		// Without a view, the refusal is recorded without these details.
+		return
 	}
-	// Equal events are counted, so there is no request ID.
+	// Leave out the request ID, so that the audit trail can merge identical refusals.
 	e := &Event{Kind: call.kind, Method: call.Method, UserAgent: shortText(call.UserAgent, maxUserAgent)}
 	if t := s.claimsOf(v, call.Token); t != nil {
 		e.bearer(t)
@@ -39,8 +40,8 @@ func (s *Service) DescribeRefusal(ctx context.Context, call *Call, err error) {
 	audit.Describe(ctx, c)
 }
 
-// claimsOf returns the claims of an IAM token with a valid signature, even if it has expired
-// or was revoked; nil = there is none.
+// claimsOf returns the claims of an IAM token, even if the token has expired or was revoked. It
+// returns nil if the token's signature cannot be verified.
 func (s *Service) claimsOf(v *authz.ReservedView, token string) *credential.Claims {
 	ring, err := s.keyring(v)
 	if token == "" || err != nil {
@@ -53,15 +54,16 @@ func (s *Service) claimsOf(v *authz.ReservedView, token string) *credential.Clai
 	return t
 }
 
-// locateRefusal sets the path of the resource on which a permission is missing, of what
-// a caller wanted to sign in to, or of the caller itself.
+// locateRefusal sets the path of the event for a refused call. It uses the first of these that is
+// known: the resource that the error names, the federation or service account that the caller
+// tried to sign in to, or the caller itself.
 func (e *Event) locateRefusal(v *authz.ReservedView, call *Call, refused *Error) (err error) {
-	if on, invalid := ParseResource(refused.Metadata["resource"]); invalid == nil {
+	if on, parseErr := ParseResource(refused.Metadata["resource"]); parseErr == nil {
 		e.Path, err = pathOf(v, on)
 		return err
 	}
 	for _, kind := range []string{FederationKind, ServiceAccountKind} {
-		if _, there := parentOf(v, Resource{kind, call.audience}); there {
+		if _, found := parentOf(v, Resource{kind, call.audience}); found {
 			e.Path, err = pathOf(v, Resource{kind, call.audience})
 			return err
 		}

@@ -17,11 +17,11 @@ type Registrar struct {
 	AccountID string
 }
 
-// maxRegistrars bounds the accounts of one service.
+// maxRegistrars limits the number of registrars of one service.
 const maxRegistrars = 100
 
-// registrarsKey holds the IDs of service accounts by service. It is a record, not a
-// role: administrators of a folder could grant themselves a role.
+// registrarsKey is the key of the record that maps each service to the IDs of its registrars. Being
+// a registrar is not a role, because administrators of a folder could grant a role to themselves.
 const registrarsKey = "registrars"
 
 // serviceOf returns the service that owns a kind of resource.
@@ -30,7 +30,8 @@ func serviceOf(kind string) string {
 	return service
 }
 
-// registrars reads the service accounts by service. The change fails if they have changed when it commits.
+// registrars returns the account IDs of each service's registrars. It makes the commit fail if
+// they change in the meantime.
 func (c *change) registrars() (map[string][]string, error) {
 	all := map[string][]string{}
 	_, err := c.load(registrarsKey, &all)
@@ -66,7 +67,8 @@ func (c *change) mustBeRegistrar(service string) error {
 		Metadata: map[string]string{"service": service, "subject": who.String()}}
 }
 
-// mustShareRegistrations refuses callers that may not register what an account may.
+// mustShareRegistrations returns an error unless the caller may register resources for every
+// service of which account is a registrar.
 func (c *change) mustShareRegistrations(account Subject) error {
 	all, err := c.registrars()
 	if err != nil {
@@ -109,20 +111,24 @@ func (s *Service) AddRegistrar(ctx context.Context, call *Call, r Registrar) (*O
 	})
 }
 
-// RemoveRegistrar is the inverse of AddRegistrar. Resources that are registered stay so.
+// RemoveRegistrar stops a service account from registering the resources of a service. Resources
+// that it has already registered are kept. The caller must be an operator.
 func (s *Service) RemoveRegistrar(ctx context.Context, call *Call, r Registrar) (*Operation, error) {
 	return s.changeRegistrars(ctx, call, r, "RemoveRegistrar", "Remove registrar", func(c *change, ids []string) ([]string, error) {
 		c.write.Reserved = true
 		i := slices.Index(ids, r.AccountID)
 		if i < 0 {
 			return nil, &Error{Reason: apierr.RegistrarNotFound, Value: r.AccountID,
-				Message: fmt.Sprintf("%s is not a registrar of the service %q", Subject{ServiceAccount, r.AccountID}, r.Service), Fix: "\"pemba iam registrar list\" shows all registrars"}
+				Message: fmt.Sprintf("%s is not a registrar of the service %q", Subject{ServiceAccount, r.AccountID}, r.Service),
+				Fix:     "\"pemba iam registrar list\" shows all registrars"}
 		}
 		return slices.Delete(ids, i, i+1), nil
 	})
 }
 
-func (s *Service) changeRegistrars(ctx context.Context, call *Call, r Registrar, kind, description string, edit func(c *change, ids []string) ([]string, error)) (*Operation, error) {
+// changeRegistrars replaces the account IDs of the registrars of r.Service with the result of edit.
+func (s *Service) changeRegistrars(ctx context.Context, call *Call, r Registrar, kind, description string,
+	edit func(c *change, ids []string) ([]string, error)) (*Operation, error) {
 	if err := checkID("service_account_id", r.AccountID); err != nil {
 		return nil, err
 	}
@@ -145,7 +151,7 @@ func (s *Service) changeRegistrars(ctx context.Context, call *Call, r Registrar,
 	})
 }
 
-// Registrars lists all registrars, by service. The caller must be an operator.
+// Registrars lists all registrars, sorted by service. The caller must be an operator.
 func (s *Service) Registrars(ctx context.Context, call *Call) ([]Registrar, error) {
 	v, caller, err := s.read(ctx, call)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Kinds that this package creates. The catalogue defines all others.
+// Kinds of resources that this package creates. The role catalogue defines all other kinds.
 const (
 	OrganizationKind   = "organization-manager.organization"
 	CloudKind          = "resource-manager.cloud"
@@ -23,7 +23,7 @@ const (
 	FederatedCredentialKind = "iam.federatedCredential"
 )
 
-// Names in the schema. See internal/iam/catalogue.
+// Names of the types and relations in the schema that package catalogue generates.
 const (
 	resourceType   = "iam.resource"
 	parentRelation = "parent"
@@ -41,7 +41,7 @@ const (
 	recordType    = "iam.record"
 )
 
-// Resource is an object of access control.
+// Resource identifies something on which roles can be granted, such as a folder.
 type Resource struct {
 	Kind string `json:"kind"`
 	ID   string `json:"id"`
@@ -50,7 +50,7 @@ type Resource struct {
 // String returns KIND/ID.
 func (r Resource) String() string { return r.Kind + "/" + r.ID }
 
-// ParseResource reads KIND/ID.
+// ParseResource parses a resource of the form KIND/ID.
 func ParseResource(text string) (Resource, error) {
 	kind, id, ok := strings.Cut(text, "/")
 	if !ok || kind == "" || id == "" {
@@ -67,7 +67,7 @@ func (r Resource) below(parent Resource) tuple.Tuple {
 	return tuple.Tuple{Object: r.object(), Relation: parentRelation, Subject: tuple.Subject{Type: o.Type, ID: o.ID}}
 }
 
-// resourceOf is the inverse of object.
+// resourceOf returns the resource that the ID of a tuple's object or subject stands for.
 func resourceOf(id string) Resource {
 	kind, rest, _ := strings.Cut(id, "/")
 	return Resource{kind, rest}

@@ -6,13 +6,15 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// A backup contains credentials that may have been revoked since, and the cluster that it was
-// made of may still run. So a restored cluster accepts nothing that was issued before: its
-// signing keys are new, session tokens are made with another key, and logins name the restore.
-// All of this compares IDs and no times, which could differ between the two clusters.
+// A backup contains credentials that may have been revoked since, and the original cluster may
+// still be running. A restored cluster therefore accepts no token or login that was issued before
+// the restore. It generates new signing keys, derives a new key for session tokens, and accepts
+// only logins that carry its own cluster ID. None of this relies on timestamps, because the clocks
+// of the two clusters could differ.
 
-// RestoredRecords returns the changes to Tenant that make the data of a backup that of a new
-// cluster with this ID. The first node with a master key completes them; see CompleteRestore.
+// RestoredRecords returns the record updates that a restore must apply to the IAM's tenant. They
+// delete the signing keys and store the ID of the new cluster. CompleteRestore later creates a new
+// signing key, which needs the master key.
 func RestoredRecords(cluster string) []authz.RecordUpdate {
 	return []authz.RecordUpdate{{Key: signingKey, Delete: true}, {Key: restoredKey, Value: []byte(cluster)}}
 }
@@ -23,8 +25,8 @@ func restoredAs(v *authz.ReservedView) string {
 	return string(id)
 }
 
-// CompleteRestore makes a signing key if a restore has deleted the old ones. Until then, there
-// are no valid IAM tokens. It does nothing if that has already been done.
+// CompleteRestore creates a signing key if a restore has deleted the old ones, and otherwise does
+// nothing. A restored cluster cannot issue or accept IAM tokens until it has been called.
 func (s *Service) CompleteRestore(ctx context.Context) error {
 	return s.changeKeys(ctx, "system:restore", createSigningKeyEvent, func(c *change) (done bool, err error) {
 		var r keyringRecord

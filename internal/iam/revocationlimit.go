@@ -9,24 +9,31 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// Tokens that one node revokes in an hour of the clock.
+// The number of tokens that one node revokes per clock hour, for one subject and for one
+// organization.
 const (
 	maxSubjectRevocations      = 2_000
 	maxOrganizationRevocations = 20_000
 )
 
-// revocationLimit bounds the memory of revoked tokens. Every account can create any number of tokens,
-// and a revocation is stored even if the store is full. Each node counts only its own: a shared
-// counter would be a conflict between revocations. Safe for concurrent use.
+// revocationLimit limits the rate of token revocations, and with it the memory that they use. A
+// limit is needed because any account can create unlimited tokens, and revocations are stored even
+// when the store is full. Each node counts separately, because a shared counter would make
+// revocations conflict. It is safe for concurrent use.
 type revocationLimit struct {
-	ofSubject, ofOrganization int // the limits
+	// ofSubject and ofOrganization are the hourly limits.
+	ofSubject, ofOrganization int
 
-	mu     sync.Mutex
-	hour   int64          // guarded by mu; since 1970
-	counts map[string]int // guarded by mu; of that hour, by subject or organization
+	// mu guards the fields below.
+	mu sync.Mutex
+	// hour is the current hour, counted from 1970.
+	hour int64
+	// counts holds the revocations in that hour for each subject and organization.
+	counts map[string]int
 }
 
-// take counts the revocation of a token of who, or refuses it.
+// take counts the revocation of one of who's tokens. It returns an error instead if the subject or
+// its organization has reached the hourly limit.
 func (l *revocationLimit) take(v *authz.ReservedView, who Subject) error {
 	path, shared, err := homeOf(v, who, "")
 	if err != nil {
@@ -36,7 +43,8 @@ func (l *revocationLimit) take(v *authz.ReservedView, who Subject) error {
 	if len(path) > 0 && path[len(path)-1].Kind == OrganizationKind {
 		limits[path[len(path)-1].String()] = l.ofOrganization
 	} else if len(shared) == 0 {
-		limits["accounts without an organization"] = l.ofOrganization // such as deleted ones
+		// Deleted accounts, for example, have no organization. They share one limit.
+		limits["accounts without an organization"] = l.ofOrganization
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,21 +10,26 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
-// maxRoleID bounds a role's id, in bytes.
+// maxRoleID is the maximum length of a role's ID, in bytes.
 const maxRoleID = 64
 
 // Role is a role of the catalogue or a custom role of an organization.
 type Role struct {
-	ID             string   `json:"id"`
-	OrganizationID string   `json:"organizationId,omitempty"`
-	Name           string   `json:"name,omitempty"` // custom roles only, unique in the organization
-	Description    string   `json:"description,omitempty"`
-	CreatedAt      int64    `json:"createdAt,omitempty"`   // Unix nanoseconds
-	Permissions    []string `json:"permissions,omitempty"` // all that it grants, sorted; shared, do not change
-	Includes       []string `json:"-"`
-	Kinds          []string `json:"-"` // kinds of resources on which it can be granted; nil = all
+	ID             string `json:"id"`
+	OrganizationID string `json:"organizationId,omitempty"`
+	// Name is set only for custom roles. It is unique within the organization.
+	Name        string `json:"name,omitempty"`
+	Description string `json:"description,omitempty"`
+	CreatedAt   int64  `json:"createdAt,omitempty"` // Unix nanoseconds
+	// Permissions is the sorted list of all permissions that the role grants. It is shared and
+	// must not be modified.
+	Permissions []string `json:"permissions,omitempty"`
+	Includes    []string `json:"-"`
+	// Kinds lists the kinds of resources on which the role can be granted. Nil means all kinds.
+	Kinds []string `json:"-"`
 
-	owner bool // only subjects who have the role may grant and revoke it
+	// owner marks an owner role, which only its holders may grant and revoke.
+	owner bool
 }
 
 func (r *Role) resource() Resource { return Resource{RoleKind, r.ID} }
@@ -66,9 +71,12 @@ func (s *Service) roleAt(v *authz.ReservedView, id string) (*Role, error) {
 
 // RoleFilter selects roles. Its zero value selects all.
 type RoleFilter struct {
-	Name           string // name of a custom role, or ID of any role
-	OrganizationID string // only custom roles of this organization
-	Shipped        bool   // only roles of the catalogue
+	// Name selects the role with this ID, and the custom roles with this name.
+	Name string
+	// OrganizationID selects only the custom roles of this organization.
+	OrganizationID string
+	// Shipped selects only the predefined roles of the catalogue.
+	Shipped bool
 }
 
 func (f *RoleFilter) selects(r *Role) bool {
@@ -108,10 +116,14 @@ func (s *Service) Role(ctx context.Context, call *Call, id string) (*Role, error
 
 const getOrganization = "organization-manager.organizations.get"
 
-// Roles lists the catalogue's roles by ID, then the custom roles of organizations
-// that the caller may get, by name.
+// Roles lists the roles that match f. The catalogue's roles come first, sorted by ID. They are
+// followed by the custom roles of the organizations that the caller may get, sorted by name.
 func (s *Service) Roles(ctx context.Context, call *Call, f RoleFilter, p Page) ([]*Role, string, error) {
-	l, err := s.list(ctx, call, p, "roles "+strings.Join([]string{f.Name, f.OrganizationID, map[bool]string{true: "shipped"}[f.Shipped]}, " "))
+	shipped := ""
+	if f.Shipped {
+		shipped = "shipped"
+	}
+	l, err := s.list(ctx, call, p, "roles "+strings.Join([]string{f.Name, f.OrganizationID, shipped}, " "))
 	if err != nil {
 		return nil, "", err
 	}
@@ -148,7 +160,7 @@ func (l *listing) customRoles(ctx context.Context, f *RoleFilter) ([]*Role, erro
 		return nil, err
 	}
 	var out []*Role
-	known := map[string]bool{}
+	canGet := map[string]bool{}
 	for _, id := range ids {
 		var r Role
 		if found, err := load(l.view, roleKey(id), &r); err != nil {
@@ -156,13 +168,13 @@ func (l *listing) customRoles(ctx context.Context, f *RoleFilter) ([]*Role, erro
 		} else if !found || !f.selects(&r) {
 			continue
 		}
-		ok, checked := known[r.OrganizationID]
+		ok, checked := canGet[r.OrganizationID]
 		if !checked {
 			var err error
 			if ok, err = l.caller.allows(ctx, l.now, getOrganization, Resource{OrganizationKind, r.OrganizationID}); err != nil {
 				return nil, err
 			}
-			known[r.OrganizationID] = ok
+			canGet[r.OrganizationID] = ok
 		}
 		if ok {
 			out = append(out, &r)

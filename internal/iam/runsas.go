@@ -12,15 +12,17 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// RunsAs names the service accounts that a resource runs as, "" = none. The catalogue says
-// which of them a kind takes. They must be in the same folder as the resource. The user of
-// Call.UserToken, or without one the caller, must be allowed to use them.
+// RunsAs names the service accounts that a resource, such as a virtual machine, runs as. An empty
+// ID means no account. The catalogue says which accounts each kind of resource accepts. They must
+// be in the same folder as the resource, and the caller must be allowed to use them. If the call
+// has a UserToken, that permission is checked for the end user instead of the caller.
 type RunsAs struct {
-	AccountID     string `json:"accountId,omitempty"`
-	NodeAccountID string `json:"nodeAccountId,omitempty"` // of a cluster's nodes
+	AccountID string `json:"accountId,omitempty"`
+	// NodeAccountID is the account of the nodes, for a resource that is a cluster.
+	NodeAccountID string `json:"nodeAccountId,omitempty"`
 }
 
-// Relations that name these accounts. They grant nothing.
+// Relations that link a resource to the accounts that it runs as. They grant no permissions.
 const (
 	accountRelation     = "account"
 	nodeAccountRelation = "c.node_account"
@@ -43,8 +45,8 @@ func accountsOf(v *authz.ReservedView, r Resource) RunsAs {
 	return RunsAs{first(accountRelation), first(nodeAccountRelation)}
 }
 
-// UpdateResource changes the accounts that a resource runs as. Its access bindings stay. fields
-// are FieldAccount and FieldNodeAccount.
+// UpdateResource changes the service accounts that a resource runs as, and keeps its access
+// bindings. The list fields selects what to change: FieldAccount, FieldNodeAccount or both.
 func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, as RunsAs, fields []string) (*Operation, error) {
 	return s.change(ctx, call, "UpdateResource", "Change the service accounts of a resource", func(c *change) error {
 		kind, err := c.registrable(r)
@@ -74,7 +76,8 @@ func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, as
 	})
 }
 
-// runAs changes the accounts of a resource with this path above it.
+// runAs changes the accounts that r runs as from was to next. The path must contain the
+// resource's ancestors.
 func (c *change) runAs(kind *catalogue.Kind, r Resource, path []Resource, was, next RunsAs) error {
 	if err := c.runAsOne(kind.Account, r, path, FieldAccount, accountRelation, was.AccountID, next.AccountID); err != nil {
 		return err
@@ -82,6 +85,8 @@ func (c *change) runAs(kind *catalogue.Kind, r Resource, path []Resource, was, n
 	return c.runAsOne(kind.NodeAccount, r, path, FieldNodeAccount, nodeAccountRelation, was.NodeAccountID, next.NodeAccountID)
 }
 
+// runAsOne changes one of a resource's accounts from was to next. The argument use says whether
+// the resource's kind requires, allows or forbids this account.
 func (c *change) runAsOne(use catalogue.AccountUse, r Resource, path []Resource, field, relation, was, next string) error {
 	switch {
 	case next == "" && use == catalogue.RequiredAccount:
@@ -104,10 +109,11 @@ func (c *change) runAsOne(use catalogue.AccountUse, r Resource, path []Resource,
 	return nil
 }
 
-// mayUse refuses an account that the user, or without one the caller, may not use, and one of
-// another folder than that of path.
+// mayUse returns an error unless a service account is in the folder on path and the caller may run
+// resources as it. If the call is made for an end user, that user's permissions are checked.
 func (c *change) mayUse(accountID string, path []Resource) error {
 	if c.user != nil {
+		// Check as the end user, and switch back to the caller on return.
 		defer c.as(c.caller)
 		c.as(c.user)
 	}
@@ -133,10 +139,12 @@ func (c *change) authenticateUser() error {
 	}
 	user, err := c.s.caller(c.view, c.call.UserToken)
 	var e *Error
-	if errors.As(err, &e) && e.Code() == apierr.CodeUnauthenticated { // not the caller
-		of := *e
-		of.Message, of.Metadata = userTokenField+": "+e.Message, map[string]string{"field": userTokenField}
-		return &of
+	// Name the field, so that the calling service does not think that its own token is invalid.
+	if errors.As(err, &e) && e.Code() == apierr.CodeUnauthenticated {
+		userErr := *e
+		userErr.Message = userTokenField + ": " + e.Message
+		userErr.Metadata = map[string]string{"field": userTokenField}
+		return &userErr
 	}
 	if err != nil {
 		return err

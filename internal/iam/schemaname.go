@@ -12,11 +12,12 @@ import (
 type schemaNames struct {
 	catalogue *catalogue.Catalogue
 	of        map[string]string
-	checkedAt atomic.Uint64 // state of the store for which the catalogue was last compared, 0 = none
+	// checkedAt is the StateID of the last view that was found to have this catalogue, or 0.
+	checkedAt atomic.Uint64
 }
 
-// schemaName returns the schema's name of a permission or a role. It refuses all other
-// relations of the schema.
+// schemaName returns the name that a permission or role has in the schema. Any other name is an
+// error, so that callers cannot query the schema's internal relations.
 func (s *Service) schemaName(v *authz.ReservedView, name string) (string, error) {
 	names, err := s.namesAt(v)
 	if err != nil {
@@ -32,10 +33,10 @@ func (s *Service) schemaName(v *authz.ReservedView, name string) (string, error)
 		Message: "unknown permission or role", Fix: "use a permission or a role from the catalogue"}
 }
 
-// namesAt returns the names of the catalogue at a view.
+// namesAt returns the schema names for the catalogue of a view. It caches the result.
 func (s *Service) namesAt(v *authz.ReservedView) (*schemaNames, error) {
-	names, moment := s.names.Load(), v.StateID()
-	if names != nil && moment != 0 && names.checkedAt.Load() == moment {
+	names, stateID := s.names.Load(), v.StateID()
+	if names != nil && stateID != 0 && names.checkedAt.Load() == stateID {
 		return names, nil
 	}
 	c, err := s.catalogueAt(v)
@@ -46,7 +47,7 @@ func (s *Service) namesAt(v *authz.ReservedView) (*schemaNames, error) {
 		names = namesOf(c)
 		s.names.Store(names)
 	}
-	names.checkedAt.Store(moment)
+	names.checkedAt.Store(stateID)
 	return names, nil
 }
 

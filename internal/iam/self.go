@@ -8,11 +8,12 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// Self is what callers may know about themselves.
+// Self describes the authenticated caller of a request.
 type Self struct {
-	Caller        *Caller
-	Name          string
-	Organizations []NamedResource // in which the caller has a role, sorted by ID
+	Caller *Caller
+	Name   string
+	// Organizations lists the organizations in which the caller has a role, sorted by ID.
+	Organizations []NamedResource
 }
 
 // Self describes the caller.
@@ -61,8 +62,8 @@ func ownName(v *authz.ReservedView, who Subject) (string, error) {
 	return u.Name(), nil
 }
 
-// CallerGrants lists the bindings of the caller and their groups. It omits those of public groups,
-// which any organization can make.
+// CallerGrants lists the bindings of the caller and of the caller's groups. It omits bindings of
+// public groups such as allUsers, because any unrelated organization can create those.
 func (s *Service) CallerGrants(ctx context.Context, call *Call, p Page) ([]NamedGrant, string, error) {
 	l, err := s.list(ctx, call, p, "caller grants")
 	if err != nil {
@@ -76,12 +77,14 @@ func (s *Service) CallerGrants(ctx context.Context, call *Call, p Page) ([]Named
 }
 
 func (l *listing) callerGrants(ctx context.Context) ([]BindingAt, error) {
-	l.view = l.now // no permission is checked, so an old page token must not show revoked roles
+	// Always read the current view. This list needs no permission, so an old page token would
+	// otherwise show roles that have been revoked.
+	l.view = l.now
 	return l.visibleGrants(ctx, membershipOf(l.view, l.caller.identities()), l.caller.Subject)
 }
 
-// CallerPermissions lists the permissions with a prefix that the caller has on a resource, sorted.
-// There are none on a resource that does not exist.
+// CallerPermissions lists the caller's permissions on a resource that begin with prefix, in sorted
+// order. The list is empty if the resource does not exist.
 func (s *Service) CallerPermissions(ctx context.Context, call *Call, on Resource, prefix string, p Page) ([]string, string, error) {
 	l, err := s.list(ctx, call, p, "caller permissions "+on.String()+" "+prefix)
 	if err != nil {
@@ -118,8 +121,8 @@ func (s *Service) CallerPermissions(ctx context.Context, call *Call, on Resource
 	return all[from:to], next, nil
 }
 
-// permissionsFrom returns the permissions that a binding of the caller gives them. One of them is
-// checked, so that restrictions of the caller's credentials apply here, too.
+// permissionsFrom returns the permissions that the binding b gives the caller. It verifies one of
+// them with a real check, so that it returns none if the caller's login is revoked there.
 func (s *Service) permissionsFrom(ctx context.Context, v *authz.ReservedView, caller *Caller, b BindingAt) ([]string, error) {
 	c, err := s.catalogueAt(v)
 	if err != nil {
@@ -129,7 +132,8 @@ func (s *Service) permissionsFrom(ctx context.Context, v *authz.ReservedView, ca
 	if err != nil || role == nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(role.Permissions, c.HasPermission) // a custom role may have removed ones
+	// A custom role may list permissions that the catalogue no longer has.
+	i := slices.IndexFunc(role.Permissions, c.HasPermission)
 	if i < 0 {
 		return nil, nil
 	}

@@ -22,33 +22,36 @@ type Config struct {
 	// Required.
 	Service *authz.Service
 
-	// Master seals replicated secrets. It must be the same on every node. Required.
+	// Master is the key that encrypts the IAM's stored secrets. It must be the same on every
+	// node. Required.
 	Master *credential.MasterKey
 
-	// Old is the previous master key during its replacement: the node can unseal
-	// secrets under either key. nil = none.
+	// Old is the previous master key while that key is being replaced. The node can then decrypt
+	// secrets with either key. Optional.
 	Old *credential.MasterKey
 
-	// Audiences are accepted as the audience of token assertions, in addition to the
-	// vendor's, which is built into its SDKs.
+	// Audiences lists additional values that are accepted as the "aud" claim of the JWTs that
+	// service accounts exchange for IAM tokens. The audience that Yandex Cloud's SDKs send is
+	// always accepted.
 	Audiences []string
 
-	// Issuers verifies ID tokens of people and workloads. nil = oidc.New(oidc.Config{}).
+	// Issuers verifies the ID tokens of people and workloads. The default is a verifier with the
+	// zero oidc.Config.
 	Issuers *oidc.Verifier
 
 	// Strict allows subjects to grant only roles whose permissions they hold
 	// themselves.
 	Strict bool
 
-	// CountKeys makes CredentialCounts distinguish keys of service accounts.
+	// CountKeys makes CredentialCounts report each key of a service account separately.
 	CountKeys bool
 
-	// OldestCatalogue returns the lowest number of a built-in role catalogue
-	// (catalogue.Number) among all nodes of the cluster, 0 if a node does not tell it.
-	// nil = this node is the only one.
+	// OldestCatalogue returns the lowest version (catalogue.Number) of the built-in role catalogue
+	// among all nodes of the cluster, or 0 if some node does not report its version. Leave it nil
+	// if this node is the only one.
 	OldestCatalogue func(context.Context) int
 
-	// Log receives details that clients must not see. nil = slog.Default().
+	// Log receives details that clients must not see. The default is slog.Default().
 	Log *slog.Logger
 }
 
@@ -68,11 +71,15 @@ type Service struct {
 
 	revocations revocationLimit
 	redemptions redemptionLimits
-	signInLog   authz.Rights // limits how often anonymous callers make ConsoleSignIn log
+	// signInLog limits how often ConsoleSignIn, which anybody can call, writes to the log.
+	signInLog authz.Rights
 
 	credentials credentialCounts
-	keyGenSlot  chan struct{} // semaphore: one RSA key at a time, because it takes seconds of CPU
-	trailSlot   chan struct{} // semaphore; see readTrail
+	// keyGenSlot is a semaphore that lets one call at a time generate an RSA key, which takes
+	// seconds of CPU time.
+	keyGenSlot chan struct{}
+	// trailSlot is a semaphore that lets one call at a time read the audit trail.
+	trailSlot chan struct{}
 }
 
 // maxCachedTokens is the number of verified tokens in the cache.
@@ -99,33 +106,43 @@ func New(c Config) *Service {
 
 // Call holds what all requests have in common.
 type Call struct {
-	Token       string // IAM token, "" = anonymous
-	UserToken   string // IAM token of the user for whom a service registers a resource, "" = none
-	AccessToken string // of the identity provider, for Exchange to read UserInfo with; "" = none
-	Address     string
-	UserAgent   string
-	RequestID   string
-	Idempotency string   // idempotency key, "" = none
-	Request     [32]byte // digest of the method and its request; set if Idempotency is
+	// Token is the caller's IAM token. It is empty for an anonymous call.
+	Token string
+	// UserToken is the IAM token of the end user for whom a service registers a resource. Optional.
+	UserToken string
+	// AccessToken is the identity provider's access token, with which Exchange can read the
+	// UserInfo endpoint. Optional.
+	AccessToken string
+	// Address is the client's network address.
+	Address   string
+	UserAgent string
+	RequestID string
+	// Idempotency is the idempotency key. Optional.
+	Idempotency string
+	// Request is a digest of the method and its request. It must be set if Idempotency is.
+	Request     [32]byte
 	Consistency authz.Consistency
 
-	// Method and Parameters describe the request for the audit trail: the method of the API,
-	// and its encoded request without secrets, at most 4 KiB. Parameters is called only for
-	// changes; nil = none.
-	Method     string
+	// Method is the name of the API method, for the audit trail.
+	Method string
+	// Parameters returns the encoded request for the audit trail, without secrets and limited to
+	// 4 KiB. It is called only for changes and may be nil.
 	Parameters func() []byte
 
 	// Stale makes reads use Consistency. Otherwise they are linearizable.
 	Stale bool
 
-	isCounted bool   // its authentication; see callerOfCall
-	kind      string // of the change that is being made, "" = none
-	audience  string // of Exchange
+	// isCounted is true once the call's authentication has been counted in the metrics.
+	isCounted bool
+	// kind is the kind of change that the call attempts. It is empty for reads.
+	kind string
+	// audience is the federation or service account that a sign-in is for.
+	audience string
+	// codeVerifier is the PKCE verifier of a sign-in to the web console. It is empty otherwise.
+	codeVerifier string
 
-	codeVerifier string // of Redeem; "" = not a sign-in to the console
-
-	// Seen is set by the Service: a consistency token of the view that was read, or
-	// of the first view with the change.
+	// Seen is an output. The Service sets it to the consistency token of the view that the call
+	// has read, or of the first view that includes the call's change.
 	Seen string
 }
 
@@ -136,7 +153,7 @@ func (c *Call) consistency() authz.Consistency {
 	return authz.Consistency{Mode: authz.Latest}
 }
 
-// view returns the view that a call requests. The IAM must be initialized.
+// view returns a view with the given consistency. It fails if the IAM is not initialized.
 func (s *Service) view(ctx context.Context, c authz.Consistency) (*authz.ReservedView, error) {
 	v, err := s.tenant.View(ctx, c)
 	if err != nil {

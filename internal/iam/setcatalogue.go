@@ -88,7 +88,8 @@ func (s *Service) SetCatalogue(ctx context.Context, call *Call, source []byte) (
 	})
 }
 
-// replaceCatalogue replaces the catalogue, unless something in use would change.
+// replaceCatalogue replaces the catalogue now with next, whose compressed source is zipped. The
+// change fails if next lacks a role that is granted or a permission that a custom role uses.
 func (c *change) replaceCatalogue(now, next *catalogue.Catalogue, zipped []byte) error {
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: catalogueKey})
 	custom, err := c.customRolesFit(next)
@@ -122,7 +123,8 @@ func newCatalogue(source []byte) (*catalogue.Catalogue, error) {
 // would disable the IAM.
 func (s *Service) mustCompile(ctx context.Context, next *catalogue.Catalogue, custom []catalogue.CustomRole) error {
 	if n := len(next.Schema(nil)); n > maxCatalogueSchema {
-		return invalid("catalogue", "", fmt.Sprintf("the schema of the catalogue has %d bytes; the limit is %d", n, maxCatalogueSchema), "use fewer roles and permissions, or permissions that more roles share")
+		return invalid("catalogue", "", fmt.Sprintf("the schema of the catalogue has %d bytes; the limit is %d", n, maxCatalogueSchema),
+			"use fewer roles and permissions, or permissions that more roles share")
 	}
 	err := s.tenant.CheckSchema(ctx, next.Schema(custom))
 	if e := (*Error)(nil); errors.As(err, &e) && e.Code() == apierr.CodeInvalidArgument {
@@ -131,8 +133,8 @@ func (s *Service) mustCompile(ctx context.Context, next *catalogue.Catalogue, cu
 	return err
 }
 
-// ownPermissions are the permissions that this package checks, apart from the
-// actions of each kind.
+// ownPermissions are the permissions that this package checks in addition to the permissions on
+// its own kinds of resources. Every catalogue must contain them.
 var ownPermissions = []string{
 	"iam.roles.create", "iam.roles.update", "iam.roles.delete",
 	"iam.refreshTokens.list", "iam.refreshTokens.revoke",
@@ -141,7 +143,8 @@ var ownPermissions = []string{
 	listEvents,
 }
 
-// neededPermissions returns ownPermissions and the actions of ownKinds.
+// neededPermissions returns the permissions that every catalogue must contain. These are
+// ownPermissions and the built-in permissions on the kinds in ownKinds.
 func neededPermissions() []string {
 	all := slices.Clone(ownPermissions)
 	for _, k := range ownKinds {
@@ -155,8 +158,7 @@ func neededPermissions() []string {
 	return all
 }
 
-// mustHaveOwn refuses a catalogue that lacks a permission or role that this package
-// checks.
+// mustHaveOwn rejects a catalogue that lacks a kind, permission or role that this package needs.
 func mustHaveOwn(c *catalogue.Catalogue) error {
 	lacks := func(what string) error {
 		return invalid("catalogue", "", "it lacks "+what+", which the IAM itself needs", "keep it as in the default catalogue")
@@ -184,8 +186,8 @@ func mustHaveOwn(c *catalogue.Catalogue) error {
 	return nil
 }
 
-// customRolesFit refuses a catalogue that would change what custom roles grant. It
-// returns the custom roles.
+// customRolesFit returns all custom roles, after checking that they are compatible with the
+// catalogue next. That catalogue must have all their permissions and must not reuse their IDs.
 func (c *change) customRolesFit(next *catalogue.Catalogue) ([]catalogue.CustomRole, error) {
 	var ids []string
 	if _, err := c.load(customRolesKey, &ids); err != nil {

@@ -15,21 +15,28 @@ import (
 
 // Signature is the AWS Signature Version 4 of a request to another service.
 type Signature struct {
-	AccessKeyID  string
-	SessionToken string // "" = a static key
-	StringToSign string // with the hash of the request
-	Alternative  string // another StringToSign that the client may have signed, "" = none
-	Signature    string // hexadecimal
-	SignedAt     int64  // Unix seconds
-	ExpiresIn    int64  // of a presigned URL, in seconds; 0 = the signature is in a header
-	Region       string
-	Service      string
+	AccessKeyID string
+	// SessionToken is the session token of an ephemeral key. It is empty for a static key.
+	SessionToken string
+	// StringToSign is the text that the client signed. It includes the hash of the request.
+	StringToSign string
+	// Alternative is a second text that the client may have signed instead. Optional.
+	Alternative string
+	Signature   string // hexadecimal
+	SignedAt    int64  // Unix seconds
+	// ExpiresIn is the lifetime of a presigned URL in seconds. It is 0 if the signature came
+	// in a header.
+	ExpiresIn int64
+	Region    string
+	Service   string
 }
 
-// maxSignatureAge is how far the time of a signature may differ from the node's, as for AWS.
+// maxSignatureAge is how far a signature's time may differ from this node's clock. AWS uses the
+// same limit.
 const maxSignatureAge = 15 * 60 // seconds
 
-// mustBeCurrent refuses signatures of another time.
+// mustBeCurrent rejects a signature that has expired or is dated too far in the future. The time
+// now is in Unix seconds.
 func (g *Signature) mustBeCurrent(now int64) error {
 	life := int64(maxSignatureAge)
 	if g.ExpiresIn != 0 {
@@ -46,8 +53,8 @@ func (g *Signature) mustBeCurrent(now int64) error {
 	return nil
 }
 
-// isSignedWith reports whether a secret key made the signature, for the time, region and
-// service that it claims.
+// isSignedWith reports whether the signature was made with the given secret key, and whether the
+// signed text names the time, region and service of g.
 func (g *Signature) isSignedWith(secret string) bool {
 	day, scope := g.scope()
 	signs := func(text string) bool {
@@ -57,8 +64,8 @@ func (g *Signature) isSignedWith(secret string) bool {
 	return signs(g.StringToSign) || g.Alternative != "" && signs(g.Alternative)
 }
 
-// scope returns the day of the signature, and what follows the algorithm in each string to
-// sign: the lines with the time and the credential scope.
+// scope returns the day of the signature as YYYYMMDD, and the two lines that follow the algorithm
+// name in every string to sign. These lines hold the timestamp and the credential scope.
 func (g *Signature) scope() (day, lines string) {
 	at := time.Unix(g.SignedAt, 0).UTC().Format("20060102T150405Z")
 	day, _, _ = strings.Cut(at, "T")
@@ -80,8 +87,8 @@ func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Caller, error) {
 	return c, err
 }
 
-// verifySignature is signer without counting. An unknown access key takes the same time and
-// gets the same error as a wrong signature, so callers cannot search for keys.
+// verifySignature returns the caller that a signature authenticates. An unknown access key takes
+// as long and returns the same error as a wrong signature, so that nobody can probe for keys.
 func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Caller, error) {
 	if err := g.mustBeCurrent(v.Time / 1e9); err != nil {
 		return nil, err
@@ -124,7 +131,8 @@ func mismatch() *Error {
 		"check the key ID, the secret key and the region, and that no proxy changes the request")
 }
 
-// accessKey returns a static key and its secret, or the decoy if there is none with this ID.
+// accessKey returns a static key and its decrypted secret. If there is no usable key with this ID,
+// it returns the decoy key, so that verification takes equally long. Callers must reject the decoy.
 func (d *dataKey) accessKey(v *authz.ReservedView, id string) (*AccessKey, string, error) {
 	record, ok := v.Record(accessKeyKey(id))
 	if !ok {
@@ -134,7 +142,8 @@ func (d *dataKey) accessKey(v *authz.ReservedView, id string) (*AccessKey, strin
 	if err := json.Unmarshal(record, &k); err != nil {
 		return nil, "", internalError("read an access key", err)
 	}
-	if under, _ := credential.SealedUnder(k.Sealed); under != d.ID() { // its data key was discarded
+	// A key that was encrypted with a discarded data key counts as missing.
+	if under, _ := credential.SealedUnder(k.Sealed); under != d.ID() {
 		return d.accessKey(v, "")
 	}
 	secret, err := d.Open(k.Sealed, accessKeyContext(k.ID))
@@ -144,7 +153,7 @@ func (d *dataKey) accessKey(v *authz.ReservedView, id string) (*AccessKey, strin
 	return &k, string(secret), nil
 }
 
-// accessKeyCaller returns the account of a static key that has made a signature.
+// accessKeyCaller returns the caller for a static key whose signature has been verified.
 func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Caller, error) {
 	key := callerKey{signer: k.ID}
 	if c := s.callers.find(v, key); c != nil {
@@ -160,7 +169,7 @@ func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Caller,
 	return c, s.complete(v, key, c)
 }
 
-// sessionSigner returns the caller of a signature with an ephemeral key.
+// sessionSigner verifies a signature that was made with an ephemeral key, and returns its caller.
 func (s *Service) sessionSigner(v *authz.ReservedView, data *dataKey, g *Signature) (*Caller, error) {
 	session, secret, ok := data.sessions.OpenSession(g.SessionToken)
 	if !g.isSignedWith(secret) || !ok || session.AccessKeyID != g.AccessKeyID {

@@ -9,7 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// SignedChunk is a chunk of an upload, or its trailer.
+// SignedChunk is one chunk, or the trailer, of a streaming upload that is signed with AWS
+// Signature Version 4.
 type SignedChunk struct {
 	SHA256, Signature string // hexadecimal
 	IsTrailer         bool
@@ -17,11 +18,13 @@ type SignedChunk struct {
 
 const emptySHA256 = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
-// VerifyChunks returns an error unless the key that made the signature of a request has also signed
-// these consecutive chunks of its body. previous is the signature before the first of them. It does
-// not authenticate anybody: an upload may outlast its signature.
+// VerifyChunks checks that consecutive chunks of a request body were signed with the same key as
+// the request's signature g. Each chunk's signature depends on the one before it, so previous must
+// be the signature that precedes chunks[0]. VerifyChunks does not authenticate the caller or check
+// the age of g, because an upload may take longer than its signature is valid.
 func (s *Service) VerifyChunks(ctx context.Context, g *Signature, previous string, chunks []SignedChunk) error {
-	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest}) // another node may have authenticated a new key
+	// Read the latest view, because another node may have accepted a key that is new to this one.
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return err
 	}
@@ -43,7 +46,7 @@ func (s *Service) VerifyChunks(ctx context.Context, g *Signature, previous strin
 	return nil
 }
 
-// secretOf returns the secret key that has made a signature.
+// secretOf returns the secret of the key that a signature names, after verifying the signature.
 func (s *Service) secretOf(v *authz.ReservedView, g *Signature) (string, error) {
 	data, err := s.dataKey(v)
 	if err != nil {

@@ -52,8 +52,8 @@ func (s *Service) RotateSigningKey(ctx context.Context, call *Call) (*Operation,
 	})
 }
 
-// master returns the master key to seal with, and requires it to be unchanged at
-// commit: all secrets of a view are sealed with the same key.
+// master returns the master key for encrypting new secrets. It makes the commit fail if the master
+// key is replaced in the meantime, because all stored secrets must use the same key.
 func (c *change) master() (*credential.MasterKey, error) {
 	k, err := c.s.master(c.view)
 	if err == nil && k == nil {
@@ -77,8 +77,8 @@ func firstOrganization(v *authz.ReservedView) (Resource, error) {
 	return Resource{OrganizationKind, ids[0]}, nil
 }
 
-// mustOperate refuses callers that are not operators, and files the operation under the
-// first organization.
+// mustOperate returns an error unless the caller is an operator, that is, an owner of the first
+// organization. It also sets the operation's resource to that organization.
 func (c *change) mustOperate() error {
 	first, err := firstOrganization(c.view)
 	if err != nil {
@@ -122,22 +122,25 @@ func (s *Service) retireKeys(ctx context.Context) error {
 	c.put(signingKey, &r)
 	c.setEvent(&Event{Kind: deleteSigningKeysEvent})
 	if _, err = s.tenant.Commit(ctx, maintenance, c.write); isConflict(err) {
-		return nil // the next round returns the error
+		// The next round of maintenance tries again.
+		return nil
 	}
 	return err
 }
 
-// Reseal seals the secrets of the IAM with this node's master key instead of old. It
-// does nothing if that has already been done. Nodes that have neither this node's
-// key nor Config.Old set to it refuse to start; while they run, they verify tokens
-// and sign with the key that they have already unsealed.
+// Reseal decrypts the IAM's secrets with the master key old and encrypts them with this node's
+// master key. It does nothing if that has already been done.
+//
+// Afterwards, a node starts only if it has the new key as Config.Master or Config.Old. A running
+// node without the new key still verifies tokens, and signs with the key it has already decrypted.
 func (s *Service) Reseal(ctx context.Context, old *credential.MasterKey) error {
 	return s.changeKeys(ctx, "system:reseal", replaceMasterKeyEvent, func(c *change) (bool, error) { return c.reseal(old) })
 }
 
-// changeKeys commits the change that by makes to the secrets, unless by reports that
-// nothing is left to do or the IAM is not initialized.
-func (s *Service) changeKeys(ctx context.Context, caller, event string, by func(*change) (done bool, err error)) error {
+// changeKeys commits a change of the IAM's secrets and retries it after conflicts. The function do
+// collects the writes, or returns true if there is nothing to do. changeKeys does nothing if the
+// IAM is not initialized.
+func (s *Service) changeKeys(ctx context.Context, caller, event string, do func(*change) (done bool, err error)) error {
 	for range maxAttempts {
 		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 		if isNotInitialized(err) {
@@ -147,7 +150,7 @@ func (s *Service) changeKeys(ctx context.Context, caller, event string, by func(
 			return err
 		}
 		c := s.systemChange(ctx, v)
-		done, err := by(c)
+		done, err := do(c)
 		if err != nil || done {
 			return err
 		}
@@ -169,6 +172,7 @@ func (s *Service) commitAndWait(ctx context.Context, by authz.Caller, c *change)
 	return err
 }
 
+// reseal collects the writes of Reseal. It returns true if the secrets already use the new key.
 func (c *change) reseal(old *credential.MasterKey) (done bool, err error) {
 	fingerprint, _ := c.view.Record(masterKey)
 	own := c.s.config.Master
@@ -201,15 +205,18 @@ func (c *change) reseal(old *credential.MasterKey) (done bool, err error) {
 	return false, nil
 }
 
-// AbandonMaster replaces all signing keys, because the master key with this
-// fingerprint is lost or compromised: this node's master key seals a new signing
-// key, and all existing IAM tokens become invalid. It does nothing if that has
-// already been done. The data key is discarded, and with it all static access keys.
-// Accounts, authorized keys and bindings are not secrets and stay.
+// AbandonMaster gives up a lost or compromised master key, identified by its fingerprint, and
+// switches to this node's master key. It does nothing if that has already been done.
+//
+// It replaces all signing keys, which invalidates all IAM tokens. It also discards the data key,
+// which invalidates all access keys and client secrets. Accounts, authorized keys and bindings
+// contain no secrets and are kept.
 func (s *Service) AbandonMaster(ctx context.Context, fingerprint string) error {
 	return s.changeKeys(ctx, "system:abandon", abandonMasterKeyEvent, func(c *change) (bool, error) { return c.abandon(fingerprint) })
 }
 
+// abandon collects the writes of AbandonMaster. It returns true if the secrets already use this
+// node's master key.
 func (c *change) abandon(fingerprint string) (done bool, err error) {
 	sealed, _ := c.view.Record(masterKey)
 	own := c.s.config.Master

@@ -6,10 +6,12 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// mayGrant checks additional conditions for granting a role; the caller may already
-// change the bindings of the resource. Only owners may grant an owner's role.
-// Permissions that only owners have may be granted by those who hold them. With
-// Config.Strict, callers may grant only what they hold themselves.
+// mayGrant returns an error unless the caller may grant the role r on a resource. It assumes that
+// the caller may change the resource's bindings, and adds three rules:
+//
+//   - Only owners may grant an owner role.
+//   - A custom role with permissions reserved for owners may be granted only by their holders.
+//   - With Config.Strict, callers may grant only permissions that they hold themselves.
 func (c *change) mayGrant(r *Role, on Resource) error {
 	if r.owner {
 		return c.require(r.ID, on)
@@ -28,8 +30,8 @@ func (c *change) mayGrant(r *Role, on Resource) error {
 	return c.mustHoldAll(r.Permissions, on)
 }
 
-// restrictedRole returns a role if not everybody who may change bindings may grant
-// it, else nil.
+// restrictedRole returns the role with this ID if mayGrant restricts who can grant it. It returns
+// nil if anybody who may change bindings can grant the role.
 func (c *change) restrictedRole(id string) (*Role, error) {
 	r, err := c.s.roleAt(c.view, id)
 	if err != nil || r == nil || r.owner || c.s.config.Strict {
@@ -42,9 +44,9 @@ func (c *change) restrictedRole(id string) (*Role, error) {
 	return r, nil
 }
 
-// mustHoldOwners refuses to grant a custom role with permissions that otherwise only
-// owners have, unless the caller holds them. Owners may put such permissions into a
-// role, but other administrators must not be able to grant it.
+// mustHoldOwners checks a custom role for permissions that are reserved for owners, and requires
+// the caller to hold each of them. Owners may put such permissions into a custom role, but other
+// administrators must not be able to grant that role.
 func (c *change) mustHoldOwners(r *Role, on Resource) error {
 	if r.OrganizationID == "" {
 		return nil

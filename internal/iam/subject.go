@@ -6,7 +6,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// SubjectType is the type of a subject, named as in the vendor's API.
+// SubjectType is the type of a subject. Its values are those of Yandex Cloud's API.
 type SubjectType string
 
 const (
@@ -32,8 +32,8 @@ type Subject struct {
 // String returns TYPE:ID.
 func (s Subject) String() string { return string(s.Type) + ":" + s.ID }
 
-// ParseSubject reads TYPE:ID. It accepts a system group by its ID alone, and the
-// vendor's form for the users of an organization, "group:organization:ID:users".
+// ParseSubject parses a subject of the form TYPE:ID. System groups may also be written without
+// their type, as in "allUsers" or "group:organization:ID:users".
 func ParseSubject(text string) (Subject, error) {
 	typ, id, ok := strings.Cut(text, ":")
 	s := Subject{SubjectType(typ), id}
@@ -69,9 +69,9 @@ func (s Subject) check(field string) error {
 	return nil
 }
 
-// systemGroup splits the ID of a system group into "organization" or "federation"
-// and the ID of that.
-func (s Subject) systemGroup() (of, id string, ok bool) {
+// systemGroup parses the ID of a system group of the form group:SCOPE:ID:users, where SCOPE is
+// "organization" or "federation". For any other subject, ok is false.
+func (s Subject) systemGroup() (scope, id string, ok bool) {
 	part := strings.Split(s.ID, ":")
 	if s.Type != System || len(part) != 4 || part[0] != "group" || part[2] == "" || part[3] != "users" {
 		return "", "", false
@@ -89,7 +89,7 @@ func (s Subject) tuple() tuple.Subject {
 	}
 }
 
-// subjectOf is the inverse of tuple.
+// subjectOf converts the subject of a stored tuple back to a Subject.
 func subjectOf(t tuple.Subject) Subject {
 	if t.Type == groupType {
 		return Subject{GroupSubject, t.ID}

@@ -13,10 +13,10 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// CreateToken exchanges jwt, an assertion signed with an authorized key, for an IAM
-// token. No other authentication is needed. The token is valid until expiresAt, in
-// Unix seconds: for 12 hours or until the account expires. Any node whose data
-// includes the returned consistency token accepts it.
+// CreateToken exchanges a JWT that is signed with an authorized key for an IAM token. No other
+// authentication is needed. The token is valid for 12 hours or until the account expires, and
+// expiresAt gives that time in Unix seconds. A node accepts the token as soon as it has caught up
+// with the returned consistency token.
 func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (token string, expiresAt int64, consistency string, err error) {
 	var claims credential.Claims
 	defer func() { s.credentials.count(TokenCreated, ofAuthorizedKey, claims.SubjectID, claims.KeyID, err) }()
@@ -53,9 +53,9 @@ func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (toke
 	return token, expiresAt, consistency, err
 }
 
-// CreateTokenFor creates an IAM token for another account that the caller may
-// impersonate. The token names the caller and ends with the caller's token: when that
-// expires or is revoked.
+// CreateTokenFor creates an IAM token for a service account that the caller may impersonate. The
+// new token records who requested it. It becomes invalid when the caller's own token expires or
+// is revoked.
 func (s *Service) CreateTokenFor(ctx context.Context, call *Call, accountID string) (token string, expiresAt int64, consistency string, err error) {
 	defer func() { s.credentials.count(TokenCreated, ofToken, "", "", err) }()
 	fresh := *call
@@ -79,10 +79,10 @@ func (s *Service) CreateTokenFor(ctx context.Context, call *Call, accountID stri
 	return token, expiresAt, consistency, nil
 }
 
-// recordCredential tells the audit trail that a caller gets a credential of another account. It is not
-// stored, so there is no change to record.
+// recordCredential writes an audit event saying that a caller has obtained a credential for another
+// account. Such credentials are not stored, so there is no command that could carry the event.
 func (s *Service) recordCredential(v *authz.ReservedView, call *Call, caller *Caller, kind, accountID string) (err error) {
-	// Equal events are counted, so there is nothing that the caller can vary.
+	// The audit trail merges identical events, so leave out everything that the caller can vary.
 	e := &Event{Kind: kind, Method: call.Method}
 	e.by(caller)
 	if e.Path, err = pathOf(v, Resource{ServiceAccountKind, accountID}); err != nil {
@@ -99,8 +99,8 @@ func (s *Service) recordCredential(v *authz.ReservedView, call *Call, caller *Ca
 	return nil
 }
 
-// impersonate returns the claims of a credential with which a caller acts as another
-// account, if they may.
+// impersonate checks that the caller may act as a service account, and returns the claims for a
+// credential that does so.
 func (s *Service) impersonate(ctx context.Context, v *authz.ReservedView, caller *Caller, accountID string) (credential.Claims, error) {
 	if err := checkID("service_account_id", accountID); err != nil {
 		return credential.Claims{}, err
@@ -130,8 +130,8 @@ func orPrecondition(err error) error {
 	return &other
 }
 
-// mint signs a token for an account or a user. c.ID is the ID of the token that requests it, if any.
-// until limits its lifetime, in Unix seconds, 0 = no extra limit.
+// mint signs an IAM token with the given claims. If another token requests the new one, c.ID must
+// be the ID of that token. A nonzero until is the latest allowed expiry, in Unix seconds.
 func (s *Service) mint(v *authz.ReservedView, c credential.Claims, until int64) (token string, expiresAt int64, consistency string, err error) {
 	if err := s.setLifetime(v, &c, until); err != nil {
 		return "", 0, "", err
@@ -151,12 +151,12 @@ func (s *Service) mint(v *authz.ReservedView, c credential.Claims, until int64) 
 	return key.Sign(&c), c.ExpiresAt, v.Token, nil
 }
 
-// requestedBy separates the ID of a token that was made by impersonation from that of the token
-// that requested it, which comes first.
+// requestedBy is the separator in the ID of a token obtained by impersonation. Such an ID consists
+// of the requesting token's ID, this separator, and a new random ID.
 const requestedBy = "."
 
-// revocations returns the records that make a token invalid: its own, and that of the token that
-// requested it. If a token leaks, what was requested with it must end with it.
+// revocations returns the keys of the records whose existence revokes a token. A token obtained by
+// impersonation has two, because revoking the token that requested it must revoke it as well.
 func revocations(tokenID string) []string {
 	keys := []string{revokedKey(tokenID)}
 	if by, _, ok := strings.Cut(tokenID, requestedBy); ok {
@@ -165,8 +165,9 @@ func revocations(tokenID string) []string {
 	return keys
 }
 
-// setLifetime sets the times of claims whose subject can authenticate: as late an expiry as
-// possible, but not after that of the subject or until (Unix seconds, 0 = no extra limit).
+// setLifetime checks that the subject of c can authenticate, and sets c.IssuedAt and c.ExpiresAt.
+// The claims get the maximum lifetime, but expire no later than the subject. A nonzero until, in
+// Unix seconds, is a further limit.
 func (s *Service) setLifetime(v *authz.ReservedView, c *credential.Claims, until int64) error {
 	who := Subject{SubjectType(c.SubjectType), c.SubjectID}
 	var subject Caller
@@ -187,10 +188,9 @@ func (s *Service) setLifetime(v *authz.ReservedView, c *credential.Claims, until
 	return nil
 }
 
-// RevokeToken makes a token invalid on every node whose data includes the returned
-// consistency token, and returns the token's subject. Possession of the token is
-// sufficient, so the call needs no other authentication. Revoking an expired or
-// revoked token succeeds.
+// RevokeToken revokes an IAM token and returns its subject. A node rejects the token as soon as it
+// has caught up with the returned consistency token. Whoever holds a token may revoke it, so no
+// other authentication is needed. Revoking an expired or already revoked token succeeds.
 func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (of Subject, consistency string, err error) {
 	for range maxAttempts {
 		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})

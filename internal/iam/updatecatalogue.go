@@ -9,9 +9,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// updateCatalogue replaces an older built-in catalogue once all nodes have the new one. Roles
-// that are granted and permissions that custom roles have are kept. A catalogue that an operator
-// wrote only gets the kinds and permissions that the IAM itself needs.
+// updateCatalogue upgrades the stored role catalogue once all nodes have a newer built-in one. It
+// keeps the roles that are granted and the permissions that custom roles use. If an operator has
+// written the stored catalogue, it only adds the kinds and permissions that the IAM itself needs.
 func (s *Service) updateCatalogue(ctx context.Context) error {
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
@@ -25,8 +25,9 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 	if now.Number() >= catalogue.Number || edited && mustHaveOwn(now) == nil {
 		return nil
 	}
-	if all := s.config.OldestCatalogue; all != nil && all(ctx) < catalogue.Number {
-		return nil // a node that does not know the new catalogue may still come to lead
+	if oldest := s.config.OldestCatalogue; oldest != nil && oldest(ctx) < catalogue.Number {
+		// A node that does not know the new catalogue could still become the leader.
+		return nil
 	}
 	c := s.systemChange(ctx, v)
 	source, err := c.updatedCatalogue(now, edited)
@@ -44,12 +45,14 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 	if _, err = s.tenant.Commit(ctx, maintenance, c.write); err == nil {
 		s.config.Log.Info("role catalogue updated", "from", now.Number(), "to", next.Number())
 	} else if isConflict(err) {
-		return nil // tried again soon
+		// The next round of maintenance tries again.
+		return nil
 	}
 	return err
 }
 
-// updatedCatalogue returns the source of the next catalogue.
+// updatedCatalogue returns the source of the catalogue that replaces now. The flag edited says
+// that an operator has written now.
 func (c *change) updatedCatalogue(now *catalogue.Catalogue, edited bool) ([]byte, error) {
 	if edited {
 		record, _ := c.view.Record(catalogueKey)

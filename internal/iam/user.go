@@ -22,11 +22,16 @@ type User struct {
 	CreatedAt     int64       `json:"createdAt"` // Unix nanoseconds
 	Organizations []string    `json:"organizations,omitempty"`
 	FederationID  string      `json:"federationId,omitempty"`
-	Login         string      `json:"login,omitempty"`      // unique among user accounts; for a federated user, the federation's name for them, unique there
-	GivenLogin    string      `json:"givenLogin,omitempty"` // as it was given, if the federation stores Login in lower case; "" = Login
+	// Login is the user's name. It is unique among all user accounts, or within the federation
+	// of a federated user.
+	Login string `json:"login,omitempty"`
+	// GivenLogin is the original spelling of a name that the federation stores in lower case.
+	// It is empty if it would equal Login.
+	GivenLogin string `json:"givenLogin,omitempty"`
 
-	// Each organization has its own email address of the user, so that none chooses what the others
-	// see. Email is that of Organizations[0]; OtherEmails has those of the others, by their IDs.
+	// Each organization keeps its own email address for the user, so that it cannot change what
+	// other organizations see. Email is the address in Organizations[0]. OtherEmails maps the IDs
+	// of the remaining organizations to their addresses.
 	Email       string            `json:"email,omitempty"`
 	OtherEmails map[string]string `json:"otherEmails,omitempty"`
 }
@@ -39,7 +44,8 @@ func (u *User) Name() string { return cmp.Or(u.GivenLogin, u.Login) }
 
 // setLogin sets the login of a user of a federation.
 func (u *User) setLogin(f *Federation, name string) {
-	if u.Login = f.nameID(name); u.Login != name {
+	u.Login = f.nameID(name)
+	if u.Login != name {
 		u.GivenLogin = name
 	}
 }
@@ -68,6 +74,7 @@ func (u *User) check() error {
 	return nil
 }
 
+// isText reports whether text is printable UTF-8 of at most maxBytes bytes.
 func isText(text string, maxBytes int) bool {
 	if len(text) > maxBytes || !utf8.ValidString(text) {
 		return false
@@ -80,8 +87,8 @@ func isText(text string, maxBytes int) bool {
 	return true
 }
 
-// userKind is the kind under which users' logins are claimed. It is not a kind of
-// resource.
+// userKind takes the place of a resource kind in the name records of logins and in errors. Users
+// are not resources.
 const userKind = "user"
 
 // loginScope returns the scope in which a user's login is unique.
@@ -92,13 +99,13 @@ func (u *User) loginScope() Resource {
 	return Resource{"user-accounts", "all"} // all organizations share user accounts
 }
 
-// userTuple adds a user to the list of an organization's or a federation's users.
+// userTuple returns the tuple that lists a user in an organization or a federation.
 func userTuple(in Resource, who Subject) tuple.Tuple {
 	return tuple.Tuple{Object: in.object(), Relation: userRelation, Subject: who.tuple()}
 }
 
-// AddUser adds a user to an organization. A user account that exists already, because the user
-// belongs to another organization, stays as it is for that one.
+// AddUser adds a user to an organization. If a user account with the same login already exists in
+// another organization, that account joins this one too. The other organization sees no change.
 func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string, u User) (*Operation, error) {
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, err
@@ -137,8 +144,9 @@ func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string
 	})
 }
 
-// mayAddUsers refuses callers that could not grant what all users of an organization have, and all
-// those of a federation, "" = none. Adding a user is adding a member to these system groups.
+// mayAddUsers returns an error unless the caller could grant the roles that a new user gets
+// automatically. These are the roles granted to all users of the organization and, if federationID
+// is not empty, to all users of that federation.
 func (c *change) mayAddUsers(organizationID, federationID string) error {
 	if err := c.mayGrantAllRolesOf(Subject{System, "group:organization:" + organizationID + ":users"}); err != nil || federationID == "" {
 		return err
@@ -146,8 +154,8 @@ func (c *change) mayAddUsers(organizationID, federationID string) error {
 	return c.mayGrantAllRolesOf((&Federation{ID: federationID}).users())
 }
 
-// joinOrganization adds the user account with the login of u to an organization, if there is one
-// that does not belong to it.
+// joinOrganization adds the existing user account with the login of u to an organization. It
+// returns false if there is no such account, or if the account is already a member.
 func (c *change) joinOrganization(u *User, in Resource) (joined bool, err error) {
 	id, found := c.view.Record(nameKey(u.loginScope(), userKind, u.Login))
 	if !found {
@@ -162,7 +170,8 @@ func (c *change) joinOrganization(u *User, in Resource) (joined bool, err error)
 		return false, orElse(err, newError(apierr.BeingDeleted, fmt.Sprintf("the earlier access of %s is still being removed", old.Subject()), "try again later"))
 	}
 	old.Organizations = append(old.Organizations, in.ID)
-	if delete(old.OtherEmails, in.ID); u.Email != "" {
+	delete(old.OtherEmails, in.ID)
+	if u.Email != "" {
 		if old.OtherEmails == nil {
 			old.OtherEmails = map[string]string{}
 		}
@@ -174,8 +183,8 @@ func (c *change) joinOrganization(u *User, in Resource) (joined bool, err error)
 	return true, nil
 }
 
-// seenFrom returns the user without other organizations than this one, which must not learn
-// about them.
+// seenFrom returns a copy of the user as one organization may see it. The copy does not mention
+// the user's other organizations or their email addresses.
 func (u *User) seenFrom(organizationID string) *User {
 	seen := *u
 	seen.Organizations, seen.Email, seen.OtherEmails = nil, u.emailIn(organizationID), nil
@@ -193,7 +202,7 @@ func (u *User) emailIn(organizationID string) string {
 	return u.OtherEmails[organizationID]
 }
 
-// leave removes an organization from those of the user.
+// leave removes an organization and its email address from the user.
 func (u *User) leave(organizationID string) {
 	rest := slices.DeleteFunc(slices.Clone(u.Organizations), func(id string) bool { return id == organizationID })
 	if len(rest) > 0 {
@@ -204,8 +213,8 @@ func (u *User) leave(organizationID string) {
 	u.Organizations = rest
 }
 
-// User returns a user. The caller must be authenticated, and sees only organizations that they
-// may get.
+// User returns a user to any authenticated caller. The result lists only the organizations that
+// the caller may get, unless callers ask about themselves.
 func (s *Service) User(ctx context.Context, call *Call, id string) (*User, error) {
 	if err := checkID("user_account_id", id); err != nil {
 		return nil, err
@@ -226,7 +235,8 @@ func (c *Caller) user(ctx context.Context, v *authz.ReservedView, id string) (*U
 	if u.Email, err = c.emailOf(v, u); err != nil {
 		return nil, err
 	}
-	if u.OtherEmails = nil; u.Subject() == c.Subject {
+	u.OtherEmails = nil
+	if u.Subject() == c.Subject {
 		return u, nil
 	}
 	var seen []string
@@ -241,23 +251,25 @@ func (c *Caller) user(ctx context.Context, v *authz.ReservedView, id string) (*U
 	return u, nil
 }
 
-// emailOf returns the email address of a user that the caller's organizations have given them,
-// "" if they disagree.
+// emailOf returns the email address of u that the caller may see. For a user account, that is the
+// address stored by the organizations that both belong to. It is empty if there is no such
+// organization, or if their addresses differ.
 func (c *Caller) emailOf(v *authz.ReservedView, u *User) (string, error) {
 	if u.Type == FederatedUser {
 		return u.Email, nil
 	}
-	path, own, err := homeOf(v, c.Subject, "")
+	path, callerOrganizations, err := homeOf(v, c.Subject, "")
 	if len(path) > 0 {
-		own = []string{path[len(path)-1].ID}
+		callerOrganizations = []string{path[len(path)-1].ID}
 	}
 	var emails []string
-	for _, id := range own {
+	for _, id := range callerOrganizations {
 		if slices.Contains(u.Organizations, id) {
 			emails = append(emails, u.emailIn(id))
 		}
 	}
-	if emails = slices.Compact(emails); err != nil || len(emails) != 1 {
+	emails = slices.Compact(emails)
+	if err != nil || len(emails) != 1 {
 		return "", err
 	}
 	return emails[0], nil
@@ -271,7 +283,8 @@ func userAt(v *authz.ReservedView, id string) (*User, error) {
 	return &u, nil
 }
 
-// UserByLogin returns the user account with a login. See User.
+// UserByLogin returns the user account with the given login. Like User, it hides the organizations
+// that the caller may not get.
 func (s *Service) UserByLogin(ctx context.Context, call *Call, login string) (*User, error) {
 	if login == "" || len(login) > maxLogin {
 		return nil, invalid("login", login, "invalid login", "set it")
@@ -312,8 +325,8 @@ func (s *Service) Users(ctx context.Context, call *Call, organizationID string, 
 	return users, next, err
 }
 
-// users returns one page of the users with these IDs. It omits those who have been deleted
-// and are still listed, because the deletion needs several commands.
+// users returns one page of the users with these IDs. It skips IDs of deleted users, which can
+// stay listed for a while because a deletion takes several commands.
 func (l *listing) users(ids []string) ([]*User, string, error) {
 	from, to, next := l.cut(len(ids))
 	var out []*User
@@ -365,13 +378,13 @@ func (s *Service) RemoveUser(ctx context.Context, call *Call, organizationID, id
 	return s.finish(ctx, op, err, job)
 }
 
-// departuresKey holds the ID of the operation that last removed a user from an organization who
-// belongs to others. Changes that add more users to something than a command can have
-// requirements require it to be unchanged.
+// departuresKey returns the key of a record that changes whenever a user leaves the organization
+// without being deleted. A change that adds many users to a group cannot afford a commit
+// requirement for each of them, so it requires this one record to be unchanged instead.
 func departuresKey(organizationID string) string { return "departures/" + organizationID }
 
-// leaveOrganization takes everything from a user that they have in one organization. The user's
-// new record stops further grants, and then a job removes the existing ones.
+// leaveOrganization removes a user's access in one organization. The updated user record prevents
+// new grants immediately, and a job then removes the existing bindings and memberships.
 func (c *change) leaveOrganization(u *User, in Resource) error {
 	who := u.Subject()
 	var owned []BindingAt
@@ -395,7 +408,8 @@ func (c *change) leaveOrganization(u *User, in Resource) error {
 	if err != nil {
 		return err
 	}
-	for _, l := range logins { // they must not work again if the user is added again
+	// Revoke the logins here, so that they do not work again if the user is added back.
+	for _, l := range logins {
 		c.revokeLogin(l, u, loginScope{organizations: []string{in.ID}})
 	}
 	c.write.Reserved = true

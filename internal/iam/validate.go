@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// Patterns and limits of the vendor's API definitions.
+// These patterns and the limits below are those of Yandex Cloud's API.
 var (
 	namePattern       = regexp.MustCompile(`^[a-z]([-a-z0-9]{0,61}[a-z0-9])?$`)
 	groupNamePattern  = regexp.MustCompile(`^[a-zA-Z]([-a-zA-Z0-9._]{0,61}[a-zA-Z0-9])?$`)
@@ -74,6 +74,7 @@ func (a *About) check() error {
 	return a.checkRest()
 }
 
+// checkRest checks the description and the labels, but not the name.
 func (a *About) checkRest() error {
 	if err := checkDescription(a.Description); err != nil {
 		return err
@@ -91,8 +92,8 @@ const (
 	FieldScopes      = "scopes"
 )
 
-// update copies the named fields from b. An empty name leaves the name unchanged, as
-// in the vendor's API.
+// update copies the named fields from b. An empty name leaves the name unchanged, as in Yandex
+// Cloud's API.
 func (a *About) update(b About, fields []string) {
 	for _, f := range fields {
 		switch f {
@@ -118,12 +119,13 @@ func (a *About) checkUpdate() error {
 	return a.checkRest()
 }
 
-// byName compares for sorting lists by name, then by ID.
+// byName compares two resources by name and then by ID.
 func byName(a, b *About, idA, idB string) int {
 	return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(idA, idB))
 }
 
-// CheckName refuses a name that resources of a kind cannot have. For "", it refuses a login.
+// CheckName returns an error if name is not valid for a resource of the given kind. If kind is
+// empty, it checks name as the login of a user.
 func CheckName(kind, name string) error {
 	switch {
 	case kind == GroupKind:
@@ -136,7 +138,7 @@ func CheckName(kind, name string) error {
 	return nil
 }
 
-// CheckAbout refuses a description or labels that no resource can have.
+// CheckAbout returns an error if a resource's description or labels are invalid.
 func CheckAbout(description string, labels map[string]string) error {
 	a := About{Description: description, Labels: labels}
 	return a.checkRest()

@@ -2,7 +2,8 @@ package iam
 
 import "context"
 
-// get reads a resource's record. The caller needs permission to get the resource.
+// get decodes the record of the resource r, stored under key, into out. The caller needs permission
+// to get the resource. The argument field names the request field that holds the ID, for errors.
 func (s *Service) get(ctx context.Context, call *Call, field string, r Resource, key string, out any) error {
 	if err := checkID(field, r.ID); err != nil {
 		return err
@@ -20,9 +21,9 @@ func (s *Service) get(ctx context.Context, call *Call, field string, r Resource,
 	return nil
 }
 
-// visible returns one page of the entries on which the caller has a permission now,
-// and the token of the next page. The token counts examined entries, not returned
-// ones, so pages stay consistent when the caller's access changes.
+// visible returns one page of the entries on which the caller currently has a permission, and the
+// token of the next page. The token holds a position in the unfiltered list, so no entry is
+// skipped or repeated if the caller's access changes between pages.
 func visible[T any](ctx context.Context, l *listing, permission string, all []T, resource func(T) Resource) ([]T, string, error) {
 	var out []T
 	for i := min(l.offset, len(all)); i < len(all); i++ {

@@ -10,20 +10,23 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// WorkloadFederation trusts the ID tokens that an issuer signs for workloads: CI jobs,
-// pods, virtual machines. Federated credentials link its workloads to service accounts.
+// WorkloadFederation makes the IAM trust the ID tokens that an issuer signs for workloads, such as
+// CI jobs or pods. A FederatedCredential links one of these workloads to a service account.
 type WorkloadFederation struct {
 	ID        string `json:"id"`
 	FolderID  string `json:"folderId"`
 	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
 	About
-	Issuer    string   `json:"issuer"`    // "iss" of its tokens, exactly
-	KeySetURL string   `json:"keySetUrl"` // of the issuer's keys
-	Audiences []string `json:"audiences"` // a token must have one of them in "aud", exactly
+	// Issuer must equal the "iss" claim of a token.
+	Issuer string `json:"issuer"`
+	// KeySetURL is where the issuer publishes its public keys.
+	KeySetURL string `json:"keySetUrl"`
+	// Audiences lists the accepted values of a token's "aud" claim.
+	Audiences []string `json:"audiences"`
 	Disabled  bool     `json:"disabled,omitempty"`
 
-	// DisabledAt is when it was last disabled, in Unix nanoseconds, 0 = never. IAM
-	// tokens from before stay invalid when it is enabled again.
+	// DisabledAt is when the federation was last disabled, in Unix nanoseconds, or 0 if it never
+	// was. IAM tokens issued before that time stay invalid after it is enabled again.
 	DisabledAt int64 `json:"disabledAt,omitempty"`
 }
 
@@ -44,8 +47,11 @@ const (
 // WorkloadFederationUpdate changes the named fields of a federation. The issuer cannot
 // change.
 type WorkloadFederationUpdate struct {
-	WorkloadFederation          // the ID and the new values
-	Fields             []string // FieldName, FieldDescription, FieldLabels, FieldDisabled, FieldAudiences, FieldKeySetURL
+	// WorkloadFederation holds the ID and the new values.
+	WorkloadFederation
+	// Fields selects what to change: FieldName, FieldDescription, FieldLabels, FieldDisabled,
+	// FieldAudiences or FieldKeySetURL.
+	Fields []string
 }
 
 // Limits of a workload federation.
@@ -80,8 +86,8 @@ func checkAudiences(all []string) error {
 	return nil
 }
 
-// CreateWorkloadFederation creates a federation in a folder. f has everything but the ID
-// and the time.
+// CreateWorkloadFederation creates the workload federation f in its folder. It ignores the fields
+// ID, CreatedAt and DisabledAt of f.
 func (s *Service) CreateWorkloadFederation(ctx context.Context, call *Call, f WorkloadFederation) (*Operation, error) {
 	if err := checkID("folder_id", f.FolderID); err != nil {
 		return nil, err
@@ -118,7 +124,8 @@ func (s *Service) CreateWorkloadFederation(ctx context.Context, call *Call, f Wo
 	})
 }
 
-// workloadFederation reads a federation for a change. The caller needs a permission on it.
+// workloadFederation loads a workload federation and checks that the caller has the given
+// permission on it.
 func (c *change) workloadFederation(id, permission string) (*WorkloadFederation, error) {
 	if err := checkID("federation_id", id); err != nil {
 		return nil, err
@@ -167,9 +174,9 @@ func (s *Service) WorkloadFederations(ctx context.Context, call *Call, folder st
 	return all[from:to], next, nil
 }
 
-// UpdateWorkloadFederation changes a workload federation. Its issuer can act as every linked
-// account. Therefore the caller must be allowed to act as all of them to change the URL of the
-// keys, add an audience or enable the federation.
+// UpdateWorkloadFederation changes a workload federation. Whoever can sign tokens that the
+// federation accepts can act as every linked service account. So to change the key set URL, add an
+// audience or enable the federation, the caller must be allowed to act as all those accounts.
 func (s *Service) UpdateWorkloadFederation(ctx context.Context, call *Call, u WorkloadFederationUpdate) (*Operation, error) {
 	if err := u.About.checkUpdate(); err != nil {
 		return nil, err
@@ -203,15 +210,16 @@ func (s *Service) UpdateWorkloadFederation(ctx context.Context, call *Call, u Wo
 	})
 }
 
-// updated returns the federation after an update at a time. An empty URL leaves the URL
-// unchanged, like an empty name.
+// updated returns a copy of f with the update applied at the time now. An empty name or key set
+// URL in the update leaves that field unchanged.
 func (f *WorkloadFederation) updated(u *WorkloadFederationUpdate, now int64) *WorkloadFederation {
 	next := *f
 	next.update(u.About, u.Fields)
 	for _, field := range u.Fields {
 		switch field {
 		case FieldDisabled:
-			if next.Disabled = u.Disabled; u.Disabled && !f.Disabled {
+			next.Disabled = u.Disabled
+			if u.Disabled && !f.Disabled {
 				next.DisabledAt = now
 			}
 		case FieldAudiences:
@@ -225,16 +233,19 @@ func (f *WorkloadFederation) updated(u *WorkloadFederationUpdate, now int64) *Wo
 	return &next
 }
 
-// mayChangeSignIn refuses callers that may not change which tokens a federation accepts.
-func (c *change) mayChangeSignIn(was, is *WorkloadFederation) error {
-	lacks := func(a, b []string) bool {
-		return slices.ContainsFunc(b, func(one string) bool { return !slices.Contains(a, one) })
+// mayChangeSignIn returns an error unless the caller may change which tokens a federation accepts.
+// To accept more tokens, the caller must be allowed to act as every linked account. To accept
+// fewer, the caller must own everything that those accounts own.
+func (c *change) mayChangeSignIn(old, next *WorkloadFederation) error {
+	// hasExtra reports whether a has an element that b lacks.
+	hasExtra := func(a, b []string) bool {
+		return slices.ContainsFunc(a, func(audience string) bool { return !slices.Contains(b, audience) })
 	}
 	switch {
-	case was.Disabled && !is.Disabled, was.KeySetURL != is.KeySetURL, lacks(was.Audiences, is.Audiences):
-		return c.eachLinkedAccount(is.ID, c.mayActAs)
-	case is.Disabled && !was.Disabled, lacks(is.Audiences, was.Audiences):
-		return c.eachLinkedAccount(is.ID, c.mustShareAllOwnerRoles)
+	case old.Disabled && !next.Disabled, old.KeySetURL != next.KeySetURL, hasExtra(next.Audiences, old.Audiences):
+		return c.eachLinkedAccount(next.ID, c.mayActAs)
+	case next.Disabled && !old.Disabled, hasExtra(old.Audiences, next.Audiences):
+		return c.eachLinkedAccount(next.ID, c.mustShareAllOwnerRoles)
 	}
 	return nil
 }
@@ -261,8 +272,8 @@ func (c *change) eachLinkedAccount(federationID string, do func(account Subject)
 	return nil
 }
 
-// DeleteWorkloadFederation deletes a workload federation with its credentials, also those
-// of accounts in other folders. Tokens that were issued for them become invalid.
+// DeleteWorkloadFederation deletes a workload federation and all its federated credentials, even
+// if their accounts are in other folders. Tokens issued for these credentials become invalid.
 func (s *Service) DeleteWorkloadFederation(ctx context.Context, call *Call, id string) (*Operation, error) {
 	op, err := s.change(ctx, call, "DeleteWorkloadFederation", "Delete workload identity federation", func(c *change) error {
 		f, err := c.workloadFederation(id, "iam.workloadIdentityFederations.delete")

@@ -31,8 +31,8 @@ func (s *Service) workloadToken(ctx context.Context, call *Call, accountID, idTo
 	return token, expiresAt, err
 }
 
-// workloadCredential returns the credential that links the subject of an ID token to an
-// account. Several federations may have the token's issuer.
+// workloadCredential returns the federated credential that links an ID token's subject to a service
+// account. Several federations may have the token's issuer, so it tries each linked one in turn.
 func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView, accountID, idToken string) (*FederatedCredential, error) {
 	all, err := federatedCredentials(v, accountID)
 	if err != nil {
@@ -59,7 +59,8 @@ func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView,
 			}
 			err = &oidc.Error{IsSigned: true, Err: fmt.Errorf("its subject %q is not linked to the service account %s", workload, accountID)}
 		}
-		if e := (*oidc.Error)(nil); !errors.As(rejected, &e) || !e.IsSigned { // the federation with the right keys knows the reason
+		// Keep an error from a federation that verified the signature, because it is the most specific.
+		if e := (*oidc.Error)(nil); !errors.As(rejected, &e) || !e.IsSigned {
 			rejected = err
 		}
 	}
