@@ -25,18 +25,18 @@ type Reasons struct {
 	Token string
 }
 
-// mayAsk returns an error unless the caller may ask which access who has on a resource.
+// authorizeAccessQuery returns an error unless the caller may ask which access who has on a resource.
 // Callers may ask about themselves. To ask about another subject, they need permission to
 // list the resource's bindings.
-func (s *Service) mayAsk(ctx context.Context, v *authz.ReservedView, caller *Caller, who Subject, on Resource) error {
+func (s *Service) authorizeAccessQuery(ctx context.Context, v *authz.ReservedView, caller *Caller, who Subject, on Resource) error {
 	permission, err := s.permissionOn(v, on, "listAccessBindings")
 	if err != nil {
 		return err
 	}
 	if who == caller.Subject {
-		return caller.mustNotBeRevokedOn(v, on)
+		return caller.requireNotRevokedOn(v, on)
 	}
-	return caller.must(ctx, v, permission, on)
+	return caller.requirePermission(ctx, v, permission, on)
 }
 
 // Why returns the bindings that give a subject a permission or a role on a resource.
@@ -50,7 +50,7 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 	if err != nil {
 		return nil, err
 	}
-	if err := s.mayAsk(ctx, v, caller, who, on); err != nil {
+	if err := s.authorizeAccessQuery(ctx, v, caller, who, on); err != nil {
 		return nil, err
 	}
 	asked, err := s.schemaName(v, name)
@@ -127,7 +127,7 @@ func (s *Service) Who(ctx context.Context, call *Call, name string, on Resource,
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.must(ctx, on, "listAccessBindings"); err != nil {
+	if err := l.authorizeAction(ctx, on, "listAccessBindings"); err != nil {
 		return nil, "", err
 	}
 	asked, err := s.schemaName(l.view, name)
@@ -138,7 +138,7 @@ func (s *Service) Who(ctx context.Context, call *Call, name string, on Resource,
 	if err != nil {
 		return nil, "", err
 	}
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
@@ -190,14 +190,14 @@ func (s *Service) What(ctx context.Context, call *Call, who Subject, on Resource
 	if err != nil {
 		return nil, "", err
 	}
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
 // bindingsOn returns the direct and inherited bindings that apply to who on a resource.
 // The membership m must be that of who.
 func (l *listing) bindingsOn(ctx context.Context, m membership, who Subject, on Resource) ([]BindingAt, error) {
-	if err := l.s.mayAsk(ctx, l.now, l.caller, who, on); err != nil {
+	if err := l.s.authorizeAccessQuery(ctx, l.current, l.caller, who, on); err != nil {
 		return nil, err
 	}
 	path, err := pathOf(l.view, on)
@@ -230,7 +230,7 @@ func (l *listing) visibleGrants(ctx context.Context, m membership, who Subject) 
 	for _, g := range all {
 		ok, asked := canList[g.organization]
 		if !asked {
-			if ok, err = l.caller.allows(ctx, l.now, listOrganizationBindings, Resource{OrganizationKind, g.organization}); err != nil {
+			if ok, err = l.caller.allows(ctx, l.current, listOrganizationBindings, Resource{OrganizationKind, g.organization}); err != nil {
 				return nil, err
 			}
 			canList[g.organization] = ok
@@ -263,7 +263,7 @@ func (m membership) grants(ctx context.Context, v *authz.ReservedView) ([]grant,
 	defer v.ShareTurn()()
 	var out []grant
 	for who := range m {
-		f := tuple.Filter{Type: resourceType, SubjectType: who.Type, SubjectID: who.ID, SubjectRelation: plain(who)}
+		f := tuple.Filter{Type: resourceType, SubjectType: who.Type, SubjectID: who.ID, SubjectRelation: relationFilter(who)}
 		for t := range v.Tuples(f) {
 			if err := v.Pause(ctx); err != nil {
 				return nil, err
@@ -298,7 +298,7 @@ func (s *Service) SubjectBindings(ctx context.Context, call *Call, subjectID, or
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.must(ctx, Resource{OrganizationKind, organizationID}, "listAccessBindings"); err != nil {
+	if err := l.authorizeAction(ctx, Resource{OrganizationKind, organizationID}, "listAccessBindings"); err != nil {
 		return nil, "", err
 	}
 	who, err := subjectWithID(l.view, subjectID)
@@ -314,7 +314,7 @@ func (s *Service) SubjectBindings(ctx context.Context, call *Call, subjectID, or
 		return nil, "", err
 	}
 	all = slices.DeleteFunc(all, func(g grant) bool { return g.organization != organizationID })
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return withoutOrganization(all[from:to]), next, nil
 }
 

@@ -64,10 +64,14 @@ func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, de
 			return err
 		}
 		k := newAccessKey(data, id, secret)
-		k.AccountID, k.CreatedAt, k.Description = a.ID, c.view.Time, description
+		k.AccountID = a.ID
+		k.CreatedAt = c.view.Time
+		k.Description = description
 		c.put(accessKeyKey(id), k)
-		c.add(k.resource().below(a.resource()))
-		c.op.Resource, c.op.Parent, c.op.AccessKey = k.resource(), a.resource(), k.withoutSecret()
+		c.add(k.resource().parentTuple(a.resource()))
+		c.op.Resource = k.resource()
+		c.op.Parent = a.resource()
+		c.op.AccessKey = k.withoutSecret()
 		return nil
 	})
 	if err != nil {
@@ -129,7 +133,8 @@ func (s *Service) UpdateAccessKey(ctx context.Context, call *Call, id, descripti
 			k.Description = description
 		}
 		c.put(accessKeyKey(id), k)
-		c.op.Resource, c.op.AccessKey = k.resource(), k.withoutSecret()
+		c.op.Resource = k.resource()
+		c.op.AccessKey = k.withoutSecret()
 		return nil
 	})
 }

@@ -51,16 +51,18 @@ func (s *Service) CreateAccount(ctx context.Context, call *Call, folder string, 
 		if err := c.require("iam.serviceAccounts.create", in); err != nil {
 			return err
 		}
-		a := &Account{ID: credential.NewID("aje"), FolderID: folder, CloudID: f.CloudID, CreatedAt: c.view.Time, About: about, ExpiresAt: expiresAt}
+		a := &Account{ID: credential.NewID(iamIDPrefix), FolderID: folder, CloudID: f.CloudID, CreatedAt: c.view.Time, About: about, ExpiresAt: expiresAt}
 		if err := c.checkExpiry(expiresAt); err != nil {
 			return err
 		}
-		if err := c.claim(Resource{CloudKind, f.CloudID}, ServiceAccountKind, a.Name, a.ID); err != nil {
+		if err := c.claimName(Resource{CloudKind, f.CloudID}, ServiceAccountKind, a.Name, a.ID); err != nil {
 			return err
 		}
 		c.putAccount(a)
-		c.add(a.resource().below(in))
-		c.op.Resource, c.op.Parent, c.op.Account = a.resource(), in, a
+		c.add(a.resource().parentTuple(in))
+		c.op.Resource = a.resource()
+		c.op.Parent = in
+		c.op.Account = a
 		return nil
 	})
 }
@@ -107,7 +109,7 @@ func (s *Service) Account(ctx context.Context, call *Call, id string) (*Account,
 	if err != nil {
 		return nil, err
 	}
-	if err := s.mustGet(ctx, v, caller, Resource{ServiceAccountKind, id}, "get"); err != nil {
+	if err := s.authorizeAction(ctx, v, caller, Resource{ServiceAccountKind, id}, "get"); err != nil {
 		return nil, err
 	}
 	var a Account
@@ -128,7 +130,7 @@ func (s *Service) Accounts(ctx context.Context, call *Call, folder, name string,
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.mustHave(ctx, "iam.serviceAccounts.list", in); err != nil {
+	if err := l.requirePermission(ctx, "iam.serviceAccounts.list", in); err != nil {
 		return nil, "", err
 	}
 	var all []*Account
@@ -141,7 +143,7 @@ func (s *Service) Accounts(ctx context.Context, call *Call, folder, name string,
 		}
 	}
 	slices.SortFunc(all, func(a, b *Account) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
@@ -161,7 +163,7 @@ func (s *Service) UpdateAccount(ctx context.Context, call *Call, u AccountUpdate
 			if err := c.checkExpiry(u.ExpiresAt); err != nil {
 				return err
 			}
-			if err := c.mayChangeExpiry(a, u.ExpiresAt); err != nil {
+			if err := c.authorizeExpiryChange(a, u.ExpiresAt); err != nil {
 				return err
 			}
 			a.ExpiresAt = u.ExpiresAt
@@ -170,25 +172,26 @@ func (s *Service) UpdateAccount(ctx context.Context, call *Call, u AccountUpdate
 			return err
 		}
 		c.putAccount(a)
-		c.op.Resource, c.op.Account = a.resource(), a
+		c.op.Resource = a.resource()
+		c.op.Account = a
 		return nil
 	})
 }
 
-// mayChangeExpiry returns an error unless the caller may set an account's expiry time.
+// authorizeExpiryChange returns an error unless the caller may set an account's expiry time.
 // A later expiry extends the account's access and an earlier one takes access away, so the
 // two cases need different rights.
-func (c *change) mayChangeExpiry(a *Account, expiresAt int64) error {
+func (c *change) authorizeExpiryChange(a *Account, expiresAt int64) error {
 	if expiresAt == a.ExpiresAt {
 		return nil
 	}
 	if expiresAt == 0 || a.ExpiresAt != 0 && expiresAt > a.ExpiresAt {
-		return c.mayActAs(a.subject())
+		return c.authorizeActAs(a.subject())
 	}
-	if err := c.mayRemoveAccess(a.subject()); err != nil {
+	if err := c.authorizeAccessRemoval(a.subject()); err != nil {
 		return err
 	}
-	return c.mustShareAllOwnerRoles(a.subject())
+	return c.requireOwnerRolesOf(a.subject())
 }
 
 // SuspendAccount stops an account from authenticating until ReactivateAccount.
@@ -213,16 +216,18 @@ func (s *Service) switchAccount(ctx context.Context, call *Call, id string, susp
 		}
 		// Reactivation gives the account all its access back, so the caller must be allowed to
 		// act as the account.
-		authorize := c.mayActAs
+		authorize := c.authorizeActAs
 		if suspend {
-			authorize = c.mayRemoveAccess
+			authorize = c.authorizeAccessRemoval
 		}
 		if err := authorize(a.subject()); err != nil {
 			return err
 		}
-		a.Suspended, c.write.Reserved = suspend, suspend
+		a.Suspended = suspend
+		c.write.Reserved = suspend
 		c.putAccount(a)
-		c.op.Resource, c.op.Account = a.resource(), a
+		c.op.Resource = a.resource()
+		c.op.Account = a
 		return nil
 	})
 }
@@ -235,15 +240,15 @@ func (s *Service) DeleteAccount(ctx context.Context, call *Call, id string) (*Op
 		if err != nil {
 			return err
 		}
-		if err := c.mustBeUnused(a); err != nil {
+		if err := c.requireUnused(a); err != nil {
 			return err
 		}
-		c.release(Resource{CloudKind, a.CloudID}, ServiceAccountKind, a.Name)
+		c.releaseName(Resource{CloudKind, a.CloudID}, ServiceAccountKind, a.Name)
 		c.drop(accountKey(id))
 		c.drop(disabledKey(id))
 		c.op.Resource = a.resource()
 		return c.removeReferences(a.resource(), a.subject())
 	})
 	a := Account{ID: id}
-	return s.finish(ctx, op, err, deletion{Resource: a.resource(), Subject: a.subject()})
+	return s.finishDeletion(ctx, op, err, deletion{Resource: a.resource(), Subject: a.subject()})
 }

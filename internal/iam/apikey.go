@@ -75,10 +75,16 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (creat
 			return err
 		}
 		k := k
-		k.ID, k.AccountID, k.CreatedAt, k.Masked, k.Hash = id, a.ID, c.view.Time, credential.MaskSecret(secret), hash[:]
+		k.ID = id
+		k.AccountID = a.ID
+		k.CreatedAt = c.view.Time
+		k.Masked = credential.MaskSecret(secret)
+		k.Hash = hash[:]
 		c.put(apiKeyKey(id), &k)
-		c.add(k.resource().below(a.resource()))
-		c.op.Resource, c.op.Parent, c.op.APIKey = k.resource(), a.resource(), &k
+		c.add(k.resource().parentTuple(a.resource()))
+		c.op.Resource = k.resource()
+		c.op.Parent = a.resource()
+		c.op.APIKey = &k
 		return nil
 	})
 	if err != nil {
@@ -122,7 +128,7 @@ func (s *Service) APIKeyScopes(ctx context.Context, call *Call, p Page) ([]strin
 	for _, scope := range known.Scopes() {
 		ids = append(ids, scope.ID)
 	}
-	from, to, next := l.cut(len(ids))
+	from, to, next := l.pageBounds(len(ids))
 	return ids[from:to], next, nil
 }
 
@@ -171,7 +177,7 @@ func (s *Service) UpdateAPIKey(ctx context.Context, call *Call, u APIKeyUpdate) 
 			if err := c.checkScopes(u.Scopes); err != nil {
 				return err
 			}
-			if err := c.mayActAs(Subject{ServiceAccount, k.AccountID}); err != nil {
+			if err := c.authorizeActAs(Subject{ServiceAccount, k.AccountID}); err != nil {
 				return err
 			}
 			k.Scopes = u.Scopes
@@ -180,13 +186,14 @@ func (s *Service) UpdateAPIKey(ctx context.Context, call *Call, u APIKeyUpdate) 
 			if err := c.checkExpiry(u.ExpiresAt); err != nil {
 				return err
 			}
-			if err := c.mayActAs(Subject{ServiceAccount, k.AccountID}); err != nil {
+			if err := c.authorizeActAs(Subject{ServiceAccount, k.AccountID}); err != nil {
 				return err
 			}
 			k.ExpiresAt = u.ExpiresAt
 		}
 		c.put(apiKeyKey(k.ID), k)
-		c.op.Resource, c.op.APIKey = k.resource(), k
+		c.op.Resource = k.resource()
+		c.op.APIKey = k
 		return nil
 	})
 }
@@ -238,18 +245,18 @@ func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret s
 		return nil, newError(apierr.APIKeyExpired, "the API key has expired", "extend its expiry or use another one")
 	}
 	c := &Caller{
-		Subject:   Subject{ServiceAccount, k.AccountID},
-		KeyID:     id,
-		ExpiresAt: k.ExpiresAt / 1e9,
-		until:     k.ExpiresAt,
-		scoped:    true,
-		scopes:    k.Scopes,
-		dependsOn: []authz.Requirement{{Kind: authz.RecordUnchanged, Record: apiKeyKey(id)}},
+		Subject:    Subject{ServiceAccount, k.AccountID},
+		KeyID:      id,
+		ExpiresAt:  k.ExpiresAt / 1e9,
+		validUntil: k.ExpiresAt,
+		scoped:     true,
+		scopes:     k.Scopes,
+		dependsOn:  []authz.Requirement{{Kind: authz.RecordUnchanged, Record: apiKeyKey(id)}},
 	}
-	if err := c.mustBeUsable(v, c.Subject); err != nil {
+	if err := c.requireUsable(v, c.Subject); err != nil {
 		return nil, err
 	}
-	return c, s.complete(v, key, c)
+	return c, s.completeCaller(v, key, c)
 }
 
 // AuthenticateAPIKey returns the caller that an API key authenticates.

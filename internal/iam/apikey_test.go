@@ -279,7 +279,7 @@ func TestUpdateAPIKey_KeepsConcurrentChanges(t *testing.T) {
 	}
 	c.put(apiKeyKey(k.ID), k)
 	s.done(s.UpdateAPIKey(t.Context(), s.owner, APIKeyUpdate{ID: k.ID, ExpiresAt: s.clock.Load() + int64(time.Hour), Fields: []string{FieldExpiresAt}}))
-	if _, err := s.tenant.Commit(t.Context(), c.by(), c.write); !isConflict(err) {
+	if _, err := s.tenant.Commit(t.Context(), c.auditCaller(), c.write); !isConflict(err) {
 		t.Errorf("%v, want a conflict", err)
 	}
 }

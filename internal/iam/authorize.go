@@ -63,7 +63,7 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Autho
 	v, err := s.tenant.View(ctx, r.Consistency)
 	defer func() {
 		s.tenant.RecordCheck(ctx, &v, r.Consistency.Mode, out.Allowed, err, func() authz.ReservedQuestion {
-			return recorded(out.Caller, r.Subject, Action{r.Permission, r.Path})
+			return loggedQuestion(out.Caller, r.Subject, Action{r.Permission, r.Path})
 		})
 	}()
 	if err != nil {
@@ -92,10 +92,10 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Autho
 	return out, err
 }
 
-// recorded describes a question for the decision log. If the request failed before
+// loggedQuestion describes a question for the decision log. If the request failed before
 // authentication, c is nil, and the log shows the subject that the request gave.
 // Oversized paths, kinds and IDs are truncated.
-func recorded(c *Caller, given Subject, a Action) authz.ReservedQuestion {
+func loggedQuestion(c *Caller, given Subject, a Action) authz.ReservedQuestion {
 	switch {
 	case c == nil:
 	case c.IsAnonymous():
@@ -159,10 +159,10 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, 
 	}
 	for i := range path {
 		if err := path[i].check(); err != nil {
-			return -1, at(fmt.Sprintf("resource_path[%d]", i), err)
+			return -1, atField(fmt.Sprintf("resource_path[%d]", i), err)
 		}
 		if _, ok := known.catalogue.Kind(path[i].Kind); !ok {
-			return -1, at(fmt.Sprintf("resource_path[%d]", i), unknownKind(path[i].Kind))
+			return -1, atField(fmt.Sprintf("resource_path[%d]", i), unknownKind(path[i].Kind))
 		}
 	}
 	if !c.inScope(known.catalogue, permission) {
@@ -174,13 +174,13 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, 
 		// A resource that no tuple mentions has no bindings.
 		if !isMentioned {
 			if !tuple.ValidID(r.ID) {
-				return -1, at(fmt.Sprintf("resource_path[%d]", i), notAnID(r.ID))
+				return -1, atField(fmt.Sprintf("resource_path[%d]", i), notAnID(r.ID))
 			}
 			continue
 		}
 		stored := hasParent || r.Kind == OrganizationKind
 		if stored {
-			if err := mustMatchHierarchy(v, path, i, parent); err != nil {
+			if err := checkHierarchy(v, path, i, parent); err != nil {
 				return -1, err
 			}
 		}
@@ -210,9 +210,9 @@ func unknownKind(kind string) *Error {
 		Message: fmt.Sprintf("unknown resource kind %q", kind), Fix: "use one from \"pemba iam kinds\""}
 }
 
-// mustMatchHierarchy returns an error unless the elements after path[i] are its stored
+// checkHierarchy returns an error unless the elements after path[i] are its stored
 // ancestors. The argument parent is the stored parent of path[i], or empty if it has none.
-func mustMatchHierarchy(v *authz.ReservedView, path []Resource, i int, parent string) error {
+func checkHierarchy(v *authz.ReservedView, path []Resource, i int, parent string) error {
 	for k := i + 1; k < len(path); k++ {
 		if !path[k].is(parent) {
 			return &Error{Reason: apierr.PathContradicts, Field: fmt.Sprintf("resource_path[%d]", k), Value: path[k].String(),
@@ -285,7 +285,7 @@ func (s *Service) explain(ctx context.Context, v *authz.ReservedView, c *Caller,
 	if by < 0 {
 		return nil, fullPath, nil
 	}
-	b, err := s.witness(ctx, v, c, name, path[by])
+	b, err := s.grantingBinding(ctx, v, c, name, path[by])
 	if err == nil && b == nil {
 		err = internalError("explain what is allowed", fmt.Errorf("%s on %s is denied", name, path[by]))
 	}

@@ -145,7 +145,7 @@ func BenchmarkWitness(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		if by, err := w.witness(b.Context(), v, c, "compute.instances.updateAccessBindings", vms[i%len(vms)][0]); err != nil || by == nil {
+		if by, err := w.grantingBinding(b.Context(), v, c, "compute.instances.updateAccessBindings", vms[i%len(vms)][0]); err != nil || by == nil {
 			b.Fatal(by, err)
 		}
 	}

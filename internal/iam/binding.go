@@ -29,10 +29,11 @@ type BindingDelta struct {
 	Binding Binding `json:"binding"`
 }
 
-// Limits of bindings.
 const (
-	MaxBindings      = 1000 // per resource
-	MaxBindingDeltas = 1000 // per call
+	// MaxBindings is the maximum number of bindings on one resource.
+	MaxBindings = 1000
+	// MaxBindingDeltas is the maximum number of deltas in one call of UpdateBindings.
+	MaxBindingDeltas = 1000
 )
 
 func compareBindings(a, b Binding) int {
@@ -74,10 +75,10 @@ func (s *Service) Bindings(ctx context.Context, call *Call, on Resource, p Page)
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.must(ctx, on, "listAccessBindings"); err != nil {
+	if err := l.authorizeAction(ctx, on, "listAccessBindings"); err != nil {
 		return nil, "", err
 	}
 	all := bindingsOn(l.view, on)
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }

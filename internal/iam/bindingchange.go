@@ -28,7 +28,7 @@ func (s *Service) SetBindings(ctx context.Context, call *Call, on Resource, bind
 	}
 	for i, b := range bindings {
 		if err := b.check(); err != nil {
-			return nil, at(setField(i), err)
+			return nil, atField(setField(i), err)
 		}
 	}
 	return s.change(ctx, call, "SetAccessBindings", "Set access bindings", func(c *change) error {
@@ -49,7 +49,7 @@ func (s *Service) UpdateBindings(ctx context.Context, call *Call, on Resource, d
 	}
 	for i, d := range deltas {
 		if err := d.Binding.check(); err != nil {
-			return nil, at(updateField(i), err)
+			return nil, atField(updateField(i), err)
 		}
 	}
 	return s.change(ctx, call, "UpdateAccessBindings", "Update access bindings", func(c *change) error {
@@ -82,28 +82,28 @@ func (b *Binding) check() error {
 	return b.Subject.check("subject")
 }
 
-// bindings collects the changes that one call makes to the bindings of one resource.
-type bindings struct {
+// bindingsChange collects the changes that one call makes to the bindings of one resource.
+type bindingsChange struct {
 	c  *change
 	on Resource
 	// organization is the ID of the organization that contains the resource.
 	organization string
 	// before holds the bindings that existed before the change.
 	before map[Binding]bool
-	// now is the number of bindings after the edits made so far.
-	now int
+	// count is the number of bindings after the edits made so far.
+	count int
 	// adds is true if the change adds at least one binding.
 	adds bool
 	// removed lists the bindings that the change removes.
 	removed []BindingAt
-	// subjects and grants cache the results of mustBeSubject and mayGrant.
+	// subjects and grants cache the results of requireSubject and authorizeGrant.
 	subjects map[Subject]error
 	grants   map[string]error
 }
 
 // beginBindings checks that the caller may change the bindings of a resource, and starts
 // to collect the changes.
-func (c *change) beginBindings(on Resource) (*bindings, error) {
+func (c *change) beginBindings(on Resource) (*bindingsChange, error) {
 	permission, err := c.s.permissionOn(c.view, on, "updateAccessBindings")
 	if err != nil {
 		return nil, err
@@ -111,14 +111,14 @@ func (c *change) beginBindings(on Resource) (*bindings, error) {
 	if err := c.require(permission, on); err != nil {
 		return nil, err
 	}
-	b := &bindings{c: c, on: on, before: map[Binding]bool{}, subjects: map[Subject]error{}, grants: map[string]error{}}
+	b := &bindingsChange{c: c, on: on, before: map[Binding]bool{}, subjects: map[Subject]error{}, grants: map[string]error{}}
 	if b.organization, err = c.organizationOf(on); err != nil {
 		return nil, err
 	}
 	for _, old := range bindingsOn(c.view, on) {
 		b.before[old] = true
 	}
-	b.now = len(b.before)
+	b.count = len(b.before)
 	c.op.Resource = on
 	c.put(bindingsKey(on), c.op.ID)
 	c.expire(bindingsKey(on), bindingsTTL)
@@ -137,7 +137,7 @@ func (c *change) organizationOf(on Resource) (organization string, err error) {
 		return on.ID, nil
 	}
 	parent, _ := parentOf(c.view, on)
-	c.requireTuple(on.below(parent).Key())
+	c.requireTuple(on.parentTuple(parent).Key())
 	return top.ID, nil
 }
 
@@ -152,7 +152,7 @@ func (c *change) requireTuple(k tuple.Key) {
 // set replaces all bindings with wanted. Bindings that already exist are not written again.
 // They cannot disappear before the commit, because the commit fails if the resource's
 // bindings or the record of one of the subjects have changed.
-func (b *bindings) set(wanted []Binding) error {
+func (b *bindingsChange) set(wanted []Binding) error {
 	b.c.write.Require = append(b.c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: bindingsKey(b.on)})
 	wantedSet := map[Binding]bool{}
 	for i, w := range wanted {
@@ -160,14 +160,14 @@ func (b *bindings) set(wanted []Binding) error {
 			continue
 		}
 		wantedSet[w] = true
-		if err := b.mustBeSubject(w.Subject); err != nil {
-			return at(setField(i), err)
+		if err := b.requireSubject(w.Subject); err != nil {
+			return atField(setField(i), err)
 		}
 		if b.before[w] {
 			continue
 		}
 		if err := b.add(w); err != nil {
-			return at(setField(i), err)
+			return atField(setField(i), err)
 		}
 	}
 	for _, old := range bindingsOn(b.c.view, b.on) {
@@ -183,7 +183,7 @@ func (b *bindings) set(wanted []Binding) error {
 
 // update applies deltas. It writes all of them, even those without effect at this
 // view, because a concurrent change may commit first.
-func (b *bindings) update(deltas []BindingDelta) error {
+func (b *bindingsChange) update(deltas []BindingDelta) error {
 	last := map[Binding]int{}
 	for i, d := range deltas {
 		last[d.Binding] = i
@@ -197,7 +197,7 @@ func (b *bindings) update(deltas []BindingDelta) error {
 			do = b.remove
 		}
 		if err := do(d.Binding); err != nil {
-			return at(updateField(i), err)
+			return atField(updateField(i), err)
 		}
 	}
 	return b.finish()
@@ -205,35 +205,35 @@ func (b *bindings) update(deltas []BindingDelta) error {
 
 // add adds a binding after checking that the role fits the resource and that the
 // caller may grant it.
-func (b *bindings) add(w Binding) error {
+func (b *bindingsChange) add(w Binding) error {
 	r, err := b.role(w.RoleID)
 	if err != nil {
 		return err
 	}
-	if err := r.mustApplyTo(b.on, w.Subject); err != nil {
+	if err := r.checkGrantable(b.on, w.Subject); err != nil {
 		return err
 	}
-	if err := b.mustBeSubject(w.Subject); err != nil {
+	if err := b.requireSubject(w.Subject); err != nil {
 		return err
 	}
-	if err := b.mayGrant(r); err != nil {
+	if err := b.authorizeGrant(r); err != nil {
 		return err
 	}
 	b.c.add(BindingAt{b.on, w}.tuple())
 	b.adds = true
 	if !b.before[w] {
-		b.now++
+		b.count++
 		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Binding: w})
 	}
 	return nil
 }
 
-// mayGrant returns an error unless the caller may grant a role on the resource. It caches
+// authorizeGrant returns an error unless the caller may grant a role on the resource. It caches
 // the result for each role.
-func (b *bindings) mayGrant(r *Role) error {
+func (b *bindingsChange) authorizeGrant(r *Role) error {
 	err, known := b.grants[r.ID]
 	if !known {
-		err = b.c.mayGrant(r, b.on)
+		err = b.c.authorizeGrant(r, b.on)
 		b.grants[r.ID] = err
 	}
 	return err
@@ -241,7 +241,7 @@ func (b *bindings) mayGrant(r *Role) error {
 
 // remove removes a binding if the caller may revoke it. An existing binding can be
 // removed even if its role can no longer be granted here.
-func (b *bindings) remove(w Binding) error {
+func (b *bindingsChange) remove(w Binding) error {
 	r, err := b.role(w.RoleID)
 	switch {
 	case isNoRole(err) && b.before[w]:
@@ -257,25 +257,25 @@ func (b *bindings) remove(w Binding) error {
 	b.c.remove(BindingAt{b.on, w}.tuple())
 	b.removed = append(b.removed, BindingAt{b.on, w})
 	if b.before[w] {
-		b.now--
+		b.count--
 		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Remove: true, Binding: w})
 	}
 	return nil
 }
 
 // finish checks the limit on the number of bindings, and that the resource keeps an owner.
-func (b *bindings) finish() error {
+func (b *bindingsChange) finish() error {
 	b.c.write.Reserved = !b.adds
 	// Concurrent updates can leave a resource over the limit, so reject only changes that
 	// increase the number.
-	if b.now > MaxBindings && b.now > len(b.before) {
-		return tooManyBindings(len(b.before), b.now, b.on)
+	if b.count > MaxBindings && b.count > len(b.before) {
+		return tooManyBindings(len(b.before), b.count, b.on)
 	}
 	return b.c.keepOwners(b.removed)
 }
 
 // role returns a role of the catalogue or of the resource's organization.
-func (b *bindings) role(id string) (*Role, error) {
+func (b *bindingsChange) role(id string) (*Role, error) {
 	r, err := b.c.s.roleAt(b.c.view, id)
 	if err != nil {
 		return nil, err
@@ -292,9 +292,9 @@ func isNoRole(err error) bool {
 	return errors.As(err, &e) && e.Reason == apierr.RoleNotFound
 }
 
-// mustApplyTo refuses a role that cannot be granted on this kind of resource or to this
+// checkGrantable refuses a role that cannot be granted on this kind of resource or to this
 // type of subject.
-func (r *Role) mustApplyTo(on Resource, who Subject) error {
+func (r *Role) checkGrantable(on Resource, who Subject) error {
 	if !r.isFor(on.Kind) {
 		return &Error{Reason: apierr.RoleNotForKind, Field: "role_id", Value: r.ID,
 			Message: fmt.Sprintf("role %s cannot be granted on a %s", r.ID, on.Kind), Fix: "grant it on one of " + strings.Join(r.Kinds, ", ")}

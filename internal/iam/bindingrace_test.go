@@ -19,7 +19,7 @@ func (w *sampleOrg) attempt(by Subject, decide func(c *change) error, concurrent
 		w.t.Fatal(err)
 	}
 	concurrent()
-	_, err = w.tenant.Commit(w.t.Context(), c.by(), c.write)
+	_, err = w.tenant.Commit(w.t.Context(), c.auditCaller(), c.write)
 	return err
 }
 
@@ -61,7 +61,7 @@ func TestUpdateBindings_FailIfTheirBasisChanges(t *testing.T) {
 	w.nobody = w.addAccount("nobody", w.folder)
 	w.commit(false)
 	try("the resource moves", func() {
-		w.updates = append(w.updates, deleted(w.folder.below(w.cloud)))
+		w.updates = append(w.updates, deleted(w.folder.parentTuple(w.cloud)))
 		w.commit(false)
 	})
 }

@@ -86,7 +86,7 @@ func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (_ *BulkAns
 	)
 	defer func() {
 		for i, a := range actions {
-			s.tenant.RecordCheck(ctx, &view, r.Consistency.Mode, allowed[i], err, func() authz.ReservedQuestion { return recorded(caller, r.Subject, a) })
+			s.tenant.RecordCheck(ctx, &view, r.Consistency.Mode, allowed[i], err, func() authz.ReservedQuestion { return loggedQuestion(caller, r.Subject, a) })
 		}
 	}()
 	v, err := s.view(ctx, r.Consistency)
@@ -102,7 +102,7 @@ func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (_ *BulkAns
 	for i, a := range actions {
 		result, err := s.answer(ctx, v, caller, a, r.Explain)
 		if err != nil {
-			return nil, at(fmt.Sprintf("%s[%d]", field, i), err)
+			return nil, atField(fmt.Sprintf("%s[%d]", field, i), err)
 		}
 		allowed[i] = result.Allowed
 		if result.Allowed && r.Filter != AllResults {

@@ -44,9 +44,9 @@ type Caller struct {
 	// dependsOn lists the records that authentication has read. The Caller is valid only
 	// while they are unchanged.
 	dependsOn []authz.Requirement
-	// until is the time in Unix nanoseconds at which the Caller becomes invalid even if no
+	// validUntil is the time in Unix nanoseconds at which the Caller becomes invalid even if no
 	// record changes. Zero means never.
-	until int64
+	validUntil int64
 	// usedAt is the last time of use that was reported to lastUses, in Unix nanoseconds.
 	usedAt atomic.Int64
 }
@@ -105,15 +105,15 @@ func (s *Service) callerWith(v *authz.ReservedView, key callerKey, claims *crede
 		Impersonator: Subject{SubjectType(claims.ImpersonatorType), claims.ImpersonatorID},
 		TokenID:      claims.ID, ExpiresAt: claims.ExpiresAt, SessionName: session,
 	}
-	if err := c.mustNotBeRevoked(v); err != nil {
+	if err := c.requireNotRevoked(v); err != nil {
 		return nil, err
 	}
 	for _, who := range []Subject{c.Subject, c.Impersonator} {
-		if err := c.mustBeUsable(v, who); err != nil {
+		if err := c.requireUsable(v, who); err != nil {
 			return nil, err
 		}
 	}
-	if err := c.mustHaveCredential(v, claims); err != nil {
+	if err := c.requireCredential(v, claims); err != nil {
 		return nil, err
 	}
 	if c.Subject.Type != UserAccount {
@@ -125,19 +125,19 @@ func (s *Service) callerWith(v *authz.ReservedView, key callerKey, claims *crede
 			c.organization = path[len(path)-1].ID
 		}
 	}
-	return c, s.complete(v, key, c)
+	return c, s.completeCaller(v, key, c)
 }
 
-// mustHaveCredential rejects a token if the key, login or federated credential that it was
+// requireCredential rejects a token if the key, login or federated credential that it was
 // created with is no longer valid. The prefix of c.KeyID tells which of these it was.
-func (c *Caller) mustHaveCredential(v *authz.ReservedView, claims *credential.Claims) error {
+func (c *Caller) requireCredential(v *authz.ReservedView, claims *credential.Claims) error {
 	switch {
 	case c.KeyID == "":
 		return nil
 	case strings.HasPrefix(c.KeyID, federatedCredentialPrefix):
-		return c.mustBeFederated(v, claims)
+		return c.requireFederatedCredential(v, claims)
 	case strings.HasPrefix(c.KeyID, loginPrefix):
-		return c.mustHaveLogin(v, c.KeyID)
+		return c.requireLogin(v, c.KeyID)
 	}
 	if _, ok := v.Record(keyKey(c.KeyID)); !ok {
 		return newError(apierr.KeyDeleted, "the key that was used to create the token has been deleted", "create a token with another key")
@@ -148,9 +148,9 @@ func (c *Caller) mustHaveCredential(v *authz.ReservedView, claims *credential.Cl
 
 var anonymous = &Caller{subjects: []tuple.Subject{allUsers}}
 
-// complete adds the caller's system groups and caches the caller.
-func (s *Service) complete(v *authz.ReservedView, key callerKey, c *Caller) error {
-	implied, err := s.implied(v, c.Subject)
+// completeCaller adds the caller's system groups and caches the caller.
+func (s *Service) completeCaller(v *authz.ReservedView, key callerKey, c *Caller) error {
+	implied, err := s.systemGroups(v, c.Subject)
 	if err != nil {
 		return err
 	}
@@ -175,10 +175,10 @@ func (s *Service) callerOf(v *authz.ReservedView, who Subject) (*Caller, error) 
 		return nil, err
 	}
 	c := &Caller{Subject: who}
-	if err := c.mustBeUsable(v, who); err != nil {
+	if err := c.requireUsable(v, who); err != nil {
 		return nil, err
 	}
-	return c, s.complete(v, key, c)
+	return c, s.completeCaller(v, key, c)
 }
 
 // verifyToken verifies a token's signature and lifetime.
@@ -200,9 +200,9 @@ func (s *Service) verifyToken(v *authz.ReservedView, token string) (*credential.
 	return claims, nil
 }
 
-// mustNotBeRevoked rejects a revoked token, and makes the caller depend on the token
+// requireNotRevoked rejects a revoked token, and makes the caller depend on the token
 // staying unrevoked.
-func (c *Caller) mustNotBeRevoked(v *authz.ReservedView) error {
+func (c *Caller) requireNotRevoked(v *authz.ReservedView) error {
 	for _, key := range revocations(c.TokenID) {
 		if _, revoked := v.Record(key); revoked {
 			return newError(apierr.TokenRevoked, "The token has been revoked", "get a new one")
@@ -212,10 +212,10 @@ func (c *Caller) mustNotBeRevoked(v *authz.ReservedView) error {
 	return nil
 }
 
-// mustBeUsable rejects a subject that does not exist, is suspended or has expired. It adds
-// the records that it reads to c.dependsOn, and lowers c.until to the subject's expiry.
+// requireUsable rejects a subject that does not exist, is suspended or has expired. It adds
+// the records that it reads to c.dependsOn, and lowers c.validUntil to the subject's expiry.
 // The zero subject is accepted.
-func (c *Caller) mustBeUsable(v *authz.ReservedView, who Subject) error {
+func (c *Caller) requireUsable(v *authz.ReservedView, who Subject) error {
 	if who == (Subject{}) {
 		return nil
 	}
@@ -238,12 +238,12 @@ func (c *Caller) mustBeUsable(v *authz.ReservedView, who Subject) error {
 	if !found {
 		return newError(apierr.AccountDeleted, who.String()+" does not exist", "check the ID, or use another account")
 	}
-	expiresAt, err := mustNotBeDisabled(v, who)
+	expiresAt, err := requireEnabled(v, who)
 	if err != nil {
 		return err
 	}
-	if expiresAt != 0 && (c.until == 0 || expiresAt < c.until) {
-		c.until = expiresAt
+	if expiresAt != 0 && (c.validUntil == 0 || expiresAt < c.validUntil) {
+		c.validUntil = expiresAt
 	}
 	c.dependsOn = append(c.dependsOn,
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: key},
@@ -271,9 +271,9 @@ type disabled struct {
 	ExpiresAt int64 `json:"expiresAt,omitempty"`
 }
 
-// mustNotBeDisabled rejects a suspended or expired account. Otherwise it returns the
+// requireEnabled rejects a suspended or expired account. Otherwise it returns the
 // account's expiry time in Unix nanoseconds, or 0 if the account does not expire.
-func mustNotBeDisabled(v *authz.ReservedView, who Subject) (expiresAt int64, err error) {
+func requireEnabled(v *authz.ReservedView, who Subject) (expiresAt int64, err error) {
 	var o disabled
 	_, err = load(v, disabledKey(who.ID), &o)
 	switch {
@@ -287,10 +287,10 @@ func mustNotBeDisabled(v *authz.ReservedView, who Subject) (expiresAt int64, err
 	return o.ExpiresAt, nil
 }
 
-// implied returns the system groups that a subject is automatically a member of. Every
+// systemGroups returns the system groups that a subject is automatically a member of. Every
 // subject is in allUsers and allAuthenticatedUsers. A user is also in the group of all users
 // of their federation and of each of their organizations.
-func (s *Service) implied(v *authz.ReservedView, who Subject) ([]tuple.Subject, error) {
+func (s *Service) systemGroups(v *authz.ReservedView, who Subject) ([]tuple.Subject, error) {
 	if who == (Subject{}) {
 		return nil, nil
 	}

@@ -46,9 +46,10 @@ type callerSet [callerWays]atomic.Pointer[cachedCaller]
 
 // cachedCaller is an entry of a callerCache. It is immutable except for checkedAt.
 type cachedCaller struct {
-	key     callerKey
-	caller  *Caller
-	records []recordValue // in the order of caller.dependsOn
+	key    callerKey
+	caller *Caller
+	// records holds the values that the records in caller.dependsOn had, in the same order.
+	records []recordValue
 
 	// checkedAt is the StateID of the last view at which the records were found unchanged,
 	// or 0. Views with the same StateID skip the comparison.
@@ -95,7 +96,7 @@ func (k *callerCache) find(v *authz.ReservedView, key callerKey) *Caller {
 // isValidAt reports whether the caller has not expired and its records are unchanged at v.
 func (k *cachedCaller) isValidAt(v *authz.ReservedView) bool {
 	c := k.caller
-	if c.until != 0 && c.until <= v.Time {
+	if c.validUntil != 0 && c.validUntil <= v.Time {
 		return false
 	}
 	stateID := v.StateID()

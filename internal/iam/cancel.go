@@ -21,7 +21,7 @@ func (s *Service) CancelOperation(ctx context.Context, call *Call, id string) (*
 		if err != nil {
 			return nil, err
 		}
-		op.Token, err = s.tenant.Commit(ctx, c.by(), c.write)
+		op.Token, err = s.tenant.Commit(ctx, c.auditCaller(), c.write)
 		if !isConflict(err) {
 			return op, err
 		}
@@ -36,12 +36,12 @@ func (c *change) cancel(id string) (*Operation, error) {
 	if err != nil || !found {
 		return nil, orElse(err, noOperation(id))
 	}
-	if err := c.caller.mustNotBeRevokedOn(c.view, op.scope(c.view)); err != nil {
+	if err := c.caller.requireNotRevokedOn(c.view, op.scope(c.view)); err != nil {
 		return nil, err
 	}
 	// Check the permission first, so that errors do not reveal the operation's state to others.
 	if op.CreatedBy != c.caller.Subject.ID {
-		if err := c.mayDelete(op.Resource); err != nil {
+		if err := c.authorizeDelete(op.Resource); err != nil {
 			return nil, err
 		}
 	}
@@ -55,17 +55,20 @@ func (c *change) cancel(id string) (*Operation, error) {
 	if err := c.cancelDeletion(op.Resource); err != nil {
 		return nil, err
 	}
-	if err := c.end(&d, true); err != nil {
+	if err := c.endJob(&d, true); err != nil {
 		return nil, err
 	}
 	path, err := op.path(c.view)
 	if err != nil {
 		return nil, err
 	}
-	op.Done, op.Canceled, op.ModifiedAt = true, true, c.view.Time
+	op.Done = true
+	op.Canceled = true
+	op.ModifiedAt = c.view.Time
 	e := c.call.event(op.Kind)
-	e.Status, e.Operation = EventCancelled, op.ID
-	e.by(c.caller)
+	e.Status = EventCancelled
+	e.Operation = op.ID
+	e.setCaller(c.caller)
 	if err := c.locate(e, path); err != nil {
 		return nil, err
 	}
@@ -91,7 +94,8 @@ func (c *change) cancelDeletion(r Resource) error {
 			return err
 		}
 		status = f.Status
-		f.Status, f.DeleteAfter = Active, 0
+		f.Status = Active
+		f.DeleteAfter = 0
 		c.put(folderKey(r.ID), f)
 	case CloudKind:
 		cloud, err := c.cloud(r.ID, "resource-manager.clouds.delete")
@@ -99,10 +103,11 @@ func (c *change) cancelDeletion(r Resource) error {
 			return err
 		}
 		status = cloud.Status
-		cloud.Status, cloud.DeleteAfter = Active, 0
+		cloud.Status = Active
+		cloud.DeleteAfter = 0
 		c.put(cloudKey(r.ID), cloud)
 	case OrganizationKind:
-		if err := c.mayDelete(r); err != nil {
+		if err := c.authorizeDelete(r); err != nil {
 			return err
 		}
 		var o Organization
@@ -110,7 +115,8 @@ func (c *change) cancelDeletion(r Resource) error {
 			return orNotFound(err, r)
 		}
 		status = o.Status
-		o.Status, o.DeleteAfter = Active, 0
+		o.Status = Active
+		o.DeleteAfter = 0
 		c.put(organizationKey(r.ID), &o)
 	}
 	if status != PendingDeletion {

@@ -24,8 +24,8 @@ var (
 // continue with a new one.
 type cascade struct {
 	c *change
-	// gone holds the tuples that this cascade has already removed.
-	gone map[tuple.Key]bool
+	// removed holds the tuples that this cascade has already removed.
+	removed map[tuple.Key]bool
 }
 
 func newCascade(c *change) *cascade { return &cascade{c, map[tuple.Key]bool{}} }
@@ -39,13 +39,13 @@ func (w *cascade) isFull() bool {
 // returns false if the command became full before all of them were removed.
 func (w *cascade) removeTuples(f tuple.Filter, keep string) bool {
 	for t := range w.c.view.Tuples(f) {
-		if t.Relation == keep || w.gone[t.Key()] {
+		if t.Relation == keep || w.removed[t.Key()] {
 			continue
 		}
 		if w.isFull() {
 			return false
 		}
-		w.gone[t.Key()] = true
+		w.removed[t.Key()] = true
 		w.c.remove(t)
 	}
 	return true
@@ -69,7 +69,7 @@ func (w *cascade) removeSubject(who Subject) bool {
 // tuples are access bindings.
 func grantedTo(who Subject) tuple.Filter {
 	t := who.tuple()
-	return tuple.Filter{Type: resourceType, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: plain(t)}
+	return tuple.Filter{Type: resourceType, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: relationFilter(t)}
 }
 
 // removeResource removes all tuples of a resource. The parent tuple goes last, so that a
@@ -87,7 +87,7 @@ func (w *cascade) removeResource(r Resource) bool {
 func (w *cascade) removeCredentials(account Resource) bool {
 	to := account.subject()
 	for t := range w.c.view.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: to.Type, SubjectID: to.ID}) {
-		if w.gone[t.Key()] {
+		if w.removed[t.Key()] {
 			continue
 		}
 		if w.isFull() {
@@ -126,12 +126,12 @@ func (w *cascade) removeAll(r Resource, who Subject) bool {
 func (c *change) removeReferences(r Resource, who Subject) error {
 	c.write.Reserved = true
 	if r != (Resource{}) {
-		if err := c.deletes(r); err != nil {
+		if err := c.recordAncestors(r); err != nil {
 			return err
 		}
 	}
 	if who != (Subject{}) {
-		if err := c.mayRemoveAccess(who); err != nil {
+		if err := c.authorizeAccessRemoval(who); err != nil {
 			return err
 		}
 	}
@@ -143,19 +143,19 @@ func (c *change) removeReferences(r Resource, who Subject) error {
 	return nil
 }
 
-// mayRemoveAccess returns an error unless the caller may delete or suspend who. If who owns
+// authorizeAccessRemoval returns an error unless the caller may delete or suspend who. If who owns
 // a cloud or an organization, the caller must own it too, and another owner must remain.
-func (c *change) mayRemoveAccess(who Subject) error {
-	if err := c.mustShareOwnerRoles(who); err != nil {
+func (c *change) authorizeAccessRemoval(who Subject) error {
+	if err := c.requireDirectOwnerRolesOf(who); err != nil {
 		return err
 	}
 	return c.keepOwnersWithout(who)
 }
 
-// mustShareOwnerRoles returns an error unless the caller owns every cloud and organization
+// requireDirectOwnerRolesOf returns an error unless the caller owns every cloud and organization
 // that who owns through a direct binding. This keeps non-owners from removing an owner, and
 // from joining a group of owners.
-func (c *change) mustShareOwnerRoles(who Subject) error {
+func (c *change) requireDirectOwnerRolesOf(who Subject) error {
 	for _, role := range []string{CloudOwner, OrganizationOwner} {
 		f := grantedTo(who)
 		f.Relation = catalogue.RelationOf(role)
@@ -191,8 +191,8 @@ func (c *change) recheckLater(r Resource, who Subject) {
 	}
 }
 
-// mustBeUnused returns an error if a resource, such as a virtual machine, runs as the account.
-func (c *change) mustBeUnused(a *Account) error {
+// requireUnused returns an error if a resource, such as a virtual machine, runs as the account.
+func (c *change) requireUnused(a *Account) error {
 	for _, relation := range []string{accountRelation, nodeAccountRelation} {
 		f := grantedTo(Subject{ServiceAccount, a.ID})
 		f.Relation = relation

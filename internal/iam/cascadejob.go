@@ -50,7 +50,7 @@ func (w *cascade) removeOwnerBindings(r Resource) (gone bool) {
 		keep = userRelation
 	}
 	all := w.removeTuples(tuple.Filter{Type: resourceType, ID: r.String()}, keep)
-	return all && len(w.gone) == 0
+	return all && len(w.removed) == 0
 }
 
 // deleteSubtree deletes a resource and everything below it, leaves first.
@@ -81,7 +81,7 @@ func (w *cascade) deleteLeaf(r Resource) (gone bool, err error) {
 		} else if found {
 			c.drop(cloudKey(r.ID))
 			c.dropLimits(r)
-			c.release(Resource{OrganizationKind, cloud.OrganizationID}, CloudKind, cloud.Name)
+			c.releaseName(Resource{OrganizationKind, cloud.OrganizationID}, CloudKind, cloud.Name)
 		}
 	case FolderKind:
 		var f Folder
@@ -89,7 +89,7 @@ func (w *cascade) deleteLeaf(r Resource) (gone bool, err error) {
 			return false, err
 		} else if found {
 			c.drop(folderKey(r.ID))
-			c.release(Resource{CloudKind, f.CloudID}, FolderKind, f.Name)
+			c.releaseName(Resource{CloudKind, f.CloudID}, FolderKind, f.Name)
 		}
 	case OrganizationKind:
 		return w.deleteOrganization(r)
@@ -130,7 +130,7 @@ func (w *cascade) deleteAccount(r Resource) (gone bool, err error) {
 	} else if found {
 		c.drop(accountKey(r.ID))
 		c.drop(disabledKey(r.ID))
-		c.release(Resource{CloudKind, a.CloudID}, ServiceAccountKind, a.Name)
+		c.releaseName(Resource{CloudKind, a.CloudID}, ServiceAccountKind, a.Name)
 		c.recheckLater(r, who)
 	}
 	return w.removeAll(r, who), nil

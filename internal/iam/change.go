@@ -49,26 +49,26 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 		if err != nil {
 			return nil, err
 		}
-		if done, err := c.repeated(); err != nil || done != nil {
+		if done, err := c.earlierOperation(); err != nil || done != nil {
 			if done != nil {
 				call.Seen = done.Token
 			}
 			return done, err
 		}
 		c.op = &Operation{
-			ID: credential.NewID("aje"), Kind: kind, Description: description, Done: true,
+			ID: credential.NewID(iamIDPrefix), Kind: kind, Description: description, Done: true,
 			CreatedAt: c.view.Time, ModifiedAt: c.view.Time, CreatedBy: c.caller.Subject.ID, Impersonator: c.caller.Impersonator,
 		}
 		if err := do(c); err != nil {
 			return nil, err
 		}
-		c.record()
+		c.saveOperation()
 		e, err := c.event()
 		if err != nil {
 			return nil, err
 		}
 		c.setEvent(e)
-		c.op.Token, last = s.tenant.Commit(ctx, c.by(), c.write)
+		c.op.Token, last = s.tenant.Commit(ctx, c.auditCaller(), c.write)
 		if last == nil {
 			s.operations.count(c.operationBytes)
 			call.Seen = c.op.Token
@@ -101,14 +101,14 @@ func (s *Service) begin(ctx context.Context, call *Call) (*change, error) {
 	return c, c.authenticateUser()
 }
 
-// as makes caller the one whose permissions the change checks, and returns c.
-func (c *change) as(caller *Caller) *change {
+// withCaller makes caller the one whose permissions the change checks, and returns c.
+func (c *change) withCaller(caller *Caller) *change {
 	c.caller = caller
 	return c
 }
 
-// by returns the change's caller for the audit log.
-func (c *change) by() authz.Caller {
+// auditCaller returns the change's caller for the audit log.
+func (c *change) auditCaller() authz.Caller {
 	name := c.caller.Subject.String()
 	if c.caller.Impersonator != (Subject{}) {
 		name += " impersonated by " + c.caller.Impersonator.String()
@@ -127,7 +127,7 @@ func (c *change) require(permission string, on Resource) error {
 		return err
 	}
 	if !ok {
-		return orElse(c.caller.mustNotBeRevokedOn(c.view, on), denied(c.caller.Subject, permission, on))
+		return orElse(c.caller.requireNotRevokedOn(c.view, on), denied(c.caller.Subject, permission, on))
 	}
 	return nil
 }
@@ -135,7 +135,7 @@ func (c *change) require(permission string, on Resource) error {
 // has reports whether the caller has a permission or role on a resource. If so, it makes
 // the commit fail if the caller has lost that permission or role by then.
 func (c *change) has(name string, on Resource) (bool, error) {
-	by, err := c.s.witness(c.ctx, c.view, c.caller, name, on)
+	by, err := c.s.grantingBinding(c.ctx, c.view, c.caller, name, on)
 	if err != nil || by == nil {
 		return false, err
 	}
@@ -174,8 +174,8 @@ func (c *change) remove(t tuple.Tuple) {
 	c.count(t, -1)
 }
 
-// claim reserves a name in a scope for id and refuses a name that is taken.
-func (c *change) claim(scope Resource, kind, name, id string) error {
+// claimName reserves a name in a scope for id and refuses a name that is taken.
+func (c *change) claimName(scope Resource, kind, name, id string) error {
 	if name == "" {
 		return nil
 	}
@@ -188,8 +188,8 @@ func (c *change) claim(scope Resource, kind, name, id string) error {
 	return nil
 }
 
-// release frees a name that claim reserved.
-func (c *change) release(scope Resource, kind, name string) {
+// releaseName frees a name that claimName reserved.
+func (c *change) releaseName(scope Resource, kind, name string) {
 	if name != "" {
 		c.drop(nameKey(scope, kind, name))
 	}
@@ -200,17 +200,17 @@ func (c *change) rename(scope Resource, kind, from, to, id string) error {
 	if from == to {
 		return nil
 	}
-	c.release(scope, kind, from)
-	return c.claim(scope, kind, to, id)
+	c.releaseName(scope, kind, from)
+	return c.claimName(scope, kind, to, id)
 }
 
-// repeated returns the operation of an earlier call with the same idempotency key, or nil
+// earlierOperation returns the operation of an earlier call with the same idempotency key, or nil
 // if there was no such call.
-func (c *change) repeated() (*Operation, error) {
+func (c *change) earlierOperation() (*Operation, error) {
 	if c.call.Idempotency == "" {
 		return nil, nil
 	}
-	var done idempotent
+	var done idempotencyRecord
 	found, err := c.load(c.idempotencyKey(), &done)
 	if err != nil || !found {
 		return nil, err
@@ -231,9 +231,9 @@ func (c *change) repeated() (*Operation, error) {
 	return &op, nil
 }
 
-// at returns a copy of err whose Field is prefixed with path, the position of the faulty
+// atField returns a copy of err whose Field is prefixed with path, the position of the faulty
 // value in the request. Errors that are not an *Error are returned unchanged.
-func at(path string, err error) error {
+func atField(path string, err error) error {
 	var e *Error
 	if err == nil || !errors.As(err, &e) {
 		return err

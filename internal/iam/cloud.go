@@ -45,17 +45,19 @@ func (s *Service) CreateCloud(ctx context.Context, call *Call, organizationID st
 		if _, err := c.activeOrganization(organizationID); err != nil {
 			return err
 		}
-		if err := c.mayCreateCloud(in); err != nil {
+		if err := c.authorizeCreateCloud(in); err != nil {
 			return err
 		}
-		cloud := &Cloud{ID: credential.NewID("b1g"), OrganizationID: organizationID, CreatedAt: c.view.Time, About: about}
-		if err := c.claim(in, CloudKind, cloud.Name, cloud.ID); err != nil {
+		cloud := &Cloud{ID: credential.NewID(containerIDPrefix), OrganizationID: organizationID, CreatedAt: c.view.Time, About: about}
+		if err := c.claimName(in, CloudKind, cloud.Name, cloud.ID); err != nil {
 			return err
 		}
 		c.put(cloudKey(cloud.ID), cloud)
-		c.add(cloud.resource().below(in))
+		c.add(cloud.resource().parentTuple(in))
 		c.add(roleTuple(CloudOwner, cloud.resource(), c.caller.Subject))
-		c.op.Resource, c.op.Parent, c.op.Cloud = cloud.resource(), in, cloud
+		c.op.Resource = cloud.resource()
+		c.op.Parent = in
+		c.op.Cloud = cloud
 		return nil
 	})
 }
@@ -65,8 +67,8 @@ func roleTuple(role string, on Resource, who Subject) tuple.Tuple {
 	return BindingAt{on, Binding{role, who}}.tuple()
 }
 
-// mayCreateCloud refuses callers that may not create a cloud in an organization.
-func (c *change) mayCreateCloud(in Resource) error {
+// authorizeCreateCloud refuses callers that may not create a cloud in an organization.
+func (c *change) authorizeCreateCloud(in Resource) error {
 	const permission = "resource-manager.clouds.create"
 	if ok, err := c.has(permission, in); err != nil || ok {
 		return err
@@ -80,7 +82,7 @@ func (c *change) mayCreateCloud(in Resource) error {
 		return denied(c.caller.Subject, permission, in)
 	}
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.TupleExists, Key: user})
-	return c.caller.mustNotBeRevokedOn(c.view, in)
+	return c.caller.requireNotRevokedOn(c.view, in)
 }
 
 // cloudsKey returns the key of the record that counts the clouds in an organization. The
@@ -131,7 +133,7 @@ func (s *Service) Clouds(ctx context.Context, call *Call, organizationID, name s
 		if _, err := load(l.view, organizationsKey, &organizations); err != nil {
 			return nil, "", err
 		}
-	} else if _, ok := l.now.Record(organizationKey(organizationID)); !ok {
+	} else if _, ok := l.current.Record(organizationKey(organizationID)); !ok {
 		return nil, "", notFound(Resource{OrganizationKind, organizationID})
 	}
 	var all []*Cloud
@@ -168,7 +170,8 @@ func (s *Service) UpdateCloud(ctx context.Context, call *Call, u CloudUpdate) (*
 			return err
 		}
 		c.put(cloudKey(cloud.ID), cloud)
-		c.op.Resource, c.op.Cloud = cloud.resource(), cloud
+		c.op.Resource = cloud.resource()
+		c.op.Cloud = cloud
 		return nil
 	})
 }
@@ -191,5 +194,5 @@ func (s *Service) DeleteCloud(ctx context.Context, call *Call, id string, delete
 		c.put(cloudKey(cloud.ID), cloud)
 		return nil
 	})
-	return s.finish(ctx, op, err, deletion{Resource: Resource{CloudKind, id}})
+	return s.finishDeletion(ctx, op, err, deletion{Resource: Resource{CloudKind, id}})
 }

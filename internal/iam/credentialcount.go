@@ -61,8 +61,8 @@ const (
 	resultCodes = apierr.MaxCode + 1
 	// maxCountedKeys limits the number of keys that are counted individually.
 	maxCountedKeys = 1000
-	// furtherKeys is the label under which all keys beyond maxCountedKeys are counted.
-	furtherKeys = "other"
+	// otherKeysLabel is the label under which all keys beyond maxCountedKeys are counted.
+	otherKeysLabel = "other"
 )
 
 // CredentialCount says how often a type of credential was used with one result since the
@@ -115,13 +115,13 @@ func (c *credentialCounts) count(event CredentialEvent, with credentialType, acc
 	}
 	counts := &c.all
 	if c.byKey && key != "" && account != "" {
-		counts = c.of(account, key)
+		counts = c.countsOf(account, key)
 	}
 	counts.n[event][with][code].Add(1)
 }
 
-// of returns the counters of a key, and creates them if there is room.
-func (c *credentialCounts) of(account, key string) *keyCounts {
+// countsOf returns the counters of a key, and creates them if there is room.
+func (c *credentialCounts) countsOf(account, key string) *keyCounts {
 	c.mu.RLock()
 	k := c.keys[key]
 	full := len(c.keys) >= maxCountedKeys

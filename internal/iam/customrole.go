@@ -16,9 +16,12 @@ import (
 // which is recompiled whenever one changes; a schema that is too large would disable
 // the IAM.
 const (
-	MaxCustomRoles     = 2000 // per organization
-	maxAllCustomRoles  = 5000 // in all organizations
-	MaxRolePermissions = 1000 // per custom role
+	// MaxCustomRoles limits the custom roles of one organization.
+	MaxCustomRoles = 2000
+	// maxAllCustomRoles limits the custom roles of all organizations together.
+	maxAllCustomRoles = 5000
+	// MaxRolePermissions limits the permissions of one custom role.
+	MaxRolePermissions = 1000
 
 	// maxAllGrants limits the total number of permissions in all custom roles.
 	maxAllGrants = catalogue.MaxCustomGrants
@@ -58,11 +61,12 @@ func (s *Service) CreateRole(ctx context.Context, call *Call, organizationID, na
 			return err
 		}
 		created := r
-		created.ID, created.CreatedAt = credential.NewID("cr0"), c.view.Time
+		created.ID = credential.NewID(roleIDPrefix)
+		created.CreatedAt = c.view.Time
 		if err := c.setPermissions(&created, permissions); err != nil {
 			return err
 		}
-		if err := c.claim(in, RoleKind, name, created.ID); err != nil {
+		if err := c.claimName(in, RoleKind, name, created.ID); err != nil {
 			return err
 		}
 		if err := c.addRoleID(&created); err != nil {
@@ -122,15 +126,18 @@ func (s *Service) DeleteRole(ctx context.Context, call *Call, id string) (*Opera
 		if err := c.countGrants(-len(r.Permissions)); err != nil {
 			return err
 		}
-		c.release(in, RoleKind, r.Name)
+		c.releaseName(in, RoleKind, r.Name)
 		c.drop(roleKey(id))
 		c.put(customRolesKey, slices.DeleteFunc(ids, func(other string) bool { return other == id }))
-		c.write.WriteSchema, c.write.Reserved = true, true
+		c.write.WriteSchema = true
+		c.write.Reserved = true
 		c.write.Unbound = append(c.write.Unbound, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
-		c.op.Resource, c.op.Parent, c.op.Above = r.resource(), in, []Resource{in}
+		c.op.Resource = r.resource()
+		c.op.Parent = in
+		c.op.Above = []Resource{in}
 		return nil
 	})
-	if isOrphaning(err) {
+	if isSchemaInUse(err) {
 		return nil, newError(apierr.RoleInUse, fmt.Sprintf("role %s still has access bindings", id),
 			"remove its access bindings first; \"pemba iam binding list\" shows those of a resource")
 	}
@@ -169,7 +176,9 @@ func (c *change) customRole(id, permission string) (*Role, Resource, error) {
 func (c *change) putRole(r *Role) {
 	c.put(roleKey(r.ID), r)
 	c.write.WriteSchema = true
-	c.op.Resource, c.op.Parent, c.op.Role = r.resource(), Resource{OrganizationKind, r.OrganizationID}, r
+	c.op.Resource = r.resource()
+	c.op.Parent = Resource{OrganizationKind, r.OrganizationID}
+	c.op.Role = r
 }
 
 // customRoleIDs returns the IDs of all custom roles and requires that they are
@@ -216,7 +225,7 @@ func (c *change) countRoles(organization string, delta int) (n int, err error) {
 func tooManyRoles(where string, limit int) *Error {
 	return &Error{Reason: apierr.TooManyRoles,
 		Message: fmt.Sprintf("%s can have at most %d custom roles", where, limit), Fix: "delete unused roles",
-		Err: &LimitError{"iam.roles.count", int64(limit), int64(limit), int64(limit) + 1}}
+		Err: &LimitError{Name: "iam.roles.count", Limit: int64(limit), Usage: int64(limit), Required: int64(limit) + 1}}
 }
 
 // setPermissions sets the permissions of r. New permissions must be in the catalogue, and
@@ -240,7 +249,7 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 		}
 		added = append(added, p)
 	}
-	if err := c.mustHoldAll(added, Resource{OrganizationKind, r.OrganizationID}); err != nil {
+	if err := c.requireAllPermissions(added, Resource{OrganizationKind, r.OrganizationID}); err != nil {
 		return err
 	}
 	had := len(r.Permissions)
@@ -249,7 +258,8 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 			return err
 		}
 	}
-	r.Permissions, c.write.Reserved = sorted, len(added) == 0
+	r.Permissions = sorted
+	c.write.Reserved = len(added) == 0
 	return c.countGrants(len(sorted) - had)
 }
 
@@ -281,7 +291,7 @@ func (c *change) checkOrganizationGrants(organization string, added int) error {
 	return &Error{Reason: apierr.TooManyGrants,
 		Message: fmt.Sprintf("the custom roles of the organization %s together would have %d permissions; the limit is %d", organization, n, maxOrganizationGrants),
 		Fix:     "delete unused roles, or use predefined roles",
-		Err:     &LimitError{"iam.rolePermissions.count", maxOrganizationGrants, int64(n - added), int64(n)}}
+		Err:     &LimitError{Name: "iam.rolePermissions.count", Limit: maxOrganizationGrants, Usage: int64(n - added), Required: int64(n)}}
 }
 
 // grantCountKey is the key of the record that counts the permissions in all custom roles.
@@ -299,15 +309,15 @@ func (c *change) countGrants(delta int) error {
 		return &Error{Reason: apierr.TooManyGrants,
 			Message: fmt.Sprintf("all custom roles together would have %d permissions; the limit is %d", n, maxAllGrants),
 			Fix:     "delete unused roles, or use predefined roles",
-			Err:     &LimitError{"iam.rolePermissions.count", maxAllGrants, int64(n - delta), int64(n)}}
+			Err:     &LimitError{Name: "iam.rolePermissions.count", Limit: maxAllGrants, Usage: int64(n - delta), Required: int64(n)}}
 	}
 	c.put(grantCountKey, n)
 	return nil
 }
 
-// isOrphaning reports whether a change failed because it removes a relation from the schema
+// isSchemaInUse reports whether a change failed because it removes a relation from the schema
 // that stored tuples still use.
-func isOrphaning(err error) bool {
+func isSchemaInUse(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Reason == apierr.SchemaOrphansTuples
 }

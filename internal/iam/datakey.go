@@ -72,11 +72,13 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 	}
 	k := &dataKey{record: record}
 	if before != nil && before.ID() == r.ID {
-		k.DataKey, k.sessions, k.decoy = before.DataKey, before.sessions, before.decoy
+		k.DataKey = before.DataKey
+		k.sessions = before.sessions
+		k.decoy = before.decoy
 	} else {
 		master, err := s.master(v)
 		if err != nil {
-			return nil, unavailable(err)
+			return nil, asUnavailable(err)
 		}
 		if k.DataKey, err = r.open(master); err != nil {
 			return nil, err
@@ -84,16 +86,17 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 		k.sessions = k.ForCluster(restoredAs(v))
 		decoy := newAccessKey(k.DataKey, decoyID, credential.NewAccessSecret())
 		// Fill in the fields, so that the decoy takes as long to decode as a real record.
-		decoy.AccountID, decoy.CreatedAt = decoyID, v.Time
+		decoy.AccountID = decoyID
+		decoy.CreatedAt = v.Time
 		k.decoy = encode(decoy)
 	}
 	s.data.Store(k)
 	return k, nil
 }
 
-// unavailable replaces the reason OtherMasterKey by WrongMasterKey, whose status code makes clients
+// asUnavailable replaces the reason OtherMasterKey by WrongMasterKey, whose status code makes clients
 // ask another node. It returns other errors unchanged.
-func unavailable(err error) error {
+func asUnavailable(err error) error {
 	var e *Error
 	if !errors.As(err, &e) || e.Reason != apierr.OtherMasterKey {
 		return err
@@ -111,7 +114,7 @@ func (c *change) dataKey() (*credential.DataKey, error) {
 	}
 	master, err := c.master()
 	if err != nil {
-		return nil, unavailable(err)
+		return nil, asUnavailable(err)
 	}
 	k := credential.NewDataKey()
 	c.put(dataKeyKey, sealDataKey(master, k))

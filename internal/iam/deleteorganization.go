@@ -19,10 +19,10 @@ func (s *Service) DeleteOrganization(ctx context.Context, call *Call, id string,
 		return nil, err
 	}
 	op, err := s.change(ctx, call, "DeleteOrganization", "Delete organization", func(c *change) error {
-		if err := c.mustOperate(); err != nil {
+		if err := c.requireOperator(); err != nil {
 			return err
 		}
-		// mustOperate has set the operation's resource to the first organization.
+		// requireOperator has set the operation's resource to the first organization.
 		first := c.op.Resource
 		if id == first.ID {
 			return newError(apierr.FirstOrganization, "the first organization cannot be deleted", "delete its clouds instead")
@@ -40,7 +40,7 @@ func (s *Service) DeleteOrganization(ctx context.Context, call *Call, id string,
 		c.put(organizationKey(id), &o)
 		return nil
 	})
-	return s.finish(ctx, op, err, deletion{Resource: Resource{OrganizationKind, id}})
+	return s.finishDeletion(ctx, op, err, deletion{Resource: Resource{OrganizationKind, id}})
 }
 
 // deleteOrganization deletes an organization whose clouds, groups and federations are already
@@ -49,7 +49,7 @@ func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
 	c := w.c
 	for t := range c.view.Tuples(tuple.Filter{Type: resourceType, ID: r.String(), Relation: userRelation}) {
 		// Skip users that this command has already deleted with their federation.
-		if w.gone[t.Key()] {
+		if w.removed[t.Key()] {
 			continue
 		}
 		if w.isFull() {
@@ -93,8 +93,8 @@ func (w *cascade) deleteMember(t tuple.Tuple) error {
 	} else if err := w.deleteUser(t.Subject.ID); err != nil {
 		return err
 	}
-	if !w.gone[t.Key()] {
-		w.gone[t.Key()] = true
+	if !w.removed[t.Key()] {
+		w.removed[t.Key()] = true
 		c.remove(t)
 	}
 	return nil
@@ -121,7 +121,7 @@ func (w *cascade) deleteRoles(in Resource) (gone bool, err error) {
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: roleKey(id)})
 		c.write.Unbound = append(c.write.Unbound, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
 		c.drop(roleKey(id))
-		c.release(in, RoleKind, r.Name)
+		c.releaseName(in, RoleKind, r.Name)
 		grants += len(r.Permissions)
 	}
 	if len(kept) == len(ids) {

@@ -14,8 +14,8 @@ import (
 const (
 	defaultDeleteDelay = 24 * time.Hour
 	maxDeleteDelay     = 365 * 24 * time.Hour
-	// maxDeleters limits the number of operations that can wait for one job.
-	maxDeleters = 16
+	// maxJobOperations limits the number of operations that can wait for one job.
+	maxJobOperations = 16
 )
 
 // deletion is a stored job for a deletion that may need several commands. After each command,
@@ -41,8 +41,8 @@ func (d *deletion) key() string { return "deletion/" + d.Resource.String() + "/"
 // isDue reports whether the job may start.
 func (d *deletion) isDue(now int64) bool { return d.DeleteAfter <= now }
 
-// listed returns the tuple that adds the job to the list of all jobs.
-func (d *deletion) listed() tuple.Tuple {
+// listEntry returns the tuple that adds the job to the list of all jobs.
+func (d *deletion) listEntry() tuple.Tuple {
 	return tuple.Tuple{Object: deletionsObject, Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: d.key()}}
 }
 
@@ -51,7 +51,7 @@ var deletionsObject = tuple.Object{Type: expiryType, ID: "deletions"}
 
 func (c *change) saveJob(d *deletion) {
 	c.put(d.key(), d)
-	c.add(d.listed())
+	c.add(d.listEntry())
 }
 
 // deleteLater schedules the deletion of a folder, cloud or organization that currently has the
@@ -72,13 +72,16 @@ func (c *change) deleteLater(r Resource, status Status, after int64) (Status, in
 	if _, err := c.load(d.key(), &d); err != nil {
 		return status, 0, err
 	}
-	if len(d.Operations) == maxDeleters {
+	if len(d.Operations) == maxJobOperations {
 		return status, 0, newError(apierr.TooManyOperations, "too many operations are waiting for this deletion", "wait until they have finished")
 	}
-	d.Operations, d.DeleteAfter = append(d.Operations, c.op.ID), after
+	d.Operations = append(d.Operations, c.op.ID)
+	d.DeleteAfter = after
 	c.saveJob(&d)
-	c.op.Resource, c.op.Done, c.op.DeleteAfter = r, false, after
-	if err := c.deletes(r); err != nil {
+	c.op.Resource = r
+	c.op.Done = false
+	c.op.DeleteAfter = after
+	if err := c.recordAncestors(r); err != nil {
 		return status, 0, err
 	}
 	if d.isDue(c.view.Time) {
@@ -128,10 +131,10 @@ func (c *change) keepOtherOwners(of Resource, gone string, isGone func(Subject) 
 	return nil
 }
 
-// finish takes the results of a change that may have scheduled the job d, and runs that job if
+// finishDeletion takes the results of a change that may have scheduled the job d, and runs that job if
 // it is due. It returns the operation in its new state. If the job fails or the call's deadline
 // passes, finish returns op unchanged, and background maintenance completes the job later.
-func (s *Service) finish(ctx context.Context, op *Operation, err error, d deletion) (*Operation, error) {
+func (s *Service) finishDeletion(ctx context.Context, op *Operation, err error, d deletion) (*Operation, error) {
 	if err != nil || op.Done {
 		return op, err
 	}
@@ -194,7 +197,7 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 		more = !gone || err != nil
 		if !more {
 			status = EventDone
-			if err := c.end(&d, false); err != nil {
+			if err := c.endJob(&d, false); err != nil {
 				return false, err
 			}
 		}
@@ -202,7 +205,7 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 	if err := c.setJobEvent(&d, status); err != nil {
 		return false, err
 	}
-	_, err = s.tenant.Commit(ctx, maintenance, c.write)
+	_, err = s.tenant.Commit(ctx, maintenanceCaller, c.write)
 	return more || marked, err
 }
 
@@ -241,10 +244,10 @@ func (c *change) markDeleting(r Resource) (marked bool, err error) {
 	return false, nil
 }
 
-// end deletes a job and marks its operations as done.
-func (c *change) end(d *deletion, canceled bool) error {
+// endJob deletes a job and marks its operations as done.
+func (c *change) endJob(d *deletion, canceled bool) error {
 	c.drop(d.key())
-	c.remove(d.listed())
+	c.remove(d.listEntry())
 	for _, id := range d.Operations {
 		var op Operation
 		found, err := c.load(operationKey(id), &op)
@@ -252,7 +255,9 @@ func (c *change) end(d *deletion, canceled bool) error {
 			return err
 		}
 		if found {
-			op.Done, op.Canceled, op.ModifiedAt = true, canceled, c.view.Time
+			op.Done = true
+			op.Canceled = canceled
+			op.ModifiedAt = c.view.Time
 			c.put(operationKey(id), &op)
 			c.expire(operationKey(id), operationTTL)
 		}
@@ -269,5 +274,5 @@ func (s *Service) systemChange(ctx context.Context, v *authz.ReservedView) *chan
 	}
 }
 
-// maintenance is the name of background maintenance in the audit log.
-var maintenance = authz.Caller{Name: "system:janitor"}
+// maintenanceCaller is the name of background maintenance in the audit log.
+var maintenanceCaller = authz.Caller{Name: "system:janitor"}

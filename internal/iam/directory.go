@@ -48,7 +48,8 @@ func nameSubject(v *authz.ReservedView, who Subject, organization string) (out N
 		if _, err := load(v, userKey(who.ID), &u); err != nil || !slices.Contains(u.Organizations, organization) {
 			return out, err
 		}
-		out.Name, out.Email = u.Name(), u.seenFrom(organization).Email
+		out.Name = u.Name()
+		out.Email = u.seenFrom(organization).Email
 		if u.FederationID != "" {
 			out.Parent, err = nameResource(v, Resource{FederationKind, u.FederationID})
 		}
@@ -75,7 +76,7 @@ func nameSubject(v *authz.ReservedView, who Subject, organization string) (out N
 
 // namedGrants returns one page of bindings with their names.
 func (l *listing) namedGrants(all []BindingAt) ([]NamedGrant, string, error) {
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	out := make([]NamedGrant, to-from)
 	for i, b := range all[from:to] {
 		path, err := pathOf(l.view, b.Resource)
@@ -96,7 +97,8 @@ func (l *listing) namedGrants(all []BindingAt) ([]NamedGrant, string, error) {
 		if err != nil {
 			return nil, "", err
 		}
-		g.RoleID, g.RoleName = b.RoleID, role.Name
+		g.RoleID = b.RoleID
+		g.RoleName = role.Name
 	}
 	return out, next, nil
 }
@@ -107,7 +109,7 @@ func (s *Service) Grants(ctx context.Context, call *Call, on Resource, p Page) (
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.must(ctx, on, "listAccessBindings"); err != nil {
+	if err := l.authorizeAction(ctx, on, "listAccessBindings"); err != nil {
 		return nil, "", err
 	}
 	path, err := pathOf(l.view, on)
@@ -137,7 +139,7 @@ func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, 
 	if err != nil {
 		return nil, "", err
 	}
-	if err := s.mustGrantIn(ctx, l.now, l.caller, organization); err != nil {
+	if err := s.authorizeSubjectSearch(ctx, l.current, l.caller, organization); err != nil {
 		return nil, "", err
 	}
 	defer l.view.ShareTurn()()
@@ -156,13 +158,13 @@ func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, 
 		}
 	}
 	slices.SortFunc(all, func(a, b NamedSubject) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
-// mustGrantIn returns an error unless the caller may grant roles on at least one resource in an
+// authorizeSubjectSearch returns an error unless the caller may grant roles on at least one resource in an
 // organization. The error does not reveal whether the organization exists.
-func (s *Service) mustGrantIn(ctx context.Context, v *authz.ReservedView, caller *Caller, organization string) error {
+func (s *Service) authorizeSubjectSearch(ctx context.Context, v *authz.ReservedView, caller *Caller, organization string) error {
 	grants, err := membershipOf(v, caller.identities()).grants(ctx, v)
 	if err != nil {
 		return err

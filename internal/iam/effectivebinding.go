@@ -27,7 +27,7 @@ func (s *Service) memberships(v *authz.ReservedView, who Subject) (membership, e
 	if who == (Subject{System, AllUsers}) {
 		return membershipOf(v, anonymous.subjects), nil
 	}
-	implied, err := s.implied(v, who)
+	implied, err := s.systemGroups(v, who)
 	if err != nil {
 		return nil, err
 	}
@@ -42,16 +42,16 @@ func membershipOf(v *authz.ReservedView, identities []tuple.Subject) membership 
 		m[t] = nil
 	}
 	t := identities[0]
-	for g := range v.Tuples(tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: plain(t)}) {
+	for g := range v.Tuples(tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: relationFilter(t)}) {
 		k := g.Key()
 		m[Subject{GroupSubject, g.Object.ID}.tuple()] = &k
 	}
 	return m
 }
 
-// plain returns the value of tuple.Filter.SubjectRelation that matches exactly the relation of t.
+// relationFilter returns the value of tuple.Filter.SubjectRelation that matches exactly the relation of t.
 // An empty relation in a filter would match every relation.
-func plain(t tuple.Subject) string {
+func relationFilter(t tuple.Subject) string {
 	if t.Relation == "" {
 		return tuple.Plain
 	}
@@ -65,7 +65,7 @@ func (m membership) effectiveBindings(v *authz.ReservedView, path []Resource) it
 		var above []tuple.Key
 		for i, on := range path {
 			if i > 0 {
-				above = append(above, path[i-1].below(on).Key())
+				above = append(above, path[i-1].parentTuple(on).Key())
 			}
 			for _, t := range m.bindingsOn(v, on) {
 				keys := append(above[:len(above):len(above)], t.Key())

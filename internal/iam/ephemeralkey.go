@@ -52,7 +52,7 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 	}
 	claims := credential.Claims{ID: caller.TokenID, SubjectType: string(caller.Subject.Type), SubjectID: caller.Subject.ID, KeyID: caller.KeyID}
 	if r.AccountID == "" || r.AccountID == caller.Subject.ID {
-		err = s.systemChange(ctx, v).as(caller).mayActAs(caller.Subject)
+		err = s.systemChange(ctx, v).withCaller(caller).authorizeActAs(caller.Subject)
 	} else {
 		claims, err = s.impersonate(ctx, v, caller, r.AccountID)
 	}
@@ -60,7 +60,7 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 		return nil, err
 	}
 	if err := s.setLifetime(v, &claims, caller.ExpiresAt); err != nil {
-		return nil, orPrecondition(err)
+		return nil, asAccountInactive(err)
 	}
 	if end := claims.IssuedAt + int64(r.Duration/time.Second); r.Duration != 0 {
 		claims.ExpiresAt = min(claims.ExpiresAt, end)

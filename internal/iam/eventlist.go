@@ -86,13 +86,14 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 	if err != nil {
 		return nil, err
 	}
-	r := eventReader{ctx: ctx, view: v, caller: caller, on: q.On, subjectID: q.SubjectID, may: map[Resource]bool{}}
+	r := eventReader{ctx: ctx, view: v, caller: caller, on: q.On, subjectID: q.SubjectID, visible: map[Resource]bool{}}
 	if err := s.prepare(&r); err != nil {
 		return nil, err
 	}
 	// Halve the number of events until the page fits into maxEventPage.
 	for limit := cmp.Or(int(q.Page.Size), DefaultPage); ; limit /= 2 {
-		r.size, r.err = 0, nil
+		r.size = 0
+		r.err = nil
 		page, err := s.readTrail(ctx, audit.Query{
 			Since: q.Since, Until: q.Until, From: q.Page.Token, NewestFirst: q.NewestFirst, Match: r.selects, Limit: limit,
 		})
@@ -114,7 +115,7 @@ func (s *Service) readTrail(ctx context.Context, q audit.Query) (*audit.Page, er
 	}
 	defer func() { <-s.trailSlot }()
 	page, err := s.tenant.Audit(ctx, q)
-	return page, at("page_token", err)
+	return page, atField("page_token", err)
 }
 
 // checkMoment refuses times that the audit trail cannot encode. Zero is valid.
@@ -135,7 +136,7 @@ func (s *Service) prepare(r *eventReader) error {
 	if !resourceExists(r.view, r.on) {
 		return nil
 	}
-	return r.caller.must(r.ctx, r.view, listEvents, r.on)
+	return r.caller.requirePermission(r.ctx, r.view, listEvents, r.on)
 }
 
 // eventReader reads a page of events for a caller.
@@ -149,8 +150,8 @@ type eventReader struct {
 
 	subjectID string
 
-	// may caches the results of maySee.
-	may map[Resource]bool
+	// visible caches the results of canSee.
+	visible map[Resource]bool
 	// size is the total size of the records selected so far, in bytes.
 	size int
 	// err is the first error that occurred in selects, which cannot return errors.
@@ -169,7 +170,7 @@ func (r *eventReader) selects(record *audit.Record) bool {
 	}
 	on, ok, err := scopeOf(r.view, e.Path)
 	if ok && err == nil {
-		ok, err = r.maySee(on)
+		ok, err = r.canSee(on)
 	}
 	if err != nil {
 		r.err = cmp.Or(r.err, err)
@@ -210,13 +211,14 @@ func (r *eventReader) inOwnOrganization(e *Event) (*Event, error) {
 		if r.on != (Resource{}) && r.on != in {
 			continue
 		}
-		ok, err := r.maySee(in)
+		ok, err := r.canSee(in)
 		if err != nil {
 			return nil, err
 		}
 		if ok {
 			record, _ := r.view.Record(organizationKey(id))
-			e.Path, e.Organizations = []Resource{in}, nil
+			e.Path = []Resource{in}
+			e.Organizations = nil
 			e.Name, err = nameIn(record)
 			return e, err
 		}
@@ -262,18 +264,18 @@ func scopeOf(v *authz.ReservedView, path []Resource) (Resource, bool, error) {
 	return Resource{}, false, nil
 }
 
-// maySee reports whether a resource exists and the caller may read its events.
-func (r *eventReader) maySee(on Resource) (bool, error) {
-	ok, known := r.may[on]
+// canSee reports whether a resource exists and the caller may read its events.
+func (r *eventReader) canSee(on Resource) (bool, error) {
+	ok, known := r.visible[on]
 	if known {
 		return ok, nil
 	}
 	if !resourceExists(r.view, on) {
-		r.may[on] = false
+		r.visible[on] = false
 		return false, nil
 	}
 	ok, err := r.caller.allows(r.ctx, r.view, listEvents, on)
-	r.may[on] = ok
+	r.visible[on] = ok
 	return ok, err
 }
 
@@ -342,7 +344,8 @@ func subjectNames(v *authz.ReservedView, who Subject, in Resource) (out Names, e
 	if _, err := load(v, userKey(who.ID), &u); err != nil || !slices.Contains(u.Organizations, in.ID) {
 		return out, err
 	}
-	out.Name, out.FederationID = u.Name(), u.FederationID
+	out.Name = u.Name()
+	out.FederationID = u.FederationID
 	if u.FederationID == "" {
 		return out, nil
 	}
@@ -399,7 +402,7 @@ func (r *eventReader) addChange(e *RecordedEvent, k tuple.Key, removed bool) err
 		return nil
 	}
 	if on != e.Path[0] {
-		if ok, err := r.maySee(on); err != nil || !ok {
+		if ok, err := r.canSee(on); err != nil || !ok {
 			return err
 		}
 	}

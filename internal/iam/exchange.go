@@ -21,7 +21,8 @@ type IDTokenError = oidc.Error
 //
 // If the ID token is rejected, the error is an *IDTokenError.
 func (s *Service) Exchange(ctx context.Context, call *Call, audience, idToken string) (*Session, error) {
-	call.kind, call.audience = loginEvent, audience
+	call.kind = loginEvent
+	call.audience = audience
 	if audience == "" {
 		return s.login(ctx, call, "", idToken)
 	}
@@ -35,7 +36,7 @@ func (s *Service) Exchange(ctx context.Context, call *Call, audience, idToken st
 	if _, isAccount := v.Record(accountKey(audience)); isAccount {
 		token, expiresAt, err := s.workloadToken(ctx, call, audience, idToken)
 		if err != nil {
-			return nil, rejected(unverified(err))
+			return nil, asSignedTokenError(asUnverifiedTokenError(err))
 		}
 		return &Session{Token: token, ExpiresAt: expiresAt}, nil
 	}

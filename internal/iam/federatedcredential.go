@@ -37,8 +37,8 @@ const (
 
 func (k *FederatedCredential) resource() Resource { return Resource{FederatedCredentialKind, k.ID} }
 
-// listed returns the tuple that adds the credential to its federation's list of credentials.
-func (k *FederatedCredential) listed() tuple.Tuple {
+// listEntry returns the tuple that adds the credential to its federation's list of credentials.
+func (k *FederatedCredential) listEntry() tuple.Tuple {
 	return tuple.Tuple{Object: credentialsOf(k.FederationID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: federatedCredentialKey(k.ID)}}
 }
 
@@ -59,14 +59,14 @@ func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, acc
 		if err != nil {
 			return err
 		}
-		if err := c.mayActAs(a.subject()); err != nil {
+		if err := c.authorizeActAs(a.subject()); err != nil {
 			return err
 		}
 		f, err := c.workloadFederation(federationID, "iam.workloadIdentityFederations.use")
 		if err != nil {
 			return err
 		}
-		if err := c.mustShareOrganization(a, f); err != nil {
+		if err := c.requireSameOrganization(a, f); err != nil {
 			return err
 		}
 		k := &FederatedCredential{ID: credential.NewID(federatedCredentialPrefix), AccountID: a.ID, FederationID: f.ID, Workload: workload, CreatedAt: c.view.Time}
@@ -74,16 +74,18 @@ func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, acc
 			return err
 		}
 		c.put(federatedCredentialKey(k.ID), k)
-		c.add(k.resource().below(a.resource()))
-		c.add(k.listed())
-		c.op.Resource, c.op.Parent, c.op.FederatedCredential = k.resource(), a.resource(), k
+		c.add(k.resource().parentTuple(a.resource()))
+		c.add(k.listEntry())
+		c.op.Resource = k.resource()
+		c.op.Parent = a.resource()
+		c.op.FederatedCredential = k
 		return nil
 	})
 }
 
-// mustShareOrganization returns an error unless the account and the federation are in the same
+// requireSameOrganization returns an error unless the account and the federation are in the same
 // organization and both their folders are active.
-func (c *change) mustShareOrganization(a *Account, f *WorkloadFederation) error {
+func (c *change) requireSameOrganization(a *Account, f *WorkloadFederation) error {
 	var organizations [2]string
 	for i, id := range []string{a.FolderID, f.FolderID} {
 		folder, err := c.activeFolder(id)
@@ -161,14 +163,14 @@ func (s *Service) FederatedCredentials(ctx context.Context, call *Call, accountI
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.mustHave(ctx, "iam.federatedCredentials.list", Resource{ServiceAccountKind, accountID}); err != nil {
+	if err := l.requirePermission(ctx, "iam.federatedCredentials.list", Resource{ServiceAccountKind, accountID}); err != nil {
 		return nil, "", err
 	}
 	all, err := federatedCredentials(l.view, accountID)
 	if err != nil {
 		return nil, "", err
 	}
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
@@ -186,19 +188,20 @@ func (s *Service) DeleteFederatedCredential(ctx context.Context, call *Call, id 
 		if err := c.require("iam.federatedCredentials.delete", k.resource()); err != nil {
 			return err
 		}
-		if err := c.mustShareAllOwnerRoles(Subject{ServiceAccount, k.AccountID}); err != nil {
+		if err := c.requireOwnerRolesOf(Subject{ServiceAccount, k.AccountID}); err != nil {
 			return err
 		}
-		c.op.Resource, c.op.Parent = k.resource(), Resource{ServiceAccountKind, k.AccountID}
+		c.op.Resource = k.resource()
+		c.op.Parent = Resource{ServiceAccountKind, k.AccountID}
 		// This also deletes the credential's record.
 		return c.removeReferences(k.resource(), Subject{})
 	})
 }
 
-// mustBeFederated rejects a workload's token if its federated credential or its federation has
+// requireFederatedCredential rejects a workload's token if its federated credential or its federation has
 // been deleted. It also rejects the token if the federation is disabled now, or was disabled at
 // any time since the token was issued.
-func (c *Caller) mustBeFederated(v *authz.ReservedView, claims *credential.Claims) error {
+func (c *Caller) requireFederatedCredential(v *authz.ReservedView, claims *credential.Claims) error {
 	var k FederatedCredential
 	var f WorkloadFederation
 	found, err := load(v, federatedCredentialKey(claims.KeyID), &k)
@@ -233,10 +236,10 @@ func (w *cascade) removeFederatedCredential(id string) bool {
 	lists := tuple.Filter{Type: expiryType, SubjectType: recordType, SubjectID: federatedCredentialKey(id), SubjectRelation: tuple.Plain}
 	for _, f := range []tuple.Filter{resource, lists} {
 		for t := range w.c.view.Tuples(f) {
-			if w.gone[t.Key()] {
+			if w.removed[t.Key()] {
 				continue
 			}
-			w.gone[t.Key()] = true
+			w.removed[t.Key()] = true
 			w.c.remove(t)
 			if t.Object.Type == expiryType {
 				w.c.drop(federatedCredentialKey(id))

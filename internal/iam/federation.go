@@ -151,13 +151,17 @@ func (s *Service) CreateFederation(ctx context.Context, call *Call, f Federation
 			return err
 		}
 		created := f
-		created.ID, created.CreatedAt, created.Provider = credential.NewID("bpf"), c.view.Time, Provider{}
-		if err := c.claim(in, FederationKind, created.Name, created.ID); err != nil {
+		created.ID = credential.NewID(organizationIDPrefix)
+		created.CreatedAt = c.view.Time
+		created.Provider = Provider{}
+		if err := c.claimName(in, FederationKind, created.Name, created.ID); err != nil {
 			return err
 		}
 		c.put(federationKey(created.ID), &created)
-		c.add(created.resource().below(in))
-		c.op.Resource, c.op.Parent, c.op.Federation = created.resource(), in, &created
+		c.add(created.resource().parentTuple(in))
+		c.op.Resource = created.resource()
+		c.op.Parent = in
+		c.op.Federation = &created
 		return nil
 	})
 }
@@ -182,7 +186,7 @@ func (s *Service) Federations(ctx context.Context, call *Call, organizationID, n
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.mustHave(ctx, "organization-manager.federations.list", in); err != nil {
+	if err := l.requirePermission(ctx, "organization-manager.federations.list", in); err != nil {
 		return nil, "", err
 	}
 	var all []*Federation
@@ -194,7 +198,7 @@ func (s *Service) Federations(ctx context.Context, call *Call, organizationID, n
 		}
 	}
 	slices.SortFunc(all, func(a, b *Federation) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
@@ -212,14 +216,14 @@ func (s *Service) UpdateFederation(ctx context.Context, call *Call, u Federation
 		name := f.Name
 		f.update(u.About, u.Fields)
 		if slices.Contains(u.Fields, FieldIgnoreCase) && f.IgnoreCase != u.IgnoreCase {
-			if err := c.mustHaveNoUsers(f); err != nil {
+			if err := c.requireNoUsers(f); err != nil {
 				return err
 			}
 			f.IgnoreCase = u.IgnoreCase
 		}
 		if slices.Contains(u.Fields, FieldCreateUsers) {
 			if u.CreateUsers && !f.CreateUsers {
-				if err := c.mayAddUsers(f.OrganizationID, f.ID); err != nil {
+				if err := c.authorizeAddUsers(f.OrganizationID, f.ID); err != nil {
 					return err
 				}
 			}
@@ -232,7 +236,8 @@ func (s *Service) UpdateFederation(ctx context.Context, call *Call, u Federation
 			return err
 		}
 		c.put(federationKey(f.ID), f)
-		c.op.Resource, c.op.Federation = f.resource(), f
+		c.op.Resource = f.resource()
+		c.op.Federation = f
 		return nil
 	})
 }
@@ -249,14 +254,15 @@ func (s *SAMLSettings) update(u *SAMLSettings, fields []string) {
 		case FieldCookieMaxAge:
 			s.CookieMaxAge = u.CookieMaxAge
 		case FieldSAMLSecurity:
-			s.EncryptedAssertions, s.ForceAuthentication = u.EncryptedAssertions, u.ForceAuthentication
+			s.EncryptedAssertions = u.EncryptedAssertions
+			s.ForceAuthentication = u.ForceAuthentication
 		}
 	}
 }
 
-// mustHaveNoUsers returns an error if a federation has users. It guards changes of IgnoreCase,
+// requireNoUsers returns an error if a federation has users. It guards changes of IgnoreCase,
 // after which the stored user names would no longer match.
-func (c *change) mustHaveNoUsers(f *Federation) error {
+func (c *change) requireNoUsers(f *Federation) error {
 	c.write.Require = append(c.write.Require, c.rowUnmodified(f.resource().object(), userRelation))
 	for range usersOf(c.view, f) {
 		return newError(apierr.FederationHasUsers, fmt.Sprintf("%s has users, so %s is fixed", f.resource(), FieldIgnoreCase), "create another federation")
@@ -274,17 +280,19 @@ func (s *Service) DeleteFederation(ctx context.Context, call *Call, id string) (
 		if err != nil {
 			return err
 		}
-		if err := c.mayRemoveUsers(f.OrganizationID, func(u *User) bool { return u.FederationID == id }); err != nil {
+		if err := c.authorizeUserRemoval(f.OrganizationID, func(u *User) bool { return u.FederationID == id }); err != nil {
 			return err
 		}
 		c.write.Reserved = true
 		f.Deleting = true
 		c.put(federationKey(id), f)
 		c.saveJob(&deletion{Resource: f.resource(), Subject: f.users(), Operations: []string{c.op.ID}})
-		c.op.Resource, c.op.Parent, c.op.Done = f.resource(), Resource{OrganizationKind, f.OrganizationID}, false
+		c.op.Resource = f.resource()
+		c.op.Parent = Resource{OrganizationKind, f.OrganizationID}
+		c.op.Done = false
 		return nil
 	})
-	return s.finish(ctx, op, err, deletion{Resource: gone.resource(), Subject: gone.users()})
+	return s.finishDeletion(ctx, op, err, deletion{Resource: gone.resource(), Subject: gone.users()})
 }
 
 // deleteFederation deletes the users of a federation and then the federation.
@@ -305,7 +313,7 @@ func (w *cascade) deleteFederation(d *deletion) (gone bool, err error) {
 	if w.isFull() || !w.removeAll(d.Resource, d.Subject) {
 		return false, nil
 	}
-	c.release(Resource{OrganizationKind, f.OrganizationID}, FederationKind, f.Name)
+	c.releaseName(Resource{OrganizationKind, f.OrganizationID}, FederationKind, f.Name)
 	c.drop(federationKey(f.ID))
 	c.drop(groupMappingKey(f.ID))
 	return true, nil

@@ -61,7 +61,7 @@ func TestDeleteFederation_InSeveralCommands(t *testing.T) {
 	cascadeRecords = 5
 	f := s.newFederation(Federation{})
 	var names []string
-	for i := range 2*usersChanged + 1 {
+	for i := range 2*changeUsersBatch + 1 {
 		names = append(names, fmt.Sprint("user", i))
 	}
 	op := s.done(s.AddFederationUsers(t.Context(), s.owner, f.ID, names))

@@ -11,11 +11,11 @@ import (
 // MaxFederationUsers is the maximum number of users that one call can add or change.
 const MaxFederationUsers = 1000
 
-// Batch sizes of changeUsers. One command adds up to usersAdded users, or deletes, suspends or
-// reactivates up to usersChanged users.
+// Batch sizes of changeUsers. One command adds up to addUsersBatch users, or deletes, suspends or
+// reactivates up to changeUsersBatch users.
 const (
-	usersAdded   = 300
-	usersChanged = 40
+	addUsersBatch    = 300
+	changeUsersBatch = 40
 )
 
 // changeUsers applies do to the user names or IDs in all, in batches of the given size. Each batch
@@ -44,7 +44,9 @@ func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description
 			}
 			c.op.Resource = f.resource()
 			if before != nil {
-				c.op.Users, c.op.SubjectIDs, c.op.MissingIDs = slices.Clone(before.Users), slices.Clone(before.SubjectIDs), slices.Clone(before.MissingIDs)
+				c.op.Users = slices.Clone(before.Users)
+				c.op.SubjectIDs = slices.Clone(before.SubjectIDs)
+				c.op.MissingIDs = slices.Clone(before.MissingIDs)
 				c.reportedUsers = len(before.Users) + len(before.SubjectIDs)
 			}
 			return do(c, f, batch)
@@ -63,16 +65,16 @@ func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federation
 	for i, name := range names {
 		u := User{Type: FederatedUser, Login: name, FederationID: "any"}
 		if err := u.check(); err != nil {
-			return nil, at(fmt.Sprintf("name_ids[%d]", i), err)
+			return nil, atField(fmt.Sprintf("name_ids[%d]", i), err)
 		}
 	}
 	const permission = "organization-manager.federations.addUserAccounts"
-	return s.changeUsers(ctx, call, "AddFederatedUserAccounts", "Add users to federation", permission, federationID, names, usersAdded,
+	return s.changeUsers(ctx, call, "AddFederatedUserAccounts", "Add users to federation", permission, federationID, names, addUsersBatch,
 		func(c *change, f *Federation, batch []string) error {
 			if _, err := c.activeOrganization(f.OrganizationID); err != nil {
 				return err
 			}
-			if err := c.mayAddUsers(f.OrganizationID, f.ID); err != nil {
+			if err := c.authorizeAddUsers(f.OrganizationID, f.ID); err != nil {
 				return err
 			}
 			seen := map[string]bool{}
@@ -108,7 +110,7 @@ func (c *change) federatedUser(f *Federation, name string) (*User, error) {
 
 // createFederatedUser creates a user of a federation.
 func (c *change) createFederatedUser(f *Federation, name, email string) (*User, error) {
-	u := &User{ID: credential.NewID("aje"), Type: FederatedUser, CreatedAt: c.view.Time, Organizations: []string{f.OrganizationID},
+	u := &User{ID: credential.NewID(iamIDPrefix), Type: FederatedUser, CreatedAt: c.view.Time, Organizations: []string{f.OrganizationID},
 		FederationID: f.ID, Email: email}
 	u.setLogin(f, name)
 	return u, c.createUser(u)
@@ -116,8 +118,8 @@ func (c *change) createFederatedUser(f *Federation, name, email string) (*User, 
 
 // createUser stores a new user.
 func (c *change) createUser(u *User) error {
-	if err := c.claim(u.loginScope(), userKind, u.Login, u.ID); err != nil {
-		return at("login", err)
+	if err := c.claimName(u.loginScope(), userKind, u.Login, u.ID); err != nil {
+		return atField("login", err)
 	}
 	c.put(userKey(u.ID), u)
 	for _, id := range u.Organizations {
@@ -139,7 +141,7 @@ func (s *Service) FederationUsers(ctx context.Context, call *Call, id, name stri
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.mustHave(ctx, "organization-manager.federations.listUserAccounts", Resource{FederationKind, id}); err != nil {
+	if err := l.requirePermission(ctx, "organization-manager.federations.listUserAccounts", Resource{FederationKind, id}); err != nil {
 		return nil, "", err
 	}
 	f, err := federationAt(l.view, id)
@@ -187,13 +189,13 @@ func (c *change) usersWithIDs(f *Federation, ids []string) ([]*User, error) {
 // DeleteFederationUsers deletes users of a federation with everything that refers to them.
 func (s *Service) DeleteFederationUsers(ctx context.Context, call *Call, federationID string, ids []string) (*Operation, error) {
 	const permission = "organization-manager.federations.deleteUserAccounts"
-	return s.changeUsers(ctx, call, "DeleteFederatedUserAccounts", "Delete users of federation", permission, federationID, ids, usersChanged,
+	return s.changeUsers(ctx, call, "DeleteFederatedUserAccounts", "Delete users of federation", permission, federationID, ids, changeUsersBatch,
 		func(c *change, f *Federation, batch []string) error {
 			users, err := c.usersWithIDs(f, batch)
 			if err != nil {
 				return err
 			}
-			if err := c.mayRemoveUsers(f.OrganizationID, isOneOf(users)); err != nil {
+			if err := c.authorizeUserRemoval(f.OrganizationID, isOneOf(users)); err != nil {
 				return err
 			}
 			c.write.Reserved = true
@@ -211,16 +213,17 @@ func (s *Service) DeleteFederationUsers(ctx context.Context, call *Call, federat
 // reactivated. The reason is recorded in the operation.
 func (s *Service) SuspendFederationUsers(ctx context.Context, call *Call, federationID string, ids []string, reason string) (*Operation, error) {
 	const permission = "organization-manager.federations.suspendUserAccounts"
-	return s.changeUsers(ctx, call, "SuspendFederatedUserAccounts", "Suspend users of federation", permission, federationID, ids, usersChanged,
+	return s.changeUsers(ctx, call, "SuspendFederatedUserAccounts", "Suspend users of federation", permission, federationID, ids, changeUsersBatch,
 		func(c *change, f *Federation, batch []string) error {
 			users, err := c.usersWithIDs(f, batch)
 			if err != nil {
 				return err
 			}
-			if err := c.mayRemoveUsers(f.OrganizationID, isOneOf(users)); err != nil {
+			if err := c.authorizeUserRemoval(f.OrganizationID, isOneOf(users)); err != nil {
 				return err
 			}
-			c.write.Reserved, c.op.Reason = true, reason
+			c.write.Reserved = true
+			c.op.Reason = reason
 			for _, u := range users {
 				c.put(disabledKey(u.ID), disabled{Suspended: true})
 			}
@@ -232,14 +235,14 @@ func (s *Service) SuspendFederationUsers(ctx context.Context, call *Call, federa
 // access, so the caller must be allowed to act as each of them.
 func (s *Service) ReactivateFederationUsers(ctx context.Context, call *Call, federationID string, ids []string) (*Operation, error) {
 	const permission = "organization-manager.federations.reactivateUserAccounts"
-	return s.changeUsers(ctx, call, "ReactivateFederatedUserAccounts", "Reactivate users of federation", permission, federationID, ids, usersChanged,
+	return s.changeUsers(ctx, call, "ReactivateFederatedUserAccounts", "Reactivate users of federation", permission, federationID, ids, changeUsersBatch,
 		func(c *change, f *Federation, batch []string) error {
 			users, err := c.usersWithIDs(f, batch)
 			if err != nil {
 				return err
 			}
 			for _, u := range users {
-				if err := c.mayActAs(u.Subject()); err != nil {
+				if err := c.authorizeActAs(u.Subject()); err != nil {
 					return err
 				}
 				c.drop(disabledKey(u.ID))
@@ -252,10 +255,10 @@ func isOneOf(users []*User) func(*User) bool {
 	return func(u *User) bool { return slices.ContainsFunc(users, func(o *User) bool { return o.ID == u.ID }) }
 }
 
-// mayRemoveUsers returns an error unless the caller may take all access from the users for whom
+// authorizeUserRemoval returns an error unless the caller may take all access from the users for whom
 // isGone returns true. If one of them owns the organization or one of its clouds, the caller must
 // own that resource too, and another owner must remain.
-func (c *change) mayRemoveUsers(organizationID string, isGone func(*User) bool) error {
+func (c *change) authorizeUserRemoval(organizationID string, isGone func(*User) bool) error {
 	for _, r := range withClouds(c.view, Resource{OrganizationKind, organizationID}) {
 		if err := c.keepOtherOwners(r, "these users", func(who Subject) (bool, error) {
 			var u User
@@ -288,7 +291,7 @@ func (w *cascade) deleteUser(id string) error {
 // dropUser deletes the records of a user.
 func (c *change) dropUser(u *User) {
 	c.drop(userKey(u.ID))
-	c.release(u.loginScope(), userKind, u.Login)
+	c.releaseName(u.loginScope(), userKind, u.Login)
 	if _, found := c.view.Record(disabledKey(u.ID)); found {
 		c.drop(disabledKey(u.ID))
 	}

@@ -62,7 +62,7 @@ func (p *fixture) put(key string, v any) {
 }
 
 func (p *fixture) below(r, parent Resource) {
-	p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: r.below(parent)})
+	p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: r.parentTuple(parent)})
 }
 
 func (p *fixture) grant(role string, who Subject, on Resource) {

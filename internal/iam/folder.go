@@ -53,13 +53,15 @@ func (s *Service) CreateFolder(ctx context.Context, call *Call, cloudID string, 
 		if err := c.require("resource-manager.folders.create", in); err != nil {
 			return err
 		}
-		f := &Folder{ID: credential.NewID("b1g"), CloudID: cloudID, CreatedAt: c.view.Time, About: about}
-		if err := c.claim(in, FolderKind, f.Name, f.ID); err != nil {
+		f := &Folder{ID: credential.NewID(containerIDPrefix), CloudID: cloudID, CreatedAt: c.view.Time, About: about}
+		if err := c.claimName(in, FolderKind, f.Name, f.ID); err != nil {
 			return err
 		}
 		c.put(folderKey(f.ID), f)
-		c.add(f.resource().below(in))
-		c.op.Resource, c.op.Parent, c.op.Folder = f.resource(), in, f
+		c.add(f.resource().parentTuple(in))
+		c.op.Resource = f.resource()
+		c.op.Parent = in
+		c.op.Folder = f
 		return nil
 	})
 }
@@ -97,7 +99,7 @@ func (s *Service) Folders(ctx context.Context, call *Call, cloudID, name string,
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.mustHave(ctx, "resource-manager.folders.list", in); err != nil {
+	if err := l.requirePermission(ctx, "resource-manager.folders.list", in); err != nil {
 		return nil, "", err
 	}
 	var all []*Folder
@@ -110,7 +112,7 @@ func (s *Service) Folders(ctx context.Context, call *Call, cloudID, name string,
 		}
 	}
 	slices.SortFunc(all, func(a, b *Folder) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
@@ -133,7 +135,8 @@ func (s *Service) UpdateFolder(ctx context.Context, call *Call, u FolderUpdate) 
 			return err
 		}
 		c.put(folderKey(f.ID), f)
-		c.op.Resource, c.op.Folder = f.resource(), f
+		c.op.Resource = f.resource()
+		c.op.Folder = f
 		return nil
 	})
 }
@@ -164,5 +167,5 @@ func (s *Service) DeleteFolder(ctx context.Context, call *Call, id string, delet
 		c.put(folderKey(f.ID), f)
 		return nil
 	})
-	return s.finish(ctx, op, err, deletion{Resource: Resource{FolderKind, id}})
+	return s.finishDeletion(ctx, op, err, deletion{Resource: Resource{FolderKind, id}})
 }

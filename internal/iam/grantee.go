@@ -7,20 +7,20 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// mustBeSubject returns an error unless who exists and belongs to the organization of the
+// requireSubject returns an error unless who exists and belongs to the organization of the
 // resource whose bindings are being changed. It caches the result for each subject.
-func (b *bindings) mustBeSubject(who Subject) error {
+func (b *bindingsChange) requireSubject(who Subject) error {
 	err, known := b.subjects[who]
 	if !known {
-		err = b.c.mustBelongTo(who, b.organization)
+		err = b.c.requireBelongsTo(who, b.organization)
 		b.subjects[who] = err
 	}
 	return err
 }
 
-// mustBelongTo returns an error unless who belongs to an organization. It makes the commit fail
+// requireBelongsTo returns an error unless who belongs to an organization. It makes the commit fail
 // if the subject's record changes in the meantime, within the limits of loadOptional.
-func (c *change) mustBelongTo(who Subject, organization string) error {
+func (c *change) requireBelongsTo(who Subject, organization string) error {
 	ok, err := c.belongsTo(who, organization)
 	if err != nil || ok {
 		return err

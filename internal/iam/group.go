@@ -37,7 +37,7 @@ func (s *Service) CreateGroup(ctx context.Context, call *Call, organizationID st
 	if err := checkGroupName(about.Name); err != nil {
 		return nil, err
 	}
-	if err := about.checkRest(); err != nil {
+	if err := about.checkDescriptionAndLabels(); err != nil {
 		return nil, err
 	}
 	return s.change(ctx, call, "CreateGroup", "Create group", func(c *change) error {
@@ -48,13 +48,15 @@ func (s *Service) CreateGroup(ctx context.Context, call *Call, organizationID st
 		if err := c.require("organization-manager.groups.create", in); err != nil {
 			return err
 		}
-		g := &Group{ID: credential.NewID("aje"), OrganizationID: organizationID, CreatedAt: c.view.Time, About: about}
-		if err := c.claim(in, GroupKind, g.Name, g.ID); err != nil {
+		g := &Group{ID: credential.NewID(iamIDPrefix), OrganizationID: organizationID, CreatedAt: c.view.Time, About: about}
+		if err := c.claimName(in, GroupKind, g.Name, g.ID); err != nil {
 			return err
 		}
 		c.put(groupKey(g.ID), g)
-		c.add(g.resource().below(in))
-		c.op.Resource, c.op.Parent, c.op.Group = g.resource(), in, g
+		c.add(g.resource().parentTuple(in))
+		c.op.Resource = g.resource()
+		c.op.Parent = in
+		c.op.Group = g
 		return nil
 	})
 }
@@ -99,7 +101,7 @@ func (s *Service) Groups(ctx context.Context, call *Call, organizationID, name s
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.mustHave(ctx, "organization-manager.groups.list", in); err != nil {
+	if err := l.requirePermission(ctx, "organization-manager.groups.list", in); err != nil {
 		return nil, "", err
 	}
 	var all []*Group
@@ -112,7 +114,7 @@ func (s *Service) Groups(ctx context.Context, call *Call, organizationID, name s
 		}
 	}
 	slices.SortFunc(all, func(a, b *Group) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
@@ -123,7 +125,7 @@ func (s *Service) UpdateGroup(ctx context.Context, call *Call, u GroupUpdate) (*
 			return nil, err
 		}
 	}
-	if err := u.About.checkRest(); err != nil {
+	if err := u.About.checkDescriptionAndLabels(); err != nil {
 		return nil, err
 	}
 	return s.change(ctx, call, "UpdateGroup", "Update group", func(c *change) error {
@@ -137,7 +139,8 @@ func (s *Service) UpdateGroup(ctx context.Context, call *Call, u GroupUpdate) (*
 			return err
 		}
 		c.put(groupKey(g.ID), g)
-		c.op.Resource, c.op.Group = g.resource(), g
+		c.op.Resource = g.resource()
+		c.op.Group = g
 		return nil
 	})
 }
@@ -150,7 +153,7 @@ func (s *Service) DeleteGroup(ctx context.Context, call *Call, id string) (*Oper
 		if err != nil {
 			return err
 		}
-		c.release(Resource{OrganizationKind, g.OrganizationID}, GroupKind, g.Name)
+		c.releaseName(Resource{OrganizationKind, g.OrganizationID}, GroupKind, g.Name)
 		c.drop(groupKey(id))
 		c.op.Resource = g.resource()
 		// Fail if a member is added concurrently. That member would be left in the deleted group.
@@ -158,7 +161,7 @@ func (s *Service) DeleteGroup(ctx context.Context, call *Call, id string) (*Oper
 		return c.removeReferences(g.resource(), g.subject())
 	})
 	g := Group{ID: id}
-	return s.finish(ctx, op, err, deletion{Resource: g.resource(), Subject: g.subject()})
+	return s.finishDeletion(ctx, op, err, deletion{Resource: g.resource(), Subject: g.subject()})
 }
 
 // deleteGroup deletes a group of an organization that is being deleted.
@@ -168,7 +171,7 @@ func (w *cascade) deleteGroup(r Resource) (gone bool, err error) {
 		return false, err
 	} else if found {
 		c.drop(groupKey(r.ID))
-		c.release(Resource{OrganizationKind, g.OrganizationID}, GroupKind, g.Name)
+		c.releaseName(Resource{OrganizationKind, g.OrganizationID}, GroupKind, g.Name)
 		c.recheckLater(r, g.subject())
 	}
 	return w.removeAll(r, g.subject()), nil
@@ -176,13 +179,13 @@ func (w *cascade) deleteGroup(r Resource) (gone bool, err error) {
 
 func (g *Group) subject() Subject { return Subject{GroupSubject, g.ID} }
 
-// maxGroupBindings is the maximum number of bindings that mayGrantAllRolesOf examines.
+// maxGroupBindings is the maximum number of bindings that authorizeGrantRolesOf examines.
 const maxGroupBindings = 1_000
 
-// mayGrantAllRolesOf returns an error unless the caller could grant every role that who holds.
+// authorizeGrantRolesOf returns an error unless the caller could grant every role that who holds.
 // Adding a member to a group and acting as a service account both pass on those roles, so they
-// must not let the caller bypass the restrictions of mayGrant.
-func (c *change) mayGrantAllRolesOf(who Subject) error {
+// must not let the caller bypass the restrictions of authorizeGrant.
+func (c *change) authorizeGrantRolesOf(who Subject) error {
 	// roles caches the results of restrictedRole by role ID.
 	roles := map[string]*Role{}
 	n := 0
@@ -208,7 +211,7 @@ func (c *change) mayGrantAllRolesOf(who Subject) error {
 				fmt.Sprintf("%s has more than %d access bindings, which is too many to check whether you have the same permissions", who, maxGroupBindings),
 				"distribute them over several groups or accounts")
 		}
-		if err := c.mayGrant(role, b.Resource); err != nil {
+		if err := c.authorizeGrant(role, b.Resource); err != nil {
 			return err
 		}
 	}

@@ -114,7 +114,7 @@ func TestUpdateGroupMembers_ThousandAtOnce(t *testing.T) {
 		c.put(userKey(u.ID), u)
 		deltas = append(deltas, MemberDelta{Member: u.Subject()})
 	}
-	if _, err := s.tenant.Commit(t.Context(), maintenance, c.write); err != nil {
+	if _, err := s.tenant.Commit(t.Context(), maintenanceCaller, c.write); err != nil {
 		t.Fatal(err)
 	}
 	g := s.newGroup("crew")
@@ -227,7 +227,7 @@ func TestDeleteGroup_RemovesLateMembers(t *testing.T) {
 	s.done(s.DeleteGroup(t.Context(), s.owner, g.ID))
 	c := s.systemChange(t.Context(), s.now())
 	c.add(g.member(ann))
-	if _, err := s.tenant.Commit(t.Context(), maintenance, c.write); err != nil {
+	if _, err := s.tenant.Commit(t.Context(), maintenanceCaller, c.write); err != nil {
 		t.Fatal(err)
 	}
 	if left := s.traces(g.ID); len(left) != 1 {

@@ -103,9 +103,9 @@ func (c *change) activeFolder(id string) (*Folder, error) {
 	return &f, err
 }
 
-// mustBeActive requires that a resource exists and that neither it nor an ancestor is being
+// requireActive requires that a resource exists and that neither it nor an ancestor is being
 // deleted, both now and at commit. It returns the resource followed by its ancestors.
-func (c *change) mustBeActive(in Resource) ([]Resource, error) {
+func (c *change) requireActive(in Resource) ([]Resource, error) {
 	path, err := pathOf(c.view, in)
 	if err != nil {
 		return nil, err

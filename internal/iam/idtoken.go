@@ -56,7 +56,8 @@ func (c *change) useIDToken(issuer string, claims *oidc.Claims) error {
 	used.Tokens = append(used.Tokens, token)
 	slices.SortStableFunc(used.Tokens, func(a, b usedIDToken) int { return cmp.Compare(a.ExpiresAt, b.ExpiresAt) })
 	if len(used.Tokens) > maxUsedIDTokens {
-		used.Floor, used.Tokens = used.Tokens[0].ExpiresAt, used.Tokens[1:]
+		used.Floor = used.Tokens[0].ExpiresAt
+		used.Tokens = used.Tokens[1:]
 	}
 	c.put(key, &used)
 	// Keep the record until its last token has expired. The cap avoids overflowing a Duration.

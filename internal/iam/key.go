@@ -57,7 +57,7 @@ func (s *Service) CreateKey(ctx context.Context, call *Call, accountID, descript
 	if err := checkDescription(description); err != nil {
 		return nil, "", err
 	}
-	if err := s.mayCreateKey(ctx, call, accountID); err != nil {
+	if err := s.authorizeCreateKey(ctx, call, accountID); err != nil {
 		return nil, "", err
 	}
 	private, public, err := s.generateKey(ctx, bits)
@@ -80,14 +80,14 @@ func keyAlreadyCreated(id string) *Error {
 		Fix:     "delete this key and repeat the call with a new idempotency key"}
 }
 
-// mayCreateKey checks in advance that the caller may create the key. Generating a key takes
+// authorizeCreateKey checks in advance that the caller may create the key. Generating a key takes
 // seconds, which must not be spent on a call that will be refused.
-func (s *Service) mayCreateKey(ctx context.Context, call *Call, accountID string) error {
+func (s *Service) authorizeCreateKey(ctx context.Context, call *Call, accountID string) error {
 	c, err := s.begin(ctx, call)
 	if err != nil {
 		return err
 	}
-	done, err := c.repeated()
+	done, err := c.earlierOperation()
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (c *change) keyAccount(accountID, permission string) (*Account, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.mayActAs(a.subject()); err != nil {
+	if err := c.authorizeActAs(a.subject()); err != nil {
 		return nil, err
 	}
 	_, err = c.activeFolder(a.FolderID)
@@ -166,10 +166,14 @@ func (s *Service) addKey(ctx context.Context, call *Call, accountID string, key 
 			return err
 		}
 		k := key
-		k.ID, k.AccountID, k.CreatedAt = credential.NewID(keyPrefix), a.ID, c.view.Time
+		k.ID = credential.NewID(keyPrefix)
+		k.AccountID = a.ID
+		k.CreatedAt = c.view.Time
 		c.put(keyKey(k.ID), &k)
-		c.add(k.resource().below(a.resource()))
-		c.op.Resource, c.op.Parent, c.op.Key = k.resource(), a.resource(), &k
+		c.add(k.resource().parentTuple(a.resource()))
+		c.op.Resource = k.resource()
+		c.op.Parent = a.resource()
+		c.op.Key = &k
 		return nil
 	})
 	if err != nil {
@@ -220,7 +224,8 @@ func (s *Service) UpdateKey(ctx context.Context, call *Call, id, description str
 			k.Description = description
 		}
 		c.put(keyKey(id), k)
-		c.op.Resource, c.op.Key = k.resource(), k
+		c.op.Resource = k.resource()
+		c.op.Key = k
 		return nil
 	})
 }

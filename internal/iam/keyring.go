@@ -36,9 +36,9 @@ type keyring struct {
 	record []byte
 	keys   map[string]ed25519.PublicKey
 	// current is the key that signs new tokens. If this node cannot decrypt it, current is nil
-	// and locked says why.
+	// and openErr says why.
 	current *credential.SigningKey
-	locked  *Error
+	openErr *Error
 }
 
 func (k *keyring) public(id string) (ed25519.PublicKey, bool) {
@@ -48,8 +48,8 @@ func (k *keyring) public(id string) (ed25519.PublicKey, bool) {
 
 // signer returns the current signing key, or an error if this node cannot decrypt it.
 func (k *keyring) signer() (*credential.SigningKey, error) {
-	if k.locked != nil {
-		return nil, k.locked
+	if k.openErr != nil {
+		return nil, k.openErr
 	}
 	return k.current, nil
 }
@@ -86,10 +86,10 @@ func (s *Service) keyring(v *authz.ReservedView) (*keyring, error) {
 	for _, key := range r.Keys {
 		k.keys[key.ID] = key.Public
 		if key.ID == r.Current {
-			k.current, k.locked = s.open(&key, before)
+			k.current, k.openErr = s.open(&key, before)
 		}
 	}
-	if k.current == nil && k.locked == nil {
+	if k.current == nil && k.openErr == nil {
 		return nil, internalError("open the signing key", fmt.Errorf("no key %q", r.Current))
 	}
 	s.ring.Store(k)

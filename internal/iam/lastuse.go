@@ -111,6 +111,6 @@ func (s *Service) writeUses(ctx context.Context, used map[string]int64) error {
 	if len(c.write.Records) == 0 {
 		return nil
 	}
-	_, err = s.tenant.Commit(ctx, maintenance, c.write)
+	_, err = s.tenant.Commit(ctx, maintenanceCaller, c.write)
 	return err
 }

@@ -66,8 +66,8 @@ func loginsOf(userID string) tuple.Object {
 	return tuple.Object{Type: expiryType, ID: "logins/" + userID}
 }
 
-// listed returns the tuple that adds the login to the list of the user's logins.
-func (l *Login) listed() tuple.Tuple {
+// listEntry returns the tuple that adds the login to the list of the user's logins.
+func (l *Login) listEntry() tuple.Tuple {
 	return tuple.Tuple{Object: loginsOf(l.UserID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: loginKey(l.ID)}}
 }
 
@@ -171,7 +171,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		claims.TrustEmail = p.TrustEmail
 		l, refreshToken, err := c.login(call, federationID, &p, claims)
 		if err != nil {
-			return nil, rejected(err)
+			return nil, asSignedTokenError(err)
 		}
 		token, err := s.tenant.Commit(ctx, authz.Caller{Name: l.subject().String(), Address: call.Address}, c.write)
 		if isConflict(err) {
@@ -198,7 +198,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 func (s *Service) verifyIDToken(ctx context.Context, call *Call, p *Provider, idToken string) (*oidc.Claims, error) {
 	claims, err := s.config.Issuers.Verify(ctx, p.Issuer, p.ClientIDs, idToken)
 	if err != nil {
-		return nil, unverified(err)
+		return nil, asUnverifiedTokenError(err)
 	}
 	if call.codeVerifier != "" {
 		err = claims.CheckNonce(call.codeVerifier)
@@ -206,10 +206,10 @@ func (s *Service) verifyIDToken(ctx context.Context, call *Call, p *Provider, id
 	return claims, cmp.Or(claims.CheckClient(p.ClientIDs), err)
 }
 
-// unverified wraps an error from contacting the issuer in an *IDTokenError that is not marked as
+// asUnverifiedTokenError wraps an error from contacting the issuer in an *IDTokenError that is not marked as
 // signed, which hides the reason from the sender. Otherwise anonymous callers could use the errors
 // to explore this server's network. An *IDTokenError or *Error is returned unchanged.
-func unverified(err error) error {
+func asUnverifiedTokenError(err error) error {
 	var tokenErr *IDTokenError
 	var iamErr *Error
 	if errors.As(err, &tokenErr) || errors.As(err, &iamErr) {
@@ -218,9 +218,9 @@ func unverified(err error) error {
 	return &IDTokenError{Err: err}
 }
 
-// rejected converts a "not found" or "unauthenticated" error about an ID token's subject into an
+// asSignedTokenError converts a "not found" or "unauthenticated" error about an ID token's subject into an
 // *IDTokenError. The token's signature has been verified, so the sender may learn the reason.
-func rejected(err error) error {
+func asSignedTokenError(err error) error {
 	var e *Error
 	if errors.As(err, &e) && (e.Code() == apierr.CodeNotFound || e.Code() == apierr.CodeUnauthenticated) {
 		return &IDTokenError{IsSigned: true, Err: err}
@@ -275,7 +275,7 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	}
 	c.write.Require = append(c.write.Require, c.rowUnmodified(loginsOf(u.ID), holdsRelation))
 	c.put(loginKey(l.ID), l)
-	c.add(l.listed())
+	c.add(l.listEntry())
 	c.expire(loginKey(l.ID), age)
 	return l, token, c.setLoginEvent(call, l)
 }
@@ -300,7 +300,7 @@ func (c *change) completeClaims(accessToken, federationID string, p *Provider, m
 	if err == nil || !required && !errors.As(err, &refused) {
 		return nil
 	}
-	return unverified(err)
+	return asUnverifiedTokenError(err)
 }
 
 // userOf returns the user that the verified claims name. If there is no such user and the
@@ -349,7 +349,7 @@ func (c *change) usableUser(id string) (*User, error) {
 		return nil, orNotFound(err, Resource{userKind, id})
 	}
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: disabledKey(id)})
-	_, err := mustNotBeDisabled(c.view, u.Subject())
+	_, err := requireEnabled(c.view, u.Subject())
 	return &u, err
 }
 
@@ -380,9 +380,9 @@ func loginEnded() *Error {
 	return newError(apierr.LoginEnded, "the login has ended", "sign in again")
 }
 
-// mustHaveLogin rejects a caller whose login has expired, was revoked, or has ended because the
+// requireLogin rejects a caller whose login has expired, was revoked, or has ended because the
 // identity provider's settings changed. It also limits the caller's validity to that of the login.
-func (c *Caller) mustHaveLogin(v *authz.ReservedView, id string) error {
+func (c *Caller) requireLogin(v *authz.ReservedView, id string) error {
 	var l Login
 	found, err := load(v, loginKey(id), &l)
 	if err != nil || !found {
@@ -392,10 +392,11 @@ func (c *Caller) mustHaveLogin(v *authz.ReservedView, id string) error {
 	if err != nil || end <= v.Time {
 		return orElse(err, loginEnded())
 	}
-	if c.until == 0 || end < c.until {
-		c.until = end
+	if c.validUntil == 0 || end < c.validUntil {
+		c.validUntil = end
 	}
-	c.ExpiresAt, c.revokedIn = min(c.ExpiresAt, end/1e9), l.RevokedIn
+	c.ExpiresAt = min(c.ExpiresAt, end/1e9)
+	c.revokedIn = l.RevokedIn
 	// A service account has a login only if a user impersonates it. Such a token ends when the
 	// login is revoked in the account's organization.
 	if c.Subject.Type == ServiceAccount {

@@ -22,11 +22,11 @@ func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page)
 	}
 	scope := loginScope{everywhere: true}
 	if userID != l.caller.Subject.ID {
-		u, err := userAt(l.now, userID)
+		u, err := userAt(l.current, userID)
 		if err != nil {
 			return nil, "", err
 		}
-		if scope, err = s.systemChange(ctx, l.now).as(l.caller).loginScope("iam.refreshTokens.list", u); err != nil {
+		if scope, err = s.systemChange(ctx, l.current).withCaller(l.caller).loginScope("iam.refreshTokens.list", u); err != nil {
 			return nil, "", err
 		}
 	}
@@ -35,7 +35,7 @@ func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page)
 		return nil, "", err
 	}
 	all = slices.DeleteFunc(all, scope.excludes)
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 

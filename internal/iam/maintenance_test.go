@@ -65,8 +65,8 @@ func TestMaintenance_DeletesMoreThanOneCommandHolds(t *testing.T) {
 	for i := range 2*maxExpired + 10 {
 		c := s.systemChange(t.Context(), s.now())
 		c.op = &Operation{ID: fmt.Sprint("op", i), Done: true, Resource: s.folder()}
-		c.record()
-		if _, err := s.tenant.Commit(t.Context(), maintenance, c.write); err != nil {
+		c.saveOperation()
+		if _, err := s.tenant.Commit(t.Context(), maintenanceCaller, c.write); err != nil {
 			t.Fatal(err)
 		}
 		ids = append(ids, c.op.ID)

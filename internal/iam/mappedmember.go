@@ -174,13 +174,14 @@ func (c *change) removeMappedMembersLater(job deletion, items []GroupMappingItem
 	if _, err := c.load(job.key(), &job); err != nil {
 		return err
 	}
-	if len(job.Operations) == maxDeleters {
+	if len(job.Operations) == maxJobOperations {
 		return newError(apierr.TooManyOperations, "too many changes of this mapping are still removing members", "wait until they have finished")
 	}
 	for _, item := range items {
 		job.Markers = append(job.Markers, item.marker())
 	}
-	job.Operations, c.op.Done = append(job.Operations, c.op.ID), false
+	job.Operations = append(job.Operations, c.op.ID)
+	c.op.Done = false
 	c.saveJob(&job)
 	return nil
 }

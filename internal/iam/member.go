@@ -44,7 +44,7 @@ func (s *Service) members(ctx context.Context, call *Call, id string, p Page, li
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.mustHave(ctx, "organization-manager.groups.listMembers", g.resource()); err != nil {
+	if err := l.requirePermission(ctx, "organization-manager.groups.listMembers", g.resource()); err != nil {
 		return nil, "", err
 	}
 	var all []Subject
@@ -54,7 +54,7 @@ func (s *Service) members(ctx context.Context, call *Call, id string, p Page, li
 			all = append(all, who)
 		}
 	}
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
@@ -71,7 +71,7 @@ func (s *Service) UpdateGroupMembers(ctx context.Context, call *Call, id string,
 	last := map[Subject]int{}
 	for i, d := range deltas {
 		if err := d.Member.checkMember(); err != nil {
-			return nil, at(fmt.Sprintf("member_deltas[%d]", i), err)
+			return nil, atField(fmt.Sprintf("member_deltas[%d]", i), err)
 		}
 		last[d.Member] = i
 	}
@@ -87,7 +87,7 @@ func (c *change) updateMembers(id string, deltas []MemberDelta, last map[Subject
 	if err != nil {
 		return err
 	}
-	if err := c.mustShareOwnerRoles(g.subject()); err != nil {
+	if err := c.requireDirectOwnerRolesOf(g.subject()); err != nil {
 		return err
 	}
 	adds := false
@@ -97,16 +97,17 @@ func (c *change) updateMembers(id string, deltas []MemberDelta, last map[Subject
 		}
 		adds = adds || !d.Remove
 		if err := c.updateMember(g, d); err != nil {
-			return at(fmt.Sprintf("member_deltas[%d]", i), err)
+			return atField(fmt.Sprintf("member_deltas[%d]", i), err)
 		}
 	}
-	c.op.Resource, c.op.Group = g.resource(), g
+	c.op.Resource = g.resource()
+	c.op.Group = g
 	if !adds {
 		c.write.Reserved = true
 		return nil
 	}
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: departuresKey(g.OrganizationID)})
-	return c.mayGrantAllRolesOf(g.subject())
+	return c.authorizeGrantRolesOf(g.subject())
 }
 
 // checkMember refuses subjects that cannot be members of a group.
@@ -124,12 +125,12 @@ func (c *change) updateMember(g *Group, d MemberDelta) error {
 	if d.Remove {
 		c.remove(t)
 	} else {
-		// Discard the requirements that mustBelongTo adds, because one for each of 1,000 members
+		// Discard the requirements that requireBelongsTo adds, because one for each of 1,000 members
 		// would exceed the limit of a command. This is safe. A member that is deleted concurrently
 		// gains nothing, because IDs are never reused. A user who leaves the organization
 		// concurrently is caught by the single requirement on departuresKey in updateMembers.
 		n := len(c.write.Require)
-		if err := c.mustBelongTo(d.Member, g.OrganizationID); err != nil {
+		if err := c.requireBelongsTo(d.Member, g.OrganizationID); err != nil {
 			return err
 		}
 		c.write.Require = c.write.Require[:n]

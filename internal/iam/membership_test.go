@@ -123,7 +123,7 @@ func TestRemoveUser_StopsConcurrentGrants(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.done(s.RemoveUser(t.Context(), s.owner, s.OrganizationID, ann.ID))
-		if _, err := s.tenant.Commit(t.Context(), c.by(), c.write); !isConflict(err) {
+		if _, err := s.tenant.Commit(t.Context(), c.auditCaller(), c.write); !isConflict(err) {
 			t.Errorf("%s: %v, want a conflict", what, err)
 		}
 		s.newUser("ann")

@@ -85,12 +85,14 @@ type Operation struct {
 }
 
 const (
-	operationTTL   = 14 * 24 * time.Hour // how long a finished operation can be looked up, at most
-	idempotencyTTL = 24 * time.Hour      // how long an idempotency key is remembered
+	// operationTTL is the longest time for which a finished operation is kept.
+	operationTTL = 14 * 24 * time.Hour
+	// idempotencyTTL is how long an idempotency key is remembered.
+	idempotencyTTL = 24 * time.Hour
 )
 
-// idempotent is the stored outcome of a call with an idempotency key.
-type idempotent struct {
+// idempotencyRecord is the stored outcome of a call with an idempotency key.
+type idempotencyRecord struct {
 	Request   [32]byte `json:"request"`
 	Operation string   `json:"operation"`
 }
@@ -102,8 +104,8 @@ func (c *change) idempotencyKey() string {
 	return "idempotency/" + hex.EncodeToString(sum[:])
 }
 
-// record adds the operation to the writes of the change.
-func (c *change) record() {
+// saveOperation adds the operation to the writes of the change.
+func (c *change) saveOperation() {
 	op := c.op
 	record := encode(op)
 	c.operationBytes = int64(len(record)) + operationOverhead
@@ -121,7 +123,7 @@ func (c *change) record() {
 	}
 	if c.call.Idempotency != "" {
 		key := c.idempotencyKey()
-		c.put(key, idempotent{c.call.Request, op.ID})
+		c.put(key, idempotencyRecord{c.call.Request, op.ID})
 		c.expire(key, idempotencyTTL)
 	}
 }
@@ -137,8 +139,8 @@ func expiryBucket(ns int64) tuple.Object {
 	return tuple.Object{Type: expiryType, ID: fmt.Sprint(ns/int64(time.Hour) + 1)}
 }
 
-// deletes stores the ancestors of r in the operation, because the change is about to delete r.
-func (c *change) deletes(r Resource) error {
+// recordAncestors stores the ancestors of r in the operation, because the change is about to delete r.
+func (c *change) recordAncestors(r Resource) error {
 	path, err := pathOf(c.view, r)
 	c.op.Above = path[min(1, len(path)):]
 	return err
@@ -176,18 +178,18 @@ func (s *Service) Operation(ctx context.Context, call *Call, id string) (*Operat
 		return nil, noOperation(id)
 	}
 	op.Token = v.Token
-	if err := s.maySeeOperation(ctx, v, caller, &op); err != nil {
+	if err := s.authorizeGetOperation(ctx, v, caller, &op); err != nil {
 		return nil, err
 	}
 	return &op, nil
 }
 
-func (s *Service) maySeeOperation(ctx context.Context, v *authz.ReservedView, caller *Caller, op *Operation) error {
+func (s *Service) authorizeGetOperation(ctx context.Context, v *authz.ReservedView, caller *Caller, op *Operation) error {
 	switch {
 	case op.CreatedBy == caller.Subject.ID:
-		return caller.mustNotBeRevokedOn(v, op.scope(v))
+		return caller.requireNotRevokedOn(v, op.scope(v))
 	case len(op.Organizations) == 0:
-		return s.mustListOperation(ctx, v, caller, op)
+		return s.authorizeListOperations(ctx, v, caller, op)
 	}
 	for _, id := range op.Organizations {
 		if ok, err := caller.allows(ctx, v, "organization-manager.organizations.listOperations", Resource{OrganizationKind, id}); err != nil || ok {
@@ -202,10 +204,10 @@ func noOperation(id string) *Error {
 		Message: fmt.Sprintf("there is no operation %q", id), Fix: "finished operations are deleted after 14 days, or earlier if there are many"}
 }
 
-// mustListOperation returns an error unless the caller may list the operations of op.scope. If
+// authorizeListOperations returns an error unless the caller may list the operations of op.scope. If
 // that scope is an ancestor of a deleted resource, it is also enough to have the listOperations
 // permission for the deleted resource's kind on the ancestor.
-func (s *Service) mustListOperation(ctx context.Context, v *authz.ReservedView, caller *Caller, op *Operation) error {
+func (s *Service) authorizeListOperations(ctx context.Context, v *authz.ReservedView, caller *Caller, op *Operation) error {
 	c, err := s.catalogueAt(v)
 	if err != nil {
 		return err
@@ -216,7 +218,7 @@ func (s *Service) mustListOperation(ctx context.Context, v *authz.ReservedView, 
 			return err
 		}
 	}
-	return s.mustGet(ctx, v, caller, scope, "listOperations")
+	return s.authorizeAction(ctx, v, caller, scope, "listOperations")
 }
 
 // Operations lists the changes of a resource and the deletions of its direct children, newest
@@ -226,7 +228,7 @@ func (s *Service) Operations(ctx context.Context, call *Call, on Resource, p Pag
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.must(ctx, on, "listOperations"); err != nil {
+	if err := l.authorizeAction(ctx, on, "listOperations"); err != nil {
 		return nil, "", err
 	}
 	to := on.subject()
@@ -234,7 +236,7 @@ func (s *Service) Operations(ctx context.Context, call *Call, on Resource, p Pag
 	for t := range l.view.Tuples(tuple.Filter{Type: operationType, Relation: onRelation, SubjectType: to.Type, SubjectID: to.ID}) {
 		ids = append(ids, t.Object.ID)
 	}
-	from, upTo, next := l.cut(len(ids))
+	from, upTo, next := l.pageBounds(len(ids))
 	var out []*Operation
 	for _, id := range ids[from:upTo] {
 		var op Operation

@@ -36,7 +36,8 @@ type operationLimit struct {
 
 // set initializes l with a size limit in bytes.
 func (l *operationLimit) set(bytes int64) {
-	l.bytes, l.reached = bytes, make(chan struct{}, 1)
+	l.bytes = bytes
+	l.reached = make(chan struct{}, 1)
 	// Start above the threshold, so that the first change after a restart triggers a cleanup.
 	l.created.Store(bytes)
 }
@@ -83,7 +84,7 @@ func (s *Service) deleteOldOperations(ctx context.Context) error {
 		// A finished operation does not change, so the command has no requirements, and two
 		// nodes may delete the same one.
 		if len(w.c.write.Updates) > 0 {
-			if _, err := s.tenant.Commit(ctx, maintenance, w.c.write); err != nil {
+			if _, err := s.tenant.Commit(ctx, maintenanceCaller, w.c.write); err != nil {
 				return err
 			}
 		}

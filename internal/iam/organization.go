@@ -41,11 +41,11 @@ func (s *Service) CreateOrganization(ctx context.Context, call *Call, r Initiali
 		return nil, err
 	}
 	return s.change(ctx, call, "CreateOrganization", "Create organization", func(c *change) error {
-		if err := c.mustOperate(); err != nil {
+		if err := c.requireOperator(); err != nil {
 			return err
 		}
 		// This call creates a key, which a token obtained by impersonation must not do.
-		if err := c.mayActAs(c.caller.Subject); err != nil {
+		if err := c.authorizeActAs(c.caller.Subject); err != nil {
 			return err
 		}
 		var ids []string
@@ -55,7 +55,7 @@ func (s *Service) CreateOrganization(ctx context.Context, call *Call, r Initiali
 		if len(ids) >= maxOrganizations {
 			return &Error{Reason: apierr.TooManyOrganizations,
 				Message: fmt.Sprintf("there are %d organizations, the maximum", len(ids)), Fix: "delete unused organizations",
-				Err: &LimitError{"organization-manager.organizations.count", maxOrganizations, int64(len(ids)), int64(len(ids)) + 1}}
+				Err: &LimitError{Name: "organization-manager.organizations.count", Limit: maxOrganizations, Usage: int64(len(ids)), Required: int64(len(ids)) + 1}}
 		}
 		if c.op.Initialized, err = c.addOrganization(&r, bits); err != nil {
 			return err
@@ -103,7 +103,7 @@ func (s *Service) UpdateOrganization(ctx context.Context, call *Call, u Organiza
 	if err := u.About.checkUpdate(); err != nil {
 		return nil, err
 	}
-	if err := at(FieldTitle, checkDescription(u.Title)); err != nil {
+	if err := atField(FieldTitle, checkDescription(u.Title)); err != nil {
 		return nil, err
 	}
 	if err := checkID("organization_id", u.ID); err != nil {
@@ -125,7 +125,8 @@ func (s *Service) UpdateOrganization(ctx context.Context, call *Call, u Organiza
 			o.Title = u.Title
 		}
 		c.put(organizationKey(o.ID), &o)
-		c.op.Resource, c.op.Organization = o.resource(), &o
+		c.op.Resource = o.resource()
+		c.op.Organization = &o
 		return nil
 	})
 }

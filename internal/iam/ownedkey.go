@@ -40,7 +40,8 @@ func (c *change) dropCredential(r Resource) {
 }
 
 // ownedKey returns the key r of a service account, which it loads with read. The caller must be
-// that account or have permission to get the key. Errors about the ID name the request field field.
+// that account or have permission to get the key. The argument field names the request field
+// that holds the ID, for errors.
 func ownedKey[K any](ctx context.Context, s *Service, call *Call, field string, r Resource, read func(*authz.ReservedView, string) (*K, error)) (*K, error) {
 	if err := checkID(field, r.ID); err != nil {
 		return nil, err
@@ -54,7 +55,7 @@ func ownedKey[K any](ctx context.Context, s *Service, call *Call, field string, 
 		return nil, orNotFound(err, r)
 	}
 	if owner, _ := parentOf(v, r); caller.Subject != (Subject{ServiceAccount, owner.ID}) {
-		return k, s.mustGet(ctx, v, caller, r, "get")
+		return k, s.authorizeAction(ctx, v, caller, r, "get")
 	}
 	return k, nil
 }
@@ -76,11 +77,12 @@ func changedKey[K any](c *change, field string, r Resource, permission string, r
 // deleteOwnedKey deletes a key of a service account. If the account owns a cloud or an
 // organization, the caller must own it too.
 func (c *change) deleteOwnedKey(r Resource, accountID string) error {
-	if err := c.mustShareAllOwnerRoles(Subject{ServiceAccount, accountID}); err != nil {
+	if err := c.requireOwnerRolesOf(Subject{ServiceAccount, accountID}); err != nil {
 		return err
 	}
 	c.dropCredential(r)
-	c.op.Resource, c.op.Parent = r, Resource{ServiceAccountKind, accountID}
+	c.op.Resource = r
+	c.op.Parent = Resource{ServiceAccountKind, accountID}
 	return c.removeReferences(r, Subject{})
 }
 
@@ -98,12 +100,12 @@ func ownedKeys[K any](ctx context.Context, s *Service, call *Call, accountID, ki
 	}
 	in := Resource{ServiceAccountKind, accountID}
 	if l.caller.Subject != (Subject{ServiceAccount, accountID}) {
-		if err := l.mustHave(ctx, permission, in); err != nil {
+		if err := l.requirePermission(ctx, permission, in); err != nil {
 			return nil, "", err
 		}
 	}
 	ids := children(l.view, in, kind)
-	from, to, next := l.cut(len(ids))
+	from, to, next := l.pageBounds(len(ids))
 	var out []*K
 	for _, id := range ids[from:to] {
 		if k, err := read(l.view, id); err != nil {

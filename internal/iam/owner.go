@@ -128,7 +128,7 @@ func ownerBindings(v *authz.ReservedView, who Subject) iter.Seq[BindingAt] {
 	}
 }
 
-// mayActAs returns an error unless the caller may act as a service account or a user. Every
+// authorizeActAs returns an error unless the caller may act as a service account or a user. Every
 // operation that gives somebody the account's access calls it, such as creating a key, running a
 // resource as the account, reactivating it, or changing how users sign in. Operations that only
 // remove access do not call it, because they are needed to stop an attack.
@@ -142,24 +142,24 @@ func ownerBindings(v *authz.ReservedView, who Subject) iter.Seq[BindingAt] {
 //   - If the account or one of its groups has an owner role, or permissions reserved for owners,
 //     the caller must have the same role or permissions.
 //   - With Config.Strict, the caller must have every permission of the account and its groups.
-func (c *change) mayActAs(account Subject) error {
-	if err := c.mustActDirectly(account.String()); err != nil {
+func (c *change) authorizeActAs(account Subject) error {
+	if err := c.requireNoImpersonation(account.String()); err != nil {
 		return err
 	}
 	if account == c.caller.Subject {
 		return nil
 	}
 	if account.Type == ServiceAccount { // users cannot be registrars
-		if err := c.mustShareRegistrations(account); err != nil {
+		if err := c.requireRegistrarRightsOf(account); err != nil {
 			return err
 		}
 	}
-	return c.eachIdentity(account, c.mayGrantAllRolesOf)
+	return c.eachIdentity(account, c.authorizeGrantRolesOf)
 }
 
-// mustActDirectly rejects a caller whose token was obtained by impersonation. The error reports
+// requireNoImpersonation rejects a caller whose token was obtained by impersonation. The error reports
 // target as the account that the caller tried to act as.
-func (c *change) mustActDirectly(target string) error {
+func (c *change) requireNoImpersonation(target string) error {
 	if c.caller.Impersonator == (Subject{}) {
 		return nil
 	}
@@ -169,9 +169,9 @@ func (c *change) mustActDirectly(target string) error {
 		Fix: fmt.Sprintf("use a token that %s created itself", c.caller.Impersonator)}
 }
 
-// mustShareAllOwnerRoles returns an error unless the caller owns every cloud and organization that
+// requireOwnerRolesOf returns an error unless the caller owns every cloud and organization that
 // an account owns, whether directly or through a group.
-func (c *change) mustShareAllOwnerRoles(account Subject) error {
+func (c *change) requireOwnerRolesOf(account Subject) error {
 	if account == c.caller.Subject {
 		return nil
 	}
@@ -192,12 +192,13 @@ func (c *change) eachIdentity(account Subject, do func(who Subject) error) error
 		return err
 	}
 	t := account.tuple()
-	for g := range c.view.Tuples(tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: plain(t)}) {
+	memberships := tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: relationFilter(t)}
+	for g := range c.view.Tuples(memberships) {
 		if err := do(Subject{GroupSubject, g.Object.ID}); err != nil {
 			return err
 		}
 	}
-	implied, err := c.s.implied(c.view, account)
+	implied, err := c.s.systemGroups(c.view, account)
 	if err != nil {
 		return err
 	}

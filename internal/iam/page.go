@@ -77,12 +77,12 @@ type listing struct {
 	// view supplies the entries. It is the view of the first page, so that all pages are
 	// consistent with each other.
 	view *authz.ReservedView
-	// now is the view that this call requested. Permissions are checked against it, so that an
+	// current is the view that this call requested. Permissions are checked against it, so that an
 	// old page token does not extend revoked access.
-	now    *authz.ReservedView
-	caller *Caller
-	size   int
-	offset int
+	current *authz.ReservedView
+	caller  *Caller
+	size    int
+	offset  int
 }
 
 // list authenticates the caller, verifies the page token, and returns the state for reading one
@@ -101,29 +101,29 @@ func (s *Service) list(ctx context.Context, call *Call, p Page, name string) (*l
 		revision, l.offset = at, int(offset)
 	}
 	var err error
-	if l.now, l.caller, err = s.read(ctx, call); err != nil {
+	if l.current, l.caller, err = s.read(ctx, call); err != nil {
 		return nil, err
 	}
-	l.view = l.now
+	l.view = l.current
 	if p.Token != "" {
 		v, err := s.tenant.ViewAt(ctx, revision)
 		if err != nil {
-			return nil, at("page_token", err)
+			return nil, atField("page_token", err)
 		}
 		l.view = &v
 	}
 	return l, nil
 }
 
-// must returns an error if the caller may not perform an action, such as "list", on
+// authorizeAction returns an error if the caller may not perform an action, such as "list", on
 // a resource.
-func (l *listing) must(ctx context.Context, on Resource, action string) error {
-	return l.s.mustGet(ctx, l.now, l.caller, on, action)
+func (l *listing) authorizeAction(ctx context.Context, on Resource, action string) error {
+	return l.s.authorizeAction(ctx, l.current, l.caller, on, action)
 }
 
-// cut returns the bounds of the page within a list of n entries, and the token of the next page.
+// pageBounds returns the bounds of the page within a list of n entries, and the token of the next page.
 // The token is empty on the last page.
-func (l *listing) cut(n int) (from, to int, next string) {
+func (l *listing) pageBounds(n int) (from, to int, next string) {
 	from = min(l.offset, n)
 	to = min(from+l.size, n)
 	if to < n {
@@ -132,11 +132,11 @@ func (l *listing) cut(n int) (from, to int, next string) {
 	return from, to, next
 }
 
-// mustHave returns an error if the caller lacks a permission on a resource or the
+// requirePermission returns an error if the caller lacks a permission on a resource or the
 // resource does not exist.
-func (l *listing) mustHave(ctx context.Context, permission string, on Resource) error {
-	if !resourceExists(l.now, on) {
+func (l *listing) requirePermission(ctx context.Context, permission string, on Resource) error {
+	if !resourceExists(l.current, on) {
 		return notFound(on)
 	}
-	return l.caller.must(ctx, l.now, permission, on)
+	return l.caller.requirePermission(ctx, l.current, permission, on)
 }

@@ -20,22 +20,22 @@ func (c *Caller) allows(ctx context.Context, v *authz.ReservedView, name string,
 	return a.Decision == authz.Allowed, nil
 }
 
-// must returns an error if the caller lacks a permission.
-func (c *Caller) must(ctx context.Context, v *authz.ReservedView, permission string, on Resource) error {
+// requirePermission returns an error if the caller lacks a permission.
+func (c *Caller) requirePermission(ctx context.Context, v *authz.ReservedView, permission string, on Resource) error {
 	ok, err := c.allows(ctx, v, permission, on)
 	if err != nil {
 		return err
 	}
 	if !ok {
-		return orElse(c.mustNotBeRevokedOn(v, on), denied(c.Subject, permission, on))
+		return orElse(c.requireNotRevokedOn(v, on), denied(c.Subject, permission, on))
 	}
 	return nil
 }
 
-// witness returns a binding that gives the caller a permission or role on a resource, or nil if
+// grantingBinding returns a binding that gives the caller a permission or role on a resource, or nil if
 // the engine denies it. The decision stays valid as long as the binding's tuples exist, whatever
 // else changes, because the IAM's schema has no exclusions.
-func (s *Service) witness(ctx context.Context, v *authz.ReservedView, c *Caller, name string, on Resource) (*effectiveBinding, error) {
+func (s *Service) grantingBinding(ctx context.Context, v *authz.ReservedView, c *Caller, name string, on Resource) (*effectiveBinding, error) {
 	if ok, err := c.allows(ctx, v, name, on); err != nil || !ok {
 		return nil, err
 	}

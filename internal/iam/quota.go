@@ -86,10 +86,10 @@ func (s *Service) Quota(ctx context.Context, call *Call, on Resource, id string)
 	if err != nil {
 		return nil, err
 	}
-	if err := caller.maySeeQuotas(ctx, v, q.service(), on); err != nil {
+	if err := caller.authorizeGetQuotas(ctx, v, q.service(), on); err != nil {
 		return nil, err
 	}
-	return q.at(v, on.ID), nil
+	return q.stateAt(v, on.ID), nil
 }
 
 // Quotas lists the quotas of one service in a cloud or an organization.
@@ -99,7 +99,7 @@ func (s *Service) Quotas(ctx context.Context, call *Call, on Resource, service s
 	}
 	services, err := quotaServices(on.Kind)
 	if err != nil {
-		return nil, "", at("resource", err)
+		return nil, "", atField("resource", err)
 	}
 	if !slices.Contains(services, service) {
 		return nil, "", invalid("service", service, fmt.Sprintf("a %s has no quotas of this service", on.Kind), "use "+strings.Join(services, " or "))
@@ -108,16 +108,16 @@ func (s *Service) Quotas(ctx context.Context, call *Call, on Resource, service s
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.caller.maySeeQuotas(ctx, l.now, service, on); err != nil {
+	if err := l.caller.authorizeGetQuotas(ctx, l.current, service, on); err != nil {
 		return nil, "", err
 	}
 	var all []*Quota
 	for _, q := range quotas {
 		if q.scope == on.Kind && q.service() == service {
-			all = append(all, q.at(l.view, on.ID))
+			all = append(all, q.stateAt(l.view, on.ID))
 		}
 	}
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
@@ -131,7 +131,7 @@ func (s *Service) QuotaServices(ctx context.Context, call *Call, kind string, p 
 	if err != nil {
 		return nil, "", err
 	}
-	from, to, next := l.cut(len(services))
+	from, to, next := l.pageBounds(len(services))
 	return services[from:to], next, nil
 }
 
@@ -148,20 +148,20 @@ func quotaServices(kind string) ([]string, error) {
 	return services, nil
 }
 
-// maySeeQuotas returns an error unless the resource exists and the caller may read its quotas.
+// authorizeGetQuotas returns an error unless the resource exists and the caller may read its quotas.
 // Either the service's own permission or the general one of the quota manager is enough.
-func (c *Caller) maySeeQuotas(ctx context.Context, v *authz.ReservedView, service string, on Resource) error {
+func (c *Caller) authorizeGetQuotas(ctx context.Context, v *authz.ReservedView, service string, on Resource) error {
 	if !resourceExists(v, on) {
 		return notFound(on)
 	}
 	if ok, err := c.allows(ctx, v, service+".quotas.get", on); err != nil || ok {
 		return err
 	}
-	return c.must(ctx, v, "quota-manager.quotaLimits.get", on)
+	return c.requirePermission(ctx, v, "quota-manager.quotaLimits.get", on)
 }
 
-// at returns the usage and limit of the quota in the cloud or organization with the ID scope.
-func (q *quota) at(v *authz.ReservedView, scope string) *Quota {
+// stateAt returns the usage and limit of the quota in the cloud or organization with the ID scope.
+func (q *quota) stateAt(v *authz.ReservedView, scope string) *Quota {
 	out := &Quota{ID: q.id}
 	out.Usage, _ = numberAt(v, q.usageKey(scope))
 	if limit, has := numberAt(v, q.limitKey(scope)); has {
@@ -191,7 +191,7 @@ func (s *Service) SetQuotaLimit(ctx context.Context, call *Call, on Resource, id
 		return nil, err
 	}
 	return s.change(ctx, call, "SetQuotaLimit", "Set quota limit", func(c *change) error {
-		if err := c.mustOperate(); err != nil {
+		if err := c.requireOperator(); err != nil {
 			return err
 		}
 		var err error
@@ -310,7 +310,7 @@ func (c *change) overLimit(err error) error {
 		Message:  fmt.Sprintf("%s has reached its quota %s: %d of %d are in use", on, id, e.Now, e.Limit),
 		Fix:      "delete something, or ask an operator for a higher limit",
 		Metadata: map[string]string{"resource": on.String()},
-		Err:      &LimitError{id, e.Limit, e.Now, e.Now + n.Add}}
+		Err:      &LimitError{Name: id, Limit: e.Limit, Usage: e.Now, Required: e.Now + n.Add}}
 }
 
 func checkQuotaLimit(limit *int64) error {

@@ -202,7 +202,7 @@ func TestQuota_ConcurrentDeletionsCountOnce(t *testing.T) {
 	}
 	newCascade(c).removeCredentials(Resource{ServiceAccountKind, who.ID})
 	s.done(s.DeleteAPIKey(t.Context(), s.owner, k.ID))
-	if _, err := s.tenant.Commit(t.Context(), c.by(), c.write); !isConflict(err) {
+	if _, err := s.tenant.Commit(t.Context(), c.auditCaller(), c.write); !isConflict(err) {
 		t.Errorf("%v, want a conflict", err)
 	}
 }

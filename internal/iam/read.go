@@ -29,12 +29,12 @@ func (s *Service) readAt(v *authz.ReservedView, call *Call) (*authz.ReservedView
 	return v, caller, nil
 }
 
-// mustGet returns an error unless a resource exists and the caller may perform an action on it,
+// authorizeAction returns an error unless a resource exists and the caller may perform an action on it,
 // such as "get" or "delete".
-func (s *Service) mustGet(ctx context.Context, v *authz.ReservedView, caller *Caller, on Resource, action string) error {
+func (s *Service) authorizeAction(ctx context.Context, v *authz.ReservedView, caller *Caller, on Resource, action string) error {
 	permission, err := s.permissionOn(v, on, action)
 	if err != nil {
 		return err
 	}
-	return caller.must(ctx, v, permission, on)
+	return caller.requirePermission(ctx, v, permission, on)
 }

@@ -25,7 +25,7 @@ func (s *Service) DescribeRefusal(ctx context.Context, call *Call, err error) {
 	// Leave out the request ID, so that the audit trail can merge identical refusals.
 	e := &Event{Kind: call.kind, Method: call.Method, UserAgent: shortText(call.UserAgent, maxUserAgent)}
 	if t := s.claimsOf(v, call.Token); t != nil {
-		e.bearer(t)
+		e.setBearer(t)
 	}
 	if t := s.claimsOf(v, call.UserToken); t != nil {
 		e.For = Subject{SubjectType(t.SubjectType), t.SubjectID}

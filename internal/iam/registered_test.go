@@ -90,7 +90,7 @@ func TestUnregister_DeletesItsBindings(t *testing.T) {
 	// A binding that is added concurrently.
 	c := s.systemChange(t.Context(), s.now())
 	c.add(roleTuple("compute.viewer", vm, ann))
-	if _, err := s.tenant.Commit(t.Context(), maintenance, c.write); err != nil {
+	if _, err := s.tenant.Commit(t.Context(), maintenanceCaller, c.write); err != nil {
 		t.Fatal(err)
 	}
 	s.done(s.Register(t.Context(), s.owner, vm, s.folder(), RunsAs{}))
@@ -103,8 +103,8 @@ func TestUnregister_DeletesItsBindings(t *testing.T) {
 func (s *testIAM) registerUnchecked(r, parent Resource) {
 	s.t.Helper()
 	c := s.systemChange(s.t.Context(), s.now())
-	c.add(r.below(parent))
-	if _, err := s.tenant.Commit(s.t.Context(), maintenance, c.write); err != nil {
+	c.add(r.parentTuple(parent))
+	if _, err := s.tenant.Commit(s.t.Context(), maintenanceCaller, c.write); err != nil {
 		s.t.Fatal(err)
 	}
 }

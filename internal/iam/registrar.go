@@ -38,10 +38,10 @@ func (c *change) registrars() (map[string][]string, error) {
 	return all, err
 }
 
-// mustBeRegistrar refuses callers that are neither a registrar of a service nor an
+// requireRegistrar refuses callers that are neither a registrar of a service nor an
 // operator. IDs of resources are unique across all folders, so any other caller
 // could claim the ID of a foreign resource and become its administrator.
-func (c *change) mustBeRegistrar(service string) error {
+func (c *change) requireRegistrar(service string) error {
 	all, err := c.registrars()
 	if err != nil {
 		return err
@@ -67,16 +67,16 @@ func (c *change) mustBeRegistrar(service string) error {
 		Metadata: map[string]string{"service": service, "subject": who.String()}}
 }
 
-// mustShareRegistrations returns an error unless the caller may register resources for every
+// requireRegistrarRightsOf returns an error unless the caller may register resources for every
 // service of which account is a registrar.
-func (c *change) mustShareRegistrations(account Subject) error {
+func (c *change) requireRegistrarRightsOf(account Subject) error {
 	all, err := c.registrars()
 	if err != nil {
 		return err
 	}
 	for _, service := range slices.Sorted(maps.Keys(all)) {
 		if slices.Contains(all[service], account.ID) {
-			if err := c.mustBeRegistrar(service); err != nil {
+			if err := c.requireRegistrar(service); err != nil {
 				return err
 			}
 		}
@@ -105,7 +105,7 @@ func (s *Service) AddRegistrar(ctx context.Context, call *Call, r Registrar) (*O
 		if len(ids) == maxRegistrars {
 			return nil, &Error{Reason: apierr.TooManyRegistrars, Value: r.Service,
 				Message: fmt.Sprintf("the service %s has %d registrars, the maximum", r.Service, maxRegistrars), Fix: "remove one first",
-				Err: &LimitError{"iam.registrars.count", maxRegistrars, maxRegistrars, maxRegistrars + 1}}
+				Err: &LimitError{Name: "iam.registrars.count", Limit: maxRegistrars, Usage: maxRegistrars, Required: maxRegistrars + 1}}
 		}
 		return append(ids, r.AccountID), nil
 	})
@@ -133,7 +133,7 @@ func (s *Service) changeRegistrars(ctx context.Context, call *Call, r Registrar,
 		return nil, err
 	}
 	return s.change(ctx, call, kind, description, func(c *change) error {
-		if err := c.mustOperate(); err != nil {
+		if err := c.requireOperator(); err != nil {
 			return err
 		}
 		all, err := c.registrars()
@@ -161,7 +161,7 @@ func (s *Service) Registrars(ctx context.Context, call *Call) ([]Registrar, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := caller.must(ctx, v, OrganizationOwner, first); err != nil {
+	if err := caller.requirePermission(ctx, v, OrganizationOwner, first); err != nil {
 		return nil, err
 	}
 	all := map[string][]string{}

@@ -85,7 +85,7 @@ func TestRegistrar_HasALimit(t *testing.T) {
 		ids = append(ids, fmt.Sprint("account", i))
 	}
 	c.put(registrarsKey, map[string][]string{"compute": ids})
-	if _, err := s.tenant.Commit(t.Context(), maintenance, c.write); err != nil {
+	if _, err := s.tenant.Commit(t.Context(), maintenanceCaller, c.write); err != nil {
 		t.Fatal(err)
 	}
 	_, err := s.AddRegistrar(t.Context(), s.owner, Registrar{"compute", s.AccountID})

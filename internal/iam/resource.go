@@ -23,6 +23,16 @@ const (
 	FederatedCredentialKind = "iam.federatedCredential"
 )
 
+// Prefixes of generated IDs. The prefixes of credentials are in ownedkey.go.
+const (
+	organizationIDPrefix       = "bpf" // organizations and their federations
+	containerIDPrefix          = "b1g" // clouds and folders
+	iamIDPrefix                = "aje" // service accounts, users, groups and operations
+	roleIDPrefix               = "cr0"
+	tokenIDPrefix              = "ajt"
+	workloadFederationIDPrefix = "ajo"
+)
+
 // Names of the types and relations in the schema that package catalogue generates.
 const (
 	resourceType   = "iam.resource"
@@ -61,8 +71,8 @@ func ParseResource(text string) (Resource, error) {
 
 func (r Resource) object() tuple.Object { return tuple.Object{Type: resourceType, ID: r.String()} }
 
-// below returns the tuple that makes another resource the parent of r.
-func (r Resource) below(parent Resource) tuple.Tuple {
+// parentTuple returns the tuple that makes another resource the parent of r.
+func (r Resource) parentTuple(parent Resource) tuple.Tuple {
 	o := parent.object()
 	return tuple.Tuple{Object: r.object(), Relation: parentRelation, Subject: tuple.Subject{Type: o.Type, ID: o.ID}}
 }

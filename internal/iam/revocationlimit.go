@@ -49,7 +49,8 @@ func (l *revocationLimit) take(v *authz.ReservedView, who Subject) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if hour := v.Time / int64(time.Hour); hour > l.hour {
-		l.hour, l.counts = hour, map[string]int{}
+		l.hour = hour
+		l.counts = map[string]int{}
 	}
 	for owner, limit := range limits {
 		if l.counts[owner] >= limit {

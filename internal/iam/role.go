@@ -128,7 +128,7 @@ func (s *Service) Roles(ctx context.Context, call *Call, f RoleFilter, p Page) (
 		return nil, "", err
 	}
 	if f.OrganizationID != "" {
-		if err := l.mustHave(ctx, getOrganization, Resource{OrganizationKind, f.OrganizationID}); err != nil {
+		if err := l.requirePermission(ctx, getOrganization, Resource{OrganizationKind, f.OrganizationID}); err != nil {
 			return nil, "", err
 		}
 	}
@@ -149,7 +149,7 @@ func (s *Service) Roles(ctx context.Context, call *Call, f RoleFilter, p Page) (
 		}
 		all = append(all, custom...)
 	}
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
@@ -171,7 +171,7 @@ func (l *listing) customRoles(ctx context.Context, f *RoleFilter) ([]*Role, erro
 		ok, checked := canGet[r.OrganizationID]
 		if !checked {
 			var err error
-			if ok, err = l.caller.allows(ctx, l.now, getOrganization, Resource{OrganizationKind, r.OrganizationID}); err != nil {
+			if ok, err = l.caller.allows(ctx, l.current, getOrganization, Resource{OrganizationKind, r.OrganizationID}); err != nil {
 				return nil, err
 			}
 			canGet[r.OrganizationID] = ok

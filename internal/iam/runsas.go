@@ -57,7 +57,7 @@ func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, as
 		if !ok {
 			return notFound(r)
 		}
-		path, err := c.mustBeActive(r)
+		path, err := c.requireActive(r)
 		if err != nil {
 			return err
 		}
@@ -70,7 +70,8 @@ func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, as
 		if slices.Contains(fields, FieldNodeAccount) {
 			next.NodeAccountID = as.NodeAccountID
 		}
-		c.op.Resource, c.op.Parent = r, parent
+		c.op.Resource = r
+		c.op.Parent = parent
 		c.write.Reserved = next == RunsAs{}
 		return c.runAs(kind, r, path, was, next)
 	})
@@ -102,26 +103,26 @@ func (c *change) runAsOne(use catalogue.AccountUse, r Resource, path []Resource,
 	if next == "" {
 		return nil
 	}
-	if err := c.mayUse(next, path); err != nil {
+	if err := c.authorizeAccountUse(next, path); err != nil {
 		return err
 	}
 	c.add(tuple.Tuple{Object: r.object(), Relation: relation, Subject: Subject{ServiceAccount, next}.tuple()})
 	return nil
 }
 
-// mayUse returns an error unless a service account is in the folder on path and the caller may run
+// authorizeAccountUse returns an error unless a service account is in the folder on path and the caller may run
 // resources as it. If the call is made for an end user, that user's permissions are checked.
-func (c *change) mayUse(accountID string, path []Resource) error {
+func (c *change) authorizeAccountUse(accountID string, path []Resource) error {
 	if c.user != nil {
 		// Check as the end user, and switch back to the caller on return.
-		defer c.as(c.caller)
-		c.as(c.user)
+		defer c.withCaller(c.caller)
+		c.withCaller(c.user)
 	}
 	a, err := c.account(accountID, "iam.serviceAccounts.use")
 	if err != nil {
 		return err
 	}
-	if err := c.mayActAs(a.subject()); err != nil {
+	if err := c.authorizeActAs(a.subject()); err != nil {
 		return err
 	}
 	if !slices.Contains(path, Resource{FolderKind, a.FolderID}) {

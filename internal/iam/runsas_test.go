@@ -160,7 +160,7 @@ func TestRegister_ForAUserFailsIfARightIsLost(t *testing.T) {
 			t.Fatal(err)
 		}
 		lose(s, user, compute, ann, a)
-		if _, err := s.tenant.Commit(t.Context(), c.by(), c.write); !isConflict(err) {
+		if _, err := s.tenant.Commit(t.Context(), c.auditCaller(), c.write); !isConflict(err) {
 			t.Errorf("%s: %v, want a conflict", what, err)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // schemaNames maps permissions and roles of a catalogue to their names in the schema.
 type schemaNames struct {
 	catalogue *catalogue.Catalogue
-	of        map[string]string
+	inSchema  map[string]string
 	// checkedAt is the StateID of the last view that was found to have this catalogue, or 0.
 	checkedAt atomic.Uint64
 }
@@ -23,7 +23,7 @@ func (s *Service) schemaName(v *authz.ReservedView, name string) (string, error)
 	if err != nil {
 		return "", err
 	}
-	if inSchema, ok := names.of[name]; ok {
+	if inSchema, ok := names.inSchema[name]; ok {
 		return inSchema, nil
 	}
 	if _, custom := v.Record(roleKey(name)); custom {
@@ -52,12 +52,12 @@ func (s *Service) namesAt(v *authz.ReservedView) (*schemaNames, error) {
 }
 
 func namesOf(c *catalogue.Catalogue) *schemaNames {
-	n := &schemaNames{catalogue: c, of: map[string]string{}}
+	n := &schemaNames{catalogue: c, inSchema: map[string]string{}}
 	for _, p := range c.Permissions() {
-		n.of[p] = catalogue.NameOf(p)
+		n.inSchema[p] = catalogue.NameOf(p)
 	}
 	for _, r := range c.Roles() {
-		n.of[r.ID] = catalogue.NameOf(r.ID)
+		n.inSchema[r.ID] = catalogue.NameOf(r.ID)
 	}
 	return n
 }

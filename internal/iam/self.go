@@ -79,7 +79,7 @@ func (s *Service) CallerGrants(ctx context.Context, call *Call, p Page) ([]Named
 func (l *listing) callerGrants(ctx context.Context) ([]BindingAt, error) {
 	// Always read the current view. This list needs no permission, so an old page token would
 	// otherwise show roles that have been revoked.
-	l.view = l.now
+	l.view = l.current
 	return l.visibleGrants(ctx, membershipOf(l.view, l.caller.identities()), l.caller.Subject)
 }
 
@@ -90,24 +90,24 @@ func (s *Service) CallerPermissions(ctx context.Context, call *Call, on Resource
 	if err != nil {
 		return nil, "", err
 	}
-	c, err := s.catalogueAt(l.now)
+	c, err := s.catalogueAt(l.current)
 	if err != nil {
 		return nil, "", err
 	}
 	if _, ok := c.Kind(on.Kind); !ok {
 		return nil, "", invalid("resource", on.Kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
 	}
-	path, err := pathOf(l.now, on)
+	path, err := pathOf(l.current, on)
 	if err != nil {
 		return nil, "", err
 	}
 	roles, has := map[string]bool{}, map[string]bool{}
-	for b := range membershipOf(l.now, l.caller.identities()).effectiveBindings(l.now, path) {
+	for b := range membershipOf(l.current, l.caller.identities()).effectiveBindings(l.current, path) {
 		if roles[b.RoleID] {
 			continue
 		}
 		roles[b.RoleID] = true
-		permissions, err := s.permissionsFrom(ctx, l.now, l.caller, b.BindingAt)
+		permissions, err := s.permissionsFrom(ctx, l.current, l.caller, b.BindingAt)
 		if err != nil {
 			return nil, "", err
 		}
@@ -117,7 +117,7 @@ func (s *Service) CallerPermissions(ctx context.Context, call *Call, on Resource
 	}
 	all := slices.DeleteFunc(slices.Clone(c.Permissions()), func(permission string) bool { return !has[permission] })
 	slices.Sort(all)
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 

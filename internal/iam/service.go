@@ -98,8 +98,10 @@ func New(c Config) *Service {
 	s.revocations = revocationLimit{ofSubject: maxSubjectRevocations, ofOrganization: maxOrganizationRevocations, counts: map[string]int{}}
 	s.signInLog.Rate = authz.NewLimit(1)
 	s.callers.seed = maphash.MakeSeed()
-	s.credentials.byKey, s.credentials.keys = c.CountKeys, map[string]*keyCounts{}
-	s.credentials.other.account, s.credentials.other.key = furtherKeys, furtherKeys
+	s.credentials.byKey = c.CountKeys
+	s.credentials.keys = map[string]*keyCounts{}
+	s.credentials.other.account = otherKeysLabel
+	s.credentials.other.key = otherKeysLabel
 	s.tenant = c.Service.ReservedTenant(Tenant, s.schema)
 	return s
 }

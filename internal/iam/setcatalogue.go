@@ -65,7 +65,7 @@ func (s *Service) SetCatalogue(ctx context.Context, call *Call, source []byte) (
 		return nil, err
 	}
 	precheck.op = &Operation{}
-	if err := precheck.mustOperate(); err != nil {
+	if err := precheck.requireOperator(); err != nil {
 		return nil, err
 	}
 	next, err := newCatalogue(source)
@@ -77,7 +77,7 @@ func (s *Service) SetCatalogue(ctx context.Context, call *Call, source []byte) (
 		return nil, invalid("catalogue", "", fmt.Sprintf("the compressed catalogue has %d bytes; the limit is %d", len(zipped), maxZipped), "make it smaller")
 	}
 	return s.change(ctx, call, "SetCatalogue", "Set the catalogue of roles", func(c *change) error {
-		if err := c.mustOperate(); err != nil {
+		if err := c.requireOperator(); err != nil {
 			return err
 		}
 		now, err := s.catalogueAt(c.view)
@@ -92,11 +92,11 @@ func (s *Service) SetCatalogue(ctx context.Context, call *Call, source []byte) (
 // change fails if next lacks a role that is granted or a permission that a custom role uses.
 func (c *change) replaceCatalogue(now, next *catalogue.Catalogue, zipped []byte) error {
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: catalogueKey})
-	custom, err := c.customRolesFit(next)
+	custom, err := c.checkCustomRoles(next)
 	if err != nil {
 		return err
 	}
-	if err := c.s.mustCompile(c.ctx, next, custom); err != nil {
+	if err := c.s.checkCompiles(c.ctx, next, custom); err != nil {
 		return err
 	}
 	for _, r := range now.Roles() {
@@ -115,13 +115,13 @@ func newCatalogue(source []byte) (*catalogue.Catalogue, error) {
 	if err != nil {
 		return nil, invalid("catalogue", "", err.Error(), "correct it there")
 	}
-	return next, mustHaveOwn(next)
+	return next, checkRequiredEntries(next)
 }
 
-// mustCompile refuses a catalogue whose schema, including the existing custom roles,
+// checkCompiles refuses a catalogue whose schema, including the existing custom roles,
 // does not compile or leaves too little room for more custom roles. Such a schema
 // would disable the IAM.
-func (s *Service) mustCompile(ctx context.Context, next *catalogue.Catalogue, custom []catalogue.CustomRole) error {
+func (s *Service) checkCompiles(ctx context.Context, next *catalogue.Catalogue, custom []catalogue.CustomRole) error {
 	if n := len(next.Schema(nil)); n > maxCatalogueSchema {
 		return invalid("catalogue", "", fmt.Sprintf("the schema of the catalogue has %d bytes; the limit is %d", n, maxCatalogueSchema),
 			"use fewer roles and permissions, or permissions that more roles share")
@@ -158,8 +158,8 @@ func neededPermissions() []string {
 	return all
 }
 
-// mustHaveOwn rejects a catalogue that lacks a kind, permission or role that this package needs.
-func mustHaveOwn(c *catalogue.Catalogue) error {
+// checkRequiredEntries rejects a catalogue that lacks a kind, permission or role that this package needs.
+func checkRequiredEntries(c *catalogue.Catalogue) error {
 	lacks := func(what string) error {
 		return invalid("catalogue", "", "it lacks "+what+", which the IAM itself needs", "keep it as in the default catalogue")
 	}
@@ -186,9 +186,9 @@ func mustHaveOwn(c *catalogue.Catalogue) error {
 	return nil
 }
 
-// customRolesFit returns all custom roles, after checking that they are compatible with the
+// checkCustomRoles returns all custom roles, after checking that they are compatible with the
 // catalogue next. That catalogue must have all their permissions and must not reuse their IDs.
-func (c *change) customRolesFit(next *catalogue.Catalogue) ([]catalogue.CustomRole, error) {
+func (c *change) checkCustomRoles(next *catalogue.Catalogue) ([]catalogue.CustomRole, error) {
 	var ids []string
 	if _, err := c.load(customRolesKey, &ids); err != nil {
 		return nil, err

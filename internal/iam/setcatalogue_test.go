@@ -95,7 +95,7 @@ func TestSetCatalogue_RefusesWhatDoesNotCompile(t *testing.T) {
 		t.Skip("generates a schema of over 16 MiB")
 	}
 	s := newTestIAM(t)
-	if err := s.mustCompile(t.Context(), catalogue.Shipped(), nil); err != nil {
+	if err := s.checkCompiles(t.Context(), catalogue.Shipped(), nil); err != nil {
 		t.Fatal(err)
 	}
 	// Every permission has a different set of custom roles, so the schema exceeds
@@ -112,7 +112,7 @@ func TestSetCatalogue_RefusesWhatDoesNotCompile(t *testing.T) {
 		}
 		custom = append(custom, r)
 	}
-	e := s.refuses("INVALID_FIELD", s.mustCompile(t.Context(), catalogue.Shipped(), custom))
+	e := s.refuses("INVALID_FIELD", s.checkCompiles(t.Context(), catalogue.Shipped(), custom))
 	if !strings.Contains(e.Message, "the catalogue does not compile") {
 		t.Error(e)
 	}

@@ -35,9 +35,9 @@ type Signature struct {
 // same limit.
 const maxSignatureAge = 15 * 60 // seconds
 
-// mustBeCurrent rejects a signature that has expired or is dated too far in the future. The time
+// checkTime rejects a signature that has expired or is dated too far in the future. The time
 // now is in Unix seconds.
-func (g *Signature) mustBeCurrent(now int64) error {
+func (g *Signature) checkTime(now int64) error {
 	life := int64(maxSignatureAge)
 	if g.ExpiresIn != 0 {
 		life = g.ExpiresIn
@@ -90,7 +90,7 @@ func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Caller, error) {
 // verifySignature returns the caller that a signature authenticates. An unknown access key takes
 // as long and returns the same error as a wrong signature, so that nobody can probe for keys.
 func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Caller, error) {
-	if err := g.mustBeCurrent(v.Time / 1e9); err != nil {
+	if err := g.checkTime(v.Time / 1e9); err != nil {
 		return nil, err
 	}
 	data, err := s.dataKey(v)
@@ -98,7 +98,7 @@ func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Caller,
 		return nil, err
 	}
 	if data == nil {
-		return nil, mismatch()
+		return nil, signatureMismatch()
 	}
 	if g.SessionToken != "" {
 		return s.sessionSigner(v, data, g)
@@ -108,7 +108,7 @@ func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Caller,
 		return nil, err
 	}
 	if !g.isSignedWith(secret) || k.ID == decoyID {
-		return nil, mismatch()
+		return nil, signatureMismatch()
 	}
 	c, err := s.accessKeyCaller(v, k)
 	if err == nil {
@@ -126,7 +126,7 @@ func (s *Service) AuthenticateSignature(ctx context.Context, g *Signature, at au
 	return s.signer(v, g)
 }
 
-func mismatch() *Error {
+func signatureMismatch() *Error {
 	return newError(apierr.SignatureMismatch, "the signature is wrong, or there is no such access key",
 		"check the key ID, the secret key and the region, and that no proxy changes the request")
 }
@@ -163,17 +163,17 @@ func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Caller,
 		Subject: Subject{ServiceAccount, k.AccountID}, KeyID: k.ID,
 		dependsOn: []authz.Requirement{{Kind: authz.RecordUnchanged, Record: accessKeyKey(k.ID)}},
 	}
-	if err := c.mustBeUsable(v, c.Subject); err != nil {
+	if err := c.requireUsable(v, c.Subject); err != nil {
 		return nil, err
 	}
-	return c, s.complete(v, key, c)
+	return c, s.completeCaller(v, key, c)
 }
 
 // sessionSigner verifies a signature that was made with an ephemeral key, and returns its caller.
 func (s *Service) sessionSigner(v *authz.ReservedView, data *dataKey, g *Signature) (*Caller, error) {
 	session, secret, ok := data.sessions.OpenSession(g.SessionToken)
 	if !g.isSignedWith(secret) || !ok || session.AccessKeyID != g.AccessKeyID {
-		return nil, mismatch()
+		return nil, signatureMismatch()
 	}
 	if session.ExpiresAt <= v.Time/1e9 {
 		return nil, newError(apierr.TokenExpired, "The session token has expired", "get a new ephemeral key")

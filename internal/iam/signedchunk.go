@@ -53,12 +53,12 @@ func (s *Service) secretOf(v *authz.ReservedView, g *Signature) (string, error) 
 		return "", err
 	}
 	if data == nil {
-		return "", mismatch()
+		return "", signatureMismatch()
 	}
 	if g.SessionToken != "" {
 		_, secret, ok := data.sessions.OpenSession(g.SessionToken)
 		if !g.isSignedWith(secret) || !ok {
-			return "", mismatch()
+			return "", signatureMismatch()
 		}
 		return secret, nil
 	}
@@ -67,7 +67,7 @@ func (s *Service) secretOf(v *authz.ReservedView, g *Signature) (string, error) 
 		return "", err
 	}
 	if !g.isSignedWith(secret) || k.ID == decoyID {
-		return "", mismatch()
+		return "", signatureMismatch()
 	}
 	return secret, nil
 }

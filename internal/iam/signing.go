@@ -23,7 +23,7 @@ const (
 // valid until they expire. The caller must be an operator.
 func (s *Service) RotateSigningKey(ctx context.Context, call *Call) (*Operation, error) {
 	return s.change(ctx, call, "RotateSigningKey", "Rotate the key that signs IAM tokens", func(c *change) error {
-		if err := c.mustOperate(); err != nil {
+		if err := c.requireOperator(); err != nil {
 			return err
 		}
 		var r keyringRecord
@@ -46,7 +46,8 @@ func (s *Service) RotateSigningKey(ctx context.Context, call *Call) (*Operation,
 				r.Keys[i].RetiredAt = c.view.Time
 			}
 		}
-		r.Current, r.Keys = next.ID, append(r.Keys, next)
+		r.Current = next.ID
+		r.Keys = append(r.Keys, next)
 		c.put(signingKey, &r)
 		return nil
 	})
@@ -77,9 +78,9 @@ func firstOrganization(v *authz.ReservedView) (Resource, error) {
 	return Resource{OrganizationKind, ids[0]}, nil
 }
 
-// mustOperate returns an error unless the caller is an operator, that is, an owner of the first
+// requireOperator returns an error unless the caller is an operator, that is, an owner of the first
 // organization. It also sets the operation's resource to that organization.
-func (c *change) mustOperate() error {
+func (c *change) requireOperator() error {
 	first, err := firstOrganization(c.view)
 	if err != nil {
 		return err
@@ -88,11 +89,11 @@ func (c *change) mustOperate() error {
 	return c.require(OrganizationOwner, first)
 }
 
-// mayDelete refuses callers that may not delete a resource. Only operators delete
+// authorizeDelete refuses callers that may not delete a resource. Only operators delete
 // organizations.
-func (c *change) mayDelete(r Resource) error {
+func (c *change) authorizeDelete(r Resource) error {
 	if r.Kind != OrganizationKind {
-		return c.s.mustGet(c.ctx, c.view, c.caller, r, "delete")
+		return c.s.authorizeAction(c.ctx, c.view, c.caller, r, "delete")
 	}
 	first, err := firstOrganization(c.view)
 	if err != nil {
@@ -121,7 +122,7 @@ func (s *Service) retireKeys(ctx context.Context) error {
 	r.Keys = kept
 	c.put(signingKey, &r)
 	c.setEvent(&Event{Kind: deleteSigningKeysEvent})
-	if _, err = s.tenant.Commit(ctx, maintenance, c.write); isConflict(err) {
+	if _, err = s.tenant.Commit(ctx, maintenanceCaller, c.write); isConflict(err) {
 		// The next round of maintenance tries again.
 		return nil
 	}

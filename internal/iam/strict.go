@@ -6,17 +6,17 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// mayGrant returns an error unless the caller may grant the role r on a resource. It assumes that
+// authorizeGrant returns an error unless the caller may grant the role r on a resource. It assumes that
 // the caller may change the resource's bindings, and adds three rules:
 //
 //   - Only owners may grant an owner role.
 //   - A custom role with permissions reserved for owners may be granted only by their holders.
 //   - With Config.Strict, callers may grant only permissions that they hold themselves.
-func (c *change) mayGrant(r *Role, on Resource) error {
+func (c *change) authorizeGrant(r *Role, on Resource) error {
 	if r.owner {
 		return c.require(r.ID, on)
 	}
-	if err := c.mustHoldOwners(r, on); err != nil {
+	if err := c.requireOwnerPermissions(r, on); err != nil {
 		return err
 	}
 	if !c.s.config.Strict {
@@ -27,10 +27,10 @@ func (c *change) mayGrant(r *Role, on Resource) error {
 	if ok, err := c.has(r.ID, on); err != nil || ok {
 		return err
 	}
-	return c.mustHoldAll(r.Permissions, on)
+	return c.requireAllPermissions(r.Permissions, on)
 }
 
-// restrictedRole returns the role with this ID if mayGrant restricts who can grant it. It returns
+// restrictedRole returns the role with this ID if authorizeGrant restricts who can grant it. It returns
 // nil if anybody who may change bindings can grant the role.
 func (c *change) restrictedRole(id string) (*Role, error) {
 	r, err := c.s.roleAt(c.view, id)
@@ -44,10 +44,10 @@ func (c *change) restrictedRole(id string) (*Role, error) {
 	return r, nil
 }
 
-// mustHoldOwners checks a custom role for permissions that are reserved for owners, and requires
+// requireOwnerPermissions checks a custom role for permissions that are reserved for owners, and requires
 // the caller to hold each of them. Owners may put such permissions into a custom role, but other
 // administrators must not be able to grant that role.
-func (c *change) mustHoldOwners(r *Role, on Resource) error {
+func (c *change) requireOwnerPermissions(r *Role, on Resource) error {
 	if r.OrganizationID == "" {
 		return nil
 	}
@@ -65,11 +65,11 @@ func (c *change) mustHoldOwners(r *Role, on Resource) error {
 	return nil
 }
 
-// mustHoldAll returns an error if the caller lacks one of many permissions on a
+// requireAllPermissions returns an error if the caller lacks one of many permissions on a
 // resource. It examines the caller's bindings instead of asking the engine for each
 // permission. The results are equal, because the schema derives permissions from the
 // same roles.
-func (c *change) mustHoldAll(permissions []string, on Resource) error {
+func (c *change) requireAllPermissions(permissions []string, on Resource) error {
 	bindings, err := c.callerBindings(on)
 	if err != nil {
 		return err

@@ -44,12 +44,12 @@ func TestStrict_RequiresTheGrantersRolesAtCommit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mayGrant(r, w.folder); err != nil {
+	if err := c.authorizeGrant(r, w.folder); err != nil {
 		t.Fatal(err)
 	}
 	c.add(BindingAt{w.folder, Binding{"compute.viewer", w.ann}}.tuple())
 	w.refused(w.update(w.lord, w.folder, minus("admin", w.admin)), "")
-	if _, err := w.tenant.Commit(t.Context(), c.by(), c.write); !isConflict(err) {
+	if _, err := w.tenant.Commit(t.Context(), c.auditCaller(), c.write); !isConflict(err) {
 		t.Errorf("%v: want a conflict", err)
 	}
 }

@@ -74,7 +74,7 @@ func (s *Service) CreateTokenFor(ctx context.Context, call *Call, accountID stri
 		err = s.recordCredential(v, call, caller, impersonationEvent, accountID)
 	}
 	if err != nil {
-		return "", 0, "", orPrecondition(err)
+		return "", 0, "", asAccountInactive(err)
 	}
 	return token, expiresAt, consistency, nil
 }
@@ -84,7 +84,7 @@ func (s *Service) CreateTokenFor(ctx context.Context, call *Call, accountID stri
 func (s *Service) recordCredential(v *authz.ReservedView, call *Call, caller *Caller, kind, accountID string) (err error) {
 	// The audit trail merges identical events, so leave out everything that the caller can vary.
 	e := &Event{Kind: kind, Method: call.Method}
-	e.by(caller)
+	e.setCaller(caller)
 	if e.Path, err = pathOf(v, Resource{ServiceAccountKind, accountID}); err != nil {
 		return err
 	}
@@ -105,10 +105,10 @@ func (s *Service) impersonate(ctx context.Context, v *authz.ReservedView, caller
 	if err := checkID("service_account_id", accountID); err != nil {
 		return credential.Claims{}, err
 	}
-	if err := s.mustGet(ctx, v, caller, Resource{ServiceAccountKind, accountID}, "createToken"); err != nil {
+	if err := s.authorizeAction(ctx, v, caller, Resource{ServiceAccountKind, accountID}, "createToken"); err != nil {
 		return credential.Claims{}, err
 	}
-	if err := s.systemChange(ctx, v).as(caller).mayActAs(Subject{ServiceAccount, accountID}); err != nil {
+	if err := s.systemChange(ctx, v).withCaller(caller).authorizeActAs(Subject{ServiceAccount, accountID}); err != nil {
 		return credential.Claims{}, err
 	}
 	return credential.Claims{
@@ -117,10 +117,10 @@ func (s *Service) impersonate(ctx context.Context, v *authz.ReservedView, caller
 	}, nil
 }
 
-// orPrecondition converts the error that an account cannot authenticate, for requests in which that
+// asAccountInactive converts the error that an account cannot authenticate, for requests in which that
 // account is not the caller. The original status code would tell the caller that its own
 // credentials are wrong. Other errors are returned unchanged.
-func orPrecondition(err error) error {
+func asAccountInactive(err error) error {
 	var e *Error
 	if !errors.As(err, &e) || e.Code() != apierr.CodeUnauthenticated {
 		return err
@@ -137,9 +137,9 @@ func (s *Service) mint(v *authz.ReservedView, c credential.Claims, until int64) 
 		return "", 0, "", err
 	}
 	if c.ID != "" {
-		c.ID += requestedBy
+		c.ID += tokenIDSeparator
 	}
-	c.ID += credential.NewID("ajt")
+	c.ID += credential.NewID(tokenIDPrefix)
 	ring, err := s.keyring(v)
 	if err != nil {
 		return "", 0, "", err
@@ -151,15 +151,15 @@ func (s *Service) mint(v *authz.ReservedView, c credential.Claims, until int64) 
 	return key.Sign(&c), c.ExpiresAt, v.Token, nil
 }
 
-// requestedBy is the separator in the ID of a token obtained by impersonation. Such an ID consists
+// tokenIDSeparator is the separator in the ID of a token obtained by impersonation. Such an ID consists
 // of the requesting token's ID, this separator, and a new random ID.
-const requestedBy = "."
+const tokenIDSeparator = "."
 
 // revocations returns the keys of the records whose existence revokes a token. A token obtained by
 // impersonation has two, because revoking the token that requested it must revoke it as well.
 func revocations(tokenID string) []string {
 	keys := []string{revokedKey(tokenID)}
-	if by, _, ok := strings.Cut(tokenID, requestedBy); ok {
+	if by, _, ok := strings.Cut(tokenID, tokenIDSeparator); ok {
 		keys = append(keys, revokedKey(by))
 	}
 	return keys
@@ -171,7 +171,7 @@ func revocations(tokenID string) []string {
 func (s *Service) setLifetime(v *authz.ReservedView, c *credential.Claims, until int64) error {
 	who := Subject{SubjectType(c.SubjectType), c.SubjectID}
 	var subject Caller
-	if err := subject.mustBeUsable(v, who); err != nil {
+	if err := subject.requireUsable(v, who); err != nil {
 		return err
 	}
 	c.IssuedAt = v.Time / 1e9
@@ -179,8 +179,8 @@ func (s *Service) setLifetime(v *authz.ReservedView, c *credential.Claims, until
 	if until != 0 {
 		c.ExpiresAt = min(c.ExpiresAt, until)
 	}
-	if subject.until != 0 {
-		c.ExpiresAt = min(c.ExpiresAt, subject.until/1e9)
+	if subject.validUntil != 0 {
+		c.ExpiresAt = min(c.ExpiresAt, subject.validUntil/1e9)
 	}
 	if c.ExpiresAt <= c.IssuedAt {
 		return newError(apierr.AccountExpired, who.String()+" is about to expire", "extend its expiry")

@@ -22,7 +22,7 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 		return err
 	}
 	edited := now.Number() == 0
-	if now.Number() >= catalogue.Number || edited && mustHaveOwn(now) == nil {
+	if now.Number() >= catalogue.Number || edited && checkRequiredEntries(now) == nil {
 		return nil
 	}
 	if oldest := s.config.OldestCatalogue; oldest != nil && oldest(ctx) < catalogue.Number {
@@ -42,7 +42,7 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 		return err
 	}
 	c.setEvent(&Event{Kind: updateCatalogueEvent})
-	if _, err = s.tenant.Commit(ctx, maintenance, c.write); err == nil {
+	if _, err = s.tenant.Commit(ctx, maintenanceCaller, c.write); err == nil {
 		s.config.Log.Info("role catalogue updated", "from", now.Number(), "to", next.Number())
 	} else if isConflict(err) {
 		// The next round of maintenance tries again.

@@ -79,7 +79,7 @@ func TestUpdateCatalogue_AddsWhatTheIAMNeeds(t *testing.T) {
 	c := s.systemChange(t.Context(), s.now())
 	c.putBytes(catalogueKey, zip([]byte(older)))
 	c.write.WriteSchema = true
-	if _, err := s.tenant.Commit(t.Context(), maintenance, c.write); err != nil {
+	if _, err := s.tenant.Commit(t.Context(), maintenanceCaller, c.write); err != nil {
 		t.Fatal(err)
 	}
 	if was, err := s.catalogueAt(s.now()); err != nil || was.HasPermission(needed) {

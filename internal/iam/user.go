@@ -122,7 +122,7 @@ func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string
 			return err
 		}
 		if u.FederationID == "" {
-			if err := c.mayAddUsers(organizationID, ""); err != nil {
+			if err := c.authorizeAddUsers(organizationID, ""); err != nil {
 				return err
 			}
 			if joined, err := c.joinOrganization(&u, in); err != nil || joined {
@@ -130,28 +130,31 @@ func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string
 			}
 		}
 		made := u
-		made.ID, made.CreatedAt, made.Organizations = credential.NewID("aje"), c.view.Time, []string{organizationID}
+		made.ID = credential.NewID(iamIDPrefix)
+		made.CreatedAt = c.view.Time
+		made.Organizations = []string{organizationID}
 		if u.FederationID != "" {
 			if err := c.joinFederation(&made, organizationID); err != nil {
 				return err
 			}
-			if err := c.mayAddUsers(organizationID, u.FederationID); err != nil {
+			if err := c.authorizeAddUsers(organizationID, u.FederationID); err != nil {
 				return err
 			}
 		}
-		c.op.Resource, c.op.User = in, &made
+		c.op.Resource = in
+		c.op.User = &made
 		return c.createUser(&made)
 	})
 }
 
-// mayAddUsers returns an error unless the caller could grant the roles that a new user gets
+// authorizeAddUsers returns an error unless the caller could grant the roles that a new user gets
 // automatically. These are the roles granted to all users of the organization and, if federationID
 // is not empty, to all users of that federation.
-func (c *change) mayAddUsers(organizationID, federationID string) error {
-	if err := c.mayGrantAllRolesOf(Subject{System, "group:organization:" + organizationID + ":users"}); err != nil || federationID == "" {
+func (c *change) authorizeAddUsers(organizationID, federationID string) error {
+	if err := c.authorizeGrantRolesOf(Subject{System, "group:organization:" + organizationID + ":users"}); err != nil || federationID == "" {
 		return err
 	}
-	return c.mayGrantAllRolesOf((&Federation{ID: federationID}).users())
+	return c.authorizeGrantRolesOf((&Federation{ID: federationID}).users())
 }
 
 // joinOrganization adds the existing user account with the login of u to an organization. It
@@ -179,7 +182,8 @@ func (c *change) joinOrganization(u *User, in Resource) (joined bool, err error)
 	}
 	c.put(userKey(old.ID), &old)
 	c.add(userTuple(in, old.Subject()))
-	c.op.Resource, c.op.User = in, old.seenFrom(in.ID)
+	c.op.Resource = in
+	c.op.User = old.seenFrom(in.ID)
 	return true, nil
 }
 
@@ -187,7 +191,9 @@ func (c *change) joinOrganization(u *User, in Resource) (joined bool, err error)
 // the user's other organizations or their email addresses.
 func (u *User) seenFrom(organizationID string) *User {
 	seen := *u
-	seen.Organizations, seen.Email, seen.OtherEmails = nil, u.emailIn(organizationID), nil
+	seen.Organizations = nil
+	seen.Email = u.emailIn(organizationID)
+	seen.OtherEmails = nil
 	if slices.Contains(u.Organizations, organizationID) {
 		seen.Organizations = []string{organizationID}
 	}
@@ -311,7 +317,7 @@ func (s *Service) Users(ctx context.Context, call *Call, organizationID string, 
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.mustHave(ctx, "organization-manager.users.list", in); err != nil {
+	if err := l.requirePermission(ctx, "organization-manager.users.list", in); err != nil {
 		return nil, "", err
 	}
 	var ids []string
@@ -328,7 +334,7 @@ func (s *Service) Users(ctx context.Context, call *Call, organizationID string, 
 // users returns one page of the users with these IDs. It skips IDs of deleted users, which can
 // stay listed for a while because a deletion takes several commands.
 func (l *listing) users(ids []string) ([]*User, string, error) {
-	from, to, next := l.cut(len(ids))
+	from, to, next := l.pageBounds(len(ids))
 	var out []*User
 	for _, id := range ids[from:to] {
 		var u User
@@ -364,7 +370,8 @@ func (s *Service) RemoveUser(ctx context.Context, call *Call, organizationID, id
 		if err := c.require("organization-manager.users.delete", in); err != nil {
 			return err
 		}
-		c.op.Resource, c.op.User = in, u.seenFrom(organizationID)
+		c.op.Resource = in
+		c.op.User = u.seenFrom(organizationID)
 		c.op.User.Organizations = nil
 		u.leave(organizationID)
 		job.Subject = u.Subject()
@@ -375,7 +382,7 @@ func (s *Service) RemoveUser(ctx context.Context, call *Call, organizationID, id
 		c.dropUser(&u)
 		return c.removeReferences(Resource{}, u.Subject())
 	})
-	return s.finish(ctx, op, err, job)
+	return s.finishDeletion(ctx, op, err, job)
 }
 
 // departuresKey returns the key of a record that changes whenever a user leaves the organization

@@ -71,11 +71,11 @@ func (a *About) check() error {
 	if err := checkName(a.Name); err != nil {
 		return err
 	}
-	return a.checkRest()
+	return a.checkDescriptionAndLabels()
 }
 
-// checkRest checks the description and the labels, but not the name.
-func (a *About) checkRest() error {
+// checkDescriptionAndLabels checks the description and the labels, but not the name.
+func (a *About) checkDescriptionAndLabels() error {
 	if err := checkDescription(a.Description); err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (a *About) checkUpdate() error {
 			return err
 		}
 	}
-	return a.checkRest()
+	return a.checkDescriptionAndLabels()
 }
 
 // byName compares two resources by name and then by ID.
@@ -141,5 +141,5 @@ func CheckName(kind, name string) error {
 // CheckAbout returns an error if a resource's description or labels are invalid.
 func CheckAbout(description string, labels map[string]string) error {
 	a := About{Description: description, Labels: labels}
-	return a.checkRest()
+	return a.checkDescriptionAndLabels()
 }

@@ -12,7 +12,7 @@ func (s *Service) get(ctx context.Context, call *Call, field string, r Resource,
 	if err != nil {
 		return err
 	}
-	if err := s.mustGet(ctx, v, caller, r, "get"); err != nil {
+	if err := s.authorizeAction(ctx, v, caller, r, "get"); err != nil {
 		return err
 	}
 	if found, err := load(v, key, out); err != nil || !found {
@@ -30,7 +30,7 @@ func visible[T any](ctx context.Context, l *listing, permission string, all []T,
 		if len(out) == l.size {
 			return out, l.s.pageToken(l.name, l.view.Revision(), uint64(i)), nil
 		}
-		ok, err := l.caller.allows(ctx, l.now, permission, resource(all[i]))
+		ok, err := l.caller.allows(ctx, l.current, permission, resource(all[i]))
 		if err != nil {
 			return nil, "", err
 		}

@@ -113,13 +113,17 @@ func (s *Service) CreateWorkloadFederation(ctx context.Context, call *Call, f Wo
 			return err
 		}
 		created := f
-		created.ID, created.CreatedAt, created.DisabledAt = credential.NewID("ajo"), c.view.Time, 0
-		if err := c.claim(in, WorkloadFederationKind, created.Name, created.ID); err != nil {
+		created.ID = credential.NewID(workloadFederationIDPrefix)
+		created.CreatedAt = c.view.Time
+		created.DisabledAt = 0
+		if err := c.claimName(in, WorkloadFederationKind, created.Name, created.ID); err != nil {
 			return err
 		}
 		c.put(workloadFederationKey(created.ID), &created)
-		c.add(created.resource().below(in))
-		c.op.Resource, c.op.Parent, c.op.WorkloadFederation = created.resource(), in, &created
+		c.add(created.resource().parentTuple(in))
+		c.op.Resource = created.resource()
+		c.op.Parent = in
+		c.op.WorkloadFederation = &created
 		return nil
 	})
 }
@@ -157,7 +161,7 @@ func (s *Service) WorkloadFederations(ctx context.Context, call *Call, folder st
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.mustHave(ctx, "iam.workloadIdentityFederations.list", in); err != nil {
+	if err := l.requirePermission(ctx, "iam.workloadIdentityFederations.list", in); err != nil {
 		return nil, "", err
 	}
 	var all []*WorkloadFederation
@@ -170,7 +174,7 @@ func (s *Service) WorkloadFederations(ctx context.Context, call *Call, folder st
 		}
 	}
 	slices.SortFunc(all, func(a, b *WorkloadFederation) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	from, to, next := l.cut(len(all))
+	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
 
@@ -197,7 +201,7 @@ func (s *Service) UpdateWorkloadFederation(ctx context.Context, call *Call, u Wo
 			return err
 		}
 		f := was.updated(&u, c.view.Time)
-		if err := c.mayChangeSignIn(was, f); err != nil {
+		if err := c.authorizeSignInChange(was, f); err != nil {
 			return err
 		}
 		if err := c.rename(Resource{FolderKind, f.FolderID}, WorkloadFederationKind, was.Name, f.Name, f.ID); err != nil {
@@ -205,7 +209,8 @@ func (s *Service) UpdateWorkloadFederation(ctx context.Context, call *Call, u Wo
 		}
 		c.write.Reserved = f.Disabled && !was.Disabled
 		c.put(workloadFederationKey(f.ID), f)
-		c.op.Resource, c.op.WorkloadFederation = f.resource(), f
+		c.op.Resource = f.resource()
+		c.op.WorkloadFederation = f
 		return nil
 	})
 }
@@ -233,19 +238,19 @@ func (f *WorkloadFederation) updated(u *WorkloadFederationUpdate, now int64) *Wo
 	return &next
 }
 
-// mayChangeSignIn returns an error unless the caller may change which tokens a federation accepts.
+// authorizeSignInChange returns an error unless the caller may change which tokens a federation accepts.
 // To accept more tokens, the caller must be allowed to act as every linked account. To accept
 // fewer, the caller must own everything that those accounts own.
-func (c *change) mayChangeSignIn(old, next *WorkloadFederation) error {
+func (c *change) authorizeSignInChange(old, next *WorkloadFederation) error {
 	// hasExtra reports whether a has an element that b lacks.
 	hasExtra := func(a, b []string) bool {
 		return slices.ContainsFunc(a, func(audience string) bool { return !slices.Contains(b, audience) })
 	}
 	switch {
 	case old.Disabled && !next.Disabled, old.KeySetURL != next.KeySetURL, hasExtra(next.Audiences, old.Audiences):
-		return c.eachLinkedAccount(next.ID, c.mayActAs)
+		return c.eachLinkedAccount(next.ID, c.authorizeActAs)
 	case next.Disabled && !old.Disabled, hasExtra(old.Audiences, next.Audiences):
-		return c.eachLinkedAccount(next.ID, c.mustShareAllOwnerRoles)
+		return c.eachLinkedAccount(next.ID, c.requireOwnerRolesOf)
 	}
 	return nil
 }
@@ -280,23 +285,24 @@ func (s *Service) DeleteWorkloadFederation(ctx context.Context, call *Call, id s
 		if err != nil {
 			return err
 		}
-		if err := c.eachLinkedAccount(id, c.mustShareAllOwnerRoles); err != nil {
+		if err := c.eachLinkedAccount(id, c.requireOwnerRolesOf); err != nil {
 			return err
 		}
 		in := Resource{FolderKind, f.FolderID}
-		c.release(in, WorkloadFederationKind, f.Name)
+		c.releaseName(in, WorkloadFederationKind, f.Name)
 		c.drop(workloadFederationKey(id))
-		c.op.Resource, c.op.Parent = f.resource(), in
+		c.op.Resource = f.resource()
+		c.op.Parent = in
 		return c.removeReferences(f.resource(), Subject{})
 	})
-	return s.finish(ctx, op, err, deletion{Resource: Resource{WorkloadFederationKind, id}})
+	return s.finishDeletion(ctx, op, err, deletion{Resource: Resource{WorkloadFederationKind, id}})
 }
 
 // removeCredentialsOf deletes the credentials of a federation.
 func (w *cascade) removeCredentialsOf(federationID string) bool {
 	list := credentialsOf(federationID)
 	for t := range w.c.view.Tuples(tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}) {
-		if !w.gone[t.Key()] && !w.removeFederatedCredential(federatedCredentialID(t.Subject.ID)) {
+		if !w.removed[t.Key()] && !w.removeFederatedCredential(federatedCredentialID(t.Subject.ID)) {
 			return false
 		}
 	}
@@ -310,7 +316,7 @@ func (w *cascade) deleteWorkloadFederation(r Resource) (gone bool, err error) {
 		return false, err
 	} else if found {
 		w.c.drop(workloadFederationKey(r.ID))
-		w.c.release(Resource{FolderKind, f.FolderID}, WorkloadFederationKind, f.Name)
+		w.c.releaseName(Resource{FolderKind, f.FolderID}, WorkloadFederationKind, f.Name)
 	}
 	w.c.recheckLater(r, Subject{})
 	return w.removeAll(r, Subject{}), nil
