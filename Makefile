@@ -210,9 +210,10 @@ proto: $(TOOLS)/buf $(TOOLS)/protoc-gen-go $(TOOLS)/protoc-gen-go-grpc $(TOOLS)/
 	$(GO) run ./internal/openapi bin/openapi.swagger.json bin/openapi-iam.swagger.json internal/api/native/openapi.json
 
 .PHONY: docs
-docs: ## Generate the references of the API, errors, commands, settings and metrics
-	$(GO) $(GOTEST) ./internal/apierr -run '^TestGenerated' -write-docs
+docs: ## Generate the references of the API, errors, limits, commands, settings and metrics, and the constants of reasons
+	$(GO) $(GOTEST) ./internal/apierr -run '^TestGenerated_IsUpToDate' -write-docs
 	$(GO) $(GOTEST) ./cmd/pemba -run '^TestReference' -write-docs
+	$(GO) $(GOTEST) ./internal/apierr -run '^TestGenerated_Limits' -write-docs
 
 .PHONY: bench
 bench: build ## Run the hot-path benchmarks (BENCH= narrows), then check beside echo, cache off and on; results in bench-*

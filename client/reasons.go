@@ -76,8 +76,8 @@ const (
 	// ReasonGRPCOnly has the code INVALID_ARGUMENT. The client of this method sends a stream, which
 	// is not possible with JSON. Use a gRPC client.
 	ReasonGRPCOnly Reason = "GRPC_ONLY"
-	// ReasonWrongProtocol has the code INVALID_ARGUMENT. A gRPC request arrived over HTTP/1.1. Check
-	// the configuration of the client and of any proxy.
+	// ReasonWrongProtocol has the code INVALID_ARGUMENT. A gRPC request arrived over HTTP/1.1.
+	// Check the configuration of the client and of any proxy.
 	ReasonWrongProtocol Reason = "WRONG_PROTOCOL"
 	// ReasonWrongMethod has the code INVALID_ARGUMENT. The path does not support this HTTP method.
 	// Use a method from the Allow header.
@@ -576,8 +576,8 @@ const (
 	// state. No change is necessary.
 	ReasonAccountState Reason = "ACCOUNT_STATE"
 	// ReasonAccountInactive has the code FAILED_PRECONDITION. The account that the request is about
-	// cannot authenticate, for example because it is suspended or has expired. Reactivate it, or
-	// extend its expiry.
+	// cannot authenticate. The metadata has the cause, such as ACCOUNT_SUSPENDED. Reactivate the
+	// account, or extend its expiry.
 	ReasonAccountInactive Reason = "ACCOUNT_INACTIVE"
 	// ReasonAccountInUse has the code FAILED_PRECONDITION. A resource runs as this service account.
 	// Change or delete that resource first.

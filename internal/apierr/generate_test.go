@@ -93,7 +93,8 @@ func comment(text string) string {
 // sources has the texts that introduce the reasons of each Source.
 var sources = []struct{ titleSuffix, heading string }{
 	SourceServer: {"", "## pemba.v1\n"},
-	SourceIAM:    {" (IAM)", "## The IAM\n\nErrors of the IAM have the domain pemba.iam.v1. They can have the following reasons as well as those above.\n"},
+	SourceIAM: {" (IAM)", "## The IAM\n\nErrors of the IAM have the domain pemba.iam.v1. " +
+		"They can have the following reasons as well as those above.\n"},
 	SourceClient: {"", "## The Go client\n\nThe packages `client` and `client/replica` report the following reasons themselves. No server sends them.\n"},
 }
 
@@ -104,11 +105,12 @@ Each reason has exactly one code. The Go client has a constant for each reason, 
 
 | what failed | where the reason is |
 |---|---|
-| a call over gRPC | in the detail google.rpc.ErrorInfo, with value and fix in its metadata. BadRequest names an invalid field, and RetryInfo says when to try again |
+| a call over gRPC | in the detail google.rpc.ErrorInfo, with value and fix as metadata. BadRequest names an invalid field, and RetryInfo says when to retry |
 | a call over [JSON](../getting-started/http.md#errors) | in the same detail, at details[0].debug.reason |
 | one check of a batch, or one row of a list | in its [Error](api.md#error) |
 
-The APIs of [SpiceDB](../spicedb.md#errors) and [OpenFGA](../openfga.md#errors) have codes of their own. [Limits](limits.md) lists the limits and their reasons.
+The APIs of [SpiceDB](../spicedb.md#errors) and [OpenFGA](../openfga.md#errors) have codes of their own.
+[Limits](limits.md) lists the limits and their reasons.
 `
 
 // reference returns the page docs/reference/errors.md.

@@ -569,8 +569,8 @@ const (
 	// No change is necessary.
 	AccountState Reason = "ACCOUNT_STATE"
 	// AccountInactive has the code FAILED_PRECONDITION. The account that the request is about
-	// cannot authenticate, for example because it is suspended or has expired. Reactivate it, or
-	// extend its expiry.
+	// cannot authenticate. The metadata has the cause, such as ACCOUNT_SUSPENDED. Reactivate the
+	// account, or extend its expiry.
 	AccountInactive Reason = "ACCOUNT_INACTIVE"
 	// AccountInUse has the code FAILED_PRECONDITION. A resource runs as this service account.
 	// Change or delete that resource first.

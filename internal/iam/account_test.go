@@ -69,7 +69,9 @@ func TestSuspendAccount_EndsAuthentication(t *testing.T) {
 	_, _, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, a.ID, otherKeys()))
 	s.refuses("ACCOUNT_SUSPENDED", err)
 	_, _, _, err = s.CreateTokenFor(t.Context(), s.owner, a.ID)
-	s.refuses("ACCOUNT_SUSPENDED", err)
+	if got := s.refuses("ACCOUNT_INACTIVE", err).Metadata["cause"]; got != "ACCOUNT_SUSPENDED" {
+		t.Errorf("got the cause %q, want ACCOUNT_SUSPENDED", got)
+	}
 	_, err = s.SuspendAccount(t.Context(), s.owner, a.ID)
 	s.refuses("ACCOUNT_STATE", err)
 	s.done(s.ReactivateAccount(t.Context(), s.owner, a.ID))

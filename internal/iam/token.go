@@ -127,6 +127,7 @@ func asAccountInactive(err error) error {
 	}
 	other := *e
 	other.Reason = apierr.AccountInactive
+	other.Metadata = map[string]string{"cause": string(e.Reason)}
 	return &other
 }
 

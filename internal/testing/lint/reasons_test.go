@@ -69,3 +69,23 @@ func TestReasons_AreUsed(t *testing.T) {
 		}
 	}
 }
+
+// The console is written in TypeScript, so it cannot use the constants.
+func TestReasons_OfTheConsoleExist(t *testing.T) {
+	comparison := regexp.MustCompile(`\.reason [!=]== "(\w+)"`)
+	found := 0
+	sources(t, func(path string) {
+		if !strings.HasPrefix(path, "internal/api/console/web/src/") {
+			return
+		}
+		for _, match := range comparison.FindAllStringSubmatch(read(t, path), -1) {
+			found++
+			if !apierr.Reason(match[1]).IsKnown() {
+				t.Errorf("%s: got the reason %s, want one of internal/apierr/table.go", path, match[1])
+			}
+		}
+	})
+	if found == 0 {
+		t.Error("got no comparison of a reason in the console, want some")
+	}
+}
