@@ -12,7 +12,8 @@ func TestWhy_NamesEveryBinding(t *testing.T) {
 	crew := w.addGroup("viewers", w.org, w.nobody)
 	w.grant("compute.viewer", crew, w.cloud)
 	w.grant("editor", w.nobody, w.folder)
-	w.grant("iam.viewer", w.nobody, w.folder) // does not include the permission
+	// This role does not include the permission that the test asks about.
+	w.grant("iam.viewer", w.nobody, w.folder)
 	w.grant("auditor", Subject{System, AllAuthenticatedUsers}, w.org)
 	w.commit(false)
 	why, err := w.Why(t.Context(), w.as(w.admin), w.nobody, "compute.instances.get", w.folder)
@@ -38,10 +39,10 @@ func TestWhy_OthersRightsTakeAPermission(t *testing.T) {
 	w.refused(err, "PERMISSION_DENIED")
 	_, _, err = w.Who(t.Context(), w.as(w.nobody), "viewer", w.folder, Page{})
 	w.refused(err, "PERMISSION_DENIED")
-	_, _, err = w.SubjectBindings(t.Context(), w.as(w.lord), "editor", "org", Page{})
+	_, _, err = w.SubjectBindings(t.Context(), w.as(w.cloudOwner), "editor", "org", Page{})
 	w.refused(err, "PERMISSION_DENIED")
 	if why, err := w.Why(t.Context(), w.as(w.nobody), w.nobody, "viewer", w.folder); err != nil || len(why.Path) != 1 {
-		t.Errorf("a caller without a role sees %v, %v", why, err)
+		t.Errorf("Why for a caller without a role = %v, %v; want a path without ancestors", why, err)
 	}
 	all, _, err := w.What(t.Context(), w.as(w.nobody), w.editor, Resource{}, Page{})
 	if err != nil || len(all) != 0 {
@@ -58,7 +59,7 @@ func TestWho_ListsSubjectsWithThePermission(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []Subject{w.admin, w.boss, w.editor, w.lord, w.nobody, crew}
+	want := []Subject{w.admin, w.orgOwner, w.editor, w.cloudOwner, w.nobody, crew}
 	slices.SortFunc(want[:5], func(a, b Subject) int { return compareBindings(Binding{"", a}, Binding{"", b}) })
 	if diff := cmp.Diff(want, who); diff != "" {
 		t.Error(diff)
@@ -75,7 +76,7 @@ func TestSubjectBindings_OfOneOrganization(t *testing.T) {
 	w.grant("admin", w.ann, other)
 	w.grant("compute.images.user", Subject{System, AllUsers}, other)
 	w.commit(false)
-	got, _, err := w.SubjectBindings(t.Context(), w.as(w.boss), "ann", "org", Page{})
+	got, _, err := w.SubjectBindings(t.Context(), w.as(w.orgOwner), "ann", "org", Page{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,10 +88,10 @@ func TestSubjectBindings_OfOneOrganization(t *testing.T) {
 	if err != nil || len(own) != 3 {
 		t.Error(own, err)
 	}
-	seen, _, err := w.What(t.Context(), w.as(w.boss), w.ann, Resource{}, Page{})
+	seen, _, err := w.What(t.Context(), w.as(w.orgOwner), w.ann, Resource{}, Page{})
 	if err != nil || len(seen) != 2 {
 		t.Error(seen, err)
 	}
-	_, _, err = w.SubjectBindings(t.Context(), w.as(w.boss), "unknown", "org", Page{})
+	_, _, err = w.SubjectBindings(t.Context(), w.as(w.orgOwner), "unknown", "org", Page{})
 	w.refused(err, "SUBJECT_NOT_FOUND")
 }

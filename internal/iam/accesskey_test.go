@@ -43,8 +43,8 @@ func TestCreateAccessKey_ShowsTheSecretOnce(t *testing.T) {
 	}
 }
 
-// Row 1.4/8: managing access keys requires accessKeyAdmin or keyAdmin on the account.
-func TestAccessKeys_Row8NeedAdminOfAccessKeys(t *testing.T) {
+// Managing access keys requires the role accessKeyAdmin or keyAdmin on the service account.
+func TestAccessKeys_NeedAdminOfAccessKeys(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	old, _ := s.newAccessKey(a)

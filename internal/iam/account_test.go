@@ -8,22 +8,25 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// Row 1.4/6: creating an account requires iam.serviceAccounts.admin on the folder.
-func TestCreateAccount_Row6NeedsAdminOfAccounts(t *testing.T) {
+// Creating a service account requires iam.serviceAccounts.admin, or a role that includes it, on
+// the folder.
+func TestCreateAccount_NeedsAdminOfAccounts(t *testing.T) {
 	s := newTestIAM(t)
-	for role, allowed := range map[string]bool{"iam.serviceAccounts.admin": true, "editor": true, "iam.serviceAccounts.user": false, "viewer": false, "iam.serviceAccounts.keyAdmin": false} {
+	for role, allowed := range map[string]bool{
+		"iam.serviceAccounts.admin": true, "editor": true, "iam.serviceAccounts.user": false, "viewer": false, "iam.serviceAccounts.keyAdmin": false,
+	} {
 		f := s.newFolder(strings.ToLower("f-" + strings.ReplaceAll(role, ".", "-")))
 		who := s.newAccount("a", f, role)
 		_, err := s.CreateAccount(t.Context(), s.as(who), f.ID, About{Name: "new-" + f.ID}, 0)
 		if allowed != (err == nil) {
-			t.Errorf("%s: %v", role, err)
+			t.Errorf("with the role %s: got error %v, want allowed = %v", role, err, allowed)
 		}
 		s.done(s.DeleteAccount(t.Context(), s.owner, who.ID))
 	}
 }
 
-// Row 1.4/7: updating or deleting an account requires editor on it.
-func TestUpdateAccount_Row7NeedsEditorOfTheAccount(t *testing.T) {
+// Updating or deleting a service account requires the role editor on it.
+func TestUpdateAccount_NeedsEditorOfTheAccount(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	on := Resource{ServiceAccountKind, a.ID}
@@ -43,7 +46,7 @@ func TestUpdateAccount_Row7NeedsEditorOfTheAccount(t *testing.T) {
 	s.done(s.DeleteAccount(t.Context(), s.as(editor), a.ID))
 }
 
-// Limits of the protos: names of accounts are unique per cloud.
+// The names of service accounts are unique within a cloud, not only within a folder.
 func TestCreateAccount_NamesAreUniqueInACloud(t *testing.T) {
 	s := newTestIAM(t)
 	s.newAccount("a", s.folder())
@@ -54,7 +57,7 @@ func TestCreateAccount_NamesAreUniqueInACloud(t *testing.T) {
 	s.refuses("RESOURCE_NOT_FOUND", err)
 }
 
-// Restriction 1.5.11: suspended accounts cannot authenticate, but keep their data.
+// A suspended account cannot authenticate, but keeps its data.
 func TestSuspendAccount_EndsAuthentication(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "viewer")
@@ -80,7 +83,7 @@ func TestSuspendAccount_EndsAuthentication(t *testing.T) {
 	}
 }
 
-// Restriction 1.5.11: accounts may have an expiry time.
+// When an account expires, its tokens expire with it.
 func TestAccount_ExpiresWithItsTokens(t *testing.T) {
 	s := newTestIAM(t)
 	op := s.done(s.CreateAccount(t.Context(), s.owner, s.FolderID, About{Name: "a"}, s.clock.Load()+int64(time.Hour)))
@@ -106,7 +109,7 @@ func TestAccount_ExpiresWithItsTokens(t *testing.T) {
 	}
 }
 
-// Restriction 1.5.7: deleting an account deletes its keys and all references to it.
+// Deleting an account deletes its keys and all references to it.
 func TestDeleteAccount_DeletesEverythingThatNamesIt(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "viewer")
@@ -119,7 +122,7 @@ func TestDeleteAccount_DeletesEverythingThatNamesIt(t *testing.T) {
 	call := s.withKey(k.ID, a.ID, otherKeys())
 	s.done(s.DeleteAccount(t.Context(), s.owner, a.ID))
 	if left := s.traces(a.ID, k.ID); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 	_, err = s.Folder(t.Context(), call, s.FolderID)
 	s.refuses("ACCOUNT_DELETED", err)
@@ -140,14 +143,14 @@ func TestDeleteAccount_LargerThanACommand(t *testing.T) {
 	a := s.newAccount("a", s.folder(), "viewer", "editor", "compute.admin", "compute.viewer", "kms.admin")
 	op := s.done(s.DeleteAccount(t.Context(), s.owner, a.ID))
 	if left := s.traces(a.ID); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 	if op, err := s.Operation(t.Context(), s.owner, op.ID); err != nil || !op.Done {
 		t.Error(op, err)
 	}
 }
 
-// Restriction 1.5.2: a cloud always has an owner.
+// An account cannot be deleted if it is the last owner of a cloud.
 func TestDeleteAccount_KeepsOwners(t *testing.T) {
 	s := newTestIAM(t)
 	_, err := s.DeleteAccount(t.Context(), s.owner, s.AccountID)
@@ -187,8 +190,8 @@ func TestAccounts_AreSortedByName(t *testing.T) {
 	}
 }
 
-// A retry with the same idempotency key has no second effect; a different request
-// with that key fails.
+// A retry with the same idempotency key has no second effect. A different request with that key
+// fails.
 func TestChange_IdempotencyKey(t *testing.T) {
 	s := newTestIAM(t)
 	call := *s.owner
@@ -196,7 +199,7 @@ func TestChange_IdempotencyKey(t *testing.T) {
 	first := s.done(s.CreateAccount(t.Context(), &call, s.FolderID, About{Name: "a"}, 0))
 	again := s.done(s.CreateAccount(t.Context(), &call, s.FolderID, About{Name: "a"}, 0))
 	if first.ID != again.ID || first.Account.ID != again.Account.ID {
-		t.Errorf("%s, %s", first.ID, again.ID)
+		t.Errorf("got operation %s, then %s on retry; want the same operation and account", first.ID, again.ID)
 	}
 	call.Request = [32]byte{2}
 	_, err := s.CreateAccount(t.Context(), &call, s.FolderID, About{Name: "b"}, 0)

@@ -7,13 +7,14 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// takeovers tries every way to gain the access of a service account. The account is
-// suspended and about to expire when they start.
+// takeovers tries every way to gain the access of a service account, and returns the error of
+// each attempt by name. The account must be suspended and about to expire, as target creates it.
 func (w *sampleOrg) takeovers(call *Call, account Subject) map[string]error {
 	ctx := w.t.Context()
 	errs := map[string]error{}
 	_, errs["let it authenticate again"] = w.ReactivateAccount(ctx, call, account.ID)
-	w.put(disabledKey(account.ID), map[string]bool{}) // restore the state after every result
+	// Make the account active, whether or not the reactivation was allowed.
+	w.put(disabledKey(account.ID), map[string]bool{})
 	w.commit(false)
 	_, errs["let it live longer"] = w.UpdateAccount(ctx, call, AccountUpdate{ID: account.ID, Fields: []string{FieldExpiresAt}})
 	_, errs["add a key"] = w.AddKey(ctx, call, account.ID, "", otherKeys().public)
@@ -25,7 +26,7 @@ func (w *sampleOrg) takeovers(call *Call, account Subject) map[string]error {
 	return errs
 }
 
-// target creates an account that takeovers can use.
+// target creates a service account in the state that takeovers expects.
 func (w *sampleOrg) target(name string) Subject {
 	a := &Account{ID: name, FolderID: w.folder.ID, CloudID: w.cloud.ID, Suspended: true, ExpiresAt: time.Now().UnixNano() + int64(time.Hour)}
 	w.put(accountKey(name), a)
@@ -50,24 +51,26 @@ func TestActAs_StrictRequiresAllRolesOfTheAccount(t *testing.T) {
 	for _, account := range []Subject{deployer, member} {
 		for what, err := range w.takeovers(w.as(keeper), account) {
 			if reason(err) != "PERMISSION_DENIED" {
-				t.Errorf("%s of %s, which has more: %v", what, account, err)
+				t.Errorf("%s of %s, which has more roles than the caller: got %v, want PERMISSION_DENIED", what, account, err)
 			}
 		}
 	}
 	for what, err := range w.takeovers(w.as(keeper), plain) {
 		if err != nil {
-			t.Errorf("%s of an account that has less: %v", what, err)
+			t.Errorf("%s of an account with fewer roles than the caller: got %v, want success", what, err)
 		}
 	}
 
-	// Stopping an attack requires no more than the permission for it.
-	k, err := w.AddKey(t.Context(), w.as(w.lord), deployer.ID, "", otherKeys().public)
+	// Removing access, as one does to stop an attack, needs only the ordinary permission.
+	k, err := w.AddKey(t.Context(), w.as(w.cloudOwner), deployer.ID, "", otherKeys().public)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = w.DeleteKey(t.Context(), w.as(keeper), k.ID)
 	w.refused(err, "")
-	_, err = w.UpdateAccount(t.Context(), w.as(keeper), AccountUpdate{ID: deployer.ID, ExpiresAt: time.Now().UnixNano() + int64(30*time.Minute), Fields: []string{FieldExpiresAt}})
+	_, err = w.UpdateAccount(t.Context(), w.as(keeper), AccountUpdate{
+		ID: deployer.ID, ExpiresAt: time.Now().UnixNano() + int64(30*time.Minute), Fields: []string{FieldExpiresAt},
+	})
 	w.refused(err, "")
 	w.put(accountKey(deployer.ID), &Account{ID: deployer.ID, FolderID: w.folder.ID, CloudID: w.cloud.ID})
 	w.commit(false)
@@ -80,7 +83,7 @@ func TestActAs_StrictRequiresAllRolesOfTheAccount(t *testing.T) {
 // role, or by joining a group.
 func TestActAs_OwnersPermissionsRequireThem(t *testing.T) {
 	w := newSampleOrg(t, false)
-	op, err := w.CreateRole(t.Context(), w.as(w.boss), w.org.ID, "deleter", "", []string{"resource-manager.clouds.delete"})
+	op, err := w.CreateRole(t.Context(), w.as(w.orgOwner), w.org.ID, "deleter", "", []string{"resource-manager.clouds.delete"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,24 +91,25 @@ func TestActAs_OwnersPermissionsRequireThem(t *testing.T) {
 	deleters := w.addGroup("deleters", w.org, member)
 	w.grant("organization-manager.groups.admin", w.admin, w.org)
 	w.commit(false)
-	if err := w.update(w.boss, w.cloud, plus(op.Role.ID, direct), plus(op.Role.ID, deleters)); err != nil {
+	if err := w.update(w.orgOwner, w.cloud, plus(op.Role.ID, direct), plus(op.Role.ID, deleters)); err != nil {
 		t.Fatal(err)
 	}
 	for _, account := range []Subject{direct, member} {
 		for what, err := range w.takeovers(w.as(w.admin), account) {
 			if r := reason(err); r != "PERMISSION_DENIED" && r != "NOT_REGISTRAR" {
-				t.Errorf("%s of %s: %v", what, account, err)
+				t.Errorf("%s of %s: got %v, want PERMISSION_DENIED or NOT_REGISTRAR", what, account, err)
 			}
 		}
 	}
 	join := []MemberDelta{{Member: w.admin}}
 	_, err = w.UpdateGroupMembers(t.Context(), w.as(w.admin), deleters.ID, join)
 	w.refused(err, "PERMISSION_DENIED")
-	_, err = w.UpdateGroupMembers(t.Context(), w.as(w.lord), deleters.ID, join)
-	w.refused(err, "PERMISSION_DENIED") // has the permission, but may not change members
-	_, err = w.UpdateGroupMembers(t.Context(), w.as(w.boss), deleters.ID, join)
+	_, err = w.UpdateGroupMembers(t.Context(), w.as(w.cloudOwner), deleters.ID, join)
+	// The caller has the owners' permission, but may not change the group's members.
+	w.refused(err, "PERMISSION_DENIED")
+	_, err = w.UpdateGroupMembers(t.Context(), w.as(w.orgOwner), deleters.ID, join)
 	w.refused(err, "")
-	_, err = w.AddKey(t.Context(), w.as(w.lord), direct.ID, "", otherKeys().public)
+	_, err = w.AddKey(t.Context(), w.as(w.cloudOwner), direct.ID, "", otherKeys().public)
 	w.refused(err, "")
 }
 
@@ -119,32 +123,33 @@ func TestActAs_RegistrarsRequireARegistrar(t *testing.T) {
 	w.commit(false)
 	for what, err := range w.takeovers(w.as(w.admin), compute) {
 		if reason(err) != "NOT_REGISTRAR" {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got %v, want NOT_REGISTRAR", what, err)
 		}
 	}
-	_, err := w.AddKey(t.Context(), w.as(w.boss), compute.ID, "", otherKeys().public) // an operator
+	_, err := w.AddKey(t.Context(), w.as(w.orgOwner), compute.ID, "", otherKeys().public) // orgOwner is an operator
 	w.refused(err, "")
 	_, err = w.AddKey(t.Context(), w.as(compute), "", "", otherKeys().public)
 	w.refused(err, "")
 }
 
-// Credentials created with an impersonated token would outlive its revocation.
+// A token obtained by impersonation must not create credentials, because they would stay valid
+// after the token is revoked.
 func TestActAs_NotWithATokenByImpersonation(t *testing.T) {
 	w := newSampleOrg(t, false)
 	third := w.target("third")
 	w.put(registrarsKey, map[string][]string{"compute": {w.admin.ID}})
 	w.commit(false)
-	token, _, _, err := w.CreateTokenFor(t.Context(), w.as(w.boss), w.admin.ID)
+	token, _, _, err := w.CreateTokenFor(t.Context(), w.as(w.orgOwner), w.admin.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, account := range []Subject{third, w.admin} {
 		for what, err := range w.takeovers(&Call{Token: token}, account) {
 			if account == w.admin && (what == "let it authenticate again" || what == "let it live longer") {
-				continue // it is not suspended and does not expire
+				continue // the account is neither suspended nor expiring
 			}
 			if reason(err) != "IMPERSONATION_CHAIN" {
-				t.Errorf("%s of %s: %v", what, account, err)
+				t.Errorf("%s of %s: got %v, want IMPERSONATION_CHAIN", what, account, err)
 			}
 		}
 	}

@@ -53,8 +53,8 @@ func (s *testIAM) operationsOn(r Resource) []*Operation {
 	return ops
 }
 
-// Row 1.4/8: managing API keys requires apiKeyAdmin or keyAdmin on the account.
-func TestAPIKeys_Row8NeedAdminOfAPIKeys(t *testing.T) {
+// Managing API keys requires the role apiKeyAdmin or keyAdmin on the service account.
+func TestAPIKeys_NeedAdminOfAPIKeys(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	old, _ := s.newAPIKey(a)
@@ -94,12 +94,13 @@ func TestCreateAPIKey_ChecksItsFields(t *testing.T) {
 	} {
 		_, _, err := s.CreateAPIKey(t.Context(), s.owner, k)
 		if e := s.refuses("INVALID_FIELD", err); e.Field != field {
-			t.Errorf("%s: %v", field, e)
+			t.Errorf("want an error about the field %s, got %v", field, e)
 		}
 	}
 }
 
-// Who may not create a key of an account may not strengthen one either.
+// A caller who may not create a key for an account may not change the scopes or expiry of an
+// existing key either.
 func TestUpdateAPIKey_NeedsTheRightToCreateIt(t *testing.T) {
 	s := newTestIAM(t)
 	soon := s.clock.Load() + int64(time.Hour)
@@ -144,25 +145,27 @@ func TestAPIKeyScopes_AreThoseOfTheCatalogue(t *testing.T) {
 			t.Fatal(err)
 		}
 		all = append(all, ids...)
-		if p.Token = next; next == "" {
+		p.Token = next
+		if next == "" {
 			break
 		}
 	}
 	if len(all) != len(catalogue.Shipped().Scopes()) {
-		t.Errorf("%d scopes: %v", len(all), all)
+		t.Errorf("listed %d scopes, want all of the catalogue: %v", len(all), all)
 	}
 	k, _ := s.newAPIKey(s.root(), all...)
 	op := s.done(s.UpdateAPIKey(t.Context(), s.owner, APIKeyUpdate{ID: k.ID, Scopes: all[:1], Fields: []string{FieldScopes}}))
 	if len(k.Scopes) != len(all) || len(op.APIKey.Scopes) != 1 {
-		t.Errorf("created with %v, updated to %v", k.Scopes, op.APIKey.Scopes)
+		t.Errorf("scopes: created with %v, updated to %v; want all scopes, then one", k.Scopes, op.APIKey.Scopes)
 	}
 }
 
-// with asks whether an API key can be used for something in the first folder.
-func (s *testIAM) with(secret, permission string) (Authorized, error) {
+// authorizeKey asks whether an API key grants a permission on an instance in the first folder.
+func (s *testIAM) authorizeKey(secret, permission string) (Authorized, error) {
 	s.t.Helper()
 	return s.Authorize(s.t.Context(), &AuthorizeRequest{
-		APIKey: secret, Permission: permission, Path: []Resource{{"compute.instance", "i"}, s.folder()}, Explain: true, Consistency: authz.Consistency{Mode: authz.Latest},
+		APIKey: secret, Permission: permission, Path: []Resource{{"compute.instance", "i"}, s.folder()}, Explain: true,
+		Consistency: authz.Consistency{Mode: authz.Latest},
 	})
 }
 
@@ -177,7 +180,8 @@ func TestAuthorize_APIKeysAreLimitedToTheirScopes(t *testing.T) {
 	for _, c := range []struct {
 		name, secret, permission string
 		want                     bool
-		missing                  string // scopes, "-" = the scopes suffice
+		// missing lists the expected missing scopes. It is "-" if the key's scopes are sufficient.
+		missing string
 	}{
 		{"a service", all, "compute.instances.start", true, "-"},
 		{"beyond the account's roles", all, "compute.instances.updateAccessBindings", false, "-"},
@@ -190,32 +194,32 @@ func TestAuthorize_APIKeysAreLimitedToTheirScopes(t *testing.T) {
 		{"a default scope", defaults, "monitoring.metrics.write", true, "-"},
 		{"another scope", defaults, "compute.instances.start", false, "pemba.services"},
 	} {
-		got, err := s.with(c.secret, c.permission)
+		got, err := s.authorizeKey(c.secret, c.permission)
 		missing := "-"
 		if got.MissingScope != nil {
 			missing = strings.Join(got.MissingScope.AnyOf, " ")
 		}
 		if err != nil || got.Allowed != c.want || missing != c.missing || got.Caller.Subject != a {
-			t.Errorf("%s: allowed %v, missing scopes %q, %v", c.name, got.Allowed, missing, err)
+			t.Errorf("%s: got allowed = %v, missing scopes %q, error %v; want %v, %q", c.name, got.Allowed, missing, err, c.want, c.missing)
 		}
 	}
-	_, err := s.with(all, "none")
+	_, err := s.authorizeKey(all, "none")
 	s.refuses("UNKNOWN_PERMISSION", err)
 }
 
-// Each change is seen by the next decision, although callers are cached.
+// Every change that ends an API key affects the next decision, although callers are cached.
 func TestAuthorize_APIKeysEnd(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "editor")
 	works := func(secret string) {
 		t.Helper()
-		if got, err := s.with(secret, "monitoring.metrics.write"); err != nil || !got.Allowed {
+		if got, err := s.authorizeKey(secret, "monitoring.metrics.write"); err != nil || !got.Allowed {
 			t.Error(got, err)
 		}
 	}
 	ends := func(secret, reason string) {
 		t.Helper()
-		_, err := s.with(secret, "monitoring.metrics.write")
+		_, err := s.authorizeKey(secret, "monitoring.metrics.write")
 		if e := s.refuses(reason, err); e.Code() != apierr.CodeUnauthenticated {
 			t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeUnauthenticated)
 		}
@@ -224,7 +228,7 @@ func TestAuthorize_APIKeysEnd(t *testing.T) {
 	works(secret)
 	ends(secret+"x", "INVALID_API_KEY")
 	s.done(s.UpdateAPIKey(t.Context(), s.owner, APIKeyUpdate{ID: k.ID, Scopes: []string{"yc.postbox.send"}, Fields: []string{FieldScopes}}))
-	if got, err := s.with(secret, "monitoring.metrics.write"); err != nil || got.Allowed {
+	if got, err := s.authorizeKey(secret, "monitoring.metrics.write"); err != nil || got.Allowed {
 		t.Error("a narrowed scope is ignored", err)
 	}
 	s.done(s.DeleteAPIKey(t.Context(), s.owner, k.ID))
@@ -266,7 +270,8 @@ func TestAPIKey_ShowsWhenItWasLastUsed(t *testing.T) {
 	}
 }
 
-// Otherwise, a new description could undo a new expiry.
+// An update must not overwrite a concurrent one. Otherwise changing the description could undo a
+// change of the expiry.
 func TestUpdateAPIKey_KeepsConcurrentChanges(t *testing.T) {
 	s := newTestIAM(t)
 	k, _ := s.newAPIKey(s.newAccount("robot", s.folder()))

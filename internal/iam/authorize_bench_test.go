@@ -9,9 +9,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/allocations"
 )
 
-// metropolis creates 100 folders, each with 100 instances, an account and a user,
+// newLargeFixture creates 100 folders, each with 100 instances, an account and a user,
 // and bindings on folders, clouds and instances.
-func metropolis(b testing.TB) (w *fixture, subjects []Subject, vms [][]Resource) {
+func newLargeFixture(b testing.TB) (w *fixture, subjects []Subject, vms [][]Resource) {
 	w = newFixture(b, false)
 	roles := []string{"viewer", "editor", "compute.viewer", "compute.operator", "compute.admin", "iam.viewer", "load-balancer.editor"}
 	r := rand.New(rand.NewPCG(1, 2))
@@ -40,12 +40,14 @@ func metropolis(b testing.TB) (w *fixture, subjects []Subject, vms [][]Resource)
 }
 
 func benchmarkAuthorize(b *testing.B, change func(r *AuthorizeRequest)) {
-	w, subjects, vms := metropolis(b)
+	w, subjects, vms := newLargeFixture(b)
 	permissions := []string{"compute.instances.get", "compute.instances.start", "compute.instances.updateAccessBindings"}
 	r := rand.New(rand.NewPCG(3, 4))
 	var requests []AuthorizeRequest
 	for range 1024 {
-		q := AuthorizeRequest{Token: w.as(one(r, subjects)).Token, Permission: one(r, permissions), Path: one(r, vms), Consistency: authz.Consistency{Mode: authz.Any}}
+		q := AuthorizeRequest{
+			Token: w.as(one(r, subjects)).Token, Permission: one(r, permissions), Path: one(r, vms), Consistency: authz.Consistency{Mode: authz.Any},
+		}
 		change(&q)
 		if _, err := w.Authorize(b.Context(), &q); err != nil {
 			b.Fatal(err)
@@ -71,7 +73,7 @@ func BenchmarkAuthorize_Subject(b *testing.B) {
 	})
 }
 
-// The resource is not registered; only its folder is.
+// This benchmark asks about a resource that is not registered, in a folder that is.
 func BenchmarkAuthorize_ResourceNotStored(b *testing.B) {
 	benchmarkAuthorize(b, func(r *AuthorizeRequest) {
 		r.Path = []Resource{{"compute.disk", "unknown"}, r.Path[1]}
@@ -82,9 +84,9 @@ func BenchmarkAuthorize_Explained(b *testing.B) {
 	benchmarkAuthorize(b, func(r *AuthorizeRequest) { r.Explain = true })
 }
 
-// The baseline for Authorize: the engine's own check of the same question.
+// This benchmark is the baseline for Authorize. It asks the engine the same question directly.
 func BenchmarkAuthorize_EngineAlone(b *testing.B) {
-	w, subjects, vms := metropolis(b)
+	w, subjects, vms := newLargeFixture(b)
 	v, err := w.view(b.Context(), latest)
 	if err != nil {
 		b.Fatal(err)
@@ -128,13 +130,13 @@ func TestAuthorize_AllocatesLittle(t *testing.T) {
 			t.Fatal(a, err)
 		}
 	}); n > 1 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("Authorize made %v allocations, want at most 1", n)
 	}
 }
 
-// The cost of each permission that a change requires.
-func BenchmarkWitness(b *testing.B) {
-	w, _, vms := metropolis(b)
+// This benchmark measures the cost of one permission check within a change.
+func BenchmarkGrantingBinding(b *testing.B) {
+	w, _, vms := newLargeFixture(b)
 	v, err := w.view(b.Context(), latest)
 	if err != nil {
 		b.Fatal(err)

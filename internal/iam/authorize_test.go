@@ -11,7 +11,7 @@ import (
 
 var latest = authz.Consistency{Mode: authz.Latest}
 
-// asks authorizes and returns "yes", "no" or the reason of an error.
+// asks calls Authorize and returns "yes", "no", or the reason of the error.
 func (w *sampleOrg) asks(r AuthorizeRequest) string {
 	w.t.Helper()
 	r.Consistency = latest
@@ -62,8 +62,8 @@ func TestAuthorize_PathsLeadUp(t *testing.T) {
 	}
 }
 
-// The table of 1.4: each row names a role that suffices and one that does not. The
-// tests of the catalogue cover all other roles.
+// Each row names one role that grants a permission and one that does not. The tests of the
+// catalogue cover all other roles.
 func TestAuthorize_TableOfRoles(t *testing.T) {
 	w := newSampleOrg(t, false)
 	for _, row := range []struct {
@@ -71,7 +71,7 @@ func TestAuthorize_TableOfRoles(t *testing.T) {
 		role       string
 		on         Resource
 		permission string
-		not        string // a role with which it may not be done
+		not        string // a role that does not grant the permission
 	}{
 		{"3 view service account", "iam.serviceAccounts.user", w.sa, "iam.serviceAccounts.get", "compute.viewer"},
 		{"3 view service account", "viewer", w.sa, "iam.serviceAccounts.listOperations", "compute.viewer"},
@@ -95,15 +95,15 @@ func TestAuthorize_TableOfRoles(t *testing.T) {
 		w.grant(row.not, mayNot, row.on)
 		w.commit(false)
 		if !w.can(may, row.permission, row.on) {
-			t.Errorf("row %s: %s may not", row.row, row.role)
+			t.Errorf("row %s: denied with the role %s, want allowed", row.row, row.role)
 		}
 		if w.can(mayNot, row.permission, row.on) {
-			t.Errorf("row %s: %s may", row.row, row.not)
+			t.Errorf("row %s: allowed with the role %s, want denied", row.row, row.not)
 		}
 		w.updates = append(w.updates, deleted(BindingAt{row.on, Binding{row.role, may}}.tuple()), deleted(BindingAt{row.on, Binding{row.not, mayNot}}.tuple()))
 		w.commit(false)
 		if w.can(may, row.permission, row.on) {
-			t.Errorf("row %s: may without the role", row.row)
+			t.Errorf("row %s: allowed without the role, want denied", row.row)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func TestAuthorize_DisabledCallersGetAnError(t *testing.T) {
 		}
 	}
 	ask("yes")
-	ask("yes") // from the cache
+	ask("yes") // the caller is now cached
 	w.put(disabledKey("editor"), disabled{Suspended: true})
 	w.commit(false)
 	ask("ACCOUNT_SUSPENDED")
@@ -148,10 +148,12 @@ func TestAuthorize_DisabledCallersGetAnError(t *testing.T) {
 	w.records = append(w.records, dropped(accountKey("editor")))
 	w.commit(false)
 	ask("ACCOUNT_DELETED")
-	for _, r := range []AuthorizeRequest{{Subject: Subject{UserAccount, "x"}}, {Subject: Subject{FederatedUser, "ann"}}, {Subject: w.group}, {Subject: w.admin, Token: call.Token}, {Token: "t1.x.y"}} {
+	for _, r := range []AuthorizeRequest{
+		{Subject: Subject{UserAccount, "x"}}, {Subject: Subject{FederatedUser, "ann"}}, {Subject: w.group}, {Subject: w.admin, Token: call.Token}, {Token: "t1.x.y"},
+	} {
 		r.Permission, r.Path = "compute.instances.get", []Resource{w.folder}
 		if got := w.asks(r); got == "yes" || got == "no" {
-			t.Errorf("%+v: %s", r.Subject, got)
+			t.Errorf("subject %+v: got %s, want an error", r.Subject, got)
 		}
 	}
 }
@@ -173,7 +175,7 @@ func TestAuthorize_RevokedTokenIsForgotten(t *testing.T) {
 	}
 }
 
-// Public groups of 1.1: with and without authentication.
+// allUsers includes anonymous callers, while allAuthenticatedUsers does not.
 func TestAuthorize_PublicGroups(t *testing.T) {
 	w := newSampleOrg(t, false)
 	open := w.addFolder("open", w.cloud)
@@ -206,7 +208,9 @@ func TestAuthorize_ExplainsByWhichBinding(t *testing.T) {
 		{[]Resource{vm}, []Resource{vm, w.folder, w.cloud, w.org}},
 		{[]Resource{{"compute.disk", "d"}, w.folder}, []Resource{{"compute.disk", "d"}, w.folder, w.cloud, w.org}},
 	} {
-		a, err := w.Authorize(t.Context(), &AuthorizeRequest{Subject: w.nobody, Permission: "compute.instances.get", Path: c.path, Explain: true, Consistency: latest})
+		a, err := w.Authorize(t.Context(), &AuthorizeRequest{
+			Subject: w.nobody, Permission: "compute.instances.get", Path: c.path, Explain: true, Consistency: latest,
+		})
 		if err != nil || !a.Allowed {
 			t.Fatal(a, err)
 		}
@@ -218,7 +222,10 @@ func TestAuthorize_ExplainsByWhichBinding(t *testing.T) {
 
 func TestBulkAuthorize_AnswersAtOneView(t *testing.T) {
 	w := newSampleOrg(t, false)
-	r := BulkRequest{Subject: w.editor, Permissions: []string{"compute.instances.get", "iam.serviceAccounts.updateAccessBindings"}, Paths: [][]Resource{{w.folder}, {w.cloud}}, Consistency: latest}
+	r := BulkRequest{
+		Subject: w.editor, Permissions: []string{"compute.instances.get", "iam.serviceAccounts.updateAccessBindings"},
+		Paths: [][]Resource{{w.folder}, {w.cloud}}, Consistency: latest,
+	}
 	indexes := func(f BulkFilter) (out []string) {
 		t.Helper()
 		r.Filter = f
@@ -248,6 +255,8 @@ func TestBulkAuthorize_AnswersAtOneView(t *testing.T) {
 		_, err := w.BulkAuthorize(t.Context(), &bad)
 		w.refused(err, "INVALID_FIELD")
 	}
-	_, err := w.BulkAuthorize(t.Context(), &BulkRequest{Subject: w.editor, Consistency: latest, Actions: []Action{{"viewer", []Resource{w.folder}}, {"flyer", []Resource{w.folder}}}})
+	_, err := w.BulkAuthorize(t.Context(), &BulkRequest{
+		Subject: w.editor, Consistency: latest, Actions: []Action{{"viewer", []Resource{w.folder}}, {"flyer", []Resource{w.folder}}},
+	})
 	w.refused(err, "UNKNOWN_PERMISSION")
 }

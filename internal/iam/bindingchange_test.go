@@ -13,19 +13,20 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// sampleOrg is a plot with one organization and subjects with typical roles.
+// sampleOrg is a fixture with one organization, cloud and folder, and subjects with typical
+// roles.
 type sampleOrg struct {
 	*fixture
 	org, cloud, folder Resource
-	sa                 Resource // a service account as a resource
+	sa                 Resource // the service account nobody, as a resource
 
-	boss   Subject // owner of the organization
-	lord   Subject // owner of the cloud
-	admin  Subject // admin of the folder
-	editor Subject // editor of the folder
-	nobody Subject // without any role
-	ann    Subject // a user of the organization
-	group  Subject
+	orgOwner   Subject // owner of the organization
+	cloudOwner Subject // owner of the cloud
+	admin      Subject // admin of the folder
+	editor     Subject // editor of the folder
+	nobody     Subject // has no role
+	ann        Subject // a user of the organization
+	group      Subject
 }
 
 func newSampleOrg(t testing.TB, strict bool) *sampleOrg {
@@ -37,21 +38,21 @@ func newSampleOrg(t testing.TB, strict bool) *sampleOrg {
 	p.records = append(p.records, authz.RecordUpdate{Key: masterKey, Value: []byte(p.config.Master.Fingerprint())})
 	w.cloud = p.addCloud("cloud", w.org)
 	w.folder = p.addFolder("folder", w.cloud)
-	for name, to := range map[string]*Subject{"boss": &w.boss, "lord": &w.lord, "admin": &w.admin, "editor": &w.editor, "nobody": &w.nobody} {
+	for name, to := range map[string]*Subject{"boss": &w.orgOwner, "lord": &w.cloudOwner, "admin": &w.admin, "editor": &w.editor, "nobody": &w.nobody} {
 		*to = p.addAccount(name, w.folder)
 	}
 	w.sa = Resource{ServiceAccountKind, "nobody"}
 	w.ann = p.addUser(User{ID: "ann", Type: UserAccount, Organizations: []string{"org"}})
 	w.group = p.addGroup("crew", w.org)
-	p.grant(OrganizationOwner, w.boss, w.org)
-	p.grant(CloudOwner, w.lord, w.cloud)
+	p.grant(OrganizationOwner, w.orgOwner, w.org)
+	p.grant(CloudOwner, w.cloudOwner, w.cloud)
 	p.grant("admin", w.admin, w.folder)
 	p.grant("editor", w.editor, w.folder)
 	p.commit(false)
 	return w
 }
 
-// update changes bindings; a "-" before a role removes it.
+// update applies deltas to the bindings of a resource, with by as the caller.
 func (w *sampleOrg) update(by Subject, on Resource, deltas ...BindingDelta) error {
 	w.t.Helper()
 	_, err := w.UpdateBindings(w.t.Context(), w.as(by), on, deltas)
@@ -64,14 +65,16 @@ func minus(role string, who Subject) BindingDelta { return BindingDelta{true, Bi
 // can asks whether a subject has a permission or role on a resource.
 func (w *sampleOrg) can(who Subject, name string, on Resource) bool {
 	w.t.Helper()
-	a, err := w.Authorize(w.t.Context(), &AuthorizeRequest{Subject: who, Permission: name, Path: []Resource{on}, Consistency: authz.Consistency{Mode: authz.Latest}})
+	a, err := w.Authorize(w.t.Context(), &AuthorizeRequest{
+		Subject: who, Permission: name, Path: []Resource{on}, Consistency: authz.Consistency{Mode: authz.Latest},
+	})
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	return a.Allowed
 }
 
-// reason returns the reason of an error, "" for nil.
+// reason returns the reason of an error, or "" if err is nil.
 func reason(err error) string {
 	var e *Error
 	if errors.As(err, &e) {
@@ -95,12 +98,14 @@ func TestUpdateBindings_GrantsAndRevokes(t *testing.T) {
 	if w.can(w.nobody, "compute.instances.get", w.folder) {
 		t.Error("allowed before")
 	}
-	op, err := w.UpdateBindings(t.Context(), w.as(w.admin), w.folder, []BindingDelta{plus("viewer", w.nobody), plus("viewer", w.nobody), minus("editor", w.nobody)})
+	op, err := w.UpdateBindings(t.Context(), w.as(w.admin), w.folder, []BindingDelta{
+		plus("viewer", w.nobody), plus("viewer", w.nobody), minus("editor", w.nobody),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff([]BindingDelta{plus("viewer", w.nobody)}, op.Deltas); diff != "" || !op.Done || op.Resource != w.folder {
-		t.Errorf("operation %+v %s", op, diff)
+		t.Errorf("got operation %+v, want a finished one on the folder; deltas differ: %s", op, diff)
 	}
 	if !w.can(w.nobody, "compute.instances.get", w.folder) || w.can(w.nobody, "compute.instances.get", w.cloud) {
 		t.Error("the binding does not count as it should")
@@ -111,8 +116,7 @@ func TestUpdateBindings_GrantsAndRevokes(t *testing.T) {
 	}
 }
 
-// TestUpdateBindings_RevokeInAFullStore: a revocation also writes tuples, for its
-// operation.
+// Revoking a role must work in a full store, although it writes tuples for its operation.
 func TestUpdateBindings_RevokeInAFullStore(t *testing.T) {
 	s := newEmptyIAMWith(t, cluster.Config{Store: store.Options{MaxVersions: 256}})
 	s.found()
@@ -132,8 +136,8 @@ func TestUpdateBindings_RevokeInAFullStore(t *testing.T) {
 	s.refuses("STORE_FULL", update(plus("viewer", who)))
 }
 
-// Rows 1.4/9 and 1.4/11, and restriction 1.5.1: who may grant roles on what.
-func TestUpdateBindings_Row11WhoMayAssignRoles(t *testing.T) {
+// This test checks which roles allow a caller to grant roles, and on which resources.
+func TestUpdateBindings_WhoMayAssignRoles(t *testing.T) {
 	w := newSampleOrg(t, false)
 	for _, role := range []string{"admin", "iam.admin", "resource-manager.admin", "organization-manager.admin"} {
 		who := w.addAccount("may-"+role, w.folder)
@@ -144,9 +148,11 @@ func TestUpdateBindings_Row11WhoMayAssignRoles(t *testing.T) {
 		}
 		w.refused(w.update(who, w.org, plus("viewer", w.ann)), "PERMISSION_DENIED")
 	}
-	w.refused(w.update(w.lord, w.cloud, plus("viewer", w.ann)), "")
-	w.refused(w.update(w.boss, w.org, plus("viewer", w.ann)), "")
-	for _, role := range []string{"editor", "viewer", "auditor", "iam.editor", "iam.viewer", "compute.admin", "iam.serviceAccounts.tokenCreator", "resource-manager.editor"} {
+	w.refused(w.update(w.cloudOwner, w.cloud, plus("viewer", w.ann)), "")
+	w.refused(w.update(w.orgOwner, w.org, plus("viewer", w.ann)), "")
+	for _, role := range []string{
+		"editor", "viewer", "auditor", "iam.editor", "iam.viewer", "compute.admin", "iam.serviceAccounts.tokenCreator", "resource-manager.editor",
+	} {
 		who := w.addAccount("mayNot-"+role, w.folder)
 		w.grant(role, who, w.org)
 		w.commit(false)
@@ -156,8 +162,7 @@ func TestUpdateBindings_Row11WhoMayAssignRoles(t *testing.T) {
 	}
 }
 
-// Restriction 1.5.1, service pages: service admins may grant roles on their
-// resources.
+// The admin role of a service allows granting roles on that service's resources.
 func TestUpdateBindings_ServiceAdminsForTheirKinds(t *testing.T) {
 	w := newSampleOrg(t, false)
 	vm := Resource{"compute.instance", "vm"}
@@ -176,7 +181,7 @@ func TestUpdateBindings_ServiceAdminsForTheirKinds(t *testing.T) {
 	w.refused(w.update(grouper, w.folder, plus("viewer", w.ann)), "PERMISSION_DENIED")
 }
 
-// Contradiction (a) of 1.5: readers may list bindings.
+// Read-only roles such as auditor allow listing bindings.
 func TestBindings_AreReadByAuditors(t *testing.T) {
 	w := newSampleOrg(t, false)
 	got, next, err := w.Bindings(t.Context(), w.as(w.editor), w.folder, Page{})
@@ -207,26 +212,28 @@ func TestBindings_ArePaginated(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if all = append(all, part...); next == "" {
+		all = append(all, part...)
+		if next == "" {
 			break
 		}
 		p.Token = next
 	}
 	if len(all) != 7 || !slices.IsSortedFunc(all, compareBindings) {
-		t.Errorf("%d bindings: %v", len(all), all)
+		t.Errorf("got %d bindings, want 7 in sorted order: %v", len(all), all)
 	}
 }
 
 func TestBindings_RefuseForgedPageTokens(t *testing.T) {
 	w := newSampleOrg(t, false)
-	call := w.as(w.boss)
+	call := w.as(w.orgOwner)
 	_, next, err := w.Bindings(t.Context(), call, w.folder, Page{Size: 1})
 	if err != nil || next == "" {
 		t.Fatal(next, err)
 	}
 	w.grant("viewer", w.ann, w.cloud)
 	w.commit(false)
-	_, _, err = w.Bindings(t.Context(), call, w.cloud, Page{Size: 1, Token: next}) // of another list
+	// A page token is not valid for another list.
+	_, _, err = w.Bindings(t.Context(), call, w.cloud, Page{Size: 1, Token: next})
 	w.refused(err, "INVALID_FIELD")
 	for i := range next {
 		forged := []byte(next)
@@ -234,7 +241,8 @@ func TestBindings_RefuseForgedPageTokens(t *testing.T) {
 		_, _, err = w.Bindings(t.Context(), call, w.folder, Page{Size: 1, Token: string(forged)})
 		w.refused(err, "INVALID_FIELD")
 	}
-	_, _, err = w.Bindings(t.Context(), w.as(w.nobody), w.folder, Page{Size: 1, Token: next}) // by another caller
+	// A page token does not give another caller access to the list.
+	_, _, err = w.Bindings(t.Context(), w.as(w.nobody), w.folder, Page{Size: 1, Token: next})
 	w.refused(err, "PERMISSION_DENIED")
 }
 
@@ -283,30 +291,30 @@ func TestSetBindings_ThousandOnAResource(t *testing.T) {
 		}
 	}
 	w.commit(false)
-	_, err := w.SetBindings(t.Context(), w.as(w.lord), w.folder, all)
+	_, err := w.SetBindings(t.Context(), w.as(w.cloudOwner), w.folder, all)
 	w.refused(err, "TOO_MANY_BINDINGS")
-	if _, err := w.SetBindings(t.Context(), w.as(w.lord), w.folder, all[:MaxBindings]); err != nil {
+	if _, err := w.SetBindings(t.Context(), w.as(w.cloudOwner), w.folder, all[:MaxBindings]); err != nil {
 		t.Fatal(err)
 	}
-	w.refused(w.update(w.lord, w.folder, plus("viewer", all[MaxBindings].Subject)), "TOO_MANY_BINDINGS")
-	w.refused(w.update(w.lord, w.folder, plus("viewer", all[MaxBindings].Subject), minus("viewer", all[0].Subject)), "")
+	w.refused(w.update(w.cloudOwner, w.folder, plus("viewer", all[MaxBindings].Subject)), "TOO_MANY_BINDINGS")
+	w.refused(w.update(w.cloudOwner, w.folder, plus("viewer", all[MaxBindings].Subject), minus("viewer", all[0].Subject)), "")
 	for i := range MaxBindings {
 		all[i].RoleID = "auditor"
 	}
-	op, err := w.SetBindings(t.Context(), w.as(w.lord), w.folder, all[:MaxBindings])
+	op, err := w.SetBindings(t.Context(), w.as(w.cloudOwner), w.folder, all[:MaxBindings])
 	if err != nil || len(op.Deltas) != 2*MaxBindings {
 		t.Fatal(err)
 	}
 }
 
-// Restriction 1.5.8: roles apply to certain kinds of resources.
+// A role can be granted only on the kinds of resources that it is meant for.
 func TestUpdateBindings_RolesAreForKinds(t *testing.T) {
 	w := newSampleOrg(t, false)
-	w.refused(w.update(w.lord, w.folder, plus(CloudOwner, w.ann)), "ROLE_NOT_FOR_KIND")
-	w.refused(w.update(w.lord, w.folder, plus("resource-manager.clouds.member", w.ann)), "ROLE_NOT_FOR_KIND")
-	w.refused(w.update(w.lord, w.cloud, plus("resource-manager.clouds.member", w.ann)), "")
-	w.refused(w.update(w.lord, w.cloud, plus("iam.userAccounts.refreshTokenViewer", w.ann)), "ROLE_NOT_FOR_KIND")
-	w.refused(w.update(w.boss, w.org, plus("iam.userAccounts.refreshTokenViewer", w.ann)), "")
+	w.refused(w.update(w.cloudOwner, w.folder, plus(CloudOwner, w.ann)), "ROLE_NOT_FOR_KIND")
+	w.refused(w.update(w.cloudOwner, w.folder, plus("resource-manager.clouds.member", w.ann)), "ROLE_NOT_FOR_KIND")
+	w.refused(w.update(w.cloudOwner, w.cloud, plus("resource-manager.clouds.member", w.ann)), "")
+	w.refused(w.update(w.cloudOwner, w.cloud, plus("iam.userAccounts.refreshTokenViewer", w.ann)), "ROLE_NOT_FOR_KIND")
+	w.refused(w.update(w.orgOwner, w.org, plus("iam.userAccounts.refreshTokenViewer", w.ann)), "")
 }
 
 func TestUpdateBindings_RolesAndSubjectsMustExist(t *testing.T) {
@@ -353,10 +361,11 @@ func TestUpdateBindings_RemoveWhatHasLostItsRole(t *testing.T) {
 	}
 }
 
-// Concurrent updates can exceed the limit; removing bindings must still work.
+// Concurrent updates can take a resource over the limit of bindings. Removing bindings must still
+// work then.
 func TestUpdateBindings_CanShrinkAnOverfullSet(t *testing.T) {
 	w := newSampleOrg(t, false)
-	for i := range MaxBindings + 1 { // and those of the town
+	for i := range MaxBindings + 1 {
 		w.grant("viewer", w.addUser(User{ID: fmt.Sprint("user", i), Type: UserAccount, Organizations: []string{"org"}}), w.folder)
 		if i == MaxBindings/2 {
 			w.commit(false)

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// attempt evaluates a change of bindings, runs concurrent, and then commits the
-// change.
+// attempt evaluates a change with decide, then runs concurrent, and only then commits the change.
+// It simulates a race with another change.
 func (w *sampleOrg) attempt(by Subject, decide func(c *change) error, concurrent func()) error {
 	w.t.Helper()
 	c, err := w.begin(w.t.Context(), w.as(by))
@@ -40,14 +40,14 @@ func (w *sampleOrg) mustConflict(what string, err error) {
 	}
 }
 
-// If the basis of a decision changes before the commit, the commit fails.
+// The commit fails if data that its authorization relied on has changed in the meantime.
 func TestUpdateBindings_FailIfTheirBasisChanges(t *testing.T) {
 	w := newSampleOrg(t, false)
 	try := func(what string, concurrent func()) {
 		w.mustConflict(what, w.attempt(w.admin, w.adds(w.folder, Binding{"viewer", w.nobody}), concurrent))
 	}
-	try("the granter's role is revoked", func() { w.refused(w.update(w.lord, w.folder, minus("admin", w.admin)), "") })
-	w.refused(w.update(w.lord, w.folder, plus("admin", w.admin)), "")
+	try("the granter's role is revoked", func() { w.refused(w.update(w.cloudOwner, w.folder, minus("admin", w.admin)), "") })
+	w.refused(w.update(w.cloudOwner, w.folder, plus("admin", w.admin)), "")
 	try("the granter is suspended", func() {
 		w.put(disabledKey("admin"), map[string]bool{"suspended": true})
 		w.commit(false)
@@ -87,12 +87,12 @@ func TestSetBindings_FailsAfterAConcurrentAddition(t *testing.T) {
 		}
 		return d.set([]Binding{{"admin", w.admin}})
 	}
-	w.mustConflict("one is added", w.attempt(w.admin, sets, func() { w.refused(w.update(w.lord, w.folder, plus("viewer", w.ann)), "") }))
-	w.mustConflict("one that stays is removed", w.attempt(w.lord, sets, func() { w.refused(w.update(w.lord, w.folder, minus("admin", w.admin)), "") }))
+	w.mustConflict("one is added", w.attempt(w.admin, sets, func() { w.refused(w.update(w.cloudOwner, w.folder, plus("viewer", w.ann)), "") }))
+	w.mustConflict("one that stays is removed", w.attempt(w.cloudOwner, sets, func() { w.refused(w.update(w.cloudOwner, w.folder, minus("admin", w.admin)), "") }))
 }
 
-// In every order, the result is the set, or the set and the bindings that were added
-// after it.
+// SetBindings races with an update that adds a binding. The binding must either remain, or be
+// reported as removed by SetBindings.
 func TestSetBindings_AgainstUpdates(t *testing.T) {
 	w := newSampleOrg(t, false)
 	for round := range 10 {
@@ -101,7 +101,7 @@ func TestSetBindings_AgainstUpdates(t *testing.T) {
 		var wg sync.WaitGroup
 		var errs [2]error
 		var ops [2]*Operation
-		calls := [2]*Call{w.as(w.lord), w.as(w.lord)}
+		calls := [2]*Call{w.as(w.cloudOwner), w.as(w.cloudOwner)}
 		wg.Go(func() {
 			ops[0], errs[0] = w.SetBindings(t.Context(), calls[0], w.folder, []Binding{{"admin", w.admin}})
 		})
@@ -117,7 +117,7 @@ func TestSetBindings_AgainstUpdates(t *testing.T) {
 			removed = removed || d.Remove && d.Binding.Subject == late
 		}
 		if there := w.can(late, "viewer", w.folder); there == removed {
-			t.Fatalf("there %v, removed by the set %v", there, removed)
+			t.Fatalf("binding exists = %v, SetBindings reported its removal = %v; want exactly one of the two", there, removed)
 		}
 	}
 }

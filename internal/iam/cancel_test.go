@@ -7,7 +7,7 @@ import (
 
 func TestCancelOperation_RestoresAFolder(t *testing.T) {
 	s := newTestIAM(t)
-	f, who := s.filled("saved", 1)
+	f, who := s.newFilledFolder("saved", 1)
 	ops := make([]*Operation, 2)
 	for i := range ops {
 		var err error
@@ -42,7 +42,7 @@ func TestCancelOperation_RestoresAFolder(t *testing.T) {
 
 func TestCancelOperation_FailsAfterTheDeletionHasStarted(t *testing.T) {
 	s := newTestIAM(t)
-	f, _ := s.filled("doomed", 1)
+	f, _ := s.newFilledFolder("doomed", 1)
 	op, err := s.DeleteFolder(t.Context(), s.owner, f.ID, s.clock.Load()+1)
 	if err != nil {
 		t.Fatal(err)

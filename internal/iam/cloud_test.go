@@ -16,8 +16,8 @@ func TestCreateCloud_MakesItsCreatorTheOwner(t *testing.T) {
 	}
 }
 
-// Resource Manager's page: creating a cloud requires editor or
-// resource-manager.editor on the organization, the first one only authentication.
+// Creating a cloud requires editor or resource-manager.editor on the organization. The first
+// cloud is an exception, which any user of the organization may create.
 func TestCreateCloud_TheFirstOneNeedsOnlyAUser(t *testing.T) {
 	s := newTestIAM(t)
 	ann, bob := s.newUser("ann"), s.newUser("bob")
@@ -62,7 +62,8 @@ func TestClouds_ShowsThoseThatTheCallerMayGet(t *testing.T) {
 		for _, c := range page {
 			got = append(got, c.ID)
 		}
-		if p.Token = next; next == "" {
+		p.Token = next
+		if next == "" {
 			break
 		}
 	}
@@ -86,11 +87,11 @@ func TestUpdateCloud_NeedsEditor(t *testing.T) {
 	_, err := s.UpdateCloud(t.Context(), s.as(viewer), u)
 	s.refuses("PERMISSION_DENIED", err)
 	if op := s.done(s.UpdateCloud(t.Context(), s.as(editor), u)); op.Cloud.Description != "new" || op.Cloud.Name != "default" {
-		t.Errorf("%+v", op.Cloud)
+		t.Errorf("got %+v, want a new description and the old name", op.Cloud)
 	}
 }
 
-// Resource Manager's page: deleting a cloud requires resource-manager.clouds.owner.
+// Deleting a cloud requires the role resource-manager.clouds.owner.
 func TestDeleteCloud_NeedsItsOwner(t *testing.T) {
 	s := newTestIAM(t)
 	c := s.done(s.CreateCloud(t.Context(), s.owner, s.OrganizationID, About{Name: "c"})).Resource
@@ -124,6 +125,6 @@ func TestDeleteCloud_DeletesItsFoldersAndOwners(t *testing.T) {
 	s.refuses("BEING_DELETED", err)
 	s.pass(24 * time.Hour)
 	if left := s.traces(c.ID, f.ID, lord.ID); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 }

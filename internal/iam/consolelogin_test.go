@@ -18,7 +18,8 @@ import (
 
 var testVerifier = strings.Repeat("v", 43)
 
-// code returns a code of ann that the console has received from an issuer.
+// code returns an authorization code for the user ann, as the console would receive it from an
+// issuer.
 func (w *staff) code(issuer *oidctest.Provider, client, federationID string, claims map[string]any) oidc.Code {
 	claims["sub"], claims["exp"] = "ann", w.clock.Load()/1e9+300
 	issuer.SignIn(claims)
@@ -26,7 +27,8 @@ func (w *staff) code(issuer *oidctest.Provider, client, federationID string, cla
 		RedirectURI: "https://example.com/authz/console/callback/" + cmp.Or(federationID, "users")}
 }
 
-// redeem signs ann in to the console, each time from another address.
+// redeem signs ann in to the console. Each call uses a new client address, to avoid the rate
+// limit.
 func (w *staff) redeem(issuer *oidctest.Provider, client string) *Session {
 	w.t.Helper()
 	session, err := w.Redeem(w.t.Context(), &Call{Address: rand.Text()}, w.ID, w.code(issuer, client, w.ID, map[string]any{}))
@@ -40,7 +42,7 @@ func TestRedeem_StartsShortLoginsThatEvictOnlyEachOther(t *testing.T) {
 	w := newStaff(t, Federation{CreateUsers: true}, "")
 	commandLine, first := w.signIn("ann"), w.redeem(w.issuer, "pemba")
 	if first.RefreshToken != "" || first.ExpiresAt != w.clock.Load()/1e9+3600 {
-		t.Errorf("%+v", first)
+		t.Errorf("got session %+v, want one that lasts an hour and has no refresh token", first)
 	}
 	var last *Session
 	for range maxLogins {
@@ -88,7 +90,9 @@ func TestRedeem_SendsTheSecretOnlyToItsIssuerAndClient(t *testing.T) {
 		{w.issuer, "app", &secret, secret},
 		{w.issuer, "app", &none, ""},
 	} {
-		op := w.done(w.SetProvider(t.Context(), w.owner, w.ID, Provider{Issuer: c.issuer.URL, ClientIDs: []string{"pemba"}, ConsoleClientID: c.client, ConsoleSecret: c.set}))
+		op := w.done(w.SetProvider(t.Context(), w.owner, w.ID, Provider{
+			Issuer: c.issuer.URL, ClientIDs: []string{"pemba"}, ConsoleClientID: c.client, ConsoleSecret: c.set,
+		}))
 		w.redeem(c.issuer, c.client)
 		if sent := c.issuer.Secrets(); sent[len(sent)-1] != c.want {
 			t.Errorf("step %d: sent %q, want %q last", i, sent, c.want)
@@ -99,7 +103,7 @@ func TestRedeem_SendsTheSecretOnlyToItsIssuerAndClient(t *testing.T) {
 		}
 		for _, key := range []string{federationKey(w.ID), operationKey(op.ID)} {
 			if record, _ := v.Record(key); bytes.Contains(record, []byte(secret)) {
-				t.Errorf("%s has the secret", key)
+				t.Errorf("the record %s contains the secret in plain text", key)
 			}
 		}
 	}
@@ -117,7 +121,8 @@ func TestRedeem_RefusesCodesOfOtherSignIns(t *testing.T) {
 	if err := redeem(map[string]any{}, func(c *oidc.Code) { c.Issuer = "https://other.example.com" }); !errors.As(err, &refused) {
 		t.Error("another issuer:", err)
 	}
-	if err := redeem(map[string]any{}, func(c *oidc.Code) { c.RedirectURI = "https://example.com/console/callback/users" }); !strings.Contains(fmt.Sprint(err), "redirect URI") {
+	if err := redeem(map[string]any{},
+		func(c *oidc.Code) { c.RedirectURI = "https://example.com/console/callback/users" }); !strings.Contains(fmt.Sprint(err), "redirect URI") {
 		t.Error("another callback:", err)
 	}
 	if sent := w.issuer.Secrets(); len(sent) > 0 {
@@ -128,7 +133,7 @@ func TestRedeem_RefusesCodesOfOtherSignIns(t *testing.T) {
 	}
 	for claim, want := range map[string]string{"nonce": "its nonce", "aud": "its audience"} {
 		if err := redeem(map[string]any{claim: "other"}, func(*oidc.Code) {}); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("another %s: %v", claim, err)
+			t.Errorf("with a wrong %s: got %v, want an error that contains %q", claim, err, want)
 		}
 	}
 }
@@ -140,7 +145,7 @@ func TestRedemptionLimits_AreByNetworkAndFederation(t *testing.T) {
 			t.Fatal("there is no limit")
 		}
 	}
-	// One of them may share the limit by chance.
+	// Try several federations, because one of them may hash to the same rate limit by chance.
 	if !slices.ContainsFunc([]string{"b", "c", "d"}, func(id string) bool { return r.allow("2001:db8::1", id) }) {
 		t.Error("other federations are refused")
 	}

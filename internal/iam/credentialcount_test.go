@@ -21,8 +21,8 @@ func (s *testIAM) counts(event CredentialEvent) map[string]uint64 {
 	return out
 }
 
-// Metrics of table 1.7: the vendor's six counters.
-func TestFacts_1_7_CountersOfCredentials(t *testing.T) {
+// The service provides the six credential counters that Yandex Cloud's monitoring has.
+func TestFacts_CountersOfCredentials(t *testing.T) {
 	s := newTestIAM(t)
 	s.Service = s.open(Config{Master: s.config.Master, CountKeys: true})
 	ctx := t.Context()
@@ -37,7 +37,7 @@ func TestFacts_1_7_CountersOfCredentials(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, row := range []struct {
-		name  string // of the vendor, after service_account.
+		name  string // the metric's name without the prefix "service_account."
 		event CredentialEvent
 		want  string
 		do    func()
@@ -79,7 +79,7 @@ func TestFacts_1_7_CountersOfCredentials(t *testing.T) {
 	}
 }
 
-// A change that is tried again has authenticated its caller once.
+// A change that is retried counts as one authentication.
 func TestCredentialCounts_EachCallOnce(t *testing.T) {
 	s := newTestIAM(t)
 	call := *s.owner
@@ -90,7 +90,7 @@ func TestCredentialCounts_EachCallOnce(t *testing.T) {
 		}
 	}
 	if got := s.counts(Authenticated)["authorized_key OK  "]; got != before+1 {
-		t.Errorf("counted %d times", got-before)
+		t.Errorf("the authentication was counted %d times, want once", got-before)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestCredentialCounts_ManyKeysCountAsOther(t *testing.T) {
 	}
 	c.count(Authenticated, ofAPIKey, "account", "key7", nil)
 	if n := c.other.n[Authenticated][ofAPIKey][0].Load(); n != 5 || len(c.keys) != maxCountedKeys {
-		t.Errorf("%d other events, %d keys", n, len(c.keys))
+		t.Errorf("got %d events of other keys and %d counted keys, want 5 and maxCountedKeys", n, len(c.keys))
 	}
 	if n := c.keys["key7"].n[Authenticated][ofAPIKey][0].Load(); n != 2 {
 		t.Errorf("key7 is counted %d times, want 2", n)

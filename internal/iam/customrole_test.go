@@ -18,7 +18,7 @@ func (w *sampleOrg) role(by Subject, name string, permissions ...string) (*Role,
 
 func TestCreateRole_GrantsItsPermissionsAndNoMore(t *testing.T) {
 	w := newSampleOrg(t, false)
-	r, err := w.role(w.boss, "starter", "compute.instances.start", "compute.instances.stop", "compute.instances.start")
+	r, err := w.role(w.orgOwner, "starter", "compute.instances.start", "compute.instances.stop", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,24 +28,23 @@ func TestCreateRole_GrantsItsPermissionsAndNoMore(t *testing.T) {
 	w.refused(w.update(w.admin, w.folder, plus(r.ID, w.nobody)), "")
 	for permission, want := range map[string]bool{"compute.instances.start": true, "compute.instances.get": false, r.ID: true, "viewer": false} {
 		if got := w.can(w.nobody, permission, w.folder); got != want {
-			t.Errorf("%s: %v", permission, got)
+			t.Errorf("has %s = %v, want %v", permission, got, want)
 		}
 	}
 }
 
-// Restriction 1.5.3 for custom roles: authors can include only permissions that they
-// hold.
+// The author of a custom role can include only permissions that they hold themselves.
 func TestCreateRole_OnlyOfWhatItsAuthorHolds(t *testing.T) {
 	w := newSampleOrg(t, false)
 	author := w.addAccount("author", w.folder)
 	w.commit(false)
-	maker, err := w.role(w.boss, "role-maker", "iam.roles.create", "iam.roles.update", "compute.instances.start")
+	maker, err := w.role(w.orgOwner, "role-maker", "iam.roles.create", "iam.roles.update", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = w.role(author, "mine", "compute.instances.start")
 	w.refused(err, "PERMISSION_DENIED")
-	w.refused(w.update(w.boss, w.org, plus(maker.ID, author)), "")
+	w.refused(w.update(w.orgOwner, w.org, plus(maker.ID, author)), "")
 	mine, err := w.role(author, "mine", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +54,7 @@ func TestCreateRole_OnlyOfWhatItsAuthorHolds(t *testing.T) {
 	u := RoleUpdate{ID: mine.ID, Permissions: []string{"compute.instances.start", "compute.instances.delete"}, Fields: []string{FieldPermissions}}
 	_, err = w.UpdateRole(t.Context(), w.as(author), u)
 	w.refused(err, "PERMISSION_DENIED")
-	_, err = w.UpdateRole(t.Context(), w.as(w.boss), u)
+	_, err = w.UpdateRole(t.Context(), w.as(w.orgOwner), u)
 	w.refused(err, "")
 	// Existing permissions may stay, even if the author does not hold them.
 	u.Description, u.Fields = "starts", append(u.Fields, FieldDescription)
@@ -65,7 +64,7 @@ func TestCreateRole_OnlyOfWhatItsAuthorHolds(t *testing.T) {
 	w.refused(err, "PERMISSION_DENIED")
 
 	// Holding a permission on a folder is not enough.
-	w.refused(w.update(w.lord, w.folder, plus("admin", author)), "")
+	w.refused(w.update(w.cloudOwner, w.folder, plus("admin", author)), "")
 	_, err = w.role(author, "more", "compute.instances.delete")
 	w.refused(err, "PERMISSION_DENIED")
 }
@@ -73,14 +72,14 @@ func TestCreateRole_OnlyOfWhatItsAuthorHolds(t *testing.T) {
 func TestCreateRole_RefusesAnInvalidRole(t *testing.T) {
 	w := newSampleOrg(t, false)
 	for _, permissions := range [][]string{nil, {"compute.instances.fly"}, {"viewer"}, {"parent"}, {"r.admin"}, make([]string, MaxRolePermissions+1)} {
-		_, err := w.role(w.boss, "bad", permissions...)
+		_, err := w.role(w.orgOwner, "bad", permissions...)
 		w.refused(err, "INVALID_FIELD")
 	}
-	_, err := w.role(w.boss, "Bad", "compute.instances.start")
+	_, err := w.role(w.orgOwner, "Bad", "compute.instances.start")
 	w.refused(err, "INVALID_FIELD")
-	_, err = w.role(w.boss, "twice", "compute.instances.start")
+	_, err = w.role(w.orgOwner, "twice", "compute.instances.start")
 	w.refused(err, "")
-	_, err = w.role(w.boss, "twice", "compute.instances.start")
+	_, err = w.role(w.orgOwner, "twice", "compute.instances.start")
 	w.refused(err, "RESOURCE_EXISTS")
 }
 
@@ -88,16 +87,16 @@ func TestCreateRole_LimitPerOrganization(t *testing.T) {
 	w := newSampleOrg(t, false)
 	w.put(roleCountKey("org"), MaxCustomRoles-1)
 	w.commit(false)
-	r, err := w.role(w.boss, "last", "compute.instances.start")
+	r, err := w.role(w.orgOwner, "last", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = w.role(w.boss, "more", "compute.instances.start")
+	_, err = w.role(w.orgOwner, "more", "compute.instances.start")
 	w.refused(err, "TOO_MANY_ROLES")
-	if _, err := w.DeleteRole(t.Context(), w.as(w.boss), r.ID); err != nil {
+	if _, err := w.DeleteRole(t.Context(), w.as(w.orgOwner), r.ID); err != nil {
 		t.Fatal(err)
 	}
-	_, err = w.role(w.boss, "more", "compute.instances.start")
+	_, err = w.role(w.orgOwner, "more", "compute.instances.start")
 	w.refused(err, "")
 }
 
@@ -108,41 +107,43 @@ func TestCreateRole_LeavesPermissionsForOtherOrganizations(t *testing.T) {
 		w.put(customRolesKey, []string{"large"})
 		w.put(grantCountKey, maxOrganizationGrants)
 		w.commit(false)
-		_, err := w.role(w.boss, "more", "compute.instances.start")
+		_, err := w.role(w.orgOwner, "more", "compute.instances.start")
 		w.refused(err, want)
 	}
 }
 
 func TestUpdateRole_CountsForAllWhoHaveIt(t *testing.T) {
 	w := newSampleOrg(t, false)
-	r, err := w.role(w.boss, "starter", "compute.instances.start")
+	r, err := w.role(w.orgOwner, "starter", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.refused(w.update(w.admin, w.folder, plus(r.ID, w.nobody)), "")
-	_, err = w.UpdateRole(t.Context(), w.as(w.boss), RoleUpdate{ID: r.ID, Name: "stopper", Permissions: []string{"compute.instances.stop"}, Fields: []string{FieldPermissions, FieldName}})
+	_, err = w.UpdateRole(t.Context(), w.as(w.orgOwner), RoleUpdate{
+		ID: r.ID, Name: "stopper", Permissions: []string{"compute.instances.stop"}, Fields: []string{FieldPermissions, FieldName},
+	})
 	w.refused(err, "")
 	if w.can(w.nobody, "compute.instances.start", w.folder) || !w.can(w.nobody, "compute.instances.stop", w.folder) {
 		t.Error("the change does not count")
 	}
-	if _, err = w.role(w.boss, "starter", "compute.instances.start"); err != nil {
+	if _, err = w.role(w.orgOwner, "starter", "compute.instances.start"); err != nil {
 		t.Error("the old name is taken:", err)
 	}
 }
 
 func TestDeleteRole_RefusesGrantedRoles(t *testing.T) {
 	w := newSampleOrg(t, false)
-	r, err := w.role(w.boss, "starter", "compute.instances.start")
+	r, err := w.role(w.orgOwner, "starter", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.refused(w.update(w.admin, w.folder, plus(r.ID, w.nobody)), "")
-	_, err = w.DeleteRole(t.Context(), w.as(w.boss), r.ID)
+	_, err = w.DeleteRole(t.Context(), w.as(w.orgOwner), r.ID)
 	w.refused(err, "ROLE_IN_USE")
 	w.refused(w.update(w.admin, w.folder, minus(r.ID, w.nobody)), "")
-	_, err = w.DeleteRole(t.Context(), w.as(w.boss), r.ID)
+	_, err = w.DeleteRole(t.Context(), w.as(w.orgOwner), r.ID)
 	w.refused(err, "")
-	_, err = w.Role(t.Context(), w.as(w.boss), r.ID)
+	_, err = w.Role(t.Context(), w.as(w.orgOwner), r.ID)
 	w.refused(err, "RESOURCE_NOT_FOUND")
 	w.refused(w.update(w.admin, w.folder, plus(r.ID, w.nobody)), "ROLE_NOT_FOUND")
 }
@@ -153,7 +154,7 @@ func TestCustomRole_IsOfOneOrganization(t *testing.T) {
 	theirBoss := w.addUser(User{ID: "their-boss", Type: UserAccount, Organizations: []string{"other"}})
 	w.grant(OrganizationOwner, theirBoss, other)
 	w.commit(false)
-	r, err := w.role(w.boss, "starter", "compute.instances.start")
+	r, err := w.role(w.orgOwner, "starter", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +167,7 @@ func TestCustomRole_IsOfOneOrganization(t *testing.T) {
 
 func TestRoles_ListsTheCatalogueAndOnesOwn(t *testing.T) {
 	w := newSampleOrg(t, false)
-	r, err := w.role(w.boss, "starter", "compute.instances.start")
+	r, err := w.role(w.orgOwner, "starter", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,58 +182,61 @@ func TestRoles_ListsTheCatalogueAndOnesOwn(t *testing.T) {
 			for _, role := range part {
 				ids = append(ids, role.ID)
 			}
-			if p.Token = next; next == "" {
+			p.Token = next
+			if next == "" {
 				return ids
 			}
 		}
 	}
-	if ids := all(w.boss, RoleFilter{}); !slices.Contains(ids, r.ID) || !slices.Contains(ids, "viewer") || len(ids) < 600 {
+	if ids := all(w.orgOwner, RoleFilter{}); !slices.Contains(ids, r.ID) || !slices.Contains(ids, "viewer") || len(ids) < 600 {
 		t.Error("the owner sees", len(ids))
 	}
 	if ids := all(w.nobody, RoleFilter{}); slices.Contains(ids, r.ID) || !slices.Contains(ids, "viewer") {
 		t.Error("a stranger sees", len(ids))
 	}
-	if diff := cmp.Diff([]string{r.ID}, all(w.boss, RoleFilter{OrganizationID: "org"})); diff != "" {
+	if diff := cmp.Diff([]string{r.ID}, all(w.orgOwner, RoleFilter{OrganizationID: "org"})); diff != "" {
 		t.Error(diff)
 	}
-	if diff := cmp.Diff([]string{"compute.admin"}, all(w.boss, RoleFilter{Name: "compute.admin"})); diff != "" {
+	if diff := cmp.Diff([]string{"compute.admin"}, all(w.orgOwner, RoleFilter{Name: "compute.admin"})); diff != "" {
 		t.Error(diff)
 	}
 	_, _, err = w.Roles(t.Context(), w.as(w.nobody), RoleFilter{OrganizationID: "org"}, Page{})
 	w.refused(err, "PERMISSION_DENIED")
 }
 
-// All organizations share one schema: custom roles of one organization must not make
-// it larger than the engine allows.
+// All organizations share one schema, so the custom roles of one organization must not make it
+// larger than the engine allows.
 func TestCreateRole_LimitOfAllPermissions(t *testing.T) {
 	w := newSampleOrg(t, false)
 	w.put(grantCountKey, maxAllGrants-2)
 	w.commit(false)
-	r, err := w.role(w.boss, "last", "compute.instances.start")
+	r, err := w.role(w.orgOwner, "last", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = w.role(w.boss, "more", "compute.instances.start", "compute.instances.stop")
+	_, err = w.role(w.orgOwner, "more", "compute.instances.start", "compute.instances.stop")
 	w.refused(err, "TOO_MANY_GRANTS")
-	u := RoleUpdate{ID: r.ID, Permissions: []string{"compute.instances.start", "compute.instances.stop", "compute.instances.get"}, Fields: []string{FieldPermissions}}
-	_, err = w.UpdateRole(t.Context(), w.as(w.boss), u)
+	u := RoleUpdate{
+		ID: r.ID, Permissions: []string{"compute.instances.start", "compute.instances.stop", "compute.instances.get"}, Fields: []string{FieldPermissions},
+	}
+	_, err = w.UpdateRole(t.Context(), w.as(w.orgOwner), u)
 	w.refused(err, "TOO_MANY_GRANTS")
 	u.Permissions = u.Permissions[:2]
-	_, err = w.UpdateRole(t.Context(), w.as(w.boss), u)
+	_, err = w.UpdateRole(t.Context(), w.as(w.orgOwner), u)
 	w.refused(err, "")
-	_, err = w.role(w.boss, "more", "compute.instances.start")
+	_, err = w.role(w.orgOwner, "more", "compute.instances.start")
 	w.refused(err, "TOO_MANY_GRANTS")
-	if _, err := w.DeleteRole(t.Context(), w.as(w.boss), r.ID); err != nil {
+	if _, err := w.DeleteRole(t.Context(), w.as(w.orgOwner), r.ID); err != nil {
 		t.Fatal(err)
 	}
-	_, err = w.role(w.boss, "more", "compute.instances.start")
+	_, err = w.role(w.orgOwner, "more", "compute.instances.start")
 	w.refused(err, "")
 }
 
-// 1.3: an admin must not gain an owner's permissions through a custom role.
+// An admin must not gain an owner's permissions through a custom role.
 func TestCustomRole_OfWhatOnlyOwnersHaveIsGivenByThem(t *testing.T) {
 	w := newSampleOrg(t, false)
-	r, err := w.role(w.boss, "wrecker", "resource-manager.clouds.delete", "resource-manager.clouds.get")
+	r, err := w.role(w.orgOwner, "wrecker", "resource-manager.clouds.delete", "resource-manager.clouds.get")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,6 +245,6 @@ func TestCustomRole_OfWhatOnlyOwnersHaveIsGivenByThem(t *testing.T) {
 	e := w.update(w.editor, w.cloud, plus(r.ID, w.editor))
 	w.refused(e, "PERMISSION_DENIED")
 	w.refused(w.update(w.editor, w.cloud, plus("viewer", w.editor)), "") // other roles can be granted
-	w.refused(w.update(w.lord, w.cloud, plus(r.ID, w.nobody)), "")
+	w.refused(w.update(w.cloudOwner, w.cloud, plus(r.ID, w.nobody)), "")
 	w.refused(w.update(w.editor, w.cloud, minus(r.ID, w.nobody)), "") // revoking is always allowed
 }

@@ -13,8 +13,8 @@ import (
 
 // dataKeyRecord is the stored form of the data key, which encrypts the secrets of access keys
 // and OAuth clients. The data key is generated when it is first needed, and is itself encrypted
-// (sealed) with the master key. A new master key therefore has to re-encrypt only the data key
-// and not every secret.
+// (sealed) with the master key. When the master key is replaced, those secrets therefore need
+// not be re-encrypted.
 type dataKeyRecord struct {
 	ID     string `json:"id"`
 	Sealed []byte `json:"sealed"`

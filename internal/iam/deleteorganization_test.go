@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// within runs do with another organization in place of the first one.
+// within runs do while the helpers of s act on the organization made, with owner as the caller.
 func (s *testIAM) within(made *Initialized, owner *Call, do func()) {
 	first, operator := s.Initialized, s.owner
 	s.Initialized, s.owner = made, owner
@@ -32,7 +32,7 @@ func deleteFullOrganization(t *testing.T) {
 	records := []string{organizationKey(made.OrganizationID), cloudsKey(made.OrganizationID), roleCountKey(made.OrganizationID)}
 	s.within(made, owner, func() {
 		bob := s.newUser("bob")
-		s.newUser("ann") // joins
+		s.newUser("ann") // her existing account joins this organization
 		account := s.newAccount("a", s.folder(), "viewer")
 		group := s.newGroup("crew", ann, bob, account)
 		staff := s.newFederation(Federation{})
@@ -45,19 +45,20 @@ func deleteFullOrganization(t *testing.T) {
 		s.give("viewer", group.subject(), s.folder())
 		s.give("viewer", staff.users(), s.cloud())
 		gone = append(gone, bob.ID, account.ID, group.ID, staff.ID, eve.ID, cloud.ID)
-		records = append(records, userKey(bob.ID), accountKey(account.ID), groupKey(group.ID), federationKey(staff.ID), userKey(eve.ID), roleKey(role.ID), cloudKey(cloud.ID),
+		records = append(records, userKey(bob.ID), accountKey(account.ID), groupKey(group.ID), federationKey(staff.ID),
+			userKey(eve.ID), roleKey(role.ID), cloudKey(cloud.ID),
 			nameKey(s.organization(), GroupKind, "crew"), nameKey(s.organization(), RoleKind, "mine"), nameKey(s.organization(), CloudKind, "second"))
 	})
 	s.done(s.Register(t.Context(), s.owner, Resource{"compute.instance", "vm"}, Resource{FolderKind, made.FolderID}, RunsAs{}))
 
 	op := s.done(s.DeleteOrganization(t.Context(), s.owner, made.OrganizationID, 1))
 	if left := s.traces(append(gone, "vm")...); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 	v := s.now()
 	for _, key := range records {
 		if _, found := v.Record(key); found {
-			t.Errorf("left: %s", key)
+			t.Errorf("the record %s still exists, want it deleted", key)
 		}
 	}
 	var grants int
@@ -67,10 +68,11 @@ func deleteFullOrganization(t *testing.T) {
 	if !slices.ContainsFunc(s.operationsOn(s.organization()), func(o *Operation) bool { return o.ID == op.ID }) {
 		t.Error("operators do not see the deletion")
 	}
-	if u, err := s.User(t.Context(), s.as(ann), ann.ID); err != nil || !slices.Equal(u.Organizations, []string{s.OrganizationID}) || !s.can(ann, "compute.instances.get", s.folder()) {
+	if u, err := s.User(t.Context(), s.as(ann), ann.ID); err != nil || !slices.Equal(u.Organizations, []string{s.OrganizationID}) ||
+		!s.can(ann, "compute.instances.get", s.folder()) {
 		t.Error(u, err)
 	}
-	s.newUser("bob") // the login is free
+	s.newUser("bob") // the name can be used again
 }
 
 func TestDeleteOrganization_WaitsAndCanBeCanceled(t *testing.T) {
@@ -105,7 +107,7 @@ func TestDeleteOrganization_WaitsAndCanBeCanceled(t *testing.T) {
 		"key": func() (*Operation, error) { return nil, second(s.AddKey(ctx, owner, "", "", otherKeys().public)) },
 	} {
 		if _, err := create(); reason(err) != "BEING_DELETED" {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got %v, want BEING_DELETED", what, err)
 		}
 	}
 	_, err = s.CancelOperation(ctx, owner, op.ID)

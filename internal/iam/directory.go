@@ -162,8 +162,8 @@ func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, 
 	return all[from:to], next, nil
 }
 
-// authorizeSubjectSearch returns an error unless the caller may grant roles on at least one resource in an
-// organization. The error does not reveal whether the organization exists.
+// authorizeSubjectSearch returns an error unless the caller may grant roles on at least one
+// resource in an organization. The error does not reveal whether the organization exists.
 func (s *Service) authorizeSubjectSearch(ctx context.Context, v *authz.ReservedView, caller *Caller, organization string) error {
 	grants, err := membershipOf(v, caller.identities()).grants(ctx, v)
 	if err != nil {

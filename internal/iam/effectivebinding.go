@@ -49,8 +49,8 @@ func membershipOf(v *authz.ReservedView, identities []tuple.Subject) membership 
 	return m
 }
 
-// relationFilter returns the value of tuple.Filter.SubjectRelation that matches exactly the relation of t.
-// An empty relation in a filter would match every relation.
+// relationFilter returns the value of tuple.Filter.SubjectRelation that matches exactly the
+// relation of t. An empty relation in a filter would match every relation.
 func relationFilter(t tuple.Subject) string {
 	if t.Relation == "" {
 		return tuple.Plain

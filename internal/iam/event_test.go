@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Every kind of change has an event type. Kinds are followed by a description, or are
-// constants of event.go.
+// Every kind of change needs an entry in eventTypes. The test finds the kinds by searching the
+// package's source code.
 func TestEventTypes_AreComplete(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// events returns all events that a caller may see on a resource, zero = anywhere.
+// events returns all events that a caller may see on a resource, or on any resource if on is
+// zero.
 func (s *testIAM) events(call *Call, on Resource) []*RecordedEvent {
 	s.t.Helper()
 	var all []*RecordedEvent
@@ -23,13 +24,14 @@ func (s *testIAM) events(call *Call, on Resource) []*RecordedEvent {
 			s.t.Fatal(err)
 		}
 		all = append(all, page.Events...)
-		if token = page.Next; token == "" {
+		token = page.Next
+		if token == "" {
 			return all
 		}
 	}
 }
 
-// typesOf returns the types of events without their common prefix, with their status.
+// typesOf returns each event's type without the common prefix, followed by its status.
 func typesOf(events []*RecordedEvent) []string {
 	var names []string
 	for _, e := range events {
@@ -38,8 +40,8 @@ func typesOf(events []*RecordedEvent) []string {
 	return names
 }
 
-// Section 1.7: the events of the vendor's audit logs, under their names.
-func TestFacts_1_7_AuditEvents(t *testing.T) {
+// Changes produce audit events with the same names as in Yandex Cloud's audit logs.
+func TestFacts_AuditEvents(t *testing.T) {
 	w := newStaff(t, Federation{About: About{Name: "staff"}}, "")
 	s, ctx := w.testIAM, t.Context()
 	f := s.newFolder("f")
@@ -48,7 +50,8 @@ func TestFacts_1_7_AuditEvents(t *testing.T) {
 	named := func(name string) About { return About{Name: name, Description: "changed"} }
 	description := []string{FieldDescription}
 	viewer := []BindingDelta{{Binding: Binding{"viewer", robot}}}
-	var last Resource // that a row has created
+	// last is the resource that an earlier row has created.
+	var last Resource
 	create := func(op *Operation, err error) error {
 		if err == nil {
 			last = op.Resource
@@ -96,7 +99,8 @@ func TestFacts_1_7_AuditEvents(t *testing.T) {
 		{"iam.workload.CreateFederatedCredential", func() error {
 			op, err := s.CreateFederatedCredential(ctx, s.owner, robot.ID, last.ID, "job")
 			if err == nil {
-				_, err = s.DeleteFederatedCredential(ctx, s.owner, op.Resource.ID) // the next row
+				// This produces the event that the next row expects.
+				_, err = s.DeleteFederatedCredential(ctx, s.owner, op.Resource.ID)
 			}
 			return err
 		}},
@@ -134,23 +138,23 @@ func TestFacts_1_7_AuditEvents(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			before := len(s.events(s.owner, Resource{}))
 			if row.do == nil {
-				before-- // the row before has done it
+				before-- // the previous row has already produced this event
 			} else if err := row.do(); err != nil {
 				t.Fatal(err)
 			}
 			all := s.events(s.owner, Resource{})
 			if got := typesOf(all[before:]); len(got) == 0 || got[0] != row.name {
-				t.Fatalf("got %q", got)
+				t.Fatalf("got events %q, want %q first", got, row.name)
 			}
 			e := all[before]
 			if e.Subject == (Subject{}) || e.Path[len(e.Path)-1] != s.organization() {
-				t.Errorf("by %v on %v", e.Subject, e.Path)
+				t.Errorf("got an event by %v on %v, want a caller and a path up to the organization", e.Subject, e.Path)
 			}
 		})
 	}
 }
 
-// Changes without an operation, and those that the server makes itself.
+// Changes without an operation, including those that the server makes itself, also have events.
 func TestEvents_WithoutOperations(t *testing.T) {
 	w := newStaff(t, Federation{CreateUsers: true}, "")
 	s := w.testIAM
@@ -183,7 +187,8 @@ func TestEvents_OfCredentialsForAnotherAccount(t *testing.T) {
 	if _, _, _, err := s.CreateTokenFor(t.Context(), s.owner, robot.ID); err != nil {
 		t.Fatal(err)
 	}
-	for _, id := range []string{robot.ID, ""} { // a key for the caller is no event
+	// Only the key for another account produces an event. The caller's own key does not.
+	for _, id := range []string{robot.ID, ""} {
 		must(s.CreateEphemeralKey(t.Context(), s.owner, EphemeralKeyRequest{AccountID: id, SessionName: "x"}))(t)
 	}
 	var got []string
@@ -207,18 +212,18 @@ func TestEvents_OfADeletion(t *testing.T) {
 	all := s.events(s.owner, f)
 	const name = "resourcemanager.DeleteFolder"
 	if got := typesOf(all); !slices.Equal(got[len(got)-5:], []string{name + " STARTED", name + " CANCELLED", name + " STARTED", name + " RUNNING", name}) {
-		t.Errorf("got %q", got)
+		t.Errorf("got events %q, want them to end with STARTED, CANCELLED, STARTED, RUNNING and done", got)
 	}
 	running, done := all[len(all)-2], all[len(all)-1]
 	if len(running.Bindings) != 1 || !running.Bindings[0].Remove || running.Bindings[0].Binding != (Binding{"viewer", robot}) {
-		t.Errorf("removed bindings %v", running.Bindings)
+		t.Errorf("got binding changes %v, want only the removal of viewer", running.Bindings)
 	}
 	if !slices.Equal(done.Deleted, []Resource{account}) || done.Name != "f" || done.Subject != (Subject{}) || done.Operation != all[len(all)-3].Operation {
-		t.Errorf("%+v", done)
+		t.Errorf("got final event %+v, want one without a caller that names the folder and the deleted account", done)
 	}
 	// The deletion of the folder is an event of the account, too.
 	if got := typesOf(s.events(s.owner, account)); got[0] != "iam.CreateServiceAccount" || got[len(got)-1] != name {
-		t.Errorf("events of the account: %q", got)
+		t.Errorf("got events %q for the account, want its creation first and the folder's deletion last", got)
 	}
 }
 
@@ -245,8 +250,8 @@ func TestEvents_NeedARole(t *testing.T) {
 	_, err = s.Events(t.Context(), &Call{}, EventQuery{})
 	s.refuses("NO_TOKEN", err)
 
-	// Services choose the IDs of their resources: the next owner of the ID must not see what
-	// has happened to the last one.
+	// Services may reuse resource IDs. The owner of a new resource must not see the events of an
+	// earlier resource with the same ID.
 	s.done(s.Unregister(t.Context(), s.owner, vm))
 	s.done(s.Register(t.Context(), s.owner, vm, s.folder(), RunsAs{}))
 	next := s.newAccount("next", s.folder())
@@ -273,14 +278,16 @@ func TestEvents_OfAnotherOrganizationAreHidden(t *testing.T) {
 	if _, _, err := s.RevokeToken(t.Context(), &Call{}, s.as(ann).Token); err != nil {
 		t.Fatal(err)
 	}
-	if got := typesOf(s.events(there, Resource{})); !slices.Equal(got, []string{"resourcemanager.CreateFolder", "organizationmanager.CreateMembership", "iam.RevokeIamToken"}) {
-		t.Errorf("the other organization sees %q", got)
+	if got := typesOf(s.events(there, Resource{})); !slices.Equal(got, []string{
+		"resourcemanager.CreateFolder", "organizationmanager.CreateMembership", "iam.RevokeIamToken",
+	}) {
+		t.Errorf("the other organization sees %q, want only its own three events", got)
 	}
 	check := func(when string) {
 		t.Helper()
 		for _, e := range s.events(s.owner, Resource{}) {
 			if slices.Contains(e.Path, in) && e.Kind != "DeleteOrganization" || len(e.Deleted) > 0 || e.Name == "secret" {
-				t.Errorf("%s, the operator sees %+v", when, e)
+				t.Errorf("%s, the operator sees %+v, want nothing from inside the organization", when, e)
 			}
 		}
 	}
@@ -290,7 +297,7 @@ func TestEvents_OfAnotherOrganizationAreHidden(t *testing.T) {
 	s.done(s.DeleteOrganization(t.Context(), s.owner, made.OrganizationID, 1))
 	check("after the deletion")
 	if got := typesOf(s.events(s.owner, Resource{})); got[len(got)-1] != "organizationmanager.DeleteOrganization" {
-		t.Errorf("the operator sees %q", got)
+		t.Errorf("the operator sees %q, want DeleteOrganization last", got)
 	}
 }
 
@@ -314,7 +321,7 @@ func TestEvents_ArePaginated(t *testing.T) {
 	}
 	for _, p := range []Page{{Size: -1}, {Size: MaxPage + 1}, {Token: "x"}} {
 		if _, err := s.Events(t.Context(), s.owner, EventQuery{Page: p}); err == nil || err.(*Error).Code() != apierr.CodeInvalidArgument {
-			t.Errorf("%+v: %v", p, err)
+			t.Errorf("page %+v: got %v, want InvalidArgument", p, err)
 		}
 	}
 }
@@ -329,7 +336,7 @@ func must[A any](a A, err error) func(testing.TB) A {
 	}
 }
 
-// The position of the next page contains the time, and JSON has no year 10000.
+// Times far in the future must be rejected, because a page token could not encode them.
 func TestEvents_RefusesTimesOutOfRange(t *testing.T) {
 	s := newTestIAM(t)
 	for _, far := range []time.Time{time.Unix(1<<50, 0), time.Unix(-1<<50, 0)} {

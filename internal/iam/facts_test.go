@@ -6,7 +6,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// allows asks like a service that has authenticated the subject itself.
+// allows calls Authorize the way a service does that has authenticated the subject itself.
 func (s *testIAM) allows(who Subject, permission string, path ...Resource) bool {
 	s.t.Helper()
 	a, err := s.Authorize(s.t.Context(), &AuthorizeRequest{Subject: who, Permission: permission, Path: path, Consistency: authz.Consistency{Mode: authz.Latest}})
@@ -16,9 +16,9 @@ func (s *testIAM) allows(who Subject, permission string, path ...Resource) bool 
 	return a.Allowed
 }
 
-// Table 1.1: a role can be granted to each type of subject, under the type and ID of
-// the wire format, and applies to no other subject.
-func TestFacts_1_1_SubjectsOfBindings(t *testing.T) {
+// A role can be granted to each type of subject that the API defines, and it applies to no other
+// subject.
+func TestFacts_SubjectsOfBindings(t *testing.T) {
 	s := newTestIAM(t)
 	ann, bob := s.newUser("ann"), s.newUser("bob")
 	robot, other := s.newAccount("robot", s.folder()), s.newAccount("other", s.folder())
@@ -36,7 +36,8 @@ func TestFacts_1_1_SubjectsOfBindings(t *testing.T) {
 		{"federated user", "federatedUser", fed.ID, []Subject{fed}, []Subject{ann, robot, anonymous}},
 		{"local user, as a user account", "userAccount", bob.ID, []Subject{bob}, []Subject{ann, anonymous}},
 		{"user group: users and service accounts", "group", crew.ID, []Subject{ann, robot}, []Subject{bob, other, fed, anonymous}},
-		{"system group: users of the organization, no service accounts", "system", "group:organization:" + s.OrganizationID + ":users", []Subject{ann, bob, fed}, []Subject{robot, anonymous}},
+		{"system group: users of the organization, no service accounts", "system",
+			"group:organization:" + s.OrganizationID + ":users", []Subject{ann, bob, fed}, []Subject{robot, anonymous}},
 		{"system group: users of a federation", "system", "group:federation:" + staff.ID + ":users", []Subject{fed}, []Subject{ann, robot, anonymous}},
 		{"public group: whoever has authenticated", "system", "allAuthenticatedUsers", []Subject{ann, robot, fed}, []Subject{anonymous}},
 		{"public group: everybody", "system", "allUsers", []Subject{ann, robot, fed, anonymous}, nil},
@@ -45,12 +46,12 @@ func TestFacts_1_1_SubjectsOfBindings(t *testing.T) {
 		s.done(s.SetBindings(t.Context(), s.owner, s.folder(), []Binding{b}))
 		for _, who := range row.has {
 			if !s.allows(who, "compute.images.use", s.folder()) {
-				t.Errorf("%s: %s lacks it", row.name, who)
+				t.Errorf("%s: %s is denied, want allowed", row.name, who)
 			}
 		}
 		for _, who := range row.not {
 			if s.allows(who, "compute.images.use", s.folder()) {
-				t.Errorf("%s: %s has it", row.name, who)
+				t.Errorf("%s: %s is allowed, want denied", row.name, who)
 			}
 		}
 	}
@@ -58,9 +59,9 @@ func TestFacts_1_1_SubjectsOfBindings(t *testing.T) {
 	s.refuses("INVALID_FIELD", err) // invitees are not supported
 }
 
-// The kinds of 1.2: bindings on the organization, the cloud and the folder apply to
-// all resources below, bindings on a resource only to that one.
-func TestFacts_1_2_ResourceKinds(t *testing.T) {
+// Bindings on an organization, cloud or folder apply to every kind of resource below it. Bindings
+// on such a resource do not apply to its parent.
+func TestFacts_ResourceKinds(t *testing.T) {
 	s := newTestIAM(t)
 	robot := s.newAccount("robot", s.folder())
 	viewer, onCloud, onOrganization := s.newAccount("v", s.folder(), "viewer"), s.newAccount("c", s.folder()), s.newAccount("o", s.folder())
@@ -123,31 +124,34 @@ func TestFacts_1_2_ResourceKinds(t *testing.T) {
 			}
 		}
 		if s.allows(lone, row.permission, r) {
-			t.Errorf("%s: everybody has %s", row.kind, row.permission)
+			t.Errorf("%s: a subject without a role has %s, want denied", row.kind, row.permission)
 		}
 		if row.kind == KeyKind || row.below == account {
-			continue // their parent is the account
+			continue // the parent of these kinds is a service account
 		}
 		s.done(s.SetBindings(t.Context(), s.owner, r, []Binding{{"viewer", lone}}))
 		if !s.allows(lone, row.permission, r) || s.allows(lone, row.permission, row.below) {
-			t.Errorf("%s: a role on it counts %v there, %v above", row.kind, s.allows(lone, row.permission, r), s.allows(lone, row.permission, row.below))
+			t.Errorf("%s: a role on the resource gives allowed = %v on it and %v on its parent; want true and false",
+				row.kind, s.allows(lone, row.permission, r), s.allows(lone, row.permission, row.below))
 		}
 		s.done(s.SetBindings(t.Context(), s.owner, r, nil))
 	}
-	for _, kind := range []string{OrganizationKind, CloudKind, FolderKind, GroupKind, "organization-manager.federation", "billing.account", "quota-manager.quotaRequest"} {
+	for _, kind := range []string{
+		OrganizationKind, CloudKind, FolderKind, GroupKind, "organization-manager.federation", "billing.account", "quota-manager.quotaRequest",
+	} {
 		c, err := s.catalogueAt(s.now())
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, ok := c.Kind(kind); !ok {
-			t.Errorf("no kind %s", kind)
+			t.Errorf("the catalogue lacks the kind %s", kind)
 		}
 	}
 }
 
-// 1.5.4: editors and admins lack the excluded permissions. 1.4, row 4: iam.auditor
-// can see the folder and the cloud.
-func TestFacts_1_5_4_ExclusionsAreAbsentPermissions(t *testing.T) {
+// The roles editor and admin lack the permissions that are documented as exceptions. The role
+// iam.auditor can see the folder and the cloud.
+func TestFacts_ExclusionsAreAbsentPermissions(t *testing.T) {
 	s := newTestIAM(t)
 	who := map[string]Subject{}
 	for _, role := range []string{"editor", "admin", "iam.auditor"} {
@@ -176,13 +180,13 @@ func TestFacts_1_5_4_ExclusionsAreAbsentPermissions(t *testing.T) {
 		{"iam.auditor", "resource-manager.folders.update", s.folder(), false},
 	} {
 		if got := s.allows(who[row.role], row.permission, row.on); got != row.want {
-			t.Errorf("%s has %s: %v", row.role, row.permission, got)
+			t.Errorf("%s has %s = %v, want %v", row.role, row.permission, got, row.want)
 		}
 	}
 }
 
-// 1.5.9: a request with the consistency token of a change sees the change.
-func TestFacts_1_5_9_ChangesTakeEffectWithTheirToken(t *testing.T) {
+// A request with the consistency token of a change sees that change.
+func TestFacts_ChangesTakeEffectWithTheirToken(t *testing.T) {
 	s := newTestIAM(t)
 	robot := s.newAccount("robot", s.folder())
 	for _, remove := range []bool{false, true} {
@@ -192,7 +196,7 @@ func TestFacts_1_5_9_ChangesTakeEffectWithTheirToken(t *testing.T) {
 			Consistency: authz.Consistency{Mode: authz.AtLeast, Token: op.Token},
 		})
 		if err != nil || a.Allowed == remove {
-			t.Errorf("after remove=%v: %v, %v", remove, a.Allowed, err)
+			t.Errorf("after remove=%v: got allowed = %v, %v; want %v", remove, a.Allowed, err, !remove)
 		}
 	}
 }

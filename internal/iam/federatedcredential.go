@@ -198,9 +198,9 @@ func (s *Service) DeleteFederatedCredential(ctx context.Context, call *Call, id 
 	})
 }
 
-// requireFederatedCredential rejects a workload's token if its federated credential or its federation has
-// been deleted. It also rejects the token if the federation is disabled now, or was disabled at
-// any time since the token was issued.
+// requireFederatedCredential rejects a workload's token if its federated credential or its
+// federation has been deleted. It also rejects the token if the federation is disabled now, or was
+// disabled at any time since the token was issued.
 func (c *Caller) requireFederatedCredential(v *authz.ReservedView, claims *credential.Claims) error {
 	var k FederatedCredential
 	var f WorkloadFederation

@@ -26,7 +26,9 @@ func (s *testIAM) newFederatedUser(f *Federation, name string) Subject {
 func TestFederation_IsDeletedWithItsUsers(t *testing.T) {
 	s := newTestIAM(t)
 	f := s.newFederation(Federation{SAML: SAMLSettings{Issuer: "i", URL: "u", Binding: 1}})
-	s.done(s.UpdateFederation(t.Context(), s.owner, FederationUpdate{Federation: Federation{ID: f.ID, CreateUsers: true, About: About{Description: "all"}}, Fields: []string{FieldDescription, FieldCreateUsers}}))
+	s.done(s.UpdateFederation(t.Context(), s.owner, FederationUpdate{
+		Federation: Federation{ID: f.ID, CreateUsers: true, About: About{Description: "all"}}, Fields: []string{FieldDescription, FieldCreateUsers},
+	}))
 	f.CreateUsers, f.Description = true, "all"
 	got, err := s.Federation(t.Context(), s.owner, f.ID)
 	if diff := cmp.Diff(f, got); diff != "" || err != nil {
@@ -47,14 +49,14 @@ func TestFederation_IsDeletedWithItsUsers(t *testing.T) {
 	s.refuses("RESOURCE_NOT_FOUND", err)
 	for _, id := range []string{ann.ID, f.ID} {
 		if left := s.traces(id); len(left) > 0 {
-			t.Errorf("left: %v", left)
+			t.Errorf("still stored: %v, want nothing", left)
 		}
 	}
-	s.newFederation(Federation{}) // the name is free
+	s.newFederation(Federation{}) // the name can be used again
 }
 
-// A federation with more users than one command can delete is deleted in several. Its users
-// cannot authenticate from the first one on.
+// Deleting a federation with many users takes several commands. The users must be unable to
+// authenticate as soon as the first command has committed.
 func TestDeleteFederation_InSeveralCommands(t *testing.T) {
 	s := newTestIAM(t)
 	defer func(n int) { cascadeRecords = n }(cascadeRecords)
@@ -75,7 +77,7 @@ func TestDeleteFederation_InSeveralCommands(t *testing.T) {
 	s.pass(0)
 	for _, u := range op.Users {
 		if left := s.traces(u.ID); len(left) > 0 {
-			t.Fatalf("left: %v", left)
+			t.Fatalf("still stored: %v, want nothing", left)
 		}
 	}
 }
@@ -112,11 +114,12 @@ func TestFederationUsers_AreAddedAndRemoved(t *testing.T) {
 		t.Error(left, err)
 	}
 	if left := s.traces(ann); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 }
 
-// The same idempotency key must not add anything twice, in any of the commands.
+// A call that adds many users takes several commands. Repeating it with the same idempotency key
+// must not add any user twice.
 func TestFederationUsers_ManyAtOnceAndAgain(t *testing.T) {
 	s := newTestIAM(t)
 	f := s.newFederation(Federation{})
@@ -132,7 +135,8 @@ func TestFederationUsers_ManyAtOnceAndAgain(t *testing.T) {
 		t.Error(len(first.Users), first.ID, second.ID)
 	}
 	s.done(s.AddFederationUsers(t.Context(), s.owner, f.ID, []string{"one more"}))
-	s.done(s.SetProvider(t.Context(), s.owner, f.ID, sso)) // looks at all of them
+	// SetProvider checks the caller against every one of these users.
+	s.done(s.SetProvider(t.Context(), s.owner, f.ID, sso))
 	var ids []string
 	for _, u := range first.Users {
 		ids = append(ids, u.ID)
@@ -154,11 +158,11 @@ func TestFederation_IgnoresCaseButKeepsIt(t *testing.T) {
 	if same := s.newFederatedUser(f, "ANN.ë@example.COM"); same != ann {
 		t.Error(same)
 	}
-	// The Kelvin sign and the dotted capital I have an ASCII letter as lower case.
+	// The lower-case forms of the Kelvin sign and of the dotted capital I are ASCII letters.
 	kim := s.newFederatedUser(f, "kim")
 	for _, name := range []string{"\u212aim", "k\u0130m"} {
 		if other := s.newFederatedUser(f, name); other == kim {
-			t.Errorf("%q is kim", name)
+			t.Errorf("the name %q was mapped to the user kim, want a separate user", name)
 		}
 	}
 	if s.newFederatedUser(exact, "ann") == s.newFederatedUser(exact, "Ann") {
@@ -168,8 +172,8 @@ func TestFederation_IgnoresCaseButKeepsIt(t *testing.T) {
 	s.refuses("FEDERATION_HAS_USERS", err)
 }
 
-// Neither deleting a federation, nor deleting or suspending its users, may leave an
-// organization or a cloud without an owner, or take the role from an owner without having it.
+// Deleting a federation, or deleting or suspending its users, must not leave an organization or a
+// cloud without an owner. Only an owner may remove another owner in these ways.
 func TestFederation_KeepsOwners(t *testing.T) {
 	s := newTestIAM(t)
 	f := s.newFederation(Federation{})
@@ -187,13 +191,13 @@ func TestFederation_KeepsOwners(t *testing.T) {
 	}
 	for what, err := range removals(s.as(admin)) {
 		if reason(err) != "PERMISSION_DENIED" {
-			t.Errorf("an admin may %s: %v", what, err)
+			t.Errorf("%s as an admin: got %v, want PERMISSION_DENIED", what, err)
 		}
 	}
 	s.done(s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{{Remove: true, Binding: Binding{OrganizationOwner, s.root()}}}))
 	for what, err := range removals(s.as(ann)) {
 		if reason(err) != "LAST_OWNER" {
-			t.Errorf("an owner may %s: %v", what, err)
+			t.Errorf("%s as an owner: got %v, want LAST_OWNER", what, err)
 		}
 	}
 	s.done(s.SuspendFederationUsers(t.Context(), s.as(ann), f.ID, []string{bob.ID}, ""))
@@ -218,7 +222,7 @@ func TestFederation_NeedsPermissions(t *testing.T) {
 	_, errs["set the provider of user accounts"] = s.SetProvider(t.Context(), nobody, "", Provider{})
 	for what, err := range errs {
 		if reason(err) != "PERMISSION_DENIED" {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got %v, want PERMISSION_DENIED", what, err)
 		}
 	}
 }
@@ -239,7 +243,7 @@ func TestStrict_AddingUsersGrantsTheRolesOfAllUsers(t *testing.T) {
 	s.done(s.AddUser(t.Context(), s.as(eve), s.OrganizationID, User{Type: UserAccount, Login: "eve"}))
 	s.newFederatedUser(f, "ann")
 
-	// A service account is no user of the organization, so this role is not its own.
+	// A service account is not a user of the organization, so it does not have the role of all users.
 	robot := s.newAccount("robot", s.folder())
 	s.give("organization-manager.admin", robot, s.organization())
 	s.give("compute.admin", Subject{System, "group:organization:" + s.OrganizationID + ":users"}, s.cloud())
@@ -254,7 +258,7 @@ func TestTokenSubject_NamesWhoCanCreateMore(t *testing.T) {
 		s.newAccount("robot", s.folder()): s.OrganizationID, s.newFederatedUser(s.newFederation(Federation{}), "bob"): s.OrganizationID, user: "",
 	} {
 		if subject, organization := s.TokenSubject(t.Context(), s.as(who).Token); subject != who.String() || organization != want {
-			t.Errorf("%s is %q of %q", who, subject, organization)
+			t.Errorf("TokenSubject = %q, %q; want %q, %q", subject, organization, who, want)
 		}
 	}
 }

@@ -122,7 +122,7 @@ func (p *fixture) addGroup(id string, in Resource, members ...Subject) Subject {
 	return Subject{GroupSubject, id}
 }
 
-// as returns a call of a subject.
+// as returns a Call that is authenticated as the given subject.
 func (p *fixture) as(who Subject) *Call {
 	p.t.Helper()
 	v, err := p.view(p.t.Context(), authz.Consistency{Mode: authz.Latest})

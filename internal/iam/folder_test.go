@@ -27,16 +27,17 @@ func TestCreateFolder_InheritsFromItsCloud(t *testing.T) {
 	}
 }
 
-// Row 1.4 of Resource Manager's page: creating folders requires editor or
-// resource-manager.editor.
+// Creating a folder requires editor or resource-manager.editor on the cloud.
 func TestCreateFolder_NeedsEditorOfTheCloud(t *testing.T) {
 	s := newTestIAM(t)
-	for role, allowed := range map[string]bool{"editor": true, "resource-manager.editor": true, "admin": true, "viewer": false, "iam.serviceAccounts.admin": false, "compute.admin": false} {
+	for role, allowed := range map[string]bool{
+		"editor": true, "resource-manager.editor": true, "admin": true, "viewer": false, "iam.serviceAccounts.admin": false, "compute.admin": false,
+	} {
 		who := s.newAccount("a-"+fmt.Sprint(len(role))+string(role[0]), s.folder())
 		s.give(role, who, s.cloud())
 		_, err := s.CreateFolder(t.Context(), s.as(who), s.CloudID, About{Name: "f-" + who.ID})
 		if allowed && err != nil {
-			t.Errorf("%s: %v", role, err)
+			t.Errorf("with the role %s: got %v, want success", role, err)
 		}
 		if !allowed {
 			e := s.refuses("PERMISSION_DENIED", err)
@@ -68,7 +69,7 @@ func TestUpdateFolder_ChangesNamedFieldsOnly(t *testing.T) {
 	u := FolderUpdate{ID: f.ID, About: About{Name: "two", Description: "new", Labels: map[string]string{"k": "v"}}, Fields: []string{FieldDescription}}
 	op := s.done(s.UpdateFolder(t.Context(), s.owner, u))
 	if op.Folder.Name != "one" || op.Folder.Description != "new" || op.Folder.Labels != nil {
-		t.Errorf("%+v", op.Folder)
+		t.Errorf("got %+v, want the name one, the description new and no labels", op.Folder)
 	}
 	_, err := s.UpdateFolder(t.Context(), s.owner, FolderUpdate{ID: "none"})
 	s.refuses("RESOURCE_NOT_FOUND", err)
@@ -91,7 +92,8 @@ func TestFolders_ArePaginatedByName(t *testing.T) {
 		for _, f := range page {
 			names = append(names, f.Name)
 		}
-		if p.Token = next; next == "" {
+		p.Token = next
+		if next == "" {
 			break
 		}
 		if _, err := s.CreateFolder(t.Context(), s.owner, s.CloudID, About{Name: "aa" + fmt.Sprint(len(names))}); err != nil {
@@ -110,8 +112,8 @@ func TestFolders_ArePaginatedByName(t *testing.T) {
 	s.refuses("PERMISSION_DENIED", err)
 }
 
-// filled creates a folder with accounts, keys, bindings and resources.
-func (s *testIAM) filled(name string, accounts int) (f Resource, who []Subject) {
+// newFilledFolder creates a folder with accounts, keys, bindings and resources.
+func (s *testIAM) newFilledFolder(name string, accounts int) (f Resource, who []Subject) {
 	s.t.Helper()
 	f = s.newFolder(name)
 	for i := range accounts {
@@ -142,11 +144,11 @@ func (s *testIAM) traces(of ...string) (out []string) {
 	return out
 }
 
-// Restriction 1.5.13: a folder is PENDING_DELETION until delete_after, then it is
-// deleted.
+// A folder has the status PENDING_DELETION until delete_after, and is then deleted with its
+// contents.
 func TestDeleteFolder_WaitsAndThenDeletesEverything(t *testing.T) {
 	s := newTestIAM(t)
-	f, who := s.filled("doomed", 3)
+	f, who := s.newFilledFolder("doomed", 3)
 	group := s.newGroup("crew", who...)
 	op, err := s.DeleteFolder(t.Context(), s.owner, f.ID, s.clock.Load()+int64(time.Hour))
 	if err != nil || op.Done {
@@ -158,7 +160,7 @@ func TestDeleteFolder_WaitsAndThenDeletesEverything(t *testing.T) {
 	}
 	s.pass(59 * time.Minute)
 	if _, err := s.Account(t.Context(), s.as(who[0]), who[0].ID); err != nil {
-		t.Errorf("before its time: %v", err)
+		t.Errorf("before the deletion is due: got %v, want success", err)
 	}
 	s.pass(time.Minute)
 	if _, err := s.Folder(t.Context(), s.owner, f.ID); reason(err) != "RESOURCE_NOT_FOUND" {
@@ -172,12 +174,12 @@ func TestDeleteFolder_WaitsAndThenDeletesEverything(t *testing.T) {
 		gone = append(gone, a.ID)
 	}
 	if left := s.traces(gone...); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 	if members, _, err := s.GroupMembers(t.Context(), s.owner, group.ID, Page{}); err != nil || len(members) > 0 {
 		t.Error(members, err)
 	}
-	again, _ := s.filled("doomed", 1) // the name is free again
+	again, _ := s.newFilledFolder("doomed", 1) // the name is free again
 	if again == f {
 		t.Error("the same id")
 	}
@@ -204,27 +206,27 @@ func TestDeleteFolder_ImmediatelyInManyCommands(t *testing.T) {
 	cascadeTuples = 7
 	defer func() { cascadeTuples = old }()
 	s := newTestIAM(t)
-	f, who := s.filled("doomed", 4)
+	f, who := s.newFilledFolder("doomed", 4)
 	op := s.done(s.DeleteFolder(t.Context(), s.owner, f.ID, 1))
 	if op.Kind != "DeleteFolder" || op.Resource != f {
-		t.Errorf("%+v", op)
+		t.Errorf("got operation %+v, want DeleteFolder of this folder", op)
 	}
 	gone := []string{f.ID}
 	for _, a := range who {
 		gone = append(gone, a.ID)
 	}
 	if left := s.traces(gone...); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 }
 
-// A node may stop between any two commands; another one completes the deletion.
+// A node may stop between any two commands of a deletion. Another node then completes it.
 func TestDeleteFolder_IsFinishedByAnotherNode(t *testing.T) {
 	old := cascadeTuples
 	cascadeTuples = 7
 	defer func() { cascadeTuples = old }()
 	s := newTestIAM(t)
-	f, _ := s.filled("doomed", 3)
+	f, _ := s.newFilledFolder("doomed", 3)
 	op, err := s.DeleteFolder(t.Context(), s.owner, f.ID, s.clock.Load()+1)
 	if err != nil {
 		t.Fatal(err)
@@ -247,13 +249,13 @@ func TestDeleteFolder_IsFinishedByAnotherNode(t *testing.T) {
 		t.Error(op, err)
 	}
 	if left := s.traces(f.ID); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 }
 
 func TestDeleteFolder_RefusesNewResources(t *testing.T) {
 	s := newTestIAM(t)
-	f, who := s.filled("doomed", 1)
+	f, who := s.newFilledFolder("doomed", 1)
 	if _, err := s.DeleteFolder(t.Context(), s.owner, f.ID, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -276,8 +278,7 @@ func TestDeleteFolder_NeedsEditor(t *testing.T) {
 	s.done(s.DeleteFolder(t.Context(), s.as(editor), f.ID, 1))
 }
 
-// Restriction 1.5.2: a cloud always has an owner, also if all of them are accounts
-// in a deleted folder.
+// A folder cannot be deleted if it contains the accounts of all owners of a cloud.
 func TestDeleteFolder_KeepsOwners(t *testing.T) {
 	s := newTestIAM(t)
 	_, err := s.DeleteFolder(t.Context(), s.owner, s.FolderID, 1)
@@ -286,7 +287,7 @@ func TestDeleteFolder_KeepsOwners(t *testing.T) {
 	heir := s.newAccount("heir", f)
 	s.give(CloudOwner, heir, s.cloud())
 	_, err = s.DeleteFolder(t.Context(), s.owner, s.FolderID, 1)
-	s.refuses("LAST_OWNER", err) // of the organization
+	s.refuses("LAST_OWNER", err) // the organization would lose its last owner
 	s.give(OrganizationOwner, heir, s.organization())
 	stranger := s.newAccount("stranger", f, "editor")
 	s.give("admin", stranger, s.cloud())
@@ -298,7 +299,7 @@ func TestDeleteFolder_KeepsOwners(t *testing.T) {
 	s.refuses("LAST_OWNER", err)
 }
 
-// The conditions are checked again when the deletion starts.
+// The check for a remaining owner is repeated when a scheduled deletion starts.
 func TestDeleteFolder_WaitsForAnotherOwner(t *testing.T) {
 	s := newTestIAM(t)
 	f := s.newFolder("f")
@@ -322,7 +323,7 @@ func TestDeleteFolder_WaitsForAnotherOwner(t *testing.T) {
 	}
 }
 
-// unjoin returns the only error in a joined one.
+// unjoin unwraps the result of errors.Join with a single error.
 func unjoin(err error) error {
 	if many, ok := err.(interface{ Unwrap() []error }); ok && len(many.Unwrap()) == 1 {
 		return many.Unwrap()[0]

@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// While the store is full, access can be revoked but not granted. A revocation also
-// writes an operation.
+// While the store is full, access can be revoked but not granted. Revoking must succeed although
+// it also writes an operation.
 func TestFullStore_AcceptsRevocations(t *testing.T) {
 	s := newTestIAM(t)
 	ctx := t.Context()
@@ -81,7 +81,7 @@ func TestFullStore_AcceptsRevocations(t *testing.T) {
 		},
 	} {
 		if err := revoke(); err != nil {
-			t.Errorf("take %s away: %v", name, err)
+			t.Errorf("revoke %s: got %v, want success", name, err)
 		}
 	}
 	_, err = s.ReactivateAccount(ctx, s.owner, suspended.ID)
@@ -89,6 +89,6 @@ func TestFullStore_AcceptsRevocations(t *testing.T) {
 	s.done(s.DeleteFolder(ctx, s.owner, in.ID, s.clock.Load()))
 	var e *Error
 	if _, err := s.Account(ctx, s.owner, bound.ID); !errors.As(err, &e) || e.Code() != apierr.CodeNotFound {
-		t.Errorf("in a folder that was deleted: %v", err)
+		t.Errorf("account in a deleted folder: got %v, want NotFound", err)
 	}
 }

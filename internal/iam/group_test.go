@@ -76,7 +76,8 @@ func TestUpdateGroupMembers_ReportsWhatHadAnEffect(t *testing.T) {
 		for _, m := range page {
 			got = append(got, m.String())
 		}
-		if p.Token = next; next == "" {
+		p.Token = next
+		if next == "" {
 			break
 		}
 	}
@@ -96,7 +97,7 @@ func TestUpdateGroupMembers_TakesOnlySubjectsOfTheOrganization(t *testing.T) {
 	} {
 		_, err := s.UpdateGroupMembers(t.Context(), s.owner, g.ID, []MemberDelta{{Member: s.root()}, {Member: who}})
 		if err == nil {
-			t.Errorf("%s is a member", who)
+			t.Errorf("adding %s as a member succeeded, want an error", who)
 		}
 	}
 	_, err := s.UpdateGroupMembers(t.Context(), s.owner, g.ID, nil)
@@ -142,8 +143,7 @@ func TestGroup_GivesItsMembersWhatItHas(t *testing.T) {
 	}
 }
 
-// Restriction 1.5.2 for groups: adding members to a group that owns a cloud makes
-// them owners.
+// Only an owner may add members to a group that owns a cloud, because they become owners too.
 func TestUpdateGroupMembers_OfOwnersTakesAnOwner(t *testing.T) {
 	s := newTestIAM(t)
 	g := s.newGroup("lords", s.newUser("ann"))
@@ -159,10 +159,10 @@ func TestUpdateGroupMembers_OfOwnersTakesAnOwner(t *testing.T) {
 	_, err := s.DeleteGroup(t.Context(), s.as(admin), g.ID)
 	s.refuses("PERMISSION_DENIED", err)
 	s.done(s.UpdateGroupMembers(t.Context(), s.owner, g.ID, []MemberDelta{{Member: admin}}))
-	s.done(s.DeleteGroup(t.Context(), s.as(admin), g.ID)) // now an owner
+	s.done(s.DeleteGroup(t.Context(), s.as(admin), g.ID)) // admin has become an owner
 }
 
-// Restriction 1.5.3: with Strict, callers can grant only what they hold.
+// With Config.Strict, a caller who adds members must hold every permission of the group.
 func TestUpdateGroupMembers_StrictTakesAllThatTheGroupHolds(t *testing.T) {
 	s := newTestIAM(t)
 	g, ann := s.newGroup("crew"), s.newUser("ann")
@@ -188,7 +188,7 @@ func TestDeleteGroup_DeletesItsMembersAndBindings(t *testing.T) {
 	s.give("viewer", ann, g.resource())
 	s.done(s.DeleteGroup(t.Context(), s.owner, g.ID))
 	if left := s.traces(g.ID); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 	if s.can(ann, "compute.instances.get", s.folder()) {
 		t.Error("allowed by a group that is gone")
@@ -215,12 +215,12 @@ func TestDeleteGroup_LargerThanACommand(t *testing.T) {
 		t.Error(op.Kind)
 	}
 	if left := s.traces(g.ID); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 }
 
-// Members who join during the deletion are removed an hour later. Until then the
-// group grants nothing.
+// A member who is added concurrently with the group's deletion is removed later by maintenance.
+// The group grants nothing in the meantime.
 func TestDeleteGroup_RemovesLateMembers(t *testing.T) {
 	s := newTestIAM(t)
 	g, ann := s.newGroup("crew"), s.newUser("ann")
@@ -235,6 +235,6 @@ func TestDeleteGroup_RemovesLateMembers(t *testing.T) {
 	}
 	s.pass(3 * time.Hour)
 	if left := s.traces(g.ID); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 }

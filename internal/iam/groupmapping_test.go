@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// newMappedStaff returns a federation with an enabled mapping without items.
+// newMappedStaff returns a federation whose group mapping is enabled but has no items yet.
 func newMappedStaff(t *testing.T) *staff {
 	t.Helper()
 	w := newStaff(t, Federation{CreateUsers: true}, "")
@@ -48,7 +48,8 @@ func (w *staff) isIn(who Subject, groups ...*Group) {
 		want = append(want, g.ID)
 	}
 	slices.Sort(got)
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		w.t.Errorf("%s is in %v, want %v", who, got, want)
 	}
 }
@@ -67,7 +68,7 @@ func TestGroupMapping_SetsMembershipsAtEachSignIn(t *testing.T) {
 	}
 	events := w.events(w.owner, Resource{})
 	if got := events[len(events)-1].Members; !slices.Equal(got, []MemberDelta{{Member: ann, GroupID: dev.ID}}) {
-		t.Errorf("the audit trail has %v", got)
+		t.Errorf("the audit event has the member changes %v, want only that ann joined dev", got)
 	}
 	w.signInWith("ann", "sre")
 	w.isIn(ann, dev, ops, byHand)
@@ -77,7 +78,8 @@ func TestGroupMapping_SetsMembershipsAtEachSignIn(t *testing.T) {
 		t.Error("numbers are accepted as groups")
 	}
 
-	// From UserInfo. If that fails, nothing changes.
+	// The groups can also come from the UserInfo endpoint. If it cannot be read, the memberships stay
+	// as they are.
 	must(w.Exchange(ctx, &Call{AccessToken: w.issuer.AccessToken(map[string]any{"sub": "ann", "groups": []string{"sre"}})}, w.ID, w.idToken(nil)))(t)
 	if _, err := w.Exchange(ctx, &Call{AccessToken: "unknown"}, w.ID, w.idToken(nil)); err == nil {
 		t.Error("signed in without UserInfo")
@@ -106,7 +108,7 @@ func TestGroupMapping_SetsMembershipsAtEachSignIn(t *testing.T) {
 
 func TestGroupMapping_RemovesItsMembershipsAtOnce(t *testing.T) {
 	defer func(n int) { cascadeTuples = n }(cascadeTuples)
-	cascadeTuples = 4 // several commands
+	cascadeTuples = 4 // forces the removal into several commands
 	w := newMappedStaff(t)
 	ctx, dev := t.Context(), w.newGroup("dev")
 	byHand := w.newFederatedUser(w.Federation, "by-hand")

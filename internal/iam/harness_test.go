@@ -29,7 +29,8 @@ func newKeyPair() keyPair {
 }
 
 var (
-	rootKeys  = sync.OnceValue(newKeyPair) // of the account that Initialize creates
+	// rootKeys is the key pair of the account that Initialize creates.
+	rootKeys  = sync.OnceValue(newKeyPair)
 	otherKeys = sync.OnceValue(newKeyPair)
 )
 
@@ -42,13 +43,14 @@ type testIAM struct {
 	check *check.Checker
 	clock *atomic.Int64 // Unix nanoseconds
 	full  atomic.Bool   // the node reports that its memory is full
-	owner *Call         // of the first account, which owns everything
+	// owner is a call authenticated as the first account, which owns everything.
+	owner *Call
 }
 
-// newEmptyIAM returns a site that is not initialized.
+// newEmptyIAM returns a testIAM that has not been initialized.
 func newEmptyIAM(t testing.TB) *testIAM { return newEmptyIAMWith(t, cluster.Config{}) }
 
-// newEmptyIAMWith is like newEmptyIAM, with further settings of the node.
+// newEmptyIAMWith returns an uninitialized testIAM whose node has the given configuration.
 func newEmptyIAMWith(t testing.TB, c cluster.Config) *testIAM {
 	t.Helper()
 	s := &testIAM{t: t, clock: new(atomic.Int64)}
@@ -82,7 +84,7 @@ func newEmptyIAMWith(t testing.TB, c cluster.Config) *testIAM {
 	return s
 }
 
-// open returns another service on the site's node, like a restarted process.
+// open returns a second Service on the same node, as a restarted process would create it.
 func (s *testIAM) open(c Config) *Service {
 	c.Log = slog.New(slog.NewTextHandler(io.Discard, nil))
 	if c.Issuers == nil {
@@ -129,7 +131,7 @@ func (s *testIAM) withKey(keyID, accountID string, k keyPair) *Call {
 	return &Call{Token: token}
 }
 
-// as returns a call of a subject that needs no key.
+// as returns a Call that is authenticated as the given subject, with a token that needs no key.
 func (s *testIAM) as(who Subject) *Call {
 	s.t.Helper()
 	v, err := s.view(s.t.Context(), authz.Consistency{Mode: authz.Latest})
@@ -170,7 +172,7 @@ func (s *testIAM) done(op *Operation, err error) *Operation {
 		s.t.Fatal(err)
 	}
 	if !op.Done || op.Token == "" {
-		s.t.Fatalf("operation %+v", op)
+		s.t.Fatalf("got operation %+v, want a finished one with a consistency token", op)
 	}
 	return op
 }
@@ -270,7 +272,7 @@ func (s *testIAM) now() *authz.ReservedView {
 	return v
 }
 
-// uncounted returns by how much each counter is below the number of resources at a view.
+// uncounted returns, for each quota counter, how many existing resources the counter is missing.
 func (s *Service) uncounted(ctx context.Context, v *authz.ReservedView) (map[string]int64, error) {
 	c := s.systemChange(ctx, v)
 	lacks := map[string]int64{}

@@ -46,14 +46,14 @@ func TestInitialize_FailsTheSecondTime(t *testing.T) {
 		return e
 	}
 	if e := again(otherKeys().public); len(e.Metadata) > 0 {
-		t.Errorf("a stranger learns %v", e.Metadata)
+		t.Errorf("a caller with another key gets the metadata %v, want none", e.Metadata)
 	}
 	if e := again(rootKeys().public); e.Metadata["service_account_id"] != s.AccountID || e.Metadata["key_id"] != s.KeyID {
-		t.Errorf("whoever has the key learns %v", e.Metadata)
+		t.Errorf("a caller with the same key gets the metadata %v, want the IDs of the account and key", e.Metadata)
 	}
 }
 
-// The process may stop after each command.
+// Initialize can be completed after the process has stopped between any two of its commands.
 func TestInitialize_ResumesAfterACrash(t *testing.T) {
 	for name, before := range map[string]func(s *testIAM){
 		"tenant": func(s *testIAM) {},
@@ -135,15 +135,16 @@ func TestReseal_MovesTheSecretsToAnotherMasterKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := next.Folder(t.Context(), s.owner, s.FolderID); err != nil {
-		t.Errorf("a token from before: %v", err)
+		t.Errorf("using a token from before the reseal: %v", err)
 	}
 	if _, _, _, err := next.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys())); err != nil {
-		t.Errorf("a new token: %v", err)
+		t.Errorf("creating a token after the reseal: %v", err)
 	}
 	s.refuses("OTHER_MASTER_KEY", s.CheckMaster(t.Context()))
 }
 
-// A node that was not restarted during the rotation has only the old master key.
+// A node that was not restarted while the master key was replaced has only the old key. It keeps
+// working with the signing key that it has already decrypted.
 func TestReseal_LeavesANodeWithTheOldMasterKeyWhatItHasOpened(t *testing.T) {
 	s := newTestIAM(t)
 	next := s.open(Config{Master: credential.NewMasterKey()})
@@ -157,14 +158,14 @@ func TestReseal_LeavesANodeWithTheOldMasterKeyWhatItHasOpened(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := s.Folder(t.Context(), call, s.FolderID); err != nil {
-		t.Errorf("it does not verify an old token: %v", err)
+		t.Errorf("verifying an old token: %v", err)
 	}
 	token, _, _, err := next.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.Folder(t.Context(), &Call{Token: token}, s.FolderID); err != nil {
-		t.Errorf("it does not verify a token of the new signing key: %v", err)
+		t.Errorf("verifying a token of the new signing key: %v", err)
 	}
 	_, _, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys()))
 	e := s.refuses("OTHER_MASTER_KEY", err)
@@ -193,7 +194,8 @@ func TestCheckMaster_AcceptsEitherOfTwoKeys(t *testing.T) {
 			}
 		}
 	}
-	if err := before.Reseal(t.Context(), second); err != nil { // what a prepared node does when it starts
+	// A node that is configured with both master keys does this when it starts.
+	if err := before.Reseal(t.Context(), second); err != nil {
 		t.Fatal(err)
 	}
 	works("sealed under the old one")
@@ -203,10 +205,10 @@ func TestCheckMaster_AcceptsEitherOfTwoKeys(t *testing.T) {
 	works("sealed under the new one")
 	alone := s.open(Config{Master: second})
 	if err := alone.CheckMaster(t.Context()); err != nil {
-		t.Errorf("in the end: %v", err)
+		t.Errorf("CheckMaster with only the new key: %v", err)
 	}
 	if _, err := s.keyring(s.now()); err != nil {
-		t.Errorf("the node of the old one: %v", err)
+		t.Errorf("reading the keyring with only the old key: %v", err)
 	}
 }
 
@@ -223,7 +225,8 @@ func TestAbandonMaster_InvalidatesAllTokensAndNothingElse(t *testing.T) {
 	if err := next.CheckMaster(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range []*Service{next, s.Service} { // also a node that still has the old key
+	// Even a node that still has the old master key must reject the old token.
+	for _, n := range []*Service{next, s.Service} {
 		_, err := n.Folder(t.Context(), &Call{Token: s.owner.Token}, s.FolderID)
 		s.refuses("INVALID_TOKEN", err)
 	}
@@ -236,5 +239,6 @@ func TestAbandonMaster_InvalidatesAllTokensAndNothingElse(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	s.refuses("OTHER_MASTER_KEY", s.AbandonMaster(t.Context(), lost)) // a node that was started without the new key
+	// A node that was started without the new master key cannot abandon the old one.
+	s.refuses("OTHER_MASTER_KEY", s.AbandonMaster(t.Context(), lost))
 }

@@ -59,9 +59,9 @@ func TestCreateKey_FailsIfItCannotStartInTime(t *testing.T) {
 	}
 }
 
-// Row 1.4/8: managing keys requires authorizedKeyAdmin or keyAdmin on the account,
-// also for callers' own keys.
-func TestKeys_Row8NeedAdminOfKeys(t *testing.T) {
+// Managing authorized keys requires the role authorizedKeyAdmin or keyAdmin on the service
+// account, even for the caller's own keys.
+func TestKeys_NeedAdminOfKeys(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	on := Resource{ServiceAccountKind, a.ID}
@@ -90,7 +90,7 @@ func TestKeys_Row8NeedAdminOfKeys(t *testing.T) {
 	s.refuses("PERMISSION_DENIED", err)
 }
 
-// Without an account, List returns the caller's own keys and requires no permission.
+// Without an account ID, Keys lists the caller's own keys and requires no permission.
 func TestKeys_AnAccountMaySeeItsOwn(t *testing.T) {
 	s := newTestIAM(t)
 	a, b := s.newAccount("a", s.folder()), s.newAccount("b", s.folder())

@@ -19,7 +19,7 @@ func TestLastUses_AreWrittenOnceAnHour(t *testing.T) {
 	s := newTestIAM(t)
 	first := s.clock.Load()
 	if at := s.lastUsed(); at != 0 {
-		t.Errorf("used at %d before it was written", at)
+		t.Errorf("last use = %d before the times were written, want 0", at)
 	}
 	s.writeLastUses(t.Context())
 	if at := s.lastUsed(); at != first {
@@ -40,7 +40,7 @@ func TestLastUses_AreWrittenOnceAnHour(t *testing.T) {
 	}
 }
 
-// A use that is written after its key was deleted leaves nothing behind.
+// No time of last use is stored for a key that has been deleted in the meantime.
 func TestLastUses_EndWithTheirKey(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
@@ -58,7 +58,7 @@ func TestLastUses_EndWithTheirKey(t *testing.T) {
 	s.done(s.DeleteAccount(t.Context(), s.owner, a.ID))
 	for _, id := range ids {
 		if _, there := s.now().Record(lastUseKey(id)); there {
-			t.Errorf("the use of %s is stored", id)
+			t.Errorf("the last use of the deleted key %s is stored, want no record", id)
 		}
 	}
 }

@@ -206,9 +206,9 @@ func (s *Service) verifyIDToken(ctx context.Context, call *Call, p *Provider, id
 	return claims, cmp.Or(claims.CheckClient(p.ClientIDs), err)
 }
 
-// asUnverifiedTokenError wraps an error from contacting the issuer in an *IDTokenError that is not marked as
-// signed, which hides the reason from the sender. Otherwise anonymous callers could use the errors
-// to explore this server's network. An *IDTokenError or *Error is returned unchanged.
+// asUnverifiedTokenError wraps an error from contacting the issuer in an *IDTokenError that is not
+// marked as signed, which hides the reason from the sender. Otherwise anonymous callers could use
+// the errors to explore this server's network. An *IDTokenError or *Error is returned unchanged.
 func asUnverifiedTokenError(err error) error {
 	var tokenErr *IDTokenError
 	var iamErr *Error
@@ -218,8 +218,9 @@ func asUnverifiedTokenError(err error) error {
 	return &IDTokenError{Err: err}
 }
 
-// asSignedTokenError converts a "not found" or "unauthenticated" error about an ID token's subject into an
-// *IDTokenError. The token's signature has been verified, so the sender may learn the reason.
+// asSignedTokenError converts a "not found" or "unauthenticated" error about an ID token's subject
+// into an *IDTokenError. The token's signature has been verified, so the sender may learn the
+// reason.
 func asSignedTokenError(err error) error {
 	var e *Error
 	if errors.As(err, &e) && (e.Code() == apierr.CodeNotFound || e.Code() == apierr.CodeUnauthenticated) {

@@ -13,7 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// staff is a federation whose users sign in with a provider in this process.
+// staff is a fixture with a federation whose users sign in at an in-process identity provider.
 type staff struct {
 	*testIAM
 	*Federation
@@ -32,7 +32,7 @@ func (w *staff) provider(nameClaim string) Provider {
 	return Provider{Issuer: w.issuer.URL, ClientIDs: []string{"pemba", "other"}, NameClaim: nameClaim}
 }
 
-// idToken returns an ID token of ann for the federation.
+// idToken returns an ID token for the user ann, with the claims in change replacing the defaults.
 func (w *staff) idToken(change map[string]any) string {
 	claims := map[string]any{"aud": "pemba", "sub": "ann", "exp": w.clock.Load()/1e9 + 300}
 	for k, v := range change {
@@ -114,7 +114,7 @@ func TestExchange_CreatesUsersWhereTheFederationSaysSo(t *testing.T) {
 	}
 }
 
-// None of these may become ann, who is an owner.
+// None of these forged or misdirected ID tokens may sign in as ann, who is an owner.
 func TestExchange_RefusesImpostors(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
 	ann := w.newFederatedUser(w.Federation, "ann")
@@ -151,7 +151,7 @@ func TestExchange_RefusesImpostors(t *testing.T) {
 		_, err := w.Exchange(t.Context(), &Call{}, w.ID, c.token)
 		var e *IDTokenError
 		if !errors.As(err, &e) || e.IsSigned != c.signed {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got %v, want an IDTokenError with IsSigned = %v", what, err, c.signed)
 		}
 	}
 	for _, token := range []string{w.idToken(nil), w.idToken(map[string]any{"azp": "other"})} {
@@ -174,7 +174,7 @@ func TestExchange_AnotherFederationsTokens(t *testing.T) {
 	}
 	_, err := w.Exchange(t.Context(), &Call{}, w.ID, guest)
 	if e := (*IDTokenError)(nil); !errors.As(err, &e) {
-		t.Errorf("a guest is ann of the staff: %v", err)
+		t.Errorf("signing in as ann of another federation: got %v, want an IDTokenError", err)
 	}
 	without := w.newFederation(Federation{About: About{Name: "without"}})
 	for _, audience := range []string{"", without.ID, "none", "a/b", w.FolderID} {
@@ -189,12 +189,13 @@ func TestExchange_EmailsMustBeVerified(t *testing.T) {
 	for _, verified := range []any{nil, false, "true", 1} {
 		_, err := w.Exchange(t.Context(), &Call{}, w.ID, w.idToken(map[string]any{"email": "ann@example.com", "email_verified": verified}))
 		if e := (*IDTokenError)(nil); !errors.As(err, &e) || !e.IsSigned {
-			t.Errorf("verified %v: %v", verified, err)
+			t.Errorf("email_verified = %v: got %v, want an IDTokenError with IsSigned", verified, err)
 		}
 	}
 }
 
-// IAM tokens and refresh tokens of people end with everything that they depend on.
+// A person's IAM token and refresh token stop working when anything that the login depends on
+// ends.
 func TestLogin_Ends(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
 	for i, end := range []func(who Subject, session *Session){
@@ -226,8 +227,9 @@ func TestLogin_Ends(t *testing.T) {
 	}
 }
 
-// An administrator who suspects the issuer, a client or the claim changes it, perhaps for a
-// while. What began before must not come back.
+// An administrator who suspects a compromise may change the issuer, a client or the name claim
+// temporarily. Logins from before that change must stay invalid when the old settings are
+// restored.
 func TestLogin_DoesNotReturnWithTheOldProvider(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
 	w.newFederatedUser(w.Federation, "ann")
@@ -287,11 +289,11 @@ func TestRefresh_EndsAfter12Hours(t *testing.T) {
 	}
 	o := loginsOf(ann.ID)
 	for key := range w.now().TuplesOf(o, func(string) bool { return true }) {
-		t.Errorf("left: %v", key)
+		t.Errorf("still stored: %v, want nothing", key)
 	}
 }
 
-// A guess must not end a login, because the IDs of logins are not secret.
+// A forged refresh token must not end the login that it names, because login IDs are not secret.
 func TestRefresh_RefusesForgedTokens(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
 	w.newFederatedUser(w.Federation, "ann")
@@ -348,7 +350,7 @@ func TestLogins_TheOldestOf20Ends(t *testing.T) {
 	}
 }
 
-// Everybody can sign in as often as they like. What is kept for it must be bounded, too.
+// Users can sign in as often as they like, so the data stored for their logins must be bounded.
 func TestLogins_LeaveNothingBehind(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
 	w.newFederatedUser(w.Federation, "ann")
@@ -361,8 +363,9 @@ func TestLogins_LeaveNothingBehind(t *testing.T) {
 			n++
 		}
 	}
-	if n != 2*maxLogins { // in the user's list, and in that of expiring records
-		t.Errorf("%d tuples for %d logins", n, maxLogins)
+	// Each login has one tuple in the user's list and one in the list of expiring records.
+	if n != 2*maxLogins {
+		t.Errorf("got %d tuples for %d logins, want two for each", n, maxLogins)
 	}
 }
 
@@ -410,7 +413,7 @@ func TestLogins_OfOthersNeedARole(t *testing.T) {
 	w.refuses("LOGIN_ENDED", err)
 }
 
-// What a person does through a service account ends with the person's login, too.
+// A token that a person obtains by impersonating a service account ends with the person's login.
 func TestLogin_ImpersonationEndsWithIt(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
 	ann := w.newFederatedUser(w.Federation, "ann")

@@ -20,7 +20,7 @@ func (w *staff) hasEnded(s *Session) bool {
 	_, token := w.whoIs(s.Token)
 	_, refresh := w.refresh(s.RefreshToken)
 	if (token == nil) != (refresh == nil) {
-		w.t.Fatalf("the IAM token: %v; the refresh token: %v", token, refresh)
+		w.t.Fatalf("got %v for the IAM token and %v for the refresh token, want both to work or both to fail", token, refresh)
 	}
 	return token != nil
 }
@@ -51,7 +51,7 @@ func TestLogin_EndsAtTheMaximumAge(t *testing.T) {
 		set(time.Hour)
 		short := signIn()
 		if short.ExpiresAt != w.clock.Load()/1e9+3600 {
-			t.Errorf("%q: the token expires at %d", federation, short.ExpiresAt)
+			t.Errorf("%q: the token expires at %d, want in one hour", federation, short.ExpiresAt)
 		}
 		w.pass(time.Hour - time.Second)
 		if w.hasEnded(long) || w.hasEnded(short) {
@@ -95,27 +95,29 @@ func TestExchange_AnIDTokenStartsOneLogin(t *testing.T) {
 			}
 		})
 	}
-	if all.Wait(); logins.Load() != 1 {
-		t.Errorf("%d logins", logins.Load())
+	all.Wait()
+	if logins.Load() != 1 {
+		t.Errorf("one ID token started %d logins, want 1", logins.Load())
 	}
-	w.signIn("ann") // with a token that expires earlier
+	// This sign-in uses an ID token that expires earlier than the first.
+	w.signIn("ann")
 	w.pass(23 * time.Hour)
 
-	// With (r, s), (r, -s) is a valid ECDSA signature, too.
+	// If (r, s) is a valid ECDSA signature, so is (r, -s). The altered token must count as used too.
 	at := strings.LastIndex(token, ".") + 1
 	signature, _ := base64.RawURLEncoding.DecodeString(token[at:])
 	new(big.Int).Sub(elliptic.P256().Params().N, new(big.Int).SetBytes(signature[32:])).FillBytes(signature[32:])
 	for _, again := range []string{token, token[:at] + base64.RawURLEncoding.EncodeToString(signature)} {
 		for _, audience := range []string{w.ID, ""} {
 			if _, err := w.Exchange(t.Context(), &Call{}, audience, again); !isUsedIDToken(err) {
-				t.Errorf("%q: %v", audience, err)
+				t.Errorf("audience %q: got %v, want the error for a used ID token", audience, err)
 			}
 		}
 	}
 	w.pass(5 * time.Hour)
 	for left := range w.now().Tuples(tuple.Filter{Type: expiryType}) {
 		if strings.HasPrefix(left.Subject.ID, usedIDTokenRecords) {
-			t.Errorf("left: %v", left)
+			t.Errorf("still stored: %v, want nothing", left)
 		}
 	}
 }

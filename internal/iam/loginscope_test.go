@@ -12,7 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 )
 
-// company is an organization that is not the operators'.
+// company is an organization other than the first one, so its owner is not an operator.
 type company struct {
 	*Initialized
 	owner *Call
@@ -20,7 +20,7 @@ type company struct {
 
 func (c company) folder() Resource { return Resource{FolderKind, c.FolderID} }
 
-// twoCompanies can both add the user account ann.
+// twoCompanies is a fixture with two organizations, both of which can add the user account ann.
 type twoCompanies struct {
 	*staff
 	a, b company
@@ -31,7 +31,8 @@ func newTwoCompanies(t *testing.T) *twoCompanies {
 	s := newEmptyIAM(t)
 	s.found()
 	w := &twoCompanies{staff: &staff{testIAM: s, issuer: oidctest.NewProvider(t)}}
-	w.Federation = &Federation{} // signIn is for user accounts
+	// An empty federation makes signIn use user accounts.
+	w.Federation = &Federation{}
 	s.done(s.SetProvider(t.Context(), s.owner, "", w.provider("")))
 	w.a.Initialized, w.a.owner = s.newOrganization("employer")
 	w.b.Initialized, w.b.owner = s.newOrganization("other")
@@ -46,7 +47,8 @@ func (w *twoCompanies) hire(c company, email string) Subject {
 	return ann
 }
 
-// works reports whether a token is of use in a company, and fails if the ways to use it disagree.
+// works reports whether a token gives access in a company. It fails the test if Authorize and a
+// direct call disagree.
 func (w *twoCompanies) works(token string, c company) bool {
 	w.t.Helper()
 	ctx, call := w.t.Context(), &Call{Token: token}
@@ -59,13 +61,13 @@ func (w *twoCompanies) works(token string, c company) bool {
 	_, asked := w.Why(ctx, call, who, "viewer", c.folder())
 	for _, err := range []error{read, changed, asked} {
 		if (err == nil) != answer.Allowed {
-			w.t.Fatalf("allowed: %v, but: %v", answer.Allowed, err)
+			w.t.Fatalf("Authorize says allowed = %v, but the direct call returned %v", answer.Allowed, err)
 		}
 	}
 	return answer.Allowed
 }
 
-// seenByA returns what the employer sees of ann, and fails if that names the other company.
+// seenByA returns what company a can see about ann. It fails the test if that mentions company b.
 func (w *twoCompanies) seenByA(ann Subject) string {
 	w.t.Helper()
 	ctx, owner := w.t.Context(), w.a.owner
@@ -100,7 +102,7 @@ func TestTwoOrganizations_OneChangesNothingInTheOther(t *testing.T) {
 		ann := w.hire(w.a, "ann@employer.test")
 		leave := func() { w.done(w.RemoveUser(ctx, b.owner, b.OrganizationID, ann.ID)) }
 		add := func() {
-			_, _ = w.AddUser(ctx, b.owner, b.OrganizationID, User{Type: UserAccount, Login: "ann", Email: "ann@evil.test"}) // she may be there
+			_, _ = w.AddUser(ctx, b.owner, b.OrganizationID, User{Type: UserAccount, Login: "ann", Email: "ann@evil.test"}) // fails if ann is already a member
 		}
 		for i, attack := range []func(login string){
 			func(string) { add() },
@@ -171,7 +173,7 @@ func TestRevokeLogins_InOneOrganization(t *testing.T) {
 		}
 	}
 
-	// Errors name no other organization than the caller's own.
+	// Errors must not name any organization except the caller's own.
 	for _, caller := range []Subject{{ServiceAccount, robot.ID}, w.newAccount("stranger", w.folder())} {
 		_, revoke := w.RevokeLogins(ctx, w.as(caller), LoginFilter{UserID: ann.ID})
 		_, _, list := w.Logins(ctx, w.as(caller), ann.ID, Page{})

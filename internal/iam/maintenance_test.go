@@ -18,7 +18,7 @@ func TestMaintenance_WritesNothingWhenIdle(t *testing.T) {
 		s.pass(time.Minute)
 	}
 	if after := s.now().Revision(); after != before {
-		t.Errorf("%d commands", after-before)
+		t.Errorf("idle maintenance committed %d commands, want none", after-before)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestMaintenance_DeletesMoreThanOneCommandHolds(t *testing.T) {
 	s.pass(15 * 24 * time.Hour)
 	for _, id := range ids {
 		if _, ok := s.now().Record(operationKey(id)); ok {
-			t.Fatalf("%s is there", id)
+			t.Fatalf("the operation %s still exists, want it deleted", id)
 		}
 	}
 	s.renew()
@@ -102,7 +102,7 @@ func TestDeleteFolder_RacesWithCreations(t *testing.T) {
 	a := s.newAccount("a", f)
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	made := map[string]bool{} // keys of records
+	made := map[string]bool{} // record keys of the created resources
 	note := func(key string, err error) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -130,7 +130,8 @@ func TestDeleteFolder_RacesWithCreations(t *testing.T) {
 	}
 	wg.Go(func() {
 		call := *s.owner
-		for { // the creations end, so it cannot remain too busy
+		// Retry while the deletion conflicts with the creations. They end, so this loop does too.
+		for {
 			_, err := s.DeleteFolder(t.Context(), &call, f.ID, 1)
 			if reason(err) != "TOO_BUSY" {
 				note("deleted", err)
@@ -146,15 +147,15 @@ func TestDeleteFolder_RacesWithCreations(t *testing.T) {
 	delete(made, "deleted")
 	for key := range made {
 		if _, ok := s.now().Record(key); ok {
-			t.Errorf("%s is left of %d", key, len(made))
+			t.Errorf("the record %s still exists, want all %d created records deleted", key, len(made))
 		}
 	}
 	if left := s.traces(f.ID, a.ID); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 }
 
-// Only one of two clouds can be the first.
+// A user without a role may create only the first cloud, even if two such calls race.
 func TestCreateCloud_RacesForTheFirst(t *testing.T) {
 	s := newTestIAM(t)
 	ann := s.newUser("ann")
@@ -183,6 +184,6 @@ func TestCreateCloud_RacesForTheFirst(t *testing.T) {
 		}
 	}
 	if n != 1 {
-		t.Errorf("%d first clouds", n)
+		t.Errorf("%d calls created the first cloud, want 1", n)
 	}
 }

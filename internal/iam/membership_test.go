@@ -16,11 +16,11 @@ func TestAddUser_JoinsTheUserAccountOfAnotherOrganization(t *testing.T) {
 	u := User{Type: UserAccount, Login: "ann", Email: "eve@example.com"}
 	joined := s.done(s.AddUser(t.Context(), owner, in.ID, u)).User
 	if joined.ID != ann.ID || joined.Email != u.Email || !slices.Equal(joined.Organizations, []string{in.ID}) {
-		t.Errorf("joined %+v", joined)
+		t.Errorf("got user %+v, want the existing account with only this organization and its email address", joined)
 	}
 	_, err := s.AddUser(t.Context(), owner, in.ID, u)
 	s.refuses("RESOURCE_EXISTS", err)
-	// An organization does not learn about the others.
+	// One organization must not learn which other organizations the user belongs to.
 	for who, want := range map[*Call][]string{owner: {in.ID}, s.owner: {s.OrganizationID}, s.as(ann.Subject()): {s.OrganizationID, in.ID}} {
 		if u, err := s.UserByLogin(t.Context(), who, "ann"); err != nil || !slices.Equal(u.Organizations, want) {
 			t.Errorf("%v, want %v: %v", u, want, err)
@@ -29,7 +29,7 @@ func TestAddUser_JoinsTheUserAccountOfAnotherOrganization(t *testing.T) {
 	if all, _, err := s.Users(t.Context(), owner, in.ID, Page{}); err != nil || len(all) != 1 || !slices.Equal(all[0].Organizations, []string{in.ID}) {
 		t.Error(all, err)
 	}
-	// Each can grant roles to ann, but only in itself.
+	// Each organization can grant roles to ann, but only on its own resources.
 	s.within(made, owner, func() { s.give("viewer", ann.Subject(), s.folder()) })
 	if !s.can(ann.Subject(), "compute.instances.get", Resource{FolderKind, made.FolderID}) || s.can(ann.Subject(), "compute.instances.get", s.folder()) {
 		t.Error("ann has other roles")
@@ -53,24 +53,25 @@ func TestRemoveUser_FromOneOfSeveralOrganizations(t *testing.T) {
 	s.done(s.RemoveUser(t.Context(), owner, made.OrganizationID, ann.ID))
 	for _, on := range []Resource{{OrganizationKind, made.OrganizationID}, {CloudKind, made.CloudID}, {FolderKind, made.FolderID}} {
 		if left := bindingsOn(s.now(), on); slices.ContainsFunc(left, func(b Binding) bool { return b.Subject == ann }) {
-			t.Errorf("%s: %v", on, left)
+			t.Errorf("bindings on %s: got %v, want none of ann", on, left)
 		}
 	}
 	for g, want := range map[*Group]bool{home: true, there: false} {
 		if got := s.now().Has(g.member(ann).Key()); got != want {
-			t.Errorf("member of %s: %v", g.OrganizationID, got)
+			t.Errorf("member of the group in %s = %v, want %v", g.OrganizationID, got, want)
 		}
 	}
-	if u, err := s.User(t.Context(), call, ann.ID); err != nil || !slices.Equal(u.Organizations, []string{s.OrganizationID}) || !s.can(ann, "compute.instances.get", s.folder()) {
+	if u, err := s.User(t.Context(), call, ann.ID); err != nil || !slices.Equal(u.Organizations, []string{s.OrganizationID}) ||
+		!s.can(ann, "compute.instances.get", s.folder()) {
 		t.Error(u, err)
 	}
-	s.within(made, owner, func() { s.newUser("ann") }) // comes back with nothing
+	s.within(made, owner, func() { s.newUser("ann") }) // ann rejoins without her old roles
 	if s.can(ann, "compute.instances.get", Resource{FolderKind, made.FolderID}) {
 		t.Error("old access came back")
 	}
 }
 
-// The rules for owners apply to the organization that the user leaves, and only to that.
+// The rule that an owner must remain applies only to the organization that the user leaves.
 func TestRemoveUser_KeepsTheOwnersOfTheOrganization(t *testing.T) {
 	s := newTestIAM(t)
 	made, owner := s.newOrganization("globex")
@@ -83,19 +84,21 @@ func TestRemoveUser_KeepsTheOwnersOfTheOrganization(t *testing.T) {
 		admin = s.newAccount("admin", s.folder())
 		s.give("organization-manager.admin", admin, in)
 	})
-	s.done(s.RemoveUser(t.Context(), s.as(admin), in.ID, ann.ID)) // who owns only the other one
+	s.done(s.RemoveUser(t.Context(), s.as(admin), in.ID, ann.ID)) // ann is an owner only of the other organization
 	s.within(made, owner, func() {
 		s.newUser("ann")
 		s.give(OrganizationOwner, ann, in)
 	})
 	_, err := s.RemoveUser(t.Context(), s.as(admin), in.ID, ann.ID)
 	s.refuses("PERMISSION_DENIED", err)
-	s.done(s.UpdateBindings(t.Context(), s.as(ann), in, []BindingDelta{{Remove: true, Binding: Binding{OrganizationOwner, Subject{ServiceAccount, made.AccountID}}}}))
+	s.done(s.UpdateBindings(t.Context(), s.as(ann), in, []BindingDelta{
+		{Remove: true, Binding: Binding{OrganizationOwner, Subject{ServiceAccount, made.AccountID}}},
+	}))
 	_, err = s.RemoveUser(t.Context(), s.as(ann), in.ID, ann.ID)
 	s.refuses("LAST_OWNER", err)
 }
 
-// The user still exists, so a grant that commits after the removal would be effective.
+// A grant that races with the removal must fail. The user still exists, so it would take effect.
 func TestRemoveUser_StopsConcurrentGrants(t *testing.T) {
 	s := newTestIAM(t)
 	made, owner := s.newOrganization("globex")
@@ -130,7 +133,8 @@ func TestRemoveUser_StopsConcurrentGrants(t *testing.T) {
 	}
 }
 
-// A grant that commits before the removal, but after its view, is removed by the job.
+// If a grant commits after the removal has read its view, the removal's job still finds and
+// deletes it.
 func TestRemoveUser_FindsGrantsThatItHasNotSeen(t *testing.T) {
 	s := newTestIAM(t)
 	made, owner := s.newOrganization("globex")
@@ -155,7 +159,7 @@ func TestRemoveUser_FindsGrantsThatItHasNotSeen(t *testing.T) {
 	}
 	_, err = s.AddUser(t.Context(), s.owner, s.OrganizationID, User{Type: UserAccount, Login: "ann"})
 	s.refuses("BEING_DELETED", err)
-	// Until then, ann does not count as an owner.
+	// While her bindings are still being removed, ann does not count as an owner.
 	_, err = s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{{Remove: true, Binding: Binding{OrganizationOwner, s.root()}}})
 	s.refuses("LAST_OWNER", err)
 	s.pass(time.Second)

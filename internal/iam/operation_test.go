@@ -39,7 +39,8 @@ func TestOperation_OfADeletionIsVisibleOnTheNearestParent(t *testing.T) {
 	sees(onFolder, "PERMISSION_DENIED")
 }
 
-// Services choose the IDs of their resources, so a deleted one may exist again elsewhere.
+// Services may reuse resource IDs. The owner of a new resource must not see the deletion of an
+// earlier resource with the same ID.
 func TestOperation_OfADeletionIsHiddenFromTheNextOwnerOfTheID(t *testing.T) {
 	s := newTestIAM(t)
 	vm, f := Resource{"compute.instance", "vm"}, s.newFolder("f")

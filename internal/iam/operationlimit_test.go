@@ -22,7 +22,8 @@ func (s *testIAM) operationsSize() (n int, bytes int64) {
 	return n, bytes
 }
 
-// deleteReached does what limitOperations does, if the limit has been reached.
+// deleteReached deletes old operations if a cleanup is due, as limitOperations does in the
+// background.
 func (s *testIAM) deleteReached() {
 	s.t.Helper()
 	select {
@@ -34,13 +35,14 @@ func (s *testIAM) deleteReached() {
 	}
 }
 
-// change changes a binding and returns the operation.
+// changeBinding changes a binding and returns the operation.
 func (s *testIAM) changeBinding(i int, who Subject) *Operation {
 	s.t.Helper()
 	return s.done(s.UpdateBindings(s.t.Context(), s.owner, s.folder(), []BindingDelta{{Remove: i%2 == 1, Binding: Binding{"viewer", who}}}))
 }
 
-// A hundred changes a second for a minute, with room for about twenty seconds of operations.
+// The test makes a hundred changes a second for a minute. The limit leaves room for about twenty
+// seconds' worth of operations.
 func TestOperations_TakeLimitedMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("makes 3,000 durable writes")
@@ -62,7 +64,7 @@ func TestOperations_TakeLimitedMemory(t *testing.T) {
 			continue
 		}
 		if n, bytes := s.operationsSize(); bytes > limit+limit/16 || i > 2_000 && bytes < limit*3/4 {
-			t.Errorf("after %d changes, %d operations take %d bytes", i+1, n, bytes)
+			t.Errorf("after %d changes, %d operations take %d bytes; want close to the limit", i+1, n, bytes)
 		}
 		switch now := s.node.Store().Stats().Tuples; {
 		case tuples == 0:
@@ -90,7 +92,7 @@ func TestOperations_AreDeletedWithTheirTuples(t *testing.T) {
 	s.changeBinding(0, who)
 	s.deleteReached()
 	if n, _ := s.operationsSize(); n > 20 {
-		t.Fatalf("%d operations are left", n)
+		t.Fatalf("%d operations are left, want at most 20", n)
 	}
 	left := 0
 	for tuple := range s.now().Tuples(tuple.Filter{Type: operationType}) {
@@ -138,7 +140,7 @@ func TestOperations_KeepsWhatHasNotFinished(t *testing.T) {
 	for _, id := range []string{pending.ID, early.ID} {
 		for left := range s.now().Tuples(tuple.Filter{}) {
 			if left.Object.ID == id || left.Subject.ID == operationKey(id) {
-				t.Errorf("left: %v", left)
+				t.Errorf("still stored: %v, want nothing", left)
 			}
 		}
 	}
@@ -163,7 +165,7 @@ func TestChange_RefusesARepetitionWhoseOperationIsGone(t *testing.T) {
 	s.refuses("REQUEST_REPEATED", err)
 }
 
-// The node's background task does this, too, not only the tests above.
+// RunMaintenance deletes old operations by itself. The tests above trigger the cleanup directly.
 func TestRunMaintenance_LimitsOperations(t *testing.T) {
 	s := newTestIAM(t)
 	who := s.newAccount("who", s.folder())

@@ -6,23 +6,25 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
-// oracle is a naive reference: it computes access from the changes and the
-// catalogue's roles, without tuples, schemas or the engine.
+// oracle is a naive reference implementation. It computes access directly from the bindings and
+// the catalogue's roles, without tuples, schemas or the engine.
 type oracle struct {
 	catalogue *catalogue.Catalogue
 	parents   map[Resource]Resource
 	bindings  map[BindingAt]bool
-	members   map[string]map[Subject]bool // of groups, by id
-	users     map[string]User             // by id
-	custom    map[string][]string         // permissions of custom roles, by id
+	// members, users and custom are keyed by the ID of a group, a user and a custom role. The values
+	// of custom are the role's permissions.
+	members map[string]map[Subject]bool
+	users   map[string]User
+	custom  map[string][]string
 }
 
 func newOracle(c *catalogue.Catalogue) *oracle {
 	return &oracle{c, map[Resource]Resource{}, map[BindingAt]bool{}, map[string]map[Subject]bool{}, map[string]User{}, map[string][]string{}}
 }
 
-// ways returns the bindings that give a subject a permission or role.
-func (o *oracle) ways(who Subject, name string, on Resource) []BindingAt {
+// grantingBindings returns the bindings that give a subject a permission or role.
+func (o *oracle) grantingBindings(who Subject, name string, on Resource) []BindingAt {
 	var out []BindingAt
 	for b := range o.bindings {
 		if o.isAtOrBelow(on, b.Resource) && o.isIn(who, b.Subject) && o.gives(b.RoleID, name) {
@@ -41,7 +43,7 @@ func (o *oracle) isAtOrBelow(r, above Resource) bool {
 	return false
 }
 
-// isIn reports whether a binding for named applies to who.
+// isIn reports whether a binding whose subject is named applies to who.
 func (o *oracle) isIn(who, named Subject) bool {
 	switch {
 	case named == who, named == Subject{System, AllUsers}:
@@ -62,7 +64,7 @@ func (o *oracle) isIn(who, named Subject) bool {
 	return o.users[who.ID].FederationID == id
 }
 
-// gives reports whether a role is name, includes it, or grants it.
+// gives reports whether holding role gives a subject the permission or role called name.
 func (o *oracle) gives(role, name string) bool {
 	if role == name || slices.Contains(o.custom[role], name) {
 		return true

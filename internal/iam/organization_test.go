@@ -6,7 +6,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// newOrganization creates another organization, and returns calls as its owner.
+// newOrganization creates another organization, and returns it with a Call authenticated as its
+// owner.
 func (s *testIAM) newOrganization(name string) (*Initialized, *Call) {
 	s.t.Helper()
 	f := s.done(s.CreateOrganization(s.t.Context(), s.owner, InitializeRequest{OrganizationName: name, PublicPEM: otherKeys().public})).Initialized
@@ -23,14 +24,14 @@ func TestCreateOrganization_HasAnOwnerOfItsOwn(t *testing.T) {
 	for _, role := range []string{OrganizationOwner, CloudOwner} {
 		on := map[string]Resource{OrganizationOwner: o.resource(), CloudOwner: {CloudKind, made.CloudID}}[role]
 		if who := (Subject{ServiceAccount, made.AccountID}); !s.can(who, role, on) || s.can(s.root(), role, on) {
-			t.Errorf("%s: the new owner %v, the operator %v", role, s.can(who, role, on), s.can(s.root(), role, on))
+			t.Errorf("has %s: new owner = %v, operator = %v; want true and false", role, s.can(who, role, on), s.can(s.root(), role, on))
 		}
 	}
 	s.done(s.CreateFolder(t.Context(), owner, made.CloudID, About{Name: "shop"}))
 	_, err = s.CreateOrganization(t.Context(), owner, InitializeRequest{PublicPEM: otherKeys().public})
 	s.refuses("PERMISSION_DENIED", err)
 	if first, err := firstOrganization(s.now()); err != nil || first != s.organization() {
-		t.Errorf("the first organization is %v, %v", first, err)
+		t.Errorf("firstOrganization = %v, %v; want the organization that Initialize created", first, err)
 	}
 }
 
@@ -76,8 +77,8 @@ func TestOrganizations_ShowsThoseThatTheCallerMayGet(t *testing.T) {
 	}
 }
 
-// Rows 1.4/3 to 1.4/5: roles that are required to see an account, a folder, a cloud.
-func TestGet_Rows3To5NeedReadersOfTheResource(t *testing.T) {
+// This test checks which roles allow getting a service account, a folder and a cloud.
+func TestGet_NeedReadersOfTheResource(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	on := Resource{ServiceAccountKind, a.ID}

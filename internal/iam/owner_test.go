@@ -7,49 +7,49 @@ import (
 	"time"
 )
 
-// Row 1.4/10 and restriction 1.5.2: only owners add and remove owners.
-func TestOwner_Row10IsGrantedByOwnersAlone(t *testing.T) {
+// Only owners can add and remove owners.
+func TestOwner_IsGrantedByOwnersAlone(t *testing.T) {
 	w := newSampleOrg(t, false)
 	admin := w.addAccount("cloud-admin", w.folder)
 	w.grant("admin", admin, w.cloud)
 	w.grant("organization-manager.admin", admin, w.org)
 	w.commit(false)
 	w.refused(w.update(admin, w.cloud, plus(CloudOwner, admin)), "PERMISSION_DENIED")
-	w.refused(w.update(admin, w.cloud, minus(CloudOwner, w.lord)), "PERMISSION_DENIED")
+	w.refused(w.update(admin, w.cloud, minus(CloudOwner, w.cloudOwner)), "PERMISSION_DENIED")
 	w.refused(w.update(admin, w.org, plus(OrganizationOwner, admin)), "PERMISSION_DENIED")
-	w.refused(w.update(admin, w.org, minus(OrganizationOwner, w.boss)), "PERMISSION_DENIED")
+	w.refused(w.update(admin, w.org, minus(OrganizationOwner, w.orgOwner)), "PERMISSION_DENIED")
 	_, err := w.SetBindings(t.Context(), w.as(admin), w.cloud, []Binding{{"admin", admin}})
 	w.refused(err, "PERMISSION_DENIED")
-	_, err = w.SetBindings(t.Context(), w.as(admin), w.cloud, []Binding{{"admin", admin}, {CloudOwner, w.lord}, {"viewer", w.ann}})
+	_, err = w.SetBindings(t.Context(), w.as(admin), w.cloud, []Binding{{"admin", admin}, {CloudOwner, w.cloudOwner}, {"viewer", w.ann}})
 	w.refused(err, "")
-	w.refused(w.update(w.lord, w.cloud, plus(CloudOwner, w.ann)), "")
-	w.refused(w.update(w.lord, w.org, plus(OrganizationOwner, w.lord)), "PERMISSION_DENIED")
-	w.refused(w.update(w.boss, w.org, plus(OrganizationOwner, w.ann)), "")
+	w.refused(w.update(w.cloudOwner, w.cloud, plus(CloudOwner, w.ann)), "")
+	w.refused(w.update(w.cloudOwner, w.org, plus(OrganizationOwner, w.cloudOwner)), "PERMISSION_DENIED")
+	w.refused(w.update(w.orgOwner, w.org, plus(OrganizationOwner, w.ann)), "")
 }
 
 func TestOwner_IsNoSystemGroup(t *testing.T) {
 	w := newSampleOrg(t, false)
-	w.refused(w.update(w.lord, w.cloud, plus(CloudOwner, Subject{System, AllUsers})), "INVALID_FIELD")
-	w.refused(w.update(w.lord, w.cloud, plus(CloudOwner, Subject{System, "group:organization:org:users"})), "INVALID_FIELD")
+	w.refused(w.update(w.cloudOwner, w.cloud, plus(CloudOwner, Subject{System, AllUsers})), "INVALID_FIELD")
+	w.refused(w.update(w.cloudOwner, w.cloud, plus(CloudOwner, Subject{System, "group:organization:org:users"})), "INVALID_FIELD")
 }
 
-// Restriction 1.5.2: owners can be removed, except the last one.
+// Owners can be removed, except for the last one.
 func TestOwner_TheLastOneCannotBeRemoved(t *testing.T) {
 	w := newSampleOrg(t, false)
-	w.refused(w.update(w.lord, w.cloud, minus(CloudOwner, w.lord)), "LAST_OWNER")
-	w.refused(w.update(w.boss, w.org, minus(OrganizationOwner, w.boss)), "LAST_OWNER")
-	_, err := w.SetBindings(t.Context(), w.as(w.lord), w.cloud, nil)
+	w.refused(w.update(w.cloudOwner, w.cloud, minus(CloudOwner, w.cloudOwner)), "LAST_OWNER")
+	w.refused(w.update(w.orgOwner, w.org, minus(OrganizationOwner, w.orgOwner)), "LAST_OWNER")
+	_, err := w.SetBindings(t.Context(), w.as(w.cloudOwner), w.cloud, nil)
 	w.refused(err, "LAST_OWNER")
 
 	// Groups and accounts that cannot authenticate do not count as owners.
 	off := w.addAccount("suspended", w.folder)
 	w.put(disabledKey("suspended"), map[string]bool{"suspended": true})
 	w.commit(false)
-	w.refused(w.update(w.lord, w.cloud, plus(CloudOwner, w.group), plus(CloudOwner, off)), "")
-	w.refused(w.update(w.lord, w.cloud, minus(CloudOwner, w.lord)), "LAST_OWNER")
+	w.refused(w.update(w.cloudOwner, w.cloud, plus(CloudOwner, w.group), plus(CloudOwner, off)), "")
+	w.refused(w.update(w.cloudOwner, w.cloud, minus(CloudOwner, w.cloudOwner)), "LAST_OWNER")
 
-	w.refused(w.update(w.lord, w.cloud, plus(CloudOwner, w.ann), minus(CloudOwner, w.lord)), "")
-	if w.can(w.lord, CloudOwner, w.cloud) || !w.can(w.ann, CloudOwner, w.cloud) {
+	w.refused(w.update(w.cloudOwner, w.cloud, plus(CloudOwner, w.ann), minus(CloudOwner, w.cloudOwner)), "")
+	if w.can(w.cloudOwner, CloudOwner, w.cloud) || !w.can(w.ann, CloudOwner, w.cloud) {
 		t.Error("the cloud has not changed hands")
 	}
 	w.refused(w.update(w.ann, w.cloud, minus(CloudOwner, w.group), minus(CloudOwner, off)), "")
@@ -62,10 +62,10 @@ func TestOwner_RacingRevocationsLeaveOne(t *testing.T) {
 	for round := range 20 {
 		other := w.addAccount(fmt.Sprintf("lord%d", round), w.folder)
 		w.commit(false)
-		w.refused(w.update(w.lord, w.cloud, plus(CloudOwner, other)), "")
+		w.refused(w.update(w.cloudOwner, w.cloud, plus(CloudOwner, other)), "")
 		var wg sync.WaitGroup
 		errs := make([]error, 2)
-		for i, who := range []Subject{w.lord, other} {
+		for i, who := range []Subject{w.cloudOwner, other} {
 			call := w.as(who)
 			wg.Go(func() {
 				_, errs[i] = w.UpdateBindings(t.Context(), call, w.cloud, []BindingDelta{minus(CloudOwner, who)})
@@ -73,20 +73,22 @@ func TestOwner_RacingRevocationsLeaveOne(t *testing.T) {
 		}
 		wg.Wait()
 		if a, b := reason(errs[0]), reason(errs[1]); !(a == "" && b == "LAST_OWNER" || b == "" && a == "LAST_OWNER") {
-			t.Fatalf("%q and %q", a, b)
+			t.Fatalf("the two revocations returned %q and %q, want one success and one LAST_OWNER", a, b)
 		}
 		if errs[0] == nil {
-			w.lord = other
+			w.cloudOwner = other
 		}
 	}
 }
 
-// An expiring owner does not count as one that remains.
+// An account with an expiry time does not count as a remaining owner.
 func TestOwner_ExpiringOnesDoNotCount(t *testing.T) {
 	s := newTestIAM(t)
 	passing := s.newAccount("passing", s.folder())
 	s.give(CloudOwner, passing, s.cloud())
-	op := s.done(s.UpdateAccount(t.Context(), s.owner, AccountUpdate{ID: passing.ID, ExpiresAt: s.clock.Load() + int64(time.Hour), Fields: []string{FieldExpiresAt}}))
+	op := s.done(s.UpdateAccount(t.Context(), s.owner, AccountUpdate{
+		ID: passing.ID, ExpiresAt: s.clock.Load() + int64(time.Hour), Fields: []string{FieldExpiresAt},
+	}))
 	if op.Account.ExpiresAt == 0 {
 		t.Fatal(op.Account)
 	}
@@ -120,13 +122,13 @@ func TestOwner_CredentialsRequireAnOwner(t *testing.T) {
 	}
 	for what, err := range try(admin, robot.ID) {
 		if err != nil {
-			t.Errorf("%s for one that owns nothing: %v", what, err)
+			t.Errorf("%s for an account that owns nothing: got %v, want success", what, err)
 		}
 	}
 	for _, as := range []string{s.AccountID, lord.ID} {
 		for what, err := range try(admin, as) {
 			if e := s.refuses("PERMISSION_DENIED", err); e.Metadata["permission"] != CloudOwner && e.Metadata["permission"] != OrganizationOwner {
-				t.Errorf("%s: %v", what, e)
+				t.Errorf("%s: got %v, want an error that names an owner role", what, e)
 			}
 		}
 	}
@@ -134,7 +136,7 @@ func TestOwner_CredentialsRequireAnOwner(t *testing.T) {
 	s.refuses("PERMISSION_DENIED", err)
 	for what, err := range try(s.root(), lord.ID) {
 		if err != nil {
-			t.Errorf("%s as an owner: %v", what, err)
+			t.Errorf("%s as an owner: got %v, want success", what, err)
 		}
 	}
 	if _, err := s.AddKey(t.Context(), s.as(s.root()), "", "", otherKeys().public); err != nil {

@@ -121,8 +121,8 @@ func (l *listing) authorizeAction(ctx context.Context, on Resource, action strin
 	return l.s.authorizeAction(ctx, l.current, l.caller, on, action)
 }
 
-// pageBounds returns the bounds of the page within a list of n entries, and the token of the next page.
-// The token is empty on the last page.
+// pageBounds returns the bounds of the page within a list of n entries, and the token of the next
+// page. The token is empty on the last page.
 func (l *listing) pageBounds(n int) (from, to int, next string) {
 	from = min(l.offset, n)
 	to = min(from+l.size, n)

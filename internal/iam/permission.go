@@ -32,9 +32,9 @@ func (c *Caller) requirePermission(ctx context.Context, v *authz.ReservedView, p
 	return nil
 }
 
-// grantingBinding returns a binding that gives the caller a permission or role on a resource, or nil if
-// the engine denies it. The decision stays valid as long as the binding's tuples exist, whatever
-// else changes, because the IAM's schema has no exclusions.
+// grantingBinding returns a binding that gives the caller a permission or role on a resource, or
+// nil if the engine denies it. The decision stays valid as long as the binding's tuples exist,
+// whatever else changes, because the IAM's schema has no exclusions.
 func (s *Service) grantingBinding(ctx context.Context, v *authz.ReservedView, c *Caller, name string, on Resource) (*effectiveBinding, error) {
 	if ok, err := c.allows(ctx, v, name, on); err != nil || !ok {
 		return nil, err

@@ -13,23 +13,23 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
-// land is a random plot with an oracle that holds the same data.
-type land struct {
+// randomWorld is a fixture with random resources and subjects, and an oracle that holds the same data.
+type randomWorld struct {
 	*fixture
 	*oracle
 	rand      *rand.Rand
-	king      Subject // may change everything
+	superuser Subject // may change everything
 	resources []Resource
 	subjects  []Subject // subjects that can call
-	grantees  []Subject // subjects that can be granted roles, including the above
+	grantees  []Subject // subjects that can be granted roles, including all callers
 	groups    []string
-	roles     []string // custom roles last
+	roles     []string // predefined roles, followed by custom roles
 	names     []string // permissions and roles to ask about
 }
 
-func newLand(t *testing.T, seed uint64) *land {
+func newLand(t *testing.T, seed uint64) *randomWorld {
 	t.Logf("seed %d", seed)
-	l := &land{fixture: newFixture(t, false), oracle: newOracle(catalogue.Shipped()), rand: rand.New(rand.NewPCG(seed, 1))}
+	l := &randomWorld{fixture: newFixture(t, false), oracle: newOracle(catalogue.Shipped()), rand: rand.New(rand.NewPCG(seed, 1))}
 	l.roles = []string{
 		"auditor", "viewer", "editor", "admin", "iam.serviceAccounts.user", "iam.serviceAccounts.admin", "iam.serviceAccounts.keyAdmin",
 		"iam.serviceAccounts.tokenCreator", "iam.editor", "iam.admin", "resource-manager.editor", "resource-manager.clouds.member", CloudOwner,
@@ -42,7 +42,7 @@ func newLand(t *testing.T, seed uint64) *land {
 	l.plantSubjects()
 	l.commit(false)
 	for i := range 3 {
-		op, err := l.CreateRole(t.Context(), l.as(l.king), "o0", fmt.Sprintf("custom%d", i), "", l.somePermissions())
+		op, err := l.CreateRole(t.Context(), l.as(l.superuser), "o0", fmt.Sprintf("custom%d", i), "", l.somePermissions())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,7 +64,7 @@ func newLand(t *testing.T, seed uint64) *land {
 func one[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
 
 // somePermissions returns random permissions that owners have.
-func (l *land) somePermissions() []string {
+func (l *randomWorld) somePermissions() []string {
 	owner, _ := l.catalogue.Role(OrganizationOwner)
 	var out []string
 	for range 1 + l.rand.IntN(8) {
@@ -73,7 +73,7 @@ func (l *land) somePermissions() []string {
 	return append(out, "compute.instances.start")
 }
 
-func (l *land) add(r, parent Resource) Resource {
+func (l *randomWorld) add(r, parent Resource) Resource {
 	l.resources = append(l.resources, r)
 	if parent != (Resource{}) {
 		l.parents[r] = parent
@@ -81,7 +81,7 @@ func (l *land) add(r, parent Resource) Resource {
 	return r
 }
 
-func (l *land) plantHierarchy() {
+func (l *randomWorld) plantHierarchy() {
 	for o := range 2 {
 		org := l.add(l.addOrganization(fmt.Sprintf("o%d", o)), Resource{})
 		for c := range 1 + l.rand.IntN(2) {
@@ -91,7 +91,8 @@ func (l *land) plantHierarchy() {
 				for i := range l.rand.IntN(4) {
 					vm := l.add(Resource{"compute.instance", fmt.Sprintf("vm%s-%d", folder.ID, i)}, folder)
 					l.below(vm, folder)
-					if l.rand.IntN(3) == 0 { // deeper than usual
+					// Sometimes add a level below the instance.
+					if l.rand.IntN(3) == 0 {
 						disk := l.add(Resource{"compute.disk", "disk" + vm.ID}, vm)
 						l.below(disk, vm)
 					}
@@ -101,7 +102,7 @@ func (l *land) plantHierarchy() {
 	}
 }
 
-func (l *land) plantSubjects() {
+func (l *randomWorld) plantSubjects() {
 	var folders []Resource
 	for _, r := range l.resources {
 		if r.Kind == FolderKind {
@@ -114,11 +115,11 @@ func (l *land) plantSubjects() {
 		l.add(Resource{ServiceAccountKind, a.ID}, in)
 		l.subjects = append(l.subjects, a)
 	}
-	l.king = l.subjects[0]
+	l.superuser = l.subjects[0]
 	for _, r := range l.resources {
 		if role := ownerOf(r.Kind); role != "" {
-			l.fixture.grant(role, l.king, r)
-			l.bindings[BindingAt{r, Binding{role, l.king}}] = true
+			l.fixture.grant(role, l.superuser, r)
+			l.bindings[BindingAt{r, Binding{role, l.superuser}}] = true
 		}
 	}
 	for i, u := range []User{
@@ -144,7 +145,7 @@ func (l *land) plantSubjects() {
 
 // change makes a random change, through the service where possible, and updates the
 // oracle if it succeeds.
-func (l *land) change() {
+func (l *randomWorld) change() {
 	switch l.rand.IntN(12) {
 	case 0:
 		l.changeRole()
@@ -160,32 +161,33 @@ func (l *land) change() {
 	}
 }
 
-// grantAnyhow writes a binding that the service may refuse today, for example
-// because the role's kinds have changed.
-func (l *land) grantAnyhow() {
+// grantAnyhow writes a binding directly, even if the service would refuse it. Such bindings exist
+// in practice, for example after a role's kinds have changed.
+func (l *randomWorld) grantAnyhow() {
 	if b := l.someBinding(); !l.bindings[b] {
 		l.fixture.grant(b.RoleID, b.Subject, b.Resource)
 		l.bindings[b] = true
 	}
 }
 
-func (l *land) someBinding() BindingAt {
+func (l *randomWorld) someBinding() BindingAt {
 	return BindingAt{one(l.rand, l.resources), Binding{one(l.rand, l.roles), one(l.rand, l.grantees)}}
 }
 
-func (l *land) changeRole() {
+func (l *randomWorld) changeRole() {
 	id := one(l.rand, l.roles[len(l.roles)-3:])
 	u := RoleUpdate{ID: id, Permissions: l.somePermissions(), Fields: []string{FieldPermissions}}
-	op, err := l.UpdateRole(l.t.Context(), l.as(l.king), u)
+	op, err := l.UpdateRole(l.t.Context(), l.as(l.superuser), u)
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	l.custom[id] = op.Role.Permissions
 }
 
-func (l *land) changeMember() {
+func (l *randomWorld) changeMember() {
 	group, who := one(l.rand, l.groups), one(l.rand, l.subjects[:len(l.subjects)-1])
-	if l.members[group][who] = !l.members[group][who]; l.members[group][who] {
+	l.members[group][who] = !l.members[group][who]
+	if l.members[group][who] {
 		l.updates = append(l.updates, authz.Update{Op: authz.Touch, Tuple: memberOf(group, who)})
 	} else {
 		l.updates = append(l.updates, deleted(memberOf(group, who)))
@@ -193,35 +195,35 @@ func (l *land) changeMember() {
 	l.commit(false)
 }
 
-func (l *land) updateBindings() {
+func (l *randomWorld) updateBindings() {
 	b := l.someBinding()
 	delta := BindingDelta{Binding: b.Binding}
 	if old := l.sorted(); l.rand.IntN(3) == 0 {
 		b = one(l.rand, old)
 		delta = BindingDelta{true, b.Binding}
 	}
-	if delta.Binding.Subject == l.king {
+	if delta.Binding.Subject == l.superuser {
 		return
 	}
-	op, err := l.UpdateBindings(l.t.Context(), l.as(l.king), b.Resource, []BindingDelta{delta})
-	l.setEvent(b.Resource, op, err)
+	op, err := l.UpdateBindings(l.t.Context(), l.as(l.superuser), b.Resource, []BindingDelta{delta})
+	l.applyOperation(b.Resource, op, err)
 }
 
-func (l *land) setBindings() {
+func (l *randomWorld) setBindings() {
 	on := one(l.rand, l.resources)
 	var keep []Binding
 	for _, b := range l.sorted() {
-		if b.Resource == on && (b.Subject == l.king || l.rand.IntN(4) != 0) {
+		if b.Resource == on && (b.Subject == l.superuser || l.rand.IntN(4) != 0) {
 			keep = append(keep, b.Binding)
 		}
 	}
-	op, err := l.SetBindings(l.t.Context(), l.as(l.king), on, append(keep, l.someBinding().Binding))
-	l.setEvent(on, op, err)
+	op, err := l.SetBindings(l.t.Context(), l.as(l.superuser), on, append(keep, l.someBinding().Binding))
+	l.applyOperation(on, op, err)
 }
 
-// setEvent updates the oracle with an operation. Refusals that random roles and subjects
+// applyOperation updates the oracle with an operation. Refusals that random roles and subjects
 // can cause are ignored.
-func (l *land) setEvent(on Resource, op *Operation, err error) {
+func (l *randomWorld) applyOperation(on Resource, op *Operation, err error) {
 	l.t.Helper()
 	if err != nil {
 		if !slices.Contains([]string{"ROLE_NOT_FOR_KIND", "ROLE_NOT_FOUND", "UNKNOWN_SUBJECT", "LAST_OWNER", "PERMISSION_DENIED", "INVALID_FIELD"}, reason(err)) {
@@ -238,7 +240,7 @@ func (l *land) setEvent(on Resource, op *Operation, err error) {
 	}
 }
 
-func (l *land) sorted() []BindingAt {
+func (l *randomWorld) sorted() []BindingAt {
 	var out []BindingAt
 	for b := range l.bindings {
 		out = append(out, b)
@@ -251,8 +253,8 @@ func compareBindingsAt(a, b BindingAt) int {
 	return cmp.Or(cmp.Compare(a.Resource.String(), b.Resource.String()), compareBindings(a.Binding, b.Binding))
 }
 
-// someQuestion returns a random question; half of them are about existing bindings.
-func (l *land) someQuestion() (who Subject, name string, on Resource) {
+// someQuestion returns a random question. Half of the questions are about existing bindings.
+func (l *randomWorld) someQuestion() (who Subject, name string, on Resource) {
 	who, name, on = one(l.rand, l.subjects), one(l.rand, l.names), one(l.rand, l.resources)
 	if b := one(l.rand, l.sorted()); l.rand.IntN(2) == 0 {
 		name = b.RoleID
@@ -267,7 +269,7 @@ func (l *land) someQuestion() (who Subject, name string, on Resource) {
 }
 
 // ask compares the answer to one random question with the oracle.
-func (l *land) ask() (allowed bool) {
+func (l *randomWorld) ask() (allowed bool) {
 	l.t.Helper()
 	who, name, on := l.someQuestion()
 	r := AuthorizeRequest{Permission: name, Path: []Resource{on}, Explain: l.rand.IntN(4) == 0, Consistency: latest}
@@ -282,7 +284,7 @@ func (l *land) ask() (allowed bool) {
 	if l.rand.IntN(3) == 0 {
 		r.Path = append([]Resource{{"compute.snapshot", "x"}}, r.Path...)
 	}
-	want := l.ways(who, name, on)
+	want := l.grantingBindings(who, name, on)
 	got, err := l.Authorize(l.t.Context(), &r)
 	if err != nil {
 		l.t.Fatal(err)
@@ -297,20 +299,20 @@ func (l *land) ask() (allowed bool) {
 }
 
 // askWhy compares complete lists with the oracle.
-func (l *land) askWhy() {
+func (l *randomWorld) askWhy() {
 	l.t.Helper()
 	who, name, on := one(l.rand, l.subjects[:len(l.subjects)-1]), one(l.rand, l.names), one(l.rand, l.resources)
 	why, err := l.Why(l.t.Context(), l.as(who), who, name, on)
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	got, want := why.Bindings, l.ways(who, name, on)
+	got, want := why.Bindings, l.grantingBindings(who, name, on)
 	slices.SortFunc(got, compareBindingsAt)
 	slices.SortFunc(want, compareBindingsAt)
 	if diff := gocmp.Diff(want, got); diff != "" {
 		l.t.Fatalf("%v %s %v: %s", who, name, on, diff)
 	}
-	listed, _, err := l.Who(l.t.Context(), l.as(l.king), name, on, Page{Size: MaxPage})
+	listed, _, err := l.Who(l.t.Context(), l.as(l.superuser), name, on, Page{Size: MaxPage})
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -326,8 +328,8 @@ func (l *land) askWhy() {
 	}
 }
 
-// Effective access equals that of the oracle, through hierarchies, groups, system
-// groups and custom roles, and after changes of all of them.
+// The service makes the same decisions as the oracle for random hierarchies, groups and custom
+// roles, and continues to do so after random changes.
 func TestProperty_AccessIsThatOfTheOracle(t *testing.T) {
 	worlds, rounds := uint64(4), 30
 	if testing.Short() {
@@ -336,7 +338,8 @@ func TestProperty_AccessIsThatOfTheOracle(t *testing.T) {
 	for seed := range worlds {
 		l := newLand(t, seed)
 		allowed, denied := 0, 0
-		for round := 0; round < rounds || min(allowed, denied) < 50; round++ { // with too few of one kind, it would not mean much
+		// Continue until there are enough allowed and denied answers for the test to be meaningful.
+		for round := 0; round < rounds || min(allowed, denied) < 50; round++ {
 			l.change()
 			for range 60 {
 				if l.ask() {

@@ -40,8 +40,8 @@ func TestSetProvider_ValidatesItsInput(t *testing.T) {
 	}
 }
 
-// The issuer can sign in as every user of the federation. Changing it must not be a way to
-// get what the caller could not get otherwise.
+// Whoever controls the issuer can sign in as every user of the federation. Changing the issuer
+// must not give the caller access that they could not get otherwise.
 func TestSetProvider_RequiresTheRightToActAsAllUsers(t *testing.T) {
 	s := newTestIAM(t)
 	f := s.newFederation(Federation{})
@@ -68,7 +68,7 @@ func TestSetProvider_RequiresTheRightToActAsAllUsers(t *testing.T) {
 		t.Error(err)
 	}
 
-	// A token that an owner's account was impersonated with does not do either.
+	// Impersonating an owner's account is not enough either.
 	s.give(CloudOwner, bob, s.cloud())
 	token, _, _, err := s.CreateTokenFor(t.Context(), s.as(bob), s.AccountID)
 	if err != nil {
@@ -79,13 +79,13 @@ func TestSetProvider_RequiresTheRightToActAsAllUsers(t *testing.T) {
 	s.refuses("IMPERSONATION_CHAIN", err)
 }
 
-// With Config.Strict the caller needs everything that the users have, through the groups of
-// their federation and organization, too, even if there are no users yet.
+// With Config.Strict, the caller needs every permission that the users have. That includes roles
+// granted to all users of the federation or organization, even if there are no users yet.
 func TestSetProvider_StrictRequiresAllRoles(t *testing.T) {
 	w := newSampleOrg(t, true)
 	w.grant("organization-manager.federations.editor", w.editor, w.org)
 	w.commit(false)
-	op, err := w.CreateFederation(t.Context(), w.as(w.boss), Federation{OrganizationID: "org", About: About{Name: "staff"}})
+	op, err := w.CreateFederation(t.Context(), w.as(w.orgOwner), Federation{OrganizationID: "org", About: About{Name: "staff"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,11 +96,11 @@ func TestSetProvider_StrictRequiresAllRoles(t *testing.T) {
 	}
 	w.refused(set(), "")
 	for _, group := range []Subject{f.users(), {System, "group:organization:org:users"}} {
-		if err := w.update(w.boss, w.org, plus("compute.admin", group)); err != nil {
+		if err := w.update(w.orgOwner, w.org, plus("compute.admin", group)); err != nil {
 			t.Fatal(err)
 		}
 		w.refused(set(), "PERMISSION_DENIED")
-		if err := w.update(w.boss, w.org, minus("compute.admin", group)); err != nil {
+		if err := w.update(w.orgOwner, w.org, minus("compute.admin", group)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -18,14 +18,14 @@ func (s *testIAM) usage(on Resource, id string) int64 {
 	return q.Usage
 }
 
-// limit sets a limit.
+// limit sets the limit of a quota to n.
 func (s *testIAM) limit(on Resource, id string, n int64) {
 	s.t.Helper()
 	s.done(s.SetQuotaLimit(s.t.Context(), s.owner, on, id, &n))
 }
 
-// Quotas of table 1.7: each counts its resources, and a limit refuses one more.
-func TestFacts_1_7_Quotas(t *testing.T) {
+// Each quota counts its resources, and its limit prevents the creation of one more.
+func TestFacts_Quotas(t *testing.T) {
 	s := newTestIAM(t)
 	ctx := t.Context()
 	robot := s.newAccount("robot", s.folder())
@@ -92,7 +92,8 @@ func TestFacts_1_7_Quotas(t *testing.T) {
 				}
 			}
 			refused(at + 1)
-			s.limit(row.on, row.id, 0) // below the usage: nothing is deleted
+			// A limit below the current usage deletes nothing.
+			s.limit(row.on, row.id, 0)
 			refused(0)
 			if got := s.usage(row.on, row.id); got != at+1 {
 				t.Errorf("usage %d, want %d", got, at+1)
@@ -113,7 +114,7 @@ func TestFacts_1_7_Quotas(t *testing.T) {
 
 func TestQuota_DeletingContentsFreesIt(t *testing.T) {
 	defer func(n int) { cascadeRecords = n }(cascadeRecords)
-	cascadeRecords = 7 // so that it takes several commands
+	cascadeRecords = 7 // forces the deletion into several commands
 	s := newTestIAM(t)
 	ids := []string{"iam.serviceAccounts.count", "iam.apiKeys.count", "resource-manager.folders.count"}
 	var before []int64
@@ -155,7 +156,7 @@ func TestSetQuotaLimit_Refusals(t *testing.T) {
 		limit *int64
 		want  string
 	}{
-		{s.as(admin), s.cloud(), accounts, &n, "PERMISSION_DENIED"}, // the owner of a cloud is no operator
+		{s.as(admin), s.cloud(), accounts, &n, "PERMISSION_DENIED"}, // owning a cloud does not make the caller an operator
 		{s.owner, s.cloud(), accounts, &negative, "INVALID_FIELD"},
 		{s.owner, s.cloud(), "iam.users.count", &n, "INVALID_FIELD"},
 		{s.owner, s.organization(), accounts, &n, "INVALID_FIELD"},
@@ -171,7 +172,7 @@ func TestSetQuotaLimit_Refusals(t *testing.T) {
 		who := s.newAccount("who-"+role[:3], s.folder())
 		s.give(role, who, s.cloud())
 		if q, err := s.Quota(ctx, s.as(who), s.cloud(), accounts); err != nil || q.Limit != nil || q.Usage == 0 {
-			t.Errorf("%s: %+v, %v", role, q, err)
+			t.Errorf("with the role %s: got %+v, %v; want a quota with usage and no limit", role, q, err)
 		}
 	}
 	_, _, err = s.Quotas(ctx, s.owner, s.cloud(), "compute", Page{})
@@ -180,7 +181,7 @@ func TestSetQuotaLimit_Refusals(t *testing.T) {
 	s.refuses("INVALID_FIELD", err)
 }
 
-// A limit ends with its cloud: the record would stay forever.
+// The limits of a cloud are deleted with it. Otherwise their records would stay forever.
 func TestQuota_LimitsEndWithTheirCloud(t *testing.T) {
 	s := newTestIAM(t)
 	c := s.done(s.CreateCloud(t.Context(), s.owner, s.OrganizationID, About{Name: "short"})).Resource
@@ -191,7 +192,7 @@ func TestQuota_LimitsEndWithTheirCloud(t *testing.T) {
 	}
 }
 
-// Deletions that remove the same key at the same time count it once.
+// Two concurrent deletions of the same key decrement the usage only once.
 func TestQuota_ConcurrentDeletionsCountOnce(t *testing.T) {
 	s := newTestIAM(t)
 	who := s.newAccount("robot", s.folder())

@@ -2,6 +2,6 @@
 
 package iam
 
-// racing reports whether the race detector is on. It makes pools drop items at
-// random.
+// racing reports whether the race detector is on. The detector makes sync.Pool drop items at
+// random, which changes allocation counts.
 const racing = true

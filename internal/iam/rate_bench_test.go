@@ -24,8 +24,8 @@ func callers(b *testing.B, s *testIAM, n int, do func(ctx context.Context, call 
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "calls/s")
 }
 
-// Issuing tokens and making changes on one node that syncs its disk for every
-// change. Clients use the same processors.
+// BenchmarkRate measures how fast one node issues tokens and makes changes, with a disk sync for
+// every change. The clients share the node's processors.
 func BenchmarkRate(b *testing.B) {
 	s := newTestIAM(b)
 	jwt := s.assertion(s.KeyID, s.AccountID, rootKeys())
@@ -62,7 +62,7 @@ func BenchmarkRate(b *testing.B) {
 	}
 }
 
-// 64 callers create accounts in one cloud, without and with a quota.
+// BenchmarkQuota lets 64 callers create accounts in one cloud, without and with a quota limit.
 func BenchmarkQuota(b *testing.B) {
 	for _, limit := range []*int64{nil, new(int64(maxQuotaLimit))} {
 		b.Run(fmt.Sprintf("limited=%v", limit != nil), func(b *testing.B) {

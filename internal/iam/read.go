@@ -29,8 +29,8 @@ func (s *Service) readAt(v *authz.ReservedView, call *Call) (*authz.ReservedView
 	return v, caller, nil
 }
 
-// authorizeAction returns an error unless a resource exists and the caller may perform an action on it,
-// such as "get" or "delete".
+// authorizeAction returns an error unless a resource exists and the caller may perform an action
+// on it, such as "get" or "delete".
 func (s *Service) authorizeAction(ctx context.Context, v *authz.ReservedView, caller *Caller, on Resource, action string) error {
 	permission, err := s.permissionOn(v, on, action)
 	if err != nil {

@@ -7,14 +7,15 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// Subjects whose role was revoked must not retain read access on a node without a
-// leader by requesting a view that is at least an old one.
+// A node that has lost contact with the leader must refuse "at least" reads once its data is too
+// stale. Otherwise a subject could keep a revoked role by sending an old consistency token.
 func TestRead_AtLeastIsNoStalerThanAny(t *testing.T) {
 	s := newTestIAM(t)
-	seen := s.newFolder("f") // and with it a view
+	seen := s.newFolder("f")
 	v := s.now()
-	lost := New(Config{Master: s.config.Master, Log: s.config.Log,
-		Service: authz.New(s.node, s.check, authz.Options{Now: s.clock.Load, MaxStaleness: -time.Second})}) // as if the last contact with a leader was long ago
+	// A negative MaxStaleness makes the node behave as if it had lost the leader long ago.
+	stale := authz.New(s.node, s.check, authz.Options{Now: s.clock.Load, MaxStaleness: -time.Second})
+	lost := New(Config{Master: s.config.Master, Log: s.config.Log, Service: stale})
 	call := *s.owner
 	if _, err := lost.Folder(t.Context(), &call, seen.ID); err != nil {
 		t.Fatal("latest:", err)

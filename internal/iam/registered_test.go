@@ -6,9 +6,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// Restriction 1.5.5: an instance group runs as one account of its folder. The caller
-// must be allowed to use the account, which cannot be deleted while the group
-// exists.
+// An instance group runs as a service account of its folder. The caller must be allowed to use
+// that account, and the account cannot be deleted while the group exists.
 func TestRegister_RunsAsAnAccount(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
@@ -37,7 +36,7 @@ func TestRegister_RunsAsAnAccount(t *testing.T) {
 	s.done(s.DeleteAccount(t.Context(), s.owner, b.ID))
 }
 
-// Restriction 1.5.5: account and group in the same folder.
+// An instance group and its service account must be in the same folder.
 func TestRegister_RefusesAnAccountOfAnotherFolder(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.newFolder("f"))
@@ -87,7 +86,7 @@ func TestUnregister_DeletesItsBindings(t *testing.T) {
 	s.done(s.Register(t.Context(), s.owner, vm, s.folder(), RunsAs{}))
 	s.give("compute.viewer", ann, vm)
 	s.done(s.Unregister(t.Context(), s.owner, vm))
-	// A binding that is added concurrently.
+	// Simulate a binding that was added concurrently with the deletion.
 	c := s.systemChange(t.Context(), s.now())
 	c.add(roleTuple("compute.viewer", vm, ann))
 	if _, err := s.tenant.Commit(t.Context(), maintenanceCaller, c.write); err != nil {

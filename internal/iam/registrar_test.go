@@ -16,8 +16,8 @@ func (s *testIAM) newRegistrar(service string) Subject {
 	return who
 }
 
-// Resource IDs are unique across folders. Otherwise an editor of folder B could
-// register an unregistered resource of folder A in B and then delete it.
+// Only a registrar may register resources. Otherwise an editor of folder B could register a not
+// yet registered resource of folder A in B, and would then be allowed to delete it.
 func TestRegister_TakesARegistrarOfTheService(t *testing.T) {
 	s := newTestIAM(t)
 	pay, victims, own := Resource{"compute.instance", "pay-8"}, s.newFolder("a"), s.newFolder("b")

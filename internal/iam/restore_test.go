@@ -7,7 +7,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// restore does to the site what a restore does, and starts the service again.
+// restore applies the record updates of a restore from a backup, and restarts the service.
 func (s *testIAM) restore(cluster string) {
 	s.t.Helper()
 	write := authz.ReservedWrite{At: s.now(), Records: RestoredRecords(cluster)}
@@ -17,7 +17,8 @@ func (s *testIAM) restore(cluster string) {
 	s.Service = s.open(Config{Master: s.config.Master, Issuers: s.config.Issuers})
 }
 
-// What was issued before a restore may have been revoked since the backup.
+// Tokens and logins from before a restore are invalid, because they may have been revoked since
+// the backup.
 func TestRestore_InvalidatesTokensAndLoginsAndKeepsKeys(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
 	w.newFederatedUser(w.Federation, "ann")
@@ -63,7 +64,7 @@ func TestRestore_InvalidatesTokensAndLoginsAndKeepsKeys(t *testing.T) {
 	}
 }
 
-// The secrets in a backup are sealed by the master key of its time.
+// Completing a restore needs the master key that was in use when the backup was made.
 func TestCompleteRestore_NeedsTheMasterKeyOfTheBackup(t *testing.T) {
 	s := newTestIAM(t)
 	old := s.config.Master

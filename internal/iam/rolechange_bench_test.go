@@ -13,9 +13,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// plantRoles creates custom roles with about fifty permissions each, in few
+// createRoles creates custom roles with about fifty permissions each, in few
 // commands.
-func (s *testIAM) plantRoles(n int) (ids []string) {
+func (s *testIAM) createRoles(n int) (ids []string) {
 	s.t.Helper()
 	cat, err := s.catalogueAt(s.now())
 	if err != nil {
@@ -41,13 +41,13 @@ func (s *testIAM) plantRoles(n int) (ids []string) {
 	return ids
 }
 
-// A change of a custom role: its duration, how long questions at the latest view
-// wait for the schema, and the longest wait at "any".
+// BenchmarkRoleChange measures how long a change of a custom role takes, and how long requests
+// then wait for the new schema, both at the latest view and with the consistency "any".
 func BenchmarkRoleChange(b *testing.B) {
 	for _, n := range []int{1, 1000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			s := newTestIAM(b)
-			ids := s.plantRoles(n)
+			ids := s.createRoles(n)
 			ctx, stop := context.WithCancel(b.Context())
 			var all sync.WaitGroup
 			defer all.Wait()
@@ -76,7 +76,7 @@ func BenchmarkRoleChange(b *testing.B) {
 	}
 }
 
-// askAlways asks at "any" in a loop and records the longest wait.
+// askAlways calls Authorize with the consistency "any" in a loop, and records the longest wait.
 func (s *testIAM) askAlways(ctx context.Context, longest *atomic.Int64) {
 	r := &AuthorizeRequest{Token: s.owner.Token, Permission: "viewer", Path: []Resource{s.folder()}}
 	for ctx.Err() == nil {

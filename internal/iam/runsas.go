@@ -110,8 +110,9 @@ func (c *change) runAsOne(use catalogue.AccountUse, r Resource, path []Resource,
 	return nil
 }
 
-// authorizeAccountUse returns an error unless a service account is in the folder on path and the caller may run
-// resources as it. If the call is made for an end user, that user's permissions are checked.
+// authorizeAccountUse returns an error unless a service account is in the folder on path and the
+// caller may run resources as it. If the call is made for an end user, that user's permissions are
+// checked.
 func (c *change) authorizeAccountUse(accountID string, path []Resource) error {
 	if c.user != nil {
 		// Check as the end user, and switch back to the caller on return.

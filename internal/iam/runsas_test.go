@@ -11,7 +11,7 @@ func TestRunsAs_IsWhatTheKindTakes(t *testing.T) {
 	for _, c := range []struct {
 		r     Resource
 		as    RunsAs
-		field string // that is wrong
+		field string // the field that the error must name
 	}{
 		{group, RunsAs{}, FieldAccount},
 		{group, RunsAs{AccountID: a, NodeAccountID: b}, FieldNodeAccount},
@@ -20,7 +20,7 @@ func TestRunsAs_IsWhatTheKindTakes(t *testing.T) {
 	} {
 		_, err := s.Register(t.Context(), s.owner, c.r, s.folder(), c.as)
 		if e := s.refuses("INVALID_FIELD", err); e.Field != c.field {
-			t.Errorf("%s as %+v: %v", c.r, c.as, e)
+			t.Errorf("%s as %+v: got %v, want an error about %s", c.r, c.as, e, c.field)
 		}
 		if _, there := parentOf(s.now(), c.r); there {
 			t.Errorf("%s as %+v is refused, but registered", c.r, c.as)
@@ -35,7 +35,7 @@ func TestRunsAs_IsWhatTheKindTakes(t *testing.T) {
 	s.refuses("INVALID_FIELD", err)
 	s.done(s.UpdateResource(t.Context(), s.owner, cluster, RunsAs{NodeAccountID: a}, []string{FieldNodeAccount}))
 	if got := accountsOf(s.now(), cluster); got != (RunsAs{a, a}) {
-		t.Errorf("runs as %+v", got)
+		t.Errorf("the cluster runs as %+v, want the account in both fields", got)
 	}
 	s.done(s.DeleteAccount(t.Context(), s.owner, b))
 }
@@ -64,7 +64,7 @@ func TestUpdateResource_OfAGroupWithoutAccount(t *testing.T) {
 	s.registerUnchecked(g, s.folder())
 	s.give("compute.viewer", ann, g)
 	if got, err := s.Resource(t.Context(), s.as(ann), g); err != nil || got.RunsAs != (RunsAs{}) {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("got %+v, %v; want a resource without accounts", got, err)
 	}
 	_, err := s.UpdateResource(t.Context(), s.owner, g, RunsAs{}, nil)
 	if e := s.refuses("INVALID_FIELD", err); e.Field != FieldAccount {
@@ -76,8 +76,8 @@ func TestUpdateResource_OfAGroupWithoutAccount(t *testing.T) {
 	s.done(s.Unregister(t.Context(), s.owner, other))
 }
 
-// A service registers a group for a user. The service may register it, and the user may use the
-// account; neither of them needs the other's right.
+// A service registers an instance group for a user. The service needs the right to register it,
+// and the user needs the right to use its account. Neither needs the other's right.
 func TestRegister_ForAUser(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
@@ -101,7 +101,7 @@ func TestRegister_ForAUser(t *testing.T) {
 	if e := refuses("PERMISSION_DENIED", ""); e.Metadata["subject"] != compute.String() {
 		t.Error(e)
 	}
-	// The service must not lend an account that only it may use.
+	// It is not enough that the service may use the account. The user must be allowed to.
 	s.give("iam.serviceAccounts.user", compute, accountResource(a))
 	if e := refuses("PERMISSION_DENIED", s.as(bob).Token); e.Metadata["subject"] != bob.String() {
 		t.Error(e)
@@ -131,7 +131,7 @@ func TestRegister_ForAUser(t *testing.T) {
 	}
 }
 
-// Both rights must still exist when the command is applied.
+// The commit fails if the service or the user has lost their right since it was checked.
 func TestRegister_ForAUserFailsIfARightIsLost(t *testing.T) {
 	for what, lose := range map[string]func(s *testIAM, user *Call, compute, ann, a Subject){
 		"the user's token is revoked": func(s *testIAM, user *Call, _, _, _ Subject) {

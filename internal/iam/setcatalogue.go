@@ -158,7 +158,8 @@ func neededPermissions() []string {
 	return all
 }
 
-// checkRequiredEntries rejects a catalogue that lacks a kind, permission or role that this package needs.
+// checkRequiredEntries rejects a catalogue that lacks a kind, permission or role that this package
+// needs.
 func checkRequiredEntries(c *catalogue.Catalogue) error {
 	lacks := func(what string) error {
 		return invalid("catalogue", "", "it lacks "+what+", which the IAM itself needs", "keep it as in the default catalogue")

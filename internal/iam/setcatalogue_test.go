@@ -80,7 +80,8 @@ func TestSetCatalogue_KeepsWhatTheIAMNeeds(t *testing.T) {
 	}
 }
 
-// Other callers must not make a node parse megabytes.
+// The permission is checked before the catalogue is parsed, so that unauthorized callers cannot
+// make a node parse megabytes.
 func TestSetCatalogue_IsReadForItsOperatorOnly(t *testing.T) {
 	s := newTestIAM(t)
 	_, err := s.SetCatalogue(t.Context(), &Call{}, []byte("nonsense"))

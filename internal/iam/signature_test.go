@@ -9,7 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// sign returns a signature of now.
+// sign returns a signature that is dated at the current time of the test's clock.
 func (s *testIAM) sign(keyID, secret, session string) *Signature {
 	at := time.Unix(0, s.clock.Load()).UTC()
 	g := &Signature{AccessKeyID: keyID, SessionToken: session, SignedAt: at.Unix(), Region: "ru-central1", Service: "s3"}
@@ -36,7 +36,8 @@ func TestSigner_StaticKeyAuthenticatesItsAccount(t *testing.T) {
 	a := s.newAccount("a", s.folder())
 	k, secret := s.newAccessKey(a)
 	g := s.sign(k.KeyID(), secret, "")
-	for range 2 { // the second caller is cached
+	// The second round finds the caller in the cache.
+	for range 2 {
 		if c, err := s.signer(g); err != nil || c.Subject != a || c.KeyID != k.ID || c.TokenID != "" {
 			t.Fatal(c, err)
 		}
@@ -84,7 +85,7 @@ func TestSigner_RefusesEveryDifference(t *testing.T) {
 			change(g)
 			c, err := s.signer(g)
 			if err == nil {
-				t.Errorf("%s: authenticated %v", name, c.Subject)
+				t.Errorf("%s: authenticated %v, want an error", name, c.Subject)
 				continue
 			}
 			texts = append(texts, s.refuses("SIGNATURE_MISMATCH", err).Error())
@@ -99,7 +100,7 @@ func TestSigner_RefusesEveryDifference(t *testing.T) {
 	s.refuses("SIGNATURE_MISMATCH", err)
 }
 
-// No caller can sign with the record that takes the place of unknown keys.
+// The decoy key, which stands in for unknown access keys, must never authenticate anybody.
 func TestSigner_RefusesTheDecoy(t *testing.T) {
 	s := newTestIAM(t)
 	s.newAccessKey(s.root())
@@ -134,7 +135,7 @@ func TestSigner_ChecksTheTime(t *testing.T) {
 		g.ExpiresIn = c.expiresIn
 		_, err := s.signer(g)
 		if c.ok && err != nil {
-			t.Errorf("%v: %v", c, err)
+			t.Errorf("case %v: got %v, want success", c, err)
 		} else if !c.ok {
 			s.refuses("SIGNATURE_EXPIRED", err)
 		}
@@ -149,7 +150,7 @@ func TestCreateEphemeralKey_EndsWithTheTokenThatRequestedIt(t *testing.T) {
 	made := s.now().Revision()
 	k := s.newEphemeralKey(s.owner, EphemeralKeyRequest{AccountID: a.ID, Duration: time.Hour})
 	if after := s.now().Revision(); before == made || made != after {
-		t.Errorf("revisions %d, %d, %d", before, made, after)
+		t.Errorf("got revisions %d, %d, %d; want only the first key to commit a command", before, made, after)
 	}
 	if want := s.clock.Load()/1e9 + 3600; k.ExpiresAt != want {
 		t.Errorf("expires at %d, want %d", k.ExpiresAt, want)
@@ -164,7 +165,7 @@ func TestCreateEphemeralKey_EndsWithTheTokenThatRequestedIt(t *testing.T) {
 
 	k = s.newEphemeralKey(s.owner, EphemeralKeyRequest{AccountID: a.ID, Duration: 8760 * time.Hour})
 	if got := time.Duration(k.ExpiresAt*1e9 - s.clock.Load()); got > 11*time.Hour { // the token is an hour old
-		t.Errorf("the key lives for %s", got)
+		t.Errorf("the key lives for %s, want at most 11h", got)
 	}
 	if _, _, err := s.RevokeToken(t.Context(), &Call{}, s.owner.Token); err != nil {
 		t.Fatal(err)
@@ -185,7 +186,7 @@ func TestCreateEphemeralKey_EndsWithTheTokenThatRequestedIt(t *testing.T) {
 	s.refuses("KEY_DELETED", err)
 }
 
-// For another account it takes what impersonating the account takes.
+// An ephemeral key for another account requires the same rights as impersonating that account.
 func TestCreateEphemeralKey_NeedsTheRightsOfImpersonation(t *testing.T) {
 	s := newTestIAM(t)
 	a, on := s.newAccount("a", s.folder()), s.folder()
@@ -195,12 +196,12 @@ func TestCreateEphemeralKey_NeedsTheRightsOfImpersonation(t *testing.T) {
 		who := s.newAccount(strings.ToLower("w-"+strings.ReplaceAll(role, ".", "-")), on, role)
 		_, err := s.CreateEphemeralKey(t.Context(), s.as(who), EphemeralKeyRequest{AccountID: a.ID, SessionName: "x"})
 		if allowed && err != nil {
-			t.Errorf("%s: %v", role, err)
+			t.Errorf("with the role %s: got %v, want success", role, err)
 		} else if !allowed {
 			s.refuses("PERMISSION_DENIED", err)
 		}
 		_, err = s.CreateEphemeralKey(t.Context(), s.as(who), EphemeralKeyRequest{AccountID: s.AccountID, SessionName: "x"})
-		s.refuses("PERMISSION_DENIED", err) // an owner's account
+		s.refuses("PERMISSION_DENIED", err) // the account is an owner
 		s.newEphemeralKey(s.as(who), EphemeralKeyRequest{AccountID: who.ID})
 	}
 	token, _, _, err := s.CreateTokenFor(t.Context(), s.owner, a.ID)
@@ -243,7 +244,7 @@ func TestDataKey_SurvivesAnotherMasterKey(t *testing.T) {
 	}
 	for name, on := range map[string]*Service{"restarted": restarted, "still running": s.Service} {
 		if errs := works(on); errs != [2]error{} {
-			t.Errorf("%s: %v", name, errs)
+			t.Errorf("%s: got %v, want no errors", name, errs)
 		}
 	}
 	for _, err := range works(s.open(Config{Master: first})) {
@@ -271,7 +272,7 @@ func TestAbandonMaster_DiscardsStaticKeys(t *testing.T) {
 		s.refuses("SIGNATURE_MISMATCH", err)
 		_, err = s.AccessKey(t.Context(), s.owner, k.ID)
 		s.refuses("RESOURCE_NOT_FOUND", err)
-		s.newAccessKey(s.root()) // with a new data key
+		s.newAccessKey(s.root()) // generates a new data key
 	}
 	if keys, _, err := s.AccessKeys(t.Context(), s.owner, "", Page{}); err != nil || len(keys) != 2 {
 		t.Error(keys, err)

@@ -27,7 +27,7 @@ func TestRotateSigningKey_OldTokensStayValidAndNewOnesAreOfTheNewKey(t *testing.
 		t.Error(op.Kind)
 	}
 	if _, err := s.Folder(t.Context(), old, s.FolderID); err != nil {
-		t.Errorf("an old token: %v", err)
+		t.Errorf("using a token of the old key: %v", err)
 	}
 	s.renew()
 	after, err := s.keyring(s.now())
@@ -40,11 +40,11 @@ func TestRotateSigningKey_OldTokensStayValidAndNewOnesAreOfTheNewKey(t *testing.
 	}
 	s.pass(12 * time.Hour)
 	if n := s.ringSize(); n != 2 {
-		t.Errorf("%d keys while tokens of the old one may hold", n)
+		t.Errorf("got %d signing keys while old tokens are still valid, want 2", n)
 	}
 	s.pass(time.Hour)
 	if n := s.ringSize(); n != 1 {
-		t.Errorf("%d keys", n)
+		t.Errorf("got %d signing keys, want 1", n)
 	}
 	_, err = s.Folder(t.Context(), old, s.FolderID)
 	s.refuses("INVALID_TOKEN", err)

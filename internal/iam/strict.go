@@ -6,8 +6,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// authorizeGrant returns an error unless the caller may grant the role r on a resource. It assumes that
-// the caller may change the resource's bindings, and adds three rules:
+// authorizeGrant returns an error unless the caller may grant the role r on a resource. It assumes
+// that the caller may change the resource's bindings, and adds three rules:
 //
 //   - Only owners may grant an owner role.
 //   - A custom role with permissions reserved for owners may be granted only by their holders.
@@ -30,8 +30,8 @@ func (c *change) authorizeGrant(r *Role, on Resource) error {
 	return c.requireAllPermissions(r.Permissions, on)
 }
 
-// restrictedRole returns the role with this ID if authorizeGrant restricts who can grant it. It returns
-// nil if anybody who may change bindings can grant the role.
+// restrictedRole returns the role with this ID if authorizeGrant restricts who can grant it. It
+// returns nil if anybody who may change bindings can grant the role.
 func (c *change) restrictedRole(id string) (*Role, error) {
 	r, err := c.s.roleAt(c.view, id)
 	if err != nil || r == nil || r.owner || c.s.config.Strict {
@@ -44,9 +44,9 @@ func (c *change) restrictedRole(id string) (*Role, error) {
 	return r, nil
 }
 
-// requireOwnerPermissions checks a custom role for permissions that are reserved for owners, and requires
-// the caller to hold each of them. Owners may put such permissions into a custom role, but other
-// administrators must not be able to grant that role.
+// requireOwnerPermissions checks a custom role for permissions that are reserved for owners, and
+// requires the caller to hold each of them. Owners may put such permissions into a custom role,
+// but other administrators must not be able to grant that role.
 func (c *change) requireOwnerPermissions(r *Role, on Resource) error {
 	if r.OrganizationID == "" {
 		return nil

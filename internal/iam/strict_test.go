@@ -6,16 +6,16 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// Restriction 1.5.3: with Strict, callers can grant only what they hold.
+// With Config.Strict, callers can grant only permissions that they hold themselves.
 func TestStrict_GrantsRequireHoldingTheRole(t *testing.T) {
 	w := newSampleOrg(t, true)
 	granter := w.addAccount("granter", w.folder)
 	w.grant("iam.admin", granter, w.folder)
 	w.commit(false)
 	w.refused(w.update(granter, w.folder, plus("iam.viewer", w.ann)), "")              // included in the granter's role
-	w.refused(w.update(granter, w.folder, plus("viewer", w.ann)), "PERMISSION_DENIED") // the granter cannot read that much
+	w.refused(w.update(granter, w.folder, plus("viewer", w.ann)), "PERMISSION_DENIED") // viewer has permissions that the granter lacks
 	w.refused(w.update(granter, w.folder, plus("compute.viewer", w.ann)), "PERMISSION_DENIED")
-	w.refused(w.update(w.admin, w.folder, plus("compute.viewer", w.ann)), "") // has the same permissions through another role
+	w.refused(w.update(w.admin, w.folder, plus("compute.viewer", w.ann)), "") // admin has these permissions through another role
 	w.refused(w.update(granter, w.folder, minus("compute.viewer", w.ann)), "")
 	_, err := w.SetBindings(t.Context(), w.as(granter), w.folder, []Binding{{"iam.admin", granter}, {"admin", w.admin}, {"editor", w.editor}})
 	w.refused(err, "") // existing bindings may stay
@@ -29,7 +29,7 @@ func TestStrict_IsOffUnlessAskedFor(t *testing.T) {
 	w.refused(w.update(granter, w.folder, plus("viewer", w.ann)), "")
 }
 
-// What the granter holds must still be true at commit.
+// The commit fails if the granter has lost the required roles since they were checked.
 func TestStrict_RequiresTheGrantersRolesAtCommit(t *testing.T) {
 	w := newSampleOrg(t, true)
 	v, err := w.view(t.Context(), authz.Consistency{Mode: authz.Latest})
@@ -48,7 +48,7 @@ func TestStrict_RequiresTheGrantersRolesAtCommit(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.add(BindingAt{w.folder, Binding{"compute.viewer", w.ann}}.tuple())
-	w.refused(w.update(w.lord, w.folder, minus("admin", w.admin)), "")
+	w.refused(w.update(w.cloudOwner, w.folder, minus("admin", w.admin)), "")
 	if _, err := w.tenant.Commit(t.Context(), c.auditCaller(), c.write); !isConflict(err) {
 		t.Errorf("%v: want a conflict", err)
 	}

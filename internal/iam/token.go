@@ -152,8 +152,8 @@ func (s *Service) mint(v *authz.ReservedView, c credential.Claims, until int64) 
 	return key.Sign(&c), c.ExpiresAt, v.Token, nil
 }
 
-// tokenIDSeparator is the separator in the ID of a token obtained by impersonation. Such an ID consists
-// of the requesting token's ID, this separator, and a new random ID.
+// tokenIDSeparator is the separator in the ID of a token obtained by impersonation. Such an ID
+// consists of the requesting token's ID, this separator, and a new random ID.
 const tokenIDSeparator = "."
 
 // revocations returns the keys of the records whose existence revokes a token. A token obtained by

@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// Row 1.4/1: a token requires only authentication and is valid for 12 hours.
-func TestCreateToken_Row1NeedsOnlyAKey(t *testing.T) {
+// Creating a token requires only an authorized key. The token is valid for 12 hours.
+func TestCreateToken_NeedsOnlyAKey(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	k, err := s.AddKey(t.Context(), s.owner, a.ID, "", otherKeys().public)
@@ -57,16 +57,16 @@ func TestCreateToken_RefusesAssertions(t *testing.T) {
 	}
 	other := s.open(Config{Master: s.config.Master, Audiences: []string{"https://elsewhere.example"}})
 	if _, _, _, err := other.CreateToken(t.Context(), &Call{}, early); err != nil {
-		t.Errorf("our own audience: %v", err)
+		t.Errorf("creating a token for a configured audience: %v", err)
 	}
 	s.clock.Add(int64(time.Hour))
 	_, _, _, err := s.CreateToken(t.Context(), &Call{}, late)
 	s.refuses("INVALID_ASSERTION", err)
 }
 
-// Row 1.4/12 and restriction 1.5.6: tokenCreator may impersonate, and the token
-// names the impersonator.
-func TestCreateTokenFor_Row12NeedsTokenCreator(t *testing.T) {
+// The role tokenCreator allows impersonating an account, and the new token names the
+// impersonator.
+func TestCreateTokenFor_NeedsTokenCreator(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "viewer")
 	on := Resource{ServiceAccountKind, a.ID}
@@ -140,7 +140,7 @@ func TestCreateTokenFor_EndsWithTheImpersonator(t *testing.T) {
 		}
 		end(who, k, call.Token)
 		if _, err := s.Folder(t.Context(), &Call{Token: token}, s.FolderID); err == nil {
-			t.Errorf("%s: the token holds", name)
+			t.Errorf("%s: the token is still valid, want an error", name)
 		}
 	}
 }
@@ -175,7 +175,8 @@ func TestRevokeToken_IsPermanent(t *testing.T) {
 func TestRevokeToken_IsLimited(t *testing.T) {
 	s := newTestIAM(t)
 	s.revocations.ofSubject, s.revocations.ofOrganization = 2, 3
-	s.pass(time.Hour - time.Duration(s.now().Time)%time.Hour) // so that the hour does not end during the test
+	// Move to the start of an hour, so that the hourly limit is not reset during the test.
+	s.pass(time.Hour - time.Duration(s.now().Time)%time.Hour)
 	in := s.newFolder("f")
 	flooder, other, deleted := s.newAccount("flooder", in), s.newAccount("other", in), s.newAccount("deleted", in)
 	tokens := func(who Subject) []string { return []string{s.as(who).Token, s.as(who).Token, s.as(who).Token} }

@@ -10,8 +10,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
-// olderCatalogue returns a built-in catalogue of an earlier version, with rows that the current
-// one does not have: two roles, and a permission that none of them grants.
+// olderCatalogue returns an earlier version of the built-in catalogue. It has two roles and one
+// permission that the current version lacks.
 func olderCatalogue(t *testing.T) string {
 	t.Helper()
 	_, rows, _ := strings.Cut(string(catalogue.ShippedSource()), "\n[")
@@ -39,7 +39,7 @@ func TestUpdateCatalogue_WaitsForAllNodesAndKeepsWhatIsUsed(t *testing.T) {
 	s.Service = s.open(Config{Master: s.config.Master, OldestCatalogue: func(context.Context) int { return oldest }})
 	s.pass(0)
 	if source, err := s.Catalogue(t.Context(), s.owner); err != nil || string(source) != older {
-		t.Fatalf("replaced while a node has the older catalogue (%v)", err)
+		t.Fatalf("the catalogue was replaced while a node still has the older one (error: %v)", err)
 	}
 	oldest = catalogue.Number
 	s.pass(0)
@@ -49,12 +49,12 @@ func TestUpdateCatalogue_WaitsForAllNodesAndKeepsWhatIsUsed(t *testing.T) {
 	}
 	now, err := catalogue.Parse(source)
 	if err != nil || now.Number() != catalogue.Number {
-		t.Fatalf("number %d, %v", now.Number(), err)
+		t.Fatalf("got catalogue number %d, %v; want the current number", now.Number(), err)
 	}
 	_, used := now.Role("old.used")
 	_, unused := now.Role("old.unused")
 	if !used || unused || !now.HasPermission("old.things.use") {
-		t.Errorf("the granted role is there: %v, the other one: %v", used, unused)
+		t.Errorf("granted role kept = %v, unused role kept = %v; want true and false, and the old permission kept", used, unused)
 	}
 	if !s.can(ann, "old.things.get", s.folder()) || s.can(ann, "old.things.use", s.folder()) {
 		t.Error("the granted role has changed")
@@ -67,11 +67,12 @@ func TestUpdateCatalogue_LeavesAnOperatorsAlone(t *testing.T) {
 	s.done(s.SetCatalogue(t.Context(), s.owner, own))
 	s.pass(0)
 	if source, err := s.Catalogue(t.Context(), s.owner); err != nil || string(source) != string(own) {
-		t.Errorf("replaced (%v)", err)
+		t.Errorf("the operator's catalogue was replaced, want it unchanged (error: %v)", err)
 	}
 }
 
-// A later version may need permissions that an operator's catalogue does not have.
+// A new version of the IAM may need permissions that an operator's own catalogue lacks.
+// Maintenance adds them.
 func TestUpdateCatalogue_AddsWhatTheIAMNeeds(t *testing.T) {
 	s := newTestIAM(t)
 	const needed = "organization-manager.users.delete"
@@ -83,10 +84,10 @@ func TestUpdateCatalogue_AddsWhatTheIAMNeeds(t *testing.T) {
 		t.Fatal(err)
 	}
 	if was, err := s.catalogueAt(s.now()); err != nil || was.HasPermission(needed) {
-		t.Fatalf("the test removes nothing (%v)", err)
+		t.Fatalf("the catalogue still has the permission that the test removed (error: %v)", err)
 	}
 	s.pass(0)
 	if is, err := s.catalogueAt(s.now()); err != nil || !is.HasPermission(needed) || is.Number() != 0 {
-		t.Errorf("not completed (%v)", err)
+		t.Errorf("want the operator's catalogue with the needed permission added (error: %v)", err)
 	}
 }

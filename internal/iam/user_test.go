@@ -6,8 +6,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// Row 1.4/2: get and getByLogin require only authentication.
-func TestUser_Row2OnlyAuthentication(t *testing.T) {
+// User and UserByLogin require only authentication.
+func TestUser_OnlyAuthentication(t *testing.T) {
 	s := newTestIAM(t)
 	ann := s.newUser("ann@example.com")
 	nobody := s.as(s.newAccount("nobody", s.folder()))
@@ -53,7 +53,7 @@ func TestAddUser_ValidatesItsInput(t *testing.T) {
 	s.refuses("PERMISSION_DENIED", err)
 }
 
-// Table 1.1: users are implicitly members of system groups.
+// Users are implicitly members of the system groups of their organization and federation.
 func TestUser_IsInTheSystemGroupsOfItsOrganizationAndFederation(t *testing.T) {
 	s := newTestIAM(t)
 	ann := s.newUser("ann")
@@ -62,7 +62,7 @@ func TestUser_IsInTheSystemGroupsOfItsOrganizationAndFederation(t *testing.T) {
 	s.give("viewer", Subject{System, "group:organization:" + s.OrganizationID + ":users"}, s.folder())
 	for who, want := range map[Subject]bool{ann: true, fed: true, account: false} {
 		if got := s.can(who, "compute.instances.get", s.folder()); got != want {
-			t.Errorf("%s: %v", who, got)
+			t.Errorf("%s is allowed = %v, want %v", who, got, want)
 		}
 	}
 	s.done(s.RemoveUser(t.Context(), s.owner, s.OrganizationID, ann.ID))
@@ -80,14 +80,14 @@ func TestRemoveUser_DeletesBindingsAndMemberships(t *testing.T) {
 	s.refuses("PERMISSION_DENIED", err)
 	s.done(s.RemoveUser(t.Context(), s.owner, s.OrganizationID, ann.ID))
 	if left := s.traces(ann.ID); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("still stored: %v, want nothing", left)
 	}
 	_, err = s.RemoveUser(t.Context(), s.owner, s.OrganizationID, ann.ID)
 	s.refuses("RESOURCE_NOT_FOUND", err)
 	s.newUser("ann")
 }
 
-// Restriction 1.5.2: only owners can remove owners, and never the last one.
+// Only owners can remove owners, and never the last one.
 func TestRemoveUser_KeepsOwners(t *testing.T) {
 	s := newTestIAM(t)
 	ann := s.newUser("ann")
@@ -106,20 +106,20 @@ func TestRemoveUser_KeepsOwners(t *testing.T) {
 	s.done(s.RemoveUser(t.Context(), s.as(ann), s.OrganizationID, ann.ID))
 }
 
-// Otherwise an organization could create users who inherit what another organization
-// has granted to its federation.
+// An organization cannot add users to the federation of another. Such users would inherit the
+// roles that the other organization has granted to its federation.
 func TestAddUser_FederationsBelongToOneOrganization(t *testing.T) {
 	w := newSampleOrg(t, false)
 	other := w.addOrganization("other")
 	w.grant(OrganizationOwner, w.admin, other)
 	w.commit(false)
-	op, err := w.CreateFederation(t.Context(), w.as(w.boss), Federation{OrganizationID: "org", About: About{Name: "fed"}})
+	op, err := w.CreateFederation(t.Context(), w.as(w.orgOwner), Federation{OrganizationID: "org", About: About{Name: "fed"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	u := User{Type: FederatedUser, Login: "bob", FederationID: op.Federation.ID}
 	_, err = w.AddUser(t.Context(), w.as(w.admin), "other", u)
 	w.refused(err, "INVALID_FIELD")
-	_, err = w.AddUser(t.Context(), w.as(w.boss), "org", u)
+	_, err = w.AddUser(t.Context(), w.as(w.orgOwner), "org", u)
 	w.refused(err, "")
 }

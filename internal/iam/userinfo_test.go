@@ -11,7 +11,9 @@ func TestExchange_EmailFromTheIDTokenOrUserInfo(t *testing.T) {
 	w := newStaff(t, Federation{}, "email")
 	w.newFederatedUser(w.Federation, ann)
 	for what, c := range map[string]struct {
-		token, info     claims // nil = no access token
+		// token and info are the claims of the ID token and of UserInfo. If info is nil, the call has no
+		// access token.
+		token, info     claims
 		trust, accepted bool
 	}{
 		"only in UserInfo":                  {nil, claims{"sub": "ann", "email": ann, "email_verified": true}, false, true},
@@ -37,11 +39,11 @@ func TestExchange_EmailFromTheIDTokenOrUserInfo(t *testing.T) {
 		}
 		_, err := w.Exchange(t.Context(), call, w.ID, w.idToken(c.token))
 		if e := (*IDTokenError)(nil); (err == nil) != c.accepted || err != nil && (!errors.As(err, &e) || !e.IsSigned) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got %v, want accepted = %v, or else a signed IDTokenError", what, err, c.accepted)
 		}
 	}
 
-	// The sender must not learn about the network.
+	// A failure to read UserInfo must not tell the sender anything about the server's network.
 	_, err := w.Exchange(t.Context(), &Call{AccessToken: "unknown"}, w.ID, w.idToken(nil))
 	if e := (*IDTokenError)(nil); !errors.As(err, &e) || e.IsSigned {
 		t.Error(err)

@@ -238,9 +238,9 @@ func (f *WorkloadFederation) updated(u *WorkloadFederationUpdate, now int64) *Wo
 	return &next
 }
 
-// authorizeSignInChange returns an error unless the caller may change which tokens a federation accepts.
-// To accept more tokens, the caller must be allowed to act as every linked account. To accept
-// fewer, the caller must own everything that those accounts own.
+// authorizeSignInChange returns an error unless the caller may change which tokens a federation
+// accepts. To accept more tokens, the caller must be allowed to act as every linked account. To
+// accept fewer, the caller must own everything that those accounts own.
 func (c *change) authorizeSignInChange(old, next *WorkloadFederation) error {
 	// hasExtra reports whether a has an element that b lacks.
 	hasExtra := func(a, b []string) bool {

@@ -19,7 +19,9 @@ func (w *workloads) update(call *Call, f WorkloadFederation, fields ...string) e
 
 func TestWorkloadFederations_Lifecycle(t *testing.T) {
 	w := newWorkloads(t)
-	if err := w.update(w.owner, WorkloadFederation{About: About{Name: "ci", Description: "x"}, Audiences: []string{"new"}}, FieldName, FieldAudiences, FieldKeySetURL); err != nil {
+	if err := w.update(w.owner, WorkloadFederation{
+		About: About{Name: "ci", Description: "x"}, Audiences: []string{"new"},
+	}, FieldName, FieldAudiences, FieldKeySetURL); err != nil {
 		t.Fatal(err)
 	}
 	want := *w.federation
@@ -34,19 +36,24 @@ func TestWorkloadFederations_Lifecycle(t *testing.T) {
 	w.federate("another", w.folder(), w.issuer)
 	all, _, err := w.WorkloadFederations(t.Context(), w.owner, w.FolderID, Page{})
 	if err != nil || len(all) != 2 || all[1].Name != "ci" {
-		t.Errorf("listed %v, %v", all, err)
+		t.Errorf("listed %v, %v; want two federations, with ci second", all, err)
 	}
-	_, err = w.CreateWorkloadFederation(t.Context(), w.owner, WorkloadFederation{FolderID: w.FolderID, About: About{Name: "ci"}, Issuer: w.issuer.URL, KeySetURL: w.issuer.KeySetURL(), Audiences: []string{"a"}})
+	_, err = w.CreateWorkloadFederation(t.Context(), w.owner, WorkloadFederation{
+		FolderID: w.FolderID, About: About{Name: "ci"}, Issuer: w.issuer.URL, KeySetURL: w.issuer.KeySetURL(), Audiences: []string{"a"},
+	})
 	w.refuses("RESOURCE_EXISTS", err)
 	w.done(w.DeleteWorkloadFederation(t.Context(), w.owner, want.ID))
 	_, err = w.WorkloadFederation(t.Context(), w.owner, want.ID)
 	w.refuses("RESOURCE_NOT_FOUND", err)
-	w.federate("ci", w.folder(), w.issuer) // the name is free
+	w.federate("ci", w.folder(), w.issuer) // the name can be used again
 }
 
 func TestWorkloadFederations_RefuseInvalidFields(t *testing.T) {
 	w := newWorkloads(t)
-	good := WorkloadFederation{FolderID: w.FolderID, About: About{Name: "good"}, Issuer: "https://issuer.example.com", KeySetURL: "https://issuer.example.com/keys", Audiences: []string{"a"}}
+	good := WorkloadFederation{
+		FolderID: w.FolderID, About: About{Name: "good"},
+		Issuer: "https://issuer.example.com", KeySetURL: "https://issuer.example.com/keys", Audiences: []string{"a"},
+	}
 	for field, change := range map[string]func(f *WorkloadFederation){
 		"name":      func(f *WorkloadFederation) { f.Name = "Bad" },
 		"issuer":    func(f *WorkloadFederation) { f.Issuer = "http://issuer.example.com" },
@@ -58,14 +65,15 @@ func TestWorkloadFederations_RefuseInvalidFields(t *testing.T) {
 		change(&f)
 		_, err := w.CreateWorkloadFederation(t.Context(), w.owner, f)
 		if e := w.refuses("INVALID_FIELD", err); e.Field != field {
-			t.Errorf("%s: %v names %s", field, err, e.Field)
+			t.Errorf("want an error about %s, got %v about %s", field, err, e.Field)
 		}
 	}
 	for name, audiences := range map[string][]string{
-		"empty": {""}, "twice": {"a", "a"}, "too long": {strings.Repeat("é", maxAudience+1)}, "too many": slices.Repeat([]string{"a"}, maxAudiences+1), "a line": {"a\n"},
+		"empty": {""}, "twice": {"a", "a"}, "too long": {strings.Repeat("é", maxAudience+1)},
+		"too many": slices.Repeat([]string{"a"}, maxAudiences+1), "a line": {"a\n"},
 	} {
 		if err := checkAudiences(audiences); err == nil {
-			t.Errorf("audiences: %s", name)
+			t.Errorf("audiences %s: accepted, want an error", name)
 		}
 	}
 	if err := checkAudiences([]string{strings.Repeat("é", maxAudience)}); err != nil {
@@ -79,7 +87,8 @@ func TestWorkloadFederations_RefuseInvalidFields(t *testing.T) {
 	}
 }
 
-// The owner of the keys can become every linked account.
+// Whoever controls a federation's keys can act as every linked account, so changing the
+// federation requires rights on those accounts.
 func TestWorkloadFederations_ChangesRequireTheLinkedAccounts(t *testing.T) {
 	w := newWorkloads(t)
 	admin := w.as(w.newAccount("admin", w.folder(), "admin"))
@@ -106,12 +115,12 @@ func TestWorkloadFederations_ChangesRequireTheLinkedAccounts(t *testing.T) {
 			w.done(w.disable(w.owner, true))
 		}
 		if err := changes[name](); reason(err) != "PERMISSION_DENIED" {
-			t.Errorf("%s of an owner's federation: %v", name, err)
+			t.Errorf("%s of a federation that is linked to an owner: got %v, want PERMISSION_DENIED", name, err)
 		}
 	}
 	w.done(w.disable(w.owner, false))
 	if err := w.update(admin, WorkloadFederation{About: About{Description: "ours"}}, FieldDescription); err != nil {
-		t.Errorf("a description: %v", err)
+		t.Errorf("changing only the description: got %v, want success", err)
 	}
 	_, err := w.DeleteFederatedCredential(t.Context(), admin, k.ID)
 	w.refuses("PERMISSION_DENIED", err)
@@ -144,7 +153,7 @@ func TestFederatedCredentials_NeedBothPermissions(t *testing.T) {
 	w.refuses("PERMISSION_DENIED", link(other, robot))
 
 	w.give("iam.serviceAccounts.federatedCredentialEditor", who, w.folder())
-	w.refuses("PERMISSION_DENIED", link(call, w.root())) // an owner's account
+	w.refuses("PERMISSION_DENIED", link(call, w.root())) // the account is an owner
 	token, _, _, err := w.CreateTokenFor(t.Context(), w.owner, who.ID)
 	if err != nil {
 		t.Fatal(err)
@@ -159,10 +168,10 @@ func TestFederatedCredentials_StayInTheirOrganization(t *testing.T) {
 	far := w.addFolder("far-folder", w.addCloud("far-cloud", w.addOrganization("far")))
 	w.put(workloadFederationKey("fed"), WorkloadFederation{ID: "fed", FolderID: far.ID})
 	w.below(Resource{WorkloadFederationKind, "fed"}, far)
-	w.grant("iam.workloadIdentityFederations.user", w.lord, far)
+	w.grant("iam.workloadIdentityFederations.user", w.cloudOwner, far)
 	account := w.addAccount("robot", w.folder)
 	w.commit(false)
-	_, err := w.CreateFederatedCredential(t.Context(), w.as(w.lord), account.ID, "fed", "x")
+	_, err := w.CreateFederatedCredential(t.Context(), w.as(w.cloudOwner), account.ID, "fed", "x")
 	w.refused(err, "OTHER_ORGANIZATION")
 }
 
@@ -178,9 +187,9 @@ func TestFederatedCredentials_AreLimited(t *testing.T) {
 	_, err = w.CreateFederatedCredential(t.Context(), w.owner, w.account.ID, second.ID, "x")
 	w.refuses("TOO_MANY_CREDENTIALS", err)
 	w.link(robot, second, "x")
-	w.exchange()                      // the oldest is found
-	w.done(w.disable(w.owner, true))  // one command can check all accounts
-	w.done(w.disable(w.owner, false)) //
+	w.exchange()                     // even the oldest credential is found
+	w.done(w.disable(w.owner, true)) // one command can check all accounts
+	w.done(w.disable(w.owner, false))
 }
 
 // Nothing is left of a credential whose account, federation or folder has been deleted.
@@ -202,7 +211,8 @@ func TestFederatedCredentials_AreDeletedWithWhatTheyLink(t *testing.T) {
 			return w.DeleteFolder(w.t.Context(), w.owner, in.ID, 1)
 		},
 	} {
-		for _, size := range []int{cascadeTuples, 3} { // in one command, and in several
+		// Run the deletion once in a single command and once in several.
+		for _, size := range []int{cascadeTuples, 3} {
 			t.Run(fmt.Sprint(name, " ", size), func(t *testing.T) {
 				w := newWorkloads(t)
 				in := w.newFolder("second")

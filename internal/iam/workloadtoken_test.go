@@ -11,8 +11,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 )
 
-// workloads is a site with an issuer, a federation that trusts it, and an account that
-// one of its workloads is linked to.
+// workloads is a fixture with an issuer, a workload federation that trusts it, and a service
+// account that is linked to one of its workloads.
 type workloads struct {
 	*testIAM
 	issuer     *oidctest.Issuer
@@ -50,7 +50,8 @@ func (w *workloads) link(account Subject, f *WorkloadFederation, workload string
 	return w.done(w.CreateFederatedCredential(w.t.Context(), w.owner, account.ID, f.ID, workload)).FederatedCredential
 }
 
-// claims returns those of a good ID token, with changes.
+// claims returns the claims of a valid ID token. The arguments are pairs of a claim and a value
+// that replaces its default.
 func (w *workloads) claims(changes ...string) map[string]any {
 	c := map[string]any{"aud": audience, "sub": workload, "exp": w.clock.Load()/1e9 + 300}
 	for i := 0; i < len(changes); i += 2 {
@@ -80,11 +81,11 @@ func TestWorkloadToken_IsForTheLinkedAccount(t *testing.T) {
 		t.Fatal(expires, err)
 	}
 	if c, err := w.whoIs(token); err != nil || c.Subject != w.account || c.KeyID != w.credential.ID {
-		t.Errorf("%+v, %v", c, err)
+		t.Errorf("got caller %+v, %v; want the linked account and its credential", c, err)
 	}
 	session, err := w.Exchange(t.Context(), &Call{}, w.account.ID, w.issuer.Token(w.claims()))
 	if err != nil || session.RefreshToken != "" || session.ExpiresAt != expires {
-		t.Errorf("%+v, %v", session, err)
+		t.Errorf("got session %+v, %v; want the expected expiry and no refresh token", session, err)
 	}
 	for _, aud := range []any{"second", []string{"other", audience}} {
 		c := w.claims()
@@ -102,7 +103,8 @@ func TestWorkloadToken_RefusesOtherIDTokens(t *testing.T) {
 	victim, own := w.account, w.newAccount("own", w.folder())
 	w.link(own, strange, workload)
 	w.link(own, w.federation, "repo:acme/other:ref:refs/heads/main")
-	// Another federation with the same issuer and other keys does not make them valid.
+	// These tokens stay invalid even if another federation has the same issuer but the attacker's
+	// keys.
 	imitation := w.done(w.CreateWorkloadFederation(t.Context(), w.owner, WorkloadFederation{
 		FolderID: w.FolderID, About: About{Name: "imitation"}, Issuer: w.issuer.URL, KeySetURL: attacker.KeySetURL(), Audiences: []string{audience},
 	})).WorkloadFederation
@@ -113,8 +115,9 @@ func TestWorkloadToken_RefusesOtherIDTokens(t *testing.T) {
 		token    string
 		isSigned bool
 	}{
-		"of another federation":              {victim, attacker.Token(w.claims()), false},
-		"signed by another issuer":           {victim, attacker.Token(w.claims("iss", w.issuer.URL)), true}, // by the imitation, which knows no such subject
+		"of another federation": {victim, attacker.Token(w.claims()), false},
+		// The imitation verifies this signature, but has no credential for the subject.
+		"signed by another issuer":           {victim, attacker.Token(w.claims("iss", w.issuer.URL)), true},
 		"another case of the subject":        {victim, w.issuer.Token(w.claims("sub", strings.ToUpper(workload))), true},
 		"a longer subject":                   {victim, w.issuer.Token(w.claims("sub", workload+"2")), true},
 		"a shorter subject":                  {victim, w.issuer.Token(w.claims("sub", workload[:len(workload)-1])), true},
@@ -134,7 +137,7 @@ func TestWorkloadToken_RefusesOtherIDTokens(t *testing.T) {
 		token, _, err := w.workloadToken(t.Context(), &Call{}, test.account.ID, test.token)
 		var rejected *oidc.Error
 		if token != "" || !errors.As(err, &rejected) || rejected.IsSigned != test.isSigned {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want no token and an error with IsSigned = %v", name, err, test.isSigned)
 		}
 	}
 	late := w.issuer.Token(w.claims())
@@ -191,8 +194,8 @@ func (w *workloads) disable(call *Call, disabled bool) (*Operation, error) {
 	})
 }
 
-// An issuer that was taken over is disabled, repaired and enabled again. The tokens that
-// the attacker got must not come back.
+// A federation is disabled because its issuer was compromised, and is enabled again after the
+// repair. The tokens that the attacker obtained must stay invalid.
 func TestWorkloadToken_StaysInvalidAfterEnabling(t *testing.T) {
 	w := newWorkloads(t)
 	old := w.exchange()
