@@ -18,11 +18,11 @@ func BenchmarkImpact(b *testing.B) {
 		b.Run(workload, func(b *testing.B) {
 			w := worldOf(b, Plan{Workload: workload, Tuples: benchTuples(b)})
 			view, n := w.view(b), 0
-			var deletions []tuple.Tuple
+			var deletions []graph.Override
 			for t := range view.Tuples(tuple.Filter{}) {
 				n++
 				if n%max(benchTuples(b)/100, 1) == 0 {
-					deletions = append(deletions, tuple.Tuple{Object: t.Object, Relation: t.Relation, Subject: t.Subject, Expires: graph.Hidden})
+					deletions = append(deletions, graph.Hide(t.Key()))
 				}
 			}
 			complete := 0

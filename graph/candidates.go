@@ -60,7 +60,7 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 	if err != nil {
 		return cost, fmt.Errorf("list candidates: %w", err)
 	}
-	for _, t := range q.Contextual { // the caller has not stored these
+	for _, t := range append(Writes(q.Contextual...), q.Overrides...) { // the caller has not stored these
 		if t.Object.Type == q.Type && slices.Contains(through, t.Relation) && strings.HasPrefix(t.Object.ID, q.Prefix) {
 			addObject(t.Object.ID)
 		}

@@ -202,22 +202,33 @@ func TestCheck_TraitsThatTheSchemaLacksHideATuple(t *testing.T) {
 	}
 }
 
-// Only hypothetical questions may ignore what the schema requires of tuples.
-func TestCheck_HypotheticalTuplesMustBeAskedFor(t *testing.T) {
-	w := newWorld(t, "use expiration\ndefinition user {}\ndefinition doc { relation viewer: user with expiration }", "doc:a#viewer@user:ann[expiration:2200-01-01T00:00:00Z]")
-	for expires, subject := range map[int64]string{Hidden: "ann", Assumed: "eve"} {
+// An override that hides or assumes a tuple may ignore what the schema requires of tuples. A
+// contextual tuple, or an override that writes, may not.
+func TestCheck_OverridesHideAndAssumeTuples(t *testing.T) {
+	w := newWorld(t, "use expiration\ndefinition user {}\ndefinition doc { relation viewer: user with expiration }",
+		"doc:a#viewer@user:ann[expiration:2200-01-01T00:00:00Z]")
+	for effect, subject := range map[Effect]string{EffectHide: "ann", EffectAssume: "eve"} {
 		q := w.question("doc:a#viewer@user:" + subject)
 		before, err := w.ask(q)
 		if err != nil {
 			t.Fatal(err)
 		}
-		q.Contextual = []tuple.Tuple{{Object: q.Object, Relation: "viewer", Subject: q.Subjects[0], Expires: expires}}
+		bare := tuple.Tuple{Object: q.Object, Relation: "viewer", Subject: q.Subjects[0]}
+		q.Contextual = []tuple.Tuple{bare}
 		if _, err := w.ask(q); !errors.As(err, new(*ContextualError)) {
-			t.Errorf("%s: got %v", subject, err)
+			t.Errorf("%s as a contextual tuple: got %v, want a ContextualError", bare, err)
 		}
-		q.Hypothetical = true
-		if after, err := w.ask(q); err != nil || after.Decision == before.Decision {
-			t.Errorf("%s is %v before and %v after, %v", subject, before.Decision, after.Decision, err)
+		q.Contextual, q.Overrides = nil, Writes(bare)
+		if _, err := w.ask(q); !errors.As(err, new(*ContextualError)) {
+			t.Errorf("%s as a write: got %v, want a ContextualError", bare, err)
+		}
+		q.Overrides = []Override{{Tuple: bare, Effect: effect}}
+		after, err := w.ask(q)
+		if err != nil || after.Decision == before.Decision {
+			t.Errorf("%s with the override: got %v, %v, want the opposite of %v", subject, after.Decision, err, before.Decision)
+		}
+		if after.Since != math.MinInt64 || after.Until != math.MaxInt64 {
+			t.Errorf("%s with the override: the answer holds from %d to %d, want at all times", subject, after.Since, after.Until)
 		}
 	}
 }

@@ -1,20 +1,19 @@
 package graph
 
 import (
-	"math"
-
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// localBit marks local nodes: names in a question that no stored tuple has. They are never
-// interned.
+// localBit is set in the IDs of local objects. An object is local if a question names it but the
+// store does not know it. Its ID is valid only in that question, so that asking never adds names to
+// the store. The other bits of the ID are an index into the question's locals.
 const localBit store.ObjectID = 1 << 31
 
 func isLocal(n store.ObjectID) bool { return n&localBit != 0 }
 
-// locals are the names of a question's local nodes. Up to two need no allocation.
+// locals holds the names of a question's local objects. The first two need no allocation.
 type locals struct {
 	inline   [2]tuple.Object
 	n        int
@@ -28,7 +27,7 @@ func (l *locals) at(i int) tuple.Object {
 	return l.overflow[i-len(l.inline)]
 }
 
-// find returns the local node of o, 0 if it has none.
+// find returns the local ID of o, or 0 if o has none.
 func (l *locals) find(o tuple.Object) store.ObjectID {
 	for i := range l.n {
 		if l.at(i) == o {
@@ -38,7 +37,7 @@ func (l *locals) find(o tuple.Object) store.ObjectID {
 	return 0
 }
 
-// node returns the local node of o, a new one if o is new.
+// add returns the local ID of o, and assigns one if o has none yet.
 func (l *locals) node(o tuple.Object) store.ObjectID {
 	if n := l.find(o); n != 0 {
 		return n
@@ -52,92 +51,107 @@ func (l *locals) node(o tuple.Object) store.ObjectID {
 	return localBit | store.ObjectID(l.n-1)
 }
 
-// contextual are a question's contextual tuples by key and by row. They replace stored tuples
-// with the same key.
+// contextual indexes the contextual tuples and the overrides of a question. Each of them replaces
+// the stored tuple with the same key.
 type contextual struct {
-	facts  map[contextualKey]*contextualTuple
-	rows   map[contextualRow][]contextualTuple
-	order  []contextualKey // as the question gives them
+	byKey map[contextualKey]*contextualTuple
+	rows  map[contextualRow][]contextualTuple
+	// order lists the keys in the order in which the question gives the tuples.
+	order []contextualKey
+	// shapes contains the shapes of all the tuples.
 	shapes store.ShapeMask
 }
 
+// contextualRow identifies a row: the tuples of one object that have one shape.
 type contextualRow struct {
 	object store.ObjectID
 	shape  store.ShapeID
 }
 
+// contextualKey identifies a tuple.
 type contextualKey struct {
 	contextualRow
 	subject store.ObjectID
 }
 
+// contextualTuple is a contextual tuple or an override whose names have been resolved to IDs.
 type contextualTuple struct {
 	object, subject store.ObjectID
-	trait           *trait // nil = no caveat
-	context         string
-	expires         int64
+	// trait is the tuple's caveat. It is nil if the tuple has none.
+	trait   *trait
+	context string
+	expires int64
+	// isHidden means that the tuple grants nothing. It only hides the stored tuple with its key.
+	isHidden bool
 }
 
-func (g *contextual) find(object store.ObjectID, shape store.ShapeID, subject store.ObjectID) *contextualTuple {
-	return g.facts[contextualKey{contextualRow{object, shape}, subject}]
+func (c *contextual) find(object store.ObjectID, shape store.ShapeID, subject store.ObjectID) *contextualTuple {
+	return c.byKey[contextualKey{contextualRow{object, shape}, subject}]
 }
 
-func (g *contextual) row(object store.ObjectID, shape store.ShapeID) []contextualTuple {
-	return g.rows[contextualRow{object, shape}]
+func (c *contextual) row(object store.ObjectID, shape store.ShapeID) []contextualTuple {
+	return c.rows[contextualRow{object, shape}]
 }
 
-// Values of Expires in hypothetical questions. Such a tuple needs neither the caveat nor the expiry
-// that the schema requires.
-const (
-	Hidden  = math.MinInt64     // the tuple grants nothing, and hides the stored one
-	Assumed = math.MinInt64 + 1 // the tuple grants access
-)
+// hasContextual reports whether q has contextual tuples or overrides.
+func (q *Question) hasContextual() bool { return len(q.Contextual) > 0 || len(q.Overrides) > 0 }
 
-// resolveContextual validates and resolves the question's contextual tuples.
+// resolveContextual validates the contextual tuples and the overrides of q, and adds them to r.
 func (g *Graph) resolveContextual(v store.View, q *Question, r *Resolved) error {
 	if limit := r.limits.Contextual; len(q.Contextual) > limit {
-		return &LimitError{LimitContextual, limit, len(q.Contextual)}
+		return &LimitError{Limit: LimitContextual, Max: limit, Used: len(q.Contextual)}
 	}
 	r.isSpilled = true
-	r.contextual = &contextual{facts: map[contextualKey]*contextualTuple{}, rows: map[contextualRow][]contextualTuple{}}
+	r.contextual = &contextual{byKey: map[contextualKey]*contextualTuple{}, rows: map[contextualRow][]contextualTuple{}}
 	seen := map[tuple.Key]bool{}
-	for i, t := range q.Contextual {
-		if seen[t.Key()] {
-			err := &schema.NotAllowedError{Kind: schema.DuplicateTuple, Field: "tuple", Value: t.Key().String(), Message: "is a duplicate contextual tuple"}
-			return &ContextualError{i, err}
+	for i := range len(q.Contextual) + len(q.Overrides) {
+		var o Override
+		if i < len(q.Contextual) {
+			o = Override{Tuple: q.Contextual[i], Effect: EffectWrite}
+		} else {
+			o = q.Overrides[i-len(q.Contextual)]
 		}
-		seen[t.Key()] = true
-		if err := g.addContextual(v, t, q.Hypothetical, r); err != nil {
-			return &ContextualError{i, err}
+		if seen[o.Key()] {
+			err := &schema.NotAllowedError{Kind: schema.DuplicateTuple, Field: "tuple", Value: o.Key().String(), Message: "is a duplicate contextual tuple"}
+			return &ContextualError{Index: i, Err: err}
+		}
+		seen[o.Key()] = true
+		if err := g.addContextual(v, o, r); err != nil {
+			return &ContextualError{Index: i, Err: err}
 		}
 	}
-	for row, facts := range r.contextual.rows {
-		for i := range facts {
-			r.contextual.facts[contextualKey{row, facts[i].subject}] = &facts[i]
+	// The rows have stopped growing, so pointers into them stay valid.
+	for row, tuples := range r.contextual.rows {
+		for i := range tuples {
+			r.contextual.byKey[contextualKey{row, tuples[i].subject}] = &tuples[i]
 		}
 	}
 	return nil
 }
 
-func (g *Graph) addContextual(v store.View, t tuple.Tuple, hypothetical bool, r *Resolved) error {
-	sh, tr := g.shapeOf(t.Object.Type, t.Relation, t.Subject), (*trait)(nil)
-	if sh == nil || !hypothetical || t.Expires != Hidden && t.Expires != Assumed {
-		err := t.Validate()
+// addContextual validates o and adds it to its row in r. A tuple that is hidden or assumed only
+// needs a shape that the schema allows.
+func (g *Graph) addContextual(v store.View, o Override, r *Resolved) error {
+	added := contextualTuple{isHidden: o.Effect == EffectHide}
+	sh := g.shapeOf(o.Object.Type, o.Relation, o.Subject)
+	if needsOnlyShape := o.Effect == EffectHide || o.Effect == EffectAssume; sh == nil || !needsOnlyShape {
+		err := o.Validate()
 		if err == nil {
-			sh, tr, err = g.allows(t)
+			sh, added.trait, err = g.allows(o.Tuple)
 		}
 		if err != nil {
 			return err
 		}
+		added.context, added.expires = o.Context, o.Expires
 	}
-	if t.Expires == Assumed {
-		t.Expires = 0
+	idOf := func(object tuple.Object) store.ObjectID {
+		return r.node(v, g.types[g.typeIndex[object.Type]].sym, object)
 	}
-	node := func(o tuple.Object) store.ObjectID { return r.node(v, g.types[g.typeIndex[o.Type]].sym, o) }
-	row := contextualRow{node(t.Object), sh.id}
-	subject := node(t.Subject.Object())
+	added.object = idOf(o.Object)
+	added.subject = idOf(o.Subject.Object())
+	row := contextualRow{added.object, sh.id}
 	r.contextual.shapes |= sh.id.Mask()
-	r.contextual.order = append(r.contextual.order, contextualKey{row, subject})
-	r.contextual.rows[row] = append(r.contextual.rows[row], contextualTuple{row.object, subject, tr, t.Context, t.Expires})
+	r.contextual.order = append(r.contextual.order, contextualKey{row, added.subject})
+	r.contextual.rows[row] = append(r.contextual.rows[row], added)
 	return nil
 }

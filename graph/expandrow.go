@@ -80,7 +80,7 @@ func (w *walk) contextualRowTuple(sh *shape, f *contextualTuple) rowTuple {
 }
 
 func (w *walk) rowTuple(s rowTuple, visible bool) rowTuple {
-	s.expired = s.expires != 0 && w.now >= s.expires
+	s.expired = s.expires != 0 && w.now >= s.expires || s.contextual != nil && s.contextual.isHidden
 	s.notAllowed = !visible && !s.expired
 	return s
 }

@@ -14,7 +14,7 @@ type ObjectsQuestion struct {
 	Subjects         []tuple.Subject // as in Question
 	Context          map[string]any
 	Contextual       []tuple.Tuple
-	Hypothetical     bool
+	Overrides        []Override
 	Now              int64
 	Limits           Limits
 	Scheduler        Scheduler // as in Question
@@ -31,7 +31,7 @@ type SubjectsQuestion struct {
 	Type, Relation string // of the subjects to list: "user", "" or, for usersets, "group", "member"
 	Context        map[string]any
 	Contextual     []tuple.Tuple
-	Hypothetical   bool
+	Overrides      []Override
 	Now            int64
 	Limits         Limits
 	Scheduler      Scheduler

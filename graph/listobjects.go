@@ -53,8 +53,8 @@ func (g *Graph) resolveObjects(v store.View, q *ObjectsQuestion) (Resolved, erro
 	if _, err := g.resolvePermission(q.Type, q.Permission, &r); err != nil {
 		return r, err
 	}
-	if len(q.Contextual) > 0 {
-		if err := g.resolveContextual(v, &Question{Contextual: q.Contextual, Hypothetical: q.Hypothetical}, &r); err != nil {
+	if len(q.Contextual) > 0 || len(q.Overrides) > 0 {
+		if err := g.resolveContextual(v, &Question{Contextual: q.Contextual, Overrides: q.Overrides}, &r); err != nil {
 			return r, err
 		}
 	}
@@ -141,7 +141,7 @@ func (l *objectList) indexContextual() {
 	l.contextual = map[contextualRow][]*contextualTuple{}
 	for _, k := range l.rows.contextual.order {
 		row := contextualRow{k.subject, k.shape}
-		l.contextual[row] = append(l.contextual[row], l.rows.contextual.facts[k])
+		l.contextual[row] = append(l.contextual[row], l.rows.contextual.byKey[k])
 	}
 }
 

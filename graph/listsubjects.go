@@ -43,7 +43,7 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 // resolve resolves q. The subject of the question has a name that no tuple can have.
 func (l *subjectList) resolve(g *Graph, v store.View, q *SubjectsQuestion) error {
 	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
-	asked := Question{Object: q.Object, Permission: q.Permission, Contextual: q.Contextual, Hypothetical: q.Hypothetical}
+	asked := Question{Object: q.Object, Permission: q.Permission, Contextual: q.Contextual, Overrides: q.Overrides}
 	if err := g.resolveObject(v, &asked, &r); err != nil {
 		return err
 	}

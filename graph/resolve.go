@@ -52,7 +52,7 @@ type Question struct {
 	Limits     Limits
 	Scheduler  Scheduler // nil = the question never waits for others
 
-	Hypothetical bool // contextual tuples may expire at Hidden or Assumed
+	Overrides []Override
 }
 
 // A Scheduler lets other questions use the processor. Only the question's goroutine uses it.
@@ -205,7 +205,7 @@ func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs 
 // a zero value or an earlier question.
 func (g *Graph) seek(v *store.View, q *Question, r *Resolved, keys []store.ObjectKey) int {
 	n := len(q.Subjects)
-	if n == 0 || n > min(maxInline, len(keys)-1) || len(q.Contextual) > 0 || q.Object.ID == tuple.Wildcard {
+	if n == 0 || n > min(maxInline, len(keys)-1) || q.hasContextual() || q.Object.ID == tuple.Wildcard {
 		return 0
 	}
 	typ, ok := g.typeIndex[q.Object.Type]
@@ -294,7 +294,7 @@ func (g *Graph) resolveObject(v store.View, q *Question, r *Resolved) error {
 		}
 		r.Object = r.local(q.Object)
 	}
-	if len(q.Contextual) > 0 {
+	if q.hasContextual() {
 		return g.resolveContextual(v, q, r)
 	}
 	return nil

@@ -23,7 +23,7 @@ type Session struct {
 // ignores. The error is that of a contextual tuple.
 func (g *Graph) OpenSession(ctx context.Context, v store.View, q *Question) (*Session, error) {
 	s := &Session{ctx: ctx, g: g, view: v, r: Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}}
-	if len(q.Contextual) > 0 {
+	if q.hasContextual() {
 		if err := g.resolveContextual(v, q, &s.r); err != nil {
 			return nil, err
 		}

@@ -150,7 +150,7 @@ func (w *walk) evalTupleCaveat(sh *shape, f *store.TupleVersion) (value, bool) {
 }
 
 func (w *walk) evalContextual(sh *shape, f *contextualTuple) (value, bool) {
-	if f.expires != 0 && !w.isUnexpired(f.expires) {
+	if f.isHidden || f.expires != 0 && !w.isUnexpired(f.expires) {
 		return value{}, false
 	}
 	if f.trait == nil {

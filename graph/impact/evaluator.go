@@ -112,12 +112,6 @@ func (e *evaluator) cut() bool {
 	return false
 }
 
-func (e *evaluator) limits(s *side) graph.Limits {
-	limits := e.Limits
-	limits.Contextual = len(s.contextual) + 1 // 0 would be the default
-	return limits
-}
-
 // outcomeOf converts the result of a check. It reports false if the error is no result, because it
 // depends on the work or the time that was left.
 func (e *evaluator) outcomeOf(d graph.Decision, err error) (graph.Outcome, bool) {
@@ -165,7 +159,7 @@ func (e *evaluator) check(at atomKey, subject tuple.Subject) Access {
 
 func (e *evaluator) decide(side int, at atomKey, subject tuple.Subject) (d graph.Decision, err error) {
 	if s := e.model.sides[side]; e.sessions[side] == nil {
-		q := &graph.Question{Contextual: s.contextual, Hypothetical: true, Now: e.Now, Limits: e.limits(s), Scheduler: e}
+		q := &graph.Question{Overrides: s.overrides, Now: e.Now, Limits: e.Limits, Scheduler: e}
 		if e.sessions[side], err = s.graph.OpenSession(e.ctx, e.view, q); err != nil {
 			return d, err
 		}
@@ -220,14 +214,14 @@ func (e *evaluator) listSide(side int, at atomKey, typ string, yield func(id str
 		return true
 	}
 	cost, err := s.graph.ListSubjects(e.ctx, e.view, &graph.SubjectsQuestion{
-		Object: at.object, Permission: at.name, Type: typ, Contextual: s.contextual, Hypothetical: true, Now: e.Now, Limits: e.limits(s), Scheduler: e,
+		Object: at.object, Permission: at.name, Type: typ, Overrides: s.overrides, Now: e.Now, Limits: e.Limits, Scheduler: e,
 	}, func(l graph.Listed) bool {
 		var o graph.Outcome
 		o, ok = e.outcomeOf(l.Decision, l.Err)
 		ok = ok && yield(l.ID, o)
 		return ok
 	})
-	e.settle(cost.Reads + perScan + len(s.contextual))
+	e.settle(cost.Reads + perScan + len(s.overrides))
 	if err != nil {
 		e.outcomeOf(graph.Denied, err) // ends the comparison unless it is a limit
 		return e.cut()

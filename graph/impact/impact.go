@@ -23,7 +23,7 @@ import (
 type Question struct {
 	Old, New *graph.Graph    // the same, or New was compiled with Symbols that were copied after the view was taken
 	Changes  []schema.Change // the result of schema.Diff
-	Tuples   []tuple.Tuple   // valid tuples to write, with different keys; an expiry of graph.Hidden deletes one
+	Tuples   []graph.Override
 
 	Now       int64 // Unix nanoseconds
 	Limits    graph.Limits

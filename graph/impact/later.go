@@ -70,7 +70,7 @@ func CompareOverTime(ctx context.Context, v store.View, q Question) (*Result, er
 // first and the last moment at which it is live on one side only. The last one matters only if other
 // tuples expire. What they uncover and hide again between these two moments is not found.
 func laterTimes(v store.View, q *Question) (times []int64) {
-	othersExpire := slices.ContainsFunc(q.Tuples, func(t tuple.Tuple) bool { return t.Expires > q.Now })
+	othersExpire := slices.ContainsFunc(q.Tuples, func(t graph.Override) bool { return t.Effect == graph.EffectWrite && t.Expires > q.Now })
 	for traits := range v.Shapes() {
 		othersExpire = othersExpire || traits.Expiring
 	}
@@ -82,7 +82,7 @@ func laterTimes(v store.View, q *Question) (times []int64) {
 		if old, ok := v.Stored(t.Key()); ok {
 			before = cmp.Or(old.Expires, tuple.Forever)
 		}
-		if t.Expires != graph.Hidden {
+		if t.Effect != graph.EffectHide {
 			after = cmp.Or(t.Expires, tuple.Forever)
 		}
 		if before != after {

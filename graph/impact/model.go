@@ -20,10 +20,10 @@ type model struct {
 
 // side is the schema before or after the change.
 type side struct {
-	graph      *graph.Graph
-	types      map[string]bool
-	relations  map[Member]*schema.Relation
-	contextual []tuple.Tuple
+	graph     *graph.Graph
+	types     map[string]bool
+	relations map[Member]*schema.Relation
+	overrides []graph.Override
 }
 
 // edge says that a member uses another one, in one of the schemas.
@@ -139,20 +139,20 @@ func (m *model) addChangedTuples(relation Member, tuples []tuple.Tuple, selects 
 func (m *model) addTupleCauses(v store.View, q *Question) {
 	for _, t := range q.Tuples {
 		if !IsNoop(v, t, q.Now) {
-			m.sides[1].contextual = append(m.sides[1].contextual, t)
-			m.addChangedTuples(Member{t.Object.Type, t.Relation}, []tuple.Tuple{t}, nil)
+			m.sides[1].overrides = append(m.sides[1].overrides, t)
+			m.addChangedTuples(Member{t.Object.Type, t.Relation}, []tuple.Tuple{t.Tuple}, nil)
 		}
 	}
 }
 
 // IsNoop reports whether an element of Question.Tuples changes nothing: it is stored as it is, or it
 // deletes a tuple that does not exist or has expired.
-func IsNoop(v store.View, t tuple.Tuple, now int64) bool {
+func IsNoop(v store.View, t graph.Override, now int64) bool {
 	old, exists := v.Stored(t.Key())
-	if t.Expires == graph.Hidden {
+	if t.Effect == graph.EffectHide {
 		return !exists || hasExpired(old, now)
 	}
-	return exists && old == t
+	return exists && old == t.Tuple
 }
 
 func hasExpired(t tuple.Tuple, now int64) bool { return t.Expires != 0 && t.Expires <= now }

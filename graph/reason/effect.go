@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -64,7 +65,7 @@ func (e *Effect) add(name string, direction int) {
 }
 
 // effects compares everything that the changes can reach, with what is left of the budget.
-func (s *search) effects(changes []tuple.Tuple) (e Effects) {
+func (s *search) effects(changes []graph.Override) (e Effects) {
 	q := s.question
 	asked, subject := impact.Member{Type: q.Object.Type, Name: q.Permission}, q.Subjects[0]
 	if subject.Relation == tuple.Plain {
@@ -82,7 +83,7 @@ func (s *search) effects(changes []tuple.Tuple) (e Effects) {
 			switch isObject, isPermission, isSubject := a.Object == q.Object, a.Permission == q.Permission, a.Subject == subject; {
 			case isObject && isPermission && isSubject:
 				return false
-			case !a.Subject.IsWildcard() && slices.ContainsFunc(changes, func(t tuple.Tuple) bool { return t.Key() == key }):
+			case !a.Subject.IsWildcard() && slices.ContainsFunc(changes, func(t graph.Override) bool { return t.Key() == key }):
 				return false
 			case isObject && isSubject:
 				e.Permissions.add(a.Permission, a.Direction())

@@ -215,7 +215,7 @@ func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, 
 		if t.Expires == 0 || t.Expires > q.Now || t.Subject != q.Subjects[0] || g.CheckTuple(t) != nil {
 			continue
 		}
-		a, err := g.Check(ctx, v, with(q, []tuple.Tuple{assumedOf(t)}))
+		a, err := g.Check(ctx, v, with(q, []graph.Override{graph.Assume(t.Key())}))
 		f.reads += a.Reads
 		if err != nil && !isResult(err) {
 			return err
@@ -228,12 +228,6 @@ func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, 
 	return nil
 }
 
-// assumedOf returns t as a contextual tuple that always grants access.
-func assumedOf(t tuple.Tuple) tuple.Tuple {
-	t.Caveat, t.Context, t.Expires = "", "", graph.Assumed
-	return t
-}
-
 // assume explains q as if the ignored tuples granted access. That shows whether they lead from the
 // subject to the object, perhaps together with further ignored tuples. If such a question has no
 // answer, f keeps what it has.
@@ -243,14 +237,14 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 			return err
 		}
 	}
-	var tuples []tuple.Tuple
+	var tuples []graph.Override
 	assumed, last := map[tuple.Key]*graph.Step{}, f
 	for range maxRounds {
 		before := len(tuples)
 		for _, s := range last.ignored {
 			if key := s.Tuple.Key(); assumed[key] == nil && !s.Contextual && len(tuples) < maxAssumed {
 				assumed[key] = s
-				tuples = append(tuples, assumedOf(*s.Tuple))
+				tuples = append(tuples, graph.Assume(key))
 			}
 		}
 		if len(tuples) == before {

@@ -138,16 +138,17 @@ func (a *Access) length() int {
 	return n
 }
 
-// with returns q with more contextual tuples. Those of q win.
-func with(q *graph.Question, more []tuple.Tuple) *graph.Question {
+// with returns a copy of q with more overrides. It leaves out an override if q already has a
+// contextual tuple or an override with the same key.
+func with(q *graph.Question, more []graph.Override) *graph.Question {
 	changed := *q
-	changed.Hypothetical = true
-	changed.Contextual = slices.Clone(q.Contextual)
-	for _, t := range more {
-		if !slices.ContainsFunc(q.Contextual, func(own tuple.Tuple) bool { return own.Key() == t.Key() }) {
-			changed.Contextual = append(changed.Contextual, t)
+	changed.Overrides = slices.Clone(q.Overrides)
+	for _, o := range more {
+		isTaken := slices.ContainsFunc(q.Contextual, func(t tuple.Tuple) bool { return t.Key() == o.Key() }) ||
+			slices.ContainsFunc(q.Overrides, func(t graph.Override) bool { return t.Key() == o.Key() })
+		if !isTaken {
+			changed.Overrides = append(changed.Overrides, o)
 		}
 	}
-	changed.Limits.Contextual = len(changed.Contextual) + 1 // 0 would be the default
 	return &changed
 }

@@ -14,9 +14,9 @@ import (
 
 // Remedy is a set of changes after which the question has the opposite answer.
 type Remedy struct {
-	// Changes are the tuples to write. An expiry of graph.Hidden means that the tuple is to be
-	// deleted.
-	Changes []tuple.Tuple
+	// Changes are the tuples to write, which have graph.EffectWrite, and the tuples to delete,
+	// which have graph.EffectHide.
+	Changes []graph.Override
 	Effects
 }
 
@@ -43,7 +43,7 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	s := &search{ctx: ctx, graph: g, view: v, question: q, budget: maxFindReads, tried: map[string]bool{}}
 	found := s.find(r)
 	r.Truncated = s.budget <= 0 || len(found) > maxRemedies
-	slices.SortStableFunc(found, func(a, b []tuple.Tuple) int { return cmp.Compare(s.breadth(a), s.breadth(b)) })
+	slices.SortStableFunc(found, func(a, b []graph.Override) int { return cmp.Compare(s.breadth(a), s.breadth(b)) })
 	found = found[:min(len(found), maxFound)]
 	if end, ok := ctx.Deadline(); ok { // remedies with a warning are better than a timeout
 		s.end = end.Add(-max(time.Until(end), 0) / 5)
@@ -62,20 +62,20 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 
 // breadth estimates how far changes reach: 0 if all name both the subject and the object, 1 if all
 // name the subject, 2 if all name the object, and otherwise 3.
-func (s *search) breadth(changes []tuple.Tuple) int {
+func (s *search) breadth(changes []graph.Override) int {
 	n := 0
 	if !s.nameSubject(changes...) {
 		n += 2
 	}
-	if slices.ContainsFunc(changes, func(t tuple.Tuple) bool { return t.Object != s.question.Object }) {
+	if slices.ContainsFunc(changes, func(t graph.Override) bool { return t.Object != s.question.Object }) {
 		n++
 	}
 	return n
 }
 
 // nameSubject reports whether all tuples name the question's subject.
-func (s *search) nameSubject(tuples ...tuple.Tuple) bool {
-	return !slices.ContainsFunc(tuples, func(t tuple.Tuple) bool { return t.Subject != s.question.Subjects[0] })
+func (s *search) nameSubject(tuples ...graph.Override) bool {
+	return !slices.ContainsFunc(tuples, func(t graph.Override) bool { return t.Subject != s.question.Subjects[0] })
 }
 
 // search looks for changes and their effects.
@@ -113,7 +113,7 @@ func (s *search) charge(reads int, err error) bool {
 }
 
 // changed returns the question with some changes.
-func (s *search) changed(changes []tuple.Tuple) *graph.Question {
+func (s *search) changed(changes []graph.Override) *graph.Question {
 	q := with(s.question, changes)
 	if q.Limits.Reads == 0 || q.Limits.Reads > s.budget {
 		q.Limits.Reads = max(s.budget, 1)
@@ -124,14 +124,14 @@ func (s *search) changed(changes []tuple.Tuple) *graph.Question {
 // find returns minimal sets of changes, breadth first. Beside the smallest ones, it looks for larger
 // ones that name only the subject: two memberships may be better to delete than the grant of a group.
 // A ban does not end the search, because it leaves the grants in place.
-func (s *search) find(r *Reason) (found [][]tuple.Tuple) {
+func (s *search) find(r *Reason) (found [][]graph.Override) {
 	wanted := graph.Allowed
 	if r.Decision == graph.Allowed {
 		wanted = graph.Denied
 	}
-	sets, hasAny, hasPersonal := [][]tuple.Tuple{nil}, false, false
+	sets, hasAny, hasPersonal := [][]graph.Override{nil}, false, false
 	for size := 0; size < maxTuples && !hasPersonal; size++ {
-		var next [][]tuple.Tuple
+		var next [][]graph.Override
 		onlyPersonal := hasAny
 		for _, set := range sets {
 			if onlyPersonal && !s.nameSubject(set...) {
@@ -149,7 +149,7 @@ func (s *search) find(r *Reason) (found [][]tuple.Tuple) {
 					next = append(next, changes)
 				default:
 					found = append(found, changes)
-					if wanted == graph.Allowed || slices.ContainsFunc(changes, func(t tuple.Tuple) bool { return t.Expires == graph.Hidden }) {
+					if wanted == graph.Allowed || slices.ContainsFunc(changes, func(t graph.Override) bool { return t.Effect == graph.EffectHide }) {
 						hasAny, hasPersonal = true, hasPersonal || s.nameSubject(changes...)
 					}
 				}
@@ -161,14 +161,14 @@ func (s *search) find(r *Reason) (found [][]tuple.Tuple) {
 }
 
 // containsAny reports whether changes contain one of the sets.
-func containsAny(changes []tuple.Tuple, sets [][]tuple.Tuple) bool {
-	return slices.ContainsFunc(sets, func(set []tuple.Tuple) bool {
-		return !slices.ContainsFunc(set, func(t tuple.Tuple) bool { return !slices.Contains(changes, t) })
+func containsAny(changes []graph.Override, sets [][]graph.Override) bool {
+	return slices.ContainsFunc(sets, func(set []graph.Override) bool {
+		return !slices.ContainsFunc(set, func(t graph.Override) bool { return !slices.Contains(changes, t) })
 	})
 }
 
 // isNew reports whether changes are of different tuples and have not been tried in any order.
-func (s *search) isNew(changes []tuple.Tuple) bool {
+func (s *search) isNew(changes []graph.Override) bool {
 	keys := make([]string, len(changes))
 	for i, t := range changes {
 		keys[i] = t.Key().String()
@@ -181,7 +181,7 @@ func (s *search) isNew(changes []tuple.Tuple) bool {
 }
 
 // candidates returns tuples whose change may help beside that of set.
-func (s *search) candidates(r *Reason, set []tuple.Tuple) []tuple.Tuple {
+func (s *search) candidates(r *Reason, set []graph.Override) []graph.Override {
 	e := r.Explanation
 	if len(set) > 0 {
 		if s.budget <= 0 {
@@ -222,15 +222,15 @@ func (a *Access) key() string {
 type candidates struct {
 	*search
 	*finder
-	tuples []tuple.Tuple
+	tuples []graph.Override
 }
 
 // add adds t. A later tuple with the same key is more specific. Tuples that name both the subject
 // and the object have room of their own.
-func (c *candidates) add(t tuple.Tuple) {
-	if i := slices.IndexFunc(c.tuples, func(own tuple.Tuple) bool { return own.Key() == t.Key() }); i >= 0 {
+func (c *candidates) add(t graph.Override) {
+	if i := slices.IndexFunc(c.tuples, func(own graph.Override) bool { return own.Key() == t.Key() }); i >= 0 {
 		c.tuples[i] = t
-	} else if len(c.tuples) < maxCandidates || c.breadth([]tuple.Tuple{t}) == 0 && len(c.tuples) < 2*maxCandidates {
+	} else if len(c.tuples) < maxCandidates || c.breadth([]graph.Override{t}) == 0 && len(c.tuples) < 2*maxCandidates {
 		c.tuples = append(c.tuples, t)
 	}
 }
@@ -240,7 +240,7 @@ func (c *candidates) hide(paths []Path) {
 	for _, p := range paths {
 		for _, s := range p {
 			if k := s.Tuple.Key(); !s.Contextual {
-				c.add(tuple.Tuple{Object: k.Object, Relation: k.Relation, Subject: k.Subject, Expires: graph.Hidden})
+				c.add(graph.Hide(k))
 			}
 		}
 	}
@@ -297,6 +297,6 @@ func (c *candidates) grant(t tuple.Tuple) {
 		t.Expires = soon
 	}
 	if c.graph.CheckTuple(t) == nil && t.Validate() == nil {
-		c.add(t)
+		c.add(graph.Override{Tuple: t, Effect: graph.EffectWrite})
 	}
 }

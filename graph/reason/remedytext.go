@@ -37,7 +37,7 @@ func (t *text) remedies(r *Reason) {
 func (m *Remedy) String() string {
 	parts := make([]string, len(m.Changes))
 	for i, t := range m.Changes {
-		if parts[i] = "add " + t.String(); t.Expires == graph.Hidden {
+		if parts[i] = "add " + t.String(); t.Effect == graph.EffectHide {
 			parts[i] = "delete " + t.Key().String()
 		}
 	}

@@ -13,8 +13,9 @@ import (
 // Sufficient returns the tuples that r names. ok is false if q has another answer with these
 // tuples alone, or if their contexts exceed graph.MaxShownContexts.
 func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Question) (tuples []tuple.Tuple, ok bool, err error) {
+	tuples = r.tuples()
 	size := 0
-	for _, t := range r.tuples() {
+	for _, t := range tuples {
 		size += len(t.Context)
 	}
 	if size > graph.MaxShownContexts {
@@ -35,13 +36,12 @@ func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Questi
 		return nil, false, err
 	}
 	asked := *q
-	asked.Contextual = nil
-	named := with(&asked, r.tuples())
-	a, err := alone.Check(ctx, v, named)
+	asked.Contextual, asked.Overrides = nil, graph.Writes(tuples...)
+	a, err := alone.Check(ctx, v, &asked)
 	if err != nil && !isResult(err) {
 		return nil, false, err
 	}
-	return named.Contextual, err == nil && a.Decision == r.Decision && slices.Equal(a.Missing, r.Missing), nil
+	return tuples, err == nil && a.Decision == r.Decision && slices.Equal(a.Missing, r.Missing), nil
 }
 
 // tuples returns the tuples of all paths, each once.

@@ -28,7 +28,8 @@ func (u Unknown) String() string {
 // tuple, expired or not. It returns nothing if ctx ends.
 func FindUnknown(ctx context.Context, v store.View, q *graph.Question) []Unknown {
 	appears := func(o tuple.Object) bool {
-		found := slices.ContainsFunc(q.Contextual, func(t tuple.Tuple) bool { return t.Object == o || t.Subject.Object() == o })
+		names := func(t tuple.Tuple) bool { return t.Object == o || t.Subject.Object() == o }
+		found := slices.ContainsFunc(q.Contextual, names) || slices.ContainsFunc(q.Overrides, func(t graph.Override) bool { return names(t.Tuple) })
 		for _, f := range [...]tuple.Filter{{Type: o.Type, ID: o.ID}, {SubjectType: o.Type, SubjectID: o.ID}} {
 			v.Scan(f, nil, func() bool { return !found && ctx.Err() == nil }, func(tuple.Tuple) bool {
 				found = true

@@ -95,7 +95,7 @@ const (
 )
 
 // IsDeletion reports whether a change of a Remedy deletes the tuple.
-func IsDeletion(t tuple.Tuple) bool { return t.Expires == graph.Hidden }
+func IsDeletion(change graph.Override) bool { return change.Effect == graph.EffectHide }
 
 // Explained is the result of Explain: an answer and the reason for it.
 type Explained struct {

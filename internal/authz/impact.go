@@ -10,7 +10,6 @@ import (
 	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 // An Impact says who gains and who loses access through a change. An AccessChange is one such gain
@@ -48,7 +47,7 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 	}
 	out, q, now := &WritePreview{Token: s.token(v)}, impact.Question{Old: g, New: g}, s.timeOf(v)
 	for i, u := range updates {
-		t := u.Tuple
+		t := graph.Override{Tuple: u.Tuple, Effect: graph.EffectWrite}
 		switch _, exists := liveTuple(v, t.Key(), now); {
 		case u.Op == Replace:
 			return nil, &Error{Reason: apierr.InvalidField, Field: fmt.Sprintf("updates[%d].operation", i),
@@ -56,7 +55,7 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 		case u.Op == Create && exists:
 			return nil, outcomeError(store.Outcome{Code: store.CodeAlreadyExists, Index: i, Detail: t.Key().String()}, &store.Command{})
 		case u.Op == Delete:
-			t = tuple.Tuple{Object: t.Object, Relation: t.Relation, Subject: t.Subject, Expires: graph.Hidden}
+			t = graph.Hide(t.Key())
 		}
 		q.Tuples = append(q.Tuples, t)
 		if impact.IsNoop(v, t, now) {

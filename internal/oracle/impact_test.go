@@ -52,11 +52,13 @@ func TestImpact_OfWritesAgreesWithTheOracle(t *testing.T) {
 		w := newWorld(t, seed, random.Kinds{Negation: true, Traits: seed%2 == 0, NegativeCycles: seed%5 == 0, Dense: seed%3 == 0})
 		r := rand.New(rand.NewPCG(seed, 1))
 		tuples := random.Tuples(r, w.schema, 10+r.IntN(40), true)
-		changes := random.Tuples(r, w.schema, r.IntN(7), false)
+		changes := graph.Writes(distinct(random.Tuples(r, w.schema, r.IntN(7), false))...)
 		for _, i := range r.Perm(len(tuples))[:min(len(tuples), r.IntN(3))] {
-			changes = append(changes, tuple.Tuple{Object: tuples[i].Object, Relation: tuples[i].Relation, Subject: tuples[i].Subject, Expires: graph.Hidden})
+			if key := tuples[i].Key(); !hasOverride(changes, key) {
+				changes = append(changes, graph.Hide(key))
+			}
 		}
-		q := impact.Question{Old: w.graph, New: w.graph, Tuples: distinct(changes), Now: random.Time(r)}
+		q := impact.Question{Old: w.graph, New: w.graph, Tuples: changes, Now: random.Time(r)}
 		seen.verify(t, seed, w.touchAll(tuples), q, newTruth(t, r, [2]*schema.Schema{w.schema, w.schema}, [2][]tuple.Tuple{tuples, changed(tuples, q.Tuples)}, q.Now))
 	})
 	seen.require(t)
@@ -74,8 +76,23 @@ func (w *world) touchAll(tuples []tuple.Tuple) store.View {
 }
 
 // changed returns the tuples after some changes.
-func changed(tuples, changes []tuple.Tuple) []tuple.Tuple {
-	return slices.DeleteFunc(distinct(slices.Concat(changes, tuples)), func(t tuple.Tuple) bool { return t.Expires == graph.Hidden })
+func changed(tuples []tuple.Tuple, changes []graph.Override) []tuple.Tuple {
+	var after []tuple.Tuple
+	for _, c := range changes {
+		if c.Effect == graph.EffectWrite {
+			after = append(after, c.Tuple)
+		}
+	}
+	for _, t := range distinct(slices.Clone(tuples)) {
+		if !hasOverride(changes, t.Key()) {
+			after = append(after, t)
+		}
+	}
+	return after
+}
+
+func hasOverride(overrides []graph.Override, key tuple.Key) bool {
+	return slices.ContainsFunc(overrides, func(o graph.Override) bool { return o.Key() == key })
 }
 
 // impactStats shows that the worlds have something to find.

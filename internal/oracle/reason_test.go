@@ -69,11 +69,9 @@ func TestReason_MissesWouldAllow(t *testing.T) {
 // askAssuming asks the question as if the tuples of some paths granted access.
 func (x *explained) askAssuming(paths []reason.Path) answer {
 	q := x.question
-	q.Contextual, q.Hypothetical = slices.Clone(q.Contextual), true
 	for _, t := range stored(paths) {
-		t.Caveat, t.Context, t.Expires = "", "", graph.Assumed
-		if !slices.ContainsFunc(q.Contextual, func(c tuple.Tuple) bool { return c.Key() == t.Key() }) {
-			q.Contextual = append(q.Contextual, t)
+		if !slices.ContainsFunc(q.Contextual, func(c tuple.Tuple) bool { return c.Key() == t.Key() }) && !hasOverride(q.Overrides, t.Key()) {
+			q.Overrides = append(q.Overrides, graph.Assume(t.Key()))
 		}
 	}
 	return ask(x.t, x.graph, x.store, x.rev, q)

@@ -59,7 +59,8 @@ func (w *world) tryRemedy(a asked, r *reason.Reason, m *reason.Remedy) {
 	}
 	do := store.Command{Kind: store.KindWrite, Tenant: tenant, Time: random.Begin}
 	undo, after := do, slices.Clone(c.tuples)
-	for _, t := range m.Changes {
+	for _, change := range m.Changes {
+		t := change.Tuple
 		same := func(old tuple.Tuple) bool { return old.Key() == t.Key() }
 		if i := slices.IndexFunc(after, same); i >= 0 {
 			undo.Updates = append(undo.Updates, store.Update{Op: store.OpTouch, Tuple: after[i]})
@@ -67,8 +68,7 @@ func (w *world) tryRemedy(a asked, r *reason.Reason, m *reason.Remedy) {
 		} else {
 			undo.Updates = append(undo.Updates, store.Update{Op: store.OpDelete, Tuple: t})
 		}
-		if t.Expires == graph.Hidden {
-			t.Expires = 0
+		if change.Effect == graph.EffectHide {
 			do.Updates = append(do.Updates, store.Update{Op: store.OpDelete, Tuple: t})
 			continue
 		}
@@ -94,7 +94,7 @@ func (w *world) compareEffects(c testCase, after []tuple.Tuple, m *reason.Remedy
 	asked := accessKey{q.Object, q.Permission, q.Subjects[0]}
 	want := newTruth(w.t, rand.New(rand.NewPCG(w.seed, 2)), [2]*schema.Schema{w.schema, w.schema}, [2][]tuple.Tuple{c.tuples, after}, q.Now, q.Subjects[0])
 	isLeftOut := func(k accessKey) bool {
-		return k == asked || slices.ContainsFunc(m.Changes, func(t tuple.Tuple) bool { return k == accessKey{t.Object, t.Relation, t.Subject} })
+		return k == asked || slices.ContainsFunc(m.Changes, func(t graph.Override) bool { return k == accessKey{t.Object, t.Relation, t.Subject} })
 	}
 	if why := want.contradiction(&m.Impact, impact.Member{Type: q.Object.Type, Name: q.Permission}, isLeftOut); why != "" || !m.Impact.IsComplete() {
 		fail("%s\n%s", why, &m.Impact)

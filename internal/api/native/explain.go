@@ -217,10 +217,9 @@ func protoRemedy(m *authz.Remedy) *pembav1.Remedy {
 	}
 	for _, t := range m.Changes {
 		if authz.IsDeletion(t) {
-			t.Expires = 0
-			p.Delete = append(p.Delete, protoTuple(t))
+			p.Delete = append(p.Delete, protoTuple(t.Tuple))
 		} else {
-			p.Add = append(p.Add, protoTuple(t))
+			p.Add = append(p.Add, protoTuple(t.Tuple))
 		}
 	}
 	return p
