@@ -379,7 +379,8 @@ var sections = []Section{
 		{"ACCOUNT_STATE", CodeFailedPrecondition,
 			"The service account is already in this state. No change is necessary."},
 		{"ACCOUNT_INACTIVE", CodeFailedPrecondition,
-			"The account that the request is about cannot authenticate. The metadata has the cause, such as ACCOUNT_SUSPENDED. Reactivate the account, or extend its expiry."},
+			"The account that the request is about cannot authenticate. The metadata has the cause, such as ACCOUNT_SUSPENDED. " +
+				"Reactivate the account, or extend its expiry."},
 		{"ACCOUNT_IN_USE", CodeFailedPrecondition,
 			"A resource runs as this service account. Change or delete that resource first."},
 		{"BEING_DELETED", CodeFailedPrecondition,
