@@ -39,6 +39,7 @@ const (
 // A callerID identifies the owner of a share. It is interned, because every call looks it up in maps.
 type callerID = unique.Handle[callerIdentity]
 
+// A callerIdentity is the value behind a callerID.
 type callerIdentity struct {
 	// name is the kind of the caller's credential and its name, such as "key billing". For a caller
 	// without a name, it is the network address.

@@ -51,6 +51,7 @@ var errorTable = []errorRow{
 	{apierr.CodeDeadlineExceeded, http.StatusGatewayTimeout, 0},
 }
 
+// rowOf returns the row of a code, or that of internal errors if the code is unknown.
 func rowOf(code apierr.Code) errorRow {
 	for _, row := range errorTable {
 		if row.code == code {
@@ -69,6 +70,7 @@ func RetryDelay(e *authz.Error) time.Duration { return max(cmp.Or(e.Retry, rowOf
 
 var errCanceled = &authz.Error{Reason: apierr.Canceled, Message: "the client canceled the request"}
 
+// findDomainError returns the first *authz.Error in the chain of err, or nil if there is none.
 func findDomainError(err error) *authz.Error {
 	e, _ := errors.AsType[*authz.Error](err)
 	return e

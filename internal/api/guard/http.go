@@ -122,6 +122,7 @@ const noBufferingHeader = "X-Accel-Buffering"
 
 func disableBuffering(w http.ResponseWriter) { w.Header().Set(noBufferingHeader, "no") }
 
+// headersOf returns the headers of a request as gRPC metadata.
 func headersOf(r *http.Request) metadata.MD {
 	headers := make(metadata.MD, len(r.Header))
 	for name, values := range r.Header {

@@ -98,6 +98,7 @@ func setCount[K comparable](counts map[K]int64, key K, n int64) {
 	}
 }
 
+// tryLocked takes n units for a caller if they fit into its share, and reports whether they did.
 func (l *limiter) tryLocked(id callerID, n int64) bool {
 	held := l.usedBy[id]
 	if held+n > l.shareLocked(id, held) {
@@ -204,6 +205,7 @@ func (l *limiter) enqueue(id callerID, n, maxQueued int64) (*waiter, error) {
 	return w, nil
 }
 
+// refusalLocked returns the error for a caller whose share is used up.
 func (l *limiter) refusalLocked(id callerID) *authz.Error {
 	held := l.usedBy[id]
 	return &authz.Error{Reason: l.reason,

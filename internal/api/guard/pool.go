@@ -72,6 +72,7 @@ func (p *pool) slots(m *method) *limiter {
 	return nil
 }
 
+// requestBytes returns the byte budget that the requests of m count against.
 func (p *pool) requestBytes(m *method) *limiter {
 	if m.isQuestion() {
 		return p.questionBytes

@@ -110,6 +110,8 @@ func (c *call) readMessage(size int) (mem.BufferSlice, error) {
 	return nil, transportError(err)
 }
 
+// transportError converts an error from reading gRPC's stream to one that the handler can return. It
+// leaves nil, io.EOF and gRPC statuses as they are.
 func transportError(err error) error {
 	if _, isStatus := status.FromError(err); isStatus || errors.Is(err, io.EOF) {
 		return err
@@ -167,6 +169,7 @@ func (c *call) releaseRequest(held int64) {
 	}
 }
 
+// decode decodes a protobuf message, unless it has too many objects or an unknown field.
 func (c *call) decode(data mem.BufferSlice, into any) error {
 	limit := maxObjectsIn(c.method.MaxRequestBytes)
 	if m, ok := into.(proto.Message); ok && codec.HasMore(m, data, limit) {
@@ -184,6 +187,7 @@ func (c *call) decode(data mem.BufferSlice, into any) error {
 	return nil
 }
 
+// noteTenant tells the log of slow requests which tenant a request is about.
 func (c *call) noteTenant(request any) {
 	switch {
 	case c.slow == nil:
@@ -233,6 +237,7 @@ func gunzip(data mem.BufferSlice, size int) ([]byte, error) {
 	return expanded[:size], nil
 }
 
+// malformed returns the error for a request that cannot be read for the given reason.
 func malformed(why string) *authz.Error {
 	return &authz.Error{Reason: apierr.MalformedRequest, Message: "the request cannot be read: " + why,
 		Fix: "compare the request with the API reference"}

@@ -39,6 +39,7 @@ func newRefusalLog(log *slog.Logger, message string) *refusalLog {
 	return &refusalLog{log: log, message: message, byReason: map[apierr.Reason]uint64{}}
 }
 
+// add counts a refusal. It logs a line unless it has logged one within refusalInterval.
 func (r *refusalLog) add(caller, method string, err *authz.Error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

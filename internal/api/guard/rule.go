@@ -184,6 +184,8 @@ func (s *Server) completeMethod(m *method) *method {
 	return m
 }
 
+// validate returns an error if the method's rule is missing or does not suit the method. It also sets
+// m.tenantPath.
 func (m *method) validate() (err error) {
 	switch {
 	case m.Kind < KindCheck || m.Kind > KindLongStream:

@@ -147,6 +147,8 @@ func (o *outgoing) Free() {
 	}
 }
 
+// releaseResponse returns the bytes of a response that gRPC has freed. After the last response of a
+// lingering call, it releases the call.
 func (c *call) releaseResponse(held int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

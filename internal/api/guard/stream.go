@@ -97,6 +97,7 @@ func (s *serverStream) SendMsg(m any) error {
 	return err
 }
 
+// releaseAnswered returns the bytes of the large requests that have been answered.
 func (s *serverStream) releaseAnswered() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -198,6 +199,8 @@ func (c *call) abort(err *authz.Error) {
 // with an error after which the client should resume, the error's metadata contains the token.
 func SetResumeToken(ctx context.Context, token string) { callOf(ctx).resumeToken.Store(&token) }
 
+// withResumeToken returns a copy of err with the stream's resume token, if the stream has a token and
+// the client should resume after this error. Otherwise it returns err.
 func (c *call) withResumeToken(err *authz.Error) *authz.Error {
 	token := c.resumeToken.Load()
 	if token == nil || err.Code() != apierr.CodeResourceExhausted && err.Code() != apierr.CodeUnavailable {

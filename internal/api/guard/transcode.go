@@ -275,6 +275,7 @@ var safeErrorText = regexp.MustCompile(`(?:\(line \d+:\d+\): )?` +
 	`(?:unknown field in field path|unknown field|duplicate field|empty field|invalid parameter) \\?"[^"\\]{1,100}\\?"` +
 	`|(?:\(line \d+:\d+\): )?invalid value for \w+ field \w+|\(line \d+:\d+\)|compressed requests are not supported|request should have no body`)
 
+// errorText explains why vanguard has refused the request, without quoting any of its values.
 func (t *translation) errorText() string {
 	found := strings.ReplaceAll(safeErrorText.FindString(t.errorBody.String()), `\`, "")
 	// Only a position is left if protojson has quoted the text that it did not expect there.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -170,7 +171,11 @@ func (ic *interceptor) token(r *http.Request, call *core.Call) (*tokenReply, err
 
 // tokenForm reads the parameters of a request. Those without a value count as omitted.
 func tokenForm(r *http.Request) (url.Values, error) {
-	form, err := url.ParseQuery(string(guard.Body(r.Context())))
+	body, err := io.ReadAll(r.Body) // the guard has already read and limited it
+	if err != nil {
+		return nil, err
+	}
+	form, err := url.ParseQuery(string(body))
 	if err != nil {
 		return nil, badRequest(invalidRequest, "the body is not application/x-www-form-urlencoded")
 	}

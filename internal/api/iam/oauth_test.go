@@ -159,7 +159,7 @@ func TestToken_RefusesBadInput(t *testing.T) {
 	}
 	// The length of this one is not known in advance.
 	status, reply := w.postBody(t, io.MultiReader(strings.NewReader("x="), strings.NewReader(strings.Repeat("x", maxTokenRequest))))
-	if status != http.StatusBadRequest || reply["error"] != invalidRequest || !strings.Contains(reply["error_description"].(string), "more than 278528 bytes") {
+	if status != http.StatusBadRequest || reply["error"] != invalidRequest || !strings.Contains(reply["error_description"].(string), "limit is 278528 bytes") {
 		t.Error(status, reply)
 	}
 }
