@@ -161,10 +161,7 @@ func appendChange(dst []byte, e *store.Effect) []byte {
 			dst = appendText(append(dst, f.name...), f.value)
 		}
 	}
-	deleted := e.Deleted
-	if c.FeatureLevel >= 6 { // all nodes must have the same record
-		deleted = limitContexts(deleted)
-	}
+	deleted := limitContexts(e.Deleted)
 	dst = appendTuples(dst, `,"deleted":[`, deleted, slices.ContainsFunc(c.Updates, func(u store.Update) bool { return u.Op == store.OpReplace }))
 	dst = appendTuples(dst, `,"written":[`, e.Written, false)
 	dst = appendRecords(dst, c.Records, strings.HasPrefix(c.Tenant, "_"))
