@@ -113,9 +113,12 @@ func TestLimits_OfNestedRequests(t *testing.T) {
 	if _, err := f.CheckPermission(f.ctx, request); err == nil {
 		t.Error("the request was accepted")
 	}
+	// The server stops reading at the limit and closes the connection. The body ends just after the
+	// limit, because a client that is still sending may see the reset instead of the response.
+	const commas = 400_002
 	for body, want := range map[string]string{
 		`{"context": ` + strings.Repeat(`{"a":`, 40) + "1" + strings.Repeat("}", 41): "nested too deeply",
-		`{"context": {"a": [` + strings.Repeat("0,", 2_000_000) + "0]}}":             "more than 200000 objects",
+		`{"context": {"a": [` + strings.Repeat("0,", commas) + "0]}}":                "more than 200000 objects",
 		`{"context": {"a": "` + strings.Repeat("a", 65<<10) + `"}}`:                  "the context has",
 		`{"resource": 5}`: "MALFORMED_REQUEST",
 	} {
