@@ -36,21 +36,24 @@ const (
 	AuditRecord_KIND_DELETE_TENANT AuditRecord_Kind = 3
 	// The cluster was recovered from one node. Later writes may be lost.
 	AuditRecord_KIND_RECOVER AuditRecord_Kind = 4
-	// A call was refused because the caller had no valid credentials or no right to call. A
-	// denied check is an answer and not recorded.
+	// A call was refused because the caller had no valid credentials or no right to call. A denied
+	// check is an ordinary answer and is not recorded.
 	AuditRecord_KIND_REFUSED AuditRecord_Kind = 5
 	// The records of some revisions are missing on this node and on all members that answer.
 	AuditRecord_KIND_GAP AuditRecord_Kind = 6
-	// A client began to copy a tenant, or resumed it. The call is described in "refused".
+	// A client began or resumed replicating a tenant. The field "refused" describes the call,
+	// although the call was accepted.
 	AuditRecord_KIND_REPLICATE AuditRecord_Kind = 7
 	// A node loaded its keys file, at its start or after a change.
 	AuditRecord_KIND_KEYS_FILE AuditRecord_Kind = 8
-	// A client began to export a tenant, or resumed it. The call is described in "refused".
+	// A client began or resumed exporting a tenant. The field "refused" describes the call,
+	// although the call was accepted.
 	AuditRecord_KIND_EXPORT AuditRecord_Kind = 9
-	// A backup of the cluster began. The call is described in "refused".
+	// A backup of the cluster began. The field "refused" describes the call, although the call was
+	// accepted.
 	AuditRecord_KIND_BACKUP AuditRecord_Kind = 10
-	// A caller got an IAM token or an ephemeral key of another account. The call is described in
-	// "refused".
+	// A caller got an IAM token or an ephemeral key of another account. The field "refused"
+	// describes the call, although the call was accepted.
 	AuditRecord_KIND_CREDENTIAL AuditRecord_Kind = 11
 )
 
@@ -113,7 +116,7 @@ func (AuditRecord_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_pemba_v1_audit_service_proto_rawDescGZIP(), []int{2, 0}
 }
 
-// ReadAuditTrailRequest selects records. Conditions that are empty select all.
+// ReadAuditTrailRequest selects records. A condition that is empty matches every record.
 type ReadAuditTrailRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only records at or after this time.
@@ -126,18 +129,20 @@ type ReadAuditTrailRequest struct {
 	Caller string `protobuf:"bytes,4,opt,name=caller,proto3" json:"caller,omitempty"`
 	// Only changes of tuples with this object or subject.
 	Object *Object `protobuf:"bytes,5,opt,name=object,proto3" json:"object,omitempty"`
-	// Token of an earlier response, from any node: only what follows.
+	// Token of an earlier response from any node. If it is set, the stream resumes after that
+	// response.
 	From string `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`
 	// Keep the stream open and send new records as they are written.
 	Follow bool `protobuf:"varint,7,opt,name=follow,proto3" json:"follow,omitempty"`
-	// Begin with the newest record. Not with follow. A token belongs to one order.
+	// Begin with the newest record. It cannot be combined with follow. A token is valid only for the
+	// order in which it was issued.
 	NewestFirst bool `protobuf:"varint,8,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
-	// Return one page, in one message: up to this many records, at most 1,000. It has fewer if
-	// the records are large, or if the search takes more than a second. 0 = stream all records.
-	// Not with follow.
+	// If set, the response is a single page of up to this many records, at most 1,000. The page is
+	// shorter if the records are large, or if the search takes more than a second. If 0, all records
+	// are streamed. It cannot be combined with follow.
 	Limit uint32 `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Maximum length of "deleted" and of "written" in a record; 0 = no limit. If it is set
-	// together with object, they contain only tuples with that object or subject.
+	// Maximum number of tuples in the fields "deleted" and "written" of a record, or 0 for no limit.
+	// If object is set too, these fields contain only the tuples with that object or subject.
 	MaxTuples     uint32 `protobuf:"varint,10,opt,name=max_tuples,json=maxTuples,proto3" json:"max_tuples,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -250,8 +255,9 @@ type ReadAuditTrailResponse struct {
 	Records []*AuditRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Everything up to this token has been sent, so you can resume from here.
 	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
-	// IDs of the nodes that do not answer. Their refused calls are missing and are sent as soon
-	// as they answer, if the stream is still open or resumes from its token.
+	// IDs of the nodes that do not answer. The calls that they refused are missing for now. Those
+	// records are sent when the nodes answer again, provided that the stream is still open or is
+	// resumed from its token.
 	MissingNodes []string `protobuf:"bytes,3,rep,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`
 	// True if no further records exist now.
 	Complete      bool `protobuf:"varint,4,opt,name=complete,proto3" json:"complete,omitempty"`
@@ -320,13 +326,13 @@ func (x *ReadAuditTrailResponse) GetComplete() bool {
 // AuditRecord is an accepted change, or a refused call.
 type AuditRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique in the cluster, and the same on all nodes.
+	// ID of the record. It is unique in the cluster, and the same on all nodes.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Always set.
+	// What the record is about. It is always set.
 	Kind AuditRecord_Kind `protobuf:"varint,2,opt,name=kind,proto3,enum=pemba.v1.AuditRecord_Kind" json:"kind,omitempty"`
 	// Time of the change or call.
 	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
-	// Revision of the change; of a gap, the last one that is missing.
+	// Revision of the change. For a gap, it is the last revision that is missing.
 	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Tenant that was changed, or that a refused call was about, if that is known. Names that
 	// begin with "_" belong to pemba: "_iam" has the IAM data, "_pemba" the members.
@@ -337,7 +343,7 @@ type AuditRecord struct {
 	Address string `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
 	// Request ID of a write, if the client has set one.
 	RequestId string `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Tuples that were deleted or replaced, as they were.
+	// Tuples that were deleted or replaced, with their earlier caveat and expiry.
 	Deleted []*Tuple `protobuf:"bytes,9,rep,name=deleted,proto3" json:"deleted,omitempty"`
 	// Tuples that are new, or have a new caveat or expiry.
 	Written []*Tuple `protobuf:"bytes,10,rep,name=written,proto3" json:"written,omitempty"`
@@ -349,16 +355,17 @@ type AuditRecord struct {
 	RecordKeys []string `protobuf:"bytes,11,rep,name=record_keys,json=recordKeys,proto3" json:"record_keys,omitempty"`
 	// Text of the new schema.
 	Schema string `protobuf:"bytes,12,opt,name=schema,proto3" json:"schema,omitempty"`
-	// What the IAM layer says about the change or call, in its own format.
+	// The IAM's description of the change or call, in the IAM's own format.
 	Event []byte `protobuf:"bytes,13,opt,name=event,proto3" json:"event,omitempty"`
 	// The refused call.
 	Refused *RefusedCall `protobuf:"bytes,14,opt,name=refused,proto3" json:"refused,omitempty"`
 	// The last revision before a gap.
 	AfterRevision uint64 `protobuf:"varint,15,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
-	// Consistency token of the tenant before the revision of a write. Empty if the tenant is
-	// reserved or deleted, or the cluster has been restored since.
+	// Consistency token of the tenant just before the revision of a write. It is empty if the tenant
+	// is reserved or deleted, or if the cluster has been restored since.
 	TokenBefore string `protobuf:"bytes,20,opt,name=token_before,json=tokenBefore,proto3" json:"token_before,omitempty"`
-	// The same, at that revision. Several writes can share a revision.
+	// Consistency token of the tenant at the revision of the write. Several writes can share a
+	// revision.
 	TokenAfter string `protobuf:"bytes,21,opt,name=token_after,json=tokenAfter,proto3" json:"token_after,omitempty"`
 	// The change of a keys file.
 	KeysFile      *KeysFileChange `protobuf:"bytes,16,opt,name=keys_file,json=keysFile,proto3" json:"keys_file,omitempty"`
@@ -591,21 +598,22 @@ func (x *KeysFileChange) GetMessage() string {
 	return ""
 }
 
-// RefusedCall describes one or more equal calls.
+// RefusedCall describes one call, or several equal calls.
 type RefusedCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ID of the node that refused them.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// SERVICE/METHOD, or the path of an HTTP handler.
+	// The method as SERVICE/METHOD, or the path of an HTTP handler.
 	Method string `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
-	// UNAUTHENTICATED, PERMISSION_DENIED, or RESOURCE_EXHAUSTED above a limit of the caller.
+	// The status code: UNAUTHENTICATED, PERMISSION_DENIED, or RESOURCE_EXHAUSTED if the caller
+	// exceeded one of its limits.
 	Code string `protobuf:"bytes,3,opt,name=code,proto3" json:"code,omitempty"`
-	// Reason in the error, as in Error.
+	// The reason of the error. See Error.reason.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Message of the first error.
 	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
-	// Number of calls. The first call is recorded at once; those that follow within a minute
-	// are counted.
+	// Number of calls. The first call is recorded at once, and equal calls within the next minute are
+	// only counted.
 	Count uint64 `protobuf:"varint,6,opt,name=count,proto3" json:"count,omitempty"`
 	// Time of the last call, if there are several.
 	LastTime      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`

@@ -34,9 +34,10 @@ type BenchServiceClient interface {
 	// anything. It shows the cost of gRPC on this server. The decision is
 	// DECISION_UNSPECIFIED.
 	Echo(ctx context.Context, in *CheckRequest, opts ...grpc.CallOption) (*CheckResponse, error)
-	// StreamEcho does the same for StreamCheck. A batch gets one result per item.
+	// StreamEcho is the baseline for StreamCheck, and evaluates nothing. A batch gets one result per
+	// item.
 	StreamEcho(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[StreamCheckRequest, StreamCheckResponse], error)
-	// BatchEcho does the same for BatchCheck.
+	// BatchEcho is the baseline for BatchCheck, and evaluates nothing.
 	BatchEcho(ctx context.Context, in *BatchCheckRequest, opts ...grpc.CallOption) (*BatchCheckResponse, error)
 }
 
@@ -91,9 +92,10 @@ type BenchServiceServer interface {
 	// anything. It shows the cost of gRPC on this server. The decision is
 	// DECISION_UNSPECIFIED.
 	Echo(context.Context, *CheckRequest) (*CheckResponse, error)
-	// StreamEcho does the same for StreamCheck. A batch gets one result per item.
+	// StreamEcho is the baseline for StreamCheck, and evaluates nothing. A batch gets one result per
+	// item.
 	StreamEcho(grpc.BidiStreamingServer[StreamCheckRequest, StreamCheckResponse]) error
-	// BatchEcho does the same for BatchCheck.
+	// BatchEcho is the baseline for BatchCheck, and evaluates nothing.
 	BatchEcho(context.Context, *BatchCheckRequest) (*BatchCheckResponse, error)
 	mustEmbedUnimplementedBenchServiceServer()
 }

@@ -62,20 +62,21 @@ func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
 // WhoAmIResponse describes the caller.
 type WhoAmIResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How the audit trail names it; empty = the server does not know.
+	// Name of the caller in the audit trail. It is empty if the server does not know the caller.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// What it has authenticated with: "key", "certificate" or "ID token"; empty =
-	// nothing, because the server does not require it.
+	// How the caller has authenticated: "key", "certificate" or "ID token". It is empty if the server
+	// does not require authentication.
 	Credential string `protobuf:"bytes,2,opt,name=credential,proto3" json:"credential,omitempty"`
-	// What it may do: check, read, write, schema, watch, tenant, cluster, backup, audit.
+	// What the caller may do: check, read, write, schema, watch, tenant, cluster, backup, audit.
 	Scopes []string `protobuf:"bytes,3,rep,name=scopes,proto3" json:"scopes,omitempty"`
-	// Tenants that it may use, by name or as "PREFIX*"; empty = all.
+	// Tenants that the caller may use, by name or as "PREFIX*". If the list is empty, the caller may
+	// use all tenants.
 	Tenants []string `protobuf:"bytes,4,rep,name=tenants,proto3" json:"tenants,omitempty"`
-	// When its rights end; absent = never.
+	// When the caller's rights end. It is absent if they never do.
 	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
-	// Maximum number of requests per second on each node; 0 = no limit.
+	// Maximum number of requests per second on each node, or 0 for no limit.
 	RequestsPerSecond uint32 `protobuf:"varint,6,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
-	// Maximum number of tuples read per second on each node; 0 = no limit.
+	// Maximum number of tuples read per second on each node, or 0 for no limit.
 	ReadsPerSecond uint32 `protobuf:"varint,7,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

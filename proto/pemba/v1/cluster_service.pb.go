@@ -35,7 +35,7 @@ const (
 	NodeState_NODE_STATE_CANDIDATE NodeState = 2
 	// Leader.
 	NodeState_NODE_STATE_LEADER NodeState = 3
-	// Is stopping or has stopped.
+	// The node is stopping or has stopped.
 	NodeState_NODE_STATE_SHUTDOWN NodeState = 4
 )
 
@@ -146,12 +146,12 @@ type StatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ID of this node.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Its Raft state.
+	// Raft state of the node.
 	State NodeState `protobuf:"varint,2,opt,name=state,proto3,enum=pemba.v1.NodeState" json:"state,omitempty"`
 	// True when the node has caught up with a leader since its start. Before that, it
 	// does not serve reads.
 	Ready bool `protobuf:"varint,3,opt,name=ready,proto3" json:"ready,omitempty"`
-	// ID of the leader; empty = unknown.
+	// ID of the leader. It is empty if this node knows no leader.
 	LeaderId string `protobuf:"bytes,4,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
 	// Current Raft term.
 	Term uint64 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
@@ -163,19 +163,21 @@ type StatusResponse struct {
 	LastLogIndex uint64 `protobuf:"varint,8,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
 	// Oldest readable revision.
 	HorizonRevision uint64 `protobuf:"varint,9,opt,name=horizon_revision,json=horizonRevision,proto3" json:"horizon_revision,omitempty"`
-	// UUID of the cluster, part of every token; empty = there is no cluster yet.
+	// UUID of the cluster, which is part of every token. It is empty if there is no cluster yet.
 	ClusterId string `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// 1 at first; each recovery sets a higher number. Part of every token.
+	// A number that starts at 1 and rises with each recovery of the cluster. It is part of every
+	// token.
 	Incarnation uint64 `protobuf:"varint,11,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Time since the last contact with a leader; on the leader, with a majority.
+	// Time since the last contact with a leader. On the leader, it is the time since the last contact
+	// with a majority.
 	LastContact *durationpb.Duration `protobuf:"bytes,12,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
 	// Members of the cluster.
 	Members []*Member `protobuf:"bytes,13,rep,name=members,proto3" json:"members,omitempty"`
-	// Log index of the newest snapshot; 0 = none.
+	// Log index of the newest snapshot, or 0 if there is none.
 	SnapshotIndex uint64 `protobuf:"varint,14,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
 	// Size of the log written since that snapshot, in bytes.
 	LogBytes int64 `protobuf:"varint,15,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
-	// Free space on the disk of the data directory, in bytes; -1 = unknown.
+	// Free space on the disk of the data directory, in bytes, or -1 if it is unknown.
 	DiskFreeBytes int64 `protobuf:"varint,16,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	// Version of the server.
 	Version string `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
@@ -183,14 +185,14 @@ type StatusResponse struct {
 	Nodes []*NodeStatus `protobuf:"bytes,18,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Memory that the node uses, in bytes.
 	MemoryUsedBytes int64 `protobuf:"varint,19,opt,name=memory_used_bytes,json=memoryUsedBytes,proto3" json:"memory_used_bytes,omitempty"`
-	// Memory that the node may use, in bytes; 0 = no limit. While a voter uses 65 %
-	// of it or more, writes that add data are refused with STORE_FULL.
+	// Memory that the node may use, in bytes, or 0 for no limit. While a voter uses 65 % of it or
+	// more, writes that add data are refused with STORE_FULL.
 	MemoryLimitBytes int64 `protobuf:"varint,20,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`
 	// The cluster's feature level.
 	Level int32 `protobuf:"varint,21,opt,name=level,proto3" json:"level,omitempty"`
 	// True while HoldLevel keeps the level as it is.
 	LevelHeld bool `protobuf:"varint,22,opt,name=level_held,json=levelHeld,proto3" json:"level_held,omitempty"`
-	// Absent = no scheduled backup has ended yet.
+	// State of the scheduled backups. It is absent until the first scheduled backup has ended.
 	Backup        *BackupStatus `protobuf:"bytes,23,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -390,11 +392,11 @@ func (x *StatusResponse) GetBackup() *BackupStatus {
 // BackupStatus describes the scheduled backups of the cluster.
 type BackupStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Time of the data in the newest verified backup; absent = there is none.
+	// Time of the data in the newest verified backup. It is absent if there is no such backup.
 	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
 	// Size of that backup, in bytes.
 	SizeBytes int64 `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	// Why the last backup failed; empty = it succeeded.
+	// Why the last backup failed. It is empty if the backup succeeded.
 	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -454,47 +456,48 @@ func (x *BackupStatus) GetError() string {
 // NodeStatus is the state that a member reports.
 type NodeStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the node.
+	// ID of the node.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Address for other nodes.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	// Address for clients; empty = unknown.
+	// Address for clients. It is empty if it is unknown.
 	ClientAddress string `protobuf:"bytes,3,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
 	// True for a voter, false for a nonvoter.
 	Voter bool `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"`
-	// Why the other fields are unknown; empty = they are set.
+	// Why the member's state is unknown. If it is empty, the following fields are set.
 	Problem string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
-	// Its Raft state.
+	// Raft state of the node.
 	State NodeState `protobuf:"varint,6,opt,name=state,proto3,enum=pemba.v1.NodeState" json:"state,omitempty"`
-	// Version of its server.
+	// Version of the node's server.
 	Version string `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
-	// Feature level. The cluster uses a new feature only when the level of every
-	// member is high enough.
+	// Highest feature level that the node supports. The cluster uses a new feature only when every
+	// member supports its level.
 	Level int32 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`
 	// True when the node has caught up since its start.
 	Ready bool `protobuf:"varint,9,opt,name=ready,proto3" json:"ready,omitempty"`
 	// Current Raft term.
 	Term uint64 `protobuf:"varint,10,opt,name=term,proto3" json:"term,omitempty"`
-	// Its newest readable revision.
+	// Newest revision that is readable on the node.
 	AppliedRevision uint64 `protobuf:"varint,11,opt,name=applied_revision,json=appliedRevision,proto3" json:"applied_revision,omitempty"`
-	// Highest log index that it knows to be committed.
+	// Highest log index that the node knows to be committed.
 	CommitIndex uint64 `protobuf:"varint,12,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
-	// Highest index in its log.
+	// Highest index in the node's log.
 	LastLogIndex uint64 `protobuf:"varint,13,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
-	// Revisions behind the newest of the nodes that answered.
+	// Number of revisions by which the node is behind the most advanced member that answered.
 	Lag uint64 `protobuf:"varint,14,opt,name=lag,proto3" json:"lag,omitempty"`
-	// Maximum age of its newest revision.
+	// Upper bound on how stale the node's newest revision is.
 	LastContact *durationpb.Duration `protobuf:"bytes,15,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
-	// Hash of its data in hexadecimal, if requested; empty = unknown.
+	// Hash of the node's data in hexadecimal. It is empty if it was not requested or is unknown.
 	Hash string `protobuf:"bytes,16,opt,name=hash,proto3" json:"hash,omitempty"`
-	// Revision of the hash.
+	// Revision at which the hash was computed.
 	HashRevision uint64 `protobuf:"varint,17,opt,name=hash_revision,json=hashRevision,proto3" json:"hash_revision,omitempty"`
-	// Maximum number of steps from object to object on this node. Nodes with different
-	// limits may return a decision or DEPTH_LIMIT for the same check. 0 = unknown.
+	// Maximum number of steps from object to object that a check may take on this node, or 0 if it is
+	// unknown. If nodes have different limits, one may answer a check that another fails with
+	// DEPTH_LIMIT.
 	MaxDepth int32 `protobuf:"varint,18,opt,name=max_depth,json=maxDepth,proto3" json:"max_depth,omitempty"`
-	// As in StatusResponse.
+	// Memory that the node uses, in bytes.
 	MemoryUsedBytes int64 `protobuf:"varint,19,opt,name=memory_used_bytes,json=memoryUsedBytes,proto3" json:"memory_used_bytes,omitempty"`
-	// As in StatusResponse.
+	// Memory that the node may use, in bytes, or 0 for no limit.
 	MemoryLimitBytes int64 `protobuf:"varint,20,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -673,7 +676,7 @@ func (x *NodeStatus) GetMemoryLimitBytes() int64 {
 // Member is one node of the cluster.
 type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the node.
+	// ID of the node.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Address for other nodes.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
@@ -774,32 +777,32 @@ func (*DiscoverRequest) Descriptor() ([]byte, []int) {
 // DiscoverResponse identifies this node.
 type DiscoverResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the node.
+	// ID of the node.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Random id of its data directory.
+	// Random ID of the node's data directory.
 	DiskId string `protobuf:"bytes,2,opt,name=disk_id,json=diskId,proto3" json:"disk_id,omitempty"`
-	// Where other nodes reach it.
+	// Address at which other nodes reach this node.
 	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
 	// Progress towards membership: fresh, promised, joining or member.
 	Stage string `protobuf:"bytes,4,opt,name=stage,proto3" json:"stage,omitempty"`
-	// UUID of the cluster that it belongs to, bootstraps or joins; empty = none.
-	ClusterId string `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Its --bootstrap-expect.
-	Expect int32 `protobuf:"varint,6,opt,name=expect,proto3" json:"expect,omitempty"`
-	// Its feature level.
-	Level int32 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
-	// Address of the leader for other nodes; empty = unknown.
-	LeaderAddress string `protobuf:"bytes,8,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
-	// ID of the node that proposed the bootstrap in which this node takes part; empty =
+	// UUID of the cluster that the node belongs to, bootstraps or joins. It is empty if there is
 	// none.
+	ClusterId string `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The node's setting --bootstrap-expect.
+	Expect int32 `protobuf:"varint,6,opt,name=expect,proto3" json:"expect,omitempty"`
+	// Highest feature level that the node supports.
+	Level int32 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
+	// Address at which other nodes reach the leader. It is empty if it is unknown.
+	LeaderAddress string `protobuf:"bytes,8,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
+	// ID of the node that proposed the bootstrap in which this node takes part. It is empty if there
+	// is no such bootstrap.
 	ProposerId string `protobuf:"bytes,9,opt,name=proposer_id,json=proposerId,proto3" json:"proposer_id,omitempty"`
-	// Number of the latest recovery of its cluster from a lost majority, increasing;
-	// 0 = none.
+	// A number that rises each time the cluster is recovered from a lost majority. It is 0 if that
+	// has never happened.
 	Generation uint64 `protobuf:"varint,10,opt,name=generation,proto3" json:"generation,omitempty"`
-	// True until it has asked the other members whether it may vote.
+	// True until the node has asked the other members whether it may vote.
 	Starting bool `protobuf:"varint,11,opt,name=starting,proto3" json:"starting,omitempty"`
-	// ID of its process: two processes with one disk_id use copies of one
-	// data directory.
+	// ID of the node's process. Two processes with the same disk_id use copies of one data directory.
 	ProcessId string `protobuf:"bytes,12,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	// The version of the protocol that it speaks with other nodes. Nodes with different
 	// protocols cannot be in one cluster.
@@ -932,7 +935,7 @@ func (x *DiscoverResponse) GetProtocol() int32 {
 // AddNodeRequest selects a new node.
 type AddNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its address for clients.
+	// Address at which clients reach the new node.
 	ClientAddress string `protobuf:"bytes,1,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -978,7 +981,7 @@ func (x *AddNodeRequest) GetClientAddress() string {
 // AddNodeResponse means that the node is a member.
 type AddNodeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its id.
+	// ID of the node.
 	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1024,9 +1027,9 @@ func (x *AddNodeResponse) GetId() string {
 // RemoveNodeRequest names a member.
 type RemoveNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its id.
+	// ID of the node.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Even if too few reachable voters remain.
+	// Proceed even if too few reachable voters would remain.
 	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1116,7 +1119,7 @@ func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
 // PromoteNodeRequest names a nonvoter.
 type PromoteNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its id.
+	// ID of the node.
 	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1199,9 +1202,9 @@ func (*PromoteNodeResponse) Descriptor() ([]byte, []int) {
 // DemoteNodeRequest names a voter.
 type DemoteNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its id.
+	// ID of the node.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Even if too few reachable voters remain.
+	// Proceed even if too few reachable voters would remain.
 	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1291,7 +1294,7 @@ func (*DemoteNodeResponse) Descriptor() ([]byte, []int) {
 // TransferLeadershipRequest selects the new leader.
 type TransferLeadershipRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// ID of a voter; empty = the most up-to-date one.
+	// ID of a voter. If it is empty, the most up-to-date voter is chosen.
 	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1337,7 +1340,7 @@ func (x *TransferLeadershipRequest) GetId() string {
 // TransferLeadershipResponse means that another node is the leader.
 type TransferLeadershipResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its id.
+	// ID of the new leader.
 	LeaderId      string `protobuf:"bytes,1,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1420,8 +1423,8 @@ func (*BackupRequest) Descriptor() ([]byte, []int) {
 // BackupResponse is the next part of the archive.
 type BackupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// All parts together are a file for "pemba backup verify". It is complete if the stream
-	// ends with OK.
+	// The next bytes of the archive. Together, the parts form a file that "pemba backup verify" can
+	// read. The file is complete only if the stream ends with OK.
 	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1467,7 +1470,7 @@ func (x *BackupResponse) GetData() []byte {
 // HoldLevelRequest holds or releases the feature level.
 type HoldLevelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// True = let the level rise again.
+	// If true, the hold is released and the level may rise again.
 	Release       bool `protobuf:"varint,1,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -53,11 +53,11 @@ type ClusterServiceClient interface {
 	DemoteNode(ctx context.Context, in *DemoteNodeRequest, opts ...grpc.CallOption) (*DemoteNodeResponse, error)
 	// TransferLeadership makes another voter the leader.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
-	// Backup streams an archive of the whole cluster at one revision: all tenants, and the
-	// IAM with its secrets sealed. It contains every write that was acknowledged before.
+	// Backup streams an archive of the whole cluster at one revision: all tenants, and the IAM with
+	// its secrets sealed. The archive contains every write that was acknowledged before the call.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error)
-	// HoldLevel keeps the cluster's feature level as it is until it is released, so that
-	// members can go back to the previous version after an upgrade.
+	// HoldLevel stops the cluster's feature level from rising until the hold is released. While the
+	// level is held, upgraded members can go back to the previous version.
 	HoldLevel(ctx context.Context, in *HoldLevelRequest, opts ...grpc.CallOption) (*HoldLevelResponse, error)
 }
 
@@ -191,11 +191,11 @@ type ClusterServiceServer interface {
 	DemoteNode(context.Context, *DemoteNodeRequest) (*DemoteNodeResponse, error)
 	// TransferLeadership makes another voter the leader.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
-	// Backup streams an archive of the whole cluster at one revision: all tenants, and the
-	// IAM with its secrets sealed. It contains every write that was acknowledged before.
+	// Backup streams an archive of the whole cluster at one revision: all tenants, and the IAM with
+	// its secrets sealed. The archive contains every write that was acknowledged before the call.
 	Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error
-	// HoldLevel keeps the cluster's feature level as it is until it is released, so that
-	// members can go back to the previous version after an upgrade.
+	// HoldLevel stops the cluster's feature level from rising until the hold is released. While the
+	// level is held, upgraded members can go back to the previous version.
 	HoldLevel(context.Context, *HoldLevelRequest) (*HoldLevelResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }

@@ -33,7 +33,7 @@ const (
 // exist yet or is no longer readable.
 type Consistency struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The level; unset = any.
+	// The consistency mode. The default is any.
 	//
 	// Types that are valid to be assigned to Level:
 	//
@@ -124,30 +124,31 @@ type isConsistency_Level interface {
 }
 
 type Consistency_Any struct {
-	// The newest revision of this node, without waiting. It may miss recent writes
-	// of up to 10 seconds. A node without contact to a leader for longer returns
-	// UNAVAILABLE. If the operator allows older answers (--max-staleness), they have
-	// the header "pemba-data-age" with the age in seconds.
+	// Read the newest revision of this node, without waiting. It may miss the writes of the last 10
+	// seconds. A node that has had no contact with a leader for longer returns UNAVAILABLE. If the
+	// operator allows older answers (--max-staleness), they carry the header "pemba-data-age" with
+	// the age in seconds.
 	Any *Consistency_AnyLevel `protobuf:"bytes,1,opt,name=any,proto3,oneof"`
 }
 
 type Consistency_AtLeast struct {
-	// A revision that is not older than this token. Waits for it until the deadline.
-	// Like any, it may miss later writes, and fails on a node without a leader.
-	// Store the token of a write with the content that it protects, and send it
-	// here: then no check for this content uses older permissions. After a restore or
-	// a recovery, the tokens of all writes that the data still contains stay valid here.
+	// Read a revision that is not older than this token, and wait for it until the deadline. Like
+	// any, this may miss later writes, and fails on a node without a leader. Store the token of a
+	// write with the content that it protects, and send it here: then no check for this content
+	// uses older permissions. After a restore or a recovery, the tokens of all writes that the data
+	// still contains remain valid here.
 	AtLeast string `protobuf:"bytes,2,opt,name=at_least,json=atLeast,proto3,oneof"`
 }
 
 type Consistency_Exactly struct {
-	// The revision of this token, as long as it is readable (default: one hour).
+	// Read the revision of this token. It stays readable for the history retention, by default one
+	// hour.
 	Exactly string `protobuf:"bytes,3,opt,name=exactly,proto3,oneof"`
 }
 
 type Consistency_Latest struct {
-	// A revision with every write that was acknowledged before the request:
-	// linearizable, on any node. Costs a round trip to a majority.
+	// Read a revision with every write that was acknowledged before the request. This is
+	// linearizable on any node, and costs a round trip to a majority.
 	Latest *Consistency_LatestLevel `protobuf:"bytes,4,opt,name=latest,proto3,oneof"`
 }
 

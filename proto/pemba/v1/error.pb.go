@@ -34,16 +34,15 @@ type Error struct {
 	// Stable identifier for programs, such as UNKNOWN_TENANT. Each reason has exactly one code.
 	// docs/reference/errors.md lists all reasons.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Human-readable sentence. Not stable.
+	// A human-readable sentence. Its wording may change.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
-	// Path of the invalid field in the request, such as "items[3].subject.type"; empty =
-	// none.
+	// Path of the invalid field in the request, if there is one, such as "items[3].subject.type".
 	Field string `protobuf:"bytes,4,opt,name=field,proto3" json:"field,omitempty"`
 	// The invalid value, truncated to 128 bytes.
 	Value string `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
-	// How to fix it.
+	// How to fix the error.
 	Fix string `protobuf:"bytes,6,opt,name=fix,proto3" json:"fix,omitempty"`
-	// How long to wait before a retry; absent = unknown.
+	// How long to wait before a retry. It is absent if that is unknown.
 	Retry         *durationpb.Duration `protobuf:"bytes,7,opt,name=retry,proto3" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,7 +26,7 @@ const (
 type Decision int32
 
 const (
-	// No decision was made. Never "allowed".
+	// No decision was made. It never means "allowed".
 	Decision_DECISION_UNSPECIFIED Decision = 0
 	// The subject does not have the permission.
 	Decision_DECISION_DENIED Decision = 1
@@ -90,18 +90,18 @@ const (
 	ExpandNode_KIND_RELATION ExpandNode_Kind = 1
 	// A permission of an object; its child is its expression.
 	ExpandNode_KIND_PERMISSION ExpandNode_Kind = 2
-	// Subjects that have at least one child.
+	// The subjects that are in at least one child.
 	ExpandNode_KIND_UNION ExpandNode_Kind = 3
-	// Subjects that have every child.
+	// The subjects that are in every child.
 	ExpandNode_KIND_INTERSECTION ExpandNode_Kind = 4
-	// Subjects that have the first child and not the second.
+	// The subjects that are in the first child and not in the second.
 	ExpandNode_KIND_EXCLUSION ExpandNode_Kind = 5
 	// Stored or contextual tuples; one child for each.
 	ExpandNode_KIND_DIRECT ExpandNode_Kind = 6
-	// Subjects that have at least one child; one child for each tuple of the relation on
-	// the left side.
+	// An arrow: the subjects that are in at least one child. There is one child for each tuple of
+	// the relation on the left side.
 	ExpandNode_KIND_ARROW ExpandNode_Kind = 7
-	// Subjects that have every child; there must be at least one.
+	// An arrow with .all(): the subjects that are in every child. There must be at least one child.
 	ExpandNode_KIND_ALL ExpandNode_Kind = 8
 	// No subject.
 	ExpandNode_KIND_NIL ExpandNode_Kind = 9
@@ -402,7 +402,7 @@ func (ExplainStep_Outcome) EnumDescriptor() ([]byte, []int) {
 // StreamCheckRequest is one check of a stream, or several.
 type StreamCheckRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Any value, chosen by the client; the response has the same.
+	// Any value, chosen by the client. The response repeats it.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Required.
 	//
@@ -498,7 +498,7 @@ func (*StreamCheckRequest_Batch) isStreamCheckRequest_Question() {}
 // StreamCheckResponse is the answer to one StreamCheckRequest.
 type StreamCheckResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of the request.
+	// ID of the request that this response answers.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Always set.
 	//
@@ -588,12 +588,12 @@ type isStreamCheckResponse_Answer interface {
 }
 
 type StreamCheckResponse_Check struct {
-	// To a check.
+	// The answer to a single check.
 	Check *CheckResponse `protobuf:"bytes,2,opt,name=check,proto3,oneof"`
 }
 
 type StreamCheckResponse_Batch struct {
-	// To a batch.
+	// The answer to a batch.
 	Batch *BatchCheckResponse `protobuf:"bytes,3,opt,name=batch,proto3,oneof"`
 }
 
@@ -611,7 +611,7 @@ func (*StreamCheckResponse_Error) isStreamCheckResponse_Answer() {}
 // ListObjectsRequest selects objects that a subject can access.
 type ListObjectsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Type of the objects. Required.
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
@@ -623,20 +623,21 @@ type ListObjectsRequest struct {
 	ContextJson string `protobuf:"bytes,5,opt,name=context_json,json=contextJson,proto3" json:"context_json,omitempty"`
 	// See CheckRequest.contextual_tuples.
 	ContextualTuples []*Tuple `protobuf:"bytes,6,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
-	// Absent = any. Ignored with a cursor, which already selects a revision.
+	// Selects the revision to read. The default is any. It is ignored with a cursor, which already
+	// selects a revision.
 	Consistency *Consistency `protobuf:"bytes,7,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Only objects whose ID begins with this prefix; empty = all.
+	// If set, only objects whose ID begins with this prefix are listed.
 	IdPrefix string `protobuf:"bytes,8,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
-	// Maximum number of objects; 0 = no limit.
+	// Maximum number of objects, or 0 for no limit.
 	Limit uint32 `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Cursor of an earlier response to the same request, to continue at the same
 	// revision and time. Only limit and consistency may differ.
 	Cursor string `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// Return only the number of objects, in one message. This is cheaper than the list.
 	CountOnly bool `protobuf:"varint,11,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`
-	// Relations of the type that the application stores as columns; at most 32. If set, the
-	// response has candidates instead of objects. limit is then the number above which there
-	// are too many (0 = 10,000; at most 100,000), and cursor and count_only must be absent.
+	// Up to 32 relations of the type that the application stores as columns. If there are any, the
+	// response has candidates instead of objects, and cursor and count_only must be absent. The field
+	// limit then caps the number of candidates. Its default is 10,000, and its maximum is 100,000.
 	Through       []string `protobuf:"bytes,12,rep,name=through,proto3" json:"through,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -759,26 +760,26 @@ func (x *ListObjectsRequest) GetThrough() []string {
 // ListObjectsResponse is one part of a list.
 type ListObjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Some of the objects, without duplicates. The order is stable at a revision. May be
-	// empty.
+	// The next objects, without duplicates. The order is stable at a revision. The list may be empty.
 	Objects []*ListedObject `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
-	// To continue after the last of these objects. Empty in the last message of a
-	// complete list.
+	// Cursor with which to continue after the last of these objects. It is empty in the last message
+	// of a complete list.
 	Cursor string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// Number of objects listed so far, including this message.
 	Count int64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	// Token of the revision that is read, the same in each message.
 	Token string `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
-	// See CheckResponse.decision_time; the same in each message.
+	// See CheckResponse.decision_time. It is the same in each message.
 	DecisionTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=decision_time,json=decisionTime,proto3" json:"decision_time,omitempty"`
-	// Number of these with a conditional decision.
+	// How many of the counted results have a conditional decision.
 	ConditionalCount int64 `protobuf:"varint,6,opt,name=conditional_count,json=conditionalCount,proto3" json:"conditional_count,omitempty"`
-	// Number of these that could not be decided.
+	// How many of the counted results could not be decided.
 	UndecidedCount int64 `protobuf:"varint,7,opt,name=undecided_count,json=undecidedCount,proto3" json:"undecided_count,omitempty"`
-	// With through: some of the candidates, without duplicates. Every object for which Check
-	// is not denied matches a candidate. Other objects may match too, so check each one.
+	// The next candidates, without duplicates, if the request has through. Every object for which
+	// Check is not denied matches a candidate. Other objects may match too, so check each one.
 	Candidates []*Candidate `protobuf:"bytes,8,rep,name=candidates,proto3" json:"candidates,omitempty"`
-	// With through: there are more candidates than the limit, and none is returned.
+	// True if the request has through and there are more candidates than the limit. No candidate is
+	// then returned.
 	TooManyCandidates bool `protobuf:"varint,9,opt,name=too_many_candidates,json=tooManyCandidates,proto3" json:"too_many_candidates,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -877,10 +878,10 @@ func (x *ListObjectsResponse) GetTooManyCandidates() bool {
 	return false
 }
 
-// Candidate matches the objects that have a subject in a relation, or one object.
+// Candidate matches either all objects that have a given subject in a relation, or a single object.
 type Candidate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of the relations in through. Empty = subject is the object itself.
+	// One of the relations in through. If it is empty, the field subject names the single object.
 	Relation string `protobuf:"bytes,1,opt,name=relation,proto3" json:"relation,omitempty"`
 	// The subject of the relation, or the object.
 	Subject       *Subject `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
@@ -935,13 +936,13 @@ func (x *Candidate) GetSubject() *Subject {
 // ListedObject is one result of ListObjects.
 type ListedObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the object.
+	// ID of the object.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Allowed or conditional. DECISION_UNSPECIFIED if error is set.
+	// Allowed or conditional. It is DECISION_UNSPECIFIED if error is set.
 	Decision Decision `protobuf:"varint,2,opt,name=decision,proto3,enum=pemba.v1.Decision" json:"decision,omitempty"`
 	// See CheckResponse.missing_context.
 	MissingContext []string `protobuf:"bytes,3,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
-	// Set if this one could not be decided.
+	// Set if this result could not be decided.
 	Error         *Error `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1008,7 +1009,7 @@ func (x *ListedObject) GetError() *Error {
 // ListSubjectsRequest selects subjects that can access an object.
 type ListSubjectsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Object to check. Required.
 	Object *Object `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
@@ -1016,7 +1017,7 @@ type ListSubjectsRequest struct {
 	Permission string `protobuf:"bytes,3,opt,name=permission,proto3" json:"permission,omitempty"`
 	// Type of the subjects. Required.
 	SubjectType string `protobuf:"bytes,4,opt,name=subject_type,json=subjectType,proto3" json:"subject_type,omitempty"`
-	// Empty = single subjects; otherwise usersets with this relation or permission.
+	// If set, usersets with this relation or permission are listed instead of single subjects.
 	SubjectRelation string `protobuf:"bytes,5,opt,name=subject_relation,json=subjectRelation,proto3" json:"subject_relation,omitempty"`
 	// See CheckRequest.context_json.
 	ContextJson string `protobuf:"bytes,6,opt,name=context_json,json=contextJson,proto3" json:"context_json,omitempty"`
@@ -1024,7 +1025,7 @@ type ListSubjectsRequest struct {
 	ContextualTuples []*Tuple `protobuf:"bytes,7,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
 	// See ListObjectsRequest.consistency.
 	Consistency *Consistency `protobuf:"bytes,8,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Only subjects whose ID begins with this prefix; empty = all. The wildcard is always
+	// If set, only subjects whose ID begins with this prefix are listed. The wildcard is always
 	// included.
 	IdPrefix string `protobuf:"bytes,9,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
 	// See ListObjectsRequest.limit.
@@ -1154,7 +1155,7 @@ func (x *ListSubjectsRequest) GetCountOnly() bool {
 // ListSubjectsResponse is one part of a list.
 type ListSubjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Some of the subjects, without duplicates. The order is stable at a revision. May be
+	// The next subjects, without duplicates. The order is stable at a revision. The list may be
 	// empty.
 	Subjects []*ListedSubject `protobuf:"bytes,1,rep,name=subjects,proto3" json:"subjects,omitempty"`
 	// See ListObjectsResponse.cursor.
@@ -1163,13 +1164,13 @@ type ListSubjectsResponse struct {
 	Count int64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	// Token of the revision that is read, the same in each message.
 	Token string `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
-	// See CheckResponse.decision_time; the same in each message.
+	// See CheckResponse.decision_time. It is the same in each message.
 	DecisionTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=decision_time,json=decisionTime,proto3" json:"decision_time,omitempty"`
-	// Number of these with a conditional decision.
+	// How many of the counted results have a conditional decision.
 	ConditionalCount int64 `protobuf:"varint,6,opt,name=conditional_count,json=conditionalCount,proto3" json:"conditional_count,omitempty"`
-	// Number of these that could not be decided.
+	// How many of the counted results could not be decided.
 	UndecidedCount int64 `protobuf:"varint,7,opt,name=undecided_count,json=undecidedCount,proto3" json:"undecided_count,omitempty"`
-	// Number of these that are denied: exceptions from the wildcard.
+	// How many of the counted results are denied, as exceptions from the wildcard.
 	ExceptedCount int64 `protobuf:"varint,8,opt,name=excepted_count,json=exceptedCount,proto3" json:"excepted_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1267,12 +1268,12 @@ type ListedSubject struct {
 	// ID of the subject. "*" is the wildcard: every subject of the type, except those that
 	// are listed with another decision.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Allowed or conditional; denied for exceptions from the wildcard.
+	// Allowed or conditional, or denied for an exception from the wildcard. It is
 	// DECISION_UNSPECIFIED if error is set.
 	Decision Decision `protobuf:"varint,2,opt,name=decision,proto3,enum=pemba.v1.Decision" json:"decision,omitempty"`
 	// See CheckResponse.missing_context.
 	MissingContext []string `protobuf:"bytes,3,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
-	// Set if this one could not be decided.
+	// Set if this result could not be decided.
 	Error         *Error `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1339,7 +1340,7 @@ func (x *ListedSubject) GetError() *Error {
 // ListPermissionsRequest selects a subject and an object.
 type ListPermissionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Required.
 	Object *Object `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
@@ -1349,7 +1350,7 @@ type ListPermissionsRequest struct {
 	ContextJson string `protobuf:"bytes,4,opt,name=context_json,json=contextJson,proto3" json:"context_json,omitempty"`
 	// See CheckRequest.contextual_tuples.
 	ContextualTuples []*Tuple `protobuf:"bytes,5,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
-	// Consistency; absent = any.
+	// Selects the revision to read. The default is any.
 	Consistency   *Consistency `protobuf:"bytes,6,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1430,8 +1431,8 @@ func (x *ListPermissionsRequest) GetConsistency() *Consistency {
 // ListPermissionsResponse is what a subject may do with an object.
 type ListPermissionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order of the schema. If the object's type has no permissions, these are its
-	// relations.
+	// The permissions, in the order of the schema. If the object's type has no permissions, its
+	// relations are listed.
 	Permissions []*ListedPermission `protobuf:"bytes,1,rep,name=permissions,proto3" json:"permissions,omitempty"`
 	// Token of the revision that was read.
 	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
@@ -1497,11 +1498,11 @@ type ListedPermission struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the permission or relation.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Allowed or conditional. DECISION_UNSPECIFIED if error is set.
+	// Allowed or conditional. It is DECISION_UNSPECIFIED if error is set.
 	Decision Decision `protobuf:"varint,2,opt,name=decision,proto3,enum=pemba.v1.Decision" json:"decision,omitempty"`
 	// See CheckResponse.missing_context.
 	MissingContext []string `protobuf:"bytes,3,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
-	// Set if this one could not be decided.
+	// Set if this result could not be decided.
 	Error         *Error `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1568,7 +1569,7 @@ func (x *ListedPermission) GetError() *Error {
 // ExpandRequest selects the permission to expand.
 type ExpandRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Required.
 	Object *Object `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
@@ -1578,12 +1579,13 @@ type ExpandRequest struct {
 	ContextJson string `protobuf:"bytes,4,opt,name=context_json,json=contextJson,proto3" json:"context_json,omitempty"`
 	// See CheckRequest.contextual_tuples.
 	ContextualTuples []*Tuple `protobuf:"bytes,5,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
-	// Consistency; absent = any.
+	// Selects the revision to read. The default is any.
 	Consistency *Consistency `protobuf:"bytes,6,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Levels of usersets and arrows to expand; 0 = only this object, negative = no limit.
+	// Levels of usersets and arrows to expand. 0 expands only this object, and a negative number sets
+	// no limit.
 	Depth int32 `protobuf:"varint,7,opt,name=depth,proto3" json:"depth,omitempty"`
-	// Maximum number of nodes, including tuples, up to 100,000; a larger tree is an
-	// error. 0 = 10,000.
+	// Maximum number of nodes, including tuples, up to 100,000. The default is 10,000. A larger tree
+	// is an error.
 	MaxNodes      uint32 `protobuf:"varint,8,opt,name=max_nodes,json=maxNodes,proto3" json:"max_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1680,7 +1682,7 @@ type ExpandResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The root is the requested permission.
 	Tree *ExpandNode `protobuf:"bytes,1,opt,name=tree,proto3" json:"tree,omitempty"`
-	// The same in human-readable form.
+	// The tree in human-readable form.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	// Cost of the request.
 	Work *Work `protobuf:"bytes,3,opt,name=work,proto3" json:"work,omitempty"`
@@ -1762,9 +1764,9 @@ type ExpandNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Always set.
 	Kind ExpandNode_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=pemba.v1.ExpandNode_Kind" json:"kind,omitempty"`
-	// Of relations and permissions.
+	// The object, for the kinds KIND_RELATION and KIND_PERMISSION.
 	Object *Object `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
-	// Of relations and permissions.
+	// Name of the relation or permission, for the kinds KIND_RELATION and KIND_PERMISSION.
 	Relation string `protobuf:"bytes,3,opt,name=relation,proto3" json:"relation,omitempty"`
 	// The arrow as written in the schema. With KIND_CUT, a human-readable sentence.
 	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
@@ -1776,8 +1778,8 @@ type ExpandNode struct {
 	MissingContext []string `protobuf:"bytes,7,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
 	// With CAVEAT_STATE_ERROR: the error.
 	Error string `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
-	// In the order of the schema; tuples in a fixed order. At level 90, a KIND_CUT node
-	// replaces the children.
+	// The children, in the order of the schema. Tuples have a fixed order. At level 90, a KIND_CUT
+	// node replaces the children.
 	Children      []*ExpandNode `protobuf:"bytes,9,rep,name=children,proto3" json:"children,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1881,7 +1883,7 @@ type ExplainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required.
 	Check *CheckRequest `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"`
-	// Also search for remedies, which takes up to some hundred milliseconds.
+	// Also search for remedies, which can take a few hundred milliseconds.
 	Remedies bool `protobuf:"varint,2,opt,name=remedies,proto3" json:"remedies,omitempty"`
 	// Also return the sufficient tuples, for a test of this check.
 	Sufficient bool `protobuf:"varint,3,opt,name=sufficient,proto3" json:"sufficient,omitempty"`
@@ -1892,7 +1894,7 @@ type ExplainRequest struct {
 	// Evaluate expiries at this time instead of now, to explain an earlier decision. It requires
 	// the consistency exactly, with the token of that decision.
 	DecisionTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=decision_time,json=decisionTime,proto3" json:"decision_time,omitempty"`
-	// ID of the model to use, if the tenant is an OpenFGA store; empty = the newest.
+	// ID of the model to use, if the tenant is an OpenFGA store. The default is the newest model.
 	Model         string `protobuf:"bytes,6,opt,name=model,proto3" json:"model,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1973,34 +1975,37 @@ func (x *ExplainRequest) GetModel() string {
 // ExplainResponse is a decision with its reasons, or why there is none.
 type ExplainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What Check answers, with what Check would have cost without a cache.
+	// The answer of Check, with the cost that Check would have had without a cache. The decision is
 	// DECISION_UNSPECIFIED if error is set.
 	Answer *CheckResponse `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"`
-	// With DECISION_ALLOWED the path that allowed it, otherwise everything that was tried.
-	// Large parts are truncated, which is marked.
+	// If the decision is allowed, the path that allowed it. Otherwise, everything that was tried.
+	// Large parts are truncated and marked as such.
 	Why *ExplainStep `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
-	// The text of the reason, then why in human-readable form.
+	// The fields reason and why in human-readable form.
 	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
-	// The decision is valid from this time on; absent = always.
+	// The decision has been valid since this time. It is absent if no expiry bounds the decision in
+	// the past.
 	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
-	// The decision is valid until this time, when a tuple expires; absent = always.
+	// The decision is valid until this time, when a tuple expires. It is absent if no expiry affects
+	// the decision.
 	Until *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=until,proto3" json:"until,omitempty"`
-	// The error of Check if it cannot be decided, but there is something to explain: a
-	// caveat that fails, a cycle through a negation, or a chain that is too long.
+	// The error of Check, if the check cannot be decided but there is something to explain: a caveat
+	// that fails, a cycle through a negation, or a chain that is too long.
 	Error *Error `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
-	// The same in a few lines.
+	// A summary of the explanation in a few lines.
 	Reason *Reason `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
-	// If requested: the smallest changes after which the decision is the opposite one, up to
-	// three tuples each. The smallest effect comes first, and remedies that are not complete
-	// come last. Wildcards are never added.
+	// The smallest changes that reverse the decision, if they were requested. Each has up to three
+	// tuples. The remedy with the smallest effect comes first, and remedies whose effects are not
+	// known completely come last. Wildcards are never added.
 	Remedies []*Remedy `protobuf:"bytes,8,rep,name=remedies,proto3" json:"remedies,omitempty"`
 	// True if there may be other remedies.
 	RemediesTruncated bool `protobuf:"varint,9,opt,name=remedies_truncated,json=remediesTruncated,proto3" json:"remedies_truncated,omitempty"`
-	// If requested: the tuples of the reason. Absent if the check has another answer with these
-	// tuples alone.
+	// The tuples of the reason, if they were requested. The field is absent if these tuples alone
+	// give the check another answer.
 	Sufficient *SufficientTuples `protobuf:"bytes,10,opt,name=sufficient,proto3" json:"sufficient,omitempty"`
-	// If the audit trail was searched: back to this time. A tuple of the reason that was not
-	// found was written earlier. Absent: at an unknown time.
+	// How far back the audit trail was searched, if it was. A tuple of the reason that was not found
+	// there was written before this time. If the field is absent, it is unknown when such a tuple was
+	// written.
 	AuditSince    *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=audit_since,json=auditSince,proto3" json:"audit_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2113,10 +2118,10 @@ func (x *ExplainResponse) GetAuditSince() *timestamppb.Timestamp {
 	return nil
 }
 
-// SufficientTuples are tuples with which alone a check has the same answer.
+// SufficientTuples are tuples that by themselves give a check the same answer.
 type SufficientTuples struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order of the reason.
+	// The tuples, in the order of the reason.
 	Tuples        []*Tuple `protobuf:"bytes,1,rep,name=tuples,proto3" json:"tuples,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2176,8 +2181,8 @@ type Remedy struct {
 	Subjects *Remedy_Effect `protobuf:"bytes,5,opt,name=subjects,proto3" json:"subjects,omitempty"`
 	// The effects in human-readable form.
 	Text string `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
-	// All effects beside the decision and the changed tuples themselves, on every type and
-	// permission. Permissions that are known not to change are omitted.
+	// All effects on every type and permission, apart from the decision and the changed tuples
+	// themselves. Permissions that are known not to change are omitted.
 	Impact []*PermissionImpact `protobuf:"bytes,7,rep,name=impact,proto3" json:"impact,omitempty"`
 	// True if all effects are known. Only then does an empty impact mean "no other effect".
 	Complete      bool `protobuf:"varint,8,opt,name=complete,proto3" json:"complete,omitempty"`
@@ -2283,17 +2288,17 @@ type PermissionImpact struct {
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
 	// Permission or relation.
 	Permission string `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
-	// How many gain access.
+	// Number of pairs that gain access.
 	GainedCount int64 `protobuf:"varint,5,opt,name=gained_count,json=gainedCount,proto3" json:"gained_count,omitempty"`
 	// Up to 20 of them.
 	Gained []*AccessChange `protobuf:"bytes,6,rep,name=gained,proto3" json:"gained,omitempty"`
-	// How many lose access.
+	// Number of pairs that lose access.
 	LostCount int64 `protobuf:"varint,7,opt,name=lost_count,json=lostCount,proto3" json:"lost_count,omitempty"`
 	// Up to 20 of them.
 	Lost []*AccessChange `protobuf:"bytes,8,rep,name=lost,proto3" json:"lost,omitempty"`
-	// How many may gain or lose access, depending on the context: the change concerns them, and
-	// the decision is conditional or an error both before and after. In PreviewWrite, also those
-	// whose decision changes only later, when a tuple has expired.
+	// Number of pairs that may gain or lose access, depending on the context. The change concerns
+	// them, and their decision is conditional or an error both before and after it. PreviewWrite also
+	// counts pairs whose decision changes only later, when a tuple has expired.
 	UncertainCount int64 `protobuf:"varint,9,opt,name=uncertain_count,json=uncertainCount,proto3" json:"uncertain_count,omitempty"`
 	// Up to 20 of them.
 	Uncertain []*AccessChange `protobuf:"bytes,10,rep,name=uncertain,proto3" json:"uncertain,omitempty"`
@@ -2415,7 +2420,7 @@ type AccessChange struct {
 	// The subject. The id "*" means all subjects that no tuple names, and others that have access
 	// only as part of a wildcard. It is a userset only in a remedy for that userset.
 	Subject *Subject `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
-	// Decision before the change; DECISION_UNSPECIFIED = an error.
+	// The decision before the change. DECISION_UNSPECIFIED stands for an error.
 	Before Decision `protobuf:"varint,3,opt,name=before,proto3,enum=pemba.v1.Decision" json:"before,omitempty"`
 	// Decision after the change.
 	After         Decision `protobuf:"varint,4,opt,name=after,proto3,enum=pemba.v1.Decision" json:"after,omitempty"`
@@ -2486,11 +2491,14 @@ type Reason struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Human-readable, at most 12 lines, including up to three remedies.
 	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
-	// With DECISION_ALLOWED how the subject has access, with DECISION_CONDITIONAL how it may
-	// have access, and with an error what was reached. With DECISION_DENIED up to three near
-	// misses, the nearest first: access that an exclusion cancels, that depends on an expired
-	// tuple or a false caveat, or that lacks a side of an intersection. Without any, no path
-	// leads from the subject to the object.
+	// The ways in which the subject has access, or nearly has it.
+	//
+	// If the decision is allowed, they show how the subject has access. If it is conditional, they
+	// show how the subject may have access. After an error, they show what was reached.
+	//
+	// If the decision is denied, they are up to three near misses, the nearest first: access that an
+	// exclusion cancels, that depends on an expired tuple or a false caveat, or that lacks a side of
+	// an intersection. If there is none, no path leads from the subject to the object.
 	Access        []*Reason_Access `protobuf:"bytes,2,rep,name=access,proto3" json:"access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2547,9 +2555,9 @@ type ExplainStep struct {
 	Kind ExplainStep_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=pemba.v1.ExplainStep_Kind" json:"kind,omitempty"`
 	// Its result.
 	Outcome ExplainStep_Outcome `protobuf:"varint,2,opt,name=outcome,proto3,enum=pemba.v1.ExplainStep_Outcome" json:"outcome,omitempty"`
-	// Of relations and permissions.
+	// The object, for the kinds KIND_RELATION and KIND_PERMISSION.
 	Object *Object `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
-	// Of relations and permissions.
+	// Name of the relation or permission, for the kinds KIND_RELATION and KIND_PERMISSION.
 	Relation string `protobuf:"bytes,4,opt,name=relation,proto3" json:"relation,omitempty"`
 	// The part of the schema, as written.
 	Text string `protobuf:"bytes,5,opt,name=text,proto3" json:"text,omitempty"`
@@ -2753,7 +2761,7 @@ func (x *Work) GetReads() int32 {
 // CheckRequest is one check.
 type CheckRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Object to check. Required.
 	Object *Object `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
@@ -2761,14 +2769,14 @@ type CheckRequest struct {
 	Permission string `protobuf:"bytes,3,opt,name=permission,proto3" json:"permission,omitempty"`
 	// A single subject or a userset, not the wildcard. Required.
 	Subject *Subject `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"`
-	// Context for caveats: a JSON object as text, up to 64 KiB and 32 levels; empty =
-	// none. Values that no caveat needs are ignored. It is not a google.protobuf.Struct,
-	// so 64-bit integers stay exact.
+	// Optional context for caveats: a JSON object as text, up to 64 KiB and 32 levels deep. Values
+	// that no caveat needs are ignored. It is not a google.protobuf.Struct, so that 64-bit integers
+	// stay exact.
 	ContextJson string `protobuf:"bytes,5,opt,name=context_json,json=contextJson,proto3" json:"context_json,omitempty"`
 	// Contextual tuples, which count for this request only. The schema must allow them.
 	// Up to 100.
 	ContextualTuples []*Tuple `protobuf:"bytes,6,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
-	// Consistency; absent = any.
+	// Selects the revision to read. The default is any.
 	Consistency   *Consistency `protobuf:"bytes,7,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2856,7 +2864,7 @@ func (x *CheckRequest) GetConsistency() *Consistency {
 // CheckResponse is the result of one check.
 type CheckResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Never DECISION_UNSPECIFIED.
+	// The decision. It is never DECISION_UNSPECIFIED.
 	Decision Decision `protobuf:"varint,1,opt,name=decision,proto3,enum=pemba.v1.Decision" json:"decision,omitempty"`
 	// With DECISION_CONDITIONAL: the caveat parameters that are missing, sorted.
 	MissingContext []string `protobuf:"bytes,2,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
@@ -2939,13 +2947,13 @@ func (x *CheckResponse) GetDecisionTime() *timestamppb.Timestamp {
 // BatchCheckRequest is several checks.
 type BatchCheckRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// 1 to 1,000 checks.
 	Items []*BatchCheckItem `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
 	// See CheckRequest.contextual_tuples. Up to 100 for all checks.
 	ContextualTuples []*Tuple `protobuf:"bytes,3,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
-	// Consistency of all checks; absent = any.
+	// Selects the revision for all checks. The default is any.
 	Consistency   *Consistency `protobuf:"bytes,4,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3149,7 +3157,7 @@ func (x *BatchCheckResponse) GetDecisionTime() *timestamppb.Timestamp {
 // BatchCheckResult is a decision or an error.
 type BatchCheckResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// DECISION_UNSPECIFIED if error is set.
+	// The decision. It is DECISION_UNSPECIFIED if error is set.
 	Decision Decision `protobuf:"varint,1,opt,name=decision,proto3,enum=pemba.v1.Decision" json:"decision,omitempty"`
 	// See CheckResponse.missing_context.
 	MissingContext []string `protobuf:"bytes,2,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
@@ -3219,14 +3227,14 @@ func (x *BatchCheckResult) GetError() *Error {
 	return nil
 }
 
-// Effect is a part of the impact.
+// Effect is the part of the impact that concerns one dimension: permissions, objects or subjects.
 type Remedy_Effect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of those that gain access.
+	// Number of entries for which access is gained.
 	GainedCount int64 `protobuf:"varint,1,opt,name=gained_count,json=gainedCount,proto3" json:"gained_count,omitempty"`
 	// The first 20 of them.
 	Gained []string `protobuf:"bytes,2,rep,name=gained,proto3" json:"gained,omitempty"`
-	// Number of those that lose access.
+	// Number of entries for which access is lost.
 	LostCount int64 `protobuf:"varint,3,opt,name=lost_count,json=lostCount,proto3" json:"lost_count,omitempty"`
 	// The first 20 of them.
 	Lost []string `protobuf:"bytes,4,rep,name=lost,proto3" json:"lost,omitempty"`
@@ -3304,11 +3312,11 @@ func (x *Remedy_Effect) GetTruncated() bool {
 // Access is one way in which a subject has access, or would have it.
 type Reason_Access struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// From the subject to the object; one path for each side of an intersection.
+	// Paths from the subject to the object. There is one for each side of an intersection.
 	GrantedBy []*Reason_Path `protobuf:"bytes,1,rep,name=granted_by,json=grantedBy,proto3" json:"granted_by,omitempty"`
-	// Paths that give the subject what an exclusion subtracts.
+	// Paths that put the subject on the subtracted side of an exclusion.
 	CancelledBy []*Reason_Path `protobuf:"bytes,2,rep,name=cancelled_by,json=cancelledBy,proto3" json:"cancelled_by,omitempty"`
-	// What the subject needs as well, as object#permission.
+	// What else the subject needs, as object#permission.
 	Missing []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
 	// True if some paths are omitted or incomplete.
 	Truncated     bool `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`
@@ -3377,8 +3385,9 @@ func (x *Reason_Access) GetTruncated() bool {
 // Path is a chain of tuples.
 type Reason_Path struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The first one names the subject, a group or a wildcard that contains it, or the
-	// object that it is. Each tuple's subject belongs to the object of the tuple before.
+	// The tuples, from the subject to the object. The first one names the subject, either directly
+	// or through a group or a wildcard. The subject of each further tuple refers to the object of
+	// the tuple before it.
 	Tuples        []*Reason_PathTuple `protobuf:"bytes,1,rep,name=tuples,proto3" json:"tuples,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3424,7 +3433,7 @@ func (x *Reason_Path) GetTuples() []*Reason_PathTuple {
 // PathTuple is a tuple of a path.
 type Reason_PathTuple struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With its expiry and its caveat.
+	// The tuple, with its expiry and its caveat.
 	Tuple *Tuple `protobuf:"bytes,1,opt,name=tuple,proto3" json:"tuple,omitempty"`
 	// True if the tuple has expired.
 	Expired bool `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
@@ -3432,7 +3441,8 @@ type Reason_PathTuple struct {
 	Caveat *ExplainStep_CaveatUse `protobuf:"bytes,3,opt,name=caveat,proto3" json:"caveat,omitempty"`
 	// True for a contextual tuple.
 	Contextual bool `protobuf:"varint,4,opt,name=contextual,proto3" json:"contextual,omitempty"`
-	// The change that wrote the tuple as it is, if requested and found in the audit trail.
+	// The change that wrote the tuple in its present form, if that was requested and found in the
+	// audit trail.
 	Written       *Reason_Written `protobuf:"bytes,5,opt,name=written,proto3" json:"written,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -23,7 +23,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ReplicateRequest is a message of a client that copies a tenant: first a start, then pings.
+// ReplicateRequest is a message from a replica to the server. The first message has a start, and
+// the following ones are pings.
 type ReplicateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required in the first message, and only there.
@@ -80,19 +81,20 @@ func (x *ReplicateRequest) GetPing() uint64 {
 	return 0
 }
 
-// ReplicateStart says what to copy.
+// ReplicateStart says what to replicate.
 type ReplicateStart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Copy only the tuples that these permissions or relations depend on: up to 1,000, each as
-	// TYPE#PERMISSION. Empty = all tuples.
+	// Replicate only the tuples that these permissions or relations depend on. Each of up to 1,000
+	// entries has the form TYPE#PERMISSION. If the list is empty, all tuples are replicated.
 	Permissions []string `protobuf:"bytes,2,rep,name=permissions,proto3" json:"permissions,omitempty"`
-	// Token of the last response that had one, to resume there. Empty = begin with a snapshot.
+	// Token of the last response that had one, to resume there. If it is empty, the stream begins
+	// with a snapshot.
 	From string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
-	// With permissions and from: the object_types of the copy.
+	// The object_types of the replica's snapshot. Set it when you resume with permissions.
 	ObjectTypes []string `protobuf:"bytes,4,rep,name=object_types,json=objectTypes,proto3" json:"object_types,omitempty"`
-	// Version of pemba that evaluates the copy, such as v1.2.3. A server can refuse old ones.
+	// Version of pemba in the replica, such as v1.2.3. A server can refuse old versions.
 	Version       string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -166,20 +168,22 @@ func (x *ReplicateStart) GetVersion() string {
 // ReplicateResponse contains a part of a snapshot, whole revisions, or only the position.
 type ReplicateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The newest ping, if this message completes what the server had when it arrived; 0 = more
-	// follows.
+	// The newest ping, if this message completes everything that the server had when the ping
+	// arrived. It is 0 if more follows.
 	Ping uint64 `protobuf:"varint,1,opt,name=ping,proto3" json:"ping,omitempty"`
-	// With a ping: at most so long before it, the server had everything that was committed.
+	// Set together with ping. It says how stale the server's own data may have been when the ping
+	// arrived.
 	Age *durationpb.Duration `protobuf:"bytes,2,opt,name=age,proto3" json:"age,omitempty"`
-	// With a ping: the server's time, for the expiry of tuples.
+	// Set together with ping. It is the server's time, by which the replica lets tuples expire.
 	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
-	// A part of a snapshot, which replaces the copy.
+	// A part of a snapshot, which replaces the replica's data.
 	Snapshot *ReplicateSnapshot `protobuf:"bytes,4,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	// Changes since the last message, in order.
 	Revisions []*ReplicateRevision `protobuf:"bytes,5,rep,name=revisions,proto3" json:"revisions,omitempty"`
-	// Everything up to this token has been sent. Empty if a snapshot or revision is incomplete.
+	// Everything up to this token has been sent. It is empty if a snapshot or revision is incomplete.
 	Token string `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
-	// After a snapshot and once a minute: the number of tuples that the copy must have at the token.
+	// The number of tuples that the replica must have at the token. It is sent after a snapshot, and
+	// then once a minute.
 	Tuples        *uint64 `protobuf:"varint,7,opt,name=tuples,proto3,oneof" json:"tuples,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -267,11 +271,12 @@ func (x *ReplicateResponse) GetTuples() uint64 {
 // ReplicateSnapshot is a part of a snapshot.
 type ReplicateSnapshot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// This is the first part. Earlier data is no longer valid.
+	// True in the first part. The replica's earlier data is then no longer valid.
 	First bool `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
-	// In the first part: the types of the objects whose tuples are copied; empty = all.
+	// The types of the objects whose tuples are replicated. An empty list means all types. Only the
+	// first part has this field.
 	ObjectTypes []string `protobuf:"bytes,2,rep,name=object_types,json=objectTypes,proto3" json:"object_types,omitempty"`
-	// In the first part: the approximate number of tuples.
+	// The approximate number of tuples. Only the first part has this field.
 	Tuples uint64 `protobuf:"varint,3,opt,name=tuples,proto3" json:"tuples,omitempty"`
 	// The next bytes of a snapshot in the format of the server's store.
 	Data          []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
@@ -342,7 +347,8 @@ type ReplicateRevision struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The revision.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The changes as an entry of the server's log; it has no changes if only the position moved.
+	// The changes, encoded as an entry of the server's log. The entry has no changes if only the
+	// position has advanced.
 	Entry []byte `protobuf:"bytes,2,opt,name=entry,proto3" json:"entry,omitempty"`
 	// The entry continues in the next message.
 	Incomplete    bool `protobuf:"varint,3,opt,name=incomplete,proto3" json:"incomplete,omitempty"`

@@ -22,15 +22,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// How the new one differs.
+// How the new schema differs.
 type SchemaChange_Kind int32
 
 const (
 	// Not used.
 	SchemaChange_KIND_UNSPECIFIED SchemaChange_Kind = 0
-	// It is new.
+	// The element is new.
 	SchemaChange_KIND_ADDED SchemaChange_Kind = 1
-	// It is removed.
+	// The element is removed.
 	SchemaChange_KIND_REMOVED SchemaChange_Kind = 2
 	// No subject loses access.
 	SchemaChange_KIND_WIDENED SchemaChange_Kind = 3
@@ -90,12 +90,13 @@ func (SchemaChange_Kind) EnumDescriptor() ([]byte, []int) {
 // WriteSchemaRequest is a new schema.
 type WriteSchemaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Text in the SpiceDB schema language, up to 1 MiB. Required. Errors have
 	// the line and column.
 	Schema string `protobuf:"bytes,2,opt,name=schema,proto3" json:"schema,omitempty"`
-	// Token: replace the schema only if it has not changed since; empty = always.
+	// A consistency token. If it is set, the schema is replaced only if it has not changed since that
+	// token.
 	IfUnchangedSince string `protobuf:"bytes,3,opt,name=if_unchanged_since,json=ifUnchangedSince,proto3" json:"if_unchanged_since,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -157,7 +158,7 @@ type WriteSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Token of the first revision with this schema.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// Probable mistakes.
+	// Probable mistakes in the schema.
 	Warnings      []*SchemaWarning `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -210,11 +211,11 @@ func (x *WriteSchemaResponse) GetWarnings() []*SchemaWarning {
 // SchemaWarning is advice about one place of a schema.
 type SchemaWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One sentence.
+	// The advice, in one sentence.
 	Message string `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
-	// Line in the text, from 1; 0 = not known.
+	// Line in the text, starting at 1. It is 0 if it is unknown.
 	Line int32 `protobuf:"varint,2,opt,name=line,proto3" json:"line,omitempty"`
-	// Column in characters, from 1; 0 = not known.
+	// Column in characters, starting at 1. It is 0 if it is unknown.
 	Column int32 `protobuf:"varint,3,opt,name=column,proto3" json:"column,omitempty"`
 	// Stable name of the kind of warning, such as "permission-references-itself".
 	Name          string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
@@ -283,9 +284,9 @@ func (x *SchemaWarning) GetName() string {
 // ReadSchemaRequest asks for a schema.
 type ReadSchemaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Consistency; absent = any.
+	// Selects the revision to read. The default is any.
 	Consistency   *Consistency `protobuf:"bytes,2,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -338,7 +339,7 @@ func (x *ReadSchemaRequest) GetConsistency() *Consistency {
 // ReadSchemaResponse is a schema.
 type ReadSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Text, as written.
+	// Text of the schema, exactly as it was written.
 	Schema string `protobuf:"bytes,1,opt,name=schema,proto3" json:"schema,omitempty"`
 	// Token of the revision that was read.
 	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
@@ -393,9 +394,9 @@ func (x *ReadSchemaResponse) GetToken() string {
 // DescribeSchemaRequest asks for the types of a schema.
 type DescribeSchemaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Consistency; absent = any.
+	// Selects the revision to read. The default is any.
 	Consistency   *Consistency `protobuf:"bytes,2,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -448,7 +449,7 @@ func (x *DescribeSchemaRequest) GetConsistency() *Consistency {
 // DescribeSchemaResponse is what a schema declares.
 type DescribeSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order of the schema.
+	// The types, in the order of the schema.
 	Types []*ObjectType `protobuf:"bytes,1,rep,name=types,proto3" json:"types,omitempty"`
 	// Token of the revision that was read.
 	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
@@ -503,7 +504,7 @@ func (x *DescribeSchemaResponse) GetToken() string {
 // ValidateSchemaRequest is a schema to check.
 type ValidateSchemaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As in WriteSchemaRequest, but it may be empty.
+	// Text of the schema, up to 1 MiB. It may be empty.
 	Schema        string `protobuf:"bytes,1,opt,name=schema,proto3" json:"schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -549,15 +550,16 @@ func (x *ValidateSchemaRequest) GetSchema() string {
 // ValidateSchemaResponse says whether a schema is valid, and what it declares.
 type ValidateSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Up to 20, in the order of the text. Empty = the schema is valid.
+	// Up to 20 errors, in the order of the text. The schema is valid if there are none.
 	Errors []*SchemaError `protobuf:"bytes,1,rep,name=errors,proto3" json:"errors,omitempty"`
-	// Probable mistakes.
+	// Probable mistakes in the schema.
 	Warnings []*SchemaWarning `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The text as "pemba schema format" prints it; empty if it has a syntax error.
+	// The text as "pemba schema format" prints it. It is empty if the text has a syntax error.
 	Formatted string `protobuf:"bytes,3,opt,name=formatted,proto3" json:"formatted,omitempty"`
-	// Of a valid schema: its types, in its order. Empty if they exceed 1 MiB with all partials included.
+	// The types of a valid schema, in its order. The list is empty if the types exceed 1 MiB once all
+	// partials are included.
 	Types []*ObjectType `protobuf:"bytes,4,rep,name=types,proto3" json:"types,omitempty"`
-	// Of a valid schema: the names of its caveats.
+	// The names of the caveats of a valid schema.
 	Caveats       []string `protobuf:"bytes,5,rep,name=caveats,proto3" json:"caveats,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -633,13 +635,13 @@ type SchemaError struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What is wrong, without the position and the word.
 	Message string `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
-	// Line in the text, from 1; 0 = not known.
+	// Line in the text, starting at 1. It is 0 if it is unknown.
 	Line int32 `protobuf:"varint,2,opt,name=line,proto3" json:"line,omitempty"`
-	// Column in characters, from 1; 0 = not known.
+	// Column in characters, starting at 1. It is 0 if it is unknown.
 	Column int32 `protobuf:"varint,3,opt,name=column,proto3" json:"column,omitempty"`
-	// The word that is wrong, truncated to 128 bytes; empty = none.
+	// The word that is wrong, if there is one, truncated to 128 bytes.
 	Word string `protobuf:"bytes,4,opt,name=word,proto3" json:"word,omitempty"`
-	// How to fix it; may be empty.
+	// How to fix the mistake. It may be empty.
 	Hint          string `protobuf:"bytes,5,opt,name=hint,proto3" json:"hint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -713,9 +715,9 @@ func (x *SchemaError) GetHint() string {
 // ObjectType is a type of objects.
 type ObjectType struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name.
+	// Name of the type.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// In the order of the schema.
+	// The type's relations and permissions, in the order of the schema.
 	Relations     []*ObjectType_Relation `protobuf:"bytes,2,rep,name=relations,proto3" json:"relations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -768,16 +770,17 @@ func (x *ObjectType) GetRelations() []*ObjectType_Relation {
 // DiffSchemaRequest is a schema to compare.
 type DiffSchemaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// The new schema, up to 1 MiB. Required.
 	Schema string `protobuf:"bytes,2,opt,name=schema,proto3" json:"schema,omitempty"`
-	// Revision of the old schema; absent = any. Without a schema, the old one is empty.
+	// Selects the revision of the old schema. The default is any. A tenant without a schema counts as
+	// having an empty one.
 	Consistency *Consistency `protobuf:"bytes,3,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Also compare who has access under both schemas.
 	Impact bool `protobuf:"varint,4,opt,name=impact,proto3" json:"impact,omitempty"`
-	// How long to compare, up to 30 s; absent = 2 s. If that is not enough, the result is not
-	// complete. The comparison ends earlier if the deadline of the request requires it.
+	// How long to compare, up to 30 s. The default is 2 s. If that is not enough, the result is
+	// marked as incomplete. The comparison ends earlier if the deadline of the request requires it.
 	ImpactTime    *durationpb.Duration `protobuf:"bytes,5,opt,name=impact_time,json=impactTime,proto3" json:"impact_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -851,12 +854,12 @@ func (x *DiffSchemaRequest) GetImpactTime() *durationpb.Duration {
 // DiffSchemaResponse lists the differences.
 type DiffSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order of the types.
+	// The differences, in the order of the types.
 	Changes []*SchemaChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	// Stored tuples that the new schema does not allow. If there are any, WriteSchema
 	// refuses the schema.
 	Orphans []*OrphanedTuples `protobuf:"bytes,2,rep,name=orphans,proto3" json:"orphans,omitempty"`
-	// Probable mistakes.
+	// Probable mistakes in the schema.
 	Warnings []*SchemaWarning `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The changes in human-readable form.
 	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
@@ -944,9 +947,9 @@ func (x *DiffSchemaResponse) GetImpact() *SchemaImpact {
 // deleted.
 type SchemaImpact struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Permissions that may change, also if no change was found.
+	// Every permission that may change, including those for which no change was found.
 	Permissions []*PermissionImpact `protobuf:"bytes,1,rep,name=permissions,proto3" json:"permissions,omitempty"`
-	// The same in human-readable form.
+	// The comparison in human-readable form.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	// True if all permissions were compared completely. Otherwise the result is inconclusive.
 	Complete      bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
@@ -1008,15 +1011,15 @@ func (x *SchemaImpact) GetComplete() bool {
 // SchemaChange is one difference between two schemas.
 type SchemaChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Always set.
+	// How the new schema differs. It is always set.
 	Kind SchemaChange_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=pemba.v1.SchemaChange_Kind" json:"kind,omitempty"`
 	// Object type, or empty for a caveat.
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// Relation, permission or caveat; empty = the type itself.
+	// Name of the relation, permission or caveat. It is empty if the change concerns the type itself.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The old text; empty = it is new.
+	// The old text. It is empty if the element is new.
 	Before string `protobuf:"bytes,4,opt,name=before,proto3" json:"before,omitempty"`
-	// The new text; empty = it is removed.
+	// The new text. It is empty if the element is removed.
 	After string `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`
 	// Human-readable sentence.
 	Text string `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
@@ -1110,12 +1113,12 @@ type OrphanedTuples struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The form of the tuples, such as "doc#viewer: group#member with office_hours".
 	Shape string `protobuf:"bytes,1,opt,name=shape,proto3" json:"shape,omitempty"`
-	// How many there are.
+	// Number of such tuples.
 	Count int64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
-	// Some of them, as text.
+	// Some of the tuples, as text.
 	Examples []string `protobuf:"bytes,3,rep,name=examples,proto3" json:"examples,omitempty"`
-	// If the schema allows their form: what the first of them has that does not fit its
-	// caveat. Human-readable.
+	// Set if the schema allows the form of the tuples, but their stored contexts do not fit the
+	// caveat. It describes the mismatch of the first tuple, in human-readable form.
 	Problem string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
 	// What to do before the schema can be written. Human-readable.
 	Fix           string `protobuf:"bytes,5,opt,name=fix,proto3" json:"fix,omitempty"`
@@ -1191,9 +1194,9 @@ func (x *OrphanedTuples) GetFix() string {
 // SchemaHistoryRequest asks for the schemas of a tenant.
 type SchemaHistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Consistency; absent = any.
+	// Selects the revision to read. The default is any.
 	Consistency   *Consistency `protobuf:"bytes,2,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1246,7 +1249,7 @@ func (x *SchemaHistoryRequest) GetConsistency() *Consistency {
 // SchemaHistoryResponse lists schemas.
 type SchemaHistoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Newest first; at most 1,000.
+	// At most 1,000 schemas, the newest first.
 	Versions []*SchemaVersion `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty"`
 	// Token of the revision that was read.
 	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
@@ -1356,13 +1359,13 @@ func (x *SchemaVersion) GetBytes() int64 {
 // DiffChecksRequest is a schema with the checks to try it on.
 type DiffChecksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// See WriteSchemaRequest.schema.
 	Schema string `protobuf:"bytes,2,opt,name=schema,proto3" json:"schema,omitempty"`
 	// From 1 to 10,000 checks.
 	Checks []*DiffChecksRequest_Check `protobuf:"bytes,3,rep,name=checks,proto3" json:"checks,omitempty"`
-	// Selects the revision, and so the current schema.
+	// Selects the revision, and with it the current schema.
 	Consistency   *Consistency `protobuf:"bytes,4,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1429,7 +1432,7 @@ func (x *DiffChecksRequest) GetConsistency() *Consistency {
 // DiffChecksResponse has the checks that the schemas decide differently.
 type DiffChecksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order of the request.
+	// The differences, in the order of the request.
 	Differences []*DiffChecksResponse_Difference `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
 	// Number of checks that were compared, at least 1. The server stops after about a second:
 	// send the remaining ones again.
@@ -1494,16 +1497,17 @@ func (x *DiffChecksResponse) GetToken() string {
 // Relation is a relation or a permission.
 type ObjectType_Relation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name.
+	// Name of the relation or permission.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// True for a permission, which is computed.
 	Permission bool `protobuf:"varint,2,opt,name=permission,proto3" json:"permission,omitempty"`
-	// Of a relation: the subjects that it accepts, such as "user", "user:*" or
-	// "group#member with office_hours and expiration".
+	// The subjects that a relation accepts, such as "user", "user:*" or "group#member with
+	// office_hours and expiration".
 	Subjects []string `protobuf:"bytes,3,rep,name=subjects,proto3" json:"subjects,omitempty"`
-	// The same as fields.
+	// The entries of subjects, in structured form.
 	SubjectKinds []*ObjectType_SubjectKind `protobuf:"bytes,4,rep,name=subject_kinds,json=subjectKinds,proto3" json:"subject_kinds,omitempty"`
-	// How it is computed, such as "viewer + parent->view"; empty = only from its tuples.
+	// How it is computed, such as "viewer + parent->view". It is empty for a relation that consists
+	// only of its tuples.
 	Expression    string `protobuf:"bytes,5,opt,name=expression,proto3" json:"expression,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1579,11 +1583,11 @@ type ObjectType_SubjectKind struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Type of the subject.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	// Relation or permission of a userset; empty = not a userset.
+	// Relation or permission of a userset. It is empty for other subjects.
 	Relation string `protobuf:"bytes,2,opt,name=relation,proto3" json:"relation,omitempty"`
 	// True for the wildcard.
 	Wildcard bool `protobuf:"varint,3,opt,name=wildcard,proto3" json:"wildcard,omitempty"`
-	// The caveat that the tuple must have; empty = none.
+	// The caveat that the tuple must have, if any.
 	Caveat string `protobuf:"bytes,4,opt,name=caveat,proto3" json:"caveat,omitempty"`
 	// True if the tuple must have an expiry.
 	Expiration    bool `protobuf:"varint,5,opt,name=expiration,proto3" json:"expiration,omitempty"`
@@ -1659,7 +1663,7 @@ func (x *ObjectType_SubjectKind) GetExpiration() bool {
 // Check is a question with its contextual tuples.
 type DiffChecksRequest_Check struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Required. A subject with the ID "*" means one that no tuple names.
+	// The question. Required. A subject with the ID "*" means any subject that no tuple names.
 	Item *BatchCheckItem `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"`
 	// See CheckRequest.contextual_tuples.
 	ContextualTuples []*Tuple `protobuf:"bytes,2,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
@@ -1716,9 +1720,9 @@ type DiffChecksResponse_Difference struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Position in the request, from 0.
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// With the current schema; DECISION_UNSPECIFIED = the check fails.
+	// The decision under the current schema, or DECISION_UNSPECIFIED if the check fails.
 	Before Decision `protobuf:"varint,2,opt,name=before,proto3,enum=pemba.v1.Decision" json:"before,omitempty"`
-	// With the other schema; DECISION_UNSPECIFIED = the check fails.
+	// The decision under the proposed schema, or DECISION_UNSPECIFIED if the check fails.
 	After Decision `protobuf:"varint,3,opt,name=after,proto3,enum=pemba.v1.Decision" json:"after,omitempty"`
 	// Why the check fails with one of the schemas; see Error.reason.
 	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`

@@ -115,12 +115,12 @@ func (x *CreateTenantResponse) GetToken() string {
 	return ""
 }
 
-// ListTenantsRequest asks for tenants.
+// ListTenantsRequest asks for a page of tenants.
 type ListTenantsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Maximum number of tenants, up to 1,000; 0 = 100.
+	// Maximum number of tenants, up to 1,000. The default is 100.
 	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the previous page; empty = first page.
+	// The next_page_token of the previous page. Leave it empty for the first page.
 	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -173,12 +173,12 @@ func (x *ListTenantsRequest) GetPageToken() string {
 // ListTenantsResponse is a page of tenants.
 type ListTenantsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// By name.
+	// The tenants, sorted by name.
 	Tenants []*Tenant `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
-	// Empty = there are no more.
+	// Token of the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// Names of tenants that are being restored, up to 100, in the first page. A restore that
-	// was interrupted takes memory until it is repeated or the tenant is deleted.
+	// Names of up to 100 tenants that are being restored. Only the first page has them. An
+	// interrupted restore uses memory until it is repeated or the tenant is deleted.
 	Restoring     []string `protobuf:"bytes,3,rep,name=restoring,proto3" json:"restoring,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -238,11 +238,12 @@ func (x *ListTenantsResponse) GetRestoring() []string {
 // Tenant has its own schema and tuples.
 type Tenant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name.
+	// Name of the tenant.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Distinguishes it from earlier tenants with this name.
+	// Distinguishes the tenant from earlier tenants with the same name.
 	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Its name as an OpenFGA store, whose schema is its newest model; empty = it is no store.
+	// Name of the tenant as an OpenFGA store. It is empty for other tenants. The schema of a store is
+	// its newest model.
 	StoreName     string `protobuf:"bytes,3,opt,name=store_name,json=storeName,proto3" json:"store_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -302,7 +303,7 @@ func (x *Tenant) GetStoreName() string {
 // DeleteTenantRequest names a tenant.
 type DeleteTenantRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Required.
+	// Name of the tenant. Required.
 	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -382,14 +383,14 @@ func (*DeleteTenantResponse) Descriptor() ([]byte, []int) {
 	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{6}
 }
 
-// TenantLimit is how much memory a tenant takes and may take.
+// TenantLimit says how much memory a tenant uses, and how much it may use.
 type TenantLimit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Estimate for its tuples, schema, history and recent request IDs.
+	// Estimated size of the tenant's tuples, schema, history and recent request IDs.
 	SizeBytes int64 `protobuf:"varint,1,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	// 0 = no limit.
+	// The limit, or 0 if there is none.
 	MaxSizeBytes int64 `protobuf:"varint,2,opt,name=max_size_bytes,json=maxSizeBytes,proto3" json:"max_size_bytes,omitempty"`
-	// The limit is that of all tenants without their own.
+	// True if the tenant has no limit of its own, so that the default limit applies.
 	Default       bool `protobuf:"varint,3,opt,name=default,proto3" json:"default,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -451,7 +452,7 @@ type GetTenantLimitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of a tenant.
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// The limit of all tenants without their own.
+	// Selects the default limit, which applies to all tenants without a limit of their own.
 	Default       bool `protobuf:"varint,2,opt,name=default,proto3" json:"default,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -504,7 +505,7 @@ func (x *GetTenantLimitRequest) GetDefault() bool {
 // GetTenantLimitResponse is the latest limit.
 type GetTenantLimitResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Always set.
+	// The limit. It is always set.
 	Limit         *TenantLimit `protobuf:"bytes,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -552,9 +553,9 @@ type SetTenantLimitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of a tenant.
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// The limit of all tenants without their own.
+	// Selects the default limit, which applies to all tenants without a limit of their own.
 	Default bool `protobuf:"varint,2,opt,name=default,proto3" json:"default,omitempty"`
-	// Required.
+	// The new limit. Required.
 	//
 	// Types that are valid to be assigned to Limit:
 	//
@@ -649,17 +650,18 @@ type isSetTenantLimitRequest_Limit interface {
 }
 
 type SetTenantLimitRequest_MaxSizeBytes struct {
-	// At least 65,536.
+	// The limit in bytes, at least 65,536.
 	MaxSizeBytes int64 `protobuf:"varint,3,opt,name=max_size_bytes,json=maxSizeBytes,proto3,oneof"`
 }
 
 type SetTenantLimitRequest_Unlimited struct {
-	// No limit, also if there is a default. Must be true.
+	// Give the tenant no limit, even if there is a default limit. If present, it must be true.
 	Unlimited bool `protobuf:"varint,4,opt,name=unlimited,proto3,oneof"`
 }
 
 type SetTenantLimitRequest_UseDefault struct {
-	// Remove the limit, so that the default applies. Must be true.
+	// Remove the tenant's own limit, so that the default limit applies. If present, it must be
+	// true.
 	UseDefault bool `protobuf:"varint,5,opt,name=use_default,json=useDefault,proto3,oneof"`
 }
 
@@ -718,18 +720,19 @@ func (x *SetTenantLimitResponse) GetLimit() *TenantLimit {
 // BeginRestoreRequest describes the tenant.
 type BeginRestoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the new tenant, as in CreateTenantRequest; ALREADY_EXISTS if it is in use.
-	// Required.
+	// Name of the new tenant, with the rules of CreateTenantRequest. Required. The call fails with
+	// ALREADY_EXISTS if the name is in use.
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// ID of the data that is being restored, such as a checksum: 1 to 128 letters, digits, "-",
-	// "_", "." and ":". Parts of different data cannot be mixed. Required.
+	// ID of the data that is being restored, such as a checksum: 1 to 128 letters, digits, "-", "_",
+	// "." and ":". Required. It prevents parts of different backups from being mixed.
 	Source string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
-	// Schema of the tenant; empty = it has none, and no tuples.
+	// Schema of the tenant. If it is empty, the tenant has neither a schema nor tuples.
 	Schema string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
 	// Consistency tokens of the data that is being restored, at most 1,000: the newest one of each
 	// cluster and tenant that it descends from. The new tenant accepts them, and older ones, in at_least.
 	Tokens []string `protobuf:"bytes,4,rep,name=tokens,proto3" json:"tokens,omitempty"`
-	// Makes the tenant an OpenFGA store. Its models come from ImportStore, and replace schema.
+	// Makes the tenant an OpenFGA store. Its models then come from ImportStore, and take the place of
+	// the field schema.
 	Store         *Store `protobuf:"bytes,5,opt,name=store,proto3" json:"store,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -803,9 +806,9 @@ func (x *BeginRestoreRequest) GetStore() *Store {
 // Store describes a tenant of the OpenFGA API, whose ID is the tenant's name.
 type Store struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 256 bytes. Required.
+	// Name of the store, 1 to 256 bytes. Required.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// When it was first created.
+	// When the store was first created.
 	CreateTime    *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -892,15 +895,15 @@ func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
 	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{14}
 }
 
-// FinishRestoreRequest says what must be there.
+// FinishRestoreRequest says what the restored tenant must contain.
 type FinishRestoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As in BeginRestoreRequest.
+	// Name of the tenant, as in BeginRestoreRequest.
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// As in BeginRestoreRequest.
+	// ID of the data, as in BeginRestoreRequest.
 	Source string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
-	// Number of tuples, including expired ones. If the tenant has another number, the reason is
-	// RESTORE_INCOMPLETE.
+	// Expected number of tuples, including expired ones. If the tenant has another number, the call
+	// fails with the reason RESTORE_INCOMPLETE.
 	Tuples        uint64 `protobuf:"varint,3,opt,name=tuples,proto3" json:"tuples,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1008,10 +1011,10 @@ type ImportStoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the store's tenant. Required.
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// The tenant is being restored; see BeginRestore.
+	// Set it if the tenant is being restored. See BeginRestore.
 	Restoring bool `protobuf:"varint,2,opt,name=restoring,proto3" json:"restoring,omitempty"`
-	// Models must come in the order of their IDs, or the reason is MODEL_CONFLICT. If the store
-	// has the model, only its assertions change.
+	// The model to add. Models must arrive in the order of their IDs, or the call fails with the
+	// reason MODEL_CONFLICT. If the store already has the model, only its assertions change.
 	Model *StoreModel `protobuf:"bytes,3,opt,name=model,proto3" json:"model,omitempty"`
 	// Tuples to touch, at most 10,000 together with deletes. All are written atomically.
 	Writes []*Tuple `protobuf:"bytes,4,rep,name=writes,proto3" json:"writes,omitempty"`
@@ -1089,13 +1092,13 @@ func (x *ImportStoreRequest) GetDeletes() []*Tuple {
 // StoreModel is a model of an OpenFGA store.
 type StoreModel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A ULID. Required.
+	// ID of the model, a ULID. Required.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// An openfga.v1.AuthorizationModel without its ID, at most 256 KiB. Required.
 	Original []byte `protobuf:"bytes,2,opt,name=original,proto3" json:"original,omitempty"`
-	// The same in the schema language, as "pemba schema convert" prints it. Required.
+	// The model in the schema language, as "pemba schema convert" prints it. Required.
 	Schema string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
-	// An openfga.v1.Assertions, at most 256 KiB; empty = none.
+	// The model's assertions, if it has any: an openfga.v1.Assertions of at most 256 KiB.
 	Assertions    []byte `protobuf:"bytes,4,opt,name=assertions,proto3" json:"assertions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1162,7 +1165,7 @@ func (x *StoreModel) GetAssertions() []byte {
 // ImportStoreResponse means that the part is durable.
 type ImportStoreResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Token of the revision that changed the tuples; empty = the request had none.
+	// Token of the revision that changed the tuples. It is empty if the request had no tuples.
 	Token         string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1208,9 +1211,9 @@ func (x *ImportStoreResponse) GetToken() string {
 // DiffTenantsRequest names two tenants.
 type DiffTenantsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the older tenant, such as a restored one; empty = "default".
+	// Name of the older tenant, such as a restored one. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Name of the newer tenant; empty = "default".
+	// Name of the newer tenant. The default is "default".
 	NewTenant string `protobuf:"bytes,2,opt,name=new_tenant,json=newTenant,proto3" json:"new_tenant,omitempty"`
 	// Cursor of an earlier response to the same request, to continue at the same
 	// revision and time.
@@ -1273,9 +1276,9 @@ func (x *DiffTenantsRequest) GetCursor() string {
 // DiffTenantsResponse is one part of the differences.
 type DiffTenantsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// First those of tuples in the older tenant.
+	// The next differences. Those about tuples of the older tenant come first.
 	Differences []*TupleDifference `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
-	// To continue after these. Empty in the last message.
+	// Cursor with which to continue after this message. It is empty in the last message.
 	Cursor        string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

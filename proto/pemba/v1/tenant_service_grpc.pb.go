@@ -37,7 +37,7 @@ const (
 // TenantService creates, lists and deletes tenants. A tenant has a schema and
 // tuples of its own. Names that begin with "_" are reserved.
 type TenantServiceClient interface {
-	// CreateTenant creates an empty tenant; ALREADY_EXISTS if the name is in use.
+	// CreateTenant creates an empty tenant. It fails with ALREADY_EXISTS if the name is in use.
 	CreateTenant(ctx context.Context, in *CreateTenantRequest, opts ...grpc.CallOption) (*CreateTenantResponse, error)
 	// ListTenants lists tenants by name.
 	ListTenants(ctx context.Context, in *ListTenantsRequest, opts ...grpc.CallOption) (*ListTenantsResponse, error)
@@ -45,26 +45,26 @@ type TenantServiceClient interface {
 	// tenant that is created with the same name later refuses tokens and cursors of the
 	// old one.
 	DeleteTenant(ctx context.Context, in *DeleteTenantRequest, opts ...grpc.CallOption) (*DeleteTenantResponse, error)
-	// GetTenantLimit returns how much memory a tenant takes and may take.
+	// GetTenantLimit returns how much memory a tenant uses, and how much it may use.
 	GetTenantLimit(ctx context.Context, in *GetTenantLimitRequest, opts ...grpc.CallOption) (*GetTenantLimitResponse, error)
-	// SetTenantLimit sets how much memory a tenant may take. Beyond that, writes that add
-	// data fail with the reason TENANT_FULL; deletions work, and revocations have a reserve.
-	// The limit also applies to a later tenant of the same name.
+	// SetTenantLimit sets how much memory a tenant may use. Beyond the limit, writes that add data
+	// fail with the reason TENANT_FULL. Deletions still work, and writes that take access away may
+	// use a small reserve. The limit also applies to a later tenant of the same name.
 	SetTenantLimit(ctx context.Context, in *SetTenantLimitRequest, opts ...grpc.CallOption) (*SetTenantLimitResponse, error)
-	// BeginRestore creates a tenant that is being restored, for example from a backup. Write
-	// its tuples with TupleService.Import and restoring set, then call FinishRestore. Until
-	// then, all other calls fail with the reason TENANT_RESTORING, except DeleteTenant. If the
-	// restore was interrupted, repeat the calls. FAILED_PRECONDITION with the reason LEVEL
-	// while a node of the cluster runs a version without this method.
+	// BeginRestore creates a tenant that is being restored, for example from a backup. Write its
+	// tuples with TupleService.Import and the field restoring set, then call FinishRestore. Until
+	// then, all other calls except DeleteTenant fail with the reason TENANT_RESTORING. If the restore
+	// was interrupted, repeat the calls.
 	BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*BeginRestoreResponse, error)
 	// FinishRestore opens a restored tenant for all calls. It is safe to repeat.
 	FinishRestore(ctx context.Context, in *FinishRestoreRequest, opts ...grpc.CallOption) (*FinishRestoreResponse, error)
-	// ImportStore adds a model, with its ID, and tuples to an OpenFGA store, from a backup or
-	// from another server. No model need allow the tuples. It is safe to repeat.
+	// ImportStore adds a model with its ID, and tuples, to an OpenFGA store. They come from a backup
+	// or from another server. The tuples are accepted even if no model allows them. The call is safe
+	// to repeat.
 	ImportStore(ctx context.Context, in *ImportStoreRequest, opts ...grpc.CallOption) (*ImportStoreResponse, error)
 	// DiffTenants streams the tuples that differ between two tenants, both read at the newest
-	// revision. Expired tuples count as deleted. There is a message at least every few
-	// seconds, which may be empty.
+	// revision. Expired tuples count as deleted. The server sends a message at least every few
+	// seconds, even if it is empty.
 	DiffTenants(ctx context.Context, in *DiffTenantsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiffTenantsResponse], error)
 }
 
@@ -182,7 +182,7 @@ type TenantService_DiffTenantsClient = grpc.ServerStreamingClient[DiffTenantsRes
 // TenantService creates, lists and deletes tenants. A tenant has a schema and
 // tuples of its own. Names that begin with "_" are reserved.
 type TenantServiceServer interface {
-	// CreateTenant creates an empty tenant; ALREADY_EXISTS if the name is in use.
+	// CreateTenant creates an empty tenant. It fails with ALREADY_EXISTS if the name is in use.
 	CreateTenant(context.Context, *CreateTenantRequest) (*CreateTenantResponse, error)
 	// ListTenants lists tenants by name.
 	ListTenants(context.Context, *ListTenantsRequest) (*ListTenantsResponse, error)
@@ -190,26 +190,26 @@ type TenantServiceServer interface {
 	// tenant that is created with the same name later refuses tokens and cursors of the
 	// old one.
 	DeleteTenant(context.Context, *DeleteTenantRequest) (*DeleteTenantResponse, error)
-	// GetTenantLimit returns how much memory a tenant takes and may take.
+	// GetTenantLimit returns how much memory a tenant uses, and how much it may use.
 	GetTenantLimit(context.Context, *GetTenantLimitRequest) (*GetTenantLimitResponse, error)
-	// SetTenantLimit sets how much memory a tenant may take. Beyond that, writes that add
-	// data fail with the reason TENANT_FULL; deletions work, and revocations have a reserve.
-	// The limit also applies to a later tenant of the same name.
+	// SetTenantLimit sets how much memory a tenant may use. Beyond the limit, writes that add data
+	// fail with the reason TENANT_FULL. Deletions still work, and writes that take access away may
+	// use a small reserve. The limit also applies to a later tenant of the same name.
 	SetTenantLimit(context.Context, *SetTenantLimitRequest) (*SetTenantLimitResponse, error)
-	// BeginRestore creates a tenant that is being restored, for example from a backup. Write
-	// its tuples with TupleService.Import and restoring set, then call FinishRestore. Until
-	// then, all other calls fail with the reason TENANT_RESTORING, except DeleteTenant. If the
-	// restore was interrupted, repeat the calls. FAILED_PRECONDITION with the reason LEVEL
-	// while a node of the cluster runs a version without this method.
+	// BeginRestore creates a tenant that is being restored, for example from a backup. Write its
+	// tuples with TupleService.Import and the field restoring set, then call FinishRestore. Until
+	// then, all other calls except DeleteTenant fail with the reason TENANT_RESTORING. If the restore
+	// was interrupted, repeat the calls.
 	BeginRestore(context.Context, *BeginRestoreRequest) (*BeginRestoreResponse, error)
 	// FinishRestore opens a restored tenant for all calls. It is safe to repeat.
 	FinishRestore(context.Context, *FinishRestoreRequest) (*FinishRestoreResponse, error)
-	// ImportStore adds a model, with its ID, and tuples to an OpenFGA store, from a backup or
-	// from another server. No model need allow the tuples. It is safe to repeat.
+	// ImportStore adds a model with its ID, and tuples, to an OpenFGA store. They come from a backup
+	// or from another server. The tuples are accepted even if no model allows them. The call is safe
+	// to repeat.
 	ImportStore(context.Context, *ImportStoreRequest) (*ImportStoreResponse, error)
 	// DiffTenants streams the tuples that differ between two tenants, both read at the newest
-	// revision. Expired tuples count as deleted. There is a message at least every few
-	// seconds, which may be empty.
+	// revision. Expired tuples count as deleted. The server sends a message at least every few
+	// seconds, even if it is empty.
 	DiffTenants(*DiffTenantsRequest, grpc.ServerStreamingServer[DiffTenantsResponse]) error
 	mustEmbedUnimplementedTenantServiceServer()
 }

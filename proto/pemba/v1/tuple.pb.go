@@ -87,10 +87,9 @@ type Subject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of an object type of the tenant's schema: up to 254 bytes.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	// As Object.id, or "*" for the wildcard.
+	// ID of the subject, with the rules of Object.id, or "*" for the wildcard.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// Relation or permission of a userset, up to 64 bytes; empty = the subject
-	// itself.
+	// Relation or permission of a userset, up to 64 bytes. It is empty for other subjects.
 	Relation      string `protobuf:"bytes,3,opt,name=relation,proto3" json:"relation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -153,9 +152,9 @@ type Caveat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of a caveat of the tenant's schema: up to 254 bytes.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Stored context: a JSON object as text, up to 65,536 bytes in canonical form; empty =
-	// none. It takes precedence over the context of the request. It is not a
-	// google.protobuf.Struct, so 64-bit integers stay exact.
+	// The stored context, if any: a JSON object as text, up to 65,536 bytes in canonical form. It
+	// takes precedence over the context of the request. It is not a google.protobuf.Struct, so that
+	// 64-bit integers stay exact.
 	ContextJson   string `protobuf:"bytes,2,opt,name=context_json,json=contextJson,proto3" json:"context_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -205,10 +204,9 @@ func (x *Caveat) GetContextJson() string {
 	return ""
 }
 
-// Tuple is one stored fact: subject has relation on object, optionally with a caveat
-// and an expiry. Object, relation and subject identify it, so a tenant has at most one
-// tuple with the same three.
-// Its text form is "object#relation@subject".
+// Tuple records that a subject has a relation on an object, optionally with a caveat and an expiry.
+// Object, relation and subject identify the tuple, so a tenant has at most one tuple with the same
+// three. Its text form is "object#relation@subject".
 type Tuple struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required.
@@ -217,10 +215,10 @@ type Tuple struct {
 	Relation string `protobuf:"bytes,2,opt,name=relation,proto3" json:"relation,omitempty"`
 	// Required.
 	Subject *Subject `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
-	// Absent = the tuple is unconditional.
+	// The caveat. Without one, the tuple is unconditional.
 	Caveat *Caveat `protobuf:"bytes,4,opt,name=caveat,proto3" json:"caveat,omitempty"`
-	// The tuple has no effect from this time on; after 1970. Every time after 2261 is stored
-	// as 9999-12-31T23:59:59Z. Absent = it never expires.
+	// The time from which the tuple has no effect. It must be after 1970. Every time after 2261 is
+	// stored as 9999-12-31T23:59:59Z. Without it, the tuple never expires.
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -291,23 +289,21 @@ func (x *Tuple) GetExpires() *timestamppb.Timestamp {
 	return nil
 }
 
-// TupleFilter selects tuples. It needs at least one field, and every field that is set must
-// match.
+// TupleFilter selects tuples. It needs at least one field, and every field that is set must match.
 //
-// The filter of a precondition needs a type or a subject with an ID, has no ID or subject
-// relation without its type, and has no id_prefix.
+// The filter of a precondition has further rules. It needs a type, or a subject with an ID. An ID
+// or a subject relation needs its type. It cannot have an id_prefix.
 type TupleFilter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Type of the object; empty = any. A precondition without it returns FAILED_PRECONDITION
-	// with reason LEVEL while a node of the cluster runs a version that does not support this.
+	// Type of the object.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	// ID of the object; empty = any.
+	// ID of the object.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// Relation; empty = any.
+	// Name of the relation.
 	Relation string `protobuf:"bytes,3,opt,name=relation,proto3" json:"relation,omitempty"`
-	// Absent = any subject.
+	// Conditions on the subject.
 	Subject *SubjectFilter `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"`
-	// The ID of the object begins with this; empty = any. Not together with id.
+	// The ID of the object must begin with this prefix. It cannot be combined with id.
 	IdPrefix      string `protobuf:"bytes,5,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -381,12 +377,11 @@ func (x *TupleFilter) GetIdPrefix() string {
 // SubjectFilter selects subjects. Every field that is set must match.
 type SubjectFilter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Type of the subject; empty = any, if another field is set.
+	// Type of the subject. It may be empty if another field is set.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	// Id of the subject, "*" for the wildcard; empty = any.
+	// ID of the subject, or "*" for the wildcard.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// Relation of a userset; "..." selects subjects that are not usersets;
-	// empty = any.
+	// Relation of a userset. The value "..." selects the subjects that are not usersets.
 	Relation      string `protobuf:"bytes,3,opt,name=relation,proto3" json:"relation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -447,9 +442,9 @@ func (x *SubjectFilter) GetRelation() string {
 // tenants or two revisions.
 type TupleDifference struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the older state; absent = it was added.
+	// The tuple in the older state. It is absent if the tuple was added.
 	Old *Tuple `protobuf:"bytes,1,opt,name=old,proto3" json:"old,omitempty"`
-	// In the newer state; absent = it was deleted.
+	// The tuple in the newer state. It is absent if the tuple was deleted.
 	New           *Tuple `protobuf:"bytes,2,opt,name=new,proto3" json:"new,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,18 +27,18 @@ type Update_Operation int32
 const (
 	// Not allowed.
 	Update_OPERATION_UNSPECIFIED Update_Operation = 0
-	// Add the tuple; ALREADY_EXISTS if it exists.
+	// Add the tuple. The write fails with ALREADY_EXISTS if the tuple exists.
 	Update_OPERATION_CREATE Update_Operation = 1
 	// Add the tuple, or replace the caveat and expiry of the existing one.
 	Update_OPERATION_TOUCH Update_Operation = 2
-	// Delete the tuple with any caveat and expiry. It is not an error if it does not exist.
+	// Delete the tuple, regardless of its caveat and expiry. It is not an error if the tuple does
+	// not exist.
 	Update_OPERATION_DELETE Update_Operation = 3
-	// Add the tuple like OPERATION_TOUCH, and delete all other tuples with the same object
-	// and relation, except those in the same request. For example, this moves a folder to
-	// a new parent. If several clients do it concurrently, the last one wins.
-	// FAILED_PRECONDITION with reason TOO_MANY_REPLACED if the request would delete more
-	// than 10,000 tuples, and with reason LEVEL while a node of the cluster runs a version
-	// without this operation.
+	// Add the tuple like OPERATION_TOUCH, and delete all other tuples with the same object and
+	// relation, except those in the same request. For example, this moves a folder to a new parent.
+	// If several clients do it concurrently, the last one wins. The write fails with
+	// FAILED_PRECONDITION and the reason TOO_MANY_REPLACED if it would delete more than 10,000
+	// tuples.
 	Update_OPERATION_REPLACE Update_Operation = 4
 )
 
@@ -143,20 +143,20 @@ func (TupleChange_Operation) EnumDescriptor() ([]byte, []int) {
 // WriteRequest is one atomic change.
 type WriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// 1 to 10,000 changes, up to 2 MiB in total. Each tuple can occur only once.
 	Updates []*Update `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
 	// Up to 100 conditions. If one of them is false, nothing is written and the error is
 	// FAILED_PRECONDITION.
 	Preconditions []*Precondition `protobuf:"bytes,3,rep,name=preconditions,proto3" json:"preconditions,omitempty"`
-	// A UUIDv7 in text form, created at the first attempt; empty = none. The server
-	// executes each request_id once. If you repeat the request, it returns the first result,
-	// also if that was an error. Another request with the same ID is an error. IDs are
-	// valid for ten minutes from the time that they contain.
+	// An optional UUIDv7 in text form, created before the first attempt. The server executes each
+	// request_id once. If you repeat the request, it returns the first result, even if that was an
+	// error. A different request with the same ID is an error. An ID is valid for ten minutes from
+	// the time that it contains.
 	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// A JSON object of up to 65,000 bytes that watches return with the changes; empty = none.
-	// Such a write has a revision of its own in its tenant, so it is not batched with others.
+	// An optional JSON object of up to 65,000 bytes, which watches return with the changes. A write
+	// with metadata shares its revision with no other write of its tenant.
 	MetadataJson  string `protobuf:"bytes,5,opt,name=metadata_json,json=metadataJson,proto3" json:"metadata_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -406,9 +406,8 @@ type Precondition_SchemaUnchanged struct {
 }
 
 type Precondition_UpdatesUnchanged struct {
-	// No tuple in the updates of this request has been written or deleted since this token,
-	// whose revision must be readable. FAILED_PRECONDITION with reason LEVEL while a node
-	// of the cluster runs a version without this condition.
+	// No tuple in the updates of this request has been written or deleted since this token, whose
+	// revision must be readable.
 	UpdatesUnchanged string `protobuf:"bytes,5,opt,name=updates_unchanged,json=updatesUnchanged,proto3,oneof"`
 }
 
@@ -425,9 +424,9 @@ func (*Precondition_UpdatesUnchanged) isPrecondition_Condition() {}
 // WriteResponse means that the change is durable.
 type WriteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Token of the first revision with the change, also if request_id was repeated.
+	// Token of the first revision with the change. A repeated request_id gets the same token.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// What the write did; if request_id was repeated, what it did the first time.
+	// What the write did. A repeated request_id gets the counts of the first execution.
 	Counts        *WriteCounts `protobuf:"bytes,2,opt,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -477,18 +476,17 @@ func (x *WriteResponse) GetCounts() *WriteCounts {
 	return nil
 }
 
-// WriteCounts says what writes did. All are 0 while the leader runs a version that does
-// not count.
+// WriteCounts counts the tuples that writes have affected.
 type WriteCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Tuples that did not exist, or had expired.
 	Created uint64 `protobuf:"varint,1,opt,name=created,proto3" json:"created,omitempty"`
 	// Tuples whose caveat, context or expiry was replaced.
 	Changed uint64 `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
-	// Tuples that were deleted, also by OPERATION_REPLACE.
+	// Tuples that were deleted, including those that OPERATION_REPLACE deleted.
 	Deleted uint64 `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
-	// Updates without effect: the tuple existed as it was written, or was to be deleted and
-	// did not exist.
+	// Updates without effect: the tuple already existed exactly as written, or it was to be deleted
+	// and did not exist.
 	Unchanged     uint64 `protobuf:"varint,4,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -552,10 +550,10 @@ func (x *WriteCounts) GetUnchanged() uint64 {
 	return 0
 }
 
-// PreviewWriteRequest is a change that is not made.
+// PreviewWriteRequest is a change to preview.
 type PreviewWriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// 1 to 100 updates. They are validated as in a write. OPERATION_REPLACE is not allowed.
 	Updates       []*Update `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
@@ -610,9 +608,9 @@ func (x *PreviewWriteRequest) GetUpdates() []*Update {
 // PreviewWriteResponse is what a write would change.
 type PreviewWriteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Permissions that are known not to change are omitted.
+	// The effect on each permission. Permissions that are known not to change are omitted.
 	Permissions []*PermissionImpact `protobuf:"bytes,1,rep,name=permissions,proto3" json:"permissions,omitempty"`
-	// The same in human-readable form.
+	// The effects in human-readable form.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	// True if all permissions were compared completely. Otherwise the result is inconclusive.
 	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
@@ -689,18 +687,18 @@ func (x *PreviewWriteResponse) GetToken() string {
 	return ""
 }
 
-// CompleteIdRequest is the beginning of an ID.
+// CompleteIdRequest is the prefix of an ID to complete.
 type CompleteIdRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Type of the objects; empty = all types of the schema.
+	// Type of the objects. If it is empty, all types of the schema are searched.
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// Up to 1,024 bytes; empty = any ID. Case matters.
+	// The prefix, up to 1,024 bytes. It is case-sensitive. An empty prefix matches every ID.
 	IdPrefix string `protobuf:"bytes,3,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
-	// Maximum number of objects, up to 100; 0 = 20.
+	// Maximum number of objects, up to 100. The default is 20.
 	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Consistency; absent = any.
+	// Selects the revision to read. The default is any.
 	Consistency   *Consistency `protobuf:"bytes,5,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -774,8 +772,8 @@ func (x *CompleteIdRequest) GetConsistency() *Consistency {
 // CompleteIdResponse has objects whose ID begins with the prefix.
 type CompleteIdResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Objects that a stored tuple names on either side, even an expired one, sorted by ID and
-	// type. Those whose ID is the prefix itself are always found.
+	// Objects that a stored tuple names as its object or subject, even if the tuple has expired. They
+	// are sorted by ID and type. An object whose whole ID equals the prefix is always found.
 	Objects []*Object `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
 	// True if more objects match than the limit allows.
 	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
@@ -848,13 +846,14 @@ func (x *CompleteIdResponse) GetToken() string {
 // OrderUpdatesRequest describes a change that needs several writes.
 type OrderUpdatesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// 1 to 10,000 updates of the change: at least one for each object type, relation and
-	// operation that it has. They are validated as in a write. OPERATION_REPLACE is not
-	// allowed.
+	// 1 to 10,000 updates of the change. Include at least one for each combination of object type,
+	// relation and operation in the change. They are validated as in a write. OPERATION_REPLACE is
+	// not allowed.
 	Updates []*Update `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
-	// The schema that is written before the updates; empty = none. Needs the scope "schema".
+	// The schema that will be written before the updates, if any. Setting it needs the scope
+	// "schema".
 	Schema        string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -914,14 +913,14 @@ func (x *OrderUpdatesRequest) GetSchema() string {
 // OrderUpdatesResponse is the order of a change.
 type OrderUpdatesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each update of the request, in its order.
+	// One entry for each update of the request, in the same order.
 	Updates []*OrderedUpdate `protobuf:"bytes,1,rep,name=updates,proto3" json:"updates,omitempty"`
-	// The relations, as "type#relation", for which no order is safe, because they can both
-	// give access and take it away. Empty = the order of the steps is safe, unless an update
+	// The relations, as "type#relation", for which no order is safe, because they can both give
+	// access and take it away. If there are none, the order of the steps is safe, unless an update
 	// replaces a caveat or an expiry, or the schema changes.
 	UnsafeRelations []string `protobuf:"bytes,2,rep,name=unsafe_relations,json=unsafeRelations,proto3" json:"unsafe_relations,omitempty"`
-	// What the request's schema changes, if the tenant has tuples: relations and permissions
-	// as "type#name", types and caveats by name.
+	// What the request's schema changes, if the tenant has tuples. Relations and permissions are
+	// given as "type#name", and types and caveats by name.
 	SchemaChanges []string `protobuf:"bytes,3,rep,name=schema_changes,json=schemaChanges,proto3" json:"schema_changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -981,13 +980,13 @@ func (x *OrderUpdatesResponse) GetSchemaChanges() []string {
 // OrderedUpdate is the place of an update in a change.
 type OrderedUpdate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 0 takes access away, 1 can do both, 2 gives access. Apply lower steps first. All
-	// updates with the same object type, relation and operation have the same step.
+	// Step 0 takes access away, step 1 can both take and give it, and step 2 gives it. Apply lower
+	// steps first. All updates with the same object type, relation and operation have the same step.
 	Step uint32 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
 	// The update would replace the caveat, context or expiry of a stored tuple, which can
 	// both give access and take it away.
 	Replaces bool `protobuf:"varint,2,opt,name=replaces,proto3" json:"replaces,omitempty"`
-	// Other updates of this relation may do that. Ask about them, too.
+	// Other updates of this relation may replace a caveat, context or expiry. Ask about them, too.
 	RelationMayReplace bool `protobuf:"varint,3,opt,name=relation_may_replace,json=relationMayReplace,proto3" json:"relation_may_replace,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -1047,13 +1046,14 @@ func (x *OrderedUpdate) GetRelationMayReplace() bool {
 // ReadChangesRequest selects changes.
 type ReadChangesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Token: only changes after its revision. Required.
+	// A consistency token. Only changes after its revision are sent. Required.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
-	// Token: only changes up to its revision. Empty = up to the latest.
+	// A consistency token. Only changes up to its revision are sent. The default is the latest
+	// revision.
 	To string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
-	// Only tuples that match; absent = all.
+	// If set, only changes of tuples that match are sent.
 	Filter        *TupleFilter `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1120,12 +1120,12 @@ func (x *ReadChangesRequest) GetFilter() *TupleFilter {
 // ReadChangesResponse is one part of the changes.
 type ReadChangesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The next changes; may be empty.
+	// The next changes. The list may be empty.
 	Changes []*TupleDifference `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	// True if the schema has changed since the previous token.
 	SchemaChanged bool `protobuf:"varint,2,opt,name=schema_changed,json=schemaChanged,proto3" json:"schema_changed,omitempty"`
-	// Everything up to this token has been sent, so you can resume from here. The last
-	// message has one; others may not.
+	// Everything up to this token has been sent, so you can resume from here. The last message always
+	// has a token, but others may not.
 	Token         string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1185,13 +1185,14 @@ func (x *ReadChangesResponse) GetToken() string {
 // ReadRequest selects tuples.
 type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Required.
 	Filter *TupleFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
-	// Absent = any. Ignored with a cursor, which already selects a revision.
+	// Selects the revision to read. The default is any. It is ignored with a cursor, which already
+	// selects a revision.
 	Consistency *Consistency `protobuf:"bytes,3,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Maximum number of tuples; 0 = no limit.
+	// Maximum number of tuples, or 0 for no limit.
 	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Cursor of an earlier response to the same request, to continue at the same
 	// revision and time.
@@ -1268,12 +1269,12 @@ func (x *ReadRequest) GetCursor() string {
 // ReadResponse is one part of the tuples.
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Some of the tuples; may be empty.
+	// The next tuples. The list may be empty.
 	Tuples []*Tuple `protobuf:"bytes,1,rep,name=tuples,proto3" json:"tuples,omitempty"`
 	// Token of the revision that is read, the same in each message.
 	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
-	// To continue after the last of these tuples. Empty in the last message of a complete
-	// read.
+	// Cursor with which to continue after the last of these tuples. It is empty in the last message
+	// of a complete read.
 	Cursor        string `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1333,11 +1334,11 @@ func (x *ReadResponse) GetCursor() string {
 // DeleteMatchingRequest selects tuples to delete.
 type DeleteMatchingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Required.
 	Filter *TupleFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
-	// Maximum number of tuples to delete; 0 = 1,000,000.
+	// Maximum number of tuples to delete. The default is 1,000,000.
 	Limit uint64 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Delete only expired tuples. They have no effect on checks, and the cluster deletes them
 	// by itself when they have been expired for longer than the history retention.
@@ -1346,7 +1347,7 @@ type DeleteMatchingRequest struct {
 	// Otherwise such a filter is refused with the reason BROAD_FILTER, because an ID that is
 	// empty by mistake would select every ID.
 	All bool `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`
-	// As in WriteRequest, for each write of the deletion.
+	// Metadata for each write of the deletion. See WriteRequest.metadata_json.
 	MetadataJson  string `protobuf:"bytes,6,opt,name=metadata_json,json=metadataJson,proto3" json:"metadata_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1431,14 +1432,14 @@ type DeleteMatchingResponse struct {
 	Deleted uint64 `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	// True in the last message, unless the limit was reached before the end.
 	Complete bool `protobuf:"varint,2,opt,name=complete,proto3" json:"complete,omitempty"`
-	// Token of the first revision without them.
+	// Token of the first revision without the deleted tuples.
 	Token string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
 	// True in the last message if the deletion was atomic.
 	Atomic bool `protobuf:"varint,4,opt,name=atomic,proto3" json:"atomic,omitempty"`
 	// Token of the revision before the deletion.
 	StartToken string `protobuf:"bytes,5,opt,name=start_token,json=startToken,proto3" json:"start_token,omitempty"`
-	// As in OrderUpdatesResponse. If there are any, the first message is sent before the
-	// first write.
+	// The relations for which no order of deletion is safe, as in OrderUpdatesResponse. If there are
+	// any, the first message is sent before the first write.
 	UnsafeRelations []string `protobuf:"bytes,6,rep,name=unsafe_relations,json=unsafeRelations,proto3" json:"unsafe_relations,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1606,12 +1607,12 @@ func (*ImportRequest_Batch) isImportRequest_Part() {}
 // ImportStart starts or resumes an import.
 type ImportStart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// ID with which the import can be resumed after a failure: 1 to 128 letters, digits,
-	// "-", "_", "." and ":"; empty = it cannot be resumed. If two imports use the same ID,
-	// the later one ends the earlier. The progress is deleted 7 days after the last batch. A
-	// tenant can have up to 1,000 unfinished imports.
+	// ID with which the import can be resumed after a failure: 1 to 128 letters, digits, "-", "_",
+	// "." and ":". An import without an ID cannot be resumed. If two imports use the same ID, the
+	// later one ends the earlier one. The progress is deleted 7 days after the last batch. A tenant
+	// can have up to 1,000 unfinished imports.
 	ImportId string `protobuf:"bytes,2,opt,name=import_id,json=importId,proto3" json:"import_id,omitempty"`
 	// Continue after the last durable batch of the import with this ID. Otherwise start
 	// again.
@@ -1739,10 +1740,10 @@ func (x *ImportBatch) GetTuples() []*Tuple {
 // ImportResponse is the progress of the import.
 type ImportResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sequence of the last durable batch; 0 = none. All earlier ones are durable, too. The
-	// first message answers the start: continue a resumed import after this batch.
+	// Sequence of the last durable batch, or 0 if there is none. All earlier batches are durable,
+	// too. The first response answers the start: continue a resumed import after this batch.
 	DurableSequence uint64 `protobuf:"varint,1,opt,name=durable_sequence,json=durableSequence,proto3" json:"durable_sequence,omitempty"`
-	// Token of the first revision that contains it; empty = none.
+	// Token of the first revision that contains that batch. It is empty if there is no such batch.
 	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	// True in the last message, after the client has ended its side of the stream
 	// and everything is durable.
@@ -1814,14 +1815,15 @@ func (x *ImportResponse) GetCounts() *WriteCounts {
 // ExportRequest selects what to export.
 type ExportRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Absent = any. Ignored with a cursor.
+	// Selects the revision to read. The default is any. It is ignored with a cursor, which already
+	// selects a revision.
 	Consistency *Consistency `protobuf:"bytes,2,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Cursor of an earlier response to the same request, to continue at the same
 	// revision and time.
 	Cursor string `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	// Absent = all tuples.
+	// If set, only tuples that match are exported.
 	Filter        *TupleFilter `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1890,11 +1892,11 @@ type ExportResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The schema at this revision, in the first message.
 	Schema string `protobuf:"bytes,1,opt,name=schema,proto3" json:"schema,omitempty"`
-	// Some of the tuples; may be empty.
+	// The next tuples. The list may be empty.
 	Tuples []*Tuple `protobuf:"bytes,2,rep,name=tuples,proto3" json:"tuples,omitempty"`
 	// Token of the revision, the same in each message.
 	Token string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
-	// To continue after the last of these tuples. Empty in the last message.
+	// Cursor with which to continue after the last of these tuples. It is empty in the last message.
 	Cursor        string `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1961,15 +1963,15 @@ func (x *ExportResponse) GetCursor() string {
 // WatchRequest selects changes.
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the tenant; empty = "default".
+	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Token: only changes after its revision. Empty = only changes from now on; the first
-	// message has the current token.
+	// A consistency token. Only changes after its revision are sent. If it is empty, the watch begins
+	// now, and the first message has the current token.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
-	// Only tuples with objects of these types, up to 100; empty = all types.
+	// Up to 100 types. If there are any, only changes of tuples with objects of these types are sent.
 	ObjectTypes []string `protobuf:"bytes,3,rep,name=object_types,json=objectTypes,proto3" json:"object_types,omitempty"`
-	// Only tuples that match; absent = all. Tuples must match both object_types and filter.
-	// Changes of the schema are always sent.
+	// If set, only changes of tuples that match are sent. Tuples must match both object_types and
+	// filter. Changes of the schema are always sent.
 	Filter        *TupleFilter `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2044,7 +2046,7 @@ type WatchResponse struct {
 	// Everything up to this token has been sent, so you can resume from here. Empty if the
 	// revision has more changes.
 	Token string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
-	// The metadata_json of the write, in the last message of its revision; empty = none.
+	// The metadata_json of the write, if it had any. It is in the last message of the revision.
 	MetadataJson  string `protobuf:"bytes,4,opt,name=metadata_json,json=metadataJson,proto3" json:"metadata_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2171,8 +2173,7 @@ type Precondition_RowUnchanged struct {
 	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
 	// Required.
 	Relation string `protobuf:"bytes,2,opt,name=relation,proto3" json:"relation,omitempty"`
-	// Token of the read that the change is based on. Required; its revision must be
-	// readable.
+	// Token of the read that the change is based on. Required. Its revision must be readable.
 	Since         string `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -38,15 +38,15 @@ const (
 //
 // TupleService writes and reads tuples.
 type TupleServiceClient interface {
-	// Write changes tuples atomically: all updates or, on an error, none. When it returns,
-	// the change is on the disks of a majority. With the reason UNKNOWN_OUTCOME, it is
-	// unknown whether the change happens: repeat it with the same request_id.
+	// Write changes tuples atomically: it makes all updates or, on an error, none. When it returns,
+	// the change is on the disks of a majority. If it fails with the reason UNKNOWN_OUTCOME, the
+	// change may or may not take effect. Repeat it with the same request_id.
 	Write(ctx context.Context, in *WriteRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// PreviewWrite says who would gain and lose access by some updates, at the latest revision.
+	// PreviewWrite says who would gain and lose access through some updates, at the latest revision.
 	// It writes nothing, and compares for up to two seconds.
 	PreviewWrite(ctx context.Context, in *PreviewWriteRequest, opts ...grpc.CallOption) (*PreviewWriteResponse, error)
-	// CompleteId returns objects and subjects of stored tuples by the beginning of their ID, for
-	// search boxes. Its work is bounded.
+	// CompleteId finds the objects and subjects of stored tuples whose ID has a prefix, for search
+	// boxes. It reads at most four million tuples, and says so if it stops early.
 	CompleteId(ctx context.Context, in *CompleteIdRequest, opts ...grpc.CallOption) (*CompleteIdResponse, error)
 	// Read streams the tuples that match a filter, at one revision and in a stable order.
 	// Expired tuples are omitted. There is always at least one message, so you get a token
@@ -60,16 +60,16 @@ type TupleServiceClient interface {
 	// Tuples that are written during the deletion may also be deleted, unless expired_only
 	// is set.
 	DeleteMatching(ctx context.Context, in *DeleteMatchingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteMatchingResponse], error)
-	// Import writes batches of tuples, one after the other, each atomically. Existing tuples
-	// are replaced. Each batch has a sequence number, and the responses have the last
-	// durable one. An import with an ID can be resumed there by another call.
+	// Import writes batches of tuples one after the other, each atomically. Existing tuples are
+	// replaced. Each batch has a sequence number, and the responses report the last one that is
+	// durable. If the import has an ID, another call can resume it after that batch.
 	//
-	// Checks see each batch as soon as it is written, and the caller chooses their order.
-	// Send tuples that take access away first; OrderUpdates says which these are.
+	// Checks see each batch as soon as it is written, and the caller chooses their order. First send
+	// the tuples that take access away. OrderUpdates says which these are.
 	Import(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ImportRequest, ImportResponse], error)
-	// OrderUpdates says in which order to make a change that needs several writes, so that
-	// no subject temporarily gains access: first what takes access away, last what gives
-	// it. It writes nothing.
+	// OrderUpdates says in which order to make a change that needs several writes, so that no subject
+	// temporarily gains access. Updates that take access away come first, and updates that give
+	// access come last. It writes nothing.
 	OrderUpdates(ctx context.Context, in *OrderUpdatesRequest, opts ...grpc.CallOption) (*OrderUpdatesResponse, error)
 	// ReadChanges streams the changes of tuples between two tokens, oldest first, each with
 	// the tuple before and after it. Changes that are older than the history come from the
@@ -267,15 +267,15 @@ type TupleService_ReplicateClient = grpc.BidiStreamingClient[ReplicateRequest, R
 //
 // TupleService writes and reads tuples.
 type TupleServiceServer interface {
-	// Write changes tuples atomically: all updates or, on an error, none. When it returns,
-	// the change is on the disks of a majority. With the reason UNKNOWN_OUTCOME, it is
-	// unknown whether the change happens: repeat it with the same request_id.
+	// Write changes tuples atomically: it makes all updates or, on an error, none. When it returns,
+	// the change is on the disks of a majority. If it fails with the reason UNKNOWN_OUTCOME, the
+	// change may or may not take effect. Repeat it with the same request_id.
 	Write(context.Context, *WriteRequest) (*WriteResponse, error)
-	// PreviewWrite says who would gain and lose access by some updates, at the latest revision.
+	// PreviewWrite says who would gain and lose access through some updates, at the latest revision.
 	// It writes nothing, and compares for up to two seconds.
 	PreviewWrite(context.Context, *PreviewWriteRequest) (*PreviewWriteResponse, error)
-	// CompleteId returns objects and subjects of stored tuples by the beginning of their ID, for
-	// search boxes. Its work is bounded.
+	// CompleteId finds the objects and subjects of stored tuples whose ID has a prefix, for search
+	// boxes. It reads at most four million tuples, and says so if it stops early.
 	CompleteId(context.Context, *CompleteIdRequest) (*CompleteIdResponse, error)
 	// Read streams the tuples that match a filter, at one revision and in a stable order.
 	// Expired tuples are omitted. There is always at least one message, so you get a token
@@ -289,16 +289,16 @@ type TupleServiceServer interface {
 	// Tuples that are written during the deletion may also be deleted, unless expired_only
 	// is set.
 	DeleteMatching(*DeleteMatchingRequest, grpc.ServerStreamingServer[DeleteMatchingResponse]) error
-	// Import writes batches of tuples, one after the other, each atomically. Existing tuples
-	// are replaced. Each batch has a sequence number, and the responses have the last
-	// durable one. An import with an ID can be resumed there by another call.
+	// Import writes batches of tuples one after the other, each atomically. Existing tuples are
+	// replaced. Each batch has a sequence number, and the responses report the last one that is
+	// durable. If the import has an ID, another call can resume it after that batch.
 	//
-	// Checks see each batch as soon as it is written, and the caller chooses their order.
-	// Send tuples that take access away first; OrderUpdates says which these are.
+	// Checks see each batch as soon as it is written, and the caller chooses their order. First send
+	// the tuples that take access away. OrderUpdates says which these are.
 	Import(grpc.BidiStreamingServer[ImportRequest, ImportResponse]) error
-	// OrderUpdates says in which order to make a change that needs several writes, so that
-	// no subject temporarily gains access: first what takes access away, last what gives
-	// it. It writes nothing.
+	// OrderUpdates says in which order to make a change that needs several writes, so that no subject
+	// temporarily gains access. Updates that take access away come first, and updates that give
+	// access come last. It writes nothing.
 	OrderUpdates(context.Context, *OrderUpdatesRequest) (*OrderUpdatesResponse, error)
 	// ReadChanges streams the changes of tuples between two tokens, oldest first, each with
 	// the tuple before and after it. Changes that are older than the history come from the

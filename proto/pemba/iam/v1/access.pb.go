@@ -27,9 +27,9 @@ type AccessBindingDelta_Action int32
 const (
 	// Refused.
 	AccessBindingDelta_ACTION_UNSPECIFIED AccessBindingDelta_Action = 0
-	// Grant the role; nothing happens if it is granted already.
+	// Grant the role. Nothing happens if it is already granted.
 	AccessBindingDelta_ACTION_ADD AccessBindingDelta_Action = 1
-	// Revoke it; nothing happens if it is not granted.
+	// Revoke the role. Nothing happens if it is not granted.
 	AccessBindingDelta_ACTION_REMOVE AccessBindingDelta_Action = 2
 )
 
@@ -79,9 +79,8 @@ type Subject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// userAccount, serviceAccount, federatedUser, group or system. Required.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	// Its id; of type system: allUsers, allAuthenticatedUsers,
-	// group:organization:ID:users or group:federation:ID:users. Required, up to 100
-	// bytes.
+	// ID of the subject, up to 100 bytes. Required. The IDs of the type system are allUsers,
+	// allAuthenticatedUsers, group:organization:ID:users and group:federation:ID:users.
 	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -355,16 +354,16 @@ func (x *Grant) GetAccessBinding() *AccessBinding {
 // Caller is the authenticated caller.
 type Caller struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The subject; absent = anonymous.
+	// The subject. It is absent for an anonymous caller.
 	Subject *Subject `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	// Who created the token, if it was not the subject itself.
 	Impersonator *Subject `protobuf:"bytes,2,opt,name=impersonator,proto3" json:"impersonator,omitempty"`
-	// ID of the API key or static access key, or of the authorized key with which the token
-	// was created; empty = none.
+	// ID of the API key or static access key, or of the authorized key with which the token was
+	// created. It is empty if no key was involved.
 	KeyId string `protobuf:"bytes,3,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
-	// ID of the token, for audit logs; empty = there was no token.
+	// ID of the token, for audit logs. It is empty if there was no token.
 	TokenId string `protobuf:"bytes,4,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
-	// Expiry of the token in Unix seconds; 0 = there was no token.
+	// Expiry of the token in Unix seconds, or 0 if there was no token.
 	ExpiresAt int64 `protobuf:"varint,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// Name that the client gave the session of an ephemeral access key.
 	SessionName   string `protobuf:"bytes,6,opt,name=session_name,json=sessionName,proto3" json:"session_name,omitempty"`

@@ -80,11 +80,11 @@ type AuthenticateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Without "Bearer". Up to 4,096 bytes.
 	IamToken string `protobuf:"bytes,1,opt,name=iam_token,json=iamToken,proto3" json:"iam_token,omitempty"`
-	// Selects which revocations, suspensions and deletions are seen; absent = any.
+	// Selects which revocations, suspensions and deletions are seen. The default is any.
 	Consistency *v1.Consistency `protobuf:"bytes,2,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Without "Api-Key". Up to 256 bytes.
 	ApiKey string `protobuf:"bytes,3,opt,name=api_key,json=apiKey,proto3" json:"api_key,omitempty"`
-	// Of a request that was signed with an AWS-compatible key.
+	// The signature of a request that was signed with an AWS-compatible key.
 	Signature     *Signature `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -213,7 +213,7 @@ type AuthorizeRequest struct {
 	// The resource and then its parents, up to the first one that pemba knows, usually a
 	// folder. The path must not contradict the resources that pemba knows. 1 to 128.
 	ResourcePath []*Resource `protobuf:"bytes,5,rep,name=resource_path,json=resourcePath,proto3" json:"resource_path,omitempty"`
-	// Consistency; absent = any.
+	// Selects the revision to read. The default is any.
 	Consistency *v1.Consistency `protobuf:"bytes,6,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Also return the access binding that allows it. This costs more.
 	Explain       bool `protobuf:"varint,7,opt,name=explain,proto3" json:"explain,omitempty"`
@@ -351,8 +351,8 @@ type AuthorizeRequest_Anonymous struct {
 }
 
 type AuthorizeRequest_ApiKey struct {
-	// API key of the caller, without "Api-Key". Its scopes must include the permission;
-	// no scope includes a role.
+	// API key of the caller, without the prefix "Api-Key". Its scopes must include the permission.
+	// A check of a role is never within a scope.
 	ApiKey string `protobuf:"bytes,8,opt,name=api_key,json=apiKey,proto3,oneof"`
 }
 
@@ -412,17 +412,17 @@ func (*Anonymous) Descriptor() ([]byte, []int) {
 // AuthorizeResponse is the result of one check.
 type AuthorizeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Allowed or denied; never DECISION_UNSPECIFIED.
+	// Allowed or denied. It is never DECISION_UNSPECIFIED.
 	Decision v1.Decision `protobuf:"varint,1,opt,name=decision,proto3,enum=pemba.v1.Decision" json:"decision,omitempty"`
 	// The caller.
 	Caller *Caller `protobuf:"bytes,2,opt,name=caller,proto3" json:"caller,omitempty"`
-	// With explain: the resource and all its parents.
+	// The resource and all its parents, if the request has explain.
 	ResourcePath []*Resource `protobuf:"bytes,3,rep,name=resource_path,json=resourcePath,proto3" json:"resource_path,omitempty"`
-	// With explain, if allowed: an access binding that allows it.
+	// An access binding that allows the request, if there is one and the request has explain.
 	Grant *Grant `protobuf:"bytes,4,opt,name=grant,proto3" json:"grant,omitempty"`
 	// Token of the revision that was read.
 	Token string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
-	// With explain: set if the scopes of the API key do not include the permission.
+	// Set if the request has explain and the scopes of the API key do not include the permission.
 	MissingScope  *MissingScope `protobuf:"bytes,6,opt,name=missing_scope,json=missingScope,proto3" json:"missing_scope,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -565,9 +565,9 @@ type BulkAuthorizeRequest struct {
 	// All combinations of permissions and paths, sorted by permission. Required unless
 	// actions is set.
 	Matrix *Matrix `protobuf:"bytes,5,opt,name=matrix,proto3" json:"matrix,omitempty"`
-	// Absent = all results.
+	// Selects the results to return. By default, all are returned.
 	ResultFilter BulkAuthorizeRequest_ResultFilter `protobuf:"varint,6,opt,name=result_filter,json=resultFilter,proto3,enum=pemba.iam.v1.BulkAuthorizeRequest_ResultFilter" json:"result_filter,omitempty"`
-	// Consistency; absent = any.
+	// Selects the revision to read. The default is any.
 	Consistency *v1.Consistency `protobuf:"bytes,7,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Also return the access bindings that allow them. This costs more.
 	Explain       bool `protobuf:"varint,8,opt,name=explain,proto3" json:"explain,omitempty"`
@@ -969,7 +969,7 @@ type ActionResult struct {
 	Decision v1.Decision `protobuf:"varint,2,opt,name=decision,proto3,enum=pemba.v1.Decision" json:"decision,omitempty"`
 	// Permission of the check.
 	Permission string `protobuf:"bytes,3,opt,name=permission,proto3" json:"permission,omitempty"`
-	// Path of the check; with explain, the resource and all its parents.
+	// Resource path of the check. If the request has explain, it is the resource and all its parents.
 	ResourcePath []*Resource `protobuf:"bytes,4,rep,name=resource_path,json=resourcePath,proto3" json:"resource_path,omitempty"`
 	// See AuthorizeResponse.
 	Grant *Grant `protobuf:"bytes,5,opt,name=grant,proto3" json:"grant,omitempty"`

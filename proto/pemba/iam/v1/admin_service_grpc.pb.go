@@ -175,8 +175,8 @@ type AdminServiceClient interface {
 	// Who lists the subjects that have a permission or a role on a resource.
 	// Permission listAccessBindings on the resource.
 	Who(ctx context.Context, in *WhoRequest, opts ...grpc.CallOption) (*WhoResponse, error)
-	// What lists the access bindings that apply to a subject on a resource. For other
-	// subjects than the caller: permission listAccessBindings on the resource.
+	// What lists the access bindings that apply to a subject on a resource. To ask about another
+	// subject, the caller needs the permission listAccessBindings on the resource.
 	What(ctx context.Context, in *WhatRequest, opts ...grpc.CallOption) (*WhatResponse, error)
 	// GetCaller returns who the caller is. For all authenticated callers.
 	GetCaller(ctx context.Context, in *GetCallerRequest, opts ...grpc.CallOption) (*GetCallerResponse, error)
@@ -721,8 +721,8 @@ type AdminServiceServer interface {
 	// Who lists the subjects that have a permission or a role on a resource.
 	// Permission listAccessBindings on the resource.
 	Who(context.Context, *WhoRequest) (*WhoResponse, error)
-	// What lists the access bindings that apply to a subject on a resource. For other
-	// subjects than the caller: permission listAccessBindings on the resource.
+	// What lists the access bindings that apply to a subject on a resource. To ask about another
+	// subject, the caller needs the permission listAccessBindings on the resource.
 	What(context.Context, *WhatRequest) (*WhatResponse, error)
 	// GetCaller returns who the caller is. For all authenticated callers.
 	GetCaller(context.Context, *GetCallerRequest) (*GetCallerResponse, error)

@@ -26,21 +26,23 @@ const (
 // ListAuditEventsRequest selects events.
 type ListAuditEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only events of this resource and everything below it, and its deletion together with
-	// something else. Absent = all that the caller may see.
+	// If set, only the events of this resource and everything below it are listed, including an event
+	// that deleted the resource along with something else. By default, all events that the caller may
+	// see are listed.
 	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	// Only events at or after this time.
 	Since *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
 	// Only events before this time.
 	Until *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
-	// Maximum number of events, up to 1,000; 0 = 100.
+	// Maximum number of events, up to 1,000. The default is 100.
 	PageSize int64 `protobuf:"varint,4,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the previous page; empty = first page. Any node accepts it.
+	// The next_page_token of the previous page. Any node accepts it. Leave it empty for the first
+	// page.
 	PageToken string `protobuf:"bytes,5,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Begin with the newest event; false = with the oldest.
+	// Begin with the newest event instead of the oldest.
 	NewestFirst bool `protobuf:"varint,6,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
-	// Only calls of the user or service account with this ID, also with tokens that it has
-	// created for others; empty = all.
+	// If set, only calls of the user or service account with this ID are listed. That includes calls
+	// with tokens that it has created for others.
 	SubjectId     string `protobuf:"bytes,7,opt,name=subject_id,json=subjectId,proto3" json:"subject_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -128,10 +130,10 @@ func (x *ListAuditEventsRequest) GetSubjectId() string {
 // ListAuditEventsResponse is a page of events.
 type ListAuditEventsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the requested order. A page may have fewer events than requested, or none, although
-	// more follow.
+	// The events, in the requested order. A page may have fewer events than requested, or none,
+	// although more follow.
 	Events []*AuditEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
-	// Empty = there are no more.
+	// Token of the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// IDs of the members whose refused calls are missing, because they do not answer.
 	MissingMembers []string `protobuf:"bytes,3,rep,name=missing_members,json=missingMembers,proto3" json:"missing_members,omitempty"`
@@ -200,9 +202,9 @@ type AuditEvent struct {
 	EventSource string `protobuf:"bytes,2,opt,name=event_source,json=eventSource,proto3" json:"event_source,omitempty"`
 	// Such as "yandex.cloud.audit.iam.CreateServiceAccount".
 	EventType string `protobuf:"bytes,3,opt,name=event_type,json=eventType,proto3" json:"event_type,omitempty"`
-	// Of refused calls, the time of the first one.
+	// Time of the event. For refused calls, it is the time of the first one.
 	EventTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=event_time,json=eventTime,proto3" json:"event_time,omitempty"`
-	// Who has called; absent = the server itself.
+	// Who made the call. It is absent if the server acted by itself.
 	Authentication *AuditAuthentication `protobuf:"bytes,5,opt,name=authentication,proto3" json:"authentication,omitempty"`
 	// Absent if the caller is not authenticated.
 	Authorization *AuditAuthorization `protobuf:"bytes,6,opt,name=authorization,proto3" json:"authorization,omitempty"`
@@ -210,8 +212,8 @@ type AuditEvent struct {
 	ResourceMetadata *AuditResourceMetadata `protobuf:"bytes,7,opt,name=resource_metadata,json=resourceMetadata,proto3" json:"resource_metadata,omitempty"`
 	// The request.
 	RequestMetadata *AuditRequestMetadata `protobuf:"bytes,8,opt,name=request_metadata,json=requestMetadata,proto3" json:"request_metadata,omitempty"`
-	// DONE or ERROR; for deletions that wait or need several commands also STARTED, RUNNING
-	// and CANCELLED.
+	// DONE or ERROR. Deletions that wait or need several commands can also be STARTED, RUNNING or
+	// CANCELLED.
 	EventStatus string `protobuf:"bytes,9,opt,name=event_status,json=eventStatus,proto3" json:"event_status,omitempty"`
 	// Why the call was refused.
 	Error *AuditError `protobuf:"bytes,10,opt,name=error,proto3" json:"error,omitempty"`
@@ -353,11 +355,11 @@ type AuditAuthentication struct {
 	Authenticated *bool `protobuf:"varint,1,opt,name=authenticated,proto3,oneof" json:"authenticated,omitempty"`
 	// YANDEX_PASSPORT_USER_ACCOUNT for user accounts, FEDERATED_USER_ACCOUNT or SERVICE_ACCOUNT.
 	SubjectType string `protobuf:"bytes,2,opt,name=subject_type,json=subjectType,proto3" json:"subject_type,omitempty"`
-	// Empty = unknown.
+	// ID of the subject. It is empty if it is unknown.
 	SubjectId string `protobuf:"bytes,3,opt,name=subject_id,json=subjectId,proto3" json:"subject_id,omitempty"`
 	// Current name, if the subject belongs to the organization of the event.
 	SubjectName string `protobuf:"bytes,4,opt,name=subject_name,json=subjectName,proto3" json:"subject_name,omitempty"`
-	// Of a federated user.
+	// ID of the federation, if the subject is a federated user.
 	FederationId string `protobuf:"bytes,5,opt,name=federation_id,json=federationId,proto3" json:"federation_id,omitempty"`
 	// Current name of the federation.
 	FederationName string `protobuf:"bytes,6,opt,name=federation_name,json=federationName,proto3" json:"federation_name,omitempty"`
@@ -635,7 +637,7 @@ type AuditResource struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Such as "resource-manager.folder".
 	ResourceType string `protobuf:"bytes,1,opt,name=resource_type,json=resourceType,proto3" json:"resource_type,omitempty"`
-	// Its ID.
+	// ID of the resource.
 	ResourceId string `protobuf:"bytes,2,opt,name=resource_id,json=resourceId,proto3" json:"resource_id,omitempty"`
 	// Name of the changed resource at that time, and current names of those above it.
 	ResourceName  string `protobuf:"bytes,3,opt,name=resource_name,json=resourceName,proto3" json:"resource_name,omitempty"`
@@ -761,9 +763,9 @@ func (x *AuditRequestMetadata) GetRequestId() string {
 // AuditError is the error of a refused call.
 type AuditError struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A code of gRPC: 7 = PERMISSION_DENIED, 16 = UNAUTHENTICATED.
+	// A gRPC status code: 7 for PERMISSION_DENIED, or 16 for UNAUTHENTICATED.
 	Code int32 `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
-	// Of the first call.
+	// Message of the error of the first call.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The reason, and what was missing.
 	Details       []*structpb.Struct `protobuf:"bytes,3,rep,name=details,proto3" json:"details,omitempty"`

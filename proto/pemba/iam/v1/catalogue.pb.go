@@ -196,7 +196,7 @@ func (*ListKindsRequest) Descriptor() ([]byte, []int) {
 // ListKindsResponse contains all resource kinds.
 type ListKindsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// By id.
+	// The kinds, sorted by ID.
 	Kinds         []*Kind `protobuf:"bytes,1,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

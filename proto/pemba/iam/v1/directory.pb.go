@@ -26,7 +26,7 @@ type NamedResource struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The resource.
 	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Empty = it has none here, like the resources of other services.
+	// The name. It is empty if the IAM knows none, as for the resources of other services.
 	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -83,7 +83,7 @@ type NamedSubject struct {
 	Subject *Subject `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	// Login of a user, or name of a group or service account. Empty for system groups.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Of a user; empty = unknown.
+	// Email address of a user, if it is known.
 	Email string `protobuf:"bytes,3,opt,name=email,proto3" json:"email,omitempty"`
 	// Folder of a service account, or federation of a federated user. Their names are unique
 	// only there.
@@ -155,7 +155,7 @@ type NamedGrant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A role of the catalogue or a custom one.
 	RoleId string `protobuf:"bytes,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
-	// Name of a custom role; empty for others.
+	// Name of a custom role. It is empty for other roles.
 	RoleName string `protobuf:"bytes,2,opt,name=role_name,json=roleName,proto3" json:"role_name,omitempty"`
 	// Subject that has the role.
 	Subject *NamedSubject `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
@@ -327,9 +327,9 @@ func (x *GetCallerResponse) GetOrganizations() []*NamedResource {
 // ListCallerGrantsRequest selects a page.
 type ListCallerGrantsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Maximum number of access bindings, up to 1,000; 0 = 100.
+	// Maximum number of access bindings, up to 1,000. The default is 100.
 	PageSize int64 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the previous page; empty = first page.
+	// The next_page_token of the previous page. Leave it empty for the first page.
 	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -384,7 +384,7 @@ type ListCallerGrantsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sorted by resource.
 	Grants []*NamedGrant `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
-	// Empty = there are no more.
+	// Token of the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -439,11 +439,11 @@ type ListCallerPermissionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required.
 	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Only permissions that begin with this text, such as "iam.serviceAccounts."; empty = all.
+	// If set, only permissions that begin with this text are listed, such as "iam.serviceAccounts.".
 	Prefix string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Maximum number of permissions, up to 1,000; 0 = 100.
+	// Maximum number of permissions, up to 1,000. The default is 100.
 	PageSize int64 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the previous page; empty = first page.
+	// The next_page_token of the previous page. Leave it empty for the first page.
 	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -512,7 +512,7 @@ type ListCallerPermissionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sorted.
 	Permissions []string `protobuf:"bytes,1,rep,name=permissions,proto3" json:"permissions,omitempty"`
-	// Empty = there are no more.
+	// Token of the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -567,9 +567,9 @@ type ListGrantsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required.
 	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Maximum number of access bindings, up to 1,000; 0 = 100.
+	// Maximum number of access bindings, up to 1,000. The default is 100.
 	PageSize int64 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the previous page; empty = first page.
+	// The next_page_token of the previous page. Leave it empty for the first page.
 	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -631,7 +631,7 @@ type ListGrantsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Those of the resource itself, and then those of its parents, nearest first.
 	Grants []*NamedGrant `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
-	// Empty = there are no more.
+	// Token of the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -686,12 +686,12 @@ type SearchSubjectsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required.
 	OrganizationId string `protobuf:"bytes,1,opt,name=organization_id,json=organizationId,proto3" json:"organization_id,omitempty"`
-	// A part of the name or email address, in any case, or the whole ID; empty = all. Up to
-	// 320 bytes.
+	// A part of the name or email address, in any case, or the whole ID. Up to 320 bytes. An empty
+	// query matches all subjects.
 	Query string `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`
-	// Maximum number of subjects, up to 1,000; 0 = 100.
+	// Maximum number of subjects, up to 1,000. The default is 100.
 	PageSize int64 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the previous page; empty = first page.
+	// The next_page_token of the previous page. Leave it empty for the first page.
 	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -760,7 +760,7 @@ type SearchSubjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Users, groups and service accounts, sorted by name.
 	Subjects []*NamedSubject `protobuf:"bytes,1,rep,name=subjects,proto3" json:"subjects,omitempty"`
-	// Empty = there are no more.
+	// Token of the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -25,7 +25,7 @@ const (
 // AddKeyRequest contains a public key.
 type AddKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// ID of the service account; empty = the caller.
+	// ID of the service account. The default is the caller.
 	ServiceAccountId string `protobuf:"bytes,1,opt,name=service_account_id,json=serviceAccountId,proto3" json:"service_account_id,omitempty"`
 	// Up to 256 characters.
 	Description string `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
@@ -95,7 +95,7 @@ type AddKeyResponse struct {
 	ServiceAccountId string `protobuf:"bytes,2,opt,name=service_account_id,json=serviceAccountId,proto3" json:"service_account_id,omitempty"`
 	// When it was added.
 	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
-	// RSA_2048 or RSA_4096; other sizes are named alike.
+	// The algorithm and size of the key, such as RSA_2048 or RSA_4096.
 	KeyAlgorithm  string `protobuf:"bytes,4,opt,name=key_algorithm,json=keyAlgorithm,proto3" json:"key_algorithm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -28,11 +28,11 @@ type CreateOrganizationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Empty = "default".
+	// Name of the first cloud. The default is "default".
 	CloudName string `protobuf:"bytes,2,opt,name=cloud_name,json=cloudName,proto3" json:"cloud_name,omitempty"`
-	// Empty = "default".
+	// Name of the first folder. The default is "default".
 	FolderName string `protobuf:"bytes,3,opt,name=folder_name,json=folderName,proto3" json:"folder_name,omitempty"`
-	// Empty = "default".
+	// Name of the first service account. The default is "default".
 	ServiceAccountName string `protobuf:"bytes,4,opt,name=service_account_name,json=serviceAccountName,proto3" json:"service_account_name,omitempty"`
 	// Public key of the service account in PEM format. The private key never leaves the
 	// client. Required.

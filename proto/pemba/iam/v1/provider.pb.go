@@ -29,19 +29,20 @@ type IdentityProvider struct {
 	Issuer string `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
 	// Audiences of the ID tokens to accept, up to 100. "pemba iam login" uses the first.
 	ClientIds []string `protobuf:"bytes,2,rep,name=client_ids,json=clientIds,proto3" json:"client_ids,omitempty"`
-	// Claim that contains the user's name: name ID in the federation, or login of the user
-	// account. Empty = sub. The claim email counts only if email_verified is true, or
-	// missing with trust_email.
+	// Claim that contains the user's name, which is the name ID in the federation or the login of the
+	// user account. The default is sub. The claim email counts only if email_verified is true, or if
+	// email_verified is missing and trust_email is set.
 	NameClaim string `protobuf:"bytes,3,opt,name=name_claim,json=nameClaim,proto3" json:"name_claim,omitempty"`
-	// How long a login of a user account and its tokens last, 10 minutes to 31 days. Not set =
-	// 12 hours. Federations have cookie_max_age instead.
+	// How long a login of a user account and its tokens last, from 10 minutes to 31 days. The default
+	// is 12 hours. Federations have cookie_max_age instead.
 	MaxLoginAge *durationpb.Duration `protobuf:"bytes,4,opt,name=max_login_age,json=maxLoginAge,proto3" json:"max_login_age,omitempty"`
 	// Accept email addresses without the claim email_verified, which Entra ID omits. false is
 	// always refused.
 	TrustEmail bool `protobuf:"varint,5,opt,name=trust_email,json=trustEmail,proto3" json:"trust_email,omitempty"`
-	// Claim with the user's groups, for the federation's group mapping. Empty = groups.
+	// Claim with the user's groups, for the federation's group mapping. The default is groups.
 	GroupsClaim string `protobuf:"bytes,6,opt,name=groups_claim,json=groupsClaim,proto3" json:"groups_claim,omitempty"`
-	// Client as which the web console signs people in. Empty = the first of client_ids.
+	// ID of the client that the web console uses to sign people in. The default is the first of
+	// client_ids.
 	ConsoleClientId string `protobuf:"bytes,7,opt,name=console_client_id,json=consoleClientId,proto3" json:"console_client_id,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -129,7 +130,7 @@ func (x *IdentityProvider) GetConsoleClientId() string {
 // GetIdentityProviderRequest names a federation.
 type GetIdentityProviderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// ID of the federation; empty = user accounts.
+	// ID of the federation. Leave it empty for the provider of user accounts.
 	FederationId string `protobuf:"bytes,1,opt,name=federation_id,json=federationId,proto3" json:"federation_id,omitempty"`
 	// Also return console_sign_in, for which the server reads the issuer's configuration.
 	ConsoleSignIn bool `protobuf:"varint,2,opt,name=console_sign_in,json=consoleSignIn,proto3" json:"console_sign_in,omitempty"`
@@ -188,7 +189,7 @@ type GetIdentityProviderResponse struct {
 	IdentityProvider *IdentityProvider `protobuf:"bytes,1,opt,name=identity_provider,json=identityProvider,proto3" json:"identity_provider,omitempty"`
 	// Whether the server has a secret of the console's client. It never returns it.
 	HasConsoleClientSecret bool `protobuf:"varint,2,opt,name=has_console_client_secret,json=hasConsoleClientSecret,proto3" json:"has_console_client_secret,omitempty"`
-	// Only if it was requested.
+	// How the console signs people in. It is set only if it was requested.
 	ConsoleSignIn *ConsoleSignIn `protobuf:"bytes,3,opt,name=console_sign_in,json=consoleSignIn,proto3" json:"console_sign_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -312,12 +313,13 @@ func (x *ConsoleSignIn) GetScopes() []string {
 // SetIdentityProviderRequest says how users sign in from now on.
 type SetIdentityProviderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// ID of the federation; empty = user accounts.
+	// ID of the federation. Leave it empty for the provider of user accounts.
 	FederationId string `protobuf:"bytes,1,opt,name=federation_id,json=federationId,proto3" json:"federation_id,omitempty"`
-	// Empty = nobody can sign in.
+	// The new identity provider. If it is empty, no user can sign in.
 	IdentityProvider *IdentityProvider `protobuf:"bytes,2,opt,name=identity_provider,json=identityProvider,proto3" json:"identity_provider,omitempty"`
-	// Secret of the console's client, which the server stores encrypted; empty = none. If it is
-	// not set, the present one stays, unless the issuer or the console's client changes.
+	// Secret of the console's client, which the server stores encrypted. An empty string removes it.
+	// If the field is not set, the present secret stays, unless the issuer or the console's client
+	// changes.
 	ConsoleClientSecret *string `protobuf:"bytes,3,opt,name=console_client_secret,json=consoleClientSecret,proto3,oneof" json:"console_client_secret,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache

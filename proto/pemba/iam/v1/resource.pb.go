@@ -26,11 +26,11 @@ type PlacedResource struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The resource.
 	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Its parent.
+	// The parent of the resource.
 	Parent *Resource `protobuf:"bytes,2,opt,name=parent,proto3" json:"parent,omitempty"`
-	// Service account that it runs as; empty = none.
+	// Service account that the resource runs as, if any.
 	ServiceAccountId string `protobuf:"bytes,3,opt,name=service_account_id,json=serviceAccountId,proto3" json:"service_account_id,omitempty"`
-	// Service account that the nodes of a cluster run as; empty = none.
+	// Service account that the nodes of a cluster run as, if any.
 	NodeServiceAccountId string `protobuf:"bytes,4,opt,name=node_service_account_id,json=nodeServiceAccountId,proto3" json:"node_service_account_id,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -100,12 +100,12 @@ type RegisterResourceRequest struct {
 	// Required. Resources that pemba creates itself, such as folders, accounts and groups,
 	// cannot be registered.
 	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Its parent, usually a folder. Required.
+	// The parent of the resource, usually a folder. Required.
 	Parent *Resource `protobuf:"bytes,2,opt,name=parent,proto3" json:"parent,omitempty"`
-	// Service account in the same folder that the resource runs as; empty = none. The account
-	// cannot be deleted while the resource uses it. Some kinds need one; see Kind.
+	// Service account in the same folder that the resource runs as, if any. The account cannot be
+	// deleted while the resource uses it. Some kinds of resources need one. See Kind.
 	ServiceAccountId string `protobuf:"bytes,3,opt,name=service_account_id,json=serviceAccountId,proto3" json:"service_account_id,omitempty"`
-	// The same for the nodes of a cluster.
+	// Service account that the nodes of a cluster run as, if any.
 	NodeServiceAccountId string `protobuf:"bytes,4,opt,name=node_service_account_id,json=nodeServiceAccountId,proto3" json:"node_service_account_id,omitempty"`
 	// IAM token of the user for whom a service calls, up to 4,096 bytes. Then the user, not the
 	// service, needs the right to use the accounts. Both rights are decided together. Without
@@ -545,9 +545,9 @@ type ListResourcesRequest struct {
 	Parent *Resource `protobuf:"bytes,1,opt,name=parent,proto3" json:"parent,omitempty"`
 	// Required.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	// Maximum number of resources, up to 1,000; 0 = 100.
+	// Maximum number of resources, up to 1,000. The default is 100.
 	PageSize int64 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the previous page; empty = first page.
+	// The next_page_token of the previous page. Leave it empty for the first page.
 	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -616,7 +616,7 @@ type ListResourcesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Each once.
 	Resources []*PlacedResource `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty"`
-	// Empty = there are no more.
+	// Token of the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,19 +27,20 @@ type Role struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Such as "compute.editor".
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What it is for.
+	// What the role is for.
 	Description string `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
-	// Its permissions, including those of included roles, sorted. Empty in lists.
+	// The role's permissions, including those of included roles, sorted. Lists of roles leave it
+	// empty.
 	Permissions []string `protobuf:"bytes,3,rep,name=permissions,proto3" json:"permissions,omitempty"`
 	// Roles that it contains directly.
 	IncludedRoleIds []string `protobuf:"bytes,4,rep,name=included_role_ids,json=includedRoleIds,proto3" json:"included_role_ids,omitempty"`
-	// Kinds of resources that it can be granted on; empty = all.
+	// Kinds of resources on which the role can be granted. An empty list means all kinds.
 	Kinds []string `protobuf:"bytes,5,rep,name=kinds,proto3" json:"kinds,omitempty"`
-	// Organization of a custom role; empty = a predefined role.
+	// Organization of a custom role. It is empty for a predefined role.
 	OrganizationId string `protobuf:"bytes,6,opt,name=organization_id,json=organizationId,proto3" json:"organization_id,omitempty"`
-	// Of a custom role.
+	// Name of a custom role.
 	Name string `protobuf:"bytes,7,opt,name=name,proto3" json:"name,omitempty"`
-	// Of a custom role.
+	// When a custom role was created.
 	CreatedAt     *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -207,7 +208,7 @@ func (x *CreateRoleRequest) GetPermissions() []string {
 // CreateRoleResponse contains the new role.
 type CreateRoleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With its id.
+	// The new role, with its ID.
 	Role *Role `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
 	// ID of the operation.
 	OperationId   string `protobuf:"bytes,2,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
@@ -266,11 +267,11 @@ type UpdateRoleRequest struct {
 	RoleId string `protobuf:"bytes,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
 	// Fields to update: "name", "description", "permissions". Required.
 	Fields []string `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty"`
-	// See CreateRoleRequest; empty = unchanged.
+	// The new name, with the rules of CreateRoleRequest. If it is empty, the name stays.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// See CreateRoleRequest.
 	Description string `protobuf:"bytes,4,opt,name=description,proto3" json:"description,omitempty"`
-	// All permissions of the role; they replace the existing ones.
+	// All permissions of the role. They replace the existing ones.
 	Permissions   []string `protobuf:"bytes,5,rep,name=permissions,proto3" json:"permissions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -537,7 +538,7 @@ func (x *GetRoleRequest) GetRoleId() string {
 // GetRoleResponse describes it.
 type GetRoleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With its permissions.
+	// The role, with its permissions.
 	Role          *Role `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -583,12 +584,12 @@ func (x *GetRoleResponse) GetRole() *Role {
 // ListRolesRequest asks for roles.
 type ListRolesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only custom roles of this organization; empty = predefined roles and custom roles of all
-	// organizations that the caller may view.
+	// If set, only the custom roles of this organization are listed. By default, the list has the
+	// predefined roles and the custom roles of all organizations that the caller may view.
 	OrganizationId string `protobuf:"bytes,1,opt,name=organization_id,json=organizationId,proto3" json:"organization_id,omitempty"`
-	// Maximum number of roles, up to 1,000; 0 = 100.
+	// Maximum number of roles, up to 1,000. The default is 100.
 	PageSize int64 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the previous page; empty = first page.
+	// The next_page_token of the previous page. Leave it empty for the first page.
 	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Only predefined roles.
 	Shipped       bool `protobuf:"varint,4,opt,name=shipped,proto3" json:"shipped,omitempty"`
@@ -659,7 +660,7 @@ type ListRolesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Without their permissions.
 	Roles []*Role `protobuf:"bytes,1,rep,name=roles,proto3" json:"roles,omitempty"`
-	// Empty = there are no more.
+	// Token of the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

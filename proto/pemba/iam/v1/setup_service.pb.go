@@ -25,13 +25,13 @@ const (
 // lowercase letters, digits and "-", begins with a letter and does not end with "-".
 type InitializeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty = "default".
+	// Name of the first organization. The default is "default".
 	OrganizationName string `protobuf:"bytes,1,opt,name=organization_name,json=organizationName,proto3" json:"organization_name,omitempty"`
-	// Empty = "default".
+	// Name of the first cloud. The default is "default".
 	CloudName string `protobuf:"bytes,2,opt,name=cloud_name,json=cloudName,proto3" json:"cloud_name,omitempty"`
-	// Empty = "default".
+	// Name of the first folder. The default is "default".
 	FolderName string `protobuf:"bytes,3,opt,name=folder_name,json=folderName,proto3" json:"folder_name,omitempty"`
-	// Empty = "default".
+	// Name of the first service account. The default is "default".
 	ServiceAccountName string `protobuf:"bytes,4,opt,name=service_account_name,json=serviceAccountName,proto3" json:"service_account_name,omitempty"`
 	// Public key of the service account in PEM format. The private key never leaves the
 	// client. Required.
@@ -119,7 +119,7 @@ type InitializeResponse struct {
 	ServiceAccountId string `protobuf:"bytes,4,opt,name=service_account_id,json=serviceAccountId,proto3" json:"service_account_id,omitempty"`
 	// ID of its authorized key.
 	KeyId string `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
-	// Token of a revision with all of them; empty if they existed before.
+	// Token of a revision that contains all these resources. It is empty if they existed before.
 	Token         string `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

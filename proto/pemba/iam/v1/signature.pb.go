@@ -28,7 +28,7 @@ type Signature struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ID of the access key, from the credential of the request. Required, up to 64 bytes.
 	AccessKeyId string `protobuf:"bytes,1,opt,name=access_key_id,json=accessKeyId,proto3" json:"access_key_id,omitempty"`
-	// X-Amz-Security-Token of the request; empty = a static key. Up to 4,096 bytes.
+	// X-Amz-Security-Token of the request, up to 4,096 bytes. It is empty for a static key.
 	SessionToken string `protobuf:"bytes,2,opt,name=session_token,json=sessionToken,proto3" json:"session_token,omitempty"`
 	// What the request's signature signs: four lines with the algorithm, the time, the
 	// credential scope, and the hash of the canonical request. Required, up to 512 bytes.
@@ -37,16 +37,16 @@ type Signature struct {
 	Signature string `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
 	// When the request was signed, in Unix seconds: X-Amz-Date. Required.
 	SignedAt int64 `protobuf:"varint,5,opt,name=signed_at,json=signedAt,proto3" json:"signed_at,omitempty"`
-	// How long a presigned URL is valid, in seconds: X-Amz-Expires, 1 to 604,800. 0 = the
-	// signature is in a header. It is then valid for 15 minutes.
+	// How long a presigned URL is valid: X-Amz-Expires, from 1 to 604,800 seconds. It is 0 if the
+	// signature is in a header. Such a signature is valid for 15 minutes.
 	ExpiresIn int64 `protobuf:"varint,6,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
 	// Region of the credential scope. Required, up to 64 bytes.
 	Region string `protobuf:"bytes,7,opt,name=region,proto3" json:"region,omitempty"`
 	// Service of the credential scope, such as "s3". Required, up to 64 bytes.
 	Service string `protobuf:"bytes,8,opt,name=service,proto3" json:"service,omitempty"`
-	// Another string that the client may have signed; empty = none. If a signed header contains
-	// a tab, most clients sign it as a space, but the AWS SDK for Go signs it as it is. Up to
-	// 512 bytes.
+	// Another string that the client may have signed, if there is one. Up to 512 bytes. If a signed
+	// header contains a tab, most clients sign it as a space, but the AWS SDK for Go signs it
+	// unchanged.
 	AlternativeStringToSign string `protobuf:"bytes,9,opt,name=alternative_string_to_sign,json=alternativeStringToSign,proto3" json:"alternative_string_to_sign,omitempty"`
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
@@ -216,7 +216,7 @@ type SignedChunk struct {
 	// SHA-256 hash of the chunk's data, or of the trailer's "name:value\n". 64 hexadecimal
 	// digits. Required.
 	Sha256 string `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	// Its chunk-signature or x-amz-trailer-signature. 64 hexadecimal digits. Required.
+	// The chunk-signature or x-amz-trailer-signature, as 64 hexadecimal digits. Required.
 	Signature string `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
 	// True for the trailer.
 	Trailer       bool `protobuf:"varint,3,opt,name=trailer,proto3" json:"trailer,omitempty"`

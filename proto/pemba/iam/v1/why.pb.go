@@ -24,7 +24,7 @@ const (
 // WhyRequest selects a subject, a permission and a resource.
 type WhyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Absent = the caller.
+	// The subject. The default is the caller.
 	Subject *Subject `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	// A permission or the ID of a role. Required.
 	Permission string `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
@@ -157,9 +157,9 @@ type WhoRequest struct {
 	Permission string `protobuf:"bytes,1,opt,name=permission,proto3" json:"permission,omitempty"`
 	// Required.
 	Resource *Resource `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Maximum number of subjects, up to 1,000; 0 = 100.
+	// Maximum number of subjects, up to 1,000. The default is 100.
 	PageSize int64 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the previous page; empty = first page.
+	// The next_page_token of the previous page. Leave it empty for the first page.
 	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -229,7 +229,7 @@ type WhoResponse struct {
 	// Users, service accounts, groups and system groups, without duplicates. Members of
 	// system groups are not listed.
 	Subjects []*Subject `protobuf:"bytes,1,rep,name=subjects,proto3" json:"subjects,omitempty"`
-	// Empty = there are no more.
+	// Token of the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -282,13 +282,13 @@ func (x *WhoResponse) GetNextPageToken() string {
 // WhatRequest selects a subject and a resource.
 type WhatRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Absent = the caller.
+	// The subject. The default is the caller.
 	Subject *Subject `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	// Required.
 	Resource *Resource `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Maximum number of access bindings, up to 1,000; 0 = 100.
+	// Maximum number of access bindings, up to 1,000. The default is 100.
 	PageSize int64 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the previous page; empty = first page.
+	// The next_page_token of the previous page. Leave it empty for the first page.
 	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -355,10 +355,10 @@ func (x *WhatRequest) GetPageToken() string {
 // WhatResponse is a page of access bindings.
 type WhatResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Access bindings that apply to the subject, on the resource and its parents, nearest
-	// first; see WhyResponse.
+	// Access bindings that apply to the subject on the resource and its parents, nearest first. See
+	// WhyResponse.
 	Grants []*Grant `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
-	// Empty = there are no more.
+	// Token of the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -24,13 +24,13 @@ const (
 // Failure is an error that keeps its meaning on another node.
 type Failure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// True if what was asked for surely did not happen.
+	// True if the request has certainly had no effect.
 	Sure bool `protobuf:"varint,1,opt,name=sure,proto3" json:"sure,omitempty"`
-	// Name of the error; empty = it has none.
+	// Name of the error, if it has one.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// For people.
+	// A human-readable description.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
-	// What to do about it, of a refused operation.
+	// What to do about a refused operation.
 	Fix           string `protobuf:"bytes,4,opt,name=fix,proto3" json:"fix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -99,8 +99,8 @@ type ProposeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A log entry as package store encodes it.
 	Entry []byte `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
-	// Places in the entry, from 0, of the commands that are taken although the
-	// store is full.
+	// Positions in the entry, starting at 0, of the commands that are accepted even if the store is
+	// full.
 	Reserved      []uint32 `protobuf:"varint,2,rep,packed,name=reserved,proto3" json:"reserved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -150,10 +150,10 @@ func (x *ProposeRequest) GetReserved() []uint32 {
 	return nil
 }
 
-// ProposeResponse answers the oldest request not answered yet.
+// ProposeResponse answers the oldest request that has no answer yet.
 type ProposeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each command, in order.
+	// One result for each command, in order.
 	Results       []*Result `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -199,17 +199,17 @@ func (x *ProposeResponse) GetResults() []*Result {
 // Result is how a command ended.
 type Result struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why there is no outcome; absent = there is one.
+	// Why the command has no outcome. If it is absent, the other fields describe the outcome.
 	Failure *Failure `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
-	// How the command ended on the state machine: store.Code.
+	// How the command ended on the state machine, as a store.Code.
 	Code uint32 `protobuf:"varint,2,opt,name=code,proto3" json:"code,omitempty"`
-	// Revision at which it took effect or failed.
+	// Revision at which the command took effect or failed.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The update, precondition or shape that code speaks of.
+	// Index of the update, precondition or shape that code refers to.
 	Index int64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
-	// What stood in the way, for people.
+	// A human-readable description of why the command failed.
 	Detail string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
-	// True if it is the outcome of an earlier command with the same request id.
+	// True if this is the outcome of an earlier command with the same request ID.
 	Replayed bool `protobuf:"varint,6,opt,name=replayed,proto3" json:"replayed,omitempty"`
 	// The number of tuples that a successful write created.
 	Created int64 `protobuf:"varint,7,opt,name=created,proto3" json:"created,omitempty"`
@@ -326,7 +326,7 @@ func (x *Result) GetUnchanged() int64 {
 // TermReport says that a node was in a Raft term when it made the report.
 type TermReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// ID of the node; empty = it may not vote, and reports nothing.
+	// ID of the node. It is empty if the node may not vote, and then the report says nothing.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// UUID of its cluster.
 	ClusterId string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -433,10 +433,10 @@ func (*TermRequest) Descriptor() ([]byte, []int) {
 	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{5}
 }
 
-// TermResponse is the asked node's term.
+// TermResponse is the term of the node.
 type TermResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Made after the request arrived.
+	// A report that was made after the request arrived.
 	Report        *TermReport `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -479,10 +479,10 @@ func (x *TermResponse) GetReport() *TermReport {
 	return nil
 }
 
-// ReadIndexRequest asks for the reads that have begun on the caller.
+// ReadIndexRequest asks for a read index on behalf of all reads that have begun on the caller.
 type ReadIndexRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Made after these reads began. A leader may ignore it.
+	// The caller's own term, reported after these reads began. A leader may ignore it.
 	Caller        *TermReport `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -528,7 +528,7 @@ func (x *ReadIndexRequest) GetCaller() *TermReport {
 // ReadIndexResponse is a leader's answer.
 type ReadIndexResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The revision.
+	// A revision that reflects every write acknowledged before the request.
 	Revision      uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -608,35 +608,34 @@ func (*DiscoverRequest) Descriptor() ([]byte, []int) {
 	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{9}
 }
 
-// DiscoverResponse is who the asked node is.
+// DiscoverResponse identifies the node.
 type DiscoverResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the node.
+	// ID of the node.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Random id of its data directory.
+	// Random ID of its data directory.
 	DiskId string `protobuf:"bytes,2,opt,name=disk_id,json=diskId,proto3" json:"disk_id,omitempty"`
-	// Its node port.
+	// Address of its node port.
 	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	// How far it has come on its way into a cluster.
+	// Its progress towards membership: fresh, promised, joining or member.
 	Stage string `protobuf:"bytes,4,opt,name=stage,proto3" json:"stage,omitempty"`
-	// UUID of the cluster that it is in, founds or joins; empty = none.
+	// UUID of the cluster that it belongs to, bootstraps or joins. It is empty if there is none.
 	ClusterId string `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// How many nodes it expects to found a cluster with.
+	// Number of nodes with which it expects to bootstrap a cluster.
 	Expect int32 `protobuf:"varint,6,opt,name=expect,proto3" json:"expect,omitempty"`
-	// Its feature level.
+	// Highest feature level that it supports.
 	Level int32 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
-	// Node port of the leader that it knows; empty = none.
+	// Address of the leader's node port. It is empty if the node knows no leader.
 	LeaderAddress string `protobuf:"bytes,8,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
-	// Id of the node that proposed the founding that it takes part in; empty =
-	// none.
+	// ID of the node that proposed the bootstrap in which this node takes part. It is empty if there
+	// is no such bootstrap.
 	ProposerId string `protobuf:"bytes,9,opt,name=proposer_id,json=proposerId,proto3" json:"proposer_id,omitempty"`
-	// Number of the latest recovery of its cluster from a lost majority; later ones
-	// have higher numbers, 0 = none.
+	// A number that rises each time the cluster is recovered from a lost majority. It is 0 if that
+	// has never happened.
 	Generation uint64 `protobuf:"varint,10,opt,name=generation,proto3" json:"generation,omitempty"`
 	// True until it has asked the other members whether it may vote.
 	Starting bool `protobuf:"varint,11,opt,name=starting,proto3" json:"starting,omitempty"`
-	// ID of its process: two processes with one disk_id use copies of one
-	// data directory.
+	// ID of its process. Two processes with the same disk_id use copies of one data directory.
 	ProcessId     string `protobuf:"bytes,12,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -756,14 +755,14 @@ func (x *DiscoverResponse) GetProcessId() string {
 	return ""
 }
 
-// PromiseRequest is what a node is to promise, once.
+// PromiseRequest describes the bootstrap to which a node is asked to commit itself.
 type PromiseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// UUID of the cluster to be.
+	// UUID of the new cluster.
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// A later ballot of the same proposer replaces an earlier one.
 	Ballot uint64 `protobuf:"varint,2,opt,name=ballot,proto3" json:"ballot,omitempty"`
-	// The nodes that found the cluster, by id; the first one proposes it.
+	// The nodes that bootstrap the cluster, sorted by ID. The first one is the proposer.
 	Founders      []*Founder `protobuf:"bytes,3,rep,name=founders,proto3" json:"founders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -820,16 +819,16 @@ func (x *PromiseRequest) GetFounders() []*Founder {
 	return nil
 }
 
-// Founder is one of the nodes that found a cluster.
+// Founder is one of the nodes that bootstrap a cluster.
 type Founder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the node.
+	// ID of the node.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Id of its data directory.
+	// ID of its data directory.
 	DiskId string `protobuf:"bytes,2,opt,name=disk_id,json=diskId,proto3" json:"disk_id,omitempty"`
-	// Its node port.
+	// Address of its node port.
 	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	// Its feature level.
+	// Highest feature level that it supports.
 	Level         int32 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -930,26 +929,26 @@ func (*PromiseResponse) Descriptor() ([]byte, []int) {
 	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{13}
 }
 
-// JoinRequest is what a node says of itself to the leader.
+// JoinRequest describes the sender to the leader.
 type JoinRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the node.
+	// ID of the node.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Id of its data directory.
+	// ID of its data directory.
 	DiskId string `protobuf:"bytes,2,opt,name=disk_id,json=diskId,proto3" json:"disk_id,omitempty"`
-	// Its node port.
+	// Address of its node port.
 	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
 	// Where clients reach it.
 	ClientAddress string `protobuf:"bytes,4,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
 	// True if it wants a vote once it has caught up.
 	Voter bool `protobuf:"varint,5,opt,name=voter,proto3" json:"voter,omitempty"`
-	// Its feature level.
+	// Highest feature level that it supports.
 	Level int32 `protobuf:"varint,6,opt,name=level,proto3" json:"level,omitempty"`
-	// UUID of the cluster that it is in or was accepted by; empty = none.
+	// UUID of the cluster that it belongs to or was accepted by. It is empty if there is none.
 	ClusterId string `protobuf:"bytes,7,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// How often that cluster was recovered, as far as the node knows.
 	Generation uint64 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"`
-	// True if it has caught up with that cluster, and has noted it.
+	// True if it has caught up with that cluster, and has recorded that durably.
 	Ready bool `protobuf:"varint,9,opt,name=ready,proto3" json:"ready,omitempty"`
 	// Revision of its store.
 	Revision uint64 `protobuf:"varint,10,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -1073,9 +1072,9 @@ type JoinResponse struct {
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// How often it was recovered.
 	Generation uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
-	// True if the node's disk was known before.
+	// True if the cluster already knew the node's data directory.
 	Known bool `protobuf:"varint,3,opt,name=known,proto3" json:"known,omitempty"`
-	// True if nothing is left to do; else the node asks again.
+	// True if nothing is left to do. Otherwise the node asks again.
 	Done          bool `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1142,7 +1141,7 @@ func (x *JoinResponse) GetDone() bool {
 // InviteRequest invites a fresh node.
 type InviteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Node port of a member.
+	// Address of a member's node port.
 	Address       string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1185,7 +1184,7 @@ func (x *InviteRequest) GetAddress() string {
 	return ""
 }
 
-// InviteResponse means that the node will look there.
+// InviteResponse means that the node will try to join through that address.
 type InviteResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1225,11 +1224,11 @@ func (*InviteResponse) Descriptor() ([]byte, []int) {
 // OperateRequest is what an operator asks of the leader.
 type OperateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What is to be done: remove, promote, demote or transfer.
+	// The operation: remove, promote, demote or transfer.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// Id of the member that it is about.
+	// ID of the member that the operation is about.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// Also if too few voters are left that answer.
+	// Proceed even if too few reachable voters would remain.
 	Force bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
 	// Name of the operator's key, for the audit trail.
 	Caller string `protobuf:"bytes,4,opt,name=caller,proto3" json:"caller,omitempty"`
@@ -1304,10 +1303,10 @@ func (x *OperateRequest) GetAddress() string {
 	return ""
 }
 
-// OperateResponse means that it is done.
+// OperateResponse means that the operation is complete.
 type OperateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the node that leads after a transfer.
+	// ID of the node that leads after a transfer.
 	LeaderId      string `protobuf:"bytes,1,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1387,20 +1386,20 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{20}
 }
 
-// StatusResponse is how a node is.
+// StatusResponse is the state of a node.
 type StatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the node.
+	// ID of the node.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Its node port.
+	// Address of its node port.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	// Where clients reach it.
 	ClientAddress string `protobuf:"bytes,3,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
-	// Its part in Raft.
+	// Its Raft state.
 	State string `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
 	// Version of the program.
 	Version string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
-	// Its feature level.
+	// Highest feature level that it supports.
 	Level int32 `protobuf:"varint,6,opt,name=level,proto3" json:"level,omitempty"`
 	// True if it has caught up since its start.
 	Ready bool `protobuf:"varint,7,opt,name=ready,proto3" json:"ready,omitempty"`
@@ -1412,19 +1411,19 @@ type StatusResponse struct {
 	CommitIndex uint64 `protobuf:"varint,10,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	// Highest index in its log.
 	LastLogIndex uint64 `protobuf:"varint,11,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
-	// Nanoseconds since its store had all that a leader had committed.
+	// Nanoseconds since its store last had everything that a leader had committed.
 	LastContact int64 `protobuf:"varint,12,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
 	// Its clock, in nanoseconds since 1970.
 	Clock int64 `protobuf:"varint,13,opt,name=clock,proto3" json:"clock,omitempty"`
-	// True if its disk is too full to take more of the log.
+	// True if its disk is too full to accept further log entries.
 	DiskFull bool `protobuf:"varint,14,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	// Its depth limit of questions; 0 = not told.
+	// Its limit on the depth of checks, or 0 if it is not reported.
 	MaxDepth int32 `protobuf:"varint,15,opt,name=max_depth,json=maxDepth,proto3" json:"max_depth,omitempty"`
 	// Bytes of memory that it uses.
 	MemoryUsed int64 `protobuf:"varint,16,opt,name=memory_used,json=memoryUsed,proto3" json:"memory_used,omitempty"`
-	// Bytes of memory that it may use; 0 = no limit.
+	// Bytes of memory that it may use, or 0 for no limit.
 	MemoryLimit int64 `protobuf:"varint,17,opt,name=memory_limit,json=memoryLimit,proto3" json:"memory_limit,omitempty"`
-	// Number of its built-in role catalogue; 0 = not reported.
+	// Version number of its built-in role catalogue, or 0 if it is not reported.
 	RoleCatalogue int32 `protobuf:"varint,18,opt,name=role_catalogue,json=roleCatalogue,proto3" json:"role_catalogue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1632,7 +1631,7 @@ func (x *MarkRequest) GetMarker() string {
 	return ""
 }
 
-// MarkResponse means that the node watches for it.
+// MarkResponse means that the node watches for the marker.
 type MarkResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1770,10 +1769,10 @@ func (x *HashResponse) GetSum() []byte {
 	return nil
 }
 
-// ReadAuditRequest selects a part of a log.
+// ReadAuditRequest selects a part of the audit trail.
 type ReadAuditRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Refused calls instead of changes.
+	// Read the refused calls instead of the changes.
 	Refused bool `protobuf:"varint,1,opt,name=refused,proto3" json:"refused,omitempty"`
 	// The part begins after this position.
 	Position      uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
@@ -1825,8 +1824,8 @@ func (x *ReadAuditRequest) GetPosition() uint64 {
 	return 0
 }
 
-// ReadAuditResponse contains all records after one position up to another. Both are equal if
-// there are no more.
+// ReadAuditResponse contains all records after one position and up to another. The two positions
+// are equal if there are no more records.
 type ReadAuditResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Position before the first record.

@@ -37,35 +37,35 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// NodeService is how the nodes of a cluster talk to each other, on the node
-// port beside Raft. It is not for clients: a caller that reaches it is trusted like a
-// member. Errors carry a Failure as their detail; one without may mean anything.
+// NodeService is how the nodes of a cluster talk to each other. It shares the node port with Raft.
+// It is not for clients: any caller that reaches it is trusted like a member. Errors carry a
+// Failure as their detail. After an error without one, the outcome of the call is unknown.
 type NodeServiceClient interface {
-	// Propose takes groups of commands, in order, and answers each in order.
+	// Propose takes groups of commands, and answers them in the order in which they arrive.
 	Propose(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ProposeRequest, ProposeResponse], error)
-	// ReadIndex returns a revision that reflects every write acknowledged before
-	// the call; only a leader answers.
+	// ReadIndex returns a revision that reflects every write acknowledged before the call. Only a
+	// leader answers it.
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
-	// Term returns the asked node's current Raft term, with which a leader
-	// confirms that it still leads.
+	// Term returns the current Raft term of the node. A leader uses it to confirm that it still
+	// leads.
 	Term(ctx context.Context, in *TermRequest, opts ...grpc.CallOption) (*TermResponse, error)
-	// Discover tells who the asked node is.
+	// Discover identifies the node.
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
-	// Promise makes a fresh node promise to found a cluster.
+	// Promise asks a fresh node to commit itself to bootstrapping a cluster.
 	Promise(ctx context.Context, in *PromiseRequest, opts ...grpc.CallOption) (*PromiseResponse, error)
-	// Join makes the sender a member, or tells the leader what it is now.
+	// Join asks the leader to make the sender a member, or to update its record of the sender.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	// Invite makes a fresh node join the sender's cluster.
 	Invite(ctx context.Context, in *InviteRequest, opts ...grpc.CallOption) (*InviteResponse, error)
-	// Operate does what an operator asks of the leader.
+	// Operate asks the leader to carry out an operator's change of the members.
 	Operate(ctx context.Context, in *OperateRequest, opts ...grpc.CallOption) (*OperateResponse, error)
-	// Status tells how the asked node is.
+	// Status returns the state of the node.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
-	// Mark makes the asked node hash its state when it applies a marker.
+	// Mark tells the node to hash its state when it applies a marker.
 	Mark(ctx context.Context, in *MarkRequest, opts ...grpc.CallOption) (*MarkResponse, error)
-	// Hash waits for that hash.
+	// Hash waits for the hash that Mark has asked for.
 	Hash(ctx context.Context, in *HashRequest, opts ...grpc.CallOption) (*HashResponse, error)
-	// ReadAudit returns a part of the asked node's audit trail.
+	// ReadAudit returns a part of the node's audit trail.
 	ReadAudit(ctx context.Context, in *ReadAuditRequest, opts ...grpc.CallOption) (*ReadAuditResponse, error)
 }
 
@@ -204,35 +204,35 @@ func (c *nodeServiceClient) ReadAudit(ctx context.Context, in *ReadAuditRequest,
 // All implementations must embed UnimplementedNodeServiceServer
 // for forward compatibility.
 //
-// NodeService is how the nodes of a cluster talk to each other, on the node
-// port beside Raft. It is not for clients: a caller that reaches it is trusted like a
-// member. Errors carry a Failure as their detail; one without may mean anything.
+// NodeService is how the nodes of a cluster talk to each other. It shares the node port with Raft.
+// It is not for clients: any caller that reaches it is trusted like a member. Errors carry a
+// Failure as their detail. After an error without one, the outcome of the call is unknown.
 type NodeServiceServer interface {
-	// Propose takes groups of commands, in order, and answers each in order.
+	// Propose takes groups of commands, and answers them in the order in which they arrive.
 	Propose(grpc.BidiStreamingServer[ProposeRequest, ProposeResponse]) error
-	// ReadIndex returns a revision that reflects every write acknowledged before
-	// the call; only a leader answers.
+	// ReadIndex returns a revision that reflects every write acknowledged before the call. Only a
+	// leader answers it.
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
-	// Term returns the asked node's current Raft term, with which a leader
-	// confirms that it still leads.
+	// Term returns the current Raft term of the node. A leader uses it to confirm that it still
+	// leads.
 	Term(context.Context, *TermRequest) (*TermResponse, error)
-	// Discover tells who the asked node is.
+	// Discover identifies the node.
 	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
-	// Promise makes a fresh node promise to found a cluster.
+	// Promise asks a fresh node to commit itself to bootstrapping a cluster.
 	Promise(context.Context, *PromiseRequest) (*PromiseResponse, error)
-	// Join makes the sender a member, or tells the leader what it is now.
+	// Join asks the leader to make the sender a member, or to update its record of the sender.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	// Invite makes a fresh node join the sender's cluster.
 	Invite(context.Context, *InviteRequest) (*InviteResponse, error)
-	// Operate does what an operator asks of the leader.
+	// Operate asks the leader to carry out an operator's change of the members.
 	Operate(context.Context, *OperateRequest) (*OperateResponse, error)
-	// Status tells how the asked node is.
+	// Status returns the state of the node.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
-	// Mark makes the asked node hash its state when it applies a marker.
+	// Mark tells the node to hash its state when it applies a marker.
 	Mark(context.Context, *MarkRequest) (*MarkResponse, error)
-	// Hash waits for that hash.
+	// Hash waits for the hash that Mark has asked for.
 	Hash(context.Context, *HashRequest) (*HashResponse, error)
-	// ReadAudit returns a part of the asked node's audit trail.
+	// ReadAudit returns a part of the node's audit trail.
 	ReadAudit(context.Context, *ReadAuditRequest) (*ReadAuditResponse, error)
 	mustEmbedUnimplementedNodeServiceServer()
 }
