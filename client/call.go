@@ -27,7 +27,7 @@ func (c *Client) withTimeout(ctx context.Context) (context.Context, context.Canc
 func (c *Client) read(ctx context.Context, method string, in, out proto.Message) (proto.Message, error) {
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	call := c.pool.NewCall(c.first(), failover.Policy{})
+	call := c.pool.NewCall(c.first(), c.policy(failover.Policy{}))
 	var reply proto.Message
 	s, err := call.Run(ctx, func(s *failover.Server) (by *failover.Server, err error) {
 		reply, by, err = c.attempt(ctx, &call, s, method, in, out)
@@ -36,8 +36,12 @@ func (c *Client) read(ctx context.Context, method string, in, out proto.Message)
 	return reply, c.callError(ctx, s, err)
 }
 
-// callError translates the results of failover.Call.Run to an *Error, or nil.
+// callError translates the results of failover.Call.Run to an *Error, or nil. With
+// Config.InOrder, it also makes the next call begin at s.
 func (c *Client) callError(ctx context.Context, s *failover.Server, err error) error {
+	if c.config.InOrder && s != nil {
+		c.start.Store(uint32(s.Index))
+	}
 	switch {
 	case err == nil:
 		return nil
@@ -93,7 +97,14 @@ func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.S
 // stream, such as a watch; those of others end if no message arrives for its IdleTimeout. The error is
 // an *Error.
 func runStream[R any](ctx context.Context, c *Client, stream *failover.Stream[R], endless bool) error {
-	call := c.pool.NewCall(c.first(), failover.Policy{Timeout: stream.IdleTimeout, Endless: endless, WaitForRateLimit: endless})
+	return runStreamWithPolicy(ctx, c, stream, failover.Policy{Endless: endless, WaitForRateLimit: endless})
+}
+
+// runStreamWithPolicy receives the messages of a stream under the given policy, whose Timeout it
+// sets to the stream's IdleTimeout. The error is an *Error.
+func runStreamWithPolicy[R any](ctx context.Context, c *Client, stream *failover.Stream[R], policy failover.Policy) error {
+	policy.Timeout = stream.IdleTimeout
+	call := c.pool.NewCall(c.first(), c.policy(policy))
 	s, err := stream.Run(c.withKey(ctx), &call)
 	return c.callError(ctx, s, err)
 }

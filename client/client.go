@@ -37,11 +37,14 @@ func Dial(config Config) (*Client, error) {
 	if config.Key != "" {
 		c.metadata = metadata.Pairs("authorization", "Bearer "+config.Key)
 	}
-	if c.pool, err = failover.Open(failover.Config{Addrs: config.Addrs, DialOptions: config.dialOptions(), Monitor: true}); err != nil {
+	c.pool, err = failover.Open(failover.Config{Addrs: config.Addrs, DialOptions: config.dialOptions(), Monitor: !config.InOrder})
+	if err != nil {
 		return nil, err
 	}
 	c.batcher = newBatcher(c)
-	c.start.Store(rand.Uint32N(uint32(len(c.pool.Servers))))
+	if !config.InOrder {
+		c.start.Store(rand.Uint32N(uint32(len(c.pool.Servers))))
+	}
 	return c, nil
 }
 

@@ -45,6 +45,15 @@ type Config struct {
 	// reads with consistency any may then see older data than the one before.
 	Spread bool
 
+	// InOrder suits short-lived programs such as command-line tools. The Client connects to a server
+	// only when a call needs it, and does not monitor its health. It tries the servers in the order
+	// of Addrs, and stays with the last one that has answered.
+	InOrder bool
+
+	// FailFast ends a call as soon as it has failed once on every server. By default, a call tries
+	// them again until its timeout. A stream that has delivered a message is always resumed.
+	FailFast bool
+
 	// ReadYourWrites makes reads without an explicit consistency include all earlier writes
 	// of this Client to the same tenant.
 	ReadYourWrites bool

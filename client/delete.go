@@ -1,62 +1,141 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Deletion is the result of DeleteMatching.
-type Deletion struct {
-	Deleted uint64 // number of deleted tuples; after an error or a failover, there may be more
-	Atomic  bool   // one write deleted all of them; false if that is unknown
-	Token   string // consistency token of the first view without them
+// A DeleteRequest selects the tuples that DeleteMatching deletes.
+type DeleteRequest struct {
+	Tenant string
+
+	// Filter selects the tuples. It must have at least one field.
+	Filter tuple.Filter
+
+	// All confirms a filter that has a type but no ID, for the object or the subject. Without All,
+	// such a filter is refused, because an ID that is empty by mistake would match every ID.
+	All bool
+
+	// Limit is the maximum number of tuples to delete. If it is 0, there is no limit. A deletion
+	// with a limit is not repeated after a server has received it.
+	Limit uint64
+
+	// IdleTimeout limits the wait for the next write of the deletion. The default is 20 seconds.
+	IdleTimeout time.Duration
+
+	// Progress, if set, is called after each write. If the deletion has UnsafeRelations, it is also
+	// called when the server reports them, which it does before its first write.
+	Progress func(Deletion)
 }
 
-// DeleteMatching deletes the tuples that match f, including expired ones. Up to 10,000
-// tuples are deleted atomically, more in several writes, grants before bans. Matching tuples that are written
-// during the call may be deleted, too. The error is an *Error. Tuples that were deleted
-// before an error stay deleted; repeat the call to delete the rest.
+// A Deletion is the result of DeleteMatching.
+type Deletion struct {
+	// Deleted is the number of deleted tuples. After an error or a failover, there may be more.
+	Deleted uint64
+
+	// Complete reports whether no matching tuple is left. It is false if Limit was reached.
+	Complete bool
+
+	// Atomic reports whether a single write deleted all the tuples. It is false if that is unknown.
+	Atomic bool
+
+	// StartToken and Token are the consistency tokens of the views before and after the deletion.
+	// Package bulk can undo the changes between them.
+	StartToken, Token string
+
+	// UnsafeRelations lists the relations, as "type#relation", for which no order of the writes is
+	// safe. Until the deletion is complete, subjects may have access through them that they have
+	// neither before nor after.
+	UnsafeRelations []string
+}
+
+// DeleteMatching deletes the tuples that match a filter, including expired ones. It deletes up to
+// 10,000 tuples atomically, and more in several writes, grants before bans. Matching tuples that are
+// written during the call may be deleted, too.
 //
-// A filter with a type but no ID, for the object or the subject, is refused with the reason
-// BROAD_FILTER: an ID that is empty by mistake would match every ID. See DeleteAllMatching.
+// The error is an *Error, and the Deletion then describes the writes that were acknowledged. Their
+// tuples stay deleted. Repeat the call to delete the rest.
 //
 // To remove a user, delete all tuples with that subject:
 //
-//	c.DeleteMatching(ctx, "", tuple.Filter{SubjectType: "user", SubjectID: "eve"})
-func (c *Client) DeleteMatching(ctx context.Context, tenant string, f tuple.Filter) (Deletion, error) {
-	if f.Validate() == nil && f.IsBroad() {
-		return Deletion{}, newError(ReasonBroadFilter,
-			"the filter has a type without an ID, so it matches every ID of that type", "set the ID, or call DeleteAllMatching")
-	}
-	return c.DeleteAllMatching(ctx, tenant, f)
-}
-
-// DeleteAllMatching is like DeleteMatching, and also accepts a filter with a type but no ID, which
-// matches every ID of that type.
-func (c *Client) DeleteAllMatching(ctx context.Context, tenant string, f tuple.Filter) (Deletion, error) {
-	var d Deletion
-	tenant = c.tenant(tenant)
-	calls, before, complete := 0, uint64(0), false
-	stream := &failover.Stream[pb.DeleteMatchingResponse]{IdleTimeout: watchIdleTimeout}
-	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteMatchingResponse], error) {
-		calls, before = calls+1, d.Deleted
-		return pb.NewTupleServiceClient(conn).DeleteMatching(ctx, &pb.DeleteMatchingRequest{Tenant: tenant, Filter: filterMessage(f), All: true})
-	}
-	stream.Handle = func(m *pb.DeleteMatchingResponse) error {
-		d = Deletion{before + m.GetDeleted(), m.GetAtomic() && calls == 1, m.GetToken()}
-		complete = m.GetComplete()
-		c.tokens.record(tenant, d.Token) // also if a later write fails
-		return nil
-	}
-	for !complete { // the server limits the tuples of one call
-		if err := runStream(ctx, c, stream, false); err != nil {
-			return d, err
+//	c.DeleteMatching(ctx, client.DeleteRequest{Filter: tuple.Filter{SubjectType: "user", SubjectID: "eve"}})
+func (c *Client) DeleteMatching(ctx context.Context, r DeleteRequest) (Deletion, error) {
+	r.Tenant = c.tenant(r.Tenant)
+	d := &deleter{client: c, request: r}
+	// The server limits the tuples of one call, so a large deletion takes several calls.
+	for {
+		err := d.run(ctx)
+		if err != nil || d.result.Complete || r.Limit > 0 {
+			return d.result, err
+		}
+		if d.result.Deleted == d.deletedBefore {
+			return d.result, &Error{Code: codes.Internal, Message: "the server ended the deletion before it was complete"}
 		}
 	}
-	return d, nil
+}
+
+// A deleter holds the state of DeleteMatching across the streams that it opens.
+type deleter struct {
+	client  *Client
+	request DeleteRequest
+	result  Deletion
+	streams int
+
+	// deletedBefore is the number of tuples that the streams before the current one have deleted.
+	deletedBefore uint64
+}
+
+// run makes one call of the deletion, with failover.
+func (d *deleter) run(ctx context.Context) error {
+	c, r := d.client, d.request
+	timeout := cmp.Or(r.IdleTimeout, watchIdleTimeout)
+	policy := c.policy(failover.Policy{Timeout: timeout, WaitForRateLimit: true})
+	call := c.pool.NewCall(c.first(), policy)
+	var sentTo *peer.Peer
+	stream := &failover.Stream[pb.DeleteMatchingResponse]{IdleTimeout: timeout, Handle: d.handle}
+	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteMatchingResponse], error) {
+		d.streams++
+		d.deletedBefore = d.result.Deleted
+		sentTo = new(peer.Peer)
+		request := &pb.DeleteMatchingRequest{Tenant: r.Tenant, Filter: filterMessage(r.Filter), Limit: r.Limit, All: r.All}
+		return pb.NewTupleServiceClient(conn).DeleteMatching(ctx, request, grpc.Peer(sentTo))
+	}
+	stream.OnError = func(_ *failover.Server, _ error, received bool) {
+		// An interrupted call may have deleted more than it reported, so a second one could exceed
+		// the limit.
+		if r.Limit > 0 && (received || sentTo.Addr != nil) {
+			call.Stop()
+		}
+	}
+	s, err := stream.Run(c.withKey(ctx), &call)
+	return c.callError(ctx, s, err)
+}
+
+func (d *deleter) handle(m *pb.DeleteMatchingResponse) error {
+	result := &d.result
+	result.Deleted = d.deletedBefore + m.GetDeleted()
+	result.Complete = m.GetComplete()
+	// An interrupted stream may have deleted some of the tuples.
+	result.Atomic = m.GetAtomic() && d.streams == 1
+	result.StartToken = cmp.Or(result.StartToken, m.GetStartToken())
+	if len(result.UnsafeRelations) == 0 {
+		result.UnsafeRelations = m.GetUnsafeRelations()
+	}
+	if m.GetToken() != "" {
+		result.Token = m.GetToken()
+		d.client.tokens.record(d.request.Tenant, result.Token)
+	}
+	if d.request.Progress != nil {
+		d.request.Progress(*result)
+	}
+	return nil
 }

@@ -14,6 +14,9 @@
 // server. The results are the same. Use BatchCheck only if several checks must be answered at
 // the same revision.
 //
+// A Client also writes and reads schemas, manages tenants and exports their tuples. For changes
+// that may be too large for one write, for imports and for undo, use package bulk.
+//
 // Require protects HTTP handlers, UnaryInterceptor and StreamInterceptor protect gRPC servers.
 // Package pembatest starts a node inside a test.
 //

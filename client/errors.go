@@ -32,6 +32,17 @@ type Error struct {
 	Addr    string        // the server that returned the error, or the last one tried
 	Retry   time.Duration // when to repeat the request, 0 = unknown
 	Token   string        // where to resume a watch that the server ended
+
+	// Cause is the gRPC error of the attempt that ended the call, with the details of its status.
+	// It is nil if the error is about one item of a batch or list, or comes from the Client itself.
+	Cause error
+}
+
+// IsTemporary reports whether err is an *Error after which the same call may succeed later, for
+// example because no server was reachable or the cluster had no leader.
+func IsTemporary(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && failover.IsTemporary(e.Cause)
 }
 
 func (e *Error) Error() string {
@@ -74,7 +85,7 @@ func errorOf(addr string, err error) *Error {
 	if !ok {
 		st = status.FromContextError(err)
 	}
-	e := &Error{Code: st.Code(), Message: st.Message(), Fix: failover.ProxyFix(err), Addr: addr}
+	e := &Error{Code: st.Code(), Message: st.Message(), Fix: failover.ProxyFix(err), Addr: addr, Cause: st.Err()}
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:

@@ -175,6 +175,8 @@ type listStream[R, T any] struct {
 	page   *Page
 	open   func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[R], error)
 	read   func(message *R) ([]T, Page)
+
+	waitForRateLimit bool
 }
 
 func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq2[T, error] {
@@ -221,6 +223,6 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, at Consistency, y
 		}
 		return nil
 	}
-	err = runStream(ctx, c, f, false)
+	err = runStreamWithPolicy(ctx, c, f, failover.Policy{WaitForRateLimit: l.waitForRateLimit})
 	return started, err
 }

@@ -105,6 +105,9 @@ func outcomeOf(a Answer, err error) outcome {
 	if err != nil && !errors.As(err, &e) {
 		e = &Error{Message: "no *Error: " + err.Error()}
 	}
+	if e != nil {
+		e.Cause = nil
+	}
 	return outcome{a, e}
 }
 

@@ -72,7 +72,7 @@ func TestClient_ReadsItsDeletionsBeforeAnError(t *testing.T) {
 		return cmp.Or(s.Send(&pb.DeleteMatchingResponse{Deleted: 1, Token: "t"}), status.Error(codes.FailedPrecondition, "the rest"))
 	}}
 	c := dial(t, Config{Addrs: []string{f.serve(t)}, ReadYourWrites: true})
-	_, err := c.DeleteAllMatching(t.Context(), "", filter(t, "doc"))
+	_, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: filter(t, "doc"), All: true})
 	if at := c.consistency("", Consistency{}); err == nil || at != AtLeast("t") {
 		t.Errorf("%v, then it reads at %v", err, at)
 	}

@@ -5,8 +5,6 @@ import (
 	"fmt"
 
 	"github.com/google/uuid"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/peer"
 
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -73,6 +71,10 @@ type WriteRequest struct {
 	// Write generates one. Set and store it yourself if another process may have to repeat
 	// the write.
 	RequestID string
+
+	// WaitForRateLimit makes Write wait, until its timeout, while the caller is over its rate limit.
+	// By default, Write fails at once.
+	WaitForRateLimit bool
 }
 
 // A WriteResult says what a write did. Use the counts to notice, for example, that a revocation
@@ -94,23 +96,23 @@ func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error)
 	if err != nil {
 		return WriteResult{}, err
 	}
-	ctx, cancel := c.withTimeout(ctx)
-	defer cancel()
-	w := write{client: c, message: message, call: c.pool.NewCall(int(c.start.Load()), failover.Policy{})}
-	s, err := w.call.Run(ctx, func(s *failover.Server) (*failover.Server, error) { return s, w.attempt(ctx, s) })
-	if err != nil {
-		return WriteResult{}, w.failed(ctx, s, err)
+	reply := new(pb.WriteResponse)
+	call := &unaryCall{method: pb.TupleService_Write_FullMethodName, request: message, reply: reply, waitForRateLimit: r.WaitForRateLimit}
+	if err := c.send(ctx, call, staticMethod...); err != nil {
+		// After an attempt that may have taken effect, an error is certain only if the server has
+		// looked up the request ID first.
+		if call.mayHaveApplied && !failover.IsConclusive(errorOf("", err).Cause) {
+			return WriteResult{}, unknownOutcome(err, "write", "repeat it with the request ID "+message.GetRequestId())
+		}
+		return WriteResult{}, err
 	}
-	c.tokens.record(message.GetTenant(), w.reply.GetToken())
-	n := w.reply.GetCounts()
-	return WriteResult{w.reply.GetToken(), int(n.GetCreated()), int(n.GetChanged()), int(n.GetDeleted()), int(n.GetUnchanged())}, nil
+	c.tokens.record(message.GetTenant(), reply.GetToken())
+	n := reply.GetCounts()
+	return WriteResult{reply.GetToken(), int(n.GetCreated()), int(n.GetChanged()), int(n.GetDeleted()), int(n.GetUnchanged())}, nil
 }
 
 func (c *Client) writeMessage(r *WriteRequest) (*pb.WriteRequest, error) {
-	m := &pb.WriteRequest{Tenant: c.tenant(r.Tenant), RequestId: r.RequestID, MetadataJson: r.Metadata, Updates: make([]*pb.Update, len(r.Updates))}
-	for i, u := range r.Updates {
-		m.Updates[i] = &pb.Update{Operation: operations[u.Op], Tuple: tupleMessage(u.Tuple)}
-	}
+	m := &pb.WriteRequest{Tenant: c.tenant(r.Tenant), RequestId: r.RequestID, MetadataJson: r.Metadata, Updates: updateMessages(r.Updates)}
 	for _, p := range r.Preconditions {
 		m.Preconditions = append(m.Preconditions, p.message)
 	}
@@ -129,39 +131,10 @@ var operations = map[Op]pb.Update_Operation{
 	Replace: pb.Update_OPERATION_REPLACE,
 }
 
-// A write is a Write call.
-type write struct {
-	client         *Client
-	message        *pb.WriteRequest
-	call           failover.Call
-	reply          *pb.WriteResponse
-	outcomeUnknown bool // an earlier attempt may have taken effect
-}
-
-// attempt sends the write to s. ctx must have a deadline.
-func (w *write) attempt(ctx context.Context, s *failover.Server) error {
-	c := w.client
-	ctx, cancel := context.WithTimeout(ctx, w.call.AttemptTimeout(ctx, s))
-	defer cancel()
-	w.reply = new(pb.WriteResponse)
-	var by peer.Peer
-	err := s.Conn.Invoke(c.withKey(ctx), pb.TupleService_Write_FullMethodName, w.message, w.reply, grpc.StaticMethod(), grpc.Peer(&by))
-	if err != nil && by.Addr != nil && failover.MayHaveApplied(err) {
-		w.outcomeUnknown = true
+func updateMessages(updates []Update) []*pb.Update {
+	messages := make([]*pb.Update, len(updates))
+	for i, u := range updates {
+		messages[i] = &pb.Update{Operation: operations[u.Op], Tuple: tupleMessage(u.Tuple)}
 	}
-	return err
-}
-
-// failed returns the error of the write after its last attempt failed with err. If an earlier
-// attempt may have taken effect, only errors that depend on the request ID are certain.
-func (w *write) failed(ctx context.Context, s *failover.Server, err error) error {
-	e := errorOf("", w.client.callError(ctx, s, err))
-	if !w.outcomeUnknown || failover.IsConclusive(err) {
-		return e
-	}
-	unknown := newError(ReasonUnknownOutcome,
-		"the outcome of the write is unknown; the last attempt failed: "+e.Message,
-		"repeat it with the request ID "+w.message.GetRequestId())
-	unknown.Addr = e.Addr
-	return unknown
+	return messages
 }

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -73,7 +75,7 @@ func TestWrite_ReplaceLeavesOneSubject(t *testing.T) {
 func TestDeleteMatching_OfASubjectOnAllTypes(t *testing.T) {
 	c := open(t, Config{})
 	touch(t, c, "doc:a#viewer@user:ann", "doc:b#owner@user:ann", "doc:b#viewer@user:bob")
-	d, err := c.DeleteMatching(t.Context(), "", filter(t, "@user:ann"))
+	d, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: filter(t, "@user:ann")})
 	if err != nil || d.Deleted != 2 || !d.Atomic || d.Token == "" {
 		t.Errorf("%+v, %v", d, err)
 	}
@@ -266,9 +268,34 @@ func TestWrite_ARefusalIsNotRepeated(t *testing.T) {
 }
 
 func TestDeleteMatching_RefusesAnEmptyID(t *testing.T) {
-	c := dial(t, Config{Addrs: []string{(&fake{}).serve(t)}})
-	var e *Error
-	if _, err := c.DeleteMatching(t.Context(), "", tuple.Filter{Type: "doc", ID: "a", SubjectType: "user"}); !errors.As(err, &e) || e.Reason != "BROAD_FILTER" {
-		t.Error(err)
+	c := open(t, Config{})
+	touch(t, c, "doc:a#viewer@user:ann")
+	_, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: tuple.Filter{Type: "doc", ID: "a", SubjectType: "user"}})
+	if reasonOf(err) != ReasonBroadFilter {
+		t.Errorf("got %v, want the reason BROAD_FILTER", err)
+	}
+}
+
+func TestDeleteMatching_StopsAtItsLimit(t *testing.T) {
+	c := open(t, Config{})
+	touch(t, c, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann", "doc:c#viewer@user:ann")
+	var reported Deletion
+	d, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: filter(t, "@user:ann"), Limit: 2, Progress: func(d Deletion) { reported = d }})
+	if err != nil || d.Deleted != 2 || d.Complete || d.StartToken == "" || reported.Deleted != 2 {
+		t.Errorf("got %+v, %v, and the progress %+v; want an incomplete deletion of 2 tuples", d, err, reported)
+	}
+}
+
+// An interrupted call may have deleted more than it reported, so a second one could exceed the limit.
+func TestDeleteMatching_WithALimitIsNotRepeated(t *testing.T) {
+	var calls atomic.Int32
+	f := &fake{delete: func(grpc.ServerStreamingServer[pb.DeleteMatchingResponse]) error {
+		calls.Add(1)
+		return status.Error(codes.Unavailable, "the connection is lost")
+	}}
+	c := dial(t, Config{Addrs: []string{f.serve(t), f.serve(t)}})
+	_, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: filter(t, "@user:ann"), Limit: 2})
+	if !IsTemporary(err) || calls.Load() != 1 {
+		t.Errorf("got %v after %d calls, want a temporary error after 1", err, calls.Load())
 	}
 }

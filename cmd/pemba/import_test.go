@@ -17,15 +17,28 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/cmd/pemba/internal/datacmd"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// An anyOrderServer puts all updates into the same step.
+type anyOrderServer struct {
+	pb.UnimplementedTupleServiceServer
+}
+
+func (anyOrderServer) OrderUpdates(_ context.Context, r *pb.OrderUpdatesRequest) (*pb.OrderUpdatesResponse, error) {
+	reply := &pb.OrderUpdatesResponse{}
+	for range r.GetUpdates() {
+		reply.Updates = append(reply.Updates, &pb.OrderedUpdate{})
+	}
+	return reply, nil
+}
+
 // An importer is a server that stores imported tuples in a map, and fails when the test tells it to.
 type importer struct {
-	pb.UnimplementedTupleServiceServer
+	anyOrderServer
 	pb.UnimplementedSchemaServiceServer
 	mu sync.Mutex
 
@@ -289,7 +302,7 @@ func TestImport_StartsAgainWithoutResumeEvenWhenTheStartBreaks(t *testing.T) {
 }
 
 func TestImport_DoesNotResumeInATenantThatHasForgottenIt(t *testing.T) {
-	name, _ := importTestFile(t, 9*datacmd.MaxBatchesInFlight)
+	name, _ := importTestFile(t, 9*client.MaxBatchesInFlight)
 	s := newImporter()
 	s.breakAt, s.forgets = 3, true
 	status, out, stderr := pemba("", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
@@ -302,7 +315,7 @@ func TestImport_OfStandardInputResumes(t *testing.T) {
 	s := newImporter()
 	s.breakAt, s.written = 2, true
 	status, out, stderr := pemba("a:1#b@c:d\na:2#b@c:d\na:3#b@c:d\n", "import", "-", "--batch", "1", "--addr", serveImporter(t, s))
-	if status != cli.ExitOK || out != "t3\n" || len(s.starts) != 2 || !strings.HasPrefix(stderr, "warning: the server is too old to order the writes") {
+	if status != cli.ExitOK || out != "t3\n" || len(s.starts) != 2 {
 		t.Errorf("status %d, %d starts, %s%s", status, len(s.starts), out, stderr)
 	}
 }
@@ -324,7 +337,7 @@ func TestImport_SendsAheadOfTheAnswers(t *testing.T) {
 	pb.RegisterTupleServiceServer(server, s)
 	go server.Serve(l)
 	t.Cleanup(server.Stop)
-	name, _ := importTestFile(t, 3*datacmd.MaxBatchesInFlight)
+	name, _ := importTestFile(t, 3*client.MaxBatchesInFlight)
 	status, out, stderr := pemba("", "import", name, "--batch", "1", "--addr", l.Addr().String(), "--timeout", "1m")
 	if status != cli.ExitOK {
 		t.Errorf("status %d, %s%s", status, out, stderr)
@@ -333,7 +346,7 @@ func TestImport_SendsAheadOfTheAnswers(t *testing.T) {
 
 // A lateImporter answers a batch only once MaxBatchesInFlight batches have arrived.
 type lateImporter struct {
-	pb.UnimplementedTupleServiceServer
+	anyOrderServer
 }
 
 func (*lateImporter) Import(stream grpc.BidiStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
@@ -352,7 +365,7 @@ func (*lateImporter) Import(stream grpc.BidiStreamingServer[pb.ImportRequest, pb
 		if err == nil {
 			waiting = append(waiting, request.GetBatch().GetSequence())
 		}
-		if err == nil && len(waiting) < datacmd.MaxBatchesInFlight {
+		if err == nil && len(waiting) < client.MaxBatchesInFlight {
 			continue
 		}
 		reply := &pb.ImportResponse{Complete: len(waiting) == 0}

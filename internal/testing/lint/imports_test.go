@@ -30,6 +30,9 @@ var plan = []row{
 	{"cmd", 9, []string{everything}},
 	{"bench", 9, []string{everything, "internal/oracle"}}, // the reference that answers are verified with
 	{"examples", 9, []string{everything}},
+	{"internal/migrate", 9, []string{
+		"client", "internal/api/openfga/model", "internal/authz", "internal/backup", "internal/failover", "internal/system", "proto", "schema", "store", "tuple",
+	}},
 	{"internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
 	{"server", 8, []string{everything}},
 	{"internal/api/guard", 6, []string{"internal/audit", "internal/authz", "proto", "internal/telemetry", "internal/system"}},
@@ -58,6 +61,7 @@ var plan = []row{
 	{"store", 1, []string{"tuple", "internal/system/prefetch"}},
 	{"tuple", 0, nil},
 	{"client/pembatest", 9, []string{everything}}, // for tests of applications
+	{"client/bulk", 9, []string{"client", "tuple"}},
 	{"client/replica", 9, []string{"internal/authz", "check", "client", "store", "tuple", "internal/decisionlog", "internal/system/stripe"}},
 	{"client", 1, []string{"proto", "tuple", "internal/failover", "internal/consistencytoken", "internal/system"}},
 	{"internal/failover", 1, []string{"proto"}},
@@ -76,7 +80,7 @@ var plan = []row{
 const testFloor = 10
 
 // wire lists the packages that may speak gRPC and protobuf.
-var wire = []string{"internal/api", "internal/failover", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "internal/testing"}
+var wire = []string{"internal/api", "internal/failover", "internal/migrate", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "internal/testing"}
 
 // A home says where an outside library may be imported. Product and tests alike.
 type home struct {
@@ -97,12 +101,13 @@ var homes = []home{
 	{"github.com/yandex-cloud/go-genproto", []string{"internal/api/iam", "cmd", "internal/testing"}}, // the vendor's API definitions
 	{"cel.dev/cel-go", []string{"schema"}},
 	{"github.com/dgraph-io/ristretto", []string{"check"}},
-	{"connectrpc.com/vanguard", []string{"internal/api/guard"}},                                             // gRPC services as REST and JSON, from their .proto files
-	{"connectrpc.com/connect", []string{"internal/api/guard", "internal/api/native"}},                       // errors in the client's protocol
-	{"github.com/rs/cors", []string{"internal/api/guard"}},                                                  // what browsers ask before they send requests of other origins
-	{"github.com/grpc-ecosystem/grpc-gateway", []string{"internal/api"}},                                    // the runtime of the HTTP gateways that other protocols publish
-	{"github.com/authzed/authzed-go", []string{"internal/api/spicedb", "cmd", "bench", "internal/testing"}}, // the definitions of SpiceDB's API, and its client
-	{"github.com/getkin/kin-openapi", nil},                                                                  // makes and tests the description of the JSON API
+	{"connectrpc.com/vanguard", []string{"internal/api/guard"}},                       // gRPC services as REST and JSON, from their .proto files
+	{"connectrpc.com/connect", []string{"internal/api/guard", "internal/api/native"}}, // errors in the client's protocol
+	{"github.com/rs/cors", []string{"internal/api/guard"}},                            // what browsers ask before they send requests of other origins
+	{"github.com/grpc-ecosystem/grpc-gateway", []string{"internal/api"}},              // the runtime of the HTTP gateways that other protocols publish
+	// The definitions of SpiceDB's API, and its client.
+	{"github.com/authzed/authzed-go", []string{"internal/api/spicedb", "internal/migrate", "cmd", "bench", "internal/testing"}},
+	{"github.com/getkin/kin-openapi", nil}, // makes and tests the description of the JSON API
 	{"google.golang.org/grpc", wire},
 	{"github.com/openfga/language", []string{"cmd", "internal/testing/openfgatest"}}, // OpenFGA's modelling language
 	{"github.com/openfga/api/proto", wire},                                           // OpenFGA's API definitions

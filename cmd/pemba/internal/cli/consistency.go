@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -35,6 +36,21 @@ func (c *ConsistencyFlags) Message() (*pb.Consistency, error) {
 		return &pb.Consistency{Level: &pb.Consistency_AtLeast{AtLeast: c.atLeast}}, nil
 	}
 	return nil, nil
+}
+
+// Consistency returns the selected consistency for a Client. It fails if several flags were given.
+func (c *ConsistencyFlags) Consistency() (client.Consistency, error) {
+	switch _, err := c.Message(); {
+	case err != nil:
+		return client.Consistency{}, err
+	case c.latest:
+		return client.Latest(), nil
+	case c.at != "":
+		return client.Exactly(c.at), nil
+	case c.atLeast != "":
+		return client.AtLeast(c.atLeast), nil
+	}
+	return client.Any(), nil
 }
 
 // PageFlags holds the flags of commands that can print a long result one page at a time.

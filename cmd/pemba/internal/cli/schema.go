@@ -4,36 +4,48 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/pemba-authz/pemba/client"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// WriteSchemaAndPrint replaces the schema of the tenant and prints the consistency token.
+// UnknownSchemaOutcome begins the error of a command that may have written a schema.
+const UnknownSchemaOutcome = "it is unknown whether the schema was written; writing it again is safe"
+
+// WriteSchemaAndPrint replaces the schema of the tenant, and prints the server's warnings and the
+// consistency token.
 func WriteSchemaAndPrint(ctx context.Context, env *Env, s *Servers, source string) error {
-	token, err := WriteSchema(ctx, env, s, s.Once, source)
+	c, err := env.NewClient(s, FailFast)
 	if err != nil {
 		return err
 	}
-	if env.JSON {
-		return PrintJSON(env.Out, map[string]any{"token": token})
+	defer c.Close()
+	result, err := c.WriteSchema(ctx, client.WriteSchemaRequest{Schema: source})
+	if err != nil {
+		return c.WrapWriteError(err, UnknownSchemaOutcome)
 	}
-	_, err = fmt.Fprintln(env.Out, token)
+	for _, w := range result.Warnings {
+		PrintSchemaWarning(env.IO, w)
+	}
+	return PrintToken(env.IO, result.Token)
+}
+
+// PrintToken prints a consistency token as the result of a command.
+func PrintToken(stdio *IO, token string) error {
+	if stdio.JSON {
+		return PrintJSON(stdio.Out, map[string]any{"token": token})
+	}
+	_, err := fmt.Fprintln(stdio.Out, token)
 	return err
 }
 
-// WriteSchema replaces the schema of the tenant and prints the server's warnings.
-func WriteSchema(ctx context.Context, env *Env, s *Servers, send Invoker, source string) (token string, err error) {
-	request := &pb.WriteSchemaRequest{Tenant: env.Tenant, Schema: source}
-	reply, err := Call(ctx, send, pb.NewSchemaServiceClient, pb.SchemaServiceClient.WriteSchema, request)
-	if err != nil {
-		return "", s.WrapUnknownOutcome(err, "it is unknown whether the schema was written; writing it again is safe")
-	}
-	PrintSchemaWarnings(env.IO, reply.GetWarnings())
-	return reply.GetToken(), nil
+// PrintSchemaWarning prints a server's warning about a schema to standard error.
+func PrintSchemaWarning(stdio *IO, w client.SchemaWarning) {
+	fmt.Fprintf(stdio.Err, "warning: line %d, column %d: %s (%s)\n", w.Line, w.Column, w.Message, w.Name)
 }
 
-// PrintSchemaWarnings prints a server's warnings about a schema to standard error.
+// PrintSchemaWarnings prints the warnings in a server's response to standard error.
 func PrintSchemaWarnings(stdio *IO, warnings []*pb.SchemaWarning) {
 	for _, w := range warnings {
-		fmt.Fprintf(stdio.Err, "warning: line %d, column %d: %s (%s)\n", w.GetLine(), w.GetColumn(), w.GetMessage(), w.GetName())
+		PrintSchemaWarning(stdio, client.SchemaWarning{Name: w.GetName(), Message: w.GetMessage(), Line: int(w.GetLine()), Column: int(w.GetColumn())})
 	}
 }

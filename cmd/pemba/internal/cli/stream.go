@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 
 	"github.com/pemba-authz/pemba/internal/failover"
 )
@@ -21,15 +20,9 @@ const (
 	// until --timeout passes without progress.
 	RetryOnceBegun RetryMode = iota
 
-	// RetryUntilTimeout keeps retrying until --timeout, even before the first message.
-	RetryUntilTimeout
-
 	// RetryForever tries each server once. After the first message has arrived, it never gives up.
 	// Watches use it.
 	RetryForever
-
-	// RetryUntilSent tries each server once, and stops as soon as the request has been sent to one.
-	RetryUntilSent
 
 	// RetryUntilReceived tries each server once, and stops as soon as one has sent a message.
 	RetryUntilReceived
@@ -63,17 +56,14 @@ type Stream[C, Q, R any] struct {
 
 // Run reads messages until the stream is complete, or until an error occurs that Retry does not cover.
 func (f *Stream[C, Q, R]) Run(ctx context.Context, s *Servers) error {
-	call := s.NewCall(failover.Policy{FailFast: f.Retry != RetryUntilTimeout, Endless: f.Retry == RetryForever, WaitForRateLimit: true})
-	// sentTo.Addr is set once the request of the current attempt has been sent.
-	var sentTo *peer.Peer
+	call := s.NewCall(failover.Policy{FailFast: true, Endless: f.Retry == RetryForever, WaitForRateLimit: true})
 	stream := failover.Stream[R]{Handle: f.Handle, IdleTimeout: cmp.Or(f.IdleTimeout, s.Timeout)}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		request := f.NextRequest()
 		if request == nil {
 			return nil, failover.ErrStop
 		}
-		sentTo = new(peer.Peer)
-		options := []grpc.CallOption{grpc.Peer(sentTo)}
+		var options []grpc.CallOption
 		if f.LargeMessages {
 			options = append(options, grpc.MaxCallRecvMsgSize(1<<30))
 		}
@@ -81,7 +71,7 @@ func (f *Stream[C, Q, R]) Run(ctx context.Context, s *Servers) error {
 	}
 	stream.OnError = func(server *failover.Server, err error, received bool) {
 		switch {
-		case f.Retry == RetryUntilSent && (received || sentTo.Addr != nil), f.Retry == RetryUntilReceived && received:
+		case f.Retry == RetryUntilReceived && received:
 			call.Stop()
 		case f.OnDisconnect == nil || !received || ctx.Err() != nil:
 		case errors.Is(err, failover.ErrStreamEnded):

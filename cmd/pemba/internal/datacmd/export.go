@@ -8,11 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// exportOptions say where an export goes.
+// exportOptions are the flags of "pemba tuple export".
 type exportOptions struct {
 	cli.ConsistencyFlags
 	out        string
@@ -41,7 +41,7 @@ at the end and keeps its mode; links, pipes and devices are opened and written.`
   pemba tuple export --out all.tuples --schema-file schema.zed
   pemba tuple export --json --latest`,
 		Args: cli.ExactArgs(0),
-	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return runExport(ctx, env, s, o) })
+	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, _ []string) error { return runExport(ctx, env, c, o) }))
 	cmd.Flags().StringVar(&o.out, "out", "", "write the tuples to this `FILE` and print the token")
 	cmd.Flags().StringVar(&o.filter, "filter", "", "only tuples that match this `FILTER`")
 	cmd.Flags().StringVar(&o.schemaFile, "schema-file", "", "write the schema to this `FILE`")
@@ -49,15 +49,16 @@ at the end and keeps its mode; links, pipes and devices are opened and written.`
 	return cmd
 }
 
-func runExport(ctx context.Context, env *cli.Env, s *cli.Servers, o *exportOptions) error {
-	consistency, err := o.Message()
+func runExport(ctx context.Context, env *cli.Env, c *cli.Client, o *exportOptions) error {
+	consistency, err := o.Consistency()
 	if err != nil {
 		return err
 	}
-	e := &export{env: env, consistency: consistency, schemaFile: o.schemaFile}
-	if e.filter, err = cli.OptionalFilter(o.filter); err != nil {
+	filter, err := parseOptionalFilter(o.filter)
+	if err != nil {
 		return err
 	}
+	e := &exportPrinter{env: env, client: c, request: client.ExportRequest{Filter: filter, Consistency: consistency}, schemaFile: o.schemaFile}
 	defer func() {
 		if e.schema != nil {
 			e.schema.Discard()
@@ -67,7 +68,7 @@ func runExport(ctx context.Context, env *cli.Env, s *cli.Servers, o *exportOptio
 		if !cli.IsTerminal(env.Out) {
 			e.progress = env.NewProgress("tuples")
 		}
-		if err := e.writeTo(ctx, s, env.Out); err != nil {
+		if err := e.writeTo(ctx, env.Out); err != nil {
 			return err
 		}
 		return e.commitSchema()
@@ -81,7 +82,7 @@ func runExport(ctx context.Context, env *cli.Env, s *cli.Servers, o *exportOptio
 	}
 	defer file.Discard()
 	e.progress = env.NewProgress("tuples")
-	if err := e.writeTo(ctx, s, file); err != nil {
+	if err := e.writeTo(ctx, file); err != nil {
 		return err
 	}
 	if err := file.Commit(); err != nil {
@@ -97,81 +98,69 @@ func runExport(ctx context.Context, env *cli.Env, s *cli.Servers, o *exportOptio
 	return err
 }
 
-// bufferBytes is what a command that prints much writes at a time.
-const bufferBytes = 64 << 10
+// exportBufferBytes is the size of the writes of an export.
+const exportBufferBytes = 64 << 10
 
-// export prints all tuples of a tenant.
-type export struct {
-	env         *cli.Env
-	consistency *pb.Consistency
-	filter      *pb.TupleFilter // nil = all
-	schemaFile  string          // "" = the schema is not wanted
-	schema      *cli.AtomicFile // replaces schemaFile at the end; nil = nothing to replace
-	out         *bufio.Writer
-	progress    *cli.Progress
+// An exportPrinter prints an export, and optionally writes its schema to a file.
+type exportPrinter struct {
+	env      *cli.Env
+	client   *cli.Client
+	request  client.ExportRequest
+	progress *cli.Progress
 
-	cursor string // behind the last tuple
-	token  string // of the view, "" = nothing has come yet
-	count  int64
+	// schemaFile is the name of the file for the schema, or "" if the schema is not wanted. schema
+	// is the temporary file that commitSchema puts in its place, or nil if there is none.
+	schemaFile string
+	schema     *cli.AtomicFile
+
+	// token is the consistency token of the exported view. It is empty until the first part arrives.
+	token string
+	count int64
 }
 
-// writeTo writes the whole export to w, in text form with its first and its last line.
-func (e *export) writeTo(ctx context.Context, s *cli.Servers, w io.Writer) error {
+// writeTo writes the whole export to w. In text form, it adds a first and a last line with which an
+// import can detect truncation.
+func (e *exportPrinter) writeTo(ctx context.Context, w io.Writer) error {
 	if e.env.JSON {
-		e.out = bufio.NewWriterSize(w, bufferBytes)
-		return e.run(ctx, s)
+		return e.printTuples(ctx, w)
 	}
-	sum := cli.NewExportSum()
-	e.out = bufio.NewWriterSize(io.MultiWriter(w, sum), bufferBytes)
 	if _, err := fmt.Fprintln(w, cli.ExportBegin); err != nil {
 		return err
 	}
-	if err := e.run(ctx, s); err != nil {
+	sum := cli.NewExportSum()
+	if err := e.printTuples(ctx, io.MultiWriter(w, sum)); err != nil {
 		return err
 	}
 	_, err := fmt.Fprintln(w, sum.End())
 	return err
 }
 
-// run prints the tuples to e.out.
-func (e *export) run(ctx context.Context, s *cli.Servers) error {
-	f := &cli.Stream[pb.TupleServiceClient, pb.ExportRequest, pb.ExportResponse]{
-		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Export,
-		NextRequest: e.request, Handle: e.handle,
-	}
-	err := f.Run(ctx, s)
-	e.progress.Done(e.count)
-	if flushErr := e.out.Flush(); err == nil {
-		err = flushErr
-	}
-	return err
-}
-
-func (e *export) request() *pb.ExportRequest {
-	if e.token != "" {
-		if e.cursor == "" {
-			return nil
+// printTuples runs the export and prints its tuples to w.
+func (e *exportPrinter) printTuples(ctx context.Context, w io.Writer) error {
+	defer func() { e.progress.Done(e.count) }()
+	out := bufio.NewWriterSize(w, exportBufferBytes)
+	for part, err := range e.client.Export(ctx, e.request) {
+		if err != nil {
+			return e.client.WrapError(err)
 		}
-		e.consistency = nil // the cursor names the view
-	}
-	return &pb.ExportRequest{Tenant: e.env.Tenant, Consistency: e.consistency, Cursor: e.cursor, Filter: e.filter}
-}
-
-func (e *export) handle(reply *pb.ExportResponse) error {
-	if e.token == "" && e.schemaFile != "" {
-		if err := e.writeSchema(cli.WithFinalNewline(reply.GetSchema())); err != nil {
+		if e.token == "" && e.schemaFile != "" {
+			if err := e.writeSchema(cli.WithFinalNewline(part.Schema)); err != nil {
+				return err
+			}
+		}
+		e.token = part.Token
+		e.count += int64(len(part.Tuples))
+		e.progress.Show(e.count)
+		if err := printTuples(e.env.IO, out, part.Tuples); err != nil {
 			return err
 		}
 	}
-	e.token, e.cursor = reply.GetToken(), reply.GetCursor()
-	e.count += int64(len(reply.GetTuples()))
-	e.progress.Show(e.count)
-	return printTuples(e.env.IO, e.out, reply.GetTuples())
+	return nil
 }
 
-// writeSchema writes the schema before the tuples. The reader of a pipe gets it at once, but a regular file
-// is not replaced before commitSchema, so that an export that fails leaves the schema of the previous one.
-func (e *export) writeSchema(text string) error {
+// writeSchema writes the schema to e.schemaFile. The reader of a pipe gets it at once. A regular file
+// is only replaced by commitSchema, so that a failed export leaves the schema of the previous export.
+func (e *exportPrinter) writeSchema(text string) error {
 	f, err := cli.NewAtomicFile(e.schemaFile)
 	if err != nil {
 		return err
@@ -187,7 +176,7 @@ func (e *export) writeSchema(text string) error {
 	return nil
 }
 
-func (e *export) commitSchema() error {
+func (e *exportPrinter) commitSchema() error {
 	if e.schema == nil {
 		return nil
 	}

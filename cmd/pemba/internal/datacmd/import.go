@@ -2,20 +2,29 @@ package datacmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
+	"fmt"
 	"io"
+	"path/filepath"
+	"regexp"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/validationfile"
-	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // NewImportCommand returns "pemba import".
 func NewImportCommand(env *cli.Env) *cobra.Command {
-	cmd := importCommand(env, &cobra.Command{
+	o := &importOptions{}
+	cmd := &cobra.Command{
 		Use:   "import FILE | --from-spicedb HOST:PORT | --from-openfga URL",
 		Short: "Write the tuples, schema or validation file in FILE; print the consistency token",
 		Long: `Write the content of a file to the tenant. Existing tuples are replaced, and other tuples stay.
@@ -48,47 +57,73 @@ continues after the last durable batch.
   generate | pemba import - --id night-2024-05-01
   pemba import --from-spicedb spicedb:50051 --from-tls --from-key-file spicedb.key --follow
   pemba import --from-openfga https://openfga:8080 --from-key-file openfga.key --follow`,
-	}, cli.DetectFileKind)
+		Args: cli.ExactArgs(1),
+	}
+	cmd.Flags().StringVar(&o.id, "id", "", "ID of the import, for --resume (default: derived from the input)")
+	cmd.Flags().BoolVar(&o.resume, "resume", false, "continue behind the last durable batch of the import with this ID")
+	cmd.Flags().IntVar(&o.batch, "batch", defaultBatch, "tuples per atomic write, 1 to 10,000")
+	env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return importFile(ctx, env, s, cmd, o, args[0])
+	})
 	new(moveOptions).add(env, cmd)
 	return cmd
 }
 
-// importCommand completes a command that imports a file of the kind that detect returns.
-func importCommand(env *cli.Env, cmd *cobra.Command, detect func(name string, data *io.SectionReader) cli.FileKind) *cobra.Command {
-	o := &importOptions{}
-	o.add(cmd)
-	cmd.Args = cli.ExactArgs(1)
-	return env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
-		name := args[0]
-		data, release, err := env.OpenRereadable(ctx, name)
-		if err != nil {
-			return err
-		}
-		defer release()
-		kind := detect(name, data)
-		if kind == cli.TupleFile {
-			return importTuples(ctx, env, s, cmd, o, name, data)
-		}
-		text, err := cli.ReadAll(name, data)
-		if err != nil {
-			return err
-		}
-		if kind == cli.SchemaFile {
-			return importSchema(ctx, env, s, cmd, name, string(text))
-		}
-		in, err := parseValidationFile(name, text)
-		if err != nil {
-			return err
-		}
-		return runImport(ctx, env, s, cmd, o, in)
-	})
+// importOptions are the flags with which "pemba import" imports a file.
+type importOptions struct {
+	id     string
+	resume bool
+	batch  int
 }
 
-func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, name, text string) error {
+// importInput is the content of a file of tuples or of a validation file.
+type importInput struct {
+	// name is the name of the file, or "-" for standard input.
+	name string
+
+	// digest is a hash of the file's content.
+	digest []byte
+
+	// schema is written before the tuples. It is empty for a file of tuples.
+	schema string
+	tuples inputs
+}
+
+func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, o *importOptions, name string) error {
+	data, release, err := env.OpenRereadable(ctx, name)
+	if err != nil {
+		return err
+	}
+	defer release()
+	var in *importInput
+	switch cli.DetectFileKind(name, data) {
+	case cli.SchemaFile:
+		return importSchema(ctx, env, s, cmd, name, data)
+	case cli.ValidationFile:
+		in, err = readValidationFile(name, data)
+	default:
+		in, err = readTupleFile(ctx, name, data)
+	}
+	if err != nil {
+		return err
+	}
+	c, err := env.NewClient(s, cli.Retrying)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return importTuples(ctx, env, c, cmd, o, in)
+}
+
+func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, name string, data *io.SectionReader) error {
+	text, err := cli.ReadAll(name, data)
+	if err != nil {
+		return err
+	}
 	if err := cli.RefuseFlags(cmd, "with a schema file", "id", "resume", "batch"); err != nil {
 		return err
 	}
-	source := validationfile.NewSchema(name, text, 1)
+	source := validationfile.NewSchema(name, string(text), 1)
 	if err := source.ResolveImports(); err != nil {
 		return err
 	}
@@ -98,25 +133,102 @@ func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	return cli.WriteSchemaAndPrint(ctx, env, s, source.Text)
 }
 
-// parseValidationFile returns the schema and the tuples of a validation file.
-func parseValidationFile(name string, data []byte) (*importInput, error) {
-	if len(data) > 0 && !bytes.HasSuffix(data, []byte("\n")) {
-		return nil, &validationfile.Error{Name: name, Line: 1 + bytes.Count(data, []byte("\n")), Text: cli.ErrNoFinalNewline.Error()}
-	}
-	file, err := validationfile.Parse(name, data)
+// readValidationFile checks a validation file, and returns its schema and its tuples.
+func readValidationFile(name string, data *io.SectionReader) (*importInput, error) {
+	text, err := cli.ReadAll(name, data)
 	if err != nil {
 		return nil, err
 	}
-	if _, _, err = file.Check(); err != nil {
+	if len(text) > 0 && !bytes.HasSuffix(text, []byte("\n")) {
+		return nil, &validationfile.Error{Name: name, Line: 1 + bytes.Count(text, []byte("\n")), Text: cli.ErrNoFinalNewline.Error()}
+	}
+	file, err := validationfile.Parse(name, text)
+	if err != nil {
 		return nil, err
 	}
-	digest := sha256.Sum256(data)
-	return &importInput{name: name, digest: digest[:], schema: file.Schema.Text, tuples: func(visit func(update) error) error {
+	if _, _, err := file.Check(); err != nil {
+		return nil, err
+	}
+	tuples := func(yield func(cli.Input, error) bool) {
 		for _, at := range file.Tuples {
-			if err := visit(update{cli.Input{Text: at.Text, File: name, Line: at.Line}, pb.Update_OPERATION_TOUCH}); err != nil {
-				return err
+			if !yield(cli.Input{Text: at.Text, File: name, Line: at.Line}, nil) {
+				return
 			}
 		}
-		return nil
-	}}, nil
+	}
+	digest := sha256.Sum256(text)
+	return &importInput{name: name, digest: digest[:], schema: file.Schema.Text, tuples: tuples}, nil
+}
+
+// readTupleFile hashes a file of tuples. The result reads its lines from data.
+func readTupleFile(ctx context.Context, name string, data *io.SectionReader) (*importInput, error) {
+	digest := sha256.New()
+	if _, err := io.Copy(digest, io.NewSectionReader(data, 0, data.Size())); err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, system.RootCause(err))
+	}
+	nameInErrors := name
+	if name == "-" {
+		nameInErrors = ""
+	}
+	return &importInput{name: name, digest: digest.Sum(nil), tuples: cli.FileLines(ctx, data, nameInErrors)}, nil
+}
+
+// importTuples imports the schema and the tuples of in, and prints the result.
+func importTuples(ctx context.Context, env *cli.Env, c *cli.Client, cmd *cobra.Command, o *importOptions, in *importInput) error {
+	if err := checkBatch(o.batch); err != nil {
+		return err
+	}
+	// The progress line is created after planning, which would otherwise lower the rate that it shows.
+	var progress *cli.Progress
+	plan, err := bulk.NewPlan(ctx, c.Client, parseUpdates(in.tuples, client.Touch), bulk.Config{
+		BatchSize: o.batch, Schema: in.schema, AllowUnsafe: true,
+		Progress: func(p bulk.Progress) {
+			progress.Begin(int64(p.Resumed))
+			progress.Show(int64(p.Written))
+		},
+	})
+	if err != nil {
+		return wrapBatchError(c, err)
+	}
+	warnOfHazards(env.IO, plan.Hazards()...)
+	id := cmp.Or(o.id, fmt.Sprintf("%.8x-%s", in.digest, nameForID(in.name)))
+	progress = env.NewProgress("tuples")
+	result, err := plan.Import(ctx, bulk.ImportConfig{ID: id, Resume: o.resume})
+	progress.Done(int64(result.Written))
+	for _, w := range result.SchemaWarnings {
+		cli.PrintSchemaWarning(env.IO, w)
+	}
+	switch {
+	case err == nil:
+		return printResult(env.IO, result)
+	case errors.As(err, new(*bulk.SchemaError)):
+		return c.WrapWriteError(err, cli.UnknownSchemaOutcome)
+	case result.Written == 0 && !cli.IsUnknownOutcome(err):
+		return wrapBatchError(c, err)
+	}
+	// If the file must be corrected first, its new content would give the import another ID.
+	needsID := o.id != "" || !client.IsTemporary(err)
+	return &cli.HintError{
+		Err:  withCount(wrapBatchError(c, err), result.Written, "written"),
+		Hint: "resume with: " + resumeCommand(cmd, in.name, id, needsID), OnSignal: true,
+	}
+}
+
+var notAllowedInID = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
+
+// nameForID returns the last element of a file's name, reduced to what an import ID may contain.
+func nameForID(file string) string {
+	const maxBytes = 100
+	name := notAllowedInID.ReplaceAllString(filepath.Base(file), "-")
+	return name[:min(len(name), maxBytes)]
+}
+
+// resumeCommand returns the command line that continues an import, with --id if needsID is set.
+func resumeCommand(cmd *cobra.Command, file, id string, needsID bool) string {
+	words := []string{cmd.CommandPath(), cli.ShellWord(file)}
+	words = append(words, givenFlags(cmd, func(name string) bool { return name != "id" && name != "resume" })...)
+	if needsID {
+		words = append(words, "--id", cli.ShellWord(id))
+	}
+	return strings.Join(append(words, "--resume"), " ")
 }

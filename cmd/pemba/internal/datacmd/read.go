@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -39,7 +39,7 @@ relation and subject, too; "*" means any: "repo:git@example.com:api#*@*".`,
 	return cmd
 }
 
-// readTuples prints what the filter in args selects, or everything.
+// readTuples prints the tuples that the filters in args select. Without a filter, it prints all tuples.
 func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, p *cli.PageFlags) error {
 	consistency, err := p.Message()
 	if err != nil {
@@ -49,18 +49,17 @@ func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 	if paged && (len(args) == 0 || args[0] == "-") {
 		return errors.New("--limit and --cursor require exactly one FILTER; to print everything, use \"pemba tuple export\"")
 	}
-	out := bufio.NewWriter(env.Out)
 	if len(args) == 0 {
-		e := &export{env: env, consistency: consistency, out: out}
-		return e.run(ctx, s)
+		return readAllTuples(ctx, env, s, &p.ConsistencyFlags)
 	}
+	out := bufio.NewWriter(env.Out)
 	filters, err := readFilters(ctx, env.IO, args)
 	if err != nil {
 		return err
 	}
 	for _, f := range filters {
-		r := &read{env: env, filter: f, consistency: consistency, limit: p.Limit, cursor: p.Cursor}
-		r.visit = func(tuples []*pb.Tuple) error { return printTuples(env.IO, out, tuples) }
+		r := &filterRead{env: env, filter: f, consistency: consistency, limit: p.Limit, cursor: p.Cursor}
+		r.visit = func(tuples []tuple.Tuple) error { return printTuples(env.IO, out, tuples) }
 		if err := r.run(ctx, s); err != nil {
 			return err
 		}
@@ -69,10 +68,24 @@ func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 	return nil
 }
 
-// readFilters are those that args name.
+func readAllTuples(ctx context.Context, env *cli.Env, s *cli.Servers, at *cli.ConsistencyFlags) error {
+	consistency, err := at.Consistency()
+	if err != nil {
+		return err
+	}
+	c, err := env.NewClient(s, cli.FailFast)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	e := &exportPrinter{env: env, client: c, request: client.ExportRequest{Consistency: consistency}}
+	return e.printTuples(ctx, env.Out)
+}
+
+// readFilters parses the filters in args, and those on standard input for "-".
 func readFilters(ctx context.Context, stdio *cli.IO, args []string) ([]tuple.Filter, error) {
 	var filters []tuple.Filter
-	for in, err := range inputItems(ctx, stdio, args) {
+	for in, err := range expandArgs(args, cli.Lines(ctx, stdio.In)) {
 		if err != nil {
 			return nil, err
 		}
@@ -82,23 +95,29 @@ func readFilters(ctx context.Context, stdio *cli.IO, args []string) ([]tuple.Fil
 		}
 		filters = append(filters, f)
 	}
-	return slices.Clip(filters), nil
+	return filters, nil
 }
 
-// read visits the tuples of one filter.
-type read struct {
+// A filterRead visits the tuples that match one filter.
+type filterRead struct {
 	env         *cli.Env
 	filter      tuple.Filter
 	consistency *pb.Consistency
-	visit       func([]*pb.Tuple) error
+	visit       func([]tuple.Tuple) error
 
-	limit  uint32 // of what is left, 0 = none
-	full   bool   // the limit is reached
-	cursor string // behind the last tuple
-	token  string // of the view, "" = nothing has come yet
+	// limit is the number of tuples that may still be read. If it is 0, there is no limit, unless
+	// hasReachedLimit is set.
+	limit           uint32
+	hasReachedLimit bool
+
+	// cursor is the position after the last tuple that was received.
+	cursor string
+
+	// token is the consistency token of the view. It is empty until the first message arrives.
+	token string
 }
 
-func (r *read) run(ctx context.Context, s *cli.Servers) error {
+func (r *filterRead) run(ctx context.Context, s *cli.Servers) error {
 	f := &cli.Stream[pb.TupleServiceClient, pb.ReadRequest, pb.ReadResponse]{
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Read,
 		NextRequest: r.request, Handle: r.handle,
@@ -112,32 +131,39 @@ func (r *read) run(ctx context.Context, s *cli.Servers) error {
 	return nil
 }
 
-func (r *read) request() *pb.ReadRequest {
+// request returns the request that starts or resumes the read, or nil if the read is complete.
+func (r *filterRead) request() *pb.ReadRequest {
 	if r.token != "" {
-		if r.cursor == "" || r.full {
+		if r.cursor == "" || r.hasReachedLimit {
 			return nil
 		}
-		r.consistency = nil // the cursor names the view
+		// The cursor selects the view.
+		r.consistency = nil
 	}
 	return &pb.ReadRequest{
 		Tenant: r.env.Tenant, Filter: cli.FilterMessage(r.filter), Consistency: r.consistency, Limit: r.limit, Cursor: r.cursor,
 	}
 }
 
-func (r *read) handle(reply *pb.ReadResponse) error {
-	r.token, r.cursor = reply.GetToken(), reply.GetCursor()
+func (r *filterRead) handle(reply *pb.ReadResponse) error {
+	r.token = reply.GetToken()
+	r.cursor = reply.GetCursor()
 	if r.limit > 0 {
 		received := uint32(len(reply.GetTuples()))
-		r.full = received >= r.limit
+		r.hasReachedLimit = received >= r.limit
 		r.limit -= min(received, r.limit)
 	}
-	return r.visit(reply.GetTuples())
+	tuples := make([]tuple.Tuple, len(reply.GetTuples()))
+	for i, m := range reply.GetTuples() {
+		tuples[i] = cli.TupleFrom(m)
+	}
+	return r.visit(tuples)
 }
 
-// printTuples prints tuples as "tuple write -" and "import" read them.
-func printTuples(stdio *cli.IO, out *bufio.Writer, messages []*pb.Tuple) error {
-	for _, m := range messages {
-		t := cli.TupleFrom(m)
+// printTuples prints tuples in the form that "pemba tuple write -" and "pemba import" read, and
+// flushes out.
+func printTuples(stdio *cli.IO, out *bufio.Writer, tuples []tuple.Tuple) error {
+	for _, t := range tuples {
 		if !stdio.JSON {
 			out.WriteString(t.String())
 			out.WriteByte('\n')

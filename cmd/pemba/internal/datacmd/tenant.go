@@ -6,13 +6,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// NewTenantCommand returns "pemba tenant".
 func NewTenantCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("tenant", "Create, list, delete, limit, restore and compare tenants")
-	cmd.AddCommand(newTenantCreateCommand(env), newTenantListCommand(env), newTenantDeleteCommand(env), newTenantLimitCommand(env), newTenantRestoreCommand(env), newTenantDiffCommand(env))
+	cmd.AddCommand(
+		newTenantCreateCommand(env), newTenantListCommand(env), newTenantDeleteCommand(env),
+		newTenantLimitCommand(env), newTenantRestoreCommand(env), newTenantDiffCommand(env),
+	)
 	return cmd
 }
 
@@ -26,21 +30,13 @@ with a letter or a digit.`,
 		Example: `  pemba tenant create acme
   pemba schema write --tenant acme schema.zed`,
 		Args: cli.ExactArgs(1),
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		return createTenant(ctx, env.IO, s, args)
-	})
-}
-
-func createTenant(ctx context.Context, stdio *cli.IO, s *cli.Servers, args []string) error {
-	reply, err := cli.Call(ctx, s.Once, pb.NewTenantServiceClient, pb.TenantServiceClient.CreateTenant, &pb.CreateTenantRequest{Name: args[0]})
-	if err != nil {
-		return s.WrapUnknownOutcome(err, "it is unknown whether the tenant was created; creating it again is safe")
-	}
-	if stdio.JSON {
-		return cli.PrintJSON(stdio.Out, map[string]any{"token": reply.GetToken()})
-	}
-	_, err = fmt.Fprintln(stdio.Out, reply.GetToken())
-	return err
+	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) error {
+		token, err := c.CreateTenant(ctx, args[0])
+		if err != nil {
+			return c.WrapWriteError(err, "it is unknown whether the tenant was created; creating it again is safe")
+		}
+		return cli.PrintToken(env.IO, token)
+	}))
 }
 
 func newTenantListCommand(env *cli.Env) *cobra.Command {
@@ -49,9 +45,17 @@ func newTenantListCommand(env *cli.Env) *cobra.Command {
 		Short: "List the tenants, one per line",
 		Long:  "List the tenants, one per line. The ID of an OpenFGA store is followed by a tab and its name.",
 		Args:  cli.ExactArgs(0),
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		return listTenants(ctx, env.IO, s, args)
-	})
+	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, _ []string) error {
+		for t, err := range c.ListTenants(ctx) {
+			if err != nil {
+				return c.WrapError(err)
+			}
+			if err := printTenant(env.IO, t); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
 }
 
 // tenantJSON is a tenant as commands print it with --json.
@@ -61,34 +65,23 @@ type tenantJSON struct {
 	StoreName   string `json:"store_name,omitempty"`
 }
 
-func listTenants(ctx context.Context, stdio *cli.IO, s *cli.Servers, _ []string) error {
-	const page = 1000
-	request := &pb.ListTenantsRequest{PageSize: page}
-	for {
-		reply, err := cli.Call(ctx, s.Once, pb.NewTenantServiceClient, pb.TenantServiceClient.ListTenants, request)
-		if err != nil {
-			return err
-		}
-		for _, name := range reply.GetRestoring() {
-			fmt.Fprintf(stdio.Err, "note: tenant %s is being restored; if that was interrupted, repeat it or delete the tenant\n", name)
-		}
-		for _, t := range reply.GetTenants() {
-			switch {
-			case stdio.JSON:
-				err = cli.PrintJSON(stdio.Out, tenantJSON{t.GetName(), t.GetIncarnation(), t.GetStoreName()})
-			case t.GetStoreName() != "":
-				_, err = fmt.Fprintf(stdio.Out, "%s\t%s\n", t.GetName(), t.GetStoreName())
-			default:
-				_, err = fmt.Fprintln(stdio.Out, t.GetName())
-			}
-			if err != nil {
-				return err
-			}
-		}
-		if request.PageToken = reply.GetNextPageToken(); request.PageToken == "" {
-			return nil
-		}
+func printTenant(stdio *cli.IO, t client.Tenant) (err error) {
+	switch {
+	case t.IsRestoring:
+		fmt.Fprintf(stdio.Err, "note: tenant %s is being restored; if that was interrupted, repeat it or delete the tenant\n", t.Name)
+	case stdio.JSON:
+		err = cli.PrintJSON(stdio.Out, tenantJSON{t.Name, t.Incarnation, t.StoreName})
+	case t.StoreName != "":
+		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\n", t.Name, t.StoreName)
+	default:
+		_, err = fmt.Fprintln(stdio.Out, t.Name)
 	}
+	return err
+}
+
+// deleteTenantCommand returns the command line that deletes a tenant, for hints.
+func deleteTenantCommand(tenant string) string {
+	return fmt.Sprintf("pemba tenant delete %s --yes", cli.ShellWord(tenant))
 }
 
 func newTenantDeleteCommand(env *cli.Env) *cobra.Command {
@@ -100,16 +93,12 @@ func newTenantDeleteCommand(env *cli.Env) *cobra.Command {
 tenant with the same name later, it refuses consistency tokens of the old one.`,
 		Example: "  pemba tenant delete acme --yes",
 		Args:    cli.ExactArgs(1),
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) error {
 		if !yes {
 			return fmt.Errorf("this deletes tenant %q with its schema and all its tuples and cannot be undone; confirm with --yes", args[0])
 		}
-		_, err := cli.Call(ctx, s.Once, pb.NewTenantServiceClient, pb.TenantServiceClient.DeleteTenant, &pb.DeleteTenantRequest{Name: args[0]})
-		if err != nil {
-			return s.WrapUnknownOutcome(err, "it is unknown whether the tenant was deleted; deleting it again is safe")
-		}
-		return nil
-	})
+		return c.WrapWriteError(c.DeleteTenant(ctx, args[0]), "it is unknown whether the tenant was deleted; deleting it again is safe")
+	}))
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm")
 	return cmd
 }

@@ -4,12 +4,13 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // The kinds of difference, as "pemba tenant diff" prints them.
@@ -19,12 +20,13 @@ const (
 	addedTuple   = "added"
 )
 
-// checkDifferenceKind checks the value of --only.
-func checkDifferenceKind(kind string) error {
-	if !slices.Contains([]string{"", deletedTuple, changedTuple, addedTuple}, kind) {
-		return fmt.Errorf("--only %q: expected %s, %s or %s", kind, deletedTuple, changedTuple, addedTuple)
+// parseChangeKind parses the value of --only. Without a value, it returns 0, which selects all kinds.
+func parseChangeKind(text string) (bulk.ChangeKind, error) {
+	kind, ok := map[string]bulk.ChangeKind{"": 0, deletedTuple: bulk.Deleted, changedTuple: bulk.Changed, addedTuple: bulk.Added}[text]
+	if !ok {
+		return 0, fmt.Errorf("--only %q: expected %s, %s or %s", text, deletedTuple, changedTuple, addedTuple)
 	}
-	return nil
+	return kind, nil
 }
 
 func newTenantDiffCommand(env *cli.Env) *cobra.Command {
@@ -52,25 +54,25 @@ the backup and deleted since. To revert a wrong change, prefer "pemba tuple undo
 	return cmd
 }
 
-// tenantDiff prints what differs between two tenants.
+// tenantDiff is "pemba tenant diff" with its flag and its position in the stream.
 type tenantDiff struct {
 	env  *cli.Env
 	only string
 
-	out    *bufio.Writer
-	begun  bool
-	cursor string
+	out      *bufio.Writer
+	hasBegun bool
+	cursor   string
 }
 
 func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) error {
-	if err := checkDifferenceKind(d.only); err != nil {
+	if _, err := parseChangeKind(d.only); err != nil {
 		return err
 	}
 	d.out = bufio.NewWriter(d.env.Out)
 	f := &cli.Stream[pb.TenantServiceClient, pb.DiffTenantsRequest, pb.DiffTenantsResponse]{
 		Client: pb.NewTenantServiceClient, Method: pb.TenantServiceClient.DiffTenants, Handle: d.handle,
 		NextRequest: func() *pb.DiffTenantsRequest {
-			if d.begun && d.cursor == "" {
+			if d.hasBegun && d.cursor == "" {
 				return nil
 			}
 			return &pb.DiffTenantsRequest{Tenant: args[0], NewTenant: args[1], Cursor: d.cursor}
@@ -80,8 +82,9 @@ func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) err
 }
 
 func (d *tenantDiff) handle(reply *pb.DiffTenantsResponse) error {
-	d.begun, d.cursor = true, reply.GetCursor()
-	var only []*pb.Tuple
+	d.hasBegun = true
+	d.cursor = reply.GetCursor()
+	var selected []tuple.Tuple
 	for _, x := range reply.GetDifferences() {
 		kind, shown := changedTuple, x.GetOld()
 		switch {
@@ -91,25 +94,26 @@ func (d *tenantDiff) handle(reply *pb.DiffTenantsResponse) error {
 			kind, shown = addedTuple, x.GetNew()
 		}
 		if d.only == kind {
-			only = append(only, shown)
+			selected = append(selected, cli.TupleFrom(shown))
 		}
 		if d.only != "" {
 			continue
 		}
-		if err := d.print(kind, shown, x.GetNew()); err != nil {
+		if err := d.print(kind, cli.TupleFrom(shown), cli.TupleFrom(x.GetNew())); err != nil {
 			return err
 		}
 	}
-	return printTuples(d.env.IO, d.out, only)
+	return printTuples(d.env.IO, d.out, selected)
 }
 
-// print prints a difference. after is the new state of a changed tuple.
-func (d *tenantDiff) print(kind string, shown, after *pb.Tuple) error {
-	text, line := cli.TupleFrom(shown).String(), differenceJSON{Change: kind, TupleJSON: cli.TupleToJSON(cli.TupleFrom(shown))}
+// print prints a difference. after is only used for a changed tuple, and is its state in the newer tenant.
+func (d *tenantDiff) print(kind string, shown, after tuple.Tuple) error {
+	text := shown.String()
+	line := differenceJSON{Change: kind, TupleJSON: cli.TupleToJSON(shown)}
 	if kind == changedTuple {
-		t := cli.TupleFrom(after)
-		changed := cli.TupleToJSON(t)
-		text, line.New = text+" to "+t.String(), &changed
+		changed := cli.TupleToJSON(after)
+		text += " to " + after.String()
+		line.New = &changed
 	}
 	if d.env.JSON {
 		return cli.PrintJSON(d.out, line)
@@ -122,5 +126,7 @@ func (d *tenantDiff) print(kind string, shown, after *pb.Tuple) error {
 type differenceJSON struct {
 	Change string `json:"change"`
 	cli.TupleJSON
-	New *cli.TupleJSON `json:"new,omitempty"` // of a changed tuple
+
+	// New is the state of a changed tuple in the newer tenant.
+	New *cli.TupleJSON `json:"new,omitempty"`
 }

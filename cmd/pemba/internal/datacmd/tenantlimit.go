@@ -10,6 +10,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// tenantLimitOptions are the flags of "pemba tenant limit".
 type tenantLimitOptions struct {
 	isDefault bool
 	maxSize   string
@@ -52,12 +53,13 @@ and there is a reserve for bans and schemas.`,
 	return cmd
 }
 
-// tenantLimit returns the limit, after setting it if o says so.
+// tenantLimit sets the limit if --max-size is given, and returns the limit that applies.
 func tenantLimit(ctx context.Context, s *cli.Servers, name string, o *tenantLimitOptions) (*pb.TenantLimit, error) {
 	request := &pb.SetTenantLimitRequest{Tenant: name, Default: o.isDefault}
 	switch o.maxSize {
 	case "":
-		reply, err := cli.Call(ctx, s.Once, pb.NewTenantServiceClient, pb.TenantServiceClient.GetTenantLimit, &pb.GetTenantLimitRequest{Tenant: name, Default: o.isDefault})
+		query := &pb.GetTenantLimitRequest{Tenant: name, Default: o.isDefault}
+		reply, err := cli.Call(ctx, s.Once, pb.NewTenantServiceClient, pb.TenantServiceClient.GetTenantLimit, query)
 		return reply.GetLimit(), err
 	case "none":
 		request.Limit = &pb.SetTenantLimitRequest_Unlimited{Unlimited: true}

@@ -5,21 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/failover"
-	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 func newTupleUndoCommand(env *cli.Env) *cobra.Command {
-	u := &undo{env: env, byKey: map[string]*reversal{}}
+	u := &undo{env: env}
 	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "undo FROM TO",
 		Short: "Revert the changes of tuples between two tokens; print the consistency token",
@@ -39,251 +34,137 @@ there, nothing is written. The command needs the scopes read and write, and audi
 		Example: `  pemba tuple undo "$before" "$after" --dry-run
   pemba tuple undo "$before" "$after" --filter document:readme --only deleted --yes`,
 		Args: cli.ExactArgs(2),
-	}, u.run)
+	}, env.WithClient(cli.Retrying, u.run))
 	f := cmd.Flags()
 	f.StringVar(&u.filter, "filter", "", "only tuples that match this `FILTER`")
 	f.StringVar(&u.only, "only", "", "only one `KIND` of change: deleted, changed or added")
 	f.BoolVar(&u.yes, "yes", false, "write without asking")
 	f.BoolVar(&u.dryRun, "dry-run", false, "print the whole plan, and write nothing")
-	f.IntVar(&u.batch, "batch", maxBatch, "tuples per atomic write, 1 to 10,000")
+	f.IntVar(&u.batch, "batch", bulk.MaxBatchSize, "tuples per atomic write, 1 to 10,000")
 	return cmd
 }
 
-// latestRevision is a value of TO.
-const latestRevision = "now"
-
-// undo reverts the changes between two tokens.
+// undo is "pemba tuple undo" with its flags.
 type undo struct {
 	env          *cli.Env
 	filter, only string
 	yes, dryRun  bool
 	batch        int
-
-	reversals     []*reversal // in the order of their first change
-	byKey         map[string]*reversal
-	schemaChanged bool
-	isPlanned     bool   // the changes up to TO have been read
-	token         string // all changes up to it have been read
 }
 
-// reversal is the change of one tuple between FROM and TO.
-type reversal struct {
-	before, after string // the tuple at FROM and at TO, "" = it did not exist
-	isSuperseded  bool   // it has changed again after TO
+func (u *undo) run(ctx context.Context, c *cli.Client, args []string) error {
+	only, err := parseChangeKind(u.only)
+	if err := errors.Join(err, checkBatch(u.batch)); err != nil {
+		return err
+	}
+	filter, err := parseOptionalFilter(u.filter)
+	if err != nil {
+		return err
+	}
+	changes, err := bulk.NewUndo(ctx, c.Client, bulk.UndoConfig{From: args[0], To: args[1], Filter: filter, Only: only})
+	if err != nil {
+		return c.WrapError(err)
+	}
+	if err := u.printPlan(changes); err != nil || u.dryRun {
+		return err
+	}
+	plan, err := changes.Plan(ctx, bulk.Config{BatchSize: u.batch, AllowUnsafe: true})
+	if err != nil {
+		return wrapBatchError(c, err)
+	}
+	warnOfHazards(u.env.IO, plan.Hazards()...)
+	if plan.Len() > 0 && !u.yes {
+		if err := u.env.Confirm(ctx, fmt.Sprintf("Change %s? [y/N] ", cli.TuplesText(plan.Len()))); err != nil {
+			return err
+		}
+	}
+	result, err := plan.Write(ctx)
+	if err != nil {
+		err = wrapWriteError(c, err, client.Touch, result.Written)
+		if result.Written > 0 {
+			return &cli.HintError{Err: err, Hint: "repeat the command to continue", OnSignal: true}
+		}
+		return err
+	}
+	if skipped := plan.Len() - int(result.Written); skipped > 0 {
+		fmt.Fprintf(u.env.Err, "note: %s changed after the plan and %s left alone\n", cli.TuplesText(skipped), wasOrWere(uint64(skipped)))
+	}
+	return printResult(u.env.IO, result)
 }
 
-func (r *reversal) kind() string {
+// An undoAction is what an undo does with a change, as its plan prints it.
+type undoAction string
+
+const (
+	restoreAction undoAction = "restore"
+	resetAction   undoAction = "reset"
+	deleteAction  undoAction = "delete"
+	skipAction    undoAction = "skip"
+)
+
+func actionOf(c bulk.Change) undoAction {
 	switch {
-	case r.after == "":
-		return deletedTuple
-	case r.before == "":
-		return addedTuple
+	case c.IsSuperseded:
+		return skipAction
+	case c.Kind() == bulk.Deleted:
+		return restoreAction
+	case c.Kind() == bulk.Added:
+		return deleteAction
 	}
-	return changedTuple
+	return resetAction
 }
 
-func (r *reversal) update() update {
-	if r.before == "" {
-		return update{cli.Input{Text: r.after}, pb.Update_OPERATION_DELETE}
-	}
-	return update{cli.Input{Text: r.before}, pb.Update_OPERATION_TOUCH}
-}
-
-func (u *undo) run(ctx context.Context, s *cli.Servers, args []string) error {
-	if err := errors.Join(checkDifferenceKind(u.only), checkBatch(u.batch)); err != nil {
-		return err
-	}
-	u.token = args[0]
-	to := args[1]
-	if to == latestRevision {
-		to = ""
-	}
-	if err := u.readChanges(ctx, s, to, u.record); err != nil {
-		return err
-	}
-	u.isPlanned = true
-	u.reversals = slices.DeleteFunc(u.reversals, func(r *reversal) bool {
-		return r.before == r.after || u.only != "" && r.kind() != u.only
-	})
-	if err := u.catchUp(ctx, s); err != nil {
-		return err
-	}
-	p, err := newPlan(u.updates, u.batch)
-	if err != nil {
-		return err
-	}
-	if err := u.printPlan(); err != nil || u.dryRun {
-		return err
-	}
-	if err := orderPlan(ctx, u.env, s, p, ""); err != nil {
-		return err
-	}
-	if p.total > 0 && !u.yes {
-		if err := u.env.Confirm(ctx, fmt.Sprintf("Change %s? [y/N] ", cli.TuplesText(p.total))); err != nil {
-			return err
-		}
-	}
-	w := &writer{env: u.env, servers: s}
-	if err := (batching{size: u.batch}).each(p.ordered, func(b *updateBatch) error { return u.write(ctx, w, b) }); err != nil && w.result.Tuples > 0 {
-		return &cli.HintError{Err: w.wrapError(err), Hint: "repeat the command to continue", OnSignal: true}
-	} else if err != nil {
-		return err
-	}
-	if skipped := p.total - int(w.result.Tuples); skipped > 0 {
-		fmt.Fprintf(u.env.Err, "note: %s changed after the plan and %s left alone\n", cli.TuplesText(skipped), wereText(uint64(skipped)))
-	}
-	return printResult(u.env.IO, w.result)
-}
-
-// readChanges visits the changes from u.token up to the token to, "" = the latest, and advances u.token.
-// After a broken stream, it visits the last changes again.
-func (u *undo) readChanges(ctx context.Context, s *cli.Servers, to string, visit func(key string, d *pb.TupleDifference)) error {
-	filter, err := cli.OptionalFilter(u.filter)
-	if err != nil {
-		return err
-	}
-	f := &cli.Stream[pb.TupleServiceClient, pb.ReadChangesRequest, pb.ReadChangesResponse]{
-		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.ReadChanges,
-		NextRequest: func() *pb.ReadChangesRequest {
-			return &pb.ReadChangesRequest{Tenant: u.env.Tenant, From: u.token, To: to, Filter: filter}
-		},
-		Handle: func(reply *pb.ReadChangesResponse) error {
-			for _, d := range reply.GetChanges() {
-				t := d.GetOld()
-				if t == nil {
-					t = d.GetNew()
-				}
-				visit(cli.TupleFrom(t).Key().String(), d)
-			}
-			u.schemaChanged = u.schemaChanged || !u.isPlanned && reply.GetSchemaChanged()
-			if reply.GetToken() != "" {
-				u.token = reply.GetToken()
-			}
-			return nil
-		},
-	}
-	f.Retry = cli.RetryUntilTimeout
-	return f.Run(ctx, s)
-}
-
-// record notes a change between FROM and TO.
-func (u *undo) record(key string, d *pb.TupleDifference) {
-	r := u.byKey[key]
-	if r == nil {
-		r = &reversal{before: effectiveText(d.GetOld())}
-		u.byKey[key], u.reversals = r, append(u.reversals, r)
-	}
-	r.after = effectiveText(d.GetNew())
-}
-
-// maxClockError exceeds how far this machine's clock can be ahead: servers refuse its request IDs from a minute on.
-const maxClockError = 2 * time.Minute
-
-// effectiveText returns the text of a tuple, "" if there is none or it has certainly expired.
-func effectiveText(m *pb.Tuple) string {
-	if m == nil || m.GetExpires() != nil && time.Since(m.GetExpires().AsTime()) > maxClockError {
-		return ""
-	}
-	return cli.TupleFrom(m).String()
-}
-
-// catchUp finds the tuples that have changed since u.token.
-func (u *undo) catchUp(ctx context.Context, s *cli.Servers) error {
-	return u.readChanges(ctx, s, "", func(key string, _ *pb.TupleDifference) {
-		if r := u.byKey[key]; r != nil {
-			r.isSuperseded = true
-		}
-	})
-}
-
-// updates is the updateSource of the plan. It omits tuples as soon as they are known to have changed again.
-func (u *undo) updates(visit func(update) error) error {
-	for _, r := range u.reversals {
-		if r.isSuperseded {
-			continue
-		}
-		if err := visit(r.update()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// maxConflicts is how often a batch is repeated because other clients have changed its tuples.
-const maxConflicts = 100
-
-// write writes the tuples of b that have not changed since TO.
-func (u *undo) write(ctx context.Context, w *writer, b *updateBatch) error {
-	for attempt := 0; ; attempt++ {
-		remaining := &updateBatch{}
-		for i, m := range b.updates {
-			if !u.byKey[cli.TupleFrom(m.GetTuple()).Key().String()].isSuperseded {
-				remaining.add(m, b.from[i])
-			}
-		}
-		if len(remaining.updates) == 0 {
-			return nil
-		}
-		w.options.since = u.token
-		err := w.send(ctx, remaining)
-		if reason := failover.Reason(err); reason != apierr.PreconditionFailed && reason != apierr.TokenTooOld || attempt == maxConflicts {
-			return err
-		}
-		if err := u.catchUp(ctx, w.servers); err != nil {
-			return err
-		}
-	}
-}
-
-// maxPlanLines is the number of tuples that the plan shows of each action, except with --dry-run.
+// maxPlanLines is the number of tuples that the plan shows for each action, except with --dry-run.
 const maxPlanLines = 10
 
-// printPlan prints the plan: with --dry-run on standard output, otherwise on standard error.
-func (u *undo) printPlan() error {
+// printPlan prints the plan to standard error, or with --dry-run to standard output.
+func (u *undo) printPlan(changes *bulk.Undo) error {
 	to := u.env.Err
 	if u.dryRun {
 		to = u.env.Out
 	}
-	out, counts := bufio.NewWriter(to), map[string]int{}
-	for _, r := range u.reversals {
-		action := map[string]string{deletedTuple: "restore", changedTuple: "reset", addedTuple: "delete"}[r.kind()]
-		if r.isSuperseded {
-			action = "skip"
-		}
-		if counts[action]++; u.dryRun || counts[action] <= maxPlanLines {
-			u.printAction(out, action, r)
+	out := bufio.NewWriter(to)
+	counts := map[undoAction]int{}
+	isShortened := false
+	for c := range changes.Changes() {
+		action := actionOf(c)
+		counts[action]++
+		if u.dryRun || counts[action] <= maxPlanLines {
+			u.printAction(out, action, c)
+		} else {
+			isShortened = true
 		}
 	}
 	if err := out.Flush(); err != nil {
 		return err
 	}
-	if !u.dryRun && max(counts["restore"], counts["reset"], counts["delete"], counts["skip"]) > maxPlanLines {
+	if isShortened {
 		fmt.Fprintln(u.env.Err, "... --dry-run prints the whole plan")
 	}
 	fmt.Fprintf(u.env.Err, "plan: %d to restore, %d to reset, %d to delete; %d changed again and skipped\n",
-		counts["restore"], counts["reset"], counts["delete"], counts["skip"])
-	if u.schemaChanged {
+		counts[restoreAction], counts[resetAction], counts[deleteAction], counts[skipAction])
+	if changes.SchemaChanged() {
 		fmt.Fprintln(u.env.Err, "note: the schema changed between these tokens, which is not reverted")
 	}
-	if len(u.reversals) > counts["skip"] {
-		fmt.Fprintln(u.env.Err, "warning: a write that changes nothing, such as deleting a tuple that is already gone, leaves no trace; repeat any later revocation or ban of these tuples")
+	if counts[restoreAction]+counts[resetAction]+counts[deleteAction] > 0 {
+		fmt.Fprintln(u.env.Err, "warning: a write that changes nothing, such as deleting a tuple that is already gone, leaves no trace; "+
+			"repeat any later revocation or ban of these tuples")
 	}
 	return nil
 }
 
-// printAction prints a line of the plan. The caller checks out for errors.
-func (u *undo) printAction(out io.Writer, action string, r *reversal) {
-	text := r.update().Text
+// printAction prints one line of the plan. Flushing out reports its errors.
+func (u *undo) printAction(out *bufio.Writer, action undoAction, c bulk.Change) {
+	t := c.Reversal().Tuple
 	switch {
 	case u.dryRun && u.env.JSON:
-		t, _ := tuple.ParseTuple(text) // it came from a server
 		_ = cli.PrintJSON(out, struct {
-			Action string `json:"action"`
+			Action undoAction `json:"action"`
 			cli.TupleJSON
 		}{action, cli.TupleToJSON(t)})
-	case action == "reset":
-		fmt.Fprintf(out, "%-7s  %s to %s\n", action, r.after, text)
+	case action == resetAction:
+		fmt.Fprintf(out, "%-7s  %s to %s\n", action, c.After, t)
 	default:
-		fmt.Fprintf(out, "%-7s  %s\n", action, text)
+		fmt.Fprintf(out, "%-7s  %s\n", action, t)
 	}
 }

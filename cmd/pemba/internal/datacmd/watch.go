@@ -30,46 +30,61 @@ standard error. With --json, each revision is one line with its token.`,
   pemba tuple watch --from $(pemba tuple export --out all.tuples) --types doc,folder --json`,
 		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return w.run(ctx, s) })
-	cmd.Flags().StringVar(&w.from, "from", "", "start after the revision of this `TOKEN`")
+	cmd.Flags().StringVar(&w.startToken, "from", "", "start after the revision of this `TOKEN`")
 	cmd.Flags().StringSliceVar(&w.types, "types", nil, "only changes of objects of these `TYPES`, separated by commas")
 	cmd.Flags().StringVar(&w.filter, "filter", "", "only changes of tuples that match this `FILTER`, for example @user:eve")
 	cmd.Flags().BoolVar(&w.tokens, "tokens", false, "print the consistency token of each revision")
 	return cmd
 }
 
-// watch prints revisions, each when it is complete.
+// watch is "pemba tuple watch" with its flags. It prints each revision when the revision is complete.
 type watch struct {
 	env    *cli.Env
-	from   string
 	types  []string
 	filter string
 	tokens bool
 
+	// startToken is the token after which the next stream begins. It starts as the value of --from.
+	startToken string
+
 	out           *bufio.Writer
-	filterMessage *pb.TupleFilter   // what filter says, nil = all
-	token         string            // everything up to here has been printed
-	printed       string            // the token that was printed last
-	changes       []*pb.TupleChange // of a revision that has come in part
-	schema        bool
+	filterMessage *pb.TupleFilter
+
+	// completeToken is the token up to which all changes have been printed, and printedToken is the
+	// last token that has appeared in the output.
+	completeToken, printedToken string
+
+	// changes and schemaChanged hold what has arrived of the current revision.
+	changes       []*pb.TupleChange
+	schemaChanged bool
 }
 
 func (w *watch) run(ctx context.Context, s *cli.Servers) error {
-	var err error
-	if w.filterMessage, err = cli.OptionalFilter(w.filter); err != nil {
+	filter, err := cli.OptionalFilter(w.filter)
+	if err != nil {
 		return err
 	}
+	w.filterMessage = filter
 	w.out = bufio.NewWriter(w.env.Out)
-	f := &cli.Stream[pb.TupleServiceClient, pb.WatchRequest, pb.WatchResponse]{
+	stream := &cli.Stream[pb.TupleServiceClient, pb.WatchRequest, pb.WatchResponse]{
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Watch,
 		NextRequest: w.request, Handle: w.handle,
 		IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout), OnDisconnect: w.reportDisconnect, Retry: cli.RetryForever,
 	}
-	return cli.ResumeFrom(w.token, f.Run(ctx, s))
+	err = stream.Run(ctx, s)
+	return cli.ResumeFrom(w.completeToken, err)
+}
+
+// clearRevision forgets what has arrived of the current revision.
+func (w *watch) clearRevision() {
+	w.changes = w.changes[:0]
+	w.schemaChanged = false
 }
 
 func (w *watch) request() *pb.WatchRequest {
-	w.changes, w.schema = w.changes[:0], false // an incomplete revision is sent again
-	return &pb.WatchRequest{Tenant: w.env.Tenant, From: w.from, ObjectTypes: w.types, Filter: w.filterMessage}
+	// The server sends an incomplete revision again.
+	w.clearRevision()
+	return &pb.WatchRequest{Tenant: w.env.Tenant, From: w.startToken, ObjectTypes: w.types, Filter: w.filterMessage}
 }
 
 func (w *watch) reportDisconnect(err error) {
@@ -82,30 +97,31 @@ func (w *watch) reportDisconnect(err error) {
 
 func (w *watch) handle(reply *pb.WatchResponse) error {
 	w.changes = append(w.changes, reply.GetChanges()...)
-	w.schema = w.schema || reply.GetSchemaChanged()
+	w.schemaChanged = w.schemaChanged || reply.GetSchemaChanged()
 	if reply.GetToken() == "" {
 		return nil
 	}
 	err := w.print(reply.GetToken())
-	w.changes, w.schema = w.changes[:0], false
+	w.clearRevision()
 	if err == nil {
 		err = w.out.Flush()
 	}
-	w.from, w.token = reply.GetToken(), reply.GetToken()
+	w.startToken = reply.GetToken()
+	w.completeToken = reply.GetToken()
 	return err
 }
 
-// print prints the revision that has come.
+// print prints the current revision, which ends at token.
 func (w *watch) print(token string) error {
-	empty := len(w.changes) == 0 && !w.schema
-	if empty && token == w.printed {
+	empty := len(w.changes) == 0 && !w.schemaChanged
+	if empty && token == w.printedToken {
 		return nil
 	}
 	if w.env.JSON {
-		w.printed = token
-		return cli.PrintJSON(w.out, jsonRevision(w.changes, w.schema, token))
+		w.printedToken = token
+		return cli.PrintJSON(w.out, jsonRevision(w.changes, w.schemaChanged, token))
 	}
-	if w.schema {
+	if w.schemaChanged {
 		w.out.WriteString("schema changed\n")
 	}
 	for _, c := range w.changes {
@@ -118,7 +134,7 @@ func (w *watch) print(token string) error {
 		w.out.WriteByte('\n')
 	}
 	if w.tokens {
-		w.printed = token
+		w.printedToken = token
 		w.out.WriteString("token " + token + "\n")
 	}
 	return nil
@@ -132,7 +148,8 @@ type revisionJSON struct {
 }
 
 type changeJSON struct {
-	Operation string        `json:"operation"` // touched or deleted
+	// Operation is "touched" or "deleted".
+	Operation string        `json:"operation"`
 	Tuple     cli.TupleJSON `json:"tuple"`
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/validationfile"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -104,19 +105,23 @@ func writeSchemaFile(ctx context.Context, env *cli.Env, s *cli.Servers, args []s
 }
 
 func readSchema(ctx context.Context, env *cli.Env, s *cli.Servers, at *cli.ConsistencyFlags) error {
-	consistency, err := at.Message()
+	consistency, err := at.Consistency()
 	if err != nil {
 		return err
 	}
-	request := &pb.ReadSchemaRequest{Tenant: env.Tenant, Consistency: consistency}
-	reply, err := cli.Call(ctx, s.Once, pb.NewSchemaServiceClient, pb.SchemaServiceClient.ReadSchema, request)
+	c, err := env.NewClient(s, cli.FailFast)
 	if err != nil {
 		return err
+	}
+	defer c.Close()
+	schema, err := c.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: consistency})
+	if err != nil {
+		return c.WrapError(err)
 	}
 	if env.JSON {
-		return cli.PrintJSON(env.Out, map[string]any{"schema": reply.GetSchema(), "token": reply.GetToken()})
+		return cli.PrintJSON(env.Out, map[string]any{"schema": schema.Text, "token": schema.Token})
 	}
-	return cli.PrintText(env.Out, reply.GetSchema())
+	return cli.PrintText(env.Out, schema.Text)
 }
 
 func schemaHistory(ctx context.Context, env *cli.Env, s *cli.Servers, at *cli.ConsistencyFlags) error {

@@ -1,4 +1,4 @@
-package datacmd
+package migrate
 
 import (
 	"bytes"
@@ -22,23 +22,30 @@ import (
 )
 
 const (
-	openFGAPageSize    = 100 // the largest that OpenFGA allows
-	maxOpenFGAResponse = 256 << 20
+	// openFGAPageSize is the largest page that OpenFGA allows.
+	openFGAPageSize = 100
+
+	maxOpenFGAResponseBytes = 256 << 20
 )
 
 // openFGAClient reads from the HTTP API of OpenFGA. It is safe for concurrent use.
 type openFGAClient struct {
-	url     string // without a final "/"
-	key     string // "" = none
-	http    *http.Client
-	timeout time.Duration // of one call, with its repetitions
+	// url is the base URL, without a final "/".
+	url  string
+	key  string
+	http *http.Client
+
+	// timeout limits one call, with its repetitions.
+	timeout time.Duration
 }
 
-// sourceUnavailableError says that repeating a call may help.
+// A sourceUnavailableError is a failure of the source after which repeating the call may help.
 type sourceUnavailableError struct{ error }
 
-// call reads a response. Without a request, the method is GET. It repeats the call until the timeout
-// while the source is unavailable.
+func isSourceUnavailable(err error) bool { return errors.As(err, new(sourceUnavailableError)) }
+
+// call sends request with POST, or a GET if request is nil, and decodes the answer into response. While
+// the source is unavailable, it repeats the call until the timeout.
 func (c *openFGAClient) call(ctx context.Context, path string, request, response proto.Message) error {
 	limit, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -49,7 +56,7 @@ func (c *openFGAClient) call(ctx context.Context, path string, request, response
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case !errors.As(err, new(sourceUnavailableError)) || !pause(limit, reconnectPause/4):
+		case !isSourceUnavailable(err) || !pause(limit, reconnectPause/4):
 			name, _, _ := strings.Cut(path, "?")
 			return fmt.Errorf("read %s%s: %w", c.url, name, err)
 		}
@@ -57,10 +64,12 @@ func (c *openFGAClient) call(ctx context.Context, path string, request, response
 }
 
 func (c *openFGAClient) callOnce(ctx context.Context, path string, request, response proto.Message) (err error) {
-	method, body := http.MethodGet, []byte(nil)
+	method := http.MethodGet
+	var body []byte
 	if request != nil {
 		method = http.MethodPost
-		if body, err = protojson.Marshal(request); err != nil {
+		body, err = protojson.Marshal(request)
+		if err != nil {
 			return err
 		}
 	}
@@ -77,14 +86,16 @@ func (c *openFGAClient) callOnce(ctx context.Context, path string, request, resp
 		return sourceUnavailableError{fmt.Errorf("%w; check the URL of the HTTP API, and --from-tls-ca", errors.Unwrap(err))}
 	}
 	defer reply.Body.Close()
-	if body, err = io.ReadAll(io.LimitReader(reply.Body, maxOpenFGAResponse)); err != nil {
+	body, err = io.ReadAll(io.LimitReader(reply.Body, maxOpenFGAResponseBytes))
+	if err != nil {
 		return sourceUnavailableError{err}
 	}
 	if reply.StatusCode == http.StatusOK {
 		return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(body, response)
 	}
 	var failure struct{ Message string }
-	_ = json.Unmarshal(body, &failure) // proxies have other formats
+	// The error page of a proxy is not JSON, and then the status must suffice.
+	_ = json.Unmarshal(body, &failure)
 	err = errors.New(strings.TrimSuffix(reply.Status+": "+failure.Message, ": "))
 	switch code := reply.StatusCode; {
 	case code == http.StatusUnauthorized || code == http.StatusForbidden:
@@ -99,16 +110,17 @@ func pagePath(path, token string) string {
 	return path + "?" + url.Values{"page_size": {strconv.Itoa(openFGAPageSize)}, "continuation_token": {token}}.Encode()
 }
 
-// eachPage calls read with the token that it has returned before, until that is empty.
-func eachPage(read func(token string) (next string, err error)) (err error) {
-	for token := ""; ; {
-		if token, err = read(token); token == "" || err != nil {
-			return err
-		}
+// eachPage calls read for each page of a list. read gets the continuation token of the previous page,
+// and returns an empty token after the last page.
+func eachPage(read func(token string) (next string, err error)) error {
+	token, err := read("")
+	for token != "" && err == nil {
+		token, err = read(token)
 	}
+	return err
 }
 
-// stores returns one store, or all if id is "".
+// stores returns the store with the given ID, or all stores if id is empty.
 func (c *openFGAClient) stores(ctx context.Context, id string) (stores []*fga.Store, err error) {
 	if id != "" {
 		st := &fga.Store{}
@@ -134,10 +146,11 @@ func (c *openFGAClient) models(ctx context.Context, store string) (models []*fga
 	return models, err
 }
 
-// newestModel returns the ID of the newest model, "" if there is none.
+// newestModel returns the ID of the newest model, or "" if the store has no model.
 func (c *openFGAClient) newestModel(ctx context.Context, store string) (string, error) {
 	page := &fga.ReadAuthorizationModelsResponse{}
-	if err := c.call(ctx, "/stores/"+store+"/authorization-models?page_size=1", nil, page); err != nil || len(page.GetAuthorizationModels()) == 0 {
+	err := c.call(ctx, "/stores/"+store+"/authorization-models?page_size=1", nil, page)
+	if err != nil || len(page.GetAuthorizationModels()) == 0 {
 		return "", err
 	}
 	return page.GetAuthorizationModels()[0].GetId(), nil
@@ -149,11 +162,13 @@ func (c *openFGAClient) assertions(ctx context.Context, store, model string) ([]
 	return reply.GetAssertions(), err
 }
 
-// read visits all tuples of a store. They are not from one moment.
+// read visits all tuples of a store. The store may change between two pages.
 func (c *openFGAClient) read(ctx context.Context, store string, visit func(tuple.Tuple) error) error {
 	return eachPage(func(token string) (string, error) {
 		page := &fga.ReadResponse{}
-		request := &fga.ReadRequest{PageSize: wrapperspb.Int32(openFGAPageSize), ContinuationToken: token, Consistency: fga.ConsistencyPreference_HIGHER_CONSISTENCY}
+		request := &fga.ReadRequest{
+			PageSize: wrapperspb.Int32(openFGAPageSize), ContinuationToken: token, Consistency: fga.ConsistencyPreference_HIGHER_CONSISTENCY,
+		}
 		if err := c.call(ctx, "/stores/"+store+"/read", request, page); err != nil {
 			return "", err
 		}
@@ -170,8 +185,8 @@ func (c *openFGAClient) read(ctx context.Context, store string, visit func(tuple
 	})
 }
 
-// changes visits the changes of a store after a token, until there are no more, and returns the token
-// after the last page that it has visited, also with an error.
+// changes visits the pages of a store's change log after a token, up to and including the first empty
+// page. It returns the token after the last page that was visited successfully, also with an error.
 func (c *openFGAClient) changes(ctx context.Context, store, token string, visit func([]*fga.TupleChange) error) (string, error) {
 	for {
 		page := &fga.ReadChangesResponse{}
@@ -194,13 +209,10 @@ func tupleOfKey(key *fga.TupleKey) (t tuple.Tuple, err error) {
 	user, relation, _ := strings.Cut(key.GetUser(), "#")
 	t.Object.Type, t.Object.ID, _ = strings.Cut(key.GetObject(), ":")
 	t.Subject.Type, t.Subject.ID, _ = strings.Cut(user, ":")
-	t.Relation, t.Subject.Relation, t.Caveat = key.GetRelation(), relation, key.GetCondition().GetName()
-	if values := key.GetCondition().GetContext(); len(values.GetFields()) > 0 {
-		var text []byte
-		if text, err = json.Marshal(values.AsMap()); err == nil {
-			t.Context, err = tuple.CanonicalContext(text)
-		}
-	}
+	t.Subject.Relation = relation
+	t.Relation = key.GetRelation()
+	t.Caveat = key.GetCondition().GetName()
+	t.Context, err = contextText(key.GetCondition().GetContext())
 	if err == nil {
 		err = t.Validate()
 	}

@@ -1,0 +1,69 @@
+package bulk
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/client"
+)
+
+// Config configures a Plan. The zero value is a safe default.
+type Config struct {
+	// Tenant is the tenant to change. The default is that of the client.
+	Tenant string
+
+	// BatchSize is the maximum number of updates in one atomic write. The default and the maximum
+	// is MaxBatchSize.
+	BatchSize int
+
+	// Schema, if set, replaces the schema of the tenant before the first update is written. The
+	// updates are validated and ordered for this schema.
+	Schema string
+
+	// Preconditions must hold for each write of Plan.Write. Plan.Import refuses them.
+	Preconditions []client.Precondition
+
+	// AllowUnsafe lets a plan write although it has Hazards. Until it has finished, subjects may
+	// then have access that they have neither before nor after the change.
+	AllowUnsafe bool
+
+	// Progress, if set, is called when a server reports durable updates. It runs in the goroutine
+	// that called Write or Import.
+	Progress func(Progress)
+}
+
+// withDefaults validates c and sets its defaults.
+func (c Config) withDefaults() (Config, error) {
+	if c.BatchSize < 0 || c.BatchSize > MaxBatchSize {
+		return c, fmt.Errorf("the batch size %d is not between 1 and %d", c.BatchSize, MaxBatchSize)
+	}
+	c.BatchSize = cmp.Or(c.BatchSize, MaxBatchSize)
+	if c.Progress == nil {
+		c.Progress = func(Progress) {}
+	}
+	return c, nil
+}
+
+// A Result says what a plan has written. After an error, it describes the writes that were
+// acknowledged before the error.
+type Result struct {
+	// Written is the number of durable updates. It includes the Resumed updates, which an earlier
+	// import with the same ID had written.
+	Written, Resumed uint64
+
+	// WriteResult has the token of the first view with all these updates, and the sums of their
+	// counts. The token is empty if nothing was written. An import cannot count resumed updates,
+	// nor batches whose answers were lost.
+	client.WriteResult
+
+	// SchemaWarnings are the server's warnings about Config.Schema.
+	SchemaWarnings []client.SchemaWarning
+}
+
+// Progress describes a plan that is being written.
+type Progress struct {
+	Result
+
+	// Batch has the updates that Plan.Write has just written. Plan.Import leaves it empty.
+	Batch []Update
+}

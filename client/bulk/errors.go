@@ -1,0 +1,40 @@
+package bulk
+
+import "errors"
+
+var (
+	// ErrUnsafe is returned, before anything is written, by a plan that has Hazards unless
+	// Config.AllowUnsafe is set.
+	ErrUnsafe = errors.New("no order of the writes is safe")
+
+	// ErrSourceChanged reports that two iterations of a Source have yielded different updates.
+	ErrSourceChanged = errors.New("the input has changed while it was read")
+
+	// ErrReplaceNotAtomic reports that a change with the operation client.Replace needs several
+	// writes. A later write would delete the tuples of an earlier one.
+	ErrReplaceNotAtomic = errors.New("a change that replaces tuples must fit into one write")
+)
+
+// A BatchError is the error of a request that contained updates.
+type BatchError struct {
+	// Batch has the updates of the request. If Err names an update by an index, as in "updates[3]",
+	// that is an index into Batch.
+	Batch []Update
+
+	// Err is a *client.Error, unless the updates were refused before they were sent.
+	Err error
+}
+
+func (e *BatchError) Error() string { return e.Err.Error() }
+
+func (e *BatchError) Unwrap() error { return e.Err }
+
+// A SchemaError is the error of writing Config.Schema. No tuple has been written.
+type SchemaError struct {
+	// Err is the *client.Error of client.Client.WriteSchema.
+	Err error
+}
+
+func (e *SchemaError) Error() string { return e.Err.Error() }
+
+func (e *SchemaError) Unwrap() error { return e.Err }

@@ -1,0 +1,129 @@
+package bulk
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// testSchema has a relation that gives access, one that takes it away, and one that can do both.
+const testSchema = `use expiration
+definition user {}
+definition group {
+  relation member: user
+}
+definition doc {
+  relation viewer: user | user with expiration | group#member
+  relation banned: user | group#member
+  permission view = viewer - banned
+}
+`
+
+// openNode starts a node with testSchema and returns a client of it.
+func openNode(t *testing.T) *client.Client {
+	t.Helper()
+	t.Parallel()
+	node := testserver.Open(t)
+	node.WriteSchema(testSchema)
+	c, err := client.Dial(client.Config{Addrs: []string{node.Serve(testserver.Config{}).Addr}, Timeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// parseUpdates parses tuples to touch, and tuples to delete if they begin with "-". The Origin of an
+// update is its index.
+func parseUpdates(t *testing.T, lines ...string) []Update {
+	t.Helper()
+	var updates []Update
+	for i, line := range lines {
+		op := client.Touch
+		text, isDeletion := strings.CutPrefix(line, "-")
+		if isDeletion {
+			op = client.Delete
+		}
+		parsed, err := tuple.ParseTuple(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		updates = append(updates, Update{Op: op, Tuple: parsed, Origin: i})
+	}
+	return updates
+}
+
+func newPlan(t *testing.T, c *client.Client, config Config, lines ...string) *Plan {
+	t.Helper()
+	p, err := NewPlan(t.Context(), c, Updates(parseUpdates(t, lines...)...), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// write makes one atomic change and returns its token.
+func write(t *testing.T, c *client.Client, lines ...string) string {
+	t.Helper()
+	result, err := newPlan(t, c, Config{}, lines...).Write(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result.Token
+}
+
+func checkpoint(t *testing.T, c *client.Client) string {
+	t.Helper()
+	token, err := Checkpoint(t.Context(), c, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return token
+}
+
+// wantStored fails the test unless the tenant has exactly the given tuples.
+func wantStored(t *testing.T, c *client.Client, want ...string) {
+	t.Helper()
+	var got []string
+	for part, err := range c.Export(t.Context(), client.ExportRequest{Consistency: client.Latest()}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, stored := range part.Tuples {
+			got = append(got, stored.String())
+		}
+	}
+	slices.Sort(got)
+	if diff := cmp.Diff(slices.Sorted(slices.Values(want)), got); diff != "" {
+		t.Errorf("stored tuples (-want +got):\n%s", diff)
+	}
+}
+
+// wantHistory fails the test unless the changes after a token are the given ones, in this order. They
+// have the form that parseUpdates reads.
+func wantHistory(t *testing.T, c *client.Client, from string, want ...string) {
+	t.Helper()
+	var got []string
+	for part, err := range c.ReadChanges(t.Context(), client.ReadChangesRequest{From: from}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, d := range part.Differences {
+			if d.New == (tuple.Tuple{}) {
+				got = append(got, "-"+d.Old.String())
+			} else {
+				got = append(got, d.New.String())
+			}
+		}
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("changes (-want +got):\n%s", diff)
+	}
+}

@@ -1,0 +1,200 @@
+package bulk
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// ImportConfig configures Plan.Import. The zero value imports from the beginning.
+type ImportConfig struct {
+	// ID is the name under which the cluster stores the progress: up to 128 letters, digits, "-",
+	// "_", "." and ":". By default it is derived from the tuples and their order, so that Resume
+	// never skips tuples of other input. Set it to resume with input in which you have corrected a
+	// tuple that was not written yet. A plan from NewUnorderedPlan needs an ID to resume.
+	ID string
+
+	// Resume continues after the last durable batch of an unfinished import with the same ID. If
+	// there is no such import, it has no effect.
+	Resume bool
+
+	// Restoring must be set if the tenant is being restored. See TenantService.BeginRestore.
+	Restoring bool
+}
+
+var errNotImportable = errors.New("an import can only touch tuples, without preconditions; use Plan.Write")
+
+// Import writes the plan like Write does, but it is faster and can be resumed: it sends several
+// batches ahead, and the cluster stores the progress. All updates must have the operation
+// client.Touch. If a tuple occurs twice, the later update wins. Import reads the Source in another
+// goroutine, which has ended when Import returns.
+//
+// After an error, the Result describes the batches that were acknowledged, and they stay written. If
+// the server has refused a batch, the error is a *BatchError. If further batches may have been
+// written, it is a *client.Error with ReasonUnknownOutcome. To continue, make the same plan
+// again and set ImportConfig.Resume.
+func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) {
+	if p.undo != nil || len(p.config.Preconditions) > 0 || p.hasOp(client.Create) || p.hasOp(client.Delete) || p.hasOp(client.Replace) {
+		return Result{}, errNotImportable
+	}
+	if err := p.requireSafe(); err != nil {
+		return Result{}, err
+	}
+	id, err := p.importID(ctx, config)
+	if err != nil {
+		return Result{}, err
+	}
+	schema, err := p.writeSchema(ctx)
+	if err != nil || p.config.Schema != "" && p.total == 0 && !p.isUnordered {
+		return schema, err
+	}
+	resultOf := func(r client.ImportResult) Result {
+		r.Token = cmp.Or(r.Token, schema.Token)
+		return Result{Written: r.Durable, Resumed: r.Resumed, WriteResult: r.WriteResult, SchemaWarnings: schema.SchemaWarnings}
+	}
+	var sent sentBatches
+	imported, err := p.client.Import(ctx, client.ImportRequest{
+		Tenant: p.config.Tenant, ID: id, Resume: config.Resume, Restoring: config.Restoring,
+		Batches: func(skip uint64) iter.Seq2[[]tuple.Tuple, error] { return p.importBatches(ctx, skip, &sent) },
+		Progress: func(r client.ImportResult) {
+			sent.forget(r.Durable)
+			p.config.Progress(Progress{Result: resultOf(r)})
+		},
+	})
+	// The server writes the batches in their order, so it has refused the oldest unanswered one.
+	var refusal *client.Error
+	if batch := sent.oldest(); batch != nil && errors.As(err, &refusal) && !client.IsTemporary(err) {
+		err = &BatchError{Batch: batch, Err: err}
+	}
+	return resultOf(imported), err
+}
+
+// importBatches yields the tuples of the plan after the first skip of them, and adds each batch to
+// sent.
+func (p *Plan) importBatches(ctx context.Context, skip uint64, sent *sentBatches) iter.Seq2[[]tuple.Tuple, error] {
+	return func(yield func([]tuple.Tuple, error) bool) {
+		var read uint64
+		remaining := p.ordered(ctx).filter(func(Update) bool {
+			read++
+			return read > skip
+		})
+		position := skip
+		for batch, err := range remaining.batches(p.config.BatchSize, true) {
+			if err == nil && slices.ContainsFunc(batch, func(u Update) bool { return u.Op != client.Touch }) {
+				err = errNotImportable
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			tuples := make([]tuple.Tuple, len(batch))
+			for i, u := range batch {
+				tuples[i] = u.Tuple
+			}
+			position += uint64(len(batch))
+			sent.add(batch, position)
+			if !yield(tuples, nil) {
+				return
+			}
+		}
+		if read < skip {
+			yield(nil, fmt.Errorf("the import has reached tuple %d, but this input has only %d; is it another file?", skip, read))
+		}
+	}
+}
+
+// importID returns the ID under which the cluster stores the progress of the import.
+func (p *Plan) importID(ctx context.Context, config ImportConfig) (string, error) {
+	switch {
+	case config.ID != "":
+		return withLayout(config.ID, p.layout()), nil
+	case p.isUnordered && config.Resume:
+		return "", errors.New("an unordered import needs an ID to resume")
+	case p.isUnordered:
+		return rand.Text(), nil
+	}
+	digest := sha256.New()
+	var line []byte
+	for u, err := range p.reread(ctx) {
+		if err != nil {
+			return "", err
+		}
+		line = append(u.Tuple.Append(line[:0]), '\n')
+		digest.Write(line)
+	}
+	return withLayout(fmt.Sprintf("%.16x", digest.Sum(nil)), p.layout()), nil
+}
+
+// layout describes how the order of the plan differs from that of its source. It is empty if the
+// orders are the same.
+func (p *Plan) layout() string {
+	steps := p.usedSteps()
+	var parts []string
+	for kind, step := range p.steps {
+		if step != steps[len(steps)-1] {
+			parts = append(parts, fmt.Sprint(step, kind, p.counts[kind]))
+		}
+	}
+	slices.Sort(parts)
+	return strings.Join(parts, "\n")
+}
+
+// withLayout makes an ID depend on the layout of a plan. The progress of an import is a position in
+// the ordered tuples. If a new schema or new input changes the order, the import gets another ID and
+// starts again, instead of skipping the wrong tuples.
+func withLayout(id, layout string) string {
+	if layout == "" {
+		return id
+	}
+	// An ID has at most 128 bytes.
+	const maxPrefix = 100
+	sum := sha256.Sum256([]byte(id + "\n" + layout))
+	return fmt.Sprintf("%s.%x", id[:min(len(id), maxPrefix)], sum[:8])
+}
+
+// sentBatches remembers the batches of an import that are not durable yet, so that an error can name
+// its batch. It is safe for concurrent use.
+type sentBatches struct {
+	mu      sync.Mutex
+	batches []sentBatch // guarded by mu
+}
+
+type sentBatch struct {
+	updates []Update
+
+	// end is the number of updates of the import up to the end of this batch.
+	end uint64
+}
+
+func (s *sentBatches) add(updates []Update, end uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.batches = append(s.batches, sentBatch{updates, end})
+}
+
+// forget removes the batches that end at or before the given position.
+func (s *sentBatches) forget(position uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.batches = slices.DeleteFunc(s.batches, func(b sentBatch) bool { return b.end <= position })
+}
+
+// oldest returns the updates of the oldest batch, or nil if there is no batch.
+func (s *sentBatches) oldest() []Update {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.batches) == 0 {
+		return nil
+	}
+	return s.batches[0].updates
+}

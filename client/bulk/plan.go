@@ -1,0 +1,206 @@
+package bulk
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/pemba-authz/pemba/client"
+)
+
+// A Plan is a change of tuples together with the order of its writes. It is not safe for concurrent
+// use. The order follows from the schema at the time of planning, so write a plan soon.
+type Plan struct {
+	client *client.Client
+	config Config
+	source Source
+	summary
+
+	// steps assigns a step to each kind of update. Lower steps are written first. It is nil if the
+	// updates are written in the order of the source.
+	steps   map[updateKind]int
+	hazards []Hazard
+
+	// isUnordered marks a plan from NewUnorderedPlan, whose summary is empty.
+	isUnordered bool
+
+	// undo is set if the plan comes from Undo.Plan.
+	undo *Undo
+}
+
+// NewPlan reads all updates of source and finds the order in which to write them. It writes nothing.
+// Unless the change is a single write, the server also validates a sample of each shape of update,
+// so that most mistakes are found now.
+//
+// A change must not update the same tuple with different operations, because the safe order could
+// swap them.
+func NewPlan(ctx context.Context, c *client.Client, source Source, config Config) (*Plan, error) {
+	config, err := config.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	s, err := newSurvey(source.checked(ctx), config.BatchSize)
+	if err != nil {
+		return nil, err
+	}
+	p := &Plan{client: c, config: config, source: source, summary: s.summary}
+	switch {
+	case p.isAtomic:
+		p.source = Updates(s.first.updates...)
+	case p.hasOp(client.Replace):
+		return nil, ErrReplaceNotAtomic
+	default:
+		if err := p.requireOneOpPerTuple(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if p.total == 0 || p.isAtomic && config.Schema == "" {
+		return p, nil
+	}
+	if err := p.order(ctx, s); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// NewUnorderedPlan returns a plan that writes the updates in the order of source, each batch as soon
+// as it is full. It is for input that can be read only once, or that arrives over time. The caller
+// is responsible for the order, so the plan has the hazard Unordered. Len and Expired return 0.
+func NewUnorderedPlan(c *client.Client, source Source, config Config) (*Plan, error) {
+	config, err := config.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	return &Plan{client: c, config: config, source: source, isUnordered: true, hazards: []Hazard{{Kind: Unordered}}}, nil
+}
+
+// Len returns the number of updates.
+func (p *Plan) Len() int { return p.total }
+
+// IsAtomic reports whether all updates fit into one write. Config.Schema is always a write of its own.
+func (p *Plan) IsAtomic() bool { return p.isAtomic }
+
+// Expired returns the number of tuples to write that had already expired when the plan was made.
+// Writing such a tuple has the effect of deleting it. That is not an error, because it must be
+// possible to replay old writes.
+func (p *Plan) Expired() int { return p.expired }
+
+// Hazards returns the reasons why no order of the writes is safe. It is empty if the plan is safe.
+func (p *Plan) Hazards() []Hazard { return slices.Clone(p.hazards) }
+
+// requireOneOpPerTuple returns an error if the source updates some tuple with different operations.
+// It only remembers the tuples of relations that have several operations.
+func (p *Plan) requireOneOpPerTuple(ctx context.Context) error {
+	opsByRelation := map[string]int{}
+	for kind := range p.counts {
+		opsByRelation[kind.String()]++
+	}
+	if len(opsByRelation) == len(p.counts) {
+		return nil
+	}
+	opByKey := map[uint64]client.Op{}
+	for u, err := range p.reread(ctx).filter(func(u Update) bool { return opsByRelation[kindOf(u).String()] > 1 }) {
+		if err != nil {
+			return err
+		}
+		key := hash(u.Tuple.Key())
+		if op, ok := opByKey[key]; ok && op != u.Op {
+			return &BatchError{Batch: []Update{u}, Err: fmt.Errorf("tuple %q has updates with different operations; keep only one of them", u.Tuple.Key())}
+		}
+		opByKey[key] = u.Op
+	}
+	return nil
+}
+
+// order asks the server for the step of each kind of update, and collects the hazards.
+func (p *Plan) order(ctx context.Context, s *survey) error {
+	order, err := p.askOrder(ctx, s.samples)
+	if err != nil {
+		return err
+	}
+	p.addHazard(SchemaChange, order.SchemaChanges)
+	if p.isAtomic {
+		return nil
+	}
+	p.steps = map[updateKind]int{}
+	mayReplace := map[updateKind]bool{}
+	for i, ordered := range order.Updates {
+		kind := kindOf(s.samples[i])
+		p.steps[kind] = ordered.Step
+		if ordered.RelationMayReplace {
+			mayReplace[kind] = true
+		}
+	}
+	replaced, err := p.findReplacedConditions(ctx, s, mayReplace)
+	if err != nil {
+		return err
+	}
+	p.addHazard(MixedRelations, order.UnsafeRelations)
+	p.addHazard(ReplacedConditions, replaced)
+	return nil
+}
+
+func (p *Plan) askOrder(ctx context.Context, batch []Update) (client.Order, error) {
+	request := client.OrderRequest{Tenant: p.config.Tenant, Updates: clientUpdates(batch), Schema: p.config.Schema}
+	order, err := p.client.OrderUpdates(ctx, request)
+	if err != nil {
+		return client.Order{}, &BatchError{Batch: batch, Err: err}
+	}
+	return order, nil
+}
+
+// reread returns the updates in the order of the source. It fails with ErrSourceChanged at an update
+// of a kind that the plan does not know, or at the end if the updates are not those that were planned.
+func (p *Plan) reread(ctx context.Context) Source {
+	return func(yield func(Update, error) bool) {
+		var seen fingerprint
+		for u, err := range p.source.checked(ctx) {
+			if err == nil && p.counts[kindOf(u)] == 0 {
+				err = ErrSourceChanged
+			}
+			if !yield(u, err) || err != nil {
+				return
+			}
+			seen = seen.extend(u)
+		}
+		if seen != p.fingerprint {
+			yield(Update{}, ErrSourceChanged)
+		}
+	}
+}
+
+// usedSteps returns the steps that have updates, in ascending order.
+func (p *Plan) usedSteps() []int { return slices.Compact(slices.Sorted(maps.Values(p.steps))) }
+
+// ordered returns the updates in the order in which they are written. It reads the source once for
+// each step.
+func (p *Plan) ordered(ctx context.Context) Source {
+	switch {
+	case p.isUnordered:
+		return p.source.checked(ctx)
+	case p.steps == nil:
+		return p.reread(ctx)
+	}
+	return func(yield func(Update, error) bool) {
+		for _, step := range p.usedSteps() {
+			for u, err := range p.reread(ctx).filter(func(u Update) bool { return p.steps[kindOf(u)] == step }) {
+				if !yield(u, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+// writeSchema writes Config.Schema, if there is one, and returns the result so far.
+func (p *Plan) writeSchema(ctx context.Context) (Result, error) {
+	if p.config.Schema == "" {
+		return Result{}, nil
+	}
+	written, err := p.client.WriteSchema(ctx, client.WriteSchemaRequest{Tenant: p.config.Tenant, Schema: p.config.Schema})
+	if err != nil {
+		return Result{}, &SchemaError{err}
+	}
+	return Result{WriteResult: client.WriteResult{Token: written.Token}, SchemaWarnings: written.Warnings}, nil
+}

@@ -1,0 +1,178 @@
+package bulk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// An Update changes one tuple.
+type Update struct {
+	Op    client.Op
+	Tuple tuple.Tuple
+
+	// Origin optionally says where the update comes from, such as a line number or the key of a
+	// row. This package only hands it back, in a BatchError and in Progress.
+	Origin any
+}
+
+// A Source yields the updates of a change. An error ends the sequence and fails the change.
+//
+// A plan does not keep the updates of a large change in memory. It iterates over the Source several
+// times instead, so each iteration must yield the same updates in the same order. A plan that
+// notices a difference fails with ErrSourceChanged.
+type Source iter.Seq2[Update, error]
+
+// Updates returns a Source of the given updates.
+func Updates(updates ...Update) Source {
+	return func(yield func(Update, error) bool) {
+		for _, u := range updates {
+			if !yield(u, nil) {
+				return
+			}
+		}
+	}
+}
+
+// Touch returns a Source that writes the given tuples, whether they exist or not.
+func Touch(tuples ...tuple.Tuple) Source {
+	return func(yield func(Update, error) bool) {
+		for _, t := range tuples {
+			if !yield(Update{Op: client.Touch, Tuple: t}, nil) {
+				return
+			}
+		}
+	}
+}
+
+// The limits of one atomic write.
+const (
+	// MaxBatchSize is the largest number of updates in one write.
+	MaxBatchSize = 10_000
+
+	// MaxBatchBytes limits the estimated size of the updates in one write. It keeps a request below
+	// the 1 MiB that proxies commonly allow.
+	MaxBatchBytes = 768 << 10
+)
+
+// Batches splits the updates into batches of at most size updates and MaxBatchBytes, in their order.
+// It yields each batch as soon as the batch is full.
+func (s Source) Batches(size int) iter.Seq2[[]Update, error] { return s.batches(size, false) }
+
+// batches implements Batches. With splitRepeated, a tuple that the current batch already has begins
+// the next batch, so that the later update wins. Otherwise the server would refuse the batch.
+func (s Source) batches(size int, splitRepeated bool) iter.Seq2[[]Update, error] {
+	return func(yield func([]Update, error) bool) {
+		var b batch
+		for u, err := range s {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if !b.hasRoomFor(u) && !yield(b.take(), nil) {
+				return
+			}
+			b.add(u, splitRepeated)
+			if len(b.updates) >= size && !yield(b.take(), nil) {
+				return
+			}
+		}
+		if len(b.updates) > 0 {
+			yield(b.take(), nil)
+		}
+	}
+}
+
+// A batch collects the updates of one write.
+type batch struct {
+	updates []Update
+	bytes   int
+
+	// keys has the keys of the updates that must not be repeated in this batch.
+	keys map[tuple.Key]bool
+}
+
+// hasRoomFor reports whether u can join the batch. An empty batch accepts any update.
+func (b *batch) hasRoomFor(u Update) bool {
+	return len(b.updates) == 0 || !b.keys[u.Tuple.Key()] && b.bytes+encodedSize(u.Tuple) <= MaxBatchBytes
+}
+
+func (b *batch) add(u Update, isUnique bool) {
+	b.updates = append(b.updates, u)
+	b.bytes += encodedSize(u.Tuple)
+	if isUnique {
+		if b.keys == nil {
+			b.keys = map[tuple.Key]bool{}
+		}
+		b.keys[u.Tuple.Key()] = true
+	}
+}
+
+// take returns the updates and empties the batch.
+func (b *batch) take() []Update {
+	updates := b.updates
+	clear(b.keys)
+	*b = batch{keys: b.keys}
+	return updates
+}
+
+// encodedSize estimates the bytes that an update of t takes in a request.
+func encodedSize(t tuple.Tuple) int {
+	// Size allows for the longest tags and lengths, and for a caveat and an expiry. Most tuples
+	// need much less, and 10,000 of them should fit into one write.
+	const unusedByPlainTuple = 42
+	if t.IsConditional() {
+		return t.Size() - unusedByPlainTuple/2
+	}
+	return t.Size() - unusedByPlainTuple
+}
+
+// checked returns a Source that fails when ctx ends, or at an update that is invalid in any schema.
+func (s Source) checked(ctx context.Context) Source {
+	return func(yield func(Update, error) bool) {
+		for u, err := range s {
+			if err == nil {
+				err = cmp.Or(ctx.Err(), u.validate())
+			}
+			if !yield(u, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+func (u Update) validate() error {
+	err := u.Tuple.Key().Validate()
+	if u.Op < client.Create || u.Op > client.Replace {
+		err = errors.New("the update has no valid operation")
+	}
+	if err != nil {
+		return &BatchError{Batch: []Update{u}, Err: fmt.Errorf("tuple %q: %w", u.Tuple.Key(), err)}
+	}
+	return nil
+}
+
+// filter returns a Source of the updates for which keep returns true.
+func (s Source) filter(keep func(Update) bool) Source {
+	return func(yield func(Update, error) bool) {
+		for u, err := range s {
+			if (err != nil || keep(u)) && !yield(u, err) {
+				return
+			}
+		}
+	}
+}
+
+// clientUpdates converts a batch for package client.
+func clientUpdates(batch []Update) []client.Update {
+	updates := make([]client.Update, len(batch))
+	for i, u := range batch {
+		updates[i] = client.Update{Op: u.Op, Tuple: u.Tuple}
+	}
+	return updates
+}

@@ -1,0 +1,120 @@
+package bulk
+
+import (
+	"hash/maphash"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+)
+
+// An updateKind holds the properties of an update that decide its step in the safe order.
+type updateKind struct {
+	objectType, relation string
+	op                   client.Op
+}
+
+func kindOf(u Update) updateKind { return updateKind{u.Tuple.Object.Type, u.Tuple.Relation, u.Op} }
+
+// String returns the relation as "type#relation".
+func (k updateKind) String() string { return k.objectType + "#" + k.relation }
+
+// A shape holds the properties of an update that decide whether a schema allows it.
+type shape struct {
+	updateKind
+	subjectType, subjectRelation, caveat string
+	isWildcard, expires                  bool
+}
+
+// maxShapes is the number of samples from which a survey only adds samples of new kinds.
+const maxShapes = 1000
+
+// A survey is what NewPlan learns by reading a source once.
+type survey struct {
+	summary
+
+	// first is the first batch. If isAtomic is set, it holds the whole change.
+	first batch
+
+	// samples has an update of each kind, and of each shape up to maxShapes. The server validates
+	// the samples, so it finds most mistakes before the first write.
+	samples []Update
+	shapes  map[shape]bool
+
+	// conditional maps the hash of a key to the hash of the last tuple with that key that is written
+	// with a caveat or an expiry.
+	conditional map[uint64]uint64
+}
+
+// A summary is the part of a survey that a Plan keeps.
+type summary struct {
+	total, expired int
+	isAtomic       bool
+	counts         map[updateKind]uint64
+	fingerprint    fingerprint
+}
+
+// newSurvey reads all updates of source. batchSize is the number of updates in one write.
+func newSurvey(source Source, batchSize int) (*survey, error) {
+	s := &survey{
+		summary: summary{isAtomic: true, counts: map[updateKind]uint64{}},
+		shapes:  map[shape]bool{}, conditional: map[uint64]uint64{},
+	}
+	now := time.Now().UnixNano()
+	for u, err := range source {
+		if err != nil {
+			return nil, err
+		}
+		s.total++
+		s.counts[kindOf(u)]++
+		s.fingerprint = s.fingerprint.extend(u)
+		s.sample(u)
+		s.isAtomic = s.isAtomic && s.total <= batchSize && s.first.hasRoomFor(u)
+		if s.isAtomic {
+			s.first.add(u, true)
+		}
+		if t := u.Tuple; u.Op != client.Delete && t.IsConditional() {
+			s.conditional[hash(t.Key())] = hash(t)
+			if t.Expires != 0 && t.Expires <= now {
+				s.expired++
+			}
+		}
+	}
+	return s, nil
+}
+
+// sample adds u to the samples if it is the first update of its kind or, within maxShapes, of its
+// shape.
+func (s *survey) sample(u Update) {
+	t, kind := u.Tuple, kindOf(u)
+	key := shape{kind, t.Subject.Type, t.Subject.Relation, t.Caveat, t.Subject.IsWildcard(), t.Expires != 0}
+	if !s.shapes[key] && (len(s.shapes) < maxShapes || s.counts[kind] == 1) {
+		s.shapes[key] = true
+		s.samples = append(s.samples, u)
+	}
+}
+
+// hasOp reports whether some update has the operation op.
+func (s *summary) hasOp(op client.Op) bool {
+	for kind := range s.counts {
+		if kind.op == op {
+			return true
+		}
+	}
+	return false
+}
+
+// A fingerprint is a hash of a sequence of updates. It is only valid within one process.
+type fingerprint uint64
+
+// extend returns the fingerprint of the sequence after u has been appended.
+func (f fingerprint) extend(u Update) fingerprint {
+	type link struct {
+		before fingerprint
+		update client.Update
+	}
+	return fingerprint(hash(link{f, client.Update{Op: u.Op, Tuple: u.Tuple}}))
+}
+
+var hashSeed = maphash.MakeSeed()
+
+func hash[T comparable](value T) uint64 { return maphash.Comparable(hashSeed, value) }

@@ -1,0 +1,7 @@
+schema: |-
+  definition user {}
+  definition doc {
+    relation viewer: user
+    relation banned: user
+    permission view = viewer - banned
+  }

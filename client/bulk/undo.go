@@ -1,0 +1,254 @@
+package bulk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Now is a value of UndoConfig.To that selects all changes up to the latest view.
+const Now = "now"
+
+// UndoConfig selects the changes to revert.
+type UndoConfig struct {
+	// Tenant is the tenant whose changes are reverted. The default is that of the client.
+	Tenant string
+
+	// From is the consistency token after which the changes begin. It is required.
+	From string
+
+	// To is the consistency token at which the changes end, or Now. It is required, so that a token
+	// that is empty by mistake does not revert later changes, too.
+	To string
+
+	// Filter selects the tuples. The zero value selects all of them.
+	Filter tuple.Filter
+
+	// Only selects one kind of change. The zero value selects all kinds.
+	Only ChangeKind
+}
+
+// A ChangeKind says what has happened to a tuple.
+type ChangeKind uint8
+
+const (
+	// Deleted means that the tuple was deleted. An undo restores it.
+	Deleted ChangeKind = iota + 1
+
+	// Changed means that the tuple got another caveat or expiry. An undo resets them.
+	Changed
+
+	// Added means that the tuple was created. An undo deletes it.
+	Added
+)
+
+// A Change is the net change of one tuple between two consistency tokens.
+type Change struct {
+	// Before and After are the tuple at the two tokens. They are the zero Tuple where the tuple did
+	// not exist or has expired.
+	Before, After tuple.Tuple
+
+	// IsSuperseded reports that the tuple has changed again after the second token. An undo leaves
+	// such a tuple alone.
+	IsSuperseded bool
+}
+
+// Kind returns what has happened to the tuple.
+func (c Change) Kind() ChangeKind {
+	switch {
+	case c.After == tuple.Tuple{}:
+		return Deleted
+	case c.Before == tuple.Tuple{}:
+		return Added
+	}
+	return Changed
+}
+
+// Reversal returns the update that reverts the change.
+func (c Change) Reversal() Update {
+	if c.Kind() == Added {
+		return Update{Op: client.Delete, Tuple: c.After}
+	}
+	return Update{Op: client.Touch, Tuple: c.Before}
+}
+
+// An Undo holds the changes between two consistency tokens in memory, and can revert them. It is not
+// safe for concurrent use.
+//
+// A write that changes nothing leaves no trace. If somebody revoked access by deleting a tuple that
+// a mistake had already deleted, the undo of that mistake restores the tuple. Review the Changes.
+type Undo struct {
+	client *client.Client
+	config UndoConfig
+
+	// changes are in the order in which their tuples first changed.
+	changes       []*Change
+	byKey         map[tuple.Key]*Change
+	schemaChanged bool
+
+	// token is the consistency token up to which all changes have been read.
+	token string
+}
+
+// Checkpoint returns the consistency token of a tenant's latest view. Call it before a change to get
+// the UndoConfig.From that reverts the change. The tenant must have a schema.
+func Checkpoint(ctx context.Context, c *client.Client, tenant string) (token string, err error) {
+	schema, err := c.ReadSchema(ctx, client.ReadSchemaRequest{Tenant: tenant, Consistency: client.Latest()})
+	return schema.Token, err
+}
+
+// NewUndo reads the changes that config selects. It writes nothing. Changes that are older than the
+// history retention come from the audit trail, which needs the scope "audit". It is an error if any
+// changes are missing there.
+func NewUndo(ctx context.Context, c *client.Client, config UndoConfig) (*Undo, error) {
+	if config.From == "" || config.To == "" {
+		return nil, errors.New("an undo needs the consistency tokens before and after the change")
+	}
+	if config.Only > Added {
+		return nil, fmt.Errorf("unknown kind of change %d", config.Only)
+	}
+	u := &Undo{client: c, config: config, byKey: map[tuple.Key]*Change{}, token: config.From}
+	to := config.To
+	if to == Now {
+		to = ""
+	}
+	schemaChanged, err := u.readChanges(ctx, to, u.record)
+	if err != nil {
+		return nil, err
+	}
+	u.schemaChanged = schemaChanged
+	u.changes = slices.DeleteFunc(u.changes, func(c *Change) bool {
+		return c.Before == c.After || config.Only != 0 && c.Kind() != config.Only
+	})
+	if err := u.markSuperseded(ctx); err != nil {
+		return nil, err
+	}
+	return u, nil
+}
+
+// Changes yields the selected changes in the order in which their tuples first changed.
+func (u *Undo) Changes() iter.Seq[Change] {
+	return func(yield func(Change) bool) {
+		for _, c := range u.changes {
+			if !yield(*c) {
+				return
+			}
+		}
+	}
+}
+
+// SchemaChanged reports whether the schema has changed between the two tokens. An undo does not
+// revert changes of the schema.
+func (u *Undo) SchemaChanged() bool { return u.schemaChanged }
+
+// Plan returns the plan that reverts the changes that are not superseded. Write it with Plan.Write,
+// which also skips the tuples that other clients change in the meantime. Result.Written can therefore
+// be less than Plan.Len. config.Tenant defaults to the tenant of the undo, and must not be another one.
+func (u *Undo) Plan(ctx context.Context, config Config) (*Plan, error) {
+	if config.Tenant != "" && config.Tenant != u.config.Tenant {
+		return nil, fmt.Errorf("the changes were not read from tenant %q", config.Tenant)
+	}
+	config.Tenant = u.config.Tenant
+	// The source must stay the same while the plan is written, although more changes become superseded.
+	pending := slices.DeleteFunc(slices.Clone(u.changes), func(c *Change) bool { return c.IsSuperseded })
+	source := func(yield func(Update, error) bool) {
+		for _, c := range pending {
+			if !yield(c.Reversal(), nil) {
+				return
+			}
+		}
+	}
+	p, err := NewPlan(ctx, u.client, source, config)
+	if err != nil {
+		return nil, err
+	}
+	p.undo = u
+	return p, nil
+}
+
+// readChanges visits the changes from u.token up to the token to, or up to the latest view if to is
+// empty. It advances u.token.
+func (u *Undo) readChanges(ctx context.Context, to string, visit func(client.Difference)) (schemaChanged bool, err error) {
+	request := client.ReadChangesRequest{Tenant: u.config.Tenant, From: u.token, To: to, Filter: u.config.Filter}
+	for part, err := range u.client.ReadChanges(ctx, request) {
+		if err != nil {
+			return false, err
+		}
+		for _, d := range part.Differences {
+			visit(d)
+		}
+		schemaChanged = schemaChanged || part.SchemaChanged
+		u.token = part.Token
+	}
+	return schemaChanged, nil
+}
+
+// record merges a difference into the net change of its tuple.
+func (u *Undo) record(d client.Difference) {
+	c := u.byKey[d.Key()]
+	if c == nil {
+		c = &Change{Before: unlessExpired(d.Old)}
+		u.byKey[d.Key()] = c
+		u.changes = append(u.changes, c)
+	}
+	c.After = unlessExpired(d.New)
+}
+
+// maxClockError is more than this machine's clock can be ahead of the cluster's. Servers refuse the
+// request IDs of a client whose clock is a minute ahead.
+const maxClockError = 2 * time.Minute
+
+// unlessExpired returns t, or the zero Tuple if t has certainly expired.
+func unlessExpired(t tuple.Tuple) tuple.Tuple {
+	if t.Expires != 0 && time.Since(tuple.ExpiryTime(t.Expires)) > maxClockError {
+		return tuple.Tuple{}
+	}
+	return t
+}
+
+// markSuperseded marks the changes whose tuples have changed again since u.token.
+func (u *Undo) markSuperseded(ctx context.Context) error {
+	_, err := u.readChanges(ctx, "", func(d client.Difference) {
+		if c := u.byKey[d.Key()]; c != nil {
+			c.IsSuperseded = true
+		}
+	})
+	return err
+}
+
+// maxConflicts limits how often a batch of an undo is repeated because other clients have changed
+// its tuples.
+const maxConflicts = 100
+
+// writeUnlessSuperseded writes the updates of a batch whose tuples have not changed again. The write
+// requires that they are unchanged since the last changes that the undo has read. If that fails, the
+// undo reads the newer changes and tries again without their tuples.
+func (p *Plan) writeUnlessSuperseded(ctx context.Context, batch []Update, preconditions []client.Precondition, result *Result) error {
+	u := p.undo
+	for conflicts := 0; ; conflicts++ {
+		batch = slices.DeleteFunc(batch, func(update Update) bool { return u.byKey[update.Tuple.Key()].IsSuperseded })
+		if len(batch) == 0 {
+			return nil
+		}
+		err := p.writeBatch(ctx, batch, append(slices.Clip(preconditions), client.UpdatesUnchanged(u.token)), result)
+		if !isConflict(err) || conflicts == maxConflicts {
+			return err
+		}
+		if err := u.markSuperseded(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// isConflict reports whether a write was refused because its tuples may have changed since the token
+// of its precondition.
+func isConflict(err error) bool {
+	var e *client.Error
+	return errors.As(err, &e) && (e.Reason == client.ReasonPreconditionFailed || e.Reason == client.ReasonTokenTooOld)
+}

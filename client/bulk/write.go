@@ -1,0 +1,60 @@
+package bulk
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/client"
+)
+
+// Write writes the updates in atomic batches, one after the other. Each batch has a request ID, so
+// it takes effect once even if it must be sent again. Write waits while the caller is over its rate
+// limit. If the plan has no updates and no schema, Write does nothing.
+//
+// After an error, the Result describes the batches that were acknowledged, and they stay written.
+// The error of a batch is a *BatchError. If it wraps a *client.Error with ReasonUnknownOutcome,
+// that batch may have been written, too. Repeating the whole change is safe unless it has updates
+// with the operation client.Create, which would then fail.
+func (p *Plan) Write(ctx context.Context) (Result, error) {
+	if err := p.requireSafe(); err != nil {
+		return Result{}, err
+	}
+	result, err := p.writeSchema(ctx)
+	if err != nil {
+		return result, err
+	}
+	write := p.writeBatch
+	if p.undo != nil {
+		write = p.writeUnlessSuperseded
+	}
+	for batch, err := range p.ordered(ctx).Batches(p.config.BatchSize) {
+		if err != nil {
+			return result, err
+		}
+		if p.isUnordered && slices.ContainsFunc(batch, func(u Update) bool { return u.Op == client.Replace }) {
+			return result, ErrReplaceNotAtomic
+		}
+		if err := write(ctx, batch, p.config.Preconditions, &result); err != nil {
+			return result, err
+		}
+	}
+	return result, nil
+}
+
+// writeBatch makes one write, adds it to result and reports the progress.
+func (p *Plan) writeBatch(ctx context.Context, batch []Update, preconditions []client.Precondition, result *Result) error {
+	written, err := p.client.Write(ctx, client.WriteRequest{
+		Tenant: p.config.Tenant, Updates: clientUpdates(batch), Preconditions: preconditions, WaitForRateLimit: true,
+	})
+	if err != nil {
+		return &BatchError{Batch: batch, Err: err}
+	}
+	result.Token = written.Token
+	result.Written += uint64(len(batch))
+	result.Created += written.Created
+	result.Changed += written.Changed
+	result.Deleted += written.Deleted
+	result.Unchanged += written.Unchanged
+	p.config.Progress(Progress{Result: *result, Batch: batch})
+	return nil
+}

@@ -1,0 +1,157 @@
+package bulk
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/client"
+)
+
+func TestWrite_TakesAccessAwayBeforeItGivesAccess(t *testing.T) {
+	c := openNode(t)
+	from := write(t, c, "doc:old#viewer@user:eve", "doc:old#banned@user:eve")
+	var written []uint64
+	config := Config{BatchSize: 1, Progress: func(p Progress) { written = append(written, p.Written) }}
+	p := newPlan(t, c, config, "doc:new#viewer@user:eve", "-doc:old#banned@user:eve", "doc:new#banned@user:eve", "-doc:old#viewer@user:eve")
+	result, err := p.Write(t.Context())
+	if err != nil || result.Created != 2 || result.Deleted != 2 {
+		t.Fatalf("got %+v, %v; want 2 created and 2 deleted", result, err)
+	}
+	wantHistory(t, c, from, "doc:new#banned@user:eve", "-doc:old#viewer@user:eve", "doc:new#viewer@user:eve", "-doc:old#banned@user:eve")
+	if want := []uint64{1, 2, 3, 4}; !slices.Equal(written, want) {
+		t.Errorf("the progress was %v, want %v", written, want)
+	}
+}
+
+func TestWrite_IsAtomicUpToTheLimitOfOneWrite(t *testing.T) {
+	c := openNode(t)
+	var lines []string
+	for i := range MaxBatchSize + 1 {
+		lines = append(lines, fmt.Sprintf("doc:%d#viewer@user:ann", i))
+	}
+	for size, wantWrites := range map[int]int{MaxBatchSize: 1, MaxBatchSize + 1: 2} {
+		writes := 0
+		p := newPlan(t, c, Config{Progress: func(Progress) { writes++ }}, lines[:size]...)
+		if _, err := p.Write(t.Context()); err != nil || writes != wantWrites || p.IsAtomic() != (wantWrites == 1) {
+			t.Errorf("%d updates: got %d writes, IsAtomic %v, %v; want %d writes", size, writes, p.IsAtomic(), err, wantWrites)
+		}
+	}
+}
+
+func TestPlan_RefusesHazardsUnlessTheyAreAllowed(t *testing.T) {
+	const stored = "doc:a#viewer@user:ann[expiration:2200-01-01T00:00:00Z]"
+	for name, test := range map[string]struct {
+		schema string
+		lines  []string
+		want   Hazard
+	}{
+		"members of a group that can be banned": {
+			lines: []string{"group:a#member@user:eve", "group:b#member@user:eve"},
+			want:  Hazard{MixedRelations, []string{"group#member"}},
+		},
+		"a stored expiry is replaced": {
+			lines: []string{"doc:a#viewer@user:ann", "doc:b#viewer@user:ann"},
+			want:  Hazard{ReplacedConditions, []string{"doc#viewer"}},
+		},
+		"the schema changes": {
+			schema: strings.Replace(testSchema, "viewer - banned", "viewer", 1),
+			lines:  []string{"doc:b#viewer@user:ann"},
+			want:   Hazard{SchemaChange, []string{"doc#view"}},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := openNode(t)
+			write(t, c, stored)
+			config := Config{BatchSize: 1, Schema: test.schema}
+			p := newPlan(t, c, config, test.lines...)
+			if diff := cmp.Diff([]Hazard{test.want}, p.Hazards()); diff != "" {
+				t.Errorf("hazards (-want +got):\n%s", diff)
+			}
+			if _, err := p.Write(t.Context()); !errors.Is(err, ErrUnsafe) {
+				t.Errorf("Write returned %v, want ErrUnsafe", err)
+			}
+			if _, err := p.Import(t.Context(), ImportConfig{}); !errors.Is(err, ErrUnsafe) {
+				t.Errorf("Import returned %v, want ErrUnsafe", err)
+			}
+			wantStored(t, c, stored)
+			config.AllowUnsafe = true
+			result, err := newPlan(t, c, config, test.lines...).Write(t.Context())
+			if err != nil || int(result.Written) != len(test.lines) {
+				t.Errorf("with AllowUnsafe: got %+v, %v; want %d written", result, err, len(test.lines))
+			}
+		})
+	}
+}
+
+func TestNewPlan_RefusesMistakesBeforeTheFirstWrite(t *testing.T) {
+	c := openNode(t)
+	replace := parseUpdates(t, "doc:a#viewer@user:ann", "doc:a#viewer@user:bob")
+	replace[0].Op = client.Replace
+	for want, updates := range map[string][]Update{
+		"owner":                   parseUpdates(t, "doc:a#viewer@user:ann", "doc:a#owner@user:ann"),
+		"different operations":    parseUpdates(t, "doc:a#viewer@user:ann", "-doc:a#viewer@user:ann"),
+		"no valid operation":      {{Tuple: replace[0].Tuple}},
+		"must fit into one write": replace,
+	} {
+		if _, err := NewPlan(t.Context(), c, Updates(updates...), Config{BatchSize: 1}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
+	}
+}
+
+// A source that loses its ban on a later reading must not get its grant written.
+func TestWrite_StopsIfTheSourceChanges(t *testing.T) {
+	c := openNode(t)
+	updates := parseUpdates(t, "doc:a#viewer@user:eve", "doc:a#banned@user:eve")
+	source := func(yield func(Update, error) bool) { Updates(updates...)(yield) }
+	for _, remaining := range [][]Update{updates[:1], nil} {
+		all := updates
+		p, err := NewPlan(t.Context(), c, source, Config{BatchSize: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		updates = remaining
+		if _, err := p.Write(t.Context()); !errors.Is(err, ErrSourceChanged) {
+			t.Errorf("with %d updates left: got %v, want ErrSourceChanged", len(remaining), err)
+		}
+		updates = all
+	}
+	wantStored(t, c)
+}
+
+func TestWrite_NamesTheBatchThatFailed(t *testing.T) {
+	c := openNode(t)
+	from := checkpoint(t, c)
+	write(t, c, "doc:b#viewer@user:ann")
+	config := Config{BatchSize: 1, Preconditions: []client.Precondition{client.UpdatesUnchanged(from)}}
+	result, err := newPlan(t, c, config, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann", "doc:c#viewer@user:ann").Write(t.Context())
+	var failed *BatchError
+	if !errors.As(err, &failed) || !isConflict(err) || failed.Batch[0].Origin != 1 || result.Written != 1 {
+		t.Fatalf("got %+v, %#v; want one written update and a failed precondition for the second", result, err)
+	}
+	wantStored(t, c, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
+}
+
+func TestUnorderedPlan_KeepsTheOrderOfItsSourceOnlyIfAllowed(t *testing.T) {
+	c := openNode(t)
+	from := checkpoint(t, c)
+	lines := []string{"doc:a#viewer@user:eve", "doc:a#banned@user:eve"}
+	for _, test := range []struct {
+		allow bool
+		want  error
+	}{{false, ErrUnsafe}, {true, nil}} {
+		p, err := NewUnorderedPlan(c, Updates(parseUpdates(t, lines...)...), Config{BatchSize: 1, AllowUnsafe: test.allow})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := p.Write(t.Context()); !errors.Is(err, test.want) {
+			t.Errorf("AllowUnsafe %v: got %v, want %v", test.allow, err, test.want)
+		}
+	}
+	wantHistory(t, c, from, lines...)
+}

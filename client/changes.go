@@ -1,0 +1,84 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"iter"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/internal/failover"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A ReadChangesRequest selects past changes of tuples.
+type ReadChangesRequest struct {
+	Tenant string
+
+	// From is the consistency token after which the changes begin. It is required.
+	From string
+
+	// To is the consistency token at which the changes end. If it is empty, they end at the latest
+	// view.
+	To string
+
+	// Filter selects the tuples. The zero value selects all of them.
+	Filter tuple.Filter
+}
+
+// A ChangesPart holds the changes between two consistency tokens.
+type ChangesPart struct {
+	// Differences are the changes of tuples, oldest first. A tuple may occur several times.
+	Differences []Difference
+
+	// SchemaChanged reports whether the schema has changed since the previous part.
+	SchemaChanged bool
+
+	// Token is the consistency token up to which all changes have been yielded.
+	Token string
+}
+
+// A Difference is a tuple before and after a change. Old is the zero Tuple if the change has
+// created the tuple, and New is the zero Tuple if the change has deleted it.
+type Difference struct{ Old, New tuple.Tuple }
+
+// Key returns the key of the changed tuple.
+func (d Difference) Key() tuple.Key { return cmp.Or(d.Old, d.New).Key() }
+
+// ReadChanges yields the changes between two consistency tokens, each once, in at least one part.
+// Changes that are older than the history retention come from the audit trail, which needs the scope
+// "audit". If a server fails, ReadChanges resumes on another one. An error ends the sequence and is
+// an *Error. To revert changes, use package bulk.
+func (c *Client) ReadChanges(ctx context.Context, r ReadChangesRequest) iter.Seq2[ChangesPart, error] {
+	return func(yield func(ChangesPart, error) bool) {
+		from := r.From
+		var part ChangesPart
+		stream := &failover.Stream[pb.ReadChangesResponse]{IdleTimeout: c.config.Timeout}
+		stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.ReadChangesResponse], error) {
+			// The server sends the changes after the last token again.
+			part = ChangesPart{}
+			request := &pb.ReadChangesRequest{Tenant: c.tenant(r.Tenant), From: from, To: r.To, Filter: optionalFilterMessage(r.Filter)}
+			return pb.NewTupleServiceClient(conn).ReadChanges(ctx, request)
+		}
+		stream.Handle = func(m *pb.ReadChangesResponse) error {
+			for _, d := range m.GetChanges() {
+				part.Differences = append(part.Differences, Difference{Old: tupleFrom(d.GetOld()), New: tupleFrom(d.GetNew())})
+			}
+			part.SchemaChanged = part.SchemaChanged || m.GetSchemaChanged()
+			part.Token = m.GetToken()
+			if part.Token == "" {
+				return nil
+			}
+			if !yield(part, nil) {
+				return failover.ErrStop
+			}
+			from = part.Token
+			part = ChangesPart{}
+			return nil
+		}
+		if err := runStreamWithPolicy(ctx, c, stream, failover.Policy{WaitForRateLimit: true}); err != nil {
+			yield(ChangesPart{}, err)
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package client
+
+import (
+	"context"
+	"iter"
+
+	"google.golang.org/grpc"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// An ExportRequest asks for the schema and the tuples of a tenant.
+type ExportRequest struct {
+	Tenant string
+
+	// Filter selects the tuples. The zero value selects all of them.
+	Filter      tuple.Filter
+	Consistency Consistency
+}
+
+// An ExportPart is a part of an export.
+type ExportPart struct {
+	// Schema is the text of the schema. Take it from the first part.
+	Schema string
+
+	// Tuples are the next tuples. There may be none.
+	Tuples []tuple.Tuple
+
+	// Token is the consistency token of the exported view. It is the same in all parts.
+	Token string
+}
+
+// Export yields the schema and the tuples of a tenant at one view, in at least one part. Expired
+// tuples are omitted. If a server fails, the export resumes on another one at the same view. An
+// error ends the export, which is then incomplete. The error is an *Error.
+func (c *Client) Export(ctx context.Context, r ExportRequest) iter.Seq2[ExportPart, error] {
+	return list(ctx, c, listStream[pb.ExportResponse, ExportPart]{
+		tenant: r.Tenant, at: r.Consistency, waitForRateLimit: true,
+		open: func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[pb.ExportResponse], error) {
+			return pb.NewTupleServiceClient(conn).Export(ctx, &pb.ExportRequest{
+				Tenant: c.tenant(r.Tenant), Filter: optionalFilterMessage(r.Filter), Consistency: from.at.message(), Cursor: from.cursor,
+			})
+		},
+		read: func(m *pb.ExportResponse) ([]ExportPart, Page) {
+			part := ExportPart{Schema: m.GetSchema(), Tuples: make([]tuple.Tuple, len(m.GetTuples())), Token: m.GetToken()}
+			for i, t := range m.GetTuples() {
+				part.Tuples[i] = tupleFrom(t)
+			}
+			return []ExportPart{part}, Page{Token: m.GetToken(), Cursor: m.GetCursor()}
+		},
+	})
+}
+
+// optionalFilterMessage encodes f for a request in which a missing filter selects all tuples.
+func optionalFilterMessage(f tuple.Filter) *pb.TupleFilter {
+	if f == (tuple.Filter{}) {
+		return nil
+	}
+	return filterMessage(f)
+}

@@ -1,0 +1,232 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/internal/failover"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// MaxBatchesInFlight is the number of batches that Import sends ahead of the server's answers.
+const MaxBatchesInFlight = 8
+
+// An ImportRequest writes many tuples in the order in which the caller supplies them.
+type ImportRequest struct {
+	Tenant string
+
+	// ID is the name under which the cluster stores the progress: 1 to 128 letters, digits, "-",
+	// "_", "." and ":". It is required. A later import with the same ID ends an earlier one.
+	ID string
+
+	// Resume continues after the last durable batch of an earlier import with the same ID, which
+	// must have had the same tuples in the same order. Otherwise the import starts at the beginning.
+	Resume bool
+
+	// Restoring must be set if the tenant is being restored. See TenantService.BeginRestore.
+	Restoring bool
+
+	// Batches yields the tuples, except the first skip of them, which are already durable. Each
+	// batch is one atomic write of 1 to 10,000 tuples with different keys. Import calls Batches at
+	// most once, reads the sequence in another goroutine, and waits for it before it returns.
+	Batches func(skip uint64) iter.Seq2[[]tuple.Tuple, error]
+
+	// Progress, if set, is called when a server says how many tuples are durable.
+	Progress func(ImportResult)
+}
+
+// An ImportResult says what an import has written.
+type ImportResult struct {
+	// Durable is the number of durable tuples. It includes the Resumed tuples of an earlier import.
+	Durable, Resumed uint64
+
+	// WriteResult has the token of the first view with the durable tuples. Its counts omit the
+	// resumed tuples, and the batches whose answers were lost.
+	WriteResult
+}
+
+// Import touches tuples in atomic batches, one after the other. If a server fails, it continues on
+// another one, as long as some batch becomes durable within Config.Timeout.
+//
+// Checks see each batch as soon as it is written, so a grant that comes before its ban gives access
+// for a while. Most programs should use package bulk, which finds a safe order and calls Import.
+//
+// After an error, the result says which tuples are certainly durable. The error is that of
+// r.Batches, an *Error, or a description of progress in the cluster that does not fit this import.
+// If further batches may have been written, its Reason is ReasonUnknownOutcome.
+func (c *Client) Import(ctx context.Context, r ImportRequest) (ImportResult, error) {
+	if r.ID == "" {
+		return ImportResult{}, invalidField("import_id", errors.New("an import needs an ID, so that it can continue after a failure"))
+	}
+	r.Tenant = c.tenant(r.Tenant)
+	im := &importer{client: c, request: r}
+	err := im.run(ctx)
+	if im.input != nil {
+		im.input.stop()
+	}
+	if IsTemporary(err) && len(im.window) > 0 {
+		err = unknownOutcome(err, "import", "resume it with the ID "+r.ID)
+	}
+	return im.result, err
+}
+
+// An importer holds the state of Import across the streams that it opens.
+type importer struct {
+	client  *Client
+	request ImportRequest
+	result  ImportResult
+
+	// input is nil until a server has said where to begin.
+	input *readAhead
+
+	// window holds the batches that have been read and are not durable, oldest first. The first
+	// sent of them have been sent on the current stream.
+	window []*pb.ImportBatch
+	sent   int
+
+	// resets counts the streams that were reset without progress.
+	resets int
+
+	// earlierStreams has the counts of the streams before the current one.
+	earlierStreams WriteResult
+
+	// hasWritten reports whether a batch of this call is durable.
+	hasWritten bool
+
+	// hasSentEnd reports whether some server has been told that there are no more batches.
+	hasSentEnd bool
+}
+
+// An importFailure is an error of an attempt that is not a failure of the server or the connection.
+// It hides the error from the failover, which would retry a temporary error of the input.
+type importFailure struct{ err error }
+
+func (f importFailure) Error() string { return f.err.Error() }
+
+// run returns when all tuples are durable, or when another attempt would be useless.
+func (im *importer) run(ctx context.Context) error {
+	c := im.client
+	policy := c.policy(failover.Policy{Timeout: c.config.Timeout, SplitTimeout: true, WaitForRateLimit: true})
+	call := c.pool.NewCall(int(c.start.Load()), policy)
+	s, err := call.Run(ctx, func(s *failover.Server) (*failover.Server, error) {
+		durableBefore := im.result.Durable
+		err := im.attempt(c.withKey(ctx), s.Conn, call.AttemptTimeout(ctx, s))
+		if failover.IsTemporary(err) && im.isAllDurable() {
+			return s, nil
+		}
+		switch {
+		case im.result.Durable > durableBefore:
+			call.Progressed(s)
+		case failover.IsReset(err):
+			im.resets++
+		}
+		return s, err
+	})
+	var failure importFailure
+	if errors.As(err, &failure) {
+		return failure.err
+	}
+	return c.callError(ctx, s, err)
+}
+
+// attempt sends the remaining tuples over one stream. The server must answer the start of the
+// stream within timeout.
+func (im *importer) attempt(ctx context.Context, conn *grpc.ClientConn, timeout time.Duration) error {
+	watchdog := failover.NewWatchdog(ctx)
+	defer watchdog.Close()
+	watchdog.Start(timeout)
+	stream, err := pb.NewTupleServiceClient(conn).Import(watchdog.Context())
+	if err != nil {
+		return watchdog.Explain(err)
+	}
+	first, err := im.start(stream)
+	if err != nil {
+		return watchdog.Explain(err)
+	}
+	if err := im.resumeAt(watchdog.Context(), conn, first); err != nil {
+		return watchdog.Explain(err)
+	}
+	watchdog.Pause()
+	im.earlierStreams = im.result.WriteResult
+	im.sent = 0
+	return im.exchange(stream, watchdog)
+}
+
+// start sends the first message of a stream and returns the server's answer.
+func (im *importer) start(stream importStream) (*pb.ImportResponse, error) {
+	// An import that starts at the beginning keeps saying so until one of its own batches is
+	// durable. Until then, the progress under this ID may be that of another import.
+	r := im.request
+	start := &pb.ImportStart{Tenant: r.Tenant, ImportId: r.ID, Resume: r.Resume || im.hasWritten, Restoring: r.Restoring}
+	err := stream.Send(&pb.ImportRequest{Part: &pb.ImportRequest_Start{Start: start}})
+	// After io.EOF, Recv returns the reason.
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	return stream.Recv()
+}
+
+// resumeAt continues after the tuples that the first answer of a stream reports as durable.
+func (im *importer) resumeAt(ctx context.Context, conn grpc.ClientConnInterface, first *pb.ImportResponse) error {
+	durable, id := first.GetDurableSequence(), im.request.ID
+	isInWindow := slices.ContainsFunc(im.window, func(b *pb.ImportBatch) bool { return b.GetSequence() == durable })
+	switch {
+	case im.input == nil:
+		im.result.Resumed = durable
+		im.input = startReadAhead(im.request.Batches(durable), durable)
+		im.acknowledge(first)
+		return nil
+	case durable == im.result.Durable || isInWindow:
+		im.acknowledge(first)
+		return nil
+	case durable == 0 && im.hasSentEnd && im.request.Restoring:
+		// The cluster forgets an import when it is complete. If the tenant was deleted instead,
+		// finishing the restore will fail.
+		return nil
+	case durable == 0 && im.hasSentEnd:
+		return im.requireSameTenant(ctx, conn)
+	case durable == 0:
+		return importFailure{fmt.Errorf("the cluster does not know import %q any more; the tenant may have been deleted; start a new import", id)}
+	}
+	return importFailure{fmt.Errorf("import %q has reached tuple %d, which this import did not send; another import with the same ID is running", id, durable)}
+}
+
+// requireSameTenant returns an error if the tenant was deleted since the import began. Otherwise the
+// cluster has forgotten the import because it is complete, and sending the rest again changes nothing.
+func (im *importer) requireSameTenant(ctx context.Context, conn grpc.ClientConnInterface) error {
+	request := &pb.ReadSchemaRequest{Tenant: im.request.Tenant, Consistency: AtLeast(im.result.Token).message()}
+	_, err := pb.NewSchemaServiceClient(conn).ReadSchema(ctx, request)
+	return err
+}
+
+// isAllDurable reports whether the input has ended without an error and all its tuples are durable.
+func (im *importer) isAllDurable() bool {
+	return im.input != nil && im.input.hasEnded && im.input.failure() == nil && len(im.window) == 0
+}
+
+// acknowledge removes the batches that an answer reports as durable from the window.
+func (im *importer) acknowledge(reply *pb.ImportResponse) {
+	n := 0
+	for n < len(im.window) && im.window[n].GetSequence() <= reply.GetDurableSequence() {
+		n++
+	}
+	im.hasWritten = im.hasWritten || n > 0
+	im.window = slices.Delete(im.window, 0, n)
+	im.sent = max(im.sent-n, 0)
+	im.result.Durable = max(im.result.Durable, reply.GetDurableSequence())
+	if reply.GetToken() != "" {
+		im.result.Token = reply.GetToken()
+		im.client.tokens.record(im.request.Tenant, reply.GetToken())
+	}
+	if im.request.Progress != nil {
+		im.request.Progress(im.result)
+	}
+}

@@ -1,0 +1,88 @@
+package client
+
+import (
+	"context"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A WriteSchemaRequest replaces the schema of a tenant.
+type WriteSchemaRequest struct {
+	Tenant string
+
+	// Schema is the text of the new schema. It must allow all stored tuples.
+	Schema string
+
+	// IfUnchangedSince is an optional consistency token. If it is set and the schema has changed
+	// since that token, nothing is written.
+	IfUnchangedSince string
+}
+
+// A WriteSchemaResult describes a schema that has been written.
+type WriteSchemaResult struct {
+	// Token is the consistency token of the first view with the schema.
+	Token string
+
+	// Warnings are probable mistakes in the schema.
+	Warnings []SchemaWarning
+}
+
+// A SchemaWarning is advice about one place in a schema.
+type SchemaWarning struct {
+	// Name identifies the kind of warning, for example "permission-references-itself".
+	Name    string
+	Message string
+
+	// Line and Column count from 1. They are 0 if the place is unknown.
+	Line, Column int
+}
+
+// WriteSchema replaces the schema of a tenant. When it returns without an error, the schema is
+// durable. After an error with ReasonUnknownOutcome, the schema may or may not have been
+// written. After any other error it was not.
+func (c *Client) WriteSchema(ctx context.Context, r WriteSchemaRequest) (WriteSchemaResult, error) {
+	request := &pb.WriteSchemaRequest{Tenant: c.tenant(r.Tenant), Schema: r.Schema, IfUnchangedSince: r.IfUnchangedSince}
+	reply := new(pb.WriteSchemaResponse)
+	if err := c.change(ctx, pb.SchemaService_WriteSchema_FullMethodName, request, reply); err != nil {
+		return WriteSchemaResult{}, err
+	}
+	c.tokens.record(request.GetTenant(), reply.GetToken())
+	result := WriteSchemaResult{Token: reply.GetToken()}
+	for _, w := range reply.GetWarnings() {
+		warning := SchemaWarning{Name: w.GetName(), Message: w.GetMessage(), Line: int(w.GetLine()), Column: int(w.GetColumn())}
+		result.Warnings = append(result.Warnings, warning)
+	}
+	return result, nil
+}
+
+// A ReadSchemaRequest asks for the schema of a tenant.
+type ReadSchemaRequest struct {
+	Tenant      string
+	Consistency Consistency
+}
+
+// A Schema is the schema of a tenant at one view.
+type Schema struct {
+	// Text is the schema as it was written, with its comments.
+	Text string
+
+	// Token is the consistency token of the view that was read.
+	Token string
+}
+
+// ReadSchema returns the schema of a tenant. It is an error if the tenant has no schema.
+func (c *Client) ReadSchema(ctx context.Context, r ReadSchemaRequest) (Schema, error) {
+	tenant, at := c.Effective(r.Tenant, r.Consistency)
+	reply := new(pb.ReadSchemaResponse)
+	read := func(at Consistency) error {
+		return c.query(ctx, pb.SchemaService_ReadSchema_FullMethodName, &pb.ReadSchemaRequest{Tenant: tenant, Consistency: at.message()}, reply)
+	}
+	err := read(at)
+	if err != nil && at != r.Consistency && c.dropsWriteToken(tenant, at, err) {
+		err = read(Latest())
+	}
+	if err != nil {
+		return Schema{}, err
+	}
+	return Schema{Text: reply.GetSchema(), Token: reply.GetToken()}, nil
+}

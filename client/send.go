@@ -1,0 +1,96 @@
+package client
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/failover"
+)
+
+// policy completes the failover policy of a call with Config.FailFast and Config.InOrder.
+func (c *Client) policy(p failover.Policy) failover.Policy {
+	p.FailFast = c.config.FailFast
+	// Without health checks, any server may hang, so it must leave time for the others.
+	p.SplitTimeout = p.SplitTimeout || c.config.InOrder
+	return p
+}
+
+// A unaryCall is a request that goes to one server at a time. Unlike a read, it is never hedged.
+type unaryCall struct {
+	method           string
+	request, reply   any
+	waitForRateLimit bool
+
+	// mayHaveApplied is set by send if an attempt has failed but may have taken effect.
+	mayHaveApplied bool
+}
+
+// send tries the servers until one of them answers or the time is up. The servers share the
+// remaining time. The error is an *Error.
+func (c *Client) send(ctx context.Context, u *unaryCall, options ...grpc.CallOption) error {
+	policy := c.policy(failover.Policy{WaitForRateLimit: u.waitForRateLimit})
+	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
+		policy.Timeout = c.config.Timeout
+	}
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	call := c.pool.NewCall(int(c.start.Load()), policy)
+	s, err := call.Run(ctx, func(s *failover.Server) (*failover.Server, error) {
+		ctx, cancel := context.WithTimeout(ctx, call.AttemptTimeout(ctx, s))
+		defer cancel()
+		// gRPC sets the address of the peer only if the request was sent on a connection.
+		var sentTo peer.Peer
+		err := s.Conn.Invoke(c.withKey(ctx), u.method, u.request, u.reply, slices.Concat(options, []grpc.CallOption{grpc.Peer(&sentTo)})...)
+		if err != nil && sentTo.Addr != nil && failover.MayHaveApplied(err) {
+			u.mayHaveApplied = true
+		}
+		if policy.FailFast && failover.Reason(err) == apierr.UnknownOutcome {
+			call.Stop()
+		}
+		return s, err
+	})
+	return c.callError(ctx, s, err)
+}
+
+// query sends a request that changes nothing. It waits while the caller is over its rate limit.
+func (c *Client) query(ctx context.Context, method string, request, reply any) error {
+	return c.send(ctx, &unaryCall{method: method, request: request, reply: reply, waitForRateLimit: true}, staticMethod...)
+}
+
+// change sends a change that has no request ID. The refusal of a later attempt says nothing about
+// an earlier one, so every error after an attempt that may have taken effect is an unknown outcome.
+func (c *Client) change(ctx context.Context, method string, request, reply any) error {
+	call := &unaryCall{method: method, request: request, reply: reply, waitForRateLimit: true}
+	err := c.send(ctx, call, staticMethod...)
+	if err != nil && call.mayHaveApplied {
+		return unknownOutcome(err, "change", "read the current state, or repeat the change")
+	}
+	return err
+}
+
+// unknownOutcome returns the error of an operation that may have taken effect although its last
+// attempt failed with err.
+func unknownOutcome(err error, operation, fix string) *Error {
+	last := errorOf("", err)
+	return &Error{
+		Code: codes.Unknown, Reason: ReasonUnknownOutcome, Addr: last.Addr, Fix: fix, Cause: last.Cause,
+		Message: "the outcome of the " + operation + " is unknown; the last attempt failed: " + last.Message,
+	}
+}
+
+// RetryingConn returns a connection for generated stubs, for methods that this package lacks. Its
+// unary calls fail over, wait while the caller is over its rate limit, and return an *Error. A call
+// may reach several servers, so use it only for methods that are safe to repeat. Streams behave as
+// with Conn.
+func (c *Client) RetryingConn() grpc.ClientConnInterface { return retryingConn{anyServer{c}} }
+
+type retryingConn struct{ anyServer }
+
+func (r retryingConn) Invoke(ctx context.Context, method string, args, reply any, options ...grpc.CallOption) error {
+	return r.client.send(ctx, &unaryCall{method: method, request: args, reply: reply, waitForRateLimit: true}, options...)
+}

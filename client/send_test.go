@@ -1,0 +1,52 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// The first attempt takes effect, but its answer is lost. The second one is refused because of the first.
+func TestChange_ReportsAnUnknownOutcomeInsteadOfALaterRefusal(t *testing.T) {
+	var attempts atomic.Int32
+	loseFirstAnswer := func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, next grpc.UnaryInvoker, o ...grpc.CallOption) error {
+		err := next(ctx, method, in, out, conn, o...)
+		if attempts.Add(1) == 1 {
+			return status.Error(codes.Unavailable, "the connection is lost")
+		}
+		return err
+	}
+	c := open(t, Config{DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(loseFirstAnswer)}})
+	if _, err := c.CreateTenant(t.Context(), "shop"); reasonOf(err) != ReasonUnknownOutcome || attempts.Load() != 2 {
+		t.Errorf("got %v after %d attempts, want an unknown outcome after 2", err, attempts.Load())
+	}
+}
+
+func TestFailFast_TriesEachServerOnceInOrder(t *testing.T) {
+	var tried []int
+	var mu sync.Mutex
+	var addrs []string
+	for i := range 3 {
+		f := &fake{write: func(context.Context, *pb.WriteRequest) (*pb.WriteResponse, error) {
+			mu.Lock()
+			defer mu.Unlock()
+			tried = append(tried, i)
+			return nil, refuse(codes.Unavailable, "NO_LEADER", "wait")
+		}}
+		addrs = append(addrs, f.serve(t))
+	}
+	_, err := dial(t, Config{Addrs: addrs, InOrder: true, FailFast: true}).Write(t.Context(), WriteRequest{})
+	mu.Lock()
+	defer mu.Unlock()
+	if want := []int{0, 1, 2}; !slices.Equal(tried, want) || !IsTemporary(err) {
+		t.Errorf("tried the servers %v and got %v; want %v and a temporary error", tried, err, want)
+	}
+}

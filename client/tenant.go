@@ -1,0 +1,74 @@
+package client
+
+import (
+	"context"
+	"iter"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A Tenant has its own schema and tuples.
+type Tenant struct {
+	Name string
+
+	// Incarnation distinguishes the tenant from earlier tenants with the same name.
+	Incarnation uint64
+
+	// StoreName is the name of the tenant as an OpenFGA store. It is empty for other tenants.
+	StoreName string
+
+	// IsRestoring reports that a restore of the tenant has begun and not finished. Such a tenant
+	// answers no requests, and only its Name is known.
+	IsRestoring bool
+}
+
+// CreateTenant creates an empty tenant and returns the consistency token of its first view. It is
+// an error if the name is in use. After an error with ReasonUnknownOutcome, the tenant may or
+// may not have been created.
+func (c *Client) CreateTenant(ctx context.Context, name string) (token string, err error) {
+	reply := new(pb.CreateTenantResponse)
+	if err := c.change(ctx, pb.TenantService_CreateTenant_FullMethodName, &pb.CreateTenantRequest{Name: name}, reply); err != nil {
+		return "", err
+	}
+	c.tokens.record(c.tenant(name), reply.GetToken())
+	return reply.GetToken(), nil
+}
+
+// DeleteTenant deletes a tenant with its schema and all its tuples. This cannot be undone. The name
+// is required: an empty name is an error and never means Config.Tenant. After an error with
+// ReasonUnknownOutcome, the tenant may or may not have been deleted.
+func (c *Client) DeleteTenant(ctx context.Context, name string) error {
+	return c.change(ctx, pb.TenantService_DeleteTenant_FullMethodName, &pb.DeleteTenantRequest{Name: name}, new(pb.DeleteTenantResponse))
+}
+
+// tenantsPerPage is the largest page of tenants that a server returns.
+const tenantsPerPage = 1000
+
+// ListTenants lists the tenants that the caller may use. It yields up to 100 tenants that are being
+// restored, and then all other tenants by name. An error ends the list and is an *Error.
+func (c *Client) ListTenants(ctx context.Context) iter.Seq2[Tenant, error] {
+	return func(yield func(Tenant, error) bool) {
+		request := &pb.ListTenantsRequest{PageSize: tenantsPerPage}
+		for {
+			page := new(pb.ListTenantsResponse)
+			if err := c.query(ctx, pb.TenantService_ListTenants_FullMethodName, request, page); err != nil {
+				yield(Tenant{}, err)
+				return
+			}
+			for _, name := range page.GetRestoring() {
+				if !yield(Tenant{Name: name, IsRestoring: true}, nil) {
+					return
+				}
+			}
+			for _, t := range page.GetTenants() {
+				if !yield(Tenant{Name: t.GetName(), Incarnation: t.GetIncarnation(), StoreName: t.GetStoreName()}, nil) {
+					return
+				}
+			}
+			if page.GetNextPageToken() == "" {
+				return
+			}
+			request.PageToken = page.GetNextPageToken()
+		}
+	}
+}

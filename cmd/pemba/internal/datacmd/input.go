@@ -1,0 +1,89 @@
+package datacmd
+
+import (
+	"fmt"
+	"iter"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// defaultBatch is the default of --batch for writes and imports.
+const defaultBatch = 1000
+
+// checkBatch checks the value of --batch.
+func checkBatch(n int) error {
+	if n < 1 || n > bulk.MaxBatchSize {
+		return fmt.Errorf("--batch %d: it must be between 1 and %d", n, bulk.MaxBatchSize)
+	}
+	return nil
+}
+
+// inputs is a sequence of arguments and lines of input.
+type inputs = iter.Seq2[cli.Input, error]
+
+// expandArgs yields args, and the lines of stdin in place of "-".
+func expandArgs(args []string, stdin inputs) inputs {
+	return func(yield func(cli.Input, error) bool) {
+		for _, arg := range args {
+			if arg != "-" {
+				if !yield(cli.Input{Text: arg}, nil) {
+					return
+				}
+				continue
+			}
+			for line, err := range stdin {
+				if !yield(line, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+// parseUpdates parses each input as a tuple, and yields an update with the operation op. The Origin of
+// an update is its cli.Input.
+func parseUpdates(from inputs, op client.Op) bulk.Source {
+	return func(yield func(bulk.Update, error) bool) {
+		for in, err := range from {
+			if err != nil {
+				yield(bulk.Update{}, err)
+				return
+			}
+			t, err := cli.ParseTupleLine(in.Text)
+			if !yield(bulk.Update{Op: op, Tuple: t, Origin: in}, in.WrapError(err)) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// parseOptionalFilter parses the value of --filter. Without a value, the filter selects all tuples.
+func parseOptionalFilter(text string) (tuple.Filter, error) {
+	if text == "" {
+		return tuple.Filter{}, nil
+	}
+	return tuple.ParseFilter(text)
+}
+
+// givenFlags returns the flags on the command line that wanted selects, as words for a shell. It does
+// not repeat the key, because standard error often goes to a log.
+func givenFlags(cmd *cobra.Command, wanted func(name string) bool) (words []string) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		switch {
+		case !wanted(f.Name):
+		case f.Name == "key":
+			words = append(words, "--key", "KEY")
+		case f.Value.Type() != "bool":
+			words = append(words, "--"+f.Name, cli.ShellWord(f.Value.String()))
+		case f.Value.String() == "true":
+			words = append(words, "--"+f.Name)
+		}
+	})
+	return words
+}

@@ -1,0 +1,107 @@
+package datacmd
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+// orderHelp is part of the help of commands that may need several writes.
+const orderHelp = `If several writes are needed, those that take access away come first and those that give it
+last, so that an interruption leaves no subject with more access than before or after. Where
+the schema has no such order, or caveats or expiries are replaced, a warning says so first.`
+
+// warnOfHazards warns that there is no safe order for the writes that follow.
+func warnOfHazards(stdio *cli.IO, hazards ...bulk.Hazard) {
+	for _, h := range hazards {
+		fmt.Fprintf(stdio.Err, "warning: no order of the writes is safe, because %v\n", h)
+		fmt.Fprintln(stdio.Err, "until all writes are complete, subjects may have access that they have neither before nor after")
+	}
+}
+
+// resultJSON is the result of a change as --json prints it.
+type resultJSON struct {
+	Token     string `json:"token"`
+	Tuples    uint64 `json:"tuples"`
+	Created   int    `json:"created"`
+	Changed   int    `json:"changed"`
+	Deleted   int    `json:"deleted"`
+	Unchanged int    `json:"unchanged"`
+}
+
+// printResult prints the counts of a change to standard error, and its token to standard output.
+func printResult(stdio *cli.IO, r bulk.Result) error {
+	if stdio.JSON {
+		return cli.PrintJSON(stdio.Out, resultJSON{r.Token, r.Written, r.Created, r.Changed, r.Deleted, r.Unchanged})
+	}
+	text := fmt.Sprintf("%d created, %d changed, %d deleted, %d unchanged", r.Created, r.Changed, r.Deleted, r.Unchanged)
+	// An import that was interrupted does not know what its earlier batches did.
+	if counted := uint64(r.Created + r.Changed + r.Deleted + r.Unchanged); counted < r.Written {
+		text += fmt.Sprintf(", %d not counted", r.Written-counted)
+	}
+	fmt.Fprintln(stdio.Err, text)
+	if r.Token == "" {
+		return nil
+	}
+	return cli.PrintToken(stdio, r.Token)
+}
+
+// wrapBatchError converts an error of package bulk for the command line. If a server has refused an
+// update, the error then names its line or argument.
+func wrapBatchError(c *cli.Client, err error) error {
+	var failed *bulk.BatchError
+	if !errors.As(err, &failed) {
+		return c.WrapError(err)
+	}
+	return cli.WithInputs(c.WrapError(err), inputsOf(failed.Batch))
+}
+
+// inputsOf returns the inputs that a batch was parsed from. An update without one is named by its tuple.
+func inputsOf(batch []bulk.Update) []cli.Input {
+	from := make([]cli.Input, len(batch))
+	for i, u := range batch {
+		in, ok := u.Origin.(cli.Input)
+		if !ok {
+			in = cli.Input{Text: u.Tuple.String()}
+		}
+		from[i] = in
+	}
+	return from
+}
+
+// wrapWriteError converts an error of bulk.Plan.Write for the command line. It says how many tuples
+// were written before the error, and whether the outcome of the last batch is unknown. op chooses the
+// wording.
+func wrapWriteError(c *cli.Client, err error, op client.Op, written uint64) error {
+	participle, advice := "written", "writing it again is safe"
+	switch op {
+	case client.Delete:
+		participle, advice = "deleted", "deleting it again is safe"
+	case client.Create:
+		advice = "writing it again without --create is safe"
+	}
+	var failed *bulk.BatchError
+	if errors.As(err, &failed) {
+		unknownText := fmt.Sprintf("it is unknown whether the last batch of %s was %s; %s", cli.TuplesText(len(failed.Batch)), participle, advice)
+		err = cli.WithInputs(c.WrapWriteError(err, unknownText), inputsOf(failed.Batch))
+	}
+	return withCount(c.WrapError(err), written, participle)
+}
+
+// withCount adds to err how many tuples were written or deleted before it, unless there were none.
+func withCount(err error, tuples uint64, participle string) error {
+	if tuples == 0 {
+		return err
+	}
+	return fmt.Errorf("%s %s %s before this error: %w", cli.TuplesText(int(tuples)), wasOrWere(tuples), participle, err)
+}
+
+func wasOrWere(n uint64) string {
+	if n == 1 {
+		return "was"
+	}
+	return "were"
+}

@@ -1,0 +1,79 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"iter"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// batchSize is the number of tuples in one write of a copy. A move also gathers up to about this
+// many changes of its source into one write.
+const batchSize = 1000
+
+// A restore creates a tenant that answers no requests until it has all its tuples.
+type restore struct {
+	client   *client.Client
+	reporter Reporter
+
+	// request names the tenant and identifies the data that it is restored from.
+	request *pb.BeginRestoreRequest
+}
+
+// tenantService returns stubs for the methods of a restore, which are all safe to repeat.
+func tenantService(c *client.Client) pb.TenantServiceClient {
+	return pb.NewTenantServiceClient(c.RetryingConn())
+}
+
+// begin creates the tenant, unless an interrupted restore of the same data has done so.
+func (r restore) begin(ctx context.Context) error {
+	_, err := tenantService(r.client).BeginRestore(ctx, r.request)
+	return err
+}
+
+// importTuples writes the tuples and returns their number. With an ID, it continues an interrupted
+// import with the same ID.
+func (r restore) importTuples(ctx context.Context, tuples iter.Seq2[tuple.Tuple, error], id string) (uint64, error) {
+	source := func(yield func(bulk.Update, error) bool) {
+		for t, err := range tuples {
+			if !yield(bulk.Update{Op: client.Touch, Tuple: t}, err) {
+				return
+			}
+		}
+	}
+	counter := r.reporter.NewCounter("tuples")
+	// Any order is safe, because the tenant answers nothing yet.
+	plan, err := bulk.NewUnorderedPlan(r.client, source, bulk.Config{
+		Tenant: r.request.GetTenant(), BatchSize: batchSize, AllowUnsafe: true,
+		Progress: func(p bulk.Progress) {
+			counter.Begin(int64(p.Resumed))
+			counter.Show(int64(p.Written))
+		},
+	})
+	if err != nil {
+		return 0, err
+	}
+	result, err := plan.Import(ctx, bulk.ImportConfig{ID: id, Resume: id != "", Restoring: true})
+	counter.Done(int64(result.Written))
+	return result.Written, err
+}
+
+// finish opens the tenant for requests, provided that it has the given number of tuples.
+func (r restore) finish(ctx context.Context, tuples uint64) (token string, err error) {
+	request := &pb.FinishRestoreRequest{Tenant: r.request.GetTenant(), Source: r.request.GetSource(), Tuples: tuples}
+	reply, err := tenantService(r.client).FinishRestore(ctx, request)
+	return reply.GetToken(), err
+}
+
+// reasonOf returns the reason that the cluster gives for err, or "" if there is none.
+func reasonOf(err error) client.Reason {
+	var e *client.Error
+	if !errors.As(err, &e) {
+		return ""
+	}
+	return e.Reason
+}
