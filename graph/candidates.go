@@ -11,18 +11,20 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Candidate describes objects on which a check may not be denied: those that have Subject in
-// Relation or, if Relation is empty, the object that Subject names.
+// A Candidate describes objects that a check may allow. If Relation is set, these are the objects that
+// have Subject in that relation. Otherwise it is the one object that Subject names.
 type Candidate struct {
 	Relation string
 	Subject  tuple.Subject
 }
 
-// ListCandidates describes the result of ListObjects in few words, for callers that store the
-// relations through themselves. It calls yield once for each candidate, until yield returns
-// false. Every object that ListObjects would list matches a candidate; other objects may match,
-// too. q.Prefix applies to the objects that are candidates themselves, and q.Skip and q.NoIDs
-// are ignored. Errors are those of ListObjects, whose limit of reads applies to the whole call.
+// ListCandidates returns a compact superset of the result of ListObjects, for use as a filter in the
+// caller's database. through names relations that the caller stores as columns. Instead of every
+// document in a folder, for example, it then yields one candidate for "parent is that folder".
+//
+// It calls yield once for each candidate, until yield returns false. Every object that ListObjects would
+// list matches a candidate, but other objects may match too. q.Prefix applies only to candidates without
+// a Relation, and q.Skip and q.NoIDs are ignored. The limit of reads applies to the whole call.
 func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQuestion, through []string, yield func(Candidate) bool) (Cost, error) {
 	r, err := g.resolveObjects(v, q)
 	if err != nil {
@@ -35,8 +37,9 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 	var cost Cost
 	seen, stopped := map[Candidate]bool{}, false
 	add := func(relation string, s tuple.Subject) bool {
-		if c := (Candidate{relation, s}); !stopped && !seen[c] {
-			seen[c], stopped = true, !yield(c)
+		if c := (Candidate{Relation: relation, Subject: s}); !stopped && !seen[c] {
+			seen[c] = true
+			stopped = !yield(c)
 		}
 		return !stopped
 	}
@@ -45,7 +48,8 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 			return
 		}
 		part := r
-		part.Program, part.limits.List = program, max(r.limits.List-cost.Reads, 1)
+		part.Program = program
+		part.limits.List = max(r.limits.List-cost.Reads, 1)
 		var a Answer
 		a, err = g.listObjects(ctx, v, part, s, func(l Listed) bool { return found(l.ID) })
 		cost.Steps, cost.Reads = cost.Steps+a.Steps, cost.Reads+a.Reads
@@ -60,7 +64,8 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 	if err != nil {
 		return cost, fmt.Errorf("list candidates: %w", err)
 	}
-	for _, t := range append(Writes(q.Contextual...), q.Overrides...) { // the caller has not stored these
+	// The caller's columns do not contain these tuples, so their objects are candidates themselves.
+	for _, t := range append(Writes(q.Contextual...), q.Overrides...) {
 		if t.Object.Type == q.Type && slices.Contains(through, t.Relation) && strings.HasPrefix(t.Object.ID, q.Prefix) {
 			addObject(t.Object.ID)
 		}
@@ -68,16 +73,21 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 	return cost, nil
 }
 
-// candidatePlan splits a permission into the arrows over some relations, and the rest. Together
-// they allow at least what the permission allows.
+// candidatePlan splits a permission into two parts: the arrows over the relations that the caller
+// stores, and the rest. Together they allow at least everything that the permission allows.
 type candidatePlan struct {
-	g       *Graph
-	through map[int32]string // names of the relations, by their shapes
+	g *Graph
+	// through maps each shape of the caller's relations to the name of its relation.
+	through map[int32]string
 	arrows  []candidateArrow
-	rest    reverseIndexBuilder // its program 0 is the rest; objects that it leaves open are decided by the whole permission
+	// rest builds the index for listing the rest, which is its program number 0. If that list must
+	// check an object, it checks the whole permission.
+	rest reverseIndexBuilder
 
-	added    map[int32]bool // rewrites
-	hasArrow map[int32]bool // by rewrite: see leadsToArrow
+	// added holds the rewrites that add has handled.
+	added map[int32]bool
+	// hasArrow caches the result of leadsToArrow for each rewrite.
+	hasArrow map[int32]bool
 }
 
 // candidateArrow is an arrow over the tuples of one shape.
@@ -103,15 +113,17 @@ func (g *Graph) planCandidates(program int32, through []string) (*candidatePlan,
 		}
 	}
 	p.rest.number(program)
-	delete(p.rest.b.numbers, program) // where the permission recurs, it is the whole one
+	// If the permission refers to itself, the reference means the whole permission and not only the
+	// rest, so it must get a number of its own.
+	delete(p.rest.b.numbers, program)
 	p.addProgram(program)
 	p.rest.complete(1)
 	return p, nil
 }
 
-// addProgram adds a permission of the listed object.
+// addProgram adds a relation or permission of the listed type to the plan.
 func (p *candidatePlan) addProgram(program int32) {
-	if own := p.g.programs[program].rewrites; own.from < own.to && p.g.cyclic[own.from] {
+	if rewrites := p.g.programs[program].rewrites; rewrites.from < rewrites.to && p.g.cyclic[rewrites.from] {
 		// Only a list of the whole program finds the objects that depend on their own negation.
 		p.rest.add(source{opCall, p.rest.number(program)}, reverseEdge{shape: -1})
 		return
@@ -120,7 +132,8 @@ func (p *candidatePlan) addProgram(program int32) {
 	p.add(p.g.programs[program].body)
 }
 
-// add adds rewrite i, once.
+// add adds rewrite i to the plan, unless it was added before. It keeps only one operand of an
+// intersection and only the base of an exclusion, which can only add candidates.
 func (p *candidatePlan) add(i int32) {
 	if p.added[i] {
 		return
@@ -141,7 +154,7 @@ func (p *candidatePlan) add(i int32) {
 	case p.isArrow(r):
 		for _, h := range g.hops[r.from:r.to] {
 			sh := &g.shapes[h.shape]
-			a := candidateArrow{p.through[h.shape], tuple.Subject{Type: g.types[sh.typ].name}, h.target}
+			a := candidateArrow{relation: p.through[h.shape], subject: tuple.Subject{Type: g.types[sh.typ].name}, target: h.target}
 			if sh.form == userset {
 				a.subject.Relation = g.programs[sh.program].name
 			}
@@ -154,7 +167,7 @@ func (p *candidatePlan) add(i int32) {
 	}
 }
 
-// isArrow reports whether r is an arrow over one of the relations.
+// isArrow reports whether r is an arrow over one of the relations that the caller stores.
 func (p *candidatePlan) isArrow(r rewrite) bool {
 	return (r.op == opArrow || r.op == opAll) && r.from < r.to && p.through[p.g.hops[r.from].shape] != ""
 }

@@ -9,24 +9,31 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// caveatResults are the caveats that a question has evaluated.
+// caveatResults is the part of a walk that keeps track of caveats.
 type caveatResults struct {
-	context map[string]any // of the question
-	values  map[store.CaveatRef]value
-	missing []string // parameters, by bit
-	used    bool     // some caveat was evaluated
+	// context holds the parameter values that the question supplies.
+	context map[string]any
+	// values caches the result of each combination of a caveat and a stored context.
+	values map[store.CaveatRef]value
+	// missing names the parameter that each bit of value.missing stands for.
+	missing []string
+	// used is set once a caveat has been evaluated.
+	used bool
+	// time is the time spent on caveats so far. The question fails when it exceeds maxTime.
 	time    time.Duration
 	maxTime time.Duration
 }
 
-// caveatReads is what an evaluation of a caveat counts against the limit of reads.
+// caveatReads is the number of reads that one evaluation of a caveat counts as.
 const caveatReads = 50
 
-// unfitContext is the value of a stored context that does not fit its caveat under "use openfga". Models
-// change without regard to tuples, so such a tuple is invisible, like others that a model does not allow.
+// unfitContext is a special denied value. In a schema with "use openfga", it marks a tuple whose stored
+// context does not fit its caveat. OpenFGA models may change regardless of the stored tuples, so such
+// a tuple is ignored, like any other tuple that the model does not allow.
 var unfitContext = value{truth: denied, missing: 1}
 
-// evalCaveat evaluates a caveat. The tuple's stored context wins over the question's.
+// evalCaveat returns the value of the caveat t for a tuple, and charges the question for the work.
+// stored is the tuple's context as JSON. sh, object and subject identify the tuple in an error.
 func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject store.ObjectID) value {
 	w.caveats.used = true
 	// A caveat costs as much as many reads, and may cost far more.
@@ -53,10 +60,11 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 			if mismatch := checkStored(t.caveat, values); mismatch != nil && w.g.Schema().IsOpenFGA() {
 				return unfitContext
 			} else if mismatch != nil {
-				err = mismatch // not the question's mistake
+				// The stored context is at fault, so do not blame the question.
+				err = mismatch
 			}
 		}
-		return w.fail(&CaveatError{t.name, w.tupleOf(object, sh, &rowTuple{subject: subject}).String(), err})
+		return w.fail(&CaveatError{Caveat: t.name, Tuple: w.tupleOf(object, sh, &rowTuple{subject: subject}).String(), Err: err})
 	case len(missing) > 0:
 		return value{truth: conditional, missing: w.missingBits(missing)}
 	case holds:
@@ -65,57 +73,64 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 	return value{truth: denied}
 }
 
-// evaluate is t.caveat.Eval, but waits for the scheduler if that takes long.
+// evaluate runs the expression of a caveat. Values in the tuple's stored context take precedence over
+// those of the question. If the expression turns out to be expensive, evaluate first asks the scheduler.
 func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, err error) {
 	args := w.caveats.context
 	if stored != "" {
-		if args, err = tuple.DecodeContext([]byte(stored)); err != nil {
+		args, err = tuple.DecodeContext([]byte(stored))
+		if err != nil {
 			return false, nil, err
 		}
 		for name := range args {
-			if !t.caveat.HasParam(name) { // if it was renamed, the question could supply its own value
+			// If the parameter was renamed, ignoring its stored value would let the question choose one.
+			if !t.caveat.HasParam(name) {
 				return false, nil, checkStored(t.caveat, args)
 			}
 		}
-		for _, name := range t.caveat.Params() { // the question may have far more values
+		// Iterate over the parameters, because the question may have far more values.
+		for _, name := range t.caveat.Params() {
 			arg, isGiven := w.caveats.context[name]
-			if _, own := args[name]; isGiven && !own {
+			if _, isStored := args[name]; isGiven && !isStored {
 				args[name] = arg
 			}
 		}
 	}
-	if holds, missing, err = t.caveat.EvalQuick(args); err != schema.ErrQuickLimit {
+	holds, missing, err = t.caveat.EvalQuick(args)
+	if err != schema.ErrQuickLimit {
 		return holds, missing, err
 	}
 	if w.scheduler != nil {
 		begun := time.Now()
 		w.err = w.scheduler.Acquire(w.ctx)
-		if w.caveats.time -= time.Since(begun); w.err != nil {
+		// Time spent waiting does not count as time spent on caveats.
+		w.caveats.time -= time.Since(begun)
+		if w.err != nil {
 			return false, nil, w.err
 		}
 	}
 	return t.caveat.Eval(args)
 }
 
-// maxCaveatTime bounds the time that a question spends on caveats. It is for
-// questions without a deadline: an expression may cost thousands of times what
-// a read does.
+// maxCaveatTime limits the time that a question spends on caveats. The limit of reads is not enough
+// for a question without a deadline, because one expression may cost as much as thousands of reads.
 const maxCaveatTime = 5 * time.Second
 
-// maxListCaveatTime is maxCaveatTime for a whole list, with all that it decides.
-// It is a variable so that tests can lower it.
+// maxListCaveatTime limits the time that a whole list spends on caveats. It is a variable so that
+// tests can lower it.
 var maxListCaveatTime = defaultListCaveatTime
 
 const defaultListCaveatTime = 30 * time.Second
 
 func (w *walk) checkCaveatTime() error {
 	if w.caveats.time > w.caveats.maxTime {
-		return &LimitError{LimitTime, int(w.caveats.maxTime.Milliseconds()), int(w.caveats.time.Milliseconds())}
+		return &LimitError{Limit: LimitTime, Max: int(w.caveats.maxTime.Milliseconds()), Used: int(w.caveats.time.Milliseconds())}
 	}
 	return nil
 }
 
-// missingBits returns the bits of names. Names past the 63rd share one bit.
+// missingBits converts parameter names to bits of value.missing, and assigns bits to new names. All
+// names after the first 63 share the last bit.
 func (w *walk) missingBits(names []string) uint64 {
 	var bits uint64
 	for _, name := range names {

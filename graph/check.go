@@ -13,8 +13,9 @@ import (
 type Decision uint8
 
 const (
-	Denied      Decision = iota
-	Conditional          // it depends on caveat parameters that the question lacks
+	Denied Decision = iota
+	// Conditional means that the answer depends on caveat parameters that the question lacks.
+	Conditional
 	Allowed
 )
 
@@ -24,15 +25,21 @@ func (d Decision) String() string {
 
 // Answer is a decision, its cost, and how long it holds.
 type Answer struct {
-	Decision     Decision
-	Missing      []string // sorted caveat parameters that would decide a Conditional
-	Steps        int      // programs entered on an object
-	Reads        int      // lookups and tuples read
-	Since, Until int64    // holds while Since <= now < Until, Unix nanoseconds
-	UsedContext  bool     // some caveat was evaluated
+	Decision Decision
+	// Missing lists the caveat parameters that a Conditional decision depends on, sorted by name.
+	Missing []string
+	// Steps counts the evaluations of a relation or permission on an object.
+	Steps int
+	// Reads counts the lookups in the store and the tuples that were read.
+	Reads int
+	// No expiry changes the decision while Since <= now < Until. Both are Unix nanoseconds.
+	Since, Until int64
+	// UsedContext is set if a caveat was evaluated.
+	UsedContext bool
 }
 
-// Check answers q at v. With an error, the answer has only the cost.
+// Check answers q from the tuples in v. If it returns an error, only Steps and Reads of the answer
+// are valid.
 func (g *Graph) Check(ctx context.Context, v store.View, q *Question) (Answer, error) {
 	r, err := g.Resolve(v, q)
 	if err != nil {
@@ -41,8 +48,8 @@ func (g *Graph) Check(ctx context.Context, v store.View, q *Question) (Answer, e
 	return g.CheckResolved(ctx, v, &r)
 }
 
-// CheckResolved answers r, which was resolved at a view of the same generation. It allocates
-// nothing, unless there are caveats or the answer is an error.
+// CheckResolved answers a question that g has resolved at a view of the same generation as v. It
+// allocates nothing, unless it evaluates caveats or returns an error.
 func (g *Graph) CheckResolved(ctx context.Context, v store.View, r *Resolved) (answer Answer, err error) {
 	w := walks.Get().(*walk)
 	v.Prefetch(r.Object)
@@ -52,8 +59,8 @@ func (g *Graph) CheckResolved(ctx context.Context, v store.View, r *Resolved) (a
 	return answer, err
 }
 
-// CheckAll is CheckResolved for each of rs, some of which may be nil. out and errs have the
-// length of rs.
+// CheckAll answers each question rs[i] and stores the result in out[i] and errs[i]. It skips elements
+// of rs that are nil. out and errs must have the length of rs.
 func (g *Graph) CheckAll(ctx context.Context, v store.View, rs []*Resolved, out []Answer, errs []error) {
 	w := walks.Get().(*walk)
 	for i, r := range rs {
@@ -64,7 +71,7 @@ func (g *Graph) CheckAll(ctx context.Context, v store.View, rs []*Resolved, out 
 	walks.Put(w)
 }
 
-// check answers r in out.
+// check answers r and stores the answer in out.
 func (w *walk) check(ctx context.Context, g *Graph, v *store.View, r *Resolved, out *Answer) error {
 	w.begin(ctx, g, v, r)
 	err := w.answer(r.Program, r.Object, out)
@@ -83,7 +90,8 @@ func (w *walk) end() {
 		w.locals = locals{}
 	}
 	if len(w.caveats.values) > maxPooledCaveats {
-		w.caveats.values = nil // clear takes time for the largest size that the map ever had
+		// Clearing a map takes time in proportion to the largest size that it ever had.
+		w.caveats.values = nil
 	}
 	clear(w.caveats.values)
 	clear(w.causes)
@@ -128,7 +136,7 @@ func (w *walk) canSearchInReverse(object store.ObjectID) bool {
 	return !w.reusesMemo && w.contextual == nil && w.locals.n == 0 && !isLocal(object)
 }
 
-// decide tries the search first. Without it the answer is the same.
+// decide evaluates a program on an object. It uses the faster search if it can, and otherwise the walk.
 func (w *walk) decide(program int32, object store.ObjectID) value {
 	if s := w.g.programs[program].search; s >= 0 && w.maySearch() {
 		if !w.canGrant(program) {
@@ -141,7 +149,8 @@ func (w *walk) decide(program int32, object store.ObjectID) value {
 	return w.call(program, object)
 }
 
-// toAnswer turns a value into an answer.
+// toAnswer converts v, the value of a program on an object, into an answer or an error. If the walk
+// was aborted at a cycle through a negation, toAnswer first lets the solver compute the value.
 func (w *walk) toAnswer(v value, program int32, object store.ObjectID, out *Answer) error {
 	if v.truth == aborted && w.cycle.truth == failed && w.err == nil {
 		w.depth = 0
@@ -179,7 +188,8 @@ func (w *walk) step(it *store.Iter) bool {
 	}
 }
 
-// fail returns the value of a branch that ended with err.
+// fail records err and returns a failed value that refers to it. Once the list of errors is full,
+// further values refer to its last entry.
 func (w *walk) fail(err error) value {
 	const limit = 1 << 15
 	if len(w.causes) < limit {
@@ -188,12 +198,13 @@ func (w *walk) fail(err error) value {
 	return value{truth: failed, cause: uint16(len(w.causes) - 1)}
 }
 
+// tooDeep returns the failed value of a branch that exceeds the depth limit or maxNested.
 func (w *walk) tooDeep() value {
 	w.memo.truncated = true
 	if w.deep.truth != failed {
-		err := &LimitError{LimitDepth, w.limits.Depth, w.depth}
+		err := &LimitError{Limit: LimitDepth, Max: w.limits.Depth, Used: w.depth}
 		if w.depth <= w.limits.Depth {
-			err = &LimitError{LimitNesting, maxNested, maxNested + 1}
+			err = &LimitError{Limit: LimitNesting, Max: maxNested, Used: maxNested + 1}
 		}
 		w.deep = w.fail(err)
 		w.deep.limit = true
@@ -201,7 +212,7 @@ func (w *walk) tooDeep() value {
 	return w.deep
 }
 
-// object returns the name of a node.
+// object returns the type and the name of the object with the ID n.
 func (w *walk) object(n store.ObjectID) tuple.Object {
 	if isLocal(n) {
 		return w.locals.at(int(n &^ localBit))

@@ -9,19 +9,28 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Limits, so that a large schema compiles in bounded time to a graph of proportional size.
+// These limits ensure that a large schema compiles in bounded time to a graph of proportional size.
 const (
-	maxInlined    = 64      // programs inlined into one union
-	maxIncluded   = 64      // programs that one program includes
-	maxCoverSteps = 1 << 12 // steps spent on finding covered arrows of one union
-	maxHops       = 1 << 20 // different arrows times the types that they go over
-	maxHopUses    = 1 << 23 // the same, counted for each occurrence in a union
-	maxTerms      = 1 << 22 // terms of all unions, after which nothing is inlined
-	maxVisits     = 1 << 23 // parts of expressions and subject types visited, after which nothing large is inlined
+	// maxInlined limits the programs that are inlined into one union.
+	maxInlined = 64
+	// maxIncluded limits the length of the result of compiler.included.
+	maxIncluded = 64
+	// maxCoverSteps limits the work of deciding whether an arrow in a union is redundant.
+	maxCoverSteps = 1 << 12
+	// maxHops limits the hops of all distinct arrows. A schema with more is rejected.
+	maxHops = 1 << 20
+	// maxHopUses limits the hops when every occurrence of an arrow is counted. A schema with more is
+	// rejected.
+	maxHopUses = 1 << 23
+	// maxTerms is the total number of operands after which only stored relations are inlined.
+	maxTerms = 1 << 22
+	// maxVisits is the number of visited expressions and shapes after which only small stored relations
+	// are inlined.
+	maxVisits = 1 << 23
 )
 
-// Compile turns a validated schema into a graph. It interns the names and shapes of the schema
-// in y.
+// Compile turns a validated schema into a graph. It adds the names and shapes of the schema to the
+// symbol table y.
 func Compile(s *schema.Schema, y *store.Symbols) (*Graph, error) {
 	c, err := newCompiler(s, y)
 	if err != nil {
@@ -92,32 +101,46 @@ func (c *compiler) compile() (*Graph, error) {
 	return c.g, nil
 }
 
+// compiler holds the temporary state of one compilation.
 type compiler struct {
-	g      *Graph
+	g *Graph
+	// arrows maps each distinct arrow to its range of Graph.hops.
 	arrows map[arrowID]span
+	// shared maps each rewrite that can be reused to its index in Graph.rewrites.
 	shared map[sharedRewrite]int32
 
-	stored  []storedTerms // by program
-	inlined []int32       // by program: the last round in which it was inlined
-	round   int32         // the program that is being compiled, from 1
-	inlines int           // programs inlined into it, and itself
+	// stored holds, for each program, the rewrites that read its tuples.
+	stored []storedTerms
+	// inlined holds, for each program, the last round in which it was inlined.
+	inlined []int32
+	// round is the index of the program that is being compiled, plus one.
+	round int32
+	// inlines counts that program and the programs that were inlined into it.
+	inlines int
 
-	hopUses int // see maxHopUses
-	visits  int // see maxVisits
+	// hopUses and visits count towards maxHopUses and maxVisits.
+	hopUses int
+	visits  int
 
-	// By program, computed when needed: the programs that it includes only through unions.
+	// inclusion caches the result of included for each program.
 	inclusion [][]int32
 
-	terms  []int32 // scratch: of the program that is being compiled
-	termOf []int32 // by rewrite: the last union that it is a term of, from 1
-	unions int32   // so far
+	// terms is a reusable buffer for the operands of the current program's union.
+	terms []int32
+	// termOf holds, for each rewrite, the number of the last union that had it as an operand. It lets
+	// union drop duplicates.
+	termOf []int32
+	// unions is the number of the current union. The first has number 1.
+	unions int32
 }
 
+// arrowID identifies an arrow. In parent->view, the tupleset is parent and the target is view.
 type arrowID struct {
 	tupleset int32
 	target   string
 }
 
+// declare compiles the caveats, and creates the types and their programs, which have no bodies yet.
 func (c *compiler) declare() error {
 	g := c.g
 	for _, cav := range g.schema.Caveats {
@@ -139,11 +162,11 @@ func (c *compiler) declare() error {
 	return nil
 }
 
-// declareShapes creates the shapes of relation p: plain, wildcard, userset.
+// declareShapes creates the shapes of relation p, sorted by form.
 func (c *compiler) declareShapes(p int32) error {
 	g, r := c.g, c.g.programs[p].source
 	var shapes []shape
-	index := map[store.ShapeID]int{} // in shapes
+	index := map[store.ShapeID]int{} // position in shapes
 	for _, t := range r.Types {
 		sh, err := c.shape(p, t)
 		if err != nil {
@@ -151,7 +174,8 @@ func (c *compiler) declareShapes(p int32) error {
 		}
 		i, isKnown := index[sh.id]
 		if !isKnown {
-			i, index[sh.id] = len(shapes), len(shapes)
+			i = len(shapes)
+			index[sh.id] = i
 			shapes = append(shapes, sh)
 		}
 		if err := c.allow(&shapes[i], t); err != nil {
@@ -181,13 +205,14 @@ func (c *compiler) shape(p int32, t schema.TypeRestriction) (shape, error) {
 		if !ok {
 			return shape{}, fmt.Errorf("compile %s: no relation %s#%s", c.name(p), t.Type, t.Relation)
 		}
-		sh.form, sh.program, key.SubjectRelation = userset, behind, g.syms.Intern(t.Relation)
+		sh.form, sh.program = userset, behind
+		key.SubjectRelation = g.syms.Intern(t.Relation)
 	}
 	sh.id = g.syms.InternShape(key)
 	return sh, nil
 }
 
-// allow adds the traits of t to those that tuples of s may have.
+// allow records in s that its tuples may have the caveat and the expiry that t specifies.
 func (c *compiler) allow(s *shape, t schema.TypeRestriction) error {
 	switch {
 	case t.Caveat != "":
@@ -195,7 +220,7 @@ func (c *compiler) allow(s *shape, t schema.TypeRestriction) error {
 		if compiled == nil {
 			return fmt.Errorf("compile type restriction %s: no caveat %q", t.Type, t.Caveat)
 		}
-		s.caveats = append(s.caveats, trait{c.g.syms.Intern(t.Caveat), t.Expiration, compiled, t.Caveat})
+		s.caveats = append(s.caveats, trait{sym: c.g.syms.Intern(t.Caveat), expiring: t.Expiration, caveat: compiled, name: t.Caveat})
 	case t.Expiration:
 		s.expiring = true
 	default:
@@ -209,7 +234,7 @@ func (c *compiler) name(p int32) string {
 	return c.g.types[pr.typ].name + "#" + pr.name
 }
 
-// relation returns the program of a relation of p's type.
+// relation returns the program with the given name in the type that p belongs to.
 func (c *compiler) relation(p int32, name string) (int32, error) {
 	q, ok := c.g.types[c.g.programs[p].typ].relations[name]
 	if !ok {
@@ -252,14 +277,15 @@ func (c *compiler) add(r rewrite) int32 {
 	return int32(len(c.g.rewrites) - 1)
 }
 
-// sharedRewrite is a rewrite that means the same wherever it occurs. In a large schema with
-// few relations, most are.
+// sharedRewrite is the key under which equal rewrites are stored only once. That saves much memory in
+// a large schema, where most rewrites are repeated.
 type sharedRewrite struct {
 	rewrite
-	within int32 // only in the program of this round; 0 = everywhere
+	// within restricts the sharing to the program of one compiler.round. Zero shares among all programs.
+	within int32
 }
 
-// share returns a rewrite, and reuses an equal one.
+// share returns the index of a rewrite that equals r, and adds r if there is none.
 func (c *compiler) share(r rewrite, within int32) int32 {
 	key := sharedRewrite{r, within}
 	i, known := c.shared[key]
@@ -284,8 +310,9 @@ func (c *compiler) group(op opcode, children []int32) int32 {
 	return c.add(rewrite{op, span{from, int32(len(g.children))}})
 }
 
-// cost returns the opcode that costs about as much as rewrite i. Lists enter an intersection by its
-// cheapest child, so one that a wildcard may allow on many objects costs more.
+// cost ranks rewrite i by returning an opcode of similar cost. A probe that accepts a wildcard ranks
+// higher than other probes: ListObjects starts from the cheapest operand of an intersection, and a
+// wildcard may match many objects.
 func (c *compiler) cost(i int32) opcode {
 	g, r := c.g, c.g.rewrites[i]
 	switch {
@@ -335,7 +362,8 @@ func (c *compiler) exclusion(p int32, e *schema.Exclusion) (int32, error) {
 func (c *compiler) arrow(p int32, e *schema.Arrow) (int32, error) {
 	g, op, within := c.g, opArrow, int32(0)
 	if e.All {
-		op, within = opAll, c.round // see computeCycles
+		// computeCycles marks .all() separately for each program, so programs must not share it.
+		op, within = opAll, c.round
 	}
 	ts, err := c.relation(p, e.Tupleset)
 	if err != nil {
@@ -349,13 +377,14 @@ func (c *compiler) arrow(p int32, e *schema.Arrow) (int32, error) {
 		hops.to = int32(len(g.hops))
 		c.arrows[id] = hops
 	}
-	if c.hopUses += int(hops.to - hops.from); len(g.hops) > maxHops || c.hopUses > maxHopUses {
+	c.hopUses += int(hops.to - hops.from)
+	if len(g.hops) > maxHops || c.hopUses > maxHopUses {
 		return 0, schema.Errors{schema.ErrorAt(e.Pos, e.Tupleset, "the arrows up to this one lead to too many types (more than %d in total)", maxHops)}
 	}
 	return c.share(rewrite{op, hops}, within), nil
 }
 
-// hopsOf returns the hops of an arrow in p.
+// hopsOf returns the hops of the arrow e, which occurs in program p.
 func (g *Graph) hopsOf(p int32, e *schema.Arrow) []hop {
 	var hops []hop
 	shapes := g.programs[g.types[g.programs[p].typ].relations[e.Tupleset]].shapes

@@ -8,18 +8,21 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// dependsKey is a program and the kinds of the subjects. Questions with more than two kinds
-// share one entry, which assumes every kind.
+// dependsKey identifies the questions that depend on the same shapes: those with the same program and
+// the same kinds of subjects.
 type dependsKey struct {
 	program int32
-	kinds   [2]int32 // -1 = none
+	// kinds is padded with -1. It is everyKind if the question has more than two kinds of subjects.
+	kinds [2]int32
 }
 
+// dependsOn lists the shapes that an answer may depend on, and says whether any of them allows caveats.
 type dependsOn struct {
 	shapes  []store.ShapeID
 	caveats bool
 }
 
+// everyKind is the value of dependsKey.kinds that stands for subjects of all kinds.
 var everyKind = [2]int32{-2, -2}
 
 // Depends returns every shape whose tuples the answer to r may depend on. Do not modify the
@@ -49,11 +52,12 @@ func (g *Graph) dependencies(r *Resolved) dependsOn {
 	return g.dependsOn(key)
 }
 
-// maxDepends is the largest number of cached entries; then the cache is emptied.
+// maxDepends is the number of entries at which the cache of dependsOn is emptied.
 const maxDepends = 4096
 
-// dependsOn returns the cached entry of key. It adds a new one to a copy of the map, so that
-// readers never wait. If two writers collide, one entry is lost and computed again later.
+// dependsOn returns the dependencies for key, and computes them if they are not cached. It updates a
+// copy of the cache, so that readers never wait. If two updates collide, one entry is lost and is
+// computed again later.
 func (g *Graph) dependsOn(key dependsKey) dependsOn {
 	known := *g.depends.Load()
 	if found, ok := known[key]; ok {
@@ -71,7 +75,8 @@ func (g *Graph) dependsOn(key dependsKey) dependsOn {
 	return found
 }
 
-// dependsFinder follows the programs as the walk does, without data.
+// dependsFinder collects the shapes that a walk could read. It follows the programs as the walk does,
+// but looks only at the schema.
 type dependsFinder struct {
 	g       *Graph
 	kinds   [2]int32

@@ -36,7 +36,8 @@ func (e *LimitError) Error() string {
 // NegativeCycleError means that an answer depends on its own negation: a cycle of tuples
 // passes through the right side of an exclusion or an .all().
 type NegativeCycleError struct {
-	Path []string // "type:id#relation"; the last element leads back to the first
+	// Path lists the cycle as "type:id#relation". The last element leads back to the first.
+	Path []string
 }
 
 func (e *NegativeCycleError) Error() string {
@@ -58,8 +59,10 @@ func (e *CaveatError) Unwrap() error { return e.Err }
 
 // ContextualError says which contextual tuple of a question is invalid.
 type ContextualError struct {
+	// Index is the position of the tuple in Contextual. Overrides are numbered after those tuples.
 	Index int
-	Err   error // *schema.NotAllowedError or *tuple.FieldError
+	// Err is a *schema.NotAllowedError or a *tuple.FieldError.
+	Err error
 }
 
 func (e *ContextualError) Error() string {

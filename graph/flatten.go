@@ -7,9 +7,12 @@ import (
 	"github.com/pemba-authz/pemba/schema"
 )
 
-// definition appends the terms of the union that p is. Within a union (inUnion), it skips
-// programs that the union already contains: a duplicate changes nothing, and neither does a
-// program that contains itself only through unions.
+// This file flattens nested unions. Every expression is treated as a union of terms, where a term is
+// the index of a rewrite. References to other unions are replaced by their terms.
+
+// definition appends the terms of program p. inUnion is true if only unions lie between these terms
+// and the program that is being compiled. Programs that have already been inlined are then skipped,
+// because repeating an operand does not change a union.
 func (c *compiler) definition(terms []int32, p int32, inUnion bool) ([]int32, error) {
 	if r := c.g.programs[p].source; r.Rewrite != nil {
 		return c.flatten(terms, p, r.Rewrite, inUnion)
@@ -17,8 +20,8 @@ func (c *compiler) definition(terms []int32, p int32, inUnion bool) ([]int32, er
 	return c.direct(terms, p), nil
 }
 
-// storedTerms are the terms for the tuples of a program and for its own usersets: the number
-// of the rewrite plus one, 0 = none.
+// storedTerms holds the opProbe, opMembers and opMember rewrites of one program. Each field is the index
+// of the rewrite plus one, or 0 if the program needs no such rewrite.
 type storedTerms struct {
 	done                   bool
 	probe, members, member int32
@@ -27,7 +30,8 @@ type storedTerms struct {
 // direct appends the terms for the tuples of p.
 func (c *compiler) direct(terms []int32, p int32) []int32 {
 	t := c.storedOf(p)
-	c.visits += len(c.g.shapesOf(p)) // later passes visit them for each use
+	// Later passes visit the shapes once for each use.
+	c.visits += len(c.g.shapesOf(p))
 	if t.probe > 0 {
 		terms = append(terms, t.probe-1)
 	}
@@ -37,6 +41,7 @@ func (c *compiler) direct(terms []int32, p int32) []int32 {
 	return terms
 }
 
+// storedOf returns the storedTerms of p, and creates their rewrites on first use.
 func (c *compiler) storedOf(p int32) *storedTerms {
 	g, t := c.g, &c.stored[p]
 	if t.done {
@@ -58,9 +63,9 @@ func (c *compiler) storedOf(p int32) *storedTerms {
 	return t
 }
 
-// flatten appends the terms of the union that expression e of p is. In an intersection or
-// exclusion (inUnion is false), it inlines only stored relations, so that recursion always
-// passes through a call.
+// flatten appends the terms of expression e, which occurs in program p. Below an intersection or
+// exclusion, inUnion is false and only stored relations are inlined, so that every recursion passes
+// through an opCall.
 func (c *compiler) flatten(terms []int32, p int32, e schema.Expr, inUnion bool) ([]int32, error) {
 	var i int32
 	var err error
@@ -72,7 +77,8 @@ func (c *compiler) flatten(terms []int32, p int32, e schema.Expr, inUnion bool) 
 		return c.direct(terms, p), nil
 	case *schema.Union:
 		for _, child := range e.Children {
-			if terms, err = c.flatten(terms, p, child, inUnion); err != nil {
+			terms, err = c.flatten(terms, p, child, inUnion)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -93,8 +99,8 @@ func (c *compiler) flatten(terms []int32, p int32, e schema.Expr, inUnion bool) 
 	return append(terms, i), err
 }
 
-// inline replaces a reference to a union by its terms. A reference to another program becomes
-// a call, whose result is shared.
+// inline appends the terms of the program that e refers to. If that program is not a union, or a limit
+// of the compiler has been reached, it appends a call of the program instead.
 func (c *compiler) inline(terms []int32, p int32, e *schema.Ref, inUnion bool) ([]int32, error) {
 	q, err := c.relation(p, e.Name)
 	if err != nil || inUnion && c.inlined[q] == c.round {
@@ -109,7 +115,8 @@ func (c *compiler) inline(terms []int32, p int32, e *schema.Ref, inUnion bool) (
 		c.inlined[q] = c.round
 		c.inlines++
 	}
-	if terms, err = c.definition(terms, q, inUnion); err != nil {
+	terms, err = c.definition(terms, q, inUnion)
+	if err != nil {
 		return nil, err
 	}
 	return append(terms, c.storedOf(q).member-1), nil
@@ -124,8 +131,8 @@ func (c *compiler) isUnion(q int32) bool {
 	return true
 }
 
-// included returns the programs that p includes only through unions, and p itself: p allows
-// every subject that one of them allows. It may leave some out, and returns at most maxIncluded.
+// included returns p and the programs that p refers to through unions alone. Every subject that one of
+// them allows is also allowed by p. The result may be incomplete, and has at most maxIncluded elements.
 func (c *compiler) included(p int32) []int32 {
 	if found := c.inclusion[p]; found != nil {
 		return found
@@ -140,6 +147,7 @@ func (c *compiler) included(p int32) []int32 {
 	return found
 }
 
+// addRefs adds to found the programs that e, an expression in p, refers to through unions alone.
 func (c *compiler) addRefs(p int32, e schema.Expr, found *[]int32) {
 	c.visits++
 	switch e := e.(type) {
@@ -155,8 +163,8 @@ func (c *compiler) addRefs(p int32, e schema.Expr, found *[]int32) {
 	}
 }
 
-// union makes one rewrite of the terms, without those that others cover. It modifies the
-// slice.
+// union returns a rewrite for the union of the terms. It drops duplicates and redundant arrows, and
+// overwrites the slice in doing so.
 func (c *compiler) union(terms []int32) int32 {
 	c.unions++
 	c.termOf = append(c.termOf, make([]int32, len(c.g.rewrites)-len(c.termOf))...)
@@ -183,9 +191,8 @@ func (c *compiler) union(terms []int32) int32 {
 	return c.group(opUnion, kept)
 }
 
-// withoutCovered removes arrows that another arrow over the same tupleset includes:
-// parent->view includes parent->edit if view includes edit. The terms contain that many
-// arrows.
+// withoutCovered removes the arrows that another arrow among the terms makes redundant. For example,
+// parent->view covers parent->edit if view includes edit. arrows is the number of arrows in terms.
 func (c *compiler) withoutCovered(terms []int32, arrows int) []int32 {
 	for i := 0; i < len(terms); {
 		r := c.g.rewrites[terms[i]]
@@ -205,6 +212,7 @@ func (c *compiler) isCovered(i int32, terms []int32) bool {
 	})
 }
 
+// covers reports whether the arrow with the hops wide allows everything that the hops narrow allow.
 func (c *compiler) covers(wide, narrow span) bool {
 	w, n := c.g.hops[wide.from:wide.to], c.g.hops[narrow.from:narrow.to]
 	if len(w) != len(n) {

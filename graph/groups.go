@@ -6,44 +6,51 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// The groups that contain a subject are few, and those that an object names may be many. So
-// groups are searched for from the subject, once per question. This is exact for group
-// relations: relations whose tuples have neither caveat nor expiry, and whose usersets are of
-// group relations again. The relations from which a group relation takes members, directly or
-// indirectly, are its family.
+// A subject is usually in few groups, whereas an object may be shared with many. So the walk first
+// collects the groups of the subject, once per question, and then looks for them in the object's tuples.
+//
+// This works for group relations. A group relation is a stored relation that allows neither caveats
+// nor expiries, and whose usersets are all of group relations too. Its family consists of the relation
+// itself and the relations from which it takes members, directly or indirectly.
 
-// maxGroups is the largest number of groups of a closure. For subjects in more groups, the
-// walk enters the groups that the object names.
+// maxGroups limits the number of groups in a closure. If the subjects are in more groups, the walk
+// instead visits each group that the object names.
 const maxGroups = 64
 
-// group is an object with a relation.
+// group is an object together with a group relation, such as group:eng#member.
 type group struct {
 	program int32
 	node    store.ObjectID
 }
 
-// closure has the groups of one family that contain a subject.
+// closure describes the groups of one family that contain a subject, directly or through other groups.
 type closure struct {
-	program  int32 // whose family
-	from, to int   // of walk.groups
-	usable   bool
-	isTarget bool // they are part of unionSearch.targets
+	// program is the group relation whose family this is.
+	program int32
+	// from and to delimit the groups in membership.all.
+	from, to int
+	// usable is false if the groups are incomplete, because there are too many or the walk has stopped.
+	usable bool
+	// isTarget is set once the groups have been added to unionSearch.targets.
+	isTarget bool
 
-	// Shapes of the tuples that name the groups, for each group and for all of them. Only the
-	// walk uses these.
+	// masks holds, for each group, the shapes of the tuples that name it, and mask is their union.
+	// groupMasks fills both.
 	masks []store.ShapeMask
 	mask  store.ShapeMask
 }
 
-// membership has the groups that contain the subjects of a question.
+// membership holds the groups that contain the subjects of a question.
 type membership struct {
 	closures []closure
-	all      []group          // of all closures
-	found    []store.ObjectID // scratch of addParents
+	// all holds the groups of all closures, one closure after the other.
+	all []group
+	// found is a reusable buffer for addParents.
+	found []store.ObjectID
 }
 
-// findFamilies marks the group relations. It starts with all candidates and removes those that
-// take members from others, until nothing changes.
+// findFamilies finds the group relations and computes their families. It starts with all stored
+// relations without caveats and expiries, and removes those that take members from any other relation.
 func (g *Graph) findFamilies(users [][]int32) {
 	isGroup := make([]bool, len(g.programs))
 	for p := range g.programs {
@@ -70,10 +77,11 @@ func (g *Graph) findFamilies(users [][]int32) {
 	}
 }
 
-// maxFamily is the largest number of relations in a family. For larger ones, the walk enters
-// the groups.
+// maxFamily limits the number of relations in a family. A relation with a larger family is not treated
+// as a group relation.
 const maxFamily = 16
 
+// familyOf returns the family of the group relation p, or nil if it is larger than maxFamily.
 func (g *Graph) familyOf(p int32) []int32 {
 	family := []int32{p}
 	for i := 0; i < len(family); i++ {
@@ -94,8 +102,9 @@ func (g *Graph) shapesOf(p int32) []shape {
 	return g.shapes[all.from:all.to]
 }
 
-// groupsOf returns the groups of the family of p that contain a subject. It reports false if
-// they are incomplete. That is always so if contextual tuples may belong to the family.
+// groupsOf returns the groups in the family of p that contain a subject. It reports false if the caller
+// cannot rely on them: p is not a group relation, there are too many groups, or the question may have
+// contextual tuples in the family.
 func (w *walk) groupsOf(p int32) (*closure, bool) {
 	if c := w.closureOf(p); c != nil {
 		return c, c.usable
@@ -103,7 +112,7 @@ func (w *walk) groupsOf(p int32) (*closure, bool) {
 	return w.collect(p)
 }
 
-// closureOf returns the closure of the family of p, nil if it was not computed yet.
+// closureOf returns the closure for the family of p, or nil if it has not been computed yet.
 func (w *walk) closureOf(p int32) *closure {
 	for i := range w.groups.closures {
 		if c := &w.groups.closures[i]; c.program == p {
@@ -141,19 +150,20 @@ func (w *walk) newClosure(p int32) *closure {
 	return c
 }
 
-// groupMasks returns the masks of c's groups.
+// groupMasks returns, for each group of c, the shapes of the tuples that may name the group.
 func (w *walk) groupMasks(c *closure) []store.ShapeMask {
 	for _, m := range w.groups.all[c.from+len(c.masks) : c.to] {
 		mask := w.view.SubjectMask(m.node)
 		if w.contextual != nil {
 			mask |= w.contextual.shapes
 		}
-		c.masks, c.mask = append(c.masks, mask), c.mask|mask
+		c.masks = append(c.masks, mask)
+		c.mask |= mask
 	}
 	return c.masks
 }
 
-// anyGroup allows if a tuple of n names one of the groups.
+// anyGroup looks for tuples of object n and shape sh that name one of the groups of c.
 func (w *walk) anyGroup(c *closure, n store.ObjectID, sh *shape) value {
 	out, masks := value{truth: denied}, w.groupMasks(c)
 	if !c.mask.Has(sh.id) {
@@ -163,7 +173,8 @@ func (w *walk) anyGroup(c *closure, n store.ObjectID, sh *shape) value {
 		if m.program != sh.program || !masks[i].Has(sh.id) {
 			continue
 		}
-		if out = or(out, w.find(n, sh, m.node)); out.isSettled() {
+		out = or(out, w.find(n, sh, m.node))
+		if out.isSettled() {
 			return out
 		}
 	}
@@ -188,8 +199,8 @@ func (w *walk) findGroups(from int, p int32) bool {
 	return !w.g.programs[p].nests || w.addAncestors(from, family)
 }
 
-// addAncestors appends the groups that contain those of w.groups.all[from:]. It reports false if there
-// are too many.
+// addAncestors appends the groups that contain the groups in w.groups.all[from:], directly or
+// indirectly. It reports false if there are too many.
 func (w *walk) addAncestors(from int, family []int32) bool {
 	for _, m := range w.groups.all[from:] {
 		w.view.PrefetchRows(m.node)
@@ -223,7 +234,8 @@ func (w *walk) addSubjectParents(from int, p int32, s *ResolvedSubject) bool {
 	return true
 }
 
-// addParents adds the groups of relation p that have a tuple of shape sh about subject.
+// addParents appends the groups of relation p that name subject in a tuple of shape sh. It reports false
+// if the closure that begins at from is full, or if the walk has stopped.
 func (w *walk) addParents(from int, p int32, sh *shape, subject store.ObjectID) bool {
 	if subject == 0 || isLocal(subject) {
 		return true
@@ -232,7 +244,8 @@ func (w *walk) addParents(from int, p int32, sh *shape, subject store.ObjectID) 
 		return false
 	}
 	plain, ok := w.view.PlainObjects(subject, sh.id, maxGroups+1, w.groups.found[:0])
-	if w.groups.found = plain; !ok {
+	w.groups.found = plain
+	if !ok {
 		return w.addAllParents(from, p, sh, subject)
 	}
 	if !w.chargeReads(len(plain)) {
@@ -247,7 +260,8 @@ func (w *walk) addParents(from int, p int32, sh *shape, subject store.ObjectID) 
 	return true
 }
 
-// addAllParents is join for rows that are long or contain tuples with traits.
+// addAllParents is the slow path of addParents. It handles subjects that have many tuples, or tuples
+// with a caveat or an expiry.
 func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.ObjectID) bool {
 	it := w.view.Reverse(subject, sh.id)
 	for w.step(&it) {
@@ -255,8 +269,9 @@ func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.ObjectI
 		if !w.chargeRead() {
 			return false
 		}
+		// A group relation allows neither caveats nor expiries, so tuples that have one are ignored.
 		if f.Caveat != 0 || f.Expires != 0 || w.isIn(from, p, f.Object) {
-			continue // a tuple with traits that the schema does not allow is invisible
+			continue
 		}
 		if !w.addGroup(from, group{p, f.Object}) {
 			return false
@@ -265,7 +280,7 @@ func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.ObjectI
 	return !w.hasEnded()
 }
 
-// addGroup appends a group to the closure that begins at from. It reports false if it is full.
+// addGroup appends a group to the closure that begins at from. It reports false if the closure is full.
 func (w *walk) addGroup(from int, m group) bool {
 	if len(w.groups.all)-from == maxGroups {
 		return false

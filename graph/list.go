@@ -8,80 +8,109 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ObjectsQuestion asks on which objects of a type the subjects have a permission.
+// ObjectsQuestion asks on which objects of a type the subjects have a permission. Fields without a
+// comment mean the same as in Question.
 type ObjectsQuestion struct {
-	Type, Permission string          // of the objects to list
-	Subjects         []tuple.Subject // as in Question
+	// Type is the type of the objects to list, and Permission is one of its relations or permissions.
+	Type, Permission string
+	Subjects         []tuple.Subject
 	Context          map[string]any
 	Contextual       []tuple.Tuple
 	Overrides        []Override
 	Now              int64
 	Limits           Limits
-	Scheduler        Scheduler // as in Question
-	Prefix           string    // only IDs that begin with it
-	Skip             uint64    // Position of the last Listed of an earlier call with the same question at the same view and time; 0 = from the start
-	NoIDs            bool      // leave Listed.ID empty, to count without reading names
-	Progress         *Progress // is updated before each result; may be nil
+	Scheduler        Scheduler
+	// Prefix restricts the list to IDs that begin with it.
+	Prefix string
+	// Skip continues a list after the result with this Position. The question, the view and the time
+	// must be the same as in the earlier call. Zero starts at the beginning.
+	Skip uint64
+	// NoIDs leaves Listed.ID empty, which makes counting faster.
+	NoIDs bool
+	// Progress, if not nil, is updated before each result.
+	Progress *Progress
 }
 
-// SubjectsQuestion asks which subjects of a kind have a permission on an object.
+// SubjectsQuestion asks which subjects of one type have a permission on an object. Fields without a
+// comment mean the same as in ObjectsQuestion.
 type SubjectsQuestion struct {
-	Object         tuple.Object
-	Permission     string
-	Type, Relation string // of the subjects to list: "user", "" or, for usersets, "group", "member"
+	Object     tuple.Object
+	Permission string
+	// Type and Relation select the subjects to list. Relation is empty for plain subjects such as users,
+	// and set for usersets such as group#member.
+	Type, Relation string
 	Context        map[string]any
 	Contextual     []tuple.Tuple
 	Overrides      []Override
 	Now            int64
 	Limits         Limits
 	Scheduler      Scheduler
-	Prefix         string // as in ObjectsQuestion; the wildcard is listed in any case
-	Skip           uint64
-	NoIDs          bool
-	Progress       *Progress
+	// Prefix restricts the list to IDs that begin with it. It does not apply to the wildcard.
+	Prefix   string
+	Skip     uint64
+	NoIDs    bool
+	Progress *Progress
 
-	// Exceptions marks the exceptions from "*". It also lists those that are conditional on the same
-	// parameters as "*", because their caveats may have other stored values.
+	// Exceptions asks for Listed.IsException and Listed.IsNegated. The list then also includes
+	// subjects that are conditional on the same parameters as "*", because their caveats may have
+	// different stored values.
 	Exceptions bool
 }
 
-// Listed is one result of a list. Its decision, missing names and error are those of Check.
+// Listed is one result of a list. Decision, Missing and Err are what Check would return for it.
 type Listed struct {
-	ID       string
-	Decision Decision // Allowed or Conditional; in ListSubjects also Denied: an exception from a wildcard that is listed
-	Missing  []string // sorted, with Conditional
-	Err      error    // why there is no decision; Decision is then Denied and has no meaning
-	Position uint64   // for Skip
+	ID string
+	// Decision is Allowed or Conditional. In ListSubjects it can also be Denied, for a subject that is
+	// an exception from the listed wildcard.
+	Decision Decision
+	// Missing lists the caveat parameters that a Conditional decision depends on, sorted by name.
+	Missing []string
+	// Err is set if this result could not be decided. Decision is then meaningless.
+	Err error
+	// Position is the value of Skip that continues the list after this result.
+	Position uint64
 
-	// With SubjectsQuestion.Exceptions:
-	IsException bool // there may be a context in which "*" is allowed and this subject is not
-	IsNegated   bool // tuples name the subject only on the right side of exclusions
+	// IsException means that in some context "*" may be allowed while this subject is not. It is set
+	// only if SubjectsQuestion.Exceptions is.
+	IsException bool
+	// IsNegated means that tuples name the subject only on the right side of exclusions. It is set only
+	// if SubjectsQuestion.Exceptions is.
+	IsNegated bool
 }
 
 // Cost is the cost of a list or an expansion.
 type Cost struct {
-	Steps int // relations and permissions of objects that were visited; in lists also those of all decisions
-	Reads int // lookups and tuples read
+	// Steps counts the visits to a relation or permission of an object, including the visits of the
+	// checks that a list makes.
+	Steps int
+	// Reads counts the lookups in the store and the tuples that were read.
+	Reads int
 }
 
 // Progress is the cost of a list so far.
 type Progress struct {
 	Reads int
-	Bytes int // an estimate of the memory that it holds
+	// Bytes estimates the memory that the list holds.
+	Bytes int
 }
 
-// list is common to both lists. It is reused and keeps only the memory of its tables.
+// list holds the state that objectList and subjectList have in common. Lists are pooled, and keep the
+// memory of their tables from one question to the next.
 type list struct {
-	ctx     context.Context
-	g       *Graph
-	view    store.View
-	r       Resolved
-	rows    *walk // reads tuples for the list; its reads are those of the whole list, and its err ends it
-	states  stateTable
-	listed  nodeSet // also contains what need not be listed
-	steps   int
-	yield   func(Listed) bool
-	stopped bool // by yield
+	ctx  context.Context
+	g    *Graph
+	view store.View
+	r    Resolved
+	// rows is the walk that reads tuples for the list. It counts the reads of the whole list, and its
+	// error ends the list.
+	rows   *walk
+	states stateTable
+	// listed holds the results that have been handled, whether or not they were yielded.
+	listed nodeSet
+	steps  int
+	yield  func(Listed) bool
+	// stopped is set once yield has returned false.
+	stopped bool
 
 	selection
 	position uint64
@@ -94,8 +123,11 @@ type selection struct {
 	skip     uint64
 	noIDs    bool
 	progress *Progress
-	only     store.ObjectID // the only object to look for, 0 = all; see reverseSearch
-	index    *reverseIndex  // the edges that a list of objects follows; nil = all that lead to its program
+	// only, if not 0, restricts the list to this object. The reverse search of a check uses it.
+	only store.ObjectID
+	// index holds the edges that a list of objects follows. If it is nil, the list follows all edges
+	// that lead to the requested permission.
+	index *reverseIndex
 }
 
 func (l *list) begin(ctx context.Context, g *Graph, v store.View, yield func(Listed) bool, wanted selection) {
@@ -106,12 +138,14 @@ func (l *list) begin(ctx context.Context, g *Graph, v store.View, yield func(Lis
 	l.listed.reset()
 	l.rows = walks.Get().(*walk)
 	l.rows.begin(ctx, g, &v, &l.r)
-	l.rows.limits.Reads, l.rows.caveats.maxTime = l.r.limits.List, maxListCaveatTime
+	l.rows.limits.Reads = l.r.limits.List
+	l.rows.caveats.maxTime = maxListCaveatTime
 	l.rows.schedulePause()
 	l.rows.err = ctx.Err()
 }
 
-// end drops all references. It returns the cost of the list and how long it holds.
+// end yields the buffered results, releases the walks of the list and of the deciders, and drops all
+// references to the question. The answer holds the cost of the list and the time for which it is valid.
 func (l *list) end(deciders ...*decider) (Answer, error) {
 	l.flush()
 	out, err := Answer{Steps: l.steps, Reads: l.rows.reads, Since: l.rows.since, Until: l.rows.until}, l.rows.err
@@ -134,14 +168,16 @@ func (l *list) end(deciders ...*decider) (Answer, error) {
 // canContinue reports whether neither an error nor the caller has ended the list.
 func (l *list) canContinue() bool { return !l.stopped && l.rows.err == nil }
 
-// candidate counts a candidate and reports whether it is wanted. Which candidates there are,
-// and their order, must not depend on Skip.
+// candidate gives n the next position in the list, and reports whether the caller has asked for it, so
+// that it must be decided. The candidates and their order must not depend on Skip, or pages would not fit
+// together.
 func (l *list) candidate(n store.ObjectID) (id string, isRequested bool) {
 	if l.only != 0 {
 		return "", n == l.only
 	}
 	l.flush()
-	if l.position++; l.position <= l.skip || l.stopped {
+	l.position++
+	if l.position <= l.skip || l.stopped {
 		return "", false
 	}
 	if l.noIDs && l.prefix == "" {
@@ -157,11 +193,14 @@ func (l *list) candidate(n store.ObjectID) (id string, isRequested bool) {
 
 // emit yields the result for the last candidate.
 func (l *list) emit(r Listed) {
-	if r.Position = l.position; l.noIDs {
+	r.Position = l.position
+	if l.noIDs {
 		r.ID = ""
 	}
-	if l.progress != nil { // a read can add 4 bytes to a queue
-		*l.progress = Progress{l.rows.reads, 40*len(l.states.all) + 32*len(l.listed.words) + 4*l.rows.reads}
+	if l.progress != nil {
+		// These are rough sizes in bytes, including hash slots. Each read may have added to a queue.
+		const perState, perWord, perRead = 40, 32, 4
+		*l.progress = Progress{Reads: l.rows.reads, Bytes: perState*len(l.states.all) + perWord*len(l.listed.words) + perRead*l.rows.reads}
 	}
 	l.stopped = !l.yield(r)
 }

@@ -6,31 +6,38 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// maxBuffered is the largest number of allowed results whose names are read together. Names
-// are spread over memory; reading them together takes a third of the time.
+// maxBuffered limits the number of allowed results whose names are read together. The names are spread
+// over memory, and reading several at once takes a third of the time.
 const maxBuffered = 16
 
 // resultBuffer holds allowed results that have not been yielded yet, in order.
 type resultBuffer struct {
-	n, capacity int // capacity grows from 1, so that the first results come immediately
+	// n is the number of results. The buffer is flushed when n reaches capacity, which starts at 1 and
+	// then doubles, so that the first results are not delayed.
+	n, capacity int
 	nodes       [maxBuffered]store.ObjectID
 	positions   [maxBuffered]uint64
 	ids         [maxBuffered]string
 }
 
-// emitAllowed lists an allowed candidate.
+// emitAllowed adds n to the results as allowed. The result may wait in the buffer until the next flush.
 func (l *list) emitAllowed(n store.ObjectID) {
-	if l.only != 0 {
+	switch {
+	case l.only != 0:
 		if n == l.only {
 			l.emit(Listed{Decision: Allowed})
 		}
-	} else if l.prefix != "" || !l.noIDs {
+	case l.prefix != "" || !l.noIDs:
 		l.emitAllowedNamed(n)
-	} else if l.position++; l.position > l.skip && !l.stopped {
-		l.emit(Listed{Decision: Allowed})
+	default:
+		l.position++
+		if l.position > l.skip && !l.stopped {
+			l.emit(Listed{Decision: Allowed})
+		}
 	}
 }
 
+// emitAllowedNamed adds n to the results of a list that must read the name of each result.
 func (l *list) emitAllowedNamed(n store.ObjectID) {
 	if isLocal(n) {
 		if id, isRequested := l.candidate(n); isRequested {
@@ -38,12 +45,14 @@ func (l *list) emitAllowedNamed(n store.ObjectID) {
 		}
 		return
 	}
-	if l.position++; l.position <= l.skip {
+	l.position++
+	if l.position <= l.skip {
 		return
 	}
 	w := &l.buffered
 	w.nodes[w.n], w.positions[w.n] = n, l.position
-	if w.n++; w.n == w.capacity {
+	w.n++
+	if w.n == w.capacity {
 		w.capacity = min(2*w.capacity, maxBuffered)
 		l.flush()
 	}
@@ -58,9 +67,11 @@ func (l *list) flush() {
 	l.view.ObjectNames(w.nodes[:w.n], w.ids[:w.n])
 	at := l.position
 	for i := 0; i < w.n && !l.stopped; i++ {
-		if l.position = w.positions[i]; strings.HasPrefix(w.ids[i], l.prefix) {
+		l.position = w.positions[i]
+		if strings.HasPrefix(w.ids[i], l.prefix) {
 			l.emit(Listed{ID: w.ids[i], Decision: Allowed})
 		}
 	}
-	l.position, w.n = at, 0
+	l.position = at
+	w.n = 0
 }

@@ -5,9 +5,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// computeCycles marks rewrites of programs that depend on themselves through the right side of
-// an exclusion or through .all(). There, a denial may depend on itself, so a list must look at
-// all sides.
+// computeCycles fills g.cyclic. It marks the rewrites of every program that depends on itself through
+// the right side of an exclusion or through .all(). A check of such a program can fail even if one
+// operand seems to deny it, so lists must follow all operands there.
 func (g *Graph) computeCycles() {
 	f := &cycleMarker{g: g, edges: make([][]cycleEdge, len(g.programs)), at: make([]cycleVertex, len(g.programs))}
 	for p := range g.programs {
@@ -19,7 +19,7 @@ func (g *Graph) computeCycles() {
 		}
 	}
 	g.cyclic = make([]bool, len(g.rewrites))
-	negative := map[int32]bool{} // by component
+	negative := map[int32]bool{} // the components that contain a negative edge
 	for p := range g.programs {
 		for _, e := range f.edges[p] {
 			if e.negative && f.at[p].component == f.at[e.to].component {
@@ -35,16 +35,20 @@ func (g *Graph) computeCycles() {
 	}
 }
 
+// cycleEdge says that a program uses the program to. It is negative if the use is on the right side of
+// an exclusion or in .all().
 type cycleEdge struct {
 	to       int32
 	negative bool
 }
 
+// cycleVertex is the state of one program in Tarjan's algorithm. index is 0 until the program is
+// visited, and component is 0 until the program leaves the stack.
 type cycleVertex struct {
-	index, low, component int32 // 0 = not visited; component 0 = on the stack
+	index, low, component int32
 }
 
-// cycleMarker numbers strongly connected components of programs (Tarjan 1972).
+// cycleMarker finds the strongly connected components among the programs, with Tarjan's algorithm.
 type cycleMarker struct {
 	g          *Graph
 	edges      [][]cycleEdge
@@ -54,7 +58,7 @@ type cycleMarker struct {
 	components int32
 }
 
-// edge adds the programs that rewrite i leads to.
+// edge appends an edge for each program that rewrite i uses.
 func (f *cycleMarker) edge(to *[]cycleEdge, i int32, negative bool) {
 	g, r := f.g, f.g.rewrites[i]
 	switch r.op {
@@ -107,10 +111,10 @@ func (f *cycleMarker) visit(p int32) {
 	}
 }
 
-// fromCycles adds objects that depend on their own negation through .all(), although nothing
-// leads to them: Check returns an error there for every subject. Only schemas with the warning
-// "negative-recursion" have such objects. They are found by reading the tuples of the
-// tuplesets.
+// fromCycles adds the objects that may depend on their own negation through .all(). Check fails on such
+// an object for every subject, so the list must report it even if no tuple leads there from the subject.
+// The objects are found by scanning the relation on the left of .all(). Only schemas with the warning
+// "negative-recursion" need this.
 func (l *objectList) fromCycles() {
 	for number, p := range l.index.programs {
 		body := l.g.programs[p].rewrites
@@ -122,6 +126,7 @@ func (l *objectList) fromCycles() {
 	}
 }
 
+// fromTupleset adds a state for every object that has a tuple in the relation that the hops follow.
 func (l *objectList) fromTupleset(w *reverseEdge, hops span) {
 	for _, h := range l.g.hops[hops.from:hops.to] {
 		shape := l.g.shapes[h.shape].id

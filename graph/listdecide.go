@@ -2,30 +2,33 @@ package graph
 
 import "github.com/pemba-authz/pemba/store"
 
-// decider evaluates many decisions about the same subjects with one walk, and reuses its memo
-// where that is sound.
-//
-// A value that was evaluated at some depth had enough depth left, so it is valid at that depth
-// or less. memo.decision identifies the entries of earlier decisions.
+// decider makes many checks for the same subjects with one walk, and reuses the walk's memo where that
+// cannot change an answer. A value that was computed at some depth stayed within the depth limit there,
+// so it can be reused at the same or a smaller depth.
 type decider struct {
-	walk *walk // nil = not created yet
-	warm bool  // the memo has values of earlier decisions
+	// walk is nil until the first decision.
+	walk *walk
+	// warm is set if the memo holds values of earlier decisions.
+	warm bool
 }
 
-// maxReusedEntries is the largest number of entries that a decider reuses.
+// maxReusedEntries is the size of the memo at which a decider discards it.
 const maxReusedEntries = 1 << 14
 
-// decide answers a question as Check does, starting at that depth. It has the read limit of a
-// question; the list pays for the reads.
+// decide checks a program on object n, as if the object were depth steps away from the start of a check.
+// Each decision has the read limit of a single check, and its reads also count towards the list's limit.
 func (l *list) decide(d *decider, program int32, n store.ObjectID, depth int) (a Answer, err error) {
 	if n == l.only && program == l.r.Program {
-		return Answer{Decision: Conditional}, nil // a walk is evaluating it already; see reverseSearch
+		// This list is the reverse search of a check, whose walk is already evaluating this very question.
+		return Answer{Decision: Conditional}, nil
 	}
 	w := l.walkFor(d)
 	for {
 		w.nextDecision(depth)
 		err = w.answer(program, n, &a)
-		sharesBits := d.warm && len(w.caveats.missing) > 63 // names may share bits that have their own in a single question
+		// Earlier decisions may have used up the bits for missing parameters, which would make a.Missing
+		// imprecise. In that case release resets the walk, and the decision is repeated.
+		sharesBits := d.warm && len(w.caveats.missing) > 63
 		l.release(d)
 		if !sharesBits {
 			return a, err
@@ -49,33 +52,37 @@ func (l *list) release(d *decider) {
 	l.steps += w.steps
 	l.rows.skipped += w.skipped
 	l.rows.caveats.time += w.caveats.time
-	l.rows.chargeReads(w.reads) // many small decisions are a long list
+	l.rows.chargeReads(w.reads)
 	if l.rows.err == nil {
 		l.rows.err = l.rows.checkCaveatTime()
 	}
 	if w.err != nil && l.rows.err == nil {
-		l.rows.err = l.rows.pause() // the context or the scheduler has ended
+		// The list ends only if the cause was the context or the scheduler, and not a limit of this decision.
+		l.rows.err = l.rows.pause()
 	}
-	if d.warm = w.isReusable(); !d.warm {
+	d.warm = w.isReusable()
+	if !d.warm {
 		w.reset()
 	}
 }
 
 // nextDecision prepares a walk for another decision.
 func (w *walk) nextDecision(depth int) {
-	w.steps, w.reads, w.skipped, w.caveats.time, w.depth, w.err = 0, 0, 0, 0, depth, nil
+	w.steps, w.reads, w.skipped, w.caveats.time = 0, 0, 0, 0
+	w.depth = depth
+	w.err = nil
 	w.schedulePause()
 	w.memo.decision++
 }
 
-// isReusable reports whether the memo of w can be reused: the decision is complete and nothing
-// has failed, because errors of limits, cycles and caveats are those of one decision.
+// isReusable reports whether the next decision may reuse the memo of w. It may not after any error,
+// because an error belongs to one decision, or after the memo has grown too large.
 func (w *walk) isReusable() bool {
 	return w.err == nil && len(w.causes) == 0 && len(w.caveats.missing) <= 63 &&
 		len(w.memo.entries) < maxReusedEntries && len(w.caveats.values) < maxReusedEntries
 }
 
-// reset resets w.
+// reset makes w forget all values and errors, but keeps its question.
 func (w *walk) reset() {
 	w.memo.reset()
 	w.groups.closures, w.groups.all = w.groups.closures[:0], w.groups.all[:0]

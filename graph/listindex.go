@@ -2,30 +2,43 @@ package graph
 
 import "maps"
 
-// reverseIndex says how to reach a program from its subjects, against the direction of the walk.
-// It contains only programs that lead to it, and numbers them: 0 is the program itself.
+// reverseIndex tells ListObjects how to get from subjects to one program, against the direction of the
+// walk. It contains only the programs that lead to that program, and gives them numbers of its own.
+// Number 0 is the program itself.
 type reverseIndex struct {
-	programs   []int32 // by number
-	numbers    map[int32]int32
-	sameObject [][]reverseEdge         // by number: from the program to others on the same object
-	viaTuples  [][]reverseEdge         // by number: over the tuples that lead to the object
-	subjects   map[int32][]reverseEdge // by type: from a plain subject
-	usersets   map[int32][]reverseEdge // by program (not number): from a userset of it, where the program is inlined
-	size       int                     // edges
+	// programs maps a number to its program, and numbers is the inverse.
+	programs []int32
+	numbers  map[int32]int32
+	// sameObject holds, for each number, the edges to programs that use it on the same object.
+	sameObject [][]reverseEdge
+	// viaTuples holds, for each number, the edges to programs that use it through a tuple.
+	viaTuples [][]reverseEdge
+	// subjects holds, for each type, the edges that start at a plain subject of the type.
+	subjects map[int32][]reverseEdge
+	// usersets holds, for each inlined program, the edges that start at a userset of that program. Its
+	// keys are programs, not numbers.
+	usersets map[int32][]reverseEdge
+	// size is the total number of edges.
+	size int
 }
 
 // reverseEdge leads to a program, over the tuples of a shape or on the same object.
 type reverseEdge struct {
-	to      int32 // number
-	shape   int32 // index of g.shapes; -1 = on the same object
-	hop     bool  // the object of the tuple is one step deeper
-	guarded bool  // below an intersection, exclusion or .all(): the subject may be denied
+	// to is the number of the program in the reverseIndex.
+	to int32
+	// shape is an index into Graph.shapes, or -1 if the edge stays on the same object.
+	shape int32
+	// hop is set if the edge counts as a step towards the depth limit.
+	hop bool
+	// guarded is set if the edge is part of an intersection, an exclusion or .all(). Following it does
+	// not prove that the subject is allowed.
+	guarded bool
 }
 
-// maxReverseIndexes is the largest number of edges that a graph caches.
+// maxReverseIndexes limits the total number of edges in the reverse indexes that a graph caches.
 const maxReverseIndexes = 1 << 18
 
-// reverseIndexOf returns the edges to program p.
+// reverseIndexOf returns the reverse index for program p, and builds it if it is not cached.
 func (g *Graph) reverseIndexOf(p int32) *reverseIndex {
 	known := *g.reverseIndexes.Load()
 	if b := known[p]; b != nil {
@@ -38,7 +51,8 @@ func (g *Graph) reverseIndexOf(p int32) *reverseIndex {
 	for _, b := range known {
 		size += b.size
 	}
-	next := map[int32]*reverseIndex{p: f.b} // a copy, so that readers never wait
+	// Update a copy of the cache, so that readers never wait.
+	next := map[int32]*reverseIndex{p: f.b}
 	if size <= maxReverseIndexes {
 		maps.Copy(next, known)
 	}
@@ -46,10 +60,12 @@ func (g *Graph) reverseIndexOf(p int32) *reverseIndex {
 	return f.b
 }
 
+// reverseIndexBuilder builds the reverseIndex b.
 type reverseIndexBuilder struct {
-	g    *Graph
-	b    *reverseIndex
-	seen map[reverseEdgeKey]int // position among its source's edges
+	g *Graph
+	b *reverseIndex
+	// seen maps each edge to its position among the edges of its source.
+	seen map[reverseEdgeKey]int
 }
 
 func newReverseIndexBuilder(g *Graph) reverseIndexBuilder {
@@ -58,14 +74,16 @@ func newReverseIndexBuilder(g *Graph) reverseIndexBuilder {
 	}}
 }
 
-// complete adds the edges into the programs from number first on, and into all that lead to them.
+// complete adds the edges into every program whose number is at least first. That includes the programs
+// that get their numbers along the way.
 func (f *reverseIndexBuilder) complete(first int) {
 	for i := first; i < len(f.b.programs); i++ {
 		f.rewrite(f.g.programs[f.b.programs[i]].body, int32(i), false)
 	}
 }
 
-// source is the start of an edge: a program, or subjects of a type or program.
+// source is the start of a reverseEdge. With the kind opProbe, it is the plain subjects of the type of.
+// With opMember, it is the usersets of the program of. With opCall, it is the program with the number of.
 type source struct {
 	kind opcode
 	of   int32
@@ -76,6 +94,7 @@ type reverseEdgeKey struct {
 	to, shape int32
 }
 
+// number returns the number of program p in the index, and assigns one if p is new.
 func (f *reverseIndexBuilder) number(p int32) int32 {
 	n, ok := f.b.numbers[p]
 	if !ok {
@@ -87,8 +106,8 @@ func (f *reverseIndexBuilder) number(p int32) int32 {
 	return n
 }
 
-// add adds an edge, unless there is an equal one. An edge without a guard replaces one with a
-// guard.
+// add adds an edge, unless the index already has it. An edge that is added several times stays guarded
+// only if it is guarded every time.
 func (f *reverseIndexBuilder) add(from source, w reverseEdge) {
 	ways := f.edges(from, w.shape)
 	key := reverseEdgeKey{from, w.to, w.shape}
@@ -98,7 +117,8 @@ func (f *reverseIndexBuilder) add(from source, w reverseEdge) {
 	}
 	f.seen[key] = len(ways)
 	f.b.size++
-	switch ways = append(ways, w); {
+	ways = append(ways, w)
+	switch {
 	case from.kind == opProbe:
 		f.b.subjects[from.of] = ways
 	case from.kind == opMember:
@@ -127,26 +147,27 @@ func (b *reverseIndex) hasEdges(n int32) bool {
 	return len(b.sameObject[n]) > 0 || len(b.viaTuples[n]) > 0
 }
 
-// rewrite adds the edges into rewrite i of program number to. A subject in an intersection is
-// in each of its sides, so one side is enough, unless a side may be in a cycle that nothing
-// leads to.
+// rewrite adds the edges that lead into rewrite i, which is part of the program with the number to.
+//
+// A subject that an intersection allows is allowed by every operand, so following one operand finds it.
+// All operands are needed only if the program can depend on its own negation.
 func (f *reverseIndexBuilder) rewrite(i, to int32, guarded bool) {
 	g, r := f.g, f.g.rewrites[i]
 	switch r.op {
 	case opSelf:
-		f.add(source{opProbe, r.from}, reverseEdge{to, -1, false, guarded})
+		f.add(source{opProbe, r.from}, reverseEdge{to: to, shape: -1, guarded: guarded})
 	case opMember:
-		f.add(source{opMember, r.from}, reverseEdge{to, -1, false, guarded})
+		f.add(source{opMember, r.from}, reverseEdge{to: to, shape: -1, guarded: guarded})
 	case opProbe:
 		for s := r.from; s < r.to; s++ {
-			f.add(source{opProbe, g.shapes[s].typ}, reverseEdge{to, s, false, guarded})
+			f.add(source{opProbe, g.shapes[s].typ}, reverseEdge{to: to, shape: s, guarded: guarded})
 		}
 	case opMembers:
 		for s := r.from; s < r.to; s++ {
-			f.add(source{opCall, f.number(g.shapes[s].program)}, reverseEdge{to, s, true, guarded})
+			f.add(source{opCall, f.number(g.shapes[s].program)}, reverseEdge{to: to, shape: s, hop: true, guarded: guarded})
 		}
 	case opCall:
-		f.add(source{opCall, f.number(r.from)}, reverseEdge{to, -1, false, guarded})
+		f.add(source{opCall, f.number(r.from)}, reverseEdge{to: to, shape: -1, guarded: guarded})
 	case opUnion:
 		for _, k := range g.children[r.from:r.to] {
 			f.rewrite(k, to, guarded)
@@ -154,7 +175,8 @@ func (f *reverseIndexBuilder) rewrite(i, to int32, guarded bool) {
 	case opIntersection:
 		children := g.children[r.from:r.to]
 		if !g.cyclic[i] {
-			children = children[:1] // the cheapest
+			// The first operand is the cheapest.
+			children = children[:1]
 		}
 		for _, k := range children {
 			f.rewrite(k, to, true)
@@ -164,7 +186,7 @@ func (f *reverseIndexBuilder) rewrite(i, to int32, guarded bool) {
 	case opArrow, opAll:
 		for _, h := range g.hops[r.from:r.to] {
 			if h.target >= 0 {
-				f.add(source{opCall, f.number(h.target)}, reverseEdge{to, h.shape, true, guarded || r.op == opAll})
+				f.add(source{opCall, f.number(h.target)}, reverseEdge{to: to, shape: h.shape, hop: true, guarded: guarded || r.op == opAll})
 			}
 		}
 	}

@@ -10,12 +10,13 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// ListObjects calls yield for each object of q's type for which Check would not answer
-// "denied", once, until yield returns false. The order depends only on the view and the time.
-// Results that were yielded before an error are right. An error of the whole list is one of
-// Check's, or a *LimitError for its reads; an error of one object is part of its result. An
-// object that no tuple leads to is not listed, even if Check would exceed the depth limit
-// there.
+// ListObjects calls yield once for each object of q's type for which Check would not answer "denied",
+// until yield returns false. The order depends only on the view and the time. An object that no tuple
+// leads to is not listed, even if Check would exceed the depth limit there.
+//
+// An error that concerns one object is reported in Listed.Err. ListObjects itself fails if the question
+// is invalid, a limit of the whole list is exceeded, or ctx ends. The results that were yielded before
+// such an error are correct.
 func (g *Graph) ListObjects(ctx context.Context, v store.View, q *ObjectsQuestion, yield func(Listed) bool) (Cost, error) {
 	r, err := g.resolveObjects(v, q)
 	if err != nil {
@@ -25,11 +26,11 @@ func (g *Graph) ListObjects(ctx context.Context, v store.View, q *ObjectsQuestio
 	if err != nil {
 		err = fmt.Errorf("list objects: %w", err)
 	}
-	return Cost{a.Steps, a.Reads}, err
+	return Cost{Steps: a.Steps, Reads: a.Reads}, err
 }
 
-// listObjects is ListObjects for a resolved question. The answer has the cost of the list and
-// how long it holds.
+// listObjects lists the objects for a resolved question. The answer holds the cost of the list and the
+// time for which it is valid, but no decision.
 func (g *Graph) listObjects(ctx context.Context, v store.View, r Resolved, s selection, yield func(Listed) bool) (Answer, error) {
 	l := objectLists.Get().(*objectList)
 	l.r = r
@@ -63,39 +64,52 @@ func (g *Graph) resolveObjects(v store.View, q *ObjectsQuestion) (Resolved, erro
 
 var objectLists = sync.Pool{New: func() any { return new(objectList) }}
 
-// objectList follows tuples from the subjects to the objects of the asked program. Objects
-// that it reaches over unions and valid tuples are certain: the subjects are allowed there.
-// Below an intersection, exclusion or .all(), it evaluates the program before it continues.
-// What depends on conditional or failed values, or is too deep, stays open, and is evaluated
-// when it is listed. Certain states are processed first.
+// objectList finds the objects on which the subjects have a permission, by following tuples backwards
+// from the subjects. Each program on an object that it reaches is a state.
+//
+// A state is certain if the path to it consists of unions and unconditional tuples: the subjects are
+// allowed there without a check. At an intersection, an exclusion or .all(), the list checks the state
+// before it continues. A state is open if its path is conditional, has failed or is too deep. An open
+// object is checked before it is listed. Certain states are processed first.
 type objectList struct {
 	list
-	contextual map[contextualRow][]*contextualTuple // contextual tuples by subject and shape
-	certain    queue[int32]                         // states to continue from
-	open       queue[int32]
-	undecided  queue[store.ObjectID] // open objects that have no outgoing edges
-	inner      decider               // for programs on the way
-	target     decider               // for objects to list
-	halfDepth  int                   // half of the depth limit, for inner
+	// contextual indexes the contextual tuples by subject and shape.
+	contextual map[contextualRow][]*contextualTuple
+	// certain and open hold the indexes of the states whose edges have yet to be followed.
+	certain queue[int32]
+	open    queue[int32]
+	// undecided holds objects that need a check, and from which no edge leads on.
+	undecided queue[store.ObjectID]
+	// inner checks the states along the way, and target checks the objects to list.
+	inner  decider
+	target decider
+	// halfDepth is the part of the depth limit that inner may use.
+	halfDepth int
 }
 
-// Marks of states.
+// These are the values of state.mark in an objectList.
 const (
-	isNew     uint8 = iota
-	isOpen          // waiting
-	isCertain       // allowed
-	isClosed        // done
+	// isNew marks a state that has just been reached.
+	isNew uint8 = iota
+	// isOpen marks a state that waits in the queue of open states.
+	isOpen
+	// isCertain marks a state in which the subjects are allowed.
+	isCertain
+	// isClosed marks a state that is denied, or that was open and has been processed.
+	isClosed
 )
 
-// origin says how the list has reached a state.
+// origin describes the path by which the list has reached a state.
 type origin struct {
+	// certain is set if the path proves that the subjects are allowed.
 	certain bool
 	steps
 }
 
 func (l *objectList) runObjects() {
 	l.indexContextual()
-	subjects := slices.SortedFunc(slices.Values(l.r.Subjects()), func(a, b ResolvedSubject) int { // by ID, because nodes differ between replicas
+	// Sort by name, because numeric IDs differ between replicas and the order of the results must not.
+	subjects := slices.SortedFunc(slices.Values(l.r.Subjects()), func(a, b ResolvedSubject) int {
 		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Program, b.Program),
 			cmp.Compare(l.idOf(a.ID), l.idOf(b.ID)))
 	})
@@ -115,12 +129,12 @@ func (l *objectList) idOf(n store.ObjectID) string {
 	return l.rows.object(n).ID
 }
 
-// advance processes all queues.
+// advance processes the queues until they are empty or the list has ended.
 func (l *objectList) advance() {
 	for l.canContinue() {
 		if at, ok := l.certain.pop(); ok {
 			s := l.states.all[at]
-			l.follow(l.index.viaTuples[s.program], s.node, origin{true, s.steps})
+			l.follow(l.index.viaTuples[s.program], s.node, origin{certain: true, steps: s.steps})
 		} else if n, ok := l.undecided.pop(); ok {
 			if l.listed.add(n) {
 				l.decideObject(n)
@@ -145,7 +159,8 @@ func (l *objectList) indexContextual() {
 	}
 }
 
-// fromSubject follows the tuples of a subject, and those of its wildcard once per type.
+// fromSubject follows the tuples that name s. If wildcards is true, it also follows the tuples that name
+// the wildcard of its type.
 func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
 	from := origin{certain: true}
 	if s.Program >= 0 {
@@ -167,7 +182,7 @@ func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
 	}
 }
 
-// follow follows edges from node n.
+// follow follows each of the edges from object n.
 func (l *objectList) follow(ways []reverseEdge, n store.ObjectID, from origin) {
 	for i := range ways {
 		if !l.canContinue() {
@@ -177,9 +192,10 @@ func (l *objectList) follow(ways []reverseEdge, n store.ObjectID, from origin) {
 	}
 }
 
-// step follows one edge from node n.
+// step follows one edge from object n, and adds the states that it leads to.
 func (l *objectList) step(w *reverseEdge, n store.ObjectID, from origin) {
-	if n == 0 { // no tuple names the subject
+	if n == 0 {
+		// No tuple names this subject.
 		return
 	}
 	from.steps = from.deeper(0, 1)
@@ -215,6 +231,7 @@ func (l *objectList) step(w *reverseEdge, n store.ObjectID, from origin) {
 	}
 }
 
+// stepContextual follows an edge over the contextual tuples that name n. It reports whether the list continues.
 func (l *objectList) stepContextual(w *reverseEdge, sh *shape, n store.ObjectID, from origin) bool {
 	for _, f := range l.contextual[contextualRow{n, sh.id}] {
 		if !l.rows.chargeRead() {
@@ -241,7 +258,8 @@ func (l *objectList) followTuple(w *reverseEdge, n store.ObjectID, v value, from
 	return l.canContinue()
 }
 
-// addState adds the state that an edge leads to.
+// addState records that the edge w has led to object n. A state that is already known is processed again
+// only if it was open and is now certain.
 func (l *objectList) addState(w *reverseEdge, n store.ObjectID, from origin) {
 	from.certain = from.certain && from.within(&l.r.limits)
 	if w.to == 0 && !l.index.hasEdges(0) {
@@ -269,7 +287,8 @@ func (l *objectList) addState(w *reverseEdge, n store.ObjectID, from origin) {
 	l.open.push(at)
 }
 
-// addFinal lists an object that has no outgoing edges.
+// addFinal handles an object of the requested program when no edge leads on from there. Such an object
+// needs no state.
 func (l *objectList) addFinal(n store.ObjectID, isGuarded, isCertain bool) {
 	switch {
 	case !isGuarded && !isCertain:
@@ -284,13 +303,13 @@ func (l *objectList) addFinal(n store.ObjectID, isGuarded, isCertain bool) {
 	}
 }
 
-// allow handles a state where the subjects are allowed. If it is of the asked program, it is
-// listed. Ways on the same object follow immediately, so that first results come early. Ways
-// over tuples follow level by level, so that each object is reached by the shortest path.
+// allow marks a state as certain, and lists its object if the state belongs to the requested program.
+// Edges on the same object are followed at once, so that the first results come early. Edges over tuples
+// are queued, so that each object is reached by its shortest path.
 func (l *objectList) allow(at int32) {
 	s := &l.states.all[at]
 	s.mark = isCertain
-	program, n, from := s.program, s.node, origin{true, s.steps}
+	program, n, from := s.program, s.node, origin{certain: true, steps: s.steps}
 	if program == 0 {
 		l.emitAllowed(n)
 	}
@@ -300,8 +319,8 @@ func (l *objectList) allow(at int32) {
 	}
 }
 
-// evalGuarded evaluates a state below an intersection, exclusion or .all(). It may use half of the
-// depth limit; the other half is left for what follows.
+// evalGuarded checks a state that was reached through an intersection, an exclusion or .all(). The check
+// may use half of the depth limit, which leaves the other half for the path from this state onwards.
 func (l *objectList) evalGuarded(at int32) {
 	s := &l.states.all[at]
 	a, err := l.decide(&l.inner, l.index.programs[s.program], s.node, l.r.limits.Depth-l.halfDepth)
@@ -317,8 +336,8 @@ func (l *objectList) evalGuarded(at int32) {
 	}
 }
 
-// processOpen lists an open state if it is of the asked program, and continues from it, unless it
-// has become certain.
+// processOpen follows the edges of an open state, and checks its object if the state belongs to the
+// requested program. It does nothing if the state has become certain in the meantime.
 func (l *objectList) processOpen(at int32) {
 	s := &l.states.all[at]
 	if s.mark != isOpen {
@@ -333,6 +352,7 @@ func (l *objectList) processOpen(at int32) {
 	l.follow(l.index.viaTuples[program], n, from)
 }
 
+// decideObject checks the requested permission on object n, and lists the object unless it is denied.
 func (l *objectList) decideObject(n store.ObjectID) {
 	id, isRequested := l.candidate(n)
 	if !isRequested {

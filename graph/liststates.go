@@ -4,30 +4,36 @@ import "github.com/pemba-authz/pemba/store"
 
 // state is a program on an object that a list has reached.
 type state struct {
-	node    store.ObjectID
-	program int32 // as the list numbers them
+	node store.ObjectID
+	// program is the index of the program. In an objectList, it is its number in the reverseIndex.
+	program int32
 	steps
-	mark uint8 // what the list knows of it; 0 = nothing yet
+	// mark records what the list knows about the state. Each kind of list defines its own marks, and 0
+	// means that the state is new.
+	mark uint8
 }
 
 // steps is the length of the path to a state.
 type steps struct {
-	depth uint16 // steps from object to object
-	nest  uint16 // programs
+	// depth counts the steps from object to object.
+	depth uint16
+	// nest counts the programs along the path.
+	nest uint16
 }
 
-// deeper returns the steps of a longer path.
+// deeper returns s increased by depth and nest, which are 0 or 1. The counts do not overflow.
 func (s steps) deeper(depth, nest uint16) steps {
 	const limit = 1<<16 - 2 // far beyond maxNested
 	return steps{min(s.depth, limit) + depth, min(s.nest, limit) + nest}
 }
 
-// within reports whether the limits allow the walk to follow the same path.
+// within reports whether a check could follow a path of this length without exceeding its limits.
 func (s steps) within(l *Limits) bool { return int(s.depth) <= l.Depth && s.nest < maxNested }
 
 // stateTable holds each state once.
 type stateTable struct {
-	table table // the indexes of all
+	// table maps a program and an object to an index into all.
+	table table
 	all   []state
 }
 
@@ -53,9 +59,10 @@ func (t *stateTable) at(program int32, n store.ObjectID) int32 {
 	return at
 }
 
-// nodeSet is a set of nodes. They are close together, so it stores words of 64 bits.
+// nodeSet is a set of object IDs. IDs tend to be close together, so the set is a sparse bitmap.
 type nodeSet struct {
-	table table // the indexes of words
+	// table maps an ID divided by 64 to an index into words.
+	table table
 	words []uint64
 }
 
@@ -77,7 +84,7 @@ func (s *nodeSet) has(n store.ObjectID) bool {
 	return ok && s.words[at]>>(n&63)&1 != 0
 }
 
-// add reports whether n is new.
+// add adds n to the set, and reports whether it was new.
 func (s *nodeSet) add(n store.ObjectID) bool {
 	at, isNew := s.table.add(0, n>>6)
 	if isNew {

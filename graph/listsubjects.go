@@ -10,12 +10,13 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ListSubjects calls yield for each subject of q's kind for which Check would not answer
-// "denied", once, until yield returns false. Order and errors are as in ListObjects.
+// ListSubjects calls yield once for each subject of the requested type for which Check would not answer
+// "denied", until yield returns false. The order depends only on the view and the time. An error that
+// concerns one subject is reported in Listed.Err.
 //
-// The ID "*" means all subjects that no tuple names, if Relation is "" and they would not
-// be denied. Then subjects that are denied are listed as well, as exceptions. So a subject
-// that is not listed has the decision of "*", and is denied if "*" is not listed.
+// If a wildcard gives access to the subjects that no tuple names, the list contains the ID "*". It then
+// also contains the subjects that are denied in spite of the wildcard. A subject that is not listed has
+// the decision of "*", or is denied if "*" is not listed. Lists of usersets never contain "*".
 func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuestion, yield func(Listed) bool) (Cost, error) {
 	l := subjectLists.Get().(*subjectList)
 	if err := l.resolve(g, v, q); err != nil {
@@ -28,7 +29,7 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 	l.exceptions = q.Exceptions && g.canExclude(l.r.Program)
 	l.runSubjects()
 	a, err := l.end(&l.unnamed, &l.named)
-	cost := Cost{a.Steps, a.Reads}
+	cost := Cost{Steps: a.Steps, Reads: a.Reads}
 	l.common = decisionKey{}
 	for i := range l.todo {
 		l.todo[i].reset()
@@ -40,7 +41,8 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 	return cost, nil
 }
 
-// resolve resolves q. The subject of the question has a name that no tuple can have.
+// resolve resolves q into l.r. As the subject it uses a placeholder with an empty ID, which stands for
+// the subjects that no tuple names.
 func (l *subjectList) resolve(g *Graph, v store.View, q *SubjectsQuestion) error {
 	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
 	asked := Question{Object: q.Object, Permission: q.Permission, Contextual: q.Contextual, Overrides: q.Overrides}
@@ -62,43 +64,56 @@ func (l *subjectList) resolve(g *Graph, v store.View, q *SubjectsQuestion) error
 
 var subjectLists = sync.Pool{New: func() any { return new(subjectList) }}
 
-// subjectList follows tuples from the object and collects the subjects that they name. It
-// first lists those that are certain: reached over unions and valid tuples. The others are
-// evaluated one by one. A subject that no tuple names gets access only from wildcards. Other
-// subjects can differ from it only where a tuple names them, if necessary on the right side of
-// an exclusion.
+// subjectList follows tuples from the object and collects the subjects that they name.
+//
+// It first lists the subjects that are certain, because the path to them consists of unions and
+// unconditional tuples. It then checks a placeholder for all subjects that no tuple names, which only
+// wildcards can allow. Any subject with a different decision must be named by a tuple, possibly on the
+// right side of an exclusion, so the list finally checks those subjects one by one.
 type subjectList struct {
 	list
-	typ, program   int32 // of the subjects to list; program -1 = no usersets
-	todo           [3]queue[task]
-	current        certainty
-	unnamed        decider // for a subject that no tuple names
-	named          decider // for the named subjects, one after the other
-	wildcard       bool    // some tuple names a wildcard
-	wildcardListed bool    // "*" is listed
-	exceptions     bool    // they are requested and possible
-	common         decisionKey
+	// typ and program are the type and the relation of the subjects to list. program is -1 for plain subjects.
+	typ, program int32
+	// todo has one queue for each certainty, and current is the certainty that is being processed.
+	todo    [3]queue[task]
+	current certainty
+	// unnamed checks the placeholder, and named checks the subjects that tuples name.
+	unnamed decider
+	named   decider
+	// wildcard is set once a tuple with a wildcard has been found.
+	wildcard bool
+	// wildcardListed is set if "*" is one of the results.
+	wildcardListed bool
+	// exceptions is set if the question asks for exceptions and the permission involves an exclusion.
+	exceptions bool
+	// common is the decision for the subjects that no tuple names.
+	common decisionKey
 }
 
-// certainty says what is known of a subject from the path to it, the most certain first.
-// Nothing is visited again with less certainty. The mark of a state is its certainty plus one.
+// certainty says what a path proves about the subjects at its end. Smaller values are more certain. A
+// state is visited again only by a more certain path, and its mark is its best certainty plus one.
 type certainty uint8
 
 const (
-	certain  certainty = iota // it is allowed
-	possible                  // named where that can grant access
-	negated                   // named where that can remove access
+	// certain means that the subjects are allowed.
+	certain certainty = iota
+	// possible means that the path may give the subjects access.
+	possible
+	// negated means that the path may take access away from the subjects.
+	negated
 )
 
-// task is a part of a program on an object, or a subject, that waits.
+// task is queued work of a subjectList: either a rewrite to follow on an object, or a subject to list.
 type task struct {
-	at      int32 // state; -1 = none
-	rewrite int32 // -1 = a subject
+	// at is the index of the state that the task belongs to, or -1 if there is none.
+	at int32
+	// rewrite is the rewrite to follow, or -1 if the object is a subject to list.
+	rewrite int32
 	node    store.ObjectID
 	steps
 }
 
-// decisionKey is a decision in a comparable form.
+// decisionKey is the result of a check, reduced to the parts that a list compares.
 type decisionKey struct {
 	decision Decision
 	missing  []string
@@ -114,15 +129,17 @@ func (l *subjectList) runSubjects() {
 	l.call(l.r.Program, l.r.Object, certain, steps{})
 	l.runTasks(certain)
 	if !l.wildcard && len(l.todo[possible].all) == 0 {
-		return // all are certain
+		// All subjects were certain, and have been listed.
+		return
 	}
-	l.walkFor(&l.unnamed) // before the subject of the question changes
+	// Create this walk now, because decideNamed replaces the placeholder in l.r.
+	l.walkFor(&l.unnamed)
 	l.decideUnnamed()
 	l.runTasks(possible)
 	l.runTasks(negated)
 }
 
-// runTasks processes the tasks of one level of certainty.
+// runTasks processes the queued tasks that have the certainty c.
 func (l *subjectList) runTasks(c certainty) {
 	l.current = c
 	for l.canContinue() {
@@ -131,7 +148,8 @@ func (l *subjectList) runTasks(c certainty) {
 			return
 		}
 		if t.at >= 0 && l.states.all[t.at].mark != uint8(c)+1 {
-			continue // already processed with more certainty
+			// A more certain path has already reached this state.
+			continue
 		}
 		if t.rewrite < 0 {
 			l.name(t.node, c)
@@ -141,7 +159,8 @@ func (l *subjectList) runTasks(c certainty) {
 	}
 }
 
-// markState marks a state and reports whether it was not known with the same certainty.
+// markState records that a path with certainty c has reached a program on object n. It returns the index
+// of the state, and whether this path is more certain than all earlier ones.
 func (l *subjectList) markState(program int32, n store.ObjectID, c certainty) (at int32, isChanged bool) {
 	at = l.states.at(program, n)
 	s := &l.states.all[at]
@@ -152,7 +171,7 @@ func (l *subjectList) markState(program int32, n store.ObjectID, c certainty) (a
 	return at, true
 }
 
-// call continues with a program on object n.
+// call queues the body of a program on object n, unless an equally certain path has already done so.
 func (l *subjectList) call(program int32, n store.ObjectID, c certainty, s steps) {
 	if program == l.program {
 		l.addCandidate(n, c) // a userset is a member of itself
@@ -166,12 +185,12 @@ func (l *subjectList) call(program int32, n store.ObjectID, c certainty, s steps
 	}
 	if at, isChanged := l.markState(program, n, c); isChanged {
 		l.steps++
-		l.todo[c].push(task{at, body, n, s})
+		l.todo[c].push(task{at: at, rewrite: body, node: n, steps: s})
 	}
 }
 
-// addCandidate adds subject n, which a tuple names. It is listed or evaluated immediately if its
-// level is being processed.
+// addCandidate handles a subject that the list has reached with certainty c. The subject is queued,
+// unless c is the certainty that is being processed.
 func (l *subjectList) addCandidate(n store.ObjectID, c certainty) {
 	switch {
 	case !l.canContinue() || l.listed.has(n):
@@ -182,7 +201,7 @@ func (l *subjectList) addCandidate(n store.ObjectID, c certainty) {
 	}
 }
 
-// name lists or evaluates a subject.
+// name lists subject n if it is certain, and otherwise checks it. Each subject is handled only once.
 func (l *subjectList) name(n store.ObjectID, c certainty) {
 	if !l.listed.add(n) {
 		return
@@ -194,7 +213,7 @@ func (l *subjectList) name(n store.ObjectID, c certainty) {
 	}
 }
 
-// part continues with rewrite i on object n.
+// part follows rewrite i on object n.
 func (l *subjectList) part(i int32, n store.ObjectID, c certainty, s steps) {
 	r := l.g.rewrites[i]
 	if !l.canContinue() || !l.rows.reaches(i) {
@@ -228,13 +247,14 @@ func (l *subjectList) part(i int32, n store.ObjectID, c certainty, s steps) {
 	}
 }
 
-// guarded continues with the parts of an intersection or exclusion. A named subject can differ
-// from an unnamed one on an intersection only if it differs on every side that denies the
-// unnamed one, so one such side is enough. On an exclusion whose base denies the unnamed
-// subject, only the base matters.
+// guarded follows an intersection, an exclusion or .all(). No subject below them is certain.
+//
+// It looks only for subjects whose decision can differ from that of an unnamed subject. If the base of an
+// exclusion denies unnamed subjects, the base names every subject that can differ, and the right side is
+// skipped.
 func (l *subjectList) guarded(i int32, n store.ObjectID, c certainty, s steps) {
 	if c == certain {
-		l.todo[possible].push(task{-1, i, n, s})
+		l.todo[possible].push(task{at: -1, rewrite: i, node: n, steps: s})
 		return
 	}
 	switch r := l.g.rewrites[i]; r.op {
@@ -243,13 +263,15 @@ func (l *subjectList) guarded(i int32, n store.ObjectID, c certainty, s steps) {
 	case opExclusion:
 		l.part(r.from, n, c, s)
 		if l.rows.reaches(r.to) && (l.g.cyclic[i] || l.hasUnnamed(r.from, n, s)) {
-			l.todo[negated].push(task{-1, r.to, n, s})
+			l.todo[negated].push(task{at: -1, rewrite: r.to, node: n, steps: s})
 		}
 	case opAll:
 		l.arrow(r.span, n, c, s)
 	}
 }
 
+// intersection follows the operands of an intersection. An operand that denies unnamed subjects names
+// every subject that can be allowed. If anySuffices is true, only the first such operand is followed.
 func (l *subjectList) intersection(at span, n store.ObjectID, c certainty, s steps, anySuffices bool) {
 	children := l.g.children[at.from:at.to]
 	for _, k := range children {
@@ -297,7 +319,7 @@ func (l *subjectList) arrow(hops span, n store.ObjectID, c certainty, s steps) {
 	}
 }
 
-// row continues with a program on the subjects of n's tuples of one shape.
+// row follows the tuples of object n that have the given shape, and calls program on each of their subjects.
 func (l *subjectList) row(shape, program int32, n store.ObjectID, c certainty, s steps) {
 	sh := &l.g.shapes[shape]
 	if !l.rows.canGrant(program) || l.rows.isAbsent(n, sh) {
@@ -318,21 +340,23 @@ func (l *subjectList) row(shape, program int32, n store.ObjectID, c certainty, s
 // wildcard.
 func (l *subjectList) decideUnnamed() {
 	if l.program >= 0 || !l.canContinue() {
-		return // wildcards grant no usersets
+		// A wildcard does not match usersets.
+		return
 	}
 	a, err := l.decide(&l.unnamed, l.r.Program, l.r.Object, 0)
-	l.common = decisionKey{a.Decision, a.Missing, err}
+	l.common = decisionKey{decision: a.Decision, missing: a.Missing, err: err}
 	l.wildcardListed = err != nil || a.Decision != Denied
 	if !l.wildcardListed || !l.canContinue() {
 		return
 	}
 	l.flush()
-	if l.position++; l.position > l.skip && !l.stopped {
+	l.position++
+	if l.position > l.skip && !l.stopped {
 		l.emit(Listed{ID: tuple.Wildcard, Decision: a.Decision, Missing: a.Missing, Err: err})
 	}
 }
 
-// hasUnnamed reports whether rewrite i on n may not deny a subject that no tuple names.
+// hasUnnamed reports whether rewrite i on object n might allow a subject that no tuple names.
 func (l *subjectList) hasUnnamed(i int32, n store.ObjectID, s steps) bool {
 	w := l.walkFor(&l.unnamed)
 	w.nextDecision(int(s.depth))
@@ -341,8 +365,8 @@ func (l *subjectList) hasUnnamed(i int32, n store.ObjectID, s steps) bool {
 	return v.truth != denied
 }
 
-// decideNamed evaluates the question for subject n and lists it if its decision differs from
-// that of "*", or if a path that can grant access leads to it.
+// decideNamed checks subject n. If "*" is not listed, it lists n unless n is denied. If "*" is listed, it
+// omits n only if n was reached through a negation, has the same decision as "*", and is no exception.
 func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 	id, isRequested := l.candidate(n)
 	if !isRequested {
@@ -351,9 +375,9 @@ func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 	l.r.inline[0].ID = n
 	l.walkFor(&l.named).begin(l.ctx, l.g, &l.view, &l.r)
 	a, err := l.decide(&l.named, l.r.Program, l.r.Object, 0)
-	got := decisionKey{a.Decision, a.Missing, err}
-	// Of two conditional decisions, either can be the worse one. A subject that may gain by one tuple can
-	// lose by another, so its certainty does not tell.
+	got := decisionKey{decision: a.Decision, missing: a.Missing, err: err}
+	// If both n and "*" are conditional, n may be denied in a context that allows "*". The path to n does
+	// not rule that out, because another tuple may take away what this path gives.
 	isException := l.exceptions && l.common.decision != Denied && a.Decision != Allowed
 	switch {
 	case !l.canContinue():
@@ -369,7 +393,8 @@ func (g *Graph) canExclude(root int32) (found bool) {
 	seen, todo := map[int32]bool{-1: true}, []int32{root}
 	for len(todo) > 0 && !found {
 		p := todo[len(todo)-1]
-		if todo = todo[:len(todo)-1]; seen[p] {
+		todo = todo[:len(todo)-1]
+		if seen[p] {
 			continue
 		}
 		seen[p] = true

@@ -6,44 +6,64 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
+// entryState says how far the evaluation of a memo entry has come.
 type entryState uint8
 
 const (
-	stale       entryState = iota // must be evaluated, perhaps again
-	inProgress                    // on the stack
-	provisional                   // evaluated, but in a cycle whose first entry is in progress
-	final                         // holds for the rest of the question
+	// stale means that the entry must be evaluated, for the first time or again.
+	stale entryState = iota
+	// inProgress means that the entry is being evaluated, and is on memo.stack.
+	inProgress
+	// provisional means that the entry was evaluated, but depends on an entry that is still in progress.
+	provisional
+	// final means that the value will not change any more.
+	final
 )
 
 // entry is the result of one program on one object.
 type entry struct {
-	value     value // a lower bound unless final
-	program   int32
-	node      store.ObjectID
-	position  int32 // in progress: its index on the stack
-	low       int32 // provisional: lowest position of an entry in progress that it depends on
-	depth     int32 // at which it was evaluated
-	stratum   int32
-	state     entryState
-	read      bool // another entry has used its value in progress
-	truncated bool // depends on a branch that the depth limit cut off
-	decision  uint32
+	// value is only a lower bound until the state is final.
+	value   value
+	program int32
+	node    store.ObjectID
+	// position is the index of the entry on memo.stack while it is in progress.
+	position int32
+	// low is the lowest stack position that a provisional entry depends on: Tarjan's lowlink.
+	low int32
+	// depth and stratum are the walk's depth and the memo's stratum when the entry was evaluated.
+	depth   int32
+	stratum int32
+	state   entryState
+	// read is set if the value was used while the entry was in progress, which implies a cycle.
+	read bool
+	// truncated is set if the value depends on a branch that the depth limit cut off.
+	truncated bool
+	// decision is the memo.decision that last evaluated or accepted the entry.
+	decision uint32
 }
 
 // noLow means that a value does not depend on an entry in progress.
 const noLow = math.MaxInt32
 
-// memo has one entry per program and object, so that a question costs what its part of the
-// graph contains, and not the number of paths through it.
+// memo remembers the value of each program on each object that a walk has visited. The cost of a
+// question therefore grows with the number of objects, and not with the number of paths to them.
+//
+// The memo also resolves cycles. It finds them as Tarjan's algorithm finds strongly connected
+// components, and evaluates each cycle repeatedly until its values stop rising.
 type memo struct {
-	table       table // the indexes of entries
-	entries     []entry
-	stack       []int32 // entries in progress
-	provisional []int32 // provisional entries, in the order of completion
-	stratum     int32   // number of negations around the value that is being evaluated
-	decision    uint32  // number of the decision, if several share the memo; see decider
+	// table maps a program and an object to an index into entries.
+	table   table
+	entries []entry
+	// stack holds the indexes of the entries in progress.
+	stack []int32
+	// provisional holds the indexes of the provisional entries, in the order of their completion.
+	provisional []int32
+	// stratum is the number of negations around the expression that is being evaluated.
+	stratum int32
+	// decision numbers the decisions that share this memo, such as those of a list.
+	decision uint32
 
-	// What the value that is being evaluated depends on.
+	// low and truncated collect the fields of the same names for the entry that is being evaluated.
 	low       int32
 	truncated bool
 }
@@ -64,21 +84,24 @@ func (m *memo) shrink() {
 
 // entry returns the index of the entry of (program, n), and creates it if necessary.
 func (m *memo) entry(program int32, n store.ObjectID) (at int32, isNew bool) {
-	if at, isNew = m.table.add(program, n); isNew {
+	at, isNew = m.table.add(program, n)
+	if isNew {
 		m.entries = append(m.entries, entry{program: program, node: n})
 	}
 	return at, isNew
 }
 
-// lookup returns the value of an entry, if it is known. An entry in progress counts with its
-// value so far. Behind a negation that would be a guess about its own negation; then the
-// solver evaluates the question instead.
+// lookup returns the value of an entry, or known = false if the entry must be evaluated. For an entry
+// in progress it returns the value so far. If a negation lies between such an entry and the caller,
+// the entry depends on its own negation, and lookup aborts the walk so that the solver can take over.
 func (w *walk) lookup(at int32) (v value, known bool) {
 	m := &w.memo
 	e := &m.entries[at]
 	fits := !e.truncated || int32(w.depth) >= e.depth
-	if e.decision != m.decision && e.state == final { // evaluated for an earlier decision
-		if fits = int32(w.depth) <= e.depth; fits {
+	// An entry of an earlier decision is valid only at the depth that it had then, or at a smaller one.
+	if e.decision != m.decision && e.state == final {
+		fits = int32(w.depth) <= e.depth
+		if fits {
 			e.decision = m.decision
 		}
 	}
@@ -94,7 +117,8 @@ func (w *walk) lookup(at int32) (v value, known bool) {
 		m.low = min(m.low, e.low)
 	case e.state == stale:
 		return value{}, false
-	default: // a shorter path may succeed where this one was cut off
+	default:
+		// The entry was evaluated at a depth that does not fit, so its value may be different here.
 		e.state, e.value = stale, value{}
 		return value{}, false
 	}
@@ -102,22 +126,25 @@ func (w *walk) lookup(at int32) (v value, known bool) {
 	return e.value, true
 }
 
-// fixpoint evaluates an entry. If another entry has used its value in progress and the value has
-// risen since, it is evaluated again, until nothing changes: the least fixpoint. Values only
-// rise, so this ends.
+// fixpoint evaluates an entry and returns its value. If a cycle has used the entry's value so far, and
+// the value has risen since, fixpoint evaluates the entry again until nothing changes. This yields
+// the least fixpoint. The loop ends because values only rise.
 func (w *walk) fixpoint(at int32) value {
 	m := &w.memo
 	mark, low, cut := len(m.provisional), m.low, m.truncated
 	e := &m.entries[at]
 	program, n := e.program, e.node
-	e.state, e.position, e.stratum, e.depth = inProgress, int32(len(m.stack)), m.stratum, int32(w.depth)
+	e.state, e.position = inProgress, int32(len(m.stack))
+	e.stratum, e.depth = m.stratum, int32(w.depth)
 	e.decision = m.decision
 	m.stack = append(m.stack, at)
 	var v value
 	for again := true; again; {
 		w.steps++
-		m.low, m.truncated, m.entries[at].read = noLow, false, false
-		if v = w.body(program, n); v.truth == aborted {
+		m.low, m.truncated = noLow, false
+		m.entries[at].read = false
+		v = w.body(program, n)
+		if v.truth == aborted {
 			return v
 		}
 		e = &m.entries[at]
@@ -146,16 +173,19 @@ func (w *walk) body(program int32, n store.ObjectID) value {
 	return w.eval(p.body, n)
 }
 
-// complete stores the value of an entry. Allowed is final, because values only rise, and so is
-// a value that does not depend on entries in progress. The first entry of a cycle makes the
-// others final; until then they are provisional.
+// complete sets the state of an entry that has been evaluated. mark is the length that m.provisional
+// had when the evaluation began.
+//
+// The entry is final if it is allowed, because no value is higher, or if it depends on no entry lower
+// on the stack. Otherwise it is provisional until the first entry of its cycle completes.
 func (m *memo) complete(at int32, mark int) {
 	e := &m.entries[at]
 	if e.value.truth == allowed {
 		m.low = noLow
 	}
 	if e.value.truth == allowed || e.value.truth == denied && m.low == noLow {
-		m.truncated = false // another value in place of the error would change nothing
+		// The branch that was cut off could not have changed this value.
+		m.truncated = false
 	}
 	e.state, e.truncated = final, m.truncated
 	switch {
@@ -173,8 +203,8 @@ func (m *memo) complete(at int32, mark int) {
 	}
 }
 
-// finalize makes all entries of a cycle final. If one of them was cut off by the depth limit,
-// errors and conditional values of all of them count as cut off.
+// finalize makes the provisional entries final that belong to the cycle that begins with entry at. If
+// the depth limit has truncated one of them, it marks all of them as truncated, unless they are denied.
 func (m *memo) finalize(at int32, mark int) {
 	head, cut := &m.entries[at], m.truncated
 	for _, i := range m.provisional[mark:] {

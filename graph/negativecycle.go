@@ -2,18 +2,24 @@ package graph
 
 import "github.com/pemba-authz/pemba/store"
 
-// solver evaluates a question that depends on its own negation, by the well-founded semantics
-// (Van Gelder 1993, alternating fixpoint). Each entry has a lower and an upper bound. Each
-// round computes the least fixpoint of one of them, with negations taken from the round
-// before. Where the bounds meet, the cycle did not matter. The operators are evaluated by the
-// walk; only calls are answered from the tables.
+// solver evaluates a question that depends on its own negation. It computes the well-founded
+// semantics with the alternating fixpoint of Van Gelder (1993).
+//
+// Each memo entry has a lower and an upper bound. Rounds compute the two bounds in turn, each as a least
+// fixpoint in which negations use the bounds of earlier rounds. If the two bounds of the question end up
+// equal, the cycle did not matter. The walk still evaluates the operators, but it asks the solver for
+// the value of each program.
 type solver struct {
-	lows, highs []value // by entry: the last round's bounds
-	high        bool    // the upper bound is being computed
-	fixed       bool    // calls are answered from the last round, as in negations
+	// lows and highs hold the latest bounds of each memo entry.
+	lows, highs []value
+	// high is set while an upper bound is being computed.
+	high bool
+	// fixed is set inside a negation, where programs take their values from lows or highs.
+	fixed bool
 }
 
-// abortForSolver ends the walk and notes the cycle for the error message.
+// abortForSolver stops the walk at a cycle through a negation, which leads back to the memo entry at.
+// It records the cycle as the error to return if the solver cannot decide the question either.
 func (w *walk) abortForSolver(at int32) value {
 	m := &w.memo
 	from := m.entries[at].position
@@ -29,7 +35,7 @@ func (w *walk) abortForSolver(at int32) value {
 	return value{truth: aborted}
 }
 
-// solve evaluates a program on an object.
+// solve evaluates a program on object n with a new solver. It returns w.cycle if the bounds do not meet.
 func (w *walk) solve(program int32, n store.ObjectID) value {
 	s := &solver{}
 	w.solver = s
@@ -53,7 +59,8 @@ func (w *walk) solve(program int32, n store.ObjectID) value {
 	return low
 }
 
-// answerFor answers a call from the tables, and adds an entry if it is new.
+// answerFor returns the solver's current value of a program on object n. If the pair is new, it adds
+// an entry, which the running round will evaluate.
 func (w *walk) answerFor(program int32, n store.ObjectID) value {
 	s, m := w.solver, &w.memo
 	if _, ok := m.table.find(program, n); !ok {
@@ -74,8 +81,8 @@ func (w *walk) answerFor(program int32, n store.ObjectID) value {
 	return s.lows[at]
 }
 
-// round computes one bound of all entries, including those that it adds. It reports whether a
-// bound or the number of entries changed, and whether the question may continue.
+// round computes the upper bounds of all entries if high is true, and otherwise the lower bounds. It
+// reports whether a bound or the number of entries has changed, and whether the walk may continue.
 func (w *walk) round(high bool) (changed, ok bool) {
 	s, m := w.solver, &w.memo
 	s.high = high
@@ -85,7 +92,8 @@ func (w *walk) round(high bool) (changed, ok bool) {
 	}
 	for rising := true; rising; {
 		rising = false
-		if w.err = w.pause(); w.err != nil {
+		w.err = w.pause()
+		if w.err != nil {
 			return false, false
 		}
 		for i := 0; i < len(m.entries); i++ {
@@ -113,8 +121,8 @@ func (w *walk) round(high bool) (changed, ok bool) {
 	return changed, true
 }
 
-// negate returns the current bound of "not rewrite i": the smallest or largest negation of
-// the values between the bounds of i.
+// negate returns a bound for the negation of rewrite i on object n. It negates every truth value
+// between the bounds of i, and returns the largest result if s.high is set, and otherwise the smallest.
 func (s *solver) negate(w *walk, i int32, n store.ObjectID) value {
 	fixed, high := s.fixed, s.high
 	s.fixed, s.high = true, false
@@ -129,9 +137,10 @@ func (s *solver) negate(w *walk, i int32, n store.ObjectID) value {
 	for l := low.truth + 1; l <= top.truth; l++ {
 		v := top
 		if l != top.truth {
-			v = value{l, w.cycle.cause, low.missing | top.missing, low.limit || top.limit}
+			v = value{truth: l, cause: w.cycle.cause, missing: low.missing | top.missing, limit: low.limit || top.limit}
 		}
-		if v = not(v); high == (v.truth > out.truth) && v.truth != out.truth {
+		v = not(v)
+		if high == (v.truth > out.truth) && v.truth != out.truth {
 			out = v
 		}
 	}

@@ -1,6 +1,22 @@
 // Package graph answers questions about tuples: check, list objects, list subjects, expand
 // and explain. Compile turns a schema into a Graph, which is safe for concurrent use.
 //
+// The code uses these terms, most of which are defined at the type of the same name:
+//
+//   - A program is a compiled relation or permission of one type.
+//   - A rewrite is one node in the expression tree of a program, such as a union or an arrow.
+//   - A shape is one form of tuple that a relation accepts, such as doc#viewer@group#member.
+//   - The traits of a tuple are its caveat and whether it expires.
+//   - A row consists of the tuples of one object that have one shape.
+//   - A hop is the step of an arrow over the tuples of one shape.
+//   - An atom is a program on one object, such as doc:readme#view.
+//   - A userset is a subject such as group:eng#member, which stands for the members of the group.
+//   - The kind of a subject is its type, together with its relation if it is a userset.
+//   - A local object is named by a question but unknown to the store. See localBit.
+//   - A generation is a series of store views in which object IDs keep their meaning. See
+//     store.View.Generation.
+//   - The walk is the complete evaluator. The search is a faster one for plain unions.
+//
 // This package is not part of the supported API and may change in any version.
 package graph
 
@@ -11,16 +27,15 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Graph is a compiled schema: one program for each relation and permission, in dense slices
-// that refer to each other by index. It does not depend on any tuple, so tenants with the same
-// schema share it. It is safe for concurrent use.
+// Graph is a compiled schema. It has one program for each relation and permission. A Graph does not
+// depend on any tuple, so tenants with the same schema share it. It is safe for concurrent use.
 type Graph struct {
 	id     uint64
 	schema *schema.Schema
 	syms   *store.Symbols
 	tables
 
-	// Computed when first needed.
+	// These fields are caches, which are filled on first use.
 	depends        atomic.Pointer[map[dependsKey]dependsOn]
 	reverseIndexes atomic.Pointer[map[int32]*reverseIndex]
 	polarities     atomic.Pointer[schema.Dependencies]
@@ -29,105 +44,151 @@ type Graph struct {
 }
 
 // tables holds the output of the compiler. It does not change after compilation, and depends only
-// on the schema and on the numbers that the symbol table has given to its names and shapes.
+// on the schema and on the numbers that the symbol table has given to its names and shapes. The
+// elements of the slices refer to each other by index.
 type tables struct {
-	types        []typeInfo
-	typeIndex    map[string]int32
-	programs     []program
-	rewrites     []rewrite // children come before their parents
-	children     []int32   // rewrites of unions and intersections
-	shapes       []shape   // grouped by relation: plain, wildcard, userset
-	hops         []hop     // of arrows
-	caveats      map[string]*schema.CompiledCaveat
-	searches     []search
-	subjectKinds store.Kinds // see numberKinds
-	shapeAt      []shapeSlot // by id; only if a search has many roles
+	types     []typeInfo
+	typeIndex map[string]int32
+	programs  []program
+	// rewrites holds the rewrites of all programs. Children come before their parents.
+	rewrites []rewrite
+	// children holds the operands of unions and intersections, as indexes into rewrites.
+	children []int32
+	// shapes is grouped by relation. Within a relation, it is sorted by form.
+	shapes   []shape
+	hops     []hop
+	caveats  map[string]*schema.CompiledCaveat
+	searches []search
+	// subjectKinds maps each shape to the kind of its subjects. numberKinds computes it.
+	subjectKinds store.Kinds
+	// shapeAt is a hash table from the ID of a shape to its index. It is built only if some search
+	// has too many roles for a table of its own.
+	shapeAt []shapeSlot
 
-	// For each rewrite and each program, a row of bits says which kinds of subject it can
-	// reach; see plainKind and usersetKind. A row has "words" words.
+	// reach and programReach hold one bit set for each rewrite and each program. The set contains
+	// the kinds of subjects that the rewrite or program can allow. words is the length of each set.
 	words        int
 	reach        []uint64
 	programReach []uint64
 
-	cyclic []bool // by rewrite: see computeCycles
+	// cyclic says for each rewrite whether its program can depend on its own negation.
+	cyclic []bool
 }
 
+// typeInfo is a compiled object type.
 type typeInfo struct {
-	name      string
-	sym       store.Sym
-	relations map[string]int32 // name -> program
-	wildcards bool             // some relation accepts type:*
+	name string
+	sym  store.Sym
+	// relations maps the name of each relation and permission to its program.
+	relations map[string]int32
+	// wildcards is set if some relation accepts the wildcard of this type.
+	wildcards bool
 
-	// Kinds of subjects for searches: the type itself and its wildcard; -1 = no tuple names
-	// it. See numberKinds.
+	// kind and wildcardKind are the numbers that numberKinds gives to the subjects of this type and
+	// to its wildcard. They are -1 if no relation accepts such a subject.
 	kind, wildcardKind int
 }
 
-// program is a compiled relation or permission of one type.
+// program is a compiled relation or permission of one type, such as doc#view. Evaluating a program
+// on an object tells whether the subjects of a question have that relation or permission on it.
 type program struct {
-	typ      int32
-	name     string
-	body     int32   // rewrite
-	shapes   span    // of g.shapes: what tuples of this relation may look like
-	leaf     bool    // a few lookups on one object, which need no memo
-	family   []int32 // of a group relation; see groups.go
-	nesting  []int32 // of a group relation: its shapes of usersets
-	nests    bool    // some relation of the family has such shapes
-	kind     int     // of its usersets, as typeInfo.kind
-	rewrites span    // of its body, without those that it shares with other programs
-	search   int32   // of g.searches, -1 = none; see search.go
-	source   *schema.Relation
+	typ  int32
+	name string
+	// body is the index of the root of the program's expression in Graph.rewrites.
+	body int32
+	// shapes is the range of Graph.shapes that the relation accepts. It is empty for a permission.
+	shapes span
+	// leaf is set if the program only makes a few lookups on its own object, and so needs no memo.
+	leaf bool
+	// family lists this relation and all relations from which it takes members. It is nil unless
+	// this is a group relation, as defined in groups.go.
+	family []int32
+	// nesting lists the userset shapes of a group relation.
+	nesting []int32
+	// nests is set if groups can contain other groups somewhere in the family.
+	nests bool
+	// kind is the number that numberKinds gives to usersets of this program, or -1 if no relation
+	// accepts them.
+	kind int
+	// rewrites is the range of Graph.rewrites that was added for this program. The body may also use
+	// rewrites of earlier programs.
+	rewrites span
+	// search is an index into Graph.searches, or -1 if only the walk can evaluate the program.
+	search int32
+	source *schema.Relation
 }
 
 // span is the half-open range [from, to) of a slice of the graph.
 type span struct{ from, to int32 }
 
-// opcode is the operator of a rewrite. The order is that of the cost, and unions and
+// opcode is the operator of a rewrite. Opcodes are ordered from cheap to expensive, and unions and
 // intersections evaluate their children in this order.
 type opcode uint8
 
 const (
-	opNil          opcode = iota
-	opSelf                // the object itself; from = type
-	opMember              // the userset object#program itself; from = program
-	opProbe               // plain and wildcard subjects; span of shapes
-	opMembers             // usersets; span of shapes
-	opCall                // another program on the same object; from = program
-	opUnion               // span of children
-	opIntersection        // span of children
-	opExclusion           // from = base, to = minus
-	opArrow               // span of hops
-	opAll                 // span of hops
+	// opNil allows nobody.
+	opNil opcode = iota
+	// opSelf allows the object itself. The rewrite's from is the type of the object.
+	opSelf
+	// opMember allows the userset that consists of the object and the program from.
+	opMember
+	// opProbe allows the subjects that tuples name directly or by a wildcard. The span is a range of
+	// Graph.shapes.
+	opProbe
+	// opMembers allows the members of the usersets that tuples name. The span is a range of
+	// Graph.shapes.
+	opMembers
+	// opCall evaluates the program from on the same object.
+	opCall
+	// opUnion and opIntersection combine a range of Graph.children.
+	opUnion
+	opIntersection
+	// opExclusion subtracts the rewrite to from the rewrite from.
+	opExclusion
+	// opArrow and opAll follow a range of Graph.hops to other objects. opArrow needs one of those
+	// objects to allow the subjects, and opAll needs all of them.
+	opArrow
+	opAll
+	// opcodes is the number of opcodes.
 	opcodes
 )
 
-// rewrite is one node of a program. What its span means depends on op.
+// rewrite is one node in the expression tree of a program. The name comes from Zanzibar's "userset
+// rewrite". The span holds the operands, whose meaning is described at each opcode.
 type rewrite struct {
 	op opcode
 	span
 }
 
+// form says how a tuple names its subject.
 type form uint8
 
 const (
-	plain form = iota
-	wildcard
-	userset
+	plain    form = iota // user:ann
+	wildcard             // user:*
+	userset              // group:eng#member
 )
 
-// shape is one kind of subject that a relation accepts, with the traits that its tuples may
-// have. Stored tuples with other traits are invisible.
+// shape is one form of tuple that a relation accepts, such as doc#viewer@group#member: a tuple
+// without its IDs. A shape also lists which caveats and expiries the schema allows on such tuples.
+// Questions ignore stored tuples that have others.
 type shape struct {
-	id       store.ShapeID
-	form     form
-	typ      int32 // of the subject
-	program  int32 // form userset: the program behind it, else -1
-	bare     bool  // without caveat and expiry
-	expiring bool  // without caveat, with expiry
-	caveats  []trait
+	id   store.ShapeID
+	form form
+	// typ is the type of the subject.
+	typ int32
+	// program is the relation of the subject if it is a userset, and otherwise -1.
+	program int32
+	// bare is set if a tuple may have neither a caveat nor an expiry.
+	bare bool
+	// expiring is set if a tuple may have an expiry and no caveat.
+	expiring bool
+	// caveats lists the caveats that a tuple may have.
+	caveats []trait
 }
 
-// trait is a caveat that tuples of a shape may have.
+// trait is a caveat that the schema allows on the tuples of a shape, either with an expiry or
+// without one. If the schema allows both, the shape has two traits for the caveat.
 type trait struct {
 	sym      store.Sym
 	expiring bool
@@ -135,11 +196,14 @@ type trait struct {
 	name     string
 }
 
-// hop leads an arrow over the tuples of one shape of the tupleset to a program of the
-// subject's type. The relation of a userset is ignored: arrows follow the object.
+// hop is the part of an arrow that follows the tuples of one shape. The arrow parent->view has one
+// hop for each form of subject that parent accepts. If the subject is a userset, the hop leads to
+// its object and ignores its relation.
 type hop struct {
-	shape  int32
-	target int32 // -1 = the type has no such relation
+	shape int32
+	// target is the program to evaluate on the subject, or -1 if the subject's type has none with
+	// that name.
+	target int32
 }
 
 // Schema returns the schema that g was compiled from. Do not modify it.
@@ -150,8 +214,8 @@ func (g *Graph) ID() uint64 { return g.id }
 
 var graphCount atomic.Uint64
 
-// eachPart calls yield for rewrite i and its parts, as often as they occur. If contrary is
-// false, it leaves out the right sides of exclusions.
+// eachPart calls yield for rewrite i and for every rewrite below it, once for each occurrence. It
+// enters the right sides of exclusions only if withMinus is true.
 func (g *Graph) eachPart(i int32, contrary bool, yield func(i int32, r rewrite)) {
 	r := g.rewrites[i]
 	yield(i, r)

@@ -1,13 +1,17 @@
 package graph
 
-// maxKinds is the largest size of a row in bits. In larger schemas, several kinds share a
-// bit, which prunes less and changes no answer.
+// This file computes which kinds of subjects each program and rewrite can allow according to the
+// schema. The kind of a subject is its type, together with its relation if it is a userset. Questions
+// use these bit sets to skip branches without reading tuples.
+
+// maxKinds limits the size of a set of kinds, in bits. In a larger schema several kinds share a bit.
+// Fewer branches are then skipped, but no answer changes.
 const maxKinds = 1024
 
-// plainKind returns the bit of the plain subjects of a type.
+// plainKind returns the number of the bit that stands for the plain subjects of a type.
 func (g *Graph) plainKind(typ int32) int32 { return typ % maxKinds }
 
-// usersetKind returns the bit of the usersets of a program.
+// usersetKind returns the number of the bit that stands for the usersets of a program.
 func (g *Graph) usersetKind(program int32) int32 {
 	return (int32(len(g.types)) + program) % maxKinds
 }
@@ -30,16 +34,18 @@ func (g *Graph) SubjectTypes(typ, permission string) []string {
 
 func hasBit(row []uint64, i int32) bool { return row[i>>6]&(1<<(uint(i)&63)) != 0 }
 
+// rewriteRow returns the set of the kinds of subjects that rewrite i can allow.
 func (g *Graph) rewriteRow(i int32) []uint64 {
 	return g.reach[int(i)*g.words : (int(i)+1)*g.words]
 }
 
+// programRow returns the set of the kinds of subjects that program p can allow.
 func (g *Graph) programRow(p int32) []uint64 {
 	return g.programReach[int(p)*g.words : (int(p)+1)*g.words]
 }
 
-// dependents returns, by program, the programs that depend on it, except through the right side of
-// an exclusion.
+// dependents returns, for each program, the programs that use it directly. Uses on the right side of an
+// exclusion do not count.
 func (g *Graph) dependents() [][]int32 {
 	users, last := make([][]int32, len(g.programs)), make([]int32, len(g.programs))
 	for p := range g.programs {
@@ -55,7 +61,8 @@ func (g *Graph) dependents() [][]int32 {
 	return users
 }
 
-// spreadFalse clears a property, by program, for all that depend on a program without it.
+// spreadFalse sets has[p] to false for every program p that depends, directly or indirectly, on a
+// program for which has is false. users is the result of dependents.
 func spreadFalse(has []bool, users [][]int32) {
 	var todo []int32
 	for p := range has {
@@ -66,7 +73,8 @@ func spreadFalse(has []bool, users [][]int32) {
 	for ; len(todo) > 0; todo = todo[1:] {
 		for _, p := range users[todo[0]] {
 			if has[p] {
-				has[p], todo = false, append(todo, p)
+				has[p] = false
+				todo = append(todo, p)
 			}
 		}
 	}
@@ -90,9 +98,9 @@ func (g *Graph) eachTarget(r rewrite, yield func(q int32)) {
 	}
 }
 
-// computeReach computes the rows. When the row of a program grows, those that depend on it
-// grow, until nothing changes. Intersections count as unions, because several subjects
-// together may satisfy their sides.
+// computeReach computes the set of kinds for every program and rewrite. It propagates each program's
+// set to the programs that use it, until nothing changes. An intersection is treated like a union,
+// because different subjects of one question may satisfy its operands.
 func (g *Graph) computeReach(users [][]int32) {
 	g.words = (min(len(g.types)+len(g.programs), maxKinds) + 63) / 64
 	g.reach = make([]uint64, len(g.rewrites)*g.words)
@@ -106,10 +114,12 @@ func (g *Graph) computeReach(users [][]int32) {
 	}
 	for len(todo) > 0 {
 		p := todo[len(todo)-1]
-		todo, waiting[p] = todo[:len(todo)-1], false
+		todo = todo[:len(todo)-1]
+		waiting[p] = false
 		for _, q := range users[p] {
 			if merge(g.programRow(q), g.programRow(p)) && !waiting[q] {
-				todo, waiting[q] = append(todo, q), true
+				todo = append(todo, q)
+				waiting[q] = true
 			}
 		}
 	}
@@ -144,6 +154,7 @@ func (g *Graph) reachDirectly(row []uint64, r rewrite) {
 
 func setBit(row []uint64, i int32) { row[i>>6] |= 1 << (uint(i) & 63) }
 
+// merge adds the bits of from to row, and reports whether row has changed.
 func merge(row, from []uint64) bool {
 	changed := false
 	for i, w := range from {

@@ -9,19 +9,24 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Limits bound the work of one question. Zero means the default.
+// Limits bound the work of one question. A field that is zero selects its default.
 type Limits struct {
-	Depth      int // steps from object to object along one path; default 50, at most MaxDepth
-	Reads      int // lookups and tuples read; default 1,000,000
-	Contextual int // contextual tuples; default 100
-	List       int // lookups and tuples read for a whole list; default 20,000,000
+	// Depth limits the steps from object to object along one path. The default is DefaultDepth, and
+	// the value must not exceed MaxDepth.
+	Depth int
+	// Reads limits the lookups in the store plus the tuples that are read. The default is 1,000,000.
+	Reads int
+	// Contextual limits the number of contextual tuples. The default is 100.
+	Contextual int
+	// List limits the reads of a whole list. The default is 20,000,000.
+	List int
 }
 
 const (
 	// DefaultDepth is the default depth limit.
 	DefaultDepth = 50
-	// MaxDepth is the highest depth limit. It leaves four programs in progress for each
-	// object; see maxNested.
+	// MaxDepth is the highest depth limit. At this depth, a walk can still have four programs in
+	// progress on each object of its path before it reaches maxNested.
 	MaxDepth = 500
 )
 
@@ -38,43 +43,61 @@ func (l Limits) withDefaults() Limits {
 		return defaultLimits
 	}
 	d := &defaultLimits
-	return Limits{cmp.Or(l.Depth, d.Depth), cmp.Or(l.Reads, d.Reads), cmp.Or(l.Contextual, d.Contextual), cmp.Or(l.List, d.List)}
+	return Limits{
+		Depth:      cmp.Or(l.Depth, d.Depth),
+		Reads:      cmp.Or(l.Reads, d.Reads),
+		Contextual: cmp.Or(l.Contextual, d.Contextual),
+		List:       cmp.Or(l.List, d.List),
+	}
 }
 
 // Question asks whether any of the subjects has the permission on the object.
 type Question struct {
-	Object     tuple.Object
-	Permission string          // relation or permission
-	Subjects   []tuple.Subject // at least one: the caller and the groups that it is known to be in
-	Context    map[string]any  // caveat context, as tuple.DecodeContext returns it
-	Contextual []tuple.Tuple   // tuples of this question only; they replace stored ones with the same key
-	Now        int64           // Unix nanoseconds
-	Limits     Limits
-	Scheduler  Scheduler // nil = the question never waits for others
-
+	Object tuple.Object
+	// Permission is the name of a relation or a permission.
+	Permission string
+	// Subjects must not be empty. Typically it holds a user and groups that the user is known to be in.
+	Subjects []tuple.Subject
+	// Context holds the values of caveat parameters, in the form that tuple.DecodeContext returns.
+	Context map[string]any
+	// Contextual holds tuples that exist only for this question. They replace stored tuples with the
+	// same key.
+	Contextual []tuple.Tuple
+	// Overrides write, hide or assume further tuples. No key may occur twice in Contextual and
+	// Overrides together.
 	Overrides []Override
+	// Now is the time against which expiries are compared, in Unix nanoseconds.
+	Now    int64
+	Limits Limits
+	// Scheduler shares the processor with other questions. If it is nil, the question never waits.
+	Scheduler Scheduler
 }
 
-// A Scheduler lets other questions use the processor. Only the question's goroutine uses it.
+// A Scheduler lets a long question give way to others. Only the question's goroutine calls it.
 type Scheduler interface {
-	// Pause is called every few hundred reads and may wait. The question ends with its error,
-	// which is the cause of ctx if that has ended.
+	// Pause is called every few hundred reads, and may block while other questions run. If it returns
+	// an error, the question ends with that error. Once ctx has ended, it must return the cause.
 	Pause(ctx context.Context) error
 
-	// Acquire is Pause before work that takes up to 100 ms and cannot pause.
+	// Acquire is called before work that cannot pause and may take up to 100 ms. It may block until
+	// such work is allowed to run. An error ends the question.
 	Acquire(ctx context.Context) error
 }
 
-// ResolvedSubject is a subject with numbers instead of names.
+// ResolvedSubject is a subject whose names have been replaced by numbers.
 type ResolvedSubject struct {
-	Type    int32          // index of the type in the graph
-	Program int32          // of a userset, -1 = the subject itself
-	ID      store.ObjectID // 0 = no tuple names it, and it is not the object
+	// Type is the index of the subject's type in the graph.
+	Type int32
+	// Program identifies the relation of a userset. It is -1 for a plain subject.
+	Program int32
+	// ID may be 0 if no tuple names the subject and it is not the object of the question.
+	ID store.ObjectID
 
-	wildcardNode store.ObjectID // the wildcard of the type; 0 = no tuple names it
+	// wildcardID is the ID of the wildcard of the subject's type, or 0 if no tuple names it.
+	wildcardNode store.ObjectID
 }
 
-// named returns the node by which tuples of shape sh name s.
+// named returns the ID that a tuple of shape sh must have as its subject in order to match s.
 func (s *ResolvedSubject) named(sh *shape) store.ObjectID {
 	if sh.form == wildcard {
 		return s.wildcardNode
@@ -82,7 +105,7 @@ func (s *ResolvedSubject) named(sh *shape) store.ObjectID {
 	return s.ID
 }
 
-// isBefore defines the order of subjects.
+// isBefore reports whether s sorts before o: by type, then by program, then by ID.
 func (s *ResolvedSubject) isBefore(o *ResolvedSubject) bool {
 	if s.Type != o.Type {
 		return s.Type < o.Type
@@ -93,21 +116,27 @@ func (s *ResolvedSubject) isBefore(o *ResolvedSubject) bool {
 // maxInline is the number of subjects that a Resolved holds without an allocation.
 const maxInline = 6
 
-// Resolved is a question with numbers instead of names. They are valid for one graph and for
-// views of one generation.
+// Resolved is a question whose names have been replaced by numbers. The numbers are valid only for
+// the graph that resolved the question, and for views with the same store.View.Generation.
 type Resolved struct {
-	Program   int32 // which relation or permission
-	Object    store.ObjectID
-	n         int32 // of few
-	isSpilled bool  // many, contextual or locals is set
+	// Program identifies the relation or permission that is asked for.
+	Program int32
+	Object  store.ObjectID
+	// n is the number of subjects in inline.
+	n int32
+	// isSpilled is set if overflow, contextual or locals may be in use. Most questions use none of
+	// them, and then nothing needs to read or clear these fields.
+	isSpilled bool
 	inline    [maxInline]ResolvedSubject
 	Context   map[string]any
 	Now       int64
-	Scheduler Scheduler // as in Question
+	Scheduler Scheduler
 	limits    Limits
 
-	overflow   []ResolvedSubject // all subjects, if there are more than maxInline
-	contextual *contextual       // nil = no contextual tuples
+	// overflow holds all subjects if there are more than maxInline.
+	overflow []ResolvedSubject
+	// contextual is nil if the question has neither contextual tuples nor overrides.
+	contextual *contextual
 	locals     locals
 }
 
@@ -120,18 +149,18 @@ func (r *Resolved) Subjects() []ResolvedSubject {
 	return r.inline[:r.n]
 }
 
-// IsStored reports whether all nodes of the question are stored ones, or 0 for subjects that
-// no tuple names. Other nodes have a meaning only in this question.
+// IsStored reports whether r refers only to stored data: it has no contextual tuples, no overrides
+// and no IDs that were made up for it. Only then can its IDs be compared with those of other questions.
 func (r *Resolved) IsStored() bool { return !r.isSpilled || r.locals.n == 0 && r.contextual == nil }
 
-// local returns the local node of o.
+// local returns the local ID of o, and assigns one if o has none yet.
 func (r *Resolved) local(o tuple.Object) store.ObjectID {
 	r.isSpilled = true
 	return r.locals.node(o)
 }
 
-// node returns the node of o, a local one if no stored tuple names o. A name that has become
-// local stays local, because a writer may add it at any time, and a name must have one node.
+// node returns the ID of o, which is a local ID if the store does not know o. A name that has a local
+// ID keeps it even if a concurrent write stores the name, because a name must have only one ID.
 func (r *Resolved) node(v store.View, sym store.Sym, o tuple.Object) store.ObjectID {
 	if r.isSpilled {
 		if n := r.locals.find(o); n != 0 {
@@ -144,8 +173,8 @@ func (r *Resolved) node(v store.View, sym store.Sym, o tuple.Object) store.Objec
 	return r.local(o)
 }
 
-// Resolve turns names into numbers. The error is a *schema.UnknownError, a *tuple.FieldError, a
-// *ContextualError or a *LimitError.
+// Resolve replaces the names in q by numbers. The error is a *schema.UnknownError, a
+// *tuple.FieldError, a *ContextualError or a *LimitError.
 func (g *Graph) Resolve(v store.View, q *Question) (r Resolved, err error) {
 	var keys [1 + maxInline]store.ObjectKey
 	var nodes [1 + maxInline]store.ObjectID
@@ -157,12 +186,12 @@ func (g *Graph) Resolve(v store.View, q *Question) (r Resolved, err error) {
 	return r, err
 }
 
-// resolveBatch is the number of names that are looked up together, of several questions.
+// resolveBatch is the largest number of names that ResolveAll looks up together.
 const resolveBatch = 32
 
-// ResolveAll is Resolve for each of qs. It is much faster with many questions, because it
-// looks up names together. out and errs have the length of qs; out[i] is undefined if errs[i]
-// is not nil.
+// ResolveAll resolves each question qs[i] and stores the result in out[i] and errs[i]. It is much
+// faster than many calls of Resolve, because it looks up names together. out and errs must have the
+// length of qs. out[i] is undefined if errs[i] is not nil.
 func (g *Graph) ResolveAll(v store.View, qs []Question, out []Resolved, errs []error) {
 	for len(qs) > 0 {
 		n := g.resolveChunk(&v, qs, out, errs)
@@ -173,13 +202,13 @@ func (g *Graph) ResolveAll(v store.View, qs []Question, out []Resolved, errs []e
 // Limits returns the limits that the question was resolved with.
 func (r *Resolved) Limits() Limits { return r.limits }
 
-// resolveChunk resolves the first questions whose names can be looked up together, and returns
-// their number.
+// resolveChunk resolves as many questions from the start of qs as fit into one batch of lookups, and
+// returns their number.
 func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs []error) int {
 	var (
 		keys  [resolveBatch]store.ObjectKey
 		nodes [resolveBatch]store.ObjectID
-		ends  [resolveBatch / 2]int // by question: the end of its keys
+		ends  [resolveBatch / 2]int // ends[i] is the index after the last key of question i
 		used  int
 		n     int
 	)
@@ -191,7 +220,8 @@ func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs 
 	v.FindObjects(keys[:used], nodes[:used])
 	begin := 0
 	for i, end := range ends[:n] {
-		if errs[i] = nil; begin == end || !g.finishResolve(v, &qs[i], &out[i], nodes[begin:end]) {
+		errs[i] = nil
+		if begin == end || !g.finishResolve(v, &qs[i], &out[i], nodes[begin:end]) {
 			out[i], errs[i] = g.resolve(*v, &qs[i])
 		}
 		begin = end
@@ -199,10 +229,12 @@ func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs 
 	return n
 }
 
-// seek starts to look up the names of an ordinary question: few subjects, no contextual
-// tuples, and types and relations that the schema has. It returns the number of keys: of the
-// object, then of the subjects. For other questions it returns 0, and resolve takes over. r is
-// a zero value or an earlier question.
+// seek starts the fast path of resolving q. It fills keys with the lookups for the object and then for
+// the subjects, and returns their number. r may hold an earlier question, which is overwritten.
+//
+// The fast path handles only ordinary questions, which have few subjects, no contextual tuples, and
+// only names that the schema defines. For any other question seek returns 0, and the caller must
+// use resolve.
 func (g *Graph) seek(v *store.View, q *Question, r *Resolved, keys []store.ObjectKey) int {
 	n := len(q.Subjects)
 	if n == 0 || n > min(maxInline, len(keys)-1) || q.hasContextual() || q.Object.ID == tuple.Wildcard {
@@ -224,11 +256,16 @@ func (g *Graph) seek(v *store.View, q *Question, r *Resolved, keys []store.Objec
 		s, out := &q.Subjects[i], &r.inline[i]
 		if i > 0 && s.Type == q.Subjects[i-1].Type {
 			out.Type = r.inline[i-1].Type
-		} else if out.Type, ok = g.typeIndex[s.Type]; !ok {
-			return 0
+		} else {
+			out.Type, ok = g.typeIndex[s.Type]
+			if !ok {
+				return 0
+			}
 		}
-		if out.Program, out.wildcardNode = -1, 0; s.Relation != "" && s.Relation != tuple.Plain {
-			if out.Program, ok = g.types[out.Type].relations[s.Relation]; !ok {
+		out.Program, out.wildcardNode = -1, 0
+		if s.Relation != "" && s.Relation != tuple.Plain {
+			out.Program, ok = g.types[out.Type].relations[s.Relation]
+			if !ok {
 				return 0
 			}
 		}
@@ -237,15 +274,19 @@ func (g *Graph) seek(v *store.View, q *Question, r *Resolved, keys []store.Objec
 		}
 		v.Seek(&keys[i+1], g.types[out.Type].sym, s.ID)
 	}
-	// The other fields are zero. Setting all of them would cost as much as the names.
-	r.Program, r.Context, r.Now, r.Scheduler, r.n, r.limits = program, q.Context, q.Now, q.Scheduler, int32(n), q.Limits.withDefaults()
+	// The fields are set one by one, because overwriting all of r would cost as much as the lookups.
+	r.Program, r.n = program, int32(n)
+	r.Context, r.Now, r.Scheduler = q.Context, q.Now, q.Scheduler
+	r.limits = q.Limits.withDefaults()
 	return n + 1
 }
 
-// finishResolve completes what seek has started, with the nodes of its keys. It reports false if the
-// object is not stored. Then the object may be one of the subjects, and the question needs
-// local nodes. A subject that is not stored gets node 0: it is not the object, and no tuple
-// names it.
+// finishResolve completes the fast path that seek has started, given the IDs that were found for its
+// keys. A subject that is not stored gets the ID 0.
+//
+// It reports false if the caller must use resolve instead. That is the case if a subject may be
+// invalid, or if the object is not stored: the object may then be one of the subjects, and both need
+// the same local ID.
 func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, nodes []store.ObjectID) bool {
 	if nodes[0] == 0 {
 		return false
@@ -254,7 +295,8 @@ func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, nodes []s
 	all, inOrder := r.inline[:r.n], true
 	for i := range all {
 		s := &all[i]
-		if s.ID = nodes[1+i]; s.ID == 0 && (q.Subjects[i].Relation == tuple.Plain || !tuple.ValidID(q.Subjects[i].ID)) {
+		s.ID = nodes[1+i]
+		if s.ID == 0 && (q.Subjects[i].Relation == tuple.Plain || !tuple.ValidID(q.Subjects[i].ID)) {
 			return false
 		}
 		if s.Program < 0 && g.types[s.Type].wildcards {
@@ -273,7 +315,8 @@ func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, nodes []s
 	return true
 }
 
-// resolve handles all questions, one name at a time, and returns the errors.
+// resolve is the slow path of Resolve. It looks up one name at a time, handles every question, and
+// says what is wrong with an invalid one.
 func (g *Graph) resolve(v store.View, q *Question) (Resolved, error) {
 	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
 	if err := g.resolveObject(v, q, &r); err != nil {
@@ -288,7 +331,8 @@ func (g *Graph) resolveObject(v store.View, q *Question, r *Resolved) error {
 	if err != nil {
 		return err
 	}
-	if r.Object = v.FindObject(g.types[typ].sym, q.Object.ID); r.Object == 0 || q.Object.ID == tuple.Wildcard {
+	r.Object = v.FindObject(g.types[typ].sym, q.Object.ID)
+	if r.Object == 0 || q.Object.ID == tuple.Wildcard {
 		if err := q.Object.Validate("object"); err != nil {
 			return err
 		}
@@ -300,13 +344,14 @@ func (g *Graph) resolveObject(v store.View, q *Question, r *Resolved) error {
 	return nil
 }
 
-// resolvePermission sets the program of r and returns its type.
+// resolvePermission sets r.Program and returns the index of the type typ.
 func (g *Graph) resolvePermission(typ, permission string, r *Resolved) (int32, error) {
 	t, ok := g.typeIndex[typ]
 	if !ok {
 		return 0, &schema.UnknownError{Field: "object.type", Value: typ, Hint: g.schema.SuggestType(typ)}
 	}
-	if r.Program, ok = g.types[t].relations[permission]; !ok {
+	r.Program, ok = g.types[t].relations[permission]
+	if !ok {
 		return 0, &schema.UnknownError{Field: "permission", Value: permission, Type: typ, Hint: g.schema.Definitions[t].SuggestRelation(permission)}
 	}
 	return t, nil
@@ -334,7 +379,8 @@ func (g *Graph) resolveSubject(v store.View, s *tuple.Subject, r *Resolved) (Res
 	if err != nil {
 		return out, err
 	}
-	if out.ID = r.node(v, g.types[out.Type].sym, s.Object()); isLocal(out.ID) {
+	out.ID = r.node(v, g.types[out.Type].sym, s.Object())
+	if isLocal(out.ID) {
 		if err := s.Validate("subject"); err != nil {
 			return out, err
 		}
@@ -345,22 +391,24 @@ func (g *Graph) resolveSubject(v store.View, s *tuple.Subject, r *Resolved) (Res
 	return out, nil
 }
 
-// resolveKind returns a subject of a type and relation, without its node.
+// resolveKind resolves the type and the relation of a subject. The result has no ID yet.
 func (g *Graph) resolveKind(typ, relation string) (ResolvedSubject, error) {
 	out := ResolvedSubject{Program: -1}
 	var ok bool
-	if out.Type, ok = g.typeIndex[typ]; !ok {
+	out.Type, ok = g.typeIndex[typ]
+	if !ok {
 		return out, &schema.UnknownError{Field: "subject.type", Value: typ, Hint: g.schema.SuggestType(typ)}
 	}
 	if relation != "" && relation != tuple.Plain {
-		if out.Program, ok = g.types[out.Type].relations[relation]; !ok {
+		out.Program, ok = g.types[out.Type].relations[relation]
+		if !ok {
 			return out, &schema.UnknownError{Field: "subject.relation", Value: relation, Type: typ, Hint: g.schema.Definitions[out.Type].SuggestRelation(relation)}
 		}
 	}
 	return out, nil
 }
 
-// wildcardNode returns the node of the type's wildcard, 0 if no tuple names it.
+// wildcardNode returns the ID of the wildcard of a type, or 0 if no tuple can name that wildcard.
 func (g *Graph) wildcardNode(v store.View, typ int32, r *Resolved) store.ObjectID {
 	t := &g.types[typ]
 	switch {

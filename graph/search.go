@@ -8,23 +8,28 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// search is the plan for a program that is a union wherever it leads: it allows the subjects
-// that tuples of an object name, directly or through a group, and those of all objects that
-// arrows lead to. For such a question it is enough to look for a few nodes, the subject and
-// its groups, in the rows of a few objects: nearest first, each once, for all relations
-// together. The walk gives the same answers.
+// search is the plan for a fast way to evaluate a program that consists only of unions, including in all
+// programs that it leads to.
 //
-// If several programs lead from one object to another, they share one search there.
+// Such a program allows a subject if some reachable object has a tuple that names the subject or one
+// of its groups. So it is enough to visit the objects breadth first, each once, and to look for those
+// few IDs in all relevant relations at the same time. The walk would give the same answers.
 type search struct {
-	programs []int32 // of one type, with those that they refer to on the same object
+	// programs lists the programs that the search evaluates together. They all belong to one type, and
+	// include the programs that they call on the same object.
+	programs []int32
 	roles    roles
-	reach    []uint64
+	// reach is the set of the kinds of subjects that the programs can allow.
+	reach []uint64
 
-	families []int32 // group relations whose groups can match
+	// families lists the group relations whose groups the tuples can name.
+	families []int32
 
-	masks *store.KindMasks // of the shapes that matter, if there are few
+	// masks lets the store skip rows whose shapes have no role. It is set only if few shapes have one.
+	masks *store.KindMasks
 
-	// Shapes whose tuples can name a subject, name a group, and lead to other objects.
+	// names holds the shapes whose tuples can name a subject, groups those that can name a group, and
+	// arrows those that lead to other objects.
 	names, groups, arrows store.ShapeMask
 }
 
@@ -35,10 +40,11 @@ type visit struct {
 	depth  int32
 }
 
-// visits are the objects of one search, each once, in the order of their depths.
+// visits is the breadth-first queue of a search. It holds each visit only once.
 type visits struct {
-	list  []visit
-	table table // has the first of them; see add
+	list []visit
+	// table finds duplicates. add fills it only when list has grown to maxSmallVisits.
+	table table
 }
 
 // maxSmallVisits is the number of visits up to which a scan finds duplicates faster than the table.
@@ -73,12 +79,16 @@ func (q *visits) add(v visit) {
 
 // unionSearch is the state that the searches of a question share.
 type unionSearch struct {
-	targets    store.Targets // the subjects, and their groups as far as they are known
-	hasTargets bool          // targets has the subjects
+	// targets holds the IDs to look for: the subjects, and the groups that have been collected so far.
+	targets store.Targets
+	// hasTargets is set once the subjects have been added to targets.
+	hasTargets bool
 	visits     visits
-	rows       store.Rows // of the visit at hand
-	mode       SearchMode
-	isOff      bool // a subject is in too many groups
+	// rows reads the tuples of the object that is being visited.
+	rows store.Rows
+	mode SearchMode
+	// isOff is set once the subjects have turned out to be in too many groups.
+	isOff bool
 }
 
 // SearchMode says when a Graph searches instead of walking. Answers are always the same, so
@@ -86,23 +96,26 @@ type unionSearch struct {
 type SearchMode int32
 
 const (
-	SearchAlways SearchMode = iota // where it can
+	// SearchAlways uses the search wherever it is possible. It is the default.
+	SearchAlways SearchMode = iota
+	// SearchNever uses the walk instead.
 	SearchNever
-	SearchRandomly // half of the time
+	// SearchRandomly skips the search half of the time.
+	SearchRandomly
 )
 
 // SetSearchMode changes the mode for questions that begin later.
 func (g *Graph) SetSearchMode(m SearchMode) { g.searchMode.Store(int32(m)) }
 
-// maySearch reports whether a search can answer: the subjects are not usersets, there are no
-// contextual tuples, and the memo is not used for several decisions, to which a search would
-// add nothing.
+// maySearch reports whether this question may use searches. A search supports neither contextual tuples
+// nor usersets as subjects. It also does not fill the memo, so it is not used if decisions share one.
 func (w *walk) maySearch() bool {
-	return w.contextual == nil && !w.usersets && !w.reusesMemo && !w.shortcut.isOff && (w.shortcut.mode == SearchAlways || w.shortcut.mode == SearchRandomly && rand.Uint32()&1 == 0)
+	return w.contextual == nil && !w.usersets && !w.reusesMemo && !w.shortcut.isOff &&
+		(w.shortcut.mode == SearchAlways || w.shortcut.mode == SearchRandomly && rand.Uint32()&1 == 0)
 }
 
-// search decides a program that has a search. It declines, with ok = false, where a subject
-// is in too many groups.
+// search runs search number s from object n. It returns ok = false if the subjects are in too many
+// groups, and the caller must then walk instead.
 func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 	if faulty.SearchDenies && rand.Uint32()%10_000 == 0 {
 		return value{truth: denied}, true
@@ -110,15 +123,17 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 	depth, q := w.depth, &w.shortcut.visits
 	out = value{truth: denied}
 	q.reset()
-	q.add(visit{s, n, int32(depth)})
+	q.add(visit{search: s, node: n, depth: int32(depth)})
 	for i := 0; i < len(q.list) && !out.isSettled(); i++ {
 		if i == 1 {
 			w.view.PrefetchRows(q.list[1].node)
 		}
 		at := q.list[i]
-		if w.depth = int(at.depth); w.depth > w.limits.Depth {
+		w.depth = int(at.depth)
+		if w.depth > w.limits.Depth {
+			// The remaining visits are at least as deep.
 			out = or(out, w.tooDeep())
-			break // all others are as deep
+			break
 		}
 		w.steps++
 		v, ok := w.searchObject(at)
@@ -132,8 +147,8 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 	return out, true
 }
 
-// searchObject looks for the subjects in the tuples of an object, and adds the objects to which they
-// lead to the visits. Its ok is that of search.
+// searchObject looks for the subjects and their groups in the tuples of one object, and queues the
+// objects that its tuples lead to. It returns ok = false if the subjects are in too many groups.
 func (w *walk) searchObject(at visit) (out value, ok bool) {
 	s, out := &w.g.searches[at.search], value{truth: denied}
 	if isLocal(at.node) {
@@ -151,15 +166,17 @@ func (w *walk) searchObject(at visit) (out value, ok bool) {
 	for rows.Next(s.masks, &w.shortcut.targets, seek, s.arrows) {
 		r := s.roles.of(rows.Shape())
 		if r.id == 0 {
-			continue // it shares its bit with a shape that matters
+			// This shape has no role. It only shares its bit in the mask with a shape that has one.
+			continue
 		}
 		sh := &w.g.shapes[r.shape]
 		if found, plain := rows.Hit(); found != 0 && r.names {
-			if out = or(out, w.evalHit(at.node, sh, found, plain)); out.isSettled() {
+			out = or(out, w.evalHit(at.node, sh, found, plain))
+			if out.isSettled() {
 				break
 			}
 		}
-		if r.next >= 0 && w.anyKind(w.g.searches[r.next].reach) && !w.enqueueRow(rows, sh, visit{r.next, 0, at.depth + 1}) {
+		if r.next >= 0 && w.anyKind(w.g.searches[r.next].reach) && !w.enqueueRow(rows, sh, visit{search: r.next, depth: at.depth + 1}) {
 			return value{truth: aborted}, true
 		}
 	}
@@ -194,9 +211,9 @@ func (w *walk) targetGroups(families []int32) bool {
 	return true
 }
 
-// evalHit returns the value of the tuples of object n and shape sh, of which one names a node
-// that is a target. plain says that this tuple has neither caveat nor expiry. If it does not
-// decide by itself, all tuples that could count are looked up.
+// evalHit returns the value of the row of object n and shape sh, in which the search has found a tuple
+// that names the target found. plain is true if that tuple has neither a caveat nor an expiry. Unless
+// this tuple alone allows access, evalHit looks up every tuple of the row that could match.
 func (w *walk) evalHit(n store.ObjectID, sh *shape, found store.ObjectID, plain bool) value {
 	if plain && sh.bare && w.isTarget(sh, found) {
 		return value{truth: allowed}
@@ -210,7 +227,8 @@ func (w *walk) evalHit(n store.ObjectID, sh *shape, found store.ObjectID, plain 
 		if m.program != sh.program {
 			continue
 		}
-		if out = or(out, w.find(n, sh, m.node)); out.isSettled() {
+		out = or(out, w.find(n, sh, m.node))
+		if out.isSettled() {
 			break
 		}
 	}
@@ -229,13 +247,14 @@ func (w *walk) isTarget(sh *shape, m store.ObjectID) bool {
 	})
 }
 
-// enqueueRow adds a visit of each object that a row leads to. It reports whether the question may
-// continue.
+// enqueueRow queues a copy of the visit to for each object that the current row leads to. It reports
+// whether the walk may continue.
 func (w *walk) enqueueRow(rows *store.Rows, sh *shape, to visit) bool {
 	if !w.chargeRead() {
 		return false
 	}
-	if to.node = rows.Only(); to.node != 0 {
+	to.node = rows.Only()
+	if to.node != 0 {
 		w.view.Prefetch(to.node)
 		w.reads++
 		if sh.bare {

@@ -8,14 +8,17 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Limits of all searches of a graph. If they are exceeded, the graph has no searches.
+// A graph whose searches would exceed one of these limits has no searches, and always uses the walk.
 const (
-	maxSearches    = 4        // by its programs
-	maxRoles       = 64 << 20 // bytes of all roles
-	maxSearchSteps = 1 << 25  // to compile them
+	// maxSearches limits the average number of searches per program.
+	maxSearches = 4
+	// maxRoles limits the memory of the roles of all searches, in bytes.
+	maxRoles = 64 << 20
+	// maxSearchSteps limits the work of compiling the searches.
+	maxSearchSteps = 1 << 25
 )
 
-// findSearches makes a search for each program that is a union wherever it leads.
+// findSearches compiles a search for each program that depends on nothing but unions.
 func (g *Graph) findSearches(users [][]int32) {
 	isUnion := g.unions(users)
 	outlines, ok := g.outlines(isUnion)
@@ -34,7 +37,8 @@ func (g *Graph) findSearches(users [][]int32) {
 	for i := 0; i < len(g.searches); i++ {
 		s := g.searches[i]
 		f.computeRoles(&s)
-		if f.size += s.roles.size(); f.size > maxRoles || f.steps > maxSearchSteps || len(g.searches) > maxSearches*len(g.programs)+64 {
+		f.size += s.roles.size()
+		if f.size > maxRoles || f.steps > maxSearchSteps || len(g.searches) > maxSearches*len(g.programs)+64 {
 			f.removeAll()
 			return
 		}
@@ -42,7 +46,8 @@ func (g *Graph) findSearches(users [][]int32) {
 	}
 }
 
-// unions reports by program whether it is a union wherever it leads.
+// unions reports for each program whether a search can evaluate it and all programs that it leads to.
+// It also resets the search of every program to -1.
 func (g *Graph) unions(users [][]int32) []bool {
 	can := make([]bool, len(g.rewrites))
 	for i, r := range g.rewrites {
@@ -50,15 +55,16 @@ func (g *Graph) unions(users [][]int32) []bool {
 	}
 	isUnion := make([]bool, len(g.programs))
 	for p := range g.programs {
-		g.programs[p].search, isUnion[p] = -1, true
+		g.programs[p].search = -1
+		isUnion[p] = true
 		g.eachPart(g.programs[p].body, true, func(i int32, _ rewrite) { isUnion[p] = isUnion[p] && can[i] })
 	}
 	spreadFalse(isUnion, users)
 	return isUnion
 }
 
-// canSearch reports whether a rewrite can be part of a search. Tuples that lead to other
-// objects must not have caveats; those that name subjects may.
+// canSearch reports whether a rewrite can be part of a search. A search can evaluate the caveat of a
+// tuple that names a subject or a group, but not the caveat of a tuple that it must follow.
 func (g *Graph) canSearch(r rewrite) bool {
 	switch r.op {
 	case opNil, opMember, opCall, opUnion, opProbe:
@@ -76,29 +82,36 @@ func (g *Graph) namesGroups(s *shape) bool {
 	return s.form == userset && g.programs[s.program].family != nil
 }
 
+// searchFinder holds the temporary state for compiling the searches of a graph.
 type searchFinder struct {
-	g          *Graph
-	outlines   []outline        // by program
-	equivalent []int32          // by program: the first one with the same search
-	known      map[string]int32 // by programs
+	g *Graph
+	// outlines holds the outline of each program.
+	outlines []outline
+	// equivalent maps each program to the first program that can share its search.
+	equivalent []int32
+	// known maps an encoded, sorted list of programs to the index of their search.
+	known map[string]int32
 
-	// The last search, counted from 1, that has visited a rewrite, and one for which a shape
-	// names subjects.
+	// round counts the calls of computeRoles. visited holds the last round that handled each rewrite,
+	// and named holds the last round that added a role for each shape.
 	visited, named []int32
 	round          int32
 
-	size  int // of all roles
-	steps int // see maxSearchSteps
+	// size and steps count towards maxRoles and maxSearchSteps.
+	size  int
+	steps int
 }
 
-// search returns the search for any of the programs, which are of one type.
+// search returns the index of the search for the union of some programs of one type, and adds the search
+// if it is new. Its roles are computed later. The slice is overwritten.
 func (f *searchFinder) search(programs []int32) int32 {
 	for i, p := range programs {
 		programs[i] = f.equivalent[p]
 	}
 	for i := 0; i < len(programs) && f.steps <= maxSearchSteps; i++ {
 		for _, l := range f.outlines[programs[i]].edges {
-			if f.steps++; l.shape < 0 {
+			f.steps++
+			if l.shape < 0 {
 				programs = f.appendNew(programs, f.equivalent[l.target])
 			}
 		}
@@ -125,20 +138,22 @@ func (f *searchFinder) search(programs []int32) int32 {
 	return i
 }
 
-// appendNew appends p unless all has it, or the steps are spent.
+// appendNew appends p to all, unless all contains it or maxSearchSteps has been exceeded.
 func (f *searchFinder) appendNew(all []int32, p int32) []int32 {
-	if f.steps += 1 + len(all)/8; f.steps > maxSearchSteps || slices.Contains(all, p) {
+	f.steps += 1 + len(all)/8
+	if f.steps > maxSearchSteps || slices.Contains(all, p) {
 		return all
 	}
 	return append(all, p)
 }
 
-// computeRoles computes the roles of the next search.
+// computeRoles determines which shapes matter to s, and what to do with their tuples. It may add further
+// searches, for the objects that these tuples lead to.
 func (f *searchFinder) computeRoles(s *search) {
 	g := f.g
 	f.round++
 	var all []role
-	targets := map[int32][]int32{} // by shape
+	targets := map[int32][]int32{} // the programs that each shape leads to
 	to := func(shape, target int32) {
 		if all := f.appendNew(targets[shape], f.equivalent[target]); all != nil {
 			targets[shape] = all
@@ -157,7 +172,7 @@ func (f *searchFinder) computeRoles(s *search) {
 					to(j, sh.program)
 				} else if f.named[j] != f.round {
 					f.named[j] = f.round
-					all = append(all, role{sh.id, j, -1, true})
+					all = append(all, role{id: sh.id, shape: j, next: -1, names: true})
 				}
 			}
 		}
@@ -174,7 +189,7 @@ func (f *searchFinder) computeRoles(s *search) {
 		}
 	}
 	for _, shape := range slices.Sorted(maps.Keys(targets)) {
-		all = append(all, role{g.shapes[shape].id, shape, f.search(targets[shape]), false})
+		all = append(all, role{id: g.shapes[shape].id, shape: shape, next: f.search(targets[shape])})
 	}
 	s.roles = g.newRoles(all)
 	ids := make([]store.ShapeID, len(all))

@@ -10,30 +10,42 @@ import (
 
 // role says what the tuples of a shape mean to a search.
 type role struct {
-	id    store.ShapeID // 0 = none
-	shape int32         // of g.shapes
-	next  int32         // the search that they lead to, -1 = none
-	names bool          // they may name a subject, or a group of it
+	// id is 0 in the zero role, which means that the search ignores the shape.
+	id store.ShapeID
+	// shape is an index into Graph.shapes.
+	shape int32
+	// next is the search to run on the subjects of the tuples, or -1 if the tuples are not followed.
+	next int32
+	// names is set if the tuples may name a subject of the question or one of its groups.
+	names bool
 }
 
-// roles are the roles of one search. A few are a small hash table. Many are bits, because a
-// large schema has thousands of permissions that hundreds of relations grant.
+// roles maps shapes to their roles in one search. Usually it is a small hash table. A search with many
+// roles uses a bit set instead, which saves memory in a schema where each of thousands of permissions
+// is granted by hundreds of relations.
 type roles struct {
-	small []role // open addressing, a power of two; nil = they are many
+	// small is the hash table. It uses open addressing, and its length is a power of two. If it is nil,
+	// the other fields are used.
+	small []role
 
-	known  []shapeSlot // all shapes of the graph
-	first  int32       // shape of the first bit
-	names  []uint64    // the shapes that may name a subject
-	arrows []role      // the shapes that lead on, by shape
+	// known is Graph.shapeAt, which all searches share.
+	known []shapeSlot
+	// first is the index of the shape that bit 0 of names stands for.
+	first int32
+	// names is the set of the shapes whose tuples may name a subject or a group.
+	names []uint64
+	// arrows holds the roles whose tuples lead to other objects.
+	arrows []role
 }
 
-// shapeSlot maps the ID of a shape to its index in g.shapes: open addressing, a power of two.
+// shapeSlot is a slot in a hash table that maps the ID of a shape to its index in Graph.shapes. An empty
+// slot has the id 0.
 type shapeSlot struct {
-	id    store.ShapeID // 0 = none
+	id    store.ShapeID
 	shape int32
 }
 
-// of returns the role of a shape, with id 0 if it has none.
+// of returns the role of a shape, or the zero role if it has none.
 func (t *roles) of(id store.ShapeID) role {
 	if t.small == nil {
 		return t.ofLarge(id)
@@ -60,7 +72,7 @@ func (t *roles) ofLarge(id store.ShapeID) role {
 		}
 	}
 	if bit := shape - t.first; bit >= 0 && int(bit>>6) < len(t.names) && hasBit(t.names, bit) {
-		return role{id, shape, -1, true}
+		return role{id: id, shape: shape, next: -1, names: true}
 	}
 	return role{}
 }
@@ -68,7 +80,8 @@ func (t *roles) ofLarge(id store.ShapeID) role {
 // size returns the approximate size of t in bytes.
 func (t *roles) size() int { return 16*(len(t.small)+len(t.arrows)) + 8*len(t.names) }
 
-// Limits for roles as bits: with fewer roles, bits do not pay.
+// A search uses the bit set only if it has more than maxSmallRoles roles, and at most maxArrows of them
+// lead to other objects.
 const (
 	maxSmallRoles = 32
 	maxArrows     = 8
@@ -113,6 +126,7 @@ func (g *Graph) largeRoles(all, ways []role) roles {
 	return t
 }
 
+// indexShapes builds the hash table Graph.shapeAt. It uses open addressing, and its length is a power of two.
 func (g *Graph) indexShapes() []shapeSlot {
 	slots := make([]shapeSlot, 1<<bits.Len(uint(len(g.shapes)+len(g.shapes)/2)))
 	mask := len(slots) - 1

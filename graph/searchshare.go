@@ -6,23 +6,26 @@ import (
 	"slices"
 )
 
-// outline is what matters of a program for searches: the rewrites whose tuples name subjects,
-// sorted, and the programs that it leads to.
+// outline summarizes a program for the compiler of searches.
 type outline struct {
+	// named lists the program's rewrites whose tuples name subjects, in ascending order.
 	named []int32
+	// edges lists the programs that it calls or reaches through arrows.
 	edges []outlineEdge
 }
 
-// outlineEdge leads to a program over the tuples of a shape.
+// outlineEdge leads from one program to the program target.
 type outlineEdge struct {
-	shape  int32 // -1 = on the same object
+	// shape is the shape of the tuples to follow, or -1 if target is evaluated on the same object.
+	shape  int32
 	target int32
 }
 
-// maxOutlineEdges is the largest number of leads of all outlines.
+// maxOutlineEdges limits the total number of edges in all outlines.
 const maxOutlineEdges = 1 << 21
 
-// outlines returns the outlines of all unions; false if they are too large.
+// outlines returns the outline of each program for which isUnion is true. It reports false if the
+// outlines exceed maxOutlineEdges.
 func (g *Graph) outlines(isUnion []bool) ([]outline, bool) {
 	all, leads := make([]outline, len(g.programs)), 0
 	for p := range all {
@@ -35,7 +38,7 @@ func (g *Graph) outlines(isUnion []bool) ([]outline, bool) {
 			case opProbe, opMembers:
 				o.named = append(o.named, i)
 			case opCall:
-				o.edges = append(o.edges, outlineEdge{-1, r.from})
+				o.edges = append(o.edges, outlineEdge{shape: -1, target: r.from})
 			case opArrow:
 				for _, h := range g.hops[r.from:r.to] {
 					if h.target >= 0 {
@@ -46,20 +49,23 @@ func (g *Graph) outlines(isUnion []bool) ([]outline, bool) {
 		})
 		slices.Sort(o.named)
 		o.named = slices.Compact(o.named)
-		if leads += len(o.edges); leads > maxOutlineEdges {
+		leads += len(o.edges)
+		if leads > maxOutlineEdges {
 			return nil, false
 		}
 	}
 	return all, true
 }
 
-// maxRefinements is the largest number of rounds of equivalent.
+// maxRefinements limits the rounds in which Graph.equivalent splits its classes.
 const maxRefinements = 16
 
-// equivalent returns, for each union, the first program that reads the same tuples in the same way;
-// these programs share one search. It starts with the programs that name subjects by the same
-// tuples, and separates those that lead to different programs, until nothing changes (the
-// coarsest bisimulation). If that takes too many rounds, programs share nothing.
+// equivalent maps each union to the first program that reads the same tuples in the same way, so that
+// these programs can share one search.
+//
+// It computes the coarsest bisimulation by partition refinement. Programs start in one class if the same
+// tuples name their subjects. Each round then splits the classes whose members lead to different
+// classes. If the classes still change after maxRefinements rounds, no programs share a search.
 func (g *Graph) equivalent(outlines []outline, isUnion []bool) []int32 {
 	class, next := make([]int32, len(g.programs)), make([]int32, len(g.programs))
 	count := classify(class, isUnion, func(key []byte, p int32) []byte {
@@ -98,8 +104,8 @@ func (g *Graph) equivalent(outlines []outline, isUnion []bool) []int32 {
 	return class
 }
 
-// classify maps each program to the first one with the same key, and returns the number of
-// keys.
+// classify sets class[p], for each union p, to the first program that has the same key as p. It returns
+// the number of distinct keys.
 func classify(class []int32, isUnion []bool, key func(to []byte, p int32) []byte) int {
 	first := map[string]int32{}
 	var buf []byte

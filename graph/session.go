@@ -7,20 +7,23 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Session answers many checks that differ only in object, permission and subject. Consecutive
-// checks of one subject share their work, like the decisions of a list. It is for one goroutine, and
-// for names that stored or contextual tuples have: it remembers all others.
+// A Session answers many checks that differ only in their object, permission and subject. Consecutive
+// checks of the same subject share their work. A Session is not safe for concurrent use.
+//
+// It is meant for objects and subjects that appear in tuples. It keeps every other name in memory
+// until it is closed.
 type Session struct {
-	ctx     context.Context
-	g       *Graph
-	view    store.View
-	r       Resolved
-	walk    *walk
-	subject tuple.Subject // of walk; zero = none yet
+	ctx  context.Context
+	g    *Graph
+	view store.View
+	r    Resolved
+	walk *walk
+	// subject is the subject that walk is prepared for. It is zero before the first check.
+	subject tuple.Subject
 }
 
-// OpenSession returns a session for checks like q, whose object, permission and subjects it
-// ignores. The error is that of a contextual tuple.
+// OpenSession returns a session whose checks use all fields of q except Object, Permission and
+// Subjects. It fails if the contextual tuples or overrides are invalid. The caller must close the session.
 func (g *Graph) OpenSession(ctx context.Context, v store.View, q *Question) (*Session, error) {
 	s := &Session{ctx: ctx, g: g, view: v, r: Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}}
 	if q.hasContextual() {
@@ -32,7 +35,8 @@ func (g *Graph) OpenSession(ctx context.Context, v store.View, q *Question) (*Se
 	return s, nil
 }
 
-// Check returns the decision or the error of Graph.Check, and the number of reads.
+// Check reports whether subject has the permission on o, and how many reads that took. The decision
+// and the error are the same that Graph.Check would return.
 func (s *Session) Check(o tuple.Object, permission string, subject tuple.Subject) (d Decision, reads int, err error) {
 	w := s.walk
 	typ, err := s.g.resolvePermission(o.Type, permission, &s.r)
@@ -44,7 +48,8 @@ func (s *Session) Check(o tuple.Object, permission string, subject tuple.Subject
 		if err != nil {
 			return Denied, 0, err
 		}
-		s.subject, s.r.inline[0], s.r.n = subject, resolved, 1
+		s.subject = subject
+		s.r.inline[0], s.r.n = resolved, 1
 		w.reset()
 		w.begin(s.ctx, s.g, &s.view, &s.r)
 		w.reusesMemo = true

@@ -2,22 +2,27 @@ package graph
 
 import "github.com/pemba-authz/pemba/store"
 
-// subjectSet has the subjects of a question and what is derived from them.
+// subjectSet is the part of a walk that describes the subjects of the question.
 type subjectSet struct {
 	subjects []ResolvedSubject
-	usersets bool              // some subject is a userset
-	kinds    []int32           // of the subjects, to prune programs that cannot reach them
-	masks    []store.ShapeMask // by subject: of the tuples that may name it; see readMasks
+	// usersets is set if some subject is a userset.
+	usersets bool
+	// kinds holds the kinds of the subjects. The walk skips programs that can allow none of them.
+	kinds []int32
+	// masks holds, for each subject, the shapes of the tuples that may name it. readMasks fills it.
+	masks []store.ShapeMask
 }
 
 // setSubjects copies the subjects and derives their kinds.
 func (w *walk) setSubjects(all []ResolvedSubject) {
 	w.subjects = append(w.subjects[:0], all...)
-	w.kinds, w.usersets, w.masks = w.kinds[:0], false, w.masks[:0]
+	w.kinds, w.masks = w.kinds[:0], w.masks[:0]
+	w.usersets = false
 	for i := range all {
 		kind := w.g.plainKind(all[i].Type)
 		if p := all[i].Program; p >= 0 {
-			kind, w.usersets = w.g.usersetKind(p), true
+			kind = w.g.usersetKind(p)
+			w.usersets = true
 		}
 		if n := len(w.kinds); n == 0 || w.kinds[n-1] != kind {
 			w.kinds = append(w.kinds, kind)
@@ -25,19 +30,20 @@ func (w *walk) setSubjects(all []ResolvedSubject) {
 	}
 }
 
-// readMasks reads the subjects' masks once.
+// readMasks fills w.masks, unless an earlier call has done so.
 func (w *walk) readMasks() {
 	for i := len(w.masks); i < len(w.subjects); i++ {
 		w.masks = append(w.masks, w.shapesOf(&w.subjects[i]))
 	}
 }
 
-// reaches reports whether rewrite i can grant any of the subjects.
+// reaches reports whether the schema lets rewrite i allow any of the subjects.
 func (w *walk) reaches(i int32) bool { return w.anyKind(w.g.rewriteRow(i)) }
 
-// canGrant reports whether a program can grant any of the subjects.
+// canGrant reports whether the schema lets program p allow any of the subjects.
 func (w *walk) canGrant(p int32) bool { return w.anyKind(w.g.programRow(p)) }
 
+// anyKind reports whether a bit set of kinds contains the kind of any subject.
 func (w *walk) anyKind(row []uint64) bool {
 	for _, k := range w.kinds {
 		if hasBit(row, k) {
@@ -47,9 +53,11 @@ func (w *walk) anyKind(row []uint64) bool {
 	return false
 }
 
-// numberKinds numbers the kinds of subjects: types, their wildcards, and usersets by relation.
-// A search looks for a subject only in rows of its kind. Otherwise a system group, which has
-// tuples of nearly every relation, would make it read the rows of users.
+// numberKinds gives a number to each kind of subject that some relation accepts. Each type, each
+// wildcard and each relation of usersets is a kind of its own.
+//
+// A search looks for a subject only in rows that hold subjects of its kind. Otherwise a group that
+// appears in nearly every relation would make the search read rows that hold only users.
 func (g *Graph) numberKinds() {
 	for i := range g.types {
 		g.types[i].kind, g.types[i].wildcardKind = -1, -1
@@ -76,12 +84,14 @@ func (g *Graph) numberKinds() {
 		kinds[sh.id], numbers[sh.id] = *kind, kind
 	}
 	g.subjectKinds = store.NewKinds(kinds)
-	for id, kind := range numbers { // several may share one, all of them if the shapes' ids lie far apart
+	// The store may give several kinds the same number, so use its numbers from here on.
+	for id, kind := range numbers {
 		*kind = g.subjectKinds.Of(id)
 	}
 }
 
-// targetSubjects adds the subjects to the targets, once.
+// targetSubjects adds the subjects and their wildcards to the IDs that searches look for. Only the
+// first call in a question has an effect.
 func (w *walk) targetSubjects() {
 	if w.shortcut.hasTargets {
 		return

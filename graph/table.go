@@ -2,12 +2,15 @@ package graph
 
 import "github.com/pemba-authz/pemba/store"
 
-// table numbers pairs of a program and a node, from 0: open addressing, a power of two, at most
-// half full.
+// table assigns the numbers 0, 1, 2, ... to pairs of a program and an object. It is a hash table with
+// open addressing that can be emptied in constant time.
 type table struct {
+	// slots has a length that is a power of two, and is at most half full.
 	slots []slot
-	epoch uint32 // slots with another epoch are empty
-	n     int32  // pairs
+	// epoch marks the slots that are in use. Incrementing it empties the table.
+	epoch uint32
+	// n is the number of pairs.
+	n int32
 }
 
 type slot struct {
@@ -31,7 +34,7 @@ func (t *table) find(program int32, n store.ObjectID) (number int32, ok bool) {
 	return s.number, s.epoch == t.epoch
 }
 
-// add returns the number of a pair, a new one if necessary.
+// add returns the number of a pair, and assigns the next number if the pair is new.
 func (t *table) add(program int32, n store.ObjectID) (number int32, isNew bool) {
 	s := t.slot(program, n)
 	if s.epoch == t.epoch {
@@ -47,12 +50,12 @@ func (t *table) add(program int32, n store.ObjectID) (number int32, isNew bool) 
 		}
 		s = t.slot(program, n)
 	}
-	*s = slot{t.epoch, t.n, program, n}
+	*s = slot{epoch: t.epoch, number: t.n, program: program, node: n}
 	t.n++
 	return s.number, true
 }
 
-// slot returns the slot of a pair, or the empty one where it belongs.
+// slot returns the slot that holds a pair, or else the empty slot in which to insert it.
 func (t *table) slot(program int32, n store.ObjectID) *slot {
 	mask := uint64(len(t.slots) - 1)
 	hash := (uint64(uint32(program))<<32 | uint64(n)) * 0x9e3779b97f4a7c15 >> 32

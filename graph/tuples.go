@@ -2,8 +2,8 @@ package graph
 
 import "github.com/pemba-authz/pemba/store"
 
-// find returns the value of the tuple (n, shape, subject), denied if there is none that the
-// question can see.
+// find looks up the tuple with object n, shape sh and the given subject, and returns its value. The
+// value is denied if the tuple does not exist, has expired or is not allowed by the schema.
 func (w *walk) find(n store.ObjectID, sh *shape, subject store.ObjectID) value {
 	if !w.chargeRead() {
 		return value{truth: aborted}
@@ -31,7 +31,7 @@ func (w *walk) find(n store.ObjectID, sh *shape, subject store.ObjectID) value {
 // every is the mask of all shapes.
 const every = ^store.ShapeMask(0)
 
-// shapesOf returns the shapes of tuples that may name subject s.
+// shapesOf returns a mask that contains the shape of every tuple that names s or its wildcard.
 func (w *walk) shapesOf(s *ResolvedSubject) store.ShapeMask {
 	if w.contextual != nil {
 		return every
@@ -46,15 +46,19 @@ func (w *walk) shapesOf(s *ResolvedSubject) store.ShapeMask {
 	return mask
 }
 
-// isAbsent reports whether it is known without a read that object n has no tuple of shape sh.
+// isAbsent reports whether object n certainly has no tuple of shape sh. It costs no read.
 func (w *walk) isAbsent(n store.ObjectID, sh *shape) bool {
 	return w.contextual == nil && (isLocal(n) || !w.view.MayHave(n, sh.id))
 }
 
-// row iterates over the visible tuples of one object and shape, contextual ones first.
+// row iterates over a row: the tuples of one object that have one shape. It yields contextual tuples
+// first, and skips tuples that have expired or that the schema does not allow. walk.next advances it.
 type row struct {
+	// subject is the subject of the current tuple.
 	subject store.ObjectID
-	value   value // of the tuple itself; aborted = the question has ended
+	// value is the result of the current tuple's caveat, and allowed if it has none. It is aborted if
+	// the walk has stopped.
+	value value
 
 	shape      *shape
 	object     store.ObjectID
@@ -71,7 +75,8 @@ func (w *walk) row(n store.ObjectID, sh *shape) row {
 		r.stored = w.view.Forward(n, sh.id)
 	}
 	if !w.chargeRead() {
-		r.contextual, r.stored = []contextualTuple{{}}, store.Iter{} // next returns the error
+		// The placeholder makes next yield one aborted value.
+		r.contextual, r.stored = []contextualTuple{{}}, store.Iter{}
 	}
 	return r
 }
@@ -97,7 +102,8 @@ func (w *walk) next(r *row) bool {
 			return false
 		}
 		if w.hasEnded() || !w.chargeRead() {
-			r.value, r.contextual, r.stored = value{truth: aborted}, nil, store.Iter{}
+			r.value = value{truth: aborted}
+			r.contextual, r.stored = nil, store.Iter{}
 			return true
 		}
 		if visible {
@@ -106,8 +112,9 @@ func (w *walk) next(r *row) bool {
 	}
 }
 
-// evalTuple returns the value of a stored tuple by itself, and whether the question can see
-// it: the schema must allow its traits, and it must not have expired.
+// evalTuple returns the value of a stored tuple: the result of its caveat, or allowed if it has none.
+// The tuple is invisible, and its value denied, if it has expired or if the schema does not allow its
+// caveat or expiry.
 func (w *walk) evalTuple(sh *shape, f *store.TupleVersion) (v value, visible bool) {
 	switch {
 	case f.Caveat != 0:
@@ -123,6 +130,8 @@ func (w *walk) evalTuple(sh *shape, f *store.TupleVersion) (v value, visible boo
 	return v, visible
 }
 
+// evalTupleCaveat returns the value of a stored tuple that has a caveat, and whether the tuple is
+// visible. Tuples with the same caveat and the same stored context share one evaluation.
 func (w *walk) evalTupleCaveat(sh *shape, f *store.TupleVersion) (value, bool) {
 	name, context := w.view.Caveat(f.Caveat)
 	for i := range sh.caveats {
@@ -149,6 +158,7 @@ func (w *walk) evalTupleCaveat(sh *shape, f *store.TupleVersion) (value, bool) {
 	return value{}, false
 }
 
+// evalContextual returns the value of a contextual tuple or an override, and whether it is visible.
 func (w *walk) evalContextual(sh *shape, f *contextualTuple) (value, bool) {
 	if f.isHidden || f.expires != 0 && !w.isUnexpired(f.expires) {
 		return value{}, false
@@ -159,8 +169,8 @@ func (w *walk) evalContextual(sh *shape, f *contextualTuple) (value, bool) {
 	return w.evalCaveat(f.trait, f.context, sh, f.object, f.subject), true
 }
 
-// isUnexpired reports whether a tuple with that expiry still exists, and limits the time for
-// which the answer holds.
+// isUnexpired reports whether an expiry lies after the time of the question. It also narrows w.since
+// or w.until, because the answer may be different on the other side of the expiry.
 func (w *walk) isUnexpired(expires int64) bool {
 	if w.now >= expires {
 		w.since = max(w.since, expires)

@@ -1,7 +1,7 @@
 package graph
 
-// truth is the kind of a value: denied < conditional < failed < allowed. Union is the maximum,
-// intersection the minimum, and "not" swaps denied and allowed.
+// truth is a truth value of the walk's logic, in the order denied < conditional < failed < allowed.
+// A union takes the maximum, an intersection takes the minimum, and a negation swaps denied and allowed.
 type truth uint8
 
 const (
@@ -9,19 +9,25 @@ const (
 	conditional
 	failed
 	allowed
-	aborted // no value: the question has ended
+	// aborted is not a truth value. It means that the walk has stopped.
+	aborted
 )
 
 // value is the result of evaluating a part of the graph for the subjects.
 type value struct {
-	truth   truth
-	cause   uint16 // failed: index of walk.causes
-	missing uint64 // conditional: the missing names, see walk.missing
-	limit   bool   // failed: by a limit; conditional: beside a branch that a limit has failed
+	truth truth
+	// cause is the index of the error of a failed value in walk.causes.
+	cause uint16
+	// missing has one bit for each caveat parameter that a conditional value lacks. walk.missing
+	// converts the bits to names.
+	missing uint64
+	// limit is set if the depth limit has cut off a branch that could have changed this failed or
+	// conditional value.
+	limit bool
 }
 
-// or returns the union of two values. If both are conditional, it needs the missing names of
-// both; of two errors the first counts.
+// or returns the union of two values. If both are conditional, the result lacks the parameters of
+// both. If both have failed, the result has the error of a.
 func or(a, b value) value {
 	if a.truth == b.truth {
 		a.missing, a.limit = a.missing|b.missing, a.limit || b.limit
@@ -33,7 +39,7 @@ func or(a, b value) value {
 	return a
 }
 
-// and returns the intersection of two values. Aborted counts more than all others.
+// and returns the intersection of two values. If either is aborted, so is the result.
 func and(a, b value) value {
 	switch {
 	case a.truth == aborted || b.truth == aborted:
@@ -61,10 +67,11 @@ func not(a value) value {
 	return a
 }
 
-// exceeds reports whether b is more than a.
+// exceeds reports whether b has risen above a: b has a higher truth, or both are conditional and b
+// adds a missing parameter or the limit flag.
 func (a value) exceeds(b value) bool {
 	return b.truth > a.truth || b.truth == conditional && a.truth == conditional && (b.missing&^a.missing != 0 || b.limit && !a.limit)
 }
 
-// isSettled reports whether a union can stop at a.
+// isSettled reports whether a union that has reached a can skip its remaining operands.
 func (a value) isSettled() bool { return a.truth >= allowed }

@@ -7,13 +7,15 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// walk evaluates a question from its object. It is complete: with or without the search for
-// unions, answers are the same. It is reused and keeps nothing of a question.
+// walk evaluates a question by following tuples from its object towards its subjects. It can answer
+// every question, whereas the search in search.go is only a shortcut. Walks are pooled: begin prepares
+// one for a question, and end drops its references to that question.
 type walk struct {
-	g          *Graph
-	view       store.View
-	now        int64
-	contextual *contextual // nil = no contextual tuples
+	g    *Graph
+	view store.View
+	now  int64
+	// contextual is nil if the question has neither contextual tuples nor overrides.
+	contextual *contextual
 	locals     locals
 	budget
 	subjectSet
@@ -22,40 +24,49 @@ type walk struct {
 	shortcut unionSearch
 	memo     memo
 
-	since, until int64 // how long the answer holds
-	depth        int
-	reusesMemo   bool    // its memo is used for several decisions
-	causes       []error // of failed values
-	deep         value   // the error of the depth limit, once it was reached
-	cycle        value   // the error of a cycle through a negation, once there was one
-	solver       *solver // evaluates the question after such a cycle
-	reverse      reverseSearch
+	// None of the expiries seen so far changes the answer while since <= now < until.
+	since, until int64
+	// depth is the number of steps from the question's object to the current object.
+	depth int
+	// reusesMemo is set if several decisions share the memo, as in a list.
+	reusesMemo bool
+	// causes holds the errors that failed values refer to.
+	causes []error
+	// deep is a failed value once a branch has exceeded the depth limit.
+	deep value
+	// cycle is a failed value once the walk has met a cycle through a negation.
+	cycle value
+	// solver is set while the question is evaluated again because of such a cycle.
+	solver  *solver
+	reverse reverseSearch
 }
 
 // begin resets w and sets the question. It keeps no reference to r.
 func (w *walk) begin(ctx context.Context, g *Graph, v *store.View, r *Resolved) {
-	w.g, w.view, w.ctx, w.scheduler, w.limits, w.now = g, *v, ctx, r.Scheduler, r.limits, r.Now
+	w.g, w.view, w.now = g, *v, r.Now
+	w.ctx, w.scheduler, w.limits = ctx, r.Scheduler, r.limits
 	w.caveats.context, w.contextual = r.Context, nil
 	if r.isSpilled {
 		w.contextual, w.locals = r.contextual, r.locals
 	}
 	w.since, w.until = math.MinInt64, math.MaxInt64
-	w.steps, w.reads, w.skipped, w.depth, w.caveats.used = 0, 0, 0, 0, false
+	w.steps, w.reads, w.skipped, w.depth = 0, 0, 0, 0
+	w.caveats.used = false
 	w.caveats.time, w.caveats.maxTime = 0, maxCaveatTime
 	w.cycle, w.deep, w.solver, w.err = value{}, value{}, nil, nil
 	w.memo.reset()
 	w.groups.closures, w.groups.all = w.groups.closures[:0], w.groups.all[:0]
-	w.reusesMemo, w.shortcut.isOff, w.shortcut.mode = false, false, SearchMode(g.searchMode.Load())
+	w.reusesMemo = false
+	w.shortcut.isOff, w.shortcut.mode = false, SearchMode(g.searchMode.Load())
 	w.shortcut.targets.Reset(g.subjectKinds)
 	w.shortcut.hasTargets = false
 	w.schedulePause()
 	w.setSubjects(r.Subjects())
 }
 
-// eval evaluates rewrite i on object n, with one small function per operator. A union stops at
-// allowed, an intersection or exclusion at denied; nothing else may be skipped, so that the
-// decision does not depend on the order of the branches. Branches that cannot reach any of the
-// subjects are denied without reading tuples.
+// eval evaluates rewrite i on object n. A union stops early only at allowed, and an intersection or
+// exclusion only at denied, so the decision does not depend on the order of the branches. A branch
+// that can allow none of the subjects according to the schema is denied without reading tuples.
 func (w *walk) eval(i int32, n store.ObjectID) value {
 	r := w.g.rewrites[i]
 	switch r.op {
@@ -91,7 +102,8 @@ func (w *walk) union(at span, n store.ObjectID) value {
 		if !w.reaches(k) {
 			continue
 		}
-		if out = or(out, w.eval(k, n)); out.isSettled() {
+		out = or(out, w.eval(k, n))
+		if out.isSettled() {
 			return out
 		}
 	}
@@ -107,7 +119,8 @@ func (w *walk) intersection(at span, n store.ObjectID) value {
 	}
 	out := value{truth: allowed}
 	for _, k := range children {
-		if out = and(out, w.eval(k, n)); out.truth == denied || out.truth == aborted {
+		out = and(out, w.eval(k, n))
+		if out.truth == denied || out.truth == aborted {
 			return out
 		}
 	}
@@ -129,8 +142,8 @@ func (w *walk) exclusion(base, minus int32, n store.ObjectID) value {
 	return and(out, w.negate(minus, n))
 }
 
-// negate evaluates "not rewrite i". It must not use entries in progress outside of it,
-// because their values may still rise.
+// negate returns the negation of rewrite i on object n. It starts a new stratum, so that the memo
+// notices if i depends on an entry outside the negation whose value may still rise.
 func (w *walk) negate(i int32, n store.ObjectID) value {
 	if w.solver != nil {
 		return w.solver.negate(w, i, n)
@@ -141,7 +154,7 @@ func (w *walk) negate(i int32, n store.ObjectID) value {
 	return not(v)
 }
 
-// self allows the object itself.
+// self returns allowed if object n is itself one of the subjects.
 func (w *walk) self(typ int32, n store.ObjectID) value {
 	for i := range w.subjects {
 		if s := &w.subjects[i]; s.Program < 0 && s.Type == typ && s.ID == n {
@@ -151,7 +164,8 @@ func (w *walk) self(typ int32, n store.ObjectID) value {
 	return value{truth: denied}
 }
 
-// member allows the userset n#program itself: a userset is a member of itself.
+// member returns allowed if the userset n#program is one of the subjects. A userset counts as a
+// member of itself.
 func (w *walk) member(program int32, n store.ObjectID) value {
 	if w.usersets {
 		for i := range w.subjects {
@@ -163,7 +177,7 @@ func (w *walk) member(program int32, n store.ObjectID) value {
 	return value{truth: denied}
 }
 
-// probe allows the subjects that tuples of n name, directly or by a wildcard.
+// probe looks for tuples of object n that name one of the subjects, directly or by a wildcard.
 func (w *walk) probe(shapes span, n store.ObjectID) value {
 	out := value{truth: denied}
 	for i := shapes.from; i < shapes.to; i++ {
@@ -171,7 +185,8 @@ func (w *walk) probe(shapes span, n store.ObjectID) value {
 		if w.isAbsent(n, sh) {
 			continue
 		}
-		if out = or(out, w.probeShape(n, sh)); out.isSettled() {
+		out = or(out, w.probeShape(n, sh))
+		if out.isSettled() {
 			break
 		}
 	}
@@ -186,14 +201,15 @@ func (w *walk) probeShape(n store.ObjectID, sh *shape) value {
 		if s.Type != sh.typ || s.Program >= 0 || !w.masks[j].Has(sh.id) {
 			continue
 		}
-		if out = or(out, w.find(n, sh, s.named(sh))); out.isSettled() {
+		out = or(out, w.find(n, sh, s.named(sh)))
+		if out.isSettled() {
 			break
 		}
 	}
 	return out
 }
 
-// members allows the members of the usersets that tuples of n name.
+// members evaluates whether a subject belongs to a userset that a tuple of object n names.
 func (w *walk) members(shapes span, n store.ObjectID) value {
 	out := value{truth: denied}
 	for i := shapes.from; i < shapes.to; i++ {
@@ -201,20 +217,23 @@ func (w *walk) members(shapes span, n store.ObjectID) value {
 		if w.isAbsent(n, sh) {
 			continue
 		}
-		if out = or(out, w.named(sh, n)); out.isSettled() {
+		out = or(out, w.named(sh, n))
+		if out.isSettled() {
 			return out
 		}
 		if !w.reaches(w.g.programs[sh.program].body) {
 			continue
 		}
 		if groups, ok := w.groupsOf(sh.program); ok {
-			if out = or(out, w.anyGroup(groups, n, sh)); out.isSettled() {
+			out = or(out, w.anyGroup(groups, n, sh))
+			if out.isSettled() {
 				return out
 			}
 			continue
 		}
 		for row := w.row(n, sh); w.next(&row); {
-			if out = or(out, w.evalTarget(&row, sh.program)); out.isSettled() {
+			out = or(out, w.evalTarget(&row, sh.program))
+			if out.isSettled() {
 				return out
 			}
 		}
@@ -222,7 +241,7 @@ func (w *walk) members(shapes span, n store.ObjectID) value {
 	return out
 }
 
-// named allows subjects that are usersets and that tuples of n name.
+// named looks for tuples of object n whose userset is itself one of the subjects.
 func (w *walk) named(sh *shape, n store.ObjectID) value {
 	out := value{truth: denied}
 	if !w.usersets {
@@ -231,7 +250,8 @@ func (w *walk) named(sh *shape, n store.ObjectID) value {
 	w.readMasks()
 	for i := range w.subjects {
 		if s := &w.subjects[i]; s.Program == sh.program && w.masks[i].Has(sh.id) {
-			if out = or(out, w.find(n, sh, s.ID)); out.isSettled() {
+			out = or(out, w.find(n, sh, s.ID))
+			if out.isSettled() {
 				return out
 			}
 		}
@@ -239,7 +259,7 @@ func (w *walk) named(sh *shape, n store.ObjectID) value {
 	return out
 }
 
-// arrow allows subjects that have the target on any object of the tupleset.
+// arrow evaluates an arrow such as parent->view: whether the subjects have view on any parent of n.
 func (w *walk) arrow(hops span, n store.ObjectID) value {
 	out := value{truth: denied}
 	for _, h := range w.g.hops[hops.from:hops.to] {
@@ -247,7 +267,8 @@ func (w *walk) arrow(hops span, n store.ObjectID) value {
 			continue
 		}
 		for row := w.row(n, &w.g.shapes[h.shape]); w.next(&row); {
-			if out = or(out, w.evalTarget(&row, h.target)); out.isSettled() {
+			out = or(out, w.evalTarget(&row, h.target))
+			if out.isSettled() {
 				return out
 			}
 		}
@@ -255,9 +276,8 @@ func (w *walk) arrow(hops span, n store.ObjectID) value {
 	return out
 }
 
-// all allows subjects that have the target on every object of the tupleset, which must not be
-// empty. A further tuple can take access away, so a cycle must not pass through it, as with
-// the right side of an exclusion.
+// all evaluates an expression such as parent.all(view): whether n has a parent, and the subjects have
+// view on every parent. Adding a tuple can take access away here, so cycles treat it as a negation.
 func (w *walk) all(hops span, n store.ObjectID) value {
 	out, some := value{truth: allowed}, false
 	for _, h := range w.g.hops[hops.from:hops.to] {
@@ -278,6 +298,7 @@ func (w *walk) all(hops span, n store.ObjectID) value {
 	return out
 }
 
+// allTarget evaluates the target of .all() on one object, under the same rules as a negation.
 func (w *walk) allTarget(target int32, n store.ObjectID) value {
 	if target < 0 || !w.canGrant(target) {
 		return value{truth: denied}
@@ -295,8 +316,8 @@ func (w *walk) allTarget(target int32, n store.ObjectID) value {
 	return v
 }
 
-// evalTarget evaluates a program on the object that row is at. The caveat of the tuple must hold
-// as well.
+// evalTarget evaluates a program on the subject of the row's current tuple, and intersects the result
+// with the tuple's caveat.
 func (w *walk) evalTarget(row *row, program int32) value {
 	if row.value.truth == denied || row.value.truth == aborted {
 		return row.value
@@ -304,7 +325,7 @@ func (w *walk) evalTarget(row *row, program int32) value {
 	return and(row.value, w.follow(program, row.subject))
 }
 
-// follow evaluates a program on another object, one level deeper.
+// follow evaluates a program on another object, which counts as one step towards the depth limit.
 func (w *walk) follow(program int32, n store.ObjectID) value {
 	w.depth++
 	v := w.call(program, n)
@@ -312,11 +333,11 @@ func (w *walk) follow(program int32, n store.ObjectID) value {
 	return v
 }
 
-// maxNested is the largest number of programs in progress, at any depth limit. It protects
-// Go's stack.
+// maxNested limits the number of programs in progress, whatever the depth limit is. It bounds the
+// size of the goroutine's stack.
 const maxNested = 2000
 
-// call evaluates a program on object n.
+// call evaluates a program on object n, or returns the value that the memo already has.
 func (w *walk) call(program int32, n store.ObjectID) value {
 	if w.member(program, n).truth == allowed {
 		return value{truth: allowed}
