@@ -21,8 +21,8 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// EntryCost is the memory of an entry without context, in bytes, including its share of the cache's
-// tables.
+// EntryCost is the memory that a cached answer needs, in bytes. It includes a share of the cache's tables,
+// but not the caveat context of the question.
 const EntryCost = 384
 
 const (
@@ -32,36 +32,41 @@ const (
 
 // Options configures a Checker. The zero value is the default.
 type Options struct {
-	// MaxCost is the maximum size of the cache, in bytes. 0 = 64 MiB, negative = no cache.
+	// MaxCost limits the size of the cache, in bytes. The default is 64 MiB. A negative value disables the cache.
 	MaxCost int64
 	// Limits apply to questions without limits of their own.
 	Limits graph.Limits
-	// MinWork is the number of steps and reads from which a walk counts as expensive.
-	// Walks that evaluate caveats always do. Default 40.
+	// MinWork is the sum of steps and reads at which a walk counts as expensive. The default is 40. A walk
+	// that evaluates a caveat is always expensive.
 	MinWork int
 	// Eager caches every answer at once. By default, an answer is cached when the same
 	// question leads to an expensive walk for the second time.
 	Eager bool
 }
 
-// Checker answers questions. It is safe for concurrent use, also with Close.
+// Checker answers checks and caches the expensive answers. All its methods, including Close, are safe for
+// concurrent use.
 type Checker struct {
-	limits    graph.Limits
-	minWork   int                              // of an expensive walk
-	cache     *ristretto.Cache[uint64, *entry] // nil = off
-	seed      uint64
-	expensive []atomic.Uint32 // tags of recent questions with expensive walks, by hash; nil = eager
+	limits graph.Limits
+	// minWork is Options.MinWork with its default applied, or 0 if every answer is cached.
+	minWork int
+	// cache is nil if caching is disabled.
+	cache *ristretto.Cache[uint64, *entry]
+	seed  uint64
+	// expensive remembers recent questions that had an expensive walk. The hash of a question selects a
+	// slot, which holds a tag made from other bits of the hash. It is nil if every answer is cached.
+	expensive []atomic.Uint32
 	stats     [stripes]counters
 	closing   sync.Once
 }
 
-// tagSlots returns the length of Checker.expensive for a cache of n entries: a power of two, about
-// twice as many.
+// tagSlots returns the length of Checker.expensive for a cache of n entries. It is a power of two between
+// 2n and 4n, but at least 1<<16 and at most 1<<22.
 func tagSlots(n int64) int {
 	return 1 << min(max(bits.Len64(uint64(n))+1, 16), 22)
 }
 
-// New returns a Checker. Its owner closes it.
+// New returns a Checker. The caller must close it.
 func New(o Options) (*Checker, error) {
 	c := &Checker{limits: o.Limits, seed: maphash.Comparable(maphash.MakeSeed(), 0)}
 	if o.MaxCost < 0 {
@@ -75,42 +80,44 @@ func New(o Options) (*Checker, error) {
 		NumCounters:        max(64, 10*(maxCost/EntryCost)),
 		MaxCost:            maxCost,
 		BufferItems:        64,
-		IgnoreInternalCost: true, // EntryCost has it
+		IgnoreInternalCost: true, // EntryCost includes it
 		KeyToHash:          func(h uint64) (uint64, uint64) { return h, 0 },
 	})
 	if err != nil {
 		return nil, fmt.Errorf("make cache: %w", err)
 	}
 	c.cache = cache
-	if !o.Eager && !faulty.On { // the fault harness asks only cheap questions
+	// Builds with injected faults cache every answer, because their tests ask only cheap questions.
+	if !o.Eager && !faulty.On {
 		c.minWork = cmp.Or(o.MinWork, defaultMinWork)
 		c.expensive = make([]atomic.Uint32, tagSlots(maxCost/EntryCost))
 	}
 	return c, nil
 }
 
-// Close deletes the cache and stops its goroutines. Questions can still be asked.
+// Close discards the cache and stops its goroutines. The Checker still answers questions afterwards.
 func (c *Checker) Close() {
 	if c.cache == nil {
 		return
 	}
 	c.closing.Do(func() {
 		for i := range c.stats {
-			c.stats[i].closeMu.Lock() // and never unlock it: nothing uses the cache any more
+			// The locks are never released, which keeps later questions away from the closed cache.
+			c.stats[i].closeMu.Lock()
 		}
 		c.cache.Close()
 	})
 }
 
-// Wait returns when the cache has stored or rejected all answers so far, which it does in the
-// background. It is for tests that count hits.
+// Wait blocks until the cache, which works in the background, has stored or rejected all answers so far.
+// It is meant for tests that count hits.
 func (c *Checker) Wait() {
 	if c.cache != nil {
 		c.cache.Wait()
 	}
 }
 
-// Check answers q at v, as g.Check does. For an answer from the cache, steps and reads are 0.
+// Check answers q from the cache, or else by calling g.Check. A cached answer reports no steps and no reads.
 func (c *Checker) Check(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) (a graph.Answer, err error) {
 	if q.Limits == (graph.Limits{}) && c.limits != (graph.Limits{}) {
 		limited := *q
@@ -139,23 +146,27 @@ func (c *Checker) finishWalk(p *probe, g *graph.Graph, v store.View, r *graph.Re
 	c.count(&done)
 }
 
-// probe is a question between its lookup in the cache and the end of its walk.
+// probe carries the result of a cache lookup to admit, which runs after the walk.
 type probe struct {
 	lookup
 	cacheable bool
-	repeated  bool // its last walk was expensive, too
+	// repeated is set if the same question has recently had an expensive walk.
+	repeated bool
 }
 
-// probe returns the cached answer to r, if there is a valid one. Otherwise the caller walks
-// and then calls admit.
+// probe returns the cached answer to r, if there is a valid one. Otherwise the caller must evaluate r and
+// then call admit with p.
 func (c *Checker) probe(p *probe, g *graph.Graph, v store.View, r *graph.Resolved) (a graph.Answer, hit bool) {
 	if c.cache == nil {
 		return a, false
 	}
-	if p.lookup, p.cacheable = c.keyOf(g, v, r); !p.cacheable {
+	p.lookup, p.cacheable = c.keyOf(g, v, r)
+	if !p.cacheable {
 		return a, false
 	}
-	if p.repeated = c.wasExpensive(p.hash); !p.repeated { // so there is no entry
+	p.repeated = c.wasExpensive(p.hash)
+	if !p.repeated {
+		// Only expensive questions are cached, so there is no need to look.
 		c.counters().misses.Add(1)
 		return a, false
 	}
@@ -167,9 +178,9 @@ func (c *Checker) probe(p *probe, g *graph.Graph, v store.View, r *graph.Resolve
 	return e.answer(), true
 }
 
-// admit caches the answer of an expensive walk if the last one for the same question was
-// expensive, too: an entry costs more than most walks, and many questions never repeat.
-// Errors and conditional answers are never cached.
+// admit decides whether to cache the answer of a walk. It caches the answer only when the same question has
+// had an expensive walk for the second time, because an entry costs more than most walks and many questions
+// never repeat. Errors and conditional answers are never cached.
 func (c *Checker) admit(p *probe, g *graph.Graph, v store.View, r *graph.Resolved, a *graph.Answer, err error) {
 	if !p.cacheable {
 		return
@@ -185,7 +196,7 @@ func (c *Checker) admit(p *probe, g *graph.Graph, v store.View, r *graph.Resolve
 	p.release()
 }
 
-// walkCost is the number of some walks, and their total cost.
+// walkCost sums up the cost of several walks, so that a batch updates the shared counters only once.
 type walkCost struct{ walks, steps, reads uint64 }
 
 func (w *walkCost) add(a *graph.Answer) {
@@ -224,8 +235,8 @@ func (c *Checker) find(k *lookup, v store.View, now int64) (*entry, bool) {
 	return e, true
 }
 
-// wasExpensive reports whether the last walk for a question with that hash was expensive.
-// A collision costs an entry or a walk, and never changes an answer.
+// wasExpensive reports whether a question with this hash has recently had an expensive walk. A collision may
+// cause a needless entry or a needless walk, but never a wrong answer.
 func (c *Checker) wasExpensive(hash uint64) bool {
 	if c.expensive == nil {
 		return true
@@ -234,6 +245,7 @@ func (c *Checker) wasExpensive(hash uint64) bool {
 	return slot.Load() == tag
 }
 
+// tag returns the slot of Checker.expensive for a hash, and the nonzero value that marks the hash there.
 func (c *Checker) tag(hash uint64) (*atomic.Uint32, uint32) {
 	return &c.expensive[hash&uint64(len(c.expensive)-1)], uint32(hash>>32) | 1
 }
@@ -257,8 +269,8 @@ type Result struct {
 	Err    error
 }
 
-// Batch answers questions at one view, independently of each other, and stores the results in out,
-// which has the same length. It sets the limits of questions without any to those of the Checker.
+// Batch answers each question qs[i] at the view v and stores the result in out[i]. out must have the length
+// of qs. Batch modifies qs: a question without limits gets those of the Checker.
 func (c *Checker) Batch(ctx context.Context, g *graph.Graph, v store.View, qs []graph.Question, out []Result) {
 	var (
 		resolved [batchChunk]graph.Resolved
@@ -279,11 +291,12 @@ func (c *Checker) Batch(ctx context.Context, g *graph.Graph, v store.View, qs []
 	c.count(&done)
 }
 
-// checkResolved is Batch for up to batchChunk questions that were resolved, with errors in errs.
+// checkResolved answers up to batchChunk resolved questions, and adds the cost of their walks to done. errs
+// holds the errors of resolving them.
 func (c *Checker) checkResolved(ctx context.Context, g *graph.Graph, v store.View, rs []graph.Resolved, errs []error, out []Result, done *walkCost) {
 	var (
 		probes  [batchChunk]probe
-		walks   [batchChunk]*graph.Resolved // of those that the cache does not answer
+		walks   [batchChunk]*graph.Resolved // nil if the question needs no walk
 		answers [batchChunk]graph.Answer
 		failed  [batchChunk]error
 	)
@@ -293,14 +306,15 @@ func (c *Checker) checkResolved(ctx context.Context, g *graph.Graph, v store.Vie
 			continue
 		}
 		a, hit := c.probe(&probes[i], g, v, &rs[i])
-		if out[i].Answer = a; !hit {
+		out[i].Answer = a
+		if !hit {
 			walks[i] = &rs[i]
 		}
 	}
 	g.CheckAll(ctx, v, walks[:len(rs)], answers[:len(rs)], failed[:len(rs)])
 	for i, r := range walks[:len(rs)] {
 		if r != nil {
-			out[i] = Result{answers[i], failed[i]}
+			out[i] = Result{Answer: answers[i], Err: failed[i]}
 			c.admit(&probes[i], g, v, r, &answers[i], failed[i])
 			done.add(&answers[i])
 		}
@@ -311,22 +325,23 @@ func (c *Checker) checkResolved(ctx context.Context, g *graph.Graph, v store.Vie
 // so that the data which was read for their names is still in the processor's cache.
 const batchChunk = 16
 
-// stripes is the number of parts of the counters, a power of two. With several parts, processors rarely
-// wait for each other.
+// stripes is the number of copies of the counters. It must be a power of two. Processors mostly use
+// different copies, so they rarely contend for a cache line.
 const stripes = 8
 
-// counters is one part of the counters, on cache lines of its own.
+// counters is one copy of the counters, padded to whole cache lines.
 type counters struct {
 	hits, misses, stale, sets, rejected, walks, steps, reads atomic.Uint64
 
-	closeMu sync.RWMutex // held for reading while the cache is used, and for writing from Close on
+	// closeMu is held for reading while the cache is in use. Close locks it for writing, forever.
+	closeMu sync.RWMutex
 	_       [40]byte
 }
 
-// counters returns the part for the current processor.
+// counters returns the copy of the counters that the current processor should use.
 func (c *Checker) counters() *counters { return &c.stats[stripe.Index(stripes)] }
 
-// Stats are counters since New.
+// Stats counts the work of a Checker since it was created.
 type Stats struct {
 	Hits     uint64 // answers from the cache
 	Misses   uint64 // questions without a cached answer
@@ -334,8 +349,8 @@ type Stats struct {
 	Sets     uint64 // answers passed to the cache
 	Rejected uint64 // answers that the cache dropped because it was busy
 	Walks    uint64 // questions answered by a walk
-	Steps    uint64 // of those walks
-	Reads    uint64 // of those walks
+	Steps    uint64 // total steps of all walks
+	Reads    uint64 // total reads of all walks
 }
 
 // Stats returns the counters. Each is exact, but they may be from slightly different moments.

@@ -13,12 +13,14 @@ type entry struct {
 	key         key
 	decision    graph.Decision
 	usedContext bool
-	since       int64 // holds while since <= now < until, Unix nanoseconds
-	until       int64
-	depends     []store.ShapeID // shared with the graph
+	// The answer holds while since <= now < until. Both are Unix nanoseconds.
+	since int64
+	until int64
+	// depends lists the shapes of the tuples that the answer may depend on. The graph owns the slice.
+	depends []store.ShapeID
 
-	// The answer is valid at the revisions from..to, because nothing that it depends on has changed in
-	// between. to increases when a later view shows that this is still true.
+	// The answer is valid at all revisions in [from, to], because no tuple that it depends on has changed
+	// in between. isValidAt raises to when a later view shows that there has still been no such change.
 	from uint64
 	to   atomic.Uint64
 }
@@ -32,8 +34,10 @@ func newEntry(k *lookup, g *graph.Graph, v store.View, r *graph.Resolved, a grap
 	e.key.rest = string(k.rest)
 	e.to.Store(v.Revision())
 	for _, s := range e.depends {
-		if e.from = max(e.from, v.LastChange(s)); e.from > v.Revision() {
-			e.from = v.Revision() // it has changed after v, so its last change before v is unknown
+		e.from = max(e.from, v.LastChange(s))
+		if e.from > v.Revision() {
+			// The shape has changed after v, so its last change before v is unknown.
+			e.from = v.Revision()
 			break
 		}
 	}
@@ -53,6 +57,7 @@ func (e *entry) isValid(v store.View, now int64) bool {
 	return e.since <= now && now < e.until && e.isValidAt(v)
 }
 
+// isValidAt reports whether the answer is valid at the revision of v, and extends e.to if that is later.
 func (e *entry) isValidAt(v store.View) bool {
 	rev, to := v.Revision(), e.to.Load()
 	if rev < e.from {

@@ -12,26 +12,33 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// key is everything that an answer depends on, except revision and time. Nodes are valid within one
-// generation, programs within one graph.
+// key holds everything that an answer depends on, except for the revision and the time.
 type key struct {
-	graph      uint64 // of all tenants with that schema
+	// graph identifies the compiled schema, which gives program its meaning. Tenants may share a graph.
+	graph uint64
+	// generation is the store.View.Generation that gives the object IDs their meaning. It also tells
+	// tenants apart.
 	generation uint64
 	program    int32
 	object     store.ObjectID
-	subject    graph.ResolvedSubject // the first of the set
-	limits     graph.Limits
-	others     int    // subjects in rest
-	context    bool   // rest ends with the context
-	rest       string // the other subjects and the context; empty while looking up
+	// subject is the first subject of the question.
+	subject graph.ResolvedSubject
+	limits  graph.Limits
+	// others is the number of further subjects, which are encoded in rest.
+	others int
+	// context is set if rest ends with the caveat context.
+	context bool
+	// rest encodes the further subjects and the context. It is empty in a lookup, which has its own rest.
+	rest string
 }
 
-// lookup is a key whose rest is in a buffer, so that a lookup in the cache allocates nothing.
+// lookup is a key whose variable part is in a pooled buffer, so that searching the cache allocates nothing.
 type lookup struct {
 	key
-	rest   []byte
-	hash   uint64
-	buffer *[]byte // the memory of rest, nil = none
+	rest []byte
+	hash uint64
+	// buffer is the pooled slice that backs rest. It is nil if rest is empty.
+	buffer *[]byte
 }
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
@@ -44,9 +51,9 @@ func (k *lookup) release() {
 	}
 }
 
-// keyOf returns the key of a question. ok is false if its answer cannot be cached, because no tuple names
-// the object or because there are contextual tuples. All subjects that no tuple names have the same key:
-// the answers for them are equal.
+// keyOf returns the key of a question, which the caller must release. ok is false if the answer cannot be
+// cached, for example because the object is unknown or the question has contextual tuples. Subjects of one
+// type that no tuple names share a key, because they all get the same answer.
 func (c *Checker) keyOf(g *graph.Graph, v store.View, r *graph.Resolved) (k lookup, ok bool) {
 	if !r.IsStored() {
 		return k, false
@@ -66,7 +73,8 @@ func (c *Checker) keyOf(g *graph.Graph, v store.View, r *graph.Resolved) (k look
 		k.rest = binary.LittleEndian.AppendUint32(k.rest, uint32(s.ID))
 	}
 	if k.context {
-		if k.rest, ok = appendValue(k.rest, r.Context); !ok {
+		k.rest, ok = appendValue(k.rest, r.Context)
+		if !ok {
 			k.release()
 			return lookup{}, false
 		}
@@ -81,7 +89,7 @@ func (k *lookup) equals(o *key) bool {
 	return k.key == stored && string(k.rest) == o.rest
 }
 
-// hash returns the hash of a key, which may collide: after a hit, the keys are compared.
+// hash returns the hash of a key. Hashes may collide, so find also compares the keys.
 func (c *Checker) hash(k *lookup) uint64 {
 	h := mix(c.seed, k.graph, k.generation)
 	h = mix(h, uint64(uint32(k.program)), uint64(k.object))
@@ -102,8 +110,8 @@ func mix(seed, a, b uint64) uint64 {
 	return hi ^ lo
 }
 
-// appendValue appends an unambiguous encoding of a value of tuple.DecodeContext. It returns false for
-// values of other types; such questions are not cached.
+// appendValue appends an unambiguous encoding of v. It reports false if v contains a type that
+// tuple.DecodeContext does not produce, and the question is then not cached.
 func appendValue(dst []byte, v any) ([]byte, bool) {
 	switch v := v.(type) {
 	case nil:

@@ -138,7 +138,7 @@ func (w *walk) canSearchInReverse(object store.ObjectID) bool {
 
 // decide evaluates a program on an object. It uses the faster search if it can, and otherwise the walk.
 func (w *walk) decide(program int32, object store.ObjectID) value {
-	if s := w.g.programs[program].search; s >= 0 && w.maySearch() {
+	if s := w.g.programs[program].search; s >= 0 && w.canUseSearch() {
 		if !w.canGrant(program) {
 			return value{truth: denied}
 		}

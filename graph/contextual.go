@@ -38,7 +38,7 @@ func (l *locals) find(o tuple.Object) store.ObjectID {
 }
 
 // add returns the local ID of o, and assigns one if o has none yet.
-func (l *locals) node(o tuple.Object) store.ObjectID {
+func (l *locals) add(o tuple.Object) store.ObjectID {
 	if n := l.find(o); n != 0 {
 		return n
 	}
@@ -145,7 +145,7 @@ func (g *Graph) addContextual(v store.View, o Override, r *Resolved) error {
 		added.context, added.expires = o.Context, o.Expires
 	}
 	idOf := func(object tuple.Object) store.ObjectID {
-		return r.node(v, g.types[g.typeIndex[object.Type]].sym, object)
+		return r.idOf(v, g.types[g.typeIndex[object.Type]].sym, object)
 	}
 	added.object = idOf(o.Object)
 	added.subject = idOf(o.Subject.Object())

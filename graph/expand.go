@@ -11,33 +11,38 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ExpandQuestion asks for the tree behind a permission: its expression in the schema and the
-// existing tuples.
+// ExpandQuestion asks for the tree behind a permission, which combines its expression in the schema with
+// the existing tuples. Fields without a comment mean the same as in Question.
 type ExpandQuestion struct {
 	Object     tuple.Object
-	Permission string         // relation or permission
-	Context    map[string]any // caveat context, as tuple.DecodeContext returns it
-	Contextual []tuple.Tuple  // as in Question
-	Now        int64          // Unix nanoseconds
-	Limits     Limits         // except Depth
-	Scheduler  Scheduler      // as in Question
-	Depth      int            // how many tuples deep usersets and arrows are followed; 0 = only the object itself, negative = no limit
-	MaxNodes   int            // default 10,000; more is a *LimitError
-	Shallow    bool           // other relations and permissions of the object are leaves, too
-
-	KeepUsersets bool // follow only arrows
+	Permission string
+	Context    map[string]any
+	Contextual []tuple.Tuple
+	Now        int64
+	// Limits apply as in a check, except that Limits.Depth is ignored.
+	Limits    Limits
+	Scheduler Scheduler
+	// Depth is the number of tuples to follow along a path, through usersets and arrows. Zero expands
+	// only the object itself, and a negative value means no limit.
+	Depth int
+	// MaxNodes limits the size of the tree. Beyond it, Expand returns a *LimitError. The default is 10,000.
+	MaxNodes int
+	// Shallow expands only the requested permission. Other relations and permissions become leaves.
+	Shallow bool
+	// KeepUsersets makes usersets leaves of the tree, so that only arrows are followed.
+	KeepUsersets bool
 }
 
 // defaultNodes is the default of ExpandQuestion.MaxNodes.
 const defaultNodes = 10_000
 
-// MaxShownContexts limits the bytes of contexts in an expansion or explanation. Further ones are
-// tuple.OmittedContext.
+// MaxShownContexts limits the total size of the caveat contexts in an expansion or explanation, in bytes.
+// Contexts beyond it are replaced by tuple.OmittedContext.
 const MaxShownContexts = 2 << 20
 
-// Expand returns the tree behind q's permission on q's object at v: all visible tuples, sorted
-// by subject. Each relation or permission of an object is expanded once, where it is fewest
-// tuples deep. Errors are those of Check, and a *LimitError for nodes.
+// Expand returns the tree behind q's permission on q's object. The tree contains the valid, unexpired
+// tuples, sorted by subject. Each relation or permission of an object is expanded only once, where it is
+// closest to the root. Besides the errors of Check, Expand returns a *LimitError if the tree is too large.
 func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuestion) (*Tree, Cost, error) {
 	asked := Question{Object: q.Object, Permission: q.Permission, Context: q.Context,
 		Contextual: q.Contextual, Now: q.Now, Limits: q.Limits}
@@ -49,7 +54,7 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuestion) (*T
 	w.begin(ctx, g, &v, &r)
 	x := &expander{w: w, depth: q.Depth, isShallow: q.Shallow, keepUsersets: q.KeepUsersets, maxNodes: cmp.Or(q.MaxNodes, defaultNodes), seen: map[atom]bool{}}
 	tree := x.run(atom{r.Program, r.Object})
-	cost, err := Cost{x.steps, w.reads}, x.err
+	cost, err := Cost{Steps: x.steps, Reads: w.reads}, x.err
 	w.end()
 	walks.Put(w)
 	if err != nil {
@@ -58,23 +63,26 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuestion) (*T
 	return tree, cost, nil
 }
 
-// expander is the state of one expansion. It works breadth first, so that everything is
-// expanded where it is fewest tuples deep.
+// expander builds the tree of one expansion. It works breadth first, so that each relation or permission
+// is expanded where the fewest tuples lead to it.
 type expander struct {
-	w             *walk
-	depth         int
-	isShallow     bool
-	keepUsersets  bool
-	maxNodes      int
-	nodes         int
-	steps         int
-	contextBytes  int // of the tuples so far
-	seen          map[atom]bool
-	current, next []pending // on this level and one tuple deeper
-	err           error     // why the expansion has ended
+	w            *walk
+	depth        int
+	isShallow    bool
+	keepUsersets bool
+	maxNodes     int
+	nodes        int
+	steps        int
+	// contextBytes is the total size of the contexts of the tuples so far.
+	contextBytes int
+	seen         map[atom]bool
+	// current holds the tree nodes to fill at the present depth, and next those that are one tuple deeper.
+	current, next []pending
+	// err is set when the expansion has failed.
+	err error
 }
 
-// pending is a node without children so far.
+// pending is a tree node that has yet to be filled with the expansion of atom.
 type pending struct {
 	tree *Tree
 	atom atom
@@ -99,18 +107,20 @@ func (x *expander) canContinue() bool {
 	return x.err == nil
 }
 
-// add counts a node.
+// add counts t towards the limit of tree nodes, and returns t.
 func (x *expander) add(t *Tree) *Tree {
-	if x.nodes++; x.nodes > x.maxNodes && x.err == nil {
-		x.err = &LimitError{LimitNodes, x.maxNodes, x.nodes}
+	x.nodes++
+	if x.nodes > x.maxNodes && x.err == nil {
+		x.err = &LimitError{Limit: LimitNodes, Max: x.maxNodes, Used: x.nodes}
 	}
 	return t
 }
 
+// fill expands a pending tree node. follow says whether the depth allows following its tuples.
 func (x *expander) fill(p pending, follow bool) {
 	t, a := p.tree, p.atom
 	pr := &x.w.g.programs[a.program]
-	t.Object, t.Relation = x.w.object(a.node), pr.name
+	t.Object, t.Relation = x.w.object(a.object), pr.name
 	if x.seen[a] || x.isShallow && x.steps > 0 {
 		t.Kind = TreeSeen
 		return
@@ -124,7 +134,7 @@ func (x *expander) fill(p pending, follow bool) {
 	t.Children = []*Tree{x.rewrite(pr.source.Rewrite, a, follow)}
 }
 
-// rewrite expands a part of a's expression; nil means its tuples.
+// rewrite returns the tree for e, which is part of the definition of a. A nil e stands for a's tuples.
 func (x *expander) rewrite(e schema.Expr, a atom, follow bool) *Tree {
 	if !x.canContinue() {
 		return nil
@@ -137,7 +147,7 @@ func (x *expander) rewrite(e schema.Expr, a atom, follow bool) *Tree {
 	case *schema.Ref:
 		t.Text = ""
 		of := &x.w.g.types[x.w.g.programs[a.program].typ]
-		x.current = append(x.current, pending{t, atom{of.relations[e.Name], a.node}})
+		x.current = append(x.current, pending{t, atom{of.relations[e.Name], a.object}})
 	case *schema.Arrow:
 		t.Kind = TreeArrow
 		if e.All {
@@ -157,7 +167,7 @@ func (x *expander) rewrite(e schema.Expr, a atom, follow bool) *Tree {
 	case *schema.Exclusion:
 		t.Kind = TreeExclusion
 		x.children(t, []schema.Expr{e.Base, e.Minus}, a, follow)
-	default: // *This, or no expression
+	default: // *schema.This or nil
 		t.Kind = TreeDirect
 		x.direct(t, a, follow && !x.keepUsersets)
 	}
@@ -170,10 +180,11 @@ func (x *expander) children(t *Tree, of []schema.Expr, a atom, follow bool) {
 	}
 }
 
-// leaf is a tuple of a row and the program that it leads to.
+// leaf is the tree node of a tuple, together with the atom that the tuple leads to.
 type leaf struct {
 	tree *Tree
-	to   atom // program -1 = none
+	// to has the program -1 if the tuple leads nowhere.
+	to atom
 }
 
 func (x *expander) direct(t *Tree, a atom, follow bool) {
@@ -181,7 +192,7 @@ func (x *expander) direct(t *Tree, a atom, follow bool) {
 	shapes := x.w.g.programs[a.program].shapes
 	for i := shapes.from; i < shapes.to; i++ {
 		sh := &x.w.g.shapes[i]
-		leaves = x.read(leaves, a.node, sh, sh.program)
+		leaves = x.read(leaves, a.object, sh, sh.program)
 	}
 	x.attach(t, leaves, follow)
 }
@@ -190,7 +201,7 @@ func (x *expander) arrow(t *Tree, e *schema.Arrow, a atom, follow bool) {
 	var leaves []leaf
 	for _, h := range x.w.g.hopsOf(a.program, e) {
 		from := len(leaves)
-		leaves = x.read(leaves, a.node, &x.w.g.shapes[h.shape], h.target)
+		leaves = x.read(leaves, a.object, &x.w.g.shapes[h.shape], h.target)
 		for _, l := range leaves[from:] {
 			if h.target < 0 {
 				l.tree.Kind = TreeNil
@@ -200,7 +211,8 @@ func (x *expander) arrow(t *Tree, e *schema.Arrow, a atom, follow bool) {
 	x.attach(t, leaves, follow)
 }
 
-// read appends the tuples of a row, which lead to a program of their subjects.
+// read appends a leaf for each visible tuple of object n and shape sh. Each leaf leads to program on the
+// subject of its tuple.
 func (x *expander) read(leaves []leaf, n store.ObjectID, sh *shape, program int32) []leaf {
 	if !x.canContinue() {
 		return leaves
@@ -210,13 +222,15 @@ func (x *expander) read(leaves []leaf, n store.ObjectID, sh *shape, program int3
 			continue
 		}
 		t := x.add(&Tree{Kind: TreeSubject, Tuple: x.w.tupleOf(n, sh, &s)})
-		if x.contextBytes += len(t.Tuple.Context); x.contextBytes > MaxShownContexts && t.Tuple.Context != "" {
+		x.contextBytes += len(t.Tuple.Context)
+		if x.contextBytes > MaxShownContexts && t.Tuple.Context != "" {
 			t.Tuple.Context = tuple.OmittedContext
 		}
 		x.setCaveat(t, s.value)
 		to := atom{program, s.subject}
 		if t.Caveat == CaveatFails {
-			to.program = -1 // a false caveat: not followed
+			// A tuple with a false caveat is shown but not followed.
+			to.program = -1
 		}
 		leaves = append(leaves, leaf{t, to})
 		if x.err != nil {
@@ -227,7 +241,7 @@ func (x *expander) read(leaves []leaf, n store.ObjectID, sh *shape, program int3
 	return leaves
 }
 
-// setCaveat adds the result of the tuple's caveat to the node.
+// setCaveat records in t the result v of its tuple's caveat, if the tuple has one.
 func (x *expander) setCaveat(t *Tree, v value) {
 	if t.Tuple.Caveat == "" {
 		return
@@ -244,8 +258,8 @@ func (x *expander) setCaveat(t *Tree, v value) {
 	}
 }
 
-// attach adds the leaves to t, sorted. Those that lead to a program are expanded later, if the
-// depth allows.
+// attach sorts the leaves and makes them the children of t. If follow is true, it queues those that lead
+// to another atom.
 func (x *expander) attach(t *Tree, leaves []leaf, follow bool) {
 	slices.SortFunc(leaves, func(a, b leaf) int { return compareSubjectNames(&a.tree.Tuple.Subject, &b.tree.Tuple.Subject) })
 	for _, l := range leaves {

@@ -9,26 +9,30 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// rowTuple is a tuple of a row, with what the question sees of it.
+// rowTuple is a tuple as an expansion or explanation sees it. Unlike a check, these also look at tuples
+// that have expired or that the schema does not allow.
 type rowTuple struct {
-	subject    store.ObjectID
-	caveat     store.CaveatRef
-	contextual *contextualTuple // nil = the tuple is stored
+	subject store.ObjectID
+	caveat  store.CaveatRef
+	// contextual is nil if the tuple is a stored one.
+	contextual *contextualTuple
 	expires    int64
-	value      value // of the tuple itself; aborted = the question has ended
-	notAllowed bool  // the schema does not allow it, so it is invisible
-	expired    bool
+	// value is the result of the tuple's caveat. Without a caveat, it is allowed if the tuple is visible.
+	value value
+	// notAllowed is set if the schema does not allow the tuple.
+	notAllowed bool
+	// expired is set if the tuple has expired, or if an override hides it.
+	expired bool
 }
 
-// rowTuples yields the tuples of object n and shape sh, contextual ones first, including
-// those that the question does not see. It ends early if the question has ended; then w.err is
-// set.
+// rowTuples yields all tuples of object n and shape sh, including invisible ones. Contextual tuples come
+// first. If the question fails, the sequence ends early and w.err is set.
 func (w *walk) rowTuples(n store.ObjectID, sh *shape) iter.Seq[rowTuple] {
 	return func(yield func(rowTuple) bool) {
 		if w.contextual != nil {
-			facts := w.contextual.row(n, sh.id)
-			for i := range facts {
-				if s := w.contextualRowTuple(sh, &facts[i]); !w.chargeRead() || !yield(s) {
+			tuples := w.contextual.row(n, sh.id)
+			for i := range tuples {
+				if s := w.contextualRowTuple(sh, &tuples[i]); !w.chargeRead() || !yield(s) {
 					return
 				}
 			}
@@ -49,7 +53,7 @@ func (w *walk) rowTuples(n store.ObjectID, sh *shape) iter.Seq[rowTuple] {
 	}
 }
 
-// rowTupleOf returns the tuple (n, shape, subject), if it exists.
+// rowTupleOf returns the tuple with object n, shape sh and the given subject, and whether it exists.
 func (w *walk) rowTupleOf(n store.ObjectID, sh *shape, subject store.ObjectID) (rowTuple, bool) {
 	if !w.chargeRead() {
 		return rowTuple{}, false
@@ -79,16 +83,18 @@ func (w *walk) contextualRowTuple(sh *shape, f *contextualTuple) rowTuple {
 	return w.rowTuple(rowTuple{subject: f.subject, contextual: f, expires: f.expires, value: v}, visible)
 }
 
+// rowTuple completes s with the reason why it is invisible, if it is.
 func (w *walk) rowTuple(s rowTuple, visible bool) rowTuple {
-	s.expired = s.expires != 0 && w.now >= s.expires || s.contextual != nil && s.contextual.isHidden
+	isHidden := s.contextual != nil && s.contextual.isHidden
+	s.expired = isHidden || s.expires != 0 && w.now >= s.expires
 	s.notAllowed = !visible && !s.expired
 	return s
 }
 
-// isVisible reports whether the question sees the tuple.
+// isVisible reports whether the tuple counts in a check.
 func (s *rowTuple) isVisible() bool { return !s.notAllowed && !s.expired }
 
-// tupleOf returns the tuple of object n and shape sh.
+// tupleOf converts s, a tuple of object n and shape sh, from IDs back to names.
 func (w *walk) tupleOf(n store.ObjectID, sh *shape, s *rowTuple) *tuple.Tuple {
 	y, subject := w.view.Symbols(), w.object(s.subject)
 	key := y.Shape(sh.id)
@@ -111,7 +117,7 @@ func (w *walk) tupleOf(n store.ObjectID, sh *shape, s *rowTuple) *tuple.Tuple {
 	return t
 }
 
-// caveatOf returns the tuple's caveat, nil if the schema does not allow it.
+// caveatOf returns the compiled caveat of t, or nil if sh does not allow that caveat.
 func (sh *shape) caveatOf(t *tuple.Tuple) *schema.CompiledCaveat {
 	i := slices.IndexFunc(sh.caveats, func(tr trait) bool { return tr.name == t.Caveat })
 	if i < 0 {
@@ -120,19 +126,20 @@ func (sh *shape) caveatOf(t *tuple.Tuple) *schema.CompiledCaveat {
 	return sh.caveats[i].caveat
 }
 
-// nameOf returns "type:id#relation" of a.
+// nameOf formats a as "type:id#relation".
 func (w *walk) nameOf(a atom) string {
-	return w.object(a.node).String() + "#" + w.g.programs[a.program].name
+	return w.object(a.object).String() + "#" + w.g.programs[a.program].name
 }
 
-// atom is one relation or permission of one object.
+// atom is one relation or permission of one object, such as doc:readme#view. It is the smallest unit for
+// which the walk computes a value.
 type atom struct {
 	program int32
-	node    store.ObjectID
+	object  store.ObjectID
 }
 
-// describe returns the definition of a program as written: the kinds of subjects of a
-// relation, or the expression of a permission.
+// describe returns the definition of a program in schema syntax: the subject types of a relation, or the
+// expression of a permission.
 func (p *program) describe() string {
 	r := p.source
 	if r.IsPermission() {
@@ -151,17 +158,18 @@ func (p *program) describe() string {
 	return clip(string(b))
 }
 
-// maxText is the largest size of a quoted part of the schema in bytes; it may be repeated
+// maxText limits the size of a text that is quoted from the schema, in bytes. One tree may repeat the text
 // thousands of times.
 const maxText = 1000
 
+// clip shortens s to at most maxText bytes, followed by "...". It does not split a UTF-8 character.
 func clip(s string) string {
 	if len(s) <= maxText {
 		return s
 	}
 	end := maxText
 	for end > 0 && s[end]&0xc0 == 0x80 {
-		end-- // not within a character
+		end--
 	}
 	return s[:end] + "..."
 }

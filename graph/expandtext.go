@@ -14,15 +14,15 @@ import (
 //	|     +- user:bob [office:{"net":"10.0.0.0/8"}] needs ip
 //	+- parent->view
 //
-// Names are never truncated. The error is w's.
+// Names are never truncated. WriteText returns the first error of w.
 func (t *Tree) WriteText(w io.Writer) error {
 	out := newTextWriter(w)
 	t.write(out, "", "", "")
 	return out.flush()
 }
 
-// write writes t after first and its other lines after rest; role says what t is to its
-// parent.
+// write writes t and its children. first is the prefix of t's own line, and rest is the prefix of the
+// lines below it. role is a label such as "minus " that precedes the title.
 func (t *Tree) write(out textWriter, first, rest, role string) {
 	out.line(first, role, t.title(), t.condition())
 	nodes := t.Children
@@ -41,7 +41,7 @@ func (t *Tree) write(out textWriter, first, rest, role string) {
 	}
 }
 
-// isInline reports whether the only child of t adds nothing to t.
+// isInline reports whether child, the only child of t, would only repeat t's line and so needs none of its own.
 func (t *Tree) isInline(child *Tree) bool {
 	switch child.Kind {
 	case TreeDirect:
@@ -73,7 +73,7 @@ func (t *Tree) title() string {
 	return oneLine(t.Text)
 }
 
-// condition says when the tuple of t counts.
+// condition returns the caveat and the expiry of t's tuple as text, together with the caveat's result.
 func (t *Tree) condition() string {
 	if t.Tuple == nil {
 		return ""

@@ -10,22 +10,41 @@ import (
 type TreeKind uint8
 
 const (
-	TreeRelation     TreeKind = iota + 1 // Object, Relation; one child: TreeDirect, or the rewrite of a translated model
-	TreePermission                       // Object, Relation; one child: its rewrite
-	TreeUnion                            // subjects of any child
-	TreeIntersection                     // subjects of every child
-	TreeExclusion                        // subjects of the first child and not of the second
-	TreeDirect                           // tuples; a child for each: TreeSubject, or the relation of a userset that is followed
-	TreeArrow                            // subjects of any child; a child for each tuple of the tupleset: TreeSubject, what it leads to, or TreeNil where its type has no such relation
-	TreeAll                              // subjects of every child, of which there is at least one; children as of TreeArrow
-	TreeNil                              // no subjects
-	TreeSelf                             // the object itself
-	TreeSeen                             // Object, Relation; expanded elsewhere in the tree, perhaps above: a cycle; or left out of a shallow one
-	TreeSubject                          // the subject of Tuple, which is not followed further
-	TreeCut                              // Text says what was left out here by Cut
+	// TreeRelation is the relation Object#Relation. Its only child is a TreeDirect, or the relation's
+	// expression if the schema was translated from a model that has one.
+	TreeRelation TreeKind = iota + 1
+	// TreePermission is the permission Object#Relation. Its only child is its expression.
+	TreePermission
+	// TreeUnion contains the subjects that are in any child.
+	TreeUnion
+	// TreeIntersection contains the subjects that are in every child.
+	TreeIntersection
+	// TreeExclusion contains the subjects of the first child that are not in the second.
+	TreeExclusion
+	// TreeDirect has one child for each tuple of a relation. The child is the expansion of the tuple's
+	// userset if that is followed, and otherwise a TreeSubject.
+	TreeDirect
+	// TreeArrow contains the subjects that are in any child, and has one child for each tuple on the left
+	// of the arrow. The child is the expansion of the target, a TreeSubject if the tuple is not followed,
+	// or a TreeNil if the subject's type lacks the target.
+	TreeArrow
+	// TreeAll has the same children as a TreeArrow, but contains only the subjects that are in every
+	// child. Without children it is empty.
+	TreeAll
+	// TreeNil contains no subjects.
+	TreeNil
+	// TreeSelf contains the object itself.
+	TreeSelf
+	// TreeSeen refers to Object#Relation without expanding it, because it is expanded elsewhere in the
+	// tree or because the expansion is shallow.
+	TreeSeen
+	// TreeSubject is the subject of Tuple, which is not followed further.
+	TreeSubject
+	// TreeCut replaces the nodes that Tree.Cut has removed. Its Text says so.
+	TreeCut
 )
 
-// String returns a word in lower case.
+// String returns the name of the kind in lower case, such as "union".
 func (k TreeKind) String() string {
 	return [...]string{"", "relation", "permission", "union", "intersection", "exclusion", "direct",
 		"arrow", "all", "nil", "self", "seen", "subject", "cut"}[k]
@@ -35,38 +54,50 @@ func (k TreeKind) String() string {
 type CaveatState uint8
 
 const (
-	CaveatNone   CaveatState = iota // there is none
-	CaveatHolds                     // the tuple counts
-	CaveatFails                     // it does not
-	CaveatOpen                      // it depends on parameters that the question lacks
-	CaveatFailed                    // the evaluation ended in an error
+	// CaveatNone means that the tuple has no caveat.
+	CaveatNone CaveatState = iota
+	// CaveatHolds means that the caveat is true, so the tuple counts.
+	CaveatHolds
+	// CaveatFails means that the caveat is false, so the tuple does not count.
+	CaveatFails
+	// CaveatOpen means that the caveat depends on parameters that the question lacks.
+	CaveatOpen
+	// CaveatFailed means that evaluating the caveat ended in an error.
+	CaveatFailed
 )
 
-// String returns a word in lower case.
+// String returns the name of the state in lower case, such as "holds".
 func (s CaveatState) String() string {
 	return [...]string{"none", "holds", "fails", "open", "failed"}[s]
 }
 
-// Tree is a node of an expansion. A node is valid only as far as the caveat of its tuple
-// holds.
+// Tree is a node of an expansion. If its tuple has a caveat, the node counts only when that caveat holds.
 type Tree struct {
-	Kind     TreeKind
-	Object   tuple.Object // of a relation or permission
+	Kind TreeKind
+	// Object and Relation are set if the node stands for a relation or permission.
+	Object   tuple.Object
 	Relation string
-	Text     string       // the part of the schema, as written; of a relation its kinds of subjects
-	Tuple    *tuple.Tuple // by which the node was reached, nil = by the schema alone
-	Caveat   CaveatState  // of Tuple
-	Missing  []string     // with CaveatOpen: the parameters that would decide, sorted
-	Err      string       // with CaveatFailed: why
-	Children []*Tree      // in the order of the schema; tuples by type, relation and id of their subjects
+	// Text is the node's expression in the schema. For a relation, it lists the subject types.
+	Text string
+	// Tuple is the tuple that led to this node. It is nil if the node follows from the schema alone.
+	Tuple *tuple.Tuple
+	// Caveat is the result of the caveat of Tuple.
+	Caveat CaveatState
+	// Missing lists the parameters that an open caveat lacks, sorted by name.
+	Missing []string
+	// Err is the error message if Caveat is CaveatFailed.
+	Err string
+	// Children are in the order of the schema. Tuples are sorted by their subject's type, relation and ID.
+	Children []*Tree
 }
 
-// reasonOf returns why a value failed, without the tuple of a caveat: equal caveats are
-// evaluated once, and the tuple is shown beside it.
+// reasonOf returns the message to show for a failed value. It omits the tuple that a CaveatError names,
+// because tuples with equal caveats share one error, which may name another of them.
 func reasonOf(err error) string {
 	var caveat *CaveatError
 	if errors.As(err, &caveat) {
-		return clip(caveat.Err.Error()) // it may quote a value
+		// The message may quote a long value.
+		return clip(caveat.Err.Error())
 	}
 	return err.Error()
 }

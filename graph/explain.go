@@ -12,34 +12,40 @@ import (
 
 // Explanation says why a question has its answer.
 type Explanation struct {
-	Object     tuple.Object // the question
+	// Object, Permission, Subjects and Now repeat the question.
+	Object     tuple.Object
 	Permission string
 	Subjects   []tuple.Subject
 	Now        int64 // Unix nanoseconds
 
-	Decision     Decision
-	Missing      []string // with Conditional: the parameters that would decide, sorted
-	Err          string   // why there is no decision; then Decision has no meaning
-	Steps, Reads int      // what Check costs
-	TotalReads   int      // reads of Check and of the explanation
-	Since, Until int64    // the decision holds while Since <= now < Until
+	Decision Decision
+	// Missing lists the caveat parameters that a Conditional decision depends on, sorted by name.
+	Missing []string
+	// Err is the error message if the check has failed. Decision is then meaningless.
+	Err string
+	// Steps and Reads are the cost of the check alone.
+	Steps, Reads int
+	// TotalReads counts the reads of both the check and the explanation.
+	TotalReads int
+	// No expiry changes the decision while Since <= now < Until.
+	Since, Until int64
 
-	// Root explains the permission on the object. If the subject is allowed, it shows one
-	// short path that allows it, else everything that was tried. It has at most about 2,000
-	// steps and says where some are left out.
+	// Root explains the permission on the object. If the subject is allowed, it shows one short path
+	// that allows it. Otherwise it shows everything that was tried. It has at most about 2,000 steps,
+	// and says where steps are left out.
 	Root *Step
 }
 
 // Explain answers q as Check does and says why.
 //
-// If the answer is an error that can be explained (a failed caveat, a negative cycle, the
-// depth limit), it returns both the explanation and the error. With any other error, the
-// explanation has only Spent.
+// If the check fails because of a caveat, a negative cycle or the depth limit, Explain returns both an
+// explanation and the error. With any other error, only TotalReads is set in the explanation.
 //
-// It costs as much as a few checks. q.Limits apply to the check and again to the explanation,
+// Explaining costs as much as a few checks. q.Limits apply to the check and again to the explanation,
 // which is shortened if it exceeds them.
 func (g *Graph) Explain(ctx context.Context, v store.View, q *Question) (*Explanation, error) {
-	r, err := g.resolve(v, q) // not Resolve, because the explanation needs names for all nodes
+	// Resolve would give unknown subjects the ID 0, but the explanation needs their names.
+	r, err := g.resolve(v, q)
 	if err != nil {
 		return &Explanation{}, err
 	}
@@ -71,17 +77,17 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Question) (*Explan
 	return e, err
 }
 
-// maxExplained is the largest number of reads of an explanation, which keeps everything that
-// it reads.
+// maxExplained limits the reads of an explanation, which keeps every tuple that it reads in memory.
 const maxExplained = 500_000
 
+// hasReasons reports whether err is an error of Check that an explanation can trace to its cause.
 func hasReasons(err error) bool {
 	var limit *LimitError
 	return errors.As(err, new(*CaveatError)) || errors.As(err, new(*NegativeCycleError)) ||
 		errors.As(err, &limit) && (limit.Limit == LimitDepth || limit.Limit == LimitNesting)
 }
 
-// run explains the root, whose outcome is that of e.
+// run returns the root step for e. It sets x.err if the steps do not add up to the decision in e.
 func (x *explainer) run(root atom, e *Explanation) *Step {
 	s := x.show(root)
 	outcome := outcomeOf(e)

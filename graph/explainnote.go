@@ -20,7 +20,7 @@ const (
 	noteCycle     = "a cycle: this is already being evaluated above and adds nothing here"
 )
 
-// unreachable says that the schema has no path from s to the subjects.
+// unreachable marks s as skipped because the schema has no path from it to the subjects, and returns s.
 func (x *explainer) unreachable(s *Step) *Step {
 	var kinds []string
 	for _, sub := range x.subjects {
@@ -36,7 +36,8 @@ func (x *explainer) unreachable(s *Step) *Step {
 	return s
 }
 
-// unproved says that the path that allows a is not shown. Only limits can cause this.
+// unproved notes in s that no path was found for a, although a is allowed. Unless a limit explains that,
+// it is an internal error, which ends the explanation.
 func (x *explainer) unproved(s *Step, a atom) {
 	s.Note = "omitted: the path that allows it is too long"
 	if x.err == nil && !x.isPartial() && x.proof.tries < maxTries {
@@ -44,9 +45,11 @@ func (x *explainer) unproved(s *Step, a atom) {
 	}
 }
 
-// absent names the missing tuples of a that would matter.
+// absent returns a note that names the subjects for which a has no tuple, or "" if there are none. c has
+// seen the tuples that a does have.
 func (x *explainer) absent(a atom, c *chooser) string {
-	const limit = 5 // subjects by name
+	// More subjects than this are counted instead of named.
+	const limit = 5
 	var names []string
 	w := x.w
 	shapes := w.g.programs[a.program].shapes
@@ -75,7 +78,7 @@ func (x *explainer) absent(a atom, c *chooser) string {
 	}
 }
 
-// unnamed returns the subjects of a type that are not in named.
+// unnamed returns the names of the question's plain subjects of type typ whose IDs are not in named.
 func (x *explainer) unnamed(typ string, named []store.ObjectID) []string {
 	var names []string
 	for _, s := range x.subjects {
@@ -98,7 +101,7 @@ func (w *walk) shapeCanGrant(sh *shape) bool {
 	return slices.ContainsFunc(w.subjects, func(s ResolvedSubject) bool { return s.Program < 0 && s.Type == sh.typ })
 }
 
-// omittedText says how many tuples are left out, by outcome.
+// omittedText returns a note about the tuples that are left out. counts holds their number for each Outcome.
 func omittedText(counts []int) string {
 	var parts []string
 	for o, n := range counts {
@@ -109,7 +112,7 @@ func omittedText(counts []int) string {
 	return "more tuples: " + strings.Join(parts, ", ")
 }
 
-// maxValue is the largest size of a quoted caveat argument in bytes.
+// maxValue limits the size of a caveat argument that an explanation quotes, in bytes.
 const maxValue = 1024
 
 // caveat describes the evaluation of a tuple's caveat.
@@ -118,7 +121,8 @@ func (x *explainer) caveat(sh *shape, t *tuple.Tuple, f *rowTuple) *CaveatUse {
 	var s Step
 	x.setOutcome(&s, exactly(f.value))
 	args := map[string]any{}
-	stored, _ := tuple.DecodeContext([]byte(t.Context)) // it was valid when it was stored
+	// The context was validated when the tuple was written.
+	stored, _ := tuple.DecodeContext([]byte(t.Context))
 	for _, from := range []map[string]any{x.w.caveats.context, stored} {
 		for name, v := range from {
 			if c.HasParam(name) {
@@ -135,7 +139,7 @@ func (x *explainer) caveat(sh *shape, t *tuple.Tuple, f *rowTuple) *CaveatUse {
 		Outcome: s.Outcome, Missing: s.Missing, Err: s.Err}
 }
 
-// canonical returns a JSON value with sorted keys and without spaces.
+// canonical encodes v as JSON, with sorted keys and without spaces.
 func canonical(v any) string {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
@@ -146,7 +150,7 @@ func canonical(v any) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// Thousands writes n as 12,345.
+// Thousands formats a number that is not negative with thousands separators, as in 12,345.
 func Thousands(n int) string {
 	s := strconv.Itoa(n)
 	for i := len(s) - 3; i > 0; i -= 3 {

@@ -7,37 +7,45 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// proof has one path that allows each part that an explanation has proved.
+// proof holds the paths that an explanation has found to show why something is allowed.
 //
-// The walk says what is allowed. Following any allowed part could lead in a cycle: group a is
-// allowed as a member of b, and b as a member of a. So the search looks for a path that does
-// not pass through what it is to prove. A path depends only on paths that were found before it.
-// A failed search is remembered only until something on its path has been proved.
-//
-// Short paths are tried first: the search may follow no tuple, then one, two, four, ...
+// The walk tells which atoms are allowed, but simply following allowed atoms could go in a circle: group a
+// is allowed through group b, and b through a. So a depth-first search looks for a path that does not
+// revisit an atom. A path builds only on paths that were found before it. To find short paths first, the
+// search is repeated with a growing limit on the tuples that it may follow: 0, 1, 2, 4 and so on.
 type proof struct {
-	proved   map[atom]bool
-	branches map[part]proofBranch // of unions, arrows and tuples
-	path     map[atom]bool
-	deadEnds map[atom]int // those without a path around the path -> how many tuples the search could follow
-	tries    int
-	nesting  int
+	// proved holds the atoms for which a path has been found.
+	proved map[atom]bool
+	// branches holds the branch that the path takes in each expression that has been proved.
+	branches map[part]proofBranch
+	// path holds the atoms on the current path of the search.
+	path map[atom]bool
+	// deadEnds maps each atom at which the current search has failed to the number of tuples that it
+	// was allowed to follow from there.
+	deadEnds map[atom]int
+	// tries and nesting count towards maxTries and maxNesting.
+	tries   int
+	nesting int
 }
 
-// proofBranch is the chosen part of several that would do.
+// proofBranch is the alternative that a path takes where several could allow the subjects.
 type proofBranch struct {
-	child int  // of a union
-	tuple edge // of an arrow or a relation
+	// child is the index of the chosen operand of a union.
+	child int
+	// tuple is the chosen tuple of an arrow or a relation.
+	tuple edge
 }
 
 const (
-	maxTries    = 200_000 // relations and permissions that all searches of an explanation enter
-	maxNesting  = 5_000   // relations and permissions on one path
-	maxFollowed = 4096    // tuples on one path
+	// maxTries limits the atoms that all searches of one explanation may enter.
+	maxTries = 200_000
+	// maxNesting limits the atoms on one path.
+	maxNesting = 5_000
+	// maxFollowed limits the tuples on one path.
+	maxFollowed = 4096
 )
 
-// prove searches with more and more tuples that it may follow. It reports whether it has found
-// a path.
+// prove calls try with a growing limit on the tuples to follow, and reports whether it has found a path.
 func (x *explainer) prove(try func(hops int) bool) bool {
 	for hops := 0; ; hops = min(max(1, 2*hops), maxFollowed) {
 		before := len(x.proof.proved)
@@ -51,6 +59,8 @@ func (x *explainer) prove(try func(hops int) bool) bool {
 	}
 }
 
+// proveAtom searches for a path that allows a and follows at most hops tuples. depth is the distance of a
+// from the question's object.
 func (x *explainer) proveAtom(a atom, depth, hops int) bool {
 	p := &x.proof
 	if p.proved[a] {
@@ -65,7 +75,7 @@ func (x *explainer) proveAtom(a atom, depth, hops int) bool {
 	p.tries++
 	p.nesting++
 	p.path[a] = true
-	ok := x.w.member(a.program, a.node).truth == allowed || x.provePart(a, x.w.g.programs[a.program].source.Rewrite, depth, hops)
+	ok := x.w.member(a.program, a.object).truth == allowed || x.provePart(a, x.w.g.programs[a.program].source.Rewrite, depth, hops)
 	delete(p.path, a)
 	p.nesting--
 	if ok {
@@ -76,6 +86,8 @@ func (x *explainer) proveAtom(a atom, depth, hops int) bool {
 	return ok
 }
 
+// provePart searches for a path that allows e, an expression in the definition of a, and records the
+// branch that the path takes.
 func (x *explainer) provePart(a atom, e schema.Expr, depth, hops int) bool {
 	if ref, ok := e.(*schema.Ref); ok {
 		return x.proveAtom(x.resolveRef(a, ref), depth, hops)
@@ -102,7 +114,8 @@ func (x *explainer) findBranch(at part, depth, hops int) (proofBranch, bool) {
 	case *schema.Exclusion:
 		return proofBranch{}, prove(e.Base) && x.evaluate(at.atom, e.Minus, depth).isDenied()
 	case *schema.Arrow:
-		if e.All { // the walk has evaluated it
+		if e.All {
+			// All tuples take part, so there is no branch to choose.
 			return proofBranch{}, x.evaluate(at.atom, e, depth).isAllowed()
 		}
 		return x.findHop(at, e, depth, hops)
@@ -112,12 +125,13 @@ func (x *explainer) findBranch(at part, depth, hops int) (proofBranch, bool) {
 	return x.findTuple(at, depth, hops)
 }
 
+// findHop looks for a tuple over which the arrow e leads to an atom that can be proved.
 func (x *explainer) findHop(at part, e *schema.Arrow, depth, hops int) (proofBranch, bool) {
 	for _, h := range x.w.g.hopsOf(at.program, e) {
 		if h.target < 0 || !x.w.canGrant(h.target) || !x.canContinue() {
 			continue
 		}
-		row := x.row(at.node, h.shape)
+		row := x.row(at.object, h.shape)
 		for i := range row {
 			if f := x.edgeOf(&row[i], h.shape, h.target, depth+1); x.proveTuple(f, hops) {
 				return proofBranch{tuple: f}, true
@@ -127,8 +141,8 @@ func (x *explainer) findHop(at part, e *schema.Arrow, depth, hops int) (proofBra
 	return proofBranch{}, false
 }
 
-// findTuple looks for tuples that name a subject, then for those that name a group that
-// contains it, then for any userset.
+// findTuple looks for a tuple of a relation that allows the subjects. It prefers tuples that name a subject
+// or its wildcard to tuples that name a userset.
 func (x *explainer) findTuple(at part, depth, hops int) (out proofBranch, ok bool) {
 	w := x.w
 	shapes := w.g.programs[at.program].shapes
@@ -150,7 +164,7 @@ func (x *explainer) findTuple(at part, depth, hops int) (out proofBranch, ok boo
 	return out, ok
 }
 
-// findMember looks for a tuple that names a userset which allows a subject.
+// findMember looks for a tuple of the given shape whose userset is one of the subjects or contains one.
 func (x *explainer) findMember(at part, shape int32, depth, hops int) (out proofBranch, ok bool) {
 	w := x.w
 	sh := &w.g.shapes[shape]
@@ -159,7 +173,7 @@ func (x *explainer) findMember(at part, shape int32, depth, hops int) (out proof
 		return x.proveTuple(out.tuple, hops)
 	}
 	named := func(n store.ObjectID) bool {
-		s, ok := w.rowTupleOf(at.node, sh, n)
+		s, ok := w.rowTupleOf(at.object, sh, n)
 		return ok && try(&s)
 	}
 	for i := range w.subjects {
@@ -168,10 +182,10 @@ func (x *explainer) findMember(at part, shape int32, depth, hops int) (out proof
 		}
 	}
 	if c, ok := w.groupsOf(sh.program); ok {
-		ok = slices.ContainsFunc(w.groups.all[c.from:c.to], func(m group) bool { return m.program == sh.program && named(m.node) })
+		ok = slices.ContainsFunc(w.groups.all[c.from:c.to], func(m group) bool { return m.program == sh.program && named(m.object) })
 		return out, ok
 	}
-	row := x.row(at.node, shape)
+	row := x.row(at.object, shape)
 	for i := range row {
 		if try(&row[i]) {
 			return out, true
@@ -180,15 +194,18 @@ func (x *explainer) findMember(at part, shape int32, depth, hops int) (out proof
 	return out, false
 }
 
-// edgeOf returns a tuple with its own value.
+// edgeOf returns the edge from tuple s to program on its subject. The bounds of the edge are those of the
+// tuple alone.
 func (x *explainer) edgeOf(s *rowTuple, shape, program int32, depth int) edge {
-	if x.scanned++; x.scanned%pauseEvery == 0 && x.err == nil { // tuples in memory do not count as reads
+	// Cached tuples do not count as reads, so the walk would never pause while they are scanned.
+	x.scanned++
+	if x.scanned%pauseEvery == 0 && x.err == nil {
 		x.err = x.w.pause()
 	}
 	return edge{rowTuple: s, shape: shape, to: atom{program, s.subject}, depth: depth, bounds: exactly(s.value)}
 }
 
-// proveTuple proves the program behind a valid tuple.
+// proveTuple reports whether the tuple of f counts, and a path is found for the atom that it leads to.
 func (x *explainer) proveTuple(f edge, hops int) bool {
 	return f.bounds.isAllowed() && x.proveAtom(f.to, f.depth, hops-1)
 }

@@ -7,23 +7,27 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
+// rowKey identifies a row: the tuples of one object that have one shape.
 type rowKey struct {
-	node  store.ObjectID
-	shape int32 // index of graph.shapes
+	object store.ObjectID
+	shape  int32 // index into Graph.shapes
 }
 
-// edge is a tuple of an explanation and where it leads.
+// edge is a tuple in an explanation, together with the atom that it leads to.
 type edge struct {
 	rowTuple *rowTuple
-	shape    int32 // index of graph.shapes
-	to       atom  // where it leads; program -1 = nowhere
-	depth    int   // of to
-	isHop    bool  // an arrow follows it
-	bounds   bounds
+	shape    int32 // index into Graph.shapes
+	// to has the program -1 if the tuple leads nowhere.
+	to atom
+	// depth is the distance of to from the question's object.
+	depth int
+	// isHop is set if an arrow follows the tuple.
+	isHop  bool
+	bounds bounds
 }
 
-// eachDirect yields the tuples of a that could allow a subject: those that name one, even if
-// they do not count, and those that name usersets.
+// eachDirect yields the tuples of a that are relevant to the subjects: tuples that name a subject, and
+// tuples whose userset could contain one. It includes tuples that do not count, such as expired ones.
 func (x *explainer) eachDirect(a atom, depth int, yield func(f edge)) {
 	w := x.w
 	shapes := w.g.programs[a.program].shapes
@@ -36,7 +40,7 @@ func (x *explainer) eachDirect(a atom, depth int, yield func(f edge)) {
 		if !w.canGrant(sh.program) {
 			continue
 		}
-		row := x.row(a.node, i)
+		row := x.row(a.object, i)
 		for j := range row {
 			yield(x.follow(&row[j], i, sh.program, x.deeper(sh.program, depth)))
 		}
@@ -50,26 +54,26 @@ func (x *explainer) eachNamed(a atom, shape int32, yield func(f edge)) {
 	asked := map[store.ObjectID]bool{}
 	for i := range x.w.subjects {
 		s := &x.w.subjects[i]
-		node := s.named(sh)
-		if s.Type != sh.typ || s.Program >= 0 || asked[node] {
+		id := s.named(sh)
+		if s.Type != sh.typ || s.Program >= 0 || asked[id] {
 			continue
 		}
-		asked[node] = true
-		if f, ok := x.w.rowTupleOf(a.node, sh, node); ok {
+		asked[id] = true
+		if f, ok := x.w.rowTupleOf(a.object, sh, id); ok {
 			yield(edge{rowTuple: &f, shape: shape, to: atom{program: -1}, bounds: exactly(f.value)})
 		}
 	}
 }
 
-// eachArrow yields the tuples that an arrow of a follows. For .all() every tuple counts, for
-// other arrows those that can lead to a subject.
+// eachArrow yields the tuples that the arrow e follows from a's object. For .all() these are all visible
+// tuples. For other arrows they are the tuples that the schema allows to lead to a subject.
 func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, yield func(f edge)) {
 	for _, h := range x.w.g.hopsOf(a.program, e) {
 		leads := h.target >= 0 && x.w.canGrant(h.target)
 		if !leads && !e.All || !x.canContinue() {
 			continue
 		}
-		row := x.row(a.node, h.shape)
+		row := x.row(a.object, h.shape)
 		for i := range row {
 			if row[i].isVisible() || !e.All {
 				f := x.follow(&row[i], h.shape, h.target, depth+1)
@@ -80,7 +84,7 @@ func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, yield func(f e
 	}
 }
 
-// row returns the tuples of one shape of an object.
+// row returns the tuples of object n that have the given shape. It reads each row only once.
 func (x *explainer) row(n store.ObjectID, shape int32) []rowTuple {
 	key := rowKey{n, shape}
 	if row, known := x.rows[key]; known {
@@ -95,7 +99,8 @@ func (x *explainer) row(n store.ObjectID, shape int32) []rowTuple {
 	return row
 }
 
-// follow evaluates a tuple together with the program behind it.
+// follow returns the edge of tuple s. Its bounds are the intersection of the tuple's own value and the value
+// of program on the tuple's subject.
 func (x *explainer) follow(s *rowTuple, shape, program int32, depth int) edge {
 	f := x.edgeOf(s, shape, program, depth)
 	switch {
@@ -108,8 +113,8 @@ func (x *explainer) follow(s *rowTuple, shape, program int32, depth int) edge {
 	return f
 }
 
-// deeper returns the depth of a userset. Groups that are found from the subject do not count
-// towards the limit.
+// deeper returns the depth at which to evaluate a userset of program that is named at the given depth. As in
+// a check, groups that were collected from the subject do not count towards the depth limit.
 func (x *explainer) deeper(program int32, depth int) int {
 	if _, ok := x.w.groupsOf(program); ok {
 		return depth
@@ -117,15 +122,16 @@ func (x *explainer) deeper(program int32, depth int) int {
 	return depth + 1
 }
 
-// maxShown is the number of tuples that are shown of a row.
+// maxShown limits the tuples that are shown for one relation or arrow.
 const maxShown = 20
 
-// topEdges has the most important tuples of a part: those that decide, or nearly do. It counts the
-// others by outcome.
+// topEdges holds the tuples to show for a relation or arrow: those that come closest to deciding it.
 type topEdges struct {
 	edges []edge
-	note  string // which tuples are missing
-	rest  string // note about tuples that are left out, "" = none are
+	// note names the tuples that would matter but do not exist.
+	note string
+	// rest describes the tuples that are left out. It is empty if all are shown.
+	rest string
 }
 
 func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
@@ -136,8 +142,9 @@ func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 	arrow, isArrow := e.(*schema.Arrow)
 	c := chooser{x: x, isMin: isArrow && arrow.All}
 	if isArrow {
-		if x.eachArrow(a, arrow, depth, c.add); c.n == 0 {
-			t.note = "no tuple of " + x.w.object(a.node).String() + "#" + arrow.Tupleset
+		x.eachArrow(a, arrow, depth, c.add)
+		if c.n == 0 {
+			t.note = "no tuple of " + x.w.object(a.object).String() + "#" + arrow.Tupleset
 		}
 	} else {
 		x.eachDirect(a, depth, c.add)
@@ -151,15 +158,20 @@ func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 	return t
 }
 
-// chooser selects tuples in one pass and keeps few of them in memory.
+// chooser selects the tuples to show in a single pass, without keeping all of them in memory.
 type chooser struct {
-	x      *explainer
-	isMin  bool // the least value decides, not the greatest
-	n      int
-	best   [aborted + 1][]edge // by the level of their values, up to maxShown each
+	x *explainer
+	// isMin is set for .all(), where the lowest value decides instead of the highest.
+	isMin bool
+	// n is the number of tuples seen.
+	n int
+	// best holds up to maxShown tuples for each truth value.
+	best [aborted + 1][]edge
+	// counts holds the number of tuples for each Outcome.
 	counts [OutcomeAllowed + 1]int
-	shapes []int32          // of the tuples
-	named  []store.ObjectID // by plain tuples
+	// shapes lists the shapes of the tuples seen, and named lists their plain subjects.
+	shapes []int32
+	named  []store.ObjectID
 }
 
 func (c *chooser) add(f edge) {

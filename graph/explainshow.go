@@ -9,44 +9,47 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxSteps is the approximate largest number of steps of an explanation.
+// maxSteps is the approximate limit on the steps of an explanation.
 const maxSteps = 2000
 
 // position is the position of a step in an explanation.
 type position struct {
-	depth int // steps from the question's object to another one
-	level int // relations and permissions around it
+	// depth counts the moves from object to object between the root and the step.
+	depth int
+	// level counts the relations and permissions that enclose the step.
+	level int
 }
 
-// show explains the root as deep as maxSteps allows, so that steps near the question are
-// complete.
+// show builds the steps for root. If they exceed maxSteps, it starts over with fewer levels, so that it is
+// the steps far from the question that are left out.
 func (x *explainer) show(root atom) *Step {
 	var s *Step
 	for _, levels := range []int{math.MaxInt, 64, 32, 16, 12, 8, 6, 5, 4, 3, 2, 1} {
-		x.nodes, x.levels = 0, levels
+		x.stepCount, x.levels = 0, levels
 		clear(x.shown)
-		if s = x.atom(root, position{}); x.nodes < maxSteps {
+		s = x.atom(root, position{})
+		if x.stepCount < maxSteps {
 			break
 		}
 	}
 	return s
 }
 
-// isFull reports whether nothing more is shown below a place.
-func (x *explainer) isFull(at position) bool { return x.nodes >= maxSteps || at.level >= x.levels }
+// isFull reports whether a step at this position must be shown without its children.
+func (x *explainer) isFull(at position) bool { return x.stepCount >= maxSteps || at.level >= x.levels }
 
 // atom explains one relation or permission of one object.
 func (x *explainer) atom(a atom, at position) *Step {
-	x.nodes++
+	x.stepCount++
 	if x.err == nil {
 		x.err = x.w.pause()
 	}
 	p := &x.w.g.programs[a.program]
-	s := &Step{Kind: StepRelation, Object: x.w.object(a.node), Relation: p.name, Text: p.describe()}
+	s := &Step{Kind: StepRelation, Object: x.w.object(a.object), Relation: p.name, Text: p.describe()}
 	if p.source.IsPermission() {
 		s.Kind = StepPermission
 	}
-	if x.w.member(a.program, a.node).truth == allowed {
+	if x.w.member(a.program, a.object).truth == allowed {
 		s.Kind, s.Outcome = StepMember, OutcomeAllowed
 		return s
 	}
@@ -74,7 +77,7 @@ func (x *explainer) atom(a atom, at position) *Step {
 	return s
 }
 
-// explain adds the steps that a depends on.
+// explain adds to s, the step of a, the children that lead to its outcome.
 func (x *explainer) explain(s *Step, a atom, at position) {
 	e := x.w.g.programs[a.program].source.Rewrite
 	switch {
@@ -96,10 +99,10 @@ func (x *explainer) part(a atom, e schema.Expr, at position) *Step {
 	if ref, ok := e.(*schema.Ref); ok {
 		return x.atom(x.resolveRef(a, ref), at)
 	}
-	x.nodes++
+	x.stepCount++
 	s := &Step{Text: clip(schema.PrintExpr(e))}
 	x.setOutcome(s, x.evaluatePart(a, e, at))
-	if x.nodes >= 2*maxSteps {
+	if x.stepCount >= 2*maxSteps {
 		s.Kind, s.Note = StepSkipped, noteFull
 		return s
 	}
@@ -126,7 +129,8 @@ func (x *explainer) part(a atom, e schema.Expr, at position) *Step {
 	return s
 }
 
-// evaluatePart is evaluate, but first uses what has been proved.
+// evaluatePart returns the value of an expression in a's definition. An expression that has been proved
+// is allowed without further evaluation.
 func (x *explainer) evaluatePart(a atom, e schema.Expr, at position) bounds {
 	if _, proved := x.proof.branches[part{a, e}]; proved {
 		return exactly(value{truth: allowed})
@@ -134,7 +138,8 @@ func (x *explainer) evaluatePart(a atom, e schema.Expr, at position) bounds {
 	return x.evaluate(a, e, at.depth)
 }
 
-// provedBranch returns the proved branch of a part, if it is allowed.
+// provedBranch returns the branch by which e allows the subjects. It reports false if e does not allow
+// them, or if no path was found.
 func (x *explainer) provedBranch(a atom, e schema.Expr, at position) (proofBranch, bool) {
 	if x.evaluatePart(a, e, at).isAllowed() {
 		x.prove(func(hops int) bool { return x.provePart(a, e, at.depth, hops) })
@@ -162,7 +167,7 @@ func (x *explainer) exclusion(s *Step, a atom, e *schema.Exclusion, at position)
 		x.children(s, a, []schema.Expr{e.Base, e.Minus}, at)
 		return
 	}
-	x.nodes++
+	x.stepCount++
 	minus := &Step{Kind: StepSkipped, Text: clip(schema.PrintExpr(e.Minus)), Note: "not evaluated: there is nothing to subtract from"}
 	s.Children = []*Step{x.part(a, e.Base, at), minus}
 }
@@ -183,7 +188,7 @@ func (x *explainer) arrow(s *Step, a atom, e *schema.Arrow, at position) {
 	x.tuples(s, a, e, at)
 }
 
-// direct explains the tuples of a.
+// direct explains the tuples of relation a: one tuple that allows the subjects, or else the most relevant ones.
 func (x *explainer) direct(s *Step, a atom, e schema.Expr, at position) {
 	if w, ok := x.provedBranch(a, e, at); ok {
 		s.Children = []*Step{x.tuple(a, &w.tuple, at)}
@@ -200,16 +205,16 @@ func (x *explainer) tuples(s *Step, a atom, e schema.Expr, at position) {
 		s.Children = append(s.Children, x.tuple(a, &t.edges[i], at))
 	}
 	if t.rest != "" {
-		x.nodes++
+		x.stepCount++
 		s.Children = append(s.Children, &Step{Kind: StepSkipped, Note: t.rest})
 	}
 }
 
-// tuple explains one tuple of a or of its tupleset, and the program behind it.
+// tuple returns the step for the tuple f of a's object. Its child explains the atom that the tuple leads to.
 func (x *explainer) tuple(a atom, f *edge, at position) *Step {
-	x.nodes++
+	x.stepCount++
 	sh := &x.w.g.shapes[f.shape]
-	s := &Step{Kind: StepTuple, Tuple: x.w.tupleOf(a.node, sh, f.rowTuple), Contextual: f.rowTuple.contextual != nil, Expired: f.rowTuple.expired}
+	s := &Step{Kind: StepTuple, Tuple: x.w.tupleOf(a.object, sh, f.rowTuple), Contextual: f.rowTuple.contextual != nil, Expired: f.rowTuple.expired}
 	x.setOutcome(s, f.bounds)
 	if !f.rowTuple.isVisible() {
 		s.Note = "ignored, because the schema does not allow this tuple"
@@ -224,14 +229,14 @@ func (x *explainer) tuple(a atom, f *edge, at position) *Step {
 	switch {
 	case f.rowTuple.value.truth == denied:
 	case f.to.program >= 0:
-		s.Children = []*Step{x.atom(f.to, position{f.depth, at.level})}
+		s.Children = []*Step{x.atom(f.to, position{depth: f.depth, level: at.level})}
 	case f.isHop:
 		s.Note = s.Tuple.Subject.Type + " has no such relation or permission"
 	}
 	return s
 }
 
-// setOutcome sets the outcome of a step.
+// setOutcome sets the outcome of s from b, together with the missing parameters or the error.
 func (x *explainer) setOutcome(s *Step, b bounds) {
 	s.Outcome = x.outcome(b)
 	switch {

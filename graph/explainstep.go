@@ -6,22 +6,36 @@ import "github.com/pemba-authz/pemba/tuple"
 type StepKind uint8
 
 const (
-	StepRelation     StepKind = iota + 1 // Object, Relation; a StepTuple for each tuple, or the rewrite of a translated model
-	StepPermission                       // Object, Relation; one child: its rewrite
-	StepUnion                            // any child
-	StepIntersection                     // every child
-	StepExclusion                        // the first child and not the second
-	StepArrow                            // any child; a StepTuple for each tuple of the tupleset
-	StepAll                              // every child, of which there is at least one
-	StepTuple                            // Tuple; its child is what its userset or its object leads to
-	StepSelf                             // the object itself
-	StepMember                           // Object#Relation is the userset asked about, and a member of itself
-	StepNil                              // no subjects
-	StepSkipped                          // not looked at, explained elsewhere or left out: Note says which
-	StepCycle                            // Object#Relation is explained above; the cycle adds nothing
+	// StepRelation is the relation Object#Relation. It has a StepTuple for each tuple that is shown, or
+	// the relation's expression if the schema was translated from a model that has one.
+	StepRelation StepKind = iota + 1
+	// StepPermission is the permission Object#Relation. Its only child is its expression.
+	StepPermission
+	// StepUnion allows the subjects if any child does.
+	StepUnion
+	// StepIntersection allows the subjects if every child does.
+	StepIntersection
+	// StepExclusion allows the subjects if the first child does and the second does not.
+	StepExclusion
+	// StepArrow allows the subjects if any child does. Its children are the tuples that the arrow follows.
+	StepArrow
+	// StepAll allows the subjects if it has children and all of them do.
+	StepAll
+	// StepTuple is the tuple in Step.Tuple. If the tuple is followed, its child explains where it leads.
+	StepTuple
+	// StepSelf allows the object itself.
+	StepSelf
+	// StepMember means that the userset Object#Relation is itself a subject of the question.
+	StepMember
+	// StepNil allows nobody.
+	StepNil
+	// StepSkipped was not evaluated, is explained elsewhere, or was left out. Its Note says which.
+	StepSkipped
+	// StepCycle leads back to Object#Relation, which is being explained in an enclosing step.
+	StepCycle
 )
 
-// String returns a word in lower case.
+// String returns the name of the kind in lower case, such as "union".
 func (k StepKind) String() string {
 	return [...]string{"", "relation", "permission", "union", "intersection", "exclusion", "arrow",
 		"all", "tuple", "self", "member", "nil", "skipped", "cycle"}[k]
@@ -31,14 +45,16 @@ func (k StepKind) String() string {
 type Outcome uint8
 
 const (
-	OutcomeSkipped Outcome = iota // not looked at
+	// OutcomeSkipped means that the step was not evaluated.
+	OutcomeSkipped Outcome = iota
 	OutcomeDenied
 	OutcomeConditional
-	OutcomeFailed // it ended with an error
+	// OutcomeFailed means that evaluating the step ended in an error.
+	OutcomeFailed
 	OutcomeAllowed
 )
 
-// String returns a word in lower case.
+// String returns the name of the outcome in lower case, such as "denied".
 func (o Outcome) String() string {
 	return [...]string{"skipped", "denied", "conditional", "failed", "allowed"}[o]
 }
@@ -46,27 +62,42 @@ func (o Outcome) String() string {
 // Step is one step of an explanation. Its outcome is for all subjects of the question
 // together.
 type Step struct {
-	Kind       StepKind
-	Object     tuple.Object // of a relation or permission
-	Relation   string
-	Text       string       // the part of the schema, as written; of a relation its kinds of subjects
-	Tuple      *tuple.Tuple // of a StepTuple
-	Contextual bool         // Tuple was given with the question
-	Expired    bool         // Tuple has expired
-	Caveat     *CaveatUse   // of Tuple, if it was evaluated
-	Outcome    Outcome
-	Missing    []string // with OutcomeConditional: the parameters that would decide, sorted
-	Err        string   // with OutcomeFailed: why
-	Note       string   // a sentence for people, "" = none
-	Children   []*Step  // what the outcome depends on, the most important tuples first
+	Kind StepKind
+	// Object and Relation are set if the step stands for a relation or permission.
+	Object   tuple.Object
+	Relation string
+	// Text is the step's expression in the schema. For a relation, it lists the subject types.
+	Text string
+	// Tuple is set in a StepTuple.
+	Tuple *tuple.Tuple
+	// Contextual is set if Tuple came with the question, as a contextual tuple or an override.
+	Contextual bool
+	// Expired is set if Tuple has expired, or if an override hides it.
+	Expired bool
+	// Caveat is set if the caveat of Tuple was evaluated.
+	Caveat  *CaveatUse
+	Outcome Outcome
+	// Missing lists the caveat parameters that a conditional outcome depends on, sorted by name.
+	Missing []string
+	// Err is the error message if the outcome is OutcomeFailed.
+	Err string
+	// Note is an optional remark for a human reader.
+	Note string
+	// Children are the steps that the outcome depends on. The most relevant tuples come first.
+	Children []*Step
 }
 
 // CaveatUse is an evaluation of a caveat for a tuple.
 type CaveatUse struct {
-	Name       string
-	Expression string // as written
-	Context    string // the values of the tuple and the question, as a canonical JSON object; long values are replaced by a note
-	Outcome    Outcome
-	Missing    []string // with OutcomeConditional, sorted
-	Err        string   // with OutcomeFailed
+	Name string
+	// Expression is the body of the caveat in the schema.
+	Expression string
+	// Context holds the arguments from the tuple and the question, as a JSON object with sorted keys.
+	// A long value is replaced by its size.
+	Context string
+	Outcome Outcome
+	// Missing lists the parameters that a conditional outcome depends on, sorted by name.
+	Missing []string
+	// Err is the error message if the outcome is OutcomeFailed.
+	Err string
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// WriteText writes the explanation for people: its cost and how long it holds, then one step
-// per line with its outcome, and notes below it. Package reason writes the decision.
+// WriteText writes the explanation for a human reader. It begins with the cost and the time for which the
+// decision holds. Then each step follows on a line with its outcome. There is no headline with the
+// decision, because package reason writes that.
 //
 //	3 steps, 5 reads
 //
@@ -23,7 +24,7 @@ import (
 //	                 no tuple of doc:readme#parent
 //
 // In the right side of an exclusion, "matches" and "no match" replace allowed and denied.
-// Names are never truncated. The error is w's.
+// Names are never truncated. WriteText returns the first error of w.
 func (e *Explanation) WriteText(w io.Writer) error {
 	out := newTextWriter(w)
 	out.line(plural(e.Steps, "step"), ", ", plural(e.Reads, "read"))
@@ -55,11 +56,11 @@ func plural(n int, what string) string {
 	return Thousands(n) + " " + what
 }
 
-// column is the width of the outcomes.
+// column is the width of the column that holds the outcomes.
 const column = 13
 
-// write writes a step and its children. isSubtracted says that it is in the right side of an
-// exclusion.
+// write writes a step and its children. role is a label such as "minus " that precedes the title.
+// isSubtracted is true on the right side of an exclusion.
 func (s *Step) write(out textWriter, indent, role string, isSubtracted bool) {
 	word := s.Outcome.String()
 	switch {
@@ -73,7 +74,8 @@ func (s *Step) write(out textWriter, indent, role string, isSubtracted bool) {
 	title, below := s.title(), indent+"  "
 	note := s.Note
 	if s.isLeaf() && note != "" {
-		title, note = strings.TrimSpace(title+" ("+note+")"), ""
+		title = strings.TrimSpace(title + " (" + note + ")")
+		note = ""
 	}
 	out.line(fmt.Sprintf("%-*s", column, word), indent, role, title)
 	for _, line := range s.details(note) {
@@ -95,12 +97,12 @@ func (s *Step) write(out textWriter, indent, role string, isSubtracted bool) {
 	}
 }
 
-// isLeaf reports whether the note of s belongs on its line.
+// isLeaf reports whether s is a kind of step that never has children, so that its note fits on its own line.
 func (s *Step) isLeaf() bool {
 	return s.Kind == StepSkipped || s.Kind == StepCycle || s.Kind == StepMember
 }
 
-// isInline reports whether the only child of s adds nothing to s.
+// isInline reports whether child, the only child of s, would only repeat the line of s and so needs none of its own.
 func (s *Step) isInline(child *Step) bool {
 	switch child.Kind {
 	case StepUnion, StepIntersection, StepExclusion, StepArrow, StepAll, StepNil, StepSelf:
@@ -126,7 +128,8 @@ func (s *Step) title() string {
 	return oneLine(s.Text)
 }
 
-// details returns the lines below a step, without those that only repeat its children.
+// details returns the lines to write below a step: its caveat, the note, and its error unless a child
+// or the caveat already shows that.
 func (s *Step) details(note string) []string {
 	var out []string
 	if s.Caveat != nil {
@@ -144,11 +147,11 @@ func (s *Step) details(note string) []string {
 // caveatLines returns the result of a caveat and the values that it used.
 func (s *Step) caveatLines() []string {
 	c := s.Caveat
-	came := map[Outcome]string{
+	result := map[Outcome]string{
 		OutcomeDenied: "is false", OutcomeConditional: "needs " + strings.Join(c.Missing, ", "),
 		OutcomeFailed: "failed, " + oneLine(c.Err), OutcomeAllowed: "is true",
 	}[c.Outcome]
-	out := []string{"caveat " + c.Name + " " + came + ": " + oneLine(c.Expression)}
+	out := []string{"caveat " + c.Name + " " + result + ": " + oneLine(c.Expression)}
 	if c.Context == tuple.OmittedContext {
 		return out
 	}

@@ -10,42 +10,52 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// explainer explains one question. The value of a relation or permission of an object is
-// always that of the walk. The values of its parts are combined, and the result must be the
-// same.
+// explainer explains one question. It takes the value of every relation and permission from the walk. It
+// computes the values of the expressions inside them itself, and verifies that they add up to the walk's value.
 type explainer struct {
 	w        *walk
 	subjects []tuple.Subject
-	values   map[atom]int32  // indices of known
-	known    []bounds        // denied, allowed, and all others
-	solved   map[atom]bounds // by the solver
-	parts    map[part]bounds
-	rows     map[rowKey][]rowTuple
-	tops     map[part]*topEdges
-	proof    proof
+	// values maps each decided atom to an index into known. Most atoms share the first two elements of
+	// known, which are denied and allowed.
+	values map[atom]int32
+	known  []bounds
+	// solved holds the bounds that the solver has computed for atoms in negative cycles.
+	solved map[atom]bounds
+	// parts, rows and tops cache the results of evaluate, row and topEdges.
+	parts map[part]bounds
+	rows  map[rowKey][]rowTuple
+	tops  map[part]*topEdges
+	proof proof
 
-	scanned      int           // tuples
-	nodes        int           // shown
-	levels       int           // to be shown
-	inProgress   map[atom]bool // being explained
-	shown        map[atom]bool // explained
-	isOverBudget bool          // the read limit is reached
-	isDeep       bool          // Check has exceeded the depth limit
-	err          error         // why the explanation has ended
+	// scanned counts the tuples that have been looked at.
+	scanned int
+	// stepCount counts the steps that have been built.
+	stepCount int
+	// levels limits how many relations and permissions may enclose a step.
+	levels int
+	// inProgress holds the atoms that are being explained, and shown those that have been explained.
+	inProgress map[atom]bool
+	shown      map[atom]bool
+	// isOverBudget is set once the explanation has exceeded its limit of reads or time.
+	isOverBudget bool
+	// isDeep is set if the check has exceeded the depth limit.
+	isDeep bool
+	// err is set when the explanation has failed.
+	err error
 }
 
-// part is an expression in the definition of a program, for one object; a nil expression means
-// the program's tuples.
+// part is an expression in the definition of an atom. A nil expression stands for the atom's tuples.
 type part struct {
 	atom
 	expr schema.Expr
 }
 
-// bounds enclose a value. They differ only where an answer depends on its own negation; see
-// solver.
+// bounds are the lowest and the highest value that an expression can have. They differ only if the
+// expression depends on a cycle through a negation that the solver could not decide.
 type bounds struct {
 	low, high value
-	cycle     int // if they differ: 1 + the index of the cycle in walk.causes
+	// cycle is the index of that cycle's error in walk.causes, plus one.
+	cycle int
 }
 
 func exactly(v value) bounds { return bounds{low: v, high: v} }
@@ -64,7 +74,8 @@ func (b bounds) not() bounds {
 	for l := b.low.truth + 1; l <= b.high.truth; l++ {
 		v := b.high
 		v.truth = l
-		if v = not(v); v.truth < out.low.truth {
+		v = not(v)
+		if v.truth < out.low.truth {
 			out.low = v
 		} else if v.truth > out.high.truth {
 			out.high = v
@@ -93,23 +104,24 @@ func (x *explainer) end() {
 	walks.Put(x.w)
 }
 
-// isPartial reports whether some values may differ from those of Check: because of the limits,
-// or where the depth limit depends on the path.
+// isPartial reports whether a limit has been reached, so that the values of the explanation may
+// legitimately differ from those of the check.
 func (x *explainer) isPartial() bool { return x.isOverBudget || x.isDeep || x.w.deep.truth == failed }
 
-// canContinue reports whether the walk may continue. After the read limit, the rest of the
-// explanation is left out.
+// canContinue reports whether the explanation may evaluate more. If the walk has exceeded a limit, the rest
+// of the explanation is left out. Any other error of the walk fails the explanation.
 func (x *explainer) canContinue() bool {
 	if x.w.err != nil && !x.isOverBudget && x.err == nil {
 		var limit *LimitError
-		if x.isOverBudget = errors.As(x.w.err, &limit); !x.isOverBudget {
+		x.isOverBudget = errors.As(x.w.err, &limit)
+		if !x.isOverBudget {
 			x.err = x.w.err
 		}
 	}
 	return x.err == nil && !x.isOverBudget
 }
 
-// decide returns the value of a, asked depth steps from the question's object.
+// decide returns the value of a, whose object is depth steps away from the question's object.
 func (x *explainer) decide(a atom, depth int) bounds {
 	if i, known := x.values[a]; known {
 		return x.known[i]
@@ -119,7 +131,7 @@ func (x *explainer) decide(a atom, depth int) bounds {
 	}
 	w := x.w
 	w.depth = depth
-	b := exactly(w.call(a.program, a.node))
+	b := exactly(w.call(a.program, a.object))
 	if b.low.truth == aborted && w.cycle.truth == failed && w.err == nil {
 		b = x.solve(a, depth)
 		w.solver, w.cycle = nil, value{}
@@ -133,7 +145,8 @@ func (x *explainer) decide(a atom, depth int) bounds {
 	return b
 }
 
-// remember stores the value of a. Wide rows have many atoms, nearly all with the same value.
+// remember caches the value of a. Denied and allowed atoms share their bounds, which saves memory when a
+// row leads to very many atoms.
 func (x *explainer) remember(a atom, b bounds) {
 	switch {
 	case b.isDenied():
@@ -153,7 +166,7 @@ func (x *explainer) solve(a atom, depth int) bounds {
 		return b
 	}
 	w.depth = depth
-	if v := w.solve(a.program, a.node); v.truth == aborted {
+	if v := w.solve(a.program, a.object); v.truth == aborted {
 		return exactly(v)
 	}
 	for i, e := range w.memo.entries {
@@ -162,9 +175,9 @@ func (x *explainer) solve(a atom, depth int) bounds {
 			low.missing, low.limit = low.missing|high.missing, low.limit || high.limit
 			high = low
 		}
-		at := atom{e.program, e.node}
+		at := atom{e.program, e.object}
 		if _, solved := x.solved[at]; !solved {
-			x.solved[at] = bounds{low, high, 1 + int(w.cycle.cause)}
+			x.solved[at] = bounds{low: low, high: high, cycle: 1 + int(w.cycle.cause)}
 		}
 	}
 	return x.solved[a]
@@ -185,22 +198,25 @@ func (x *explainer) evaluate(a atom, e schema.Expr, depth int) bounds {
 	return b
 }
 
+// combine computes the value of e from the values of its operands or tuples.
 func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 	out := exactly(value{truth: denied})
 	switch e := e.(type) {
 	case *schema.Nil:
 	case *schema.Self:
-		out = exactly(x.w.self(x.w.g.programs[a.program].typ, a.node))
+		out = exactly(x.w.self(x.w.g.programs[a.program].typ, a.object))
 	case *schema.Union:
 		for _, c := range e.Children {
-			if out = out.or(x.evaluate(a, c, depth)); out.isAllowed() {
+			out = out.or(x.evaluate(a, c, depth))
+			if out.isAllowed() {
 				break
 			}
 		}
 	case *schema.Intersection:
 		out = exactly(value{truth: allowed})
 		for _, c := range e.Children {
-			if out = out.and(x.evaluate(a, c, depth)); out.isDenied() {
+			out = out.and(x.evaluate(a, c, depth))
+			if out.isDenied() {
 				break
 			}
 		}
@@ -211,7 +227,7 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 		}
 	case *schema.Arrow:
 		out = x.evaluateArrow(a, e, depth)
-	default: // *This, or no expression
+	default: // *schema.This or nil
 		x.eachDirect(a, depth, func(f edge) { out = out.or(f.bounds) })
 	}
 	if !x.canContinue() {
@@ -227,20 +243,24 @@ func (x *explainer) evaluateArrow(a atom, e *schema.Arrow, depth int) bounds {
 		return out
 	}
 	out, some := exactly(value{truth: allowed}), false
-	x.eachArrow(a, e, depth, func(f edge) { out, some = out.and(f.bounds), true })
+	x.eachArrow(a, e, depth, func(f edge) {
+		out = out.and(f.bounds)
+		some = true
+	})
 	if !some {
 		out = exactly(value{truth: denied})
 	}
 	return out
 }
 
-// resolveRef returns the atom that a reference in a's definition means.
+// resolveRef returns the atom that e, a reference in the definition of a, refers to.
 func (x *explainer) resolveRef(a atom, e *schema.Ref) atom {
 	g := x.w.g
-	return atom{g.types[g.programs[a.program].typ].relations[e.Name], a.node}
+	return atom{g.types[g.programs[a.program].typ].relations[e.Name], a.object}
 }
 
-// confirm ends the explanation with an error if the parts of a do not combine to its value.
+// confirm fails the explanation if sum, the value computed from a's expression, differs from the value that
+// the walk has given to a.
 func (x *explainer) confirm(a atom, sum bounds) {
 	b := x.known[x.values[a]]
 	if same := b.low.truth == sum.low.truth && b.high.truth == sum.high.truth; !same && x.err == nil && !x.isPartial() {

@@ -20,7 +20,7 @@ const maxGroups = 64
 // group is an object together with a group relation, such as group:eng#member.
 type group struct {
 	program int32
-	node    store.ObjectID
+	object  store.ObjectID
 }
 
 // closure describes the groups of one family that contain a subject, directly or through other groups.
@@ -153,7 +153,7 @@ func (w *walk) newClosure(p int32) *closure {
 // groupMasks returns, for each group of c, the shapes of the tuples that may name the group.
 func (w *walk) groupMasks(c *closure) []store.ShapeMask {
 	for _, m := range w.groups.all[c.from+len(c.masks) : c.to] {
-		mask := w.view.SubjectMask(m.node)
+		mask := w.view.SubjectMask(m.object)
 		if w.contextual != nil {
 			mask |= w.contextual.shapes
 		}
@@ -173,7 +173,7 @@ func (w *walk) anyGroup(c *closure, n store.ObjectID, sh *shape) value {
 		if m.program != sh.program || !masks[i].Has(sh.id) {
 			continue
 		}
-		out = or(out, w.find(n, sh, m.node))
+		out = or(out, w.find(n, sh, m.object))
 		if out.isSettled() {
 			return out
 		}
@@ -203,14 +203,14 @@ func (w *walk) findGroups(from int, p int32) bool {
 // indirectly. It reports false if there are too many.
 func (w *walk) addAncestors(from int, family []int32) bool {
 	for _, m := range w.groups.all[from:] {
-		w.view.PrefetchRows(m.node)
+		w.view.PrefetchRows(m.object)
 	}
 	for i := from; i < len(w.groups.all); i++ {
 		m := w.groups.all[i]
 		for _, p := range family {
 			all := w.g.programs[p].shapes
 			for sh := all.from; sh < all.to; sh++ {
-				if w.g.shapes[sh].program == m.program && !w.addParents(from, p, &w.g.shapes[sh], m.node) {
+				if w.g.shapes[sh].program == m.program && !w.addParents(from, p, &w.g.shapes[sh], m.object) {
 					return false
 				}
 			}

@@ -106,7 +106,7 @@ type list struct {
 	rows   *walk
 	states stateTable
 	// listed holds the results that have been handled, whether or not they were yielded.
-	listed nodeSet
+	listed objectSet
 	steps  int
 	yield  func(Listed) bool
 	// stopped is set once yield has returned false.

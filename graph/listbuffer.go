@@ -15,7 +15,7 @@ type resultBuffer struct {
 	// n is the number of results. The buffer is flushed when n reaches capacity, which starts at 1 and
 	// then doubles, so that the first results are not delayed.
 	n, capacity int
-	nodes       [maxBuffered]store.ObjectID
+	objects     [maxBuffered]store.ObjectID
 	positions   [maxBuffered]uint64
 	ids         [maxBuffered]string
 }
@@ -50,7 +50,7 @@ func (l *list) emitAllowedNamed(n store.ObjectID) {
 		return
 	}
 	w := &l.buffered
-	w.nodes[w.n], w.positions[w.n] = n, l.position
+	w.objects[w.n], w.positions[w.n] = n, l.position
 	w.n++
 	if w.n == w.capacity {
 		w.capacity = min(2*w.capacity, maxBuffered)
@@ -64,7 +64,7 @@ func (l *list) flush() {
 	if w.n == 0 {
 		return
 	}
-	l.view.ObjectNames(w.nodes[:w.n], w.ids[:w.n])
+	l.view.ObjectNames(w.objects[:w.n], w.ids[:w.n])
 	at := l.position
 	for i := 0; i < w.n && !l.stopped; i++ {
 		l.position = w.positions[i]

@@ -109,24 +109,24 @@ func (f *reverseIndexBuilder) number(p int32) int32 {
 // add adds an edge, unless the index already has it. An edge that is added several times stays guarded
 // only if it is guarded every time.
 func (f *reverseIndexBuilder) add(from source, w reverseEdge) {
-	ways := f.edges(from, w.shape)
+	edges := f.edges(from, w.shape)
 	key := reverseEdgeKey{from, w.to, w.shape}
 	if at, ok := f.seen[key]; ok {
-		ways[at].guarded = ways[at].guarded && w.guarded
+		edges[at].guarded = edges[at].guarded && w.guarded
 		return
 	}
-	f.seen[key] = len(ways)
+	f.seen[key] = len(edges)
 	f.b.size++
-	ways = append(ways, w)
+	edges = append(edges, w)
 	switch {
 	case from.kind == opProbe:
-		f.b.subjects[from.of] = ways
+		f.b.subjects[from.of] = edges
 	case from.kind == opMember:
-		f.b.usersets[from.of] = ways
+		f.b.usersets[from.of] = edges
 	case w.shape < 0:
-		f.b.sameObject[from.of] = ways
+		f.b.sameObject[from.of] = edges
 	default:
-		f.b.viaTuples[from.of] = ways
+		f.b.viaTuples[from.of] = edges
 	}
 }
 

@@ -134,7 +134,7 @@ func (l *objectList) advance() {
 	for l.canContinue() {
 		if at, ok := l.certain.pop(); ok {
 			s := l.states.all[at]
-			l.follow(l.index.viaTuples[s.program], s.node, origin{certain: true, steps: s.steps})
+			l.follow(l.index.viaTuples[s.program], s.object, origin{certain: true, steps: s.steps})
 		} else if n, ok := l.undecided.pop(); ok {
 			if l.listed.add(n) {
 				l.decideObject(n)
@@ -176,19 +176,19 @@ func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
 		switch {
 		case w.shape < 0 || l.g.shapes[w.shape].form == plain:
 			l.step(w, s.ID, from)
-		case wildcards && s.wildcardNode != 0:
-			l.step(w, s.wildcardNode, from)
+		case wildcards && s.wildcardID != 0:
+			l.step(w, s.wildcardID, from)
 		}
 	}
 }
 
 // follow follows each of the edges from object n.
-func (l *objectList) follow(ways []reverseEdge, n store.ObjectID, from origin) {
-	for i := range ways {
+func (l *objectList) follow(edges []reverseEdge, n store.ObjectID, from origin) {
+	for i := range edges {
 		if !l.canContinue() {
 			return
 		}
-		l.step(&ways[i], n, from)
+		l.step(&edges[i], n, from)
 	}
 }
 
@@ -309,7 +309,7 @@ func (l *objectList) addFinal(n store.ObjectID, isGuarded, isCertain bool) {
 func (l *objectList) allow(at int32) {
 	s := &l.states.all[at]
 	s.mark = isCertain
-	program, n, from := s.program, s.node, origin{certain: true, steps: s.steps}
+	program, n, from := s.program, s.object, origin{certain: true, steps: s.steps}
 	if program == 0 {
 		l.emitAllowed(n)
 	}
@@ -323,7 +323,7 @@ func (l *objectList) allow(at int32) {
 // may use half of the depth limit, which leaves the other half for the path from this state onwards.
 func (l *objectList) evalGuarded(at int32) {
 	s := &l.states.all[at]
-	a, err := l.decide(&l.inner, l.index.programs[s.program], s.node, l.r.limits.Depth-l.halfDepth)
+	a, err := l.decide(&l.inner, l.index.programs[s.program], s.object, l.r.limits.Depth-l.halfDepth)
 	switch {
 	case err != nil || a.Decision == Conditional:
 		s.mark = isOpen
@@ -344,7 +344,7 @@ func (l *objectList) processOpen(at int32) {
 		return
 	}
 	s.mark = isClosed
-	program, n, from := s.program, s.node, origin{steps: s.steps}
+	program, n, from := s.program, s.object, origin{steps: s.steps}
 	if program == 0 {
 		l.decideObject(n)
 	}

@@ -4,7 +4,7 @@ import "github.com/pemba-authz/pemba/store"
 
 // state is a program on an object that a list has reached.
 type state struct {
-	node store.ObjectID
+	object store.ObjectID
 	// program is the index of the program. In an objectList, it is its number in the reverseIndex.
 	program int32
 	steps
@@ -54,38 +54,38 @@ func (t *stateTable) shrink() {
 func (t *stateTable) at(program int32, n store.ObjectID) int32 {
 	at, isNew := t.table.add(program, n)
 	if isNew {
-		t.all = append(t.all, state{node: n, program: program})
+		t.all = append(t.all, state{object: n, program: program})
 	}
 	return at
 }
 
-// nodeSet is a set of object IDs. IDs tend to be close together, so the set is a sparse bitmap.
-type nodeSet struct {
+// objectSet is a set of object IDs. IDs tend to be close together, so the set is a sparse bitmap.
+type objectSet struct {
 	// table maps an ID divided by 64 to an index into words.
 	table table
 	words []uint64
 }
 
-func (s *nodeSet) reset() {
+func (s *objectSet) reset() {
 	s.table.reset()
 	s.words = s.words[:0]
 }
 
 // shrink frees a set that grew for an unusually large list.
-func (s *nodeSet) shrink() {
+func (s *objectSet) shrink() {
 	const limit = 1 << 17
 	if len(s.table.slots) > limit {
-		*s = nodeSet{}
+		*s = objectSet{}
 	}
 }
 
-func (s *nodeSet) has(n store.ObjectID) bool {
+func (s *objectSet) has(n store.ObjectID) bool {
 	at, ok := s.table.find(0, n>>6)
 	return ok && s.words[at]>>(n&63)&1 != 0
 }
 
 // add adds n to the set, and reports whether it was new.
-func (s *nodeSet) add(n store.ObjectID) bool {
+func (s *objectSet) add(n store.ObjectID) bool {
 	at, isNew := s.table.add(0, n>>6)
 	if isNew {
 		s.words = append(s.words, 0)

@@ -54,7 +54,7 @@ func (l *subjectList) resolve(g *Graph, v store.View, q *SubjectsQuestion) error
 		return err
 	}
 	if s.Program < 0 {
-		s.wildcardNode = g.wildcardNode(v, s.Type, &r)
+		s.wildcardID = g.wildcardID(v, s.Type, &r)
 	}
 	s.ID = r.local(tuple.Object{Type: q.Type})
 	r.addSubject(s)
@@ -109,7 +109,7 @@ type task struct {
 	at int32
 	// rewrite is the rewrite to follow, or -1 if the object is a subject to list.
 	rewrite int32
-	node    store.ObjectID
+	object  store.ObjectID
 	steps
 }
 
@@ -152,9 +152,9 @@ func (l *subjectList) runTasks(c certainty) {
 			continue
 		}
 		if t.rewrite < 0 {
-			l.name(t.node, c)
+			l.name(t.object, c)
 		} else {
-			l.part(t.rewrite, t.node, c, t.steps)
+			l.part(t.rewrite, t.object, c, t.steps)
 		}
 	}
 }
@@ -185,7 +185,7 @@ func (l *subjectList) call(program int32, n store.ObjectID, c certainty, s steps
 	}
 	if at, isChanged := l.markState(program, n, c); isChanged {
 		l.steps++
-		l.todo[c].push(task{at: at, rewrite: body, node: n, steps: s})
+		l.todo[c].push(task{at: at, rewrite: body, object: n, steps: s})
 	}
 }
 
@@ -195,7 +195,7 @@ func (l *subjectList) addCandidate(n store.ObjectID, c certainty) {
 	switch {
 	case !l.canContinue() || l.listed.has(n):
 	case c != l.current:
-		l.todo[c].push(task{at: -1, rewrite: -1, node: n})
+		l.todo[c].push(task{at: -1, rewrite: -1, object: n})
 	default:
 		l.name(n, c)
 	}
@@ -254,7 +254,7 @@ func (l *subjectList) part(i int32, n store.ObjectID, c certainty, s steps) {
 // skipped.
 func (l *subjectList) guarded(i int32, n store.ObjectID, c certainty, s steps) {
 	if c == certain {
-		l.todo[possible].push(task{at: -1, rewrite: i, node: n, steps: s})
+		l.todo[possible].push(task{at: -1, rewrite: i, object: n, steps: s})
 		return
 	}
 	switch r := l.g.rewrites[i]; r.op {
@@ -263,7 +263,7 @@ func (l *subjectList) guarded(i int32, n store.ObjectID, c certainty, s steps) {
 	case opExclusion:
 		l.part(r.from, n, c, s)
 		if l.rows.reaches(r.to) && (l.g.cyclic[i] || l.hasUnnamed(r.from, n, s)) {
-			l.todo[negated].push(task{at: -1, rewrite: r.to, node: n, steps: s})
+			l.todo[negated].push(task{at: -1, rewrite: r.to, object: n, steps: s})
 		}
 	case opAll:
 		l.arrow(r.span, n, c, s)

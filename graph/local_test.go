@@ -15,12 +15,12 @@ func TestResolve_ANameHasOneNode(t *testing.T) {
 	sym := w.graph.types[w.graph.typeIndex["doc"]].sym
 	name, v := tuple.Object{Type: "doc", ID: "new"}, w.view()
 	var r Resolved
-	first := r.node(v, sym, name)
+	first := r.idOf(v, sym, name)
 	w.write("doc:new#viewer@user:bob")
-	if !isLocal(first) || r.node(v, sym, name) != first {
+	if !isLocal(first) || r.idOf(v, sym, name) != first {
 		t.Error("a name has two nodes")
 	}
-	if other := new(Resolved); isLocal(other.node(v, sym, name)) {
+	if other := new(Resolved); isLocal(other.idOf(v, sym, name)) {
 		t.Error("what is stored is local")
 	}
 }

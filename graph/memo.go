@@ -25,7 +25,7 @@ type entry struct {
 	// value is only a lower bound until the state is final.
 	value   value
 	program int32
-	node    store.ObjectID
+	object  store.ObjectID
 	// position is the index of the entry on memo.stack while it is in progress.
 	position int32
 	// low is the lowest stack position that a provisional entry depends on: Tarjan's lowlink.
@@ -86,7 +86,7 @@ func (m *memo) shrink() {
 func (m *memo) entry(program int32, n store.ObjectID) (at int32, isNew bool) {
 	at, isNew = m.table.add(program, n)
 	if isNew {
-		m.entries = append(m.entries, entry{program: program, node: n})
+		m.entries = append(m.entries, entry{program: program, object: n})
 	}
 	return at, isNew
 }
@@ -133,7 +133,7 @@ func (w *walk) fixpoint(at int32) value {
 	m := &w.memo
 	mark, low, cut := len(m.provisional), m.low, m.truncated
 	e := &m.entries[at]
-	program, n := e.program, e.node
+	program, n := e.program, e.object
 	e.state, e.position = inProgress, int32(len(m.stack))
 	e.stratum, e.depth = m.stratum, int32(w.depth)
 	e.decision = m.decision
@@ -165,7 +165,7 @@ func (w *walk) fixpoint(at int32) value {
 // body evaluates the expression of a program.
 func (w *walk) body(program int32, n store.ObjectID) value {
 	p := &w.g.programs[program]
-	if p.search >= 0 && w.maySearch() {
+	if p.search >= 0 && w.canUseSearch() {
 		if v, ok := w.search(p.search, n); ok {
 			return v
 		}

@@ -29,7 +29,7 @@ func (w *walk) abortForSolver(at int32) value {
 	var path []string
 	for _, i := range m.stack[from:] {
 		e := &m.entries[i]
-		path = append(path, w.nameOf(atom{e.program, e.node}))
+		path = append(path, w.nameOf(atom{e.program, e.object}))
 	}
 	w.cycle = w.fail(&NegativeCycleError{path})
 	return value{truth: aborted}
@@ -100,7 +100,7 @@ func (w *walk) round(high bool) (changed, ok bool) {
 			e := m.entries[i]
 			w.steps++
 			w.depth = int(e.depth)
-			v := w.eval(w.g.programs[e.program].body, e.node)
+			v := w.eval(w.g.programs[e.program].body, e.object)
 			if v.truth == aborted {
 				return false, false
 			}

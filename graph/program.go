@@ -216,18 +216,18 @@ var graphCount atomic.Uint64
 
 // eachPart calls yield for rewrite i and for every rewrite below it, once for each occurrence. It
 // enters the right sides of exclusions only if withMinus is true.
-func (g *Graph) eachPart(i int32, contrary bool, yield func(i int32, r rewrite)) {
+func (g *Graph) eachPart(i int32, withMinus bool, yield func(i int32, r rewrite)) {
 	r := g.rewrites[i]
 	yield(i, r)
 	switch r.op {
 	case opUnion, opIntersection:
 		for _, k := range g.children[r.from:r.to] {
-			g.eachPart(k, contrary, yield)
+			g.eachPart(k, withMinus, yield)
 		}
 	case opExclusion:
-		g.eachPart(r.from, contrary, yield)
-		if contrary {
-			g.eachPart(r.to, contrary, yield)
+		g.eachPart(r.from, withMinus, yield)
+		if withMinus {
+			g.eachPart(r.to, withMinus, yield)
 		}
 	}
 }

@@ -94,13 +94,13 @@ type ResolvedSubject struct {
 	ID store.ObjectID
 
 	// wildcardID is the ID of the wildcard of the subject's type, or 0 if no tuple names it.
-	wildcardNode store.ObjectID
+	wildcardID store.ObjectID
 }
 
 // named returns the ID that a tuple of shape sh must have as its subject in order to match s.
 func (s *ResolvedSubject) named(sh *shape) store.ObjectID {
 	if sh.form == wildcard {
-		return s.wildcardNode
+		return s.wildcardID
 	}
 	return s.ID
 }
@@ -156,12 +156,12 @@ func (r *Resolved) IsStored() bool { return !r.isSpilled || r.locals.n == 0 && r
 // local returns the local ID of o, and assigns one if o has none yet.
 func (r *Resolved) local(o tuple.Object) store.ObjectID {
 	r.isSpilled = true
-	return r.locals.node(o)
+	return r.locals.add(o)
 }
 
-// node returns the ID of o, which is a local ID if the store does not know o. A name that has a local
+// idOf returns the ID of o, which is a local ID if the store does not know o. A name that has a local
 // ID keeps it even if a concurrent write stores the name, because a name must have only one ID.
-func (r *Resolved) node(v store.View, sym store.Sym, o tuple.Object) store.ObjectID {
+func (r *Resolved) idOf(v store.View, sym store.Sym, o tuple.Object) store.ObjectID {
 	if r.isSpilled {
 		if n := r.locals.find(o); n != 0 {
 			return n
@@ -177,10 +177,10 @@ func (r *Resolved) node(v store.View, sym store.Sym, o tuple.Object) store.Objec
 // *tuple.FieldError, a *ContextualError or a *LimitError.
 func (g *Graph) Resolve(v store.View, q *Question) (r Resolved, err error) {
 	var keys [1 + maxInline]store.ObjectKey
-	var nodes [1 + maxInline]store.ObjectID
+	var ids [1 + maxInline]store.ObjectID
 	n := g.seek(&v, q, &r, keys[:])
-	v.FindObjects(keys[:n], nodes[:n])
-	if n == 0 || !g.finishResolve(&v, q, &r, nodes[:n]) {
+	v.FindObjects(keys[:n], ids[:n])
+	if n == 0 || !g.finishResolve(&v, q, &r, ids[:n]) {
 		r, err = g.resolve(v, q)
 	}
 	return r, err
@@ -206,22 +206,22 @@ func (r *Resolved) Limits() Limits { return r.limits }
 // returns their number.
 func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs []error) int {
 	var (
-		keys  [resolveBatch]store.ObjectKey
-		nodes [resolveBatch]store.ObjectID
-		ends  [resolveBatch / 2]int // ends[i] is the index after the last key of question i
-		used  int
-		n     int
+		keys [resolveBatch]store.ObjectKey
+		ids  [resolveBatch]store.ObjectID
+		ends [resolveBatch / 2]int // ends[i] is the index after the last key of question i
+		used int
+		n    int
 	)
 	for n < len(ends) && n < len(qs) && (n == 0 || used+1+len(qs[n].Subjects) <= len(keys)) {
 		used += g.seek(v, &qs[n], &out[n], keys[used:])
 		ends[n] = used
 		n++
 	}
-	v.FindObjects(keys[:used], nodes[:used])
+	v.FindObjects(keys[:used], ids[:used])
 	begin := 0
 	for i, end := range ends[:n] {
 		errs[i] = nil
-		if begin == end || !g.finishResolve(v, &qs[i], &out[i], nodes[begin:end]) {
+		if begin == end || !g.finishResolve(v, &qs[i], &out[i], ids[begin:end]) {
 			out[i], errs[i] = g.resolve(*v, &qs[i])
 		}
 		begin = end
@@ -262,7 +262,7 @@ func (g *Graph) seek(v *store.View, q *Question, r *Resolved, keys []store.Objec
 				return 0
 			}
 		}
-		out.Program, out.wildcardNode = -1, 0
+		out.Program, out.wildcardID = -1, 0
 		if s.Relation != "" && s.Relation != tuple.Plain {
 			out.Program, ok = g.types[out.Type].relations[s.Relation]
 			if !ok {
@@ -287,20 +287,20 @@ func (g *Graph) seek(v *store.View, q *Question, r *Resolved, keys []store.Objec
 // It reports false if the caller must use resolve instead. That is the case if a subject may be
 // invalid, or if the object is not stored: the object may then be one of the subjects, and both need
 // the same local ID.
-func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, nodes []store.ObjectID) bool {
-	if nodes[0] == 0 {
+func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, ids []store.ObjectID) bool {
+	if ids[0] == 0 {
 		return false
 	}
-	r.Object = nodes[0]
+	r.Object = ids[0]
 	all, inOrder := r.inline[:r.n], true
 	for i := range all {
 		s := &all[i]
-		s.ID = nodes[1+i]
+		s.ID = ids[1+i]
 		if s.ID == 0 && (q.Subjects[i].Relation == tuple.Plain || !tuple.ValidID(q.Subjects[i].ID)) {
 			return false
 		}
 		if s.Program < 0 && g.types[s.Type].wildcards {
-			s.wildcardNode = g.wildcardNode(*v, s.Type, r)
+			s.wildcardID = g.wildcardID(*v, s.Type, r)
 		}
 		inOrder = inOrder && (i == 0 || all[i-1].isBefore(s))
 	}
@@ -379,14 +379,14 @@ func (g *Graph) resolveSubject(v store.View, s *tuple.Subject, r *Resolved) (Res
 	if err != nil {
 		return out, err
 	}
-	out.ID = r.node(v, g.types[out.Type].sym, s.Object())
+	out.ID = r.idOf(v, g.types[out.Type].sym, s.Object())
 	if isLocal(out.ID) {
 		if err := s.Validate("subject"); err != nil {
 			return out, err
 		}
 	}
 	if out.Program < 0 {
-		out.wildcardNode = g.wildcardNode(v, out.Type, r)
+		out.wildcardID = g.wildcardID(v, out.Type, r)
 	}
 	return out, nil
 }
@@ -408,14 +408,14 @@ func (g *Graph) resolveKind(typ, relation string) (ResolvedSubject, error) {
 	return out, nil
 }
 
-// wildcardNode returns the ID of the wildcard of a type, or 0 if no tuple can name that wildcard.
-func (g *Graph) wildcardNode(v store.View, typ int32, r *Resolved) store.ObjectID {
+// wildcardID returns the ID of the wildcard of a type, or 0 if no tuple can name that wildcard.
+func (g *Graph) wildcardID(v store.View, typ int32, r *Resolved) store.ObjectID {
 	t := &g.types[typ]
 	switch {
 	case !t.wildcards:
 		return 0
 	case r.contextual != nil:
-		return r.node(v, t.sym, tuple.Object{Type: t.name, ID: tuple.Wildcard})
+		return r.idOf(v, t.sym, tuple.Object{Type: t.name, ID: tuple.Wildcard})
 	}
 	return v.FindObject(t.sym, tuple.Wildcard)
 }

@@ -36,7 +36,7 @@ type search struct {
 // visit is a search to be made on an object.
 type visit struct {
 	search int32
-	node   store.ObjectID
+	object store.ObjectID
 	depth  int32
 }
 
@@ -62,15 +62,15 @@ func (q *visits) reset() {
 func (q *visits) add(v visit) {
 	if len(q.list) < maxSmallVisits {
 		for i := range q.list {
-			if o := &q.list[i]; o.node == v.node && o.search == v.search {
+			if o := &q.list[i]; o.object == v.object && o.search == v.search {
 				return
 			}
 		}
 	} else {
 		for _, o := range q.list[q.table.n:] {
-			q.table.add(o.search, o.node)
+			q.table.add(o.search, o.object)
 		}
-		if _, isNew := q.table.add(v.search, v.node); !isNew {
+		if _, isNew := q.table.add(v.search, v.object); !isNew {
 			return
 		}
 	}
@@ -107,9 +107,9 @@ const (
 // SetSearchMode changes the mode for questions that begin later.
 func (g *Graph) SetSearchMode(m SearchMode) { g.searchMode.Store(int32(m)) }
 
-// maySearch reports whether this question may use searches. A search supports neither contextual tuples
+// canUseSearch reports whether this question may use searches. A search supports neither contextual tuples
 // nor usersets as subjects. It also does not fill the memo, so it is not used if decisions share one.
-func (w *walk) maySearch() bool {
+func (w *walk) canUseSearch() bool {
 	return w.contextual == nil && !w.usersets && !w.reusesMemo && !w.shortcut.isOff &&
 		(w.shortcut.mode == SearchAlways || w.shortcut.mode == SearchRandomly && rand.Uint32()&1 == 0)
 }
@@ -123,10 +123,10 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 	depth, q := w.depth, &w.shortcut.visits
 	out = value{truth: denied}
 	q.reset()
-	q.add(visit{search: s, node: n, depth: int32(depth)})
+	q.add(visit{search: s, object: n, depth: int32(depth)})
 	for i := 0; i < len(q.list) && !out.isSettled(); i++ {
 		if i == 1 {
-			w.view.PrefetchRows(q.list[1].node)
+			w.view.PrefetchRows(q.list[1].object)
 		}
 		at := q.list[i]
 		w.depth = int(at.depth)
@@ -151,11 +151,11 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 // objects that its tuples lead to. It returns ok = false if the subjects are in too many groups.
 func (w *walk) searchObject(at visit) (out value, ok bool) {
 	s, out := &w.g.searches[at.search], value{truth: denied}
-	if isLocal(at.node) {
+	if isLocal(at.object) {
 		return out, true
 	}
 	rows := &w.shortcut.rows
-	rows.Open(&w.view, at.node)
+	rows.Open(&w.view, at.object)
 	seek := (s.names | s.groups) & rows.Mask()
 	if seek != 0 {
 		w.targetSubjects()
@@ -171,7 +171,7 @@ func (w *walk) searchObject(at visit) (out value, ok bool) {
 		}
 		sh := &w.g.shapes[r.shape]
 		if found, plain := rows.Hit(); found != 0 && r.names {
-			out = or(out, w.evalHit(at.node, sh, found, plain))
+			out = or(out, w.evalHit(at.object, sh, found, plain))
 			if out.isSettled() {
 				break
 			}
@@ -204,7 +204,7 @@ func (w *walk) targetGroups(families []int32) bool {
 		c.isTarget = true
 		for _, m := range w.groups.all[c.from:c.to] {
 			if kind := w.g.programs[m.program].kind; kind >= 0 {
-				w.shortcut.targets.Add(kind, m.node, every)
+				w.shortcut.targets.Add(kind, m.object, everyShape)
 			}
 		}
 	}
@@ -227,7 +227,7 @@ func (w *walk) evalHit(n store.ObjectID, sh *shape, found store.ObjectID, plain 
 		if m.program != sh.program {
 			continue
 		}
-		out = or(out, w.find(n, sh, m.node))
+		out = or(out, w.find(n, sh, m.object))
 		if out.isSettled() {
 			break
 		}
@@ -253,9 +253,9 @@ func (w *walk) enqueueRow(rows *store.Rows, sh *shape, to visit) bool {
 	if !w.chargeRead() {
 		return false
 	}
-	to.node = rows.Only()
-	if to.node != 0 {
-		w.view.Prefetch(to.node)
+	to.object = rows.Only()
+	if to.object != 0 {
+		w.view.Prefetch(to.object)
 		w.reads++
 		if sh.bare {
 			w.shortcut.visits.add(to)
@@ -268,7 +268,7 @@ func (w *walk) enqueueRow(rows *store.Rows, sh *shape, to visit) bool {
 			return false
 		}
 		if v, visible := w.evalTuple(sh, &f); visible && v.truth == allowed {
-			to.node = f.Subject
+			to.object = f.Subject
 			w.shortcut.visits.add(to)
 		}
 	}

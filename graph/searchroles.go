@@ -90,15 +90,15 @@ const (
 // newRoles sorts all by shape and returns them as roles.
 func (g *Graph) newRoles(all []role) roles {
 	slices.SortFunc(all, func(a, b role) int { return cmp.Compare(a.shape, b.shape) })
-	var ways []role
+	var arrows []role
 	for _, r := range all {
 		if r.next >= 0 {
-			ways = append(ways, r)
+			arrows = append(arrows, r)
 		}
 	}
 	size := 1 << bits.Len(uint(2*len(all)))
-	if n := len(all); n > maxSmallRoles && len(ways) <= maxArrows && int(all[n-1].shape-all[0].shape)/64 < size {
-		return g.largeRoles(all, ways)
+	if n := len(all); n > maxSmallRoles && len(arrows) <= maxArrows && int(all[n-1].shape-all[0].shape)/64 < size {
+		return g.largeRoles(all, arrows)
 	}
 	t := roles{small: make([]role, size)}
 	for _, r := range all {
@@ -111,12 +111,12 @@ func (g *Graph) newRoles(all []role) roles {
 	return t
 }
 
-func (g *Graph) largeRoles(all, ways []role) roles {
+func (g *Graph) largeRoles(all, arrows []role) roles {
 	if g.shapeAt == nil {
 		g.shapeAt = g.indexShapes()
 	}
 	first := all[0].shape
-	t := roles{known: g.shapeAt, first: first, arrows: ways}
+	t := roles{known: g.shapeAt, first: first, arrows: arrows}
 	t.names = make([]uint64, (all[len(all)-1].shape-first)/64+1)
 	for _, r := range all {
 		if r.names {

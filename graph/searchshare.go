@@ -27,7 +27,7 @@ const maxOutlineEdges = 1 << 21
 // outlines returns the outline of each program for which isUnion is true. It reports false if the
 // outlines exceed maxOutlineEdges.
 func (g *Graph) outlines(isUnion []bool) ([]outline, bool) {
-	all, leads := make([]outline, len(g.programs)), 0
+	all, edgeCount := make([]outline, len(g.programs)), 0
 	for p := range all {
 		if !isUnion[p] {
 			continue
@@ -49,8 +49,8 @@ func (g *Graph) outlines(isUnion []bool) ([]outline, bool) {
 		})
 		slices.Sort(o.named)
 		o.named = slices.Compact(o.named)
-		leads += len(o.edges)
-		if leads > maxOutlineEdges {
+		edgeCount += len(o.edges)
+		if edgeCount > maxOutlineEdges {
 			return nil, false
 		}
 	}
@@ -75,18 +75,18 @@ func (g *Graph) equivalent(outlines []outline, isUnion []bool) []int32 {
 		}
 		return key
 	})
-	var leads []outlineEdge
+	var edges []outlineEdge
 	for range maxRefinements {
 		n := classify(next, isUnion, func(key []byte, p int32) []byte {
-			leads = leads[:0]
+			edges = edges[:0]
 			for _, l := range outlines[p].edges {
-				leads = append(leads, outlineEdge{l.shape, class[l.target]})
+				edges = append(edges, outlineEdge{l.shape, class[l.target]})
 			}
-			slices.SortFunc(leads, func(a, b outlineEdge) int {
+			slices.SortFunc(edges, func(a, b outlineEdge) int {
 				return cmp.Or(cmp.Compare(a.shape, b.shape), cmp.Compare(a.target, b.target))
 			})
 			key = binary.LittleEndian.AppendUint32(key, uint32(class[p]))
-			for _, l := range slices.Compact(leads) {
+			for _, l := range slices.Compact(edges) {
 				key = binary.LittleEndian.AppendUint32(key, uint32(l.shape))
 				key = binary.LittleEndian.AppendUint32(key, uint32(l.target))
 			}

@@ -54,7 +54,7 @@ func (s *Session) Check(o tuple.Object, permission string, subject tuple.Subject
 		w.begin(s.ctx, s.g, &s.view, &s.r)
 		w.reusesMemo = true
 	}
-	object := s.r.node(s.view, s.g.types[typ].sym, o)
+	object := s.r.idOf(s.view, s.g.types[typ].sym, o)
 	w.locals = s.r.locals
 	w.nextDecision(0)
 	var a Answer

@@ -13,15 +13,17 @@ import (
 
 // StoredContextError means that a tuple stores a value that does not fit the tuple's caveat.
 type StoredContextError struct {
-	Param   string
-	Problem string // completes "a value for Param, ..."
+	Param string
+	// Problem is a clause such as "which is not a parameter of the caveat".
+	Problem string
 }
 
 func (e *StoredContextError) Error() string {
 	return fmt.Sprintf("the tuple stores a value for %q, %s", e.Param, e.Problem)
 }
 
-// checkStored returns an error for the first stored value, by name, that c does not accept.
+// checkStored returns an error if c does not accept one of the stored values. If there are several, it
+// reports the first in the order of their names.
 func checkStored(c *schema.CompiledCaveat, stored map[string]any) *StoredContextError {
 	for _, name := range slices.Sorted(maps.Keys(stored)) {
 		if !c.HasParam(name) {
@@ -34,19 +36,22 @@ func checkStored(c *schema.CompiledCaveat, stored map[string]any) *StoredContext
 	return nil
 }
 
-// CaveatChange is a change of a caveat that may void values that tuples store.
+// CaveatChange describes a change of a caveat that may invalidate the contexts that tuples have stored.
 type CaveatChange struct {
 	Caveat string
-	Params []string           // only contexts with one of these are affected
-	Shapes []store.EmptyShape // of the tuples with this caveat that both schemas allow
+	// Params lists the affected parameters. A context that has none of them stays valid.
+	Params []string
+	// Shapes lists the shapes for which both schemas allow this caveat.
+	Shapes []store.EmptyShape
 
-	next    *schema.CompiledCaveat
-	dropped []string // parameters that the expression no longer uses
-	added   []string // parameters that it begins to use
+	next *schema.CompiledCaveat
+	// dropped lists the parameters that only the old expression uses, and added those that only the new one uses.
+	dropped []string
+	added   []string
 }
 
-// ChangedCaveats returns the caveats whose stored contexts a schema write must check before it
-// replaces g by next, by name.
+// ChangedCaveats returns the caveats whose stored contexts must be checked before the schema of g is
+// replaced by that of next. They are sorted by name.
 func (g *Graph) ChangedCaveats(next *Graph) []*CaveatChange {
 	changes := map[string]*CaveatChange{}
 	for name, old := range g.caveats {
@@ -91,14 +96,15 @@ func changeOf(old, next *schema.CompiledCaveat) *CaveatChange {
 	return c
 }
 
-// Check returns an error if the change would void a value of a stored context: its parameter is
-// gone, has a type that the value does not have, or is replaced in the expression by one that
-// requests would supply.
+// Check returns an error if the change would invalidate a stored context. That is the case if a stored
+// parameter no longer exists or its value has the wrong type. It is also the case if the expression stops
+// using a stored parameter and starts using one that is not stored, because requests could then choose it.
 func (c *CaveatChange) Check(context string) *StoredContextError {
 	if !slices.ContainsFunc(c.Params, func(name string) bool { return strings.Contains(context, name) }) {
 		return nil
 	}
-	stored, _ := tuple.DecodeContext([]byte(context)) // it was valid when it was stored
+	// The context was validated when the tuple was written.
+	stored, _ := tuple.DecodeContext([]byte(context))
 	has := func(name string) bool { _, ok := stored[name]; return ok }
 	if !slices.ContainsFunc(c.Params, has) {
 		return nil
@@ -106,7 +112,8 @@ func (c *CaveatChange) Check(context string) *StoredContextError {
 	if err := checkStored(c.next, stored); err != nil {
 		return err
 	}
-	dropped, open := slices.IndexFunc(c.dropped, has), slices.IndexFunc(c.added, func(name string) bool { return !has(name) })
+	dropped := slices.IndexFunc(c.dropped, has)
+	open := slices.IndexFunc(c.added, func(name string) bool { return !has(name) })
 	if dropped >= 0 && open >= 0 {
 		return &StoredContextError{c.dropped[dropped], fmt.Sprintf("which the expression ignores, while requests could choose %q", c.added[open])}
 	}

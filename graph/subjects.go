@@ -103,8 +103,8 @@ func (w *walk) targetSubjects() {
 		if t.kind >= 0 && s.ID != 0 && !isLocal(s.ID) {
 			w.shortcut.targets.Add(t.kind, s.ID, w.view.SubjectMask(s.ID))
 		}
-		if s.wildcardNode != 0 && !isLocal(s.wildcardNode) {
-			w.shortcut.targets.Add(t.wildcardKind, s.wildcardNode, w.view.SubjectMask(s.wildcardNode))
+		if s.wildcardID != 0 && !isLocal(s.wildcardID) {
+			w.shortcut.targets.Add(t.wildcardKind, s.wildcardID, w.view.SubjectMask(s.wildcardID))
 		}
 	}
 }

@@ -17,7 +17,7 @@ type slot struct {
 	epoch   uint32
 	number  int32
 	program int32
-	node    store.ObjectID
+	object  store.ObjectID
 }
 
 func (t *table) reset() {
@@ -45,12 +45,12 @@ func (t *table) add(program int32, n store.ObjectID) (number int32, isNew bool) 
 		t.slots = make([]slot, 2*len(old))
 		for i := range old {
 			if old[i].epoch == t.epoch {
-				*t.slot(old[i].program, old[i].node) = old[i]
+				*t.slot(old[i].program, old[i].object) = old[i]
 			}
 		}
 		s = t.slot(program, n)
 	}
-	*s = slot{epoch: t.epoch, number: t.n, program: program, node: n}
+	*s = slot{epoch: t.epoch, number: t.n, program: program, object: n}
 	t.n++
 	return s.number, true
 }
@@ -60,7 +60,7 @@ func (t *table) slot(program int32, n store.ObjectID) *slot {
 	mask := uint64(len(t.slots) - 1)
 	hash := (uint64(uint32(program))<<32 | uint64(n)) * 0x9e3779b97f4a7c15 >> 32
 	for i := hash & mask; ; i = (i + 1) & mask {
-		if s := &t.slots[i]; s.epoch != t.epoch || s.node == n && s.program == program {
+		if s := &t.slots[i]; s.epoch != t.epoch || s.object == n && s.program == program {
 			return s
 		}
 	}

@@ -20,7 +20,7 @@ func (t textWriter) line(parts ...string) {
 
 func (t textWriter) flush() error { return t.b.Flush() }
 
-// oneLine returns a part of the schema on one line.
+// oneLine returns s on a single line. If s has line breaks or tabs, each run of white space becomes one space.
 func oneLine(s string) string {
 	if !strings.ContainsAny(s, "\n\t\r") {
 		return s
@@ -40,18 +40,18 @@ func defined(name, text string, isPermission bool) string {
 	return name + ": " + oneLine(text)
 }
 
-// Cut removes everything more than levels below t. A child of kind TreeCut says so.
+// Cut removes the nodes that are more than levels below t, and puts a TreeCut node in their place.
 func (t *Tree) Cut(levels int) { t.cut(levels, levels, t) }
 
-// cut removes what is below the remaining levels; around is the relation or permission that t
-// is a part of.
-func (t *Tree) cut(levels, left int, around *Tree) {
+// cut keeps remaining levels below t and removes the rest. levels and around, the enclosing relation or
+// permission, are needed for the text of the TreeCut node.
+func (t *Tree) cut(levels, remaining int, around *Tree) {
 	if t.Relation != "" {
 		around = t
 	}
-	if left > 0 {
+	if remaining > 0 {
 		for _, c := range t.Children {
-			c.cut(levels, left-1, around)
+			c.cut(levels, remaining-1, around)
 		}
 		return
 	}
@@ -61,17 +61,18 @@ func (t *Tree) cut(levels, left int, around *Tree) {
 	}
 }
 
-// Cut removes everything more than levels below s. A child of kind StepSkipped says so.
+// Cut removes the steps that are more than levels below s, and puts a StepSkipped step in their place.
 func (s *Step) Cut(levels int) { s.cut(levels, levels, s) }
 
-// cut is like that of a Tree.
-func (s *Step) cut(levels, left int, around *Step) {
+// cut keeps remaining levels below s and removes the rest. levels and around, the enclosing relation or
+// permission, are needed for the note of the StepSkipped step.
+func (s *Step) cut(levels, remaining int, around *Step) {
 	if s.Relation != "" {
 		around = s
 	}
-	if left > 0 {
+	if remaining > 0 {
 		for _, c := range s.Children {
-			c.cut(levels, left-1, around)
+			c.cut(levels, remaining-1, around)
 		}
 		return
 	}

@@ -28,20 +28,20 @@ func (w *walk) find(n store.ObjectID, sh *shape, subject store.ObjectID) value {
 	return v
 }
 
-// every is the mask of all shapes.
-const every = ^store.ShapeMask(0)
+// everyShape is the mask of all shapes.
+const everyShape = ^store.ShapeMask(0)
 
 // shapesOf returns a mask that contains the shape of every tuple that names s or its wildcard.
 func (w *walk) shapesOf(s *ResolvedSubject) store.ShapeMask {
 	if w.contextual != nil {
-		return every
+		return everyShape
 	}
 	var mask store.ShapeMask
 	if s.ID != 0 && !isLocal(s.ID) {
 		mask = w.view.SubjectMask(s.ID)
 	}
-	if s.wildcardNode != 0 && !isLocal(s.wildcardNode) {
-		mask |= w.view.SubjectMask(s.wildcardNode)
+	if s.wildcardID != 0 && !isLocal(s.wildcardID) {
+		mask |= w.view.SubjectMask(s.wildcardID)
 	}
 	return mask
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// CheckTuple reports whether the schema allows t, whose names and IDs are valid: nil or a
-// *schema.NotAllowedError. The context of a stored caveat may be incomplete, but its values must
-// have the right types.
+// CheckTuple returns a *schema.NotAllowedError if the schema does not allow t. The caller must have
+// validated the syntax of t's names and IDs. The context of t's caveat may omit parameters, but the values
+// that it has must be of the right types.
 func (g *Graph) CheckTuple(t tuple.Tuple) error {
 	_, _, err := g.allows(t)
 	return err
 }
 
-// allows returns the shape of t and, if it has a caveat, the trait.
+// allows returns the shape of t, and its trait if t has a caveat. It fails if the schema does not allow t.
 func (g *Graph) allows(t tuple.Tuple) (*shape, *trait, error) {
 	sh := g.shapeOf(t.Object.Type, t.Relation, t.Subject)
 	switch {
@@ -34,8 +34,8 @@ func (g *Graph) allows(t tuple.Tuple) (*shape, *trait, error) {
 	return nil, nil, g.schema.ExplainNotAllowed(t)
 }
 
-// shapeOf returns the shape of the tuples that give s a relation on objects of type typ, nil if
-// the schema does not allow them.
+// shapeOf returns the shape of a tuple that gives subject s a relation on an object of type typ. It returns
+// nil if the schema has no such shape.
 func (g *Graph) shapeOf(typ, relation string, s tuple.Subject) *shape {
 	t, ok := g.typeIndex[typ]
 	subject, known := g.typeIndex[s.Type]
@@ -52,7 +52,8 @@ func (g *Graph) shapeOf(typ, relation string, s tuple.Subject) *shape {
 		f = wildcard
 	case s.Relation != "":
 		f = userset
-		if behind, ok = g.types[subject].relations[s.Relation]; !ok {
+		behind, ok = g.types[subject].relations[s.Relation]
+		if !ok {
 			return nil
 		}
 	}
@@ -91,7 +92,7 @@ func (g *Graph) Removed(next *Graph) []store.EmptyShape {
 	return out
 }
 
-// allShapes yields the shapes that g allows, with their names.
+// allShapes yields each shape that g allows, both by its names and in compiled form.
 func (g *Graph) allShapes(yield func(store.EmptyShape, *shape) bool) {
 	for p := range g.programs {
 		all := g.programs[p].shapes
@@ -111,7 +112,7 @@ func (g *Graph) allShapes(yield func(store.EmptyShape, *shape) bool) {
 	}
 }
 
-// shapeLike returns the shape with the names of e, nil if the schema does not allow it.
+// shapeLike returns the shape that has the type and relation names of e, or nil if g has no such shape.
 func (g *Graph) shapeLike(e store.EmptyShape) *shape {
 	subject := tuple.Subject{Type: e.SubjectType, ID: "x", Relation: e.SubjectRelation}
 	if e.Wildcard {
@@ -120,12 +121,13 @@ func (g *Graph) shapeLike(e store.EmptyShape) *shape {
 	return g.shapeOf(e.Type, e.Relation, subject)
 }
 
-// hasTrait reports whether sh allows a trait like t, which may be of another schema.
+// hasTrait reports whether sh allows the same caveat name and expiry as t, which may belong to another graph.
 func (sh *shape) hasTrait(t trait) bool {
 	return slices.ContainsFunc(sh.caveats, func(k trait) bool { return k.name == t.name && k.expiring == t.expiring })
 }
 
-// removed returns the parts of whole that sh allows and kept does not.
+// removed returns the combinations of caveat and expiry that the old shape sh allows and the new shape kept
+// does not. whole holds the names of the shape. kept is nil if the new schema lacks the shape altogether.
 func removed(whole store.EmptyShape, sh, kept *shape) []store.EmptyShape {
 	if kept == nil {
 		whole.AnyCaveat, whole.AnyExpiring = true, true

@@ -11,34 +11,47 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// evaluator asks the questions of one search on both sides, and accounts for its work and memory.
+// evaluator makes the checks and lists of one search, both before and after the change. It also accounts
+// for the work and the memory of the search.
 type evaluator struct {
 	*comparison
-	yield    func(struct{}) bool // lets the other searches run
-	sessions [2]*graph.Session   // nil = not opened yet
-	spent    int                 // reads
-	advanced int                 // the part of spent that Pause has estimated for the current question
-	ownSize  int
-	isCut    bool // something was left out
+	// yield suspends this search so that the others can run.
+	yield func(struct{}) bool
+	// sessions holds the sessions for before and after the change. Each is opened on first use.
+	sessions [2]*graph.Session
+	// spent counts the reads of this search.
+	spent int
+	// advanced is the part of spent that Pause has charged in advance for the running question.
+	advanced int
+	// ownSize is this search's share of comparison.size.
+	ownSize int
+	// isCut is set once the search has had to leave something out.
+	isCut bool
 }
 
 const (
-	// maxSize bounds the memory of a comparison, in units of about 50 bytes.
+	// maxSize limits the memory of a comparison. It is in units of about 50 bytes, as are the sizes of
+	// an atom and a subject.
 	maxSize     = 2 << 20
 	atomSize    = 4
 	subjectSize = 2
 
-	// The following are in reads.
-	turn        = 4096 // of a search
-	perPause    = 256  // what a question reads between two pauses
-	perDecision = 4    // what a decision costs beside its reads
-	perScan     = 20   // the same for a scan or a list
+	// turn is the number of reads after which a search lets the others run.
+	turn = 4096
+	// perPause is the number of reads between two pauses of a question.
+	perPause = 256
+	// perDecision is the fixed cost of a check, counted in reads.
+	perDecision = 4
+	// perScan is the fixed cost of a scan or a list, counted in reads.
+	perScan = 20
 )
 
-// spend accounts for some reads, and reports whether the search continues.
+// spend accounts for some reads, and lets others run when it is their turn. It reports whether the search
+// may continue.
 func (e *evaluator) spend(reads int) bool {
 	before := e.spent
-	e.spent, e.reads = e.spent+reads, e.reads+reads
+	e.spent += reads
+	e.reads += reads
 	if e.err == nil && e.Reads > 0 && e.reads > e.Reads {
 		e.err = errSpent
 	}
@@ -46,7 +59,8 @@ func (e *evaluator) spend(reads int) bool {
 		e.err = pause(e.ctx, e.Scheduler)
 	}
 	if e.err == nil && e.spent/turn > before/turn {
-		e.yield(struct{}{}) // false only after an error
+		// yield returns false only after e.err has been set.
+		e.yield(struct{}{})
 	}
 	return e.err == nil
 }
@@ -57,7 +71,8 @@ func (e *evaluator) grow(size int) bool {
 		e.isCut = true
 		return false
 	}
-	e.size, e.ownSize = e.size+size, e.ownSize+size
+	e.size += size
+	e.ownSize += size
 	return true
 }
 
@@ -85,9 +100,10 @@ func (e *evaluator) Acquire(ctx context.Context) error {
 	return e.err
 }
 
-// settle accounts for a question that has ended.
+// settle accounts for the reads of a finished question, less those that Pause has already charged.
 func (e *evaluator) settle(reads int) {
-	reads, e.advanced = reads-e.advanced, 0
+	reads -= e.advanced
+	e.advanced = 0
 	e.spend(reads)
 }
 
@@ -106,14 +122,14 @@ func (e *evaluator) scan(f tuple.Filter, yield func(tuple.Tuple)) {
 	})
 }
 
-// cut notes that something is left out, and returns false.
+// cut marks the search as incomplete. It always returns false.
 func (e *evaluator) cut() bool {
 	e.isCut = true
 	return false
 }
 
-// outcomeOf converts the result of a check. It reports false if the error is no result, because it
-// depends on the work or the time that was left.
+// outcomeOf converts the result of a check to an outcome. Errors that follow from the data become
+// OutcomeFailed. After any other error, such as a timeout, it marks the search as incomplete and reports false.
 func (e *evaluator) outcomeOf(d graph.Decision, err error) (graph.Outcome, bool) {
 	if err == nil {
 		return [...]graph.Outcome{graph.Denied: graph.OutcomeDenied, graph.Conditional: graph.OutcomeConditional, graph.Allowed: graph.OutcomeAllowed}[d], true
@@ -132,16 +148,17 @@ func (e *evaluator) outcomeOf(d graph.Decision, err error) (graph.Outcome, bool)
 	return graph.OutcomeDenied, e.cut()
 }
 
+// denied returns an access that is denied both before and after the change.
 func denied(at atomKey, subject tuple.Subject) Access {
-	return Access{at.object, at.name, subject, graph.OutcomeDenied, graph.OutcomeDenied}
+	return Access{Object: at.object, Permission: at.name, Subject: subject, Before: graph.OutcomeDenied, After: graph.OutcomeDenied}
 }
 
 func (a *Access) outcome(side int) *graph.Outcome {
 	return [...]*graph.Outcome{&a.Before, &a.After}[side]
 }
 
-// check returns a subject's decisions on both sides. If one is missing, the search is cut, and both
-// are "denied".
+// check returns a subject's decisions before and after the change. If either cannot be determined, the
+// search is marked as incomplete, and both are returned as denied.
 func (e *evaluator) check(at atomKey, subject tuple.Subject) Access {
 	a := denied(at, subject)
 	for i, s := range e.model.sides {
@@ -150,7 +167,8 @@ func (e *evaluator) check(at atomKey, subject tuple.Subject) Access {
 		}
 		d, err := e.decide(i, at, subject)
 		var ok bool
-		if *a.outcome(i), ok = e.outcomeOf(d, err); !ok {
+		*a.outcome(i), ok = e.outcomeOf(d, err)
+		if !ok {
 			return denied(at, subject)
 		}
 	}
@@ -160,7 +178,8 @@ func (e *evaluator) check(at atomKey, subject tuple.Subject) Access {
 func (e *evaluator) decide(side int, at atomKey, subject tuple.Subject) (d graph.Decision, err error) {
 	if s := e.model.sides[side]; e.sessions[side] == nil {
 		q := &graph.Question{Overrides: s.overrides, Now: e.Now, Limits: e.Limits, Scheduler: e}
-		if e.sessions[side], err = s.graph.OpenSession(e.ctx, e.view, q); err != nil {
+		e.sessions[side], err = s.graph.OpenSession(e.ctx, e.view, q)
+		if err != nil {
 			return d, err
 		}
 	}
@@ -169,8 +188,8 @@ func (e *evaluator) decide(side int, at atomKey, subject tuple.Subject) (d graph
 	return d, err
 }
 
-// list returns the plain subjects and wildcards that are listed on either side, with both decisions.
-// If a list is incomplete, the search is cut, and there are none.
+// list returns the plain subjects and wildcards that ListSubjects finds before or after the change, each with
+// both decisions. If a list is incomplete, the search is marked as incomplete, and the result is nil.
 func (e *evaluator) list(at atomKey) (all []Access) {
 	var types []string
 	for _, s := range e.model.sides {
@@ -188,10 +207,12 @@ func (e *evaluator) list(at atomKey) (all []Access) {
 					if !e.grow(atomSize) {
 						return false
 					}
-					size, index[id] = size+atomSize, len(all)
+					size += atomSize
+					index[id] = len(all)
 					all = append(all, Access{Object: at.object, Permission: at.name, Subject: tuple.Subject{Type: typ, ID: id}})
 				}
-				if *all[index[id]].outcome(side) = o; id == tuple.Wildcard {
+				*all[index[id]].outcome(side) = o
+				if id == tuple.Wildcard {
 					*unlisted.outcome(side) = o
 				}
 				return true
@@ -200,6 +221,7 @@ func (e *evaluator) list(at atomKey) (all []Access) {
 				return nil
 			}
 		}
+		// A subject that is missing from one list has the decision of that list's wildcard.
 		for i := first; i < len(all); i++ {
 			all[i].Before, all[i].After = cmp.Or(all[i].Before, unlisted.Before), cmp.Or(all[i].After, unlisted.After)
 		}
@@ -207,7 +229,8 @@ func (e *evaluator) list(at atomKey) (all []Access) {
 	return all
 }
 
-// listSide reports whether the list is complete.
+// listSide yields the subjects of one type that are listed before (side 0) or after (side 1) the change. It
+// reports whether the list is complete.
 func (e *evaluator) listSide(side int, at atomKey, typ string, yield func(id string, o graph.Outcome) bool) bool {
 	s, ok := e.model.sides[side], true
 	if s.relations[at.member()] == nil || !s.types[typ] {
@@ -223,7 +246,8 @@ func (e *evaluator) listSide(side int, at atomKey, typ string, yield func(id str
 	})
 	e.settle(cost.Reads + perScan + len(s.overrides))
 	if err != nil {
-		e.outcomeOf(graph.Denied, err) // ends the comparison unless it is a limit
+		// This ends the whole comparison, unless the error is an exceeded limit.
+		e.outcomeOf(graph.Denied, err)
 		return e.cut()
 	}
 	return ok

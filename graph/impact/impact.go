@@ -21,20 +21,34 @@ import (
 
 // Question describes a change of either the schema or tuples.
 type Question struct {
-	Old, New *graph.Graph    // the same, or New was compiled with Symbols that were copied after the view was taken
-	Changes  []schema.Change // the result of schema.Diff
-	Tuples   []graph.Override
+	// Old and New are the schemas before and after the change. For a change of tuples they are the same
+	// graph. Otherwise New must be compiled with a copy of the store's symbols that is newer than the view.
+	Old, New *graph.Graph
+	// Changes is the result of schema.Diff for the two schemas.
+	Changes []schema.Change
+	// Tuples holds the tuples to write, with graph.EffectWrite, and to delete, with graph.EffectHide. They
+	// must be valid and have distinct keys.
+	Tuples []graph.Override
 
-	Now       int64 // Unix nanoseconds
-	Limits    graph.Limits
-	Scheduler graph.Scheduler // nil = the comparison never waits for others
-	Time      time.Duration   // how long to compare; 0 = no limit
-	Reads     int             // about how much to read; 0 = no limit
-	Examples  int             // maximum length of Accesses.Sample, at least 1
+	Now    int64 // Unix nanoseconds
+	Limits graph.Limits
+	// Scheduler shares the processor with other questions. If it is nil, the comparison never waits.
+	Scheduler graph.Scheduler
+	// Time limits the duration of the comparison. Zero means no limit.
+	Time time.Duration
+	// Reads is an approximate limit on the reads of the comparison. Zero means no limit.
+	Reads int
+	// Examples is the maximum length of each Accesses.Sample. It must be at least 1.
+	Examples int
 
-	Relation Member              // is compared even if it is no permission; zero = none
-	Subject  tuple.Subject       // is compared by name even if it is a userset, or a wildcard includes it; zero = none
-	Counts   func(a Access) bool // is called once for each access that changes, and may leave it out; nil = all count
+	// Relation optionally names a relation to report, even though only permissions normally are.
+	Relation Member
+	// Subject optionally names a subject to compare individually, even if it is a userset or is covered
+	// by a wildcard.
+	Subject tuple.Subject
+	// Counts, if not nil, is called once for each access that changes. If it returns false, the access is
+	// left out of the result.
+	Counts func(a Access) bool
 }
 
 // Member is a relation or permission of a type.
@@ -44,7 +58,9 @@ func (m Member) String() string { return m.Type + "#" + m.Name }
 
 // Result is the impact of a change.
 type Result struct {
-	Permissions []Permission // that may change according to the schema, in its order
+	// Permissions lists the permissions that the change can reach according to the schema, in the order
+	// of the schema.
+	Permissions []Permission
 	Reads       int
 }
 
@@ -53,14 +69,19 @@ func (r *Result) IsComplete() bool {
 	return !slices.ContainsFunc(r.Permissions, func(p Permission) bool { return !p.IsComplete })
 }
 
-// Permission is the impact on a permission, a computed relation, a relation of a type without
-// permissions, or a relation that nothing else in the schema uses.
+// Permission is the impact on one permission. Relations that applications are likely to check directly
+// count as permissions: computed relations, the relations of a type without permissions, and relations that
+// nothing else in the schema uses.
 type Permission struct {
 	Member
-	IsRelation   bool
-	IsComplete   bool // otherwise all counts are 0, and the samples have what was found
+	IsRelation bool
+	// IsComplete is false if the comparison was cut short. All counts are then 0, and the samples hold
+	// the accesses that were found until then.
+	IsComplete   bool
 	Gained, Lost Accesses
-	Uncertain    Accesses // conditional or an error before and after, and concerned by the change; see also CompareOverTime
+	// Uncertain holds accesses that the change may affect, but that are conditional or fail both before
+	// and after it. CompareOverTime also adds the accesses that change only later.
+	Uncertain Accesses
 }
 
 // IsUnchanged reports whether the permission is known to stay as it is.
@@ -68,27 +89,33 @@ func (p *Permission) IsUnchanged() bool {
 	return p.IsComplete && p.Gained.Count+p.Lost.Count+p.Uncertain.Count == 0
 }
 
-// Accesses are pairs of an object and a subject.
+// Accesses summarizes a set of accesses, each of which is a pair of an object and a subject.
 type Accesses struct {
-	Count       int
-	Objects     int      // different ones
-	Subjects    int      // different ones; meaningless with HasWildcard
-	SubjectType string   // "" = several
-	HasWildcard bool     // one of the subjects is a wildcard
-	Sample      []Access // sorted by object and subject
+	Count int
+	// Objects is the number of distinct objects.
+	Objects int
+	// Subjects is the number of distinct subjects. It is meaningless if HasWildcard is set.
+	Subjects int
+	// SubjectType is the type of the subjects. It is empty if they have several types.
+	SubjectType string
+	// HasWildcard is set if one of the subjects is a wildcard.
+	HasWildcard bool
+	// Sample holds some of the accesses, sorted by object and subject.
+	Sample []Access
 }
 
-// Access is a subject whose decision on an object changes. The subject "type:*" means all that no
-// tuple names, and others that have access only as part of a wildcard.
+// Access is a subject whose decision on an object changes. The subject "type:*" stands for all subjects
+// that no tuple names, and for those that have access only through a wildcard.
 type Access struct {
-	Object        tuple.Object
-	Permission    string
-	Subject       tuple.Subject
-	Before, After graph.Outcome // OutcomeFailed = Check returns an error
+	Object     tuple.Object
+	Permission string
+	Subject    tuple.Subject
+	// Before and After are the two decisions. OutcomeFailed means that Check returns an error.
+	Before, After graph.Outcome
 }
 
-// Direction returns 1 if the subject gains access, -1 if it loses access, and otherwise 0. As in
-// schema.Diff, what is uncertain lies between denied and allowed.
+// Direction returns 1 if the subject gains access, -1 if it loses access, and otherwise 0. Conditional and
+// failed decisions rank between denied and allowed.
 func (a *Access) Direction() int { return cmp.Compare(rank(a.After), rank(a.Before)) }
 
 // mayDiffer reports whether the decisions differ, or may differ in some context.
@@ -106,9 +133,10 @@ func rank(o graph.Outcome) int {
 	return 1
 }
 
-// add counts a, and may put it into the sample.
+// add counts a. It maintains a uniform sample of at most examples accesses, by reservoir sampling.
 func (to *Accesses) add(a Access, isNewObject, isNewSubject bool, examples int, random *rand.Rand) {
-	if to.Count++; to.Count == 1 {
+	to.Count++
+	if to.Count == 1 {
 		to.SubjectType = a.Subject.Type
 	} else if to.SubjectType != a.Subject.Type {
 		to.SubjectType = ""
@@ -127,8 +155,8 @@ func (to *Accesses) add(a Access, isNewObject, isNewSubject bool, examples int, 
 	}
 }
 
-// finish sorts the sample. It drops the counts of an incomplete comparison: they could be any
-// fraction of the truth.
+// finish sorts the sample. If the comparison is incomplete, it clears the counts, because the true numbers
+// could be far higher.
 func (to *Accesses) finish(isComplete bool) {
 	slices.SortFunc(to.Sample, func(a, b Access) int {
 		return cmp.Or(strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Subject.Type, b.Subject.Type), strings.Compare(a.Subject.ID, b.Subject.ID))
@@ -138,12 +166,15 @@ func (to *Accesses) finish(isComplete bool) {
 	}
 }
 
-// Compare compares the decisions before and after a change, without context, on the objects that
-// tuples name. Tuples that a schema does not allow grant nothing under it. An error is that of the
-// context or the scheduler; the result then has only Reads.
+// Compare compares the decisions before and after a change, on all objects that tuples name. It checks
+// without a caveat context. A tuple grants nothing under a schema that does not allow it.
+//
+// Running out of q.Time or q.Reads makes the result incomplete, but is not an error. If ctx or the scheduler
+// ends the comparison, Compare returns that error and a result in which only Reads is set.
 func Compare(ctx context.Context, v store.View, q *Question) (*Result, error) {
 	c := &comparison{Question: q, ctx: ctx, view: v, start: time.Now()}
-	if c.model, c.err = newModel(ctx, v, q); c.err != nil {
+	c.model, c.err = newModel(ctx, v, q)
+	if c.err != nil {
 		return &Result{}, c.err
 	}
 	if q.Time > 0 {
@@ -159,22 +190,25 @@ func Compare(ctx context.Context, v store.View, q *Question) (*Result, error) {
 	return &Result{permissions, c.reads}, nil
 }
 
-// comparison is what the searches for all permissions share.
+// comparison is the state that the searches share. There is one search for each permission.
 type comparison struct {
 	*Question
-	ctx   context.Context // ends after Time
+	// ctx also ends when Question.Time is over.
+	ctx   context.Context
 	view  store.View
 	model *model
 	start time.Time
 	reads int
-	size  int   // of all searches; see maxSize
-	err   error // why all searches end
+	// size is the memory that all searches hold, in the units of maxSize.
+	size int
+	// err is set when all searches must end.
+	err error
 }
 
 var errSpent = errors.New("the reads of the comparison are spent")
 
-// run lets the searches take turns, so that a permission with few changes is compared completely
-// beside one with millions.
+// run runs one search for each permission. The searches are coroutines that take turns, so that a permission
+// with few changes is compared completely even if another has millions.
 func (c *comparison) run(permissions []Permission) {
 	var waiting []func() (struct{}, bool)
 	for i := 0; i < len(permissions) && c.err == nil; i++ {

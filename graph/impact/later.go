@@ -12,12 +12,12 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxRemembered bounds the memory of CompareOverTime, in accesses of about 200 bytes.
+// maxRemembered limits the accesses that CompareOverTime keeps in memory. Each takes about 200 bytes.
 const maxRemembered = 1 << 18
 
-// CompareOverTime is Compare that also looks at the future of changed tuples. An access that
-// changes only after a tuple has expired is Uncertain, with the decisions of that time. All
-// comparisons share q.Time. q.Counts must be nil.
+// CompareOverTime compares the decisions at q.Now, and again at later times at which changed tuples expire.
+// An access that differs only at a later time is reported as Uncertain, with the decisions of that time.
+// q.Time limits all comparisons together. q.Counts must be nil.
 func CompareOverTime(ctx context.Context, v store.View, q Question) (*Result, error) {
 	times := laterTimes(v, &q)
 	if len(times) == 0 {
@@ -25,7 +25,8 @@ func CompareOverTime(ctx context.Context, v store.View, q Question) (*Result, er
 	}
 	end, seen := time.Now().Add(q.Time), accessSet{}
 	q.Counts = func(a Access) bool {
-		if seen.add(a.Object, a.Permission, a.Subject); a.Direction() == 0 {
+		seen.add(a.Object, a.Permission, a.Subject)
+		if a.Direction() == 0 {
 			seen.addParts(a)
 		}
 		return true
@@ -46,11 +47,15 @@ func CompareOverTime(ctx context.Context, v store.View, q Question) (*Result, er
 		return false
 	}
 	for ; len(times) > 0 && !seen.isFull() && (q.Time == 0 || time.Until(end) > 0); times = times[1:] {
-		if q.Now = times[0]; q.Time > 0 {
+		q.Now = times[0]
+		if q.Time > 0 {
 			q.Time = max(time.Until(end), 1)
 		}
-		later, err := Compare(ctx, v, &q) // it has no other permissions: what is no change now is none later
-		if result.Reads += later.Reads; err != nil {
+		// A later comparison reports no new permissions, because a tuple that changes nothing now
+		// changes nothing later.
+		later, err := Compare(ctx, v, &q)
+		result.Reads += later.Reads
+		if err != nil {
 			return &Result{Reads: result.Reads}, err
 		}
 		for _, p := range later.Permissions {
@@ -66,9 +71,11 @@ func CompareOverTime(ctx context.Context, v store.View, q Question) (*Result, er
 	return result, nil
 }
 
-// laterTimes returns the times after q.Now that are compared, ascending: for each changed tuple, the
-// first and the last moment at which it is live on one side only. The last one matters only if other
-// tuples expire. What they uncover and hide again between these two moments is not found.
+// laterTimes returns the times after q.Now at which to compare again, in ascending order. For each changed
+// tuple, these are the first and the last moment at which only its old or only its new version is valid.
+//
+// The last moment is needed only if other tuples expire. A difference that appears and disappears again
+// between the two moments is not found.
 func laterTimes(v store.View, q *Question) (times []int64) {
 	othersExpire := slices.ContainsFunc(q.Tuples, func(t graph.Override) bool { return t.Effect == graph.EffectWrite && t.Expires > q.Now })
 	for traits := range v.Shapes() {
@@ -78,7 +85,8 @@ func laterTimes(v store.View, q *Question) (times []int64) {
 		if IsNoop(v, t, q.Now) {
 			continue
 		}
-		before, after := q.Now, q.Now // the ends of the two versions
+		// before and after are the times at which the old and the new version of the tuple end.
+		before, after := q.Now, q.Now
 		if old, ok := v.Stored(t.Key()); ok {
 			before = cmp.Or(old.Expires, tuple.Forever)
 		}
@@ -96,12 +104,13 @@ func laterTimes(v store.View, q *Question) (times []int64) {
 	return slices.DeleteFunc(slices.Compact(times), func(t int64) bool { return t <= q.Now })
 }
 
-// accessSet holds up to maxRemembered accesses, and objects and subjects of a permission.
+// accessSet is a set of at most maxRemembered accesses. To count distinct objects and subjects, it also
+// holds partial accesses, which have only an object or only a subject.
 type accessSet map[tuple.Key]struct{}
 
 func (s accessSet) isFull() bool { return len(s) >= maxRemembered }
 
-// add reports whether it has added the access.
+// add adds an access, and reports whether it was new and the set had room for it.
 func (s accessSet) add(object tuple.Object, permission string, subject tuple.Subject) bool {
 	n := len(s)
 	if !s.isFull() {
@@ -110,7 +119,7 @@ func (s accessSet) add(object tuple.Object, permission string, subject tuple.Sub
 	return len(s) > n
 }
 
-// addParts adds the object and the subject of a, each by itself.
+// addParts adds the two partial accesses of a, and reports for each whether it was new.
 func (s accessSet) addParts(a Access) (isNewObject, isNewSubject bool) {
 	return s.add(a.Object, a.Permission, tuple.Subject{}), s.add(tuple.Object{Type: a.Object.Type}, a.Permission, a.Subject)
 }

@@ -10,15 +10,18 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// model says, without reading tuples, where a change begins and how it spreads.
+// model describes, at the level of the schema, where a change begins and along which edges it can spread.
 type model struct {
-	sides        [2]*side // before and after
+	// sides holds the state before the change at index 0, and after it at index 1.
+	sides [2]*side
+	// uses holds the edges by their user, and usedBy holds them by the member that is used.
 	uses, usedBy map[Member][]edge
-	readers      map[Member][]reader // by the relation whose tuples they read
-	causes       map[Member][]cause
+	// readers holds, for each relation, the expressions that read its tuples.
+	readers map[Member][]reader
+	causes  map[Member][]cause
 }
 
-// side is the schema before or after the change.
+// side is the state either before or after the change: a schema, and overrides of the stored tuples.
 type side struct {
 	graph     *graph.Graph
 	types     map[string]bool
@@ -29,29 +32,38 @@ type side struct {
 // edge says that a member uses another one, in one of the schemas.
 type edge struct {
 	used, user Member
-	via        string // the relation of the user's type whose tuples lead to used; "" = both are of one object
-	isArrow    bool   // otherwise these tuples name used as a userset
+	// via is the relation whose tuples lead from the user's object to the used member. It is empty if both
+	// members are evaluated on the same object.
+	via string
+	// isArrow is set if an arrow follows those tuples. Otherwise they name the used member as a userset.
+	isArrow bool
 }
 
 // reader is a part of a member's expression that reads tuples.
 type reader struct {
 	member Member
-	target string // of an arrow; "" = the subjects themselves count
-	isAll  bool   // the arrow is .all()
+	// target is the right side of an arrow. It is empty if the tuples grant access to their own subjects.
+	target string
+	// isAll is set if the arrow is .all().
+	isAll bool
 }
 
-// A cause selects tuples through which a member's own expression may give another result. It can do
-// so only on the objects of these tuples, and only for the subjects that they lead to.
+// A cause is a set of tuples through which the change may alter the result of a member's own expression.
+// The result can differ only on the objects of these tuples, and only for the subjects that they lead to.
 type cause struct {
 	reader
-	relation string                   // of the tuples; "" = no tuples, but "self" on every object
-	tuples   []tuple.Tuple            // nil = the stored ones
-	selects  func(t tuple.Tuple) bool // nil = all
+	// relation is the relation of the tuples. If it is empty, the cause is the expression "self", which
+	// concerns every object of the type.
+	relation string
+	// tuples lists the tuples. If it is nil, they are the stored tuples of the relation.
+	tuples []tuple.Tuple
+	// selects, if not nil, filters the stored tuples.
+	selects func(t tuple.Tuple) bool
 }
 
 func newModel(ctx context.Context, v store.View, q *Question) (*model, error) {
 	m := &model{uses: map[Member][]edge{}, usedBy: map[Member][]edge{}, readers: map[Member][]reader{}, causes: map[Member][]cause{}}
-	known := map[any]bool{} // edges and readers
+	known := map[any]bool{} // the edges and readers added so far
 	for i, g := range []*graph.Graph{q.Old, q.New} {
 		m.sides[i] = newSide(g)
 		if i == 1 && q.New == q.Old {
@@ -82,7 +94,7 @@ func newSide(g *graph.Graph) *side {
 	return s
 }
 
-// body returns the expression of a member, which the schema need not have.
+// body returns the expression of a member. It returns *schema.Nil if this schema lacks the member.
 func (s *side) body(m Member) schema.Expr {
 	switch r := s.relations[m]; {
 	case r == nil:
@@ -94,12 +106,13 @@ func (s *side) body(m Member) schema.Expr {
 	}
 }
 
-// addEdges records what e, a part of a member's expression, uses.
+// addEdges records the members that e uses and the relations that it reads. e is part of user's expression.
 func (m *model) addEdges(s *side, user Member, e schema.Expr, known map[any]bool) {
 	use := func(e edge) {
 		if !known[e] && s.relations[e.used] != nil {
 			known[e] = true
-			m.uses[user], m.usedBy[e.used] = append(m.uses[user], e), append(m.usedBy[e.used], e)
+			m.uses[user] = append(m.uses[user], e)
+			m.usedBy[e.used] = append(m.usedBy[e.used], e)
 		}
 	}
 	read := func(relation Member, r reader) {
@@ -114,13 +127,13 @@ func (m *model) addEdges(s *side, user Member, e schema.Expr, known map[any]bool
 	case *schema.This:
 		read(user, reader{member: user})
 		for _, t := range s.relations[user].Types {
-			use(edge{Member{t.Type, t.Relation}, user, user.Name, false})
+			use(edge{used: Member{t.Type, t.Relation}, user: user, via: user.Name})
 		}
 	case *schema.Arrow:
 		tupleset := Member{user.Type, e.Tupleset}
-		read(tupleset, reader{user, e.Target, e.All})
+		read(tupleset, reader{member: user, target: e.Target, isAll: e.All})
 		for _, t := range s.relations[tupleset].Types {
-			use(edge{Member{t.Type, e.Target}, user, e.Tupleset, true})
+			use(edge{used: Member{t.Type, e.Target}, user: user, via: e.Tupleset, isArrow: true})
 		}
 	default:
 		for _, c := range schema.Children(e) {
@@ -132,7 +145,7 @@ func (m *model) addEdges(s *side, user Member, e schema.Expr, known map[any]bool
 // addChangedTuples adds a cause to each member that reads the tuples of a relation.
 func (m *model) addChangedTuples(relation Member, tuples []tuple.Tuple, selects func(tuple.Tuple) bool) {
 	for _, r := range m.readers[relation] {
-		m.causes[r.member] = append(m.causes[r.member], cause{r, relation.Name, tuples, selects})
+		m.causes[r.member] = append(m.causes[r.member], cause{reader: r, relation: relation.Name, tuples: tuples, selects: selects})
 	}
 }
 
@@ -145,8 +158,8 @@ func (m *model) addTupleCauses(v store.View, q *Question) {
 	}
 }
 
-// IsNoop reports whether an element of Question.Tuples changes nothing: it is stored as it is, or it
-// deletes a tuple that does not exist or has expired.
+// IsNoop reports whether t would change nothing: it writes a tuple that is already stored in the same form,
+// or it deletes a tuple that does not exist or has expired.
 func IsNoop(v store.View, t graph.Override, now int64) bool {
 	old, exists := v.Stored(t.Key())
 	if t.Effect == graph.EffectHide {
@@ -168,12 +181,14 @@ func (m *model) isUsed(relation Member) bool {
 func (m *model) targets(q *Question) []Permission {
 	isReached, work := map[Member]bool{}, []Member(nil)
 	for member := range m.causes {
-		isReached[member], work = true, append(work, member)
+		isReached[member] = true
+		work = append(work, member)
 	}
 	for i := 0; i < len(work); i++ {
 		for _, e := range m.usedBy[work[i]] {
 			if !isReached[e.user] {
-				isReached[e.user], work = true, append(work, e.user)
+				isReached[e.user] = true
+				work = append(work, e.user)
 			}
 		}
 	}

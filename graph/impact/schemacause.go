@@ -11,11 +11,12 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// changedMembers returns a function that reports whether a diff lets a member change.
+// changedMembers returns a function that reports whether the schema changes may affect a member.
 func changedMembers(changes []schema.Change) func(Member) bool {
 	isNamed, all := map[Member]bool{}, false
 	for _, c := range changes {
-		isNamed[Member{c.Type, c.Name}] = true // without a name it is the whole type
+		// A change without a name concerns the whole type.
+		isNamed[Member{c.Type, c.Name}] = true
 		for _, e := range c.Effects {
 			isNamed[Member{e.Type, e.Name}] = true
 		}
@@ -24,8 +25,8 @@ func changedMembers(changes []schema.Change) func(Member) bool {
 	return func(m Member) bool { return all || isNamed[m] || isNamed[Member{Type: m.Type}] }
 }
 
-// addSchemaCauses adds the tuples whose meaning differs, and those that the expressions use
-// differently.
+// addSchemaCauses adds the causes of a schema change. These are the tuples that the two schemas accept or
+// evaluate differently, and the tuples that the changed parts of expressions read.
 func (m *model) addSchemaCauses(ctx context.Context, v store.View, q *Question) error {
 	if q.Old == q.New {
 		return nil
@@ -48,7 +49,10 @@ func (m *model) addSchemaCauses(ctx context.Context, v store.View, q *Question) 
 		}
 		if kinds := m.changedKinds(at, isChangedCaveat); len(kinds) > 0 {
 			m.addChangedTuples(at, nil, func(t tuple.Tuple) bool {
-				return kinds[kind{t.Subject.Type, t.Subject.Relation, t.Caveat, t.Subject.IsWildcard(), t.Expires != 0}]
+				return kinds[kind{
+					typ: t.Subject.Type, relation: t.Subject.Relation, caveat: t.Caveat,
+					isWildcard: t.Subject.IsWildcard(), isExpiring: t.Expires != 0,
+				}]
 			})
 		}
 		d := &exprDiff{model: m, member: at, tuples: tuples, seen: map[any]bool{}}
@@ -57,7 +61,7 @@ func (m *model) addSchemaCauses(ctx context.Context, v store.View, q *Question) 
 	return nil
 }
 
-// kind is a form of tuples that a relation may accept.
+// kind is one form of tuple that a relation may accept, such as "user with expiration".
 type kind struct {
 	typ, relation, caveat  string
 	isWildcard, isExpiring bool
@@ -70,7 +74,7 @@ func (m *model) changedKinds(at Member, isChangedCaveat map[string]bool) map[kin
 	for i, s := range m.sides {
 		if r := s.relations[at]; r != nil {
 			for _, t := range r.Types {
-				k := kind{t.Type, t.Relation, t.Caveat, t.Wildcard, t.Expiration}
+				k := kind{typ: t.Type, relation: t.Relation, caveat: t.Caveat, isWildcard: t.Wildcard, isExpiring: t.Expiration}
 				sides := accepting[k]
 				sides[i] = true
 				accepting[k] = sides
@@ -86,15 +90,18 @@ func (m *model) changedKinds(at Member, isChangedCaveat map[string]bool) map[kin
 	return changed
 }
 
-// exprDiff finds the causes in the two expressions of a member: parts without which they are equal.
-// For "a - banned" and "a", that is banned.
+// exprDiff compares the old and the new expression of a member, and adds causes for the parts that differ.
+// For "a - banned" and "a", the cause is the tuples of banned.
 type exprDiff struct {
 	*model
 	member Member
-	tuples map[Member]int64 // about how many each relation has
-	seen   map[any]bool     // causes, and the members that cover has entered
+	// tuples holds the approximate number of tuples of each relation.
+	tuples map[Member]int64
+	// seen holds the causes that have been added and the members that cover has entered.
+	seen map[any]bool
 }
 
+// compare matches the operands of two expressions as far as it can, and covers those that differ.
 func (d *exprDiff) compare(old, next schema.Expr) {
 	if schema.PrintExpr(old) == schema.PrintExpr(next) {
 		return
@@ -123,7 +130,8 @@ func (d *exprDiff) compare(old, next schema.Expr) {
 	d.cover(d.sides[1], d.member, next)
 }
 
-// cover adds causes for all objects and subjects that e, a part of the expression of in, may not deny.
+// cover adds causes that include every object and subject that e might allow. e is part of the expression
+// of the member in.
 func (d *exprDiff) cover(s *side, in Member, e schema.Expr) {
 	switch e := e.(type) {
 	case *schema.Self:
@@ -148,7 +156,8 @@ func (d *exprDiff) cover(s *side, in Member, e schema.Expr) {
 	}
 }
 
-// smallest returns the stored relation with the fewest tuples, or else the first expression.
+// smallest returns the expression that refers to the stored relation with the fewest tuples. If none refers
+// to a stored relation, it returns the first.
 func (d *exprDiff) smallest(s *side, all []schema.Expr) schema.Expr {
 	best, fewest := all[0], int64(-1)
 	for _, e := range all {
@@ -173,6 +182,7 @@ func is[T schema.Expr](e schema.Expr) bool {
 	return ok
 }
 
+// asExclusion returns e if it is an exclusion, and otherwise the equivalent "e - nil".
 func asExclusion(e schema.Expr) *schema.Exclusion {
 	if x, ok := e.(*schema.Exclusion); ok {
 		return x
@@ -192,6 +202,7 @@ func operands[T schema.Expr](e schema.Expr) []schema.Expr {
 	return all
 }
 
+// withoutCommon returns a and b without the expressions that occur in both.
 func withoutCommon(a, b []schema.Expr) (onlyA, onlyB []schema.Expr) {
 	without := func(all, others []schema.Expr) []schema.Expr {
 		isOther := map[string]bool{}

@@ -9,20 +9,26 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// search compares one permission. It begins at the causes, and follows tuples towards the
-// permission as long as decisions differ.
+// search compares one permission before and after the change. It begins at the causes, and follows tuples
+// towards the permission for as long as the decisions differ.
 type search struct {
 	evaluator
-	out        *Permission
-	dependents map[Member][]edge // only those that lead to out
+	out *Permission
+	// dependents holds the edges that lead to the permission, by the member that they use.
+	dependents map[Member][]edge
 	atoms      map[atomKey]*atom
 	groups     []*group
-	bySource   map[tuple.Subject]*group // by plain subject or userset; nil = it has no subjects
-	everybody  group                    // where the change may concern any subject
-	named      group                    // all starts, for Question.Subject
-	visit      int                      // number of the current call of spread
-	lastVisit  [3]int                   // that has added to Lost, Uncertain and Gained
-	random     *rand.Rand
+	// bySource maps a plain subject or a userset to its group, which is nil if it has no subjects.
+	bySource map[tuple.Subject]*group
+	// everybody holds the atoms at which the change may concern any subject.
+	everybody group
+	// named holds all starting atoms, at which Question.Subject is compared.
+	named group
+	// visit numbers the calls of spread. Each call compares one subject, or the wildcards.
+	visit int
+	// lastVisit holds the last visit that has added to Lost, Uncertain and Gained, in this order.
+	lastVisit [3]int
+	random    *rand.Rand
 }
 
 type atomKey struct {
@@ -35,13 +41,16 @@ func (k atomKey) member() Member { return Member{k.object.Type, k.name} }
 // atom is a relation or permission of one object.
 type atom struct {
 	atomKey
-	dependents []*atom // valid if isExpanded
-	visit      int     // the last one that has reached it
+	// dependents lists the atoms that use this one. It is valid once isExpanded is set.
+	dependents []*atom
+	// visit is the last search.visit that has reached the atom.
+	visit      int
 	isExpanded bool
-	isCounted  [3]bool // in Lost, Uncertain and Gained
+	// isCounted says whether the atom's object has been counted in Lost, Uncertain and Gained, in this order.
+	isCounted [3]bool
 }
 
-// group has the atoms at which the change may concern the same subjects.
+// group is a set of subjects together with the atoms at which the change may concern them.
 type group struct {
 	subjects []tuple.Subject
 	atoms    []*atom
@@ -51,14 +60,16 @@ func newSearch(c *comparison, out *Permission, yield func(struct{}) bool) *searc
 	return &search{
 		evaluator: evaluator{comparison: c, yield: yield}, out: out,
 		dependents: map[Member][]edge{}, atoms: map[atomKey]*atom{}, bySource: map[tuple.Subject]*group{},
-		random: rand.New(rand.NewPCG(0, 0)), // the same question has the same examples
+		// The fixed seed gives the same question the same examples.
+		random: rand.New(rand.NewPCG(0, 0)),
 	}
 }
 
 func (s *search) run() {
 	defer s.close()
 	if s.Subject.ID != "" {
-		s.named.subjects, s.groups = []tuple.Subject{s.Subject}, []*group{&s.named}
+		s.named.subjects = []tuple.Subject{s.Subject}
+		s.groups = []*group{&s.named}
 	}
 	for _, m := range s.findMembers() {
 		for _, c := range s.model.causes[m] {
@@ -82,8 +93,10 @@ func (s *search) findMembers() []Member {
 			return nil
 		}
 		for _, e := range uses {
-			if s.dependents[e.used] = append(s.dependents[e.used], e); !isKnown[e.used] {
-				isKnown[e.used], all = true, append(all, e.used)
+			s.dependents[e.used] = append(s.dependents[e.used], e)
+			if !isKnown[e.used] {
+				isKnown[e.used] = true
+				all = append(all, e.used)
 			}
 		}
 	}
@@ -103,6 +116,7 @@ func (s *search) appendAtom(all []*atom, k atomKey) []*atom {
 	return append(all, a)
 }
 
+// addCause adds a starting point for each tuple or object that c selects.
 func (s *search) addCause(c *cause) {
 	switch {
 	case c.relation == "":
@@ -125,7 +139,8 @@ func (s *search) addCause(c *cause) {
 
 func (s *search) addTuple(c *cause, t tuple.Tuple) {
 	source := t.Subject
-	if c.isAll { // it decides about the subjects of the other tuples as well
+	if c.isAll {
+		// In .all(), one tuple also affects the subjects that the other tuples lead to.
 		source.ID = tuple.Wildcard
 	} else if c.target != "" {
 		source.Relation = c.target
@@ -133,7 +148,7 @@ func (s *search) addTuple(c *cause, t tuple.Tuple) {
 	s.addStart(atomKey{t.Object, c.member.Name}, source)
 }
 
-// addStart notes that the change may concern a subject, or the subjects of a userset, at an atom.
+// addStart records a starting point: at this atom, the change may concern source, or its members if it is a userset.
 func (s *search) addStart(at atomKey, source tuple.Subject) {
 	if !s.spend(1) {
 		return
@@ -151,14 +166,14 @@ func (s *search) addStart(at atomKey, source tuple.Subject) {
 	}
 }
 
-// newGroup finds the subjects that source has before or after the change. It returns nil if there
-// are none, or if the search is cut.
+// newGroup returns a group of the subjects that source stands for, before or after the change. It returns
+// s.everybody if they include a wildcard. It returns nil if there are none or the budget does not suffice.
 func (s *search) newGroup(source tuple.Subject) *group {
 	g := &group{}
 	switch {
 	case source.ID == tuple.Wildcard || source.Relation == "":
 		g.subjects = []tuple.Subject{source}
-	case s.mayList():
+	case s.hasTimeToList():
 		for _, a := range s.list(atomKey{source.Object(), source.Relation}) {
 			g.subjects = append(g.subjects, a.Subject)
 		}
@@ -173,9 +188,9 @@ func (s *search) newGroup(source tuple.Subject) *group {
 	return g
 }
 
-// mayList reports whether there is time for another list. The rest is kept for the subjects that are
-// known, so that even an incomplete result has examples.
-func (s *search) mayList() bool {
+// hasTimeToList reports whether there is time for another list, and marks the search as incomplete if not. The last
+// third of the budget is kept for comparing known subjects, so that even an incomplete result has examples.
+func (s *search) hasTimeToList() bool {
 	if s.err != nil || s.isLate() {
 		s.isCut = true
 		return false
@@ -183,11 +198,11 @@ func (s *search) mayList() bool {
 	return true
 }
 
-// compareEverybody compares whole lists, as far as wildcards differ. Named subjects that differ are
-// left to compareGroups.
+// compareEverybody compares whole lists of subjects, and spreads for as long as a wildcard's decision differs.
+// A named subject that differs becomes a starting point for compareGroups.
 func (s *search) compareEverybody() {
 	s.spread([]*group{&s.everybody}, func(at *atom) (differs bool) {
-		if !s.mayList() {
+		if !s.hasTimeToList() {
 			return false
 		}
 		for _, a := range s.list(at.atomKey) {
@@ -204,20 +219,20 @@ func (s *search) compareEverybody() {
 	})
 }
 
-// probeAbove is the number of atoms above which a subject is first tried on one of them.
+// probeAbove is the number of atoms above which compareGroups first tries each subject of a group on a single atom.
 const probeAbove = 64
 
-// compareGroups compares one subject after the other. It begins with small groups, and with the
-// subjects of large ones that differ at once, because a search may not get to the end.
+// compareGroups compares the subjects of all groups, one after the other. The search may be cut short, so it
+// does the promising work first: small groups, and those subjects of large groups that differ at the first atom.
 func (s *search) compareGroups() {
 	slices.SortStableFunc(s.groups, func(a, b *group) int { return cmp.Compare(len(a.atoms)*len(a.subjects), len(b.atoms)*len(b.subjects)) })
-	left := map[tuple.Subject][]*group{}
+	pending := map[tuple.Subject][]*group{}
 	for _, g := range s.groups {
 		for _, subject := range g.subjects {
 			if !s.spend(1) {
 				return
 			}
-			left[subject] = append(left[subject], g)
+			pending[subject] = append(pending[subject], g)
 		}
 	}
 	for _, isProbing := range []bool{true, false} {
@@ -226,7 +241,7 @@ func (s *search) compareGroups() {
 				if !s.spend(1) {
 					return
 				}
-				if left[subject] == nil {
+				if pending[subject] == nil {
 					continue
 				}
 				if isProbing && len(g.atoms) > probeAbove {
@@ -234,8 +249,8 @@ func (s *search) compareGroups() {
 						continue
 					}
 				}
-				s.compareSubject(subject, left[subject]...)
-				delete(left, subject)
+				s.compareSubject(subject, pending[subject]...)
+				delete(pending, subject)
 			}
 		}
 	}
@@ -251,8 +266,8 @@ func (s *search) compareSubject(subject tuple.Subject, groups ...*group) {
 	})
 }
 
-// spread calls differs once for the atoms of the groups, and for those that depend on an atom that
-// differs. It goes depth first, to reach the permission early.
+// spread calls differs for each atom of the groups. Where that returns true, it continues with the atoms that
+// use this atom. It visits each atom once, and goes depth first so as to reach the permission early.
 func (s *search) spread(groups []*group, differs func(*atom) bool) {
 	s.visit++
 	var stack [][]*atom
@@ -266,16 +281,18 @@ func (s *search) spread(groups []*group, differs func(*atom) bool) {
 			continue
 		}
 		a := (*top)[0]
-		if *top = (*top)[1:]; a.visit != s.visit {
-			if a.visit = s.visit; differs(a) {
+		*top = (*top)[1:]
+		if a.visit != s.visit {
+			a.visit = s.visit
+			if differs(a) {
 				stack = append(stack, s.expand(a))
 			}
 		}
 	}
 }
 
-// expand returns the atoms that use a, on its own object or through stored tuples. Changed tuples
-// need not be followed: they are causes.
+// expand returns the atoms that use a, on the same object or through stored tuples. It need not follow the
+// changed tuples, because they are starting points anyway.
 func (s *search) expand(a *atom) []*atom {
 	if a.isExpanded {
 		return a.dependents
@@ -296,7 +313,7 @@ func (s *search) expand(a *atom) []*atom {
 	return a.dependents
 }
 
-// count adds an access that may differ, if it is one of the permission.
+// count adds a to the result, if at belongs to the permission that is being compared.
 func (s *search) count(at *atom, a Access) {
 	if at.member() != s.out.Member || s.Counts != nil && !s.Counts(a) {
 		return
@@ -304,5 +321,6 @@ func (s *search) count(at *atom, a Access) {
 	i := a.Direction() + 1
 	to := [...]*Accesses{&s.out.Lost, &s.out.Uncertain, &s.out.Gained}[i]
 	to.add(a, !at.isCounted[i], s.lastVisit[i] != s.visit, s.Examples, s.random)
-	at.isCounted[i], s.lastVisit[i] = true, s.visit
+	at.isCounted[i] = true
+	s.lastVisit[i] = s.visit
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 )
 
-// String returns the impact for people:
+// String formats the impact for a human reader:
 //
 //	inconclusive: the comparison of page#edit was cut short, so anybody may gain or lose access
 //	page#view: gained 2 times, lost once
@@ -49,7 +49,7 @@ func (r *Result) String() string {
 
 func (p *Permission) all() [3]*Accesses { return [...]*Accesses{&p.Gained, &p.Lost, &p.Uncertain} }
 
-// maxNames is the number of permissions that a list names.
+// maxNames limits the permissions that one line of text names.
 const maxNames = 10
 
 func (r *Result) names(selects func(*Permission) bool) string {
@@ -81,8 +81,8 @@ func (a *Accesses) write(to *strings.Builder, sign byte) {
 	}
 }
 
-// note says what sign and subject do not: that access is uncertain before or after, or that it
-// changes later.
+// note returns a remark for the line of a, which begins with sign. It mentions a conditional or failed
+// decision, or that the access changes only later. It is empty for a plain gain or loss.
 func (a *Access) note(sign byte) string {
 	switch {
 	case a.Direction() == 0:
@@ -103,13 +103,14 @@ func IsVerb(permission string) bool { return slices.Contains(verbs, permission) 
 var verbs = strings.Fields(`access administer approve create delete destroy download edit erase export get inspect list manage move
 	open publish read share start stop transfer update upload use view write`)
 
-// Summary returns the impact in one line, such as "38 users could view and edit page:home"; "" = none.
-// If it is incomplete, the line is a warning without numbers.
+// Summary returns the impact in one line, such as "38 users could view and edit page:home". It is empty if
+// nothing changes. If the result is incomplete, the line is a warning without numbers.
 func (r *Result) Summary() string {
 	if !r.IsComplete() {
 		return r.warning()
 	}
-	type clause struct{ before, after string } // around the names of permissions
+	// A clause is the text before and after the names of the permissions.
+	type clause struct{ before, after string }
 	var clauses []clause
 	names := map[clause][]string{}
 	for _, p := range r.Permissions {
@@ -159,6 +160,7 @@ func (r *Result) warning() string {
 	return strings.Join(parts, "; ")
 }
 
+// shorten joins names as in "a, b and c". Names beyond maxNames are only counted.
 func shorten(names []string) string {
 	if more := len(names) - maxNames; more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), more)
@@ -169,6 +171,7 @@ func shorten(names []string) string {
 	return names[0]
 }
 
+// who describes the subjects, as in "user:ann" or "38 users".
 func (a *Accesses) who() string {
 	switch {
 	case a.HasWildcard && a.SubjectType == "":
@@ -183,6 +186,7 @@ func (a *Accesses) who() string {
 	return graph.Thousands(a.Subjects) + " " + plural(a.SubjectType)
 }
 
+// what describes the objects, as in "page:home" or "some of 12 pages".
 func (a *Accesses) what() string {
 	if a.Objects == 1 {
 		return a.Sample[0].Object.String()

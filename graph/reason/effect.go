@@ -10,33 +10,41 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Effects are what a remedy changes beside the answer and its own tuples. They are those on stored
-// data: they do not depend on the question's context and contextual tuples.
+// Effects are the side effects of a remedy: the accesses that it changes, other than the one in question and
+// the remedy's own tuples. They are computed without the question's context and contextual tuples.
 type Effects struct {
-	Impact impact.Result // without the permissions that are known not to change
+	// Impact holds all side effects. It omits the permissions that are known not to change.
+	Impact impact.Result
 
-	// Parts of Impact:
+	// Permissions, Objects and Subjects are the parts of Impact that differ from the question in one respect.
 
-	Permissions Effect // names of other permissions that the subject has on the object
-	Objects     Effect // IDs of other objects of the type on which the subject has the permission
-	Subjects    Effect // IDs of other subjects of the type that have the permission on the object; "*" means all that no tuple names
+	// Permissions names the other permissions that the subject gains or loses on the object.
+	Permissions Effect
+	// Objects holds the IDs of other objects of the same type on which the subject gains or loses the permission.
+	Objects Effect
+	// Subjects holds the IDs of other subjects of the same type that gain or lose the permission on the
+	// object. "*" stands for all subjects that no tuple names.
+	Subjects Effect
 }
 
-// Effect is who or what gains and loses access.
+// Effect lists the permissions, objects or subjects for which access is gained and lost.
 type Effect struct {
 	Gained, Lost Names
-	Truncated    bool // nothing is known
+	// Truncated means that the comparison was incomplete, so the effect is unknown.
+	Truncated bool
 }
 
-// Names are counted names.
+// Names is a number of names, of which only the first few are kept.
 type Names struct {
 	Count int
-	First []string // the first maxNames
+	// First holds at most maxNames of the names.
+	First []string
 }
 
 const maxNames = 20
 
-// size orders remedies. What is incomplete comes last, and what concerns everybody before it.
+// size returns the number of changed accesses, by which remedies are sorted. An unknown effect counts as the
+// largest, and an effect on a wildcard as the second largest.
 func (e *Effects) size() int {
 	if !e.Impact.IsComplete() {
 		return math.MaxInt
@@ -59,25 +67,26 @@ func (e *Effect) add(name string, direction int) {
 	if direction < 0 {
 		names = &e.Lost
 	}
-	if names.Count++; len(names.First) < maxNames {
+	names.Count++
+	if len(names.First) < maxNames {
 		names.First = append(names.First, name)
 	}
 }
 
-// effects compares everything that the changes can reach, with what is left of the budget.
+// effects computes the side effects of changes, within the remaining budget.
 func (s *search) effects(changes []graph.Override) (e Effects) {
 	q := s.question
 	asked, subject := impact.Member{Type: q.Object.Type, Name: q.Permission}, q.Subjects[0]
 	if subject.Relation == tuple.Plain {
 		subject.Relation = ""
 	}
-	var left time.Duration // 0 = no limit
+	var timeLimit time.Duration
 	if !s.end.IsZero() {
-		left = max(time.Until(s.end), 1)
+		timeLimit = max(time.Until(s.end), 1)
 	}
 	result, err := impact.Compare(s.ctx, s.view, &impact.Question{
 		Old: s.graph, New: s.graph, Tuples: changes, Now: q.Now, Limits: q.Limits, Scheduler: q.Scheduler,
-		Time: left, Reads: max(s.budget, 1), Examples: maxNames, Relation: asked, Subject: subject,
+		Time: timeLimit, Reads: max(s.budget, 1), Examples: maxNames, Relation: asked, Subject: subject,
 		Counts: func(a impact.Access) bool {
 			key := tuple.Key{Object: a.Object, Relation: a.Permission, Subject: a.Subject}
 			switch isObject, isPermission, isSubject := a.Object == q.Object, a.Permission == q.Permission, a.Subject == subject; {
@@ -106,6 +115,7 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 			e.Permissions = Effect{Truncated: true}
 		}
 	}
-	e.Subjects.Truncated = e.Subjects.Truncated || subject.Relation != "" // other usersets are not compared
+	// If the subject is a userset, the effect on other usersets is unknown, because they are not compared.
+	e.Subjects.Truncated = e.Subjects.Truncated || subject.Relation != ""
 	return e
 }

@@ -9,21 +9,29 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// finder finds paths in the steps of an explanation.
+// finder extracts paths of tuples from the steps of an explanation.
 type finder struct {
-	root      *graph.Step
-	explained map[name]*graph.Step      // relations and permissions; where one is mentioned again, its children are left out; see whole
-	assumed   map[tuple.Key]*graph.Step // tuples that the explanation assumes to grant access, as they are
-	ignored   []*graph.Step             // tuples that would grant something, but have expired or have a false caveat
-	excluded  []Access                  // that do not count because of an exclusion or an ignored tuple
-	partial   []Access                  // that lack a side of an intersection
-	isPartial bool                      // the explanation leaves out tuples
-	visits    int                       // of follow
-	reads     int                       // reads of assume
+	root *graph.Step
+	// explained maps each relation or permission to the step that explains it in full. firstMention builds it.
+	explained map[name]*graph.Step
+	// assumed maps each tuple that this explanation assumes to grant access to its original step.
+	assumed map[tuple.Key]*graph.Step
+	// ignored collects tuples that do not count because they have expired or have a false caveat.
+	ignored []*graph.Step
+	// excluded collects near misses that fail because of an exclusion or an ignored tuple.
+	excluded []Access
+	// partial collects near misses that satisfy only some operands of an intersection.
+	partial []Access
+	// isPartial is set if the explanation leaves out tuples.
+	isPartial bool
+	// visits counts the calls of follow.
+	visits int
+	// reads counts the reads of the additional questions that assume asks.
+	reads int
 }
 
-// maxVisits is the number of steps after which follow takes the first path that it finds. Paths in
-// a cycle could otherwise take very long.
+// maxVisits is the number of calls after which follow stops descending and truncates its paths. Following
+// steps in a cycle could otherwise take very long.
 const maxVisits = 10_000
 
 // name is a relation or permission of an object.
@@ -32,8 +40,8 @@ type name struct {
 	relation string
 }
 
-// firstMention returns the first mention of a relation or permission, which has all steps, in place of a
-// later one.
+// firstMention resolves a step that only says "explained above" to the step with the full explanation. It
+// returns any other step unchanged.
 func (f *finder) firstMention(s *graph.Step) *graph.Step {
 	if s.Kind != graph.StepSkipped || s.Relation == "" {
 		return s
@@ -57,7 +65,7 @@ func (f *finder) index(s *graph.Step) {
 	}
 }
 
-// accessOf returns how a subject has access that is allowed, conditional or failed.
+// accessOf returns the paths that lead to the outcome of e, which must be allowed, conditional or failed.
 func accessOf(e *graph.Explanation, assumed map[tuple.Key]*graph.Step) Access {
 	var a Access
 	f := finder{root: e.Root, assumed: assumed}
@@ -65,8 +73,8 @@ func accessOf(e *graph.Explanation, assumed map[tuple.Key]*graph.Step) Access {
 	return a
 }
 
-// follow adds the paths that give s its outcome. above has the tuples between s and the question's
-// object, which comes first. It reports false, and adds nothing, if it finds only paths in a cycle.
+// follow adds to a the paths that give step s its outcome. above holds the tuples that lead from the
+// question's object to s. If all paths run in a cycle, follow adds nothing and reports false.
 func (f *finder) follow(a *Access, s *graph.Step, above []*graph.Step) bool {
 	s = f.firstMention(s)
 	f.visits++
@@ -101,7 +109,8 @@ func (f *finder) followExclusion(a *Access, s *graph.Step, above []*graph.Step) 
 	return true
 }
 
-// followAll is follow for an intersection.
+// followAll adds to a the paths of every operand of the intersection s that is not denied. If one of them has
+// no path, it adds nothing and reports false.
 func (f *finder) followAll(a *Access, s *graph.Step, above []*graph.Step) bool {
 	before := *a
 	for _, c := range s.Children {
@@ -113,7 +122,7 @@ func (f *finder) followAll(a *Access, s *graph.Step, above []*graph.Step) bool {
 	return true
 }
 
-// add adds the path of the tuples in above, unless a has it. It reports true.
+// add adds the tuples in above as a path, unless a already has that path or is full. It always returns true.
 func (a *Access) add(above []*graph.Step) bool {
 	path := Path(slices.Clone(above))
 	slices.Reverse(path)
@@ -129,7 +138,7 @@ func (a *Access) add(above []*graph.Step) bool {
 	return true
 }
 
-// original returns the stored tuple in place of an assumed one.
+// original returns the step of the stored tuple if s is an assumed tuple, and otherwise s.
 func (f *finder) original(s *graph.Step) *graph.Step {
 	if stored := f.assumed[s.Tuple.Key()]; stored != nil {
 		return stored
@@ -137,7 +146,8 @@ func (f *finder) original(s *graph.Step) *graph.Step {
 	return s
 }
 
-// find collects what would allow s, which is denied. on names the object that s belongs to.
+// find collects the near misses below s, which is denied. on is the name of the object that s belongs to, and
+// above holds the tuples that lead from the question's object to s.
 func (f *finder) find(s *graph.Step, on string, above []*graph.Step) {
 	if s.Relation != "" {
 		on = s.Object.String()
@@ -169,7 +179,7 @@ func (f *finder) find(s *graph.Step, on string, above []*graph.Step) {
 	}
 }
 
-// findSides collects an intersection if the subject has some of its sides.
+// findSides records the intersection s as a near miss if the subject satisfies some of its operands but not all.
 func (f *finder) findSides(s *graph.Step, on string, above []*graph.Step) {
 	var a Access
 	for _, c := range s.Children {
@@ -197,19 +207,23 @@ func nameOf(s *graph.Step, on string) string {
 }
 
 const (
-	maxRounds        = 3    // explanations with assumed tuples
-	maxAssumed       = 100  // tuples
-	maxSubjectTuples = 1000 // tuples of the subject that findExpired reads
-
-	maxExpiredReads = 100_000 // of the questions of findExpired, after which it asks no more
+	// maxRounds limits the explanations that assume asks for.
+	maxRounds = 3
+	// maxAssumed limits the tuples that are assumed to grant access.
+	maxAssumed = 100
+	// maxSubjectTuples limits the tuples of the subject that findExpired reads.
+	maxSubjectTuples = 1000
+	// maxExpiredReads is the number of reads after which findExpired makes no more checks.
+	maxExpiredReads = 100_000
 )
 
-// findExpired adds the subject's expired tuples that alone would allow access. It is for
-// explanations that leave out tuples.
+// findExpired adds to f.ignored each expired tuple of the subject that would give access if it were valid.
+// It finds tuples that a shortened explanation does not show.
 func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) error {
-	left, reads := maxSubjectTuples, maxExpiredReads
+	tuplesLeft, reads := maxSubjectTuples, maxExpiredReads
 	for t := range v.Tuples(tuple.Filter{SubjectType: q.Subjects[0].Type, SubjectID: q.Subjects[0].ID}) {
-		if left--; left < 0 || reads < 0 {
+		tuplesLeft--
+		if tuplesLeft < 0 || reads < 0 {
 			break
 		}
 		if t.Expires == 0 || t.Expires > q.Now || t.Subject != q.Subjects[0] || g.CheckTuple(t) != nil {
@@ -228,9 +242,9 @@ func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, 
 	return nil
 }
 
-// assume explains q as if the ignored tuples granted access. That shows whether they lead from the
-// subject to the object, perhaps together with further ignored tuples. If such a question has no
-// answer, f keeps what it has.
+// assume explains q again as if the ignored tuples granted access, to find out whether they lie on a path
+// from the subject to the object. If that reveals further ignored tuples, it repeats with those too. If such
+// a question fails, f keeps the near misses that it already has.
 func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) error {
 	if f.isPartial {
 		if err := f.findExpired(ctx, g, v, q); err != nil {

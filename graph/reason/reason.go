@@ -19,28 +19,36 @@ import (
 type Reason struct {
 	*graph.Explanation
 
-	// Access says how the subject has access. If it is denied, these are the nearest misses:
-	// ways that would allow it but for an exclusion, an expired tuple, a false caveat or the
-	// missing side of an intersection. Without any, no path leads from the subject to the object.
+	// Access says how the subject has access. If the subject is denied, it holds the nearest misses
+	// instead: paths that fail only because of an exclusion, an expired tuple, a false caveat or a missing
+	// operand of an intersection. It is empty if no path leads from the subject to the object.
 	Access []Access
 
-	Unknown []Unknown // of the question
+	// Unknown lists the question's object and subjects if they appear in no tuple.
+	Unknown []Unknown
 
-	Remedies  []Remedy // see FindRemedies
-	Truncated bool     // there may be more Remedies
+	// Remedies is filled by FindRemedies, which sets Truncated if there may be more.
+	Remedies  []Remedy
+	Truncated bool
 
-	// Written says when and by whom the tuples of Access were written, for those who ask for it.
+	// Written says when and by whom the tuples in Access were written. The caller may fill it, and the
+	// text of the reason then shows it.
 	Written map[tuple.Key]string
 
-	isRelation bool // the question is about a relation, not a permission
+	// isRelation is set if the question asks for a relation and not a permission.
+	isRelation bool
 }
 
 // Access is one way in which a subject has access, or would have it.
 type Access struct {
-	Paths     []Path   // one for each side of an intersection, at most maxPaths
-	Excluded  []Path   // that give the subject what an exclusion subtracts
-	Missing   []string // what the subject needs as well, as object#permission
-	Truncated bool     // there are more paths
+	// Paths holds the paths that are needed together: one for each operand of an intersection.
+	Paths []Path
+	// Excluded holds the paths that put the subject on the right side of an exclusion.
+	Excluded []Path
+	// Missing names the permissions that the subject would need in addition, as "type:id#permission".
+	Missing []string
+	// Truncated is set if paths or parts of them are left out.
+	Truncated bool
 }
 
 // Path is a chain of tuples, each a graph.StepTuple, from the subject to the object. It is empty
@@ -48,12 +56,15 @@ type Access struct {
 type Path []*graph.Step
 
 const (
-	maxPaths  = 16 // of an Access
-	maxMisses = 3  // of a Reason
+	// maxPaths limits the length of Access.Paths.
+	maxPaths = 16
+	// maxMisses limits the near misses in Reason.Access.
+	maxMisses = 3
 )
 
-// Explain is g.Explain with a Reason, which has only Spent if the explanation has. A denial that may be due
-// to expired tuples or false caveats costs up to maxRounds more explanations.
+// Explain explains q and derives the short form of the explanation. If the error is one that cannot be
+// explained, only TotalReads is set in the result. A denial that may be due to expired tuples or false caveats
+// costs up to maxRounds further explanations.
 func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) (*Reason, error) {
 	e, err := g.Explain(ctx, v, q)
 	r := &Reason{Explanation: e}
@@ -69,10 +80,12 @@ func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Questio
 	misses := &finder{root: e.Root}
 	misses.find(e.Root, q.Object.String(), nil)
 	err = misses.assume(ctx, g, v, q)
-	if e.TotalReads += misses.reads; err != nil {
+	e.TotalReads += misses.reads
+	if err != nil {
 		return &Reason{Explanation: &graph.Explanation{TotalReads: e.TotalReads}}, err
 	}
-	if r.Access = misses.excluded; len(r.Access) == 0 {
+	r.Access = misses.excluded
+	if len(r.Access) == 0 {
 		r.Access = misses.partial
 	}
 	slices.SortStableFunc(r.Access, func(a, b Access) int { return cmp.Compare(a.length(), b.length()) })
@@ -93,7 +106,8 @@ func (r *Reason) Stored() []tuple.Tuple {
 	return out
 }
 
-// LimitContexts applies graph.MaxShownContexts, first to the paths. Afterwards, r is only for display.
+// LimitContexts replaces caveat contexts by tuple.OmittedContext once their total size exceeds
+// graph.MaxShownContexts. The contexts in the paths have priority. Afterwards r is fit only for display.
 func (r *Reason) LimitContexts() {
 	size := 0
 	var limit func(s *graph.Step, below []*graph.Step)
@@ -123,8 +137,8 @@ func (r *Reason) LimitContexts() {
 	limit(r.Root, r.Root.Children)
 }
 
-// isResult reports whether err is the result of a question. Other errors are those of its context
-// or its scheduler, and end everything.
+// isResult reports whether err concerns only one question, such as an exceeded limit or a failed caveat. Any
+// other error comes from the context or the scheduler, and must end all further work.
 func isResult(err error) bool {
 	return errors.As(err, new(*graph.LimitError)) || errors.As(err, new(*graph.CaveatError)) || errors.As(err, new(*graph.NegativeCycleError))
 }

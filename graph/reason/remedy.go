@@ -21,21 +21,30 @@ type Remedy struct {
 }
 
 const (
-	maxTuples      = 3              // of a Remedy
-	maxRemedies    = 6              // of a Reason
-	maxFound       = 12             // sets of changes of which the effects are compared
-	maxCandidates  = 40             // tuples that are tried in one place
-	maxAccessPaths = 3              // Access of an allowed subject
-	maxFindReads   = 600_000        // for finding sets of changes; see search.budget
-	maxEffectReads = 6_000_000      // for the effects of all of them
-	newTupleTTL    = 24 * time.Hour // how long a new tuple is valid if it must expire
+	// maxTuples limits the changes in one Remedy.
+	maxTuples = 3
+	// maxRemedies limits the remedies of a Reason.
+	maxRemedies = 6
+	// maxFound limits the sets of changes whose effects are computed.
+	maxFound = 12
+	// maxCandidates limits the tuples that are tried as the next change of a set.
+	maxCandidates = 40
+	// maxAccessPaths limits the length of Reason.Access for a subject that is allowed.
+	maxAccessPaths = 3
+	// maxFindReads is the budget of reads for finding sets of changes.
+	maxFindReads = 600_000
+	// maxEffectReads is the budget of reads for computing the effects of all sets.
+	maxEffectReads = 6_000_000
+	// newTupleTTL is the lifetime that a remedy proposes for a tuple that must expire.
+	newTupleTTL = 24 * time.Hour
 )
 
-// FindRemedies adds minimal sets of tuples, up to three each, whose addition or deletion gives q
-// the opposite answer, with what else they change. The smallest effect comes first, and effects
-// that are not known completely come last. The evaluator confirms each at v. r is the result of
-// Explain for the same arguments; to an allowed subject, FindRemedies also adds further Access that
-// it finds. An error is that of the context or the scheduler.
+// FindRemedies fills r.Remedies with minimal sets of up to three tuples whose addition or deletion gives q the
+// opposite answer. Each set is confirmed by a check. The remedies with the smallest side effects come first,
+// and those whose side effects are not fully known come last.
+//
+// r must be the result of Explain for the same arguments. If the subject is allowed, FindRemedies also adds to
+// r.Access the other ways of access that it discovers. It fails only if ctx or the scheduler ends it.
 func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) error {
 	if r.Err != "" {
 		return nil
@@ -45,16 +54,20 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	r.Truncated = s.budget <= 0 || len(found) > maxRemedies
 	slices.SortStableFunc(found, func(a, b []graph.Override) int { return cmp.Compare(s.breadth(a), s.breadth(b)) })
 	found = found[:min(len(found), maxFound)]
-	if end, ok := ctx.Deadline(); ok { // remedies with a warning are better than a timeout
+	// Stop before the deadline, because remedies with incomplete effects are better than a timeout.
+	if end, ok := ctx.Deadline(); ok {
 		s.end = end.Add(-max(time.Until(end), 0) / 5)
 	}
-	s.budget = maxEffectReads // most sets need little of their share, and the widest come last
+	// Each set may use at least a third of the remaining budget. Most need far less, and the sets with the
+	// widest reach come last.
+	s.budget = maxEffectReads
 	for i := 0; i < len(found) && s.err == nil; i++ {
 		s.withShare(min(len(found)-i, 3), func() { r.Remedies = append(r.Remedies, Remedy{found[i], s.effects(found[i])}) })
 	}
 	slices.SortStableFunc(r.Remedies, func(a, b Remedy) int { return cmp.Compare(a.size(), b.size()) })
 	r.Remedies = r.Remedies[:min(len(r.Remedies), maxRemedies)]
-	if r.TotalReads += s.reads; s.err != nil {
+	r.TotalReads += s.reads
+	if s.err != nil {
 		r.Remedies = nil
 	}
 	return s.err
@@ -84,35 +97,42 @@ type search struct {
 	graph    *graph.Graph
 	view     store.View
 	question *graph.Question
-	budget   int             // tuples that it may still read; one question counts as perQuestion more
-	reads    int             // that it has spent
-	end      time.Time       // of the comparison of effects; zero = none
-	tried    map[string]bool // sets of changes
-	err      error           // why the search has ended; then nothing is left
+	// budget is the number of reads that the search may still spend.
+	budget int
+	// reads is the number of reads that it has spent.
+	reads int
+	// end is the time at which the computation of effects must stop. It is zero if there is no deadline.
+	end time.Time
+	// tried holds the sets of changes that have been checked.
+	tried map[string]bool
+	// err is set when the search has failed. The budget is then 0.
+	err error
 }
 
-// perQuestion is about what a question costs beside its reads.
+// perQuestion is the fixed cost of a question, counted in reads.
 const perQuestion = 20
 
-// withShare lets f use one of several equal shares of what is left.
+// withShare runs f with the budget divided by shares. Whatever f does not spend returns to the budget.
 func (s *search) withShare(shares int, f func()) {
 	rest := s.budget - s.budget/shares
 	s.budget -= rest
-	if f(); s.err == nil {
+	f()
+	if s.err == nil {
 		s.budget = max(s.budget, 0) + rest
 	}
 }
 
 // charge accounts for a question and reports whether it has an answer.
 func (s *search) charge(reads int, err error) bool {
-	s.budget, s.reads = s.budget-reads-perQuestion, s.reads+reads+perQuestion
+	s.budget -= reads + perQuestion
+	s.reads += reads + perQuestion
 	if err != nil && !isResult(err) {
 		s.budget, s.err = 0, err
 	}
 	return err == nil
 }
 
-// changed returns the question with some changes.
+// changed returns the question with the changes applied as overrides, and limited to the remaining budget.
 func (s *search) changed(changes []graph.Override) *graph.Question {
 	q := with(s.question, changes)
 	if q.Limits.Reads == 0 || q.Limits.Reads > s.budget {
@@ -121,9 +141,11 @@ func (s *search) changed(changes []graph.Override) *graph.Question {
 	return q
 }
 
-// find returns minimal sets of changes, breadth first. Beside the smallest ones, it looks for larger
-// ones that name only the subject: two memberships may be better to delete than the grant of a group.
-// A ban does not end the search, because it leaves the grants in place.
+// find returns minimal sets of changes that reverse the decision. It tries sets of one tuple, then of two, and so on.
+//
+// Once it has found a set, it continues only with personal sets, in which every tuple names the subject:
+// deleting two memberships may be better than deleting the grant of a whole group. A set that denies access
+// only by adding bans does not narrow the search, because it leaves the grants in place.
 func (s *search) find(r *Reason) (found [][]graph.Override) {
 	wanted := graph.Allowed
 	if r.Decision == graph.Allowed {
@@ -150,7 +172,8 @@ func (s *search) find(r *Reason) (found [][]graph.Override) {
 				default:
 					found = append(found, changes)
 					if wanted == graph.Allowed || slices.ContainsFunc(changes, func(t graph.Override) bool { return t.Effect == graph.EffectHide }) {
-						hasAny, hasPersonal = true, hasPersonal || s.nameSubject(changes...)
+						hasAny = true
+						hasPersonal = hasPersonal || s.nameSubject(changes...)
 					}
 				}
 			}
@@ -160,14 +183,15 @@ func (s *search) find(r *Reason) (found [][]graph.Override) {
 	return found
 }
 
-// containsAny reports whether changes contain one of the sets.
+// containsAny reports whether changes is a superset of one of the sets.
 func containsAny(changes []graph.Override, sets [][]graph.Override) bool {
 	return slices.ContainsFunc(sets, func(set []graph.Override) bool {
 		return !slices.ContainsFunc(set, func(t graph.Override) bool { return !slices.Contains(changes, t) })
 	})
 }
 
-// isNew reports whether changes are of different tuples and have not been tried in any order.
+// isNew reports whether the changes have distinct keys and have not been tried before, in any order. It
+// records them as tried.
 func (s *search) isNew(changes []graph.Override) bool {
 	keys := make([]string, len(changes))
 	for i, t := range changes {
@@ -180,7 +204,7 @@ func (s *search) isNew(changes []graph.Override) bool {
 	return isNew
 }
 
-// candidates returns tuples whose change may help beside that of set.
+// candidates returns the changes that may help to reverse the decision once the changes in set are made.
 func (s *search) candidates(r *Reason, set []graph.Override) []graph.Override {
 	e := r.Explanation
 	if len(set) > 0 {
@@ -188,7 +212,8 @@ func (s *search) candidates(r *Reason, set []graph.Override) []graph.Override {
 			return nil
 		}
 		var err error
-		if e, err = s.graph.Explain(s.ctx, s.view, s.changed(set)); !s.charge(e.TotalReads, err) {
+		e, err = s.graph.Explain(s.ctx, s.view, s.changed(set))
+		if !s.charge(e.TotalReads, err) {
 			return nil
 		}
 	}
@@ -206,7 +231,7 @@ func (s *search) candidates(r *Reason, set []graph.Override) []graph.Override {
 	return c.tuples
 }
 
-// key identifies the paths of a.
+// key returns a string that is equal for accesses with the same paths.
 func (a *Access) key() string {
 	all := ""
 	for _, p := range a.Paths {
@@ -218,24 +243,24 @@ func (a *Access) key() string {
 	return all
 }
 
-// candidates are tuples to try, the nearest to the question's object first.
+// candidates collects changes to try. Those nearest to the question's object come first.
 type candidates struct {
 	*search
 	*finder
 	tuples []graph.Override
 }
 
-// add adds t. A later tuple with the same key is more specific. Tuples that name both the subject
-// and the object have room of their own.
+// add adds t, or replaces an earlier candidate with the same key, which is less specific. A tuple that names
+// both the subject and the object may exceed maxCandidates, up to twice that number.
 func (c *candidates) add(t graph.Override) {
-	if i := slices.IndexFunc(c.tuples, func(own graph.Override) bool { return own.Key() == t.Key() }); i >= 0 {
+	if i := slices.IndexFunc(c.tuples, func(other graph.Override) bool { return other.Key() == t.Key() }); i >= 0 {
 		c.tuples[i] = t
 	} else if len(c.tuples) < maxCandidates || c.breadth([]graph.Override{t}) == 0 && len(c.tuples) < 2*maxCandidates {
 		c.tuples = append(c.tuples, t)
 	}
 }
 
-// hide adds the deletion of the stored tuples of some paths.
+// hide adds a deletion for each stored tuple on the paths.
 func (c *candidates) hide(paths []Path) {
 	for _, p := range paths {
 		for _, s := range p {
@@ -246,8 +271,8 @@ func (c *candidates) hide(paths []Path) {
 	}
 }
 
-// toAllow adds what may allow root: the subject in relations that lack it, expired tuples, and
-// the deletion of what an exclusion subtracts.
+// toAllow adds changes that may make root allow the subject: adding the subject to a relation, renewing an
+// expired tuple, and deleting a tuple that puts the subject on the right side of an exclusion.
 func (c *candidates) toAllow(root *graph.Step) {
 	for queue := []*graph.Step{root}; len(queue) > 0; queue = queue[1:] {
 		s := queue[0]
@@ -263,7 +288,8 @@ func (c *candidates) toAllow(root *graph.Step) {
 				c.grant(*s.Tuple)
 			}
 		case graph.StepExclusion:
-			if steps = steps[:1]; s.Children[1].Outcome > graph.OutcomeDenied {
+			steps = steps[:1]
+			if s.Children[1].Outcome > graph.OutcomeDenied {
 				var minus Access
 				c.follow(&minus, s.Children[1], nil)
 				c.hide(minus.Paths)
@@ -273,7 +299,7 @@ func (c *candidates) toAllow(root *graph.Step) {
 	}
 }
 
-// toExclude adds what may give the subject the right side of an exclusion below root, which is allowed.
+// toExclude adds changes that may put the subject on the right side of an exclusion below root, which is allowed.
 func (c *candidates) toExclude(root *graph.Step) {
 	for queue := []*graph.Step{root}; len(queue) > 0; queue = queue[1:] {
 		s := queue[0]
@@ -287,7 +313,7 @@ func (c *candidates) toExclude(root *graph.Step) {
 	}
 }
 
-// grant adds a tuple that the schema allows, with an expiry if it had or needs one.
+// grant adds a write of t, if the schema allows it. t gets a new expiry if it had one or the schema requires one.
 func (c *candidates) grant(t tuple.Tuple) {
 	soon := time.Unix(0, c.question.Now).Add(newTupleTTL).Truncate(time.Second).UnixNano()
 	if t.Expires != 0 {

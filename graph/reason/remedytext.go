@@ -37,12 +37,13 @@ func (t *text) remedies(r *Reason) {
 func (m *Remedy) String() string {
 	parts := make([]string, len(m.Changes))
 	for i, t := range m.Changes {
-		if parts[i] = "add " + t.String(); t.Effect == graph.EffectHide {
+		parts[i] = "add " + t.String()
+		if t.Effect == graph.EffectHide {
 			parts[i] = "delete " + t.Key().String()
 		}
 	}
 	return strings.Join(parts, ", ")
 }
 
-// Text returns the effects for people, in one line.
+// Text returns a summary of the effects in one line.
 func (e *Effects) Text() string { return cmp.Or(e.Impact.Summary(), "no other effect") }

@@ -10,8 +10,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Sufficient returns the tuples that r names. ok is false if q has another answer with these
-// tuples alone, or if their contexts exceed graph.MaxShownContexts.
+// Sufficient returns the tuples on the paths of r, and reports whether they alone reproduce the answer to q in
+// an empty store. Such tuples can serve as a test case. ok is also false if their contexts exceed
+// graph.MaxShownContexts.
 func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Question) (tuples []tuple.Tuple, ok bool, err error) {
 	tuples = r.tuples()
 	size := 0
@@ -22,7 +23,8 @@ func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Questi
 		return nil, false, nil
 	}
 	if q.Scheduler != nil {
-		if err := q.Scheduler.Acquire(ctx); err != nil { // for the compilation
+		// Compiling the schema takes long and cannot pause.
+		if err := q.Scheduler.Acquire(ctx); err != nil {
 			return nil, false, err
 		}
 	}

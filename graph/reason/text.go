@@ -11,13 +11,13 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxLines is the number of lines of a reason with its remedies.
+// maxLines limits the lines in the text of a reason, including its remedies.
 const maxLines = 12
 
-// maxUnknown is the number of lines for unknown IDs.
+// maxUnknown limits the notes about unknown IDs in the text of a reason.
 const maxUnknown = 2
 
-// String returns the reason for people with up to maxShown remedies, in at most maxLines lines:
+// String formats the reason and up to maxShown remedies for a human reader, in at most maxLines lines:
 //
 //	no: user:emma cannot view page:salaries
 //	  granted by    user:emma -member-> workspace:acme -reader-> page:salaries
@@ -56,7 +56,7 @@ func (r *Reason) String() string {
 	return strings.Join(append(out, end...), "\n") + "\n"
 }
 
-// WriteText writes the reason and then the complete explanation. The error is w's.
+// WriteText writes the reason and then the complete explanation. It returns the first error of w.
 func (r *Reason) WriteText(w io.Writer) error {
 	if _, err := io.WriteString(w, r.String()+"\n"); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (r *Reason) subjects() string {
 	return strings.Join(names, " or ")
 }
 
-// kindOf returns the kind of a subject as schemas write it.
+// kindOf describes the type of s, as in "a subject of type user" or "group#member".
 func kindOf(s tuple.Subject) string {
 	if s.Relation == "" || s.Relation == tuple.Plain {
 		return "a subject of type " + s.Type
@@ -108,7 +108,7 @@ func (t *text) add(format string, args ...any) { *t = append(*t, fmt.Sprintf(for
 
 func (t *text) labelled(label, what string) { t.add("  %-12s  %s", label, what) }
 
-// access adds the lines of a, which belongs to r. The first label is label.
+// access adds the lines that describe a, an element of r.Access. The first path gets the given label.
 func (t *text) access(label string, r *Reason, a *Access) {
 	for _, p := range a.Paths {
 		t.labelled(label, p.String())
@@ -148,7 +148,7 @@ func (t *text) traits(r *Reason, p Path) {
 	t.written(r, p)
 }
 
-// written adds who wrote the stored tuples of a path: in one line if it is the same for all.
+// written adds who wrote the stored tuples of a path. If that is the same for all tuples, it adds only one line.
 func (t *text) written(r *Reason, p Path) {
 	of := func(s *graph.Step) string {
 		if s.Contextual {
@@ -167,7 +167,7 @@ func (t *text) written(r *Reason, p Path) {
 	}
 }
 
-// resultOf returns the result of a caveat and its values.
+// resultOf describes the result of a caveat and the arguments that it was evaluated with.
 func resultOf(c *graph.CaveatUse) string {
 	out := c.Name
 	switch c.Outcome {
@@ -198,10 +198,10 @@ func (p Path) String() string {
 	var b strings.Builder
 	b.WriteString(p[0].Tuple.Subject.String())
 	for i, s := range p {
-		switch left := len(p) - maxHops; {
-		case left > 0 && i == maxHops/2:
-			fmt.Fprintf(&b, " ... %d more ...", left)
-		case left > 0 && i > maxHops/2 && i < maxHops/2+left:
+		switch omitted := len(p) - maxHops; {
+		case omitted > 0 && i == maxHops/2:
+			fmt.Fprintf(&b, " ... %d more ...", omitted)
+		case omitted > 0 && i > maxHops/2 && i < maxHops/2+omitted:
 		default:
 			fmt.Fprintf(&b, " -%s-> %s", s.Tuple.Relation, s.Tuple.Object)
 		}

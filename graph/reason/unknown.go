@@ -14,7 +14,8 @@ import (
 // Unknown is an object or subject that appears in no tuple. Often its ID is misspelled.
 type Unknown struct {
 	tuple.Object
-	Similar string // the ID in lower case, if that appears in a tuple
+	// Similar is the ID in lower case, if that spelling does appear in a tuple.
+	Similar string
 }
 
 func (u Unknown) String() string {
