@@ -9,7 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// BenchmarkCheck sets a warm cache against a walk, side by side.
+// BenchmarkCheck compares answers from a warm cache with walks.
 func BenchmarkCheck(b *testing.B) {
 	for _, mode := range modes {
 		w := newWorld(b, Options{MaxCost: mode.maxCost, Eager: true})
@@ -36,7 +36,7 @@ func BenchmarkCheck(b *testing.B) {
 	}
 }
 
-// BenchmarkMiss asks questions that never repeat: what the cache costs then.
+// BenchmarkMiss measures the overhead of the cache for questions that never repeat.
 func BenchmarkMiss(b *testing.B) {
 	for _, mode := range modes {
 		b.Run(mode.name, func(b *testing.B) {
@@ -67,8 +67,7 @@ func BenchmarkMiss(b *testing.B) {
 	}
 }
 
-// expensive are a few questions whose walks cost more than an entry: of documents
-// that many groups see.
+// expensive returns a few questions that are worth caching. They ask about documents that are shared with many groups.
 func expensive(w *world) []*graph.Question {
 	var texts []string
 	for i := range 20 {
@@ -88,7 +87,7 @@ func expensive(w *world) []*graph.Question {
 	return qs
 }
 
-// BenchmarkHot asks a few expensive questions from all processors at a time.
+// BenchmarkHot asks a few expensive questions from all processors at once.
 func BenchmarkHot(b *testing.B) {
 	for _, mode := range modes {
 		w := newWorld(b, Options{MaxCost: mode.maxCost})
@@ -109,10 +108,9 @@ func BenchmarkHot(b *testing.B) {
 	}
 }
 
-// BenchmarkHeavyWrites asks expensive questions, each ten at the newest view, and then
-// writes a tuple: of a relation that no answer depends on, or of one that all do.
-// The time of a question has a tenth of that of a write in it, with a cache and
-// without.
+// BenchmarkHeavyWrites writes one tuple after every ten expensive questions. The tuple belongs either to a
+// relation that no answer depends on, or to one that all answers depend on. The reported time of a question
+// includes a tenth of a write, both with and without the cache.
 func BenchmarkHeavyWrites(b *testing.B) {
 	for _, write := range []struct{ name, relation string }{{"Unrelated", "other"}, {"Related", "banned"}} {
 		for _, mode := range modes {
@@ -138,7 +136,7 @@ func BenchmarkHeavyWrites(b *testing.B) {
 	}
 }
 
-// modes are without a cache and with one.
+// modes lists the two configurations that the benchmarks compare: without a cache and with one.
 var modes = []struct {
 	name    string
 	maxCost int64

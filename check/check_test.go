@@ -108,7 +108,8 @@ func (w *world) question(text string) *graph.Question {
 	return &graph.Question{Object: tp.Object, Permission: tp.Relation, Subjects: []tuple.Subject{tp.Subject}, Now: w.now}
 }
 
-// expect asks q at rev (0 = latest) and says whether the cache must answer.
+// expect checks q at revision rev, or at the latest revision if rev is 0. It verifies the decision, and
+// whether the answer came from the cache.
 func (w *world) expect(q *graph.Question, rev uint64, want graph.Decision, cached bool) {
 	w.t.Helper()
 	before := w.checker.Stats().Hits
@@ -197,7 +198,7 @@ func TestCheck_ContextIsPartOfTheQuestion(t *testing.T) {
 	ask(`{"age":10}`, graph.Denied, true)
 	ask(`{}`, graph.Conditional, false)
 	ask(`{}`, graph.Conditional, false)
-	// A question that no caveat can matter to is the same with any context.
+	// If no caveat can affect a question, its context is not part of the key.
 	q := w.question("doc:a#banned@user:bob")
 	w.expect(q, 0, graph.Allowed, false)
 	q.Context = map[string]any{"age": true}
@@ -275,7 +276,7 @@ func TestCheck_ErrorsAreNotCached(t *testing.T) {
 		w.checker.Wait()
 	}
 	if s := w.checker.Stats(); s.Hits != 0 || s.Sets != 0 || s.Walks != 2 {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v, want 2 walks, no hits and no sets", s)
 	}
 }
 
@@ -290,12 +291,12 @@ func TestBatch_AnswersEachByItself(t *testing.T) {
 	}, got)
 	var unknown *schema.UnknownError
 	if got[0].Answer.Decision != graph.Allowed || !errors.As(got[1].Err, &unknown) || got[2].Answer.Decision != graph.Denied {
-		t.Errorf("%+v", got)
+		t.Errorf("got %+v, want allowed, an UnknownError and denied", got)
 	}
 }
 
-// TestCheck_CacheChangesNoAnswer asks the same questions of caches of several
-// sizes, cold and warm, while tuples come and go, at several revisions.
+// Caches of several sizes, cold or warm, give the same answers at several revisions while tuples are written
+// and deleted.
 func TestCheck_CacheChangesNoAnswer(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	w := newWorld(t, Options{MaxCost: -1})
@@ -344,12 +345,12 @@ func TestCheck_CacheChangesNoAnswer(t *testing.T) {
 	}
 	for i, c := range checkers[1:] {
 		if s := c.Stats(); i != 1 && s.Hits == 0 {
-			t.Errorf("checker %d was of no use: %+v", i+1, s)
+			t.Errorf("checker %d: got %+v, want some hits", i+1, s)
 		}
 	}
 }
 
-// TestCheck_WithAConcurrentWriter asks while tuples change: what a view shows does not.
+// The answers at one view stay the same while a writer changes the tuples.
 func TestCheck_WithAConcurrentWriter(t *testing.T) {
 	w := newWorld(t, Options{Eager: true})
 	w.change(store.OpTouch, "doc:a#viewer@group:x#member", "group:x#member@user:ann", "doc:b#viewer@user:ann")
@@ -401,7 +402,7 @@ func TestCheck_AWarmCheckAllocatesNothing(t *testing.T) {
 			}
 		})
 		if n != 0 && !racing || w.checker.Stats().Hits < before+1000 {
-			t.Errorf("%v allocations, %+v", n, w.checker.Stats())
+			t.Errorf("got %v allocations and %+v, want no allocations and 1,000 more hits", n, w.checker.Stats())
 		}
 	}
 }
@@ -414,7 +415,7 @@ func TestCheck_ExpensiveAnswersAreCachedWhenTheirQuestionRepeats(t *testing.T) {
 	w.expect(q, 0, graph.Allowed, false)
 	w.expect(q, 0, graph.Allowed, true)
 	if s := w.checker.Stats(); s.Sets != 1 {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v, want 1 set", s)
 	}
 }
 
@@ -426,11 +427,11 @@ func TestCheck_CheapAnswersAreNotCached(t *testing.T) {
 		w.expect(w.question("doc:a#see@user:ann"), 0, graph.Allowed, false)
 	}
 	if s := w.checker.Stats(); s.Sets != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v, want no sets", s)
 	}
 }
 
-// Caveats are expensive, however few tuples lead to them.
+// An answer that involves a caveat counts as expensive, however few tuples it reads.
 func TestCheck_AnswersWithCaveatsAreCached(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.change(store.OpTouch, "doc:a#viewer@user:ann[over]")
@@ -459,7 +460,7 @@ func TestClose_DuringQuestions(t *testing.T) {
 				for isLast := false; !isLast; {
 					isLast = closed.Load()
 					if a, err := c.Check(t.Context(), w.graph, v, q); err != nil || a.Decision != graph.Allowed {
-						t.Errorf("%v, %v", a.Decision, err)
+						t.Errorf("got %v, %v, want allowed", a.Decision, err)
 						return
 					}
 				}

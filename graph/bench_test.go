@@ -49,7 +49,7 @@ func benchWorld(t testing.TB) *world {
 	return w
 }
 
-// hot are the questions of the hot path.
+// hot lists typical questions, which must be fast and must not allocate.
 var hot = []struct{ name, question, want string }{
 	{"Direct", "instance:i#viewer@user:direct", "allowed"},
 	{"Inherited4Groups5", "instance:i#view@user:deep", "allowed"},
@@ -96,7 +96,7 @@ func BenchmarkCheck(b *testing.B) {
 	}
 }
 
-// BenchmarkCaveat asks through one tuple with a caveat.
+// BenchmarkCaveat measures a check that passes through one tuple with a caveat.
 func BenchmarkCaveat(b *testing.B) {
 	w := newWorld(b, conditionalSchema, `doc:a#viewer@user:ann[over:{"limit":18}]`)
 	ctx, v := context.Background(), w.view()
@@ -109,7 +109,7 @@ func BenchmarkCaveat(b *testing.B) {
 	}
 }
 
-// A caller, what it is besides, and what no tuple names.
+// A check with several subjects does not allocate, even if no tuple names some of them.
 func TestCheck_SetsOfSubjectsAllocateNothing(t *testing.T) {
 	w := newWorld(t, `
 		definition user {}
@@ -132,7 +132,7 @@ func TestCheck_SetsOfSubjectsAllocateNothing(t *testing.T) {
 			}
 		})
 		if n != 0 && !racing {
-			t.Errorf("doc:%s: %v allocations", doc, n)
+			t.Errorf("doc:%s: got %v allocations, want 0", doc, n)
 		}
 	}
 }
@@ -144,11 +144,11 @@ func TestCheck_DefiniteAnswersAllocateNothing(t *testing.T) {
 		q := w.question(h.question)
 		n := allocations.PerRun(1000, 0, func() {
 			if got := outcome(w.graph.Check(ctx, v, q)); got != h.want {
-				t.Fatalf("%s: %s", h.question, got)
+				t.Fatalf("%s: got %s, want %s", h.question, got, h.want)
 			}
 		})
 		if n != 0 && !racing {
-			t.Errorf("%s: %v allocations", h.question, n)
+			t.Errorf("%s: got %v allocations, want 0", h.question, n)
 		}
 	}
 }

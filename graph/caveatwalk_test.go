@@ -162,9 +162,9 @@ func TestCheck_ExpiryBoundsTheAnswer(t *testing.T) {
 		w.now = tc.now
 		a, err := w.ask(w.question(tc.question))
 		if got := outcome(a, err); got != tc.want {
-			t.Errorf("%s: %s", tc.question, got)
+			t.Errorf("%s: got %s, want %s", tc.question, got, tc.want)
 		}
-		// Of several subjects any may be found first: the interval may be wider.
+		// With several subjects, any of them may be found first, so the answer may hold for longer.
 		if tc.want == "allowed" && strings.Contains(tc.question, ",") {
 			continue
 		}
@@ -245,8 +245,14 @@ func TestCheck_ContextualTuples(t *testing.T) {
 		{"may be wildcards", `group:x#member@user:*[over:{"limit":1}]`, `group:x#member@user:new {"age":2}`, "allowed"},
 		{"replace a stored tuple", `doc:a#viewer@user:bob[over]`, `doc:a#viewer@user:bob`, "conditional age,limit"},
 		{"hide it when they have expired", `doc:a#viewer@user:cid[expiration:2029-01-01T00:00:00Z]`, `doc:a#viewer@user:cid`, "denied"},
-		{"replace it where a row is read", `group:x#member@user:ann[over:{"limit":1}]` + "\ndoc:b#viewer@group:x#member", `doc:b#viewer@user:ann {"age":1}`, "denied"},
-		{"pass through usersets in a row", "doc:a#viewer@group:y#member[over]\ngroup:y#member@group:x#member", `doc:a#viewer@user:ann {"age":2,"limit":1}`, "allowed"},
+		{
+			"replace it where a row is read", `group:x#member@user:ann[over:{"limit":1}]` + "\ndoc:b#viewer@group:x#member",
+			`doc:b#viewer@user:ann {"age":1}`, "denied",
+		},
+		{
+			"pass through usersets in a row", "doc:a#viewer@group:y#member[over]\ngroup:y#member@group:x#member",
+			`doc:a#viewer@user:ann {"age":2,"limit":1}`, "allowed",
+		},
 		{"must be allowed by the schema", `doc:a#viewer@folder:f`, `doc:a#viewer@user:ann`,
 			"error: contextual tuple 1: subject \"folder:f\" is not a subject that doc#viewer accepts..."},
 		{"must not repeat", "doc:b#viewer@user:ann\ndoc:b#viewer@user:ann[over]", `doc:a#viewer@user:ann`, "error: contextual tuple 2: ..."},
@@ -291,18 +297,19 @@ func TestCheck_ReadsAndCancellationEndTheWalk(t *testing.T) {
 	}
 	late := &lateContext{Context: context.Background(), calls: 1}
 	if a, err := w.graph.Check(late, w.view(), q); !errors.Is(err, context.DeadlineExceeded) || a.Reads > 600 {
-		t.Errorf("%v after %d reads", err, a.Reads)
+		t.Errorf("got %v after %d reads, want DeadlineExceeded after at most 600", err, a.Reads)
 	}
 }
 
-// lateContext runs out after some looks at it.
+// lateContext is a context that reports an exceeded deadline after a number of calls of Err.
 type lateContext struct {
 	context.Context
 	calls int
 }
 
 func (c *lateContext) Err() error {
-	if c.calls--; c.calls < 0 {
+	c.calls--
+	if c.calls < 0 {
 		return context.DeadlineExceeded
 	}
 	return nil
@@ -326,7 +333,8 @@ func TestCheck_OrderDoesNotMatter(t *testing.T) {
 		schema := caveats + strings.TrimPrefix(types(randomSchema(r)), "use self\n")
 		tuples := lines(randomTuples(r, 4))
 		for i, text := range tuples {
-			if c := r.IntN(6); c < 3 && !strings.Contains(text, "#r1@user") && !strings.Contains(text, "#p1") && !strings.HasSuffix(text, "#r0") && !strings.HasSuffix(text, "#r1") {
+			if c := r.IntN(6); c < 3 && !strings.Contains(text, "#r1@user") && !strings.Contains(text, "#p1") &&
+				!strings.HasSuffix(text, "#r0") && !strings.HasSuffix(text, "#r1") {
 				tuples[i] = fmt.Sprintf("%s[c%d%s]", text, c, []string{"", `:{"n":0}`}[c/2])
 			}
 		}
@@ -344,7 +352,8 @@ func TestCheck_OrderDoesNotMatter(t *testing.T) {
 					a, errA := one.ask(q)
 					b, errB := two.ask(q)
 					if (errA == nil) != (errB == nil) || a.Decision != b.Decision || !cmp.Equal(a.Missing, b.Missing) {
-						t.Fatalf("seed %d: %s#%s: %s or %s\n%s\n%s", seed, q.Object, q.Permission, outcome(a, errA), outcome(b, errB), schema, strings.Join(tuples, "\n"))
+						t.Fatalf("seed %d: %s#%s: got %s in one order and %s in the other, want the same answer\n%s\n%s",
+							seed, q.Object, q.Permission, outcome(a, errA), outcome(b, errB), schema, strings.Join(tuples, "\n"))
 					}
 				}
 			}

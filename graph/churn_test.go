@@ -22,8 +22,8 @@ definition doc {
 	permission view = viewer + parent->view
 }`
 
-// churn writes and deletes tuples repeatedly, so that their rows have that many versions
-// that are invisible to new views.
+// churn writes and deletes tuples repeatedly, which leaves the given number of old versions that new
+// views must skip.
 func (w *world) churn(versions int, format string) {
 	w.t.Helper()
 	const batch = 5000
@@ -37,9 +37,8 @@ func (w *world) churn(versions int, format string) {
 	}
 }
 
-// TestReads_CountSkippedVersions: versions that a question does not see are work,
-// however few tuples it reads; the limit ends it with an error, and what an
-// answer costs does not tell of them.
+// Tuple versions that a question skips count towards its limit of reads. They are not part of the cost
+// that the answer reports.
 func TestReads_CountSkippedVersions(t *testing.T) {
 	for name, format := range map[string]string{
 		"an arrow's row": "doc:a#parent@doc:%d",
@@ -52,17 +51,17 @@ func TestReads_CountSkippedVersions(t *testing.T) {
 		q.Limits.Reads = 500
 		var limit *LimitError
 		if _, err := w.graph.Check(t.Context(), w.view(), q); !errors.As(err, &limit) || limit.Limit != "reads" {
-			t.Errorf("%s: check: %v", name, err)
+			t.Errorf("%s: got %v, want the limit of reads to be exceeded", name, err)
 		}
 		q.Limits.Reads = 5000
 		a, err := w.graph.Check(t.Context(), w.view(), q)
 		if err != nil || a.Decision != Denied || a.Reads > 100 {
-			t.Errorf("%s: %+v, %v", name, a, err)
+			t.Errorf("%s: got %+v, %v, want denied in at most 100 reads", name, a, err)
 		}
 	}
 }
 
-// TestReads_CountVersionsLaterThanTheView asks an old view about one tuple.
+// Versions that are newer than the view also count towards the limit of reads.
 func TestReads_CountVersionsLaterThanTheView(t *testing.T) {
 	w := newWorld(t, churnSchema, "doc:a#viewer@user:ann")
 	old := w.view()
@@ -74,11 +73,11 @@ func TestReads_CountVersionsLaterThanTheView(t *testing.T) {
 	q.Limits.Reads = 100
 	var limit *LimitError
 	if _, err := w.graph.Check(t.Context(), old, q); !errors.As(err, &limit) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want a LimitError", err)
 	}
 	q.Limits.Reads = 1000
 	if a, err := w.graph.Check(t.Context(), old, q); err != nil || a.Decision != Allowed {
-		t.Errorf("%+v, %v", a, err)
+		t.Errorf("got %+v, %v, want allowed", a, err)
 	}
 }
 
@@ -89,36 +88,36 @@ type countedContext struct {
 }
 
 func (c *countedContext) Err() error {
-	if c.left--; c.left < 0 {
+	c.left--
+	if c.left < 0 {
 		return context.Canceled
 	}
 	return nil
 }
 
-// TestContext_EndsAWalkWithinARow: one row may have more versions than a caller
-// has patience.
+// A question notices that its context has ended even while it skips the old versions in a single row.
 func TestContext_EndsAWalkWithinARow(t *testing.T) {
 	w := newWorld(t, churnSchema, "doc:a#viewer@user:eve")
 	w.churn(50_000, "doc:a#parent@doc:%d")
 	q := w.question("doc:a#view@user:ann")
 	if _, err := w.graph.Check(&countedContext{t.Context(), 4}, w.view(), q); !errors.Is(err, context.Canceled) {
-		t.Errorf("check: %v", err)
+		t.Errorf("Check: got %v, want context.Canceled", err)
 	}
 	x := &ExpandQuestion{Object: q.Object, Permission: q.Permission, Now: q.Now, Depth: -1}
 	if _, _, err := w.graph.Expand(&countedContext{t.Context(), 4}, w.view(), x); !errors.Is(err, context.Canceled) {
-		t.Errorf("expand: %v", err)
+		t.Errorf("Expand: got %v, want context.Canceled", err)
 	}
 	w = newWorld(t, churnSchema, "doc:b#viewer@user:eve")
 	w.churn(50_000, "doc:%d#viewer@user:ann")
 	l := &ObjectsQuestion{Type: "doc", Permission: "view", Subjects: q.Subjects, Now: q.Now}
 	_, err := w.graph.ListObjects(&countedContext{t.Context(), 4}, w.view(), l, func(Listed) bool { return true })
 	if !errors.Is(err, context.Canceled) {
-		t.Errorf("list: %v", err)
+		t.Errorf("list: got %v, want context.Canceled", err)
 	}
 }
 
-// TestCaveats_TimeOfAWholeListIsBounded, whether the list evaluates them itself
-// or what it decides does.
+// The time limit for caveats applies to a list as a whole. It covers both the caveats that the list
+// evaluates itself and those in the checks that it makes.
 func TestCaveats_TimeOfAWholeListIsBounded(t *testing.T) {
 	defer func(d time.Duration) { maxListCaveatTime = d }(maxListCaveatTime)
 	maxListCaveatTime = time.Nanosecond
@@ -144,7 +143,7 @@ doc:c#viewer@user:ann[small:{"most":3}]`)
 		s := &SubjectsQuestion{Object: q.Object, Permission: permission, Type: "user", Context: q.Context, Now: q.Now}
 		_, err = w.graph.ListSubjects(t.Context(), w.view(), s, func(Listed) bool { return true })
 		if permission == "view" && (!errors.As(err, &limit) || limit.Limit != "time") {
-			t.Errorf("subjects of %s: %v", permission, err)
+			t.Errorf("subjects of %s: got %v, want the time limit to be exceeded", permission, err)
 		}
 	}
 }

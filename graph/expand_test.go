@@ -46,8 +46,9 @@ func TestExpand_MoreNodesAreAnError(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := nodesOf(tree)
-	if q.MaxNodes = n; n < 2*wide {
-		t.Errorf("%d nodes", n)
+	q.MaxNodes = n
+	if n < 2*wide {
+		t.Errorf("got %d nodes, want at least %d", n, 2*wide)
 	}
 	if _, err := w.expand(ctx, q); err != nil {
 		t.Error(err)

@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// TestExplain_Texts runs testdata/explain: "schema" and "write" make a world,
-// "explain" and "expand" write what people read. -rewrite regenerates.
+// TestExplain_Texts runs the scripts in testdata/explain. The commands "schema" and "write" set up the
+// data, and "explain" and "expand" print their text. The flag -rewrite updates the expected output.
 func TestExplain_Texts(t *testing.T) {
 	datadriven.Walk(t, "testdata/explain", func(t *testing.T, path string) {
 		var w *world
@@ -36,8 +36,8 @@ func TestExplain_Texts(t *testing.T) {
 	})
 }
 
-// explainText explains a question within a limit of depth; lines that begin
-// with "contextual" give tuples to it.
+// explainText returns the explanation of the question in input, under the given depth limit. Input lines
+// that begin with "contextual" add contextual tuples.
 func (w *world) explainText(input string, depth int) string {
 	q := &Question{}
 	var contextual strings.Builder

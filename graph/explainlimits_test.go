@@ -69,7 +69,7 @@ func TestExplain_WideRowsAreCut(t *testing.T) {
 	} {
 		e := w.explain(test.question)
 		if text := textOf(e); !strings.Contains(text, test.has) || len(text) > 10_000 {
-			t.Errorf("%s: %d bytes, no %q:\n%.2000s", test.question, len(text), test.has, text)
+			t.Errorf("%s: got %d bytes, want at most 10,000 that contain %q:\n%.2000s", test.question, len(text), test.has, text)
 		}
 	}
 }
@@ -91,10 +91,10 @@ func TestExplain_StepsAreBounded(t *testing.T) {
 	w := newWorld(t, basic, b.String()+"group:g.0.0.0#member@user:ann\ndoc:a#viewer@group:g#member\ndoc:a#banned@group:g#member\n")
 	e := w.explain("doc:a#see@user:eve")
 	if n := count(e.Root); n > maxSteps+maxShown || n < maxSteps/10 {
-		t.Errorf("%d steps", n)
+		t.Errorf("got %d steps, want between %d and %d", n, maxSteps/10, maxSteps+maxShown)
 	}
 	if text := textOf(e); !strings.Contains(text, noteFull) || !strings.Contains(text, "minus banned") {
-		t.Errorf("%.2000s", text)
+		t.Errorf("got\n%.2000s\nwant a shortened explanation that still shows the exclusion", text)
 	}
 	e = w.explain("doc:a#view@user:ann")
 	if !strings.HasSuffix(textOf(e), "group:g.0.0.0#member@user:ann\n") {
@@ -116,8 +116,8 @@ func TestExplain_GroupsDoNotCountTowardsTheDepth(t *testing.T) {
 	}
 }
 
-// TestExplain_GroupsDoNotCountWhereItFails: an error elsewhere does not make the
-// depth of groups one.
+// Nested groups do not count towards the depth limit of an explanation, even if the check fails for
+// another reason.
 func TestExplain_GroupsDoNotCountWhereItFails(t *testing.T) {
 	var b strings.Builder
 	for i := range 60 {
@@ -135,8 +135,8 @@ func TestExplain_GroupsDoNotCountWhereItFails(t *testing.T) {
 	}
 }
 
-// TestExplain_FindsThePathAmongCycles: each h leads to itself by its a, which is
-// needed one level up.
+// Explain finds the path to the tuple although the permissions are full of cycles: each h refers to
+// itself through its a, and the next h needs both.
 func TestExplain_FindsThePathAmongCycles(t *testing.T) {
 	const n = 40
 	var b strings.Builder
@@ -180,14 +180,13 @@ func TestExplain_ErrorsWithoutReasons(t *testing.T) {
 		q := w.question(test.text)
 		q.Limits.Reads = test.max
 		if e, err := w.graph.Explain(test.ctx, w.view(), q); e.Root != nil || !test.is(err) {
-			t.Errorf("%s: %v %v", test.text, e, err)
+			t.Errorf("%s: got %v, %v, want no steps and the error of this case", test.text, e, err)
 		}
 	}
 }
 
-// outcomes adds the outcomes of the steps, by the permission that they belong to and
-// their part of it. The way that allows may differ from one explanation to the
-// next, the outcomes of its parts may not.
+// outcomes records the outcome of s and of each step below it, keyed by the enclosing permission and the
+// step's expression. Two explanations may show different paths, but must agree on these outcomes.
 func (s *Step) outcomes(around string, into map[string]Outcome) {
 	name := around + " " + s.Text
 	switch {
@@ -205,15 +204,16 @@ func (s *Step) outcomes(around string, into map[string]Outcome) {
 	}
 }
 
-// TestExplain_FewerReadsLeaveReasonsOut: at any limit, the decision is
-// Check's, and what was not evaluated is not reported as denied.
+// Whatever the limit of reads, Explain returns the decision of Check, and does not report a step that it
+// has not evaluated as denied.
 func TestExplain_FewerReadsLeaveReasonsOut(t *testing.T) {
 	sequential(t)
 	var b strings.Builder
 	for i := range 200 {
 		fmt.Fprintf(&b, "doc:a#viewer@group:g%d#member\ndoc:a#banned@group:g%d#member\ndoc:a#folder@folder:f%d\n", i, i, i)
 	}
-	w := newWorld(t, strings.Replace(forwardOnly, "permission never", "permission mixed = (approved + folder->view) - (banned + folder->view)\n\tpermission never", 1),
+	const mixed = "permission mixed = (approved + folder->view) - (banned + folder->view)\n\t"
+	w := newWorld(t, strings.Replace(forwardOnly, "permission never", mixed+"permission never", 1),
 		b.String()+"group:g3#member@user:ann\ndoc:a#viewer@user:bob\nfolder:f3#owner@user:ann\ndoc:a#approved@user:bob")
 	left := 0
 	for _, text := range []string{"doc:a#see@user:ann", "doc:a#see@user:bob", "doc:a#see@user:eve", "doc:a#mixed@user:ann", "doc:a#mixed@user:bob"} {
@@ -225,7 +225,7 @@ func TestExplain_FewerReadsLeaveReasonsOut(t *testing.T) {
 			a, err := w.ask(q)
 			e, got := w.graph.Explain(context.Background(), w.view(), q)
 			if fmt.Sprint(err) != fmt.Sprint(got) || err == nil && (e.Decision != a.Decision || e.Root.Outcome != outcomeOf(e)) {
-				t.Fatalf("%s in %d reads: %v %v, explained %v %v", text, reads, a, err, e, got)
+				t.Fatalf("%s in %d reads: Check returned %v, %v, but Explain returned %v, %v", text, reads, a, err, e, got)
 			}
 			if e.Root == nil {
 				continue
@@ -243,7 +243,7 @@ func TestExplain_FewerReadsLeaveReasonsOut(t *testing.T) {
 		}
 	}
 	if left < 10 {
-		t.Errorf("only %d explanations are incomplete", left)
+		t.Errorf("got %d incomplete explanations, want at least 10", left)
 	}
 }
 
@@ -253,19 +253,20 @@ func TestExplain_DeadlineEndsIt(t *testing.T) {
 		ctx := &countdown{Context: context.Background(), left: after}
 		e, err := w.graph.Explain(ctx, w.view(), w.question("doc:a#view@user:eve"))
 		if (e.Root == nil) != (err != nil) || err != nil && !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("after %d looks: %v %v", after, e, err)
+			t.Fatalf("deadline after %d polls: got %v, %v, want either an explanation or DeadlineExceeded", after, e, err)
 		}
 	}
 }
 
-// countdown is a context whose deadline passes after some looks at it.
+// countdown is a context that reports an exceeded deadline after a number of calls of Err.
 type countdown struct {
 	context.Context
 	left int64
 }
 
 func (c *countdown) Err() error {
-	if c.left--; c.left < 0 {
+	c.left--
+	if c.left < 0 {
 		return context.DeadlineExceeded
 	}
 	return nil

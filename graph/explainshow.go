@@ -70,7 +70,7 @@ func (x *explainer) atom(a atom, at position) *Step {
 		s.Kind, s.Note = StepSkipped, noteFull
 	default:
 		x.inProgress[a] = true
-		x.explain(s, a, position{at.depth, at.level + 1})
+		x.explain(s, a, position{depth: at.depth, level: at.level + 1})
 		delete(x.inProgress, a)
 		x.shown[a] = true
 	}

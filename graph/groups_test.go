@@ -2,7 +2,7 @@ package graph
 
 import "testing"
 
-// The first tuple that nests groups in a new way is seen at once.
+// A check sees the first tuple of a shape that nests groups as soon as that tuple is written.
 func TestGroups_SeeTheFirstTupleOfAShape(t *testing.T) {
 	const schema = `
 definition user {}
@@ -36,8 +36,7 @@ definition doc { relation viewer: group#member
 	ask("doc:d#view@user:eve", "allowed")
 }
 
-// A view from before a user was in a group does not see it, whether the user is in
-// one group or in several.
+// An old view does not see that a user has joined a group later, whether the user is in one group or in several.
 func TestGroups_OfLaterRevisionsAreNotSeen(t *testing.T) {
 	w := newWorld(t, basic, `
 		doc:d#viewer@group:g#member
@@ -53,7 +52,7 @@ func TestGroups_OfLaterRevisionsAreNotSeen(t *testing.T) {
 		then, err := w.graph.Check(t.Context(), before, q)
 		now, errNow := w.graph.Check(t.Context(), after, q)
 		if err != nil || errNow != nil || then.Decision != Denied || now.Decision != Allowed {
-			t.Errorf("%s: %v %v, then %v %v", user, then.Decision, err, now.Decision, errNow)
+			t.Errorf("%s: got %v, %v at the old view and %v, %v at the new one, want denied and allowed", user, then.Decision, err, now.Decision, errNow)
 		}
 	}
 }

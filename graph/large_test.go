@@ -45,7 +45,7 @@ func TestCompile_ManyKindsShareBits(t *testing.T) {
 		t7:b#r@t40:a#r = error: the depth limit...`)
 }
 
-// Permissions that each include one large union do not each get its terms.
+// If many permissions include one large union, the compiler does not copy its terms into all of them.
 func TestCompile_SharedUnionsStaySmall(t *testing.T) {
 	if testing.Short() {
 		t.Skip("compiles millions of terms")
@@ -63,7 +63,7 @@ func TestCompile_SharedUnionsStaySmall(t *testing.T) {
 	b.WriteString("\n}")
 	w := newWorld(t, b.String(), "doc:a#r2999@user:ann\ndoc:b#parent@doc:a\ndoc:c#parent@doc:b")
 	if children := len(w.graph.children); children > maxTerms+10*n {
-		t.Errorf("%d terms", children)
+		t.Errorf("got %d terms, want at most %d", children, maxTerms+10*n)
 	}
 	w.expect(`
 		doc:a#p0@user:ann = allowed
@@ -73,7 +73,7 @@ func TestCompile_SharedUnionsStaySmall(t *testing.T) {
 		doc:c#p2999@user:bob = denied`)
 }
 
-// Inlining is work even where it adds few terms: duplicates vanish, and all usersets are one term.
+// The compiler stops inlining large definitions even if they add few terms, as duplicates and usersets do.
 func TestCompile_StopsInliningWhatIsLarge(t *testing.T) {
 	if testing.Short() {
 		t.Skip("compiles millions of terms")
@@ -116,7 +116,7 @@ func TestCompile_GivesUpExpensiveSearches(t *testing.T) {
 		d:a#all@u:bob = denied`)
 }
 
-// Arrows that are the same for many permissions count for each of them.
+// An arrow that many permissions share counts towards the limit of hops once for each of them.
 func TestCompile_BoundsTheTypesThatArrowsGoOver(t *testing.T) {
 	const types, permissions = 3000, 4000
 	var b, all strings.Builder
@@ -135,6 +135,6 @@ func TestCompile_BoundsTheTypesThatArrowsGoOver(t *testing.T) {
 	}
 	var wrong schema.Errors
 	if _, err := Compile(s, store.New(store.Options{}).Symbols()); !errors.As(err, &wrong) || !strings.Contains(wrong.Error(), "too many types") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error about too many types", err)
 	}
 }

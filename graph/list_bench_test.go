@@ -31,10 +31,10 @@ definition doc {
 	permission seen = viewer + folder->see
 }`
 
-// many is what the lists of the benchmarks are long.
+// many is the length of the long lists in the benchmarks.
 const many = 100_000
 
-// sharedList is made once, by the first that needs it.
+// sharedList caches the result of newListWorld, which is built on first use.
 var sharedList struct {
 	sync.Once
 	world *world
@@ -48,8 +48,7 @@ func listWorld(t testing.TB) *world {
 	return &w
 }
 
-// newListWorld holds many objects of every kind for one user, and many users for
-// one object.
+// newListWorld returns a world in which one user has access to many objects, and many users have access to one object.
 func newListWorld(t testing.TB) *world {
 	var tuples []tuple.Tuple
 	add := func(objectType, id, relation, subject string) {
@@ -88,9 +87,10 @@ func newListWorld(t testing.TB) *world {
 	return w
 }
 
-// longLists are the lists of the benchmarks with how long they are.
+// longLists describes the lists of the benchmarks and their expected lengths. An object without an ID, such
+// as "doc:", asks for a list of objects. A subject without an ID asks for a list of subjects.
 var longLists = []struct {
-	name, object, permission, subject string // object "type:" lists objects, subject "user:" subjects
+	name, object, permission, subject string
 	want                              int
 }{
 	{"ObjectsDirect", "doc:", "viewer", "user:direct", many},
@@ -107,7 +107,7 @@ var longLists = []struct {
 	{"SubjectsExceptions", "folder:public", "see", "user:", many/10 + 1},
 }
 
-// runLong lists one of longLists.
+// runLong runs the list longLists[i].
 func (w *world) runLong(i int, noIDs bool, yield func(Listed) bool) error {
 	l := longLists[i]
 	tp, err := tuple.ParseTuple(l.object + "x#" + l.permission + "@" + l.subject + "x")
@@ -128,7 +128,7 @@ func (w *world) runLong(i int, noIDs bool, yield func(Listed) bool) error {
 
 func BenchmarkList(b *testing.B) { benchmarkLong(b, false) }
 
-// BenchmarkListCount lists without ids.
+// BenchmarkListCount measures lists that only count their results and read no IDs.
 func BenchmarkListCount(b *testing.B) { benchmarkLong(b, true) }
 
 func benchmarkLong(b *testing.B, noIDs bool) {

@@ -10,9 +10,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// listing asks for a list in the form of a question whose object or subject has
-// the id "?": it lists those. It returns "id", "id?missing", "!id" for an
-// exception and "id: error".
+// listing runs a list that is written like a check, with "?" as the ID of the object or subject to list.
+// It formats each result as "id", as "id?missing" if it is conditional, as "!id" if it is an exception from
+// a wildcard, or as "id: error".
 func (w *world) listing(text string) ([]string, Cost, error) {
 	w.t.Helper()
 	var out []string
@@ -40,7 +40,7 @@ func (w *world) listing(text string) ([]string, Cost, error) {
 	return out, cost, err
 }
 
-// expectLists asks for the lists of a table, "question = id id ...", one a line.
+// expectLists runs the lists in a table and compares their results. Each line is "question = id id ...".
 func (w *world) expectLists(table string) {
 	w.t.Helper()
 	for _, line := range lines(table) {
@@ -280,8 +280,8 @@ func TestList_UnknownNamesAreErrors(t *testing.T) {
 	}
 }
 
-// TestList_FoldersAreDecidedOnce: the documents of a folder that excludes cost no
-// decision each, and those of a folder that denies are not looked at.
+// A folder with an exclusion is checked once, and not once for each of its documents. If the folder denies
+// the subject, its documents are not read at all.
 func TestList_FoldersAreDecidedOnce(t *testing.T) {
 	var tuples strings.Builder
 	tuples.WriteString("folder:good#viewer@user:ann\nfolder:bad#viewer@user:ann\nfolder:bad#banned@user:ann\n")
@@ -291,12 +291,12 @@ func TestList_FoldersAreDecidedOnce(t *testing.T) {
 	w := newWorld(t, listSchema, tuples.String())
 	got, cost, err := w.listing("doc:?#seen@user:ann")
 	if err != nil || len(got) != 1000 || cost.Reads > 1100 || cost.Steps > 1100 {
-		t.Errorf("%d listed, %+v, %v", len(got), cost, err)
+		t.Errorf("got %d results at a cost of %+v, %v, want 1,000 in at most 1,100 reads and steps", len(got), cost, err)
 	}
 }
 
-// TestList_FindsCyclesThroughNegation: what is undecided because of a
-// subject is listed with the error, on any side the subject is named.
+// A subject whose decision depends on its own negation is listed with that error, whichever side of the
+// exclusion names the subject.
 func TestList_FindsCyclesThroughNegation(t *testing.T) {
 	for _, tc := range []struct{ schema, tuples, lists string }{
 		{`definition doc { relation parent: doc; relation blocked: user:*; relation exempt: user; relation direct: user
@@ -326,17 +326,17 @@ func TestList_FindsCyclesThroughNegation(t *testing.T) {
 			text, id, _ := strings.Cut(list, " ")
 			got, _, err := w.listing(text)
 			if is := decisionOf(got, id); err != nil || !strings.HasPrefix(is, "error: a cycle") {
-				t.Errorf("%s in %s: %s, %v", id, text, is, err)
+				t.Errorf("%s in %s: got %s, %v, want the error of a cycle", id, text, is, err)
 			}
 			if is := decisionOf(got, "nobody"); is != "denied" {
-				t.Errorf("nobody in %s: %s", text, is)
+				t.Errorf("nobody in %s: got %s, want denied", text, is)
 			}
 		}
 	}
 }
 
-// An intersection with a wildcard, such as a switch, allows on many objects, and so does a
-// permission that depends on others. Lists do not begin there.
+// A list follows only the cheapest operand of an intersection. It avoids an operand with a wildcard or one
+// that depends on other permissions, because those may match many objects.
 func TestList_EntersAnIntersectionByItsCheapestSide(t *testing.T) {
 	tuples := []string{"doc:0#viewer@user:ann"}
 	for i := range 1000 {
@@ -358,7 +358,7 @@ func TestList_EntersAnIntersectionByItsCheapestSide(t *testing.T) {
 	for _, permission := range []string{"switched", "read"} {
 		got, cost, err := w.listing("doc:?#" + permission + "@user:ann")
 		if err != nil || !slices.Equal(got, []string{"0"}) || cost.Reads > 50 {
-			t.Errorf("%s: %v in %d reads, %v", permission, got, cost.Reads, err)
+			t.Errorf("%s: got %v in %d reads, %v, want [0] in at most 50 reads", permission, got, cost.Reads, err)
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// chains has two ways from objects to objects without end: one that is decided
-// on each, and one over unions alone.
+// chains is a schema with two kinds of unbounded recursion. One needs a check on every object along the
+// way, and the other consists only of unions.
 const chains = `
 definition user {}
 definition group { relation member: user | group#member }
@@ -32,9 +32,8 @@ definition chain {
 	permission once = parent->see & parent->view
 }`
 
-// TestList_DepthAgreesWithCheck: for any way to an object, it is
-// listed as allowed as far as Check says so, and with the error from there on. So is
-// it explained.
+// Along a long chain, a list reports objects as allowed exactly as far as Check does, and reports the error
+// of the depth limit beyond that. Explain agrees with both.
 func TestList_DepthAgreesWithCheck(t *testing.T) {
 	depths := []int{DefaultDepth, MaxDepth}
 	if testing.Short() {
@@ -55,7 +54,9 @@ func testDepth(t *testing.T, depth int) {
 	tuples.WriteString("group:0#member@user:ann\ngroup:0#member@group:x#member\n")
 	w := newWorld(t, chains, tuples.String())
 	w.limits.Depth = depth
-	for _, text := range []string{"folder:?#view@user:", "folder:?#see@user:", "chain:?#view@user:", "chain:?#see@user:", "chain:?#once@user:", "group:?#member@user:"} {
+	for _, text := range []string{
+		"folder:?#view@user:", "folder:?#see@user:", "chain:?#view@user:", "chain:?#see@user:", "chain:?#once@user:", "group:?#member@user:",
+	} {
 		for _, id := range []string{"ann", "bob"} {
 			got, _, err := w.listing(text + id)
 			if err != nil {
@@ -88,7 +89,7 @@ func testDepth(t *testing.T, depth int) {
 	}
 }
 
-// decisionOf returns the outcome that a listing tells of an id.
+// decisionOf returns the outcome that a listing implies for an ID.
 func decisionOf(listing []string, id string) string {
 	for _, name := range []string{id, "*"} {
 		for _, line := range listing {
@@ -103,7 +104,7 @@ func decisionOf(listing []string, id string) string {
 	return "denied"
 }
 
-// expectAsCheck compares a listing with Check, for the objects from most-120 to most.
+// expectAsCheck compares a listing with Check, for the IDs from limit-120 to limit.
 func (w *world) expectAsCheck(text string, limit int, listing []string) {
 	w.t.Helper()
 	for i := limit - 120; i <= limit; i++ {
@@ -126,7 +127,8 @@ func TestList_EndsWhenItsContextDoes(t *testing.T) {
 			ctx, cancel := context.WithCancel(context.Background())
 			n := 0
 			yield := func(Listed) bool {
-				if n++; n == after {
+				n++
+				if n == after {
 					cancel()
 				}
 				return true
@@ -137,7 +139,7 @@ func TestList_EndsWhenItsContextDoes(t *testing.T) {
 			_, err := w.graph.ListObjects(ctx, w.view(), &ObjectsQuestion{Type: "doc", Permission: permission,
 				Subjects: []tuple.Subject{{Type: "user", ID: "ann"}}, Now: noon}, yield)
 			if !errors.Is(err, context.Canceled) || n > after+2*pauseEvery {
-				t.Errorf("objects by %s, cancelled after %d: %d more, %v", permission, after, n-after, err)
+				t.Errorf("objects by %s, cancelled after %d: got %d more and %v, want few more and context.Canceled", permission, after, n-after, err)
 			}
 			if after > 0 {
 				ctx, cancel = context.WithCancel(context.Background())
@@ -146,7 +148,7 @@ func TestList_EndsWhenItsContextDoes(t *testing.T) {
 			_, err = w.graph.ListSubjects(ctx, w.view(), &SubjectsQuestion{Object: tuple.Object{Type: "doc", ID: "a"},
 				Permission: permission, Type: "user", Now: noon}, yield)
 			if !errors.Is(err, context.Canceled) || n > after+2*pauseEvery {
-				t.Errorf("subjects by %s, cancelled after %d: %d more, %v", permission, after, n-after, err)
+				t.Errorf("subjects by %s, cancelled after %d: got %d more and %v, want few more and context.Canceled", permission, after, n-after, err)
 			}
 			cancel()
 		}
@@ -160,14 +162,15 @@ type pollCounter struct {
 }
 
 func (c pollCounter) Err() error {
-	if *c.left--; *c.left < 0 {
+	*c.left--
+	if *c.left < 0 {
 		return context.Canceled
 	}
 	return nil
 }
 
-// TestList_EndsInTheMiddleOfADecision: the end of the list is never reported as the
-// failure of one result.
+// If the context ends while a result is being checked, the whole list fails. The error is never reported
+// as the error of that one result.
 func TestList_EndsInTheMiddleOfADecision(t *testing.T) {
 	w := newWorld(t, traitSchema, `
 		doc:a#viewer@user:ann[over:{"limit":18}]
@@ -180,7 +183,7 @@ func TestList_EndsInTheMiddleOfADecision(t *testing.T) {
 	for left := range 40 {
 		yield := func(l Listed) bool {
 			if l.Err != nil {
-				t.Errorf("%d looks: %+v", left, l)
+				t.Errorf("cancelled after %d polls: got %+v, want a result without an error", left, l)
 			}
 			return true
 		}
@@ -188,19 +191,18 @@ func TestList_EndsInTheMiddleOfADecision(t *testing.T) {
 		_, err := w.graph.ListObjects(pollCounter{context.Background(), &n}, w.view(), &ObjectsQuestion{Type: "doc",
 			Permission: "see", Subjects: q.Subjects, Context: q.Context, Now: noon}, yield)
 		if (err == nil) != (n >= 0) || err != nil && !errors.Is(err, context.Canceled) {
-			t.Errorf("objects, %d looks: %v", left, err)
+			t.Errorf("objects, cancelled after %d polls: got %v, want context.Canceled if and only if the list saw the cancellation", left, err)
 		}
 		n = left
 		_, err = w.graph.ListSubjects(pollCounter{context.Background(), &n}, w.view(), &SubjectsQuestion{Object: q.Object,
 			Permission: "see", Type: "user", Context: q.Context, Now: noon}, yield)
 		if (err == nil) != (n >= 0) || err != nil && !errors.Is(err, context.Canceled) {
-			t.Errorf("subjects, %d looks: %v", left, err)
+			t.Errorf("subjects, cancelled after %d polls: got %v, want context.Canceled if and only if the list saw the cancellation", left, err)
 		}
 	}
 }
 
-// TestList_DecisionsCountAgainstTheList: what is read to decide results is read
-// for the list.
+// The reads of the checks that a list makes count towards the cost and the limit of the list.
 func TestList_DecisionsCountAgainstTheList(t *testing.T) {
 	var tuples strings.Builder
 	for i := range 1000 {
@@ -210,7 +212,7 @@ func TestList_DecisionsCountAgainstTheList(t *testing.T) {
 	for _, text := range []string{"doc:?#see@user:ann", "doc:a#see@user:?"} {
 		_, cost, err := w.listing(text)
 		if err != nil || cost.Reads < 2000 || cost.Steps < 1000 {
-			t.Errorf("%s: %+v, %v", text, cost, err)
+			t.Errorf("%s: got %+v, %v, want at least 2,000 reads and 1,000 steps", text, cost, err)
 		}
 		q := w.question(text)
 		limits, yield := Limits{List: cost.Reads - 500}, func(Listed) bool { return true }
@@ -233,13 +235,12 @@ func TestList_StopsWhenTheCallerHasEnough(t *testing.T) {
 	for i, l := range longLists {
 		n := 0
 		if err := w.runLong(i, false, func(Listed) bool { n++; return n < 10 }); err != nil || n != min(10, l.want) {
-			t.Errorf("%s: %d, %v", l.name, n, err)
+			t.Errorf("%s: got %d results, %v, want %d", l.name, n, err, min(10, l.want))
 		}
 	}
 }
 
-// TestList_ManyResults lists more than any number of 16 bits, each id once, at
-// no allocation each.
+// A list of more than 65,536 results yields each ID once, and does not allocate for each result.
 func TestList_ManyResults(t *testing.T) {
 	sequential(t)
 	w := listWorld(t)
@@ -248,17 +249,17 @@ func TestList_ManyResults(t *testing.T) {
 		var last uint64
 		err := w.runLong(i, false, func(r Listed) bool {
 			if seen[r.ID] || r.Position <= last || r.Err != nil || r.Missing != nil {
-				t.Fatalf("%s: %+v", l.name, r)
+				t.Fatalf("%s: got %+v, want a new, unconditional result at a later position", l.name, r)
 			}
 			seen[r.ID], last = true, r.Position
 			return true
 		})
 		if err != nil || len(seen) != l.want {
-			t.Errorf("%s: %d, %v", l.name, len(seen), err)
+			t.Errorf("%s: got %d results, %v, want %d", l.name, len(seen), err, l.want)
 		}
 		allocs := allocations.PerRun(1, 400, func() { _ = w.runLong(i, false, func(Listed) bool { return true }) })
 		if !racing && allocs > 400 {
-			t.Errorf("%s: %v allocations", l.name, allocs)
+			t.Errorf("%s: got %v allocations, want at most 400", l.name, allocs)
 		}
 	}
 }
@@ -279,7 +280,7 @@ func TestList_PagesOfManyResults(t *testing.T) {
 			}
 		}
 		if len(pages) != len(whole) || !slices.EqualFunc(whole, pages, func(l Listed, id string) bool { return l.ID == id }) {
-			t.Errorf("%s: %d in pages, %d in all", permission, len(pages), len(whole))
+			t.Errorf("%s: got %d results in pages, want the same %d as in one list", permission, len(pages), len(whole))
 		}
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestResolve_ANameHasOneNode: what is not stored when a question first names it, and
-// written while the question is resolved, stays what it was.
-func TestResolve_ANameHasOneNode(t *testing.T) {
+// A name that has been given a local ID keeps it, even if a write stores the name while the question is
+// being resolved.
+func TestResolve_ANameHasOneID(t *testing.T) {
 	w := newWorld(t, basic, "doc:a#viewer@user:bob")
 	sym := w.graph.types[w.graph.typeIndex["doc"]].sym
 	name, v := tuple.Object{Type: "doc", ID: "new"}, w.view()
@@ -18,7 +18,7 @@ func TestResolve_ANameHasOneNode(t *testing.T) {
 	first := r.idOf(v, sym, name)
 	w.write("doc:new#viewer@user:bob")
 	if !isLocal(first) || r.idOf(v, sym, name) != first {
-		t.Error("a name has two nodes")
+		t.Error("a name has two IDs, want one")
 	}
 	if other := new(Resolved); isLocal(other.idOf(v, sym, name)) {
 		t.Error("what is stored is local")
@@ -42,7 +42,7 @@ func TestResolve_WithAConcurrentWriter(t *testing.T) {
 		all.Go(func() { w.write("doc:" + o.ID + "#approved@user:zoe") })
 		for range 4 {
 			if a, err := w.ask(q); err != nil || a.Decision != Denied {
-				t.Errorf("%s: %v %v", o, a.Decision, err)
+				t.Errorf("%s: got %v, %v, want denied", o, a.Decision, err)
 			}
 		}
 		all.Wait()

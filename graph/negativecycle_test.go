@@ -25,7 +25,7 @@ func TestCheck_MutualGroupsEnd(t *testing.T) {
 		group:g0#member@group:g7#member = allowed`)
 	a, _ := w.ask(w.question("group:g0#member@user:bob"))
 	if a.Steps != 20 || a.Reads > 20*23 {
-		t.Errorf("steps=%d reads=%d", a.Steps, a.Reads)
+		t.Errorf("got %d steps and %d reads, want 20 steps and at most 460 reads", a.Steps, a.Reads)
 	}
 }
 
@@ -124,7 +124,7 @@ func TestCheck_DepthIsAnErrorNeverDenied(t *testing.T) {
 	q := w.question("group:g0#member@user:deep")
 	q.Limits.Depth = 60
 	if a, err := w.ask(q); err != nil || a.Decision != Allowed {
-		t.Errorf("%v %v", a, err)
+		t.Errorf("got %v, %v, want allowed", a, err)
 	}
 }
 
@@ -145,13 +145,15 @@ func TestCheck_LimitIsReportedWithAConditionalBranch(t *testing.T) {
 		node:1#next@node:2
 		node:2#next@node:3
 		node:0#a@user:ann[on]`)
-	for name, want := range map[string]string{"node:0#view@user:ann": "depth", "node:0#either@user:ann": "depth", "node:0#less@user:ann": "depth", "node:0#a@user:ann": ""} {
+	for name, want := range map[string]string{
+		"node:0#view@user:ann": "depth", "node:0#either@user:ann": "depth", "node:0#less@user:ann": "depth", "node:0#a@user:ann": "",
+	} {
 		q := w.question(name)
 		q.Limits.Depth = 2
 		a, err := w.ask(q)
 		var limit *LimitError
 		if errors.As(err, &limit) != (want != "") {
-			t.Errorf("%s: %v %v", name, a.Decision, err)
+			t.Errorf("%s: got %v, %v, want the exceeded limit %q", name, a.Decision, err, want)
 		}
 		q.Limits.Depth = 10
 		if _, err := w.ask(q); err != nil {

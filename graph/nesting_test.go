@@ -12,8 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// nesting is a set of tuples about group#member, by text, as a plain model of
-// what nested groups mean.
+// nesting is a set of group#member tuples in text form. It serves as a simple reference model of nested groups.
 type nesting map[string]bool
 
 func (n nesting) holds(group, member string, seen map[string]bool) bool {
@@ -35,13 +34,13 @@ func (n nesting) holds(group, member string, seen map[string]bool) bool {
 
 const nestedGroups, nestedUsers = 9, 3
 
-// nestingAt is what the store holds at one revision.
+// nestingAt pairs a view with the tuples that it should contain.
 type nestingAt struct {
 	view  store.View
 	model nesting
 }
 
-// check asks who is in which group, through a document's viewers, twice.
+// check asks twice whether a random user is in a random group, and compares both answers with the model.
 func (at *nestingAt) check(t *testing.T, g *Graph, rng *rand.Rand) {
 	group, user := fmt.Sprintf("g%d", rng.IntN(nestedGroups)), fmt.Sprintf("u%d", rng.IntN(nestedUsers))
 	q := &Question{
@@ -59,7 +58,7 @@ func (at *nestingAt) check(t *testing.T, g *Graph, rng *rand.Rand) {
 	}
 }
 
-// Views see the nesting of groups of their revision, also beside a writer.
+// Each view sees the nesting of groups at its own revision, even while a writer changes the groups.
 func TestGroups_FollowEveryChange(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 0))
 	documents := "group:dead#member@user:dead\n"
@@ -95,7 +94,7 @@ func TestGroups_FollowEveryChange(t *testing.T) {
 	}
 }
 
-// collect makes the store reclaim what has been deleted: nodes get other numbers.
+// collect makes the store reclaim deleted tuples, which gives the objects new IDs.
 func (w *world) collect() {
 	w.t.Helper()
 	var waste []tuple.Tuple
@@ -105,15 +104,15 @@ func (w *world) collect() {
 	before := w.view().Generation()
 	w.writeTuples(waste, store.OpTouch)
 	w.writeTuples(waste, store.OpDelete)
-	w.writeTuples(parseTuples(w.t, "group:dead#member@user:dead"), store.OpDelete) // numbered first so far
+	// This group had the lowest ID, so deleting it shifts the others.
+	w.writeTuples(parseTuples(w.t, "group:dead#member@user:dead"), store.OpDelete)
 	w.apply(store.Command{Kind: store.KindHorizon, Horizon: w.rev})
 	if w.view().Generation() == before {
 		w.t.Fatal("nothing is reclaimed")
 	}
 }
 
-// change writes or deletes a tuple, most often one about a user, and returns
-// what holds then.
+// change writes or deletes a random tuple, usually one that names a user, and returns the updated model.
 func (w *world) change(rng *rand.Rand, from nesting) nesting {
 	w.t.Helper()
 	text := fmt.Sprintf("group:g%d#member@group:g%d#member", rng.IntN(nestedGroups), rng.IntN(nestedGroups))

@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestResolveAll_AgreesWithResolve asks for names that are stored, unknown, wildcards and
-// not valid, with one subject, several and none, alone and together.
+// ResolveAll gives the same results as Resolve. The questions have stored, unknown, wildcard and invalid
+// names, and zero, one or several subjects.
 func TestResolveAll_AgreesWithResolve(t *testing.T) {
 	w := newWorld(t, `
 		definition user {}
@@ -62,7 +62,7 @@ func TestResolveAll_AgreesWithResolve(t *testing.T) {
 		}
 	}
 	if resolved < 100 {
-		t.Errorf("only %d questions are valid", resolved)
+		t.Errorf("got %d valid questions, want at least 100", resolved)
 	}
 	slices.Reverse(qs)
 	w.graph.ResolveAll(v, qs, out, errs)
@@ -71,7 +71,7 @@ func TestResolveAll_AgreesWithResolve(t *testing.T) {
 	}
 }
 
-// unnamed returns r without names for subjects that no tuple names, if it needs none.
+// unnamed returns r with the ID 0 for subjects that no tuple names, unless r needs their local IDs.
 func unnamed(r Resolved) Resolved {
 	if len(r.Subjects()) > maxInline || r.contextual != nil || isLocal(r.Object) {
 		return r
@@ -92,8 +92,8 @@ func isSame(a, b *Resolved) bool {
 		a.Object == b.Object && a.Now == b.Now && reflect.DeepEqual(a.Context, b.Context) && a.limits == b.limits && a.IsStored() == b.IsStored()
 }
 
-// expectEquivalent expects of a question that was resolved where another had been, and
-// of one that Check resolves, what holds of a new one.
+// expectEquivalent verifies that r and err, which may reuse the memory of an earlier question, equal the
+// result of resolving q afresh. It also verifies that Check answers q as it does the fresh result.
 func expectEquivalent(t *testing.T, w *world, q *Question, r *Resolved, err error) {
 	t.Helper()
 	v := w.view()

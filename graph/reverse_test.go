@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// A permission that depends on everything below an object is decided from the subject, if
-// that is cheaper.
+// If a permission depends on everything below an object, the check is answered from the subject's side
+// when that is cheaper.
 func TestReverse_AnswersWhatAWalkWouldReadFor(t *testing.T) {
 	const folders = 20_000
 	var tuples strings.Builder

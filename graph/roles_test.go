@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-// roleWorld is a catalogue of roles in the form of the IAM layer's: a relation
-// for each role, a permission for each set of roles, one tree of resources.
+// roleWorld models a catalogue of roles in the way that the IAM layer does. It has a relation for each role,
+// a permission for each set of roles, and one tree of resources.
 type roleWorld struct {
 	random *rand.Rand
 	roles  int
 	grants map[string][]int    // permission -> roles
-	parent map[string]string   // of a resource
+	parent map[string]string   // resource -> its parent
 	bound  map[string][]string // "resource role" -> subjects
 	groups map[string][]string // group -> members, which may be groups
 	users  []string
@@ -62,7 +62,7 @@ func (m *roleWorld) subject() string { return m.users[m.random.IntN(len(m.users)
 
 func (m *roleWorld) some(of, n int) []int { return m.random.Perm(of)[:n] }
 
-// permissions in a stable order.
+// permissions returns the names of the permissions in a stable order.
 func (m *roleWorld) permissions() []string {
 	var out []string
 	for i := range m.grants {
@@ -72,8 +72,8 @@ func (m *roleWorld) permissions() []string {
 	return out
 }
 
-// schema writes the catalogue. Every other permission is another name for a class
-// of permissions, as large catalogues have them.
+// schema returns the catalogue as a schema. As in large catalogues, every second permission is only an
+// alias of another.
 func (m *roleWorld) schema() string {
 	var b strings.Builder
 	b.WriteString("definition user {}\ndefinition bot {}\ndefinition group { relation member: user | bot | group#member }\n")
@@ -116,8 +116,8 @@ func (m *roleWorld) tuples() string {
 	return b.String()
 }
 
-// may is what the words say: a role of the permission is bound to the subject or
-// a group of it, on the resource or above.
+// may is the reference answer. It reports whether a role that has the permission is bound to the subject or
+// one of its groups, on the resource or one of its ancestors.
 func (m *roleWorld) may(subject, permission, resource string) bool {
 	for r := resource; r != ""; r = m.parent[r] {
 		for _, role := range m.grants[permission] {
@@ -160,8 +160,8 @@ func TestRoles_AgreeWithTheirMeaning(t *testing.T) {
 	}
 }
 
-// compare asks by a search and, because of a contextual tuple that changes
-// nothing, by the walk; and what explains the answer.
+// compare verifies that the search, the walk and Explain give the same decision. It forces the walk by
+// adding an irrelevant contextual tuple.
 func (m *roleWorld) compare(w *world, permission, resource, subject string) {
 	w.t.Helper()
 	want := m.may(subject, permission, resource)
@@ -172,12 +172,12 @@ func (m *roleWorld) compare(w *world, permission, resource, subject string) {
 	}
 	explained, err := w.graph.Explain(context.Background(), w.view(), q)
 	if err != nil || explained.Decision != searched.Decision {
-		w.t.Errorf("%s %s %s: explained %v, %v", subject, permission, resource, explained, err)
+		w.t.Errorf("%s %s %s: Explain returned %v, %v, want %v", subject, permission, resource, explained, err, searched.Decision)
 	}
 	q.Contextual = parseTuples(w.t, "group:other#member@user:other")
 	walked, err := w.ask(q)
 	if err != nil || walked.Decision != searched.Decision {
-		w.t.Errorf("%s %s %s: walked %v, %v", subject, permission, resource, walked.Decision, err)
+		w.t.Errorf("%s %s %s: the walk returned %v, %v, want %v", subject, permission, resource, walked.Decision, err, searched.Decision)
 	}
 }
 
@@ -207,8 +207,8 @@ func (m *roleWorld) compareLists(w *world, permission, resource, subject string)
 	}
 }
 
-// Permissions that come down to the same relations on the same way share a
-// search; what they lead to may differ, and then they do not.
+// Permissions share a search if they read the same relations in the same way, and only if the permissions
+// that they lead to do so too.
 func TestSearches_OnlyEquivalentOnesAreShared(t *testing.T) {
 	w := newWorld(t, `definition user {}
 		definition folder {

@@ -10,13 +10,14 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// pauses is a turn that counts, and ends the question at the pause number last.
+// pauses is a Scheduler that counts pauses in n and calls of Acquire in taken. Pause number last fails.
 type pauses struct{ n, taken, last int }
 
 var errPaused = errors.New("another's turn")
 
 func (p *pauses) Pause(context.Context) error {
-	if p.n++; p.n == p.last {
+	p.n++
+	if p.n == p.last {
 		return errPaused
 	}
 	return nil
@@ -27,8 +28,8 @@ func (p *pauses) Acquire(ctx context.Context) error {
 	return p.Pause(ctx)
 }
 
-// Every question pauses every few hundred reads, and an error there is the
-// question's error and no decision.
+// Every kind of question pauses every few hundred reads. If a pause fails, the question returns that error
+// and no decision.
 func TestScheduler_EveryKindOfQuestionPauses(t *testing.T) {
 	const n = 3000
 	var tuples strings.Builder
@@ -58,7 +59,8 @@ definition doc {
 	}
 	objects := func(permission string) func(Scheduler) (int, error) {
 		return func(scheduler Scheduler) (int, error) {
-			cost, err := w.graph.ListObjects(t.Context(), w.view(), &ObjectsQuestion{Type: "doc", Permission: permission, Subjects: []tuple.Subject{ann}, Now: noon, Scheduler: scheduler},
+			q := &ObjectsQuestion{Type: "doc", Permission: permission, Subjects: []tuple.Subject{ann}, Now: noon, Scheduler: scheduler}
+			cost, err := w.graph.ListObjects(t.Context(), w.view(), q,
 				func(Listed) bool { return true })
 			return cost.Reads, err
 		}
@@ -91,23 +93,24 @@ definition doc {
 			if err != nil {
 				return 0, err
 			}
-			return 2 * e.Reads, nil // at least: for the answer and for the reasons
+			// The check and the explanation each make at least this many reads.
+			return 2 * e.Reads, nil
 		},
 	} {
 		var scheduler pauses
 		reads, err := ask(&scheduler)
 		if err != nil || reads < expensiveWalk || scheduler.n < reads/(2*pauseEvery) {
-			t.Errorf("%s: %d pauses in %d reads, %v", name, scheduler.n, reads, err)
+			t.Errorf("%s: got %d pauses in %d reads, %v, want an expensive question that pauses every few hundred reads", name, scheduler.n, reads, err)
 		}
 		for _, last := range []int{1, scheduler.n / 2, scheduler.n} {
 			if _, err := ask(&pauses{last: last}); !errors.Is(err, errPaused) {
-				t.Errorf("%s, refused at pause %d of %d: %v", name, last, scheduler.n, err)
+				t.Errorf("%s, refused at pause %d of %d: got %v, want errPaused", name, last, scheduler.n, err)
 			}
 		}
 	}
 }
 
-// An evaluation of a caveat has no pauses, so it takes a turn if it takes long.
+// A caveat cannot pause while it is evaluated, so an expensive one calls Acquire first.
 func TestScheduler_IsAcquiredForLongCaveats(t *testing.T) {
 	w := newWorld(t, `
 caveat loops(l list<int>) { l.all(x, l.all(y, x + y < 3)) }
@@ -135,7 +138,7 @@ doc:a#viewer@user:bob[matches]`)
 		}
 		q.Scheduler = &pauses{last: scheduler.n}
 		if _, err := w.ask(q); !errors.Is(err, errPaused) {
-			t.Errorf("%s with %d, refused: %v", c.question, c.length, err)
+			t.Errorf("%s with %d, refused: got %v, want errPaused", c.question, c.length, err)
 		}
 	}
 }

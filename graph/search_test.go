@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Masks have 64 bits, so shapes of a type with many relations share them. Only
-// the relations that the permission names may count.
+// A mask has only 64 bits, so in a type with many relations several shapes share a bit. The search must
+// still count only the relations that the permission names.
 func TestSearch_RelationsThatShareABit(t *testing.T) {
 	const relations = 150
 	var schema strings.Builder
@@ -45,7 +45,7 @@ func TestSearch_RelationsThatShareABit(t *testing.T) {
 	}
 }
 
-// A tuple without expiry does not lead on where the schema in force wants one.
+// The search does not follow a tuple without an expiry if the current schema requires one.
 func TestSearch_HiddenTuplesLeadNowhere(t *testing.T) {
 	const schema = `use expiration
 		definition user {}
@@ -65,8 +65,8 @@ func TestSearch_HiddenTuplesLeadNowhere(t *testing.T) {
 	w.expect(`doc:a#view@user:ann = denied`)
 }
 
-// Subjects are sought in the rows of their kind. There are more kinds than searches
-// tell apart, more relations than masks have bits, and subjects that no tuple names.
+// The search finds subjects when there are more kinds than it can tell apart, more relations than a mask
+// has bits, and subjects that no tuple names.
 func TestSearch_SetsOfSubjectsOfManyKinds(t *testing.T) {
 	const types, relations, objects = 12, 90, 20
 	r := rand.New(rand.NewPCG(1, 1))
@@ -75,7 +75,7 @@ func TestSearch_SetsOfSubjectsOfManyKinds(t *testing.T) {
 		fmt.Fprintf(&schema, "definition t%d {}\ndefinition g%d { relation member: t%d }\n", i, i, i)
 	}
 	schema.WriteString("definition doc {\n")
-	granted := map[string]bool{} // object, type of subject, id
+	granted := map[string]bool{} // keyed by "object@subject"
 	members := map[string]string{}
 	for i := range types {
 		fmt.Fprintf(&tuples, "g%d:g#member@t%d:m\n", i, i)
@@ -129,6 +129,6 @@ func TestSearch_SetsOfSubjectsOfManyKinds(t *testing.T) {
 		}
 	}
 	if allowed < 100 || allowed > 2900 {
-		t.Errorf("%d of 3000 are allowed", allowed)
+		t.Errorf("got %d of 3,000 allowed, want between 100 and 2,900", allowed)
 	}
 }

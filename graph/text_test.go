@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// chain is doc:a, whose viewers are group 0, whose members are group 1, and so on.
+// chain returns a world in which group 0 views doc:a, group 1 is a member of group 0, and so on.
 func chain(t *testing.T, groups int) *world {
 	t.Helper()
 	var b strings.Builder
@@ -47,7 +47,7 @@ func TestTree_CutOmitsDeepNodes(t *testing.T) {
 	text := treeText(t, tree)
 	head, rest, _ := strings.Cut(text, "omitted")
 	if depth != levels+1 || cuts != 1 || !strings.HasPrefix(whole, head[:strings.LastIndexByte(head, '\n')]) || !strings.Contains(rest, "expand group:") {
-		t.Errorf("depth %d, %d cuts:\n%s", depth, cuts, text)
+		t.Errorf("got depth %d with %d cuts, want one cut just below the limit:\n%s", depth, cuts, text)
 	}
 	tree.Cut(levels + 1)
 	if again := treeText(t, tree); again != text {
@@ -79,7 +79,7 @@ func TestStep_CutOmitsDeepSteps(t *testing.T) {
 		return limit
 	}
 	if n := depth(e.Root); n < 40 {
-		t.Fatalf("the explanation is %d levels deep", n)
+		t.Fatalf("the explanation is %d levels deep, want at least 40", n)
 	}
 	e.Root.Cut(20)
 	var text strings.Builder
@@ -87,6 +87,6 @@ func TestStep_CutOmitsDeepSteps(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := depth(e.Root); n != 21 || !strings.Contains(text.String(), "omitted because it is more than 20 levels deep") {
-		t.Errorf("%d levels:\n%s", n, &text)
+		t.Errorf("got %d levels, want 21 and a note about the cut:\n%s", n, &text)
 	}
 }

@@ -29,7 +29,10 @@ func TestCheckTuple(t *testing.T) {
 		{"group:x#member@user:*", "caveat", "group#member accepts user:* only with a caveat (it accepts"},
 		{"doc:a#folder@folder:f[expiration:2031-01-01T00:00:00Z]", "expiration", "doc#folder does not accept folder:f with an expiry (it accepts"},
 		{"doc:a#folder@folder:f[inside]", "caveat", "doc#folder does not accept folder:f with this caveat (it accepts"},
-		{"doc:a#viewer@user:ann[inside][expiration:2031-01-01T00:00:00Z]", "caveat", "doc#viewer accepts user:ann with this caveat only without an expiry (it accepts"},
+		{
+			"doc:a#viewer@user:ann[inside][expiration:2031-01-01T00:00:00Z]", "caveat",
+			"doc#viewer accepts user:ann with this caveat only without an expiry (it accepts",
+		},
 		{"doc:a#folder@folder:f[insid]", "caveat", `caveat "insid" is not a caveat of the schema (did you mean "inside"?)`},
 		{"doc:a#folder@folder:f[sometimes]", "caveat", `is not a caveat of the schema (doc#folder accepts folder | folder with over)`},
 		{`doc:a#viewer@user:ann[over:{"limit":"x"}]`, "caveat.context", "limit"},
@@ -59,11 +62,13 @@ func TestCheckTuple_SaysWhichTraitsAreMissing(t *testing.T) {
 		}`, "")
 	const expiry = "[expiration:2031-01-01T00:00:00Z]"
 	for text, want := range map[string]string{
-		"doc:a#timed@user:ann":         "doc#timed accepts user:ann only with an expiry (it accepts user with expiration)",
-		"doc:a#either@user:ann":        "doc#either accepts user:ann only with a caveat or an expiry (it accepts user with over | user with expiration)",
-		"doc:a#both@user:ann":          "doc#both accepts user:ann only with a caveat and an expiry (it accepts user with over and expiration)",
-		"doc:a#both@user:ann[over]":    `caveat "over": doc#both accepts user:ann with this caveat only with an expiry as well (it accepts user with over and expiration)`,
-		"doc:a#both@user:ann" + expiry: `expiration "2031-01-01T00:00:00Z": doc#both accepts user:ann with an expiry only with a caveat as well (it accepts user with over and expiration)`,
+		"doc:a#timed@user:ann":  "doc#timed accepts user:ann only with an expiry (it accepts user with expiration)",
+		"doc:a#either@user:ann": "doc#either accepts user:ann only with a caveat or an expiry (it accepts user with over | user with expiration)",
+		"doc:a#both@user:ann":   "doc#both accepts user:ann only with a caveat and an expiry (it accepts user with over and expiration)",
+		"doc:a#both@user:ann[over]": `caveat "over": doc#both accepts user:ann with this caveat only with an expiry as well ` +
+			`(it accepts user with over and expiration)`,
+		"doc:a#both@user:ann" + expiry: `expiration "2031-01-01T00:00:00Z": doc#both accepts user:ann with an expiry only with a caveat as well ` +
+			`(it accepts user with over and expiration)`,
 	} {
 		if err := w.graph.CheckTuple(parseTuples(t, text)[0]); err == nil || err.Error() != want {
 			t.Errorf("%s: %v, not %s", text, err, want)
@@ -132,7 +137,8 @@ func TestDepends_FollowsTheKindsOfSubject(t *testing.T) {
 		{"doc:a#banned@robot:r,user:ann,group:x,folder:f", []string{"doc#banned@user"}, false},
 	}
 	y := w.store.Symbols()
-	for range 2 { // learned, then remembered
+	// The second round is answered from the cache.
+	for range 2 {
 		for _, tc := range tests {
 			r, err := w.graph.Resolve(w.view(), w.question(tc.question))
 			if err != nil {

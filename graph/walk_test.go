@@ -27,8 +27,8 @@ definition doc {
 	permission never = nil
 }`
 
-// forwardOnly is basic with group members that may expire, so that membership
-// is walked from the object's end.
+// forwardOnly is the schema basic, changed so that group memberships may expire. Groups are then not
+// collected from the subject, and the walk must visit them from the object.
 var forwardOnly = "use expiration\n" + strings.Replace(basic, "user | robot | group#member", "user | robot | group#member | robot with expiration", 1)
 
 func TestCheck_Rules(t *testing.T) {
@@ -261,9 +261,9 @@ func TestCheck_UnionsAreFlat(t *testing.T) {
 		folder:a#view@folder:c#administrate = allowed
 		folder:a#edit@folder:b#view = denied`)
 	a, err := w.ask(w.question("folder:a#view@user:bob"))
-	// One step per folder; roles that no subject has there, or bob nowhere, cost nothing.
+	// The check takes one step per folder. Roles that nobody has on a folder, or that bob has nowhere, cost no reads.
 	if err != nil || a.Steps != 3 || a.Reads != 2+2 {
-		t.Errorf("steps=%d reads=%d %v", a.Steps, a.Reads, err)
+		t.Errorf("got %d steps, %d reads, %v, want 3 steps and 4 reads", a.Steps, a.Reads, err)
 	}
 }
 
@@ -280,7 +280,7 @@ func TestCheck_DiamondsAreCheap(t *testing.T) {
 	w := newWorld(t, forwardOnly, tuples.String())
 	w.expect(`group:a0#member@user:ann = denied`)
 	if a, _ := w.ask(w.question("group:a0#member@user:ann")); a.Steps != 2*depth+1 {
-		t.Errorf("%d steps", a.Steps)
+		t.Errorf("got %d steps, want %d", a.Steps, 2*depth+1)
 	}
 }
 
@@ -292,6 +292,6 @@ func TestCheck_WideGroupsAreProbed(t *testing.T) {
 	w := newWorld(t, basic, tuples.String()+"doc:a#viewer@group:all#member")
 	a, err := w.ask(w.question("doc:a#view@user:u7000"))
 	if err != nil || a.Decision != Allowed || a.Reads > 5 {
-		t.Errorf("%+v %v", a, err)
+		t.Errorf("got %+v, %v, want allowed in at most 5 reads", a, err)
 	}
 }

@@ -12,30 +12,30 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// model decides all questions about one subject at once from the written
-// schema, by the well-founded semantics: what follows from the tuples is
-// allowed, what could not follow even if every open contrary came true is
-// denied, the rest depends on its own contrary.
+// model is a reference evaluator that decides all questions about one subject directly from the schema, by
+// the well-founded semantics. An atom is allowed if it follows from the tuples. It is denied if it would not
+// follow even if every undecided negation were true. All other atoms depend on their own negation.
 type model struct {
 	schema  *schema.Schema
 	tuples  []tuple.Tuple
 	subject tuple.Subject
 	objects []tuple.Object
 
-	// reaches says whether a relation can grant the subject by its type. What
-	// cannot is denied, also where it depends on its own contrary.
+	// reaches reports whether the schema lets a relation allow the subject's type. If not, the relation is
+	// denied, even where it depends on its own negation.
 	reaches func(relation string) bool
 }
 
-// atoms holds "object#relation", "object-" with the place of an expression that
-// stands right of an exclusion, or "!" and one of the former: its contrary.
+// atoms is a set of propositions. A key is "object#relation", or "object-" followed by the position of the
+// right side of an exclusion. A leading "!" negates either form.
 type atoms map[string]bool
 
 func atomOf(o tuple.Object, relation string) string { return o.String() + "#" + relation }
 
 func minusOf(o tuple.Object, e *schema.Exclusion) string { return fmt.Sprintf("%s-%p", o, e) }
 
-// follows returns what follows when a contrary holds where against lacks it.
+// follows returns the atoms that can be derived if every atom that is missing from against counts as false
+// in negations.
 func (m *model) follows(against atoms) atoms {
 	out := atoms{}
 	for changed := true; changed; {
@@ -149,7 +149,7 @@ func (m *model) expr(o tuple.Object, e schema.Expr, in, against atoms) bool {
 	return false
 }
 
-// decide returns for each atom allowed, denied, or failed: neither.
+// decide yields the expected value of each atom: allowed, denied, or failed if it is undecided.
 func (m *model) decide(yield func(o tuple.Object, relation string, want truth)) {
 	certain, possible := atoms{}, m.follows(atoms{})
 	for {
@@ -181,11 +181,12 @@ func same(a, b atoms) bool {
 	return true
 }
 
-// randomSchema makes a schema of one recursive type with relations r0.. and
-// permissions p0.. that refer to each other in any way the language allows.
+// randomSchema returns a schema with one recursive type, whose relations r0, r1, ... and permissions p0,
+// p1, ... refer to each other in all the ways that the language allows.
 func randomSchema(r *rand.Rand) string {
 	var b strings.Builder
-	b.WriteString("use self\ndefinition user {}\ndefinition node {\nrelation r0: user | node\nrelation r1: user | user:* | node#r1 | node#p0\nrelation r2: node | node#p1 | node#r0\n")
+	b.WriteString("use self\ndefinition user {}\ndefinition node {\nrelation r0: user | node\n")
+	b.WriteString("relation r1: user | user:* | node#r1 | node#p0\nrelation r2: node | node#p1 | node#r0\n")
 	perms := 1 + r.IntN(5)
 	names := []string{"r0", "r1", "r2"}
 	for i := range max(2, perms) {
@@ -246,8 +247,8 @@ func randomTuples(r *rand.Rand, nodes int) string {
 	return strings.Join(lines, "")
 }
 
-// TestCheck_AgreesWithTheWellFoundedModel asks every question of many small
-// worlds full of cycles, negative ones too.
+// TestCheck_AgreesWithTheWellFoundedModel compares every check with the model, in many small random worlds
+// that are full of cycles, including cycles through negations.
 func TestCheck_AgreesWithTheWellFoundedModel(t *testing.T) {
 	sequential(t)
 	worlds := 1500

@@ -20,13 +20,13 @@ type world struct {
 	rev   uint64
 	now   int64
 
-	limits Limits // of questions
+	limits Limits
 }
 
-// noon is when questions are asked unless they say otherwise.
+// noon is the default time of the tests' questions.
 var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC).UnixNano()
 
-// newWorld compiles schema and writes the tuples, one a line.
+// newWorld compiles schema and writes the tuples, which are given one per line.
 func newWorld(t testing.TB, schema, tuples string) *world {
 	t.Helper()
 	w := &world{t: t, store: store.New(store.Options{}), now: noon}
@@ -61,11 +61,12 @@ func (w *world) apply(c store.Command) {
 	}
 }
 
-// lines splits a text into its lines without blanks and comments.
+// lines splits text into trimmed lines, and drops empty lines and comments.
 func lines(text string) []string {
 	var out []string
 	for line := range strings.SplitSeq(text, "\n") {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "//") {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "//") {
 			out = append(out, line)
 		}
 	}
@@ -113,7 +114,7 @@ func (w *world) view() store.View {
 	return v
 }
 
-// question reads "object#permission@subject[,subject...] [json context]".
+// question parses a question of the form "object#permission@subject[,subject...] [json context]".
 func (w *world) question(text string) *Question {
 	w.t.Helper()
 	text, args, _ := strings.Cut(text, " ")
@@ -132,7 +133,8 @@ func (w *world) question(text string) *Question {
 			q.Subjects = append(q.Subjects, sub)
 		}
 	}
-	if args = strings.TrimSpace(args); args != "" {
+	args = strings.TrimSpace(args)
+	if args != "" {
 		if q.Context, err = tuple.DecodeContext([]byte(args)); err != nil {
 			w.t.Fatal(err)
 		}
@@ -145,7 +147,7 @@ func (w *world) ask(q *Question) (Answer, error) {
 	return w.graph.Check(context.Background(), w.view(), q)
 }
 
-// outcome is an answer as the tables of the tests write it.
+// outcome formats an answer or an error in the notation of the tests' tables.
 func outcome(a Answer, err error) string {
 	switch {
 	case err != nil:
@@ -156,8 +158,8 @@ func outcome(a Answer, err error) string {
 	return a.Decision.String()
 }
 
-// expect asks the questions of a table, one a line: "question = outcome"; an
-// outcome that ends in "..." gives its beginning.
+// expect checks the questions in a table, in which each line is "question = outcome". An outcome that ends
+// in "..." matches as a prefix.
 func (w *world) expect(table string) {
 	w.t.Helper()
 	for _, line := range lines(table) {

@@ -62,7 +62,8 @@ func (r *Reason) tuples() []tuple.Tuple {
 // emptyView creates a tenant in a new store and returns a view of it.
 func emptyView(s *store.Store) (store.View, error) {
 	const tenant = "default"
-	create := store.Entry{Commands: []store.Command{{Kind: store.KindInit, Tenant: tenant, ClusterID: "none", ClusterSecret: make([]byte, store.MinClusterSecret)}}}
+	command := store.Command{Kind: store.KindInit, Tenant: tenant, ClusterID: "none", ClusterSecret: make([]byte, store.MinClusterSecret)}
+	create := store.Entry{Commands: []store.Command{command}}
 	if err := s.Apply(1, create.Append(nil))[0].Err(); err != nil {
 		return store.View{}, fmt.Errorf("create an empty tenant: %w", err)
 	}
