@@ -12,17 +12,23 @@ import (
 // applier applies the commands of one log entry. Each command sees the effects
 // of those before it, although the revision is not published yet.
 type applier struct {
-	store          *Store
-	state          *state // published after the last command
-	rev            uint64
-	deletedTenants []string // tenants deleted by this entry
-	effects        *effects // of the current command; nil = not collected
+	store *Store
+	// state is the next state of the store. Apply publishes it after the entry's last command.
+	state *state
+	// rev is the revision of the entry.
+	rev uint64
+	// deletedTenants names the tenants that this entry has deleted so far.
+	deletedTenants []string
+	// effects collects the tuples that the current command changes. It is nil unless
+	// Store.OnEffect has been called.
+	effects *effects
 }
 
 func (a *applier) fail(code Code, index int, detail string) Outcome {
 	return Outcome{Code: code, Revision: a.rev, Index: index, Detail: detail}
 }
 
+// command applies one command and returns its outcome.
 func (a *applier) command(c *Command) Outcome {
 	if err := c.bounds(); err != nil {
 		return a.fail(CodeInvalid, 0, err.Error())
@@ -49,10 +55,13 @@ func (a *applier) init(c *Command) Outcome {
 	if a.state.clusterID != "" {
 		return a.fail(CodeInvalid, 0, "the cluster "+a.state.clusterID+" exists")
 	}
-	a.state.clusterID, a.state.secret, a.state.incarnation = c.ClusterID, c.ClusterSecret, 1
+	a.state.clusterID = c.ClusterID
+	a.state.secret = c.ClusterSecret
+	a.state.incarnation = 1
 	return a.createTenant(c)
 }
 
+// incarnation raises the cluster's incarnation to n.
 func (a *applier) incarnation(n uint64) Outcome {
 	if n <= a.state.incarnation {
 		return a.fail(CodeInvalid, 0, fmt.Sprintf("incarnation %d is not above %d", n, a.state.incarnation))
@@ -71,21 +80,24 @@ func (a *applier) createTenant(c *Command) Outcome {
 	})
 }
 
-// addTenant adds a tenant with the data that data returns.
-func (a *applier) addTenant(name string, data func() *generation) Outcome {
+// addTenant adds a tenant unless its name is taken. Only then does it call newData to get the
+// tenant's data.
+func (a *applier) addTenant(name string, newData func() *generation) Outcome {
 	if a.state.tenant(name) != nil {
 		return a.fail(CodeTenantExists, 0, name)
 	}
-	if slices.Contains(a.deletedTenants, name) { // the incarnation is the revision, so both tenants would have the same one
+	// A tenant's incarnation is the revision that created it. If one entry could create, delete and
+	// again create a tenant, both tenants would have the same incarnation.
+	if slices.Contains(a.deletedTenants, name) {
 		return a.fail(CodeInvalid, 0, fmt.Sprintf("tenant %q is being deleted; try again", name))
 	}
-	ts := &tenantState{info: TenantInfo{name, a.rev}}
-	ts.gen.Store(data())
+	ts := &tenantState{info: TenantInfo{Name: name, Incarnation: a.rev}}
+	ts.gen.Store(newData())
 	a.state.tenants = a.state.tenants.with(ts)
 	return Outcome{Revision: a.rev}
 }
 
-// openTenant gives a restored tenant its name.
+// openTenant completes the restore of a tenant by removing RestoringPrefix from its name.
 func (a *applier) openTenant(c *Command) Outcome {
 	restored, fail := a.tenant(&Command{Tenant: RestoringPrefix + c.Tenant, Incarnation: c.Incarnation})
 	if fail != nil {
@@ -94,7 +106,8 @@ func (a *applier) openTenant(c *Command) Outcome {
 	out := a.addTenant(c.Tenant, restored.gen.Load)
 	if out.Code == OK {
 		a.state.tenants = a.state.tenants.without(restored.info.Name)
-		a.store.scheduleReclaim(a.state.tenant(c.Tenant)) // continues a compaction that has begun under the old name
+		// A compaction that began under the old name must continue under the new name.
+		a.store.scheduleReclaim(a.state.tenant(c.Tenant))
 	}
 	return out
 }
@@ -108,7 +121,8 @@ func (a *applier) deleteTenant(c *Command) Outcome {
 	return Outcome{Revision: a.rev}
 }
 
-// horizon raises the horizon, to this revision at most. It never lowers it.
+// horizon raises the horizon to h, but not beyond the revision being applied, and starts the
+// compactions that have become worthwhile. It never lowers the horizon.
 func (a *applier) horizon(h uint64) Outcome {
 	h = min(h, a.rev)
 	if h <= a.state.horizon {
@@ -123,6 +137,8 @@ func (a *applier) horizon(h uint64) Outcome {
 	return Outcome{Revision: a.rev}
 }
 
+// tenant returns the tenant that c addresses. If that tenant does not exist or has another
+// incarnation, tenant returns the failed outcome of c instead.
 func (a *applier) tenant(c *Command) (*tenantState, *Outcome) {
 	ts := a.state.tenant(c.Tenant)
 	if ts == nil {
@@ -147,13 +163,15 @@ func (a *applier) write(c *Command) Outcome {
 	if c.RequestID == "" {
 		return a.change(g, c)
 	}
-	key := requestKey{c.Tenant, ts.info.Incarnation, c.Actor, c.RequestID}
+	key := requestKey{tenant: c.Tenant, incarnation: ts.info.Incarnation, actor: c.Actor, id: c.RequestID}
 	body := c.body()
 	if out, done := a.store.requests.check(key, body, a.state.time); done {
 		return out
 	}
 	out := a.change(g, c)
-	if out.Code != CodeSchemaChanged { // the server retries with the new schema under the same ID
+	// CodeSchemaChanged is not stored, because the server validates the write against the new schema
+	// and retries it with the same request ID.
+	if out.Code != CodeSchemaChanged {
 		created, _ := requestTime(c.RequestID)
 		a.store.requests.add(request{key: key, created: created, body: body, outcome: out})
 	}
@@ -176,15 +194,15 @@ func (s *Store) RequestOutcome(c *Command) (Outcome, bool) {
 	if ts == nil {
 		return Outcome{}, false
 	}
-	q := s.requests.find(requestKey{c.Tenant, ts.info.Incarnation, c.Actor, c.RequestID})
+	q := s.requests.find(requestKey{tenant: c.Tenant, incarnation: ts.info.Incarnation, actor: c.Actor, id: c.RequestID})
 	if q == nil || q.body != c.body() {
 		return Outcome{}, false
 	}
 	return q.outcome, true
 }
 
-// change checks the whole command before it changes anything, which makes
-// commands atomic.
+// change applies the write c to a tenant's data. It makes every check before it changes anything,
+// so a command takes effect completely or not at all.
 func (a *applier) change(g *generation, c *Command) Outcome {
 	if c.SchemaRevision != 0 {
 		if r := g.records.at(SchemaRecord, a.rev); r == nil || r.created != c.SchemaRevision {
@@ -213,20 +231,23 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 		return out
 	}
 	if !a.hasCapacity(g, c, len(replaced) > 0) {
-		return a.fail(CodeExhausted, 0, fmt.Sprintf("this tenant has %d tuple versions above the horizon", g.versions()))
+		return a.fail(CodeExhausted, 0, fmt.Sprintf("this tenant has %d tuple versions above the horizon", g.retainedVersions()))
 	}
+
+	// All checks have passed. Nothing below can fail.
 	for _, ref := range replaced {
 		a.noteDeleted(g, ref)
 		g.delete(ref, a.rev)
 	}
-	n, first := WriteCounts{Deleted: len(replaced)}, g.facts.len()+1
+	counts := WriteCounts{Deleted: len(replaced)}
+	first := g.versions.len() + 1
 	for _, u := range c.Updates {
-		a.update(g, u, &n)
+		a.update(g, u, &counts)
 	}
-	if n.Created+n.Changed+n.Deleted > 0 && g.records.at(StoreRecord, a.rev) != nil {
+	if counts.Created+counts.Changed+counts.Deleted > 0 && g.records.at(StoreRecord, a.rev) != nil {
 		g.timeline.noteChange(a.rev, a.state.time)
-		if first <= g.facts.len() {
-			g.timeline.noteFact(first, uint32(a.state.time/int64(time.Hour)))
+		if first <= g.versions.len() {
+			g.timeline.noteVersion(first, uint32(a.state.time/int64(time.Hour)))
 		}
 	}
 	for _, r := range c.Records {
@@ -235,10 +256,11 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 	for _, r := range counted {
 		a.record(g, r)
 	}
-	return Outcome{Revision: a.rev, Counts: n}
+	return Outcome{Revision: a.rev, Counts: counts}
 }
 
-// conflict returns why the stored tuple with u's key, or its absence, does not allow u.
+// conflict checks the update u of command c against the stored tuple with the same key. It returns
+// OK if u may be applied, and otherwise the code with which the command fails.
 func (a *applier) conflict(g *generation, c *Command, u *Update) Code {
 	switch {
 	case u.Op == OpDelete && c.RefuseAbsent && !a.live(g, u.Tuple):
@@ -248,8 +270,9 @@ func (a *applier) conflict(g *generation, c *Command, u *Update) Code {
 	case !c.AcceptEqual:
 		return CodeAlreadyExists
 	}
-	x := g.extra(g.facts.at(g.newestOf(u.Tuple)))
-	if name, context := g.caveat(x.caveat); g.syms.Name(name) != u.Tuple.Caveat || context != u.Tuple.Context || x.expires != u.Tuple.Expires {
+	meta := g.meta(g.versions.at(g.newestOf(u.Tuple)))
+	name, context := g.caveat(meta.caveat)
+	if g.syms.Name(name) != u.Tuple.Caveat || context != u.Tuple.Context || meta.expires != u.Tuple.Expires {
 		return CodeDiffers
 	}
 	return OK
@@ -257,38 +280,39 @@ func (a *applier) conflict(g *generation, c *Command, u *Update) Code {
 
 // live reports whether a tuple with t's key exists and has not expired.
 func (a *applier) live(g *generation, t tuple.Tuple) bool {
-	f := g.fact(g.newestOf(t))
-	return f != nil && g.deleted(f) == 0 && !a.expired(g, f)
+	ver := g.versionOrNil(g.newestOf(t))
+	return ver != nil && g.deleted(ver) == 0 && !a.expired(g, ver)
 }
 
-func (a *applier) expired(g *generation, f *fact) bool {
-	at := g.extra(f).expires
+// expired reports whether ver has expired by the time of the newest command.
+func (a *applier) expired(g *generation, ver *storedVersion) bool {
+	at := g.meta(ver).expires
 	return at != 0 && at <= a.state.time
 }
 
-// update applies u and counts it in n.
-func (a *applier) update(g *generation, u Update, n *WriteCounts) {
+// update applies u and increments the matching field of counts.
+func (a *applier) update(g *generation, u Update, counts *WriteCounts) {
 	if u.Op == OpDelete {
 		ref := g.newestOf(u.Tuple)
-		if f := g.fact(ref); f != nil && g.deleted(f) == 0 {
+		if ver := g.versionOrNil(ref); ver != nil && g.deleted(ver) == 0 {
 			a.noteDeleted(g, ref)
 			g.delete(ref, a.rev)
-			n.Deleted++
+			counts.Deleted++
 		} else {
-			n.Unchanged++
+			counts.Unchanged++
 		}
 		return
 	}
-	v := g.version(u.Tuple, a.rev)
+	v := g.internTuple(u.Tuple, a.rev)
 	ref := g.newest(v.object, v.shape, v.subject)
-	count := &n.Created
-	if f := g.fact(ref); f != nil && g.deleted(f) == 0 {
-		if x := g.extra(f); x.caveat == v.caveat && x.expires == v.expires {
-			n.Unchanged++
+	count := &counts.Created
+	if ver := g.versionOrNil(ref); ver != nil && g.deleted(ver) == 0 {
+		if meta := g.meta(ver); meta.caveat == v.caveat && meta.expires == v.expires {
+			counts.Unchanged++
 			return
 		}
-		if !a.expired(g, f) {
-			count = &n.Changed
+		if !a.expired(g, ver) {
+			count = &counts.Changed
 		}
 		a.noteDeleted(g, ref)
 		g.delete(ref, a.rev)
@@ -298,6 +322,7 @@ func (a *applier) update(g *generation, u Update, n *WriteCounts) {
 	g.create(v)
 }
 
+// record writes or deletes a record. Deleting a record that does not exist changes nothing.
 func (a *applier) record(g *generation, u RecordUpdate) {
 	old := g.records.at(u.Key, a.rev)
 	if u.Delete && old == nil {
@@ -307,15 +332,16 @@ func (a *applier) record(g *generation, u RecordUpdate) {
 	g.log.add(change{rev: a.rev, ref: ref, kind: changeRecord})
 }
 
-func (g *generation) fact(ref uint32) *fact {
+// versionOrNil returns the tuple version with the reference ref, or nil if ref is 0.
+func (g *generation) versionOrNil(ref uint32) *storedVersion {
 	if ref == 0 {
 		return nil
 	}
-	return g.facts.at(ref)
+	return g.versions.at(ref)
 }
 
-// newestOf returns the newest version of the tuple with t's key, 0 if there is
-// none.
+// newestOf returns the reference of the newest version of the tuple with t's key, or 0 if there is
+// none. That version may have been deleted.
 func (g *generation) newestOf(t tuple.Tuple) uint32 {
 	o, sh, s := g.parts(t)
 	if o == 0 || sh == 0 || s == 0 {
@@ -324,22 +350,23 @@ func (g *generation) newestOf(t tuple.Tuple) uint32 {
 	return g.newest(o, sh, s)
 }
 
-// parts returns the interned parts of t's key; unknown parts are 0.
+// parts looks up the IDs of t's object, shape and subject. The ID of an unknown part is 0.
 func (g *generation) parts(t tuple.Tuple) (object ObjectID, shape ShapeID, subject ObjectID) {
 	y := g.syms
 	if t.Subject.Relation != "" && y.Lookup(t.Subject.Relation) == 0 {
-		return 0, 0, 0 // an unknown relation must not be mistaken for "no relation"
+		// An unknown relation has the symbol 0, which a shape would take to mean "no relation".
+		return 0, 0, 0
 	}
-	return g.node(y.Lookup(t.Object.Type), t.Object.ID), y.LookupShape(shapeOf(y.Lookup, t)),
-		g.node(y.Lookup(t.Subject.Type), t.Subject.ID)
+	return g.lookupObject(y.Lookup(t.Object.Type), t.Object.ID), y.LookupShape(shapeOf(y.Lookup, t)),
+		g.lookupObject(y.Lookup(t.Subject.Type), t.Subject.ID)
 }
 
-// version interns the parts of t.
-func (g *generation) version(t tuple.Tuple, rev uint64) version {
+// internTuple interns the names in t and returns the data for a version of t that is created at rev.
+func (g *generation) internTuple(t tuple.Tuple, rev uint64) versionData {
 	y := g.syms
-	return version{
-		object:  g.internNode(y.Intern(t.Object.Type), t.Object.ID),
-		subject: g.internNode(y.Intern(t.Subject.Type), t.Subject.ID),
+	return versionData{
+		object:  g.internObject(y.Intern(t.Object.Type), t.Object.ID),
+		subject: g.internObject(y.Intern(t.Subject.Type), t.Subject.ID),
 		shape:   y.InternShape(shapeOf(y.Intern, t)),
 		caveat:  g.internCaveat(y.Intern(t.Caveat), t.Context),
 		expires: t.Expires,
@@ -347,7 +374,7 @@ func (g *generation) version(t tuple.Tuple, rev uint64) version {
 	}
 }
 
-// shapeOf returns t's shape, with names resolved by sym.
+// shapeOf returns t's shape. It calls sym to convert each name to a symbol.
 func shapeOf(sym func(string) Sym, t tuple.Tuple) Shape {
 	sh := Shape{Type: sym(t.Object.Type), Relation: sym(t.Relation), SubjectType: sym(t.Subject.Type)}
 	if t.Subject.IsWildcard() {

@@ -7,26 +7,32 @@ import (
 	"unsafe"
 )
 
-// arena stores immutable strings and identifies each by a number, so that
-// elements that refer to strings contain no pointers. One writer; readers may
-// read every string whose reference has been published.
+// An arena stores immutable strings and identifies each by a number, so that structures that refer
+// to strings need no pointers. Each string is stored together with a 32-bit value called its head,
+// such as the type that belongs to an object's ID.
+//
+// Only one goroutine may add strings. Readers need no lock to read a string whose reference has
+// been published.
 type arena struct {
 	chunks[byte]
-	used uint64 // writer only: the last unit in use
+	// used is the position of the last unit in use. Only the writer accesses it.
+	used uint64
 }
 
-// textRef is the position of a string: units of 8 bytes, counted from 1 across
-// all chunks. It has at most textBits bits.
+// A textRef is the position of a string in an arena. It counts units of textUnit bytes, starting
+// at 1 and continuing across chunks. It fits into textBits bits.
 type textRef uint64
 
 const (
+	// textUnit is the alignment of strings in an arena, in bytes.
 	textUnit = 8
 	textBits = 40
-	maxText  = 1<<20 - 1 // bytes of one string
+	// maxText is the maximum length of one string, in bytes.
+	maxText = 1<<20 - 1
 )
 
-// locate returns the chunk that contains t, t's offset in it, and the chunk's
-// size, in units. Chunk sizes follow the scheme of slab.
+// locate returns the index of the chunk that contains t, the offset of t in that chunk, and the
+// size of the chunk. The offset and the size are in units. slab.at explains the arithmetic.
 func (t textRef) locate() (chunk int, unit, units uint64) {
 	x := uint64(t) + 4*firstChunk - 1
 	b := bits.Len64(x) - 3
@@ -34,8 +40,9 @@ func (t textRef) locate() (chunk int, unit, units uint64) {
 	return int(top) + 4*b - 12, x - top<<b, 1 << b
 }
 
-// add copies head and s, which has at most maxText bytes, into the next chunk
-// that has room for both: a string never spans two chunks.
+// add stores head and s and returns their position. The encoding is head and len(s) as uvarints,
+// followed by the bytes of s. A string never spans two chunks, so add skips chunks that lack room.
+// It panics if s is longer than maxText.
 func (a *arena) add(head uint32, s string) textRef {
 	if len(s) > maxText {
 		panic(fmt.Sprintf("store: a string of %d bytes", len(s)))
@@ -58,7 +65,7 @@ func (a *arena) add(head uint32, s string) textRef {
 	return t
 }
 
-// at returns the chunk's bytes from t on.
+// at returns the bytes from position t to the end of its chunk.
 func (a *arena) at(t textRef) []byte {
 	i, unit, _ := t.locate()
 	if i < inlineChunks {
@@ -67,20 +74,22 @@ func (a *arena) at(t textRef) []byte {
 	return a.outer.Load()[i-inlineChunks][unit*textUnit:]
 }
 
-// hasEncodedPrefix reports whether c starts with the encoding of head and s; see add.
+// hasEncodedPrefix reports whether c starts with head and s, encoded as arena.add encodes them.
 func hasEncodedPrefix(c []byte, head uint32, s string) bool {
-	if head < 0x80 && len(s) < 0x80 { // each length takes one byte
+	// In the common case, the head and the length take one byte each.
+	if head < 0x80 && len(s) < 0x80 {
 		return len(c) >= 2+len(s) && c[0] == byte(head) && c[1] == byte(len(s)) && string(c[2:2+len(s)]) == s
 	}
-	if head < 1<<14 && len(s) < 0x80 { // head takes two bytes: large schemas have more than 128 names
+	// In schemas with more than 128 names, the head can take two bytes.
+	if head < 1<<14 && len(s) < 0x80 {
 		return len(c) >= 3+len(s) && c[0] == byte(head)|0x80 && c[1] == byte(head>>7) && c[2] == byte(len(s)) && string(c[3:3+len(s)]) == s
 	}
 	h, t := decodeText(c)
 	return h == head && t == s
 }
 
-// get returns what add stored. The string remains valid after the arena has
-// become garbage.
+// get returns the head and the string at position t. The string shares memory with the arena and
+// remains valid even when nothing else refers to the arena.
 func (a *arena) get(t textRef) (head uint32, s string) { return decodeText(a.at(t)) }
 
 // decodeText decodes the head and the string at the start of c.

@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// filled returns a store with n tuples: documents with a parent folder, and
-// viewers, every tenth of which is a group.
+// filled returns a store with n tuples about documents. Each document has a parent folder and
+// viewers, and every tenth viewer is a group.
 func filled(tb testing.TB, n int) *Store {
 	tb.Helper()
 	s := ready(tb)
@@ -62,7 +62,7 @@ func BenchmarkView_Find(b *testing.B) {
 	}
 }
 
-func BenchmarkView_Node(b *testing.B) {
+func BenchmarkView_FindObject(b *testing.B) {
 	s := filled(b, 100_000)
 	v := must[View](b)(s.View("default", 0))
 	typ := s.Symbols().Lookup("doc")
@@ -126,8 +126,8 @@ func BenchmarkApply_Import(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/batch/n, "ns/tuple")
 }
 
-// BenchmarkMemory reports the heap bytes per tuple, including names and
-// indexes, and its parts (spare is included in rows).
+// BenchmarkMemory reports the heap bytes per tuple, including names and indexes. It also reports
+// each field of Memory per tuple.
 func BenchmarkMemory(b *testing.B) {
 	const n = 1_000_000
 	for b.Loop() {
@@ -136,7 +136,7 @@ func BenchmarkMemory(b *testing.B) {
 		b.ReportMetric(float64(heap()-before)/n, "B/tuple")
 		m := s.Stats().Memory
 		for part, bytes := range map[string]int64{
-			"facts": m.Facts, "extras": m.Extras, "rows": m.Rows, "spare": m.Spare, "names": m.Names, "index": m.Index, "changes": m.Changes,
+			"versions": m.Versions, "metadata": m.Metadata, "rows": m.Rows, "spare": m.Spare, "names": m.Names, "index": m.Index, "changes": m.Changes,
 		} {
 			b.ReportMetric(float64(bytes)/n, part+"-B/tuple")
 		}
@@ -145,7 +145,8 @@ func BenchmarkMemory(b *testing.B) {
 
 func heap() uint64 {
 	runtime.GC()
-	runtime.GC() // pools keep their content for one more collection
+	// A sync.Pool keeps its content for one collection, so a second one is needed.
+	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc
@@ -215,12 +216,12 @@ func BenchmarkView_Random(b *testing.B) {
 			v.Find(objects[i%len(tuples)], shape, subjects[(i+1)%len(tuples)])
 		}
 	})
-	b.Run("node", func(b *testing.B) {
+	b.Run("object", func(b *testing.B) {
 		for i := 0; b.Loop(); i++ {
 			v.FindObject(doc, tuples[i%len(tuples)].Object.ID)
 		}
 	})
-	b.Run("nodes", func(b *testing.B) { // of 16 at a time
+	b.Run("objects", func(b *testing.B) {
 		var keys [16]ObjectKey
 		var out [16]ObjectID
 		for i := 0; b.Loop(); i += len(keys) {
@@ -229,7 +230,7 @@ func BenchmarkView_Random(b *testing.B) {
 			}
 			v.FindObjects(keys[:], out[:])
 		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(len(keys)), "ns/node")
+		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(len(keys)), "ns/object")
 	})
 	b.Run("forward", func(b *testing.B) {
 		for i := 0; b.Loop(); i++ {

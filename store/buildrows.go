@@ -8,19 +8,20 @@ import (
 	"sync"
 )
 
-// buildRows builds all rows from the facts after a snapshot has been read,
-// which is faster than adding facts one by one. The pages have no unused space.
-// All processors take part; for the time of the call they need up to 12 bytes
-// per fact and 96 MiB each. It returns an error if two versions of a tuple do
-// not follow each other.
+// buildRows builds all rows of a generation whose tuple versions have been loaded from a snapshot.
+// This is faster than adding each version to its rows, and it leaves no unused space in the pages.
+//
+// The work is spread over all processors. It temporarily needs up to 12 bytes per version, and at
+// most about 96 MiB per processor. buildRows returns an error if a version of a tuple is not linked
+// to the version before it.
 func (g *generation) buildRows() error {
-	count := min(runtime.GOMAXPROCS(0), 1+int(g.facts.len())/factsPerSection)
-	b := builder{g: g, postings: make([]int, g.nodes.pages()+1)}
-	b.batchSize = min(max(2*int(g.facts.len())/(4*count), minBuildBatch), maxBuildBatch)
-	for ref := uint32(1); ref <= g.facts.len(); ref++ {
-		f := g.facts.at(ref)
-		b.postings[f.object>>pageBits]++
-		b.postings[f.subject>>pageBits]++
+	count := min(runtime.GOMAXPROCS(0), 1+int(g.versions.len())/versionsPerSection)
+	b := builder{g: g, postings: make([]int, g.objects.pages()+1)}
+	b.batchSize = min(max(2*int(g.versions.len())/(4*count), minBuildBatch), maxBuildBatch)
+	for ref := uint32(1); ref <= g.versions.len(); ref++ {
+		ver := g.versions.at(ref)
+		b.postings[ver.object>>pageBits]++
+		b.postings[ver.subject>>pageBits]++
 	}
 	var workers sync.WaitGroup
 	for range count {
@@ -30,31 +31,40 @@ func (g *generation) buildRows() error {
 	return b.err
 }
 
-// A worker sorts a quarter of its postings per batch, within these bounds; a
-// batch is larger only if a single page is. Each batch reads all facts.
+// minBuildBatch and maxBuildBatch bound the number of postings that a worker sorts at a time.
+// Within these bounds, each worker does its share in about four batches. Small batches save memory,
+// but every batch has to read all tuple versions. A batch always includes at least one whole page.
 const (
 	minBuildBatch = 64 << 10
 	maxBuildBatch = 4 << 20
 )
 
-// builder builds ranges of pages. Each range takes one pass over all facts.
+// A builder holds the state that the workers of buildRows share. Each worker repeatedly claims a
+// range of pages, collects their postings in one pass over all tuple versions, and builds the pages.
 type builder struct {
-	g         *generation
-	postings  []int // number per page
-	batchSize int   // postings per batch
+	g *generation
+	// postings holds the number of postings that each page will have.
+	postings []int
+	// batchSize is the number of postings that a worker claims at a time.
+	batchSize int
 
-	mu   sync.Mutex // guards the fields below and what pages share: counters, long rows, pair index
-	next int        // first page that no worker has claimed
-	err  error
+	// mu guards the fields below. It also guards the parts of g that all pages share: the row
+	// counters, the big rows and the pair index.
+	mu sync.Mutex
+	// next is the first page that no worker has claimed.
+	next int
+	// err is the first error of any worker.
+	err error
 }
 
 // rowEntry is a posting and the row that it belongs to.
 type rowEntry struct {
-	node ObjectID
-	key  rowKey
-	x    posting
+	owner   ObjectID
+	key     rowKey
+	posting posting
 }
 
+// work builds ranges of pages until none is left or an error occurs.
 func (b *builder) work() {
 	var all, sorted []rowEntry
 	for {
@@ -62,7 +72,9 @@ func (b *builder) work() {
 		if from == to {
 			return
 		}
-		ends := make([]int, to-from) // start, and after distribute end, of each page's part of all
+		// Each page gets a part of all. ends[i] starts as the beginning of the part of page from+i, and
+		// distribute advances it to the end of that part.
+		ends := make([]int, to-from)
 		n := 0
 		for i := range ends {
 			ends[i] = n
@@ -84,45 +96,47 @@ func (b *builder) work() {
 	}
 }
 
-// claim returns the next range of pages for a worker, an empty one at the end.
+// claim reserves the pages in [from, to) for the calling worker. The range is empty when no page is left.
 func (b *builder) claim() (from, to int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	from, to = b.next, b.next
-	for n := 0; to < b.g.nodes.pages() && (to == from || n+b.postings[to] <= b.batchSize); to++ {
+	for n := 0; to < b.g.objects.pages() && (to == from || n+b.postings[to] <= b.batchSize); to++ {
 		n += b.postings[to]
 	}
 	b.next = to
 	return from, to
 }
 
-// distribute sorts the postings of a range of pages by page. On entry, ends
-// holds where each page's part begins; on return, where it ends.
+// distribute fills all with the postings of the len(ends) pages that begin with page from, grouped
+// by page. On entry, ends[i] is the index in all at which the postings of page from+i begin. On
+// return, it is the index at which they end.
 func (b *builder) distribute(all []rowEntry, ends []int, from int) {
 	g := b.g
-	for ref := uint32(1); ref <= g.facts.len(); ref++ {
-		f := g.facts.at(ref)
+	for ref := uint32(1); ref <= g.versions.len(); ref++ {
+		ver := g.versions.at(ref)
 		x := posting(ref)
-		if f.extra.Load() != 0 {
+		if ver.meta.Load() != 0 {
 			x |= marked
 		}
-		if k := int(f.object>>pageBits) - from; k >= 0 && k < len(ends) {
-			all[ends[k]] = rowEntry{f.object, keyOf(f.shape, forward), posting(f.subject)<<32 | x}
+		if k := int(ver.object>>pageBits) - from; k >= 0 && k < len(ends) {
+			all[ends[k]] = rowEntry{owner: ver.object, key: keyOf(ver.shape, forward), posting: posting(ver.subject)<<32 | x}
 			ends[k]++
 		}
-		if k := int(f.subject>>pageBits) - from; k >= 0 && k < len(ends) {
-			all[ends[k]] = rowEntry{f.subject, keyOf(f.shape, reverse), posting(f.object)<<32 | x}
+		if k := int(ver.subject>>pageBits) - from; k >= 0 && k < len(ends) {
+			all[ends[k]] = rowEntry{owner: ver.subject, key: keyOf(ver.shape, reverse), posting: posting(ver.object)<<32 | x}
 			ends[k]++
 		}
 	}
 }
 
-// sortEntries sorts a page's postings by node and row. It keeps the order
-// within a row. The result reuses the memory of to.
+// sortEntries returns the entries of one page, sorted by owner and then by row key. It uses a
+// counting sort for the owners. The sort is stable, so each row stays in the order of creation. The
+// result reuses the memory of to.
 func sortEntries(ps, to []rowEntry) []rowEntry {
-	var ends [pageNodes]int
+	var ends [pageObjects]int
 	for i := range ps {
-		ends[ps[i].node&(pageNodes-1)]++
+		ends[ps[i].owner&(pageObjects-1)]++
 	}
 	n := 0
 	for i := range ends {
@@ -130,7 +144,7 @@ func sortEntries(ps, to []rowEntry) []rowEntry {
 	}
 	to = slices.Grow(to[:0], n)[:n]
 	for i := range ps {
-		end := &ends[ps[i].node&(pageNodes-1)]
+		end := &ends[ps[i].owner&(pageObjects-1)]
 		to[*end] = ps[i]
 		*end++
 	}
@@ -146,25 +160,25 @@ func sortEntries(ps, to []rowEntry) []rowEntry {
 
 // build builds page k from its sorted postings.
 func (b *builder) build(k int, ps []rowEntry) error {
-	old := (*b.g.nodes.dir.Load())[k].Load()
-	p := newPage(len(old.records)/recordWords, wordsFor(ps))
-	for at := 0; at < len(p.records); at += recordWords {
-		p.records[at+wordName] = old.records[at+wordName]
+	old := (*b.g.objects.dir.Load())[k].Load()
+	p := newPage(len(old.headers)/headerWords, wordsFor(ps))
+	for at := 0; at < len(p.headers); at += headerWords {
+		p.headers[at+wordName] = old.headers[at+wordName]
 	}
-	for node := range runs(ps, func(a, b *rowEntry) bool { return a.node == b.node }) {
-		if err := b.buildNode(p, node); err != nil {
+	for entries := range runs(ps, func(a, b *rowEntry) bool { return a.owner == b.owner }) {
+		if err := b.buildObject(p, entries); err != nil {
 			return err
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.g.nodes.put(k, p)
+	b.g.objects.put(k, p)
 	return nil
 }
 
-func sameRow(a, b *rowEntry) bool { return a.node == b.node && a.key == b.key }
+func sameRow(a, b *rowEntry) bool { return a.owner == b.owner && a.key == b.key }
 
-// runs splits ps into runs of elements that are the same.
+// runs yields the maximal runs of adjacent entries in ps for which same is true.
 func runs(ps []rowEntry, same func(a, b *rowEntry) bool) func(yield func([]rowEntry) bool) {
 	return func(yield func([]rowEntry) bool) {
 		for i := 0; i < len(ps); {
@@ -180,12 +194,13 @@ func runs(ps []rowEntry, same func(a, b *rowEntry) bool) func(yield func([]rowEn
 	}
 }
 
-// wordsFor returns how many words sorted postings need in a page's body.
+// wordsFor returns the number of words that a page's body needs for the sorted entries ps.
 func wordsFor(ps []rowEntry) (words int) {
-	for node := range runs(ps, func(a, b *rowEntry) bool { return a.node == b.node }) {
+	for entries := range runs(ps, func(a, b *rowEntry) bool { return a.owner == b.owner }) {
 		rows := 0
-		for row := range runs(node, sameRow) {
-			if rows++; len(row) > 1 && len(row) <= maxListed {
+		for row := range runs(entries, sameRow) {
+			rows++
+			if len(row) > 1 && len(row) <= maxListed {
 				words += 1 + len(row)
 			}
 		}
@@ -196,14 +211,14 @@ func wordsFor(ps []rowEntry) (words int) {
 	return words
 }
 
-// buildNode builds all rows of one node.
-func (b *builder) buildNode(p *page, ps []rowEntry) error {
-	at := int(ps[0].node&(pageNodes-1)) * recordWords
+// buildObject builds all rows of one object in p. ps holds the object's entries, sorted by row.
+func (b *builder) buildObject(p *page, ps []rowEntry) error {
+	at := int(ps[0].owner&(pageObjects-1)) * headerWords
 	rows := 0
 	for range runs(ps, sameRow) {
 		rows++
 	}
-	r := p.records[at : at+recordWords]
+	r := p.headers[at : at+headerWords]
 	block := 0
 	if rows > 2 {
 		block = p.alloc(blockWords(rows))
@@ -215,7 +230,8 @@ func (b *builder) buildNode(p *page, ps []rowEntry) error {
 		if err != nil {
 			return err
 		}
-		if r[wordName] |= row[0].key.bit(); rows > 2 {
+		r[wordName] |= row[0].key.bit()
+		if rows > 2 {
 			p.putInBlock(block, row[0].key, value)
 		} else {
 			p.addRow(at, row[0].key, value)
@@ -224,10 +240,10 @@ func (b *builder) buildNode(p *page, ps []rowEntry) error {
 	return nil
 }
 
-// buildRow builds a row and returns its value.
+// buildRow stores the postings of one row and returns the row value that refers to them (see page).
 func (b *builder) buildRow(p *page, row []rowEntry) (value uint64, err error) {
 	if len(row) == 1 {
-		return uint64(row[0].x), nil
+		return uint64(row[0].posting), nil
 	}
 	if key := row[0].key; key.dir() == forward {
 		if err := b.checkVersionChain(row); err != nil {
@@ -240,7 +256,7 @@ func (b *builder) buildRow(p *page, row []rowEntry) (value uint64, err error) {
 	list := p.alloc(1 + len(row))
 	to := p.body[list+1 : list+1+len(row)]
 	for i := range row {
-		to[i] = uint64(row[i].x)
+		to[i] = uint64(row[i].posting)
 	}
 	var counters uint32
 	if len(row) >= smallRow {
@@ -252,45 +268,46 @@ func (b *builder) buildRow(p *page, row []rowEntry) (value uint64, err error) {
 	return isList | uint64(list), nil
 }
 
-// checkVersionChain checks that each version of a tuple refers to the version before it.
-// tenantLoader.fact sets these references only for tuples of which a version
-// has ended, so a tuple with two live versions is found here.
+// checkVersionChain checks that, in a forward row, each version of a tuple refers to the version
+// before it. The loader links a version only to a predecessor that was deleted, so this check
+// rejects a snapshot in which one tuple has two live versions.
 func (b *builder) checkVersionChain(row []rowEntry) error {
-	byNode := row
-	if !slices.IsSortedFunc(row, func(a, b rowEntry) int { return cmp.Compare(a.x.node(), b.x.node()) }) {
-		byNode = slices.Clone(row)
-		slices.SortFunc(byNode, func(a, b rowEntry) int {
-			return cmp.Or(cmp.Compare(a.x.node(), b.x.node()), cmp.Compare(a.x.ref(), b.x.ref()))
+	bySubject := row
+	if !slices.IsSortedFunc(row, func(a, b rowEntry) int { return cmp.Compare(a.posting.other(), b.posting.other()) }) {
+		bySubject = slices.Clone(row)
+		slices.SortFunc(bySubject, func(a, b rowEntry) int {
+			return cmp.Or(cmp.Compare(a.posting.other(), b.posting.other()), cmp.Compare(a.posting.ref(), b.posting.ref()))
 		})
 	}
-	for i := 1; i < len(byNode); i++ {
-		older, x := byNode[i-1].x, byNode[i].x
-		if x.node() == older.node() && b.g.extra(b.g.facts.at(x.ref())).older != older.ref() {
+	for i := 1; i < len(bySubject); i++ {
+		older, x := bySubject[i-1].posting, bySubject[i].posting
+		if x.other() == older.other() && b.g.meta(b.g.versions.at(x.ref())).older != older.ref() {
 			return fmt.Errorf("tuple version %d does not follow version %d", x.ref(), older.ref())
 		}
 	}
 	return nil
 }
 
-// indexLongRow adds what a long row keeps outside its page: its counters and its
-// entries in the pair index. It returns the counters' reference.
+// indexLongRow creates the counters of a row and returns their reference. If the row is a forward
+// row with more than maxScanned postings, it also adds them to the pair index. The caller must hold
+// b.mu.
 func (b *builder) indexLongRow(row []rowEntry, r postings) (counters uint32) {
 	if row[0].key.dir() == forward && len(row) > maxScanned {
 		for i := range row {
-			b.g.addPair(row[i].x.ref())
+			b.g.addPair(row[i].posting.ref())
 		}
 	}
 	return b.g.addCounters(r)
 }
 
-// buildBigRow stores a row outside its page, because it is too long, and returns its
-// value.
+// buildBigRow stores a row that is too long for a page as a bigRow, and returns the row value that
+// refers to it.
 func (b *builder) buildBigRow(row []rowEntry) (value uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	ref, big := b.g.bigRows.next()
 	for i := range row {
-		big.add(row[i].x)
+		big.add(row[i].posting)
 	}
 	big.counters = b.indexLongRow(row, postings{big: big.chunks.Load(), n: int32(len(row))})
 	b.g.bigRows.publish()

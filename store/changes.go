@@ -7,11 +7,14 @@ import (
 	"sync/atomic"
 )
 
+// A changeKind tells what the reference in a change refers to.
 type changeKind uint8
 
 const (
-	changeDelete changeKind = iota + 1 // ref is a fact
-	changeRecord                       // ref is a record version
+	// changeDelete is the deletion of a tuple version.
+	changeDelete changeKind = iota + 1
+	// changeRecord is a new version of a record, which may be a deletion.
+	changeRecord
 )
 
 // change is the deletion of a tuple version, or a write or deletion of a
@@ -22,38 +25,43 @@ type change struct {
 	kind changeKind
 }
 
-// creation says that revision rev created facts, the first of which is first.
-// The facts of one revision have consecutive references.
+// A creation notes that revision rev created tuple versions, beginning with the reference first.
+// The versions that one revision creates have consecutive references.
 type creation struct {
 	rev   uint64
 	first uint32
 }
 
-// changeLog lists the changes above the horizon, ordered by revision. It is the
-// only source for the revision that created a fact; facts older than the list
-// were created at or below its floor. mu guards all fields but newest.
+// A changeLog lists a tenant's changes above the horizon, ordered by revision. Tuple versions do
+// not store the revision that created them, so the change log is the only source for it. A version
+// that is older than every listed creation was created at or below floor.
 type changeLog struct {
+	// mu guards all fields except newest.
 	mu        sync.RWMutex
 	creations queue[creation]
 	changes   queue[change]
-	floor     uint64 // changes at or below floor have been trimmed, later ones are complete
-	// newest lets views at the newest revisions avoid the lock. It is stored
-	// before readers can see the first fact of its revision.
+	// floor is the revision up to which the log has been trimmed. The log is complete above it.
+	floor uint64
+	// newest repeats the latest creation, so that views of recent revisions can be opened without
+	// the lock. The writer stores it before it publishes the first tuple version of that revision.
 	newest atomic.Pointer[newestCreation]
 }
 
+// newestCreation is the latest creation in a change log.
 type newestCreation struct {
 	creation
-	before uint64 // revision of the creation before it, 0 if there was none
+	// before is the revision of the previous creation, or 0 if there was none.
+	before uint64
 }
 
-// created records that rev is about to create a fact, whose reference is ref.
+// created records that revision rev is about to create the tuple version ref. Only the first call
+// for a revision has an effect.
 func (l *changeLog) created(rev uint64, ref uint32) {
 	n := l.newest.Load()
 	if n != nil && n.rev == rev {
 		return
 	}
-	next := &newestCreation{creation: creation{rev, ref}}
+	next := &newestCreation{creation: creation{rev: rev, first: ref}}
 	if n != nil {
 		next.before = n.rev
 	}
@@ -63,7 +71,7 @@ func (l *changeLog) created(rev uint64, ref uint32) {
 	l.newest.Store(next)
 }
 
-// newestRev returns the newest revision that created facts, 0 if it has none.
+// newestRev returns the newest revision that created tuple versions, or 0 if none is known.
 func (l *changeLog) newestRev() uint64 {
 	if n := l.newest.Load(); n != nil {
 		return n.rev
@@ -77,9 +85,9 @@ func (l *changeLog) add(c change) {
 	l.changes.add(c)
 }
 
-// trim removes the changes at or below the horizon, and calls gone for each
-// that is not a creation.
-func (l *changeLog) trim(horizon uint64, gone func(number uint64, c change)) {
+// trim removes the creations and changes at or below the horizon. It calls onTrimmed with each
+// removed change and its sequence number in l.changes.
+func (l *changeLog) trim(horizon uint64, onTrimmed func(number uint64, c change)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.floor = max(l.floor, horizon)
@@ -87,15 +95,17 @@ func (l *changeLog) trim(horizon uint64, gone func(number uint64, c change)) {
 		l.creations.drop()
 	}
 	for l.changes.n > 0 && l.changes.at(0).rev <= horizon {
-		gone(l.changes.first, l.changes.at(0))
+		onTrimmed(l.changes.first, l.changes.at(0))
 		l.changes.drop()
 	}
 }
 
-// limit returns the newest fact that a view at rev can see. ok is false if the
-// change log no longer reaches back to rev.
+// limit returns the reference of the newest tuple version that was created at or before rev. ok is
+// false if the change log no longer reaches back to rev.
 func (g *generation) limit(rev uint64) (ref uint32, ok bool) {
-	ref = g.facts.len() // must be read before newest
+	// The length must be read before log.newest. The writer stores the two in the opposite order, so
+	// newest then accounts for every version that the length includes.
+	ref = g.versions.len()
 	newest := g.log.newest.Load()
 	switch {
 	case newest == nil || newest.rev <= rev:
@@ -112,8 +122,8 @@ func (g *generation) limit(rev uint64) (ref uint32, ok bool) {
 	return g.log.creations.at(i).first - 1, true
 }
 
-// createdAt returns the revision that created a fact, 0 if it is at or below
-// the floor.
+// createdAt returns the revision that created the tuple version ref, or 0 if that revision has been
+// trimmed from the log.
 func (l *changeLog) createdAt(ref uint32) uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -123,22 +133,23 @@ func (l *changeLog) createdAt(ref uint32) uint64 {
 	return 0
 }
 
-// creationTimes returns the revisions that created facts, for callers that ask
-// in ascending order of references.
+// creationTimes is a cursor over a copy of a change log's creations. It tells which revision created
+// each tuple version, provided that the caller asks in ascending order of references.
 type creationTimes struct {
 	creations queue[creation]
 	next      int
 }
 
-// creationTimes returns a copy that may be used concurrently with the writer.
+// creationTimes returns a cursor over the current creations. The cursor may be used while the writer
+// changes the log.
 func (l *changeLog) creationTimes() creationTimes {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return creationTimes{creations: l.creations.clone()}
 }
 
-// of returns the revision that created a fact, 0 if it is at or below the
-// floor.
+// of returns the revision that created the tuple version ref, or 0 if that revision had been trimmed
+// from the log. ref must not be lower than in the previous call.
 func (a *creationTimes) of(ref uint32) uint64 {
 	for a.next < a.creations.n && a.creations.at(a.next).first <= ref {
 		a.next++
@@ -149,15 +160,15 @@ func (a *creationTimes) of(ref uint32) uint64 {
 	return a.creations.at(a.next - 1).rev
 }
 
-// revChanges holds the changes of one revision. It created the facts first to
-// last; if last < first, it created none.
+// revChanges holds the changes of one revision. The revision created the tuple versions with the
+// references first to last, inclusive. If last < first, it created none.
 type revChanges struct {
 	rev         uint64
 	first, last uint32
 	changes     []change
 }
 
-// created reports whether this revision created the fact ref; false for 0.
+// created reports whether this revision created the tuple version ref. It returns false if ref is 0.
 func (c *revChanges) created(ref uint32) bool { return c.first <= ref && ref <= c.last }
 
 func (c *revChanges) len() int { return int(c.last+1-c.first) + len(c.changes) }
@@ -166,10 +177,9 @@ func (c *revChanges) len() int { return int(c.last+1-c.first) + len(c.changes) }
 // single revision has more.
 const maxChangesRead = 1024
 
-// changesBetween returns the changes of the revisions in (after, until], oldest
-// first. It returns whole revisions and stops once it has at least maxCount
-// changes; more says that there are others. ok is false if changes after
-// "after" have been trimmed.
+// changesBetween returns the changes of the revisions in (after, until], oldest first. It returns
+// only whole revisions, and stops once it has at least maxCount changes. more reports whether it
+// stopped before the end of the range. ok is false if a part of the range has been trimmed.
 func (g *generation) changesBetween(after, until uint64, maxCount int) (out []revChanges, more, ok bool) {
 	l := &g.log
 	l.mu.RLock()
@@ -177,6 +187,7 @@ func (g *generation) changesBetween(after, until uint64, maxCount int) (out []re
 	if after < l.floor {
 		return nil, false, false
 	}
+	// Merge the creations (index i) and the other changes (index j) by revision.
 	i := l.creations.search(func(s creation) bool { return s.rev > after })
 	j := l.changes.search(func(c change) bool { return c.rev > after })
 	for n := 0; ; {
@@ -189,8 +200,9 @@ func (g *generation) changesBetween(after, until uint64, maxCount int) (out []re
 		}
 		c := revChanges{rev: rev, first: 1}
 		if l.revAt(i) == rev {
-			c.first, c.last = l.creations.at(i).first, g.facts.len()
-			if i++; i < l.creations.n {
+			c.first, c.last = l.creations.at(i).first, g.versions.len()
+			i++
+			if i < l.creations.n {
 				c.last = l.creations.at(i).first - 1
 			}
 		}
@@ -202,8 +214,7 @@ func (g *generation) changesBetween(after, until uint64, maxCount int) (out []re
 	}
 }
 
-// revAt and changeRevAt return the revision of element i, and the largest
-// number behind the last element.
+// revAt returns the revision of creation i, or the largest uint64 if i is past the last creation.
 func (l *changeLog) revAt(i int) uint64 {
 	if i < l.creations.n {
 		return l.creations.at(i).rev
@@ -211,6 +222,7 @@ func (l *changeLog) revAt(i int) uint64 {
 	return ^uint64(0)
 }
 
+// changeRevAt returns the revision of change i, or the largest uint64 if i is past the last change.
 func (l *changeLog) changeRevAt(i int) uint64 {
 	if i < l.changes.n {
 		return l.changes.at(i).rev

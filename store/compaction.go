@@ -1,27 +1,32 @@
 package store
 
-// compaction copies a generation without the versions that no view at or above
-// the horizon can see, and without the nodes, caveats and rows that only those
-// need. It works in steps, between which the writer continues: new versions are
-// appended behind the copied ones and copied later; for versions that end, the
-// writer calls noteDeleted. Writer only.
+// A compaction copies a generation into a new one, leaving out the versions that no view at or
+// above the horizon can see. Objects, caveats and rows that only those versions need are left out,
+// too.
+//
+// A compaction works in steps, and the writer continues between them. Versions that are created in
+// the meantime are appended to the original, so a later step copies them. When the writer deletes a
+// version, it calls noteDeleted to update the copy. All methods require Store.writeMu.
 type compaction struct {
 	from, to *generation
-	creation uint64 // number of the first creation whose facts have not been copied
-	// References in to, by reference in from; 0 = not copied. They cover what
-	// has been processed so far.
-	facts, nodes, records slab[uint32]
-	changes               uint64 // number of the next change to copy
+	// creation is the position of createdAt's cursor, as a sequence number in from.log.creations.
+	creation uint64
+	// versions, objects and records map references in from to references in to. The value 0 means
+	// that the element has not been copied. Each slab grows as the copy proceeds.
+	versions, objects, records slab[uint32]
+	// changes is the sequence number, in from.log.changes, of the next change to copy.
+	changes uint64
 }
 
 func newCompaction(from *generation) *compaction {
 	return &compaction{from: from, to: newGeneration(from.syms, from.floor), changes: from.log.changes.first}
 }
 
-// step copies up to n elements and reports whether all are copied.
+// step copies up to n tuple versions, record versions and changes, and reports whether the copy has
+// caught up with the original.
 func (h *compaction) step(n int, horizon uint64) (done bool) {
-	for ; n > 0 && h.facts.len() < h.from.facts.len(); n-- {
-		h.copyFact(horizon)
+	for ; n > 0 && h.versions.len() < h.from.versions.len(); n-- {
+		h.copyVersion(horizon)
 	}
 	for ; n > 0 && h.records.len() < h.from.records.versions.len(); n-- {
 		h.copyRecord(horizon)
@@ -34,10 +39,12 @@ func (h *compaction) step(n int, horizon uint64) (done bool) {
 	return n > 0
 }
 
-// finish completes the copy, which may then replace the original.
+// finish completes the copy and returns it, so that it can replace the original. Call it after step
+// has returned true, before any further write.
 func (h *compaction) finish(horizon uint64) *generation {
 	to := h.to
-	to.floor, to.timeline.seconds = horizon, h.from.timeline.seconds.clone()
+	to.floor = horizon
+	to.timeline.seconds = h.from.timeline.seconds.clone()
 	for i := uint32(1); i <= h.from.shapes.len(); i++ {
 		s := h.from.shapes.at(i)
 		storeMax(&to.internStat(s.shape).changed, s.changed.Load())
@@ -47,70 +54,74 @@ func (h *compaction) finish(horizon uint64) *generation {
 	return to
 }
 
-func (h *compaction) copyFact(horizon uint64) {
-	ref, as := h.facts.next()
-	defer h.facts.publish()
-	f := h.from.facts.at(ref)
-	x := h.from.extra(f)
-	if hasEnded(x, horizon) {
+// copyVersion copies the next tuple version, unless it was deleted at or below the horizon.
+func (h *compaction) copyVersion(horizon uint64) {
+	ref, copied := h.versions.next()
+	defer h.versions.publish()
+	ver := h.from.versions.at(ref)
+	meta := h.from.meta(ver)
+	if hasEnded(meta, horizon) {
 		return
 	}
-	v := version{object: h.node(f.object), subject: h.node(f.subject), shape: f.shape, expires: x.expires}
-	v.caveat = h.to.internCaveat(h.from.caveat(x.caveat))
+	v := versionData{object: h.copyObject(ver.object), subject: h.copyObject(ver.subject), shape: ver.shape, expires: meta.expires}
+	v.caveat = h.to.internCaveat(h.from.caveat(meta.caveat))
 	if created := h.createdAt(ref); created > horizon {
 		v.created = created
 	}
-	*as = h.to.load(v, h.copiedOlder(x), x.deleted.Load())
-	h.to.timeline.noteFact(*as, h.from.timeline.hourOf(ref))
+	*copied = h.to.load(v, h.copiedOlder(meta), meta.deleted.Load())
+	h.to.timeline.noteVersion(*copied, h.from.timeline.hourOf(ref))
 }
 
-// copiedOlder returns the newest copied version before x. Versions between the
-// two may be missing, because the horizon has moved since the older one was
-// copied.
-func (h *compaction) copiedOlder(x *versionMeta) uint32 {
-	for x.older != 0 && *h.facts.at(x.older) == 0 {
-		x = h.from.extra(h.from.facts.at(x.older))
+// copiedOlder follows the chain of older versions that starts at meta. It returns the reference, in
+// the new generation, of the first version that has been copied, or 0 if there is none. The chain
+// can have gaps, because the horizon may rise while the compaction runs.
+func (h *compaction) copiedOlder(meta *versionMeta) uint32 {
+	for meta.older != 0 && *h.versions.at(meta.older) == 0 {
+		meta = h.from.meta(h.from.versions.at(meta.older))
 	}
-	if x.older == 0 {
+	if meta.older == 0 {
 		return 0
 	}
-	return *h.facts.at(x.older)
+	return *h.versions.at(meta.older)
 }
 
-// createdAt returns the revision that created a fact, 0 if it is not above the
-// floor.
+// createdAt returns the revision that created the tuple version ref, or 0 if that revision has been
+// trimmed from the change log. Calls must be in ascending order of ref.
 func (h *compaction) createdAt(ref uint32) uint64 {
 	creations := &h.from.log.creations
 	i := int(max(h.creation, creations.first) - creations.first)
 	for i < creations.n && creations.at(i).first <= ref {
 		i++
 	}
-	if h.creation = creations.first + uint64(i); i == 0 {
+	h.creation = creations.first + uint64(i)
+	if i == 0 {
 		return 0
 	}
 	return creations.at(i - 1).rev
 }
 
-// node returns the copy of n. It is created when the first fact needs it.
-func (h *compaction) node(n ObjectID) ObjectID {
-	for h.nodes.len() < uint32(n) {
-		h.nodes.next()
-		h.nodes.publish()
+// copyObject returns the ID that obj has in the new generation. The first call for an object copies
+// its name.
+func (h *compaction) copyObject(obj ObjectID) ObjectID {
+	for h.objects.len() < uint32(obj) {
+		h.objects.next()
+		h.objects.publish()
 	}
-	as := h.nodes.at(uint32(n))
-	if *as == 0 {
-		typ, id := h.from.nodeName(n)
-		*as = uint32(h.to.addNode(hashNode(typ, id), typ, id))
+	copied := h.objects.at(uint32(obj))
+	if *copied == 0 {
+		typ, id := h.from.objectName(obj)
+		*copied = uint32(h.to.addObject(hashName(typ, id), typ, id))
 	}
-	return ObjectID(*as)
+	return ObjectID(*copied)
 }
 
-// copyRecord copies a record version that a view can see. It also copies
-// deletions above the horizon, and those below it whose key has an older copied
-// version: the horizon has moved since, and the older version would become
-// visible again. Of several versions at one revision only the last is copied.
+// copyRecord copies the next record version if it is still needed. A version is not needed if it was
+// superseded at or below the horizon, or within its own revision.
+//
+// A deletion at or below the horizon is needed only if an older version of its key was copied
+// before the horizon rose. Without the deletion, that version would become visible again.
 func (h *compaction) copyRecord(horizon uint64) {
-	ref, as := h.records.next()
+	ref, copied := h.records.next()
 	defer h.records.publish()
 	versions := &h.from.records.versions
 	v := versions.at(ref)
@@ -120,20 +131,22 @@ func (h *compaction) copyRecord(horizon uint64) {
 		}
 	}
 	if v.created > horizon || !v.isDeletion || h.to.records.newest(v.key) != 0 {
-		*as = h.to.records.put(recordVersion{key: v.key, value: v.value, created: v.created, isDeletion: v.isDeletion})
+		*copied = h.to.records.put(recordVersion{key: v.key, value: v.value, created: v.created, isDeletion: v.isDeletion})
 	}
 }
 
+// copyChange adds c to the new change log if the version that c refers to has been copied.
 func (h *compaction) copyChange(c change) {
-	if c.ref = h.copyOf(c); c.ref != 0 {
+	c.ref = h.copyOf(c)
+	if c.ref != 0 {
 		h.to.log.add(c)
 	}
 }
 
-// copyOf returns the reference in to of the version that c is about, 0 if it
-// has not been copied.
+// copyOf translates c.ref to a reference in the new generation. It returns 0 if the version has not
+// been copied.
 func (h *compaction) copyOf(c change) uint32 {
-	numbers := &h.facts
+	numbers := &h.versions
 	if c.kind == changeRecord {
 		numbers = &h.records
 	}
@@ -143,23 +156,26 @@ func (h *compaction) copyOf(c change) uint32 {
 	return *numbers.at(c.ref)
 }
 
-// noteDeleted must be called for each version that the writer ends.
+// noteDeleted repeats the deletion of a tuple version in the new generation, if the version has
+// already been copied. The writer must call it for every version that it deletes.
 func (h *compaction) noteDeleted(ref uint32, rev uint64) {
-	if as := h.copyOf(change{ref: ref, kind: changeDelete}); as != 0 {
-		f := h.to.facts.at(as)
-		h.to.end(as, f, rev)
-		h.to.account(f, h.to.countersOf(f), -1, rev)
+	if copied := h.copyOf(change{ref: ref, kind: changeDelete}); copied != 0 {
+		ver := h.to.versions.at(copied)
+		h.to.end(copied, ver, rev)
+		h.to.account(ver, h.to.countersOf(ver), -1, rev)
 	}
 }
 
-// noteTrimmed must be called for each change that leaves the change log. If c
-// has not been copied yet, it is skipped.
+// noteTrimmed must be called for each change that is trimmed from the original's change log, with
+// the change's sequence number. If the change has not been copied yet, it never will be, so
+// noteTrimmed counts the version that it made obsolete as dead in the new generation.
 func (h *compaction) noteTrimmed(number uint64, c change) {
 	if number < h.changes {
 		return
 	}
 	h.changes = number + 1
-	if c.ref = h.copyOf(c); c.ref != 0 {
+	c.ref = h.copyOf(c)
+	if c.ref != 0 {
 		h.to.countDead(c)
 	}
 }

@@ -2,8 +2,8 @@ package store
 
 import "testing"
 
-// The horizon passes a deletion after the compaction has copied the older
-// version, which must not become visible again.
+// A compaction copies a record, and then the horizon passes the record's deletion. The copied
+// version must not become visible again.
 func TestCompaction_ADeletedRecordStaysDeleted(t *testing.T) {
 	s := ready(t)
 	record := func(rev uint64, u RecordUpdate) {
@@ -20,7 +20,7 @@ func TestCompaction_ADeletedRecordStaysDeleted(t *testing.T) {
 	to := h.finish(3)
 	for rev := uint64(3); rev < 5; rev++ {
 		if r := to.records.at("key", rev); r != nil {
-			t.Errorf("at %d there is %q of revision %d", rev, r.value, r.created)
+			t.Errorf("at revision %d: got the value %q from revision %d, want no record", rev, r.value, r.created)
 		}
 	}
 }

@@ -19,8 +19,8 @@ func (o Outcome) ExceededCount() (value, limit int64, err error) {
 	return value, limit, err
 }
 
-// updateCounts returns the new values of the counters in counts, or a failure if one
-// exceeds its limit.
+// updateCounts computes the record updates that apply counts, without making them. It returns a
+// failed outcome if a counter would exceed its limit.
 func (a *applier) updateCounts(g *generation, counts []Count) ([]RecordUpdate, Outcome) {
 	var out []RecordUpdate
 	for i, n := range counts {
@@ -36,7 +36,8 @@ func (a *applier) updateCounts(g *generation, counts []Count) ([]RecordUpdate, O
 	return out, Outcome{}
 }
 
-// readCount returns the number in a record, and whether there is one.
+// readCount returns the number in the record with the given key. It returns false if the record does
+// not exist or does not contain a number.
 func (a *applier) readCount(g *generation, key string) (int64, bool) {
 	r := g.records.at(key, a.rev)
 	if r == nil {

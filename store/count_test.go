@@ -33,19 +33,19 @@ func TestApply_CountsUpToALimit(t *testing.T) {
 			t.Errorf("%v: got %d of %d and the error %v, want 3 of 4 for CodeCount and an error otherwise", out.Code, value, limit, err)
 		}
 		if out.Code != step.code || out.Code == CodeCount && (out.Index != 1 || out.Detail != "3 of 4") {
-			t.Fatalf("add %d: %+v", step.add, out)
+			t.Fatalf("add %d: got %+v, want %v (and for CodeCount, index 1 and \"3 of 4\")", step.add, out, step.code)
 		}
 		want(step.code, step.used)
 	}
-	// Above a limit that was lowered, nothing is added, and less is accepted.
+	// If the limit is lowered below the counter's value, increases fail but decreases succeed.
 	count(4)
 	rev++
 	apply(t, s, rev, Command{Kind: KindWrite, Tenant: "default", Records: []RecordUpdate{{Key: "limit", Value: []byte("1")}}})
 	if out := count(1); out.Code != CodeCount {
-		t.Fatal(out)
+		t.Fatalf("increase: got %+v, want CodeCount", out)
 	}
 	if out := count(-1); out.Code != OK {
-		t.Fatal(out)
+		t.Fatalf("decrease: got %+v, want OK", out)
 	}
 	want(OK, "3")
 }

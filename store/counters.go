@@ -1,19 +1,23 @@
 package store
 
-// smallRow is the number of versions from which a row has stored counters.
-// Shorter rows are counted on demand.
+// smallRow is the length at which a row gets stored counters. The counters of a shorter row are
+// computed when they are needed.
 const smallRow = 8
 
-// counters count the facts of one row. Writer only.
+// counters summarizes the tuple versions in one row. Only the writer accesses counters.
 type counters struct {
-	live     int32  // live facts, expiring ones included
-	expiring int32  // live facts that expire
-	changed  uint64 // revision of the newest change; may be 0 if it is below the horizon
+	// live is the number of versions that have not been deleted.
+	live int32
+	// expiring is the number of live versions that have an expiry.
+	expiring int32
+	// changed is the revision of the row's newest change. It may be 0 if that change is at or below
+	// the horizon.
+	changed uint64
 }
 
-// countersOfRow returns the counters and the postings of a node's row.
-func (g *generation) countersOfRow(n ObjectID, key rowKey) (counters, postings) {
-	p, at := g.nodes.at(n)
+// countersOfRow returns the counters and the postings of one of obj's rows.
+func (g *generation) countersOfRow(obj ObjectID, key rowKey) (counters, postings) {
+	p, at := g.objects.at(obj)
 	v := p.value(at, key)
 	r := g.postings(p, v)
 	if ref := g.countersAt(p, v); ref != 0 {
@@ -22,8 +26,8 @@ func (g *generation) countersOfRow(n ObjectID, key rowKey) (counters, postings) 
 	return g.countRow(r), r
 }
 
-// countersAt returns the reference of the counters of the row with value v in
-// page p, 0 if it has none.
+// countersAt returns the reference of a row's stored counters, or 0 if it has none. v is the row's
+// value in page p.
 func (g *generation) countersAt(p *page, v uint64) uint32 {
 	switch {
 	case v < isList:
@@ -34,27 +38,27 @@ func (g *generation) countersAt(p *page, v uint64) uint32 {
 	return g.bigRows.at(uint32(v)).counters
 }
 
-// countersOf returns the references of the counters of the two rows that
-// contain f.
-func (g *generation) countersOf(f *fact) (refs [2]uint32) {
+// countersOf returns the references of the counters of the two rows that contain ver, indexed by
+// direction. A reference is 0 if the row has no stored counters.
+func (g *generation) countersOf(ver *storedVersion) (refs [2]uint32) {
 	for _, dir := range [...]direction{forward, reverse} {
-		n, key := f.row(dir)
-		p, at := g.nodes.at(n)
+		obj, key := ver.row(dir)
+		p, at := g.objects.at(obj)
 		refs[dir] = g.countersAt(p, p.value(at, key))
 	}
 	return refs
 }
 
-// countRow computes a row's counters from its facts.
+// countRow computes a row's counters by reading its tuple versions.
 func (g *generation) countRow(r postings) (c counters) {
 	for i := range r.n {
-		f := g.facts.at(r.at(i).ref())
-		x := g.extra(f)
-		d := x.deleted.Load()
+		ver := g.versions.at(r.at(i).ref())
+		meta := g.meta(ver)
+		d := meta.deleted.Load()
 		c.changed = max(c.changed, d)
 		if d == 0 {
 			c.live++
-			if x.expires != 0 {
+			if meta.expires != 0 {
 				c.expiring++
 			}
 		}
@@ -65,7 +69,7 @@ func (g *generation) countRow(r postings) (c counters) {
 	return c
 }
 
-// addCounters stores counters for a row.
+// addCounters computes and stores the counters of a row, and returns their reference.
 func (g *generation) addCounters(r postings) (ref uint32) {
 	ref, c := g.counts.next()
 	*c = g.countRow(r)
@@ -73,29 +77,30 @@ func (g *generation) addCounters(r postings) (ref uint32) {
 	return ref
 }
 
-// account updates all counters after f has become live (by = 1) or has ended
-// (by = -1) at rev.
-func (g *generation) account(f *fact, rows [2]uint32, by int, rev uint64) {
-	x := g.extra(f)
+// account updates the counters of the rows, the shape and the tenant after ver was created (delta
+// is 1) or deleted (delta is -1) at rev. rows holds the references of the counters of ver's two
+// rows, or 0 for a row without stored counters.
+func (g *generation) account(ver *storedVersion, rows [2]uint32, delta int, rev uint64) {
+	meta := g.meta(ver)
 	for _, ref := range rows {
 		if ref == 0 {
 			continue
 		}
 		c := g.counts.at(ref)
-		c.live += int32(by)
-		if x.expires != 0 {
-			c.expiring += int32(by)
+		c.live += int32(delta)
+		if meta.expires != 0 {
+			c.expiring += int32(delta)
 		}
 		c.changed = max(c.changed, rev)
 	}
-	c := g.count(g.traitsOf(f))
-	c.live.Add(int64(by))
-	c.maxExpiry = max(c.maxExpiry, x.expires)
-	storeMax(&g.internStat(f.shape).changed, rev)
+	c := g.internTraits(g.traitsOf(ver))
+	c.live.Add(int64(delta))
+	c.maxExpiry = max(c.maxExpiry, meta.expires)
+	storeMax(&g.internStat(ver.shape).changed, rev)
 	storeMax(&g.changed, rev)
 }
 
-// tuples returns the number of live facts, expired ones included.
+// tuples returns the number of tuples that have not been deleted, including expired tuples.
 func (g *generation) tuples() (n int64) {
 	for i := uint32(1); i <= g.traits.len(); i++ {
 		n += g.traits.at(i).live.Load()

@@ -21,8 +21,8 @@ func TestDecodeEntry_SharesNothingWithItsData(t *testing.T) {
 	}
 }
 
-// TestApply_KeepsNothingOfTheEntry changes the bytes of an entry after it has
-// been applied.
+// TestApply_KeepsNothingOfTheEntry checks that overwriting an entry's bytes after Apply does not
+// change the store.
 func TestApply_KeepsNothingOfTheEntry(t *testing.T) {
 	a, b := ready(t), ready(t)
 	c := write(t, OpTouch, "doc:a#viewer@group:g#member[ip:{\"a\":1}]", "doc:b#viewer@user:x")
@@ -36,7 +36,7 @@ func TestApply_KeepsNothingOfTheEntry(t *testing.T) {
 	}
 	_, ha := a.Hash()
 	if _, hb := b.Hash(); ha != hb {
-		t.Fatal("the state has changed with the bytes of an entry")
+		t.Fatalf("after overwriting the entry: got the hashes %x and %x, want them equal", ha, hb)
 	}
 	if err := a.Verify(); err != nil {
 		t.Fatal(err)
@@ -45,8 +45,10 @@ func TestApply_KeepsNothingOfTheEntry(t *testing.T) {
 
 func TestRestore_RefusesATextThatIsTooLong(t *testing.T) {
 	long := appendString([]byte{1, 3, 'd', 'o', 'c', 0, 1, 0}, strings.Repeat("x", maxText+1))
-	r := reader{data: append(long, 0, 0)} // no caveats, no facts
-	if r.facts(); r.end() == nil || !strings.Contains(r.end().Error(), "a text of") {
-		t.Fatal(r.end())
+	// The two zeros are the lengths of the lists of caveats and tuple versions.
+	r := reader{data: append(long, 0, 0)}
+	r.versions()
+	if err := r.end(); err == nil || !strings.Contains(err.Error(), "a text of") {
+		t.Fatalf("got %v, want an error about the length of a text", err)
 	}
 }

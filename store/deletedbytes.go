@@ -2,9 +2,9 @@ package store
 
 import "github.com/pemba-authz/pemba/tuple"
 
-// DeletedBytes estimates the size of the tuples that updates would delete or replace at v; see
-// tuple.Tuple.Size. The size of a command does not bound it. The estimate is never too low, except
-// that it ends at limit, which also bounds the work.
+// DeletedBytes estimates the total size (see tuple.Tuple.Size) of the tuples in v that updates would
+// delete or replace. Even a small command can delete large tuples. DeletedBytes stops reading when
+// the estimate reaches limit, and then returns limit. Below limit, the estimate is never too low.
 func (v View) DeletedBytes(updates []Update, limit int) int {
 	size := 0
 	add := func(n int) bool {

@@ -8,8 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// While a snapshot replaces dropped data, no view may be incomplete: new ones
-// fail, existing ones remain valid.
+// Between Drop and Restore, no view may show incomplete data. Taking a new view fails, and existing
+// views remain valid.
 func TestDrop_AnswersNothingUntilRestored(t *testing.T) {
 	s := filled(t, 2000)
 	rev := s.Revision() + 1
@@ -29,16 +29,16 @@ func TestDrop_AnswersNothingUntilRestored(t *testing.T) {
 			s.Drop("kept")
 		}
 		if _, err := s.View("default", 0); !errors.Is(err, ErrDropped) {
-			t.Errorf("a view: %v", err)
+			t.Errorf("View: got %v, want ErrDropped", err)
 		}
 		if _, _, err := s.Changes("default", 0, rev-1, 0, 1); !errors.Is(err, ErrDropped) {
-			t.Errorf("changes: %v", err)
+			t.Errorf("Changes: got %v, want ErrDropped", err)
 		}
 		if _, err := s.View("kept", 0); err != nil {
-			t.Errorf("a view of the tenant that is kept: %v", err)
+			t.Errorf("View of the kept tenant: got %v, want no error", err)
 		}
 		if _, ok := s.Tenant("default"); !ok || s.Revision() != rev || s.Stats().Versions != 0 {
-			t.Errorf("tenant known: %v, revision %d, %+v", ok, s.Revision(), s.Stats())
+			t.Errorf("got tenant known=%v, revision %d and %+v, want a known tenant, revision %d and no versions", ok, s.Revision(), s.Stats(), rev)
 		}
 		return file.Read(p[:min(len(p), 10_000)])
 	})
@@ -46,14 +46,14 @@ func TestDrop_AnswersNothingUntilRestored(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, got := s.Hash(); got != want || s.IsDropped() {
-		t.Error("the state has changed")
+		t.Errorf("after Restore: got hash %x and dropped=%v, want %x and false", got, s.IsDropped(), want)
 	}
 	n := 0
 	for range before.Tuples(tuple.Filter{}) {
 		n++
 	}
 	if n != 2000 {
-		t.Errorf("a view that was taken before has %d tuples", n)
+		t.Errorf("a view from before Drop has %d tuples, want 2000", n)
 	}
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// FirstDuplicate returns the index of the first update whose tuple has the same
-// key as an earlier one, and the index of that one. ok is false if all keys are
-// distinct.
+// FirstDuplicate looks for two updates with the same tuple key. It returns the index of the first
+// update that repeats a key, and the index of the earlier update with that key. ok is false if all
+// keys are distinct.
 func FirstDuplicate(updates []Update) (at, earlier int, ok bool) {
 	if len(updates) <= maxPairwise {
 		for at := range updates {
@@ -41,14 +41,16 @@ func sameKey(a, b *tuple.Tuple) bool {
 	return a.Object == b.Object && a.Relation == b.Relation && a.Subject == b.Subject
 }
 
-// keySet is a hash set of tuple keys: open addressing, a power of two in size,
-// at most half full. A slot holds the upper half of the key's hash and the
-// index of the update plus 1. A Go map would store the keys themselves and
-// exceed the processor's cache.
+// A keySet is a hash set of the tuple keys in a list of updates. It is smaller than a Go map, which
+// would store the keys themselves and outgrow the processor's cache.
+//
+// The set uses open addressing. The number of slots is a power of two, and at most half of them are
+// used. A slot holds the upper 32 bits of the key's hash, followed by the update's index plus 1.
 type keySet struct{ slots []uint64 }
 
 var keySets = sync.Pool{New: func() any { return new(keySet) }}
 
+// reset empties the set and makes room for n keys.
 func (s *keySet) reset(n int) {
 	size := 1 << bits.Len(uint(2*n))
 	if size <= cap(s.slots) {
@@ -59,8 +61,8 @@ func (s *keySet) reset(n int) {
 	}
 }
 
-// add adds the key of update at, or returns the index of an earlier update with
-// the same key.
+// add adds the key of updates[at] to the set. If the key is already there, add returns the index of
+// the update that added it, and true.
 func (s *keySet) add(updates []Update, at int) (earlier int, ok bool) {
 	t := &updates[at].Tuple
 	h := hashTupleKey(t)
@@ -72,7 +74,8 @@ func (s *keySet) add(updates []Update, at int) (earlier int, ok bool) {
 			return 0, false
 		}
 		if slot>>32 == h>>32 {
-			if earlier = int(uint32(slot)) - 1; sameKey(t, &updates[earlier].Tuple) {
+			earlier = int(uint32(slot)) - 1
+			if sameKey(t, &updates[earlier].Tuple) {
 				return earlier, true
 			}
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestFirstDuplicate_AgreesWithAMap compares with a Go map, with few and many
-// updates, with and without a duplicate.
+// TestFirstDuplicate_AgreesWithAMap compares FirstDuplicate with a search that uses a Go map. It tries
+// short and long lists of updates, with and without a duplicate.
 func TestFirstDuplicate_AgreesWithAMap(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	some := func(kind string, n int) string { return fmt.Sprint(kind, r.IntN(n)) }
@@ -39,7 +39,7 @@ func TestFirstDuplicate_AgreesWithAMap(t *testing.T) {
 		}
 	}
 	if found < 200 || found > 1800 {
-		t.Errorf("%d of 2000 had one", found)
+		t.Errorf("%d of 2000 lists had a duplicate, want 200 to 1800", found)
 	}
 }
 
@@ -49,10 +49,10 @@ func TestFirstDuplicate_FindsTheLastOfMany(t *testing.T) {
 		updates[i].Tuple = tuple.Tuple{Object: tuple.Object{Type: "doc", ID: fmt.Sprint(i)}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "a"}}
 	}
 	if _, _, ok := FirstDuplicate(updates); ok {
-		t.Error("found where there is none")
+		t.Error("got a duplicate among distinct keys, want none")
 	}
 	updates[MaxUpdates-1].Tuple.Object.ID = "7777"
 	if at, earlier, ok := FirstDuplicate(updates); !ok || at != MaxUpdates-1 || earlier != 7777 {
-		t.Error(at, earlier, ok)
+		t.Errorf("got %d, %d, %v, want %d, 7777, true", at, earlier, ok, MaxUpdates-1)
 	}
 }

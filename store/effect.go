@@ -4,35 +4,41 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Effect is what one accepted command has changed. Everything in it is the same on
-// every node, also when an entry is applied again after a restart, except the order
-// of Deleted.
+// An Effect describes what one accepted command changed. It is the same on every node, even when an
+// entry is applied again after a restart. Only the order of Deleted may differ.
 type Effect struct {
-	Revision    uint64
-	Index       int    // of the command in its entry
-	Incarnation uint64 // of the cluster
-	Time        int64  // of the cluster: the newest command's time, Unix nanoseconds
-	Command     *Command
+	Revision uint64
+	// Index is the position of the command in its log entry.
+	Index int
+	// Incarnation is the incarnation of the cluster.
+	Incarnation uint64
+	// Time is the latest time of any command applied so far, in Unix nanoseconds.
+	Time    int64
+	Command *Command
 
-	Deleted []tuple.Tuple // tuples that were deleted or replaced, as they were
-	Written []tuple.Tuple // tuples that were created or have another caveat, context or expiry
+	// Deleted holds the tuples that the command deleted or overwrote, as they were before.
+	Deleted []tuple.Tuple
+	// Written holds the tuples that the command created, or whose caveat, context or expiry it changed.
+	Written []tuple.Tuple
 }
 
-// OnEffect makes Apply call f for each command that it accepts, unless it only repeats
-// the outcome of an earlier one. f must not keep the Effect or call the store. Call
-// OnEffect before the first Apply.
+// OnEffect makes Apply call f for each command that succeeds, except for retries of a request that
+// has already been applied. f must not keep the Effect or call the store. Call OnEffect before the
+// first Apply.
 func (s *Store) OnEffect(f func(*Effect)) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	s.onEffect, s.effects = f, &effects{}
+	s.onEffect = f
+	s.effects = &effects{}
 }
 
-// effects collects the tuples for Effect. The memory is used again.
+// effects collects the tuples for the Effect of the current command. The slices are reused for the
+// next command.
 type effects struct{ deleted, written []tuple.Tuple }
 
 func (a *applier) noteDeleted(g *generation, ref uint32) {
 	if a.effects != nil {
-		a.effects.deleted = append(a.effects.deleted, View{g: g}.Tuple(g.value(g.facts.at(ref))))
+		a.effects.deleted = append(a.effects.deleted, View{g: g}.Tuple(g.value(g.versions.at(ref))))
 	}
 }
 
@@ -42,7 +48,8 @@ func (a *applier) noteWritten(t tuple.Tuple) {
 	}
 }
 
-// report calls OnEffect's function for a command with this outcome.
+// report passes the effect of c, the entry's command number i, to the function that was registered
+// with OnEffect, if c succeeded and was not a retry. It then resets the collected tuples.
 func (a *applier) report(i int, c *Command, out Outcome) {
 	if a.effects == nil {
 		return

@@ -12,7 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Commands of these tests have the time 01:00.
+// These expiry times are chosen relative to the time of the tests' commands, which is 01:00.
 const (
 	past   = "[expiration:1970-01-01T00:30:00Z]"
 	future = "[expiration:1970-01-01T02:00:00Z]"
@@ -26,7 +26,7 @@ func numbered(format string, n int) []string {
 	return texts
 }
 
-// TestExpired_AgreesWithTheScan also covers compacted and restored stores.
+// TestExpired_AgreesWithTheScan compares Expired with a full scan, also in compacted and restored stores.
 func TestExpired_AgreesWithTheScan(t *testing.T) {
 	eachSeed(t, 100, func(t *testing.T, h *history) {
 		for name, s := range h.stores {
@@ -51,17 +51,17 @@ func TestExpired_ReadsOnlyBlocksThatAreDue(t *testing.T) {
 		write(t, OpTouch, numbered("doc:b%d#viewer@user:x"+future, 2*expiryBlock)...))
 	index := &s.state.Load().tenant("default").gen.Load().expiries
 	if block, ok := index.nextExpired(0, now); !ok || block != 3 {
-		t.Errorf("the first block to read is %d, %v", block, ok)
+		t.Errorf("nextExpired = %d, %v, want 3, true", block, ok)
 	}
 	apply(t, s, 3, write(t, OpTouch, "doc:old#viewer@user:x"+future))
 	if keys := s.Expired("default", now, 10); len(keys) != 0 {
-		t.Errorf("renewed, but found: %v", keys)
+		t.Errorf("after the renewal: got the expired tuples %v, want none", keys)
 	}
 	if block, ok := index.nextExpired(0, now); ok {
-		t.Errorf("block %d would be read again", block)
+		t.Errorf("nextExpired returned block %d, want no block", block)
 	}
 	if n := len(s.Expired("default", 2*now, 1500)); n != 1500 {
-		t.Errorf("%d tuples with a limit of 1500", n)
+		t.Errorf("got %d tuples, want the limit of 1500", n)
 	}
 }
 
@@ -76,8 +76,9 @@ func TestDeleteExpired_KeepsRenewedTuples(t *testing.T) {
 		for tp := range must[View](t)(s.View("default", 0)).Tuples(tuple.Filter{}) {
 			got = append(got, tp.String())
 		}
-		if diff := cmp.Diff([]string{"doc:a#banned@group:g", "doc:a#banned@user:*" + renewed}, got); diff != "" || outs[1].Code != CodePrecondition || again[0].Code != OK {
-			t.Errorf("%v, then %v: %s", outs[1], again[0], diff)
+		diff := cmp.Diff([]string{"doc:a#banned@group:g", "doc:a#banned@user:*" + renewed}, got)
+		if diff != "" || outs[1].Code != CodePrecondition || again[0].Code != OK {
+			t.Errorf("got %v and then %v, want CodePrecondition and then OK; tuples (-want +got):\n%s", outs[1], again[0], diff)
 		}
 	}
 }
@@ -92,12 +93,12 @@ func TestDeleteExpired_KeepsTheLimitsOfCommands(t *testing.T) {
 		n := 0
 		for _, c := range DeleteExpired(write(t, OpDelete), keys) {
 			if size, err := len(c.Append(nil)), c.Validate(); size > MaxCommandBytes || err != nil {
-				t.Errorf("%d bytes, %v", size, err)
+				t.Errorf("got a command of %d bytes with the error %v, want a valid command of at most %d bytes", size, err, MaxCommandBytes)
 			}
 			n += len(c.Updates)
 		}
 		if n != len(keys) {
-			t.Errorf("%d of %d tuples", n, len(keys))
+			t.Errorf("the commands delete %d tuples, want %d", n, len(keys))
 		}
 	}
 }

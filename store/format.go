@@ -12,7 +12,7 @@ import (
 // a level only when all of them support it, so they can be upgraded one at a time.
 const FeatureLevel = 1
 
-// These errors say that data is not damaged, but belongs to another version of pemba.
+// These errors report data that is intact but was written by another version of pemba.
 var (
 	ErrOlderVersion = errors.New("it comes from an earlier version of pemba")
 	ErrNewerVersion = errors.New("it comes from a later version of pemba")

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A node that has the wrong version must not call its log damaged.
+// A log entry from another version of pemba must be reported as such, not as damaged data.
 func TestDecodeEntry_RefusesOtherVersions(t *testing.T) {
 	encode := func(version byte, c Command) []byte {
 		data := (&Entry{Commands: []Command{c}}).Append(nil)
@@ -33,7 +33,7 @@ func TestDecodeEntry_RefusesOtherVersions(t *testing.T) {
 	}
 }
 
-// Nodes, archives and replicas all receive their data as snapshots.
+// This check protects nodes, archives and replicas alike, because all of them load snapshots.
 func TestRestore_RefusesOtherFormats(t *testing.T) {
 	var snapshot bytes.Buffer
 	if _, err := ready(t).Capture().WriteTo(&snapshot); err != nil {

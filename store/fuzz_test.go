@@ -64,27 +64,27 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// FuzzFacts decodes a facts section directly, because the checksums would stop
-// almost all random input.
-func FuzzFacts(f *testing.F) {
+// FuzzVersions decodes a section of tuple versions directly. In a whole snapshot, the checksums would
+// reject almost all random input before it reached the decoder.
+func FuzzVersions(f *testing.F) {
 	s := ready(f)
 	apply(f, s, 2, write(f, OpTouch, "doc:a#viewer@user:x[ip:{\"a\":1}]", "doc:a#viewer@group:g#member", "doc:b#viewer@user:*"))
 	g := s.state.Load().tenant("default").gen.Load()
-	b := newFactBlock(g, g.nodes.len(), func() {})
-	for ref := uint32(1); ref <= g.facts.len(); ref++ {
-		b.add(g.facts.at(ref), 2, 0)
+	b := newVersionEncoder(g, g.objects.len(), func() {})
+	for ref := uint32(1); ref <= g.versions.len(); ref++ {
+		b.add(g.versions.at(ref), 2, 0)
 	}
 	f.Add(b.encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r := reader{data: data}
-		d := r.facts()
+		d := r.versions()
 		if r.end() != nil {
 			return
 		}
 		s := ready(t)
 		l := loader{syms: s.syms, state: state{revision: 1 << 40, tenants: s.state.Load().tenants}}
 		l.cur = newTenantLoader(s.state.Load().tenant("default").gen.Load(), &l.state)
-		if l.loadFacts(&d) != nil || l.finishTenant() != nil {
+		if l.loadVersions(&d) != nil || l.finishTenant() != nil {
 			return
 		}
 		s.state.Store(&l.state)

@@ -7,20 +7,21 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ObjectID is an interned object or subject of one tenant: a type and an ID. 0
-// means unknown. Nodes are comparable only within one generation
-// (View.Generation). They are below 1<<31; callers may use larger numbers for
-// objects of their own, such as those of contextual tuples.
+// An ObjectID is the number that a tenant's data uses for an object or subject in place of its type
+// and ID. The value 0 stands for an unknown object. ObjectIDs are valid only within one generation
+// (see View.Generation). The store assigns only IDs below 1<<31, so callers may use larger numbers
+// for objects of their own, such as those of contextual tuples.
 type ObjectID uint32
 
-const maxNodes = 1<<31 - 1
+// maxObjects is the largest ObjectID that the store assigns.
+const maxObjects = 1<<31 - 1
 
-// maxVersions bounds the tuple versions of a tenant above the horizon. Each
-// refers to two nodes and is in two rows, so all of these can be numbered.
+// maxVersions limits the tuple versions that a tenant retains above the horizon. Each version refers
+// to two objects and is in two rows, so this limit lets 31 bits number the objects and the rows.
 const maxVersions = 1 << 30
 
-// maxFacts bounds the tuple versions of one generation, including dead ones.
-const maxFacts = 1<<31 - 16
+// maxStoredVersions limits the tuple versions of one generation, including dead versions.
+const maxStoredVersions = 1<<31 - 16
 
 // CaveatRef identifies a caveat's name together with its stored context. 0
 // means no caveat.
@@ -32,74 +33,99 @@ var (
 	generationCount atomic.Uint64
 )
 
-// generation holds all data of one tenant: tuple versions, rows in both
-// directions, counters, records and the change log. The writer only appends.
-// Readers follow references that are published by atomic stores, so they need
-// no locks and never see partly written elements. Nothing is removed in place:
-// when enough versions are dead, a compaction copies the others into a new
-// generation, and the old one becomes garbage with its last view.
+// A generation holds all data of one tenant: its tuple versions, rows, counters, records and change
+// log. Nothing is ever removed from a generation. When enough versions are dead, a compaction copies
+// the others into a new generation, and the old one is garbage collected after its last view.
+//
+// There is one writer at a time, which holds Store.writeMu. It fills each new element before it
+// publishes the element's reference with an atomic store. Readers only follow published references,
+// so they need no locks and never see a partly written element.
 type generation struct {
-	id    uint64
-	floor uint64 // revisions below it cannot be read here
+	// id identifies the generation within the process.
+	id uint64
+	// floor is the oldest revision that can be read from this generation. It does not change once
+	// readers can reach the generation.
+	floor uint64
 	syms  *Symbols
 
-	strings   arena
-	nodes     nodes
-	nodeIndex shardedTable
+	// strings holds the names of objects and the contexts of caveats.
+	strings arena
+	// objects holds the name reference and the rows of each object.
+	objects objectTable
+	// objectIndex maps a type and an ID to an ObjectID.
+	objectIndex shardedTable
 
-	facts     slab[fact]
-	extras    slab[versionMeta]
-	sharedEnd uint32 // writer only: result of the last endedAt; 0 = none
+	// versions holds the tuple versions in the order of their creation.
+	versions slab[storedVersion]
+	metas    slab[versionMeta]
+	// sharedEnd caches the latest result of endedAt, or is 0. Only the writer accesses it.
+	sharedEnd uint32
 	bigRows   slab[bigRow]
 	expiries  expiryIndex
-	pairs     shardedTable   // (object, shape, subject) -> newest version, for long rows only; see maxScanned
-	counts    slab[counters] // writer only; of rows from smallRow on
+	// pairs is the pair index, which maps an object, a shape and a subject to the newest version of
+	// that tuple. It contains every tuple whose forward row is longer than maxScanned.
+	pairs shardedTable
+	// counts holds the counters of the rows with at least smallRow postings. Only the writer accesses it.
+	counts slab[counters]
 
-	caveats     slab[textRef] // name and context
+	// caveats holds each distinct combination of a caveat's name and context.
+	caveats     slab[textRef]
 	caveatIndex table
 
+	// shapes has an element for each shape that the tenant's tuples have or had.
 	shapes     slab[shapeStat]
 	shapeIndex table
+	// traits counts the live tuples of each class.
 	traits     slab[traitCount]
 	traitIndex table
 
-	records  records
-	log      changeLog
-	timeline timeline      // empty unless the tenant is a store
-	changed  atomic.Uint64 // revision of the newest tuple change
-	// Writer only: the number of versions that ended at or below the horizon,
-	// and the running compaction, nil if there is none.
-	deadFacts, deadRecords int
-	deadRecordBytes        int64
-	compaction             *compaction
+	records records
+	log     changeLog
+	// timeline is empty unless the tenant is an OpenFGA store.
+	timeline timeline
+	// changed is the revision of the newest change to any tuple.
+	changed atomic.Uint64
 
-	size int64 // writer only: its part of Store.Size, 0 = it has changed since that was computed
+	// Only the writer accesses the remaining fields.
+
+	// deadVersions and deadRecords count the tuple versions and record versions that ended at or
+	// below the horizon. deadRecordBytes is the size of those record versions.
+	deadVersions, deadRecords int
+	deadRecordBytes           int64
+	// compaction is the running compaction of this generation, or nil.
+	compaction *compaction
+	// size caches the generation's part of Store.Size. A change resets it to 0.
+	size int64
 }
 
-// shapeStat holds when tuples of a shape last changed.
+// A shapeStat holds the revision of the newest change to any tuple of one shape.
 type shapeStat struct {
 	shape   ShapeID
 	changed atomic.Uint64
 }
 
-// ShapeTraits is the class by which live tuples are counted.
+// ShapeTraits identifies a class of tuples: those with the same shape and the same caveat name that
+// either all have or all lack an expiry. The store counts the live tuples of each class.
 type ShapeTraits struct {
 	Shape    ShapeID
 	Caveat   Sym
 	Expiring bool
 }
 
+// A traitCount holds the number of live tuples in one class.
 type traitCount struct {
-	traits    ShapeTraits
-	live      atomic.Int64
-	maxExpiry int64 // writer only: upper bound of the expiry times, 0 if the tuples do not expire
+	traits ShapeTraits
+	live   atomic.Int64
+	// maxExpiry is an upper bound of the tuples' expiry times, or 0 if they do not expire. Only the
+	// writer accesses it.
+	maxExpiry int64
 }
 
 func newGeneration(syms *Symbols, floor uint64) *generation {
 	return &generation{id: generationCount.Add(1), floor: floor, syms: syms}
 }
 
-func hashNode(typ Sym, id string) uint64 {
+func hashName(typ Sym, id string) uint64 {
 	return tuple.Hash(uint32(typ), id)
 }
 
@@ -111,14 +137,15 @@ func hashTraits(t ShapeTraits) uint64 {
 	return mix(mixSeed, uint64(t.Shape), x)
 }
 
-// node returns the node of typ and id, 0 if there is none.
-func (g *generation) node(typ Sym, id string) ObjectID {
-	return g.findNode(hashNode(typ, id), typ, id)
+// lookupObject returns the ObjectID of the object typ:id, or 0 if the generation does not contain it.
+func (g *generation) lookupObject(typ Sym, id string) ObjectID {
+	return g.findObject(hashName(typ, id), typ, id)
 }
 
-// findNode is node for a name whose hash is known.
-func (g *generation) findNode(h uint64, typ Sym, id string) ObjectID {
-	p := g.nodeIndex.probe(h)
+// findObject returns the ObjectID of the object typ:id, or 0 if the generation does not contain it.
+// h must be hashName(typ, id).
+func (g *generation) findObject(h uint64, typ Sym, id string) ObjectID {
+	p := g.objectIndex.probe(h)
 	for ref := p.next(); ref != 0; ref = p.next() {
 		if hasEncodedPrefix(g.nameBytes(ObjectID(ref)), uint32(typ), id) {
 			return ObjectID(ref)
@@ -127,51 +154,54 @@ func (g *generation) findNode(h uint64, typ Sym, id string) ObjectID {
 	return 0
 }
 
-// nameBytes returns the arena's bytes from n's encoded name on.
-func (g *generation) nameBytes(n ObjectID) []byte {
-	p, at := g.nodes.at(n)
-	return g.strings.at(textRef(load(&p.records[at+wordName]) >> (64 - textBits)))
+// nameBytes returns a slice of the string arena that begins with obj's encoded type and ID.
+func (g *generation) nameBytes(obj ObjectID) []byte {
+	p, at := g.objects.at(obj)
+	return g.strings.at(textRef(load(&p.headers[at+wordName]) >> (64 - textBits)))
 }
 
-// nodeName returns n's type and ID.
-func (g *generation) nodeName(n ObjectID) (typ Sym, id string) {
-	head, id := decodeText(g.nameBytes(n))
+// objectName returns obj's type and ID.
+func (g *generation) objectName(obj ObjectID) (typ Sym, id string) {
+	head, id := decodeText(g.nameBytes(obj))
 	return Sym(head), id
 }
 
-func (g *generation) internNode(typ Sym, id string) ObjectID {
-	h := hashNode(typ, id)
-	if n := g.findNode(h, typ, id); n != 0 {
-		return n
+// internObject returns the ObjectID of the object typ:id, and adds the object if it is new.
+func (g *generation) internObject(typ Sym, id string) ObjectID {
+	h := hashName(typ, id)
+	if obj := g.findObject(h, typ, id); obj != 0 {
+		return obj
 	}
-	return g.addNode(h, typ, id)
+	return g.addObject(h, typ, id)
 }
 
-// addNode adds a node that does not exist yet.
-func (g *generation) addNode(h uint64, typ Sym, id string) ObjectID {
-	n := g.nodes.add(g.strings.add(uint32(typ), id))
-	g.nodeIndex.insert(h, uint32(n))
-	return n
+// addObject adds the object typ:id, which must not exist yet. h must be hashName(typ, id).
+func (g *generation) addObject(h uint64, typ Sym, id string) ObjectID {
+	obj := g.objects.add(g.strings.add(uint32(typ), id))
+	g.objectIndex.insert(h, uint32(obj))
+	return obj
 }
 
-// mask returns the shapes of which n may have rows.
-func (g *generation) mask(n ObjectID, dir direction) ShapeMask {
-	if n == 0 {
+// mask returns a mask that includes the shapes of all rows that obj has in the direction dir.
+func (g *generation) mask(obj ObjectID, dir direction) ShapeMask {
+	if obj == 0 {
 		return 0
 	}
-	p, at := g.nodes.at(n)
+	p, at := g.objects.at(obj)
 	return p.mask(at, dir)
 }
 
-// mayHave reports whether n may have a row; false is definite.
-func (g *generation) mayHave(n ObjectID, shape ShapeID, dir direction) bool {
-	if n == 0 {
+// mayHave reports whether obj may have a row of that shape and direction. It can return true for a
+// row that does not exist, but never false for a row that does.
+func (g *generation) mayHave(obj ObjectID, shape ShapeID, dir direction) bool {
+	if obj == 0 {
 		return false
 	}
-	p, at := g.nodes.at(n)
-	return load(&p.records[at+wordName])&keyOf(shape, dir).bit() != 0
+	p, at := g.objects.at(obj)
+	return load(&p.headers[at+wordName])&keyOf(shape, dir).bit() != 0
 }
 
+// stat returns the shapeStat of a shape, or nil if the generation has none.
 func (g *generation) stat(shape ShapeID) *shapeStat {
 	p := g.shapeIndex.probe(mix(mixSeed, uint64(shape), 0))
 	for ref := p.next(); ref != 0; ref = p.next() {
@@ -182,6 +212,7 @@ func (g *generation) stat(shape ShapeID) *shapeStat {
 	return nil
 }
 
+// internStat returns the shapeStat of a shape, and adds it if necessary.
 func (g *generation) internStat(shape ShapeID) *shapeStat {
 	if s := g.stat(shape); s != nil {
 		return s
@@ -193,7 +224,8 @@ func (g *generation) internStat(shape ShapeID) *shapeStat {
 	return s
 }
 
-func (g *generation) count(t ShapeTraits) *traitCount {
+// internTraits returns the counter of the class t, and adds it if necessary.
+func (g *generation) internTraits(t ShapeTraits) *traitCount {
 	p := g.traitIndex.probe(hashTraits(t))
 	for ref := p.next(); ref != 0; ref = p.next() {
 		if c := g.traits.at(ref); c.traits == t {
@@ -207,11 +239,13 @@ func (g *generation) count(t ShapeTraits) *traitCount {
 	return c
 }
 
+// internCaveat returns the reference of a caveat's name and context, and stores them if they are new.
+// It returns 0 if name is 0.
 func (g *generation) internCaveat(name Sym, context string) CaveatRef {
 	if name == 0 {
 		return 0
 	}
-	h := hashNode(name, context)
+	h := hashName(name, context)
 	p := g.caveatIndex.probe(h)
 	for ref := p.next(); ref != 0; ref = p.next() {
 		if n, c := g.caveat(CaveatRef(ref)); n == name && c == context {
@@ -234,15 +268,17 @@ func (g *generation) caveat(ref CaveatRef) (name Sym, context string) {
 	return Sym(head), context
 }
 
+// storeMax raises a to rev. The load and the store are separate operations, so only the single
+// writer may call it.
 func storeMax(a *atomic.Uint64, rev uint64) {
 	if a.Load() < rev {
 		a.Store(rev)
 	}
 }
 
-// traitsOf returns the class in which f is counted.
-func (g *generation) traitsOf(f *fact) ShapeTraits {
-	x := g.extra(f)
-	name, _ := g.caveat(x.caveat)
-	return ShapeTraits{f.shape, name, x.expires != 0}
+// traitsOf returns the class in which ver is counted.
+func (g *generation) traitsOf(ver *storedVersion) ShapeTraits {
+	meta := g.meta(ver)
+	name, _ := g.caveat(meta.caveat)
+	return ShapeTraits{Shape: ver.shape, Caveat: name, Expiring: meta.expires != 0}
 }

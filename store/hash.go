@@ -5,6 +5,16 @@ import (
 	"encoding/binary"
 )
 
+// These tags distinguish the kinds of parts that Hash adds up.
+const (
+	hashMeta    = 'm'
+	hashRequest = 'q'
+	hashTenant  = 't'
+	hashVersion = 'f'
+	hashSecond  = 's'
+	hashRecord  = 'r'
+)
+
 // Hash returns a digest of the state above the horizon: tuples and records with
 // their revisions, tenants, stored request outcomes, time and cluster identity.
 // Stores that have applied the same entries have equal hashes, regardless of
@@ -15,56 +25,61 @@ func (s *Store) Hash() (rev uint64, sum [32]byte) {
 	defer s.writeMu.Unlock()
 	c := s.captureLocked()
 	var h hashSum
-	h.add('m', c.meta())
+	h.add(hashMeta, c.meta())
 	for _, ts := range c.tenants {
 		c.hashTenant(&h, ts)
 	}
 	for i := range c.requests {
 		q := c.requests[i]
-		q.outcome.Detail = "" // messages may change between versions
-		h.add('q', q.append(h.scratch()))
+		// The wording of messages may change between releases, so it is not hashed.
+		q.outcome.Detail = ""
+		h.add(hashRequest, q.append(h.scratch()))
 	}
 	return c.state.revision, h.sum()
 }
 
+// hashTenant adds a tenant's identity, tuple versions, timeline and records to h.
 func (c *Capture) hashTenant(h *hashSum, ts captured) {
 	tenant := appendString(nil, ts.info.Name)
 	tenant = binary.AppendUvarint(tenant, ts.info.Incarnation)
-	h.add('t', tenant)
+	h.add(hashTenant, tenant)
 	view := View{g: ts.gen, rev: c.state.revision}
-	for ref := uint32(1); ref <= ts.facts; ref++ {
+	for ref := uint32(1); ref <= ts.versions; ref++ {
 		created, deleted, keep := c.lifetime(&ts, ref)
 		if !keep {
 			continue
 		}
 		b := append(h.scratch(), tenant...)
-		b = appendTuple(b, view.Tuple(ts.gen.value(ts.gen.facts.at(ref))))
+		b = appendTuple(b, view.Tuple(ts.gen.value(ts.gen.versions.at(ref))))
 		b = binary.AppendUvarint(b, created)
 		if hour := ts.timeline.hourOf(ref); hour != 0 {
 			b = binary.AppendUvarint(b, uint64(hour))
 		}
-		h.add('f', binary.AppendUvarint(b, deleted))
+		h.add(hashVersion, binary.AppendUvarint(b, deleted))
 	}
 	for i := range ts.timeline.seconds.n {
 		m := ts.timeline.seconds.at(i)
-		h.add('s', binary.AppendVarint(binary.AppendUvarint(append(h.scratch(), tenant...), m.rev), m.second))
+		b := append(h.scratch(), tenant...)
+		b = binary.AppendUvarint(b, m.rev)
+		h.add(hashSecond, binary.AppendVarint(b, m.second))
 	}
 	for _, v := range ts.gen.records.retained(c.state.horizon, c.state.revision) {
 		b := append(h.scratch(), tenant...)
 		b = appendString(b, v.key)
 		b = append(b, boolByte(v.isDeletion))
 		b = appendString(b, string(v.value))
-		h.add('r', binary.AppendUvarint(b, v.created))
+		h.add(hashRecord, binary.AppendUvarint(b, v.created))
 	}
 }
 
-// hashSum adds up the digests of the parts, which makes it independent of their
-// order.
+// A hashSum hashes a set of byte strings, called parts. It adds up their SHA-256 digests, so the
+// result does not depend on the order of the parts.
 type hashSum struct {
 	words [4]uint64
 	buf   []byte
 }
 
+// scratch returns an empty, reused buffer in which to build the next part.
 func (h *hashSum) scratch() []byte { return h.buf[:0] }
 
 func (h *hashSum) add(kind byte, part []byte) {

@@ -10,12 +10,14 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// history is one random log, applied to four stores and to the model.
+// A history is one random log that has been applied to four stores and to the model.
 type history struct {
-	seed   uint64
-	r      *rand.Rand
-	stores map[string]*Store // "plain", "collecting", "copying", "restored"
-	models map[string]*model // by tenant
+	seed uint64
+	r    *rand.Rand
+	// stores has the keys "plain", "collecting", "copying" and "restored". See play.
+	stores map[string]*Store
+	// models holds the model of each tenant.
+	models map[string]*model
 	last   uint64
 }
 

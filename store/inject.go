@@ -2,8 +2,8 @@
 
 package store
 
-// MoveHorizon moves the horizon without a command, so that replicas differ: a
-// bug that the fault harness must find.
+// MoveHorizon raises the horizon of this store alone, without a command, so that it diverges from
+// the other replicas. It simulates a bug that the fault-injection tests must detect.
 func (s *Store) MoveHorizon(h uint64) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()

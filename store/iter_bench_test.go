@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// BenchmarkIter_Next reads a row of 10,000 facts, without and with as many dead
-// versions between them.
+// BenchmarkIter_Next reads a row of 10,000 tuples, once without deleted versions and once with
+// 10,000 deleted versions among them.
 func BenchmarkIter_Next(b *testing.B) {
 	const n = 10_000
 	for _, touched := range []bool{false, true} {
@@ -34,7 +34,7 @@ func BenchmarkIter_Next(b *testing.B) {
 					b.Fatal(got)
 				}
 			}
-			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/fact")
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/tuple")
 		})
 	}
 }

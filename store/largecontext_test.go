@@ -22,7 +22,7 @@ func TestSnapshot_SplitsSectionsWithLargeContexts(t *testing.T) {
 		c.Updates = append(c.Updates, Update{OpTouch, tp})
 	}
 	if out := s.Apply(s.Revision()+1, (&Entry{[]Command{c}}).Append(nil)); out[0].Code != OK {
-		t.Fatal(out)
+		t.Fatalf("got %+v, want OK", out)
 	}
 	var file bytes.Buffer
 	must[int64](t)(s.Capture().WriteTo(&file))
@@ -32,6 +32,6 @@ func TestSnapshot_SplitsSectionsWithLargeContexts(t *testing.T) {
 	}
 	last := c.Updates[n-1].Tuple
 	if got, _ := must[View](t)(restored.View(c.Tenant, 0)).Stored(last.Key()); got != last {
-		t.Errorf("the last tuple is %.80s", got)
+		t.Errorf("the last tuple is %.80s, want %.80s", got, last)
 	}
 }

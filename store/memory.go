@@ -6,30 +6,41 @@ import "unsafe"
 // includes allocated space that has not been used yet, for which the system may
 // not have provided memory. Records and request outcomes are not included; see Store.Size.
 type Memory struct {
-	Facts   int64 // tuple versions in the order of their creation
-	Extras  int64 // deletions, caveats, expiries
-	Rows    int64 // nodes' records, and the rows in both directions
-	Spare   int64 // the unused part of Rows
-	Names   int64 // IDs and caveat contexts
-	Index   int64 // from names to nodes, to the tuples of long rows, and to those that expire
-	Changes int64 // change logs
-	Copies  int64 // unfinished compactions
+	// Versions is the memory of the tuple versions.
+	Versions int64
+	// Metadata is the memory of deletions, expiries, caveat references and row counters.
+	Metadata int64
+	// Rows is the memory of the pages and big rows, which index the tuples by object and by subject.
+	Rows int64
+	// Spare is the part of Rows that is allocated but unused.
+	Spare int64
+	// Names is the memory of the ID strings and the caveat contexts.
+	Names int64
+	// Index is the memory of the indexes that find objects by name, tuples in long rows, and
+	// expired tuples.
+	Index int64
+	// Changes is the memory of the change logs and timelines.
+	Changes int64
+	// Copies is the memory of unfinished compactions.
+	Copies int64
 }
 
+// Total returns the sum of all parts. It counts Spare once, as a part of Rows.
 func (m *Memory) Total() int64 {
-	return m.Facts + m.Extras + m.Rows + m.Names + m.Index + m.Changes + m.Copies
+	return m.Versions + m.Metadata + m.Rows + m.Names + m.Index + m.Changes + m.Copies
 }
 
+// add adds the memory of g to m.
 func (m *Memory) add(g *generation) {
-	m.Facts += g.facts.bytes()
-	m.Extras += g.extras.bytes() + g.counts.bytes() + g.caveats.bytes()
-	m.Rows += g.nodes.bytes() + g.bigRows.bytes()
+	m.Versions += g.versions.bytes()
+	m.Metadata += g.metas.bytes() + g.counts.bytes() + g.caveats.bytes()
+	m.Rows += g.objects.bytes() + g.bigRows.bytes()
 	for i := uint32(1); i <= g.bigRows.len(); i++ {
 		m.Rows += int64(len(*g.bigRows.at(i).chunks.Load())) * int64(unsafe.Sizeof(bigChunk{}))
 	}
-	m.Spare += 8 * int64(g.nodes.unused)
+	m.Spare += 8 * int64(g.objects.unused)
 	m.Names += g.strings.bytes()
-	m.Index += g.nodeIndex.bytes() + g.pairs.bytes() + 8*int64(cap(g.expiries))
+	m.Index += g.objectIndex.bytes() + g.pairs.bytes() + 8*int64(cap(g.expiries))
 	m.Changes += g.log.creations.bytes() + g.log.changes.bytes() + g.timeline.seconds.bytes() + 8*int64(cap(g.timeline.hours))
 	if h := g.compaction; h != nil {
 		m.Copies += h.bytes()
@@ -40,7 +51,7 @@ func (m *Memory) add(g *generation) {
 func (h *compaction) bytes() int64 {
 	var m Memory
 	m.add(h.to)
-	return m.Total() + h.facts.bytes() + h.nodes.bytes() + h.records.bytes()
+	return m.Total() + h.versions.bytes() + h.objects.bytes() + h.records.bytes()
 }
 
 // bytes returns the allocated size.
@@ -57,14 +68,14 @@ func (c *chunks[T]) bytes() (n int64) {
 	return n * int64(unsafe.Sizeof(e))
 }
 
-func (t *nodes) bytes() (n int64) {
+func (t *objectTable) bytes() (n int64) {
 	if t.dir.Load() == nil {
 		return 0
 	}
 	for i := range *t.dir.Load() {
 		n += 8
 		if p := (*t.dir.Load())[i].Load(); p != nil {
-			n += int64(unsafe.Sizeof(*p)) + 8*int64(len(p.records)+len(p.body))
+			n += int64(unsafe.Sizeof(*p)) + 8*int64(len(p.headers)+len(p.body))
 		}
 	}
 	return n

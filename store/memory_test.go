@@ -8,18 +8,17 @@ import (
 	"testing"
 )
 
-// TestMemory_BytesPerTuple checks the memory budget per tuple: in total,
-// with names, indexes and change log, and the part that contains pointers and
-// is scanned by the garbage collector.
+// TestMemory_BytesPerTuple limits the memory per tuple, including names, indexes and the change log.
+// It separately limits the part that contains pointers, which the garbage collector has to scan.
 func TestMemory_BytesPerTuple(t *testing.T) {
 	const n, maxBytes, maxPointers, maxDeleted = 50_000, 110, 4, 24
 	total, scanned := heap(), scannable()
 	s := filled(t, n)
 	if each := (heap() - total) / n; each > maxBytes {
-		t.Errorf("a tuple takes %d bytes, %d are enough", each, maxBytes)
+		t.Errorf("a tuple takes %d bytes, want at most %d", each, maxBytes)
 	}
 	if each := (scannable() - scanned) / n; each > maxPointers {
-		t.Errorf("the collector looks into %d bytes a tuple, %d are enough", each, maxPointers)
+		t.Errorf("the garbage collector scans %d bytes per tuple, want at most %d", each, maxPointers)
 	}
 	before, rev := heap(), s.Revision()
 	for i := 0; i < n; i += 1000 {
@@ -31,7 +30,7 @@ func TestMemory_BytesPerTuple(t *testing.T) {
 		apply(t, s, rev, c)
 	}
 	if each := int64(heap()-before) / n; each > maxDeleted {
-		t.Errorf("to delete a tuple takes %d bytes more, until the horizon has passed; %d are enough", each, maxDeleted)
+		t.Errorf("a deletion above the horizon takes %d bytes, want at most %d", each, maxDeleted)
 	}
 	runtime.KeepAlive(s)
 }
@@ -43,7 +42,7 @@ func scannable() int64 {
 	return int64(m[0].Value.Uint64())
 }
 
-// Restore does not wait for the end of a snapshot that is too large.
+// Restore must fail as soon as the data exceeds the memory limit, without reading the rest of the snapshot.
 func TestRestore_LimitsItsMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("restores 200,000 tuples")

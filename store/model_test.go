@@ -15,21 +15,22 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// model is a simple reference implementation of one tenant: the complete
-// content after each revision, the last change of each row and record, and all
-// record writes.
+// A model is a simple reference implementation of one tenant. It keeps a complete copy of the tuples
+// after each revision, the last change of each row and record, and every write to a record.
 type model struct {
 	at      map[uint64]map[tuple.Key]tuple.Tuple
 	now     map[tuple.Key]tuple.Tuple
 	rows    map[string]uint64
 	records map[string][]recordWrite // oldest first
 	created int                      // number of tuple versions
-	ended   []uint64                 // the revisions at which versions ended
+	// ended holds the revision at which each deleted or overwritten version ended.
+	ended []uint64
 }
 
 type recordWrite struct {
-	rev   uint64
-	value []byte // nil = deleted
+	rev uint64
+	// value is nil if the write deleted the record.
+	value []byte
 }
 
 func newModel() *model {
@@ -88,8 +89,7 @@ func (m *model) expect(c Command, horizon uint64, now int64) Code {
 	return OK
 }
 
-// modelVersions is a MaxVersions so low that tenants are full from time to
-// time.
+// modelVersions is the tests' value for Options.MaxVersions. It is so low that tenants are sometimes full.
 const modelVersions = reservedShare
 
 func (m *model) hasCapacity(c Command, horizon uint64, now int64) bool {
@@ -170,11 +170,12 @@ const now64 = ^uint64(0)
 
 func equalRecord(a, b []byte) bool { return (a == nil) == (b == nil) && bytes.Equal(a, b) }
 
-// source generates random commands over few names, so that they collide.
+// A source generates random commands. It uses few names, so that commands often affect the same tuples.
 type source struct {
-	r    *rand.Rand
-	now  int64
-	sent []Command // commands with request IDs, to be sent again
+	r   *rand.Rand
+	now int64
+	// sent holds earlier commands with request IDs, so that they can be retried.
+	sent []Command
 }
 
 func (s *source) tuple() tuple.Tuple {
@@ -255,7 +256,8 @@ func (s *source) precondition(rev uint64) Precondition {
 			}
 		}
 		if s.r.IntN(2) == 0 {
-			if f.SubjectRelation = t.Subject.Relation; f.SubjectRelation == "" {
+			f.SubjectRelation = t.Subject.Relation
+			if f.SubjectRelation == "" {
 				f.SubjectRelation = tuple.Plain
 			}
 		}
@@ -270,8 +272,7 @@ func (s *source) precondition(rev uint64) Precondition {
 
 func (s *source) record() string { return []string{SchemaRecord, "1", "2"}[s.r.IntN(3)] }
 
-// value returns one of few values, so that records are often written without a
-// change.
+// value returns a random record value. There are only three, so a write often leaves a record unchanged.
 func (s *source) value() []byte { return [][]byte{nil, []byte("x"), []byte("y")}[s.r.IntN(3)] }
 
 // uuid7 makes a request id with the given creation time.
@@ -309,16 +310,17 @@ func TestStore_AgreesWithModel(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { collected += runModel(t, seed, 150, seen) })
 	}
 	if collected < minCollected {
-		t.Errorf("space was reclaimed %d times: the test does not test it", collected)
+		t.Errorf("the store was compacted %d times, want at least %d to cover compaction", collected, minCollected)
 	}
 	for _, c := range []Code{OK, CodeAlreadyExists, CodePrecondition, CodeShapeInUse, CodeRequestReused, CodeRequestTooOld, CodeHorizon, CodeExhausted} {
 		if seen[c] < minSeen {
-			t.Errorf("outcome %q came up %d times: the test does not test it", c, seen[c])
+			t.Errorf("outcome %q occurred %d times, want at least %d to cover it", c, seen[c], minSeen)
 		}
 	}
 }
 
-// runModel returns how often the first store was compacted.
+// runModel checks one random log against the model and counts the outcomes in seen. It returns how
+// often the first store was compacted.
 func runModel(t *testing.T, seed uint64, entries int, seen map[Code]int) (collected int) {
 	src := &source{r: rand.New(rand.NewPCG(seed, 1)), now: int64(time.Hour)}
 	a := New(Options{CollectMin: 1, CollectPercent: 1, MaxVersions: modelVersions, copyStep: int(seed%3) * 2})
@@ -414,7 +416,7 @@ func compareViews(t *testing.T, s *Store, tenant string, m *model) {
 	for rev, want := range m.at {
 		if rev < s.Horizon() {
 			if _, err := s.View(tenant, rev); err == nil {
-				t.Fatalf("revision %d lies below the horizon %d and is served", rev, s.Horizon())
+				t.Fatalf("got a view at revision %d, below the horizon %d, want an error", rev, s.Horizon())
 			}
 			continue
 		}
@@ -429,7 +431,7 @@ func compareViews(t *testing.T, s *Store, tenant string, m *model) {
 	}
 }
 
-// compareRows reads a view by object, by subject and by key.
+// compareRows checks that reading v by object, by subject and by key gives the tuples in want.
 func compareRows(t *testing.T, v View, want []tuple.Tuple) {
 	t.Helper()
 	for _, tp := range want {

@@ -6,12 +6,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Objects yields the objects of some types that a visible tuple names on either side, including
-// expired tuples: each once, in the order of the tuples, with the index of its type. Wildcards are
-// no objects. Like Scan, it calls keepGoing every ScanStep versions, and it ends if that returns
-// false.
-func (v View) Objects(types []Sym, keepGoing func() bool, yield func(typ int, n ObjectID)) {
-	var sides [][2]int // by shape: the indexes of the types of object and subject, -1 = not wanted
+// Objects calls yield for each object of the given types that is the object or the subject of a
+// tuple in v, including expired tuples. It reports each object once, in the order of the tuples,
+// together with the index of its type in types. It does not report wildcards.
+//
+// Objects calls keepGoing after every ScanStep tuple versions, and stops if it returns false.
+func (v View) Objects(types []Sym, keepGoing func() bool, yield func(typ int, obj ObjectID)) {
+	// For each ShapeID, sides holds the indexes in types of the object type and the subject type. An
+	// index is -1 if that side is not wanted.
+	var sides [][2]int
 	for id := range v.g.shapesOf(tuple.Filter{}) {
 		for int(id) >= len(sides) {
 			sides = append(sides, [2]int{-1, -1})
@@ -22,17 +25,18 @@ func (v View) Objects(types []Sym, keepGoing func() bool, yield func(typ int, n 
 			sides[id][1] = -1
 		}
 	}
-	seen := make([]uint64, v.g.nodes.len()/64+1)
+	// seen is a bit set of the objects that have been reported.
+	seen := make([]uint64, v.g.objects.len()/64+1)
 	for ref := uint32(1); ref <= v.limit; ref++ {
 		if ref%ScanStep == 0 && !keepGoing() {
 			return
 		}
-		f := v.g.facts.at(ref)
-		if int(f.shape) >= len(sides) || v.g.hasEndedBy(f, v.rev) {
+		ver := v.g.versions.at(ref)
+		if int(ver.shape) >= len(sides) || v.g.hasEndedBy(ver, v.rev) {
 			continue
 		}
-		for side, n := range [2]ObjectID{f.object, f.subject} {
-			if typ := sides[f.shape][side]; typ >= 0 && seen[n/64]&(1<<(n%64)) == 0 {
+		for side, n := range [2]ObjectID{ver.object, ver.subject} {
+			if typ := sides[ver.shape][side]; typ >= 0 && seen[n/64]&(1<<(n%64)) == 0 {
 				seen[n/64] |= 1 << (n % 64)
 				yield(typ, n)
 			}

@@ -8,8 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestObjects_AgreeWithTheTuples compares Objects with the names in Tuples, also in stores that
-// have collected old versions.
+// TestObjects_AgreeWithTheTuples compares the result of Objects with the objects and subjects that
+// Tuples yields. It includes stores that have been compacted.
 func TestObjects_AgreeWithTheTuples(t *testing.T) {
 	eachSeed(t, 150, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(4)) {
@@ -31,7 +31,7 @@ func TestObjects_AgreeWithTheTuples(t *testing.T) {
 				v.Objects(syms, func() bool { return true }, func(typ int, n ObjectID) {
 					sym, id := v.ObjectName(n)
 					if sym != syms[typ] {
-						t.Errorf("the type of %s is %d, not %d", id, sym, syms[typ])
+						t.Errorf("the type of %s is %d, want %d", id, sym, syms[typ])
 					}
 					got[tuple.Object{Type: v.Symbols().Name(sym), ID: id}]++
 				})

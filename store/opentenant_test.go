@@ -14,8 +14,8 @@ import (
 
 const restoring = RestoringPrefix + "old"
 
-// restoringTenant returns stores that differ in their compactions, with a tenant that is being
-// restored: it was written at the revisions 3 to 12.
+// restoringTenant returns several stores with different compaction settings. Each has a tenant that is
+// being restored and was written at revisions 3 to 12.
 func restoringTenant(t *testing.T) map[string]*Store {
 	t.Helper()
 	stores := map[string]*Store{
@@ -52,10 +52,10 @@ func TestOpenTenant_RenamesARestoredTenant(t *testing.T) {
 				t.Errorf("%s, %d tuples:\n%s", name, len(want), diff)
 			}
 			if got := len(content(t, s, "old", 0)); got != 10 {
-				t.Errorf("%s: %d tuples after a deletion", name, got)
+				t.Errorf("%s: got %d tuples after a deletion, want 10", name, got)
 			}
 			if info, ok := s.Tenant("old"); !ok || info.Incarnation != 14 {
-				t.Errorf("%s: %+v", name, info)
+				t.Errorf("%s: got the tenant %+v, want incarnation 14", name, info)
 			}
 			if _, ok := s.Tenant(restoring); ok {
 				t.Errorf("%s: the old name is still there", name)
@@ -69,19 +69,19 @@ func TestOpenTenant_RenamesARestoredTenant(t *testing.T) {
 	}
 	for _, hash := range hashes {
 		if hash != hashes[0] {
-			t.Error("the stores differ")
+			t.Errorf("got the hash %x, want %x as in the first store", hash, hashes[0])
 		}
 	}
 }
 
-// A view of a restored tenant from before it was complete would lack tuples.
+// A restored tenant must refuse views at revisions before it was opened, because they would lack tuples.
 func TestOpenTenant_HasNoViewsFromBefore(t *testing.T) {
 	s := restoringTenant(t)["plain"]
 	apply(t, s, 14, Command{Kind: KindOpenTenant, Tenant: "old"})
 	for name, s := range map[string]*Store{"same": s, "restored": restored(t, s)} {
 		for rev := uint64(8); rev < 14; rev++ {
 			if _, err := s.View("old", rev); !errors.Is(err, ErrHorizon) {
-				t.Errorf("%s: view at %d: %v", name, rev, err)
+				t.Errorf("%s: view at %d: got %v, want ErrHorizon", name, rev, err)
 			}
 		}
 		if _, err := s.View("old", 14); err != nil {
@@ -108,10 +108,16 @@ func TestOpenTenant_Refuses(t *testing.T) {
 	}
 }
 
-// Every name that a tenant can have can be restored.
+// RestoringPrefix does not count towards the length of a name, so even the longest name can be restored.
 func TestValidTenant_AllowsLongNamesWhileRestoring(t *testing.T) {
 	longest := strings.Repeat("a", MaxTenantName)
-	for name, want := range map[string]bool{longest: true, longest + "a": false, RestoringPrefix + longest: true, RestoringPrefix + longest + "a": false, RestoringPrefix: false} {
+	for name, want := range map[string]bool{
+		longest:                         true,
+		longest + "a":                   false,
+		RestoringPrefix + longest:       true,
+		RestoringPrefix + longest + "a": false,
+		RestoringPrefix:                 false,
+	} {
 		if ValidTenant(name) != want {
 			t.Errorf("%s: want %v", name, want)
 		}
@@ -138,10 +144,10 @@ func TestRestoreTenant_OmitsOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, _, _ := v.Record(SchemaRecord); string(text) != "text" {
-		t.Errorf("schema %q", text)
+		t.Errorf("got the schema %q, want \"text\"", text)
 	}
 	if got := part.Tenants(); len(got) != 1 {
-		t.Errorf("tenants %v", got)
+		t.Errorf("got the tenants %v, want one", got)
 	}
 	if err := New(Options{}).RestoreTenant(bytes.NewReader(file.Bytes()[:file.Len()-1]), "old"); err == nil {
 		t.Error("a truncated snapshot was accepted")
@@ -155,7 +161,7 @@ func TestSetCluster_ChangesOnlyTheCluster(t *testing.T) {
 	s.SetCluster("d", []byte("fedcba9876543210"))
 	s = restored(t, s)
 	if id, incarnation := s.Cluster(); id != "d" || incarnation != 1 || string(s.Secret()) != "fedcba9876543210" {
-		t.Errorf("cluster %s, incarnation %d, secret %s", id, incarnation, s.Secret())
+		t.Errorf("got cluster %s, incarnation %d and secret %s, want d, 1 and fedcba9876543210", id, incarnation, s.Secret())
 	}
 	if diff := cmp.Diff(want, content(t, s, restoring, 0)); diff != "" || s.Revision() != 14 {
 		t.Errorf("revision %d\n%s", s.Revision(), diff)
@@ -164,7 +170,8 @@ func TestSetCluster_ChangesOnlyTheCluster(t *testing.T) {
 
 func TestStored_FindsTuplesByKey(t *testing.T) {
 	s := ready(t)
-	apply(t, s, 2, write(t, OpTouch, "doc:a#viewer@user:x[ip]", "doc:a#viewer@user:*", "doc:a#viewer@group:g#member", "doc:a#viewer@user:z[expiration:1970-01-01T00:30:00Z]"))
+	apply(t, s, 2, write(t, OpTouch,
+		"doc:a#viewer@user:x[ip]", "doc:a#viewer@user:*", "doc:a#viewer@group:g#member", "doc:a#viewer@user:z[expiration:1970-01-01T00:30:00Z]"))
 	apply(t, s, 3, write(t, OpDelete, "doc:a#viewer@user:x"))
 	for _, c := range []struct {
 		key  string
@@ -190,7 +197,7 @@ func TestStored_FindsTuplesByKey(t *testing.T) {
 			want = parse(t, c.want)
 		}
 		if ok != (c.want != "") || got != want {
-			t.Errorf("%s at %d: %v, %v", c.key, c.rev, got, ok)
+			t.Errorf("%s at %d: got %v (found: %v), want %q", c.key, c.rev, got, ok, c.want)
 		}
 	}
 }

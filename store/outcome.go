@@ -6,23 +6,43 @@ import "fmt"
 type Code uint8
 
 const (
-	OK          Code = iota
-	CodeInvalid      // Validate failed, or a second KindInit
+	// OK means that the command succeeded.
+	OK Code = iota
+	// CodeInvalid means that the command is malformed or not possible, such as a second KindInit.
+	CodeInvalid
+	// CodeTenantUnknown means that the tenant does not exist.
 	CodeTenantUnknown
+	// CodeTenantExists means that the name of a new tenant is taken.
 	CodeTenantExists
-	CodeTenantIncarnation // the tenant was deleted and created again
-	CodeAlreadyExists     // update Index creates an existing tuple
-	CodePrecondition      // precondition Index does not hold
-	CodeSchemaChanged     // SchemaRevision is not the current schema's revision
-	CodeShapeInUse        // there are live tuples of shape Empty[Index]
-	CodeRequestReused     // the request ID was used with another body
-	CodeRequestTooOld     // the request ID is older than RequestWindow
-	CodeHorizon           // Since of precondition Index is below the horizon
-	CodeExhausted         // the tenant has too many tuple versions
-	CodeTooManyReplaced   // OpReplace would delete more than MaxReplaced tuples, up to update Index
-	CodeCount             // Counts[Index] would exceed its limit; see Outcome.ExceededCount
-	CodeAbsent            // update Index deletes a tuple that does not exist; see Command.RefuseAbsent
-	CodeDiffers           // update Index creates a tuple that exists in another form; see Command.AcceptEqual
+	// CodeTenantIncarnation means that the tenant was deleted and created again.
+	CodeTenantIncarnation
+	// CodeAlreadyExists means that Updates[Index] creates a tuple that exists.
+	CodeAlreadyExists
+	// CodePrecondition means that Preconditions[Index] does not hold.
+	CodePrecondition
+	// CodeSchemaChanged means that Command.SchemaRevision is not the revision of the current schema.
+	CodeSchemaChanged
+	// CodeShapeInUse means that tuples of the shape Empty[Index] are stored.
+	CodeShapeInUse
+	// CodeRequestReused means that the request ID was already used for a different write.
+	CodeRequestReused
+	// CodeRequestTooOld means that the request ID is older than RequestWindow.
+	CodeRequestTooOld
+	// CodeHorizon means that Preconditions[Index].Since is below the horizon.
+	CodeHorizon
+	// CodeExhausted means that the tenant has no room for more tuple versions.
+	CodeExhausted
+	// CodeTooManyReplaced means that the OpReplace updates up to Updates[Index] would delete more
+	// than MaxReplaced tuples.
+	CodeTooManyReplaced
+	// CodeCount means that Counts[Index] would exceed its limit. See Outcome.ExceededCount.
+	CodeCount
+	// CodeAbsent means that Updates[Index] deletes a tuple that does not exist, and
+	// Command.RefuseAbsent is set.
+	CodeAbsent
+	// CodeDiffers means that Updates[Index] creates a tuple that exists with another caveat, context
+	// or expiry, and Command.AcceptEqual is set.
+	CodeDiffers
 )
 
 var codeText = [...]string{
@@ -54,11 +74,17 @@ func (c Code) String() string {
 
 // Outcome is the result of one command. It is the same on every replica.
 type Outcome struct {
-	Code     Code
-	Revision uint64 // at which it took effect or failed; for a replay, that of the first time
-	Index    int    // the update, precondition or shape that Code refers to
-	Detail   string // the cause, for people
-	Replayed bool   // answered from the stored outcome of the request ID
+	Code Code
+	// Revision is the revision at which the command took effect or failed. For a replayed outcome, it
+	// is the revision of the first attempt.
+	Revision uint64
+	// Index is the position of the update, precondition, shape or counter that caused the failure.
+	Index int
+	// Detail explains the failure to a human reader.
+	Detail string
+	// Replayed is set if the command repeated a request ID, and this is the stored outcome of the
+	// first attempt.
+	Replayed bool
 
 	// Counts says what a successful write did to tuples. It is zero for all other outcomes.
 	Counts WriteCounts
@@ -72,7 +98,7 @@ func (o Outcome) Err() error {
 	return &OutcomeError{o}
 }
 
-// OutcomeError is an Outcome that is not OK, as an error.
+// An OutcomeError is the error for a command that failed.
 type OutcomeError struct{ Outcome Outcome }
 
 func (e *OutcomeError) Error() string {

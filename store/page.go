@@ -2,45 +2,64 @@ package store
 
 import "sync/atomic"
 
-// A page stores what is known about pageNodes nodes in one array of words. Each
-// node has a record of four words, which contains its first two rows. The body
-// behind the records contains the rest: blocks of further rows, and lists of
-// postings.
+// A page stores the names and rows of pageObjects consecutive objects in one array of 64-bit words.
 //
-//	record  name (textBits bits) and a filter of the row keys, two keys, two values
-//	value   of a row: its only posting, or isList or bigList with the position of its postings.
-//	        The second value of a record may be isBlock instead, with the position and capacity
-//	        of a block that has all rows
-//	block   number of rows and capacity, a ShapeMask per direction, keys (two per word), values
-//	list    counters, capacity and length, then the postings, oldest first
+// A row lists the tuple versions that have the same shape and the same object (a forward row) or the
+// same subject (a reverse row). That object or subject owns the row. The elements of a row are
+// called postings, and are ordered from oldest to newest.
 //
-// The single writer changes words by atomic stores and appends; it never moves
-// anything within a page. When a page is full, the writer copies what is in use
-// into a larger one and swaps the pointer. Readers continue on the old page,
-// which is complete for every revision that they can read.
+// Each object has a header of four words, which holds up to two rows. An object with more rows keeps
+// all of them in a block. Blocks and lists of postings are in the page's body. The layouts are:
+//
+//	header  the name's textRef and a filter of the row keys | two row keys | two row values
+//	block   the number of rows and the capacity | a ShapeMask for each direction |
+//	        the row keys, two per word | the row values
+//	list    the reference of the row's counters, the capacity and the length | the postings
+//
+// A row value is either the row's only posting, or a tag (isList or bigList) combined with the
+// location of the postings. If an object has a block, the second row value in its header is instead
+// the tag isBlock combined with the block's capacity and position.
+//
+// The single writer uses atomic stores for all words that readers can reach, and it never reuses a
+// word of the body. When a page is full, the writer copies it into a larger page and swaps the
+// pointer. Readers may continue on the old page, which is complete for every revision that they
+// can read.
 type page struct {
-	records []uint64
-	body    []uint64 // the first word is unused, so that 0 is no position
-	// Writer only: used words of the body, how many of them nothing refers to
-	// any more, and the newest revision at which a posting was added.
+	headers []uint64
+	// body holds the blocks and lists. Its first word is unused, so that position 0 can mean "none".
+	body []uint64
+
+	// Only the writer accesses the remaining fields.
+
+	// used is the number of words of the body that have been allocated. garbage is the number of
+	// those words that the page no longer refers to.
 	used, garbage int
-	written       uint64
+	// written is the newest revision at which a posting was added.
+	written uint64
 }
 
 const (
 	pageBits    = 12
-	pageNodes   = 1 << pageBits
-	recordWords = 4
-	blockHead   = 3
+	pageObjects = 1 << pageBits
+	headerWords = 4
+	// blockHead is the number of words in a block before its row keys.
+	blockHead = 3
 
-	isList  = 1 << 63
+	// The top three bits of a row value are its tag. The tags are ordered, so that a comparison can
+	// classify a value: a single posting < isList < isBlock < bigList.
+	tagShift = 61
+	// isList tags the position of a list in the page's body.
+	isList = 1 << 63
+	// bigList tags the reference of a bigRow.
 	bigList = isList | 1<<62
+	// isBlock tags the position of a block in the page's body.
 	isBlock = isList | 1<<61
 
 	// maxListed is the length up to which a row is stored in its page.
 	maxListed = 1024
 )
 
+// These are the indexes of the words in an object's header.
 const (
 	wordName = iota
 	wordKeys
@@ -48,8 +67,8 @@ const (
 	wordSecond
 )
 
-// rowKey identifies a row of a node: a shape and a direction. It is never 0,
-// because shapes count from 1, and it is far below 1<<31.
+// A rowKey identifies one of an object's rows by its shape and direction. It is never 0, because
+// shape IDs start at 1, and it is far below 1<<31.
 type rowKey uint32
 
 func keyOf(shape ShapeID, dir direction) rowKey { return rowKey(shape)<<1 | rowKey(dir) }
@@ -57,30 +76,33 @@ func keyOf(shape ShapeID, dir direction) rowKey { return rowKey(shape)<<1 | rowK
 func (k rowKey) shape() ShapeID { return ShapeID(k >> 1) }
 func (k rowKey) dir() direction { return direction(k & 1) }
 
-// maskIn returns the mask of k's shape if k has that direction, else 0.
+// maskIn returns the mask of k's shape if k has the direction dir, and 0 otherwise. It has no branch.
 func (k rowKey) maskIn(dir direction) ShapeMask {
 	return ShapeMask(k&1^rowKey(dir)^1) << (k >> 1 & 63)
 }
 
-// bit is k's bit in the filter of a record.
+// bit returns k's bit in the filter of row keys in an object's header. Several keys share each bit.
 func (k rowKey) bit() uint64 { return 1 << (k % (64 - textBits)) }
 
-// posting is one element of a row: a fact and the node at its other end. It is
-// marked if the fact has an extra, which may make it invisible, conditional or
-// expiring. An unmarked posting can be used without reading the fact.
+// A posting is one element of a row. Its upper 32 bits hold the ObjectID at the other end of the
+// tuple, and its lower 31 bits hold the reference of the tuple version.
+//
+// The remaining bit marks versions that have metadata, and so may be deleted, have a caveat or
+// expire. A reader can use an unmarked posting without loading the version.
 type posting uint64
 
+// marked is the bit of a posting that is set if the tuple version has metadata. It is never cleared.
 const marked = 1 << 31
 
-func (p posting) node() ObjectID { return ObjectID(p >> 32) }
-func (p posting) ref() uint32    { return uint32(p) &^ marked }
-func (p posting) isMarked() bool { return p&marked != 0 }
+func (p posting) other() ObjectID { return ObjectID(p >> 32) }
+func (p posting) ref() uint32     { return uint32(p) &^ marked }
+func (p posting) isMarked() bool  { return p&marked != 0 }
 
 func load(w *uint64) uint64     { return atomic.LoadUint64(w) }
 func store(w *uint64, v uint64) { atomic.StoreUint64(w, v) }
 
-// blockAt returns the positions of a block's keys and values, and its number of
-// rows.
+// blockAt returns the positions of the keys and of the values of the block at the given position,
+// and the number of rows in the block.
 func (p *page) blockAt(block uint64) (keys, values uint64, rows uint32) {
 	head := load(&p.body[block])
 	return block + blockHead, block + valuesAt(head&(1<<32-1)), uint32(head >> 32)
@@ -90,15 +112,15 @@ func (p *page) blockAt(block uint64) (keys, values uint64, rows uint32) {
 // keys come first, because they are read first.
 func valuesAt(room uint64) uint64 { return blockHead + (room+1)/2 }
 
-// value returns the value of a node's row, 0 if there is none. at is the index
-// of the node's record.
+// value returns the row value for key, or 0 if the object has no such row. at is the index of the
+// object's header.
 func (p *page) value(at int, key rowKey) uint64 {
-	r := p.records[at : at+recordWords : at+recordWords]
+	r := p.headers[at : at+headerWords : at+headerWords]
 	if load(&r[wordName])&key.bit() == 0 {
 		return 0
 	}
 	second := load(&r[wordSecond])
-	if second>>61 == isBlock>>61 {
+	if second>>tagShift == isBlock>>tagShift {
 		return p.blockValue(uint64(uint32(second)), key)
 	}
 	switch keys := load(&r[wordKeys]); key {
@@ -110,6 +132,8 @@ func (p *page) value(at int, key rowKey) uint64 {
 	return 0
 }
 
+// blockValue returns the row value for key in the block at the given position, or 0 if the block
+// has no such row. It checks the block's shape mask before it searches the keys.
 func (p *page) blockValue(block uint64, key rowKey) uint64 {
 	if load(&p.body[block+1+uint64(key.dir())])>>(key.shape()&63)&1 == 0 {
 		return 0
@@ -120,8 +144,8 @@ func (p *page) blockValue(block uint64, key rowKey) uint64 {
 	return 0
 }
 
-// blockRow returns the position of a row's value in a block, 0 if there is
-// none.
+// blockRow returns the position in the body of the row value for key, or 0 if the block has no
+// such row.
 func (p *page) blockRow(block uint64, key rowKey) uint64 {
 	keys, values, rows := p.blockAt(block)
 	for i := uint32(0); i < rows; i++ {
@@ -132,22 +156,24 @@ func (p *page) blockRow(block uint64, key rowKey) uint64 {
 	return 0
 }
 
-// mask returns the shapes of the rows that a node has in one direction.
+// mask returns the shapes of an object's rows in the direction dir. at is the index of the object's
+// header.
 func (p *page) mask(at int, dir direction) (m ShapeMask) {
-	second := load(&p.records[at+wordSecond])
-	if second>>61 == isBlock>>61 {
+	second := load(&p.headers[at+wordSecond])
+	if second>>tagShift == isBlock>>tagShift {
 		return ShapeMask(load(&p.body[uint32(second)+1+uint32(dir)]))
 	}
-	for k := load(&p.records[at+wordKeys]); k != 0; k >>= 32 {
+	for k := load(&p.headers[at+wordKeys]); k != 0; k >>= 32 {
 		m |= rowKey(k).maskIn(dir)
 	}
 	return m
 }
 
-// rows calls yield for each row of a node. Writer only.
+// rows calls yield for each row of the object whose header is at the index at. Only the writer may
+// call it.
 func (p *page) rows(at int, yield func(key rowKey, value *uint64)) {
-	r := p.records[at : at+recordWords]
-	if r[wordSecond]>>61 != isBlock>>61 {
+	r := p.headers[at : at+headerWords]
+	if r[wordSecond]>>tagShift != isBlock>>tagShift {
 		for i := range 2 {
 			if k := rowKey(r[wordKeys] >> (32 * i)); k != 0 {
 				yield(k, &r[wordFirst+i])

@@ -1,15 +1,13 @@
 package store
 
-// newPage returns a page with room for that many records, and words in the
-// body.
-func newPage(records, words int) *page {
-	w := make([]uint64, records*recordWords+1+words)
-	n := records * recordWords
-	return &page{records: w[:n:n], body: w[n:], used: 1}
+// newPage returns an empty page with room for the given numbers of object headers and body words.
+func newPage(headers, words int) *page {
+	w := make([]uint64, headers*headerWords+1+words)
+	n := headers * headerWords
+	return &page{headers: w[:n:n], body: w[n:], used: 1}
 }
 
-// alloc allocates n words of the body and returns their position, 0 if the page
-// is full.
+// alloc allocates n words of the body and returns their position, or 0 if the page lacks room.
 func (p *page) alloc(n int) int {
 	at := p.used
 	if at+n > len(p.body) {
@@ -22,15 +20,16 @@ func (p *page) alloc(n int) int {
 // unused returns the number of words of the body that are free or garbage.
 func (p *page) unused() int { return len(p.body) - p.used + p.garbage }
 
-// setName initializes a record.
+// setName initializes the header at the index at with the position of the object's name.
 func (p *page) setName(at int, name textRef) {
-	store(&p.records[at+wordName], uint64(name)<<(64-textBits))
+	store(&p.headers[at+wordName], uint64(name)<<(64-textBits))
 }
 
-// row returns the value of a row, nil if there is none.
+// row returns a pointer to the row value for key, or nil if the object has no such row. at is the
+// index of the object's header. Only the writer may call it.
 func (p *page) row(at int, key rowKey) *uint64 {
-	r := p.records[at : at+recordWords]
-	if second := r[wordSecond]; second>>61 == isBlock>>61 {
+	r := p.headers[at : at+headerWords]
+	if second := r[wordSecond]; second>>tagShift == isBlock>>tagShift {
 		block := uint64(uint32(second))
 		if i := p.blockRow(block, key); i != 0 {
 			return &p.body[i]
@@ -46,13 +45,16 @@ func (p *page) row(at int, key rowKey) *uint64 {
 	return nil
 }
 
-// addRow adds a row to a node. It returns the number of words that the page is
-// short of, 0 on success.
+// addRow adds a row to the object whose header is at the index at. It returns 0 on success. If the
+// page lacks room, it changes nothing and returns the number of words that it needs.
+//
+// The value is stored before the key, and the key before the filter bit, so that a reader who finds
+// the row also finds its value.
 func (p *page) addRow(at int, key rowKey, value uint64) (missing int) {
-	r := p.records[at : at+recordWords]
+	r := p.headers[at : at+headerWords]
 	keys, second := r[wordKeys], r[wordSecond]
 	switch {
-	case second>>61 == isBlock>>61:
+	case second>>tagShift == isBlock>>tagShift:
 		missing = p.addToBlock(r, key, value)
 	case keys == 0:
 		store(&r[wordFirst], value)
@@ -61,6 +63,7 @@ func (p *page) addRow(at int, key rowKey, value uint64) (missing int) {
 		store(&r[wordSecond], value)
 		store(&r[wordKeys], uint64(key)<<32|keys)
 	default:
+		// The header is full, so its two rows and the new row move into a block.
 		const capacity = 4
 		block := p.alloc(blockWords(capacity))
 		if block == 0 {
@@ -78,8 +81,8 @@ func (p *page) addRow(at int, key rowKey, value uint64) (missing int) {
 	return missing
 }
 
-// addToBlock adds a row to the block of a record, which it copies first if the
-// block is full.
+// addToBlock adds a row to the block of the object with the header r. A full block is first replaced
+// by a larger copy. The result is 0 on success, or the number of words needed if the page lacks room.
 func (p *page) addToBlock(r []uint64, key rowKey, value uint64) (missing int) {
 	old := int(uint32(r[wordSecond]))
 	rows, capacity := p.body[old]>>32, int(uint32(p.body[old]))
@@ -102,18 +105,20 @@ func (p *page) addToBlock(r []uint64, key rowKey, value uint64) (missing int) {
 	return 0
 }
 
-// blockOf returns the value that refers to a block. It includes the capacity,
-// so that prefetchBlock can fetch the whole block at once.
+// blockOf returns the header word that refers to a block. The word includes the block's capacity, so
+// that prefetchBlock knows how much to fetch without reading the block.
 func blockOf(block, capacity int) uint64 {
 	return isBlock | uint64(min(capacity, maxBlockCapacity))<<32 | uint64(block)
 }
 
-// maxBlockCapacity is the largest capacity that fits into a value.
+// maxBlockCapacity is the largest capacity that the result of blockOf can express.
 const maxBlockCapacity = 1<<16 - 1
 
+// blockWords returns the size, in words, of a block with room for capacity rows.
 func blockWords(capacity int) int { return blockHead + capacity + (capacity+1)/2 }
 
-// putInBlock adds a row to a block that is not full.
+// putInBlock adds a row to a block that is not full. It stores the new number of rows last, which
+// publishes the row to readers.
 func (p *page) putInBlock(block int, key rowKey, value uint64) {
 	rows, capacity := int(p.body[block]>>32), int(uint32(p.body[block]))
 	store(&p.body[block+int(valuesAt(uint64(capacity)))+rows], value)
@@ -124,7 +129,8 @@ func (p *page) putInBlock(block int, key rowKey, value uint64) {
 	store(&p.body[block], uint64(rows+1)<<32|uint64(capacity))
 }
 
-// listHead is the first word of a list: its counters, capacity and length.
+// A listHead is the first word of a list of postings. It holds the reference of the row's counters
+// (32 bits), the list's capacity (16 bits) and its length (16 bits).
 type listHead uint64
 
 func headOf(counters uint32, capacity, n int) listHead {
@@ -135,11 +141,12 @@ func (h listHead) counters() uint32 { return uint32(h >> 32) }
 func (h listHead) capacity() int    { return int(h >> 16 & 0xffff) }
 func (h listHead) len() int         { return int(h & 0xffff) }
 
-// appendTo appends a posting to the row with that value, which has fewer than
-// maxListed. It returns the number of words that the page is short of, 0 on
-// success.
+// appendTo appends x to the row whose row value is *value. The row must have fewer than maxListed
+// postings. appendTo returns 0 on success. If the page lacks room, it changes nothing and returns
+// the number of words that it needs.
 func (p *page) appendTo(value *uint64, x posting) (missing int) {
 	if *value < isList {
+		// The row has a single posting. It becomes a list: a head and two postings.
 		at := p.alloc(3)
 		if at == 0 {
 			return 3
@@ -156,6 +163,7 @@ func (p *page) appendTo(value *uint64, x posting) (missing int) {
 		store(&p.body[list], uint64(headOf(h.counters(), h.capacity(), n+1)))
 		return 0
 	}
+	// The list is full. Readers may still be using it, so it is copied and left as garbage.
 	capacity := min(n+n/2+1, maxListed)
 	at := p.alloc(1 + capacity)
 	if at == 0 {
@@ -169,32 +177,32 @@ func (p *page) appendTo(value *uint64, x posting) (missing int) {
 	return 0
 }
 
-// grown returns a copy of p with room for that many records, and more
-// additional words in the body.
-func (p *page) grown(records, extra int) *page {
-	to := newPage(records, len(p.body)-1+extra)
-	copy(to.records, p.records)
+// grown returns a copy of p with room for the given number of object headers, and with a body that
+// is moreWords longer.
+func (p *page) grown(headers, moreWords int) *page {
+	to := newPage(headers, len(p.body)-1+moreWords)
+	copy(to.headers, p.headers)
 	copy(to.body, p.body[:p.used])
 	to.used, to.garbage, to.written = p.used, p.garbage, p.written
 	return to
 }
 
-// repacked returns a copy of p without garbage, and with more additional words
-// in the body.
-func (p *page) repacked(extra int) *page {
+// repacked returns a copy of p that has no garbage and has freeWords free words in its body.
+func (p *page) repacked(freeWords int) *page {
 	inUse := 0
-	for at := 0; at < len(p.records); at += recordWords {
+	for at := 0; at < len(p.headers); at += headerWords {
 		inUse += p.wordsOf(at)
 	}
-	to := newPage(len(p.records)/recordWords, inUse+extra)
+	to := newPage(len(p.headers)/headerWords, inUse+freeWords)
 	to.written = p.written
-	for at := 0; at < len(p.records); at += recordWords {
-		to.copyNode(p, at)
+	for at := 0; at < len(p.headers); at += headerWords {
+		to.copyObject(p, at)
 	}
 	return to
 }
 
-// wordsOf returns how many words of the body a node needs in a repacked page.
+// wordsOf returns the number of body words that an object needs in a repacked page. at is the index
+// of the object's header.
 func (p *page) wordsOf(at int) (n int) {
 	rows := 0
 	p.rows(at, func(_ rowKey, value *uint64) {
@@ -209,13 +217,14 @@ func (p *page) wordsOf(at int) (n int) {
 	return n
 }
 
-// copyNode copies a node to the same position of another page, which has room
-// for it. A block is followed by its lists.
-func (p *page) copyNode(from *page, at int) {
-	r, old := p.records[at:at+recordWords], from.records[at:at+recordWords]
+// copyObject copies the header at the index at, with its block and lists, from the page from into p.
+// p must have enough room and must not be visible to readers yet.
+func (p *page) copyObject(from *page, at int) {
+	r, old := p.headers[at:at+headerWords], from.headers[at:at+headerWords]
 	r[wordName], r[wordKeys] = old[wordName], old[wordKeys]
-	if old[wordSecond]>>61 != isBlock>>61 {
-		r[wordFirst], r[wordSecond] = p.copyList(from, old[wordFirst]), p.copyList(from, old[wordSecond])
+	if old[wordSecond]>>tagShift != isBlock>>tagShift {
+		r[wordFirst] = p.copyList(from, old[wordFirst])
+		r[wordSecond] = p.copyList(from, old[wordSecond])
 		return
 	}
 	rows := int(from.body[uint32(old[wordSecond])] >> 32)
@@ -225,7 +234,8 @@ func (p *page) copyNode(from *page, at int) {
 	r[wordSecond] = blockOf(block, rows)
 }
 
-// copyList copies the list that v refers to, if any, and returns the new value.
+// copyList copies the list that the row value v refers to from the page from into p, and returns the
+// row value of the copy. If v does not refer to a list, it returns v.
 func (p *page) copyList(from *page, v uint64) uint64 {
 	if v < isList || v >= isBlock {
 		return v

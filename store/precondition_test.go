@@ -7,8 +7,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// keyed returns a store with a tuple of each form, a deleted one and an expired
-// one.
+// keyed returns a store with a tuple for each kind of subject, a deleted tuple and an expired tuple.
 func keyed(t testing.TB) *Store {
 	s := New(Options{})
 	touch := func(object, relation, typ, id, userset string, expires int64) Update {
@@ -35,7 +34,8 @@ func TestPrecondition_OfAWholeKey(t *testing.T) {
 	}
 	for text, there := range map[string]bool{
 		"a viewer user ann ...": true, "b viewer user * ...": true, "a viewer group g member": true, "b owner user ann ...": true,
-		"a viewer user gone ...": false, "a viewer user late ...": false, // deleted, expired
+		// The tuple of "gone" is deleted, and the tuple of "late" has expired.
+		"a viewer user gone ...": false, "a viewer user late ...": false,
 		"a viewer user * ...": false, "b viewer user ann ...": false, "a owner user ann ...": false, "a viewer group g ...": false,
 		"a viewer user ann member": false, "a viewer user ann none": false, "a none user ann ...": false, "none viewer user ann ...": false,
 		"a viewer user * member": false, "a viewer none ann ...": false,
@@ -53,8 +53,8 @@ func TestPrecondition_OfAWholeKey(t *testing.T) {
 	}
 }
 
-// Preconditions with complete keys must not take longer with thousands of
-// relations.
+// BenchmarkPreconditions shows whether preconditions with complete tuple keys become slower when a
+// tenant has thousands of relations. They should not.
 func BenchmarkPreconditions(b *testing.B) {
 	for _, relations := range []int{10, 3000} {
 		b.Run(fmt.Sprint(relations), func(b *testing.B) {

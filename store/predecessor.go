@@ -10,23 +10,27 @@ const (
 	// SystemTenant holds the cluster's own records. It has no tuples.
 	SystemTenant = "_pemba"
 
-	// PredecessorsRecord is the key of the record that lists predecessors: in SystemTenant those
-	// of the whole cluster, in another tenant those of that tenant. See AppendPredecessor.
+	// PredecessorsRecord is the key of the record that lists a tenant's predecessors. In SystemTenant,
+	// the record lists the predecessors of the whole cluster. See AppendPredecessor.
 	PredecessorsRecord = "predecessors"
 
-	// MaxPredecessors is the maximum length of such a list. The oldest entries are dropped.
+	// MaxPredecessors limits the length of a list of predecessors. Beyond it, the oldest are dropped.
 	MaxPredecessors = 1_000
 
+	// predecessorBytes is the size of an encoded Predecessor: a digest and three 64-bit numbers.
 	predecessorBytes = 16 + 3*8
 )
 
 // A Predecessor is an earlier history that restored or recovered data descends from. The data
 // contains all writes of that history up to Revision.
 type Predecessor struct {
-	Cluster     [16]byte // see ClusterDigest
-	Incarnation uint64   // of the cluster
-	Tenant      uint64   // incarnation of the tenant; 0 = all tenants
-	Revision    uint64
+	// Cluster is the ClusterDigest of the earlier cluster's ID.
+	Cluster [16]byte
+	// Incarnation is the incarnation of the earlier cluster.
+	Incarnation uint64
+	// Tenant is the incarnation of the earlier tenant, or 0 if the entry applies to all tenants.
+	Tenant   uint64
+	Revision uint64
 }
 
 // ClusterDigest returns the short form of a cluster's ID that consistency tokens contain.
@@ -35,7 +39,8 @@ func ClusterDigest(id string) [16]byte {
 	return [16]byte(sum[:])
 }
 
-// AppendPredecessor returns a new value of PredecessorsRecord: record, followed by p.
+// AppendPredecessor returns the value of a PredecessorsRecord with p appended. If the list is full,
+// it drops the oldest entry. It does not modify record.
 func AppendPredecessor(record []byte, p Predecessor) []byte {
 	record = record[max(len(record)-(MaxPredecessors-1)*predecessorBytes, 0):]
 	record = append(record[:len(record):len(record)], p.Cluster[:]...)
@@ -49,8 +54,14 @@ func AppendPredecessor(record []byte, p Predecessor) []byte {
 func (v View) Predecessors() iter.Seq[Predecessor] {
 	return func(yield func(Predecessor) bool) {
 		record, _, _ := v.Record(PredecessorsRecord)
-		for le := binary.LittleEndian; len(record) >= predecessorBytes; record = record[predecessorBytes:] {
-			if !yield(Predecessor{[16]byte(record), le.Uint64(record[16:]), le.Uint64(record[24:]), le.Uint64(record[32:])}) {
+		for ; len(record) >= predecessorBytes; record = record[predecessorBytes:] {
+			p := Predecessor{
+				Cluster:     [16]byte(record),
+				Incarnation: binary.LittleEndian.Uint64(record[16:]),
+				Tenant:      binary.LittleEndian.Uint64(record[24:]),
+				Revision:    binary.LittleEndian.Uint64(record[32:]),
+			}
+			if !yield(p) {
 				return
 			}
 		}

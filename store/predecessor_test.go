@@ -20,6 +20,6 @@ func TestAppendPredecessor_KeepsTheNewest(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := slices.Collect(v.Predecessors()); !slices.Equal(got, want[2:]) {
-		t.Errorf("%d predecessors, from %v", len(got), got[0])
+		t.Errorf("got %d predecessors starting with %v, want %d starting with %v", len(got), got[0], len(want[2:]), want[2])
 	}
 }

@@ -6,41 +6,43 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/prefetch"
 )
 
-// Prefetch starts to load n's record into the processor's cache.
-func (v *View) Prefetch(n ObjectID) {
-	if n <= ObjectID(v.g.nodes.len()) {
-		v.g.prefetch(n)
+// Prefetch starts to load obj's header, which leads to its rows, into the processor's cache. It
+// ignores IDs that the store has not assigned.
+func (v *View) Prefetch(obj ObjectID) {
+	if obj <= ObjectID(v.g.objects.len()) {
+		v.g.prefetch(obj)
 	}
 }
 
-// PrefetchRows starts to load n's rows. It reads n's record, so call Prefetch
-// some time before.
-func (v *View) PrefetchRows(n ObjectID) {
-	if n <= ObjectID(v.g.nodes.len()) {
-		v.g.prefetchRows(n)
+// PrefetchRows starts to load obj's rows into the processor's cache. It has to read obj's header, so
+// it works best some time after a call of Prefetch.
+func (v *View) PrefetchRows(obj ObjectID) {
+	if obj <= ObjectID(v.g.objects.len()) {
+		v.g.prefetchRows(obj)
 	}
 }
 
-func (g *generation) prefetch(n ObjectID) {
-	if n != 0 {
-		p, at := g.nodes.at(n)
-		prefetch.Line(unsafe.Pointer(&p.records[at]))
+func (g *generation) prefetch(obj ObjectID) {
+	if obj != 0 {
+		p, at := g.objects.at(obj)
+		prefetch.Line(unsafe.Pointer(&p.headers[at]))
 	}
 }
 
-func (g *generation) prefetchRows(n ObjectID) {
-	if n == 0 {
+func (g *generation) prefetchRows(obj ObjectID) {
+	if obj == 0 {
 		return
 	}
-	p, at := g.nodes.at(n)
-	second := load(&p.records[at+wordSecond])
-	if second>>61 != isBlock>>61 {
-		return // the record contains the rows
+	p, at := g.objects.at(obj)
+	second := load(&p.headers[at+wordSecond])
+	if second>>tagShift != isBlock>>tagShift {
+		// The object has no block, so its rows are in the header that was just read.
+		return
 	}
 	p.prefetchBlock(second)
 }
 
-// prefetchBlock starts to load the block that a value refers to.
+// prefetchBlock starts to load a block. value is the header word that refers to the block.
 func (p *page) prefetchBlock(value uint64) {
 	words := min(blockWords(int(value>>32&maxBlockCapacity)), maxPrefetchedWords)
 	prefetch.Lines(unsafe.Pointer(&p.body[uint32(value)]), 8*words)

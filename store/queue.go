@@ -2,13 +2,17 @@ package store
 
 import "sort"
 
-// queue is a FIFO list. The numbers of its elements do not change when elements
-// are removed. It is not safe for concurrent use.
+// A queue is a first-in, first-out list. Each element has a sequence number, which does not change
+// when older elements are removed. A queue is not safe for concurrent use.
 type queue[T any] struct {
-	chunks  [][]T // all but the last one are full
-	trimmed int   // removed elements at the start of chunks[0]
-	first   uint64
-	n       int
+	// chunks holds the elements. Every chunk except the last has queueChunk elements.
+	chunks [][]T
+	// trimmed is the number of removed elements at the start of chunks[0].
+	trimmed int
+	// first is the sequence number of the oldest remaining element.
+	first uint64
+	// n is the number of remaining elements.
+	n int
 }
 
 const queueChunk = 1024
@@ -35,12 +39,13 @@ func (q *queue[T]) drop() {
 	q.n--
 	if q.trimmed == len(q.chunks[0]) {
 		q.chunks[0] = nil
-		q.chunks, q.trimmed = q.chunks[1:], 0
+		q.chunks = q.chunks[1:]
+		q.trimmed = 0
 	}
 }
 
-// search returns the index of the first element for which f is true. f must be
-// true for all elements behind it.
+// search returns the index of the first element for which f is true, or q.n if there is none. It is
+// a binary search, so f must also be true for all later elements.
 func (q *queue[T]) search(f func(T) bool) int {
 	return sort.Search(q.n, func(i int) bool { return f(q.at(i)) })
 }

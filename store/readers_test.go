@@ -53,22 +53,24 @@ func TestView_StaysIntactWhileMemoryIsReclaimed(t *testing.T) {
 	done.Store(true)
 	others.Wait()
 	if len(generations) < 15 {
-		t.Errorf("%d generations: the test does not test it", len(generations))
+		t.Errorf("got %d generations, want at least 15 to cover compaction", len(generations))
 	}
 	if err := s.Verify(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// readOldViews takes a view at one revision after another, and reads all of
-// them repeatedly while the writer continues.
+// readOldViews takes views at successive revisions while the writer continues. It keeps rereading all
+// of them to check that they do not change.
 func readOldViews(t *testing.T, s *Store, last uint64) {
 	type held struct {
-		v    View
-		sum  uint64
-		it   Iter
-		rest int    // remaining facts
-		name string // returned by v, with a copy
+		v   View
+		sum uint64
+		it  Iter
+		// rest is the number of tuples that the iterator has yet to return.
+		rest int
+		// name is a string that v returned, and copy is an independent copy of it.
+		name string
 		copy string
 	}
 	var views []held
@@ -98,7 +100,7 @@ func readOldViews(t *testing.T, s *Store, last uint64) {
 			n++
 		}
 		if h.rest > 0 && n != h.rest {
-			t.Errorf("an iterator of the view at %d passes %d facts of %d", h.v.Revision(), n, h.rest)
+			t.Errorf("an iterator of the view at %d returned %d more tuples, want %d", h.v.Revision(), n, h.rest)
 		}
 	}
 }
@@ -110,7 +112,7 @@ func (v View) someRow() Iter {
 
 var sumSeed = maphash.MakeSeed()
 
-// viewSum reads all that v shows, by scan, row and key.
+// viewSum returns a checksum of the tuples in v, which it reads by scan, by row and by key.
 func viewSum(v View) (sum uint64) {
 	y := v.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})

@@ -1,20 +1,26 @@
 package store
 
-// maxImmediateCopy is the number of versions up to which a tenant is compacted
-// at once, which takes some milliseconds.
+import "math"
+
+// maxImmediateCopy is the number of versions up to which a tenant is compacted in a single step
+// instead of in the background. Such a step takes a few milliseconds.
 const maxImmediateCopy = 8192
 
-// startCompaction trims the change log at the horizon and starts a compaction if at
-// least percent % of the versions are dead, or of the memory, if records are large. It reports whether there is work
-// for scheduleReclaim. It runs within Apply; compaction does not change any
-// answer, so nodes may do it at different times.
+// startCompaction trims the tenant's change log at the horizon. It then starts a compaction if dead
+// versions make up at least the given percentage of all versions, or dead records that percentage of
+// the memory. It reports whether background work remains, in which case the caller must call
+// scheduleReclaim.
+//
+// Compaction does not change any answer, so nodes may compact at different times.
 func (s *Store) startCompaction(ts *tenantState, horizon uint64, percent int) (worthwhile bool) {
 	g := ts.gen.Load()
 	g.trim(horizon)
-	dead := g.deadFacts + g.deadRecords
-	all := int(g.facts.len() + g.records.versions.len())
-	isWasteful := dead >= s.opts.CollectMin && 100*dead >= percent*all ||
-		g.deadRecordBytes >= int64(s.opts.CollectMin)*versionBytes && 100*g.deadRecordBytes >= int64(percent)*(g.records.bytes+int64(all)*versionBytes)
+	dead := g.deadVersions + g.deadRecords
+	all := int(g.versions.len() + g.records.versions.len())
+	hasManyDead := dead >= s.opts.CollectMin && 100*dead >= percent*all
+	hasLargeDead := g.deadRecordBytes >= int64(s.opts.CollectMin)*versionBytes &&
+		100*g.deadRecordBytes >= int64(percent)*(g.records.bytes+int64(all)*versionBytes)
+	isWasteful := hasManyDead || hasLargeDead
 	if g.compaction == nil && isWasteful && s.reserveCopy(g, dead, all) {
 		g.compaction = newCompaction(g)
 		if all <= maxImmediateCopy && s.opts.copyStep == 0 {
@@ -22,16 +28,17 @@ func (s *Store) startCompaction(ts *tenantState, horizon uint64, percent int) (w
 			g = ts.gen.Load()
 		}
 	}
-	return g.compaction != nil || g.nodes.needsRepack()
+	return g.compaction != nil || g.objects.needsRepack()
 }
 
-// reserveCopy reports whether the copy budget allows for a copy of g without
-// its dead versions, and reduces the budget by the estimated size.
+// reserveCopy estimates the memory for a compacted copy of g, which has all versions, of which dead
+// are dead. If the copy budget suffices, it subtracts the estimate from the budget and returns true.
 func (s *Store) reserveCopy(g *generation, dead, all int) bool {
 	var m Memory
 	m.add(g)
 	need := m.Total() / int64(all) * int64(all-dead)
-	need += need/4 + 8*int64(all) // tables that grow, and the references from the original to the copy
+	// Allow for tables that grow during the copy, and for the maps from old to new references.
+	need += need/4 + 8*int64(all)
 	if need > s.copyBudget {
 		s.lacksBudget = true
 		return false
@@ -43,14 +50,17 @@ func (s *Store) reserveCopy(g *generation, dead, all int) bool {
 // eagerPercent replaces Options.CollectPercent while memory is short.
 const eagerPercent = 10
 
-// SetCopyBudget sets how many bytes further compactions may take; tenants whose
-// copy does not fit have to wait. If isShort, tenants with fewer dead versions
-// are compacted, too. It returns the size of the unfinished copies, and whether
-// a compaction has been waiting for budget since the last call.
-func (s *Store) SetCopyBudget(room int64, isShort bool) (taken int64, lacksBudget bool) {
+// SetCopyBudget sets the number of bytes that new compactions may allocate. A tenant whose copy does
+// not fit into the budget is compacted later. If isShort is set, memory is short, and tenants are
+// compacted even if only a small share of their versions is dead.
+//
+// It returns the bytes that unfinished compactions have taken, and whether a compaction has been
+// postponed for lack of budget since the last call.
+func (s *Store) SetCopyBudget(budget int64, isShort bool) (taken int64, lacksBudget bool) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	s.copyBudget, s.lacksBudget = room, false
+	s.copyBudget = budget
+	s.lacksBudget = false
 	st := s.state.Load()
 	if isShort && len(s.reclaiming) == 0 {
 		for ts := range st.tenants.all() {
@@ -73,14 +83,15 @@ func (ts *tenantState) reclaim(n int, horizon uint64) (more bool) {
 	g := ts.gen.Load()
 	g.size = 0
 	if g.compaction == nil {
-		return g.nodes.repack(max(1, n/256), horizon)
+		return g.objects.repack(max(1, n/256), horizon)
 	}
 	if !g.compaction.step(n, horizon) {
 		return true
 	}
-	g.compaction, g = nil, g.compaction.finish(horizon)
-	ts.gen.Store(g)
-	return g.nodes.needsRepack()
+	compacted := g.compaction.finish(horizon)
+	g.compaction = nil
+	ts.gen.Store(compacted)
+	return compacted.objects.needsRepack()
 }
 
 // trim removes the changes at or below the horizon.
@@ -92,15 +103,17 @@ func (g *generation) trim(horizon uint64) {
 			g.compaction.noteTrimmed(number, c)
 		}
 	})
-	g.timeline.trim(horizon) // second: a reader that misses a time must also fail to read its changes
+	// The timeline must be trimmed after the change log. A reader that no longer finds the time of a
+	// revision must also fail to read that revision's changes.
+	g.timeline.trim(horizon)
 }
 
-// countDead counts the version that c, now at or below the horizon, has made
-// unreadable.
+// countDead counts the version that the change c deleted or superseded as dead. It is called when
+// the horizon reaches c.
 func (g *generation) countDead(c change) {
 	switch c.kind {
 	case changeDelete:
-		g.deadFacts++
+		g.deadVersions++
 	case changeRecord:
 		if v := g.records.versions.at(c.ref); v.older != 0 || v.isDeletion {
 			g.deadRecords++
@@ -111,15 +124,15 @@ func (g *generation) countDead(c change) {
 	}
 }
 
-// versions returns the number of tuple versions above the horizon. Unlike the
-// number in memory, it is the same on every replica.
-func (g *generation) versions() int { return int(g.facts.len()) - g.deadFacts }
+// retainedVersions returns the number of tuple versions that are live or ended above the horizon.
+// Unlike the number of versions in memory, it is the same on every replica.
+func (g *generation) retainedVersions() int { return int(g.versions.len()) - g.deadVersions }
 
-// ensureRefs compacts the tenant at once if n more tuples might exceed the
-// range of references.
+// ensureRefs returns the tenant's generation, after making sure that it has enough unused references
+// and object IDs for n more tuples. If they might run out, it compacts the tenant immediately.
 func (ts *tenantState) ensureRefs(n int, horizon uint64) *generation {
 	g := ts.gen.Load()
-	if int(g.facts.len())+n > maxFacts || int(g.nodes.len())+2*n > maxNodes {
+	if int(g.versions.len())+n > maxStoredVersions || int(g.objects.len())+2*n > maxObjects {
 		g.compaction = nil
 		g = g.rebuild(horizon)
 		ts.gen.Store(g)
@@ -127,32 +140,34 @@ func (ts *tenantState) ensureRefs(n int, horizon uint64) *generation {
 	return g
 }
 
-// rebuild copies what a view at or above the horizon can see into a new
-// generation.
+// rebuild runs a whole compaction of g in one step and returns the new generation.
 func (g *generation) rebuild(horizon uint64) *generation {
 	h := newCompaction(g)
-	h.step(int(^uint(0)>>1), horizon)
+	h.step(math.MaxInt, horizon)
 	return h.finish(horizon)
 }
 
-// load adds a version that may have ended already. v.created is 0 if it is not
-// above the horizon; older is the previous version of the tuple, 0 if there is
-// none. Versions must be added in the order of their creation.
-func (g *generation) load(v version, older uint32, deleted uint64) uint32 {
+// load adds a tuple version that is copied from another generation, and returns its reference.
+// Versions must be loaded in the order of their creation.
+//
+// v.created is 0 if the version was created at or below the horizon. older is the reference of the
+// tuple's previous version, or 0. deleted is the revision that ended the version, or 0 if it is live.
+func (g *generation) load(v versionData, older uint32, deleted uint64) uint32 {
 	if v.created != 0 {
-		g.log.created(v.created, g.facts.len()+1)
+		g.log.created(v.created, g.versions.len()+1)
 	}
-	ref, counters := g.addVersion(v, older)
-	f := g.facts.at(ref)
-	g.account(f, counters, 1, v.created)
+	ref, counters := g.addVersionAfter(v, older)
+	ver := g.versions.at(ref)
+	g.account(ver, counters, 1, v.created)
 	if deleted != 0 {
-		g.end(ref, f, deleted)
-		g.account(f, g.countersOf(f), -1, deleted)
+		g.end(ref, ver, deleted)
+		g.account(ver, g.countersOf(ver), -1, deleted)
 	}
 	return ref
 }
 
-// rebuildChanges fills the change log, which has only the creations so far.
+// rebuildChanges completes the change log of a restored generation, which so far lists only the
+// creations of tuple versions.
 func (g *generation) rebuildChanges(horizon uint64) {
 	for _, c := range g.listChanges(horizon) {
 		g.log.add(c)
@@ -160,18 +175,18 @@ func (g *generation) rebuildChanges(horizon uint64) {
 	g.log.floor = max(g.log.floor, horizon)
 }
 
-// listChanges derives the changes above the horizon from the versions, except
-// creations.
+// listChanges returns the tuple deletions and record changes above the horizon, in sorted order. It
+// derives them from the stored versions and does not use the change log.
 func (g *generation) listChanges(horizon uint64) []change {
 	var all []change
-	for ref := uint32(1); ref <= g.facts.len(); ref++ {
-		if d := g.deleted(g.facts.at(ref)); d > horizon {
-			all = append(all, change{d, ref, changeDelete})
+	for ref := uint32(1); ref <= g.versions.len(); ref++ {
+		if d := g.deleted(g.versions.at(ref)); d > horizon {
+			all = append(all, change{rev: d, ref: ref, kind: changeDelete})
 		}
 	}
 	for ref := uint32(1); ref <= g.records.versions.len(); ref++ {
 		if v := g.records.versions.at(ref); v.created > horizon {
-			all = append(all, change{v.created, ref, changeRecord})
+			all = append(all, change{rev: v.created, ref: ref, kind: changeRecord})
 		}
 	}
 	sortChanges(all)

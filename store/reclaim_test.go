@@ -2,8 +2,8 @@ package store
 
 import "testing"
 
-// deleteRange deletes the tuples from to until-1 of filled and raises the
-// horizon above the deletions.
+// deleteRange deletes the tuples with the numbers in [from, until) from a store that filled has
+// created. It then raises the horizon past the deletions.
 func deleteRange(t *testing.T, s *Store, from, until int) {
 	t.Helper()
 	rev := s.Revision() + 1

@@ -5,13 +5,12 @@ import (
 	"time"
 )
 
-// copyBatch is the number of elements that are copied while the writer waits:
-// about half a millisecond.
+// copyBatch is the number of elements that a background compaction copies in one step. The writer is
+// blocked during a step, which takes about half a millisecond.
 const copyBatch = 512
 
-// scheduleReclaim adds a tenant to those whose space is reclaimed. A goroutine
-// does so in short steps, between which the writer continues; it ends when
-// nothing is left to do. Readers do not notice it.
+// scheduleReclaim queues a tenant for compaction or repacking in the background, and starts the
+// background goroutine if the queue was empty. The caller must hold writeMu.
 func (s *Store) scheduleReclaim(ts *tenantState) {
 	if slices.Contains(s.reclaiming, ts) {
 		return
@@ -22,6 +21,8 @@ func (s *Store) scheduleReclaim(ts *tenantState) {
 	}
 }
 
+// reclaimAll works through the queued tenants in short steps, and returns when the queue is empty.
+// It releases writeMu between the steps, so that the writer can continue.
 func (s *Store) reclaimAll() {
 	for {
 		began := time.Now()
@@ -31,11 +32,13 @@ func (s *Store) reclaimAll() {
 		if !more {
 			return
 		}
-		time.Sleep(time.Since(began)) // use at most half of a processor
+		// Pause for as long as the step took, so as to use at most half of a processor.
+		time.Sleep(time.Since(began))
 	}
 }
 
-// reclaim takes one step and reports whether work remains.
+// reclaim copies about n elements for the first queued tenant that needs it, and reports whether work
+// remains. It removes finished and deleted tenants from the queue. The caller must hold writeMu.
 func (s *Store) reclaim(n int) (more bool) {
 	st := s.state.Load()
 	for len(s.reclaiming) > 0 {

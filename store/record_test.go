@@ -8,8 +8,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestApply_RecordEquals also checks preconditions against the effects of
-// earlier commands in the same entry.
+// TestApply_RecordEquals checks PreRecordEquals, including that it sees the effects of earlier
+// commands in the same entry.
 func TestApply_RecordEquals(t *testing.T) {
 	put := func(value []byte, del bool) Command {
 		return Command{Kind: KindWrite, Tenant: "default", Records: []RecordUpdate{{Key: "k", Value: value, Delete: del}}}
@@ -37,13 +37,13 @@ func TestApply_RecordEqualsLooksAtNoRevision(t *testing.T) {
 	c := Command{Kind: KindWrite, Tenant: "default", Preconditions: []Precondition{{Kind: PreRecordEquals, Record: "k", Value: []byte("v")}}}
 	for name, s := range map[string]*Store{"same": s, "restored": restored(t, s)} {
 		if outs := apply(t, s, 10, c); outs[0].Code != OK {
-			t.Errorf("%s: %v", name, outs[0])
+			t.Errorf("%s: got %v, want OK", name, outs[0])
 		}
 	}
 }
 
-// The value of the precondition is part of the body to which a request ID is
-// bound.
+// A write that differs only in the value of a precondition is a different request, so it must not
+// reuse the request ID.
 func TestApply_RecordEqualsWithAnotherValueIsAnotherRequest(t *testing.T) {
 	s := ready(t)
 	c := write(t, OpTouch, "doc:a#viewer@user:x")
@@ -52,12 +52,12 @@ func TestApply_RecordEqualsWithAnotherValueIsAnotherRequest(t *testing.T) {
 	apply(t, s, 2, c)
 	c.Preconditions[0].Value = []byte{}
 	if outs := apply(t, s, 3, c); outs[0].Code != CodeRequestReused {
-		t.Fatal(outs[0])
+		t.Fatalf("got %+v, want CodeRequestReused", outs[0])
 	}
 }
 
-// TestRecordVersions_AgreeWithTheModel compares all stores at every readable
-// revision, and reads what each version wrote.
+// TestRecordVersions_AgreeWithTheModel compares RecordVersions with the model in every store and at
+// every readable revision. It also checks the value of each version.
 func TestRecordVersions_AgreeWithTheModel(t *testing.T) {
 	eachSeed(t, 150, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev++ {

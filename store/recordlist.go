@@ -19,8 +19,7 @@ func (v View) Records(prefix string) iter.Seq2[string, []byte] {
 	}
 }
 
-// keys lists the keys with that prefix, sorted, including those of deleted
-// records.
+// keys returns the sorted keys that start with prefix, including the keys of deleted records.
 func (r *records) keys(prefix string) []string {
 	var out []string
 	for ref := uint32(1); ref <= r.versions.len(); ref++ {

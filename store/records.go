@@ -6,28 +6,34 @@ import (
 	"strings"
 )
 
-// recordVersion is one version of a named record. All fields but newer are
-// immutable once published.
+// A recordVersion is one version of a record. A record is a value that a tenant stores under a key,
+// such as its schema. All fields except newer are immutable once the version has been published.
 type recordVersion struct {
-	key        string
-	value      []byte
-	created    uint64
-	isDeletion bool   // this version is a deletion
-	older      uint32 // previous version of the same key
-	newer      uint32 // writer only: the next version, 0 if this is the newest
+	key   string
+	value []byte
+	// created is the revision that wrote this version.
+	created uint64
+	// isDeletion is set if this version records the deletion of the key.
+	isDeletion bool
+	// older is the reference of the previous version of the key, or 0 if there is none.
+	older uint32
+	// newer is the reference of the next version of the key, or 0 if there is none. Only the writer
+	// accesses it.
+	newer uint32
 }
 
-// records holds a tenant's named records with their versions. One writer,
-// lock-free readers.
+// records holds all versions of a tenant's records. There may be one writer, and readers need no lock.
 type records struct {
 	versions slab[recordVersion]
-	index    table // key -> newest version
-	bytes    int64 // writer only: memory of all versions
+	// index maps each key to the reference of its newest version.
+	index table
+	// bytes is the memory that all versions take. Only the writer accesses it.
+	bytes int64
 }
 
 func hashKey(key string) uint64 { return mix(mixSeed, maphash.String(hashSeed, key), 0) }
 
-// newest returns the newest version of key, 0 if there is none.
+// newest returns the reference of the newest version of key, or 0 if there is none.
 func (r *records) newest(key string) uint32 {
 	p := r.index.probe(hashKey(key))
 	for ref := p.next(); ref != 0; ref = p.next() {
@@ -38,8 +44,8 @@ func (r *records) newest(key string) uint32 {
 	return 0
 }
 
-// put adds a version. If two versions have the same revision, views see the
-// second one.
+// put adds a version and returns its reference. If a key gets several versions at the same revision,
+// views see the last one.
 func (r *records) put(v recordVersion) uint32 {
 	v.older = r.newest(v.key)
 	ref, e := r.versions.next()
@@ -55,7 +61,7 @@ func (r *records) put(v recordVersion) uint32 {
 	return ref
 }
 
-// at returns the version of key that is visible at rev, nil if there is none.
+// at returns the version of key that is visible at rev, or nil if the record does not exist at rev.
 func (r *records) at(key string, rev uint64) *recordVersion {
 	for ref := r.newest(key); ref != 0; {
 		v := r.versions.at(ref)
@@ -70,9 +76,9 @@ func (r *records) at(key string, rev uint64) *recordVersion {
 	return nil
 }
 
-// writeRevisions returns the revisions up to rev that wrote key, newest first: all
-// above the horizon and at most one at or below it. If a revision wrote key
-// several times, the last change counts.
+// writeRevisions returns the revisions up to rev that wrote a value to key, newest first. It includes
+// all such revisions above the horizon, and the revision whose value was current at the horizon. If
+// one revision changed the key several times, only its last change counts.
 func (r *records) writeRevisions(key string, horizon, rev uint64) []uint64 {
 	var out []uint64
 	later := uint64(0)
@@ -102,7 +108,7 @@ func (r *records) lastChange(key string) uint64 {
 	return 0
 }
 
-// heads lists the newest version of each key, ordered by key.
+// heads returns the reference of the newest version of each key, ordered by key.
 func (r *records) heads() []uint32 {
 	var out []uint32
 	for ref := uint32(1); ref <= r.versions.len(); ref++ {
@@ -116,9 +122,9 @@ func (r *records) heads() []uint32 {
 	return out
 }
 
-// retained lists the versions that views at or above the horizon can see, and
-// the deletions above it, ordered by key and revision. Of several versions of a
-// key at one revision it lists the last.
+// retained returns the record versions that a snapshot at rev must contain, ordered by key and
+// revision. These are the versions that a view between the horizon and rev can see, and the deletions
+// above the horizon. If one revision changed a key several times, only its last change is included.
 func (r *records) retained(horizon, rev uint64) []*recordVersion {
 	var out []*recordVersion
 	for _, ref := range r.heads() {

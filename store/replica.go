@@ -5,15 +5,18 @@ import (
 	"strings"
 )
 
-// selection restricts a Capture to a part of a tenant.
+// A selection restricts a Capture to the data that a replica needs. A nil *selection includes everything.
 type selection struct {
-	shapes map[ShapeID]bool // of the included tuples; nil = all
+	// shapes holds the shapes of the tuples to include. If it is nil, all tuples are included.
+	shapes map[ShapeID]bool
 }
 
-// CaptureReplica captures one tenant for readers outside the cluster: its schema and the
-// stored tuples of some object types (nil = all) at the newest revision, and its and the
-// cluster's predecessors. The snapshot contains no history, request IDs, other records or
-// cluster secret. The error is a *TenantError or ErrDropped.
+// CaptureReplica captures one tenant at the newest revision for a replica outside the cluster. The
+// capture contains the tenant's schema, its tuples with the given object types, and the predecessors
+// of the tenant and of the cluster. If types is nil, it contains all tuples. It never contains
+// history, request IDs, other records or the cluster's secret.
+//
+// The error is a *TenantError or ErrDropped.
 func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string) (*Capture, error) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -42,9 +45,9 @@ func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string
 	return c, nil
 }
 
-// CountTuples returns the number of stored tuples of some object types (nil = all),
-// expired ones included, at the newest revision, which it also returns. Errors are those of
-// CaptureReplica.
+// CountTuples returns the number of a tenant's stored tuples with the given object types, and the
+// newest revision, at which it counted them. If types is nil, it counts all tuples. Expired tuples
+// are included. The error is a *TenantError or ErrDropped.
 func (s *Store) CountTuples(tenant string, incarnation uint64, types []string) (n int64, rev uint64, err error) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -59,8 +62,8 @@ func (s *Store) CountTuples(tenant string, incarnation uint64, types []string) (
 	return n, st.revision, nil
 }
 
-// ofTypes yields the classes of tuples with objects of these types (nil = all) and their
-// number of live tuples.
+// ofTypes yields each class of tuples whose object type is in types, with its number of live tuples.
+// If types is nil, it yields all classes.
 func (g *generation) ofTypes(types []string) func(yield func(ShapeTraits, int64) bool) {
 	return func(yield func(ShapeTraits, int64) bool) {
 		for t, live := range (View{g: g}).Shapes() {
@@ -71,8 +74,10 @@ func (g *generation) ofTypes(types []string) func(yield func(ShapeTraits, int64)
 	}
 }
 
-// hasFact reports whether the snapshot includes a fact.
-func (p *selection) hasFact(f *fact) bool { return p == nil || p.shapes == nil || p.shapes[f.shape] }
+// hasVersion reports whether the snapshot includes the tuple version ver.
+func (p *selection) hasVersion(ver *storedVersion) bool {
+	return p == nil || p.shapes == nil || p.shapes[ver.shape]
+}
 
 // hasRecord reports whether the snapshot includes a record.
 func (p *selection) hasRecord(key string) bool {

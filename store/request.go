@@ -16,8 +16,8 @@ const RequestWindow = 10 * time.Minute
 // requestSkew is how far in the future the time of a request ID may be.
 const requestSkew = time.Minute
 
-// maxRequests bounds the stored outcomes. Beyond it, the oldest are dropped
-// early, and IDs of their age are refused.
+// maxRequests limits the number of stored outcomes. Beyond it, the oldest outcomes are dropped before
+// RequestWindow has passed, and request IDs that are at least as old as theirs are refused.
 const maxRequests = 2_000_000
 
 // RequestTime returns the creation time of a request ID in Unix nanoseconds.
@@ -43,7 +43,8 @@ func requestTime(id string) (int64, error) {
 	return ms * int64(time.Millisecond), nil
 }
 
-// requestKey is the scope of a request ID and the ID itself.
+// A requestKey identifies a request. Request IDs need to be unique only for one actor in one
+// incarnation of a tenant.
 type requestKey struct {
 	tenant      string
 	incarnation uint64
@@ -53,21 +54,27 @@ type requestKey struct {
 
 // request is the stored outcome of a request ID.
 type request struct {
-	key     requestKey
-	created int64    // the id's creation time
-	body    [16]byte // see Command.body
+	key requestKey
+	// created is the time in the request ID, in Unix nanoseconds.
+	created int64
+	// body is the digest of the request's content. See Command.body.
+	body    [16]byte
 	outcome Outcome
 }
 
-// requests stores the outcomes of recent request IDs in the order in which they
-// were applied. Writer only, except that a Capture shares the elements of entries,
-// which never change.
+// requests stores the outcomes of recent requests in the order in which they were applied. Only the
+// writer accesses it, but a Capture shares the elements of entries, so they must never change.
 type requests struct {
-	index    map[requestKey]uint64 // position, counted from the first request ever
-	byTenant map[string]int        // number of entries
+	// index maps each key to its sequence number, which counts all requests that were ever added.
+	index map[requestKey]uint64
+	// byTenant holds the number of entries of each tenant.
+	byTenant map[string]int
 	entries  []request
-	first    uint64 // position of entries[0]
-	floor    int64  // IDs created at or before this time are refused
+	// first is the sequence number of entries[0].
+	first uint64
+	// floor is a time in Unix nanoseconds. New request IDs created at or before it are refused,
+	// because their outcome may have been dropped.
+	floor int64
 }
 
 func (r *requests) find(k requestKey) *request {
@@ -95,7 +102,8 @@ func (r *requests) expire(now int64) {
 		r.floor = max(r.floor, r.entries[n].created)
 		key := r.entries[n].key
 		delete(r.index, key)
-		if r.byTenant[key.tenant]--; r.byTenant[key.tenant] == 0 {
+		r.byTenant[key.tenant]--
+		if r.byTenant[key.tenant] == 0 {
 			delete(r.byTenant, key.tenant)
 		}
 		n++
@@ -104,8 +112,8 @@ func (r *requests) expire(now int64) {
 	r.entries = r.entries[n:]
 }
 
-// check returns the stored outcome of a request ID or a refusal; false if the
-// command must be applied.
+// check decides whether a request must be applied. If the request has been applied before, or its ID
+// is not acceptable, check returns the outcome to report and true. Otherwise it returns false.
 func (r *requests) check(k requestKey, body [16]byte, now int64) (Outcome, bool) {
 	if q := r.find(k); q != nil {
 		if q.body != body {

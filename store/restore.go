@@ -15,10 +15,13 @@ import (
 
 // CorruptError says where and why a snapshot cannot be read.
 type CorruptError struct {
-	Section int    // counted from 0
-	Kind    string // of the section
-	Offset  int64  // of the section, bytes from the start
-	Err     error
+	// Section is the number of the damaged section, counted from 0.
+	Section int
+	// Kind names the kind of the section, such as "tuples".
+	Kind string
+	// Offset is the position of the section in the snapshot, in bytes.
+	Offset int64
+	Err    error
 }
 
 func (e *CorruptError) Error() string {
@@ -30,7 +33,7 @@ func (e *CorruptError) Error() string {
 
 func (e *CorruptError) Unwrap() error { return e.Err }
 
-// ErrTooLarge is the cause of an error of Restore above Options.MaxRestored.
+// ErrTooLarge is wrapped by the error of Restore if a tenant needs more memory than Options.MaxRestored.
 var ErrTooLarge = errors.New("the data needs more memory than allowed")
 
 // Restore replaces the whole state by the snapshot in r. On an error, which is
@@ -39,21 +42,23 @@ var ErrTooLarge = errors.New("the data needs more memory than allowed")
 // is complete, unless Drop has been called.
 func (s *Store) Restore(r io.Reader) error { return s.restore(r, "") }
 
-// RestoreTenant is like Restore, but omits all tenants except one, which may not exist, and
-// SystemTenant.
+// RestoreTenant replaces the whole state by a part of the snapshot in r: the named tenant and
+// SystemTenant. It is not an error if the snapshot lacks that tenant. Errors are handled as in Restore.
 func (s *Store) RestoreTenant(r io.Reader, tenant string) error { return s.restore(r, tenant) }
 
-// SetCluster makes a restored state that of a new cluster with this UUID and secret. Call it
-// before the first view.
+// SetCluster gives a restored state the identity of a new cluster: the given UUID and secret, and
+// incarnation 1. Call it before taking the first view.
 func (s *Store) SetCluster(clusterID string, secret []byte) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	next := *s.state.Load()
-	next.clusterID, next.secret, next.incarnation = clusterID, secret, 1
+	next.clusterID = clusterID
+	next.secret = secret
+	next.incarnation = 1
 	s.state.Store(&next)
 }
 
-// restore implements Restore and RestoreTenant; only = "" means all tenants.
+// restore implements Restore and RestoreTenant. If only is empty, it loads all tenants.
 func (s *Store) restore(r io.Reader, only string) error {
 	l := loader{syms: s.syms, only: only, maxBytes: s.opts.MaxRestored}
 	if err := l.load(r); err != nil {
@@ -61,20 +66,21 @@ func (s *Store) restore(r io.Reader, only string) error {
 	}
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	s.requests, s.reclaiming = l.requests, nil
+	s.requests = l.requests
+	s.reclaiming = nil
 	s.publish(&l.state, nil)
 	return nil
 }
 
-// Drop frees the memory of all tenants except keep. It may be called before or
-// during a Restore that replaces them. Until Restore succeeds, their views and
-// changes return ErrDropped, and Apply must not be called. Existing views
-// remain valid and keep their memory.
+// Drop frees the data of all tenants except keep, to make room for a Restore. It may be called before
+// or during that Restore. Until Restore succeeds, View and Changes return ErrDropped for the dropped
+// tenants, and Apply must not be called. Existing views remain valid and keep their data in memory.
 func (s *Store) Drop(keep string) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	next := *s.state.Load()
-	next.isDropped, next.tenants = true, tenantMap{}
+	next.isDropped = true
+	next.tenants = tenantMap{}
 	for ts := range s.state.Load().tenants.all() {
 		if ts.info.Name != keep {
 			ts = &tenantState{info: ts.info, isDropped: true}
@@ -86,38 +92,45 @@ func (s *Store) Drop(keep string) {
 	s.publish(&next, nil)
 }
 
-// IsDropped reports whether Restore has yet to replace data that Drop has
-// removed.
+// IsDropped reports whether Drop has removed data that Restore has not yet replaced.
 func (s *Store) IsDropped() bool { return s.state.Load().isDropped }
 
 // loader builds a state from the sections of a snapshot, in their order.
 type loader struct {
-	syms        *Symbols
-	state       state
-	wantTenants uint64 // number of tenants according to the meta section
+	syms  *Symbols
+	state state
+	// wantTenants is the number of tenants that the meta section announces, and gotTenants is the
+	// number found so far.
+	wantTenants uint64
 	gotTenants  uint64
-	cur         *tenantLoader
-	only        string // name of the tenant to load, "" = all
-	skipsTenant bool   // the current tenant
-	maxBytes    int64  // of one tenant, 0 = no limit
-	requests    requests
-	meta        bool
-	ended       bool
-	sections    int
+	// cur loads the tenant whose sections are being read. It is nil if that tenant is skipped.
+	cur *tenantLoader
+	// only is the name of the tenant to load besides SystemTenant. If it is empty, all are loaded.
+	only string
+	// skipsTenant is set while the sections of an unwanted tenant are being read.
+	skipsTenant bool
+	// maxBytes limits the memory of one tenant. If it is 0, there is no limit.
+	maxBytes int64
+	requests requests
+	// hasMeta and ended are set once the meta section and the end section have been read.
+	hasMeta bool
+	ended   bool
+	// sections is the number of sections read so far.
+	sections int
 }
 
-// section is one section of the file. Workers decompress and decode sections in
-// parallel.
+// A section is one section of a snapshot that is being read. A worker decompresses packed, sets body,
+// versions and err, and then closes done.
 type section struct {
-	kind   sectionKind
-	number int
-	offset int64
-	size   int
-	packed []byte
-	facts  decodedFacts
-	body   reader
-	err    error
-	done   chan struct{}
+	kind     sectionKind
+	number   int
+	offset   int64
+	size     int
+	packed   []byte
+	versions decodedVersions
+	body     reader
+	err      error
+	done     chan struct{}
 }
 
 // load reads the sections, has them decompressed by one worker per processor,
@@ -142,12 +155,14 @@ func (l *loader) load(r io.Reader) error {
 	})
 	err := l.loadSections(order)
 	close(stop)
-	for range order { // unblock readSections
+	// Drain the channel to unblock readSections.
+	for range order {
 	}
 	workers.Wait()
 	return err
 }
 
+// loadSections loads the sections in the order of the file, waiting for each to be unpacked.
 func (l *loader) loadSections(order <-chan *section) error {
 	for s := range order {
 		<-s.done
@@ -155,17 +170,18 @@ func (l *loader) loadSections(order <-chan *section) error {
 			s.err = l.loadSection(s)
 		}
 		if s.err != nil {
-			return &CorruptError{s.number, s.kind.String(), s.offset, s.err}
+			return &CorruptError{Section: s.number, Kind: s.kind.String(), Offset: s.offset, Err: s.err}
 		}
 	}
 	if !l.ended {
-		return &CorruptError{l.sections, sectionEnd.String(), 0, io.ErrUnexpectedEOF}
+		return &CorruptError{Section: l.sections, Kind: sectionEnd.String(), Err: io.ErrUnexpectedEOF}
 	}
 	return nil
 }
 
-// readSections reads sections until the end or the first error, which it passes
-// on as a section.
+// readSections reads the sections of a snapshot. It sends each section to order, for the loader, and
+// to jobs, for the workers. A read error is sent to order as a final section with err set.
+// readSections returns early if stop is closed.
 func readSections(r io.Reader, jobs, order chan<- *section, stop <-chan struct{}) {
 	in := bufio.NewReaderSize(r, 1<<20)
 	offset, err := readFormatLine(in)
@@ -223,7 +239,7 @@ func (s *section) read(in io.Reader) error {
 		return err
 	}
 	s.kind = sectionKind(f[0])
-	size, packed := binary.LittleEndian.Uint32(f[1:]), binary.LittleEndian.Uint32(f[5:])
+	size, packed := binary.LittleEndian.Uint32(f[frameSizeAt:]), binary.LittleEndian.Uint32(f[framePackedAt:])
 	if size > maxSectionBytes || packed > maxSectionBytes {
 		return fmt.Errorf("a section of %d bytes", max(size, packed))
 	}
@@ -233,15 +249,15 @@ func (s *section) read(in io.Reader) error {
 		return fmt.Errorf("%d of %d bytes: %w", n, packed, io.ErrUnexpectedEOF)
 	}
 	s.packed = buf.Bytes()
-	sum := crc32.Update(crc32.Checksum(f[:9], castagnoli), castagnoli, s.packed)
-	if sum != binary.LittleEndian.Uint32(f[9:]) {
+	sum := crc32.Update(crc32.Checksum(f[:frameSumAt], castagnoli), castagnoli, s.packed)
+	if sum != binary.LittleEndian.Uint32(f[frameSumAt:]) {
 		return errors.New("checksum does not match")
 	}
 	return nil
 }
 
-// unpack decompresses the section and decodes it if it contains facts. It runs
-// on a worker.
+// unpack decompresses the section. If the section contains tuple versions, unpack also decodes them.
+// It runs on a worker goroutine.
 func (s *section) unpack() {
 	var buf bytes.Buffer
 	n, err := io.Copy(&buf, io.LimitReader(flate.NewReader(bytes.NewReader(s.packed)), int64(s.size)+1))
@@ -254,18 +270,20 @@ func (s *section) unpack() {
 		return
 	}
 	s.body = reader{data: buf.Bytes()}
-	if s.kind == sectionFacts {
-		s.facts = s.body.facts()
+	if s.kind == sectionVersions {
+		s.versions = s.body.versions()
 		s.err = s.body.end()
 	}
 }
 
+// loadSection adds the content of one section to the state.
 func (l *loader) loadSection(s *section) error {
 	l.sections++
-	if l.ended || l.meta == (s.kind == sectionMeta) {
+	// The meta section must come first and only once, and nothing may follow the end section.
+	if l.ended || l.hasMeta == (s.kind == sectionMeta) {
 		return errors.New("section out of order")
 	}
-	if l.skipsTenant && (s.kind == sectionFacts || s.kind == sectionRecords || s.kind == sectionTimeline) {
+	if l.skipsTenant && (s.kind == sectionVersions || s.kind == sectionRecords || s.kind == sectionTimeline) {
 		return nil
 	}
 	switch s.kind {
@@ -273,8 +291,8 @@ func (l *loader) loadSection(s *section) error {
 		return l.loadMeta(&s.body)
 	case sectionTenant:
 		return l.loadTenant(&s.body)
-	case sectionFacts:
-		return l.loadFacts(&s.facts)
+	case sectionVersions:
+		return l.loadVersions(&s.versions)
 	case sectionRecords:
 		return l.loadRecords(&s.body)
 	case sectionTimeline:
@@ -288,9 +306,13 @@ func (l *loader) loadSection(s *section) error {
 }
 
 func (l *loader) loadMeta(r *reader) error {
-	l.meta = true
-	l.state.revision, l.state.horizon, l.state.time = r.uvarint(), r.uvarint(), r.varint()
-	l.state.clusterID, l.state.secret, l.state.incarnation = r.string(), r.clone(), r.uvarint()
+	l.hasMeta = true
+	l.state.revision = r.uvarint()
+	l.state.horizon = r.uvarint()
+	l.state.time = r.varint()
+	l.state.clusterID = r.string()
+	l.state.secret = r.clone()
+	l.state.incarnation = r.uvarint()
 	l.requests.floor = r.varint()
 	l.wantTenants = r.uvarint()
 	if r.err == nil && l.state.horizon > l.state.revision {
@@ -302,6 +324,7 @@ func (l *loader) loadMeta(r *reader) error {
 	return r.end()
 }
 
+// loadTenant finishes the previous tenant and begins the tenant that the section names.
 func (l *loader) loadTenant(r *reader) error {
 	if err := l.finishTenant(); err != nil {
 		return err
@@ -314,10 +337,11 @@ func (l *loader) loadTenant(r *reader) error {
 		return err
 	}
 	l.gotTenants++
-	if l.skipsTenant = l.only != "" && l.only != name && name != SystemTenant; l.skipsTenant {
+	l.skipsTenant = l.only != "" && l.only != name && name != SystemTenant
+	if l.skipsTenant {
 		return nil
 	}
-	ts := &tenantState{info: TenantInfo{name, incarnation}}
+	ts := &tenantState{info: TenantInfo{Name: name, Incarnation: incarnation}}
 	l.cur = newTenantLoader(newGeneration(l.syms, l.state.horizon), &l.state)
 	ts.gen.Store(l.cur.g)
 	if l.state.tenant(name) != nil {
@@ -329,7 +353,8 @@ func (l *loader) loadTenant(r *reader) error {
 
 func (l *loader) finishTenant() error {
 	t := l.cur
-	if l.cur = nil; t == nil {
+	l.cur = nil
+	if t == nil {
 		return nil
 	}
 	return t.finish()

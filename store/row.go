@@ -2,14 +2,18 @@ package store
 
 import "sync/atomic"
 
-// postings is a reader's snapshot of a row, oldest first. The row may have
-// grown since, by postings that are newer than every view of the reader.
+// postings gives access to the postings that a row had when it was looked up, oldest first. Postings
+// that are added later belong to revisions that the reader cannot see anyway.
 type postings struct {
-	one  uint64 // the only posting, if list is 0 and big is nil
+	// one is the row's only posting if list is 0 and big is nil.
+	one  uint64
 	page *page
-	big  *[]*bigChunk
-	list uint32 // position of the first posting in page
-	n    int32
+	// big holds the postings if the row is a bigRow.
+	big *[]*bigChunk
+	// list is the position of the first posting in page.body if the row is a list, and otherwise 0.
+	list uint32
+	// n is the number of postings.
+	n int32
 }
 
 func (r *postings) at(i int32) posting {
@@ -17,13 +21,13 @@ func (r *postings) at(i int32) posting {
 	case r.list != 0:
 		return posting(load(&r.page.body[r.list+uint32(i)]))
 	case r.big != nil:
-		return posting(load(&(*r.big)[i>>bigBits][i&(bigNodes-1)]))
+		return posting(load(&(*r.big)[i>>bigBits][i&(bigChunkLen-1)]))
 	}
 	return posting(r.one)
 }
 
-// indexOf returns the index of the posting of ref, which must be in the row. Rows
-// are ordered by reference.
+// indexOf returns the index of the posting for the tuple version ref, which must be in the row. It
+// uses a binary search, because rows are ordered by reference.
 func (r *postings) indexOf(ref uint32) int32 {
 	from, to := int32(0), r.n-1
 	for from < to {
@@ -36,20 +40,23 @@ func (r *postings) indexOf(ref uint32) int32 {
 	return from
 }
 
-// bigRow holds the postings and counters of a row that is too long for its
-// page. One writer, lock-free readers.
+// A bigRow holds a row with more than maxListed postings, which is too long for a page. There may be
+// one writer, and readers need no lock.
 type bigRow struct {
-	chunks   atomic.Pointer[[]*bigChunk]
-	n        atomic.Uint32
-	counters uint32 // writer only
+	chunks atomic.Pointer[[]*bigChunk]
+	// n is the number of postings. The writer raises it only after it has stored the new posting and
+	// its chunk.
+	n atomic.Uint32
+	// counters is the reference of the row's counters. Only the writer accesses it.
+	counters uint32
 }
 
 const (
-	bigBits  = 10
-	bigNodes = 1 << bigBits
+	bigBits     = 10
+	bigChunkLen = 1 << bigBits
 )
 
-type bigChunk [bigNodes]uint64
+type bigChunk [bigChunkLen]uint64
 
 func (b *bigRow) add(x posting) {
 	n := b.n.Load()
@@ -63,11 +70,11 @@ func (b *bigRow) add(x posting) {
 		chunks = &grown
 		b.chunks.Store(chunks)
 	}
-	store(&(*chunks)[n>>bigBits][n&(bigNodes-1)], uint64(x))
+	store(&(*chunks)[n>>bigBits][n&(bigChunkLen-1)], uint64(x))
 	b.n.Store(n + 1)
 }
 
-// postings returns the postings of the row with value v in page p.
+// postings returns the postings of the row whose row value in page p is v.
 func (g *generation) postings(p *page, v uint64) postings {
 	switch {
 	case v < isList:
@@ -80,34 +87,35 @@ func (g *generation) postings(p *page, v uint64) postings {
 		return postings{page: p, list: list + 1, n: int32(listHead(load(&p.body[list])).len())}
 	}
 	b := g.bigRows.at(uint32(v))
-	n := int32(b.n.Load()) // must be read before chunks, which then hold at least n postings
+	// n must be loaded before chunks. Then the chunks are certain to hold at least n postings.
+	n := int32(b.n.Load())
 	return postings{big: b.chunks.Load(), n: n}
 }
 
-// row returns the postings of a node's row.
-func (g *generation) row(n ObjectID, key rowKey) postings {
-	p, at := g.nodes.at(n)
+// row returns the postings of one of obj's rows. The result is empty if the row does not exist.
+func (g *generation) row(obj ObjectID, key rowKey) postings {
+	p, at := g.objects.at(obj)
 	return g.postings(p, p.value(at, key))
 }
 
-// link appends a posting to a row and returns the reference of the row's
-// counters, 0 if it has none.
-func (g *generation) link(n ObjectID, key rowKey, x posting) (counters uint32) {
+// link appends x to one of obj's rows, creating the row and enlarging the page if necessary. It
+// returns the reference of the row's counters, or 0 if the row has none.
+func (g *generation) link(obj ObjectID, key rowKey, x posting) (counters uint32) {
 	for {
-		p, at := g.nodes.at(n)
+		p, at := g.objects.at(obj)
 		before := p.unused()
 		counters, missing := g.linkIn(p, at, key, x)
-		g.nodes.unused += p.unused() - before
+		g.objects.unused += p.unused() - before
 		if missing == 0 {
 			p.written = g.log.newestRev()
 			return counters
 		}
-		g.nodes.enlarge(int(n>>pageBits), missing)
+		g.objects.enlarge(int(obj>>pageBits), missing)
 	}
 }
 
-// linkIn appends a posting to a row of page p. missing is the number of words
-// that the page is short of, 0 on success.
+// linkIn tries to append x to a row of the object whose header is at the index at in p. missing is 0
+// on success. If the page lacks room, missing is the number of words needed.
 func (g *generation) linkIn(p *page, at int, key rowKey, x posting) (counters uint32, missing int) {
 	value := p.row(at, key)
 	switch {
@@ -126,6 +134,7 @@ func (g *generation) linkIn(p *page, at int, key rowKey, x posting) (counters ui
 		g.convertToBigRow(p, value, x)
 		return h.counters(), 0
 	}
+	// The row gets stored counters when it is about to reach smallRow postings.
 	if h.len() == smallRow-1 && h.counters() == 0 {
 		ref := g.addCounters(postings{page: p, list: uint32(list) + 1, n: smallRow - 1})
 		h = headOf(ref, h.capacity(), h.len())
@@ -134,8 +143,8 @@ func (g *generation) linkIn(p *page, at int, key rowKey, x posting) (counters ui
 	return h.counters(), p.appendTo(value, x)
 }
 
-// convertToBigRow moves a list that has become too long out of its page, and appends a
-// posting.
+// convertToBigRow moves the list that *value refers to out of its page into a new bigRow, and
+// appends x.
 func (g *generation) convertToBigRow(p *page, value *uint64, x posting) {
 	list := int(uint32(*value))
 	h := listHead(p.body[list])
@@ -150,9 +159,10 @@ func (g *generation) convertToBigRow(p *page, value *uint64, x posting) {
 	p.garbage += 1 + h.capacity()
 }
 
-// mark marks the posting of ref, because the fact has got an extra.
-func (g *generation) mark(n ObjectID, key rowKey, ref uint32) {
-	p, at := g.nodes.at(n)
+// mark sets the marked bit in the posting for the tuple version ref in one of obj's rows. The writer
+// calls it when the version gains metadata.
+func (g *generation) mark(obj ObjectID, key rowKey, ref uint32) {
+	p, at := g.objects.at(obj)
 	value := p.row(at, key)
 	r := g.postings(p, *value)
 	switch i := r.indexOf(ref); {
@@ -160,7 +170,7 @@ func (g *generation) mark(n ObjectID, key rowKey, ref uint32) {
 		x := &p.body[r.list+uint32(i)]
 		store(x, *x|marked)
 	case r.big != nil:
-		x := &(*r.big)[i>>bigBits][i&(bigNodes-1)]
+		x := &(*r.big)[i>>bigBits][i&(bigChunkLen-1)]
 		store(x, *x|marked)
 	default:
 		store(value, r.one|marked)

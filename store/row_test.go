@@ -19,8 +19,9 @@ type rowWorld struct {
 	r     *rand.Rand
 	seed  uint64
 	lives []lifetime
-	live  map[tuple.Key]int // index of the newest version in lives
-	held  []heldRows
+	// live maps each tuple to the index of its newest version in lives.
+	live map[tuple.Key]int
+	held []heldRows
 }
 
 type lifetime struct {
@@ -30,11 +31,12 @@ type lifetime struct {
 
 // heldRows is a view and its expected content.
 type heldRows struct {
-	v   View
-	all []tuple.Tuple // in the order of their creation
+	v View
+	// all holds the expected tuples in the order of their creation.
+	all []tuple.Tuple
 }
 
-// someTuple returns a random tuple; few objects and subjects occur often.
+// someTuple returns a random tuple. A few objects and subjects are chosen much more often than the rest.
 func (w *rowWorld) someTuple() tuple.Tuple {
 	skewed := func(n int) int { return int(float64(n) * w.r.Float64() * w.r.Float64() * w.r.Float64()) }
 	relation := []string{"viewer", "editor", "a", "b", "c", "d"}[skewed(6)]
@@ -154,9 +156,8 @@ func (w *rowWorld) check(h heldRows) {
 	}
 }
 
-// TestRows_OfAnySizeShowWhatWasWritten reads old and new views while rows grow
-// from one posting to thousands, pages are replaced, and the store compacts, at
-// once or in steps.
+// TestRows_OfAnySizeShowWhatWasWritten reads old and new views while rows grow from one posting to
+// thousands. Meanwhile pages are replaced, and the store is compacted either at once or in steps.
 func TestRows_OfAnySizeShowWhatWasWritten(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes and compares large rows for several seconds")
@@ -195,7 +196,7 @@ func TestRows_OfAnySizeShowWhatWasWritten(t *testing.T) {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 			if g := w.held[len(w.held)-1].v.g; g.bigRows.len() == 0 || len(generations) < 2 {
-				t.Errorf("%d rows outside the pages, %d generations: the test does not test it", g.bigRows.len(), len(generations))
+				t.Errorf("got %d big rows and %d generations, want at least 1 and 2 to cover them", g.bigRows.len(), len(generations))
 			}
 		})
 	}

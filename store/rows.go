@@ -7,59 +7,67 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/prefetch"
 )
 
-// Rows iterates over those rows of an object that are relevant to a search:
-// rows of certain shapes, and rows that contain one of the target subjects.
+// Rows iterates over the rows of one object that matter to a search. A row holds the object's tuples
+// of one shape. Rows stops at rows of selected shapes, and at rows that contain a target subject.
 //
 //	var rows Rows
 //	for rows.Open(&v, o); rows.Next(masks, &targets, seek, follow); {
 //		... rows.Shape() ... rows.Hit() ... rows.Iter() ...
 //	}
 //
-// It looks up the object once and visits each row once, in no particular order.
-// Looking up the rows one by one would search the object's record each time.
+// Rows looks up the object only once, which is faster than looking up each row. It visits each row
+// at most once, in no particular order.
 type Rows struct {
-	g       *generation
-	p       *page
-	words   []uint64 // contains the keys and values: p's records or its body
-	keys    uint32   // index in words of the first keys, two per word
-	values  uint32   // index in words of the first value
-	n       int
-	todo    uint64 // bit i is set if row from+i is still to be visited
-	from    int
-	value   uint64 // of the current row
+	g *generation
+	p *page
+	// words is the array that holds the object's row keys and row values: p.headers or p.body.
+	words []uint64
+	// keys and values are the indexes in words at which the keys, two per word, and the values begin.
+	keys   uint32
+	values uint32
+	// n is the number of rows that the object had when Open was called.
+	n int
+	// todo has bit i set if row from+i has been selected but not yet visited.
+	todo uint64
+	from int
+	// value is the row value of the current row.
+	value   uint64
 	rev     uint64
 	lookups int
 	mask    ShapeMask
-	limit   uint32
-	node    ObjectID
-	shape   ShapeID
-	hit     ObjectID
-	plain   bool
+	// limit is the reference of the newest tuple version that the view may see.
+	limit  uint32
+	object ObjectID
+	// shape, hit and plain describe the current row. See Shape and Hit.
+	shape ShapeID
+	hit   ObjectID
+	plain bool
 }
 
-// keysPerStep is the number of rows whose keys are compared before their values
-// are read.
+// keysPerStep is the number of rows that selectRows examines at a time, one for each bit of Rows.todo.
 const keysPerStep = 64
 
-// Open starts with the rows of object in v.
+// Open positions r before the first row of object in v.
 func (r *Rows) Open(v *View, object ObjectID) {
-	r.g, r.rev, r.limit, r.node = v.g, v.rev, v.limit, object
-	r.todo, r.from, r.n, r.lookups, r.mask = 0, -keysPerStep, 0, 0, 0
+	r.g, r.rev, r.limit, r.object = v.g, v.rev, v.limit, object
+	r.todo, r.n, r.lookups, r.mask = 0, 0, 0, 0
+	// The first call of selectRows advances from to 0.
+	r.from = -keysPerStep
 	if object == 0 {
 		return
 	}
-	p, at := v.g.nodes.at(object)
+	p, at := v.g.objects.at(object)
 	r.p = p
-	record := p.records[at : at+recordWords : at+recordWords]
-	if second := load(&record[wordSecond]); second>>61 == isBlock>>61 {
+	header := p.headers[at : at+headerWords : at+headerWords]
+	if second := load(&header[wordSecond]); second>>tagShift == isBlock>>tagShift {
 		block := uint32(second)
 		keys, values, n := p.blockAt(uint64(block))
 		r.words, r.keys, r.values, r.n = p.body, uint32(keys), uint32(values), int(n)
 		r.mask = ShapeMask(load(&p.body[block+1+uint32(forward)]))
 		return
 	}
-	r.words, r.values, r.keys = p.records, uint32(at)+wordFirst, uint32(at)+wordKeys
-	for k := load(&record[wordKeys]); k != 0; k >>= 32 {
+	r.words, r.values, r.keys = p.headers, uint32(at)+wordFirst, uint32(at)+wordKeys
+	for k := load(&header[wordKeys]); k != 0; k >>= 32 {
 		r.mask |= rowKey(k).maskIn(forward)
 		r.n++
 	}
@@ -71,10 +79,11 @@ func (r *Rows) Close() { r.g, r.p, r.words = nil, nil, nil }
 // Mask returns the shapes of which the object may have tuples.
 func (r *Rows) Mask() ShapeMask { return r.mask }
 
-// Next advances to the next row whose shape is in follow, or whose shape is in
-// seek and which contains a target; targets may be nil. It reports whether
-// there is one. If masks is not nil, it must cover the shapes of follow and
-// seek; Next may then also stop at rows of other shapes.
+// Next advances to the next matching row and reports whether there is one. A row matches if its shape
+// is in follow, or if its shape is in seek and it contains one of the targets. targets may be nil.
+//
+// masks is optional and makes the selection faster. If it is not nil, it must cover all shapes in
+// follow and seek, and Next may also stop at rows of other shapes.
 func (r *Rows) Next(masks *KindMasks, targets *Targets, seek, follow ShapeMask) bool {
 	if targets == nil {
 		targets = &emptyTargets
@@ -89,15 +98,16 @@ func (r *Rows) Next(masks *KindMasks, targets *Targets, seek, follow ShapeMask) 
 		r.todo &= r.todo - 1
 		shape := rowKey(load(&r.words[r.keys+i>>1]) >> (32 * (i & 1))).shape()
 		value := load(&r.words[r.values+i])
-		if value>>61 == isBlock>>61 { // the node has got a third row since Open, and with it a block
+		// If the object has gained a third row since Open, its rows have moved into a block.
+		if value>>tagShift == isBlock>>tagShift {
 			value = r.p.blockValue(uint64(uint32(value)), keyOf(shape, forward))
 		}
 		r.shape, r.value, r.hit = shape, value, 0
 		if kind := targets.kindOf(shape); (targets.masks[kind] & seek).Has(shape) {
 			r.lookups++
-			if y, nodes := posting(value), &targets.nodes[kind]; value >= isList {
-				r.seek(nodes)
-			} else if nodes.has(y.node()) {
+			if y, subjects := posting(value), &targets.subjects[kind]; value >= isList {
+				r.seek(subjects)
+			} else if subjects.has(y.other()) {
 				r.setHit(y)
 			}
 		}
@@ -107,13 +117,14 @@ func (r *Rows) Next(masks *KindMasks, targets *Targets, seek, follow ShapeMask) 
 	}
 }
 
-// selectRows selects the next rows whose shape is in follow, or in seek with a target
-// of the right kind. It reports whether rows remain. The loops over the keys
-// have no data-dependent branches, which would be mispredicted.
+// selectRows examines the next keysPerStep rows and sets r.todo to those that Next must visit. A row
+// is selected if its shape is in follow, or if its shape is in seek and there is a target of the
+// shape's kind. selectRows returns false if no further row can match.
 func (r *Rows) selectRows(masks *KindMasks, targets *Targets, seek, follow ShapeMask) bool {
 	r.from += keysPerStep
 	n := r.n - r.from
-	if seek &= targets.mask; masks != nil {
+	seek &= targets.mask
+	if masks != nil {
 		seek &= targets.in(masks)
 	}
 	if n <= 0 || (seek|follow)&r.mask == 0 {
@@ -126,32 +137,38 @@ func (r *Rows) selectRows(masks *KindMasks, targets *Targets, seek, follow Shape
 	} else {
 		r.todo = targets.matchKeys(keys, seek, follow)
 	}
-	if n&1 == 1 { // the second half of the last word has no key
+	// With an odd number of rows, the upper half of the last word is not a key to consider.
+	if n&1 == 1 {
 		r.todo &= 1<<(n&63) - 1
 	}
+	// Prefetching pays only if more than one row is selected.
 	if r.todo&(r.todo-1) != 0 {
 		r.prefetchLists()
 	}
 	return true
 }
 
-// matchKeys returns a bit for each key, two per word, that belongs to a forward row
-// whose shape may be in wanted.
-func matchKeys(keys []uint64, wanted ShapeMask) (due uint64) {
+// matchKeys returns a bit set in which bit i is set if key i belongs to a forward row whose shape is
+// in wanted. Each word of keys holds two row keys. The loop avoids branches that depend on the data,
+// because the processor would mispredict them.
+func matchKeys(keys []uint64, wanted ShapeMask) (selected uint64) {
 	for i := len(keys) - 1; i >= 0; i-- {
 		k := load(&keys[i])
+		// The lowest bit of a key is 1 for a reverse row, so &^ clears the result for such rows.
 		odd := uint64(wanted>>(k>>33&63)) &^ (k >> 32)
 		even := uint64(wanted>>(k>>1&63)) &^ k
-		due = due<<2 | (odd&1)<<1 | even&1
+		selected = selected<<2 | (odd&1)<<1 | even&1
 	}
-	return due
+	return selected
 }
 
-// matchKeys returns a bit for each key, two per word, that belongs to a forward row
-// whose shape is in follow, or in seek with a target of the shape's kind.
-func (s *Targets) matchKeys(keys []uint64, seek, follow ShapeMask) (due uint64) {
+// matchKeys returns a bit set in which bit i is set if key i belongs to a forward row that the search
+// must visit. That is the case if the row's shape is in follow, or if it is in seek and s has a target
+// of the shape's kind. Each word of keys holds two row keys.
+func (s *Targets) matchKeys(keys []uint64, seek, follow ShapeMask) (selected uint64) {
 	m := &s.masks
-	wanted := [subjectKinds]ShapeMask{ // by kind
+	// wanted holds the shapes to visit for each kind of subject.
+	wanted := [subjectKinds]ShapeMask{
 		m[0]&seek | follow, m[1]&seek | follow, m[2]&seek | follow, m[3]&seek | follow,
 		m[4]&seek | follow, m[5]&seek | follow, m[6]&seek | follow, m[7]&seek | follow,
 	}
@@ -161,9 +178,9 @@ func (s *Targets) matchKeys(keys []uint64, seek, follow ShapeMask) (due uint64) 
 		odd, even := k>>33, k>>1
 		odd = uint64(wanted[kinds[odd&last]&(subjectKinds-1)]>>(odd&63)) &^ (k >> 32)
 		even = uint64(wanted[kinds[even&last]&(subjectKinds-1)]>>(even&63)) &^ k
-		due = due<<2 | (odd&1)<<1 | even&1
+		selected = selected<<2 | (odd&1)<<1 | even&1
 	}
-	return due
+	return selected
 }
 
 // prefetchLists prefetches the lists of the selected rows.
@@ -176,14 +193,15 @@ func (r *Rows) prefetchLists() {
 	}
 }
 
-// seek looks for one of the nodes in a row with several postings.
-func (r *Rows) seek(nodes *nodeSet) {
+// seek looks for one of the subjects in the current row, which has several postings, and sets r.hit
+// if it finds one. It scans a short row, and uses the pair index for a long row.
+func (r *Rows) seek(subjects *objectSet) {
 	if r.value < isBlock {
 		list := uint64(uint32(r.value))
 		if n := listHead(load(&r.p.body[list])).len(); n <= maxScanned {
 			all := r.p.body[list+1 : list+1+uint64(n)]
 			for i := range all {
-				if y := posting(load(&all[i])); nodes.has(y.node()) {
+				if y := posting(load(&all[i])); subjects.has(y.other()) {
 					r.setHit(y)
 					return
 				}
@@ -191,43 +209,44 @@ func (r *Rows) seek(nodes *nodeSet) {
 			return
 		}
 	}
-	r.lookups += len(nodes.list) - 1
-	for _, n := range nodes.list {
-		if r.g.pair(r.node, r.shape, n) != 0 {
+	r.lookups += len(subjects.list) - 1
+	for _, n := range subjects.list {
+		if r.g.pair(r.object, r.shape, n) != 0 {
 			r.hit, r.plain = n, false
 			return
 		}
 	}
 }
 
-func (r *Rows) setHit(y posting) { r.hit, r.plain = y.node(), r.isPlain(y) }
+func (r *Rows) setHit(y posting) { r.hit, r.plain = y.other(), r.isPlain(y) }
 
+// isPlain reports whether the view shows y's tuple version, and the version has no metadata.
 func (r *Rows) isPlain(y posting) bool { return !y.isMarked() && y.ref() <= r.limit }
 
 // Shape returns the shape of the current row.
 func (r *Rows) Shape() ShapeID { return r.shape }
 
-// Hit returns a target that the row contains, 0 if it found none or did not
-// look. If plain, the tuple is visible and has neither caveat nor expiry;
-// otherwise use Find. The row may contain other targets, too.
-func (r *Rows) Hit() (n ObjectID, plain bool) { return r.hit, r.plain }
+// Hit returns a target that Next found in the current row, or 0 if it found none or did not search
+// the row. The row may contain other targets, too. If plain is true, the tuple is visible and has
+// neither a caveat nor an expiry. Otherwise the caller must check the tuple with View.Find.
+func (r *Rows) Hit() (obj ObjectID, plain bool) { return r.hit, r.plain }
 
 // Lookups returns the number of lookups that Next has made since Open.
 func (r *Rows) Lookups() int { return r.lookups }
 
-// Only returns the subject of the row's only tuple if the row has just one,
-// which is visible and has neither caveat nor expiry. Otherwise it returns 0;
-// use Iter.
+// Only is a shortcut for rows with a single tuple. It returns that tuple's subject if the tuple is
+// visible and has neither a caveat nor an expiry. In all other cases it returns 0, and the caller
+// must use Iter.
 func (r *Rows) Only() ObjectID {
 	if y := posting(r.value); r.value < isList && r.isPlain(y) {
-		return y.node()
+		return y.other()
 	}
 	return 0
 }
 
-// Iter iterates over the facts of the row.
+// Iter returns an iterator over the tuples of the current row.
 func (r *Rows) Iter() Iter {
-	it := Iter{g: r.g, rev: r.rev, limit: r.limit, node: r.node, key: keyOf(r.shape, forward)}
+	it := Iter{g: r.g, rev: r.rev, limit: r.limit, owner: r.object, key: keyOf(r.shape, forward)}
 	it.row = r.g.postings(r.p, r.value)
 	return it
 }

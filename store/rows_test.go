@@ -10,11 +10,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// checkRows compares the results of Rows for the objects of h.
+// checkRows checks that Rows finds the expected tuples for the objects in h.
 func (w *rowWorld) checkRows(h heldRows) {
 	w.Helper()
 	v := h.v
-	rows := map[ObjectID]map[ShapeID][]tuple.Tuple{} // by object
+	rows := map[ObjectID]map[ShapeID][]tuple.Tuple{}
 	for _, tp := range h.all {
 		o, sh, _ := v.g.parts(tp)
 		if rows[o] == nil {
@@ -53,14 +53,15 @@ func (w *rowWorld) checkPlainObjects(v View, o ObjectID) {
 
 const every = ^ShapeMask(0)
 
-// checkSeek looks for random subjects. Next must stop at each row that contains
-// one, and tuples reported as plain must be plain.
+// checkSeek searches the rows of o for random subjects. Next must stop at every row that contains one
+// of them. If Hit calls a tuple plain, the tuple must have neither a caveat nor an expiry.
 func (w *rowWorld) checkSeek(v View, o ObjectID, all map[ShapeID][]tuple.Tuple) {
 	var set Targets
 	r := rand.New(rand.NewPCG(w.seed, uint64(o)))
 	kinds := map[ShapeID]int{}
 	for shape := range all {
-		kinds[shape] = r.IntN(2) * int(shape) // of one kind, or of many
+		// About half of the shapes share kind 0, and the others are spread over the kinds.
+		kinds[shape] = r.IntN(2) * int(shape)
 	}
 	set.Reset(NewKinds(kinds))
 	masks := set.kinds.Masks(slices.Collect(maps.Keys(all)))
@@ -69,7 +70,8 @@ func (w *rowWorld) checkSeek(v View, o ObjectID, all map[ShapeID][]tuple.Tuple) 
 	}
 	for shape, tuples := range all {
 		_, _, s := v.g.parts(tuples[r.IntN(len(tuples))])
-		for range 2 { // in a row that has it, and in others
+		// Add the subject for the kind of a row that contains it, and for the kind of another row.
+		for range 2 {
 			set.Add(kinds[shape], s, every)
 			shape = slices.MaxFunc(slices.Collect(maps.Keys(all)), func(a, b ShapeID) int { return int(a) - int(b) })
 		}
@@ -82,8 +84,8 @@ func (w *rowWorld) checkSeek(v View, o ObjectID, all map[ShapeID][]tuple.Tuple) 
 	var rows Rows
 	for rows.Open(&v, o); rows.Next(masks, &set, mask, 0); {
 		n, plain := rows.Hit()
-		if !mask.Has(rows.Shape()) || !set.nodes[set.kindOf(rows.Shape())].has(n) || hit[rows.Shape()] {
-			w.Fatalf("seed %d: stepped to shape %d of node %d for %d", w.seed, rows.Shape(), o, n)
+		if !mask.Has(rows.Shape()) || !set.subjects[set.kindOf(rows.Shape())].has(n) || hit[rows.Shape()] {
+			w.Fatalf("seed %d: stepped to shape %d of object %d for %d", w.seed, rows.Shape(), o, n)
 		}
 		hit[rows.Shape()] = true
 		f, ok := v.Find(o, rows.Shape(), n)
@@ -94,7 +96,7 @@ func (w *rowWorld) checkSeek(v View, o ObjectID, all map[ShapeID][]tuple.Tuple) 
 	for shape, tuples := range all {
 		for _, tp := range tuples {
 			_, _, s := v.g.parts(tp)
-			if mask.Has(shape) && set.nodes[set.kindOf(shape)].has(s) && !hit[shape] {
+			if mask.Has(shape) && set.subjects[set.kindOf(shape)].has(s) && !hit[shape] {
 				w.Fatalf("seed %d: %s is not sought at %d", w.seed, tp, v.Revision())
 			}
 		}
@@ -103,8 +105,8 @@ func (w *rowWorld) checkSeek(v View, o ObjectID, all map[ShapeID][]tuple.Tuple) 
 
 // seeks returns the number of targets.
 func (s *Targets) seeks() (n int) {
-	for i := range s.nodes {
-		n += len(s.nodes[i].list)
+	for i := range s.subjects {
+		n += len(s.subjects[i].list)
 	}
 	return n
 }
@@ -116,8 +118,8 @@ func (w *rowWorld) checkAllRows(v View, o ObjectID, all map[ShapeID][]tuple.Tupl
 		tuples := all[r.Shape()]
 		delete(all, r.Shape())
 		if n := r.Only(); n != 0 {
-			if len(tuples) != 1 || v.g.node(v.g.syms.Lookup(tuples[0].Subject.Type), tuples[0].Subject.ID) != n || tuples[0].Caveat != "" {
-				w.Fatalf("seed %d: at %d node %d is the only one of %v", w.seed, v.Revision(), n, tuples)
+			if len(tuples) != 1 || v.g.lookupObject(v.g.syms.Lookup(tuples[0].Subject.Type), tuples[0].Subject.ID) != n || tuples[0].Caveat != "" {
+				w.Fatalf("seed %d: at %d object %d is the only one of %v", w.seed, v.Revision(), n, tuples)
 			}
 			continue
 		}
@@ -129,12 +131,12 @@ func (w *rowWorld) checkAllRows(v View, o ObjectID, all map[ShapeID][]tuple.Tupl
 		}
 	}
 	if len(all) > 0 {
-		w.Fatalf("seed %d: at %d node %d lacks rows: %v", w.seed, v.Revision(), o, all)
+		w.Fatalf("seed %d: at %d object %d lacks rows: %v", w.seed, v.Revision(), o, all)
 	}
 }
 
-// TestRows_VisitEveryRow gives an object between one and more
-// than keysPerStep rows; some shapes share a bit.
+// TestRows_VisitEveryRow tries objects with different numbers of rows, from one to more than
+// keysPerStep. With that many rows, some shapes share a bit of a ShapeMask.
 func TestRows_VisitEveryRow(t *testing.T) {
 	s := New(Options{})
 	apply(t, s, 1, Command{Kind: KindInit, ClusterID: "c", Tenant: "default"})
@@ -157,16 +159,16 @@ func TestRows_VisitEveryRow(t *testing.T) {
 			stepped[rows.Shape()] = true
 		}
 		if len(stepped) != n {
-			t.Fatalf("%d rows of %d", len(stepped), n)
+			t.Fatalf("visited %d rows, want %d", len(stepped), n)
 		}
 		found := 0
 		for rows.Open(&v, o); rows.Next(nil, &set, shape.Mask(), 0); found++ {
 			if hit, plain := rows.Hit(); rows.Shape() != shape || hit != u || !plain {
-				t.Fatalf("%d rows: found %d in shape %d", n, hit, rows.Shape())
+				t.Fatalf("%d rows: got a hit on %d (plain: %v) in shape %d, want a plain hit on %d in shape %d", n, hit, plain, rows.Shape(), u, shape)
 			}
 		}
 		if found != 1 {
-			t.Fatalf("%d rows: found %d times", n, found)
+			t.Fatalf("%d rows: found the subject %d times, want once", n, found)
 		}
 		for rows.Open(&v, o); rows.Next(nil, &set, ^shape.Mask(), 0); {
 			t.Fatalf("%d rows: found in shape %d, whose bit was not asked for", n, rows.Shape())

@@ -8,47 +8,54 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Tuples yields the tuples that match f, including expired ones. The zero
-// Filter matches all; any other must be valid.
+// Tuples yields the tuples that match f, including expired tuples. The zero Filter matches all
+// tuples. Any other filter must be valid.
 //
-// The order is the same on every node and does not depend on restarts or
-// compactions. If f names an object or, failing that, a subject, Tuples
-// reads only the tuples of that object or subject. It yields them by relation
-// and subject type (names in byte order; plain subjects, then wildcards, then
-// usersets) and newest first within each. Otherwise it reads all tuples of the
+// If f names an object, Tuples reads only that object's tuples. Otherwise, if f names a subject, it
+// reads only that subject's tuples. In both cases it groups the tuples by shape and yields each group
+// newest first. The groups are sorted by object type, relation and subject type, and then plain
+// subjects come before wildcards and usersets. If f names neither, Tuples reads all tuples of the
 // tenant, oldest first.
+//
+// The order is the same on every node and does not depend on restarts or compactions.
 func (v View) Tuples(f tuple.Filter) iter.Seq[tuple.Tuple] {
 	return func(yield func(tuple.Tuple) bool) { v.scan(f, 0, &scanSink{yield: yield}) }
 }
 
-// Scan yields the tuples of Tuples(f). If after is not nil, it begins behind that tuple, without
-// reading the ones before; ok is false if Tuples(f) does not yield it. Every ScanStep versions, also
-// while it finds nothing, Scan calls keepGoing, and ends if that returns false. keepGoing may be nil.
+// Scan calls yield for the tuples that match f, in the order of Tuples, until yield returns false.
+//
+// If after is not nil, the scan resumes after the tuple with that key, without reading the earlier
+// tuples. If v does not show that tuple or f does not match it, Scan does nothing and returns false.
+//
+// If keepGoing is not nil, Scan calls it after every ScanStep tuple versions, whether or not they
+// match, and stops if it returns false.
 func (v View) Scan(f tuple.Filter, after *tuple.Key, keepGoing func() bool, yield func(tuple.Tuple) bool) (ok bool) {
 	ref := uint32(0)
 	if after != nil {
-		if ref = v.position(f, *after); ref == 0 {
+		ref = v.position(f, *after)
+		if ref == 0 {
 			return false
 		}
 	}
-	v.scan(f, ref, &scanSink{yield, keepGoing})
+	v.scan(f, ref, &scanSink{yield: yield, keepGoing: keepGoing})
 	return true
 }
 
-// ScanStep is the number of versions that Scan reads between two calls of
-// keepGoing: some microseconds.
+// ScanStep is the number of tuple versions that Scan reads between two calls of keepGoing. Reading
+// them takes some microseconds.
 const ScanStep = 4096
 
 // scanSink receives the tuples of a scan.
 type scanSink struct {
-	yield     func(tuple.Tuple) bool
-	keepGoing func() bool // nil = always
+	yield func(tuple.Tuple) bool
+	// keepGoing may be nil, in which case only yield can stop the scan.
+	keepGoing func() bool
 }
 
 func (s *scanSink) shouldContinue() bool { return s.keepGoing == nil || s.keepGoing() }
 
-// position returns the version that v shows of the tuple with that key, 0 if
-// there is none or f does not match it.
+// position returns the reference of the version that v shows of the tuple with the key k. It returns
+// 0 if v does not show the tuple or f does not match it.
 func (v View) position(f tuple.Filter, k tuple.Key) uint32 {
 	t := tuple.Tuple{Object: k.Object, Relation: k.Relation, Subject: k.Subject}
 	if !f.Matches(t) {
@@ -69,11 +76,11 @@ func (v View) Stored(k tuple.Key) (t tuple.Tuple, ok bool) {
 	if ref == 0 {
 		return t, false
 	}
-	return v.Tuple(v.g.value(v.g.facts.at(ref))), true
+	return v.Tuple(v.g.value(v.g.versions.at(ref))), true
 }
 
-// scan yields the tuples that match f and come after the version after, 0 =
-// from the start.
+// scan sends the tuples that match f to the sink. It resumes after the tuple version with the
+// reference after, or starts at the beginning if after is 0.
 func (v View) scan(f tuple.Filter, after uint32, to *scanSink) {
 	switch y := v.g.syms; {
 	case f.Type != "" && f.ID != "":
@@ -85,15 +92,15 @@ func (v View) scan(f tuple.Filter, after uint32, to *scanSink) {
 	}
 }
 
-// scanRows reads the rows of one node, ordered by the names of their shapes.
-// This order does not depend on the layout, and a scan can continue at a row
-// without reading those before it.
-func (v View) scanRows(n ObjectID, dir direction, f tuple.Filter, after uint32, to *scanSink) {
-	shapes := v.rowShapes(n, dir, f)
+// scanRows scans obj's rows in the direction dir, ordered by the names in their shapes. This order is
+// independent of the memory layout, and it lets a scan resume at a row without reading earlier rows.
+func (v View) scanRows(obj ObjectID, dir direction, f tuple.Filter, after uint32, to *scanSink) {
+	shapes := v.rowShapes(obj, dir, f)
 	if after != 0 {
-		shape := v.g.facts.at(after).shape
+		shape := v.g.versions.at(after).shape
 		i := slices.Index(shapes, shape)
-		it := v.iter(n, keyOf(shape, dir))
+		it := v.iter(obj, keyOf(shape, dir))
+		// Rows are read backwards, so cutting the row off at the version after resumes the scan there.
 		it.row.n = it.row.indexOf(after)
 		if !v.yieldRow(it, f, to) {
 			return
@@ -101,18 +108,21 @@ func (v View) scanRows(n ObjectID, dir direction, f tuple.Filter, after uint32, 
 		shapes = shapes[i+1:]
 	}
 	for _, id := range shapes {
-		if !v.yieldRow(v.iter(n, keyOf(id, dir)), f, to) {
+		if !v.yieldRow(v.iter(obj, keyOf(id, dir)), f, to) {
 			return
 		}
 	}
 }
 
-// yieldRow reports whether the scan should continue.
+// yieldRow sends the iterator's tuples that match f to the sink, and reports whether the scan should
+// continue with the next row.
 func (v View) yieldRow(it Iter, f tuple.Filter, to *scanSink) bool {
 	for passed := 0; ; {
 		found, more := it.NextWithin(ScanStep)
-		if passed += 1 + it.Skipped(); passed >= ScanStep {
-			if passed = 0; !to.shouldContinue() {
+		passed += 1 + it.Skipped()
+		if passed >= ScanStep {
+			passed = 0
+			if !to.shouldContinue() {
 				return false
 			}
 		}
@@ -127,15 +137,15 @@ func (v View) yieldRow(it Iter, f tuple.Filter, to *scanSink) bool {
 	}
 }
 
-// rowShapes lists the shapes that f allows and of which n may have rows,
-// ordered by name.
-func (v View) rowShapes(n ObjectID, dir direction, f tuple.Filter) []ShapeID {
+// rowShapes returns the shapes that match f and for which obj may have a row in the direction dir,
+// ordered by their names.
+func (v View) rowShapes(obj ObjectID, dir direction, f tuple.Filter) []ShapeID {
 	var out []ShapeID
-	if n == 0 {
+	if obj == 0 {
 		return nil
 	}
 	for id := range v.g.shapesOf(f) {
-		if v.g.mayHave(n, id, dir) {
+		if v.g.mayHave(obj, id, dir) {
 			out = append(out, id)
 		}
 	}
@@ -148,10 +158,11 @@ func (v View) rowShapes(n ObjectID, dir direction, f tuple.Filter) []ShapeID {
 	return out
 }
 
-// scanAll reads all versions by reference, which is the order of their
-// creation. Compactions and snapshots keep this order.
+// scanAll scans all tuple versions of the tenant in the order of their creation. Compactions and
+// snapshots preserve this order.
 func (v View) scanAll(f tuple.Filter, after uint32, to *scanSink) {
-	var wanted []bool // by shape; nil = all
+	// wanted tells for each ShapeID whether f matches the shape. It stays nil if f matches everything.
+	var wanted []bool
 	if f != (tuple.Filter{}) {
 		wanted = make([]bool, 1)
 		for id := range v.g.shapesOf(f) {
@@ -164,29 +175,34 @@ func (v View) scanAll(f tuple.Filter, after uint32, to *scanSink) {
 		if ref%ScanStep == 0 && !to.shouldContinue() {
 			return
 		}
-		e := v.g.facts.at(ref)
-		if wanted != nil && (int(e.shape) >= len(wanted) || !wanted[e.shape]) {
+		ver := v.g.versions.at(ref)
+		if wanted != nil && (int(ver.shape) >= len(wanted) || !wanted[ver.shape]) {
 			continue
 		}
-		if v.g.hasEndedBy(e, v.rev) {
+		if v.g.hasEndedBy(ver, v.rev) {
 			continue
 		}
-		if t := v.Tuple(v.g.value(e)); (!hasIDs || f.Matches(t)) && !to.yield(t) {
+		if t := v.Tuple(v.g.value(ver)); (!hasIDs || f.Matches(t)) && !to.yield(t) {
 			return
 		}
 	}
 }
 
-// ScanShapes yields the tuples of some shapes, including expired ones, oldest first, each with
-// the index of the first shape that selects it. It shows what prevents a schema change. It reads
-// nothing if the counters say that there are no such tuples, and otherwise all versions once.
-// Like Scan, it calls keepGoing every ScanStep versions, and it ends if that returns false.
+// ScanShapes calls yield for each tuple that one of shapes selects, oldest first and including expired
+// tuples. It passes the index of the first shape that selects the tuple. Callers use it to list the
+// tuples that prevent a schema change.
+//
+// ScanShapes reads all tuple versions, unless the counters show that no tuple is selected. It calls
+// keepGoing after every ScanStep versions, and stops if keepGoing or yield returns false.
 func (v View) ScanShapes(shapes []EmptyShape, keepGoing func() bool, yield func(shape int, f TupleVersion) bool) {
 	classes := make([]class, len(shapes))
-	var wanted [][]int // by ShapeID: indexes of classes
+	// wanted lists, for each ShapeID, the indexes of the classes with that shape that may have tuples.
+	var wanted [][]int
 	for i, e := range shapes {
 		c := v.g.class(e)
-		if classes[i] = c; c.shape != 0 && (v.g.countClass(c) > 0 || v.LastChange(c.shape) > v.rev) {
+		classes[i] = c
+		// The counters describe the newest revision. A class that is empty now may have had tuples in v.
+		if c.shape != 0 && (v.g.countClass(c) > 0 || v.LastChange(c.shape) > v.rev) {
 			wanted = append(wanted, make([][]int, max(0, int(c.shape)+1-len(wanted)))...)
 			wanted[c.shape] = append(wanted[c.shape], i)
 		}
@@ -195,13 +211,13 @@ func (v View) ScanShapes(shapes []EmptyShape, keepGoing func() bool, yield func(
 		if ref%ScanStep == 0 && !keepGoing() {
 			return
 		}
-		f := v.g.facts.at(ref)
-		if int(f.shape) >= len(wanted) || wanted[f.shape] == nil || v.g.hasEndedBy(f, v.rev) {
+		ver := v.g.versions.at(ref)
+		if int(ver.shape) >= len(wanted) || wanted[ver.shape] == nil || v.g.hasEndedBy(ver, v.rev) {
 			continue
 		}
-		traits := v.g.traitsOf(f)
-		at := slices.IndexFunc(wanted[f.shape], func(i int) bool { return classes[i].has(traits) })
-		if at >= 0 && !yield(wanted[f.shape][at], v.g.value(f)) {
+		traits := v.g.traitsOf(ver)
+		at := slices.IndexFunc(wanted[ver.shape], func(i int) bool { return classes[i].has(traits) })
+		if at >= 0 && !yield(wanted[ver.shape][at], v.g.value(ver)) {
 			return
 		}
 	}

@@ -111,15 +111,15 @@ func TestScan_ReportsATupleThatIsNotThere(t *testing.T) {
 		key, yielded := parse(t, c.key).Key(), 0
 		ok := v.Scan(c.f, &key, nil, func(tuple.Tuple) bool { yielded++; return true })
 		if ok != c.ok {
-			t.Errorf("%s in %+v at %d: %v", c.key, c.f, c.rev, ok)
+			t.Errorf("Scan after %s with filter %+v at %d = %v, want %v", c.key, c.f, c.rev, ok, c.ok)
 		}
 		if !ok && yielded > 0 {
-			t.Errorf("%s in %+v at %d: %d tuples follow", c.key, c.f, c.rev, yielded)
+			t.Errorf("Scan after %s with filter %+v at %d failed but yielded %d tuples, want none", c.key, c.f, c.rev, yielded)
 		}
 	}
 }
 
-// TestScanShapes_AgreesWithTheScan asks for classes at random revisions.
+// TestScanShapes_AgreesWithTheScan compares ScanShapes with a full scan at random revisions.
 func TestScanShapes_AgreesWithTheScan(t *testing.T) {
 	eachSeed(t, 100, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(4)) {

@@ -7,8 +7,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// churned returns a store in which doc:a has a row with many dead versions, and
-// another type has live tuples.
+// churned returns a store in which a row of doc:a has many deleted versions. The store also has live
+// tuples of another type.
 func churned(t *testing.T, rounds int) *Store {
 	t.Helper()
 	s := ready(t)
@@ -27,8 +27,7 @@ func churned(t *testing.T, rounds int) *Store {
 	return s
 }
 
-// TestScan_CanStopBetweenResults: a scan whose filter matches little must
-// be cancellable.
+// A scan must be cancellable even while its filter matches nothing.
 func TestScan_CanStopBetweenResults(t *testing.T) {
 	v := must[View](t)(churned(t, 40).View("default", 0))
 	for name, f := range map[string]tuple.Filter{
@@ -38,10 +37,10 @@ func TestScan_CanStopBetweenResults(t *testing.T) {
 	} {
 		asked, yielded := 0, 0
 		if !v.Scan(f, nil, func() bool { asked++; return asked < 3 }, func(tuple.Tuple) bool { yielded++; return true }) {
-			t.Fatalf("%s: no beginning", name)
+			t.Fatalf("%s: Scan returned false, want true", name)
 		}
 		if asked != 3 || yielded != 0 {
-			t.Errorf("%s: asked %d times, %d yielded", name, asked, yielded)
+			t.Errorf("%s: got %d calls of keepGoing and %d tuples, want 3 and 0", name, asked, yielded)
 		}
 	}
 }
@@ -55,7 +54,8 @@ func TestScan_AgreesWithTuples(t *testing.T) {
 			for x := range v.Tuples(f) {
 				want = append(want, x)
 			}
-			for len(got) <= len(want) { // one tuple at a time
+			// Each scan reads one tuple and resumes after the previous one.
+			for len(got) <= len(want) {
 				before := len(got)
 				var after *tuple.Key
 				if before > 0 {
@@ -74,12 +74,12 @@ func TestScan_AgreesWithTuples(t *testing.T) {
 			}
 		}
 		if v.Scan(tuple.Filter{}, &tuple.Key{Relation: "none"}, always, func(tuple.Tuple) bool { return true }) {
-			t.Fatal("behind a tuple that is not there")
+			t.Fatal("Scan after a missing tuple returned true, want false")
 		}
 	})
 }
 
-// TestIter_NextWithinAgreesWithNext reads a row of many versions.
+// TestIter_NextWithinAgreesWithNext reads a row with many versions in both ways and compares the results.
 func TestIter_NextWithinAgreesWithNext(t *testing.T) {
 	s := churned(t, 3)
 	y := s.Symbols()
@@ -96,16 +96,18 @@ func TestIter_NextWithinAgreesWithNext(t *testing.T) {
 		wantSkipped := it.Skipped()
 		for it, keepGoing := v.Forward(a, shape), true; keepGoing; {
 			var found bool
-			if found, keepGoing = it.NextWithin(7); found {
+			found, keepGoing = it.NextWithin(7)
+			if found {
 				got = append(got, it.Version())
 			}
 			n := it.Skipped()
-			if skipped += n; n > 7 {
-				t.Fatalf("passed %d", n)
+			skipped += n
+			if n > 7 {
+				t.Fatalf("one call skipped %d versions, want at most 7", n)
 			}
 		}
 		if fmt.Sprint(want) != fmt.Sprint(got) || skipped != wantSkipped {
-			t.Errorf("revision %d: %d facts and %d skipped, want %d and %d", rev, len(got), skipped, len(want), wantSkipped)
+			t.Errorf("revision %d: %d tuples and %d skipped, want %d and %d", rev, len(got), skipped, len(want), wantSkipped)
 		}
 	}
 }

@@ -15,17 +15,17 @@ func bootstrapped(t *testing.T, secret []byte) *Store {
 func TestSecret_IsPartOfTheState(t *testing.T) {
 	s := bootstrapped(t, secret)
 	if !bytes.Equal(s.Secret(), secret) {
-		t.Fatalf("%q", s.Secret())
+		t.Fatalf("got the secret %q, want %q", s.Secret(), secret)
 	}
 	again := restored(t, s)
 	if !bytes.Equal(again.Secret(), secret) {
-		t.Fatalf("restored: %q", again.Secret())
+		t.Fatalf("after a restore: got the secret %q, want %q", again.Secret(), secret)
 	}
 	_, one := s.Hash()
 	_, two := again.Hash()
 	_, other := bootstrapped(t, secret[1:]).Hash()
 	if one != two || one == other {
-		t.Fatalf("hash after a restart equal: %v; hash with another secret equal: %v", one == two, one == other)
+		t.Fatalf("hash equal after a restart: %v, want true; hash equal with another secret: %v, want false", one == two, one == other)
 	}
 }
 
@@ -33,7 +33,7 @@ func TestSecret_IsSetOnce(t *testing.T) {
 	s := bootstrapped(t, secret)
 	outs := apply(t, s, 2, Command{Kind: KindInit, ClusterID: "d", ClusterSecret: secret[1:], Tenant: "other"})
 	if outs[0].Code != CodeInvalid || !bytes.Equal(s.Secret(), secret) {
-		t.Fatal(outs[0])
+		t.Fatalf("got %+v and the secret %q, want CodeInvalid and %q", outs[0], s.Secret(), secret)
 	}
 }
 
@@ -42,7 +42,7 @@ func TestSecret_OfAnotherLengthIsRefused(t *testing.T) {
 		s := New(Options{})
 		outs := apply(t, s, 1, Command{Kind: KindInit, ClusterID: "c", ClusterSecret: make([]byte, n), Tenant: "default"})
 		if id, _ := s.Cluster(); outs[0].Code != CodeInvalid || id != "" || s.Secret() != nil {
-			t.Errorf("%d bytes: %v", n, outs[0])
+			t.Errorf("a secret of %d bytes: got %v, want CodeInvalid and no cluster", n, outs[0])
 		}
 	}
 }
@@ -51,10 +51,10 @@ func TestVerify_FindsAnInvalidSecret(t *testing.T) {
 	s := bootstrapped(t, secret)
 	s.state.Load().secret = secret[:3]
 	if s.Verify() == nil {
-		t.Fatal("not found")
+		t.Fatal("Verify accepted an invalid secret, want an error")
 	}
 	s.state.Load().secret, s.state.Load().clusterID = secret, ""
 	if s.Verify() == nil {
-		t.Fatal("a secret of no cluster is not found")
+		t.Fatal("Verify accepted a secret without a cluster, want an error")
 	}
 }

@@ -2,22 +2,26 @@ package store
 
 import "sync/atomic"
 
-// shardedTable is a table that is split into shards by the first bits of the
-// hash once it is large, so that growing never blocks the writer for long. One
-// writer, lock-free readers. The zero value is empty.
+// A shardedTable is a hash index that splits into shards once it is large. Each shard grows on its
+// own, so growing never blocks the writer for long. The top bits of a hash select the shard.
+//
+// There may be one writer, and readers need no lock. The zero value is an empty table.
 type shardedTable struct {
-	shards atomic.Pointer[[]table] // one or tableShards; nil = empty
+	// shards is nil while the table is empty. It holds one table before the split, and tableShards
+	// tables after it.
+	shards atomic.Pointer[[]table]
 }
 
 const (
 	shardBits   = 8
 	tableShards = 1 << shardBits
-	splitSize   = 1 << 15 // number of entries at which the table is split
+	// splitSize is the number of entries at which the table is split.
+	splitSize = 1 << 15
 )
 
-// shardHash returns the hash to use within a shard. It drops the bits that have
-// selected the shard, and the lower half, which entries from before the split
-// do not have.
+// shardHash returns the hash to use within a shard. It drops the top bits of h, which are the same for
+// the whole shard. It also drops the lower 32 bits, because a table does not store them and split
+// could not recover them.
 func shardHash(h uint64) uint64 { return h >> 32 << (32 + shardBits) }
 
 func (t *shardedTable) probe(h uint64) probe {
@@ -31,7 +35,8 @@ func (t *shardedTable) probe(h uint64) probe {
 	}
 }
 
-// shard returns the table for h and the hash to use in it. Writer only.
+// shard returns the table that is responsible for h, and the hash to use in that table. It creates or
+// splits the shards if necessary, so only the writer may call it.
 func (t *shardedTable) shard(h uint64) (*table, uint64) {
 	p := t.shards.Load()
 	if p == nil {
@@ -58,6 +63,7 @@ func (t *shardedTable) replace(h uint64, old, ref uint32) {
 	part.replace(h, old, ref)
 }
 
+// split distributes the entries of a table over tableShards new tables.
 func split(one *table) *[]table {
 	parts := make([]table, tableShards)
 	slots := *one.slots.Load()

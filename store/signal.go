@@ -2,21 +2,27 @@ package store
 
 import "sync"
 
-// A Signal tells when a tenant may have changed. All callers that wait for the same change share one.
+// A Signal notifies its holders of the next revision that may change a tenant. All callers that wait
+// for the same tenant share one Signal.
 type Signal struct {
-	store      *Store
-	done       chan struct{}
-	quietUntil uint64 // guarded by signals.mu; set when done is closed
+	store *Store
+	done  chan struct{}
+	// quietUntil is the last revision before the change, or 0 if that is unknown. It is set before
+	// done is closed. Guarded by signals.mu.
+	quietUntil uint64
 }
 
 // signals holds the signal of each tenant for which a caller waits.
 type signals struct {
-	mu       sync.Mutex // also held while the writer publishes a state, so that no change is missed
+	// mu guards byTenant. The writer also holds it while it publishes a state, so that no change can
+	// fall between the revision and the signal that NextChange returns.
+	mu       sync.Mutex
 	byTenant map[string]*Signal
 }
 
-// NextChange returns the newest revision, and a signal of the first later one that has a command for
-// the tenant. Commands for other tenants cost its callers nothing.
+// NextChange returns the newest revision and a signal that fires at the first later revision with a
+// command for the tenant. Commands for other tenants do not fire it. If the tenant does not exist,
+// the signal has already fired.
 func (s *Store) NextChange(tenant string) (*Signal, uint64) {
 	s.signals.mu.Lock()
 	defer s.signals.mu.Unlock()
@@ -33,11 +39,12 @@ func (s *Store) NextChange(tenant string) (*Signal, uint64) {
 	return signal, st.revision
 }
 
-// Done is closed when the revision with the change is readable, or the state has been replaced.
+// Done returns a channel that is closed when the revision with the change is readable, or when the
+// store's whole state has been replaced.
 func (c *Signal) Done() <-chan struct{} { return c.done }
 
-// Quiet returns a revision up to which the tenant has not changed since NextChange, which may be 0, and
-// whether Done is closed.
+// Quiet returns a revision up to which the tenant is known not to have changed since the call of
+// NextChange. The revision is 0 if nothing is known. isDone reports whether the signal has fired.
 func (c *Signal) Quiet() (until uint64, isDone bool) {
 	c.store.signals.mu.Lock()
 	defer c.store.signals.mu.Unlock()
@@ -49,7 +56,8 @@ func (c *Signal) Quiet() (until uint64, isDone bool) {
 	}
 }
 
-// publish makes next the state, and signals the tenants of the commands that have led to it; nil = all tenants.
+// publish makes next the current state and fires the signals of the tenants that the commands
+// address. If commands is nil or the cluster's incarnation has changed, it fires all signals.
 func (s *Store) publish(next *state, commands []Command) {
 	s.signals.mu.Lock()
 	defer s.signals.mu.Unlock()

@@ -2,10 +2,10 @@ package store
 
 import "unsafe"
 
-// Estimates of memory, in bytes.
+// These constants estimate the memory that one item takes, in bytes.
 const (
 	versionBytes = 45  // a tuple version with its postings, without names
-	nodeBytes    = 40  // an object or subject, without its ID
+	objectBytes  = 40  // an object or subject, without its ID
 	requestBytes = 350 // the outcome of a request ID, with its key and its entry in the index
 	symbolBytes  = 100 // a name or a shape
 	recordBytes  = int64(unsafe.Sizeof(recordVersion{})) + 16
@@ -33,9 +33,11 @@ func (s *Store) Size() int64 {
 	return size
 }
 
-// TenantSize estimates the memory, in bytes, that a tenant needs: its tuples and records above the horizon, and the
-// outcomes of its requests. Unlike Size, it falls as soon as deleted data leaves the history. It is 0 if there is no
-// such tenant, may differ between nodes, and waits for the writer.
+// TenantSize estimates the memory, in bytes, of a tenant's retained tuples and records and of the
+// outcomes of its requests. Unlike Size, it falls as soon as the horizon passes a deletion, without
+// waiting for a compaction. It returns 0 if the tenant does not exist.
+//
+// The result may differ between nodes. TenantSize waits until no write is in progress.
 func (s *Store) TenantSize(tenant string) int64 {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -45,19 +47,20 @@ func (s *Store) TenantSize(tenant string) int64 {
 	}
 	g := ts.gen.Load()
 	size := g.records.bytes - g.deadRecordBytes + int64(s.requests.byTenant[tenant])*requestBytes
-	if all := g.facts.len(); all > 0 {
-		names := float64(g.nodes.len())*nodeBytes + float64(g.strings.used)*textUnit
-		size += int64(float64(g.versions()) * (versionBytes + names/float64(all)))
+	if all := g.versions.len(); all > 0 {
+		// Each retained version is charged an equal share of the memory for objects and strings.
+		names := float64(g.objects.len())*objectBytes + float64(g.strings.used)*textUnit
+		size += int64(float64(g.retainedVersions()) * (versionBytes + names/float64(all)))
 	}
 	return size
 }
 
-// Growth estimates by how many bytes c adds to TenantSize; 0 if it only deletes.
+// Growth estimates the number of bytes that c adds to TenantSize. It is 0 if c only deletes.
 func (c *Command) Growth() int64 {
 	size := 0
 	for i := range c.Updates {
 		if u := &c.Updates[i]; u.Op != OpDelete {
-			size += versionBytes + nodeBytes + len(u.Tuple.Object.ID) + len(u.Tuple.Subject.ID) + len(u.Tuple.Context)
+			size += versionBytes + objectBytes + len(u.Tuple.Object.ID) + len(u.Tuple.Subject.ID) + len(u.Tuple.Context)
 		}
 	}
 	for _, r := range c.Records {

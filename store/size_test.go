@@ -30,7 +30,7 @@ func (s sizedStore) apply(c Command) {
 	}
 }
 
-// Each kind of replicated state can fill the memory, so each must count.
+// Any kind of replicated data can fill the memory, so Size must account for every kind.
 func TestSize_FollowsTheHeap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("applies 90,000 commands")
@@ -55,12 +55,13 @@ func TestSize_FollowsTheHeap(t *testing.T) {
 			c.Kind, c.Tenant = KindWrite, "t"
 			s.apply(c)
 			if i == 10 {
-				s.Size() // which must not be remembered
+				// This call fills the size cache, which the later writes must invalidate.
+				s.Size()
 			}
 		}
 		heap := liveHeap() - before
 		if size, tenant := s.Size(), s.TenantSize("t"); size < heap*3/4 || size > heap*3/2 || tenant < heap/2 || tenant > heap*3/2 {
-			t.Errorf("%s take %d bytes; the size is %d, that of the tenant %d", name, heap, size, tenant)
+			t.Errorf("%s: got Size %d and TenantSize %d, want both near the heap's growth of %d bytes", name, size, tenant, heap)
 		}
 	}
 }
@@ -73,6 +74,6 @@ func TestSize_FallsWhenAFewLargeRecordsAreDead(t *testing.T) {
 	before := s.Size()
 	s.apply(Command{Kind: KindHorizon, Horizon: s.Revision()})
 	if after := s.Size(); before < 2_000_000 || after > 200_000 {
-		t.Errorf("the size falls from %d to %d", before, after)
+		t.Errorf("the size fell from %d to %d, want from at least 2,000,000 to at most 200,000", before, after)
 	}
 }

@@ -13,7 +13,8 @@ func TestIter_SkippedCountsWhatTheViewDoesNotShow(t *testing.T) {
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
 	v := must[View](t)(s.View("default", 3))
 	it := v.Forward(v.FindObject(y.Lookup("doc"), "a"), shape)
-	// Newest first: 1[ip] and 4 (both later than the view), 3, 2 (deleted), 1.
+	// From newest to oldest, the row holds user:1[ip] and user:4, which are newer than the view, then
+	// user:3, the deleted user:2, and the first version of user:1.
 	for _, want := range []struct {
 		next    bool
 		skipped int
@@ -40,7 +41,7 @@ func TestFindCounted_CountsVersionsLaterThanTheView(t *testing.T) {
 		o, u := v.FindObject(y.Lookup("doc"), "a"), v.FindObject(y.Lookup("user"), "x")
 		f, ok, skipped := v.FindCounted(o, shape, u)
 		if g, also := v.Find(o, shape, u); ok != c.ok || skipped != c.skipped || g != f || also != ok {
-			t.Errorf("at %d: %v, %d skipped", c.rev, ok, skipped)
+			t.Errorf("at %d: FindCounted = %v, %v, %d and Find = %v, %v; want equal tuples, %v and %d skipped", c.rev, f, ok, skipped, g, also, c.ok, c.skipped)
 		}
 	}
 }

@@ -5,12 +5,17 @@ import (
 	"sync/atomic"
 )
 
-// There are four chunks of each size before the size doubles. So at most a
-// fifth of a large slab is unused, and small slabs stay small.
+// Slabs and arenas allocate their memory in chunks. The chunk size doubles after every four chunks,
+// so small slabs stay small, and at most a fifth of a large slab is unused.
 const (
-	firstChunk   = 4   // elements in each of the first four chunks
-	inlineChunks = 8   // reached without another indirection: 48 elements
-	outerChunks  = 136 // enough for 1<<31 elements, or 1<<41 bytes of an arena
+	// firstChunk is the number of elements in each of the first four chunks.
+	firstChunk = 4
+	// inlineChunks is the number of chunks that can be reached without loading another pointer.
+	// Together they hold 48 elements.
+	inlineChunks = 8
+	// outerChunks is the maximum number of further chunks. It suffices for a slab of 1<<31 elements
+	// and for an arena of 1<<41 bytes.
+	outerChunks = 136
 )
 
 // chunks is an array that grows without moving its elements. One writer adds
@@ -21,22 +26,26 @@ type chunks[T any] struct {
 	outer atomic.Pointer[[outerChunks][]T]
 }
 
-// slab is an append-only array whose elements never move. References are
-// consecutive from 1; 0 means none. One writer appends. A reader may use any
-// reference that the writer has published by an atomic store after it filled
-// the element. Elements of large slabs contain no pointers, so the garbage
-// collector does not scan them.
+// A slab is an append-only array whose elements never move. An element is identified by its
+// reference, which is its position counted from 1. The reference 0 means "none".
+//
+// There may be one writer, which calls next, fills the element and calls publish. Readers need no
+// lock to access a published element. If T contains no pointers, the garbage collector does not scan
+// the elements.
 type slab[T any] struct {
 	chunks[T]
-	n atomic.Uint32 // published elements
+	// n is the number of published elements.
+	n atomic.Uint32
 }
 
 // len returns the number of elements. Readers may access references 1 to len.
 func (s *slab[T]) len() uint32 { return s.n.Load() }
 
+// at returns the element with the reference ref, which must not be 0.
 func (s *slab[T]) at(ref uint32) *T {
-	// After adding 4*firstChunk - 1, the top three bits of the reference select
-	// the chunk, and the others the element in it.
+	// Adding 4*firstChunk - 1 maps reference 1 to 16. The top three bits of the sum x are then 4 to 7
+	// and select one of four chunks of equal size. The b bits below them are the offset in that chunk.
+	// Each further bit of x adds four to the chunk index i, and subtracting 12 makes i start at 0.
 	x := ref + 4*firstChunk - 1
 	b := uint32(bits.Len32(x)-3) & 31
 	top := x >> b
@@ -47,19 +56,20 @@ func (s *slab[T]) at(ref uint32) *T {
 	return &s.outer.Load()[i-inlineChunks][off]
 }
 
-// next returns a new element, which the following call of publish makes
-// visible.
+// next returns the reference of the next element and a pointer to it. The writer fills the element
+// and then calls publish.
 func (s *slab[T]) next() (ref uint32, elem *T) {
 	ref = s.n.Load() + 1
 	x := ref + 4*firstChunk - 1
 	b := bits.Len32(x) - 3
+	// The first element of a chunk allocates the chunk. See at for the arithmetic.
 	if x&(1<<b-1) == 0 {
 		s.add(int(x>>b)+4*b-12, 1<<b)
 	}
 	return ref, s.at(ref)
 }
 
-// publish makes the element that next returned visible to scans.
+// publish adds the element that next returned to the slab's length, which makes it visible to readers.
 func (s *slab[T]) publish() { s.n.Add(1) }
 
 // add allocates chunk i with n elements, unless it exists, and returns it.

@@ -20,12 +20,12 @@ func TestSlab_ElementsStayWhereTheyAre(t *testing.T) {
 	}
 	for ref, e := range first {
 		if s.at(ref) != e || *e != ref {
-			t.Fatalf("element %d has moved or is %d", ref, *e)
+			t.Fatalf("element %d is at %p with the value %d, want it at %p with the value %d", ref, s.at(ref), *e, e, ref)
 		}
 	}
 }
 
-// TestSlab_LeavesLittleUnused adds up the chunks of slabs of each size.
+// TestSlab_LeavesLittleUnused checks that a growing slab never allocates much more than it uses.
 func TestSlab_LeavesLittleUnused(t *testing.T) {
 	var s slab[byte]
 	room := func() (n int) {
@@ -43,7 +43,7 @@ func TestSlab_LeavesLittleUnused(t *testing.T) {
 		s.next()
 		s.publish()
 		if used := int(s.len()); room() > used+used/3+firstChunk {
-			t.Fatalf("room for %d, %d in use", room(), used)
+			t.Fatalf("got room for %d elements with %d in use, want at most a third more", room(), used)
 		}
 	}
 }
@@ -51,7 +51,9 @@ func TestSlab_LeavesLittleUnused(t *testing.T) {
 func TestSlab_TheLastReferenceHasAChunk(t *testing.T) {
 	var s slab[byte]
 	s.outer.Store(new([outerChunks][]byte))
-	defer func() { // the chunk is missing, but the directory has an entry for it
+	// The chunk has not been allocated, so the access must panic on an empty slice. A different panic
+	// would mean that the list of chunks is too short.
+	defer func() {
 		if err := recover(); err == nil || !strings.Contains(err.(error).Error(), "with length 0") {
 			t.Fatal(err)
 		}
@@ -79,7 +81,7 @@ func TestArena_ReturnsWhatWasAdded(t *testing.T) {
 		e := entry{r.Uint32() >> r.IntN(32), strings.Repeat(string(rune('a'+i%26)), n)}
 		at := a.add(e.head, e.s)
 		if _, taken := kept[at]; taken || at == 0 {
-			t.Fatalf("seed %d: %d is taken", seed, at)
+			t.Fatalf("seed %d: got the reference %d, want an unused reference other than 0", seed, at)
 		}
 		kept[at] = e
 	}
@@ -95,9 +97,9 @@ func TestArena_TakesALongTextFirst(t *testing.T) {
 	long, short := strings.Repeat("x", maxText), "y"
 	l, s := a.add(1, long), a.add(2, short)
 	if _, x := a.get(l); x != long {
-		t.Fatal("not what was added")
+		t.Fatalf("got a different string of %d bytes, want the long string of %d bytes", len(x), len(long))
 	}
 	if _, x := a.get(s); x != short {
-		t.Fatal("not what was added")
+		t.Fatalf("got %.80q, want %.80q", x, short)
 	}
 }

@@ -13,22 +13,33 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
-// Format of the snapshot file: a line with snapshotPrefix and snapshotFormat, then sections.
-// Each section starts with its kind, its compressed and uncompressed length, and a CRC-32C of
-// these and the compressed payload (deflate). Sections are decompressed and decoded in parallel,
-// and then resolved in order. A tenant's tuples are in the order of their creation. An object's
-// name is in the section that first uses it. The last section contains the number of sections.
+// A snapshot file begins with a line that consists of snapshotPrefix and snapshotFormat. The rest of
+// the file is a sequence of sections. Each section is a frame header followed by a payload that is
+// compressed with deflate, so sections can be unpacked in parallel.
+//
+// The first section describes the cluster. Then come the sections of each tenant, with its tuple
+// versions in the order of their creation, and then the outcomes of requests. The last section holds
+// the number of sections before it.
 const (
 	snapshotPrefix = "pemba snapshot "
 	snapshotFormat = 4
 
-	frameBytes      = 13
-	maxSectionBytes = 64 << 20
-	factsPerSection = 16 << 10
-	bytesPerSection = 4 << 20 // target size of sections with records, requests or large contexts
-	factsPerYield   = 1 << 10 // see Capture.Yield
-	bytesPerYield   = 16 << 10
-	writeBuffer     = 64 << 10
+	// A frame header consists of the section's kind (one byte) and three little-endian 32-bit numbers
+	// at these offsets: the uncompressed length, the compressed length, and a CRC-32C of the preceding
+	// bytes of the header and the compressed payload.
+	frameSizeAt   = 1
+	framePackedAt = 5
+	frameSumAt    = 9
+	frameBytes    = 13
+
+	maxSectionBytes    = 64 << 20
+	versionsPerSection = 16 << 10
+	// bytesPerSection is the size at which the writer ends a section and starts another.
+	bytesPerSection = 4 << 20
+	// versionsPerYield and bytesPerYield set how much work is done between calls of Capture.Yield.
+	versionsPerYield = 1 << 10
+	bytesPerYield    = 16 << 10
+	writeBuffer      = 64 << 10
 )
 
 type sectionKind uint8
@@ -36,7 +47,7 @@ type sectionKind uint8
 const (
 	sectionMeta sectionKind = iota + 1
 	sectionTenant
-	sectionFacts
+	sectionVersions
 	sectionRecords
 	sectionRequests
 	sectionEnd
@@ -53,30 +64,32 @@ func (k sectionKind) String() string {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Capture is the state at one revision, from which a snapshot is written while
-// the store continues to apply commands. It keeps the state's memory until it
-// is dropped.
+// A Capture holds the store's state at one revision, so that a snapshot can be written while the
+// store continues to apply commands. It keeps that state in memory for as long as it is referenced.
 type Capture struct {
 	state    *state
 	tenants  []captured
 	requests []request
-	floor    int64 // of request IDs; see requests.floor
+	// floor is the time at or before which request IDs are refused. See requests.floor.
+	floor int64
 
-	selection *selection // nil = everything
+	// selection restricts the snapshot to a part of the data. If it is nil, everything is included.
+	selection *selection
 
-	// Yield is called by WriteTo after each 0.2 ms of work or less, so that it can sleep and let
-	// other goroutines run. nil = do not.
+	// Yield, if not nil, is called by WriteTo after at most about 0.2 ms of work. It can sleep to let
+	// other goroutines run.
 	Yield func()
 }
 
+// captured is one tenant in a Capture. The writer keeps appending to the generation, so the other
+// fields record what existed at the captured revision.
 type captured struct {
-	info TenantInfo
-	gen  *generation
-	// What existed at the captured revision.
-	facts, nodes  uint32
-	tuples        int64
-	creationTimes creationTimes
-	timeline      *timeline
+	info              TenantInfo
+	gen               *generation
+	versions, objects uint32
+	tuples            int64
+	creationTimes     creationTimes
+	timeline          *timeline
 }
 
 // Capture captures the newest revision. Its cost depends on the number of
@@ -96,10 +109,18 @@ func (s *Store) captureLocked() *Capture {
 	return c
 }
 
-// capture captures what exists now. The caller must hold writeMu.
+// capture records the tenant's current state. The caller must hold writeMu.
 func (ts *tenantState) capture() captured {
 	g := ts.gen.Load()
-	return captured{ts.info, g, g.facts.len(), g.nodes.len(), g.tuples(), g.log.creationTimes(), g.timeline.clone()}
+	return captured{
+		info:          ts.info,
+		gen:           g,
+		versions:      g.versions.len(),
+		objects:       g.objects.len(),
+		tuples:        g.tuples(),
+		creationTimes: g.log.creationTimes(),
+		timeline:      g.timeline.clone(),
+	}
 }
 
 // Revision returns the captured revision.
@@ -151,6 +172,7 @@ func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	return sw.written, nil
 }
 
+// meta encodes the snapshot's first section, which describes the cluster.
 func (c *Capture) meta() []byte {
 	b := binary.AppendUvarint(nil, c.state.revision)
 	b = binary.AppendUvarint(b, c.state.horizon)
@@ -162,27 +184,31 @@ func (c *Capture) meta() []byte {
 	return binary.AppendUvarint(b, uint64(len(c.tenants)))
 }
 
+// writeTenant writes a tenant's sections: its name, its tuple versions, its records and its timeline.
 func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 	b := appendString(nil, ts.info.Name)
 	sw.section(sectionTenant, binary.AppendUvarint(b, ts.info.Incarnation))
-	block := newFactBlock(ts.gen, ts.nodes, sw.yield)
-	times, written := &timeline{seconds: ts.timeline.seconds}, uint32(0) // with the references of the loaded facts
-	for ref := uint32(1); ref <= ts.facts && sw.err == nil; ref++ {
+	encoder := newVersionEncoder(ts.gen, ts.objects, sw.yield)
+	// Omitting versions changes the references of the others. times is a copy of the timeline that
+	// uses the references that the versions will have after a restore.
+	times := &timeline{seconds: ts.timeline.seconds}
+	written := uint32(0)
+	for ref := uint32(1); ref <= ts.versions && sw.err == nil; ref++ {
 		created, deleted, keep := c.lifetime(&ts, ref)
-		f := ts.gen.facts.at(ref)
-		if !keep || !c.selection.hasFact(f) || faulty.SnapshotDrops && ref == ts.facts {
+		ver := ts.gen.versions.at(ref)
+		if !keep || !c.selection.hasVersion(ver) || faulty.SnapshotDrops && ref == ts.versions {
 			continue
 		}
-		block.add(f, created, deleted)
+		encoder.add(ver, created, deleted)
 		written++
-		times.noteFact(written, ts.timeline.hourOf(ref))
-		if block.isFull() {
-			sw.section(sectionFacts, block.encode())
-			block.reset()
+		times.noteVersion(written, ts.timeline.hourOf(ref))
+		if encoder.isFull() {
+			sw.section(sectionVersions, encoder.encode())
+			encoder.reset()
 		}
 	}
-	if block.n > 0 {
-		sw.section(sectionFacts, block.encode())
+	if encoder.n > 0 {
+		sw.section(sectionVersions, encoder.encode())
 	}
 	c.writeRecords(sw, ts.gen)
 	if c.selection == nil {
@@ -190,15 +216,17 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 	}
 }
 
-// lifetime returns the revisions at which a fact was created and deleted, as of the
-// captured revision, and whether it must be stored: whether a view between the
-// horizon and that revision can see it. created is 0 if the fact was created at
-// or below the horizon. Call it in ascending order of ref.
+// lifetime returns the revisions that created and deleted the tuple version ref. created is 0 if it
+// is at or below the horizon, and deleted is 0 if the version was live at the captured revision. keep
+// reports whether the snapshot must include the version, which is the case unless it was deleted at
+// or below the horizon. Calls must be in ascending order of ref.
 func (c *Capture) lifetime(ts *captured, ref uint32) (created, deleted uint64, keep bool) {
-	if created = ts.creationTimes.of(ref); created <= c.state.horizon {
+	created = ts.creationTimes.of(ref)
+	if created <= c.state.horizon {
 		created = 0
 	}
-	if deleted = ts.gen.deleted(ts.gen.facts.at(ref)); deleted > c.state.revision {
+	deleted = ts.gen.deleted(ts.gen.versions.at(ref))
+	if deleted > c.state.revision {
 		deleted = 0
 	}
 	return created, deleted, deleted == 0 || deleted > c.state.horizon
@@ -304,6 +332,7 @@ func (sw *sectionWriter) write(b []byte) {
 	}
 }
 
+// section compresses payload and writes it as one section.
 func (sw *sectionWriter) section(kind sectionKind, payload []byte) {
 	if sw.err != nil {
 		return
@@ -312,16 +341,19 @@ func (sw *sectionWriter) section(kind sectionKind, payload []byte) {
 	sw.deflate.Reset(&sw.packed)
 	for rest := payload; len(rest) > 0; sw.yield() {
 		n := min(len(rest), bytesPerYield)
-		if _, sw.err = sw.deflate.Write(rest[:n]); sw.err != nil {
+		_, sw.err = sw.deflate.Write(rest[:n])
+		if sw.err != nil {
 			return
 		}
-		// Without Flush, it compresses 64 KiB at a time, which takes 0.7 ms.
-		if sw.err = sw.deflate.Flush(); sw.err != nil {
+		// Without Flush, the compressor would wait for 64 KiB and then run for 0.7 ms without yielding.
+		sw.err = sw.deflate.Flush()
+		if sw.err != nil {
 			return
 		}
 		rest = rest[n:]
 	}
-	if sw.err = sw.deflate.Close(); sw.err != nil {
+	sw.err = sw.deflate.Close()
+	if sw.err != nil {
 		return
 	}
 	sw.write(frame(kind, len(payload), sw.packed.Bytes()))
@@ -329,13 +361,15 @@ func (sw *sectionWriter) section(kind sectionKind, payload []byte) {
 	sw.sections++
 }
 
+// frame returns the frame header of a section. unpacked is the length of the payload before
+// compression, and packed is the compressed payload.
 func frame(kind sectionKind, unpacked int, packed []byte) []byte {
 	var f [frameBytes]byte
 	f[0] = byte(kind)
-	binary.LittleEndian.PutUint32(f[1:], uint32(unpacked))
-	binary.LittleEndian.PutUint32(f[5:], uint32(len(packed)))
-	sum := crc32.Update(crc32.Checksum(f[:9], castagnoli), castagnoli, packed)
-	binary.LittleEndian.PutUint32(f[9:], sum)
+	binary.LittleEndian.PutUint32(f[frameSizeAt:], uint32(unpacked))
+	binary.LittleEndian.PutUint32(f[framePackedAt:], uint32(len(packed)))
+	sum := crc32.Update(crc32.Checksum(f[:frameSumAt], castagnoli), castagnoli, packed)
+	binary.LittleEndian.PutUint32(f[frameSumAt:], sum)
 	return f[:]
 }
 

@@ -1,6 +1,25 @@
-// Package store is a multi-version, in-memory tuple store: a deterministic
-// state machine that applies log entries and is read through views at a
-// revision. See DESIGN.md.
+// Package store is a multi-version, in-memory tuple store. It is a deterministic state machine:
+// [Store.Apply] applies log entries, and a [View] reads one tenant's data at one revision. There is
+// one writer at a time, and readers of tuples need no locks. DESIGN.md explains the design.
+//
+// The package uses these terms, most of which are described further at the type in parentheses:
+//
+//   - A revision is the number of a log entry. All commands of an entry take effect at its revision.
+//   - The horizon is the oldest revision that can still be read.
+//   - An incarnation distinguishes a tenant from a deleted tenant of the same name ([TenantInfo]), or
+//     a cluster from the same cluster before a recovery.
+//   - A record is a value that a tenant stores under a key, such as its schema (recordVersion).
+//   - A shape is the object type, relation and kind of subject of a tuple ([Shape]).
+//   - An object ID is the number of an interned object or subject ([ObjectID]).
+//   - A tuple version is one state of a tuple, from the write that creates it until the write that
+//     deletes or overwrites it (storedVersion). It is live until then, and dead once the horizon has
+//     reached that second write.
+//   - A reference is the position of a version or another element in an append-only array (slab).
+//   - A row lists the tuple versions of one shape that have the same object or the same subject (page).
+//   - A posting is one element of a row (posting).
+//   - A page stores the rows of 4,096 objects (page).
+//   - A generation holds all data of one tenant, until a compaction replaces it by a copy without the
+//     dead versions (generation).
 //
 // This package is not part of the supported API and may change in any version.
 package store
@@ -25,14 +44,16 @@ type Options struct {
 	// one tenant. Default 1<<30. It affects outcomes, so it must be the same on
 	// every node; change it only in tests.
 	MaxVersions int
-	// MaxRestored is the memory, in bytes, above which Restore fails with ErrTooLarge. 0 = no
-	// limit.
+	// MaxRestored limits the memory of one tenant's tuples during Restore, in bytes. Beyond it,
+	// Restore fails with ErrTooLarge. If it is 0, there is no limit.
 	MaxRestored int64
 	// FeatureLevel is the highest feature level of the commands that the store decodes and applies.
 	// It is never below the constant FeatureLevel. Only tests raise it, to simulate a later version.
 	FeatureLevel int
 
-	copyStep int // for tests: compact synchronously, this many elements per Apply; 0 = in the background
+	// copyStep makes compactions deterministic in tests. If it is positive, each Apply copies this
+	// many elements, and no compaction runs in the background.
+	copyStep int
 }
 
 // Store holds the tuples and records of all tenants.
@@ -40,36 +61,51 @@ type Options struct {
 // Writes (Apply, Capture, Restore and others) are serialized by writeMu. Any
 // number of goroutines may read views at the same time, without locks.
 type Store struct {
-	opts        Options
-	syms        *Symbols
-	writeMu     sync.Mutex
-	state       atomic.Pointer[state]
-	signals     signals
-	requests    requests       // guarded by writeMu
-	onEffect    func(*Effect)  // guarded by writeMu; nil = none
-	effects     *effects       // guarded by writeMu; nil = not collected
-	reclaiming  []*tenantState // guarded by writeMu; tenants whose space is being reclaimed
-	copyBudget  int64          // guarded by writeMu; bytes that further compactions may take
-	lacksBudget bool           // guarded by writeMu; a compaction did not fit into copyBudget
+	opts Options
+	syms *Symbols
+	// writeMu serializes writers. The goroutine that holds it is called the writer.
+	writeMu sync.Mutex
+	// state is the newest published state. Only the writer replaces it.
+	state   atomic.Pointer[state]
+	signals signals
+
+	// writeMu guards the remaining fields.
+
+	requests requests
+	// onEffect and effects are nil unless OnEffect has been called.
+	onEffect func(*Effect)
+	effects  *effects
+	// reclaiming queues the tenants that are being compacted or repacked.
+	reclaiming []*tenantState
+	// copyBudget is the number of bytes that new compactions may allocate.
+	copyBudget int64
+	// lacksBudget is set when a compaction is postponed because it does not fit into copyBudget.
+	lacksBudget bool
 }
 
-// state is immutable. The writer replaces it, and readers load it once.
+// A state is the root of the store's data at one revision. It is immutable once published. The writer
+// publishes a modified copy, so a reader that loads the state once sees consistent fields.
 type state struct {
-	revision    uint64
-	horizon     uint64
-	time        int64 // of the newest command; never decreases
-	clusterID   string
-	secret      []byte // set once
+	revision uint64
+	horizon  uint64
+	// time is the latest time of any applied command, in Unix nanoseconds. It never decreases.
+	time      int64
+	clusterID string
+	// secret is the cluster's secret. See Store.Secret.
+	secret      []byte
 	incarnation uint64
 	tenants     tenantMap
-	isDropped   bool // see Drop
+	// isDropped is set from a call of Drop until the next successful Restore.
+	isDropped bool
 }
 
-// tenantState is one tenant.
+// A tenantState holds a tenant's identity and its data.
 type tenantState struct {
-	info      TenantInfo
-	isDropped bool // see Drop
-	gen       atomic.Pointer[generation]
+	info TenantInfo
+	// isDropped is set if Drop has removed the tenant's data.
+	isDropped bool
+	// gen is the current generation. The writer replaces it when a compaction finishes.
+	gen atomic.Pointer[generation]
 }
 
 // TenantInfo identifies a tenant. Incarnation is the revision that created it,
@@ -123,7 +159,7 @@ func (s *Store) Tenant(name string) (TenantInfo, bool) {
 	return TenantInfo{}, false
 }
 
-// Tenants lists all tenants by name.
+// Tenants returns all tenants, ordered by name.
 func (s *Store) Tenants() []TenantInfo {
 	states := s.state.Load().sortedTenants()
 	out := make([]TenantInfo, len(states))
@@ -135,7 +171,8 @@ func (s *Store) Tenants() []TenantInfo {
 
 func (st *state) tenant(name string) *tenantState { return st.tenants.get(name) }
 
-// find returns a tenant with data; incarnation 0 = any. The error is a *TenantError or ErrDropped.
+// find returns the named tenant. It returns a *TenantError if the tenant does not exist or has another
+// incarnation, and ErrDropped if Drop has removed its data. An incarnation of 0 matches any.
 func (st *state) find(tenant string, incarnation uint64) (*tenantState, error) {
 	ts := st.tenant(tenant)
 	switch {
@@ -186,25 +223,32 @@ func (s *Store) Apply(rev uint64, entry []byte) []Outcome {
 type Stats struct {
 	Revision, Horizon uint64
 	Tenants           int
-	Tuples            int64 // live at the newest revision, including expired ones
-	Versions          int64 // tuple versions in memory
-	Nodes             int64 // interned objects and subjects
-	Records           int64 // versions of records
-	Requests          int   // stored outcomes of request IDs
-	Changes           int64 // entries of the change logs
-	Fullest           TenantFill
-	Memory            Memory
+	// Tuples is the number of tuples at the newest revision, including expired tuples.
+	Tuples int64
+	// Versions is the number of tuple versions in memory.
+	Versions int64
+	// Objects is the number of interned objects and subjects.
+	Objects int64
+	// Records is the number of record versions in memory.
+	Records int64
+	// Requests is the number of request IDs whose outcome is stored.
+	Requests int
+	// Changes is the number of entries in the change logs.
+	Changes int64
+	// Fullest is the tenant that is closest to its limit of tuple versions.
+	Fullest TenantFill
+	Memory  Memory
 }
 
-// TenantFill is the number of a tenant's tuple versions above the horizon,
-// relative to its soft limit. From 1 on, the tenant accepts only writes that
-// delete something.
+// A TenantFill tells how close a tenant is to its limit of tuple versions.
 type TenantFill struct {
 	Tenant string
-	Share  float64
+	// Share is the number of retained tuple versions divided by the limit for ordinary writes. Once it
+	// reaches 1, the tenant accepts only writes that delete something or revoke access.
+	Share float64
 }
 
-// Stats visits all tenants.
+// Stats returns the totals over all tenants. It blocks the writer while it visits them.
 func (s *Store) Stats() Stats {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -214,12 +258,12 @@ func (s *Store) Stats() Stats {
 		g := ts.gen.Load()
 		out.Tenants++
 		out.Tuples += g.tuples()
-		out.Versions += int64(g.facts.len())
-		out.Nodes += int64(g.nodes.len())
+		out.Versions += int64(g.versions.len())
+		out.Objects += int64(g.objects.len())
 		out.Records += int64(g.records.versions.len())
 		out.Changes += int64(g.log.len())
-		if share := float64(g.versions()) / float64(s.opts.softLimit()); out.Fullest.Tenant == "" || share > out.Fullest.Share {
-			out.Fullest = TenantFill{ts.info.Name, share}
+		if share := float64(g.retainedVersions()) / float64(s.opts.softLimit()); out.Fullest.Tenant == "" || share > out.Fullest.Share {
+			out.Fullest = TenantFill{Tenant: ts.info.Name, Share: share}
 		}
 		out.Memory.add(g)
 	}

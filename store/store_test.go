@@ -90,7 +90,7 @@ func TestApply_CreateThenDeleteInOneRevisionNetsToNothing(t *testing.T) {
 	s := ready(t)
 	apply(t, s, 2, write(t, OpCreate, "doc:a#viewer@user:x"), write(t, OpDelete, "doc:a#viewer@user:x"))
 	if got := texts(t, s, 2); got != nil {
-		t.Fatal(got)
+		t.Fatalf("got the tuples %v, want none", got)
 	}
 }
 
@@ -143,11 +143,11 @@ func TestApply_RequestIDTakesEffectOnce(t *testing.T) {
 	}
 	late := apply(t, s, 11, at(create, first, time.Hour+RequestWindow+time.Second))
 	if late[0].Code != CodeRequestTooOld {
-		// RequestWindow is compared with the time of the entry before.
+		// Apply expires request IDs at the end of an entry, so the refusal can come one entry later.
 		late = apply(t, s, 12, at(create, first, time.Hour+RequestWindow+time.Second))
 	}
 	if late[0].Code != CodeRequestTooOld {
-		t.Fatal(late[0])
+		t.Fatalf("got %+v, want CodeRequestTooOld", late[0])
 	}
 }
 
@@ -163,7 +163,7 @@ func TestApply_SchemaRevisionAndEmptyShapes(t *testing.T) {
 		t.Fatal(diff)
 	}
 	if got := outs[2].Detail; got != "1 tuples doc#viewer: user:*" {
-		t.Fatal(got)
+		t.Fatalf("got the detail %q, want \"1 tuples doc#viewer: user:*\"", got)
 	}
 }
 
@@ -179,13 +179,13 @@ func TestApply_RecreatedTenantIsDistinct(t *testing.T) {
 	old := write(t, OpTouch, "doc:a#viewer@user:x")
 	old.Incarnation = 1
 	if outs := apply(t, s, 5, old); outs[0].Code != CodeTenantIncarnation {
-		t.Fatal(outs[0])
+		t.Fatalf("got %+v, want CodeTenantIncarnation", outs[0])
 	}
 	if got := texts(t, s, 0); got != nil {
-		t.Fatal(got)
+		t.Fatalf("got the tuples %v, want none", got)
 	}
 	if info, _ := s.Tenant("default"); info.Incarnation != 4 {
-		t.Fatal(info)
+		t.Fatalf("got the tenant %+v, want incarnation 4", info)
 	}
 }
 
@@ -197,8 +197,8 @@ func TestApply_RecreatedTenantHasANewIncarnation(t *testing.T) {
 	}
 }
 
-// TestApply_LimitsCountRetainedHistory compares a store full of dead versions
-// with one that never had them: outcomes must not differ.
+// TestApply_LimitsCountRetainedHistory checks that dead versions do not count towards a tenant's limit.
+// A store that still holds them must give the same outcomes as a store that does not.
 func TestApply_LimitsCountRetainedHistory(t *testing.T) {
 	a := New(Options{CollectMin: 1 << 30, MaxVersions: 20})
 	apply(t, a, 1, Command{Kind: KindInit, ClusterID: "c", Tenant: "default"})
@@ -214,13 +214,14 @@ func TestApply_LimitsCountRetainedHistory(t *testing.T) {
 			t.Fatalf("revision %d: %s", rev, diff)
 		}
 		if want := rev >= 41; want != (outA[0].Code == CodeExhausted) {
-			t.Fatalf("revision %d: %v", rev, outA[0])
+			t.Fatalf("revision %d: got %v, want CodeExhausted exactly from revision 41 on", rev, outA[0])
 		}
 	}
 }
 
 func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
-	s := New(Options{MaxVersions: 2 * reservedShare}) // the last 2 are reserved
+	// With this limit, two versions are reserved for writes that delete or revoke.
+	s := New(Options{MaxVersions: 2 * reservedShare})
 	apply(t, s, 1, Command{Kind: KindInit, ClusterID: "c", Tenant: "default"})
 	rev := uint64(1)
 	try := func(c Command) Code {
@@ -234,7 +235,9 @@ func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
 		return texts
 	}
 	const room = 2*reservedShare - 2
-	plain, swap, drop := write(t, OpTouch, "doc:b#viewer@user:x"), write(t, OpDelete, "doc:a#viewer@user:0", "doc:a#viewer@user:gone"), write(t, OpTouch, "doc:b#viewer@user:z")
+	plain := write(t, OpTouch, "doc:b#viewer@user:x")
+	swap := write(t, OpDelete, "doc:a#viewer@user:0", "doc:a#viewer@user:gone")
+	drop := write(t, OpTouch, "doc:b#viewer@user:z")
 	swap.Updates = append(swap.Updates, write(t, OpTouch, "doc:b#viewer@user:y").Updates...)
 	drop.Records = []RecordUpdate{{Key: "k", Delete: true}}
 	for i, step := range []struct {
@@ -259,7 +262,7 @@ func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
 		}
 	}
 	if full := s.Stats().Fullest; full != (TenantFill{"default", 1}) {
-		t.Errorf("the fullest tenant is %+v", full)
+		t.Errorf("the fullest tenant is %+v, want default with the share 1", full)
 	}
 }
 
@@ -273,7 +276,7 @@ func TestApply_SchemaRevisionOfADeletedSchemaIsStale(t *testing.T) {
 		c := write(t, OpTouch, "doc:a#viewer@user:x")
 		c.SchemaRevision = rev
 		if outs := apply(t, s, 2+rev, c); outs[0].Code != CodeSchemaChanged {
-			t.Errorf("validated at %d: %v", rev, outs[0])
+			t.Errorf("validated at %d: got %v, want CodeSchemaChanged", rev, outs[0])
 		}
 	}
 }
@@ -286,11 +289,11 @@ func TestApply_SchemaChangedIsNotKeptUnderTheRequestID(t *testing.T) {
 	c := write(t, OpCreate, "doc:a#viewer@user:x")
 	c.RequestID, c.SchemaRevision = uuid7(c.Time, 1), 1
 	if outs := apply(t, s, 3, c); outs[0].Code != CodeSchemaChanged {
-		t.Fatal(outs[0])
+		t.Fatalf("got %+v, want CodeSchemaChanged", outs[0])
 	}
 	c.SchemaRevision = 2
 	if outs := apply(t, s, 4, c); outs[0].Code != OK || outs[0].Replayed {
-		t.Fatal(outs[0])
+		t.Fatalf("the retry got %+v, want OK and not replayed", outs[0])
 	}
 }
 
@@ -299,15 +302,15 @@ func TestRequestOutcome_FindsTheOutcomeOfTheSameBody(t *testing.T) {
 	c := write(t, OpCreate, "doc:a#viewer@user:x")
 	c.RequestID = uuid7(c.Time, 1)
 	if _, ok := s.RequestOutcome(&c); ok {
-		t.Fatal("kept before it was applied")
+		t.Fatal("got an outcome before the command was applied, want none")
 	}
 	apply(t, s, 2, c)
 	if out, ok := s.RequestOutcome(&c); !ok || out.Code != OK || out.Revision != 2 {
-		t.Fatal(out, ok)
+		t.Fatalf("got %+v (found: %v), want OK at revision 2", out, ok)
 	}
 	c.Updates = nil
 	if _, ok := s.RequestOutcome(&c); ok {
-		t.Fatal("kept under another body")
+		t.Fatal("got an outcome for a different write with the same request ID, want none")
 	}
 }
 
@@ -318,11 +321,11 @@ func TestCollect_ReclaimsRecords(t *testing.T) {
 	}
 	apply(t, s, 1000, Command{Kind: KindHorizon, Horizon: 1000})
 	if st := s.Stats(); st.Records != 1 || st.Changes != 0 {
-		t.Fatalf("%+v", st)
+		t.Fatalf("got %+v, want 1 record version and no changes", st)
 	}
 	v := must[View](t)(s.View("default", 0))
 	if value, rev, ok := v.Record("k"); !ok || rev != 999 || value[0] != byte(999%256) {
-		t.Fatal(value, rev, ok)
+		t.Fatalf("got %v from revision %d (found: %v), want the value of revision 999", value, rev, ok)
 	}
 }
 
@@ -333,7 +336,7 @@ func TestApply_PanicsOnWhatItCannotRead(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			defer func() {
 				if recover() == nil {
-					t.Fatal("no panic")
+					t.Fatal("Apply returned, want a panic")
 				}
 			}()
 			ready(t).Apply(2, entry)
@@ -351,7 +354,7 @@ func TestView_KeepsItsContentWhileTheStoreCollects(t *testing.T) {
 	}
 	apply(t, s, 3000, Command{Kind: KindHorizon, Horizon: 3000})
 	if st := s.Stats(); st.Versions > 10 {
-		t.Fatalf("%d versions left", st.Versions)
+		t.Fatalf("%d versions are left, want at most 10", st.Versions)
 	}
 	y := s.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
@@ -383,12 +386,12 @@ func TestView_ConcurrentReadersAndWriter(t *testing.T) {
 				n := 0
 				for tp := range v.Tuples(tuple.Filter{Type: "doc", ID: "hot"}) {
 					if tp.Subject.ID != fmt.Sprint(v.Revision()) && v.Revision() > 1 {
-						t.Errorf("revision %d shows %s", v.Revision(), tp)
+						t.Errorf("revision %d shows %s, want the revision as the subject's ID", v.Revision(), tp)
 					}
 					n++
 				}
 				if n != 1 && v.Revision() > 1 {
-					t.Errorf("revision %d shows %d tuples", v.Revision(), n)
+					t.Errorf("revision %d shows %d tuples, want 1", v.Revision(), n)
 					return
 				}
 			}
@@ -451,12 +454,12 @@ func TestRestore_RefusesCorruption(t *testing.T) {
 		for name, data := range map[string][]byte{"cut": whole[:i], "flipped": flipped} {
 			var corrupt *CorruptError
 			if err := target.Restore(bytes.NewReader(data)); !errors.As(err, &corrupt) {
-				t.Fatalf("%s at byte %d: %v", name, i, err)
+				t.Fatalf("%s at byte %d: got %v, want a *CorruptError", name, i, err)
 			}
 		}
 	}
 	if err := target.Restore(bytes.NewReader(append(bytes.Clone(whole), 0))); err == nil {
-		t.Fatal("a byte too many is accepted")
+		t.Fatal("Restore accepted a trailing byte, want an error")
 	}
 	if _, after := target.Hash(); after != before {
 		t.Fatal("a failed restore changed the store")
@@ -474,19 +477,20 @@ func TestVerify_FindsCorruption(t *testing.T) {
 		"shape changed": func(g *generation) { g.shapes.at(1).changed.Store(0) },
 		"change list":   func(g *generation) { g.log.add(change{2, 1, changeDelete}) },
 		"creations":     func(g *generation) { g.log.creations.chunks[0][0].rev = 99 },
-		"row list":      func(g *generation) { p, at := g.nodes.at(1); p.body[uint32(p.records[at+wordFirst])]-- },
+		"row list":      func(g *generation) { p, at := g.objects.at(1); p.body[uint32(p.headers[at+wordFirst])]-- },
 		"row order":     func(g *generation) { l := firstList(g); l[0], l[1] = l[1], l[0] },
 		"row mark":      func(g *generation) { firstList(g)[0] |= marked },
 		"row end":       func(g *generation) { firstList(g)[0] ^= 1 << 32 },
-		"life":          func(g *generation) { g.end(1, g.facts.at(1), 1) },
-		"record name":   func(g *generation) { p, at := g.nodes.at(1); p.records[at+wordName] ^= keyOf(1, forward).bit() },
-		"node index":    func(g *generation) { g.nodeIndex.shards.Store(nil) },
+		"life":          func(g *generation) { g.end(1, g.versions.at(1), 1) },
+		"record name":   func(g *generation) { p, at := g.objects.at(1); p.headers[at+wordName] ^= keyOf(1, forward).bit() },
+		"object index":  func(g *generation) { g.objectIndex.shards.Store(nil) },
 		"record":        func(g *generation) { g.records.versions.at(1).created = 99 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := ready(t)
 			c := write(t, OpTouch)
-			for i := range smallRow { // doc:a's row has counters, those of the users do not
+			// This many tuples give the row of doc:a stored counters. The rows of the users have none.
+			for i := range smallRow {
 				c.Updates = append(c.Updates, Update{OpTouch, parse(t, fmt.Sprint("doc:a#viewer@user:", i))})
 			}
 			c.Records = []RecordUpdate{{Key: "k", Value: []byte("v")}}
@@ -496,13 +500,13 @@ func TestVerify_FindsCorruption(t *testing.T) {
 			}
 			damage(s.state.Load().tenant("default").gen.Load())
 			if s.Verify() == nil {
-				t.Fatal("not found")
+				t.Fatal("Verify accepted the corrupted store, want an error")
 			}
 		})
 	}
 }
 
-// firstList returns the postings of the first node's first row.
+// firstList returns the postings of the first object's first row.
 func firstList(g *generation) []uint64 {
 	r := g.row(1, keyOf(1, forward))
 	return r.page.body[r.list:]
@@ -550,8 +554,9 @@ func TestApply_ReplaceLeavesWhatTheCommandWrites(t *testing.T) {
 		t.Fatal(diff)
 	}
 	rs, _, err := s.Changes("default", 0, 2, 0, 100)
-	if err != nil || len(rs) != 1 || len(rs[0].Tuples) != 5 { // b and the expired tuple have not changed
-		t.Errorf("%+v, %v", rs, err)
+	// The tuples of b and the expired tuple have not changed, so they are not among the five.
+	if err != nil || len(rs) != 1 || len(rs[0].Tuples) != 5 {
+		t.Errorf("got %+v and the error %v, want one revision with 5 tuple changes", rs, err)
 	}
 }
 
@@ -567,10 +572,10 @@ func TestApply_ReplaceRefusesTooManySubjects(t *testing.T) {
 	apply(t, s, 2, many("viewer", MaxReplaced), many("editor", 1))
 	out := apply(t, s, 3, write(t, OpReplace, "doc:a#editor@user:x", "doc:a#viewer@user:x"))[0]
 	if out.Code != CodeTooManyReplaced || out.Index != 1 || !strings.Contains(out.Detail, "doc:a#viewer") {
-		t.Errorf("%+v", out)
+		t.Errorf("got %+v, want CodeTooManyReplaced for update 1 and doc:a#viewer", out)
 	}
 	if n := len(texts(t, s, 3)); n != MaxReplaced+1 {
-		t.Errorf("%d tuples are left", n)
+		t.Errorf("%d tuples are left, want %d", n, MaxReplaced+1)
 	}
 	if out := apply(t, s, 4, write(t, OpReplace, "doc:a#viewer@user:x"))[0]; out.Code != OK {
 		t.Error(out.Err())

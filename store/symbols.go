@@ -15,21 +15,24 @@ type ShapeID uint32
 // SymWildcard is the SubjectRelation of shapes with the subject "type:*".
 const SymWildcard Sym = 1
 
-// Shape is the unit that a schema allows or forbids: object type, relation and
-// kind of subject. Every stored tuple has exactly one.
+// A Shape is the combination of an object type, a relation and a kind of subject, such as
+// "doc#viewer: group#member". Every tuple has exactly one shape, and a schema allows or forbids
+// tuples by their shape.
 type Shape struct {
 	Type, Relation, SubjectType Sym
-	SubjectRelation             Sym // 0 = plain subjects, SymWildcard = type:*
+	// SubjectRelation is the relation of a userset subject. It is 0 for plain subjects, and
+	// SymWildcard for the subject "type:*".
+	SubjectRelation Sym
 }
 
-// Symbols numbers names and shapes consecutively. A Store has one table for its
-// whole life; entries are never removed. The numbers differ between nodes, so
-// they are in neither the state hash nor snapshots. Safe for concurrent use.
+// Symbols assigns consecutive numbers to names and to shapes. A Store has one such table for its
+// whole life, and entries are never removed. The numbers differ between nodes, so neither the state
+// hash nor snapshots contain them. Symbols is safe for concurrent use.
 type Symbols struct {
 	mu      sync.RWMutex
 	ids     map[string]Sym
-	names   []string // by Sym
-	shapes  []Shape  // by ShapeID
+	names   []string // indexed by Sym
+	shapes  []Shape  // indexed by ShapeID
 	shapeID map[Shape]ShapeID
 }
 
@@ -42,8 +45,8 @@ func newSymbols() *Symbols {
 	}
 }
 
-// Clone returns an independent copy. A schema that is not in force can be compiled with it, and
-// answers questions at views that were taken before the call.
+// Clone returns an independent copy of the table. Compiling a draft schema with the copy keeps the
+// draft's names out of the store. That schema can be used only with views taken before the call.
 func (y *Symbols) Clone() *Symbols {
 	y.mu.RLock()
 	defer y.mu.RUnlock()
@@ -68,6 +71,7 @@ func (y *Symbols) Intern(name string) Sym {
 		return id
 	}
 	id := Sym(len(y.names))
+	// Copy the name, so that the table does not keep a whole log entry in memory.
 	name = string(append([]byte(nil), name...))
 	y.names = append(y.names, name)
 	y.ids[name] = id

@@ -5,20 +5,23 @@ import (
 	"sync/atomic"
 )
 
-// table is a hash index from 64-bit hashes to slab references: open addressing
-// with linear probing. A slot holds the upper half of the hash as a tag, and
-// the reference; the caller compares the keys, which are in the slab. One
-// writer, lock-free readers. Entries are never removed.
+// A table is a hash index that maps 64-bit hashes to slab references. It uses open addressing with
+// linear probing. A slot holds a reference and the upper 32 bits of its hash, called the tag. The
+// table stores no keys, so the caller must compare the key of each candidate. Entries are never
+// removed. There may be one writer, and readers need no lock.
 //
-// A tag's position is proportional to its value, so the slots are almost sorted
-// by tag. Growing is therefore a single pass over both arrays, needs no keys,
-// and works with any growth factor.
+// The position of a tag is proportional to its value, so the slots are almost sorted by tag. Growing
+// therefore takes one sequential pass, needs no keys, and works with any growth factor.
 type table struct {
+	// slots is nil while the table is empty. A free slot is 0. To grow the table, the writer fills a
+	// new array and then stores the pointer.
 	slots atomic.Pointer[[]atomic.Uint64]
-	used  int // writer only
+	// used is the number of entries. Only the writer accesses it.
+	used int
 }
 
-const smallTable = 8 // slots of a new table
+// smallTable is the number of slots in a new table.
+const smallTable = 8
 
 // nextTableSize returns the number of slots after a table with n slots has grown.
 func nextTableSize(n int) int {
@@ -32,7 +35,7 @@ func nextTableSize(n int) int {
 // one slot stays free, because it ends a search.
 func isFull(used, slots int) bool { return used*4 >= slots*3 }
 
-// homeSlot returns the slot, of n, at which the search for a tag begins.
+// homeSlot returns the slot at which the search for tag begins in a table with n slots.
 func homeSlot(tag uint32, n int) int {
 	return int(uint64(tag) * uint64(n) >> 32)
 }
@@ -45,18 +48,20 @@ type probe struct {
 	tag   uint32
 }
 
+// probe starts a search for the hash h.
 func (t *table) probe(h uint64) probe {
 	p, tag := t.slots.Load(), uint32(h>>32)
 	if p == nil {
 		return probe{slots: &noSlots}
 	}
-	return probe{p, homeSlot(tag, len(*p)), tag}
+	return probe{slots: p, at: homeSlot(tag, len(*p)), tag: tag}
 }
 
+// noSlots is the array that a probe of an empty table searches.
 var noSlots []atomic.Uint64
 
-// load reads the first slot of the search. Loads of several probes overlap,
-// while complete searches would run one after the other.
+// load reads the first slot of the search to bring it into the cache. If a caller loads several
+// probes before it searches any of them, their cache misses overlap.
 func (p *probe) load() uint64 {
 	if len(*p.slots) == 0 {
 		return 0
@@ -69,7 +74,8 @@ func (p *probe) next() uint32 {
 	slots := *p.slots
 	for i := p.at; i < len(slots); {
 		s := slots[i].Load()
-		if i++; i == len(slots) {
+		i++
+		if i == len(slots) {
 			i = 0
 		}
 		if s == 0 || uint32(s>>32) == p.tag {
@@ -90,19 +96,20 @@ func (t *table) insert(h uint64, ref uint32) {
 	t.used++
 }
 
-// replace changes the reference of the slot that holds old. Both references
-// have hash h.
+// replace replaces the reference old, which must be in the table under the hash h, by ref.
 func (t *table) replace(h uint64, old, ref uint32) {
 	slots, tag := *t.slots.Load(), uint32(h>>32)
 	i := homeSlot(tag, len(slots))
 	for uint32(slots[i].Load()) != old {
-		if i++; i == len(slots) {
+		i++
+		if i == len(slots) {
 			i = 0
 		}
 	}
 	slots[i].Store(uint64(tag)<<32 | uint64(ref))
 }
 
+// grow publishes and returns a larger copy of the slots old, which may be nil.
 func (t *table) grow(old *[]atomic.Uint64) *[]atomic.Uint64 {
 	if old == nil {
 		old = new([]atomic.Uint64)
@@ -117,10 +124,12 @@ func (t *table) grow(old *[]atomic.Uint64) *[]atomic.Uint64 {
 	return &slots
 }
 
+// put stores an entry in the first free slot at or after the home slot of tag.
 func put(slots []atomic.Uint64, tag, ref uint32) {
 	i := homeSlot(tag, len(slots))
 	for slots[i].Load() != 0 {
-		if i++; i == len(slots) {
+		i++
+		if i == len(slots) {
 			i = 0
 		}
 	}

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestTable_FindsAllWhileItGrows uses hashes, many of which have the same tag
-// and position.
+// TestTable_FindsAllWhileItGrows inserts hashes that often collide in both their tag and their slot.
 func TestTable_FindsAllWhileItGrows(t *testing.T) {
 	const seed, n = 1, 2000
 	r := rand.New(rand.NewPCG(seed, seed))
@@ -18,7 +17,8 @@ func TestTable_FindsAllWhileItGrows(t *testing.T) {
 		case 0:
 			h = hashes[r.IntN(len(hashes))]
 		case 1:
-			h |= 0xfffffff0 << 32 // the end of the table, where the search wraps
+			// These hashes belong at the end of the table, where a search wraps around.
+			h |= 0xfffffff0 << 32
 		}
 		hashes = append(hashes, h)
 		x.insert(h, ref)
@@ -32,7 +32,7 @@ func TestTable_FindsAllWhileItGrows(t *testing.T) {
 		}
 	}
 	if slots := len(*x.slots.Load()); n*3 < slots {
-		t.Errorf("%d slots for %d entries", slots, n)
+		t.Errorf("got %d slots for %d entries, want at most three per entry", slots, n)
 	}
 }
 
@@ -62,11 +62,11 @@ func TestTable_ReplaceFindsTheRightOneOfEqualHashes(t *testing.T) {
 func TestTable_EmptyFindsNothing(t *testing.T) {
 	var x table
 	if x.has(1, 0) || new(shardedTable).has(1, 0) {
-		t.Fatal("found")
+		t.Fatal("got an entry from an empty table, want none")
 	}
 }
 
-// TestShardedTable_FindsAllWhileItGrows exceeds splitSize.
+// TestShardedTable_FindsAllWhileItGrows inserts enough entries to make the table split into shards.
 func TestShardedTable_FindsAllWhileItGrows(t *testing.T) {
 	const seed, n = 1, 3 * splitSize
 	r := rand.New(rand.NewPCG(seed, seed))
@@ -90,7 +90,7 @@ func TestShardedTable_FindsAllWhileItGrows(t *testing.T) {
 	}
 	x.replace(hashes[5], 5, n+1)
 	if x.has(hashes[5], 5) || !x.has(hashes[5], n+1) {
-		t.Fatal("not replaced")
+		t.Fatalf("after replace: has the old reference: %v, want false; has the new one: %v, want true", x.has(hashes[5], 5), x.has(hashes[5], n+1))
 	}
 }
 

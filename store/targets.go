@@ -7,10 +7,13 @@ import "math/bits"
 // kind. Call Reset before first use.
 type Targets struct {
 	kinds Kinds
-	used  uint8 // bit i is set if there are targets of kind i
-	mask  ShapeMask
-	masks [subjectKinds]ShapeMask // by kind: the shapes to search
-	nodes [subjectKinds]nodeSet   // by kind
+	// used has bit i set if there are targets of kind i.
+	used uint8
+	// mask is the union of masks.
+	mask ShapeMask
+	// masks holds the shapes to search, and subjects the targets to look for, for each kind.
+	masks    [subjectKinds]ShapeMask
+	subjects [subjectKinds]objectSet
 }
 
 var emptyTargets = Targets{kinds: Kinds{0}}
@@ -18,17 +21,17 @@ var emptyTargets = Targets{kinds: Kinds{0}}
 // subjectKinds is the number of kinds, a power of two.
 const subjectKinds = 8
 
-// Kinds maps shapes to the kind of their subjects, such as users or groups.
-// Different kinds may share a number; Rows then looks for both in the rows of
-// either, which is only slower.
+// Kinds maps each shape to a small number for its kind of subject, such as users or groups. Different
+// kinds may share a number. That is harmless but slower, because Rows then looks for subjects in rows
+// that cannot contain them.
 type Kinds []uint8
 
-// maxKindBytes bounds the size of Kinds, in bytes per shape. Beyond it, all
-// shapes have the same kind.
+// maxKindBytes limits the size of a Kinds table, in bytes per shape. If the shape IDs are too sparse
+// for this limit, NewKinds gives all shapes the same kind.
 const maxKindBytes = 64
 
-// NewKinds returns the Kinds for these shapes. For other shapes, the result of
-// Of is arbitrary.
+// NewKinds builds a Kinds table from a map of shapes to kinds. For a shape that is not in the map,
+// the table returns an arbitrary kind.
 func NewKinds(kinds map[ShapeID]int) Kinds {
 	var first, last ShapeID
 	for id := range kinds {
@@ -37,7 +40,8 @@ func NewKinds(kinds map[ShapeID]int) Kinds {
 		}
 		last = max(last, id)
 	}
-	// A power of two, large enough that no two shapes share an entry.
+	// The table is indexed by the shape ID modulo its size. The size is a power of two that is large
+	// enough that no two shapes share an entry.
 	size := 1 << bits.Len(uint(last-first))
 	if size > maxKindBytes*(len(kinds)+16) {
 		return Kinds{0}
@@ -49,60 +53,62 @@ func NewKinds(kinds map[ShapeID]int) Kinds {
 	return all
 }
 
-// KindMasks holds, for each kind, the mask of the shapes whose subjects are of
-// that kind. It covers a few shapes, no two of which share a bit of a
-// ShapeMask, and lets Rows select rows by masks alone.
+// KindMasks holds, for each kind of subject, the mask of the shapes with that kind. It lets Rows select
+// rows with bit operations alone. It can only describe a set of shapes in which no two shapes share a
+// bit of a ShapeMask.
 type KindMasks [subjectKinds]ShapeMask
 
 // Masks returns the KindMasks of these shapes, nil if two of them share a bit.
 func (k Kinds) Masks(shapes []ShapeID) *KindMasks {
-	var f KindMasks
+	var masks KindMasks
 	var all ShapeMask
 	for _, id := range shapes {
 		if all.Has(id) {
 			return nil
 		}
 		all |= id.Mask()
-		f[k.Of(id)] |= id.Mask()
+		masks[k.Of(id)] |= id.Mask()
 	}
-	return &f
+	return &masks
 }
 
 // Of returns the kind of the subjects of a shape.
 func (k Kinds) Of(shape ShapeID) int { return int(k[int(shape)&(len(k)-1)]) }
 
-// Reset empties s and sets the kinds to use, of which there must be at least
-// one. It keeps the allocated memory.
+// Reset empties s but keeps its memory. kinds, which must not be empty, tells the kind of each shape
+// in the next search.
 func (s *Targets) Reset(kinds Kinds) {
 	for ; s.used != 0; s.used &= s.used - 1 {
 		kind := bits.TrailingZeros8(s.used)
-		s.masks[kind], s.nodes[kind].filter, s.nodes[kind].list = 0, 0, s.nodes[kind].list[:0]
+		s.masks[kind] = 0
+		s.subjects[kind].filter = 0
+		s.subjects[kind].list = s.subjects[kind].list[:0]
 	}
 	s.kinds, s.mask = kinds, 0
 }
 
-// Add adds a subject to look for in rows whose shape is in mask. It ignores
-// node 0.
-func (s *Targets) Add(kind int, n ObjectID, mask ShapeMask) {
-	if n == 0 || mask == 0 {
+// Add adds the subject obj, of the given kind, as a target to look for in rows whose shape is in mask.
+// It does nothing if obj is 0.
+func (s *Targets) Add(kind int, obj ObjectID, mask ShapeMask) {
+	if obj == 0 || mask == 0 {
 		return
 	}
 	kind &= subjectKinds - 1
 	s.used |= 1 << kind
 	s.mask |= mask
 	s.masks[kind] |= mask
-	s.nodes[kind].filter |= n.bit()
-	s.nodes[kind].list = append(s.nodes[kind].list, n)
+	s.subjects[kind].filter |= obj.bit()
+	s.subjects[kind].list = append(s.subjects[kind].list, obj)
 }
 
 // Mask returns the shapes to search.
 func (s *Targets) Mask() ShapeMask { return s.mask }
 
-// in returns the shapes of f for which there are targets of the right kind.
-func (s *Targets) in(f *KindMasks) (m ShapeMask) {
+// in returns the shapes in kindMasks for which s has a target of the shape's kind.
+func (s *Targets) in(kindMasks *KindMasks) (m ShapeMask) {
 	for used := s.used; used != 0; used &= used - 1 {
 		kind := bits.TrailingZeros8(used) & (subjectKinds - 1)
-		m |= s.masks[kind] & f[kind]
+		m |= s.masks[kind] & kindMasks[kind]
 	}
 	return m
 }
@@ -111,21 +117,25 @@ func (s *Targets) kindOf(shape ShapeID) uint8 {
 	return s.kinds[int(shape)&(len(s.kinds)-1)] & (subjectKinds - 1)
 }
 
-// nodeSet is a small set of nodes.
-type nodeSet struct {
-	filter uint64 // one bit per node, see Node.bit
+// An objectSet is a small set of objects.
+type objectSet struct {
+	// filter is a Bloom filter with one bit for each member. It rules out most other objects without
+	// a search of list.
+	filter uint64
 	list   []ObjectID
 }
 
-func (s *nodeSet) has(n ObjectID) bool { return s.filter&n.bit() != 0 && s.inList(n) }
+func (s *objectSet) has(obj ObjectID) bool { return s.filter&obj.bit() != 0 && s.inList(obj) }
 
-func (s *nodeSet) inList(n ObjectID) bool {
+func (s *objectSet) inList(obj ObjectID) bool {
 	for _, m := range s.list {
-		if m == n {
+		if m == obj {
 			return true
 		}
 	}
 	return false
 }
 
-func (n ObjectID) bit() uint64 { return 1 << (uint32(n) * 0x9e3779b1 >> 26) }
+// bit returns the bit that stands for the object in the filter of an objectSet. It selects one of 64
+// bits by multiplicative hashing.
+func (obj ObjectID) bit() uint64 { return 1 << (uint32(obj) * 0x9e3779b1 >> 26) }

@@ -13,14 +13,16 @@ func (s *Store) TenantsAfter(name string, limit int) []TenantInfo {
 	}
 	byName := func(a, b TenantInfo) int { return strings.Compare(a.Name, b.Name) }
 	var page []TenantInfo
-	end := "" // names greater than end are not on the page; "" = not known yet
+	// Once the page has been truncated, end is its last name. No greater name can be in the result.
+	end := ""
 	for ts := range s.state.Load().tenants.all() {
 		if ts.info.Name <= name || end != "" && ts.info.Name > end {
 			continue
 		}
-		// Truncate the page only when it is twice as long as requested, so that
-		// each tenant costs O(log limit).
-		if page = append(page, ts.info); len(page)/2 >= limit {
+		page = append(page, ts.info)
+		// Truncate the page only when it is twice as long as requested, so that each tenant costs
+		// O(log limit).
+		if len(page)/2 >= limit {
 			slices.SortFunc(page, byName)
 			page = page[:limit]
 			end = page[limit-1].Name

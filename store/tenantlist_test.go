@@ -20,7 +20,7 @@ func TestTenantsAfter_PagesAreAllTenants(t *testing.T) {
 	apply(t, s, 2, cmds...)
 	all := s.Tenants()
 	if len(all) != 501 || !slices.IsSortedFunc(all, func(a, b TenantInfo) int { return strings.Compare(a.Name, b.Name) }) {
-		t.Fatalf("%d tenants", len(all))
+		t.Fatalf("got %d tenants, want 501 sorted by name", len(all))
 	}
 	r := rand.New(rand.NewPCG(1, 1))
 	for range 20 {
@@ -49,12 +49,12 @@ func TestTenantsAfter_TakesAnyNameAndNumber(t *testing.T) {
 		want  int
 	}{{"", math.MaxInt, 2}, {"", 0, 0}, {"", -1, 0}, {"a", 9, 2}, {"b", 9, 1}, {"bb", 9, 1}, {"default", 9, 0}, {"z", 9, 0}} {
 		if got := s.TenantsAfter(c.after, c.limit); len(got) != c.want {
-			t.Errorf("%d after %q: %v", c.limit, c.after, got)
+			t.Errorf("TenantsAfter(%q, %d) = %v, want %d tenants", c.after, c.limit, got, c.want)
 		}
 	}
 }
 
-// BenchmarkTenantsAfter reads one page of 100 out of 10,000.
+// BenchmarkTenantsAfter lists 100 of 10,000 tenants.
 func BenchmarkTenantsAfter(b *testing.B) {
 	s := ready(b)
 	for k := range 10 {

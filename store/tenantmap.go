@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// tenantShards is a power of two. Creating or deleting a tenant copies one
-// shard and the list of shards.
+// tenantShards is the number of shards in a tenantMap, and must be a power of two. With shards,
+// creating or deleting a tenant copies only one shard and the list of shards.
 const tenantShards = 256
 
-// tenantMap maps names to tenants. It is immutable: with and without return a
-// new map that shares all shards but one. The zero value is empty.
+// A tenantMap maps names to tenants. It is immutable. The methods that add or remove a tenant return
+// a new map, which shares all other shards with the original. The zero value is an empty map.
 type tenantMap struct {
-	shards *[tenantShards]map[string]*tenantState // nil = empty
+	shards *[tenantShards]map[string]*tenantState
 }
 
 func tenantShard(name string) int {
@@ -29,21 +29,22 @@ func (m tenantMap) get(name string) *tenantState {
 	return m.shards[tenantShard(name)][name]
 }
 
-// with returns m with ts added or replaced.
+// with returns a copy of m that contains ts, in place of any tenant with the same name.
 func (m tenantMap) with(ts *tenantState) tenantMap {
 	m, shard := m.copied(ts.info.Name)
 	shard[ts.info.Name] = ts
 	return m
 }
 
-// without returns m without the tenant called name.
+// without returns a copy of m that lacks the named tenant.
 func (m tenantMap) without(name string) tenantMap {
 	m, shard := m.copied(name)
 	delete(shard, name)
 	return m
 }
 
-// copied returns a copy of m in which the shard of name may be changed.
+// copied returns a copy of m and the copy's shard for name. That shard is not shared with m, so the
+// caller may modify it.
 func (m tenantMap) copied(name string) (tenantMap, map[string]*tenantState) {
 	next := new([tenantShards]map[string]*tenantState)
 	if m.shards != nil {

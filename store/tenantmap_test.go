@@ -68,10 +68,10 @@ func TestTenants_ManySmallOnesAreCheap(t *testing.T) {
 	before := heap()
 	s := smallTenants(t, n)
 	if each := (heap() - before) / n; each > maxBytes {
-		t.Errorf("a tenant of ten tuples takes %d bytes, %d are enough", each, maxBytes)
+		t.Errorf("a tenant of ten tuples takes %d bytes, want at most %d", each, maxBytes)
 	}
 	if got := s.Tenants(); len(got) != n+1 || !slices.IsSortedFunc(got, func(a, b TenantInfo) int { return strings.Compare(a.Name, b.Name) }) {
-		t.Errorf("%d tenants are listed", len(got))
+		t.Errorf("got %d tenants, want %d sorted by name", len(got), n+1)
 	}
 }
 

@@ -14,30 +14,33 @@ import (
 // tenant has a timeline.
 const StoreRecord = "openfga/store"
 
-// timeline tells when the tuples of a tenant changed: to the second above the horizon, to the
-// hour below it. Facts are numbered in the order of their creation, so none stores its time.
-// Only the writer changes a timeline, with mu held.
+// A timeline records when the tuples of an OpenFGA store changed, so that tuple versions need not
+// store a time. It is accurate to the second above the horizon, and to the hour below it.
 type timeline struct {
+	// mu guards the other fields. Only the writer changes them, so it may read them without the lock.
 	mu sync.RWMutex
-	// seconds has a mark for each second with changes. Only the first may be at or below
-	// the horizon; it tells how recent the trimmed changes are.
+	// seconds has a mark for each second in which tuples changed. Only the first mark may be at or
+	// below the horizon. It is kept to tell the time of the newest trimmed changes.
 	seconds queue[secondMark]
-	hours   []hourMark // append-only; a mark for each hour that created facts
+	// hours has a mark for each hour in which tuple versions were created. It is append-only.
+	hours []hourMark
 }
 
-// secondMark says that the changes from rev on, up to the next mark, were made in a second.
+// A secondMark gives the time of the changes from revision rev up to the revision of the next mark.
 type secondMark struct {
 	rev    uint64
 	second int64 // Unix time
 }
 
-// hourMark says that the facts from first on, up to the next mark, were created in an hour.
+// An hourMark gives the creation time of the tuple versions from the reference first up to the
+// reference of the next mark.
 type hourMark struct {
 	first uint32
 	hour  uint32 // Unix time, in hours
 }
 
-// noteChange records that rev has changed tuples at now, which never decreases.
+// noteChange records that revision rev changed tuples at the time now, in Unix nanoseconds. The time
+// must not decrease from one call to the next.
 func (t *timeline) noteChange(rev uint64, now int64) {
 	second := now / int64(time.Second)
 	if n := t.seconds.n; n == 0 || t.seconds.at(n-1).second < second {
@@ -47,8 +50,9 @@ func (t *timeline) noteChange(rev uint64, now int64) {
 	}
 }
 
-// noteFact records the hour of the fact ref and those after it; 0 = unknown.
-func (t *timeline) noteFact(ref, hour uint32) {
+// noteVersion records that the tuple versions from ref on were created in the given hour of Unix
+// time. It does nothing if hour is 0, which stands for an unknown time.
+func (t *timeline) noteVersion(ref, hour uint32) {
 	if n := len(t.hours); hour != 0 && (n == 0 || t.hours[n-1].hour < hour) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -56,7 +60,8 @@ func (t *timeline) noteFact(ref, hour uint32) {
 	}
 }
 
-// hourOf returns the hour that created a fact, 0 if it is unknown. Readers hold mu.
+// hourOf returns the hour in which the tuple version ref was created, or 0 if that is unknown. Callers
+// that run concurrently with the writer must hold t.mu.
 func (t *timeline) hourOf(ref uint32) uint32 {
 	if i := sort.Search(len(t.hours), func(i int) bool { return t.hours[i].first > ref }); i > 0 {
 		return t.hours[i-1].hour
@@ -64,6 +69,7 @@ func (t *timeline) hourOf(ref uint32) uint32 {
 	return 0
 }
 
+// trim removes the second marks at or below the horizon, except the newest of them.
 func (t *timeline) trim(horizon uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -72,13 +78,13 @@ func (t *timeline) trim(horizon uint64) {
 	}
 }
 
-// clone returns a copy that remains valid while the original changes. Writer only.
+// clone returns a copy that remains valid while the original changes. Only the writer may call it.
 func (t *timeline) clone() *timeline {
 	return &timeline{seconds: t.seconds.clone(), hours: t.hours}
 }
 
-// ChangedAt returns the second in which a revision changed tuples of a store. ok is false if
-// the revision has fallen below the horizon.
+// ChangedAt returns the time, to the second, at which revision rev changed the tuples of an OpenFGA
+// store. ok is false if the time is no longer known, because rev is below the horizon.
 func (v View) ChangedAt(rev uint64) (at time.Time, ok bool) {
 	t := &v.g.timeline
 	t.mu.RLock()
@@ -89,8 +95,9 @@ func (v View) ChangedAt(rev uint64) (at time.Time, ok bool) {
 	return time.Time{}, false
 }
 
-// CreatedAt returns when a tuple of a store, which v shows, was written: the second or, if that
-// is below the horizon, the hour.
+// CreatedAt returns the time at which the tuple with the key k was written. The tenant must be an
+// OpenFGA store, and v must show the tuple. The time is truncated to the second, or to the hour if the
+// write is no longer above the horizon.
 func (v View) CreatedAt(k tuple.Key) time.Time {
 	ref := v.position(tuple.Filter{}, k)
 	if at, ok := v.ChangedAt(v.g.log.createdAt(ref)); ok {
@@ -102,8 +109,9 @@ func (v View) CreatedAt(k tuple.Key) time.Time {
 	return time.Unix(int64(t.hourOf(ref))*3600, 0).UTC()
 }
 
-// RevisionBefore returns the newest revision of a store, up to v's, that has none of the changes
-// of at's second or later. If that is no longer readable, it returns the oldest readable one and false.
+// RevisionBefore returns the newest revision of an OpenFGA store that contains only changes from
+// before the second of at. The result is at most v's revision. If that revision is below the horizon,
+// RevisionBefore returns the oldest readable revision and false.
 func (v View) RevisionBefore(at time.Time) (rev uint64, ok bool) {
 	t := &v.g.timeline
 	t.mu.RLock()
@@ -116,11 +124,14 @@ func (v View) RevisionBefore(at time.Time) (rev uint64, ok bool) {
 	return max(rev, v.horizon), rev >= v.horizon
 }
 
-// writeTimeline writes the marks of t, each as its kind and two numbers.
+// writeTimeline writes the marks of t as snapshot sections. Each mark consists of a byte that is 1 for
+// an hourMark, the mark's revision or reference, and its time.
 func writeTimeline(sw *sectionWriter, t *timeline) {
 	var b []byte
 	add := func(isHour bool, position, at uint64) {
-		b = binary.AppendUvarint(binary.AppendUvarint(append(b, boolByte(isHour)), position), at)
+		b = append(b, boolByte(isHour))
+		b = binary.AppendUvarint(b, position)
+		b = binary.AppendUvarint(b, at)
 		if len(b) >= bytesPerSection {
 			sw.section(sectionTimeline, b)
 			b = nil
@@ -137,6 +148,8 @@ func writeTimeline(sw *sectionWriter, t *timeline) {
 	}
 }
 
+// loadTimeline adds a section of marks to the current tenant's timeline. The marks must be in order and
+// must refer to existing revisions and tuple versions.
 func (l *loader) loadTimeline(r *reader) error {
 	if l.cur == nil {
 		return errors.New("a timeline without a tenant")
@@ -145,8 +158,8 @@ func (l *loader) loadTimeline(r *reader) error {
 	for len(r.data) > 0 && r.err == nil {
 		isHour, position, at := r.byte() == 1, r.uvarint(), r.uvarint()
 		switch hours, seconds := len(t.hours), t.seconds.n; {
-		case isHour && position <= uint64(l.cur.g.facts.len()) && (hours == 0 || uint64(t.hours[hours-1].first) < position):
-			t.noteFact(uint32(position), uint32(at))
+		case isHour && position <= uint64(l.cur.g.versions.len()) && (hours == 0 || uint64(t.hours[hours-1].first) < position):
+			t.noteVersion(uint32(position), uint32(at))
 		case !isHour && position > 0 && position <= l.state.revision && (seconds == 0 || t.seconds.at(seconds-1).rev <= position):
 			t.noteChange(position, int64(at)*int64(time.Second))
 		default:

@@ -77,13 +77,13 @@ func TestTimeline_SurvivesCompactionsAndSnapshots(t *testing.T) {
 		_, want := stores[0].Hash()
 		for i, s := range stores {
 			if _, got := s.Hash(); got != want {
-				t.Fatalf("revision %d: the hashes differ", rev)
+				t.Fatalf("revision %d: got the hash %x, want %x", rev, got, want)
 			}
 			checkTimes(t, fmt.Sprintf("store %d at %d", i, rev), must[View](t)(s.View("s", 0)), horizon, written, changed)
 		}
 	}
-	if g := must[View](t)(stores[0].View("s", 0)).g; g.facts.len() > 100 || g.timeline.seconds.n > 20 {
-		t.Errorf("%d facts and %d seconds are left", g.facts.len(), g.timeline.seconds.n)
+	if g := must[View](t)(stores[0].View("s", 0)).g; g.versions.len() > 100 || g.timeline.seconds.n > 20 {
+		t.Errorf("%d versions and %d second marks are left, want at most 100 and 20", g.versions.len(), g.timeline.seconds.n)
 	}
 }
 
@@ -99,7 +99,8 @@ func checkTimes(t *testing.T, where string, v View, horizon uint64, written map[
 		}
 	}
 	for rev, want := range changed {
-		first := rev // of that second
+		// Find the first revision that changed tuples in the same second.
+		first := rev
 		for other := rev - 1; other > 1 && (changed[other].IsZero() || changed[other].Equal(want)); other-- {
 			if !changed[other].IsZero() {
 				first = other
@@ -114,7 +115,7 @@ func checkTimes(t *testing.T, where string, v View, horizon uint64, written map[
 	}
 }
 
-// Concurrent writes share a revision, and each of them must be reported.
+// Concurrent writes can share a revision. AllChanges must report each write, even if they cancel out.
 func TestAllChanges_HasChangesWithoutNetEffect(t *testing.T) {
 	s := ready(t)
 	const a, b = "doc:a#viewer@user:x", "doc:b#viewer@user:x"

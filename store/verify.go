@@ -34,122 +34,127 @@ func (s *Store) Verify() error {
 	return nil
 }
 
+// A verifier checks the consistency of one tenant's data for Store.Verify.
 type verifier struct {
 	g  *generation
 	st *state
 }
 
 func (v *verifier) run() error {
-	return errors.Join(v.nodes(), v.facts(), v.rows(), v.counters(), v.records(), v.changes(), v.dead())
+	return errors.Join(v.objects(), v.versions(), v.rows(), v.counters(), v.records(), v.changes(), v.dead())
 }
 
-func (v *verifier) nodes() error {
-	for ref := uint32(1); ref <= v.g.nodes.len(); ref++ {
-		typ, id := v.g.nodeName(ObjectID(ref))
-		if got := v.g.node(typ, id); got != ObjectID(ref) {
+// objects checks that the object index finds each object by its name.
+func (v *verifier) objects() error {
+	for ref := uint32(1); ref <= v.g.objects.len(); ref++ {
+		typ, id := v.g.objectName(ObjectID(ref))
+		if got := v.g.lookupObject(typ, id); got != ObjectID(ref) {
 			return fmt.Errorf("node %d (%q) is found as %d", ref, id, got)
 		}
 	}
 	return nil
 }
 
-// facts checks that each version is found by its key, and that the versions of
-// a tuple do not overlap.
-func (v *verifier) facts() error {
-	reached := make([]bool, v.g.facts.len()+1)
-	for ref := v.g.facts.len(); ref > 0; ref-- {
-		f := v.g.facts.at(ref)
-		x := v.g.extra(f)
-		created, d := v.g.log.createdAt(ref), x.deleted.Load()
+// versions checks that each tuple version can be found by its key and by its expiry, and that the
+// versions of one tuple do not overlap in time.
+func (v *verifier) versions() error {
+	reached := make([]bool, v.g.versions.len()+1)
+	for ref := v.g.versions.len(); ref > 0; ref-- {
+		ver := v.g.versions.at(ref)
+		meta := v.g.meta(ver)
+		created, d := v.g.log.createdAt(ref), meta.deleted.Load()
 		if d != 0 && d < created || max(created, d) > v.st.revision {
 			return fmt.Errorf("tuple version %d lives from %d to %d", ref, created, d)
 		}
-		if !reached[ref] && v.g.newest(f.object, f.shape, f.subject) != ref {
+		if !reached[ref] && v.g.newest(ver.object, ver.shape, ver.subject) != ref {
 			return fmt.Errorf("tuple version %d is not found by its key", ref)
 		}
-		if block := int(ref / expiryBlock); d == 0 && x.expires != 0 {
-			if due, ok := v.g.expiries.nextExpired(block, x.expires); !ok || due != block {
+		if block := int(ref / expiryBlock); d == 0 && meta.expires != 0 {
+			if due, ok := v.g.expiries.nextExpired(block, meta.expires); !ok || due != block {
 				return fmt.Errorf("tuple version %d is not found by its expiry", ref)
 			}
 		}
-		if x.older == 0 {
+		if meta.older == 0 {
 			continue
 		}
-		if x.older >= ref {
-			return fmt.Errorf("tuple version %d comes before version %d", ref, x.older)
+		if meta.older >= ref {
+			return fmt.Errorf("tuple version %d comes before version %d", ref, meta.older)
 		}
-		o := v.g.facts.at(x.older)
-		if d := v.g.deleted(o); d == 0 || created != 0 && d > created || o.object != f.object || o.shape != f.shape || o.subject != f.subject {
-			return fmt.Errorf("tuple version %d does not follow version %d", ref, x.older)
+		o := v.g.versions.at(meta.older)
+		if d := v.g.deleted(o); d == 0 || created != 0 && d > created || o.object != ver.object || o.shape != ver.shape || o.subject != ver.subject {
+			return fmt.Errorf("tuple version %d does not follow version %d", ref, meta.older)
 		}
-		reached[x.older] = true
+		reached[meta.older] = true
 	}
 	return nil
 }
 
-// rows checks that each fact is in exactly two rows, and the rows' counters.
+// rows checks every row, and that the rows together hold two postings for each tuple version.
 func (v *verifier) rows() error {
 	inRows := 0
-	for n := ObjectID(1); n <= ObjectID(v.g.nodes.len()); n++ {
-		p, at := v.g.nodes.at(n)
+	for obj := ObjectID(1); obj <= ObjectID(v.g.objects.len()); obj++ {
+		p, at := v.g.objects.at(obj)
 		var errs []error
 		p.rows(at, func(key rowKey, value *uint64) {
-			if p.value(at, key) != *value || !v.g.mayHave(n, key.shape(), key.dir()) || !v.g.mask(n, key.dir()).Has(key.shape()) {
-				errs = append(errs, fmt.Errorf("the row %d of node %d is not found by its key", key, n))
+			if p.value(at, key) != *value || !v.g.mayHave(obj, key.shape(), key.dir()) || !v.g.mask(obj, key.dir()).Has(key.shape()) {
+				errs = append(errs, fmt.Errorf("the row %d of node %d is not found by its key", key, obj))
 			}
 			r := v.g.postings(p, *value)
 			inRows += int(r.n)
-			errs = append(errs, v.row(n, key, r))
+			errs = append(errs, v.row(obj, key, r))
 		})
 		if err := errors.Join(errs...); err != nil {
 			return err
 		}
 	}
-	if inRows != 2*int(v.g.facts.len()) {
-		return fmt.Errorf("%d tuple versions have %d entries in rows, not two each", v.g.facts.len(), inRows)
+	if inRows != 2*int(v.g.versions.len()) {
+		return fmt.Errorf("%d tuple versions have %d entries in rows, not two each", v.g.versions.len(), inRows)
 	}
 	return nil
 }
 
-func (v *verifier) row(n ObjectID, key rowKey, r postings) error {
+// row checks that the postings of one row are in order, belong to that row and agree with its counters.
+func (v *verifier) row(obj ObjectID, key rowKey, r postings) error {
 	last := uint32(0)
 	for i := range r.n {
 		x := r.at(i)
-		if x.ref() <= last || x.ref() > v.g.facts.len() {
+		if x.ref() <= last || x.ref() > v.g.versions.len() {
 			return fmt.Errorf("tuple version %d follows %d in its row", x.ref(), last)
 		}
 		last = x.ref()
-		f := v.g.facts.at(last)
-		owner, its := f.row(key.dir())
-		other, _ := f.row(1 - key.dir())
-		if owner != n || its != key || other != x.node() || x.isMarked() != (f.extra.Load() != 0) {
+		ver := v.g.versions.at(last)
+		owner, ownerKey := ver.row(key.dir())
+		other, _ := ver.row(1 - key.dir())
+		if owner != obj || ownerKey != key || other != x.other() || x.isMarked() != (ver.meta.Load() != 0) {
 			return fmt.Errorf("tuple version %d is in the wrong row", last)
 		}
 	}
 	if r.n == 0 {
-		return fmt.Errorf("the row %d of node %d has no tuple versions", key, n)
+		return fmt.Errorf("the row %d of node %d has no tuple versions", key, obj)
 	}
-	kept, _ := v.g.countersOfRow(n, key)
+	stored, _ := v.g.countersOfRow(obj, key)
 	c := v.g.countRow(r)
 	// Changes below the horizon may have been forgotten.
-	c.changed, kept.changed = max(c.changed, v.st.horizon), max(kept.changed, v.st.horizon)
-	if c != kept {
+	c.changed, stored.changed = max(c.changed, v.st.horizon), max(stored.changed, v.st.horizon)
+	if c != stored {
 		return fmt.Errorf("row %d of node %d counts %d live, %d expiring, changed at %d; it has %d, %d, %d",
-			key, n, kept.live, kept.expiring, kept.changed, c.live, c.expiring, c.changed)
+			key, obj, stored.live, stored.expiring, stored.changed, c.live, c.expiring, c.changed)
 	}
 	return nil
 }
 
+// counters recomputes the number of live tuples of each class and the last change of each shape, and
+// compares them with the stored values.
 func (v *verifier) counters() error {
 	counts := map[ShapeTraits]int64{}
 	changed := map[ShapeID]uint64{}
-	for ref := uint32(1); ref <= v.g.facts.len(); ref++ {
-		f := v.g.facts.at(ref)
-		d := v.g.deleted(f)
+	for ref := uint32(1); ref <= v.g.versions.len(); ref++ {
+		ver := v.g.versions.at(ref)
+		d := v.g.deleted(ver)
 		if d == 0 {
-			counts[v.g.traitsOf(f)]++
+			counts[v.g.traitsOf(ver)]++
 		}
-		changed[f.shape] = max(changed[f.shape], v.g.log.createdAt(ref), d)
+		changed[ver.shape] = max(changed[ver.shape], v.g.log.createdAt(ref), d)
 	}
 	for i := uint32(1); i <= v.g.traits.len(); i++ {
 		c := v.g.traits.at(i)
@@ -171,6 +176,7 @@ func (v *verifier) counters() error {
 	return nil
 }
 
+// records checks that the versions of each record are linked from newest to oldest.
 func (v *verifier) records() error {
 	for _, ref := range v.g.records.heads() {
 		key := v.g.records.versions.at(ref).key
@@ -188,13 +194,13 @@ func (v *verifier) records() error {
 // dead checks the number of versions that ended at or below the horizon.
 func (v *verifier) dead() error {
 	n := 0
-	for ref := uint32(1); ref <= v.g.facts.len(); ref++ {
-		if d := v.g.deleted(v.g.facts.at(ref)); d != 0 && d <= v.st.horizon {
+	for ref := uint32(1); ref <= v.g.versions.len(); ref++ {
+		if d := v.g.deleted(v.g.versions.at(ref)); d != 0 && d <= v.st.horizon {
 			n++
 		}
 	}
-	if n != v.g.deadFacts {
-		return fmt.Errorf("%d tuple versions ended below the horizon, %d are counted", n, v.g.deadFacts)
+	if n != v.g.deadVersions {
+		return fmt.Errorf("%d tuple versions ended below the horizon, %d are counted", n, v.g.deadVersions)
 	}
 	return nil
 }
@@ -208,7 +214,7 @@ func (v *verifier) changes() error {
 	last := creation{rev: l.floor}
 	for i := range l.creations.n {
 		s := l.creations.at(i)
-		if s.rev <= last.rev || s.first <= last.first || s.first > v.g.facts.len() || s.rev > v.st.revision {
+		if s.rev <= last.rev || s.first <= last.first || s.first > v.g.versions.len() || s.rev > v.st.revision {
 			return fmt.Errorf("the change log says that revision %d begins with tuple version %d, and revision %d before it with %d",
 				s.rev, s.first, last.rev, last.first)
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"runtime"
 
 	"github.com/pemba-authz/pemba/tuple"
@@ -28,19 +29,21 @@ func (e *TenantError) Error() string { return fmt.Sprintf("no tenant %q", e.Tena
 // and use it from any goroutine. It keeps the data in memory as long as it is
 // referenced.
 //
-// Nodes, facts and iterators are valid only with views of the same generation.
+// ObjectIDs, TupleVersions and iterators are valid only with views of the same generation.
 type View struct {
-	g           *generation
-	rev         uint64
-	limit       uint32 // newest fact that may be visible
-	horizon     uint64 // as of the view's creation
+	g   *generation
+	rev uint64
+	// limit is the reference of the newest tuple version that was created at or before rev.
+	limit uint32
+	// horizon is the oldest revision of the tenant that was readable when the view was taken.
+	horizon     uint64
 	time        int64
 	tenant      string
 	incarnation uint64
 }
 
-// View returns the tenant's data at rev; 0 means the newest revision. The error
-// is a *TenantError, ErrFuture, ErrHorizon or ErrDropped.
+// View returns the tenant's data at rev, or at the newest revision if rev is 0. The error is a
+// *TenantError, ErrFuture, ErrHorizon or ErrDropped.
 func (s *Store) View(tenant string, rev uint64) (View, error) {
 	for {
 		st := s.state.Load()
@@ -62,8 +65,8 @@ func (s *Store) View(tenant string, rev uint64) (View, error) {
 		} else if rev != 0 {
 			return View{}, fmt.Errorf("%w: %d, the oldest is %d", ErrHorizon, rev, floor)
 		}
-		// The entry that is being applied has raised the horizon above the
-		// newest published revision. Its own revision is published in a moment.
+		// The caller wants the newest revision, but the entry that is being applied has raised the horizon
+		// above it. That entry's revision is about to be published, so try again.
 		runtime.Gosched()
 	}
 }
@@ -75,78 +78,84 @@ func (v View) Revision() uint64 { return v.rev }
 // was taken, in Unix nanoseconds.
 func (v View) Time() int64 { return v.time }
 
+// Tenant returns the name of the tenant that the view shows.
 func (v View) Tenant() string { return v.tenant }
 
+// Incarnation returns the tenant's incarnation, which is the revision that created the tenant.
 func (v View) Incarnation() uint64 { return v.incarnation }
 
 // Symbols returns the store's table of names.
 func (v View) Symbols() *Symbols { return v.g.syms }
 
-// Generation identifies the generation within which nodes are comparable. The
-// number is unique in the process.
+// Generation identifies the copy of the tenant's data that v reads. A compaction makes a new copy and
+// renumbers the objects, so ObjectIDs from two views are comparable only if the views have the same
+// generation. The number is unique in the process.
 func (v View) Generation() uint64 { return v.g.id }
 
-// FindObject returns the node of an object or subject, 0 if no tuple refers to it.
-// Wildcard tuples refer to Node(typ, "*").
-func (v View) FindObject(typ Sym, id string) ObjectID { return v.g.node(typ, id) }
+// FindObject returns the ObjectID of the object or subject typ:id, or 0 if no stored tuple version
+// refers to it. The subject of a wildcard tuple has the ID "*".
+func (v View) FindObject(typ Sym, id string) ObjectID { return v.g.lookupObject(typ, id) }
 
-// ObjectName returns n's type and ID. n must be of this view's generation.
-func (v View) ObjectName(n ObjectID) (typ Sym, id string) {
-	return v.g.nodeName(n)
+// ObjectName returns obj's type and ID. obj must come from a view of the same generation.
+func (v View) ObjectName(obj ObjectID) (typ Sym, id string) {
+	return v.g.objectName(obj)
 }
 
-// TupleVersion is a stored tuple with interned parts. It may have expired: it has if
-// the caller's time is at or after Expires.
+// A TupleVersion is a stored tuple with numbers in place of its names. Views also return expired
+// tuples, so the caller must compare Expires with its own time.
 type TupleVersion struct {
 	Object, Subject ObjectID
 	Shape           ShapeID
-	Caveat          CaveatRef // 0 = none
-	Expires         int64     // Unix nanoseconds, 0 = never
+	// Caveat is 0 if the tuple has no caveat.
+	Caveat CaveatRef
+	// Expires is the time from which the tuple no longer applies, in Unix nanoseconds. It is 0 if the
+	// tuple never expires.
+	Expires int64
 }
 
 // Find returns the tuple with that object, shape and subject, if it is visible.
 // The cost does not depend on the length of the object's row.
-func (v View) Find(object ObjectID, shape ShapeID, subject ObjectID) (fact TupleVersion, ok bool) {
-	fact, ok, _ = v.g.findVisible(object, shape, subject, v.limit, v.rev)
-	return fact, ok
+func (v View) Find(object ObjectID, shape ShapeID, subject ObjectID) (version TupleVersion, ok bool) {
+	version, ok, _ = v.g.findVisible(object, shape, subject, v.limit, v.rev)
+	return version, ok
 }
 
-// FindCounted is Find and also returns the number of newer versions that it
-// skipped. This part of the cost grows with the writes after the view's
-// revision.
-func (v View) FindCounted(object ObjectID, shape ShapeID, subject ObjectID) (fact TupleVersion, ok bool, skipped int) {
+// FindCounted returns the tuple with that object, shape and subject, if it is visible. It also returns
+// the number of versions of the tuple that it skipped because they are newer than the view, so that
+// callers can account for that work.
+func (v View) FindCounted(object ObjectID, shape ShapeID, subject ObjectID) (version TupleVersion, ok bool, skipped int) {
 	return v.g.findVisible(object, shape, subject, v.limit, v.rev)
 }
 
-// findVisible implements FindCounted. The methods of View that a graph walk calls only
-// forward to functions like this one, so that they are inlined: copying the
-// View would cost as much as the lookup.
-func (g *generation) findVisible(object ObjectID, shape ShapeID, subject ObjectID, limit uint32, rev uint64) (fact TupleVersion, ok bool, skipped int) {
-	ref, x, skipped := g.find(object, shape, subject, limit, rev)
+// findVisible implements Find and FindCounted. It is a method of generation so that those methods of
+// View are small enough to be inlined. A real call would copy the View, which costs as much as the
+// lookup itself.
+func (g *generation) findVisible(object ObjectID, shape ShapeID, subject ObjectID, limit uint32, rev uint64) (version TupleVersion, ok bool, skipped int) {
+	ref, meta, skipped := g.find(object, shape, subject, limit, rev)
 	if ref == 0 {
 		return TupleVersion{}, false, skipped
 	}
-	fact.Object, fact.Subject, fact.Shape = object, subject, shape
-	if x != &noExtra {
-		fact.Caveat, fact.Expires = x.caveat, x.expires
+	version.Object, version.Subject, version.Shape = object, subject, shape
+	if meta != &noMeta {
+		version.Caveat, version.Expires = meta.caveat, meta.expires
 	}
-	return fact, true, skipped
+	return version, true, skipped
 }
 
-func (g *generation) value(f *fact) TupleVersion {
-	x := g.extra(f)
-	return TupleVersion{f.object, f.subject, f.shape, x.caveat, x.expires}
+// value converts a stored version to its exported form.
+func (g *generation) value(ver *storedVersion) TupleVersion {
+	meta := g.meta(ver)
+	return TupleVersion{Object: ver.object, Subject: ver.subject, Shape: ver.shape, Caveat: meta.caveat, Expires: meta.expires}
 }
 
-// MayHave reports whether object may have tuples of that shape; false is
-// definite. It is cheaper than Forward.
+// MayHave reports whether object may have tuples of that shape. It can return true although there are
+// none, but never false if there are some. It is cheaper than Forward.
 func (v View) MayHave(object ObjectID, shape ShapeID) bool {
 	return v.g.mayHave(object, shape, forward)
 }
 
-// ShapeMask is a set of shapes that an object or subject may have tuples of.
-// Shapes that are equal modulo 64 share a bit, so only absence is definite. Use
-// "|" for the union.
+// A ShapeMask is an approximate set of shapes. Shapes whose IDs are equal modulo 64 share a bit, so a
+// mask can appear to contain a shape that was never added. The operator | forms the union of masks.
 type ShapeMask uint64
 
 // Has reports whether m may contain shape.
@@ -155,8 +164,7 @@ func (m ShapeMask) Has(shape ShapeID) bool { return m&(1<<(shape&63)) != 0 }
 // Mask returns the mask with the shape's bit.
 func (shape ShapeID) Mask() ShapeMask { return 1 << (shape & 63) }
 
-// SubjectMask returns the shapes of the tuples that subject may be the subject
-// of.
+// SubjectMask returns a mask that includes the shapes of all tuples with the given subject.
 func (v *View) SubjectMask(subject ObjectID) ShapeMask { return v.g.mask(subject, reverse) }
 
 // Caveat returns a caveat's name and its stored context: a canonical JSON
@@ -165,18 +173,19 @@ func (v View) Caveat(ref CaveatRef) (name Sym, context string) {
 	return v.g.caveat(ref)
 }
 
-// Iter iterates over the facts of a row:
+// An Iter iterates over the tuples of one row that a view shows, newest first:
 //
 //	for it := v.Forward(o, shape); it.Next(); {
-//		f := it.Fact()
+//		version := it.Version()
 //	}
 type Iter struct {
-	g       *generation
-	rev     uint64
-	row     postings // the first row.n postings remain
+	g   *generation
+	rev uint64
+	// row holds the postings. Those with an index below row.n have not been visited yet.
+	row     postings
 	cur     posting
 	limit   uint32
-	node    ObjectID
+	owner   ObjectID
 	key     rowKey
 	skipped uint32
 }
@@ -191,19 +200,21 @@ func (v View) Reverse(subject ObjectID, shape ShapeID) Iter {
 	return v.iter(subject, keyOf(shape, reverse))
 }
 
-// PlainObjects appends the objects of Reverse(subject, shape) to out, newest
-// first. ok is false if there are more than maxCount, or if a tuple is not visible
-// or has a caveat or an expiry; the appended nodes are then meaningless, and
-// the caller must use Reverse.
+// PlainObjects is a fast path for Reverse. It appends the objects of the tuples with that subject and
+// shape to out, newest first.
+//
+// ok is false if the row has more than maxCount tuple versions or is too long for a page, or if any
+// version is invisible or has metadata, such as a caveat or an expiry. The caller must then ignore the
+// appended objects and use Reverse.
 func (v *View) PlainObjects(subject ObjectID, shape ShapeID, maxCount int, out []ObjectID) (all []ObjectID, ok bool) {
-	p, at := v.g.nodes.at(subject)
+	p, at := v.g.objects.at(subject)
 	value := p.value(at, keyOf(shape, reverse))
 	switch {
 	case value == 0:
 		return out, true
 	case value < isList:
 		y := posting(value)
-		return append(out, y.node()), !y.isMarked() && y.ref() <= v.limit
+		return append(out, y.other()), !y.isMarked() && y.ref() <= v.limit
 	case value >= isBlock:
 		return out, false
 	}
@@ -217,19 +228,21 @@ func (v *View) PlainObjects(subject ObjectID, shape ShapeID, maxCount int, out [
 		if y.isMarked() || y.ref() > v.limit {
 			return out, false
 		}
-		out, postings = append(out, y.node()), postings[:len(postings)-1]
+		out = append(out, y.other())
+		postings = postings[:len(postings)-1]
 	}
 	return out, true
 }
 
-func (v View) iter(n ObjectID, key rowKey) Iter { return v.g.iter(n, key, v.limit, v.rev) }
+func (v View) iter(obj ObjectID, key rowKey) Iter { return v.g.iter(obj, key, v.limit, v.rev) }
 
-func (g *generation) iter(n ObjectID, key rowKey, limit uint32, rev uint64) (it Iter) {
-	if n == 0 {
+func (g *generation) iter(obj ObjectID, key rowKey, limit uint32, rev uint64) (it Iter) {
+	if obj == 0 {
 		return it
 	}
-	it.g, it.rev, it.limit, it.node, it.key = g, rev, limit, n, key
-	p, at := g.nodes.at(n)
+	it.g, it.rev, it.limit, it.owner, it.key = g, rev, limit, obj, key
+	p, at := g.objects.at(obj)
+	// The subtraction wraps around for 0, so one comparison tests 0 < v < isList: a single posting.
 	if v := p.value(at, key); v-1 < isList-1 {
 		it.row.one, it.row.n = v, 1
 	} else if v != 0 {
@@ -238,19 +251,20 @@ func (g *generation) iter(n ObjectID, key rowKey, limit uint32, rev uint64) (it 
 	return it
 }
 
-// Next advances to the next fact and reports whether there is one.
+// Next advances to the next tuple and reports whether there is one.
 func (it *Iter) Next() bool {
-	found, _ := it.NextWithin(int(^uint(0) >> 1))
+	found, _ := it.NextWithin(math.MaxInt)
 	return found
 }
 
-// NextWithin is Next, but skips at most maxCount invisible versions, for callers
-// with a deadline. If it has found nothing, more says whether to call it again.
+// NextWithin advances to the next tuple, but gives up after skipping maxCount versions that the view
+// does not show. This lets a caller check its deadline in a long row. If found is false, more reports
+// whether versions remain, in which case the caller should call NextWithin again.
 func (it *Iter) NextWithin(maxCount int) (found, more bool) {
 	for ; it.row.n > 0 && maxCount > 0; maxCount-- {
 		it.row.n--
 		it.cur = it.row.at(it.row.n)
-		if it.cur.ref() <= it.limit && (!it.cur.isMarked() || !it.g.hasEndedBy(it.g.facts.at(it.cur.ref()), it.rev)) {
+		if it.cur.ref() <= it.limit && (!it.cur.isMarked() || !it.g.hasEndedBy(it.g.versions.at(it.cur.ref()), it.rev)) {
 			return true, true
 		}
 		it.skipped++
@@ -258,25 +272,25 @@ func (it *Iter) NextWithin(maxCount int) (found, more bool) {
 	return false, it.row.n > 0
 }
 
-// Skipped returns the number of invisible versions that were skipped since the
-// last call. This part of the cost grows with the writes after the view's
-// revision.
+// Skipped returns the number of versions that the iterator has skipped since the last call, because
+// the view does not show them. Callers use it to account for that work.
 func (it *Iter) Skipped() int {
 	n := it.skipped
 	it.skipped = 0
 	return int(n)
 }
 
-// Version returns the current fact.
-func (it *Iter) Version() (f TupleVersion) {
-	if f.Object, f.Subject, f.Shape = it.node, it.cur.node(), it.key.shape(); it.key.dir() == reverse {
-		f.Object, f.Subject = f.Subject, f.Object
+// Version returns the current tuple.
+func (it *Iter) Version() (version TupleVersion) {
+	version.Object, version.Subject, version.Shape = it.owner, it.cur.other(), it.key.shape()
+	if it.key.dir() == reverse {
+		version.Object, version.Subject = version.Subject, version.Object
 	}
 	if it.cur.isMarked() {
-		x := it.g.extra(it.g.facts.at(it.cur.ref()))
-		f.Caveat, f.Expires = x.caveat, x.expires
+		meta := it.g.meta(it.g.versions.at(it.cur.ref()))
+		version.Caveat, version.Expires = meta.caveat, meta.expires
 	}
-	return f
+	return version
 }
 
 // LastChange returns the revision of the newest change to a tuple of that
@@ -301,16 +315,15 @@ func (v View) Record(key string) (value []byte, rev uint64, ok bool) {
 	return nil, 0, false
 }
 
-// RecordVersions returns the revisions that wrote a record, newest first: all
-// above the horizon at the time of the view, and the one that was current at
-// the horizon. Deletions are not included. Record returns the value in a view
-// at each of these revisions.
+// RecordVersions returns the revisions up to v's that wrote a record, newest first. It includes all
+// writes above the horizon and the write that was current at the horizon, but no deletions. To get the
+// value of a write, call Record on a view at its revision.
 func (v View) RecordVersions(key string) []uint64 {
 	return v.g.records.writeRevisions(key, v.horizon, v.rev)
 }
 
-// Shapes yields the classes of tuples and their number of live tuples,
-// including expired ones, at the newest revision (not the view's).
+// Shapes yields each class of tuples with its number of live tuples, including expired tuples. The
+// numbers describe the newest revision, not the revision of the view.
 func (v View) Shapes() iter.Seq2[ShapeTraits, int64] {
 	return func(yield func(ShapeTraits, int64) bool) {
 		for i := uint32(1); i <= v.g.traits.len(); i++ {
@@ -322,20 +335,20 @@ func (v View) Shapes() iter.Seq2[ShapeTraits, int64] {
 	}
 }
 
-// Tuple converts f.
-func (v View) Tuple(f TupleVersion) tuple.Tuple {
+// Tuple converts a TupleVersion to a tuple with names.
+func (v View) Tuple(version TupleVersion) tuple.Tuple {
 	y := v.g.syms
-	sh := y.Shape(f.Shape)
-	_, object := v.ObjectName(f.Object)
-	_, subject := v.ObjectName(f.Subject)
-	caveat, context := v.g.caveat(f.Caveat)
+	sh := y.Shape(version.Shape)
+	_, object := v.ObjectName(version.Object)
+	_, subject := v.ObjectName(version.Subject)
+	caveat, context := v.g.caveat(version.Caveat)
 	t := tuple.Tuple{
 		Object:   tuple.Object{Type: y.Name(sh.Type), ID: object},
 		Relation: y.Name(sh.Relation),
 		Subject:  tuple.Subject{Type: y.Name(sh.SubjectType), ID: subject},
 		Caveat:   y.Name(caveat),
 		Context:  context,
-		Expires:  f.Expires,
+		Expires:  version.Expires,
 	}
 	if sh.SubjectRelation != SymWildcard {
 		t.Subject.Relation = y.Name(sh.SubjectRelation)

@@ -10,8 +10,10 @@ import (
 
 // TupleChange is a tuple that differs between two consecutive views.
 type TupleChange struct {
-	Deleted bool        // the tuple was deleted; Tuple is its last state
-	Tuple   tuple.Tuple // otherwise its new state
+	// Deleted is set if the tuple was deleted, and not set if it was created or changed.
+	Deleted bool
+	// Tuple is the new state of the tuple or, after a deletion, its last state.
+	Tuple tuple.Tuple
 }
 
 // Revision is the net effect of one revision on one tenant: the difference
@@ -25,33 +27,35 @@ type Revision struct {
 	Tuples []TupleChange
 	// Schema says that the schema record was changed, created or deleted.
 	Schema bool
-	// Metadata is what the revision wrote to MetadataRecord, nil = nothing. It must not be changed.
+	// Metadata is the value that the revision wrote to MetadataRecord, or nil if it wrote none. The
+	// slice is shared and must not be changed.
 	Metadata []byte
 }
 
-// Changes returns the changes of a tenant at the revisions in (after, until],
-// oldest first, without revisions that have no net effect. until = 0 means the
-// newest revision. It returns whole revisions and stops at the one that reaches
-// limit tuple changes. The answer is complete up to next, from which the next
-// call continues. Calls with other limits, on other nodes or after a restart
-// return the same revisions.
+// Changes returns the net changes of a tenant at the revisions in (after, until], oldest first. If
+// until is 0, the range ends at the newest revision. Revisions without a net effect are omitted.
 //
-// The cost depends on the number of changes between after and next. The writer
-// is blocked only while a few of them are copied.
+// Changes returns only whole revisions, and stops once it has at least limit tuple changes. The result
+// is complete up to the revision next, which the caller passes as after to continue. The content of a
+// revision is the same for every limit, on every node and after a restart.
 //
-// incarnation is the tenant's incarnation as the caller knows it, 0 = any. The
-// error is a *TenantError (no such tenant or incarnation), ErrHorizon (changes
-// after "after" have been trimmed), ErrFuture or ErrDropped.
+// The cost depends on the number of changes between after and next. The writer is blocked only while a
+// small batch of them is copied.
+//
+// If incarnation is not 0, the tenant must have that incarnation. The error is a *TenantError if there
+// is no such tenant, ErrHorizon if after is below the horizon, ErrFuture or ErrDropped.
 func (s *Store) Changes(tenant string, incarnation uint64, after, until uint64, limit int) (rs []Revision, next uint64, err error) {
 	return s.changes(tenant, incarnation, after, until, limit, (*watch).revision)
 }
 
-// AllChanges is like Changes, but returns every creation and deletion of a tuple version instead of the
-// net effect, and nothing about records. The changes of one tuple are in their order.
+// AllChanges returns every creation and deletion of a tuple version in (after, until], even those that
+// cancel out within a revision. The changes of each tuple are in the order in which they happened. It
+// reports nothing about records. The parameters and errors are the same as for Changes.
 func (s *Store) AllChanges(tenant string, incarnation uint64, after, until uint64, limit int) (rs []Revision, next uint64, err error) {
 	return s.changes(tenant, incarnation, after, until, limit, (*watch).versions)
 }
 
+// changes implements Changes and AllChanges. It calls process to convert the changes of each revision.
 func (s *Store) changes(tenant string, incarnation uint64, after, until uint64, limit int, process func(*watch, *revChanges)) ([]Revision, uint64, error) {
 	st := s.state.Load()
 	if until == 0 {
@@ -72,7 +76,7 @@ func (s *Store) changes(tenant string, incarnation uint64, after, until uint64, 
 	return w.run(process)
 }
 
-// watch reads a change log.
+// A watch holds the state of one call of Changes or AllChanges while it reads the change log.
 //
 // The writer may be applying an entry at the same time, at a revision later
 // than until. It appends changes and ends versions, neither of which affects
@@ -80,16 +84,22 @@ func (s *Store) changes(tenant string, incarnation uint64, after, until uint64, 
 type watch struct {
 	g     *generation
 	until uint64
-	limit int // remaining tuple changes
+	// limit is the number of tuple changes that may still be added to out.
+	limit int
 
+	// out is the result so far. It is complete up to the revision next.
 	out  []Revision
 	next uint64
 
-	// of the current revision
+	// removed and added hold the references of the versions that the current revision deleted and created.
 	removed, added []uint32
-	replaced       map[uint32]bool // versions that the same revision replaced by another
+	// replaced holds the deleted versions whose tuple got a new version in the current revision.
+	replaced map[uint32]bool
 }
 
+// run reads the change log in batches and calls process for each revision, until it reaches w.until or
+// the limit. If the log is trimmed in the meantime, it returns the revisions that it already has, or
+// ErrHorizon if it has none.
 func (w *watch) run(process func(*watch, *revChanges)) ([]Revision, uint64, error) {
 	for {
 		batch, more, ok := w.g.changesBetween(w.next, w.until, min(2*w.limit+8, maxChangesRead))
@@ -101,7 +111,8 @@ func (w *watch) run(process func(*watch, *revChanges)) ([]Revision, uint64, erro
 		}
 		for len(batch) > 0 && w.limit > 0 {
 			process(w, &batch[0])
-			w.next, batch = batch[0].rev, batch[1:]
+			w.next = batch[0].rev
+			batch = batch[1:]
 		}
 		if len(batch) == 0 && !more {
 			return w.out, max(w.next, w.until), nil
@@ -112,7 +123,8 @@ func (w *watch) run(process func(*watch, *revChanges)) ([]Revision, uint64, erro
 	}
 }
 
-// revision processes the changes of one revision.
+// revision computes the net effect of one revision for Changes, and adds it to the result unless it
+// is empty.
 func (w *watch) revision(at *revChanges) {
 	w.removed, w.added = w.removed[:0], w.added[:0]
 	clear(w.replaced)
@@ -143,7 +155,7 @@ func (w *watch) revision(at *revChanges) {
 	}
 }
 
-// versions processes the changes of one revision for AllChanges.
+// versions adds all creations and deletions of one revision to the result, for AllChanges.
 func (w *watch) versions(at *revChanges) {
 	w.removed = w.removed[:0]
 	for _, c := range at.changes {
@@ -153,10 +165,11 @@ func (w *watch) versions(at *revChanges) {
 	}
 	changes := w.tuples()
 	for ref := at.first; ref <= at.last; ref++ {
-		f := w.g.facts.at(ref)
-		t := View{g: w.g}.Tuple(w.g.value(f))
-		if changes = append(changes, TupleChange{false, t}); w.g.hasEndedBy(f, at.rev) {
-			changes = append(changes, TupleChange{true, t})
+		ver := w.g.versions.at(ref)
+		t := View{g: w.g}.Tuple(w.g.value(ver))
+		changes = append(changes, TupleChange{Tuple: t})
+		if w.g.hasEndedBy(ver, at.rev) {
+			changes = append(changes, TupleChange{Deleted: true, Tuple: t})
 		}
 	}
 	if len(changes) > 0 {
@@ -165,24 +178,26 @@ func (w *watch) versions(at *revChanges) {
 	}
 }
 
-// created processes a version that the revision created. Older versions that it
-// skips were created by the same revision.
+// created adds the version ref, which the revision created, to w.added if it is a net change. It is not
+// a net change if the same revision deleted it again, or if it equals the version that was live before
+// the revision. That earlier version, if any, is noted in w.replaced.
 func (w *watch) created(ref uint32, at *revChanges) {
-	x := w.g.extra(w.g.facts.at(ref))
-	if hasEnded(x, at.rev) {
+	meta := w.g.meta(w.g.versions.at(ref))
+	if hasEnded(meta, at.rev) {
 		return
 	}
-	older := x.older
+	// Find the newest version of the tuple from before this revision.
+	older := meta.older
 	for at.created(older) {
-		older = w.g.extra(w.g.facts.at(older)).older
+		older = w.g.meta(w.g.versions.at(older)).older
 	}
 	if older != 0 {
-		if o := w.g.extra(w.g.facts.at(older)); o.deleted.Load() == at.rev {
+		if o := w.g.meta(w.g.versions.at(older)); o.deleted.Load() == at.rev {
 			if w.replaced == nil {
 				w.replaced = map[uint32]bool{}
 			}
 			w.replaced[older] = true
-			if o.caveat == x.caveat && o.expires == x.expires {
+			if o.caveat == meta.caveat && o.expires == meta.expires {
 				return
 			}
 		}
@@ -190,9 +205,8 @@ func (w *watch) created(ref uint32, at *revChanges) {
 	w.added = append(w.added, ref)
 }
 
-// tuples returns the tuple changes of the current revision, ordered by
-// reference: unlike the order of the change log, compactions and snapshots keep
-// it.
+// tuples converts w.removed and w.added to tuple changes. It sorts each list by reference, because
+// compactions and snapshots preserve that order, but not the order within the change log.
 func (w *watch) tuples() []TupleChange {
 	if len(w.removed)+len(w.added) == 0 {
 		return nil
@@ -202,15 +216,15 @@ func (w *watch) tuples() []TupleChange {
 	v := View{g: w.g}
 	out := make([]TupleChange, 0, len(w.removed)+len(w.added))
 	for _, ref := range w.removed {
-		out = append(out, TupleChange{true, v.Tuple(w.g.value(w.g.facts.at(ref)))})
+		out = append(out, TupleChange{Deleted: true, Tuple: v.Tuple(w.g.value(w.g.versions.at(ref)))})
 	}
 	for _, ref := range w.added {
-		out = append(out, TupleChange{false, v.Tuple(w.g.value(w.g.facts.at(ref)))})
+		out = append(out, TupleChange{Tuple: v.Tuple(w.g.value(w.g.versions.at(ref)))})
 	}
 	return out
 }
 
-// differs reports whether rev changed the record.
+// differs reports whether the record with the given key is different at rev than at the revision before.
 func (r *records) differs(key string, rev uint64) bool {
 	was, is := r.at(key, rev-1), r.at(key, rev)
 	if was == nil || is == nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// replay applies a result of Changes to the content before it.
+// replay applies the changes in r to now, which holds the tuples before that revision.
 func replay(t *testing.T, now map[tuple.Key]tuple.Tuple, r Revision) {
 	t.Helper()
 	seen := map[tuple.Key]bool{}
@@ -47,7 +47,7 @@ func TestChanges_ReplayedGiveEveryLaterView(t *testing.T) {
 				for start := h.horizon(); start <= h.last; start += 1 + uint64(h.r.IntN(5)) {
 					rs, next, err := s.Changes(tenant, 0, start, 0, 1<<30)
 					if err != nil || next != h.last {
-						t.Fatal(name, next, err)
+						t.Fatalf("%s: got next=%d and the error %v, want %d and no error", name, next, err, h.last)
 					}
 					h.compareReplay(t, m, start, rs)
 				}
@@ -59,7 +59,8 @@ func TestChanges_ReplayedGiveEveryLaterView(t *testing.T) {
 func (h *history) compareReplay(t *testing.T, m *model, start uint64, rs []Revision) {
 	t.Helper()
 	now := maps.Clone(m.at[start])
-	if now == nil { // no entry has this revision; views show the one before
+	// If no entry has this revision, a view at it shows the previous revision.
+	if now == nil {
 		now = map[tuple.Key]tuple.Tuple{}
 		for rev := start; rev > 1; rev-- {
 			if at, ok := m.at[rev]; ok {
@@ -72,12 +73,12 @@ func (h *history) compareReplay(t *testing.T, m *model, start uint64, rs []Revis
 		schema := !equalRecord(m.record(SchemaRecord, rev-1).value, m.record(SchemaRecord, rev).value)
 		if len(rs) > 0 && rs[0].Revision == rev {
 			if len(rs[0].Tuples) == 0 && !rs[0].Schema || rs[0].Schema != schema {
-				t.Fatalf("from %d: revision %d: %+v, schema changed: %v", start, rev, rs[0], schema)
+				t.Fatalf("from %d: revision %d: got %+v, want a nonempty change with Schema=%v", start, rev, rs[0], schema)
 			}
 			replay(t, now, rs[0])
 			rs = rs[1:]
 		} else if schema {
-			t.Fatalf("from %d: revision %d changes the schema and is not there", start, rev)
+			t.Fatalf("from %d: revision %d is missing, want it reported because it changes the schema", start, rev)
 		}
 		if want, ok := m.at[rev]; ok && !maps.Equal(want, now) {
 			t.Fatalf("from %d: content differs at revision %d: %s", start, rev, cmp.Diff(want, now))
@@ -88,8 +89,8 @@ func (h *history) compareReplay(t *testing.T, m *model, start uint64, rs []Revis
 	}
 }
 
-// TestChanges_AreTheSameEverywhere reads all changes in one call from one
-// store, and in pages with random limits and ends from all stores.
+// TestChanges_AreTheSameEverywhere reads all changes from one store in a single call. Reading them from
+// any store in pages, with random limits and end revisions, must give the same result.
 func TestChanges_AreTheSameEverywhere(t *testing.T) {
 	eachSeed(t, 150, func(t *testing.T, h *history) {
 		names := []string{"plain", "collecting", "restored"}
@@ -104,7 +105,7 @@ func TestChanges_AreTheSameEverywhere(t *testing.T) {
 				limit := h.r.IntN(20)
 				rs, next, err := h.stores[names[h.r.IntN(3)]].Changes("default", 1, at, max(at, until), limit)
 				if err != nil || next < at || next > max(at, until) {
-					t.Fatal(at, until, next, err)
+					t.Fatalf("changes in (%d, %d]: got next=%d and the error %v, want next within the range and no error", at, until, next, err)
 				}
 				checkLimit(t, rs, next, until, limit)
 				got, at = append(got, rs...), next
@@ -130,7 +131,7 @@ func checkLimit(t *testing.T, rs []Revision, next, until uint64, limit int) {
 		}
 	}
 	if len(rs) == 0 && next != until {
-		t.Fatalf("nothing up to %d of %d", next, until)
+		t.Fatalf("an empty result has next=%d, want %d", next, until)
 	}
 }
 
@@ -145,7 +146,7 @@ func TestChanges_AreTheNetEffectOfARevision(t *testing.T) {
 		write(t, OpCreate, "doc:c#viewer@user:x[ip]"))
 	rs, next, err := s.Changes("default", 1, 2, 0, 100)
 	if err != nil || next != 3 {
-		t.Fatal(next, err)
+		t.Fatalf("got next=%d and the error %v, want 3 and no error", next, err)
 	}
 	want := []Revision{{Revision: 3, Tuples: []TupleChange{
 		{true, parse(t, "doc:a#viewer@user:x")},
@@ -171,7 +172,7 @@ func TestChanges_SchemaCountsOnlyIfItsTextChanges(t *testing.T) {
 	apply(t, s, 7, put(SchemaRecord, ""))
 	rs, next, err := s.Changes("default", 0, 1, 0, 1)
 	if err != nil || next != 7 {
-		t.Fatal(next, err)
+		t.Fatalf("got next=%d and the error %v, want 7 and no error", next, err)
 	}
 	if diff := cmp.Diff([]Revision{{Revision: 2, Schema: true}, {Revision: 6, Schema: true}, {Revision: 7, Schema: true}}, rs); diff != "" {
 		t.Fatal(diff)
@@ -202,19 +203,18 @@ func TestChanges_ErrorsAreNamed(t *testing.T) {
 	}
 	rs, next, err := s.Changes("default", 1, 5, 0, 1)
 	if err != nil || next != 6 || len(rs) != 1 {
-		t.Error(rs, next, err)
+		t.Errorf("got %v, next=%d and the error %v, want one revision and next=6", rs, next, err)
 	}
 	if rs, next, err := s.Changes("default", 1, 10, 0, 1); err != nil || next != 10 || rs != nil {
-		t.Error(rs, next, err)
+		t.Errorf("got %v, next=%d and the error %v, want no revisions and next=10", rs, next, err)
 	}
 	if rs, next, err := s.Changes("default", 1, 9, 7, 1); err != nil || next != 9 || rs != nil {
-		t.Error(rs, next, err)
+		t.Errorf("got %v, next=%d and the error %v, want no revisions and next=9", rs, next, err)
 	}
 }
 
-// TestChanges_TakesRevisionsOfAnySize reads a change log of several chunks:
-// revisions with one tuple and with thousands, and long runs without a net
-// effect.
+// TestChanges_TakesRevisionsOfAnySize reads a change log that spans several chunks. The log has
+// revisions with one tuple, revisions with thousands, and long runs of revisions without a net effect.
 func TestChanges_TakesRevisionsOfAnySize(t *testing.T) {
 	s, r := ready(t), rand.New(rand.NewPCG(1, 1))
 	want, rev := map[uint64]int{}, uint64(1)
@@ -239,7 +239,7 @@ func TestChanges_TakesRevisionsOfAnySize(t *testing.T) {
 			for at := horizon; at < s.Revision(); {
 				rs, next, err := s.Changes("default", 0, at, 0, limit)
 				if err != nil || next <= at {
-					t.Fatal(at, next, err)
+					t.Fatalf("got next=%d and the error %v, want progress beyond %d and no error", next, err, at)
 				}
 				checkLimit(t, rs, next, s.Revision(), limit)
 				for _, one := range rs {
@@ -256,8 +256,8 @@ func TestChanges_TakesRevisionsOfAnySize(t *testing.T) {
 	}
 }
 
-// The writer may trim the change log before it publishes the new horizon.
-// Trimmed changes must be an error, not an empty result.
+// The writer may trim the change log before it publishes the new horizon. Asking for the trimmed
+// changes must then give an error, not an empty result.
 func TestChanges_NoticeThatTheListIsTrimmed(t *testing.T) {
 	s := ready(t)
 	for rev := uint64(2); rev <= 9; rev++ {
@@ -270,16 +270,17 @@ func TestChanges_NoticeThatTheListIsTrimmed(t *testing.T) {
 		t.Error(err)
 	}
 	if rs, next, err := s.Changes("default", 1, 7, 0, 1); err != nil || next != 8 || len(rs) != 1 {
-		t.Error(rs, next, err)
+		t.Errorf("got %v, next=%d and the error %v, want one revision and next=8", rs, next, err)
 	}
-	w.out = []Revision{{Revision: 5}} // if the call already has a result, it returns that
+	// A call that has already collected revisions returns them instead of the error.
+	w.out = []Revision{{Revision: 5}}
 	if rs, next, err := w.run((*watch).revision); err != nil || next != 5 || len(rs) != 1 {
-		t.Error(rs, next, err)
+		t.Errorf("got %v, next=%d and the error %v, want one revision and next=5", rs, next, err)
 	}
 }
 
-// TestChanges_WithAConcurrentWriter follows a store that writes and trims, for the
-// race detector. Each revision must be complete and arrive once, in order.
+// TestChanges_WithAConcurrentWriter reads changes while a writer writes and trims the log. Each revision
+// must arrive complete, once and in order. The test is most useful with the race detector.
 func TestChanges_WithAConcurrentWriter(t *testing.T) {
 	s := ready(t)
 	const last = 3000
@@ -331,8 +332,9 @@ func follow(t *testing.T, s *Store, last uint64, limit int) {
 				return
 			}
 		}
-		if at = max(at, next); at != next {
-			t.Errorf("complete up to %d after revision %d", next, at)
+		at = max(at, next)
+		if at != next {
+			t.Errorf("got next=%d, want at least the last returned revision %d", next, at)
 			return
 		}
 	}

@@ -1,11 +1,16 @@
 package store
 
-// WriteCounts says what a write did to tuples.
+// WriteCounts counts the tuples of a write by what happened to them.
 type WriteCounts struct {
-	Created   int // did not exist, or had expired
-	Changed   int // got another caveat, context or expiry
-	Deleted   int // including those that OpReplace deleted
-	Unchanged int // were written as they were, or were to be deleted and did not exist
+	// Created counts the written tuples that did not exist or had expired.
+	Created int
+	// Changed counts the tuples whose caveat, context or expiry changed.
+	Changed int
+	// Deleted counts the deleted tuples, including those that OpReplace deleted.
+	Deleted int
+	// Unchanged counts the tuples that were already stored as written, and the deletions of tuples
+	// that did not exist.
+	Unchanged int
 }
 
 // Add adds m to n.

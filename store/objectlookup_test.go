@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNodes_FindsWhatNodeFinds(t *testing.T) {
+func TestFindObjects_AgreesWithFindObject(t *testing.T) {
 	s := filled(t, 3000)
 	v := must[View](t)(s.View("default", 0))
 	doc, user := s.Symbols().Lookup("doc"), s.Symbols().Lookup("user")
@@ -17,7 +17,8 @@ func TestNodes_FindsWhatNodeFinds(t *testing.T) {
 				v.Seek(&keys[i], keys[i].Type, keys[i].ID)
 			}
 		}
-		for range 2 { // the keys may be looked up again
+		// The second round checks that the same keys can be looked up again.
+		for range 2 {
 			out := make([]ObjectID, n)
 			v.FindObjects(keys, out)
 			for i, k := range keys {
@@ -29,12 +30,13 @@ func TestNodes_FindsWhatNodeFinds(t *testing.T) {
 	}
 }
 
-func TestNodes_OfAnEmptyTenantAreNone(t *testing.T) {
+func TestFindObjects_FindsNothingInAnEmptyTenant(t *testing.T) {
 	v := must[View](t)(ready(t).View("default", 0))
 	out := []ObjectID{7, 7}
 	keys := []ObjectKey{{Type: 1, ID: "x"}, {}}
 	v.Seek(&keys[1], 1, "x")
-	if v.FindObjects(keys, out); out[0] != 0 || out[1] != 0 {
-		t.Fatal(out)
+	v.FindObjects(keys, out)
+	if out[0] != 0 || out[1] != 0 {
+		t.Fatalf("got %v, want [0 0]", out)
 	}
 }

@@ -1,0 +1,219 @@
+package store
+
+import "encoding/binary"
+
+// In a snapshot, a section of tuple versions consists of five lists: the names that it uses, its
+// shapes, the objects that no earlier section has listed, its caveats, and the versions. Objects
+// are numbered across all sections of a tenant, in the order of their first use. A version refers
+// to an object by subtracting its number from the number of the section's last object.
+//
+// Each encoded version starts with a byte of these flags, which tell which optional fields follow.
+const (
+	versionHasCaveat = 1 << iota
+	versionHasExpiry
+	// versionHasCreated is set for versions created above the horizon. The revision is encoded as the
+	// difference from the revision of the previous such version.
+	versionHasCreated
+	versionHasDeleted
+	// versionFlagsEnd is greater than every valid combination of flags.
+	versionFlagsEnd
+)
+
+// A versionEncoder encodes the tuple versions of one tenant for a snapshot, one section at a time.
+type versionEncoder struct {
+	g *generation
+	// yield is called regularly to let other goroutines run. See Capture.Yield.
+	yield func()
+	// numbers maps each ObjectID to the object's number in the snapshot, or to 0 if it has none yet.
+	numbers []uint32
+	// known is the number of objects that have been numbered so far.
+	known uint32
+	// created is the revision of the last added version that was created above the horizon.
+	created uint64
+
+	// The fields from here to versions describe the current section.
+
+	// n is the number of versions in the section.
+	n int
+	// size is the total length of the section's caveat contexts, in bytes.
+	size int
+	// first is the number of objects that earlier sections have listed.
+	first uint32
+	// objects lists the objects that this section is the first to use.
+	objects  []ObjectID
+	names    index[Sym]
+	shapes   index[ShapeID]
+	caveats  index[CaveatRef]
+	versions []pendingVersion
+
+	// objectNames and encoded are buffers that encode reuses, because garbage collections delay requests.
+	objectNames, encoded []byte
+}
+
+// A pendingVersion is a tuple version that waits for its section to be encoded. It cannot be encoded
+// earlier, because its object and subject are written relative to the section's last object.
+type pendingVersion struct {
+	object, subject, shape uint32
+	caveat                 uint32
+	flags                  byte
+	expires                int64
+	created, deleted       uint64
+}
+
+// An index assigns consecutive numbers, starting at 0, to distinct values.
+type index[K comparable] struct {
+	ids  map[K]uint64
+	keys []K
+	// last and id cache the argument and the result of the latest call of the method of.
+	last K
+	id   uint64
+}
+
+// of returns the number of k. It assigns the next number if k is new.
+func (x *index[K]) of(k K) uint64 {
+	if len(x.keys) > 0 && x.last == k {
+		return x.id
+	}
+	id, ok := x.ids[k]
+	if !ok {
+		if x.ids == nil {
+			x.ids = map[K]uint64{}
+		}
+		id = uint64(len(x.keys))
+		x.ids[k] = id
+		x.keys = append(x.keys, k)
+	}
+	x.last, x.id = k, id
+	return id
+}
+
+// newVersionEncoder returns an encoder for tuple versions of g whose object IDs are at most n.
+func newVersionEncoder(g *generation, n uint32, yield func()) *versionEncoder {
+	return &versionEncoder{g: g, yield: yield, numbers: make([]uint32, n+1)}
+}
+
+// step calls yield once in every versionsPerYield iterations of a loop. i is the loop's counter.
+func (b *versionEncoder) step(i int) {
+	if i%versionsPerYield == versionsPerYield-1 {
+		b.yield()
+	}
+}
+
+// isFull reports whether the section must end, because it has enough versions or enough bytes of
+// caveat contexts. These two limits keep a section below maxSectionBytes.
+func (b *versionEncoder) isFull() bool { return b.n == versionsPerSection || b.size >= bytesPerSection }
+
+// reset starts the next section.
+func (b *versionEncoder) reset() {
+	b.n = 0
+	b.size = 0
+	b.first = b.known
+	b.objects = b.objects[:0]
+	b.versions = b.versions[:0]
+	b.names, b.shapes, b.caveats = index[Sym]{}, index[ShapeID]{}, index[CaveatRef]{}
+}
+
+// number returns obj's number in the snapshot. If obj has no number yet, it gets the next one and is
+// listed in the current section.
+func (b *versionEncoder) number(obj ObjectID) uint32 {
+	if b.numbers[obj] == 0 {
+		b.known++
+		b.numbers[obj] = b.known
+		b.objects = append(b.objects, obj)
+	}
+	return b.numbers[obj]
+}
+
+// add adds a tuple version to the section. created and deleted are the revisions of its creation and
+// deletion. created is 0 if it is at or below the horizon, and deleted is 0 if the version is live.
+func (b *versionEncoder) add(ver *storedVersion, created, deleted uint64) {
+	b.n++
+	meta := b.g.meta(ver)
+	p := pendingVersion{
+		object:  b.number(ver.object),
+		subject: b.number(ver.subject),
+		shape:   uint32(b.shapes.of(ver.shape)),
+		expires: meta.expires,
+		deleted: deleted,
+	}
+	if meta.caveat != 0 {
+		known := len(b.caveats.keys)
+		p.caveat = uint32(b.caveats.of(meta.caveat))
+		if isNew := int(p.caveat) == known; isNew {
+			_, context := b.g.caveat(meta.caveat)
+			b.size += len(context)
+		}
+		p.flags |= versionHasCaveat
+	}
+	if meta.expires != 0 {
+		p.flags |= versionHasExpiry
+	}
+	if created != 0 {
+		p.created = created - b.created
+		b.created = created
+		p.flags |= versionHasCreated
+	}
+	if deleted != 0 {
+		p.flags |= versionHasDeleted
+	}
+	b.versions = append(b.versions, p)
+	b.step(b.n)
+}
+
+// encode returns the encoding of the current section. The result is valid until the next call.
+func (b *versionEncoder) encode() []byte {
+	var shapes, caveats []byte
+	objects := b.objectNames[:0]
+	for _, id := range b.shapes.keys {
+		sh := b.g.syms.Shape(id)
+		for _, s := range []Sym{sh.Type, sh.Relation, sh.SubjectType, sh.SubjectRelation} {
+			shapes = binary.AppendUvarint(shapes, b.names.of(s))
+		}
+	}
+	for i, obj := range b.objects {
+		b.step(i)
+		typ, id := b.g.objectName(obj)
+		objects = binary.AppendUvarint(objects, b.names.of(typ))
+		objects = appendString(objects, id)
+	}
+	for _, ref := range b.caveats.keys {
+		name, context := b.g.caveat(ref)
+		caveats = binary.AppendUvarint(caveats, b.names.of(name))
+		caveats = appendString(caveats, context)
+	}
+	out := binary.AppendUvarint(b.encoded[:0], uint64(len(b.names.keys)))
+	for _, s := range b.names.keys {
+		out = appendString(out, b.g.syms.Name(s))
+	}
+	out = append(binary.AppendUvarint(out, uint64(len(b.shapes.keys))), shapes...)
+	out = append(binary.AppendUvarint(out, uint64(len(b.objects))), objects...)
+	out = append(binary.AppendUvarint(out, uint64(len(b.caveats.keys))), caveats...)
+	out = binary.AppendUvarint(out, uint64(b.n))
+	for i := range b.versions {
+		b.step(i)
+		out = b.versions[i].append(out, b.known)
+	}
+	b.objectNames, b.encoded = objects, out
+	return out
+}
+
+// append appends p's encoding to b. known is the number of the section's last object.
+func (p *pendingVersion) append(b []byte, known uint32) []byte {
+	b = append(b, p.flags)
+	b = binary.AppendUvarint(b, uint64(known-p.object))
+	b = binary.AppendUvarint(b, uint64(known-p.subject))
+	b = binary.AppendUvarint(b, uint64(p.shape))
+	if p.flags&versionHasCaveat != 0 {
+		b = binary.AppendUvarint(b, uint64(p.caveat))
+	}
+	if p.flags&versionHasExpiry != 0 {
+		b = binary.AppendVarint(b, p.expires)
+	}
+	if p.flags&versionHasCreated != 0 {
+		b = binary.AppendUvarint(b, p.created)
+	}
+	if p.flags&versionHasDeleted != 0 {
+		b = binary.AppendUvarint(b, p.deleted)
+	}
+	return b
+}

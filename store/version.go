@@ -1,0 +1,312 @@
+package store
+
+import "sync/atomic"
+
+// A storedVersion is one version of one tuple. Writing a tuple creates a version, and deleting or
+// overwriting the tuple ends that version. A version is live until it ends, even if it has expired.
+// It is dead once it has ended at or below the horizon, because no new view can show it then.
+//
+// A version is identified by its reference, which is its position in generation.versions. References
+// ascend in the order of creation. A view therefore needs to know only the newest reference that it
+// may see, and versions need not store the revision that created them.
+//
+// The writer sets object, subject and shape before it publishes the reference, and never changes them.
+type storedVersion struct {
+	object  ObjectID
+	subject ObjectID
+	shape   ShapeID
+	// meta is a reference into generation.metas, or 0 if the version has no metadata. Once it is
+	// not 0, it never changes.
+	meta atomic.Uint32
+}
+
+// versionMeta holds the metadata that most tuple versions do not need. The postings of a version
+// with metadata are marked, so that readers know when to look here. Versions whose only metadata is
+// their deletion at the same revision can share one versionMeta.
+//
+// All fields except deleted are immutable once the reference has been published.
+type versionMeta struct {
+	// deleted is the first revision that no longer shows the version, or 0 while the version is live.
+	// It is set at most once.
+	deleted atomic.Uint64
+	// expires is the expiry time in Unix nanoseconds, or 0 if the version does not expire.
+	expires int64
+	caveat  CaveatRef
+	// older is the reference of the previous version of the same tuple, or 0 if there is none.
+	older uint32
+}
+
+// row identifies the row that lists ver in the direction dir. It returns the row's owner and key.
+func (ver *storedVersion) row(dir direction) (obj ObjectID, key rowKey) {
+	if dir == forward {
+		return ver.object, keyOf(ver.shape, forward)
+	}
+	return ver.subject, keyOf(ver.shape, reverse)
+}
+
+// A direction tells which side of its tuples a row belongs to.
+type direction uint32
+
+const (
+	// A forward row belongs to the object of its tuples and lists their subjects.
+	forward direction = iota
+	// A reverse row belongs to the subject of its tuples and lists their objects.
+	reverse
+)
+
+// noMeta stands for the metadata of every version that has none. It must never be modified.
+var noMeta versionMeta
+
+// meta returns ver's metadata, or &noMeta if it has none.
+func (g *generation) meta(ver *storedVersion) *versionMeta {
+	if ref := ver.meta.Load(); ref != 0 {
+		return g.metas.at(ref)
+	}
+	return &noMeta
+}
+
+// deleted returns the first revision that no longer shows ver, or 0 if ver is live.
+func (g *generation) deleted(ver *storedVersion) uint64 { return g.meta(ver).deleted.Load() }
+
+// hasEndedBy reports whether ver was deleted or overwritten at or before rev.
+func (g *generation) hasEndedBy(ver *storedVersion, rev uint64) bool {
+	d := g.deleted(ver)
+	return d != 0 && d <= rev
+}
+
+// versionData describes a tuple version that is about to be stored.
+type versionData struct {
+	object, subject ObjectID
+	shape           ShapeID
+	caveat          CaveatRef
+	expires         int64
+	created         uint64
+}
+
+// maxScanned is the length up to which a forward row is searched linearly. The tuples of longer
+// rows are looked up in the pair index, generation.pairs.
+const maxScanned = 48
+
+func hashPair(object ObjectID, shape ShapeID, subject ObjectID) uint64 {
+	return mix(mixSeed, uint64(object)<<32|uint64(subject), uint64(shape))
+}
+
+// newest returns the reference of the newest version of a tuple, or 0 if there is none.
+func (g *generation) newest(object ObjectID, shape ShapeID, subject ObjectID) uint32 {
+	r := g.row(object, keyOf(shape, forward))
+	return g.newestIn(&r, object, shape, subject)
+}
+
+// newestIn returns the reference of the newest version of a tuple, or 0 if there is none. r must be
+// the forward row of object and shape.
+func (g *generation) newestIn(r *postings, object ObjectID, shape ShapeID, subject ObjectID) uint32 {
+	if r.n > maxScanned {
+		return g.pair(object, shape, subject)
+	}
+	for i := r.n - 1; i >= 0; i-- {
+		if x := r.at(i); x.other() == subject {
+			return x.ref()
+		}
+	}
+	return 0
+}
+
+// pair returns the reference of the newest version of a tuple according to the pair index, or 0 if
+// the tuple is not in the index.
+func (g *generation) pair(object ObjectID, shape ShapeID, subject ObjectID) uint32 {
+	p := g.pairs.probe(hashPair(object, shape, subject))
+	for ref := p.next(); ref != 0; ref = p.next() {
+		if ver := g.versions.at(ref); ver.object == object && ver.shape == shape && ver.subject == subject {
+			return ref
+		}
+	}
+	return 0
+}
+
+// addPair makes ref the newest version of its tuple in the pair index.
+func (g *generation) addPair(ref uint32) {
+	ver := g.versions.at(ref)
+	h := hashPair(ver.object, ver.shape, ver.subject)
+	if older := g.pair(ver.object, ver.shape, ver.subject); older != 0 {
+		g.pairs.replace(h, older, ref)
+	} else {
+		g.pairs.insert(h, ref)
+	}
+}
+
+// find returns the reference and the metadata of the version of a tuple that a view shows. The view
+// is given by its revision rev and by limit, the newest reference that it may see. ref is 0 if the
+// view does not show the tuple. later is the number of versions that find skipped because they are
+// newer than the view.
+func (g *generation) find(object ObjectID, shape ShapeID, subject ObjectID, limit uint32, rev uint64) (ref uint32, meta *versionMeta, later int) {
+	if object == 0 || subject == 0 {
+		return 0, nil, 0
+	}
+	p, at := g.objects.at(object)
+	v := p.value(at, keyOf(shape, forward))
+	// Most rows have a single posting, which is stored in the row value itself.
+	if v < isList {
+		if one := posting(v); one.other() != subject {
+			return 0, nil, 0
+		} else if !one.isMarked() && one.ref() <= limit {
+			return one.ref(), &noMeta, 0
+		}
+	}
+	r := g.postings(p, v)
+	return g.findIn(&r, object, shape, subject, limit, rev)
+}
+
+// findIn does the work of find, given the forward row r of object and shape.
+func (g *generation) findIn(
+	r *postings, object ObjectID, shape ShapeID, subject ObjectID, limit uint32, rev uint64,
+) (ref uint32, meta *versionMeta, later int) {
+	if r.n > maxScanned {
+		return g.findPair(g.pair(object, shape, subject), limit, rev)
+	}
+	for i := r.n - 1; i >= 0; i-- {
+		y := r.at(i)
+		if y.other() != subject {
+			continue
+		}
+		if y.ref() > limit {
+			later++
+			continue
+		}
+		if !y.isMarked() {
+			return y.ref(), &noMeta, later
+		}
+		// This is the newest version that the view may see. If it has ended, the tuple is not visible,
+		// because every older version ended before this version was created.
+		meta = g.meta(g.versions.at(y.ref()))
+		if hasEnded(meta, rev) {
+			return 0, nil, later
+		}
+		return y.ref(), meta, later
+	}
+	return 0, nil, later
+}
+
+// findPair does the work of find for a tuple in the pair index. It starts at the tuple's newest
+// version and follows the links to older versions.
+func (g *generation) findPair(newest uint32, limit uint32, rev uint64) (ref uint32, meta *versionMeta, later int) {
+	for ref = newest; ref != 0; ref = meta.older {
+		meta = g.meta(g.versions.at(ref))
+		if ref > limit {
+			later++
+			continue
+		}
+		if hasEnded(meta, rev) {
+			break
+		}
+		return ref, meta, later
+	}
+	return 0, nil, later
+}
+
+// hasEnded reports whether the version with this metadata was deleted or overwritten at or before rev.
+func hasEnded(meta *versionMeta, rev uint64) bool {
+	d := meta.deleted.Load()
+	return d != 0 && d <= rev
+}
+
+// addVersion stores a version and adds it to its two rows. It returns the references of the version
+// and of the rows' counters. The caller must update the counters and the change log.
+func (g *generation) addVersion(v versionData) (ref uint32, counters [2]uint32) {
+	return g.addVersionAfter(v, g.newest(v.object, v.shape, v.subject))
+}
+
+// addVersionAfter does the work of addVersion. older is the reference of the tuple's previous
+// version, or 0 if there is none. The version is published before any index or row refers to it.
+func (g *generation) addVersionAfter(v versionData, older uint32) (ref uint32, counters [2]uint32) {
+	metaRef := g.addMeta(v, older)
+	ref, ver := g.versions.next()
+	ver.object, ver.subject, ver.shape = v.object, v.subject, v.shape
+	ver.meta.Store(metaRef)
+	g.versions.publish()
+	g.indexPairs(ver, ref)
+	mark := posting(0)
+	if metaRef != 0 {
+		mark = marked
+	}
+	obj, key := ver.row(forward)
+	counters[forward] = g.link(obj, key, posting(ver.subject)<<32|mark|posting(ref))
+	obj, key = ver.row(reverse)
+	counters[reverse] = g.link(obj, key, posting(ver.object)<<32|mark|posting(ref))
+	return ref, counters
+}
+
+// indexPairs updates the pair index for a version that is about to be added to its forward row. If
+// this version makes the row longer than maxScanned, the whole row is indexed. That must happen
+// before the row grows, because readers rely on the index as soon as they see a long row.
+func (g *generation) indexPairs(ver *storedVersion, ref uint32) {
+	obj, key := ver.row(forward)
+	r := g.row(obj, key)
+	if r.n < maxScanned {
+		return
+	}
+	if r.n == maxScanned {
+		for i := range r.n {
+			g.addPair(r.at(i).ref())
+		}
+	}
+	g.addPair(ref)
+}
+
+// addMeta stores the metadata of the version that will be added next, and returns its reference.
+// It returns 0 if the version needs no metadata.
+func (g *generation) addMeta(v versionData, older uint32) uint32 {
+	if v.expires == 0 && v.caveat == 0 && older == 0 {
+		return 0
+	}
+	if v.expires != 0 {
+		g.expiries.add(g.versions.len()+1, v.expires)
+	}
+	ref, meta := g.metas.next()
+	meta.expires, meta.caveat, meta.older = v.expires, v.caveat, older
+	g.metas.publish()
+	return ref
+}
+
+// create stores a live version and updates the counters and the change log.
+func (g *generation) create(v versionData) {
+	g.log.created(v.created, g.versions.len()+1)
+	ref, counters := g.addVersion(v)
+	g.account(g.versions.at(ref), counters, 1, v.created)
+}
+
+// delete ends the live version ref at rev and updates the counters and the change log.
+func (g *generation) delete(ref uint32, rev uint64) {
+	ver := g.versions.at(ref)
+	g.end(ref, ver, rev)
+	g.account(ver, g.countersOf(ver), -1, rev)
+	g.log.add(change{rev: rev, ref: ref, kind: changeDelete})
+	if g.compaction != nil {
+		g.compaction.noteDeleted(ref, rev)
+	}
+}
+
+// endedAt returns the reference of metadata that records nothing but a deletion at rev. Consecutive
+// calls for the same revision share one versionMeta.
+func (g *generation) endedAt(rev uint64) uint32 {
+	if g.sharedEnd == 0 || g.metas.at(g.sharedEnd).deleted.Load() != rev {
+		ref, meta := g.metas.next()
+		meta.deleted.Store(rev)
+		g.metas.publish()
+		g.sharedEnd = ref
+	}
+	return g.sharedEnd
+}
+
+// end records that ver, whose reference is ref, ends at rev. If ver had no metadata before, end also
+// marks its two postings.
+func (g *generation) end(ref uint32, ver *storedVersion, rev uint64) {
+	if metaRef := ver.meta.Load(); metaRef != 0 {
+		g.metas.at(metaRef).deleted.Store(rev)
+		return
+	}
+	ver.meta.Store(g.endedAt(rev))
+	for _, dir := range [...]direction{forward, reverse} {
+		obj, key := ver.row(dir)
+		g.mark(obj, key, ref)
+	}
+}
