@@ -153,6 +153,34 @@ func TestDecisionLog_RecordsChecksThatGetNoView(t *testing.T) {
 	}
 }
 
+func TestDecisionLog_RecordsListsThatGetNoView(t *testing.T) {
+	w := newWorld(t)
+	check := CheckRequest{Tenant: "absent", Question: allQuestions()[0]}
+	for name, call := range map[string]func(*Service) (any, error){
+		"ListObjects of a tenant that is not a store": func(s *Service) (any, error) {
+			return s.ListObjects(t.Context(), ListObjectsRequest{Tenant: DefaultTenant, Model: ModelSelector{RequireStore: true}})
+		},
+		"ListSubjects": func(s *Service) (any, error) {
+			return s.ListSubjects(t.Context(), ListSubjectsRequest{Tenant: "absent"})
+		},
+		"ListPermissions": func(s *Service) (any, error) { return s.ListPermissions(t.Context(), check) },
+		"ListActions":     func(s *Service) (any, error) { return s.ListActions(t.Context(), check, "") },
+	} {
+		var out strings.Builder
+		log := decisionlog.New(&out, decisionlog.Config{})
+		_, err := call(New(w.node, w.checker, Options{DecisionLog: log}))
+		if got := reasonOf(t, err); got != "UNKNOWN_TENANT" {
+			t.Errorf("%s: got the reason %s, want UNKNOWN_TENANT", name, got)
+		}
+		if err := log.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Count(out.String(), "UNKNOWN_TENANT"); got != 1 {
+			t.Errorf("%s: logged %d failures, want 1", name, got)
+		}
+	}
+}
+
 func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
 	draft := strings.NewReplacer("viewer - banned", "viewer\n permission read = view", "<= most", "> most").Replace(docs)
 	w, other, r := newWorld(t), newWorld(t), newRandom(t)

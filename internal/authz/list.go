@@ -13,9 +13,8 @@ import (
 
 // A ListObjectsRequest asks for the objects of a type on which a subject has a permission.
 type ListObjectsRequest struct {
-	Tenant string
-	// Model is the ID of a store's model. By default the schema in force is used.
-	Model            string
+	Tenant           string
+	Model            ModelSelector
 	Type, Permission string
 	Subject          tuple.Subject
 	// Implied holds further subjects that Subject counts as, such as system groups.
@@ -36,7 +35,7 @@ type ListObjectsRequest struct {
 // it shares with ListObjectsRequest have the same meaning.
 type ListSubjectsRequest struct {
 	Tenant     string
-	Model      string
+	Model      ModelSelector
 	Object     tuple.Object
 	Permission string
 	// Type is the type of the subjects. If Relation is set, the list has the usersets with this
@@ -107,10 +106,6 @@ func (r *ListObjectsRequest) entry(list string) decisionlog.Entry {
 	return decisionlog.Entry{List: list, Type: r.Type, Permission: r.Permission, Subject: r.Subject, Context: r.Context, Contextual: r.Contextual}
 }
 
-// ListObjects returns the objects for which Check would not answer "denied" at the Evaluator's view.
-// It ignores the request's tenant, model, consistency and cursor.
-func (ev *Evaluator) ListObjects(r ListObjectsRequest) *List { return ev.list().ofObjects(r) }
-
 // ofObjects makes l answer r, and returns l.
 func (l *List) ofObjects(r ListObjectsRequest) *List {
 	l.limit, l.entry = r.Limit, r.entry("objects")
@@ -147,10 +142,6 @@ func (r *ListSubjectsRequest) entry() decisionlog.Entry {
 	return e
 }
 
-// ListSubjects returns the subjects for which Check would not answer "denied" at the Evaluator's
-// view. It ignores the request's tenant, model, consistency and cursor.
-func (ev *Evaluator) ListSubjects(r ListSubjectsRequest) *List { return ev.list().ofSubjects(r) }
-
 // ofSubjects makes l answer r, and returns l.
 func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 	l.limit, l.entry = r.Limit, r.entry()
@@ -165,30 +156,20 @@ func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 	return l
 }
 
-func (ev *Evaluator) list() *List {
-	first := &page{service: ev.service, view: ev.view, graph: ev.graph, now: ev.Time}
-	return &List{Token: ev.Token, Revision: ev.Revision(), Time: ev.Time, page: first, origin: *ev, task: &task{scheduler: ev.service.scheduler}}
-}
-
 // list chooses the view and the position of a list, to which the caller then adds the question.
 // If list fails, it logs entry as failed.
-func (s *Service) list(ctx context.Context, tenant, model string, c Consistency, from string, query digest, entry decisionlog.Entry) (*List, error) {
-	if model != "" {
-		query.add("model", model)
+func (s *Service) list(
+	ctx context.Context, tenant string, model ModelSelector, c Consistency, from string, query digest, entry decisionlog.Entry,
+) (*List, error) {
+	if model.ID != "" {
+		query.add("model", model.ID)
 	}
-	p, err := s.page(ctx, tenant, c, from, query.sum())
-	if err == nil && model != "" {
-		p.graph, _, err = s.modelGraph(ctx, p.view, model)
-	}
-	origin := Evaluator{service: s, tenant: tenant, mode: c.Mode, Model: model}
-	if from != "" {
-		origin.mode = Exactly
-	}
+	var origin Evaluator
+	p, err := origin.openPage(ctx, s, tenant, model, c, from, query.sum())
 	if err != nil {
 		origin.recordList(ctx, &entry, err)
 		return nil, err
 	}
-	origin.view, origin.Token, origin.Time = p.view, s.token(p.view), p.now
 	l := &List{Token: origin.Token, Revision: p.view.Revision(), Time: p.now, page: p, origin: origin, task: &task{scheduler: s.scheduler}}
 	if p.position == nil {
 		return l, nil
@@ -201,6 +182,29 @@ func (s *Service) list(ctx context.Context, tenant, model string, c Consistency,
 	}
 	l.at = at
 	return l, nil
+}
+
+// openPage is open for one page of a list. The first page chooses a view as a check does. A later
+// page takes the view and the time from its cursor.
+func (ev *Evaluator) openPage(
+	ctx context.Context, s *Service, tenant string, model ModelSelector, c Consistency, cursor string, query [16]byte,
+) (*page, error) {
+	if cursor == "" {
+		if err := ev.open(ctx, s, tenant, model, c); err != nil {
+			return nil, err
+		}
+		return &page{service: s, view: ev.view, graph: ev.graph, now: ev.Time, query: query}, nil
+	}
+	*ev = Evaluator{service: s, tenant: tenant, mode: Exactly, Model: model.ID}
+	p, err := s.page(ctx, tenant, c, cursor, query)
+	if err == nil && model.ID != "" {
+		p.graph, _, err = s.modelGraph(ctx, p.view, model.ID)
+	}
+	if err != nil {
+		return nil, err
+	}
+	ev.view, ev.Token, ev.Time = p.view, s.token(p.view), p.now
+	return p, nil
 }
 
 // Each yields every result once, until the limit is reached or yield returns false.

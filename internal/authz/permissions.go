@@ -6,6 +6,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -25,7 +26,7 @@ type PermissionsAnswer struct {
 // ListPermissions answers r for every permission of the object's type, or for every relation if
 // it has no permissions. r.Permission is ignored.
 func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*PermissionsAnswer, error) {
-	ev, err := s.Evaluator(ctx, r.Tenant, r.Model, r.Consistency)
+	ev, err := s.permissionsEvaluator(ctx, &r)
 	if err != nil {
 		return nil, err
 	}
@@ -36,29 +37,90 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 		return nil, ev.Validate(&r.Question, r.Contextual)
 	}
 	names := definition.Permissions()
-	results := ev.CheckPermissions(ctx, r.Question, names, r.Contextual)
+	results := ev.checkPermissions(ctx, r.Question, names, r.Contextual)
 	isValid := func(r BatchResult) bool { return r.Err == nil || r.Err.(*Error).Code() != apierr.CodeInvalidArgument }
 	if len(results) > 0 && !slices.ContainsFunc(results, isValid) {
 		// Every permission fails as invalid, so the fault is in the request.
 		return nil, results[0].Err
 	}
-	for i, result := range results {
-		if result.Err != nil || result.Decision != Denied {
-			out.Permissions = append(out.Permissions, ListedPermission{names[i], result})
-		}
-	}
+	out.Permissions = withoutDenied(names, results)
 	return out, nil
 }
 
-// CheckPermissions answers q once for each of the permissions. The decision log gets one line for
+// ListActions answers r for the actions on the object, in the order of their names. The actions
+// are the permissions of the object's type. An OpenFGA model does not distinguish permissions from
+// relations, so there they are all relations. An unknown type has no actions.
+//
+// If after is not empty, it must name an action, and only later actions are listed. Denied actions
+// are left out. r.Permission is ignored.
+func (s *Service) ListActions(ctx context.Context, r CheckRequest, after string) ([]ListedPermission, error) {
+	ev, err := s.permissionsEvaluator(ctx, &r)
+	if err != nil {
+		return nil, err
+	}
+	names := actionsOf(ev.Schema(), r.Object.Type)
+	if after != "" {
+		last := slices.Index(names, after)
+		if last < 0 {
+			return nil, &Error{Reason: apierr.MalformedCursor, Field: "cursor", Value: after,
+				Message: "this is not a token of this search", Fix: "start again without a token"}
+		}
+		names = names[last+1:]
+	}
+	return withoutDenied(names, ev.checkPermissions(ctx, r.Question, names, r.Contextual)), nil
+}
+
+// actionsOf returns the sorted names of the actions on a type.
+func actionsOf(s *schema.Schema, typ string) []string {
+	var names []string
+	switch definition := s.Definition(typ); {
+	case definition == nil:
+	case s.IsOpenFGA():
+		for _, r := range definition.Relations {
+			names = append(names, r.Name)
+		}
+	default:
+		names = definition.Permissions()
+	}
+	return slices.Sorted(slices.Values(names))
+}
+
+// withoutDenied pairs each name with the result at its index, and leaves out the denied ones.
+func withoutDenied(names []string, results []BatchResult) []ListedPermission {
+	var listed []ListedPermission
+	for i, result := range results {
+		if result.Err != nil || result.Decision != Denied {
+			listed = append(listed, ListedPermission{names[i], result})
+		}
+	}
+	return listed
+}
+
+// permissionsEvaluator chooses the view for a list of permissions. If there is none, it logs the
+// list as failed.
+func (s *Service) permissionsEvaluator(ctx context.Context, r *CheckRequest) (*Evaluator, error) {
+	ev := &Evaluator{}
+	if err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
+		entry := permissionsEntry(&r.Question, r.Contextual)
+		ev.recordList(ctx, &entry, err)
+		return nil, err
+	}
+	return ev, nil
+}
+
+func permissionsEntry(q *Question, contextual []tuple.Tuple) decisionlog.Entry {
+	return decisionlog.Entry{List: "permissions", Object: q.Object, Subject: q.Subject, Context: q.Context, Contextual: contextual}
+}
+
+// checkPermissions answers q once for each of the permissions. The decision log gets one line for
 // the whole list, and the answers are not counted as checks.
-func (ev *Evaluator) CheckPermissions(ctx context.Context, q Question, permissions []string, contextual []tuple.Tuple) []BatchResult {
+func (ev *Evaluator) checkPermissions(ctx context.Context, q Question, permissions []string, contextual []tuple.Tuple) []BatchResult {
 	questions, results := slices.Repeat([]Question{q}, len(permissions)), make([]BatchResult, len(permissions))
 	for i, name := range permissions {
 		questions[i].Permission = name
 	}
 	ev.decideAll(ctx, &BatchRequest{Questions: questions, Contextual: contextual}, results)
-	e := decisionlog.Entry{List: "permissions", Object: q.Object, Subject: q.Subject, Context: q.Context, Contextual: contextual}
+	e := permissionsEntry(&q, contextual)
 	var err error
 	for _, r := range results {
 		e.Reads += r.Reads

@@ -287,9 +287,11 @@ func TestModelSelector_ContextsThatDoNotFitAreInvisible(t *testing.T) {
 	w.put(`doc:a#view@user:ann[near:{"distance":1,"most":9}]`)
 	for id, want := range map[string]string{model("distance int"): "denied", model("distance int, most bool"): "denied", fitting: "allowed"} {
 		w.want("check", want, w.decideBy(id, "doc:a", "user:ann", `{"most":true}`))
-		p := must[Evaluator](t)(w.Evaluator(t.Context(), w.id, ModelSelector{ID: id}, Consistency{}))
+		list := must[*List](t)(w.ListSubjects(t.Context(), ListSubjectsRequest{
+			Tenant: w.id, Model: ModelSelector{ID: id}, Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", Type: "user",
+		}))
 		listed := "denied"
-		err := p.ListSubjects(ListSubjectsRequest{Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", Type: "user"}).Each(t.Context(), func(Listed) bool {
+		err := list.Each(t.Context(), func(Listed) bool {
 			listed = "allowed"
 			return true
 		})

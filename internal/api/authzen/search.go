@@ -3,11 +3,9 @@ package authzen
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	pb "github.com/openfga/api/proto/authzen/v1"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -19,7 +17,7 @@ func (s *server) SubjectSearch(ctx context.Context, r *pb.SubjectSearchRequest) 
 		return nil, e
 	}
 	list, err := s.Service.ListSubjects(ctx, authz.ListSubjectsRequest{
-		Tenant: tenantOf(ctx, r.GetStoreId()), Model: modelOf(ctx), Consistency: latest, Cursor: r.GetPage().GetToken(),
+		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: latest, Cursor: r.GetPage().GetToken(),
 		Object: q.Object, Permission: q.Permission, Type: q.Subject.Type, Context: q.Context,
 	})
 	if err != nil {
@@ -39,7 +37,7 @@ func (s *server) ResourceSearch(ctx context.Context, r *pb.ResourceSearchRequest
 		return nil, e
 	}
 	list, err := s.Service.ListObjects(ctx, authz.ListObjectsRequest{
-		Tenant: tenantOf(ctx, r.GetStoreId()), Model: modelOf(ctx), Consistency: latest, Cursor: r.GetPage().GetToken(),
+		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: latest, Cursor: r.GetPage().GetToken(),
 		Type: q.Object.Type, Permission: q.Permission, Subject: q.Subject, Context: q.Context,
 	})
 	if err != nil {
@@ -89,21 +87,13 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 	if e != nil {
 		return nil, e
 	}
-	p, err := s.Service.Evaluator(ctx, tenantOf(ctx, r.GetStoreId()), authz.ModelSelector{ID: modelOf(ctx)}, latest)
+	request := authz.CheckRequest{Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Question: q, Consistency: latest}
+	actions, err := s.Service.ListActions(ctx, request, r.GetPage().GetToken())
 	if err != nil {
 		return nil, err
 	}
-	names := actionsOf(&p, q.Object.Type)
-	if token := r.GetPage().GetToken(); token != "" {
-		last := slices.Index(names, token)
-		if last < 0 {
-			return nil, &authz.Error{Reason: apierr.MalformedCursor, Field: "cursor", Value: token,
-				Message: "this is not a token of this search", Fix: "start again without a token"}
-		}
-		names = names[last+1:]
-	}
 	out := &pb.ActionSearchResponse{Page: &pb.PageResponse{}}
-	for i, result := range p.CheckPermissions(ctx, q, names, nil) {
+	for _, result := range actions {
 		switch {
 		case result.Err != nil && !isDenial(result.Err):
 			return nil, result.Err
@@ -112,24 +102,9 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 			out.Page.NextToken = out.Results[out.Page.Count-1].GetName()
 			return out, nil
 		default:
-			out.Results = append(out.Results, &pb.Action{Name: names[i]})
+			out.Results = append(out.Results, &pb.Action{Name: result.Name})
 			out.Page.Count++
 		}
 	}
 	return out, nil
-}
-
-// actionsOf returns the actions on a type, sorted: its permissions, or all relations of an OpenFGA model,
-// which does not distinguish the two.
-func actionsOf(p *authz.Evaluator, typ string) (names []string) {
-	switch definition := p.Schema().Definition(typ); {
-	case definition == nil:
-	case p.Schema().IsOpenFGA():
-		for _, r := range definition.Relations {
-			names = append(names, r.Name)
-		}
-	default:
-		names = definition.Permissions()
-	}
-	return slices.Sorted(slices.Values(names))
 }

@@ -87,11 +87,12 @@ func (s *server) listObjects(ctx context.Context, r objectsMessage) (*authz.List
 	if q.Contextual, e = contextualOf(r.GetContextualTuples().GetTupleKeys()); e != nil {
 		return nil, e
 	}
-	p, err := s.evaluator(ctx, r)
-	if err != nil {
+	var err error
+	q.Tenant = r.GetStoreId()
+	if q.Model, q.Consistency, err = target(r); err != nil {
 		return nil, err
 	}
-	return p.ListObjects(q), nil
+	return s.service.ListObjects(ctx, q)
 }
 
 // ListUsers returns the users of one type that have a relation on an object, up to the limit. The API cannot
@@ -101,12 +102,17 @@ func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.L
 	if e != nil {
 		return nil, e
 	}
-	p, err := s.evaluator(ctx, r)
+	var err error
+	q.Tenant = r.GetStoreId()
+	if q.Model, q.Consistency, err = target(r); err != nil {
+		return nil, err
+	}
+	users, err := s.service.ListSubjects(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	out := &fga.ListUsersResponse{}
-	err = eachAllowed(ctx, p.ListSubjects(q), s.listLimit, func(id string) error {
+	err = eachAllowed(ctx, users, s.listLimit, func(id string) error {
 		user := &fga.User{}
 		switch {
 		case id == tuple.Wildcard:

@@ -118,7 +118,7 @@ func selectModel(id string) authz.ModelSelector {
 
 func setModelHeader(ctx context.Context, id string) { setHeader(ctx, ModelHeader, id) }
 
-// evaluator chooses the view and the model for a list or an expansion.
+// evaluator chooses the view and the model for an expansion.
 func (s *server) evaluator(ctx context.Context, r modelRequest) (authz.Evaluator, error) {
 	model, consistency, err := target(r)
 	if err != nil {
