@@ -205,7 +205,7 @@ func (e metricWriter) store(s store.Stats) {
 	e.gauge("pemba_store_tuple_versions", "Versions of tuples in memory.", float64(s.Versions))
 	e.gauge("pemba_store_fullest_tenant_ratio", "Tuple versions of the fullest tenant as a share of its limit; from 1 on it accepts only writes that delete tuples.",
 		s.Fullest.Share, "tenant", s.Fullest.Tenant)
-	e.gauge("pemba_store_nodes", "Interned objects and subjects.", float64(s.Objects))
+	e.gauge("pemba_store_objects", "Interned objects and subjects.", float64(s.Objects))
 	e.gauge("pemba_store_record_versions", "Versions of records in memory.", float64(s.Records))
 	e.gauge("pemba_store_request_ids", "Request IDs whose outcome is stored.", float64(s.Requests))
 	e.gauge("pemba_store_changes", "Changes stored for watches.", float64(s.Changes))

@@ -49,7 +49,7 @@ func (v *verifier) objects() error {
 	for ref := uint32(1); ref <= v.g.objects.len(); ref++ {
 		typ, id := v.g.objectName(ObjectID(ref))
 		if got := v.g.lookupObject(typ, id); got != ObjectID(ref) {
-			return fmt.Errorf("node %d (%q) is found as %d", ref, id, got)
+			return fmt.Errorf("object %d (%q) is found as %d", ref, id, got)
 		}
 	}
 	return nil
@@ -97,7 +97,7 @@ func (v *verifier) rows() error {
 		var errs []error
 		p.rows(at, func(key rowKey, value *uint64) {
 			if p.value(at, key) != *value || !v.g.mayHave(obj, key.shape(), key.dir()) || !v.g.mask(obj, key.dir()).Has(key.shape()) {
-				errs = append(errs, fmt.Errorf("the row %d of node %d is not found by its key", key, obj))
+				errs = append(errs, fmt.Errorf("the row %d of object %d is not found by its key", key, obj))
 			}
 			r := v.g.postings(p, *value)
 			inRows += int(r.n)
@@ -130,14 +130,14 @@ func (v *verifier) row(obj ObjectID, key rowKey, r postings) error {
 		}
 	}
 	if r.n == 0 {
-		return fmt.Errorf("the row %d of node %d has no tuple versions", key, obj)
+		return fmt.Errorf("the row %d of object %d has no tuple versions", key, obj)
 	}
 	stored, _ := v.g.countersOfRow(obj, key)
 	c := v.g.countRow(r)
 	// Changes below the horizon may have been forgotten.
 	c.changed, stored.changed = max(c.changed, v.st.horizon), max(stored.changed, v.st.horizon)
 	if c != stored {
-		return fmt.Errorf("row %d of node %d counts %d live, %d expiring, changed at %d; it has %d, %d, %d",
+		return fmt.Errorf("row %d of object %d counts %d live, %d expiring, changed at %d; it has %d, %d, %d",
 			key, obj, stored.live, stored.expiring, stored.changed, c.live, c.expiring, c.changed)
 	}
 	return nil
