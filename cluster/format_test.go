@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -127,5 +128,20 @@ func TestPort_ReportsTheProtocolOfTheOtherNode(t *testing.T) {
 			t.Errorf("protocol %d: got %v, want %v", version, err, want)
 		}
 		conn.Close()
+	}
+}
+
+// oldDiscovery finds a node of the first protocol at every address.
+type oldDiscovery struct{}
+
+func (oldDiscovery) Discover(context.Context, string) ([]NodeInfo, error) {
+	return nil, member.CheckProtocol(1)
+}
+
+func TestAddNode_SaysThatTheNodeHasAnotherProtocol(t *testing.T) {
+	n := &Node{cfg: Config{Peers: &labPeers{}, Discovery: oldDiscovery{}}}
+	_, err := n.AddNode(t.Context(), "old:50051")
+	if want := store.ErrOlderVersion.Error(); !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("got %v, want an error with %q", err, want)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/store"
 )
 
 // Operate performs o, on the leader, and returns the new leader of a Transfer. It works on every
@@ -250,6 +251,9 @@ func (n *Node) AddNode(ctx context.Context, clientAddr string) (id string, err e
 		return "", &RefusedError{apierr.NoNodePort, "this node has no port for other nodes", "start it with --raft-addr"}
 	}
 	infos, err := n.cfg.Discovery.Discover(ctx, clientAddr)
+	if store.IsOtherVersion(err) {
+		return "", &RefusedError{apierr.Level, err.Error(), "start the new node with the version of pemba that the cluster runs"}
+	}
 	if len(infos) == 0 && ctx.Err() == nil {
 		return "", &RefusedError{apierr.NoAnswer, fmt.Sprintf("no node answers at %s", clientAddr),
 			"start it with --raft-addr and --join, and use its client address"}
