@@ -18,8 +18,10 @@ import (
 // configuration, so if all members start with new addresses, they must find
 // each other before they can elect one.
 type addressBook struct {
-	mu    sync.Mutex
-	addrs map[raft.Server]raft.ServerAddress // guarded by mu; the key is the member as configured, without its suffrage
+	mu sync.Mutex
+	// addrs maps a member's ID and configured address to its current address. The Suffrage of a key
+	// is never set. Guarded by mu.
+	addrs map[raft.Server]raft.ServerAddress
 }
 
 // set records that the member with this ID and configured address is reachable
@@ -44,9 +46,9 @@ func (m *addressBook) current(id raft.ServerID, configured raft.ServerAddress) r
 	return cmp.Or(m.addrs[raft.Server{ID: id, Address: configured}], configured)
 }
 
-// updateAddresses records the addresses of members. An address counts only if
-// the node there has the member's disk, and has finished checking that it does
-// not run on a copy of it.
+// updateAddresses records the current addresses of this node and of the members in others. It
+// accepts an address only if the node there has the member's disk ID and has finished checking
+// that no other process runs on a copy of that disk.
 func (n *Node) updateAddresses(others []NodeInfo) {
 	for _, m := range n.members() {
 		if string(m.ID) == n.cfg.NodeID {
@@ -65,10 +67,11 @@ func (n *Node) peer(m raft.Server) Peer {
 	return n.cfg.Peers.Peer(string(n.transport.addresses.current(m.ID, m.Address)))
 }
 
-// diskOf returns the ID of a member's disk, "" if it is unknown. The store
-// contains committed records, but a starting node learns only from a leader
-// what is committed. Until then, the uncommitted records in the log count, as
-// Raft does for the configuration.
+// diskOf returns the disk ID of the member called id, or "" if it is unknown.
+//
+// The store contains only committed member records, and a starting node does not know what is
+// committed until a leader tells it. So until the node is ready, diskOf prefers the records in the
+// log, even uncommitted ones. Raft treats its configuration in the same way.
 func (n *Node) diskOf(id string) string {
 	if disk, ok := n.loggedDisks[id]; ok && !n.Ready() {
 		return disk
@@ -80,8 +83,9 @@ func (n *Node) diskOf(id string) string {
 	return r.Disk
 }
 
-// noteDisks adds to disks what a log entry says about the disks of members. It
-// ignores entries that it cannot decode; Apply will reject them.
+// noteDisks copies the disk IDs from the member records in the log entry e to disks, which is keyed
+// by member ID. A deleted record sets the disk ID to "". noteDisks ignores entries that it cannot
+// decode, because Apply will reject them.
 func noteDisks(disks map[string]string, s *store.Store, e *raft.Log) {
 	if e.Type != raft.LogCommand || !bytes.Contains(e.Data, []byte(systemTenant)) {
 		return
@@ -116,15 +120,14 @@ func withID(rpc raft.RPC) raft.RPC {
 	return rpc
 }
 
-// DecodePeer returns the sender's address; see withID.
+// DecodePeer returns the address in b, without the candidate ID that withID may have appended.
 func (t *transport) DecodePeer(b []byte) raft.ServerAddress {
 	addr, _, _ := bytes.Cut(b, []byte(" "))
 	return t.Transport.DecodePeer(addr)
 }
 
-// checkSender returns an error if the answer is from another node than id,
-// which may have taken over its address. Counting its answer as id's could
-// count it twice.
+// checkSender returns an error unless answer comes from the member called id. Another node may have
+// taken over that member's address, and its answers must not be counted for both of them.
 func checkSender(id raft.ServerID, answer raft.RPCHeader) error {
 	if raft.ServerID(answer.ID) != id {
 		return fmt.Errorf("node %q answers at the address of node %s", answer.ID, id)

@@ -10,36 +10,53 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// JoinRequest asks the leader to add a node, or tells it what a member is.
-// Members send it after every start and when they have lost the leader.
+// JoinRequest describes a node to the leader. A fresh node sends it to ask to be added. A member
+// sends it after every start, and whenever it has lost contact with the leader.
 type JoinRequest struct {
-	ID, Disk   string
-	Addr       string // of the node port
+	// ID and Disk are the node's ID and the ID of its data directory.
+	ID, Disk string
+	// Addr is the address of the node port, at which other members reach the node.
+	Addr string
+	// ClientAddr is the address at which clients reach the node.
 	ClientAddr string
-	Voter      bool // whether a new node should become a voter
-	Level      int
-	Cluster    string // the cluster that the node belongs to or that has accepted it, "" = none
-	Generation uint64 // of Cluster; see identity.Generation
-	Ready      bool   // the node has caught up with Cluster and saved that it is a member
-	Revision   uint64 // of its store
-	Process    string // see newProcessID
+	// Voter says whether a new node should become a voter. It is ignored for known members.
+	Voter bool
+	// Level is the highest feature level that the node supports.
+	Level int
+	// Cluster is the ID of the cluster that the node belongs to, or that has accepted it. It is empty
+	// in the first request of a fresh node.
+	Cluster string
+	// Generation identifies the latest recovery of Cluster that the node knows of.
+	Generation uint64
+	// Ready says that the node has caught up with Cluster and has saved that it is a member.
+	Ready bool
+	// Revision is the newest revision that the node's store has applied.
+	Revision uint64
+	// Process identifies the node's process. It changes with each start.
+	Process string
 }
 
-// Joined is the leader's answer.
+// Joined is the leader's answer to a JoinRequest.
 type Joined struct {
+	// Cluster and Generation identify the leader's cluster and its latest recovery.
 	Cluster    string
 	Generation uint64
-	Known      bool // the disk was already known
-	Done       bool // the configuration is up to date; otherwise ask again
+	// Known says that the cluster had a record of the node and its disk before this request.
+	Known bool
+	// Done says that Raft's configuration is up to date for the node. If it is false, the node must
+	// send the request again.
+	Done bool
 }
 
-// promotionLag is how many revisions a nonvoter may be behind when it becomes a
-// voter. From then on, the leader may have to wait for it.
+// promotionLag is the number of revisions that a nonvoter may be behind the leader and still be
+// promoted. Commits may have to wait for a voter, so it must be nearly up to date.
 const promotionLag = 10_000
 
-// Join adds or updates a member. It runs on the leader. The first request of a
-// fresh node only registers its ID and disk: the node must first save that it
-// was accepted, and so admit Raft messages, before the leader counts on it.
+// Join adds a member or updates its description. It works only on the leader.
+//
+// The first request of a fresh node only records its ID and disk. The node accepts Raft messages
+// only after it has saved that it was accepted, so it enters Raft's configuration with a later
+// request.
 func (s *Service) Join(ctx context.Context, r JoinRequest) (Joined, error) {
 	n := s.node
 	if err := n.lockMembership(ctx); err != nil {
@@ -108,8 +125,8 @@ func (n *Node) lockMembership(ctx context.Context) error {
 
 func (n *Node) unlockMembership() { <-n.membership }
 
-// checkJoin returns what is known about r's node, or why it must not be a
-// member.
+// checkJoin returns the member record of the node that sent r, and whether there is such a record.
+// The error is a *RefusedError if the node must not be a member of cluster.
 func (n *Node) checkJoin(r *JoinRequest, cluster string) (known record, has bool, err error) {
 	if known, has, err = n.memberRecord(r.ID); err != nil {
 		return known, has, err
@@ -138,22 +155,24 @@ func (n *Node) checkJoin(r *JoinRequest, cluster string) (known record, has bool
 
 func diskMismatchError(id string) *RefusedError {
 	return &RefusedError{apierr.OtherDisk, fmt.Sprintf("node %s is a member with another data directory", id),
-		fmt.Sprintf("if this node is a new one, give it another --node-id; otherwise mount the disk with this directory or, if it is lost, run \"pemba cluster remove %s\", and this node can join", id)}
+		fmt.Sprintf("if this node is a new one, give it another --node-id; otherwise mount the disk with this directory or, "+
+			"if it is lost, run \"pemba cluster remove %s\", and this node can join", id)}
 }
 
-// checkCopy refuses a node with a new address if another process with the same
-// disk still runs at the old one: a copy must not replace the original.
-func (n *Node) checkCopy(ctx context.Context, r *JoinRequest, before string) error {
+// checkCopy is called when a member reports a new address. It returns an error if another process
+// with the same disk ID still runs at oldAddr, because a copy of a data directory must not replace
+// the original.
+func (n *Node) checkCopy(ctx context.Context, r *JoinRequest, oldAddr string) error {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.LeaseTimeout)
 	defer cancel()
-	s, err := n.cfg.Peers.Peer(before).Info(ctx)
+	s, err := n.cfg.Peers.Peer(oldAddr).Info(ctx)
 	if err != nil || s.DiskID != r.Disk || s.Process == r.Process {
 		return nil
 	}
 	return copiedDiskError(s)
 }
 
-// copiedDiskError returns the error for a process whose disk is in use by another one.
+// copiedDiskError returns the error for a process whose disk ID is also used by the node s.
 func copiedDiskError(s NodeInfo) *RefusedError {
 	return &RefusedError{apierr.Copied, fmt.Sprintf("node %s runs at %s with a copy of the same data directory", s.NodeID, s.Addr),
 		"run only one of them; start additional nodes with a new ID and a new data directory"}
@@ -175,20 +194,20 @@ func (n *Node) hasSameAddress(m raft.Server, r *JoinRequest) bool {
 	return string(m.Address) == r.Addr && string(m.ID) != r.ID
 }
 
-// configureMember makes one change, if necessary, towards the Raft
-// configuration that r's node should have. done reports that nothing is left to
-// change.
+// configureMember makes at most one change to Raft's configuration, to bring it closer to the
+// address and role that the node in r should have. A new node is added as a nonvoter, and is
+// promoted by a later call once it has caught up. done reports that nothing is left to change.
 func (n *Node) configureMember(r *JoinRequest, voter bool) (done bool, err error) {
 	id, addr := raft.ServerID(r.ID), raft.ServerAddress(r.Addr)
 	m, isIn := n.member(r.ID)
 	for _, other := range n.members() {
-		if n.hasSameAddress(other, r) { // other has moved; otherwise checkAddress would have refused r
-			// Two members may swap addresses, but the configuration must never
-			// contain an address twice. Other gets a placeholder until it
-			// announces its new address.
-			none := "moved-" + raft.ServerAddress(other.ID)
-			n.transport.addresses.set(other.ID, none, n.transport.addresses.current(other.ID, other.Address))
-			return false, n.awaitChange(n.raft.AddNonvoter(other.ID, none, 0, 0)) // does not demote a voter
+		if n.hasSameAddress(other, r) {
+			// The other member has moved away, or checkAddress would have refused r. Raft's configuration
+			// must never contain an address twice, so that member gets a placeholder until it announces
+			// its new address. AddNonvoter only changes the address of a voter and does not demote it.
+			placeholder := "moved-" + raft.ServerAddress(other.ID)
+			n.transport.addresses.set(other.ID, placeholder, n.transport.addresses.current(other.ID, other.Address))
+			return false, n.awaitChange(n.raft.AddNonvoter(other.ID, placeholder, 0, 0))
 		}
 	}
 	switch {

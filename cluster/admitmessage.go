@@ -9,9 +9,9 @@ import (
 
 var errNoCluster = errors.New("this node does not belong to a cluster yet")
 
-// admitMessage returns why Raft must not see a message from another member, nil
-// if it may. It protects the cluster from nodes that may have lost data; see
-// Stage.
+// admitMessage decides whether a message from another member is passed to Raft. It returns nil if
+// so, and otherwise the reason for the refusal. This keeps a node that may have lost data from
+// voting, and a node with a full disk from accepting entries.
 func (n *Node) admitMessage(rpc raft.RPC) error {
 	switch voteStatus(n.voteStatus.Load()) {
 	case superseded:
@@ -29,6 +29,7 @@ func (n *Node) admitMessage(rpc raft.RPC) error {
 	return n.admitEntries(rpc)
 }
 
+// admitStage returns an error if this node must not accept rpc in its current Stage.
 func (n *Node) admitStage(id identity, rpc raft.RPC) error {
 	switch stageOf(id, n.hasLog()) {
 	case Fresh:

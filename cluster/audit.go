@@ -11,12 +11,16 @@ import (
 )
 
 const (
-	auditTimeout     = 2 * time.Second  // for a member's refused calls
-	backfillTimeout  = 30 * time.Second // for a part of a member's changes
-	backfillInterval = 10 * time.Second // until members that did not answer are asked again
+	// auditTimeout limits one request for another member's records of refused calls.
+	auditTimeout = 2 * time.Second
+	// backfillTimeout limits one request for records of changes that this node is missing.
+	backfillTimeout = 30 * time.Second
+	// backfillInterval is the pause after a failed attempt to fetch missing records.
+	backfillInterval = 10 * time.Second
 )
 
-// Audit reads the audit trail, with the refused calls of all members that answer.
+// Audit returns one page of the audit trail. Each member records only the calls that it has refused
+// itself, so Audit also collects those records from the other members that answer.
 func (n *Node) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	if n.disk.trail == nil {
 		return nil, ErrNoTrail
@@ -28,12 +32,16 @@ func (n *Node) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	return n.disk.trail.Read(ctx, q, others)
 }
 
-// Written finds who wrote tuples; see audit.Trail.
-func (n *Node) Written(ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, keepOn func() bool) ([]*audit.Record, time.Time, error) {
+// Written returns, for each tuple, the audit record of the change that wrote it as of revision. It
+// searches backwards until it has found all of them or shouldContinue returns false, and also
+// returns the time that the search reached. A record is nil if it was not found.
+func (n *Node) Written(
+	ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool,
+) ([]*audit.Record, time.Time, error) {
 	if n.disk.trail == nil {
 		return nil, time.Time{}, ErrNoTrail
 	}
-	return n.disk.trail.Written(ctx, tenant, incarnation, revision, tuples, keepOn)
+	return n.disk.trail.Written(ctx, tenant, incarnation, revision, tuples, shouldContinue)
 }
 
 // AuditedWrites reads the writes of a tenant from the audit trail; see audit.Trail.Writes.
@@ -44,7 +52,8 @@ func (n *Node) AuditedWrites(ctx context.Context, tenant string, after, until ui
 	return n.disk.trail.Writes(ctx, tenant, after, until)
 }
 
-// Refused records a refused call in the audit trail, or one of another Kind.
+// Refused adds r to this node's audit trail, together with the current incarnation of its tenant.
+// Usually r describes a refused call, but r.Kind may name another kind of event.
 func (n *Node) Refused(r audit.Refusal) {
 	if t, ok := n.store.Tenant(r.Tenant); ok {
 		r.Incarnation = t.Incarnation
@@ -65,7 +74,8 @@ func (n *Node) otherMembers() []raft.Server {
 	return out
 }
 
-// auditOf returns a reader of another member's changes or refused calls.
+// auditOf returns a reader for the audit trail of the member m. It reads the records of refused
+// calls if refused is true, and the records of changes otherwise.
 func (n *Node) auditOf(m raft.Server, refused bool, timeout time.Duration) audit.Reader {
 	return func(ctx context.Context, at uint64) (audit.Part, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -74,7 +84,8 @@ func (n *Node) auditOf(m raft.Server, refused bool, timeout time.Duration) audit
 	}
 }
 
-// backfillAudit fetches missing records of the audit trail from other members.
+// backfillAudit runs until the node stops. Whenever the audit trail has a gap, for example after a
+// snapshot was installed, it fetches the missing records from other members.
 func (n *Node) backfillAudit() {
 	select {
 	case <-n.ready: // now the members are known
@@ -103,7 +114,8 @@ func (n *Node) backfillAudit() {
 	}
 }
 
-// Audit returns a part of this node's changes or refused calls; see audit.Reader.
+// Audit returns the part of this node's audit trail at position at. It reads the records of refused
+// calls if refused is true, and the records of changes otherwise.
 func (s *Service) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, error) {
 	t := s.node.disk.trail
 	switch {

@@ -9,18 +9,20 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// backupKey is the record in which the members note scheduled backups; see package backup.
+// backupKey is the key of the record through which members coordinate scheduled backups. Package
+// backup defines its content.
 const backupKey = "backup"
 
 // Now returns the cluster's time. It is within seconds of the other members' even if this node's
 // clock is not.
 func (n *Node) Now() time.Time { return time.Unix(0, n.clock.now()) }
 
-// BackupRecord returns what the members have noted about scheduled backups, nil = nothing.
+// BackupRecord returns the replicated record through which members coordinate scheduled backups,
+// or nil if there is none.
 func (n *Node) BackupRecord() []byte { return n.systemRecord(backupKey) }
 
-// SwapBackupRecord replaces the record if its value is still old, and reports whether it now has
-// the new value on this node.
+// SwapBackupRecord sets the backup record to value if it still equals old. It reports whether the
+// record in this node's store equals value afterwards.
 func (n *Node) SwapBackupRecord(ctx context.Context, old, value []byte) (bool, error) {
 	if err := n.needSystemTenant(ctx); err != nil {
 		return false, err

@@ -10,35 +10,43 @@ import (
 	"slices"
 )
 
-// bbolt trusts its file: damage causes panics or faults, some in goroutines
-// where we cannot recover. checkBolt reads the file before bbolt does and
-// returns an error instead.
+// boltFile is a bbolt file that checkBolt is verifying. bbolt trusts its file, so damage causes
+// panics or memory faults, some of them in goroutines where they cannot be recovered. checkBolt
+// therefore reads the file before bbolt does, and returns an error instead.
 //
-// Format (go.etcd.io/bbolt/internal/common): pages of one size, in the
-// machine's byte order. A page starts with id u64, flags u16, count u16,
-// overflow u32. Pages 0 and 1 are meta pages, written in turn; the newer one
-// contains the root page and the first unused page. Branch and leaf pages
-// contain count elements, followed by keys and values, which may continue on
-// overflow pages.
+// The file consists of pages of one size, in the machine's byte order (see
+// go.etcd.io/bbolt/internal/common). Pages 0 and 1 are meta pages, which are written in turn. The
+// newer one names the root page and the first unused page. Branch and leaf pages contain elements
+// followed by keys and values, which may continue on overflow pages. The fields are at these byte
+// offsets:
+//
+//	page header     0 page ID, 8 flags, 10 element count, 12 overflow page count
+//	meta            0 magic, 4 version, 8 page size, 16 root page, 40 first unused page,
+//	                48 transaction ID, 56 checksum
+//	branch element  0 key offset, 4 key length, 8 child page
+//	leaf element    0 flags, 4 key offset, 8 key length, 12 value length
 type boltFile struct {
 	f        *os.File
 	size     int64
 	pageSize int64
 	unused   uint64          // the first page that has never been used
 	seen     map[uint64]bool // pages that the tree has referred to
-	buckets  []string        // their names, in order
+	buckets  []string        // names of the buckets found so far, in order
 }
 
 const (
-	boltMagic      = 0xED0CDAED
-	boltVersion    = 2
+	boltMagic   = 0xED0CDAED
+	boltVersion = 2
+	// These are sizes in bytes.
 	boltHeader     = 16
 	boltElement    = 16
-	boltBranch     = 0x01
-	boltLeaf       = 0x02
-	boltMeta       = 0x04
-	boltSubBucket  = 0x01
 	boltBucketHead = 16
+	// These are the flags of a page.
+	boltBranch = 0x01
+	boltLeaf   = 0x02
+	boltMeta   = 0x04
+	// boltSubBucket is the flag of a leaf element whose value is a bucket.
+	boltSubBucket = 0x01
 )
 
 var nativeEndian = binary.NativeEndian
@@ -79,7 +87,8 @@ func checkBolt(path string) error {
 // and the other would silently undo the last acknowledged write. A power loss
 // does not tear a meta page, because its 80 bytes are in one disk sector.
 func (b *boltFile) readMeta() (root uint64, err error) {
-	if b.pageSize = b.findPageSize(); b.pageSize == 0 {
+	b.pageSize = b.findPageSize()
+	if b.pageSize == 0 {
 		return 0, errors.New("no valid meta page")
 	}
 	var newest uint64
@@ -89,7 +98,9 @@ func (b *boltFile) readMeta() (root uint64, err error) {
 			return 0, fmt.Errorf("meta page %d is damaged; it may be the only one that contains the last write", at)
 		}
 		if txid := nativeEndian.Uint64(m[48:]); at == 0 || txid > newest {
-			newest, root, b.unused = txid, nativeEndian.Uint64(m[16:]), nativeEndian.Uint64(m[40:])
+			newest = txid
+			root = nativeEndian.Uint64(m[16:])
+			b.unused = nativeEndian.Uint64(m[40:])
 		}
 	}
 	return root, nil
@@ -108,14 +119,14 @@ func (b *boltFile) findPageSize() int64 {
 	return 0
 }
 
-// metaAt reads meta page at, and reports whether it is valid for that page
-// size.
+// metaAt returns the meta data of page number at (0 or 1), assuming pages of pageSize bytes. It
+// reports whether the page is valid under that assumption.
 func (b *boltFile) metaAt(at, pageSize int64) ([]byte, bool) {
 	page := make([]byte, boltHeader+64)
 	_, err := b.f.ReadAt(page, at*pageSize)
 	m := page[boltHeader:]
-	headed := nativeEndian.Uint64(page) == uint64(at) && nativeEndian.Uint16(page[8:]) == boltMeta
-	return m, err == nil && headed && validMeta(m) && int64(nativeEndian.Uint32(m[8:])) == pageSize
+	hasValidHeader := nativeEndian.Uint64(page) == uint64(at) && nativeEndian.Uint16(page[8:]) == boltMeta
+	return m, err == nil && hasValidHeader && validMeta(m) && int64(nativeEndian.Uint32(m[8:])) == pageSize
 }
 
 func validMeta(m []byte) bool {
@@ -126,11 +137,11 @@ func validMeta(m []byte) bool {
 
 // keyOrder checks that the keys of a bucket ascend.
 type keyOrder struct {
-	last []byte // the last key of a leaf; nil = none yet
+	last []byte // the most recent leaf key, or nil before the first one
 	min  []byte // lower bound of all further keys, from the branch pages above
 }
 
-// follows reports whether key may be the next one, in a branch or a leaf.
+// follows returns an error unless key may be the next key of a branch or a leaf.
 func (o *keyOrder) follows(key []byte) error {
 	if len(key) == 0 {
 		return errors.New("a key is empty")
@@ -177,6 +188,7 @@ func (b *boltFile) read(id uint64) ([]byte, error) {
 	return page, err
 }
 
+// elements checks all elements of a branch or leaf page, and the subtrees below them.
 func (b *boltFile) elements(page []byte, order *keyOrder) error {
 	flags, count := nativeEndian.Uint16(page[8:]), int(nativeEndian.Uint16(page[10:]))
 	if flags != boltBranch && flags != boltLeaf {
@@ -269,6 +281,7 @@ func (b *boltFile) leaf(page []byte, at int, order *keyOrder) error {
 	return b.elements(page, new(keyOrder))
 }
 
+// cut returns the n bytes of page that start at offset from, or an error if they are out of bounds.
 func cut(page []byte, from, n uint64) ([]byte, error) {
 	if from > uint64(len(page)) || n > uint64(len(page))-from {
 		return nil, errors.New("it points beyond its page")

@@ -13,14 +13,17 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// BootstrapPlan describes a cluster that fresh nodes create together. Each node
-// promises, durably, to follow one plan and to create no other cluster. The
-// first founder proposes the plan and is the only node that bootstraps the
-// cluster, once all founders have promised the newest ballot. Two clusters
-// could only result if a node promised both.
+// BootstrapPlan describes a cluster that fresh nodes, the founders, create together.
+//
+// The founder with the lowest ID is the proposer. It asks each founder to promise, durably, that it
+// will follow this plan and create no other cluster. Once all have promised the newest ballot, the
+// proposer alone bootstraps the cluster. Two clusters could only result if one node promised both.
 type BootstrapPlan struct {
-	Cluster  string    `json:"cluster"` // UUID of the new cluster
-	Ballot   uint64    `json:"ballot"`  // a higher ballot of the same proposer replaces a lower one
+	// Cluster is the UUID of the new cluster.
+	Cluster string `json:"cluster"`
+	// Ballot numbers the versions of the plan. A higher ballot of the same proposer replaces a lower one.
+	Ballot uint64 `json:"ballot"`
+	// Founders is sorted by ID, so the proposer comes first.
 	Founders []Founder `json:"founders"`
 }
 
@@ -28,7 +31,7 @@ type BootstrapPlan struct {
 type Founder struct {
 	ID    string `json:"id"`
 	Disk  string `json:"disk"`
-	Addr  string `json:"addr"` // of the node port
+	Addr  string `json:"addr"` // address of the node port
 	Level int    `json:"level"`
 }
 
@@ -36,8 +39,9 @@ func (p *BootstrapPlan) equal(q *BootstrapPlan) bool {
 	return p.Cluster == q.Cluster && p.Ballot == q.Ballot && slices.Equal(p.Founders, q.Founders)
 }
 
-// replaces reports whether p may replace q. Only q's proposer can have
-// bootstrapped it, and it would not propose p if it had.
+// replaces reports whether p is a later ballot of the plan q, from the same proposer. It is then
+// safe to give up q: only that proposer could have bootstrapped q, and it would not propose p if
+// it had.
 func (p *BootstrapPlan) replaces(q *BootstrapPlan) bool {
 	return p.Cluster == q.Cluster && p.Ballot > q.Ballot && p.Founders[0].Disk == q.Founders[0].Disk
 }
@@ -52,7 +56,9 @@ func (p *BootstrapPlan) check(expect int) error {
 	ordered := slices.IsSortedFunc(p.Founders, func(a, b Founder) int { return strings.Compare(a.ID, b.ID) })
 	distinct := map[string]bool{}
 	for _, f := range p.Founders {
-		distinct["id "+f.ID], distinct["disk "+f.Disk], distinct["addr "+f.Addr] = true, true, true
+		distinct["id "+f.ID] = true
+		distinct["disk "+f.Disk] = true
+		distinct["addr "+f.Addr] = true
 	}
 	if p.Cluster == "" || len(p.Founders) != expect || !ordered || len(distinct) != 3*expect {
 		return &RefusedError{apierr.OtherFounders, fmt.Sprintf("other nodes bootstrap a cluster of %d, but this node expects %d", len(p.Founders), expect),
@@ -61,7 +67,8 @@ func (p *BootstrapPlan) check(expect int) error {
 	return nil
 }
 
-// Promise saves p as this node's plan, or returns why it must not.
+// Promise durably commits this node to the plan p. It returns a *RefusedError if the node cannot
+// take part, for example because it belongs to a cluster or has promised another plan.
 func (s *Service) Promise(ctx context.Context, p BootstrapPlan) error {
 	n := s.node
 	if err := p.check(n.cfg.BootstrapExpect); err != nil {
@@ -77,6 +84,7 @@ func (s *Service) Promise(ctx context.Context, p BootstrapPlan) error {
 		case id.Plan != nil && id.Plan.equal(&p):
 			return nil
 		case id.Plan != nil && p.replaces(id.Plan) && !n.hasLog():
+			// A later ballot replaces the promised one.
 		case stageOf(*id, n.hasLog()) != Fresh:
 			return &RefusedError{apierr.NotFresh, fmt.Sprintf("node %s is not new: %s of cluster %s", id.NodeID, stageOf(*id, n.hasLog()), id.cluster()),
 				"if this cluster was never bootstrapped, move the data directories of all nodes aside and start again"}
@@ -86,8 +94,7 @@ func (s *Service) Promise(ctx context.Context, p BootstrapPlan) error {
 	}))
 }
 
-// checkBootstrap returns why this node must not take part in creating an empty
-// cluster.
+// checkBootstrap returns an error if this node must not take part in creating an empty cluster.
 func (n *Node) checkBootstrap(ctx context.Context) error {
 	switch {
 	case n.cfg.Restores:
@@ -103,11 +110,11 @@ func (n *Node) checkBootstrap(ctx context.Context) error {
 // plan that this node has promised, if any.
 func (n *Node) planBootstrap(infos []NodeInfo, q *BootstrapPlan) *BootstrapPlan {
 	self := n.Info()
-	all := []Founder{{self.NodeID, self.DiskID, self.Addr, n.cfg.level}}
+	all := []Founder{{ID: self.NodeID, Disk: self.DiskID, Addr: self.Addr, Level: n.cfg.level}}
 	for _, s := range infos {
-		ours := s.Stage == Fresh || s.Stage == Promised && q != nil && s.ClusterID == q.Cluster
-		if ours && s.Expect == n.cfg.BootstrapExpect {
-			all = append(all, Founder{s.NodeID, s.DiskID, s.Addr, s.Level})
+		isAvailable := s.Stage == Fresh || s.Stage == Promised && q != nil && s.ClusterID == q.Cluster
+		if isAvailable && s.Expect == n.cfg.BootstrapExpect {
+			all = append(all, Founder{ID: s.NodeID, Disk: s.DiskID, Addr: s.Addr, Level: s.Level})
 		}
 	}
 	if len(all) < n.cfg.BootstrapExpect {
@@ -124,8 +131,10 @@ func (n *Node) planBootstrap(infos []NodeInfo, q *BootstrapPlan) *BootstrapPlan 
 	return p
 }
 
-// bootstrapStep makes one attempt to create a cluster. It runs on fresh nodes
-// and on proposers whose plan is not complete.
+// bootstrapStep makes one attempt to create a cluster with the nodes in infos. If this node has
+// proposed a plan and all founders promise it, the node bootstraps the cluster. Otherwise it
+// proposes a new plan if it has the lowest ID, or withdraws its plan in favor of a proposer with a
+// lower ID. It runs on fresh nodes, and on proposers that have not bootstrapped yet.
 func (n *Node) bootstrapStep(ctx context.Context, infos []NodeInfo) error {
 	q := n.disk.identity.get().Plan
 	if err := n.checkBootstrap(ctx); err != nil {
@@ -175,28 +184,28 @@ func (n *Node) restoreStep(infos []NodeInfo) error {
 // missingFounders returns an error that lists the available nodes if there are
 // too few to create a cluster.
 func (n *Node) missingFounders(infos []NodeInfo) error {
-	there := []string{n.cfg.NodeID}
-	var others error
+	found := []string{n.cfg.NodeID}
+	var mismatch error
 	for _, s := range infos {
 		if s.Expect == n.cfg.BootstrapExpect {
-			there = append(there, s.NodeID)
+			found = append(found, s.NodeID)
 		} else {
-			others = fmt.Errorf("node %s has --bootstrap-expect %d, but this node has %d; use the same on all nodes", s.NodeID, s.Expect, n.cfg.BootstrapExpect)
+			mismatch = fmt.Errorf("node %s has --bootstrap-expect %d, but this node has %d; use the same on all nodes", s.NodeID, s.Expect, n.cfg.BootstrapExpect)
 		}
 	}
-	if len(there) >= n.cfg.BootstrapExpect {
+	if len(found) >= n.cfg.BootstrapExpect {
 		return nil
 	}
-	return errors.Join(fmt.Errorf("found %d of %d nodes to bootstrap a cluster: %s", len(there), n.cfg.BootstrapExpect, strings.Join(there, ", ")), others)
+	return errors.Join(fmt.Errorf("found %d of %d nodes to bootstrap a cluster: %s", len(found), n.cfg.BootstrapExpect, strings.Join(found, ", ")), mismatch)
 }
 
-// isProposer reports whether this node has proposed its own plan.
+// isProposer reports whether this node is the proposer of the plan that it has promised.
 func (id *identity) isProposer() bool {
 	return id.Plan != nil && id.Plan.Founders[0].Disk == id.DiskID
 }
 
-// mayWithdraw reports whether this node may abandon its plan: it is the
-// proposer and has not bootstrapped the cluster, which thus does not exist.
+// mayWithdraw reports whether this node may abandon its plan. Only the proposer may, and only as
+// long as it has not bootstrapped the cluster.
 func (n *Node) mayWithdraw(id *identity) bool { return id.isProposer() && !n.hasLog() }
 
 // withdraw abandons this node's plan, so that founders that have promised it
@@ -268,8 +277,9 @@ func (n *Node) bootstrap(p BootstrapPlan) error {
 	return nil
 }
 
-// recordFounders creates the records of all founders, if this node is one and
-// the records do not exist. They bind each member to its disk.
+// recordFounders writes the member records of all founders and the initial feature level. The
+// records bind each member to its disk. It does nothing if this node is not a founder, or if the
+// records have been written before.
 func (n *Node) recordFounders() error {
 	id := n.disk.identity.get()
 	cluster, _ := n.store.Cluster()

@@ -6,38 +6,48 @@ import (
 )
 
 const (
-	// maxClockLead is how far the wall clock may jump ahead, in total, before
-	// other evidence is needed. The used part comes back slowly, see clockDrift.
+	// maxClockLead is how far the cluster's time follows forward jumps of the wall clock, in total,
+	// without confirmation from other voters. The allowance refills by one part in clockDrift of the
+	// time that passes.
 	maxClockLead = int64(10 * time.Second)
 	// clockDrift bounds the relative rate difference of two clocks: one part in
 	// 1,000.
 	clockDrift = 1000
 )
 
-// clock provides the time for commands. A time that is ahead cannot be
-// corrected later: expired tuples stay expired, and request IDs stay too old.
-// So a change of the wall clock must not change the time at once. The monotonic
-// clock bounds it: starting at the newest time given or seen in the log, the
-// time advances at least at about the rate of the monotonic clock, even if the
-// wall clock is set back, and gets ahead of it by maxClockLead at most.
+// clock provides the timestamps of commands.
+//
+// A timestamp that is too far ahead does lasting harm: tuples that have expired stay expired. So
+// clock does not follow the wall clock blindly. It starts from the newest time that it has returned
+// or seen in the log, and measures the time since then with the monotonic clock. The result follows
+// the wall clock only within bounds: it advances at about the monotonic rate even if the wall clock
+// is set back, and it gains at most maxClockLead if the wall clock jumps ahead.
 type clock struct {
-	wall func() int64 // Unix nanoseconds
-	mono func() int64 // nanoseconds from an arbitrary start; nil = wall is never set
+	// wall returns the wall clock in Unix nanoseconds.
+	wall func() int64
+	// mono returns nanoseconds since an arbitrary start. If it is nil, wall is trusted, except that
+	// the time never goes backwards.
+	mono func() int64
 
-	mu       sync.Mutex
-	base     int64 // guarded by mu; the newest time given or seen
-	baseMono int64 // guarded by mu; value of mono when the time was base
-	slack    int64 // guarded by mu; remaining part of maxClockLead at that moment
-	known    bool  // guarded by mu; base was the current time, not that of an old log entry
+	// mu guards the fields below.
+	mu sync.Mutex
+	// base is the newest time that was returned or seen in the log. It never decreases.
+	base int64
+	// baseMono is the value that mono had when the time was base.
+	baseMono int64
+	// slack is the part of maxClockLead that was still unused at baseMono.
+	slack int64
+	// known says that base was the current time at baseMono, and not the time of an old log entry.
+	known bool
 }
 
 // bounds returns the range of valid times and the remaining slack. The caller
 // must hold mu.
 func (c *clock) bounds() (earliest, latest, slack int64) {
-	gone := c.mono() - c.baseMono
-	drift := gone / clockDrift
+	elapsed := c.mono() - c.baseMono
+	drift := elapsed / clockDrift
 	slack = min(c.slack+drift, maxClockLead)
-	return c.base + gone - drift, c.base + gone + slack, slack
+	return c.base + elapsed - drift, c.base + elapsed + slack, slack
 }
 
 // now returns the time for a command. It never goes backwards.
@@ -50,7 +60,9 @@ func (c *clock) now() int64 {
 	}
 	earliest, latest, slack := c.bounds()
 	now := min(max(c.wall(), earliest), latest)
-	c.base, c.baseMono, c.slack = now, c.mono(), min(slack, latest-now)
+	c.base = now
+	c.baseMono = c.mono()
+	c.slack = min(slack, latest-now)
 	return now
 }
 
@@ -63,14 +75,16 @@ func (c *clock) observe(t int64, live bool) {
 	c.known = c.known || live
 }
 
-// advance sets the time to t, based on better evidence than the wall clock, if
-// t is later than the wall clock could justify.
+// advance moves the time forward to t, which comes from a better source than the wall clock, such
+// as the median of the voters' clocks. If the time is already known, advance ignores a t that is
+// within the bounds.
 func (c *clock) advance(t int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.known && c.mono != nil {
 		if _, latest, _ := c.bounds(); t <= latest {
-			return // otherwise the slack could be used repeatedly
+			// Accepting t would let the slack be used again and again.
+			return
 		}
 	}
 	c.raiseBase(t)
@@ -96,9 +110,10 @@ func (c *clock) isKnown() bool {
 	return c.known || c.mono == nil
 }
 
-// offset returns how far the wall clock is outside the bounds: positive if it
-// is ahead, negative if it is behind. It tolerates being behind by the slack of
-// other nodes. It is 0 if there is nothing to compare with.
+// offset returns how far the wall clock is outside the bounds of valid times. The result is
+// positive if the wall clock is ahead and negative if it is behind. It is 0 if the current time is
+// not known. Being up to twice maxClockLead behind is tolerated, because other leaders may have
+// moved the time ahead.
 func (c *clock) offset() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

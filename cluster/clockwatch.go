@@ -9,13 +9,16 @@ import (
 )
 
 const (
-	clockCheckInterval = time.Second // between two checks
-	// A sole voter cannot ask others for the time. If its clock jumps ahead by
-	// at most maxSoloClockJump, the machine may have been suspended, and the node
-	// accepts the new time after soloClockDelay.
-	soloClockDelay    = time.Minute
-	maxSoloClockJump  = 24 * time.Hour
-	clockWarnInterval = time.Minute // between two log messages
+	// clockCheckInterval is how often a node compares its clock with the cluster's time.
+	clockCheckInterval = time.Second
+	// clockWarnInterval is the minimum time between two log messages about a wrong clock.
+	clockWarnInterval = time.Minute
+
+	// A sole voter cannot ask others for the time. If its clock jumps ahead by at most
+	// maxSoloClockJump, the machine may have been suspended, and the node accepts the new time after
+	// soloClockDelay.
+	soloClockDelay   = time.Minute
+	maxSoloClockJump = 24 * time.Hour
 )
 
 // watchClock runs until the node stops. It reports a wrong clock and, on a
@@ -23,7 +26,9 @@ const (
 func (n *Node) watchClock() {
 	tick := time.NewTicker(clockCheckInterval)
 	defer tick.Stop()
-	var since, reported time.Time // since when the clock is wrong, and when that was last logged; zero = it is right
+	// since is when the clock became wrong, and reported is when that was last logged. Both are zero
+	// while the clock is right.
+	var since, reported time.Time
 	for {
 		select {
 		case <-tick.C:
@@ -52,11 +57,12 @@ func (n *Node) watchClock() {
 	}
 }
 
-// correctClock advances the time on a leader whose wall clock is ahead, if the
-// other voters' clocks agree with it. A sole voter relies on its own clock.
-func (n *Node) correctClock(since time.Duration) {
+// correctClock runs on a leader whose wall clock has been ahead of the cluster's time for aheadFor.
+// It advances the cluster's time to the median of the voters' clocks. A sole voter accepts its own
+// clock after soloClockDelay.
+func (n *Node) correctClock(aheadFor time.Duration) {
 	if n.isSoleVoter() {
-		if since >= soloClockDelay && n.clock.offset() <= maxSoloClockJump {
+		if aheadFor >= soloClockDelay && n.clock.offset() <= maxSoloClockJump {
 			n.clock.advance(n.cfg.Now())
 			n.log.Warn("the cluster's time now follows this node's clock, which was changed a while ago")
 		}
@@ -116,6 +122,7 @@ func (n *Node) votersTime(ctx context.Context) (t int64, ok bool) {
 				clocks = append(clocks, c)
 			}
 		case <-ctx.Done():
+			// Stop waiting: this makes the current iteration the last one.
 			asked = 1
 		case <-n.stop:
 			return 0, false

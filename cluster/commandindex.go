@@ -10,15 +10,19 @@ import (
 // configurations never reach the state machine, so their indexes never become
 // the applied revision.
 type commandIndex struct {
-	mu   sync.Mutex // guards the fields below
-	runs []run      // indexes without commands: sorted, disjoint and not adjacent
+	// mu guards the fields below.
+	mu sync.Mutex
+	// runs lists the ranges of indexes that hold no commands. The ranges are sorted, and neither
+	// overlap nor touch.
+	runs []run
 
-	// A restored snapshot covers the log up to base. The last command up to
-	// there is at index command. Runs below base are not used.
+	// base is the last log index that the restored snapshot covers, and command is the index of the
+	// last command in that snapshot. Runs below base are not used.
 	base, command uint64
 }
 
-type run struct{ lo, hi uint64 } // inclusive
+// run is a range of log indexes that includes both lo and hi.
+type run struct{ lo, hi uint64 }
 
 // addOther records that the indexes lo to hi hold no commands.
 func (g *commandIndex) addOther(lo, hi uint64) {

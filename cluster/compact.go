@@ -61,9 +61,9 @@ func (n *Node) Snapshot() error {
 	return nil
 }
 
-// trimTrailing converts TrailingBytes to the number of entries that Raft keeps
-// behind a snapshot. It is called just before a snapshot becomes durable, after
-// which Raft deletes the log.
+// trimTrailing tells Raft how many log entries to keep behind the next snapshot, so that they add
+// up to about Config.TrailingBytes. It also protects the entries that followers still need. It is
+// called just before a snapshot becomes durable, because Raft deletes old entries right afterwards.
 func (n *Node) trimTrailing(r *raft.Raft) error {
 	n.logs.needed.Store(n.neededLog(r))
 	last, err := n.logs.LastIndex()
@@ -75,11 +75,10 @@ func (n *Node) trimTrailing(r *raft.Raft) error {
 	})
 }
 
-// neededLog returns the index from which a leader must keep its log for
-// followers that load a snapshot or catch up afterwards, 0 if there are none.
-// If writers fill the trailing log faster than a follower loads a snapshot, the
-// follower would need another snapshot, endlessly. The log is kept only while
-// half of the disk is free.
+// neededLog returns the first log index that a leader must keep for followers that are loading a
+// snapshot or catching up after one. Without these entries, a follower that loads more slowly than
+// the log grows would need one snapshot after another. neededLog returns 0, which protects nothing,
+// if there is no such follower or if less than half of the disk is free.
 func (n *Node) neededLog(r *raft.Raft) uint64 {
 	if r.State() != raft.Leader {
 		return 0

@@ -13,85 +13,150 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Config configures a node. Zero fields are replaced by the default, which is
-// the last part of a field's comment.
+// Config configures a node. A field that is left zero gets the default that its comment names.
 type Config struct {
-	NodeID  string // unique in the cluster; never changes for a data directory; "n1"
-	DataDir string // contains raft.db, snapshots and the node's identity; created if missing, locked while open
-	Version string // of the program; informational
+	// NodeID names the node. It must be unique in the cluster, and never changes for a data
+	// directory. The default is "n1".
+	NodeID string
+	// DataDir contains the Raft log, the snapshots and the node's identity. It is created if it is
+	// missing, and locked while the node is open.
+	DataDir string
+	// Version is the version of the program. It is only shown in the node's status.
+	Version string
 
-	// These are reported to other members; 0 = not reported.
-	MaxDepth      int // the node's depth limit for checks
-	RoleCatalogue int // number of the program's built-in role catalogue
+	// MaxDepth is the node's depth limit for checks. It is only reported in the node's status.
+	MaxDepth int
+	// RoleCatalogue is the version number of the program's built-in role catalogue. It is only
+	// reported in the node's status.
+	RoleCatalogue int
 
-	RaftAddr      string   // host:port of the node port; "" = none, for a cluster with a single member
-	AdvertiseAddr string   // host:port at which other members reach this node; RaftAddr
-	InsecureNodes bool     // allows plaintext on non-loopback addresses
-	NodeTLS       *NodeTLS // nil = plaintext
+	// RaftAddr is the host:port of the node port, on which the node listens for other members. If it
+	// is empty, the node is the only member of its cluster.
+	RaftAddr string
+	// AdvertiseAddr is the host:port at which other members reach this node. The default is RaftAddr.
+	AdvertiseAddr string
+	// InsecureNodes allows a node port without TLS on non-loopback addresses.
+	InsecureNodes bool
+	// NodeTLS protects the node port with mutual TLS. If it is nil, connections are plaintext.
+	NodeTLS *NodeTLS
 
-	ClientAddr      string   // host:port at which clients reach this node, informational; "" = not reported
-	Join            []string // client addresses of nodes that may know the cluster
-	BootstrapExpect int      // number of fresh nodes that create a cluster together, once all of Join answer; 0 = join a cluster, or create one alone
-	Nonvoter        bool     // serves reads, but does not vote
+	// ClientAddr is the host:port at which clients reach this node. It is only reported to others.
+	ClientAddr string
+	// Join lists the client addresses of nodes that may know the cluster.
+	Join []string
+	// BootstrapExpect is the number of fresh nodes that bootstrap a cluster together, once all
+	// addresses in Join answer. If it is 0, the node joins an existing cluster or, if Join is empty,
+	// bootstraps one alone.
+	BootstrapExpect int
+	// Nonvoter makes the node join as a nonvoter, which serves reads but does not vote.
+	Nonvoter bool
 
-	// CheckBootstrap returns why this node must not take part in creating an empty
-	// cluster now. It is called before each attempt. nil = it always may.
+	// CheckBootstrap, if set, is called before each attempt to create an empty cluster. If it returns
+	// an error, this node does not take part in that attempt.
 	CheckBootstrap func(context.Context) error
-	// Restores makes a fresh node return ErrRestoreDue where it could create a
-	// cluster: at once without Join, otherwise when all of Join, and at least
-	// BootstrapExpect nodes, answer that they belong to none.
+	// Restores says that the caller wants to restore a backup instead of creating an empty cluster.
+	// The start of a fresh node then ends with ErrRestoreDue. If Join is empty, that happens at once.
+	// Otherwise it happens when all addresses in Join answer, none belongs to a cluster, and at least
+	// BootstrapExpect nodes were found.
 	Restores bool
 
-	DeadVoterAfter    time.Duration // voters that have been silent for so long are removed; 0 = never
-	DeadNonvoterAfter time.Duration // the same for nonvoters; 72 h, negative = never
+	// DeadVoterAfter is how long a voter may be silent before the leader removes it. By default,
+	// voters are never removed.
+	DeadVoterAfter time.Duration
+	// DeadNonvoterAfter is how long a nonvoter may be silent before the leader removes it. The default
+	// is 72 hours. If it is negative, nonvoters are never removed.
+	DeadNonvoterAfter time.Duration
 
-	Peers     Peers     // connects to other members; nil = no other members, and nothing is forwarded
-	Discovery Discovery // finds nodes at the addresses in Join
+	// Peers connects to other members. If it is nil, no node can join and no request is forwarded.
+	Peers Peers
+	// Discovery finds the nodes at the addresses in Join.
+	Discovery Discovery
 
-	HeartbeatTimeout time.Duration // a follower starts an election after so long without contact, or sooner; see monitorLeader; 1 s
-	ElectionTimeout  time.Duration // an election without a winner is repeated after so long; 1 s
-	LeaseTimeout     time.Duration // a leader steps down after so long without a quorum; 500 ms
+	// HeartbeatTimeout is how long a follower waits for a silent leader before it starts an election.
+	// It starts sooner if the leader's port refuses connections. The default is 1 second.
+	HeartbeatTimeout time.Duration
+	// ElectionTimeout is the time after which an election without a winner is repeated. The default
+	// is HeartbeatTimeout.
+	ElectionTimeout time.Duration
+	// LeaseTimeout is how long a leader may be without a quorum before it steps down. The default is
+	// half of HeartbeatTimeout.
+	LeaseTimeout time.Duration
 
-	MaxQueued     int           // commands waiting to be proposed; more fail with ErrOverloaded; 8,192
-	MinFreeDisk   int64         // bytes; with less free disk space, writes fail with ErrDiskFull; 64 MiB, -1 = no minimum
-	MemoryLimit   int64         // bytes that the process may use; see ErrStoreFull; 0 = no limit
-	WriteDeadline time.Duration // a log write that takes longer fails the node, see Failed; 30 s
+	// MaxQueued limits the commands that wait to be proposed. Beyond it, Propose returns
+	// ErrOverloaded. The default is 8,192.
+	MaxQueued int
+	// MinFreeDisk is the free disk space, in bytes, below which writes fail with ErrDiskFull. The
+	// default is 64 MiB. A negative value turns the check off.
+	MinFreeDisk int64
+	// MemoryLimit is the number of bytes that the process may use. When the data of a voter comes
+	// close to its limit, writes that add data fail with ErrStoreFull. By default there is no limit.
+	MemoryLimit int64
+	// WriteDeadline is how long a write to the log may take before the node fails (see Node.Failed).
+	// The default is 30 seconds.
+	WriteDeadline time.Duration
 
-	SnapshotBytes   int64  // size of the log in bytes after which a snapshot is taken; 64 MiB
-	SnapshotEntries uint64 // number of log entries after which a snapshot is taken; 65,536
-	TrailingBytes   int64  // log bytes kept behind a snapshot for slow followers, at least 64 entries; 16 MiB
+	// SnapshotBytes is the growth of the log, in bytes, that triggers a snapshot. The default is 64 MiB.
+	SnapshotBytes int64
+	// SnapshotEntries is the number of new log entries that triggers a snapshot. The default is 65,536.
+	SnapshotEntries uint64
+	// TrailingBytes is how much of the log is kept behind a snapshot for slow followers. At least 64
+	// entries are kept. The default is 16 MiB.
+	TrailingBytes int64
 
-	AuditDir  string        // contains the audit trail; "audit" in DataDir, none without DataDir
-	AuditKeep time.Duration // how long its records are kept; 90 days
-	AuditSize int64         // its maximum size in bytes; 4 GiB
+	// AuditDir contains the audit trail. The default is "audit" in DataDir. A node without either
+	// directory has no audit trail.
+	AuditDir string
+	// AuditKeep is how long audit records are kept. The default is 90 days.
+	AuditKeep time.Duration
+	// AuditSize limits the size of the audit trail, in bytes. The default is 4 GiB.
+	AuditSize int64
 
-	HistoryRetention time.Duration // history retention: how far back views are readable; 1 h, negative = for ever
+	// HistoryRetention is how long old revisions stay readable. The default is 1 hour. If it is
+	// negative, they stay readable forever.
+	HistoryRetention time.Duration
 
-	Now    func() int64 // wall clock in Unix nanoseconds; time.Now
-	Mono   func() int64 // monotonic clock in nanoseconds, to check Now; Go's, or none if Now is set
-	Logger *slog.Logger // slog.Default()
+	// Now returns the wall clock in Unix nanoseconds. The default uses time.Now.
+	Now func() int64
+	// Mono returns a monotonic clock in nanoseconds, which is used to detect jumps of Now. The default
+	// is Go's monotonic clock. If Now is set and Mono is not, jumps are not detected.
+	Mono func() int64
+	// Logger receives the node's log messages. The default is slog.Default().
+	Logger *slog.Logger
 
-	// OnSync is called with the duration of each synced write of log entries, the
-	// term or the vote. It must not block. nil = none.
+	// OnSync, if set, is called with the duration of each synced write of log entries, the term or
+	// the vote. It must not block.
 	OnSync func(time.Duration)
 
-	// For tests and the fault harness:
+	// The remaining fields are for tests and the fault harness.
 
-	Disk       *Disk                                        // replaces the files of DataDir
-	Transport  raft.Transport                               // replaces the network transport
-	Probe      func(ctx context.Context, addr string) error // replaces connecting to a node port; none with Transport
-	WrapLog    func(raft.LogStore) raft.LogStore            // wraps the Raft log
-	FreeDisk   func() (free, size int64, err error)         // replaces statfs of DataDir
-	MemoryUsed func(collect bool) int64                     // replaces the sizes of the live heap and of the state; collect = after a garbage collection
-	stateSize  func(*store.Store) int64
-	Store      store.Options // must be the same on all members
+	// Disk replaces the files of DataDir.
+	Disk *Disk
+	// Transport replaces Raft's network transport.
+	Transport raft.Transport
+	// Probe tests whether the node port at addr accepts connections. The default opens a TCP
+	// connection. If Transport is set, the default is not to probe.
+	Probe func(ctx context.Context, addr string) error
+	// WrapLog wraps the Raft log, for example to inject faults.
+	WrapLog func(raft.LogStore) raft.LogStore
+	// FreeDisk returns the free and total bytes of the disk. The default asks the file system of DataDir.
+	FreeDisk func() (free, size int64, err error)
+	// MemoryUsed returns the size of the live heap in bytes. If collect is true, it runs a garbage
+	// collection first. The default asks the Go runtime.
+	MemoryUsed func(collect bool) int64
+	// stateSize returns the size of the replicated state in bytes. The default is Store.Size, or
+	// MemoryUsed if that is set.
+	stateSize func(*store.Store) int64
+	// Store configures the store. It must be the same on all members.
+	Store store.Options
 
 	// level and requiredLevel replace store.FeatureLevel and the function requiredLevel, so that
 	// tests can simulate a later version with a feature of its own.
 	level         int
 	requiredLevel func(*store.Command) int
 
-	CommitTimeout time.Duration // interval of messages without entries; see pipeline; 50 ms
+	// CommitTimeout is how often an idle leader sends its commit index to the followers. The default
+	// is 50 milliseconds.
+	CommitTimeout time.Duration
 }
 
 // Disk replaces the files of the data directory, for example by Raft's
@@ -100,18 +165,29 @@ type Disk struct {
 	Log       raft.LogStore
 	Stable    raft.StableStore
 	Snapshots raft.SnapshotStore
-	Identity  IdentityStore // nil = a new identity for each Node
+	// Identity stores the node's identity. If it is nil, each Node gets a new identity.
+	Identity IdentityStore
 }
 
 const (
-	maxAppendEntries = 256              // entries in one message to a follower
-	closeTimeout     = 5 * time.Second  // how long Close waits for pending work
-	snapshotTimeout  = 30 * time.Second // how long Close waits while a snapshot is being written
-	waitWarnInterval = 5 * time.Second  // between warnings while a starting node waits for a leader
-	retainSnapshots  = 2                // the older one is for manual recovery; the node never uses it
-	raftPoolSize     = 3                // connections kept to each member
-	raftRPCTimeout   = 10 * time.Second
-	minTrailingLogs  = 64 // entries; with fewer, even followers that keep up would need snapshots
+	// maxAppendEntries limits the log entries in one message to a follower.
+	maxAppendEntries = 256
+	// closeTimeout is how long Close waits for pending work.
+	closeTimeout = 5 * time.Second
+	// snapshotTimeout replaces closeTimeout while a snapshot is being written.
+	snapshotTimeout = 30 * time.Second
+	// waitWarnInterval is how often a starting node warns that it still waits for a leader.
+	waitWarnInterval = 5 * time.Second
+	// retainSnapshots is the number of snapshots kept on disk. The node uses only the newest one. The
+	// older one is for manual recovery.
+	retainSnapshots = 2
+	// raftPoolSize is the number of connections that Raft keeps to each member.
+	raftPoolSize = 3
+	// raftRPCTimeout limits one Raft request to another member.
+	raftRPCTimeout = 10 * time.Second
+	// minTrailingLogs is the minimum number of log entries kept behind a snapshot. With fewer, even
+	// followers that keep up would need snapshots.
+	minTrailingLogs = 64
 )
 
 // DefaultHistoryRetention is the default of Config.HistoryRetention.

@@ -21,7 +21,7 @@ import (
 type dataDir struct {
 	path string
 	lock *os.File
-	id   identity // as of the start
+	id   identity // the content of node.json when the directory was opened
 }
 
 func (d *dataDir) file(name string) string { return filepath.Join(d.path, name) }
@@ -73,7 +73,8 @@ func (d *dataDir) identify(nodeID string) error {
 	if text == nil {
 		return d.claim(nodeID)
 	}
-	switch d.id, err = readIdentity(text, nodeID); {
+	d.id, err = readIdentity(text, nodeID)
+	switch {
 	case errors.Is(err, errNoIdentity):
 		return &CorruptError{name, err, corruptFix}
 	case err != nil:
@@ -82,6 +83,8 @@ func (d *dataDir) identify(nodeID string) error {
 	return nil
 }
 
+// claim writes a new identity into a directory without node.json. It refuses a directory that
+// contains Raft data, because that has lost its identity and is not fresh.
 func (d *dataDir) claim(nodeID string) error {
 	for _, name := range []string{"raft.db", "snapshots", stagingDir} {
 		if _, err := os.Stat(d.file(name)); err == nil {
@@ -92,7 +95,7 @@ func (d *dataDir) claim(nodeID string) error {
 	return saveIdentity(d, d.id)
 }
 
-// Load reads node.json; nil = it does not exist.
+// Load returns the content of node.json, or nil if the file does not exist.
 func (d *dataDir) Load() ([]byte, error) {
 	text, err := os.ReadFile(d.file("node.json"))
 	if errors.Is(err, os.ErrNotExist) {
@@ -123,7 +126,8 @@ func newProcessID() string { return fmt.Sprintf("%016x-%s", time.Now().UnixNano(
 // newUUID returns a random (version 4) UUID.
 func newUUID() string {
 	var b [16]byte
-	rand.Read(b[:]) // never fails
-	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
+	rand.Read(b[:])         // never fails
+	b[6] = b[6]&0x0f | 0x40 // version 4
+	b[8] = b[8]&0x3f | 0x80 // RFC 4122 variant
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }

@@ -7,7 +7,8 @@ import (
 	"os"
 )
 
-// lockFile opens name without a lock. bbolt locks raft.db.
+// lockFile opens name but does not lock it on this system. bbolt's own lock on raft.db still keeps
+// a second process out.
 func lockFile(name string) (*os.File, error) {
 	return os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
 }

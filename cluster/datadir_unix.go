@@ -37,9 +37,10 @@ func freeDisk(path string) (free, size int64, err error) {
 	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), nil
 }
 
-// chownLike gives the files of a node in dir to the owner of the directory like. Without that, a node
-// that does not run as root could not start with what a command of root has written. It does
-// nothing for other users, and ignores errors, because some file systems do not allow it.
+// chownLike makes the owner of the directory like the owner of all files in dir. Otherwise a node
+// that does not run as root could not open the files that a command run by root has written.
+// chownLike does nothing unless the process runs as root. It ignores errors, because some file
+// systems do not allow changes of ownership.
 func chownLike(like, dir string) {
 	info, err := os.Stat(like)
 	if err != nil || os.Geteuid() != 0 {
@@ -49,7 +50,8 @@ func chownLike(like, dir string) {
 	if !ok || owner.Uid == 0 {
 		return
 	}
-	root, err := os.OpenRoot(dir) // so that no link leads out of it
+	// os.Root keeps symbolic links from leading out of dir.
+	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return
 	}

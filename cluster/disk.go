@@ -19,17 +19,18 @@ import (
 // Config.Disk.
 type disk struct {
 	identity *nodeIdentity
-	dir      *dataDir              // nil without files
-	bolt     *raftboltdb.BoltStore // nil without files
+	dir      *dataDir              // nil if Config.Disk is used
+	bolt     *raftboltdb.BoltStore // nil if Config.Disk is used
 	log      raft.LogStore
 	stable   raft.StableStore
 	snaps    *snapshotStore
-	trail    *audit.Trail // nil = none
+	trail    *audit.Trail // nil if the node has no audit trail
 }
 
-// diskKey is the key in raft.db of the disk ID that node.json must have, too.
+// diskKey is the key under which raft.db stores the disk ID. It must match the ID in node.json.
 var diskKey = []byte("pemba.disk_id")
 
+// openDisk opens and verifies the node's persistent state, including its audit trail.
 func openDisk(cfg *Config) (*disk, error) {
 	d, err := openState(cfg)
 	if err != nil || cfg.AuditDir == "" && d.dir == nil {
@@ -125,8 +126,8 @@ func openBolt(path string) (b *raftboltdb.BoltStore, err error) {
 	return b, nil
 }
 
-// whyRequired returns why raft.db must exist and have a disk ID, "" if the
-// directory may be fresh.
+// whyRequired returns the evidence that this directory has been used before, in which case raft.db
+// must exist and contain a disk ID. It returns "" if the directory may be fresh.
 func (d *disk) whyRequired() (string, error) {
 	if why := whyLogRequired(d.dir.id); why != "" {
 		return why, nil

@@ -36,8 +36,8 @@ func (n *Node) checkDisk(size, room int64) error {
 	return nil
 }
 
-// admitWrites returns an error if this leader's disk is almost full, or those
-// of enough voters to prevent a commit.
+// admitWrites returns ErrDiskFull if this leader's disk is almost full, or if so many voters have
+// full disks that nothing can be committed.
 func (n *Node) admitWrites() error {
 	if err := n.checkDisk(0, n.cfg.MinFreeDisk); err != nil {
 		return err
@@ -67,7 +67,7 @@ func (n *Node) checkQuorumDisks() error {
 }
 
 // admitEntries refuses entries and snapshots for which this follower has no
-// disk space. The leader treats this like a lost message; see fullDisks.
+// disk space. The leader records the refusal in fullDisks and sends them again later.
 func (n *Node) admitEntries(rpc raft.RPC) error {
 	switch r := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -127,7 +127,8 @@ type fullDisks struct {
 	last map[raft.ServerID]time.Time // guarded by mu
 }
 
-// diskFullTTL is how long a refusal counts. Raft retries within about 10 s.
+// diskFullTTL is how long a follower's disk counts as full after it has refused entries. It is
+// longer than the roughly 10 seconds that Raft may wait before it retries.
 const diskFullTTL = 15 * time.Second
 
 // note records the result of sending entries to id. Errors of remote nodes are
@@ -146,6 +147,7 @@ func (f *fullDisks) note(id raft.ServerID, err error) {
 	}
 }
 
+// isRecent returns the followers that have refused entries within diskFullTTL before now.
 func (f *fullDisks) isRecent(now time.Time) []raft.ServerID {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -26,20 +26,21 @@ var (
 
 // Errors that end a node although its disk is healthy.
 var (
+	// ErrRemoved means that an operator or the leader has removed this node.
 	ErrRemoved = errors.New("this node was removed from its cluster")
-	// ErrOtherCluster: the addresses to join belong to another cluster than
-	// this member's.
+	// ErrOtherCluster means that the addresses in Config.Join lead to a different cluster than the
+	// one that this node belongs to.
 	ErrOtherCluster = errors.New("this node belongs to another cluster")
-	// ErrTooSmall: a nonvoter does not have enough memory for the data.
+	// ErrTooSmall means that this node is a nonvoter and does not have enough memory for the data.
 	ErrTooSmall = errors.New("this node has too little memory for the cluster's data")
-	// ErrCopied: two processes use the same disk ID. Both together would vote
-	// twice.
+	// ErrCopied means that two processes use the same disk ID. If both kept running, one member
+	// could vote twice.
 	ErrCopied = errors.New("another process uses a copy of this node's data directory")
-	// ErrTooOld: the member went back to an earlier version after the feature
-	// level had risen. It could not read the next command.
+	// ErrTooOld means that this node was downgraded after the cluster's feature level had risen, so
+	// it could not read new commands.
 	ErrTooOld = errors.New("this version of pemba is too old for the cluster's data")
-	// ErrNotLost: the node was recovered from a lost quorum, but the other
-	// members still have one.
+	// ErrNotLost means that this node was recovered from a lost quorum, but the other members still
+	// have a quorum.
 	ErrNotLost = errors.New("this node was recovered although the other members still have a majority")
 )
 
@@ -73,7 +74,7 @@ func notProposed(why error) error { return fmt.Errorf("%w: %w", ErrNotProposed, 
 
 func unknownOutcome(why error) error { return fmt.Errorf("%w: %w", ErrUnknownOutcome, why) }
 
-// failedBy returns the error for callers of a node that has failed.
+// failedBy returns the error that callers get from a failed node. It wraps ErrFailed and why.
 func failedBy(why error) error {
 	if isExpectedEnd(why) {
 		return &expectedEnd{why}
@@ -81,13 +82,15 @@ func failedBy(why error) error {
 	return fmt.Errorf("%w: %w", ErrFailed, why)
 }
 
-// isExpectedEnd reports whether a node ends although its disk is healthy: it
-// was removed, or must not or cannot take part.
+// isExpectedEnd reports whether why is one of the errors that end a node although its disk is
+// healthy, such as ErrRemoved.
 func isExpectedEnd(why error) bool {
-	return errors.Is(why, ErrRemoved) || errors.Is(why, ErrOtherCluster) || errors.Is(why, ErrNotLost) || errors.Is(why, ErrCopied) || errors.Is(why, ErrTooSmall) || errors.Is(why, ErrTooOld)
+	return errors.Is(why, ErrRemoved) || errors.Is(why, ErrOtherCluster) || errors.Is(why, ErrNotLost) ||
+		errors.Is(why, ErrCopied) || errors.Is(why, ErrTooSmall) || errors.Is(why, ErrTooOld)
 }
 
-// expectedEnd is ErrFailed with only the reason as its text.
+// expectedEnd is an error that matches both ErrFailed and why, but prints only why. A node that was
+// removed, for example, should not tell its operator that it has failed.
 type expectedEnd struct{ why error }
 
 func (d *expectedEnd) Error() string   { return d.why.Error() }

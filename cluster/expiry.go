@@ -9,14 +9,17 @@ import (
 )
 
 const (
-	expiryInterval = 5 * time.Second // between two searches for expired tuples
-	// Limits of the deletions in flight, so that other writes are not delayed.
+	// expiryInterval is how often the leader searches for expired tuples.
+	expiryInterval = 5 * time.Second
+	// maxExpiredTuples and maxExpiredCommands limit the deletions that are proposed together, so that
+	// they do not delay other writes.
 	maxExpiredTuples   = 4_000
 	maxExpiredCommands = 64
 )
 
 // deleteExpired runs until the node stops. On the leader, it deletes the tuples that have been
-// expired for longer than the history retention. Until then, explanations can name them.
+// expired for longer than the history retention. They are kept that long so that the explanation
+// of a denied check can name them.
 func (n *Node) deleteExpired() {
 	tick := time.NewTicker(expiryInterval)
 	defer tick.Stop()
@@ -28,44 +31,49 @@ func (n *Node) deleteExpired() {
 		}
 		for more := true; more && n.IsLeader() && n.clock.isKnown(); {
 			var err error
-			if more, err = n.deleteSomeExpired(); err != nil && n.IsLeader() && !n.isStopping() {
+			more, err = n.deleteSomeExpired()
+			if err != nil && n.IsLeader() && !n.isStopping() {
 				n.log.Warn("delete expired tuples", "err", err)
 			}
 		}
 	}
 }
 
-// deleteSomeExpired deletes some expired tuples of each tenant, so that none has to wait for a
-// large one. It reports whether it has made progress and there may be more.
+// deleteSomeExpired deletes up to maxExpiredTuples expired tuples of each tenant, so that a large
+// tenant does not delay the others. It reports whether it has made progress and more may remain.
 func (n *Node) deleteSomeExpired() (more bool, err error) {
 	before := n.clock.now() - int64(n.memory.retention(n.cfg.HistoryRetention))
 	var commands []store.Command
 	var tuples int
-	var isCut, progressed bool
+	var hitLimit, progressed bool
 	tenants := n.store.Tenants()
 	for i, t := range tenants {
-		// A restore ends by comparing the number of tuples with that of its source.
+		// Skip tenants that are being restored. A restore ends by comparing its number of tuples with
+		// that of its source.
 		if !strings.HasPrefix(t.Name, store.RestoringPrefix) {
 			keys := n.store.Expired(t.Name, before, maxExpiredTuples)
 			c := store.Command{Kind: store.KindWrite, Tenant: t.Name, Incarnation: t.Incarnation, Actor: actor}
-			commands, tuples = append(commands, store.DeleteExpired(c, keys)...), tuples+len(keys)
-			isCut = isCut || len(keys) == maxExpiredTuples
+			commands = append(commands, store.DeleteExpired(c, keys)...)
+			tuples += len(keys)
+			hitLimit = hitLimit || len(keys) == maxExpiredTuples
 		}
 		if tuples >= maxExpiredTuples || len(commands) >= maxExpiredCommands || i == len(tenants)-1 {
 			accepted, err := n.proposeAllLocal(commands)
 			if err != nil {
 				return false, err
 			}
-			commands, tuples, progressed = nil, 0, progressed || accepted
+			commands, tuples = nil, 0
+			progressed = progressed || accepted
 		}
 	}
-	return isCut && progressed, nil
+	return hitLimit && progressed, nil
 }
 
-// proposeAllLocal is proposeLocal for independent commands. It reports whether the store has
-// accepted any of them.
+// proposeAllLocal submits independent commands on the leader, without forwarding, and waits for all
+// of them. It reports whether the store has accepted at least one.
 func (n *Node) proposeAllLocal(commands []store.Command) (accepted bool, err error) {
-	ctx := context.Background() // Wait also ends when the node does
+	// No deadline is needed, because Wait returns when the node fails or closes.
+	ctx := context.Background()
 	all := make([]pending, len(commands))
 	for i, c := range commands {
 		if all[i], err = n.submit(ctx, c, &proposal{localOnly: true}); err != nil {

@@ -22,8 +22,8 @@ import (
 // This only decides when an election starts, so it cannot affect safety. If it
 // does not lead to a new leader, Raft's own timers do.
 
-// probeAfter is how long a leader may be silent before its port is probed. It
-// sends something every one to two CommitTimeouts.
+// probeAfter is how long a leader may be silent before followers probe its port. A healthy leader
+// sends a message at least every two CommitTimeouts.
 const probeAfter = 120 * time.Millisecond
 
 // pollsPerTimeout is the number of probes or pre-votes in an election timeout.
@@ -31,14 +31,16 @@ const pollsPerTimeout = 50
 
 // failover is the state of a node's attempts to replace a leader.
 type failover struct {
-	lostTerm atomic.Uint64         // the last term whose leader this node gave up
-	rival    atomic.Pointer[rival] // nil = none yet
+	// lostTerm is the last term whose leader this node has considered lost.
+	lostTerm atomic.Uint64
+	// rival is the latest request from a better candidate, or nil if there has been none.
+	rival atomic.Pointer[rival]
 }
 
-// rival is the last request of a better candidate for this node's vote.
+// rival records that a better candidate than this node has asked for its vote or pre-vote.
 type rival struct {
-	term uint64 // that it wants to win
-	at   time.Time
+	term uint64    // the term that the candidate wants to win
+	at   time.Time // when the request arrived
 }
 
 // monitorLeader runs until the node stops and replaces leaders that are lost.
@@ -48,12 +50,15 @@ func (n *Node) monitorLeader() {
 	n.cancelOnStop(ctx, cancel)
 	for wait := probeAfter; sleep(ctx, wait); {
 		term := n.raft.CurrentTerm()
-		id, addr := n.leader() // the address that the leader itself has sent, so it is current
+		// The leader has sent this address itself, so it is current even if the leader has moved.
+		id, addr := n.leader()
 		contact := n.raft.LastContact()
-		if wait = probeAfter - time.Since(contact); wait > 0 {
+		wait = probeAfter - time.Since(contact)
+		if wait > 0 {
 			continue
 		}
-		if wait = probeAfter; id == "" || !n.mayCampaign(term) {
+		wait = probeAfter
+		if id == "" || !n.mayCampaign(term) {
 			continue
 		}
 		wait = n.pollInterval()
@@ -67,21 +72,21 @@ func (n *Node) monitorLeader() {
 
 func (n *Node) pollInterval() time.Duration { return n.cfg.ElectionTimeout / pollsPerTimeout }
 
-// mayCampaign reports whether this node is a follower in term that Raft itself
-// would make a candidate.
+// mayCampaign reports whether this node may start an election. It must be a healthy voter that is
+// allowed to vote, and still a follower in term.
 func (n *Node) mayCampaign(term uint64) bool {
 	return n.raft.State() == raft.Follower && n.raft.CurrentTerm() == term && n.Err() == nil &&
 		voteStatus(n.voteStatus.Load()) == mayVote && slices.Contains(n.voters(), raft.ServerID(n.cfg.NodeID))
 }
 
-// whyLost returns why the leader at addr, silent since contact, counts as lost,
-// or "".
+// whyLost decides whether the leader at addr, which has been silent since contact, is lost. It
+// returns the reason for the log if so, and "" otherwise.
 func (n *Node) whyLost(ctx context.Context, addr string, contact time.Time) string {
-	left := n.cfg.HeartbeatTimeout - time.Since(contact)
-	if left <= 0 {
+	remaining := n.cfg.HeartbeatTimeout - time.Since(contact)
+	if remaining <= 0 {
 		return "it has been silent for " + n.cfg.HeartbeatTimeout.String()
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(left, n.cfg.HeartbeatTimeout/4))
+	ctx, cancel := context.WithTimeout(ctx, min(remaining, n.cfg.HeartbeatTimeout/4))
 	defer cancel()
 	if n.cfg.Probe != nil && errors.Is(n.cfg.Probe(ctx, addr), syscall.ECONNREFUSED) {
 		return "its port refuses connections"
@@ -105,7 +110,8 @@ func probeTCP(ctx context.Context, addr string) error {
 // a leader again, or when Raft's timer starts an election.
 func (n *Node) replaceLeader(ctx context.Context, term uint64) {
 	n.failover.lostTerm.Store(term)
-	n.transport.sendHeartbeat(term) // forget the leader, so that this node grants pre-votes
+	// Make Raft forget the leader, so that this node grants the pre-votes of others.
+	n.transport.sendHeartbeat(term)
 	last, err := n.lastEntry()
 	if err != nil {
 		return
@@ -129,8 +135,8 @@ func (n *Node) replaceLeader(ctx context.Context, term uint64) {
 	}
 }
 
-// requestPreVotes asks each voter for a pre-vote again and again, until ctx
-// ends. The returned function counts their latest answers.
+// requestPreVotes keeps asking each voter for a pre-vote in term, in the background, until ctx ends.
+// The returned function reports whether a majority has granted it in their latest answers.
 func (n *Node) requestPreVotes(ctx context.Context, term uint64, last logPosition) (hasMajority func() bool) {
 	self := raft.ServerID(n.cfg.NodeID)
 	request := &raft.RequestPreVoteRequest{
@@ -163,26 +169,28 @@ func (n *Node) requestPreVotes(ctx context.Context, term uint64, last logPositio
 	}
 }
 
-// noteRival records a request of a candidate that this node must not compete
-// with: one that has begun its election, or has a newer log, or has the same
-// log and a lower ID.
+// noteRival records rpc if it comes from a candidate that this node should not compete with. That is
+// a candidate that has already begun its election, or has a newer log, or has the same log and a
+// lower ID.
 func (n *Node) noteRival(rpc raft.RPC) {
 	switch r := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
 		n.failover.rival.Store(&rival{r.Term, time.Now()})
 	case *raft.RequestPreVoteRequest:
 		if id, _ := n.leader(); id != "" {
-			return // Raft refuses it, and a candidate of Raft's own timer does not ask again soon
+			// Raft will refuse the pre-vote because there is a leader. The candidate may not ask again
+			// soon, so this node must not wait for it.
+			return
 		}
-		own, err := n.lastEntry()
-		if err == nil && cmp.Or(cmp.Compare(r.LastLogTerm, own.term), cmp.Compare(r.LastLogIndex, own.index), cmp.Compare(n.cfg.NodeID, string(r.ID))) > 0 {
+		last, err := n.lastEntry()
+		if err == nil && cmp.Or(cmp.Compare(r.LastLogTerm, last.term), cmp.Compare(r.LastLogIndex, last.index), cmp.Compare(n.cfg.NodeID, string(r.ID))) > 0 {
 			n.failover.rival.Store(&rival{r.Term, time.Now()})
 		}
 	}
 }
 
-// hasRival reports whether another candidate may be about to win term. It needs
-// time to sync its term and its vote.
+// hasRival reports whether another candidate may be about to win term. A rival counts for half an
+// election timeout after its request, because it needs time to sync its term and its vote.
 func (n *Node) hasRival(term uint64) bool {
 	r := n.failover.rival.Load()
 	return r != nil && r.term >= term && time.Since(r.at) < n.cfg.ElectionTimeout/2

@@ -7,24 +7,27 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Failure is an error in a form that can be sent to another member. It
-// preserves what callers distinguish.
+// Failure is an error in a form that can be sent to another member. Converting an error to a
+// Failure and back preserves the causes that callers test with errors.Is and errors.As.
 type Failure struct {
-	// Certain says that a command was certainly not applied: ErrNotProposed rather
-	// than ErrUnknownOutcome.
+	// Certain says that the command was certainly not applied (ErrNotProposed). If it is false, the
+	// outcome is unknown (ErrUnknownOutcome).
 	Certain bool
-	Reason  string // of a known error or a RefusedError; "" = other
+	// Reason names the cause: one of the reasons listed below, or the Reason of a RefusedError. It is
+	// empty for other errors.
+	Reason  string
 	Message string
-	Fix     string // of a RefusedError
+	// Fix is set only for a RefusedError, and says what to do about it.
+	Fix string
 }
 
-// reasons lists the errors that keep their identity on another member. If the
-// answering node is going down, the asking one only needs to look for another
-// leader.
+// reasons lists the errors that another member can recognize. The sender's error sent travels as
+// reason, and the receiver turns it into received. ErrClosed and ErrFailed become ErrNotLeader,
+// because the receiver only needs to look for another leader.
 var reasons = []struct {
-	reason string
-	err    error
-	there  error
+	reason   string
+	sent     error
+	received error
 }{
 	{"NOT_LEADER", ErrNotLeader, ErrNotLeader},
 	{"CLOSED", ErrClosed, ErrNotLeader},
@@ -38,15 +41,15 @@ var reasons = []struct {
 	{"INVALID", store.ErrInvalidCommand, store.ErrInvalidCommand},
 }
 
-// FailureOf converts err, which must not be nil.
+// FailureOf converts err, which must not be nil, to a Failure.
 func FailureOf(err error) Failure {
 	f := Failure{Certain: errors.Is(err, ErrNotProposed), Message: err.Error()}
 	var refused *RefusedError
 	if errors.As(err, &refused) {
-		return Failure{true, string(refused.Reason), refused.Message, refused.Fix}
+		return Failure{Certain: true, Reason: string(refused.Reason), Message: refused.Message, Fix: refused.Fix}
 	}
 	for _, r := range reasons {
-		if errors.Is(err, r.err) {
+		if errors.Is(err, r.sent) {
 			f.Reason = r.reason
 			return f
 		}
@@ -60,13 +63,13 @@ func (f Failure) Err() error {
 	if f.Fix != "" {
 		return &RefusedError{apierr.Reason(f.Reason), f.Message, f.Fix}
 	}
-	e := &remoteError{text: f.Message, is: []error{ErrUnknownOutcome}}
+	e := &remoteError{text: f.Message, causes: []error{ErrUnknownOutcome}}
 	if f.Certain {
-		e.is[0] = ErrNotProposed
+		e.causes[0] = ErrNotProposed
 	}
 	for _, r := range reasons {
 		if f.Reason == r.reason {
-			e.is = append(e.is, r.there)
+			e.causes = append(e.causes, r.received)
 		}
 	}
 	return e
@@ -74,12 +77,12 @@ func (f Failure) Err() error {
 
 // remoteError is an error that another member has returned.
 type remoteError struct {
-	text string
-	is   []error
+	text   string
+	causes []error
 }
 
 func (e *remoteError) Error() string   { return "the leader answers: " + e.text }
-func (e *remoteError) Unwrap() []error { return e.is }
+func (e *remoteError) Unwrap() []error { return e.causes }
 
 // RefusedError says why a membership operation is not possible now, and what to
 // do about it. Nothing has changed.

@@ -10,18 +10,28 @@ import (
 // followerStates records, on a leader, when each follower last answered and how
 // far its log reached. Raft knows this, too, but does not export it.
 type followerStates struct {
-	mu    sync.Mutex
-	last  map[raft.ServerID]time.Time    // guarded by mu
-	logs  map[raft.ServerID]uint64       // guarded by mu; last log index that each follower reported
-	sent  map[raft.ServerID]snapshotSent // guarded by mu; last snapshot sent to each follower
-	clock uint64                         // guarded by mu; logical clock: counts requests and read index rounds
-	acks  map[raft.ServerID]ack          // guarded by mu
-	asked map[raft.ServerID]bool         // guarded by mu; a request for the follower's term is pending
-	acked signal                         // acks or asked has changed
+	// mu guards all fields except acked.
+	mu sync.Mutex
+	// last is the time of each follower's last answer.
+	last map[raft.ServerID]time.Time
+	// logs is the last log index that each follower has reported.
+	logs map[raft.ServerID]uint64
+	// sent is the last snapshot that was sent to each follower.
+	sent map[raft.ServerID]snapshotSent
+	// clock is a logical clock. It advances with each request and each read index round, and so shows
+	// whether a request was sent after a round began.
+	clock uint64
+	// acks holds, for each follower, the most recently sent request that it has acknowledged.
+	acks map[raft.ServerID]ack
+	// asked contains the followers to which a request for their term is pending.
+	asked map[raft.ServerID]bool
+
+	// acked is notified after an answer is recorded in acks, and after a request leaves asked.
+	acked signal
 }
 
-// ack says that a follower was in term when it answered a request. sent is
-// when the request was sent, on the logical clock.
+// ack records that a follower was in term when it answered a request. The request was sent at the
+// logical time sent (see followerStates.clock).
 type ack struct{ sent, term uint64 }
 
 // snapshotSent is a snapshot that a follower receives or has received.
@@ -30,7 +40,7 @@ type snapshotSent struct {
 	isBusy bool   // the follower is receiving or loading it and does not answer other requests
 }
 
-// tick advances the logical clock.
+// tick advances the logical clock and returns the new time.
 func (c *followerStates) tick() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -38,7 +48,8 @@ func (c *followerStates) tick() uint64 {
 	return c.clock
 }
 
-// noteAck records the answer to a request that was sent at sent.
+// noteAck records that the follower id was in term when it answered a request that was sent at the
+// logical time sent.
 func (c *followerStates) noteAck(id raft.ServerID, sent, term uint64) {
 	defer c.acked.notify()
 	c.mu.Lock()
@@ -51,8 +62,8 @@ func (c *followerStates) noteAck(id raft.ServerID, sent, term uint64) {
 	}
 }
 
-// hasQuorum reports whether a majority of voters, including self, has answered
-// in term a request that was sent after since.
+// hasQuorum reports whether a majority of voters has confirmed term. A voter confirms it by answering,
+// in that term, a request sent after the logical time since. The leader, self, always counts.
 func (c *followerStates) hasQuorum(self raft.ServerID, voters []raft.ServerID, since, term uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,8 +73,9 @@ func (c *followerStates) hasQuorum(self raft.ServerID, voters []raft.ServerID, s
 	})
 }
 
-// beginTermRequest returns the logical time of a request for id's term. ok is
-// false if one is pending, or if id has answered a request sent after since.
+// beginTermRequest marks a request for the term of the follower id as pending, and returns the
+// logical time at which it is sent. ok is false if no request is needed, because one is pending or
+// the follower has answered a request sent after since.
 func (c *followerStates) beginTermRequest(id raft.ServerID, since uint64) (sent uint64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,7 +98,7 @@ func (c *followerStates) endTermRequest(id raft.ServerID) {
 	delete(c.asked, id)
 }
 
-// noteContact records an answer of id, whose log reaches up to index log.
+// noteContact records that the follower id has just answered, and that its last log index is log.
 func (c *followerStates) noteContact(id raft.ServerID, log uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,7 +108,8 @@ func (c *followerStates) noteContact(id raft.ServerID, log uint64) {
 	if c.logs == nil {
 		c.logs = map[raft.ServerID]uint64{}
 	}
-	c.last[id], c.logs[id] = time.Now(), log
+	c.last[id] = time.Now()
+	c.logs[id] = log
 }
 
 // isAhead reports whether a's log reaches further than b's or, if both are
@@ -115,7 +128,8 @@ func (c *followerStates) isAhead(a, b raft.ServerID) bool {
 func (c *followerStates) reset(members []raft.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.last, c.logs = make(map[raft.ServerID]time.Time, len(members)), nil
+	c.last = make(map[raft.ServerID]time.Time, len(members))
+	c.logs = nil
 	for _, m := range members {
 		c.last[m.ID] = time.Now()
 	}
@@ -143,22 +157,23 @@ func (c *followerStates) sendSnapshot(id raft.ServerID, index uint64) (done func
 	if c.sent == nil {
 		c.sent = map[raft.ServerID]snapshotSent{}
 	}
-	c.sent[id] = snapshotSent{index, true}
+	c.sent[id] = snapshotSent{index: index, isBusy: true}
 	return func(err error) {
 		if err == nil {
 			c.noteContact(id, index)
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.sent[id] = snapshotSent{index, false}
+		c.sent[id] = snapshotSent{index: index, isBusy: false}
 	}
 }
 
 // followerLogRetention is how long the log is kept for a follower that does not answer.
 const followerLogRetention = time.Minute
 
-// firstNeededIndex returns the first log index that followers need after receiving a
-// snapshot, 0 if there are none.
+// firstNeededIndex returns the lowest log index that is still needed by a follower that was sent a
+// snapshot, or 0 if there is no such follower. It ignores followers that have been silent for
+// longer than followerLogRetention, unless they are still loading the snapshot.
 func (c *followerStates) firstNeededIndex(members []raft.Server) (from uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

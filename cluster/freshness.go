@@ -11,9 +11,13 @@ import (
 // be arbitrarily old, because they can wait in the buffers of a suspended
 // process or behind a network partition.
 type freshness struct {
-	began time.Time    // before the first message could arrive
-	since atomic.Int64 // nanoseconds after began, at least 1; 0 = never
-	wall  atomic.Int64 // the same moment by the wall clock, Unix nanoseconds
+	// began is the origin of since. It is set before Raft starts, and does not change.
+	began time.Time
+	// since is the last moment at which the store was up to date, in nanoseconds after began. It never
+	// decreases, and is 0 only if the store has never been up to date.
+	since atomic.Int64
+	// wall is the same moment as since, in Unix nanoseconds by the wall clock.
+	wall atomic.Int64
 }
 
 // confirm records that the store contains everything that was committed at t.
@@ -24,15 +28,17 @@ func (f *freshness) confirm(t time.Time) {
 		if last >= next {
 			return
 		}
-		f.wall.Store(t.UnixNano()) // first, because age reads since first
+		// Store wall before since, because age reads them in the opposite order.
+		f.wall.Store(t.UnixNano())
 		if f.since.CompareAndSwap(last, next) {
 			return
 		}
 	}
 }
 
-// age returns the time since then, the maximum duration if it has never been. It is that of the
-// wall clock if that is longer: the monotonic clock stops while the machine is suspended.
+// age returns how long ago the store was last up to date, or the maximum duration if it never was.
+// It measures with both the monotonic and the wall clock and returns the longer time, because the
+// monotonic clock stops while the machine is suspended.
 func (f *freshness) age() time.Duration {
 	since := f.since.Load()
 	if since == 0 {
@@ -42,10 +48,10 @@ func (f *freshness) age() time.Duration {
 	return max(now.Sub(f.began)-time.Duration(since), time.Duration(now.UnixNano()-f.wall.Load()))
 }
 
-// freshnessRetryInterval is the pause after a failed round.
+// freshnessRetryInterval is how long keepFresh pauses after a failed read index round.
 const freshnessRetryInterval = 50 * time.Millisecond
 
-// maxFreshnessInterval keeps views fresh although the heartbeat timeout is long.
+// maxFreshnessInterval limits the pause between the rounds of keepFresh if the heartbeat timeout is long.
 const maxFreshnessInterval = 500 * time.Millisecond
 
 // keepFresh runs until the node stops. It runs a read index round twice per
@@ -76,11 +82,10 @@ func (n *Node) keepFresh() {
 	}
 }
 
-// LastContact is an upper bound for the age of this node's views: so long ago,
-// the store contained everything that was committed. It is 0 without other
-// members, and the maximum duration if the node has never caught up. On a
-// leader, too, it is the time since the last successful round, because another
-// node may already lead.
+// LastContact returns how long ago this node's store was last known to contain everything that was
+// committed. That is an upper bound for the staleness of local reads. It is 0 for a standalone node,
+// and the maximum duration if the node has never caught up. A leader is no exception: it also counts
+// from its last successful read index round, because another node may already have replaced it.
 func (n *Node) LastContact() time.Duration {
 	if n.isStandalone() {
 		return 0

@@ -23,10 +23,16 @@ type fsm struct {
 	snaps       *snapshotStore
 	hashMarkers *hashMarkers
 	clock       *clock
-	live        func() bool           // whether entries are applied right after they are committed
-	load        func(io.Reader) error // restores the store from a snapshot
-	pause       func()                // called before the state is captured; may reload the same state
-	trail       *audit.Trail          // nil = none
+	// live reports whether entries are being applied right after they are committed, so that their
+	// timestamps are current.
+	live func() bool
+	// load restores the store from a snapshot.
+	load func(io.Reader) error
+	// pause is called before the state is captured for a snapshot, while no entry is being applied.
+	// The node uses that moment to reload its state if it has to reclaim memory.
+	pause func()
+	// trail is the audit trail, or nil if the node has none.
+	trail *audit.Trail
 }
 
 // ApplyBatch returns a []store.Outcome for each command and nil for other
@@ -50,7 +56,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	return results
 }
 
-// Apply is ApplyBatch of one.
+// Apply applies a single entry and returns its result as ApplyBatch does.
 func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
 // Snapshot captures the state. Its cost does not depend on the number of
@@ -89,10 +95,11 @@ func (c fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 
 func (c fsmSnapshot) Release() {}
 
-// Commands and configurations carry a checksum of data and type in the entry's
-// extensions, because neither bbolt nor Raft's transport has one.
+// castagnoli is the table for CRC-32C checksums.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// checksumOf returns the checksum of a log entry's data and type. Commands and configurations carry
+// it in raft.Log.Extensions, because neither bbolt nor Raft's transport detects damaged entries.
 func checksumOf(t raft.LogType, data []byte) []byte {
 	sum := crc32.Update(crc32.Checksum(data, castagnoli), castagnoli, []byte{byte(t)})
 	return binary.LittleEndian.AppendUint32(nil, sum)

@@ -8,9 +8,10 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// HoldLevel keeps the cluster's feature level as it is, or lets it rise again. While it is
-// held, members can go back to the previous version, because the log and snapshots contain
-// nothing that it could not read. It returns the level. It works on every node.
+// HoldLevel freezes the cluster's feature level if hold is true, and lets it rise again otherwise.
+// It returns the current level. While the level is held, members can be downgraded to the previous
+// version, because nothing is written that this version could not read. caller and address identify
+// the operator in the audit trail. HoldLevel may be called on any member.
 func (n *Node) HoldLevel(ctx context.Context, hold bool, caller, address string) (level int, err error) {
 	if hold && !n.hasPeers() {
 		return 0, &RefusedError{apierr.Level, "a node without a cluster always uses the feature level of its own version", "make a backup before you upgrade it"}
@@ -25,7 +26,7 @@ func (n *Node) HoldLevel(ctx context.Context, hold bool, caller, address string)
 	out, err := n.ProposeReserved(ctx, store.Command{
 		Kind: store.KindWrite, Tenant: systemTenant, Actor: caller, Address: address, Records: []store.RecordUpdate{update},
 	})
-	if err = errors.Join(err, out.Err()); err != nil {
+	if err := errors.Join(err, out.Err()); err != nil {
 		return 0, err
 	}
 	if err := n.Wait(ctx, out.Revision); err != nil {

@@ -27,12 +27,12 @@ type identity struct {
 	// Bootstrapped says that the planned cluster exists and knows this disk.
 	// From then on, members that joined later are accepted, too.
 	Bootstrapped bool `json:"fulfilled,omitempty"`
-	// Generation identifies the latest recovery of the cluster from a lost
-	// quorum, as far as this node knows; 0 = none. It is the time of the
-	// recovery in Unix nanoseconds, but at least the previous value plus one.
-	// So later recoveries have higher numbers, and two nodes that were both
-	// recovered have different ones. Members of different generations do not
-	// exchange Raft messages.
+	// Generation identifies the latest recovery from a lost quorum that this node knows of, and is 0
+	// if there was none. Members of different generations do not exchange Raft messages.
+	//
+	// The value is the time of the recovery in Unix nanoseconds, but at least the previous value plus
+	// one. So later recoveries have higher numbers, and two nodes that were recovered separately have
+	// different ones.
 	Generation uint64 `json:"generation,omitempty"`
 	// Recovery is the remaining work after an offline recovery.
 	Recovery *recovery `json:"recovery,omitempty"`
@@ -46,7 +46,8 @@ const identityFormat = 4
 // IdentityStore stores a node's identity: node.json, or a replacement for
 // tests. Save must be durable when it returns.
 type IdentityStore interface {
-	Load() ([]byte, error) // nil = it does not exist
+	// Load returns the saved identity, or nil if there is none.
+	Load() ([]byte, error)
 	Save(text []byte) error
 }
 
@@ -98,13 +99,15 @@ func saveIdentity(to IdentityStore, id identity) error {
 	return to.Save(append(text, '\n'))
 }
 
-// nodeIdentity is the identity of a running node. get returns only what is
-// durable.
+// nodeIdentity holds the identity of a running node. A change becomes visible only after it has
+// been saved durably.
 type nodeIdentity struct {
 	store IdentityStore
 
+	// mu guards id, and is held while a change is saved.
 	mu sync.Mutex
-	id identity // guarded by mu; values that it points to are immutable
+	// id is the saved identity. The Plan and Recovery that it points to are never modified.
+	id identity
 }
 
 // openIdentity reads the identity of nodeID, or creates one.
@@ -175,13 +178,14 @@ func stageOf(id identity, hasState bool) Stage {
 	case id.Plan != nil:
 		return Promised
 	case hasState:
-		return InCluster // the only member, which has not saved its cluster's ID yet
+		// This is a single member that has not saved its cluster's ID yet.
+		return InCluster
 	}
 	return Fresh
 }
 
-// whyLogRequired returns why a data directory with this identity must contain
-// raft.db, "" if it may be fresh.
+// whyLogRequired returns the reason why a data directory with this identity must contain raft.db.
+// It returns "" if the directory may be fresh.
 func whyLogRequired(id identity) string {
 	switch {
 	case id.ClusterID != "":

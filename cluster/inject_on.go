@@ -74,10 +74,11 @@ func (l *faultyLog) StoreLogs(logs []*raft.Log) error {
 	return err
 }
 
-// lazyLag is by how much a lazyLog delays writes.
+// lazyLag is how long a lazyLog keeps entries in memory before it writes them.
 const lazyLag = 50 * time.Millisecond
 
-// lazyLog reports entries as durable while they are only in memory.
+// lazyLog is a deliberate bug that the fault harness must detect. It reports entries as durable
+// while they are only in memory.
 type lazyLog struct {
 	raft.LogStore
 
@@ -191,5 +192,6 @@ func (s *slowNetwork) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	return s.NetworkTransport.AppendEntries(id, target, args, resp)
 }
 
-// moveHorizonLocally moves the horizon on this node only.
+// moveHorizonLocally is a deliberate bug that the fault harness must detect. It discards the history
+// before goal on this node only, instead of through the log.
 func (n *Node) moveHorizonLocally(goal uint64) { n.store.MoveHorizon(goal) }

@@ -6,18 +6,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// hasInstalled reports whether this node already has everything that a snapshot
-// from another member contains. Raft does not check this: it would go back to
-// the snapshot's state and delete its log, including entries that this node has
-// acknowledged since. Such a late request can come out of the buffers of a
-// suspended process, or arrive after a network partition, when the leader has
-// long given it up.
+// hasInstalled reports whether this node already has everything that the snapshot in r contains, in
+// which case the request must not reach Raft. Raft does not check this. It would go back to the
+// snapshot's state and delete its log, including entries that this node has acknowledged since.
+// Such a stale request can arrive after the process was suspended or the network was partitioned.
 //
-// It is called between two requests, and first waits until Raft has finished
-// the previous one.
+// The transport calls hasInstalled between two requests.
 func (n *Node) hasInstalled(r *raft.InstallSnapshotRequest) bool {
-	// Raft's main loop answers this call, so it has finished the previous
-	// request.
+	// VerifyLeader is used only to wait for Raft's main loop. Once that has answered, it has finished
+	// the previous request.
 	if err := n.raft.VerifyLeader().Error(); errors.Is(err, raft.ErrRaftShutdown) || r.Term < n.raft.CurrentTerm() {
 		return false // Raft will refuse the request
 	}

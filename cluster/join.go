@@ -18,9 +18,13 @@ import (
 )
 
 const (
-	joinInterval    = 500 * time.Millisecond // between steps until the node is a member
-	joinStepTimeout = 5 * time.Second        // of one step
-	leaderLostAfter = 5 * time.Second        // a member that has had no leader for so long asks whether it is still a member
+	// joinInterval is the average pause between two attempts to become a member.
+	joinInterval = 500 * time.Millisecond
+	// joinStepTimeout limits one attempt.
+	joinStepTimeout = 5 * time.Second
+	// leaderLostAfter is how long a member may be without a leader before it asks whether it is still
+	// a member.
+	leaderLostAfter = 5 * time.Second
 )
 
 var errNoLeader = errors.New("the cluster has no leader")
@@ -31,7 +35,7 @@ var errNoLeader = errors.New("the cluster has no leader")
 func (n *Node) joinLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var trouble joinProblem
+	var problem joinProblem
 	for {
 		select {
 		case <-timer.C:
@@ -42,7 +46,7 @@ func (n *Node) joinLoop() {
 			return
 		}
 		done, err := n.joinStep()
-		trouble.log(n.log, n.stage(), err)
+		problem.log(n.log, n.stage(), err)
 		n.joinErr.Store(&err)
 		timer.Reset(n.joinDelay(done && err == nil))
 	}
@@ -51,12 +55,12 @@ func (n *Node) joinLoop() {
 // joinProblem tracks why a node is not a member yet, or cannot reach its
 // leader.
 type joinProblem struct {
-	since  time.Time // zero = none
+	since  time.Time // when the problems began; zero while there are none
 	logged string    // the last problem that was logged, with its level
 }
 
-// log logs err unless it was the last problem logged. Problems of the first seconds are
-// normal after a start, because the other nodes may be starting, too.
+// log logs err unless it repeats the last message. During the first seconds, problems are normal,
+// because the other nodes may be starting, too. So they become warnings only after leaderLostAfter.
 func (e *joinProblem) log(log *slog.Logger, stage Stage, err error) {
 	if err == nil {
 		*e = joinProblem{}
@@ -81,6 +85,8 @@ func (e *joinProblem) log(log *slog.Logger, stage Stage, err error) {
 	log.Log(context.Background(), level, "not a member yet", "stage", stage, "err", err)
 }
 
+// joinDelay returns a random pause before the next attempt. It is longer if the last one left
+// nothing to do.
 func (n *Node) joinDelay(done bool) time.Duration {
 	pace := joinInterval
 	if done {
@@ -89,9 +95,12 @@ func (n *Node) joinDelay(done bool) time.Duration {
 	return pace/2 + rand.N(pace)
 }
 
+// joinStep makes one attempt to advance this node towards membership. done reports that the leader's
+// configuration is up to date for this node.
 func (n *Node) joinStep() (done bool, err error) {
 	if voteStatus(n.voteStatus.Load()) == unverified {
-		return false, nil // the node may run on a copied disk, or have been recovered by mistake
+		// The node has not checked yet whether it runs on a copied disk or was recovered by mistake.
+		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), joinStepTimeout)
 	defer cancel()
@@ -185,7 +194,8 @@ func (n *Node) askToJoin(ctx context.Context, s NodeInfo) error {
 		if stage := stageOf(*id, n.hasLog()); stage != Fresh && !n.mayWithdraw(id) {
 			return fmt.Errorf("join cluster %s: the node has become %s", reply.Cluster, stage)
 		}
-		id.Plan, id.Joining, id.Generation = nil, reply.Cluster, reply.Generation
+		id.Plan = nil
+		id.Joining, id.Generation = reply.Cluster, reply.Generation
 		return nil
 	}))
 }
@@ -287,14 +297,15 @@ func (n *Node) missingVoters(infos []NodeInfo) []string {
 	return out
 }
 
-// discover asks the nodes at all known addresses; see askNodes.
+// discover returns the NodeInfo of the nodes at the addresses in Config.Join and at all known node
+// ports. The error lists the Join addresses that did not answer.
 func (n *Node) discover(ctx context.Context) ([]NodeInfo, error) {
 	return n.askNodes(ctx, n.cfg.Join, n.knownAddrs())
 }
 
-// askNodes asks the nodes at the given client addresses and node ports for
-// their NodeInfo. Each node is in the result once, this node is not. The error
-// lists the client addresses that did not answer.
+// askNodes asks the nodes at the given client addresses and node ports for their NodeInfo, in
+// parallel. The result contains each other node once. It is valid even if there is an error, which
+// lists the client addresses that did not answer and the nodes that use this node's ID.
 func (n *Node) askNodes(ctx context.Context, clients, ports []string) ([]NodeInfo, error) {
 	var mu sync.Mutex
 	var all []NodeInfo
@@ -319,7 +330,8 @@ func (n *Node) askNodes(ctx context.Context, clients, ports []string) ([]NodeInf
 		})
 	}
 	wg.Wait()
-	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) }) // the same problems must result in the same text; see joinProblem
+	// Sort the errors so that the same problems result in the same text, which is logged only once.
+	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
 	key := func(s NodeInfo) string { return s.DiskID + s.Process }
 	slices.SortFunc(all, func(a, b NodeInfo) int { return strings.Compare(key(a), key(b)) })
 	all = slices.CompactFunc(all, func(a, b NodeInfo) bool { return key(a) == key(b) })

@@ -54,7 +54,8 @@ func (n *Node) watchLeadership() {
 func (n *Node) becomeLeader(t *leaderTerm) {
 	asked, err := n.barrier(t)
 	if err != nil || n.raft.CurrentTerm() != t.term {
-		return // Raft reports the new state to lead
+		// Leadership has changed again, and watchLeadership handles that.
+		return
 	}
 	n.freshness.confirm(asked)
 	n.initClock()
@@ -77,15 +78,18 @@ const (
 	transferRetryInterval = 20 * time.Millisecond
 )
 
-// barrier returns once an entry of t's term has been applied, and when that
-// entry was requested. Raft refuses barriers while it ends a transfer from an
-// earlier term. If the transfer never ends (see transferState), the leader could not
-// accept writes, so the node fails; a restart repairs it.
+// barrier commits an empty entry and waits until it has been applied. It returns the time at which
+// it requested that entry.
+//
+// Raft refuses the entry while a leadership transfer from an earlier term is still ending, so
+// barrier retries. If the transfer is stuck (see transferState), this leader could never accept
+// writes. barrier then fails the node, because only a restart helps.
 func (n *Node) barrier(t *leaderTerm) (asked time.Time, err error) {
 	began := time.Now()
 	for {
 		asked = time.Now()
-		if err = n.raft.Barrier(0).Error(); !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		err = n.raft.Barrier(0).Error()
+		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 			return asked, err
 		}
 		if took := time.Since(began); took > stuckTimeouts*n.cfg.ElectionTimeout {
@@ -102,8 +106,8 @@ func (n *Node) barrier(t *leaderTerm) (asked time.Time, err error) {
 	}
 }
 
-// prepareCluster does what the first leader after a bootstrap or a recovery has
-// to do. If it is interrupted, the next leader continues.
+// prepareCluster completes a bootstrap or a recovery: it initializes the store, records the founders
+// and sets the feature level. Every new leader calls it, and it skips the steps that are already done.
 func (n *Node) prepareCluster() error {
 	if id, _ := n.store.Cluster(); id == "" {
 		if err := n.initCluster(); err != nil {
@@ -117,8 +121,8 @@ func (n *Node) prepareCluster() error {
 		return fmt.Errorf("finish the recovery: %w", err)
 	}
 	if n.hasPeers() {
-		// Must happen before others can join: this node may have been alone and
-		// have used its own feature level.
+		// This must happen before others can join. The node may have run standalone, and have written
+		// commands at its own feature level without recording that level.
 		if err := n.raiseLevel(); err != nil {
 			return fmt.Errorf("raise the feature level: %w", err)
 		}
@@ -139,13 +143,15 @@ func (n *Node) initCluster() error {
 	return err
 }
 
-// actor is the actor of commands that the cluster itself proposes.
+// actor is the name under which the cluster's own commands appear in the audit trail.
 const actor = "pemba"
 
-// proposeLocal is Propose without forwarding, for decisions of a leader. An
-// outcome other than OK is returned as an *store.OutcomeError.
+// proposeLocal proposes c and waits for its outcome. It is for decisions that only the leader may
+// make, so it fails with ErrNotLeader instead of forwarding c. An outcome other than OK is returned
+// as a *store.OutcomeError.
 func (n *Node) proposeLocal(c store.Command) (store.Outcome, error) {
-	ctx := context.Background() // Wait also ends when the node does
+	// No deadline is needed, because Wait returns when the node fails or closes.
+	ctx := context.Background()
 	p, err := n.submit(ctx, c, &proposal{localOnly: true})
 	if err != nil {
 		return store.Outcome{}, err
@@ -187,10 +193,9 @@ func (n *Node) setReady() {
 	})
 }
 
-// awaitCatchUp runs on a node that starts as a follower. It marks the node as
-// ready once it has applied everything that was committed when it first heard
-// from a leader, and a read index round has succeeded: that leader may have been
-// replaced.
+// awaitCatchUp marks a follower as ready once it has applied everything that was committed when it
+// first heard from a leader. That leader may already have been replaced, so a read index round must
+// have succeeded, too. awaitCatchUp returns when the node is ready or stops.
 func (n *Node) awaitCatchUp() {
 	defer n.loops.Done()
 	tick := time.NewTicker(10 * time.Millisecond)

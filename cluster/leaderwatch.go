@@ -33,7 +33,8 @@ func (w *signal) notify() {
 	}
 }
 
-// watchLeader runs until the node stops and forwards Raft's notifications.
+// watchLeader runs until the node stops. It notifies leaderChange whenever Raft learns of a new
+// leader or loses one.
 func (n *Node) watchLeader() {
 	news := make(chan raft.Observation, 16) // if one is dropped, the next one has the same effect
 	o := raft.NewObserver(news, false, func(o *raft.Observation) bool {
@@ -52,8 +53,7 @@ func (n *Node) watchLeader() {
 	}
 }
 
-// leader returns the ID and node port of the leader that this node knows; "" =
-// none.
+// leader returns the ID and node port of the leader, or empty strings if this node knows of none.
 func (n *Node) leader() (id, addr string) {
 	a, i := n.raft.LeaderWithID()
 	return string(i), string(a)
@@ -62,8 +62,8 @@ func (n *Node) leader() (id, addr string) {
 // hasPeers reports whether this node can forward requests to other members.
 func (n *Node) hasPeers() bool { return n.cfg.Peers != nil }
 
-// leaderSearch limits how long a request looks for a leader. It starts with searchLeader or, if
-// it is the zero value, after the first failed attempt.
+// leaderSearch holds the deadline and the backoff of a request that is retried until it reaches a
+// leader. The zero value is valid: its deadline is then set after the first failed attempt.
 type leaderSearch struct {
 	deadline time.Time
 	backoff  time.Duration
@@ -77,15 +77,15 @@ const (
 	searchTimeouts = 5
 )
 
-// searchLeader starts a search. The time of the first attempt counts, because a
-// leader that is out of reach may use it up.
+// searchLeader returns a leaderSearch whose deadline counts from now. It thus includes the first
+// attempt, which can take long if the leader is unreachable.
 func (n *Node) searchLeader() leaderSearch {
 	return leaderSearch{deadline: time.Now().Add(searchTimeouts * n.cfg.ElectionTimeout), backoff: minBackoff}
 }
 
-// retry waits until another attempt may succeed. It returns false if ctx has
-// ended or if no leader was found for too long. changed must have been obtained
-// before the last attempt.
+// retry waits for the backoff of s or for a change of leader, and reports whether the caller should
+// try again. It returns false if ctx has ended, the deadline of s has passed or the node stops. The
+// caller must get changed from leaderChange before its attempt, so that it misses no change.
 func (n *Node) retry(ctx context.Context, s *leaderSearch, changed <-chan struct{}) bool {
 	if s.deadline.IsZero() {
 		*s = n.searchLeader()

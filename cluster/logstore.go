@@ -25,15 +25,22 @@ type logStore struct {
 	commands commandIndex
 	trailing trailingLog
 	watchdog diskWatchdog
-	onFull   chan struct{} // capacity 1; signalled when fullAt bytes have been written since the last snapshot
-	fullAt   int64
-	bytes    atomic.Int64  // size of all entries ever seen
-	base     atomic.Int64  // bytes at the time of the last snapshot
-	needed   atomic.Uint64 // first index that followers still need, although a snapshot covers it; 0 = none
+	// onFull receives a signal when fullAt bytes have been written since the last snapshot. Its
+	// capacity is 1.
+	onFull chan struct{}
+	fullAt int64
+	// bytes is the total size of the entries that were found at the start or written since. Deleting
+	// entries does not reduce it.
+	bytes atomic.Int64
+	// base is the value that bytes had when the last snapshot was captured.
+	base atomic.Int64
+	// needed is the first index that followers still need, so it must not be deleted even if a
+	// snapshot covers it. It is 0 if there is no such index.
+	needed atomic.Uint64
 }
 
-// snapshotted records that a snapshot covers the beginning of the log, up to
-// that number of bytes.
+// snapshotted records that a snapshot has become durable. bytes is the value that l.bytes had when
+// the snapshot was captured.
 func (l *logStore) snapshotted(bytes int64) { l.base.Store(bytes) }
 
 // bytesSinceSnapshot returns how many bytes were written since the last snapshot.
@@ -91,8 +98,9 @@ func withChecksums(logs []*raft.Log) []*raft.Log {
 	return out
 }
 
-// DeleteRange deletes the entries lo to hi: either a prefix that a snapshot
-// covers, in slices, or a suffix that conflicts with a new leader, at once.
+// DeleteRange deletes the entries lo to hi. A suffix of the log, which conflicts with a new leader,
+// is deleted in one transaction. A prefix, which a snapshot covers, is deleted in batches, and only
+// up to the first entry that a follower still needs.
 func (l *logStore) DeleteRange(lo, hi uint64) error {
 	last, err := l.LastIndex()
 	if err != nil {
@@ -122,7 +130,7 @@ func (l *logStore) DeleteRange(lo, hi uint64) error {
 // newer, rather than to leave a gap of indexes.
 func (l *logStore) IsMonotonic() bool { return true }
 
-// stableStore stores term and vote, guarded like the entries in logStore.
+// stableStore stores Raft's term and vote. It fails the node if a write fails or hangs.
 type stableStore struct {
 	raft.StableStore
 	watchdog diskWatchdog
@@ -140,11 +148,11 @@ func (s stableStore) SetUint64(key []byte, val uint64) error {
 type diskWatchdog struct {
 	deadline time.Duration
 	fail     func(error)         // may be called from any goroutine and more than once
-	observe  func(time.Duration) // see Config.OnSync
+	observe  func(time.Duration) // receives the duration of each operation; may be nil
 }
 
-// begin starts to watch an operation. The returned function ends it and returns
-// its error.
+// begin starts to watch the operation described by what. The caller must call the returned function
+// with the operation's error. That function fails the node if the error is not nil, and returns it.
 func (g diskWatchdog) begin(what string) func(error) error {
 	began := time.Now()
 	timer := time.AfterFunc(g.deadline, func() {

@@ -2,8 +2,8 @@ package cluster
 
 import "github.com/pemba-authz/pemba/cluster/member"
 
-// What a node says about itself and its cluster is in package member, which does not need
-// Raft.
+// These types describe a node and its cluster. They are defined in package member, so that programs
+// can use them without importing Raft.
 type (
 	Status        = member.Status
 	Member        = member.Member

@@ -1,6 +1,6 @@
-// Package member describes the members of a cluster: their status, what an operator can do
-// with them, and their errors. Package cluster uses the types by the same names. They are
-// separate so that programs which only read do not contain Raft.
+// Package member defines the status, operations and errors of the members of a cluster. Package
+// cluster exports them under the same names. They are in a separate package so that read-only
+// programs can use them without linking Raft.
 //
 // This package is not part of the supported API and may change in any version.
 package member
@@ -17,21 +17,22 @@ const DefaultTenant = "default"
 
 // Errors of proposals. Every error of Propose wraps exactly one of these two.
 var (
-	// ErrNotProposed: the command was not applied and never will be.
+	// ErrNotProposed means that the command was not applied and never will be.
 	ErrNotProposed = errors.New("not proposed")
-	// ErrUnknownOutcome: the command may have been applied, or may still be.
+	// ErrUnknownOutcome means that the command may have been applied, or may still be.
 	// Proposing it again with the same request ID is safe.
 	ErrUnknownOutcome = errors.New("outcome unknown")
 )
 
-// Causes, wrapped together with one of the above, or returned by reads.
+// These errors say why a request failed. Propose wraps them together with ErrNotProposed or
+// ErrUnknownOutcome. Reads return them alone.
 var (
 	ErrNotLeader  = errors.New("this node is not the leader")
 	ErrOverloaded = errors.New("too many commands are waiting")
 	ErrTooLarge   = errors.New("the command is too large")
 	ErrDiskFull   = errors.New("the disk is almost full")
-	// ErrStoreFull: a voter has almost no memory left. Only commands that add
-	// no data are accepted.
+	// ErrStoreFull means that a voter has almost no memory left. Only commands that add no data are
+	// accepted.
 	ErrStoreFull = errors.New("the store is full")
 	ErrFuture    = errors.New("the revision is newer than the cluster's newest")
 	ErrClosed    = errors.New("the node is closed")

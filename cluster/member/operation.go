@@ -2,16 +2,22 @@ package member
 
 // Operation is an operator's request to the leader.
 type Operation struct {
-	Kind  OperationKind
-	ID    string // of the member to change
-	Force bool   // accept that too few voters that answer may remain
+	Kind OperationKind
+	// ID names the member to change. For Transfer it names the new leader, and may be empty to let
+	// the leader choose.
+	ID string
+	// Force removes or demotes a voter even if the reachable voters that remain are not a majority.
+	Force bool
 
-	Caller, Address string // the operator, for the audit trail
+	// Caller and Address identify the operator in the audit trail.
+	Caller, Address string
 }
 
 // OperationKind is the kind of an Operation.
 type OperationKind string
 
+// The kinds of operations. Remove takes a member out of the cluster, Promote makes it a voter,
+// Demote makes it a nonvoter, and Transfer makes it the leader.
 const (
 	Remove   OperationKind = "remove"
 	Promote  OperationKind = "promote"

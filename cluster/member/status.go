@@ -11,23 +11,32 @@ type Status struct {
 	NodeID      string
 	State       string // Leader, Follower, Candidate or Shutdown
 	Ready       bool
-	Leader      string // node ID, "" = unknown
+	Leader      string // the leader's node ID, or "" if it is unknown
 	Term        uint64
 	ClusterID   string
 	Incarnation uint64
 
-	CommitIndex   uint64 // as far as the node knows
-	Applied       uint64 // revision of the store
-	LastLogIndex  uint64
-	Horizon       uint64 // oldest readable revision
-	SnapshotIndex uint64 // last log index in the newest snapshot, 0 = none
-	LogBytes      int64  // size of the log since that snapshot
-	DiskFree      int64  // bytes, -1 = unknown
-	Memory        MemoryUse
-	AuditGaps     int // places in the audit trail where changes are missing
+	// CommitIndex is the highest log index that this node knows to be committed.
+	CommitIndex uint64
+	// Applied is the newest revision of the node's store.
+	Applied      uint64
+	LastLogIndex uint64
+	// Horizon is the oldest readable revision.
+	Horizon uint64
+	// SnapshotIndex is the last log index that the newest snapshot covers, or 0 if there is none.
+	SnapshotIndex uint64
+	// LogBytes is how much the log has grown since that snapshot.
+	LogBytes int64
+	// DiskFree is the free disk space in bytes, or -1 if it is unknown.
+	DiskFree int64
+	Memory   MemoryUse
+	// AuditGaps is the number of places in the audit trail where changes are missing.
+	AuditGaps int
 
-	Level     int  // the cluster's feature level
-	LevelHeld bool // it does not rise until an operator releases it
+	// Level is the cluster's feature level.
+	Level int
+	// LevelHeld says that the level does not rise until an operator releases it.
+	LevelHeld bool
 
 	// ClockOff is how far the node's clock is ahead of the cluster's time,
 	// negative if it is behind. It is 0 while the difference is tolerable.
@@ -44,8 +53,9 @@ type Member struct {
 
 // MemoryUse is how much memory a node uses, in bytes.
 type MemoryUse struct {
-	Used  int64
-	Limit int64 // 0 = none, or not reported
+	Used int64
+	// Limit is 0 if the node has no limit or has not reported one.
+	Limit int64
 }
 
 // Share returns Used/Limit, 0 without a limit.
@@ -59,30 +69,38 @@ func (u MemoryUse) Share() float64 {
 // NodeStatus describes a member to other members and operators.
 type NodeStatus struct {
 	ID         string
-	Addr       string // of the node port
+	Addr       string // address of the node port
 	ClientAddr string
-	Voter      bool // according to the node that was asked
+	// Voter says whether the member is a voter in the configuration of the node that was asked.
+	Voter bool
 
-	// Reported by the member itself; not set if Problem says why it could not
-	// be asked.
-	Problem       string
-	State         string // as in Status
-	Version       string
-	Level         int // feature level
-	Ready         bool
-	Term          uint64
-	Applied       uint64 // revision of its store
-	CommitIndex   uint64
-	LastLogIndex  uint64
-	LastContact   time.Duration
-	Clock         int64 // the member's wall clock in Unix nanoseconds; 0 = not reported
-	DiskFull      bool  // it has too little free disk space to lead
-	MaxDepth      int   // depth limit for checks; 0 = not reported
-	RoleCatalogue int   // number of its built-in role catalogue; 0 = not reported
+	// Problem says why the member's status could not be fetched. The fields below come from the
+	// member itself, so they are valid only if Problem is empty.
+	Problem      string
+	State        string // Leader, Follower, Candidate or Shutdown
+	Version      string
+	Level        int // highest feature level that the member supports
+	Ready        bool
+	Term         uint64
+	Applied      uint64 // newest revision of the member's store
+	CommitIndex  uint64
+	LastLogIndex uint64
+	// LastContact is how long ago the member was last known to be up to date.
+	LastContact time.Duration
+	// Clock is the member's wall clock in Unix nanoseconds, or 0 if it was not reported.
+	Clock int64
+	// DiskFull says that the member has too little free disk space to accept writes as a leader.
+	DiskFull bool
+	// MaxDepth is the member's depth limit for checks, or 0 if it was not reported.
+	MaxDepth int
+	// RoleCatalogue is the version of the member's built-in role catalogue, or 0 if it was not reported.
+	RoleCatalogue int
 	Memory        MemoryUse
-	Lag           uint64 // number of revisions behind the most up-to-date member that answered
+	// Lag is the number of revisions that the member is behind the most up-to-date one that answered.
+	Lag uint64
 
-	Hash *StateHash // nil = not requested, or unknown
+	// Hash is the hash of the member's state. It is nil if it was not requested or is unknown.
+	Hash *StateHash
 }
 
 // StateHash is the hash of a store's state at a revision; see store.Hash.
@@ -98,18 +116,26 @@ func (h StateHash) String() string { return hex.EncodeToString(h.Sum[:]) }
 type NodeInfo struct {
 	NodeID string
 	DiskID string
-	Addr   string // of its node port
+	Addr   string // address of the node port
 
-	Stage     Stage
-	ClusterID string // the cluster that it belongs to, joins or creates
-	Proposer  string // ID of the node that proposed the bootstrap plan, "" = it has none
-	Expect    int    // its BootstrapExpect
-	Level     int    // feature level
-	Leader    string // node port of the leader, "" = unknown
+	Stage Stage
+	// ClusterID names the cluster that the node belongs to, is joining or is bootstrapping.
+	ClusterID string
+	// Proposer is the ID of the node whose bootstrap plan this node has promised, or "" if there is none.
+	Proposer string
+	// Expect is the number of nodes that this node expects for a bootstrap.
+	Expect int
+	// Level is the highest feature level that the node supports.
+	Level int
+	// Leader is the address of the leader's node port, or "" if it is unknown.
+	Leader string
 
-	Generation uint64 // of the cluster; increases with each recovery
-	Starting   bool   // it has not checked yet whether it may vote
-	Process    string // changes with each start
+	// Generation increases each time that the cluster is recovered from a lost quorum.
+	Generation uint64
+	// Starting says that the node has not yet checked with the other members whether it may vote.
+	Starting bool
+	// Process identifies the node's process. It changes with each start.
+	Process string
 
 	// Protocol is the version of the messages that the node exchanges with other nodes. It is set
 	// only in the description that a node gives of itself, because other versions are refused.
@@ -117,5 +143,5 @@ type NodeInfo struct {
 }
 
 // Stage is the progress of a node on its way into a cluster. It determines
-// which Raft messages the node accepts. Package cluster has the values.
+// which Raft messages the node accepts. Package cluster defines the values.
 type Stage string
