@@ -24,7 +24,7 @@ func (n *Node) BackupRecord() []byte { return n.systemRecord(backupKey) }
 // SwapBackupRecord sets the backup record to value if it still equals old. It reports whether the
 // record in this node's store equals value afterwards.
 func (n *Node) SwapBackupRecord(ctx context.Context, old, value []byte) (bool, error) {
-	if err := n.needSystemTenant(ctx); err != nil {
+	if err := n.ensureSystemTenant(ctx); err != nil {
 		return false, err
 	}
 	out, err := n.Propose(ctx, store.Command{

@@ -141,8 +141,8 @@ type keyOrder struct {
 	min  []byte // lower bound of all further keys, from the branch pages above
 }
 
-// follows returns an error unless key may be the next key of a branch or a leaf.
-func (o *keyOrder) follows(key []byte) error {
+// checkNext returns an error unless key may be the next key of a branch or a leaf.
+func (o *keyOrder) checkNext(key []byte) error {
 	if len(key) == 0 {
 		return errors.New("a key is empty")
 	}
@@ -240,7 +240,7 @@ func (b *boltFile) branch(page []byte, at int, order *keyOrder) error {
 	if err != nil {
 		return err
 	}
-	if err := order.follows(key); err != nil {
+	if err := order.checkNext(key); err != nil {
 		return err
 	}
 	order.min = bytes.Clone(key)
@@ -256,7 +256,7 @@ func (b *boltFile) leaf(page []byte, at int, order *keyOrder) error {
 		return err
 	}
 	key, value := kv[:klen], kv[klen:]
-	if err := order.follows(key); err != nil {
+	if err := order.checkNext(key); err != nil {
 		return err
 	}
 	order.last = append([]byte{}, key...)

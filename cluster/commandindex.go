@@ -24,8 +24,8 @@ type commandIndex struct {
 // run is a range of log indexes that includes both lo and hi.
 type run struct{ lo, hi uint64 }
 
-// addOther records that the indexes lo to hi hold no commands.
-func (g *commandIndex) addOther(lo, hi uint64) {
+// addNonCommands records that the indexes lo to hi hold no commands.
+func (g *commandIndex) addNonCommands(lo, hi uint64) {
 	if lo > hi {
 		return
 	}

@@ -20,7 +20,7 @@ func TestCommandIndex_AgreesWithPlainList(t *testing.T) {
 			default:
 				c := rng.IntN(3) > 0
 				if !c {
-					g.addOther(uint64(len(isCommand)), uint64(len(isCommand)))
+					g.addNonCommands(uint64(len(isCommand)), uint64(len(isCommand)))
 				}
 				isCommand = append(isCommand, c)
 			}
@@ -39,11 +39,11 @@ func TestCommandIndex_AgreesWithPlainList(t *testing.T) {
 
 func TestCommandIndex_SnapshotOverridesWhatItCovers(t *testing.T) {
 	var g commandIndex
-	g.addOther(3, 3)
+	g.addNonCommands(3, 3)
 	g.restored(10, 7) // 8, 9 and 10 are not commands
-	g.addOther(11, 11)
+	g.addNonCommands(11, 11)
 	g.truncate(9) // from the older log
-	g.addOther(11, 11)
+	g.addNonCommands(11, 11)
 	for index, want := range map[uint64]uint64{6: 6, 7: 7, 8: 7, 10: 7, 11: 7, 12: 12} {
 		if got := g.lastCommand(index); got != want {
 			t.Errorf("last command at or below %d: %d, want %d", index, got, want)

@@ -49,7 +49,7 @@ func (n *Node) admitWrites() error {
 // disks of too many voters are full. It is called for every command and must be
 // fast.
 func (n *Node) checkQuorumDisks() error {
-	full := n.transport.fullDisks.isRecent(time.Now())
+	full := n.transport.fullDisks.recent(time.Now())
 	if len(full) == 0 {
 		return nil
 	}
@@ -147,8 +147,8 @@ func (f *fullDisks) note(id raft.ServerID, err error) {
 	}
 }
 
-// isRecent returns the followers that have refused entries within diskFullTTL before now.
-func (f *fullDisks) isRecent(now time.Time) []raft.ServerID {
+// recent returns the followers that have refused entries within diskFullTTL before now.
+func (f *fullDisks) recent(now time.Time) []raft.ServerID {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var ids []raft.ServerID

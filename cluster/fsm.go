@@ -28,9 +28,9 @@ type fsm struct {
 	live func() bool
 	// load restores the store from a snapshot.
 	load func(io.Reader) error
-	// pause is called before the state is captured for a snapshot, while no entry is being applied.
+	// beforeCapture is called before the state is captured for a snapshot, while no entry is being applied.
 	// The node uses that moment to reload its state if it has to reclaim memory.
-	pause func()
+	beforeCapture func()
 	// trail is the audit trail, or nil if the node has none.
 	trail *audit.Trail
 }
@@ -62,7 +62,7 @@ func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 // Snapshot captures the state. Its cost does not depend on the number of
 // tuples.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
-	f.pause()
+	f.beforeCapture()
 	f.snaps.mark(f.log.bytes.Load())
 	return fsmSnapshot{f.store.Capture()}, nil
 }

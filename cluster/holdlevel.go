@@ -16,7 +16,7 @@ func (n *Node) HoldLevel(ctx context.Context, hold bool, caller, address string)
 	if hold && !n.hasPeers() {
 		return 0, &RefusedError{apierr.Level, "a node without a cluster always uses the feature level of its own version", "make a backup before you upgrade it"}
 	}
-	if err := n.needSystemTenant(ctx); err != nil {
+	if err := n.ensureSystemTenant(ctx); err != nil {
 		return 0, err
 	}
 	update := store.RecordUpdate{Key: heldKey, Value: []byte("yes")}

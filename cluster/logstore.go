@@ -53,7 +53,7 @@ func (l *logStore) count(e *raft.Log) {
 	size := int64(len(e.Data)) + entryOverhead
 	l.trailing.note(e.Index, l.bytes.Add(size)-size)
 	if e.Type != raft.LogCommand {
-		l.commands.addOther(e.Index, e.Index)
+		l.commands.addNonCommands(e.Index, e.Index)
 	}
 }
 

@@ -23,44 +23,61 @@ import (
 // a reserve for deletions, compactions, snapshots and restarts.
 
 const (
-	// Thresholds, as shares of a voter's memory limit.
-	shortMemory      = 0.5  // history retention is shortened from here
-	minHistoryMemory = 0.6  // history retention is at its minimum from here
-	fullMemory       = 0.65 // only data that revokes access can be added from here
-	exhaustedMemory  = 0.7  // no data can be added from here
+	// These thresholds are shares of a voter's memory limit. As its data grows past them, the leader
+	// takes stronger measures.
+	shortMemory      = 0.5  // the history retention begins to shrink
+	minHistoryMemory = 0.6  // the history retention has shrunk to minRetention
+	fullMemory       = 0.65 // new data is refused unless it revokes access
+	exhaustedMemory  = 0.7  // data that revokes access is refused, too
 
-	maxMemory    = 0.85        // limit for data and unfinished compactions together
-	minRetention = time.Minute // shortest history retention
+	// maxMemory is the share of the limit that data and unfinished compactions may use together.
+	maxMemory = 0.85
+	// minRetention is the shortest history retention that a lack of memory can cause.
+	minRetention = time.Minute
 
-	memoryPace   = 500 * time.Millisecond // between two measurements
-	memoryReport = 15 * time.Second       // how long the last report of a voter that does not answer counts
-	garbageAge   = 10 * time.Second       // while memory is short, garbage is collected this often
+	// memoryInterval is how often a node measures its memory use.
+	memoryInterval = 500 * time.Millisecond
+	// memoryReportTTL is how long the leader keeps using the last report of a voter that does not answer.
+	memoryReportTTL = 15 * time.Second
+	// forcedGCInterval is how often a node forces a garbage collection while memory is short.
+	forcedGCInterval = 10 * time.Second
 )
 
 // memory tracks the memory use of this node and, on a leader, of the voters.
 type memory struct {
-	used      atomic.Int64
-	fullest   atomic.Pointer[voterMemory] // the voter with the least memory left; nil = this node does not lead
-	isLoading atomic.Bool                 // a snapshot is being loaded
-	reload    atomic.Bool                 // reload the state at the next fsm.Snapshot
-	isVoter   bool                        // as of the start, until Raft runs
+	// used is the size of the replicated state in bytes, as last measured.
+	used atomic.Int64
+	// fullest is the report of the voter that uses the largest share of its limit. It is nil unless
+	// this node leads.
+	fullest atomic.Pointer[voterMemory]
+	// isLoading is true while a snapshot is being loaded.
+	isLoading atomic.Bool
+	// reload asks the next fsm.Snapshot to reload the state, to reclaim memory.
+	reload atomic.Bool
+	// isVoter says whether the node was a voter according to its log. It is used until Raft has started.
+	isVoter bool
 
-	// Owned by watchMemory:
-	reports    map[string]voterMemory // by id
-	hasGarbage bool                   // a compaction or a snapshot has left garbage behind
-	collected  time.Time              // last garbage collection that this node requested
+	// Only the goroutine of watchMemory uses the fields below.
+
+	// reports holds the last report of each voter, by node ID.
+	reports map[string]voterMemory
+	// hasGarbage says that a compaction or the loading of a snapshot has left garbage behind.
+	hasGarbage bool
+	// collected is when measureMemory last forced a garbage collection.
+	collected time.Time
 }
 
-// voterMemory is a voter's report.
+// voterMemory is the memory use that the voter id has reported at the time at.
 type voterMemory struct {
 	MemoryUse
 	id string
 	at time.Time
 }
 
-// watchMemory runs until the node stops.
+// watchMemory runs until the node stops. It measures this node's memory use and, on a leader,
+// collects that of the other voters.
 func (n *Node) watchMemory() {
-	tick := time.NewTicker(memoryPace)
+	tick := time.NewTicker(memoryInterval)
 	defer tick.Stop()
 	for {
 		n.measureMemory()
@@ -73,10 +90,12 @@ func (n *Node) watchMemory() {
 	}
 }
 
-// measureMemory records how much memory the replicated state takes, and sets the budget for
-// compactions from the whole heap. Requests, caches, unfinished compactions and snapshots that are
-// being loaded do not count as used: the reserve is meant for them, and callers of one node must not
-// be able to stop the writes of the cluster.
+// measureMemory records the size of the replicated state, and tells the store how much memory its
+// compactions may use. If a compaction is needed and does not fit, it reloads the state instead.
+//
+// Only the state counts as used, and not requests, caches or unfinished compactions. The reserve is
+// meant for those, and the clients of one node must not be able to stop the writes of the whole
+// cluster. The budget for compactions, however, is computed from the whole heap.
 func (n *Node) measureMemory() {
 	m := &n.memory
 	if m.isLoading.Load() {
@@ -87,8 +106,9 @@ func (n *Node) measureMemory() {
 	share := n.memoryUse().Share()
 	isShort := share >= shortMemory
 	copies, isStuck := n.store.SetCopyBudget(int64(maxMemory*float64(n.cfg.MemoryLimit))-n.cfg.MemoryUsed(false), isShort)
-	if copies == 0 && m.hasGarbage || isShort && time.Since(m.collected) > garbageAge {
-		n.cfg.MemoryUsed(true) // so that the next budget is right
+	if copies == 0 && m.hasGarbage || isShort && time.Since(m.collected) > forcedGCInterval {
+		// Collect garbage, so that it does not reduce the next budget.
+		n.cfg.MemoryUsed(true)
 		m.collected = time.Now()
 	}
 	m.hasGarbage = copies > 0
@@ -96,7 +116,8 @@ func (n *Node) measureMemory() {
 	case isStuck && share >= fullMemory:
 		n.reloadIfFirst()
 	case copies == 0 && share >= fullMemory:
-		_ = n.checkFit() // an error has already failed the node
+		// If checkFit returns an error, it has already failed the node.
+		_ = n.checkFit()
 	}
 }
 
@@ -108,7 +129,8 @@ func (n *Node) checkFit() error {
 	if u.Share() < maxMemory || n.hasVote() {
 		return nil
 	}
-	if u.Used = n.cfg.MemoryUsed(true); u.Share() < maxMemory {
+	u.Used = n.cfg.MemoryUsed(true)
+	if u.Share() < maxMemory {
 		return nil
 	}
 	err := fmt.Errorf("%w: it uses %d of %d MiB", ErrTooSmall, u.Used>>20, u.Limit>>20)
@@ -139,8 +161,9 @@ func (n *Node) load(snapshot io.Reader) error {
 	return err
 }
 
-// dropIfFull drops the store's data if it and the loaded part of a snapshot
-// leave no more than the reserve.
+// dropIfFull is called repeatedly while a snapshot is loaded. If the heap has reached fullMemory, it
+// drops the store's old data to make room. It returns an error if this node is a nonvoter and the
+// new data does not fit even then.
 func (n *Node) dropIfFull() error {
 	used := MemoryUse{Used: n.cfg.MemoryUsed(false), Limit: n.cfg.MemoryLimit}
 	if used.Share() < fullMemory {
@@ -157,19 +180,19 @@ func (n *Node) dropIfFull() error {
 // checkedReader calls check at the start and after every checkEvery bytes.
 type checkedReader struct {
 	io.Reader
-	check func() error
-	ahead int // bytes until the next check
+	check      func() error
+	untilCheck int // bytes until the next check
 }
 
 func (r *checkedReader) Read(p []byte) (int, error) {
-	if r.ahead <= 0 {
+	if r.untilCheck <= 0 {
 		if err := r.check(); err != nil {
 			return 0, err
 		}
-		r.ahead = checkEvery
+		r.untilCheck = checkEvery
 	}
 	n, err := r.Reader.Read(p)
-	r.ahead -= n
+	r.untilCheck -= n
 	return n, err
 }
 
@@ -190,11 +213,11 @@ func (n *Node) fullestVoter() *voterMemory {
 	}
 	reports, fullest := map[string]voterMemory{}, &voterMemory{}
 	for _, s := range nodes {
-		r := voterMemory{s.Memory, s.ID, time.Now()}
+		r := voterMemory{MemoryUse: s.Memory, id: s.ID, at: time.Now()}
 		if s.Problem != "" {
 			r = n.memory.reports[s.ID]
 		}
-		if !s.Voter || time.Since(r.at) > memoryReport {
+		if !s.Voter || time.Since(r.at) > memoryReportTTL {
 			continue
 		}
 		reports[s.ID] = r
@@ -206,7 +229,7 @@ func (n *Node) fullestVoter() *voterMemory {
 	return fullest
 }
 
-// checkMemory returns ErrStoreFull while a voter uses at least this share of its limit. It is
+// checkMemory returns ErrStoreFull if a voter uses at least the share limit of its memory. It is
 // called for every command and must be fast.
 func (n *Node) checkMemory(limit float64) error {
 	r := n.memory.fullest.Load()
@@ -216,19 +239,19 @@ func (n *Node) checkMemory(limit float64) error {
 	return fmt.Errorf("%w: node %s uses %d of %d MiB, and needs the rest to work", ErrStoreFull, r.id, r.Used>>20, r.Limit>>20)
 }
 
-// retention returns the history retention: w, or less while a voter is short of
-// memory, because old versions take memory.
-func (m *memory) retention(w time.Duration) time.Duration {
+// retention returns the effective history retention. Old versions take memory, so while a voter is
+// short of it, the configured retention shrinks linearly down to minRetention.
+func (m *memory) retention(configured time.Duration) time.Duration {
 	r := m.fullest.Load()
 	if r == nil || r.Share() < shortMemory {
-		return w
+		return configured
 	}
-	left := (minHistoryMemory - r.Share()) / (minHistoryMemory - shortMemory)
-	return max(min(w, minRetention), time.Duration(left*float64(w)))
+	fraction := (minHistoryMemory - r.Share()) / (minHistoryMemory - shortMemory)
+	return max(min(configured, minRetention), time.Duration(fraction*float64(configured)))
 }
 
-// adds reports whether c adds data. The cluster's own records do not count.
-func adds(c *store.Command) bool {
+// addsData reports whether c adds data. The cluster's own records do not count.
+func addsData(c *store.Command) bool {
 	if c.Tenant == systemTenant {
 		return false
 	}
@@ -237,8 +260,8 @@ func adds(c *store.Command) bool {
 		slices.ContainsFunc(c.Records, func(r store.RecordUpdate) bool { return !r.Delete })
 }
 
-// heapUse returns the live heap bytes as of the last garbage collection.
-// collect runs one first.
+// heapUse returns the live heap bytes as of the last garbage collection. If collect is true, it
+// runs a collection first.
 func heapUse(collect bool) int64 {
 	if collect {
 		runtime.GC()

@@ -47,7 +47,7 @@ func TestMemory_FullVoterKeepsNewDataOut(t *testing.T) {
 		propose(t, l.nodes[leader].Node, write(1))
 		for _, full := range ids {
 			used[full].Store(66)
-			<-time.After(3 * memoryPace)
+			<-time.After(3 * memoryInterval)
 			for _, id := range ids {
 				n := l.nodes[id].Node
 				if !isFull(t, n) {
@@ -62,13 +62,13 @@ func TestMemory_FullVoterKeepsNewDataOut(t *testing.T) {
 				}
 			}
 			used[full].Store(64)
-			<-time.After(3 * memoryPace)
+			<-time.After(3 * memoryInterval)
 			if isFull(t, l.nodes[ids[0]].Node) {
 				t.Fatal("it takes nothing though there is room again")
 			}
 		}
 		used[leader].Store(90)
-		<-time.After(3 * memoryPace)
+		<-time.After(3 * memoryInterval)
 		l.start(t, l.config("n4", "n1"))
 		l.awaitReady(t, "n4")
 		l.awaitVoters(t, leader, "n1", "n2", "n3", "n4")
@@ -97,7 +97,7 @@ func TestMemory_WhoseMemoryCounts(t *testing.T) {
 		}
 		n := l.nodes[leader].Node
 		used["n4"].Store(80)
-		<-time.After(3 * memoryPace)
+		<-time.After(3 * memoryInterval)
 		if isFull(t, n) {
 			t.Error("a nonvoter keeps new data out")
 		}
@@ -106,13 +106,13 @@ func TestMemory_WhoseMemoryCounts(t *testing.T) {
 			other = "n3"
 		}
 		used[other].Store(80)
-		<-time.After(3 * memoryPace)
+		<-time.After(3 * memoryInterval)
 		l.cut(other)
-		<-time.After(memoryReport / 2)
+		<-time.After(memoryReportTTL / 2)
 		if !isFull(t, n) {
 			t.Error("a full voter is forgotten as soon as it is silent")
 		}
-		<-time.After(memoryReport)
+		<-time.After(memoryReportTTL)
 		if isFull(t, n) {
 			t.Error("a voter that is gone keeps new data out")
 		}
@@ -158,7 +158,7 @@ func TestMemory_HasAReserveForRevocations(t *testing.T) {
 		ban.Revokes = true
 		for percent, want := range map[int64]error{66: nil, 71: ErrStoreFull} {
 			used[ids[0]].Store(percent)
-			<-time.After(3 * memoryPace)
+			<-time.After(3 * memoryInterval)
 			for _, id := range ids {
 				if _, err := l.nodes[id].Propose(t.Context(), ban); !errors.Is(err, want) {
 					t.Errorf("at %d %% through %s: %v", percent, id, err)
@@ -177,7 +177,7 @@ func TestMemory_OnlyReplicatedStateCounts(t *testing.T) {
 			cfg.stateSize = (*store.Store).Size
 		})
 		used[ids[0]].Store(95)
-		<-time.After(3 * memoryPace)
+		<-time.After(3 * memoryInterval)
 		if isFull(t, l.nodes[ids[1]].Node) {
 			t.Error("the heap of a node counts")
 		}

@@ -23,38 +23,52 @@ import (
 // Node is one member of a cluster. All methods may be called from any
 // goroutine.
 type Node struct {
-	cfg          Config
-	log          *slog.Logger
-	disk         *disk
-	logs         *logStore
-	store        *store.Store
-	applied      *appliedWaiters
-	transport    *transport
-	port         *port // nil = none
-	raft         *raft.Raft
-	proposer     *proposer
-	reads        readIndex
-	leaderTerm   atomic.Pointer[leaderTerm] // nil = this node does not lead
-	leaderChange signal                     // the known leader or this node's own role has changed
+	cfg       Config
+	log       *slog.Logger
+	disk      *disk
+	logs      *logStore
+	store     *store.Store
+	applied   *appliedWaiters
+	transport *transport
+	port      *port // nil if the node has no node port
+	raft      *raft.Raft
+	proposer  *proposer
+	reads     readIndex
+	// leaderTerm is the term in which this node leads, or nil if it does not lead. Only
+	// watchLeadership writes it.
+	leaderTerm atomic.Pointer[leaderTerm]
+	// leaderChange is notified when the known leader or this node's own role changes.
+	leaderChange signal
 	freshness    freshness
 	clock        *clock
 	started      time.Time
 	hashMarkers  hashMarkers
-	membership   chan struct{}             // capacity 1; full while the members are being changed; see lockMembership
-	operation    atomic.Pointer[Operation] // being performed; nil = none
-	transfers    transferState
-	failover     failover
-	memory       memory
-	invitations  invitations
-	joinErr      atomic.Pointer[error] // error of the last joinStep
-	process      string                // see newProcessID
-	announced    atomic.Bool           // the leader knows this node's current description
-	voteStatus   atomic.Int32          // a voteStatus
-	raftConfigMu sync.Mutex            // held while Raft's settings are changed
-	loggedDisks  map[string]string     // disks of members by ID, according to the log at the start; see diskOf
+	// membership is the lock for changes of the members. It is a channel of capacity 1 so that
+	// lockMembership can give up waiting.
+	membership chan struct{}
+	// operation is the operator's request that holds the membership lock, or nil. The audit trail
+	// attributes changes of member records to its caller.
+	operation   atomic.Pointer[Operation]
+	transfers   transferState
+	failover    failover
+	memory      memory
+	invitations invitations
+	// joinErr is the result of the last joinStep.
+	joinErr atomic.Pointer[error]
+	// process identifies this run of the node. It changes with each start.
+	process string
+	// announced says that the leader's configuration was up to date for this node when it last asked.
+	announced atomic.Bool
+	// voteStatus holds a value of type voteStatus.
+	voteStatus atomic.Int32
+	// raftConfigMu serializes reading, changing and writing back Raft's reloadable settings.
+	raftConfigMu sync.Mutex
+	// loggedDisks maps member IDs to disk IDs according to the log at the start, including uncommitted
+	// entries. It does not change afterwards.
+	loggedDisks map[string]string
 
 	stop        chan struct{}  // closed when Close begins
-	loops       sync.WaitGroup // all goroutines of the node except deliverResults
+	loops       sync.WaitGroup // the background goroutines that Close waits for before it stops Raft
 	resultsDone chan struct{}  // closed once all proposals have results
 	closed      chan struct{}  // closed when Close stops waiting
 	closeOnce   sync.Once
@@ -62,7 +76,7 @@ type Node struct {
 
 	ready     chan struct{} // closed once the node has caught up after its start
 	readyOnce sync.Once
-	startErr  chan error // capacity 1; why the node cannot become ready
+	startErr  chan error // receives the reason why the node cannot become ready; capacity 1
 
 	failed   chan struct{} // closed when err is set
 	failOnce sync.Once
@@ -162,19 +176,21 @@ func newNode(cfg Config, d *disk) *Node {
 		ready:      make(chan struct{}), startErr: make(chan error, 1), failed: make(chan struct{}),
 	}
 	if cfg.MemoryLimit > 0 {
-		n.store.SetCopyBudget(0, false) // no compactions until memory use has been measured
+		// Allow no compactions until the memory use has been measured.
+		n.store.SetCopyBudget(0, false)
 	}
 	if d.trail != nil {
 		n.store.OnEffect(d.trail.Changed)
 	}
 	n.applied = &appliedWaiters{store: n.store}
-	n.clock, n.started = &clock{wall: cfg.Now, mono: cfg.Mono}, time.Now()
+	n.clock = &clock{wall: cfg.Now, mono: cfg.Mono}
+	n.started = time.Now()
 	inner := d.log
 	if cfg.WrapLog != nil {
 		inner = cfg.WrapLog(inner)
 	}
 	n.logs = &logStore{
-		LogStore: inner, watchdog: diskWatchdog{cfg.WriteDeadline, n.fail, cfg.OnSync},
+		LogStore: inner, watchdog: diskWatchdog{deadline: cfg.WriteDeadline, fail: n.fail, observe: cfg.OnSync},
 		onFull: make(chan struct{}, 1), fullAt: cfg.SnapshotBytes, trailing: trailingLog{keep: cfg.TrailingBytes},
 	}
 	d.snaps.log, d.snaps.stop = n.logs, n.stop
@@ -189,14 +205,17 @@ func (n *Node) start() error {
 	if err := s.scan(n.disk.snaps); err != nil {
 		return err
 	}
-	n.loggedDisks, n.memory.isVoter = s.disks, isVoter(s.members, n.cfg.NodeID)
+	n.loggedDisks = s.disks
+	n.memory.isVoter = isVoter(s.members, n.cfg.NodeID)
 	n.freshness.began = time.Now()
 	var err error
 	if n.transport, n.port, err = newTransport(&n.cfg, n.stop, n.lineage); err != nil {
 		return err
 	}
-	n.transport.admit, n.transport.isInstalled = n.admitMessage, n.hasInstalled
-	n.transport.isCommitted, n.transport.sendCommits = n.hasCommitted, n.sendCommits
+	n.transport.admit = n.admitMessage
+	n.transport.isInstalled = n.hasInstalled
+	n.transport.isCommitted = n.hasCommitted
+	n.transport.sendCommits = n.sendCommits
 	n.transport.replicatesTo = n.replicatesTo
 	if err := n.startRaft(stable); err != nil {
 		return errors.Join(err, n.transport.Close())
@@ -278,6 +297,7 @@ func (n *Node) startRaft(stable raft.StableStore) (err error) {
 		}
 	}
 	if has && n.hasPeers() {
+		// Hold back elections until watchVoteStatus has checked that this node may vote.
 		n.voteStatus.Store(int32(unverified))
 		conf.HeartbeatTimeout, conf.ElectionTimeout = never, never
 	}
@@ -298,11 +318,15 @@ func (n *Node) startRaft(stable raft.StableStore) (err error) {
 
 // newFSM returns the state machine for Raft.
 func (n *Node) newFSM() *fsm {
-	return &fsm{store: n.store, applied: n.applied, log: n.logs, snaps: n.disk.snaps, hashMarkers: &n.hashMarkers, clock: n.clock, live: n.isFollowing, load: n.load, pause: n.reloadIfAsked, trail: n.disk.trail}
+	return &fsm{
+		store: n.store, applied: n.applied, log: n.logs, snaps: n.disk.snaps, hashMarkers: &n.hashMarkers, clock: n.clock,
+		live: n.isFollowing, load: n.load, beforeCapture: n.reloadIfAsked, trail: n.disk.trail,
+	}
 }
 
-// undoBootstrap resets the term if the process ended while it created a
-// cluster, between writing the term and the configuration.
+// undoBootstrap cleans up after a crash in the middle of a bootstrap. Raft writes term 1 first and
+// the initial configuration second. If only the term is there, undoBootstrap resets it to 0, so
+// that the node counts as fresh again.
 func (n *Node) undoBootstrap(stable raft.StableStore) error {
 	term, err := stable.GetUint64([]byte("CurrentTerm"))
 	if err != nil || term != 1 {
@@ -394,7 +418,7 @@ func (n *Node) close() error {
 	close(n.stop)
 	// Raft never answers requests that are pending when it shuts down, so
 	// everything that waits for it must end first.
-	quiet := n.withCloseTimeout(func() {
+	isIdle := n.withCloseTimeout(func() {
 		n.loops.Wait()
 		<-n.resultsDone
 	})
@@ -403,9 +427,9 @@ func (n *Node) close() error {
 			n.log.Warn("stop answering other members", "err", err)
 		}
 	}
-	down := quiet && n.withCloseTimeout(func() { n.raft.Shutdown().Error() })
+	isDown := isIdle && n.withCloseTimeout(func() { n.raft.Shutdown().Error() })
 	close(n.closed)
-	if !down {
+	if !isDown {
 		return fmt.Errorf("close node: %w", errors.Join(errors.New("the disk or the cluster did not respond before the timeout"), n.Err()))
 	}
 	if err := n.disk.close(); err != nil {

@@ -19,17 +19,29 @@ func (s *Service) Status(context.Context) (NodeStatus, error) { return s.node.ow
 
 func (n *Node) ownStatus() NodeStatus {
 	return NodeStatus{
-		ID: n.cfg.NodeID, Addr: n.addr(), ClientAddr: n.cfg.ClientAddr, State: n.raft.State().String(), Version: n.cfg.Version, Level: n.cfg.level,
-		Ready: n.Ready() && !n.memory.isLoading.Load(), Term: n.raft.CurrentTerm(), Applied: n.store.Revision(), CommitIndex: n.raft.CommitIndex(),
-		LastLogIndex: n.raft.LastIndex(), LastContact: n.LastContact(), Clock: n.cfg.Now(), DiskFull: n.checkDisk(0, n.cfg.MinFreeDisk) != nil, MaxDepth: n.cfg.MaxDepth,
-		RoleCatalogue: n.cfg.RoleCatalogue, Memory: n.memoryUse(),
+		ID:            n.cfg.NodeID,
+		Addr:          n.addr(),
+		ClientAddr:    n.cfg.ClientAddr,
+		State:         n.raft.State().String(),
+		Version:       n.cfg.Version,
+		Level:         n.cfg.level,
+		Ready:         n.Ready() && !n.memory.isLoading.Load(),
+		Term:          n.raft.CurrentTerm(),
+		Applied:       n.store.Revision(),
+		CommitIndex:   n.raft.CommitIndex(),
+		LastLogIndex:  n.raft.LastIndex(),
+		LastContact:   n.LastContact(),
+		Clock:         n.cfg.Now(),
+		DiskFull:      n.checkDisk(0, n.cfg.MinFreeDisk) != nil,
+		MaxDepth:      n.cfg.MaxDepth,
+		RoleCatalogue: n.cfg.RoleCatalogue,
+		Memory:        n.memoryUse(),
 	}
 }
 
-// Nodes returns the status of all members, ordered by ID. It takes up to a
-// second if a member does not answer. With hash, it also returns the hashes of
-// their states at one common revision; each member blocks its writer while it
-// reads all data.
+// Nodes returns the status of all members, ordered by ID. It takes up to a second if a member does
+// not answer. If hash is true, it also returns the hash of each member's state at one common
+// revision. A member applies no writes while it computes its hash.
 func (n *Node) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
 	members := slices.SortedFunc(slices.Values(n.members()), func(a, b raft.Server) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	nodes := make([]NodeStatus, len(members))
@@ -50,11 +62,11 @@ func (n *Node) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
 	if !hash {
 		return nodes, nil
 	}
-	return nodes, n.hashes(ctx, members, nodes)
+	return nodes, n.collectHashes(ctx, members, nodes)
 }
 
-// forEachMember calls f concurrently for all members. The Peer of this node itself is
-// nil.
+// forEachMember calls f concurrently for all members and waits for the calls. p is nil for this
+// node itself, and for all members if Config.Peers is not set.
 func (n *Node) forEachMember(members []raft.Server, f func(i int, p Peer)) {
 	var wg sync.WaitGroup
 	for i, m := range members {
@@ -69,6 +81,7 @@ func (n *Node) forEachMember(members []raft.Server, f func(i int, p Peer)) {
 	wg.Wait()
 }
 
+// statusOf fetches the status of m through p. It reports a failure in the field Problem.
 func (n *Node) statusOf(ctx context.Context, m raft.Server, p Peer) NodeStatus {
 	var s NodeStatus
 	var err error
@@ -86,7 +99,9 @@ func (n *Node) statusOf(ctx context.Context, m raft.Server, p Peer) NodeStatus {
 	if err != nil {
 		s = NodeStatus{Problem: problemText(err)}
 	}
-	s.ID, s.Addr, s.Voter = string(m.ID), string(n.transport.addresses.current(m.ID, m.Address)), m.Suffrage == raft.Voter
+	s.ID = string(m.ID)
+	s.Addr = string(n.transport.addresses.current(m.ID, m.Address))
+	s.Voter = m.Suffrage == raft.Voter
 	return s
 }
 

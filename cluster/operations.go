@@ -12,12 +12,13 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Operate performs o, on the leader, and returns the new leader of a Transfer. It works on every
-// node. If o concerns the leader itself, the leader first transfers leadership. A removed member's
-// disk cannot be used in this cluster again. The error is a *RefusedError if the operation is not
-// possible, for example because too few voters that answer would remain and Force is not set.
-// ErrNotLeader means that there is no leader, ErrUnknownOutcome that the operation may have taken
-// effect.
+// Operate asks the leader to perform o. It may be called on any member. For a Transfer, it returns
+// the ID of the new leader. A leader that is to be removed or demoted transfers leadership first.
+// The disk of a removed member cannot be used in this cluster again.
+//
+// The error is a *RefusedError if the operation is not possible, for example because the remaining
+// reachable voters would not be a majority. ErrNotLeader means that there is no leader, and
+// ErrUnknownOutcome means that the operation may have taken effect.
 func (n *Node) Operate(ctx context.Context, o Operation) (string, error) {
 	var s leaderSearch
 	for {
@@ -93,8 +94,9 @@ func unknownNode(id string) error {
 // count as available.
 const voterContactTimeouts = 3
 
-// checkQuorumWithout returns an error if the cluster cannot do without the voter m. It asks the others, because a new leader does
-// not know yet which of them are lost. This takes up to a second.
+// checkQuorumWithout returns an error if m is the last voter or, unless force is set, if the other
+// reachable voters are not a majority. It asks all members for their status, because a new leader
+// does not know yet which of them are down. That takes up to a second.
 func (n *Node) checkQuorumWithout(m raft.Server, force bool) error {
 	if m.Suffrage != raft.Voter {
 		return nil
@@ -103,21 +105,21 @@ func (n *Node) checkQuorumWithout(m raft.Server, force bool) error {
 	if err != nil {
 		return err
 	}
-	left, answer := 0, 0
+	remaining, reachable := 0, 0
 	for _, v := range nodes {
 		if !v.Voter || v.ID == string(m.ID) {
 			continue
 		}
-		left++
+		remaining++
 		if v.Problem == "" && n.isReachable(raft.ServerID(v.ID), voterContactTimeouts*n.cfg.HeartbeatTimeout) {
-			answer++
+			reachable++
 		}
 	}
 	switch {
-	case left == 0:
+	case remaining == 0:
 		return &RefusedError{apierr.LastVoter, fmt.Sprintf("node %s is the last voter", m.ID), "promote or add another node first"}
-	case answer < left/2+1 && !force:
-		return &RefusedError{apierr.Quorum, fmt.Sprintf("without node %s, only %d of %d voters are reachable, which is not a majority", m.ID, answer, left),
+	case reachable < remaining/2+1 && !force:
+		return &RefusedError{apierr.Quorum, fmt.Sprintf("without node %s, only %d of %d voters are reachable, which is not a majority", m.ID, reachable, remaining),
 			"restart the others first, or use --force"}
 	}
 	return nil
@@ -128,8 +130,9 @@ func (n *Node) isReachable(id raft.ServerID, d time.Duration) bool {
 	return id == raft.ServerID(n.cfg.NodeID) || n.transport.followers.sinceContact(id) < d
 }
 
-// remove removes m. It first records the intent, so that a later leader can
-// complete the removal, and finally that m's disk must not return.
+// remove removes the member m in three steps. It marks m's record as removed, so that a later leader
+// can complete the removal. Then it takes m out of Raft's configuration. Finally it records that
+// m's disk must never join again.
 func (n *Node) remove(m raft.Server, force bool) error {
 	if err := n.checkQuorumWithout(m, force); err != nil {
 		return err
@@ -176,8 +179,8 @@ func (n *Node) forget(id string) error {
 	return n.noteRemoved(id, r)
 }
 
-// promote makes m a voter. m must report that it has caught up, because only
-// then has it saved what its vote relies on.
+// promote makes m a voter. m must first report that it has caught up, because until then it may
+// lack committed entries and refuses to vote.
 func (n *Node) promote(ctx context.Context, m raft.Server) error {
 	if m.Suffrage == raft.Voter {
 		return nil

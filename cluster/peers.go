@@ -32,11 +32,10 @@ type Peer interface {
 	// an error, nothing has been sent.
 	Propose(ctx context.Context) (Proposals, error)
 	ReadIndex(ctx context.Context, caller TermReport) (uint64, error)
-	// Term calls Service.Term.
+	// Term returns the member's current Raft term.
 	Term(ctx context.Context) (TermReport, error)
 	Info(ctx context.Context) (NodeInfo, error)
-	// Promise calls Service.Promise. ErrNotProposed means that the node
-	// refused.
+	// Promise asks the node to commit to the bootstrap plan p. ErrNotProposed means that it refused.
 	Promise(ctx context.Context, p BootstrapPlan) error
 	Join(ctx context.Context, r JoinRequest) (Joined, error)
 	Invite(ctx context.Context, addr string) error
@@ -64,7 +63,7 @@ type Group struct {
 	Reserved []uint32 // indexes of the commands that are accepted even if the store is full
 }
 
-// Result is the outcome of one command, or an error as of Node.Propose.
+// Result is the outcome of one command. Err is an error of the kind that Node.Propose returns.
 type Result struct {
 	Outcome store.Outcome
 	Err     error
@@ -79,6 +78,7 @@ type Discovery interface {
 	Discover(ctx context.Context, addr string) ([]NodeInfo, error)
 }
 
+// The stages of a node on its way into a cluster.
 const (
 	// Fresh nodes belong to no cluster. They accept no Raft messages, because
 	// their disk may have replaced one that has voted under the same address.
@@ -87,8 +87,8 @@ const (
 	// other founders.
 	Promised Stage = "promised"
 	// Joining nodes have been accepted by a cluster but have not caught up.
-	// They do not vote: the disk that they replace may have acknowledged
-	// entries that they lack, so their vote could elect a leader without these.
+	// They do not vote, because they may replace a disk that had acknowledged entries that they still
+	// lack. Their vote could elect a leader without those entries.
 	Joining Stage = "joining"
 	// InCluster nodes have caught up with their cluster at least once.
 	InCluster Stage = "member"

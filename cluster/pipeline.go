@@ -15,15 +15,20 @@ import (
 // the next election. pipeline continues to read, and discards, the answers.
 type pipeline struct {
 	raft.AppendPipeline
-	id        raft.ServerID // of the follower
+	id        raft.ServerID // the follower's ID
 	responses chan raft.AppendFuture
 	closed    chan struct{}
 	once      sync.Once
 
-	isCommitted func(index, term uint64) bool // see hasCommitted
+	// isCommitted reports whether this node leads in term and has committed the entry at index.
+	isCommitted func(index, term uint64) bool
 
-	sending chan struct{}             // capacity 1; full while a request is sent, which may block
-	next    raft.AppendEntriesRequest // guarded by sending; a request without entries that may follow the last one
+	// sending is the lock that guards next. It is a channel of capacity 1, and is held while a request
+	// is sent, which may block.
+	sending chan struct{}
+	// next is a request without entries that continues where the last request ended. Sending it tells
+	// the follower a new commit index.
+	next raft.AppendEntriesRequest
 }
 
 func newPipeline(inner raft.AppendPipeline, id raft.ServerID, isCommitted func(index, term uint64) bool) *pipeline {
@@ -35,15 +40,16 @@ func newPipeline(inner raft.AppendPipeline, id raft.ServerID, isCommitted func(i
 	return p
 }
 
-// AppendEntries implements raft.AppendPipeline. Entries may have been committed
-// since Raft made the request, without this follower.
+// AppendEntries implements raft.AppendPipeline. If the other voters have committed the entries
+// since Raft built the request, it raises the request's commit index before sending it.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
 	p.next = *args
 	if n := len(args.Entries); n > 0 {
 		last := args.Entries[n-1]
-		p.next.Entries, p.next.PrevLogEntry, p.next.PrevLogTerm = nil, last.Index, last.Term
+		p.next.Entries = nil
+		p.next.PrevLogEntry, p.next.PrevLogTerm = last.Index, last.Term
 	}
 	if p.advance() {
 		args.LeaderCommitIndex = p.next.LeaderCommitIndex
@@ -51,8 +57,9 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	return p.AppendPipeline.AppendEntries(args, resp)
 }
 
-// advance reports whether everything that the follower was sent has been
-// committed, and it does not know yet. The caller holds sending and tells it.
+// advance raises the commit index in p.next if all entries that were sent to the follower have been
+// committed and the follower has not been told. It reports whether it did, in which case the caller
+// must send the new index. The caller must hold the lock p.sending.
 func (p *pipeline) advance() bool {
 	if p.next.LeaderCommitIndex >= p.next.PrevLogEntry || !p.isCommitted(p.next.PrevLogEntry, p.next.Term) {
 		return false
@@ -61,21 +68,22 @@ func (p *pipeline) advance() bool {
 	return true
 }
 
-// sendCommit tells the follower that everything it was sent is committed, if it
-// is. Otherwise, more entries or another commit will follow.
+// sendCommit sends the follower a new commit index if all entries that it was sent are committed.
+// Otherwise it does nothing, because the next commit calls it again.
 func (p *pipeline) sendCommit() {
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
 	if p.advance() {
 		r := p.next
-		_, _ = p.AppendPipeline.AppendEntries(&r, new(raft.AppendEntriesResponse)) // after an error, Raft's next request fails, too
+		// The error can be ignored, because Raft's next request on this pipeline will fail, too.
+		_, _ = p.AppendPipeline.AppendEntries(&r, new(raft.AppendEntriesResponse))
 	}
 }
 
 // sendCommits runs until p is closed and tells the follower of commits.
 func (n *Node) sendCommits(p *pipeline) {
 	for {
-		next, leave := n.applied.wait(n.store.Revision() + 1)
+		next, cancel := n.applied.wait(n.store.Revision() + 1)
 		p.sendCommit()
 		if next == nil {
 			continue
@@ -83,7 +91,7 @@ func (n *Node) sendCommits(p *pipeline) {
 		select {
 		case <-next:
 		case <-p.closed:
-			leave()
+			cancel()
 			return
 		}
 	}
@@ -97,12 +105,13 @@ func (n *Node) hasCommitted(index, term uint64) bool {
 	return t != nil && t.term == term && n.raft.CommitIndex() >= index && n.raft.CurrentTerm() == term
 }
 
-// forwardResponses forwards answers until Close.
+// forwardResponses passes the follower's answers to Raft until the pipeline is closed. Raft stops
+// reading after the first failed request, so later answers are discarded.
 func (p *pipeline) forwardResponses() {
-	for good := true; ; {
+	for raftIsReading := true; ; {
 		select {
 		case f := <-p.AppendPipeline.Consumer():
-			if !good {
+			if !raftIsReading {
 				continue
 			}
 			if checkSender(p.id, f.Response().RPCHeader) != nil {
@@ -113,7 +122,7 @@ func (p *pipeline) forwardResponses() {
 			case <-p.closed:
 				return
 			}
-			good = f.Response().Success && f.Response().Term <= f.Request().Term
+			raftIsReading = f.Response().Success && f.Response().Term <= f.Request().Term
 		case <-p.closed:
 			return
 		}

@@ -26,7 +26,7 @@ import (
 type port struct {
 	net.Listener
 	advertised string
-	tls        *NodeTLS // nil = plaintext
+	tls        *NodeTLS // nil for plaintext
 	lineage    func() lineage
 	log        *slog.Logger
 
@@ -60,13 +60,15 @@ const handshakeTimeout = 10 * time.Second
 // known lineages must not exchange Raft messages: one of them has taken over an
 // address of another cluster, or the cluster was recovered without it.
 type lineage struct {
-	cluster    string // "" = unknown
+	cluster    string // the cluster's ID, or "" if it is unknown
 	generation uint64
 }
 
 // lineageSize is the length of an encoded lineage in bytes.
 const lineageSize = 24
 
+// append appends the encoded lineage to dst: 16 bytes of the hash of the cluster ID, which are zero
+// if it is unknown, and 8 bytes of generation.
 func (l lineage) append(dst []byte) []byte {
 	var digest [16]byte
 	if l.cluster != "" {
@@ -123,7 +125,7 @@ func (p *port) accept() {
 	}
 }
 
-// route reads what a connection is for and passes it on.
+// route performs the handshake on conn, and hands conn to the listener of Raft or of the node service.
 func (p *port) route(conn net.Conn) {
 	conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	if p.tls != nil {
@@ -138,7 +140,8 @@ func (p *port) route(conn net.Conn) {
 	to.deliver(conn)
 }
 
-// acceptHandshake handles the start of an incoming connection; see sendHandshake.
+// acceptHandshake reads and answers the handshake of an incoming connection. It returns the listener
+// that the connection is meant for.
 func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
 	if err := p.acceptProtocol(conn); err != nil {
 		return nil, err
@@ -171,8 +174,8 @@ func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
 	return to, nil
 }
 
-// maxProtocol is the highest byte that is read as a protocol version. The higher ones include the
-// answers to a handshake, and the first bytes of TLS and HTTP.
+// maxProtocol is the highest byte value that is read as a protocol version. This keeps versions apart
+// from the answers to a handshake and from the first byte of a TLS or HTTP connection.
 const maxProtocol = 20
 
 // acceptProtocol reads the protocol version of an incoming connection. If this node speaks another
@@ -270,8 +273,8 @@ type raftStreams struct {
 	dialTimeout time.Duration
 }
 
-// dialTimeouts is how many election timeouts it may take to connect. During a
-// longer attempt, TCP's back-off would miss the end of a network partition.
+// dialTimeouts is how many election timeouts an attempt to connect may take. TCP retries less and
+// less often during an attempt, so a new attempt notices the end of a network partition sooner.
 const dialTimeouts = 2
 
 // Dial connects to another member's Raft.

@@ -13,12 +13,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLogger forwards Raft's log messages to slog. Info becomes debug. Warnings
-// and errors keep their level, except for those in demoted and for repetitions.
+// raftLogger forwards Raft's log messages to slog. Info messages are logged at debug level. So are
+// warnings and errors that are listed in demoted or that repeat a recent message.
 type raftLogger struct {
 	to     *slog.Logger
 	name   string
-	args   []any // implied
+	args   []any // the arguments that With has added
 	recent *recentMessages
 }
 
@@ -29,12 +29,17 @@ func newRaftLogger(to *slog.Logger) hclog.Logger {
 // recentMessages finds messages that were logged less than a minute ago. Raft repeats some of them
 // several times a second while a member does not answer.
 type recentMessages struct {
-	mu   sync.Mutex
-	last map[string]time.Time // guarded by mu; by message and first argument, which names the member
+	mu sync.Mutex
+	// last is when each message was last logged. The key includes the message's first key-value pair,
+	// which usually names the member. Guarded by mu.
+	last map[string]time.Time
 }
 
-const maxRecentMessages = 1000 // messages to remember
+// maxRecentMessages limits the messages that recentMessages remembers.
+const maxRecentMessages = 1000
 
+// has reports whether the message was logged within the last minute. If not, it records the message
+// as logged now.
 func (r *recentMessages) has(msg string, args []any) bool {
 	key := msg + fmt.Sprint(args[:min(2, len(args))]...)
 	r.mu.Lock()
@@ -56,8 +61,8 @@ var demoted = []string{
 	"no known peers, aborting election",
 	"found temporary snapshot",
 	"skipping application of old log",
-	"failed to get previous log",        // a slow follower; the leader finds out where it is
-	"appendEntries rejected",            // the same, on the leader
+	"failed to get previous log",        // a follower lags, and the leader is finding out how far
+	"appendEntries rejected",            // the leader's message about a lagging follower
 	"failed to decode incoming command", // a closed connection
 	"peer has newer term",               // another node leads
 	"rejecting pre-vote request since we have a leader",

@@ -16,8 +16,9 @@ import (
 type readIndex struct {
 	wake chan struct{} // capacity 1
 
-	mu   sync.Mutex
-	next *round // guarded by mu; nil = no callers
+	mu sync.Mutex
+	// next is the round that new callers join, or nil if no caller is waiting for one. Guarded by mu.
+	next *round
 }
 
 // round is one confirmation of leadership. rev and err are set before done is
@@ -72,9 +73,11 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	}
 }
 
+// joinRound joins the next read index round and waits for its result.
 func (n *Node) joinRound(ctx context.Context) (uint64, error) {
 	if ctx.Err() != nil {
-		return 0, context.Cause(ctx) // select below may prefer a round that ends at once
+		// Check ctx first, because the select below chooses at random if the round is done, too.
+		return 0, context.Cause(ctx)
 	}
 	r := n.reads.join()
 	select {
@@ -109,7 +112,8 @@ func (n *Node) serveReads() {
 	}
 }
 
-// confirm runs one round.
+// confirm runs one round and returns the read index. A leader reads its commit index, and then
+// confirms with a majority that it still leads. A follower asks the leader.
 func (n *Node) confirm() (uint64, error) {
 	if faulty.StaleRead {
 		return n.logs.commands.lastCommand(n.raft.CommitIndex()), nil
@@ -142,9 +146,9 @@ func (n *Node) confirm() (uint64, error) {
 // answer. After that, there should be a new leader.
 const askLeaderTimeouts = 3
 
-// askLeader runs a round on a follower: it asks the leader, and reports the
-// term that this node has now that the round has begun. It ends early when
-// changed is closed.
+// askLeader runs a round on a follower by asking the leader for its read index. The request includes
+// this node's current term, which the leader counts towards its majority. askLeader gives up when
+// changed is closed, which signals a change of leader.
 func (n *Node) askLeader(changed <-chan struct{}) (uint64, error) {
 	to := n.route()
 	if to.id == "" {

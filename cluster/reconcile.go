@@ -11,18 +11,18 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// reconcilePace is how often a leader checks the members.
-const reconcilePace = time.Second
+// reconcileInterval is how often a leader checks the members.
+const reconcileInterval = time.Second
 
-// minVoters is the number of voters below which dead voters are not removed:
-// with fewer, one more failure would stop the cluster.
+// minVoters is the number of voters that must remain after a dead voter is removed automatically.
+// With fewer, one more failure would stop the cluster.
 const minVoters = 3
 
 // reconcile runs until the node stops. On a leader, it completes interrupted
 // removals, removes dead members, raises the cluster's feature level, and
 // transfers leadership if the disk is full.
 func (n *Node) reconcile() {
-	tick := time.NewTicker(reconcilePace)
+	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -40,7 +40,7 @@ func (n *Node) reconcile() {
 }
 
 func (n *Node) reconcileMembers() error {
-	ctx, cancel := context.WithTimeout(context.Background(), reconcilePace)
+	ctx, cancel := context.WithTimeout(context.Background(), reconcileInterval)
 	defer cancel()
 	if err := n.lockMembership(ctx); err != nil {
 		return err
@@ -112,7 +112,8 @@ func (n *Node) raiseLevel() error {
 	}
 	n.log.Info("raising the feature level because all members support it", "level", level)
 	e := recordEdit{node: n}
-	e.pre = append(e.pre, store.Precondition{Kind: store.PreRecordEquals, Record: heldKey}) // does not exist
+	// A precondition without a value requires that the record does not exist.
+	e.pre = append(e.pre, store.Precondition{Kind: store.PreRecordEquals, Record: heldKey})
 	e.set(levelKey, fmt.Append(nil, level))
 	return e.commit()
 }

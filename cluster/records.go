@@ -13,26 +13,32 @@ import (
 // needed; a single node has none.
 const systemTenant = store.SystemTenant
 
+// The keys of the records in systemTenant.
 const (
-	memberKey  = "member/"  // + node ID: a record
-	removedKey = "removed/" // + disk ID: the node ID; for disks of removed nodes
-	levelKey   = "level"    // a decimal number; see FeatureLevel
-	heldKey    = "held"     // exists while levelKey must not rise; see HoldLevel
-	markKey    = "mark"     // see hashMarkers
+	// memberKey, followed by a node ID, holds that member's record.
+	memberKey = "member/"
+	// removedKey, followed by a disk ID, marks the disk of a removed node. The value is the node's ID.
+	removedKey = "removed/"
+	// levelKey holds the cluster's feature level as a decimal number.
+	levelKey = "level"
+	// heldKey exists while the feature level must not rise (see HoldLevel).
+	heldKey = "held"
+	// markKey is written to make all members hash their state at one revision (see hashMarkers).
+	markKey = "mark"
 )
 
 // record is what the cluster knows about a member in addition to Raft's
 // configuration.
 type record struct {
-	Disk    string `json:"disk"` // ID of its disk, which cannot change
+	Disk    string `json:"disk"` // the member's disk ID, which never changes
 	Addr    string `json:"addr"`
 	Client  string `json:"client,omitempty"`
-	Voter   bool   `json:"voter"` // whether it should be a voter once it has caught up
+	Voter   bool   `json:"voter"` // whether the member should be a voter once it has caught up
 	Level   int    `json:"level"`
-	Removed bool   `json:"removed,omitempty"` // it is being removed
+	Removed bool   `json:"removed,omitempty"` // whether the member's removal has begun
 }
 
-// value encodes r; nil for no record.
+// value returns r as JSON, or nil if r is nil.
 func (r *record) value() []byte {
 	if r == nil {
 		return nil
@@ -75,8 +81,8 @@ type recordEdit struct {
 	pre     []store.Precondition
 }
 
-// set sets a record, nil = delete it. As a precondition, the record must still
-// have the value that this node sees now.
+// set adds a change of the record key to the edit. A nil value deletes the record. The edit fails
+// unless the record still has the value that this node sees now.
 func (e *recordEdit) set(key string, value []byte) {
 	e.pre = append(e.pre, store.Precondition{Kind: store.PreRecordEquals, Record: key, Value: e.node.systemRecord(key)})
 	e.updates = append(e.updates, store.RecordUpdate{Key: key, Value: value, Delete: value == nil})
@@ -98,6 +104,7 @@ func (e *recordEdit) commit() error {
 	return err
 }
 
+// createSystemTenant creates systemTenant unless it exists. It works only on a leader.
 func (n *Node) createSystemTenant() error {
 	if _, ok := n.store.Tenant(systemTenant); ok {
 		return nil
@@ -110,16 +117,18 @@ func (n *Node) createSystemTenant() error {
 	return err
 }
 
-// needSystemTenant is createSystemTenant for every node.
-func (n *Node) needSystemTenant(ctx context.Context) error {
+// ensureSystemTenant creates systemTenant unless it exists. It works on any member, because it
+// forwards the command to the leader.
+func (n *Node) ensureSystemTenant(ctx context.Context) error {
 	if _, ok := n.store.Tenant(systemTenant); ok {
 		return nil
 	}
-	_, err := n.Propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor}) // it may exist by now
+	// The outcome is ignored, because another node may have created the tenant in the meantime.
+	_, err := n.Propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor})
 	return err
 }
 
-// setMember sets the record of a member, nil = delete it.
+// setMember replaces the record of the member id, or deletes it if r is nil. It works only on a leader.
 func (n *Node) setMember(id string, r *record) error {
 	e := recordEdit{node: n}
 	e.set(memberKey+id, r.value())

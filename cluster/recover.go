@@ -10,16 +10,16 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// recovery is what a recovered node still has to do when it first leads.
+// recovery describes a recovery from a lost quorum that is not finished yet. Recover saves it in
+// node.json, and the node completes the recovery when it first leads.
 type recovery struct {
-	// Incarnation is the cluster's new incarnation. 0 = the log has not been
-	// replaced yet, and Recover must be called again.
+	// Incarnation is the cluster's new incarnation. It is 0 until Recover has replaced the log. If a
+	// starting node finds 0, Recover was interrupted and must be called again.
 	Incarnation uint64 `json:"incarnation"`
 	// Committed is the newest revision that the node knew to be committed. The
 	// old cluster may have replaced later entries of this log by other writes.
 	Committed uint64 `json:"committed,omitempty"`
-	// Lost contains the IDs, and Addrs the node ports, of the cluster's other
-	// members.
+	// Lost lists the IDs of the cluster's other members, and Addrs lists their node ports.
 	Lost  []string `json:"lost"`
 	Addrs []string `json:"addrs,omitempty"`
 }
@@ -27,18 +27,18 @@ type recovery struct {
 // Recovered is the result of Recover.
 type Recovered struct {
 	NodeID      string
-	Revision    uint64   // of the newest remaining write
+	Revision    uint64   // revision of the newest write that survived
 	Incarnation uint64   // the cluster's new incarnation
 	Lost        []string // IDs of the former members
 }
 
-// Recover makes the node in cfg's data directory, which must not be running,
-// the only member of its cluster. It is for clusters that have lost their
-// quorum for good. Acknowledged writes that are not on this disk are lost, and
-// entries that were never committed may take effect. Consistency tokens stay
-// valid for "at least" up to the last write that this node knew to be
-// committed. The other members must not run again; they can join with new data
-// directories.
+// Recover makes the node in cfg's data directory the only member of its cluster. It is the last
+// resort for a cluster that has lost its quorum for good. The node must not be running.
+//
+// Acknowledged writes that are not on this disk are lost, and entries that were never committed may
+// take effect. Consistency tokens up to the last write that this node knew to be committed remain
+// valid for "at least as fresh" reads. The other members must not run again with their old data,
+// but they can join with new data directories.
 func Recover(cfg Config) (Recovered, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -77,17 +77,22 @@ func (n *Node) recover() (r Recovered, err error) {
 	if id == "" {
 		return r, errors.New("the data directory has no cluster data")
 	}
-	// A counter would give two nodes that are both recovered the same incarnation,
-	// and each would accept the other's tokens. Microseconds fit a JSON number.
+	// The new incarnation is the time of the recovery. With a counter, two nodes that are recovered
+	// separately would get the same incarnation and accept each other's tokens. The time is in
+	// microseconds so that it fits a JSON number.
 	self := n.disk.identity.get()
 	incarnation = max(incarnation+1, self.Generation/1000)
 	next := *self.Recovery
-	next.Incarnation, next.Committed = incarnation, min(next.Committed, n.store.Revision())
+	next.Incarnation = incarnation
+	next.Committed = min(next.Committed, n.store.Revision())
 	err = n.disk.identity.change(func(me *identity) error {
-		me.ClusterID, me.Joining, me.Plan, me.Recovery = id, "", nil, &next
+		me.ClusterID = id
+		me.Joining = ""
+		me.Plan = nil
+		me.Recovery = &next
 		return nil
 	})
-	return Recovered{n.cfg.NodeID, n.store.Revision(), incarnation, next.Lost}, err
+	return Recovered{NodeID: n.cfg.NodeID, Revision: n.store.Revision(), Incarnation: incarnation, Lost: next.Lost}, err
 }
 
 // beginRecovery saves that the log is about to be replaced, and which members
@@ -102,7 +107,8 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 		// contain only what was applied.
 		next := recovery{Committed: max(snapshot, n.disk.trail.AppliedAtOpen())}
 		if id.Recovery != nil {
-			next.Committed = id.Recovery.Committed // the earlier attempt has applied the whole log
+			// An earlier attempt may have applied uncommitted entries, so only its own value is reliable.
+			next.Committed = id.Recovery.Committed
 			next.Lost, next.Addrs = slices.Clone(id.Recovery.Lost), slices.Clone(id.Recovery.Addrs)
 		}
 		if id.Recovery == nil || id.Recovery.Incarnation != 0 {
@@ -110,7 +116,8 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 		}
 		for _, m := range members {
 			if string(m.ID) != id.NodeID {
-				next.Lost, next.Addrs = append(next.Lost, string(m.ID)), append(next.Addrs, string(m.Address))
+				next.Lost = append(next.Lost, string(m.ID))
+				next.Addrs = append(next.Addrs, string(m.Address))
 			}
 		}
 		slices.Sort(next.Lost)
@@ -134,8 +141,8 @@ func (n *Node) replaceLogWithSnapshot(stable raft.StableStore) error {
 	return err
 }
 
-// recoveredAddr returns the address of the only member in a configuration that is written
-// while no node runs. A node that starts with another address corrects it.
+// recoveredAddr returns this node's address for the Raft configuration that Recover and Restore
+// write. If the node later starts with another address, it corrects the configuration.
 func (c *Config) recoveredAddr() raft.ServerAddress {
 	addr := raft.ServerAddress(c.AdvertiseAddr)
 	setDefault(&addr, raft.ServerAddress(c.RaftAddr))
@@ -151,16 +158,16 @@ func (id *identity) checkRecovered() error {
 	return nil
 }
 
-// finishRecovery begins the new incarnation, with the old one as its
-// predecessor, and deletes the records of lost members, if this node has just
-// been recovered.
+// finishRecovery completes a recovery once the recovered node leads. It records the old incarnation
+// as a predecessor, begins the new incarnation, and deletes the records of the lost members. It
+// does nothing if no recovery is pending.
 func (n *Node) finishRecovery() error {
 	id := n.disk.identity.get()
 	if id.Recovery == nil {
 		return nil
 	}
-	if cluster, now := n.store.Cluster(); now < id.Recovery.Incarnation {
-		old := store.Predecessor{Cluster: store.ClusterDigest(cluster), Incarnation: now, Revision: id.Recovery.Committed}
+	if cluster, current := n.store.Cluster(); current < id.Recovery.Incarnation {
+		old := store.Predecessor{Cluster: store.ClusterDigest(cluster), Incarnation: current, Revision: id.Recovery.Committed}
 		e := recordEdit{node: n}
 		e.set(store.PredecessorsRecord, store.AppendPredecessor(n.systemRecord(store.PredecessorsRecord), old))
 		if err := e.commit(); err != nil {

@@ -9,10 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A compaction needs memory for a copy of the remaining data. A full node may
-// not have it if a large tenant keeps most of its data. Such a node writes its
-// state to a file, drops it and loads it again. It is not ready during that
-// time, so voters take turns, and a leader first transfers leadership.
+// The store frees the memory of deleted tuples by compaction, which copies the remaining data. A
+// node that is almost full may have no room for that copy. It then reloads its state instead: it
+// writes the state to a file, drops it from memory, and loads it again. The node is not ready during
+// a reload, so voters take turns, and a leader transfers leadership first.
 
 // reloadIfFirst reloads the state if it is this node's turn.
 func (n *Node) reloadIfFirst() {
@@ -28,8 +28,9 @@ func (n *Node) reloadIfFirst() {
 	}
 }
 
-// mayReload reports whether the other voters can do without this node now. Full
-// voters reload in the order of their IDs, the leader last.
+// mayReload reports whether it is this node's turn to reload, and all other voters are ready. Full
+// voters reload in the order of their IDs, and the leader goes last. When the leader's turn has
+// come, mayReload transfers leadership and returns false, so that the node reloads as a follower.
 func (n *Node) mayReload() bool {
 	if !n.hasVote() || n.isSoleVoter() {
 		return true
@@ -43,8 +44,8 @@ func (n *Node) mayReload() bool {
 		if !s.Voter || s.ID == n.cfg.NodeID {
 			continue
 		}
-		isBefore := s.Memory.Share() >= fullMemory && (leads || s.ID < n.cfg.NodeID && s.State != raft.Leader.String())
-		if s.Problem != "" || !s.Ready || isBefore {
+		goesFirst := s.Memory.Share() >= fullMemory && (leads || s.ID < n.cfg.NodeID && s.State != raft.Leader.String())
+		if s.Problem != "" || !s.Ready || goesFirst {
 			return false
 		}
 	}

@@ -151,7 +151,7 @@ func TestReload_MakesRoomAfterDeletions(t *testing.T) {
 					t.Fatal(err)
 				}
 				filled += 500
-				<-time.After(memoryPace)
+				<-time.After(memoryInterval)
 			}
 		}
 		fill()

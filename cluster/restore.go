@@ -16,23 +16,25 @@ import (
 // ErrNotEmpty is returned by Restore for a directory that contains something.
 var ErrNotEmpty = errors.New("the directory is not empty")
 
-// ErrRestoreDue ends the start of a node with Config.Restores: there is no cluster. Close the
-// node, call Restore, and start it again.
+// ErrRestoreDue is returned by the start of a node that has Config.Restores set and has found no
+// cluster. The caller should close the node, call Restore, and start the node again.
 var ErrRestoreDue = errors.New("there is no cluster, so this node has to restore one")
 
-// stagingDir is the directory in a data directory in which Restore prepares its files. They
-// are moved when they are complete, node.json last: without it, no node starts with them.
+// stagingDir is the subdirectory of the data directory in which Restore prepares its files. Restore
+// moves them into place when they are complete. It moves node.json last, because no node starts
+// from these files without it.
 const stagingDir = "restore.tmp"
 
-// lostFound is a directory of the file system on a disk of its own.
+// lostFound is the directory that some file systems create at their root. A data directory that
+// contains nothing else counts as empty.
 const lostFound = "lost+found"
 
-// stateFiles are what Restore moves, in this order.
+// stateFiles lists the files that Restore moves out of stagingDir, in the order of the moves.
 var stateFiles = []string{"snapshots", "raft.db", "node.json"}
 
 // Restored is the result of Restore.
 type Restored struct {
-	ClusterID string // of the new cluster
+	ClusterID string // ID of the new cluster
 	Revision  uint64
 }
 
@@ -40,15 +42,17 @@ type Restored struct {
 // to apply to it. cluster is the ID of the new cluster.
 type Loader func(s *store.Store, cluster string) ([]store.Command, error)
 
-// Restore creates the first node of a new cluster in cfg.DataDir, which must not exist or be
-// empty; the files of a node that never belonged to a cluster are deleted first. Nothing is
-// written before load has returned, and nothing remains after an error.
+// Restore creates the data directory of the first node of a new cluster, with the state that load
+// provides. cfg.DataDir must be missing or empty, or belong to a node that was never in a cluster,
+// whose files are then deleted. Restore writes nothing before load has returned, and removes its
+// files after an error.
 func Restore(cfg Config, load Loader) (Restored, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return Restored{}, fmt.Errorf("restore: %w", err)
 	}
-	if err = removeFresh(cfg); err == nil {
+	err = removeFresh(cfg)
+	if err == nil {
 		err = checkEmpty(cfg.DataDir)
 	}
 	if err != nil {
@@ -64,10 +68,11 @@ func Restore(cfg Config, load Loader) (Restored, error) {
 	return Restored{id, s.Revision()}, nil
 }
 
-// CheckRestore returns why Restore would refuse what load loads. It writes nothing.
+// CheckRestore is a dry run of Restore. It loads the state into memory, and returns an error if
+// Restore would refuse that state. It writes nothing.
 func CheckRestore(load Loader) error { return load.loadInto(store.New(store.Options{}), newUUID()) }
 
-// loadInto gives s the state of the new cluster id.
+// loadInto calls load to fill s, and turns the result into the state of a new cluster with the given ID.
 func (load Loader) loadInto(s *store.Store, id string) error {
 	commands, err := load(s, id)
 	if err != nil {
@@ -79,8 +84,9 @@ func (load Loader) loadInto(s *store.Store, id string) error {
 	return nil
 }
 
-// resetCluster makes a loaded state that of a new cluster without members. Of the old cluster's own
-// records, only its predecessors remain, and it becomes the newest of them.
+// resetCluster turns the loaded state in s into that of a new cluster with the given ID, and applies
+// commands to it. It deletes the old cluster's internal records, such as its members. Only the list
+// of predecessors is kept, and the old cluster is added to it.
 func resetCluster(s *store.Store, id string, commands []store.Command) error {
 	old, incarnation := s.Cluster()
 	if old == "" {
@@ -96,7 +102,8 @@ func resetCluster(s *store.Store, id string, commands []store.Command) error {
 		store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor},
 		store.Command{Kind: store.KindWrite, Tenant: systemTenant, Actor: actor, Records: []store.RecordUpdate{{Key: store.PredecessorsRecord, Value: predecessors}}})
 	s.SetCluster(id, newSecret())
-	for _, c := range commands { // one entry cannot delete and create the same tenant
+	// Each command gets its own entry, because one entry cannot delete and create the same tenant.
+	for _, c := range commands {
 		e := store.Entry{Commands: []store.Command{c}}
 		if err := s.Apply(s.Revision()+1, e.Append(nil))[0].Err(); err != nil {
 			return err
@@ -105,12 +112,13 @@ func resetCluster(s *store.Store, id string, commands []store.Command) error {
 	return nil
 }
 
-// removeFresh deletes the files of cfg's node if it has only waited for a cluster. After a crash in
-// between, the rest is still the directory of a fresh node.
+// removeFresh deletes the files in cfg.DataDir if they belong to a node that has never been in a
+// cluster. If the process crashes halfway, the remaining files are still those of a fresh node.
 func removeFresh(cfg Config) error {
 	text, _ := (&dataDir{path: cfg.DataDir}).Load()
 	if id, err := readIdentity(text, cfg.NodeID); err != nil || stageOf(id, false) != Fresh {
-		return nil // checkEmpty decides
+		// Leave it to checkEmpty to refuse the directory.
+		return nil
 	}
 	d, err := openState(&cfg)
 	if err != nil {
@@ -130,7 +138,8 @@ func removeFresh(cfg Config) error {
 	return nil
 }
 
-// removeInterrupted deletes what an interrupted Restore has left in path, if there is nothing else.
+// removeInterrupted deletes the files that an interrupted Restore has left in path. It does nothing
+// if path contains other files, too.
 func removeInterrupted(path string) (err error) {
 	if err := CheckFormat(path); err != nil {
 		return err
@@ -149,7 +158,7 @@ func removeInterrupted(path string) (err error) {
 	return dir.removeRestored()
 }
 
-// checkEmpty returns ErrNotEmpty if dir contains more than an interrupted Restore has left.
+// checkEmpty returns ErrNotEmpty if dir contains anything but the leftovers of an interrupted Restore.
 func checkEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -172,16 +181,18 @@ func checkEmpty(dir string) error {
 
 // isInterrupted reports whether Restore did not finish in dir.
 func isInterrupted(dir string) bool {
-	_, staged := os.Stat(filepath.Join(dir, stagingDir, "node.json"))
-	_, moved := os.Stat(filepath.Join(dir, "node.json"))
-	return staged == nil && errors.Is(moved, os.ErrNotExist)
+	_, stagedErr := os.Stat(filepath.Join(dir, stagingDir, "node.json"))
+	_, movedErr := os.Stat(filepath.Join(dir, "node.json"))
+	return stagedErr == nil && errors.Is(movedErr, os.ErrNotExist)
 }
 
 // createRestored creates the data directory of a node with the state of s.
 func createRestored(cfg *Config, s *store.Store) (err error) {
-	_, missing := os.Stat(cfg.DataDir)
+	_, statErr := os.Stat(cfg.DataDir)
+	isNew := statErr != nil
+	// The new files get the owner of the data directory or, if that is new, of its parent.
 	like := cfg.DataDir
-	if missing != nil {
+	if isNew {
 		like = filepath.Dir(like)
 	}
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
@@ -192,7 +203,8 @@ func createRestored(cfg *Config, s *store.Store) (err error) {
 		return err
 	}
 	defer dir.close()
-	if err := checkEmpty(dir.path); err != nil { // it may have been used since the first check
+	// Check again under the lock, because another process may have used the directory meanwhile.
+	if err := checkEmpty(dir.path); err != nil {
 		return err
 	}
 	defer func() {
@@ -200,7 +212,7 @@ func createRestored(cfg *Config, s *store.Store) (err error) {
 			return
 		}
 		err = errors.Join(err, dir.removeRestored(), os.Remove(dir.file("LOCK")))
-		if missing != nil {
+		if isNew {
 			err = errors.Join(err, os.Remove(dir.path))
 		}
 	}()
@@ -217,8 +229,8 @@ func createRestored(cfg *Config, s *store.Store) (err error) {
 	return err
 }
 
-// removeRestored removes what Restore has written. checkEmpty has returned nil. stagingDir
-// comes last, because it marks the others as incomplete.
+// removeRestored removes the files that Restore has written. The caller must have called checkEmpty.
+// stagingDir is removed last, because it marks the other files as incomplete.
 func (d *dataDir) removeRestored() error {
 	for _, name := range append(slices.Clone(stateFiles), stagingDir) {
 		if err := os.RemoveAll(d.file(name)); err != nil {
@@ -228,7 +240,7 @@ func (d *dataDir) removeRestored() error {
 	return nil
 }
 
-// publish moves the complete files to their places.
+// publish moves the finished files from stagingDir into the data directory, and syncs each step.
 func (d *dataDir) publish() error {
 	for _, name := range stateFiles {
 		if err := system.SyncDir(d.path); err != nil {

@@ -7,22 +7,27 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// retention decides how far the horizon can advance: to the newest revision
-// that is at least window old. It remembers when revisions were current, so the
-// store does not have to. It belongs to the goroutine of retainHistory.
+// retention decides when to advance the horizon, which is the oldest readable revision. It samples
+// the newest revision from time to time, and moves the horizon to the newest sample that is at least
+// window old. Only the goroutine of retainHistory uses it.
 type retention struct {
-	window  time.Duration // may change between ticks
-	samples []sample      // times and revisions ascend
-	own     uint64        // revision of the last horizon command
-	moved   int64         // when the horizon last moved
+	// window is the history retention. It may change between ticks.
+	window time.Duration
+	// samples ascends in both time and revision.
+	samples []sample
+	// lastCommand is the revision of the last command with which this node moved the horizon.
+	lastCommand uint64
+	// moved is when tick last returned a new horizon, in monotonic nanoseconds.
+	moved int64
 }
 
+// sample records that rev was the newest revision at a certain time.
 type sample struct {
 	time int64 // monotonic, nanoseconds
 	rev  uint64
 }
 
-// step returns how much older than the window the horizon may be.
+// step returns the minimum time between two moves of the horizon.
 func (h *retention) step() time.Duration {
 	return max(min(h.window/60, time.Minute), time.Second)
 }
@@ -31,11 +36,11 @@ func (h *retention) step() time.Duration {
 // effect soon.
 const maxStep = 5 * time.Second
 
-// tick records that rev is the newest revision at time now, and returns the new
-// horizon, 0 if it should not move. Revisions that only moved the horizon do
-// not count, so an idle cluster writes nothing.
+// tick records that rev is the newest revision at time now. It returns the new horizon, or 0 if the
+// horizon should stay at current. Revisions that only moved the horizon are not recorded, so an idle
+// cluster writes nothing.
 func (h *retention) tick(now int64, rev, current uint64) uint64 {
-	if last := len(h.samples) - 1; rev != h.own && (last < 0 || h.samples[last].rev < rev) {
+	if last := len(h.samples) - 1; rev != h.lastCommand && (last < 0 || h.samples[last].rev < rev) {
 		h.samples = append(h.samples, sample{now, rev})
 	}
 	if now-h.moved < int64(h.step()) {
@@ -57,8 +62,8 @@ func (h *retention) tick(now int64, rev, current uint64) uint64 {
 	return goal
 }
 
-// Retention returns how far back views are readable at the moment; negative = for ever. It is
-// shorter than configured while memory is short.
+// Retention returns how long old revisions currently stay readable. It is shorter than
+// Config.HistoryRetention while memory is short. A negative result means forever.
 func (n *Node) Retention() time.Duration {
 	if n.cfg.HistoryRetention < 0 {
 		return n.cfg.HistoryRetention
@@ -100,8 +105,9 @@ func (n *Node) advanceHorizon(h *retention) {
 	out, err := n.proposeLocal(store.Command{Kind: store.KindHorizon, Horizon: goal, Actor: actor})
 	if err != nil {
 		n.log.Warn("move horizon", "to", goal, "err", err)
+		// Put the sample back, so that a later tick tries again.
 		h.samples = append([]sample{{now - int64(h.window), goal}}, h.samples...)
 		return
 	}
-	h.own = out.Revision
+	h.lastCommand = out.Revision
 }

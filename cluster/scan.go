@@ -19,12 +19,20 @@ type scanner struct {
 	store  *store.Store // only decodes entries
 	nodeID string
 	file   string // name of the log in errors
-	alone  bool   // no other node can add this one to the configuration
+	// alone says that the node has no peers, so nobody could add it to the configuration.
+	alone bool
 
-	snap    raft.SnapshotMeta  // the newest; zero = none
-	members raft.Configuration // the latest configuration
-	term    uint64             // the highest term in log and snapshot
-	disks   map[string]string  // by member ID: disks according to entries after the snapshot; "" = removed
+	// scan sets the fields below.
+
+	// snap describes the newest snapshot. It is zero if there is none.
+	snap raft.SnapshotMeta
+	// members is the latest Raft configuration.
+	members raft.Configuration
+	// term is the highest term in the log and the snapshot.
+	term uint64
+	// disks maps member IDs to disk IDs according to the entries after the snapshot. A removed member
+	// maps to "".
+	disks map[string]string
 }
 
 func (s *scanner) scan(snaps *snapshotStore) (err error) {
@@ -39,7 +47,8 @@ func (s *scanner) scan(snaps *snapshotStore) (err error) {
 	if s.snap, err = snaps.newestMeta(); err != nil {
 		return err
 	}
-	s.members, s.term, s.disks = s.snap.Configuration, s.snap.Term, map[string]string{}
+	s.members, s.term = s.snap.Configuration, s.snap.Term
+	s.disks = map[string]string{}
 	first, err := s.log.FirstIndex()
 	if err != nil {
 		return err
@@ -66,7 +75,7 @@ func (s *scanner) scan(snaps *snapshotStore) (err error) {
 // may be missing.
 func (s *scanner) entries(first, last uint64) error {
 	var term uint64
-	var newest []byte // command
+	var lastCommand []byte
 	for i := first; i <= last; i++ {
 		var e raft.Log
 		err := s.log.GetLog(i, &e)
@@ -86,15 +95,16 @@ func (s *scanner) entries(first, last uint64) error {
 		s.log.count(&e)
 		noteDisks(s.disks, s.store, &e)
 		if e.Type == raft.LogCommand {
-			newest = e.Data
+			lastCommand = e.Data
 		}
 		if e.Type == raft.LogConfiguration {
 			s.members = raft.DecodeConfiguration(e.Data) // panics on invalid data; scan recovers
 		}
 	}
 	s.term = max(s.term, term)
-	// Once the feature level has risen, each command has the new one, and Apply would panic.
-	if _, err := s.store.DecodeEntry(newest); errors.Is(err, store.ErrNewerVersion) {
+	// Refuse a log from a newer version now, because Apply would panic on it. Checking the last
+	// command is enough, because the feature level of commands never falls.
+	if _, err := s.store.DecodeEntry(lastCommand); errors.Is(err, store.ErrNewerVersion) {
 		return err
 	}
 	return nil

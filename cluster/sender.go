@@ -22,10 +22,11 @@ type commandSender interface {
 	close()
 }
 
-// route is the way to the leader. The zero value means that there is none.
+// route says where to send requests for the leader: to this node itself if local is true, and
+// otherwise to another member. The zero value means that no leader is known.
 type route struct {
 	local    bool
-	id, addr string // of the leader
+	id, addr string // the leader's ID and node port, unless local is true
 	term     uint64
 }
 
@@ -74,8 +75,8 @@ func allFailed(n int, err error) []Result {
 	return results
 }
 
-// senderGracePeriod is how long to wait for answers of a leader after another one has
-// become known.
+// senderGracePeriod is how long a remoteSender still waits for the answers of the old leader after a
+// new leader has become known.
 const senderGracePeriod = 300 * time.Millisecond
 
 // remoteSender sends to the leader, which is another member.
@@ -110,8 +111,8 @@ func (n *Node) openSender(to route) (commandSender, error) {
 	return l, nil
 }
 
-// watchSender closes l when the node stops, or senderGracePeriod after the leader has
-// changed. It does not wait for a leader that was lost.
+// watchSender closes l senderGracePeriod after the leader has changed or the node has stopped. If
+// this node has found the old leader to be lost, it closes l without that delay.
 func (n *Node) watchSender(ctx context.Context, l *remoteSender) {
 	for {
 		changed := n.leaderChange.changed()

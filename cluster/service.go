@@ -35,8 +35,9 @@ func (s *Service) Submit(ctx context.Context, g Group) (results func() []Result)
 	}
 }
 
-// ReadIndex returns a read index for reads that began before the caller made
-// its report. It works only on a leader.
+// ReadIndex returns the revision that a linearizable read on another member must wait for. The
+// result is valid for reads that began before that member made the report caller. It works only on
+// a leader.
 func (s *Service) ReadIndex(ctx context.Context, caller TermReport) (uint64, error) {
 	if rev, ok := s.node.confirmWith(caller); ok {
 		return rev, nil

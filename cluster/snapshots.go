@@ -29,18 +29,23 @@ type snapshotStore struct {
 	dir string    // "" for in-memory stores
 	log *logStore // notified when a snapshot is durable
 
-	stop      chan struct{}                // closed when the node stops; nil = never
-	checkDisk func() error                 // returns an error if the disk is too full to continue; nil = no check
-	trim      atomic.Pointer[func() error] // called before a snapshot becomes durable; nil = nothing to call
-	sinks     atomic.Int32                 // number of snapshots being written
-	trail     *audit.Trail                 // synced before a snapshot becomes durable; nil = none
+	// stop, if set, is closed when the node stops. That aborts the snapshots being written.
+	stop chan struct{}
+	// checkDisk, if set, returns an error when the disk is too full to continue a snapshot.
+	checkDisk func() error
+	// trim, if set, is called just before a snapshot becomes durable.
+	trim atomic.Pointer[func() error]
+	// sinks is the number of snapshots being written.
+	sinks atomic.Int32
+	// trail, if set, is synced before a snapshot becomes durable.
+	trail *audit.Trail
 
 	mu sync.Mutex // guards the fields below
 
 	marked  int64  // size of the log when the current snapshot was captured
-	index   uint64 // of the last opened snapshot
+	index   uint64 // last log index that the last opened snapshot covers
 	name    string // file name of the last opened snapshot
-	damaged error  // the first damage found
+	damaged error  // the first CorruptError that was found
 }
 
 // openSnapshots opens the snapshots in dir and removes incomplete ones. Raft
@@ -122,8 +127,8 @@ func checkMeta(dir string) error {
 	return nil
 }
 
-// checksumFile contains the checksum of meta.json. Raft has one only for state.bin,
-// but a wrong configuration is as harmful as wrong data.
+// checksumFile is the file in a snapshot's directory that holds the checksum of meta.json. Raft
+// verifies only the data in state.bin, but a wrong list of members is just as harmful.
 const checksumFile = "meta.sum"
 
 func metaChecksum(meta []byte) string {
@@ -189,8 +194,8 @@ func (s *snapshotStore) lastOpened() uint64 {
 	return s.index
 }
 
-// corrupt adds the file name to err and stores the first such error, because
-// Raft only logs it.
+// corrupt wraps err in a CorruptError for the last opened snapshot. It also keeps the first such
+// error for damage to return, because Raft only logs it.
 func (s *snapshotStore) corrupt(err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,9 +236,9 @@ func (s *snapshotStore) isWriting() bool { return s.sinks.Load() > 0 }
 // ends it with Close or Cancel.
 type snapshotSink struct {
 	raft.SnapshotSink
-	store *snapshotStore
-	done  bool
-	ahead int // bytes that may be written before the next disk check
+	store      *snapshotStore
+	done       bool
+	untilCheck int // bytes that may be written before the next disk check
 }
 
 // checkEvery is the number of bytes between two checks of disk space or memory.
@@ -248,11 +253,12 @@ func (k *snapshotSink) Write(p []byte) (int, error) {
 		return 0, errAbandoned
 	default:
 	}
-	if k.ahead -= len(p); k.ahead < 0 && k.store.checkDisk != nil {
+	k.untilCheck -= len(p)
+	if k.untilCheck < 0 && k.store.checkDisk != nil {
 		if err := k.store.checkDisk(); err != nil {
 			return 0, err
 		}
-		k.ahead = checkEvery
+		k.untilCheck = checkEvery
 	}
 	return k.SnapshotSink.Write(p)
 }
@@ -260,7 +266,7 @@ func (k *snapshotSink) Write(p []byte) (int, error) {
 // errAbandoned ends a snapshot when the node stops.
 var errAbandoned = errors.New("the node stops; the data is still in its log")
 
-// end reports whether this is the first call of Close or Cancel.
+// end marks the sink as closed or canceled, and reports whether it was still open.
 func (k *snapshotSink) end() bool {
 	if k.done {
 		return false
@@ -278,8 +284,8 @@ func (k *snapshotSink) Cancel() error {
 	return k.SnapshotSink.Cancel()
 }
 
-// Close makes the snapshot durable. Raft then deletes the log that it covers, so the audit
-// trail must be durable before.
+// Close makes the snapshot durable. It syncs the audit trail first, because Raft then deletes the
+// log entries from which the trail could be rebuilt.
 func (k *snapshotSink) Close() error {
 	if !k.end() {
 		return nil

@@ -19,10 +19,11 @@ import (
 // written as a record, and each member hashes its state right after applying
 // that write.
 type hashMarkers struct {
-	waiting atomic.Int32 // number of markers; avoids decoding entries when there are none
+	// waiting is the number of markers. While it is 0, observe does not have to decode entries.
+	waiting atomic.Int32
 
-	mu sync.Mutex
-	by map[string]*hashMarker // guarded by mu; by marker
+	mu      sync.Mutex
+	markers map[string]*hashMarker // keyed by marker; guarded by mu
 }
 
 type hashMarker struct {
@@ -31,8 +32,10 @@ type hashMarker struct {
 }
 
 const (
-	maxHashMarkers    = 8
-	hashMarkerTimeout = time.Minute // after which a marker is dropped
+	// maxHashMarkers limits the markers that a node waits for at the same time.
+	maxHashMarkers = 8
+	// hashMarkerTimeout is the time after which a node stops waiting for a marker.
+	hashMarkerTimeout = time.Minute
 )
 
 // Mark makes this node hash its state when it applies the write of marker.
@@ -40,13 +43,13 @@ func (s *Service) Mark(_ context.Context, marker string) error {
 	m := &s.node.hashMarkers
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.by) >= maxHashMarkers {
+	if len(m.markers) >= maxHashMarkers {
 		return notProposed(ErrOverloaded)
 	}
-	if m.by == nil {
-		m.by = map[string]*hashMarker{}
+	if m.markers == nil {
+		m.markers = map[string]*hashMarker{}
 	}
-	m.by[marker] = &hashMarker{done: make(chan struct{})}
+	m.markers[marker] = &hashMarker{done: make(chan struct{})}
 	m.waiting.Add(1)
 	time.AfterFunc(hashMarkerTimeout, func() { m.drop(marker) })
 	return nil
@@ -55,8 +58,8 @@ func (s *Service) Mark(_ context.Context, marker string) error {
 func (m *hashMarkers) drop(marker string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, ok := m.by[marker]; ok {
-		delete(m.by, marker)
+	if _, ok := m.markers[marker]; ok {
+		delete(m.markers, marker)
 		m.waiting.Add(-1)
 	}
 }
@@ -66,7 +69,7 @@ func (s *Service) Hash(ctx context.Context, marker string) (StateHash, error) {
 	m := &s.node.hashMarkers
 	defer m.drop(marker)
 	m.mu.Lock()
-	k := m.by[marker]
+	k := m.markers[marker]
 	m.mu.Unlock()
 	if k == nil {
 		return StateHash{}, errors.New("this hash was not requested, or too long ago")
@@ -100,7 +103,7 @@ func (m *hashMarkers) observe(e *raft.Log, s *store.Store) {
 
 func (m *hashMarkers) hashAt(marker string, s *store.Store) {
 	m.mu.Lock()
-	k := m.by[marker]
+	k := m.markers[marker]
 	m.mu.Unlock()
 	if k == nil {
 		return
@@ -115,8 +118,9 @@ type hasher interface {
 	Hash(ctx context.Context, marker string) (StateHash, error)
 }
 
-// hashes sets the hashes of all nodes that answer.
-func (n *Node) hashes(ctx context.Context, members []raft.Server, nodes []NodeStatus) error {
+// collectHashes makes all members hash their state at one revision, and stores each hash in the member's
+// element of nodes. It skips members that have a Problem.
+func (n *Node) collectHashes(ctx context.Context, members []raft.Server, nodes []NodeStatus) error {
 	if !n.hasPeers() {
 		i := slices.IndexFunc(nodes, func(s NodeStatus) bool { return s.ID == n.cfg.NodeID })
 		rev, sum := n.store.Hash()
@@ -124,11 +128,11 @@ func (n *Node) hashes(ctx context.Context, members []raft.Server, nodes []NodeSt
 		return nil
 	}
 	marker := newUUID()
-	n.hashers(members, nodes, func(h hasher, _ *NodeStatus) error { return h.Mark(ctx, marker) })
+	n.forEachHasher(members, nodes, func(h hasher, _ *NodeStatus) error { return h.Mark(ctx, marker) })
 	if err := n.writeMarker(ctx, marker); err != nil {
 		return fmt.Errorf("mark a revision: %w", err)
 	}
-	n.hashers(members, nodes, func(h hasher, s *NodeStatus) error {
+	n.forEachHasher(members, nodes, func(h hasher, s *NodeStatus) error {
 		hash, err := h.Hash(ctx, marker)
 		if err == nil {
 			s.Hash = &hash
@@ -138,9 +142,9 @@ func (n *Node) hashes(ctx context.Context, members []raft.Server, nodes []NodeSt
 	return nil
 }
 
-// hashers calls f concurrently for all members without a problem, and stores
-// errors as their problem.
-func (n *Node) hashers(members []raft.Server, nodes []NodeStatus, f func(hasher, *NodeStatus) error) {
+// forEachHasher calls f concurrently for each member whose status has no Problem. If f fails, its error
+// becomes that member's Problem.
+func (n *Node) forEachHasher(members []raft.Server, nodes []NodeStatus, f func(hasher, *NodeStatus) error) {
 	n.forEachMember(members, func(i int, p Peer) {
 		var h hasher = &Service{n}
 		if p != nil {

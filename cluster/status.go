@@ -16,7 +16,8 @@ func (n *Node) Status() Status {
 		AuditGaps: n.disk.trail.Gaps(), Level: n.FeatureLevel(), LevelHeld: n.isLevelHeld(),
 	}
 	s.ClusterID, s.Incarnation = n.store.Cluster()
-	setDefault(&s.ClusterID, n.disk.identity.get().ClusterID) // the store may be empty until a leader reports what is committed
+	// After a start, the store may be empty until a leader says what is committed.
+	setDefault(&s.ClusterID, n.disk.identity.get().ClusterID)
 	if index, err := n.disk.snaps.newest(); err == nil {
 		s.SnapshotIndex = index
 	}

@@ -5,14 +5,14 @@ import (
 	"sync"
 )
 
-// trailingLog knows approximately at which index the last keep bytes of the log
-// begin. Raft is configured with a number of entries to keep behind a snapshot,
-// but entries differ in size by three orders of magnitude.
+// trailingLog converts a number of bytes at the end of the log into a number of entries. Raft is
+// configured with the number of entries to keep behind a snapshot, but entries differ in size by
+// three orders of magnitude. So trailingLog marks the byte offsets of some recent entries.
 type trailingLog struct {
-	keep int64 // bytes; must be set before use
+	keep int64 // number of bytes to keep; must be set before use
 
 	mu    sync.Mutex
-	marks []trailingMark // guarded by mu; both fields ascend
+	marks []trailingMark // in ascending order; guarded by mu
 }
 
 type trailingMark struct {
@@ -23,7 +23,8 @@ type trailingMark struct {
 // trailingSteps is the approximate number of marks.
 const trailingSteps = 64
 
-// note records that the entry at index follows that number of bytes of log.
+// note records that the entry at index begins at offset bytes of the log. It adds a mark only if the
+// last one is far enough back, and drops the marks that are no longer needed.
 func (t *trailingLog) note(index uint64, bytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -49,8 +50,8 @@ func (t *trailingLog) truncate(index uint64) {
 	t.marks = t.marks[:n]
 }
 
-// entries returns how many entries, counted back from last, fit into keep.
-// bytes is the size of the log up to last.
+// entries returns approximately how many entries at the end of the log fit into t.keep bytes. last is
+// the last index of the log, and bytes is the log's size up to there.
 func (t *trailingLog) entries(last uint64, bytes int64) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -12,18 +12,22 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// transferState serializes leadership transfers, to avoid a bug of hashicorp/raft
-// v1.7.3 (leadershipTransfer). A transfer that times out while the target lags
-// can leave a message in a channel of capacity 1. If Raft then loses leadership
-// during a second transfer to the same target in the same term, that transfer
-// blocks for ever on the channel, and the node refuses all writes when it leads
-// again, because it believes that a transfer is in progress. So there is one
-// transfer at a time, always to a named target, and none to a target that has
-// failed in the same term.
+// transferState works around a bug in the leadership transfers of hashicorp/raft v1.7.3.
+//
+// A transfer that times out while its target lags can leave a message in a channel of capacity 1.
+// If the node loses leadership during a second transfer to that target in the same term, the second
+// transfer blocks forever on the channel. When the node leads again, it refuses all writes, because
+// it believes that a transfer is in progress.
+//
+// So a node runs one transfer at a time, always names the target, and does not retry a target that
+// has failed in the same term.
 type transferState struct {
-	mu     sync.Mutex
-	busy   bool                     // guarded by mu; a transfer is in progress
-	failed map[raft.ServerID]uint64 // guarded by mu; the term of the last failed transfer to each target, or a later term
+	// mu guards the fields below.
+	mu sync.Mutex
+	// busy says that a transfer is in progress.
+	busy bool
+	// failed holds, for each target, the node's term right after the last failed transfer to it.
+	failed map[raft.ServerID]uint64
 }
 
 func (h *transferState) begin() bool {
@@ -45,8 +49,8 @@ func (h *transferState) end() {
 func (h *transferState) hasFailed(id raft.ServerID, term uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	at, is := h.failed[id]
-	return is && at == term
+	failedTerm, ok := h.failed[id]
+	return ok && failedTerm == term
 }
 
 // noteFailure records that a transfer to id has failed in term or earlier.
@@ -109,8 +113,8 @@ func isTransferring(err error) bool {
 	return errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout)
 }
 
-// isHarmless reports whether a transfer failed with err after the point at
-// which it could leave a message behind. Unknown errors do not count as
+// isHarmless reports whether a transfer that failed with err cannot have triggered the bug that
+// transferState describes, so that its target may be tried again. Unknown errors do not count as
 // harmless.
 func isHarmless(err error) bool {
 	return strings.Contains(err.Error(), "failed to make TimeoutNow RPC")

@@ -23,23 +23,31 @@ type transport struct {
 	requests chan raft.RPC
 	stop     chan struct{} // closed when the node stops
 
-	// committed is the highest commit index that a leader has reported since
-	// the start, 0 = none yet.
+	// committed is the highest commit index that a leader has reported since the start, or 0 if none has.
 	committed atomic.Uint64
-	// isBacklogged says that a request waits for Raft, which is busy with its disk.
+	// isBacklogged is true while a request waits to be taken by Raft, which may be busy with its disk.
+	// The leader's silence is then no sign that it is lost.
 	isBacklogged atomic.Bool
 
-	admit       func(raft.RPC) error                    // returns why Raft must not see a request, nil if it may; set before forwardRequests runs
-	isInstalled func(*raft.InstallSnapshotRequest) bool // reports whether this node already has what a snapshot contains; set before forwardRequests runs
-	isCommitted func(index, term uint64) bool           // see hasCommitted; set before Raft starts
-	sendCommits func(*pipeline)                         // runs for each pipeline until it is closed; set before Raft starts
+	// The node sets the following functions before Raft starts.
 
-	replicatesTo func(id raft.ServerID, addr raft.ServerAddress, term uint64) bool // see Node.replicatesTo; set before Raft starts
+	// admit returns an error if a request must not be passed to Raft.
+	admit func(raft.RPC) error
+	// isInstalled reports whether this node already has everything that a snapshot contains.
+	isInstalled func(*raft.InstallSnapshotRequest) bool
+	// isCommitted reports whether this node leads in term and has committed the entry at index.
+	isCommitted func(index, term uint64) bool
+	// sendCommits tells the follower of a pipeline about commits until the pipeline is closed.
+	sendCommits func(*pipeline)
+	// replicatesTo reports whether this node leads in term and has a member with this ID and address.
+	replicatesTo func(id raft.ServerID, addr raft.ServerAddress, term uint64) bool
 
-	heartbeatInterval time.Duration // see awaitFollower
-	transferTimeout   time.Duration // timeout for the target of a leadership transfer
+	// heartbeatInterval is how often awaitFollower tries to reach a follower.
+	heartbeatInterval time.Duration
+	// transferTimeout is how long the target of a leadership transfer may take to answer.
+	transferTimeout time.Duration
 
-	addresses addressBook // of members that have moved
+	addresses addressBook // current addresses of members that have moved
 	followers followerStates
 	fullDisks fullDisks // followers that had no disk space for entries
 }
@@ -47,9 +55,12 @@ type transport struct {
 // newTransport listens on cfg.RaftAddr. Without an address, it returns an
 // in-memory transport and no port, because the cluster has a single member.
 func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*transport, *port, error) {
-	t := &transport{Transport: cfg.Transport, requests: make(chan raft.RPC), stop: stop, transferTimeout: cfg.ElectionTimeout, heartbeatInterval: cfg.HeartbeatTimeout / 10,
+	t := &transport{
+		Transport: cfg.Transport, requests: make(chan raft.RPC), stop: stop,
+		transferTimeout: cfg.ElectionTimeout, heartbeatInterval: cfg.HeartbeatTimeout / 10,
 		admit:       func(raft.RPC) error { return nil },
-		isInstalled: func(*raft.InstallSnapshotRequest) bool { return false }}
+		isInstalled: func(*raft.InstallSnapshotRequest) bool { return false },
+	}
 	switch {
 	case t.Transport != nil:
 	case cfg.RaftAddr == "":
@@ -98,9 +109,10 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	return checkSender(id, resp.RPCHeader)
 }
 
-// retryOnStaleConn repeats ask while it uses connections from before the other member's restart. Raft keeps connections, and a
-// follower does not notice that its own are broken. Without the vote, the cluster could have no leader for another election
-// timeout.
+// retryOnStaleConn runs call, and repeats it as long as it fails on a broken connection, at most once
+// for each connection in Raft's pool. A follower does not notice that its pooled connections broke
+// when another member restarted. Losing a vote to such a connection could leave the cluster without
+// a leader for another election timeout.
 func retryOnStaleConn(call func() error) error {
 	err := call()
 	for range raftPoolSize {
@@ -112,7 +124,8 @@ func retryOnStaleConn(call func() error) error {
 	return err
 }
 
-// isBroken reports whether err is from a connection that the other member has closed or, after a power loss, does not know.
+// isBroken reports whether err comes from an established connection that the other side has closed
+// or reset. Timeouts and failures to connect do not count.
 func isBroken(err error) bool {
 	if d, ok := err.(interface{ Cause() error }); ok { // Raft could not decode the answer
 		err = d.Cause()
@@ -124,13 +137,17 @@ func isBroken(err error) bool {
 // InstallSnapshot sends a snapshot to id at its current address. The answer
 // does not contain the sender's ID, which is safe because snapshots contain
 // only committed entries.
-func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *transport) InstallSnapshot(
+	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	done := t.followers.sendSnapshot(id, args.LastLogIndex)
 	err := t.Transport.InstallSnapshot(id, t.addresses.current(id, target), args, resp, data)
 	done(err)
 	if err != nil {
 		if file, ok := data.(io.Closer); ok {
-			file.Close() // it must not take disk space after a newer snapshot has replaced it
+			// awaitFollower may wait for long. An open file would keep its disk space even after a newer
+			// snapshot has replaced it.
+			file.Close()
 		}
 		t.awaitFollower(id, target, args.RPCHeader, args.Term)
 	}
@@ -170,13 +187,13 @@ func (t *transport) forwardRequests() {
 	}
 }
 
-// capCommitIndex limits the commit index of an AppendEntries request to the last entry
-// that the request confirms: its last new entry or, without entries, the one
-// before them. Raft's rule is min(leaderCommit, index of last new entry), but
-// hashicorp/raft v1.7.3 uses the minimum with the follower's whole log. That
-// may have a tail that was never committed, which the follower would apply, so
-// that members diverge for good. A leader sends such a request if it has
-// committed more entries while it waited to retry (replicateTo, appendEntries).
+// capCommitIndex limits the commit index of an AppendEntries request to the last entry that the
+// request confirms. That is its last new entry or, if it has none, PrevLogEntry.
+//
+// The Raft paper requires this limit, but hashicorp/raft v1.7.3 limits the index only to the end of
+// the follower's log. That log may end with entries that were never committed. The follower would
+// apply them and diverge for good. A leader sends such a request if it has committed more entries
+// while it waited to retry.
 func capCommitIndex(rpc raft.RPC) raft.RPC {
 	a, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok {
@@ -194,9 +211,9 @@ func capCommitIndex(rpc raft.RPC) raft.RPC {
 	return rpc
 }
 
-// noteCommit records the commit index that a leader reports. Heartbeats do not
-// contain one. If there are also new entries, Raft gets the commit index first,
-// because it would apply what is committed only after syncing them.
+// noteCommit records the commit index in a leader's request. If the request also has new entries,
+// noteCommit first passes Raft a copy without them. Raft then applies the committed entries at once,
+// instead of after it has synced the new ones.
 func (t *transport) noteCommit(rpc raft.RPC) {
 	a, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok || a.LeaderCommitIndex <= t.committed.Load() {
@@ -229,12 +246,14 @@ func respondToSnapshot(rpc raft.RPC, resp any, err error) {
 	}()
 }
 
-// maxAppendBytes limits the entries of one request, beyond the first. Raft limits only their number, so
-// a follower on a slow link would not get them within raftRPCTimeout, and never catch up.
+// maxAppendBytes limits the size of the entries in one request, not counting the first entry. Raft
+// limits only their number, so a follower on a slow link might never receive a whole request within
+// raftRPCTimeout.
 const maxAppendBytes = 4 << 20
 
-// AppendEntries sends entries, in several requests if they are large, or a heartbeat. Raft also comes
-// here after a pipeline has failed.
+// AppendEntries sends entries or a heartbeat to the follower id, without a pipeline. It splits large
+// requests. If entries cannot be sent, it returns the error only once the follower answers again
+// (see awaitFollower).
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	var err error
 	for part := range splitAppend(*args) {
@@ -249,19 +268,25 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-// splitAppend yields consecutive requests that together have the entries of r, at least one request.
+// splitAppend splits r into consecutive requests that respect maxAppendBytes. It always yields at
+// least one request.
 func splitAppend(r raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesRequest] {
 	return func(yield func(*raft.AppendEntriesRequest) bool) {
 		for n, size := 1, 0; n < len(r.Entries); n++ {
-			if size += len(r.Entries[n].Data); size <= maxAppendBytes {
+			size += len(r.Entries[n].Data)
+			if size <= maxAppendBytes {
 				continue
 			}
 			part, last := r, r.Entries[n-1]
-			part.Entries, part.LeaderCommitIndex = r.Entries[:n], min(r.LeaderCommitIndex, last.Index) // see capCommitIndex
+			part.Entries = r.Entries[:n]
+			// A request must not commit entries beyond its own (see capCommitIndex).
+			part.LeaderCommitIndex = min(r.LeaderCommitIndex, last.Index)
 			if !yield(&part) {
 				return
 			}
-			r.Entries, r.PrevLogEntry, r.PrevLogTerm, n, size = r.Entries[n:], last.Index, last.Term, 0, 0
+			r.Entries = r.Entries[n:]
+			r.PrevLogEntry, r.PrevLogTerm = last.Index, last.Term
+			n, size = 0, 0
 		}
 		yield(&r)
 	}
@@ -271,9 +296,10 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 	return r.PrevLogEntry == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
 }
 
-// awaitFollower delays the error of a request until the follower answers a
-// heartbeat. Raft doubles its pause after each error, up to 10 s, and nothing
-// ends a pause early. This way an outage of any length is one error.
+// awaitFollower blocks until the follower id answers a heartbeat, or this node stops replicating to
+// it. Callers use it to delay an error. Raft doubles its pause after each error, up to 10 seconds,
+// and nothing ends a pause early. With the delay, Raft sees an outage of any length as one error,
+// and resumes as soon as the follower is back.
 func (t *transport) awaitFollower(id raft.ServerID, target raft.ServerAddress, header raft.RPCHeader, term uint64) {
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: header, Term: term}
 	for t.replicatesTo(id, target, term) && t.appendEntries(id, target, heartbeat, new(raft.AppendEntriesResponse)) != nil {
@@ -360,9 +386,8 @@ func (t *transport) campaign() {
 	})
 }
 
-// sendHeartbeat gives Raft a heartbeat of an unnamed leader. Unless Raft is
-// already in a later term, it becomes a follower without a leader and waits for
-// a heartbeat timeout.
+// sendHeartbeat passes this node's own Raft a made-up heartbeat that names no leader. Unless Raft is
+// already in a later term, it becomes a follower without a leader and restarts its election timer.
 func (t *transport) sendHeartbeat(term uint64) {
 	t.send(raft.RPC{
 		Command:  &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term},

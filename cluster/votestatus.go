@@ -11,22 +11,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// voteStatus says whether a node may take part in Raft. The cluster may have
-// been recovered from a lost quorum without this node, whose vote could then
-// help to form a second cluster. So a node with a log asks the other members
-// before it votes for the first time, and then every few seconds. Only answers
-// to its own requests count, so that no other node can stop it.
+// voteStatus says whether a node may take part in Raft.
+//
+// While a node was down, the cluster may have been recovered from a lost quorum without it. The
+// node's vote could then help the old members to form a second cluster. So a node that starts with
+// a log asks the other members before it votes, and keeps asking every few seconds. It trusts only
+// answers to its own requests, so that an unsolicited message cannot stop it.
 type voteStatus int32
 
 const (
-	mayVote    voteStatus = iota
-	unverified            // has not asked the other members yet and does not vote
-	superseded            // the cluster was recovered without this node, which takes no part in Raft
+	// mayVote means that the node takes part in Raft normally.
+	mayVote voteStatus = iota
+	// unverified means that the node has not asked the other members yet, and does not vote.
+	unverified
+	// superseded means that the cluster was recovered without this node, which takes no part in Raft.
+	superseded
 )
 
 const (
-	infoTimeout = 2 * time.Second // for the answers of other nodes
-	never       = 100 * 365 * 24 * time.Hour
+	// infoTimeout is how long askMembers waits for answers.
+	infoTimeout = 2 * time.Second
+	// never is a timeout that turns Raft's election timers off.
+	never = 100 * 365 * 24 * time.Hour
 	// recoveredTimeouts is how many election timeouts a recovered node waits to
 	// see whether the old members can elect a leader.
 	recoveredTimeouts = 10
@@ -37,10 +43,12 @@ var (
 	errSuperseded = errors.New("the cluster was recovered without this node")
 )
 
-// watchVoteStatus runs until the node stops.
+// watchVoteStatus runs until the node stops. It regularly asks the other nodes about themselves,
+// updates this node's voteStatus, and fails the node if their answers show that it must not run.
 func (n *Node) watchVoteStatus() {
 	began := time.Now()
-	checked := len(n.cfg.Join) == 0 // whether the addresses to join are known to lead to this node's cluster
+	// checked says that the addresses in Config.Join are known to lead to this node's cluster.
+	checked := len(n.cfg.Join) == 0
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -98,26 +106,27 @@ func (n *Node) memberAddrs() []string {
 // directory. done reports that they lead to this node's cluster.
 func (n *Node) checkJoined(joined []NodeInfo) (done bool, err error) {
 	id := n.disk.identity.get()
-	own := id.cluster()
-	if stage := n.stage(); stage == Fresh || stage == Promised || own == "" {
+	cluster := id.cluster()
+	if stage := n.stage(); stage == Fresh || stage == Promised || cluster == "" {
 		return false, nil
 	}
 	for _, s := range joined {
 		switch {
 		case s.Stage != InCluster || s.ClusterID == "":
-		case s.ClusterID == own:
+		case s.ClusterID == cluster:
 			done = true
 		default:
 			return false, fmt.Errorf("%w: node %s belongs to cluster %s, but the --join addresses to cluster %s (node %s at %s); "+
-				"use the addresses of its own cluster, or move its data directory aside to join the other one", ErrOtherCluster, id.NodeID, own, s.ClusterID, s.NodeID, s.Addr)
+				"use the addresses of its own cluster, or move its data directory aside to join the other one",
+				ErrOtherCluster, id.NodeID, cluster, s.ClusterID, s.NodeID, s.Addr)
 		}
 	}
 	return done, nil
 }
 
-// updateVoteStatus updates this node's status from what other nodes report, or
-// returns why it must not run. asking is how long it has been asking them.
-func (n *Node) updateVoteStatus(others []NodeInfo, asking time.Duration) error {
+// updateVoteStatus updates this node's voteStatus from the reports of other nodes. It returns an
+// error if the node must stop. elapsed is the time since the node began to ask them.
+func (n *Node) updateVoteStatus(others []NodeInfo, elapsed time.Duration) error {
 	id := n.disk.identity.get()
 	for _, s := range others {
 		if s.DiskID == id.DiskID && n.yieldsTo(s) {
@@ -127,8 +136,9 @@ func (n *Node) updateVoteStatus(others []NodeInfo, asking time.Duration) error {
 	others = slices.DeleteFunc(others, func(s NodeInfo) bool { return s.ClusterID == "" || s.ClusterID != id.cluster() })
 	n.updateAddresses(others)
 	for _, s := range others {
-		// A recovered node that still checks whether the recovery was necessary
-		// counts only if this node was recovered, too.
+		// A higher generation means that s was recovered without this node. While s is still starting,
+		// it may yet find its recovery unnecessary and stop. So it supersedes this node only once it
+		// has started, or if this node was recovered, too.
 		if s.Generation > id.Generation && (!s.Starting || id.Recovery != nil) && n.voteStatus.Swap(int32(superseded)) != int32(superseded) {
 			n.log.Error("the cluster was recovered without this node, which no longer belongs to it; to join it, move the data directory aside and start "+
 				"this node again with --join; if the recovery was a mistake, stop the recovered node permanently and restart this one",
@@ -139,21 +149,22 @@ func (n *Node) updateVoteStatus(others []NodeInfo, asking time.Duration) error {
 	case superseded:
 		return n.abstain()
 	case unverified:
-		if done, err := id.checkRecovery(others, n.addr(), asking, recoveredTimeouts*n.cfg.ElectionTimeout); !done {
+		if done, err := id.checkRecovery(others, n.addr(), elapsed, recoveredTimeouts*n.cfg.ElectionTimeout); !done {
 			return err
 		}
 		n.voteStatus.Store(int32(mayVote))
 		if !n.isSoleVoter() && n.raft.LastContact().IsZero() {
-			n.transport.sendHeartbeat(n.raft.CurrentTerm()) // otherwise this node starts an election at once, while others may still be starting
+			// Restart the election timer. Otherwise this node would start an election at once, while
+			// others may still be starting.
+			n.transport.sendHeartbeat(n.raft.CurrentTerm())
 		}
 		return n.setElectionTimeouts(n.cfg.HeartbeatTimeout, n.cfg.ElectionTimeout)
 	}
 	return nil
 }
 
-// yieldsTo reports whether this node must end, given that s uses the same disk.
-// The process that is still starting ends or, if both or neither are, the one
-// that started later. So exactly one of them ends.
+// yieldsTo reports whether this node must stop because the process s uses the same disk ID. If only
+// one of the two is still starting, that one stops. Otherwise the one that started later stops.
 func (n *Node) yieldsTo(s NodeInfo) bool {
 	if starting := voteStatus(n.voteStatus.Load()) == unverified; starting != s.Starting {
 		return starting
@@ -161,20 +172,22 @@ func (n *Node) yieldsTo(s NodeInfo) bool {
 	return s.Process < n.process
 }
 
-// checkRecovery returns ErrNotLost if this node was recovered although the old
-// members have a leader. done is false while they may still elect one.
-func (id *identity) checkRecovery(old []NodeInfo, addr string, asking, timeout time.Duration) (done bool, err error) {
+// checkRecovery checks that the recovery of this node, if any, was necessary. It returns ErrNotLost
+// if the old members have a leader. If any of them answers, done stays false until elapsed reaches
+// timeout, because they may still elect one. addr is this node's own address.
+func (id *identity) checkRecovery(old []NodeInfo, addr string, elapsed, timeout time.Duration) (done bool, err error) {
 	if id.Recovery == nil || len(old) == 0 {
 		return true, nil
 	}
 	for _, s := range old {
-		// Followers still report a lost leader for a while.
-		if s.Leader != "" && s.Leader != addr && (s.Leader == s.Addr || asking >= timeout) {
+		// Followers keep reporting a lost leader for a while. So before the timeout, only a node that
+		// reports itself as the leader counts.
+		if s.Leader != "" && s.Leader != addr && (s.Leader == s.Addr || elapsed >= timeout) {
 			return false, fmt.Errorf("%w: they have a leader at %s; restore the copy of the data directory from before the recovery, "+
 				"or move the data directory aside, run \"pemba cluster remove %s\" and let this node join again", ErrNotLost, s.Leader, id.NodeID)
 		}
 	}
-	return asking >= timeout, nil
+	return elapsed >= timeout, nil
 }
 
 // abstain makes Raft a follower without a leader that never starts an election,

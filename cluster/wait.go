@@ -20,7 +20,7 @@ type appliedWaiters struct {
 type waiter struct {
 	rev  uint64
 	done chan struct{} // closed once rev is applied
-	at   int           // index in the heap, -1 = removed
+	at   int           // index in the heap, or -1 after removal
 }
 
 // wait returns a channel that is closed once the store has applied rev, and a
@@ -64,11 +64,11 @@ func (a *appliedWaiters) advance() {
 // Wait returns once the store has applied rev. The error is the context's
 // error, ErrFailed or ErrClosed.
 func (n *Node) Wait(ctx context.Context, rev uint64) error {
-	done, leave := n.applied.wait(rev)
+	done, cancel := n.applied.wait(rev)
 	if done == nil {
 		return nil
 	}
-	defer leave()
+	defer cancel()
 	select {
 	case <-done:
 		return nil

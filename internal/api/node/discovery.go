@@ -29,7 +29,10 @@ type Discovery struct{ tls *DiscoveryTLS }
 // must be signed by an authority in Roots and be valid for the host in the
 // requested address.
 type DiscoveryTLS struct {
-	Roots       func() (*x509.CertPool, error) // a nil pool means the system's; called for each request
+	// Roots returns the trusted authorities, or nil for those of the system. It is called for each
+	// request.
+	Roots func() (*x509.CertPool, error)
+	// Certificate returns the client certificate that this node presents.
 	Certificate func() (*tls.Certificate, error)
 }
 
@@ -37,8 +40,8 @@ type DiscoveryTLS struct {
 // nil.
 func NewDiscovery(secure *DiscoveryTLS) *Discovery { return &Discovery{secure} }
 
-// credentials returns the transport credentials. gRPC verifies certificates for
-// the host of the connection's authority; see discoverAt.
+// credentials returns the credentials for connections to client ports. gRPC verifies the server's
+// certificate for the name that discoverAt passes as the connection's authority.
 func (d *Discovery) credentials() (credentials.TransportCredentials, error) {
 	if d.tls == nil {
 		return insecure.NewCredentials(), nil
@@ -69,7 +72,8 @@ func (d *Discovery) Discover(ctx context.Context, addr string) ([]cluster.NodeIn
 	}
 	found, err := discoverAll(ctx, ips, port, addr, secure)
 	if err != nil {
-		return found, fmt.Errorf("ask client port %s: %w", addr, err) // --join may name node ports by mistake
+		// Say "client port", because --join may name a node port by mistake.
+		return found, fmt.Errorf("ask client port %s: %w", addr, err)
 	}
 	return found, nil
 }
@@ -85,17 +89,20 @@ func discoverAll(ctx context.Context, ips []string, port, name string, secure cr
 	}
 	wg.Wait()
 	var found []cluster.NodeInfo
-	isReachable, isUnreachable := map[bool]bool{}, map[bool]bool{} // key: whether the address is IPv6
+	var ipv4, ipv6 struct{ answered, failed bool }
 	for i, ip := range ips {
-		isIPv6 := strings.Contains(ip, ":")
+		family := &ipv4
+		if strings.Contains(ip, ":") {
+			family = &ipv6
+		}
 		if errs[i] != nil {
-			isUnreachable[isIPv6] = true
+			family.failed = true
 		} else {
-			isReachable[isIPv6] = true
+			family.answered = true
 			found = append(found, infos[i])
 		}
 	}
-	if isReachable[false] && !isUnreachable[false] || isReachable[true] && !isUnreachable[true] {
+	if ipv4.answered && !ipv4.failed || ipv6.answered && !ipv6.failed {
 		return found, nil
 	}
 	return found, errors.Join(errs...)

@@ -1,6 +1,6 @@
-// Package node connects the members of a cluster over gRPC. It serves the part
-// of the node port that is not Raft with cluster.Service, and implements
-// cluster.Peers as the client. See DESIGN.md.
+// Package node connects the members of a cluster over gRPC. It carries everything that members send
+// each other except Raft messages. The server side calls cluster.Service, and the client side
+// implements cluster.Peers. See DESIGN.md.
 package node
 
 import (
@@ -24,13 +24,20 @@ import (
 )
 
 const (
-	maxMessageBytes  = 4 << 20                // bytes; a group of commands has slightly more than 2 MiB at most
-	window           = 4 << 20                // bytes in flight, per stream and per connection
-	closeGrace       = 500 * time.Millisecond // time for pending answers when the node stops
-	keepaliveTime    = 10 * time.Second       // idle connections are probed; gRPC allows no shorter time
-	keepaliveTimeout = 5 * time.Second        // connections that do not answer a probe are closed
-	keepaliveMinimum = 5 * time.Second        // connections of peers that probe more often are closed
-	connectTimeout   = 2 * time.Second        // minimum timeout for connecting
+	// maxMessageBytes limits one message. The largest group of commands has slightly more than 2 MiB.
+	maxMessageBytes = 4 << 20
+	// window is the flow control window of each stream and each connection, in bytes.
+	window = 4 << 20
+	// closeGrace is how long Close lets pending answers complete.
+	closeGrace = 500 * time.Millisecond
+	// keepaliveTime is how long a connection may be idle before it is probed. gRPC allows no shorter time.
+	keepaliveTime = 10 * time.Second
+	// keepaliveTimeout is how long the answer to a probe may take before the connection is closed.
+	keepaliveTimeout = 5 * time.Second
+	// keepaliveMinimum is the shortest interval between probes that the server tolerates.
+	keepaliveMinimum = 5 * time.Second
+	// connectTimeout is the minimum time that an attempt to connect is given.
+	connectTimeout = 2 * time.Second
 )
 
 // Peers implements cluster.Peers over gRPC. It keeps one connection to each
@@ -88,12 +95,14 @@ func (p *Peers) conn(addr string) (*grpc.ClientConn, error) {
 		return nil, errClosed
 	case p.dial == nil:
 		return nil, errors.New("this node has no port for other nodes")
-	case !strings.Contains(addr, ":"): // the name of a node that was started alone
+	case !strings.Contains(addr, ":"):
+		// A node that was started without a node port has its ID as its address.
 		return nil, fmt.Errorf("node %s has no port for other nodes: restart it with --raft-addr", addr)
 	case p.conns[addr] != nil:
 		c := p.conns[addr]
 		if c.GetState() == connectivity.TransientFailure {
-			c.ResetConnectBackoff() // the caller has a reason to believe that the node is back
+			// Reconnect at once. Package cluster has its own backoff, and must reach a new leader quickly.
+			c.ResetConnectBackoff()
 		}
 		return c, nil
 	}

@@ -18,8 +18,11 @@ type peer struct {
 	addr  string
 }
 
-// invoke calls the node and converts the answer or the Failure in its error.
-func invoke[Q, R, T any](ctx context.Context, p *peer, call func(nodev1.NodeServiceClient, context.Context, Q, ...grpc.CallOption) (R, error), request Q, in func(R) T) (T, error) {
+// invoke sends request to p with the gRPC method call, and returns the response converted by convert.
+// If the call fails with a Failure, invoke returns the error that the Failure describes.
+func invoke[Q, R, T any](
+	ctx context.Context, p *peer, call func(nodev1.NodeServiceClient, context.Context, Q, ...grpc.CallOption) (R, error), request Q, convert func(R) T,
+) (T, error) {
 	var none T
 	c, err := p.peers.conn(p.addr)
 	if err != nil {
@@ -29,7 +32,7 @@ func invoke[Q, R, T any](ctx context.Context, p *peer, call func(nodev1.NodeServ
 	if err != nil {
 		return none, errorIn(err)
 	}
-	return in(reply), nil
+	return convert(reply), nil
 }
 
 // errorIn returns the Failure that err carries, or err if there is none.
@@ -49,7 +52,8 @@ func (p *peer) ReadIndex(ctx context.Context, caller cluster.TermReport) (uint64
 }
 
 func (p *peer) Term(ctx context.Context) (cluster.TermReport, error) {
-	return invoke(ctx, p, nodev1.NodeServiceClient.Term, &nodev1.TermRequest{}, func(r *nodev1.TermResponse) cluster.TermReport { return termReportIn(r.GetReport()) })
+	convert := func(r *nodev1.TermResponse) cluster.TermReport { return termReportIn(r.GetReport()) }
+	return invoke(ctx, p, nodev1.NodeServiceClient.Term, &nodev1.TermRequest{}, convert)
 }
 
 func (p *peer) Info(ctx context.Context) (cluster.NodeInfo, error) {
@@ -73,7 +77,8 @@ func (p *peer) Invite(ctx context.Context, addr string) error {
 func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error) {
 	r := &nodev1.OperateRequest{Kind: string(o.Kind), Id: o.ID, Force: o.Force, Caller: o.Caller, Address: o.Address}
 	leader, err := invoke(ctx, p, nodev1.NodeServiceClient.Operate, r, (*nodev1.OperateResponse).GetLeaderId)
-	if _, isStatus := status.FromError(err); isStatus && err != nil { // a connection error: the request may have arrived
+	// An error that is still a gRPC status comes from the connection, so the request may have arrived.
+	if _, isStatus := status.FromError(err); isStatus && err != nil {
 		err = fmt.Errorf("%w: %w", cluster.ErrUnknownOutcome, err)
 	}
 	return leader, err
@@ -103,7 +108,8 @@ func (p *peer) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, 
 	read := func(c nodev1.NodeServiceClient, ctx context.Context, r *nodev1.ReadAuditRequest, _ ...grpc.CallOption) (*nodev1.ReadAuditResponse, error) {
 		return c.ReadAudit(ctx, r, grpc.MaxCallRecvMsgSize(maxAuditBytes))
 	}
-	reply, err := invoke(ctx, p, read, &nodev1.ReadAuditRequest{Refused: refused, Position: at}, func(r *nodev1.ReadAuditResponse) *nodev1.ReadAuditResponse { return r })
+	unchanged := func(r *nodev1.ReadAuditResponse) *nodev1.ReadAuditResponse { return r }
+	reply, err := invoke(ctx, p, read, &nodev1.ReadAuditRequest{Refused: refused, Position: at}, unchanged)
 	if err != nil {
 		return audit.Part{}, err
 	}
@@ -111,8 +117,8 @@ func (p *peer) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, 
 	return audit.Part{After: reply.GetAfter(), Until: reply.GetUntil(), Lines: lines}, err
 }
 
-// Propose opens a stream. gRPC connects first and fails fast if it cannot, so
-// discardResponse but headers has been sent after an error.
+// Propose opens a stream of commands. gRPC connects first and fails fast if it cannot, so no command
+// has been sent if Propose returns an error.
 func (p *peer) Propose(ctx context.Context) (cluster.Proposals, error) {
 	c, err := p.peers.conn(p.addr)
 	if err != nil {

@@ -35,6 +35,8 @@ func (s *server) Propose(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, 
 	return errors.Join(err, <-sent)
 }
 
+// submit receives groups of commands until the stream ends, and submits each to the service. For
+// each group, it sends a function that waits for the results to groups.
 func submit(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.ProposeResponse], to *cluster.Service, groups chan<- func() []cluster.Result) error {
 	for {
 		r, err := stream.Recv()
@@ -52,6 +54,8 @@ func submit(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.Propos
 	}
 }
 
+// sendResults waits for the results of each group and sends them, in order. After an error, it keeps
+// draining groups, so that submit does not block.
 func sendResults(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.ProposeResponse], groups <-chan func() []cluster.Result) error {
 	var err error
 	for results := range groups {
@@ -66,7 +70,8 @@ func sendResults(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.P
 	return err
 }
 
-// responseOrStatus converts v with f, or err to a status with a Failure.
+// responseOrStatus returns the response f(v) if err is nil. Otherwise it returns err as a gRPC status
+// that carries a Failure.
 func responseOrStatus[T, R any](v T, err error, f func(T) R) (R, error) {
 	if err != nil {
 		var none R

@@ -8,6 +8,9 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
+// This file converts between the types of package cluster and the messages of the node service. A
+// function whose name ends in Out builds a message, and one that ends in In reads a message.
+
 func failureOut(f cluster.Failure) *nodev1.Failure {
 	return &nodev1.Failure{Sure: f.Certain, Reason: f.Reason, Message: f.Message, Fix: f.Fix}
 }
@@ -55,7 +58,7 @@ func nodeInfoOut(s cluster.NodeInfo) *nodev1.DiscoverResponse {
 	}
 }
 
-// nodeInfo is implemented by the discovery responses of both ports.
+// nodeInfo is implemented by the Discover responses of both the node port and the client port.
 type nodeInfo interface {
 	GetNodeId() string
 	GetDiskId() string
