@@ -2,9 +2,6 @@ package bench
 
 import (
 	"context"
-	"io"
-	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +13,8 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/server"
@@ -26,20 +25,10 @@ var allWorkloads = []string{IAM, Docs, Social, Nested}
 // service returns the service of a new node in this process. A negative cache size disables the cache.
 func service(t testing.TB, cache int64) *authz.Service {
 	t.Helper()
-	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Logger: quiet})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
-	checker, err := check.New(check.Options{MaxCost: cache})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(checker.Close)
-	return authz.New(node, checker, authz.Options{})
+	return authz.New(testnode.Open(t, cluster.Config{}), testnode.Checker(t, check.Options{MaxCost: cache}), authz.Options{})
 }
 
-var quiet = slog.New(slog.NewTextHandler(io.Discard, nil))
+var quiet = harness.Discard
 
 // serve starts a server in this process, writes p to it and returns loopback
 // connections.
@@ -58,18 +47,6 @@ func serve(t testing.TB, p *Population, cache int64, connections int) []*grpc.Cl
 		t.Fatal(err)
 	}
 	return conns
-}
-
-func listen(t testing.TB) net.Listener {
-	t.Helper()
-	if testserver.Virtual != nil {
-		return testserver.Virtual.Listen()
-	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return listener
 }
 
 func connect(t testing.TB, addr string) *grpc.ClientConn {
@@ -132,7 +109,7 @@ func (s *faultyServer) load(t testing.TB, op Op, requests int64) Load {
 	server := grpc.NewServer()
 	pb.RegisterBenchServiceServer(server, s)
 	pb.RegisterPermissionServiceServer(server, s)
-	listener := listen(t)
+	listener := testserver.Listen(t)
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
 	return Load{

@@ -18,6 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/native"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
 // BenchmarkMerged compares four ways to ask one node: client.Check with merging, the same without
@@ -54,7 +55,7 @@ func mergedVariants(b *testing.B, p *Population) (variants []*mergedVariant, add
 	node := service(b, -1)
 	server := guard.New(guard.Config{Log: quiet})
 	native.Register(server, native.Config{Service: node})
-	listener := listen(b)
+	listener := testserver.Listen(b)
 	go server.Serve(listener)
 	b.Cleanup(func() { _ = server.Shutdown(b.Context()) })
 	if _, err := p.Install(b.Context(), connect(b, listener.Addr().String()), ""); err != nil {

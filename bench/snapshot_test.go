@@ -13,6 +13,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/native"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
 // BenchmarkSnapshot measures snapshots of a population on disk, alone and under a
@@ -101,14 +103,10 @@ func serveNode(b *testing.B) (*cluster.Node, *grpc.ClientConn) {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { node.Close() })
-	checker, err := check.New(check.Options{MaxCost: -1})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(checker.Close)
+	checker := testnode.Checker(b, check.Options{MaxCost: -1})
 	server := guard.New(guard.Config{Log: quiet})
 	native.Register(server, native.Config{Service: authz.New(node, checker, authz.Options{})})
-	listener := listen(b)
+	listener := testserver.Listen(b)
 	go server.Serve(listener)
 	b.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)

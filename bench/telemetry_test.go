@@ -12,6 +12,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
 // BenchmarkTelemetry measures the cost of telemetry by comparing four single nodes, each with 64
@@ -102,7 +104,7 @@ type spanSink struct {
 
 func newSpanSink(b *testing.B) *spanSink {
 	b.Helper()
-	listener := listen(b)
+	listener := testserver.Listen(b)
 	c := &spanSink{addr: listener.Addr().String()}
 	// The types of OTLP are not needed: every message can be parsed as an empty one
 	// with unknown fields, and an empty answer is valid.

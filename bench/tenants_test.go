@@ -13,6 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/native"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -24,7 +25,7 @@ func BenchmarkTenants(b *testing.B) {
 	const few, many, callers, questions = 200, 1600, 64, 20_000
 	service := service(b, 0)
 	install(b, service, many)
-	server, listener := guard.New(guard.Config{Log: quiet}), listen(b)
+	server, listener := guard.New(guard.Config{Log: quiet}), testserver.Listen(b)
 	native.Register(server, native.Config{Service: service})
 	go server.Serve(listener)
 	b.Cleanup(func() { _ = server.Shutdown(context.Background()) })

@@ -197,7 +197,7 @@ func TestClient_LeavesAServerThatCannotReachTheLeader(t *testing.T) {
 
 func TestCheck_LeavesAServerThatAcceptsConnectionsOnly(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		c := dial(t, Config{Addrs: []string{listen(t).Addr().String(), (&fake{check: allow}).serve(t)}, HedgeAfter: 20 * time.Millisecond}).startAt(0)
+		c := dial(t, Config{Addrs: []string{testserver.Listen(t).Addr().String(), (&fake{check: allow}).serve(t)}, HedgeAfter: 20 * time.Millisecond}).startAt(0)
 		if a, err := c.Check(within(t, 10*time.Second), ask(t, "doc:a#view@user:ann")); err != nil || !a.Allowed() {
 			t.Errorf("got %+v, %v", a, err)
 		}

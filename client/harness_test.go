@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"net"
 	"testing"
 	"time"
 
@@ -13,9 +12,9 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 const schema = `caveat adult(age int) {
@@ -52,22 +51,11 @@ func (c *Client) startAt(i int) *Client {
 	return c
 }
 
-// within bounds a test's calls.
-func within(t testing.TB, d time.Duration) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), d)
-	t.Cleanup(cancel)
-	return ctx
-}
+// within returns a context that ends after the given time.
+var within = harness.Within
 
-func parse(t testing.TB, text string) tuple.Tuple {
-	t.Helper()
-	parsed, err := tuple.ParseTuple(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return parsed
-}
+// parse parses a tuple, and stops the test if the text is invalid.
+var parse = harness.Tuple
 
 func touch(t testing.TB, c *Client, texts ...string) string {
 	t.Helper()
@@ -138,7 +126,7 @@ func (f *fake) serve(t testing.TB) string {
 
 func (f *fake) server(t testing.TB) (string, *grpc.Server) {
 	t.Helper()
-	l := listen(t)
+	l := testserver.Listen(t)
 	s := grpc.NewServer()
 	pb.RegisterPermissionServiceServer(s, f)
 	pb.RegisterTupleServiceServer(s, f)
@@ -161,17 +149,4 @@ func refuse(code codes.Code, reason Reason, fix string) error {
 		Reason: string(reason), Domain: "pemba.v1", Metadata: map[string]string{"fix": fix},
 	})
 	return st.Err()
-}
-
-func listen(t testing.TB) net.Listener {
-	t.Helper()
-	if testserver.Virtual != nil {
-		return testserver.Virtual.Listen()
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
-	return l
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -75,15 +76,7 @@ func lines(text string) []string {
 
 func parseTuples(t testing.TB, text string) []tuple.Tuple {
 	t.Helper()
-	var out []tuple.Tuple
-	for _, line := range lines(text) {
-		tp, err := tuple.ParseTuple(line)
-		if err != nil {
-			t.Fatal(err)
-		}
-		out = append(out, tp)
-	}
-	return out
+	return harness.Tuples(t, lines(text)...)
 }
 
 func (w *world) write(text string) {

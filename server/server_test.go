@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -19,10 +18,11 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
-var discard = slog.New(slog.DiscardHandler)
+var discard = harness.Discard
 
 // open starts a server, with metrics, that ends with the test.
 func open(t *testing.T, c Config) *Server {

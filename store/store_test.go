@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -24,10 +25,8 @@ func must[T any](t testing.TB) func(T, error) T {
 	}
 }
 
-func parse(t testing.TB, text string) tuple.Tuple {
-	t.Helper()
-	return must[tuple.Tuple](t)(tuple.ParseTuple(text))
-}
+// parse parses a tuple, and stops the test if the text is invalid.
+var parse = harness.Tuple
 
 func apply(t testing.TB, s *Store, rev uint64, cmds ...Command) []Outcome {
 	t.Helper()

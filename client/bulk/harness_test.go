@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -51,11 +52,7 @@ func parseUpdates(t *testing.T, lines ...string) []Update {
 		if isDeletion {
 			op = client.Delete
 		}
-		parsed, err := tuple.ParseTuple(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		updates = append(updates, Update{Op: op, Tuple: parsed, Origin: i})
+		updates = append(updates, Update{Op: op, Tuple: harness.Tuple(t, text), Origin: i})
 	}
 	return updates
 }

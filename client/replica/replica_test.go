@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/server"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 const docs = `use expiration
@@ -112,12 +112,8 @@ func (w *world) open(c Config) *Replica {
 	return r
 }
 
-func within(t testing.TB) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
+// within returns a context for the calls of a test. It ends before the cleanup functions run.
+func within(t testing.TB) context.Context { return harness.Within(t, 2*time.Minute) }
 
 // awaitToken returns when a replica has the changes up to a write. A question with its token is
 // answered either way.
@@ -143,14 +139,8 @@ func (w *world) write(op client.Op, tuples ...string) string {
 	return result.Token
 }
 
-func parse(t testing.TB, text string) tuple.Tuple {
-	t.Helper()
-	parsed, err := tuple.ParseTuple(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return parsed
-}
+// parse parses a tuple, and stops the test if the text is invalid.
+var parse = harness.Tuple
 
 // ask makes a question of one that is written as a tuple.
 func ask(t testing.TB, text string, at client.Consistency) client.CheckRequest {

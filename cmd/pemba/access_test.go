@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -88,7 +89,7 @@ func (s served) get(t *testing.T, path string) (int, string) {
 		t.Fatal(err)
 	}
 	defer reply.Body.Close()
-	return reply.StatusCode, string(must(io.ReadAll(reply.Body)))
+	return reply.StatusCode, string(harness.Must(io.ReadAll(reply.Body)))
 }
 
 func TestServe_TLSRefusesPlaintextAndWrongAuthorities(t *testing.T) {
@@ -159,7 +160,7 @@ func TestServe_ConnectionsEndWithTheirAuthority(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(ca.File, must(os.ReadFile(other.File)), 0o600); err != nil {
+	if err := os.WriteFile(ca.File, harness.Must(os.ReadFile(other.File)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for err == nil {
@@ -171,13 +172,6 @@ func TestServe_ConnectionsEndWithTheirAuthority(t *testing.T) {
 	if _, err := pb.NewClusterServiceClient(conn).Status(ctx, &pb.StatusRequest{}); status.Code(err) != codes.Unavailable {
 		t.Errorf("a call after it: %v", err)
 	}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }
 
 func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
@@ -209,7 +203,7 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 	watched, output := &lockedBuffer{}, &lockedBuffer{}
 	go run([]string{"tuple", "watch", "--tokens", "--addr", s.addr, "--key", first}, strings.NewReader(""), watched, output)
 	awaitThat(t, func() bool { return strings.HasPrefix(watched.String(), "token ") })
-	lines := strings.Split(strings.TrimSpace(string(must(os.ReadFile(file)))), "\n")
+	lines := strings.Split(strings.TrimSpace(string(harness.Must(os.ReadFile(file)))), "\n")
 	if err := os.WriteFile(file, []byte("# only the second\n"+lines[1]+" # new\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

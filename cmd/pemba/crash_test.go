@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -23,6 +22,7 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -36,7 +36,7 @@ definition doc { relation viewer: user }`
 // The test kills the node three times, or for the duration in $PEMBA_SIM. $PEMBA_SEED reproduces the
 // timing of the kills.
 func TestCrash_LosesNothingAndAppliesNothingTwice(t *testing.T) {
-	seed, length := simulation(t)
+	seed, length := harness.Simulation(t)
 	t.Logf("PEMBA_SEED=%d", seed)
 	c := &crash{t: t, rand: rand.New(rand.NewPCG(seed, 0)), dir: t.TempDir()}
 	c.start()
@@ -50,27 +50,6 @@ func TestCrash_LosesNothingAndAppliesNothingTwice(t *testing.T) {
 		c.compare()
 	}
 	c.kill()
-}
-
-// simulation returns the seed in $PEMBA_SEED and the duration in $PEMBA_SIM. A duration of 0 asks for
-// the shortest run.
-func simulation(t *testing.T) (seed uint64, length time.Duration) {
-	seed = 1
-	var err error
-	if text := os.Getenv("PEMBA_SEED"); text != "" {
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("PEMBA_SEED: %v", err)
-		}
-	}
-	if text := os.Getenv("PEMBA_SIM"); text != "" {
-		if os.Getenv("PEMBA_SEED") == "" {
-			seed = uint64(time.Now().UnixNano())
-		}
-		if length, err = time.ParseDuration(text); err != nil {
-			t.Fatalf("PEMBA_SIM: %v", err)
-		}
-	}
-	return seed, length
 }
 
 // A crashWrite is a write of one tuple, with what the client knows about its outcome.

@@ -23,6 +23,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -55,7 +56,7 @@ type full struct {
 // when all are killed and restarted while they are full. Checks must keep working, and after some tuples
 // are deleted, another import must succeed. The test takes minutes.
 func TestSim_FullCluster(t *testing.T) {
-	if _, length := simulation(t); length == 0 {
+	if _, length := harness.Simulation(t); length == 0 {
 		t.Skip("PEMBA_SIM is not set")
 	}
 	f := &full{t: t, dir: t.TempDir()}

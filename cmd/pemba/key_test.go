@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestKeyCreate_OnlyTheOwnerReadsTheKey(t *testing.T) {
@@ -18,7 +19,7 @@ func TestKeyCreate_OnlyTheOwnerReadsTheKey(t *testing.T) {
 	if err := os.WriteFile(public, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	mode := func(name string) os.FileMode { return must(os.Stat(name)).Mode() }
+	mode := func(name string) os.FileMode { return harness.Must(os.Stat(name)).Mode() }
 	if mode(key) != 0o600 || mode(keys) != mode(public) {
 		t.Errorf("the key has mode %v, the keys file %v, want 0600 and %v", mode(key), mode(keys), mode(public))
 	}

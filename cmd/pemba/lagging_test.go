@@ -18,6 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/node"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -150,11 +151,7 @@ func retryContext(ctx context.Context, step func() error) error {
 // latest revision, or sends a write.
 func serviceOn(t *testing.T, n *cluster.Node) (s *authz.Service, asked chan struct{}) {
 	t.Helper()
-	checker, err := check.New(check.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(checker.Close)
+	checker := testnode.Checker(t, check.Options{})
 	asked = make(chan struct{})
 	report := sync.OnceFunc(func() { close(asked) })
 	return authz.New(n, checker, authz.Options{StartSpan: func(ctx context.Context, _ string) (context.Context, func(error)) {

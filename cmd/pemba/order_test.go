@@ -16,6 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
@@ -26,7 +27,7 @@ import (
 // tuples, on random schemas with exclusions. Unless the command prints a warning, no intermediate revision
 // may allow anything that both the initial and the final state deny. The oracle decides what is allowed.
 func TestOracle_ChangesInStepsFailClosed(t *testing.T) {
-	seed, length := simulation(t)
+	seed, length := harness.Simulation(t)
 	t.Logf("PEMBA_SEED=%d", seed)
 	c := &crash{t: t, rand: rand.New(rand.NewPCG(seed, 2)), dir: t.TempDir()}
 	c.start()
@@ -61,7 +62,7 @@ func TestOracle_ChangesInStepsFailClosed(t *testing.T) {
 
 // TestCrash_AnInterruptedImportFailsClosed kills client and server during an import whose bans come last.
 func TestCrash_AnInterruptedImportFailsClosed(t *testing.T) {
-	seed, _ := simulation(t)
+	seed, _ := harness.Simulation(t)
 	t.Logf("PEMBA_SEED=%d", seed)
 	c := &crash{t: t, rand: rand.New(rand.NewPCG(seed, 3)), dir: t.TempDir()}
 	c.start()

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // TestCrash_ImportAndWatchResume kills a node with SIGKILL while one client imports a file and another one
@@ -17,7 +19,7 @@ import (
 // tuple exactly once.
 func TestCrash_ImportAndWatchResume(t *testing.T) {
 	const tuples, kills = 6000, 3
-	seed, _ := simulation(t)
+	seed, _ := harness.Simulation(t)
 	t.Logf("PEMBA_SEED=%d", seed)
 	c := &crash{t: t, rand: rand.New(rand.NewPCG(seed, 1)), dir: t.TempDir()}
 	c.start()

@@ -22,6 +22,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // startsForever returns a data directory with which a node never finishes starting, because the metadata file
@@ -108,7 +109,7 @@ func TestServe_WhileItWaitsForOthers(t *testing.T) {
 
 func TestServe_ReloadsOnSIGHUP(t *testing.T) {
 	cmd := exec.Command("pemba", "serve", "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--admin-addr", "off")
-	out := must(cmd.StdoutPipe())
+	out := harness.Must(cmd.StdoutPipe())
 	cmd.Stderr = cmd.Stdout
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

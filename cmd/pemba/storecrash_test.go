@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // threeProcesses is a cluster of real processes.
@@ -50,7 +51,7 @@ func TestStore_ChangesSurviveKills(t *testing.T) {
 		t.Skip("starts and kills real processes")
 	}
 	t.Parallel()
-	seed, length := simulation(t)
+	seed, length := harness.Simulation(t)
 	t.Logf("PEMBA_SEED=%d", seed)
 	c := &threeProcesses{t: t, dir: t.TempDir()}
 	for i := range 3 {

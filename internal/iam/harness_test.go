@@ -2,8 +2,6 @@ package iam
 
 import (
 	"context"
-	"io"
-	"log/slog"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +12,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/oidc"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -55,28 +55,20 @@ func newEmptyIAMWith(t testing.TB, c cluster.Config) *testIAM {
 	t.Helper()
 	s := &testIAM{t: t, clock: new(atomic.Int64)}
 	s.clock.Store(time.Date(2026, 3, 14, 15, 9, 26, 0, time.UTC).UnixNano())
-	quiet := slog.New(slog.NewTextHandler(io.Discard, nil))
 	used := func(bool) int64 {
 		if s.full.Load() {
 			return 100
 		}
 		return 1
 	}
-	c.DataDir, c.MinFreeDisk, c.Logger, c.Now, c.MemoryLimit, c.MemoryUsed = t.TempDir(), -1, quiet, s.clock.Load, 100, used
-	var err error
-	if s.node, err = cluster.Open(t.Context(), c); err != nil {
-		t.Fatal(err)
-	}
-	if s.check, err = check.New(check.Options{}); err != nil {
-		t.Fatal(err)
-	}
+	c.MinFreeDisk = -1
+	c.Now = s.clock.Load
+	c.MemoryLimit, c.MemoryUsed = 100, used
+	s.node = testnode.Open(t, c)
+	s.check = testnode.Checker(t, check.Options{})
 	t.Cleanup(func() {
 		s.checkQuotaUsage()
-		s.check.Close()
 		if err := s.node.Store().Verify(); err != nil {
-			t.Error(err)
-		}
-		if err := s.node.Close(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -86,7 +78,7 @@ func newEmptyIAMWith(t testing.TB, c cluster.Config) *testIAM {
 
 // open returns a second Service on the same node, as a restarted process would create it.
 func (s *testIAM) open(c Config) *Service {
-	c.Log = slog.New(slog.NewTextHandler(io.Discard, nil))
+	c.Log = harness.Discard
 	if c.Issuers == nil {
 		c.Issuers = oidc.New(oidc.Config{AllowHosts: []string{"localhost"}, Now: func() time.Time { return time.Unix(0, s.clock.Load()) }})
 	}
@@ -182,10 +174,10 @@ func (s *testIAM) refuses(reason string, err error) *Error {
 	s.t.Helper()
 	e, ok := err.(*Error)
 	if !ok {
-		s.t.Fatalf("error %v, want %s", err, reason)
+		s.t.Fatalf("got the error %v, want %s", err, reason)
 	}
 	if string(e.Reason) != reason || e.Message == "" || !e.Reason.IsKnown() {
-		s.t.Fatalf("error %s (%v), want %s", e.Reason, e, reason)
+		s.t.Fatalf("got the error %s (%v), want %s", e.Reason, e, reason)
 	}
 	return e
 }

@@ -10,6 +10,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestConnections_WithoutCredentialsMakeRoomForNewOnes(t *testing.T) {
@@ -33,7 +35,7 @@ func TestConnections_WithoutCredentialsMakeRoomForNewOnes(t *testing.T) {
 				t.Fatal("an old connection stays open")
 			}
 		}
-		eventually(t, "they are counted", func() bool { return s.Refusals()["TOO_MANY_CONNECTIONS"] == 8 })
+		harness.Eventually(t, "they are counted", func() bool { return s.Refusals()["TOO_MANY_CONNECTIONS"] == 8 })
 		if used := s.conns.clients.usage().Used; used != 1 {
 			t.Errorf("the client has %d connections, want its old one", used)
 		}
@@ -63,7 +65,7 @@ func TestConnections_CountAgainstTheirCaller(t *testing.T) {
 	for _, c := range conns {
 		c.Close()
 	}
-	eventually(t, "closed connections are released", func() bool { return s.conns.clients.usage().Used == 1 })
+	harness.Eventually(t, "closed connections are released", func() bool { return s.conns.clients.usage().Used == 1 })
 }
 
 func TestConnections_OneIPv6NetworkIsOneCaller(t *testing.T) {

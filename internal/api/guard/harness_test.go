@@ -1,44 +1,22 @@
 package guard
 
 import (
-	"context"
-	"errors"
-	"log/slog"
-	"net"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
-var discard = slog.New(slog.DiscardHandler)
+var discard = harness.Discard
 
-// deadline returns a context with a generous timeout, so that a request cannot hang a test.
-func deadline(t testing.TB) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
+// deadline returns a context with a generous timeout, so that a call cannot hang a test.
+var deadline = harness.Context
 
-// serve serves s on loopback until the test ends, and returns its address.
-func serve(t testing.TB, s *Server) string {
-	t.Helper()
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	served := make(chan error, 1)
-	go func() { served <- s.Serve(lis) }()
-	t.Cleanup(func() {
-		if err := errors.Join(s.Shutdown(deadline(t)), <-served); err != nil {
-			t.Errorf("shut down: %v", err)
-		}
-	})
-	return lis.Addr().String()
-}
+// serve runs a server on loopback until the test ends, and returns its address.
+var serve = harness.Serve
 
 // client serves s and returns a gRPC connection to it.
 func client(t testing.TB, s *Server) *grpc.ClientConn {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 	"unique"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // otherCaller is a caller that differs from every client in the tests.
@@ -21,7 +23,7 @@ func newTestLimiter(limit int) *limiter {
 
 func awaitWaiters(t *testing.T, l *limiter, want int) {
 	t.Helper()
-	eventually(t, "requests wait", func() bool {
+	harness.Eventually(t, "requests wait", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		n := 0

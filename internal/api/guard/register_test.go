@@ -30,18 +30,6 @@ func withAuth(auth Auth, s Service) Service {
 	return s
 }
 
-// eventually waits until ok reports true.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for ctx := deadline(t); !ok(); {
-		select {
-		case <-time.After(time.Millisecond):
-		case <-ctx.Done():
-			t.Fatal("timed out: ", what)
-		}
-	}
-}
-
 // echo returns a service with two methods. Do does nothing, and the stream Echo answers each message.
 func echo(name string) Service {
 	s := serviceWith(name, func(context.Context) error { return nil })

@@ -26,6 +26,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	"github.com/pemba-authz/pemba/internal/telemetry/recorded"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 var writeRule = Rule{Kind: KindWrite, Scopes: authz.ScopeCheck}
@@ -174,7 +175,7 @@ func TestHTTP_AnonymousCallersDoNotBlockOthers(t *testing.T) {
 		s.Handle(Handler{Pattern: "POST /open", Rule: PublicRoute, Body: BodyOther, Handler: http.NotFoundHandler()})
 	}, func(t *testing.T, s *fixture) {
 		write(t, s.connect(t, "http/1.1"), fmt.Sprintf("POST /open HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", limit))
-		eventually(t, "the announced body counts", func() bool { return s.pools.anonymous.questionBytes.usage().Used > 0 })
+		harness.Eventually(t, "the announced body counts", func() bool { return s.pools.anonymous.questionBytes.usage().Used > 0 })
 		if got := protocols["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer right"}, bytes: 10 << 10}); got != "" {
 			t.Errorf("a call with a key: got %q, want success", got)
 		}
@@ -202,7 +203,7 @@ func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 		}
 		announce()
 		announce()
-		eventually(t, "its share is used", func() bool { return s.pools.clients.writeBytes.usage().Used == limit*3/4 })
+		harness.Eventually(t, "its share is used", func() bool { return s.pools.clients.writeBytes.usage().Used == limit*3/4 })
 		got, err := http.ReadResponse(bufio.NewReader(announce()), nil)
 		if err != nil {
 			t.Fatal(err)

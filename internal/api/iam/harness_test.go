@@ -2,7 +2,6 @@ package iam
 
 import (
 	"context"
-	"net"
 	"sync"
 	"testing"
 	"time"
@@ -13,13 +12,12 @@ import (
 	"github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
 	orgv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
 	resv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
@@ -30,6 +28,8 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/oidc"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
 )
 
 // audience is the one that the vendor's SDKs make their assertions out to.
@@ -91,21 +91,8 @@ func open(t *testing.T) *site {
 // unfounded starts a site without an organization.
 func unfounded(t *testing.T) *site {
 	t.Helper()
-	node, err := cluster.Open(deadline(t), cluster.Config{DataDir: t.TempDir(), Logger: discard})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Close(); err != nil {
-			t.Errorf("close: %v", err)
-		}
-	})
-	checker, err := check.New(check.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(checker.Close)
-	engine := authz.New(node, checker, authz.Options{})
+	node := testnode.Open(t, cluster.Config{})
+	engine := authz.New(node, testnode.Checker(t, check.Options{}), authz.Options{})
 	layer := core.New(core.Config{Service: engine, Master: credential.NewMasterKey(), Log: discard, Issuers: oidc.New(oidc.Config{AllowHosts: []string{"localhost"}})})
 	s := &site{iam: layer, known: map[string]string{}}
 	s.dial(t, serve(t, engine, layer, node.Refused))
@@ -132,12 +119,9 @@ func serve(t *testing.T, engine *authz.Service, layer *core.Service, recorded fu
 }
 
 // listen serves until the test ends, and returns the address.
-func listen(t *testing.T, server *guard.Server) string {
+func listen(t testing.TB, server *guard.Server) string {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	listener := harness.Listen(t)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -268,10 +252,5 @@ func refused(t *testing.T, err error, want string) {
 	}
 }
 
-// deadline returns a context for calls of a whole test, however slow the machine is.
-func deadline(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
+// deadline returns a context with a generous timeout, so that a call cannot hang a test.
+var deadline = harness.Context

@@ -2,21 +2,19 @@ package iam
 
 import (
 	"context"
-	"net"
 	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/pemba-authz/pemba/check"
-	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/native"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -67,21 +65,7 @@ func openOwn(t *testing.T) *ownSite {
 // newEngine opens a node of its own.
 func newEngine(t testing.TB) *authz.Service {
 	t.Helper()
-	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Logger: discard})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Close(); err != nil {
-			t.Errorf("close: %v", err)
-		}
-	})
-	checker, err := check.New(check.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(checker.Close)
-	return authz.New(node, checker, authz.Options{})
+	return testnode.Service(t, authz.Options{})
 }
 
 // serveOwn runs a server that knows serviceKey, and returns its address. recorded takes the
@@ -99,22 +83,7 @@ func serveOwn(t testing.TB, engine *authz.Service, mounted []Mounted, recorded .
 			server.Transcode(JSON(service))
 		}
 	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	served := make(chan struct{})
-	go func() {
-		defer close(served)
-		_ = server.Serve(listener)
-	}()
-	t.Cleanup(func() {
-		ended, cancel := context.WithCancel(context.Background())
-		cancel()
-		_ = server.Shutdown(ended)
-		<-served
-	})
-	return listener.Addr().String()
+	return listen(t, server)
 }
 
 func dialOwn(t *testing.T, addr string) *ownSite {

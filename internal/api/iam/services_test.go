@@ -3,7 +3,6 @@ package iam
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -17,9 +16,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
-var discard = slog.New(slog.DiscardHandler)
+var discard = harness.Discard
 
 // wholly returns the services that are served whole, with their definitions.
 func wholly(t *testing.T) map[*grpc.ServiceDesc]protoreflect.ServiceDescriptor {

@@ -19,6 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -45,11 +46,7 @@ func openStage(t *testing.T, strict bool) *stage {
 			t.Errorf("close: %v", err)
 		}
 	})
-	checker, err := check.New(check.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(checker.Close)
+	checker := testnode.Checker(t, check.Options{})
 	engine := authz.New(node, checker, authz.Options{Now: now})
 	layer := core.New(core.Config{Service: engine, Master: credential.NewMasterKey(), Strict: strict, Log: discard})
 	c := Config{Service: layer, Address: here, Log: discard}

@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"io"
-	"log/slog"
 	"slices"
 	"testing"
 	"time"
@@ -17,6 +16,8 @@ import (
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -55,7 +56,7 @@ type fixture struct {
 	tenants     pembav1.TenantServiceClient
 }
 
-var discard = slog.New(slog.DiscardHandler)
+var discard = harness.Discard
 
 // open starts a node without a schema in a directory of t's.
 func open(t testing.TB) *fixture {
@@ -106,20 +107,8 @@ func serverIn(t testing.TB, dir string) (*fixture, *guard.Server) {
 // serverWith starts a node and a server whose configuration is amended.
 func serverWith(t testing.TB, dir string, g guard.Config, amend func(*Config), options authz.Options) (*fixture, *guard.Server) {
 	t.Helper()
-	node, err := cluster.Open(deadline(t), cluster.Config{DataDir: dir, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Close(); err != nil {
-			t.Errorf("close: %v", err)
-		}
-	})
-	checker, err := check.New(check.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(checker.Close)
+	node := testnode.Open(t, cluster.Config{DataDir: dir})
+	checker := testnode.Checker(t, check.Options{})
 	config := Config{
 		Service: authz.New(node, checker, options), Version: "test",
 	}
@@ -217,11 +206,7 @@ func checkRequest(t testing.TB, question string) *pembav1.CheckRequest {
 
 func parse(t testing.TB, text string) *pembav1.Tuple {
 	t.Helper()
-	parsed, err := tuple.ParseTuple(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return protoTuple(parsed)
+	return protoTuple(harness.Tuple(t, text))
 }
 
 func updates(t testing.TB, op pembav1.Update_Operation, tuples ...string) []*pembav1.Update {

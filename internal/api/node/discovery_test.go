@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -45,7 +46,7 @@ func TestDiscovery_VerifiesCertificates(t *testing.T) {
 		{"another name", ours, "elsewhere", ours, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			lis := listenClients(t)
+			lis := harness.Listen(t)
 			conf := &tls.Config{Certificates: c.of.tls(c.on).Server.Certificates, ClientAuth: tls.RequireAnyClientCert}
 			s := grpc.NewServer(grpc.Creds(credentials.NewTLS(conf)))
 			pembav1.RegisterClusterServiceServer(s, impostor{protocol: member.Protocol})
@@ -85,7 +86,7 @@ func TestDiscovery_FailsWithoutAuthorities(t *testing.T) {
 // Before a node creates a cluster, it must know about every address that did
 // not answer.
 func TestDiscovery_ReportsUnreachableAddresses(t *testing.T) {
-	lis := listenClients(t)
+	lis := harness.Listen(t)
 	s := grpc.NewServer()
 	pembav1.RegisterClusterServiceServer(s, impostor{protocol: member.Protocol})
 	go s.Serve(lis)
@@ -112,7 +113,7 @@ func TestDiscovery_ReportsUnreachableAddresses(t *testing.T) {
 // A node must neither join a cluster of another protocol nor create one with such nodes.
 func TestDiscovery_RefusesNodesOfAnotherProtocol(t *testing.T) {
 	for protocol, want := range map[int32]error{0: store.ErrOlderVersion, member.Protocol + 1: store.ErrNewerVersion} {
-		lis := listenClients(t)
+		lis := harness.Listen(t)
 		s := grpc.NewServer()
 		pembav1.RegisterClusterServiceServer(s, impostor{protocol: protocol})
 		go s.Serve(lis)

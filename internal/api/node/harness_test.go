@@ -10,7 +10,6 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/big"
 	"net"
 	"slices"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -48,20 +48,10 @@ type testMember struct {
 	cfg cluster.Config
 }
 
-// listenClients opens the client port for a node that will be started.
-func listenClients(t *testing.T) net.Listener {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l
-}
-
 func config(t *testing.T, id string) cluster.Config {
 	return cluster.Config{
 		NodeID: id, DataDir: t.TempDir(), RaftAddr: "127.0.0.1:0", MinFreeDisk: -1,
-		Logger: slog.New(slog.DiscardHandler),
+		Logger: harness.Discard,
 	}
 }
 
@@ -89,7 +79,7 @@ func bootstrapped(t *testing.T, change func(*cluster.Config)) []*testMember {
 	ports := make([]net.Listener, 3)
 	var join []string
 	for i := range ports {
-		ports[i] = listenClients(t)
+		ports[i] = harness.Listen(t)
 		join = append(join, ports[i].Addr().String())
 	}
 	members := make([]*testMember, 3)
@@ -114,11 +104,8 @@ func ready(t *testing.T, m *testMember) {
 	}
 }
 
-func deadline(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
+// deadline returns a context with a generous timeout, so that a call cannot hang a test.
+var deadline = harness.Context
 
 // leader returns the leader and the other members.
 func leader(t *testing.T, members []*testMember) (*testMember, []*testMember) {
@@ -130,7 +117,7 @@ func leader(t *testing.T, members []*testMember) (*testMember, []*testMember) {
 			}
 		}
 	}
-	t.Fatal("no leader")
+	t.Fatalf("got no leader among %d members, want one", len(members))
 	return nil, nil
 }
 
@@ -190,7 +177,7 @@ func sameState(t *testing.T, members []*testMember) {
 			return
 		}
 	}
-	t.Errorf("states differ: %s", sums)
+	t.Errorf("got the revisions and hashes %s, want the same on all members", sums)
 }
 
 // authority issues certificates for one test.
@@ -251,10 +238,4 @@ func (a *authority) tls(name string, allowed ...string) *cluster.NodeTLS {
 		Server: &tls.Config{Certificates: []tls.Certificate{own}, ClientAuth: tls.RequireAnyClientCert, VerifyConnection: verify},
 		Client: &tls.Config{Certificates: []tls.Certificate{own}, InsecureSkipVerify: true, VerifyConnection: verify},
 	}
-}
-
-func within(t *testing.T, d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), d)
-	t.Cleanup(cancel)
-	return ctx
 }

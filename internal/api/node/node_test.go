@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestPeers_AnyNodeTakesWritesAndReadIndexes(t *testing.T) {
@@ -111,14 +112,14 @@ func TestPort_MutualTLSWithAllowList(t *testing.T) {
 	} {
 		cfg := config(t, "n4")
 		cfg.Join, cfg.NodeTLS = members[0].cfg.Join, tls
-		m := start(t, cfg, listenClients(t))
-		if err := m.AwaitReady(within(t, 2*time.Second)); err == nil {
+		m := start(t, cfg, harness.Listen(t))
+		if err := m.AwaitReady(harness.Within(t, 2*time.Second)); err == nil {
 			t.Errorf("%s: it has joined", name)
 		}
 	}
 	cfg := config(t, "n4")
 	cfg.Join, cfg.NodeTLS = members[0].cfg.Join, ca.tls("n4", "n1", "n2", "n3")
-	ready(t, start(t, cfg, listenClients(t)))
+	ready(t, start(t, cfg, harness.Listen(t)))
 }
 
 // A member that joins late gets a snapshot, through the port and TLS, while
@@ -152,7 +153,7 @@ func TestPort_CarriesSnapshots(t *testing.T) {
 	cfg := config(t, "n4")
 	change(&cfg)
 	cfg.Join = members[0].cfg.Join
-	late := start(t, cfg, listenClients(t))
+	late := start(t, cfg, harness.Listen(t))
 	ready(t, late)
 	if late.Status().SnapshotIndex == 0 {
 		t.Error("it got the log, not the snapshot")

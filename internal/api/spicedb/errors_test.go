@@ -16,6 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // unreachable are the reasons of operations that this API does not have, and of requests that reach no method. They keep their code.
@@ -69,7 +70,7 @@ func TestWrite_WithUnknownOutcomeIsNotRepeatable(t *testing.T) {
 // The guard may end an import while its write is on its way.
 func TestImport_EndedByTheGuardIsNotRepeatable(t *testing.T) {
 	f := open(t, nil, guard.Config{Recheck: time.Millisecond})
-	upload := must(f.ImportBulkRelationships(metadata.NewOutgoingContext(f.ctx, metadata.Pairs("authorization", "Bearer changing"))))
+	upload := harness.Must(f.ImportBulkRelationships(metadata.NewOutgoingContext(f.ctx, metadata.Pairs("authorization", "Bearer changing"))))
 	wantError(t, upload.RecvMsg(&v1.ImportBulkRelationshipsResponse{}), codes.DeadlineExceeded, "UNSPECIFIED")
 }
 
@@ -85,7 +86,7 @@ func TestCheckBulk_CountsEachCheckForTheRate(t *testing.T) {
 	f := open(t, nil, guard.Config{})
 	f.writeSchema(viewerSchema)
 	slow := metadata.NewOutgoingContext(f.ctx, metadata.Pairs("authorization", "Bearer slow"))
-	must(f.CheckBulkPermissions(slow, &v1.CheckBulkPermissionsRequest{Items: checksOf(viewers(1000, 1))}))
+	harness.Must(f.CheckBulkPermissions(slow, &v1.CheckBulkPermissionsRequest{Items: checksOf(viewers(1000, 1))}))
 	_, err := f.ReadSchema(slow, &v1.ReadSchemaRequest{})
 	if wantError(t, err, codes.ResourceExhausted, "UNSPECIFIED"); !regexp.MustCompile(`again in 1\dm`).MatchString(status.Convert(err).Message()) {
 		t.Errorf("got %v, want to wait for about 1,000 s", err)

@@ -33,6 +33,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -45,7 +46,7 @@ import (
 // In requests and responses, <TUPLE> is a relationship, <TYPE:ID> an object, and <@SUBJECT> a subject.
 // $tN and $cN are the Nth token and cursor of the file, and $ahead is a token from the future.
 func TestGolden(t *testing.T) {
-	for _, path := range must(filepath.Glob("testdata/*.txt")) {
+	for _, path := range harness.Must(filepath.Glob("testdata/*.txt")) {
 		for _, protocol := range []string{"gRPC", "HTTP"} {
 			t.Run(filepath.Base(path)+"/"+protocol, func(t *testing.T) {
 				now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano()
@@ -58,8 +59,8 @@ func TestGolden(t *testing.T) {
 
 func TestGolden_HasEveryMethod(t *testing.T) {
 	var all []byte
-	for _, path := range must(filepath.Glob("testdata/*.txt")) {
-		all = append(all, must(os.ReadFile(path))...)
+	for _, path := range harness.Must(filepath.Glob("testdata/*.txt")) {
+		all = append(all, harness.Must(os.ReadFile(path))...)
 	}
 	routes := 0
 	for _, m := range open(t, nil, guard.Config{}).guard.Methods() {
@@ -89,10 +90,10 @@ func (g *golden) run(t *testing.T, d *datadriven.TestData) string {
 	case "tuples":
 		return g.abbreviate(g.touch(parseTuples(d.Input)).GetToken())
 	case "tenant":
-		must(g.service.CreateTenant(g.ctx, authz.Caller{}, d.CmdArgs[0].Key))
+		harness.Must(g.service.CreateTenant(g.ctx, authz.Caller{}, d.CmdArgs[0].Key))
 		return ""
 	case "restoring":
-		must(0, g.service.BeginRestore(g.ctx, authz.Caller{}, authz.RestoreRequest{Tenant: d.CmdArgs[0].Key, Source: "test"}))
+		harness.Must(0, g.service.BeginRestore(g.ctx, authz.Caller{}, authz.RestoreRequest{Tenant: d.CmdArgs[0].Key, Source: "test"}))
 		return ""
 	}
 	c := goldenCall{header: metadata.Pairs("authorization", "Bearer all"), body: g.expand(cmp.Or(d.Input, "{}"))}
@@ -111,7 +112,8 @@ func (g *golden) run(t *testing.T, d *datadriven.TestData) string {
 	}
 	methods := g.guard.Methods()
 	c.Method = methods[slices.IndexFunc(methods, func(m guard.Method) bool { return strings.HasSuffix(m.Name, "/"+d.Cmd) })]
-	c.desc = must(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.Replace(c.Name, "/", ".", 1)))).(protoreflect.MethodDescriptor)
+	fullName := protoreflect.FullName(strings.Replace(c.Name, "/", ".", 1))
+	c.desc = harness.Must(protoregistry.GlobalFiles.FindDescriptorByName(fullName)).(protoreflect.MethodDescriptor)
 	ctx, cancel := context.WithCancel(g.ctx)
 	defer cancel()
 	send := c.overGRPC
@@ -143,7 +145,7 @@ type goldenCall struct {
 // print writes a response, and reports whether more are wanted.
 func (c *goldenCall) print(m proto.Message) bool {
 	var text bytes.Buffer
-	must(0, json.Compact(&text, must(protojson.Marshal(m))))
+	harness.Must(0, json.Compact(&text, harness.Must(protojson.Marshal(m))))
 	fmt.Fprintln(&c.out, &text)
 	c.first--
 	return c.first != 0
@@ -156,12 +158,12 @@ func (c *goldenCall) printVersion(values []string) {
 }
 
 func (c *goldenCall) overGRPC(ctx context.Context, conn *grpc.ClientConn) error {
-	stream := must(conn.NewStream(metadata.NewOutgoingContext(ctx, c.header), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/"+c.Name))
+	stream := harness.Must(conn.NewStream(metadata.NewOutgoingContext(ctx, c.header), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/"+c.Name))
 	for requests := json.NewDecoder(strings.NewReader(c.body)); requests.More(); {
 		var text json.RawMessage
 		request := dynamicpb.NewMessage(c.desc.Input())
-		must(0, requests.Decode(&text))
-		must(0, protojson.Unmarshal(text, request))
+		harness.Must(0, requests.Decode(&text))
+		harness.Must(0, protojson.Unmarshal(text, request))
 		_ = stream.SendMsg(request) // RecvMsg returns the error
 	}
 	_ = stream.CloseSend() // the same
@@ -178,34 +180,34 @@ func (c *goldenCall) overGRPC(ctx context.Context, conn *grpc.ClientConn) error 
 }
 
 func (c *goldenCall) overHTTP(ctx context.Context, conn *grpc.ClientConn) error {
-	r := must(http.NewRequestWithContext(ctx, "POST", "http://"+conn.Target()+strings.TrimPrefix(c.Route, "POST "), strings.NewReader(c.body)))
+	r := harness.Must(http.NewRequestWithContext(ctx, "POST", "http://"+conn.Target()+strings.TrimPrefix(c.Route, "POST "), strings.NewReader(c.body)))
 	for name, values := range c.header {
 		r.Header.Set(name, values[0])
 	}
 	r.Close = true
-	response := must(http.DefaultClient.Do(r))
+	response := harness.Must(http.DefaultClient.Do(r))
 	defer response.Body.Close()
 	c.printVersion(response.Header.Values(versionHeader))
 	for i, messages := 0, json.NewDecoder(response.Body); messages.More(); i++ {
 		var m struct{ Result, Error json.RawMessage }
 		switch {
 		case c.desc.IsStreamingServer():
-			must(0, messages.Decode(&m))
+			harness.Must(0, messages.Decode(&m))
 		case response.StatusCode == http.StatusOK:
-			must(0, messages.Decode(&m.Result))
+			harness.Must(0, messages.Decode(&m.Result))
 		default:
-			must(0, messages.Decode(&m.Error))
+			harness.Must(0, messages.Decode(&m.Error))
 		}
 		if m.Error != nil {
 			st := &statuspb.Status{}
-			must(0, protojson.Unmarshal(m.Error, st))
+			harness.Must(0, protojson.Unmarshal(m.Error, st))
 			if i == 0 && response.StatusCode != runtime.HTTPStatusFromCode(status.FromProto(st).Code()) {
 				fmt.Fprintln(&c.out, "wrong status", response.Status)
 			}
 			return status.ErrorProto(st)
 		}
 		reply := dynamicpb.NewMessage(c.desc.Output())
-		if must(0, protojson.Unmarshal(m.Result, reply)); !c.print(reply) {
+		if harness.Must(0, protojson.Unmarshal(m.Result, reply)); !c.print(reply) {
 			break
 		}
 	}
@@ -227,20 +229,20 @@ func (g *golden) expand(text string) string {
 		typ, id, _ := strings.Cut(s, ":")
 		var m proto.Message = protoObject(tuple.Object{Type: typ, ID: id})
 		if subject, ok := strings.CutPrefix(s, "@"); ok {
-			m = protoSubject(must(tuple.ParseSubject(subject)))
+			m = protoSubject(harness.Must(tuple.ParseSubject(subject)))
 		} else if strings.Contains(s, "@") {
-			m = protoTuple(must(tuple.ParseTuple(s)))
+			m = protoTuple(harness.Must(tuple.ParseTuple(s)))
 		}
-		return string(must(protojson.Marshal(m)))
+		return string(harness.Must(protojson.Marshal(m)))
 	})
 	return variable.ReplaceAllStringFunc(text, func(s string) string {
 		if s == "$ahead" {
-			p := must(consistencytoken.Parse(g.tokens[0]))
+			p := harness.Must(consistencytoken.Parse(g.tokens[0]))
 			p.Revision += 1000
 			return p.String()
 		}
 		var n int
-		must(fmt.Sscan(s[2:], &n))
+		harness.Must(fmt.Sscan(s[2:], &n))
 		return (*g.namesOf(s[1]))[n-1]
 	})
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"log/slog"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -25,6 +23,8 @@ import (
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -54,36 +54,24 @@ func (n *lossyNode) Propose(ctx context.Context, c store.Command) (store.Outcome
 	return n.Node.Propose(ctx, c)
 }
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 // open starts a fixture. now is its clock, nil = the real one.
 func open(t *testing.T, now func() int64, limits guard.Config) *fixture {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	t.Cleanup(cancel)
-	quiet := slog.New(slog.DiscardHandler)
+	ctx := harness.Context(t)
 	f := &fixture{t: t, ctx: metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer all")}
-	f.node = &lossyNode{Node: must(cluster.Open(ctx, cluster.Config{DataDir: t.TempDir(), HeartbeatTimeout: 10 * time.Millisecond, HistoryRetention: -1, Now: now, Logger: quiet}))}
-	t.Cleanup(func() { f.node.Close() })
-	checker := must(check.New(check.Options{}))
-	t.Cleanup(checker.Close)
+	f.node = &lossyNode{Node: testnode.Open(t, cluster.Config{HeartbeatTimeout: 10 * time.Millisecond, HistoryRetention: -1, Now: now})}
+	checker := testnode.Checker(t, check.Options{})
 	f.service = authz.New(f.node, checker, authz.Options{Now: now, Caller: guard.SchedulingCaller})
-	limits.Log, limits.Authenticator = quiet, newClients()
+	limits.Log, limits.Authenticator = harness.Discard, newClients()
 	f.guard = guard.New(limits)
 	Register(f.guard, Config{Service: f.service, Version: "v1.2.3+dirty", Checkpoints: 20 * time.Millisecond})
-	listener, served := must(net.Listen("tcp", "127.0.0.1:0")), make(chan error, 1)
-	go func() { served <- f.guard.Serve(listener) }()
+	addr := harness.Serve(t, f.guard)
 	plaintext := grpc.WithTransportCredentials(insecure.NewCredentials())
-	f.conn = must(grpc.NewClient(listener.Addr().String(), plaintext))
-	f.ClientWithExperimental = must(authzed.NewClientWithExperimentalAPIs(listener.Addr().String(), plaintext))
+	f.conn = harness.Must(grpc.NewClient(addr, plaintext))
+	f.ClientWithExperimental = harness.Must(authzed.NewClientWithExperimentalAPIs(addr, plaintext))
 	t.Cleanup(func() {
-		if err := errors.Join(f.conn.Close(), f.Close(), f.guard.Shutdown(ctx), <-served); err != nil {
-			t.Errorf("shut down: %v", err)
+		if err := errors.Join(f.conn.Close(), f.Close()); err != nil {
+			t.Errorf("close the clients: got the error %q, want none", err)
 		}
 	})
 	return f
@@ -126,7 +114,7 @@ func touches(tuples []tuple.Tuple) (updates []*v1.RelationshipUpdate) {
 
 func parseTuples(text string) (tuples []tuple.Tuple) {
 	for line := range strings.Lines(text) {
-		tuples = append(tuples, must(tuple.ParseTuple(strings.TrimSpace(line))))
+		tuples = append(tuples, harness.Must(tuple.ParseTuple(strings.TrimSpace(line))))
 	}
 	return tuples
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -50,7 +51,7 @@ func checksOf(tuples []tuple.Tuple) (items []*v1.CheckBulkPermissionsRequestItem
 // The Go client has checked its size.
 func acceptedByClients(t *testing.T, m proto.Message) {
 	t.Helper()
-	if err := (proto.UnmarshalOptions{RecursionLimit: 100}).Unmarshal(must(proto.Marshal(m)), m.ProtoReflect().New().Interface()); err != nil {
+	if err := (proto.UnmarshalOptions{RecursionLimit: 100}).Unmarshal(harness.Must(proto.Marshal(m)), m.ProtoReflect().New().Interface()); err != nil {
 		t.Error(err)
 	}
 }
@@ -61,7 +62,7 @@ func TestLimits_OfRequests(t *testing.T) {
 	tuples := viewers(10_001, 1)
 	absent := slices.Repeat([]*v1.Precondition{{Operation: v1.Precondition_OPERATION_MUST_NOT_MATCH, Filter: &v1.RelationshipFilter{ResourceType: "doc", OptionalResourceId: "b"}}}, 1001)
 	text := func(n int) *structpb.Struct {
-		return must(structpb.NewStruct(map[string]any{"data": strings.Repeat("<", n-len(`{"data":""}`))}))
+		return harness.Must(structpb.NewStruct(map[string]any{"data": strings.Repeat("<", n-len(`{"data":""}`))}))
 	}
 	withContext := func(n int) []*v1.RelationshipUpdate {
 		updates := touches(parseTuples("doc:c#viewer@user:ann[has]"))
@@ -85,13 +86,14 @@ func TestLimits_OfRequests(t *testing.T) {
 
 	// Each response stays within what the client accepts.
 	items := checksOf(tuples[1:])
-	for i, p := range must(f.CheckBulkPermissions(f.ctx, &v1.CheckBulkPermissionsRequest{Items: items, WithTracing: true})).GetPairs() {
+	for i, p := range harness.Must(f.CheckBulkPermissions(f.ctx, &v1.CheckBulkPermissionsRequest{Items: items, WithTracing: true})).GetPairs() {
 		if p.GetItem().GetDebugTrace().GetCheck().GetResult() != v1.CheckDebugTrace_PERMISSIONSHIP_HAS_PERMISSION || !proto.Equal(p.GetRequest(), items[i]) {
 			t.Fatalf("item %d: %v", i, p)
 		}
 		items[i].Permission = "unknown"
 	}
-	if last := must(f.CheckBulkPermissions(f.ctx, &v1.CheckBulkPermissionsRequest{Items: items})).GetPairs()[len(items)-1]; last.GetError().GetCode() != int32(codes.FailedPrecondition) {
+	last := harness.Must(f.CheckBulkPermissions(f.ctx, &v1.CheckBulkPermissionsRequest{Items: items})).GetPairs()[len(items)-1]
+	if last.GetError().GetCode() != int32(codes.FailedPrecondition) {
 		t.Errorf("got %v", last)
 	}
 }
@@ -129,13 +131,13 @@ func TestLimits_OfNestedRequests(t *testing.T) {
 }
 
 func (f *fixture) post(path, body string) (status int, text string) {
-	r := must(http.NewRequestWithContext(f.ctx, "POST", "http://"+f.conn.Target()+path, strings.NewReader(body)))
+	r := harness.Must(http.NewRequestWithContext(f.ctx, "POST", "http://"+f.conn.Target()+path, strings.NewReader(body)))
 	r.Header.Set("Authorization", "Bearer all")
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded") // as curl -d sends
 	r.Close = true
-	response := must(http.DefaultClient.Do(r))
+	response := harness.Must(http.DefaultClient.Do(r))
 	defer response.Body.Close()
-	return response.StatusCode, string(must(io.ReadAll(response.Body)))
+	return response.StatusCode, string(harness.Must(io.ReadAll(response.Body)))
 }
 
 func TestHTTP_NeverIgnoresAPartOfAChange(t *testing.T) {
@@ -169,7 +171,8 @@ func TestLimits_OfTracesAndTrees(t *testing.T) {
 	deep := strings.Repeat(`{"a":`, 20) + "1" + strings.Repeat("}", 20)
 	f.touch(parseTuples(chain + `doc:45#viewer@user:ann` + "\n" + `doc:38#viewer@user:bob[has:{"data":` + deep + `}]`))
 	for _, user := range []string{"ann", "bob"} {
-		reply := must(f.CheckBulkPermissions(f.ctx, &v1.CheckBulkPermissionsRequest{Items: checksOf(parseTuples("doc:0#view@user:" + user)), WithTracing: true}))
+		request := &v1.CheckBulkPermissionsRequest{Items: checksOf(parseTuples("doc:0#view@user:" + user)), WithTracing: true}
+		reply := harness.Must(f.CheckBulkPermissions(f.ctx, request))
 		acceptedByClients(t, reply)
 		levels := 1
 		for s := reply.GetPairs()[0].GetItem().GetDebugTrace().GetCheck(); len(s.GetSubProblems().GetTraces()) > 0; s = s.GetSubProblems().GetTraces()[0] {
@@ -182,7 +185,7 @@ func TestLimits_OfTracesAndTrees(t *testing.T) {
 	expand := func(id string) (*v1.ExpandPermissionTreeResponse, error) {
 		return f.ExpandPermissionTree(f.ctx, &v1.ExpandPermissionTreeRequest{Resource: &v1.ObjectReference{ObjectType: "doc", ObjectId: id}, Permission: "view"})
 	}
-	acceptedByClients(t, must(expand("26"))) // 20 documents with 2 levels each
+	acceptedByClients(t, harness.Must(expand("26"))) // 20 documents with 2 levels each
 	_, err := expand("25")
 	wantError(t, err, codes.ResourceExhausted, "MAXIMUM_DEPTH_EXCEEDED")
 
@@ -201,19 +204,19 @@ func TestLimits_OfLargeStreams(t *testing.T) {
 	f := open(t, nil, guard.Config{MaxBytes: 4 << 20})
 	f.writeSchema(viewerSchema)
 	tuples := viewers(6000, 1000)
-	upload := must(f.ImportBulkRelationships(f.ctx))
+	upload := harness.Must(f.ImportBulkRelationships(f.ctx))
 	for batch := range slices.Chunk(tuples, 500) {
 		r := &v1.ImportBulkRelationshipsRequest{}
 		for _, t := range batch {
 			r.Relationships = append(r.Relationships, protoTuple(t))
 		}
-		must(0, upload.Send(r))
+		harness.Must(0, upload.Send(r))
 	}
-	if n := must(upload.CloseAndRecv()).GetNumLoaded(); n != 6000 {
+	if n := harness.Must(upload.CloseAndRecv()).GetNumLoaded(); n != 6000 {
 		t.Errorf("%d were loaded", n)
 	}
 	exported := 0
-	for _, page := range must(readAll(f.ExportBulkRelationships(f.ctx, &v1.ExportBulkRelationshipsRequest{OptionalLimit: 100_000}))) {
+	for _, page := range harness.Must(readAll(f.ExportBulkRelationships(f.ctx, &v1.ExportBulkRelationshipsRequest{OptionalLimit: 100_000}))) {
 		exported += len(page.GetRelationships())
 	}
 	if _, text := f.post("/v1/relationships/exportbulk", `{"optionalLimit": 100}`); exported != 6000 || strings.Count(text, `"relation"`) != 6000 {
@@ -221,9 +224,9 @@ func TestLimits_OfLargeStreams(t *testing.T) {
 	}
 
 	// A client that leaves in the middle of a stream holds nothing afterwards.
-	conn := must(net.Dial("tcp", f.conn.Target()))
-	must(io.WriteString(conn, "POST /v1/relationships/exportbulk HTTP/1.1\r\nHost: pemba\r\nAuthorization: Bearer all\r\n\r\n"))
-	must(conn.Read(make([]byte, 1)))
+	conn := harness.Must(net.Dial("tcp", f.conn.Target()))
+	harness.Must(io.WriteString(conn, "POST /v1/relationships/exportbulk HTTP/1.1\r\nHost: pemba\r\nAuthorization: Bearer all\r\n\r\n"))
+	harness.Must(conn.Read(make([]byte, 1)))
 	conn.Close()
 	for slices.ContainsFunc(f.guard.Usage(), func(u guard.Usage) bool { return u.Used > 0 && u.Limit != "connections" }) {
 		select {
@@ -242,8 +245,8 @@ func TestImport_SaysHowManyAreDurable(t *testing.T) {
 		r.Relationships = append(r.Relationships, protoTuple(t))
 	}
 	r.Relationships[10_001].OptionalCaveat = &v1.ContextualizedCaveat{}
-	upload := must(f.ImportBulkRelationships(f.ctx))
-	must(0, upload.Send(r))
+	upload := harness.Must(f.ImportBulkRelationships(f.ctx))
+	harness.Must(0, upload.Send(r))
 	_, err := upload.CloseAndRecv()
 	if infoOf(err).GetMetadata()["durable"] != "10000" || !strings.Contains(err.Error(), "relationships[10001]: the first 10000 tuples are durable") {
 		t.Errorf("got %v", err)
@@ -259,11 +262,11 @@ func TestWatch_SplitsLargeRevisions(t *testing.T) {
 		t.Caveat, t.Context = "has", `{"data":[`+strings.Repeat("0,", 6000)+`0]}`
 		write.Updates = append(write.Updates, authz.Update{Op: authz.Touch, Tuple: t})
 	}
-	written := &v1.ZedToken{Token: must(f.service.Write(f.ctx, authz.Caller{}, write)).Token}
-	stream := must(f.Watch(f.ctx, &v1.WatchRequest{OptionalStartCursor: from}))
+	written := &v1.ZedToken{Token: harness.Must(f.service.Write(f.ctx, authz.Caller{}, write)).Token}
+	stream := harness.Must(f.Watch(f.ctx, &v1.WatchRequest{OptionalStartCursor: from}))
 	messages := 0
 	for left := len(tuples); left > 0; messages++ {
-		r := must(stream.Recv())
+		r := harness.Must(stream.Recv())
 		want := from
 		if left -= len(r.GetUpdates()); left == 0 {
 			want = written

@@ -3,9 +3,7 @@ package spicedb
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -18,6 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
@@ -27,8 +26,7 @@ import (
 func TestOracle_AgreesOnRandomSchemas(t *testing.T) {
 	now := random.Begin + 5*int64(time.Second)
 	f := open(t, func() int64 { return now }, guard.Config{})
-	first, _ := strconv.ParseUint(os.Getenv("PEMBA_SEED"), 10, 64)
-	duration, _ := time.ParseDuration(os.Getenv("PEMBA_SIM"))
+	first, duration := harness.Simulation(t)
 	seen := map[string]int{}
 	seeds := uint64(40)
 	if testing.Short() {
@@ -39,9 +37,9 @@ func TestOracle_AgreesOnRandomSchemas(t *testing.T) {
 			r, tenant := rand.New(rand.NewPCG(seed, 0)), fmt.Sprint("t", seed)
 			w := &world{fixture: *f, now: now, seen: seen}
 			w.t, w.ctx = t, metadata.NewOutgoingContext(t.Context(), metadata.Pairs("authorization", "Bearer all", guard.TenantHeader, tenant))
-			must(f.service.CreateTenant(w.ctx, authz.Caller{}, tenant))
+			harness.Must(f.service.CreateTenant(w.ctx, authz.Caller{}, tenant))
 			s := random.Schema(r, random.Everything)
-			w.World = must(oracle.NewWorld(s, random.Tuples(r, s, 80, false)))
+			w.World = harness.Must(oracle.NewWorld(s, random.Tuples(r, s, 80, false)))
 			w.writeSchema(schema.Print(s))
 			w.touch(w.Tuples)
 			w.compareReads()
@@ -97,7 +95,7 @@ func (w *world) compareSubject(subject tuple.Subject) {
 		request.Items = append(request.Items, &v1.CheckBulkPermissionsRequestItem{Resource: protoObject(a.Object), Permission: a.Relation, Subject: protoSubject(subject), Context: w.protoContext})
 	}
 	for _, request.WithTracing = range []bool{false, true} {
-		for i, p := range must(w.CheckBulkPermissions(w.ctx, request)).GetPairs() {
+		for i, p := range harness.Must(w.CheckBulkPermissions(w.ctx, request)).GetPairs() {
 			got := checkValues[p.GetItem().GetPermissionship()]
 			if w.seen[got.String()]++; got != table[atoms[i]].Value() {
 				w.t.Fatalf("got %v, want %v", p, table[atoms[i]].Value())
@@ -159,7 +157,7 @@ func comparePages[M interface {
 	for _, limit := range []int{1, 2, 7} {
 		var after *v1.Cursor
 		for rest := all; ; w.seen["later page"]++ {
-			got := must(page(uint32(limit), after))
+			got := harness.Must(page(uint32(limit), after))
 			if !slices.EqualFunc(got, rest[:min(limit, len(rest))], func(a, b M) bool { return proto.Equal(a, b) }) {
 				w.t.Fatalf("a page of %d is %v, want the start of %v", limit, got, rest)
 			}
@@ -174,9 +172,9 @@ func comparePages[M interface {
 func (w *world) compareReads() {
 	r := &v1.ReadRelationshipsRequest{RelationshipFilter: &v1.RelationshipFilter{OptionalResourceIdPrefix: "b"}}
 	var got, want []string
-	all := must(readAll(w.ReadRelationships(w.ctx, r)))
+	all := harness.Must(readAll(w.ReadRelationships(w.ctx, r)))
 	for _, m := range all {
-		got = append(got, must(tupleOf("", 0, m.GetRelationship())).Key().String())
+		got = append(got, harness.Must(tupleOf("", 0, m.GetRelationship())).Key().String())
 	}
 	for _, t := range w.Tuples {
 		if t.Object.ID[0] == 'b' && (t.Expires == 0 || t.Expires > w.now) {

@@ -4,9 +4,10 @@ package histories
 
 import (
 	"os"
-	"strconv"
 	"testing"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestMain(m *testing.M) {
@@ -15,24 +16,11 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// simulation returns the seed and the length of a run: 0 = the shortest.
+// simulation logs and returns the seed of a run, and returns its length. The length 0 asks for the
+// shortest run.
 func simulation(t *testing.T) (seed uint64, length time.Duration) {
 	t.Helper()
-	seed = 1
-	var err error
-	if text := os.Getenv("PEMBA_SEED"); text != "" {
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("PEMBA_SEED: %v", err)
-		}
-	}
-	if text := os.Getenv("PEMBA_SIM"); text != "" {
-		if os.Getenv("PEMBA_SEED") == "" {
-			seed = uint64(time.Now().UnixNano())
-		}
-		if length, err = time.ParseDuration(text); err != nil {
-			t.Fatalf("PEMBA_SIM: %v", err)
-		}
-	}
+	seed, length = harness.Simulation(t)
 	t.Logf("PEMBA_SEED=%d", seed)
 	return seed, length
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/replica"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -48,7 +49,7 @@ func TestStreams_ResumeWhenNodesAreKilled(t *testing.T) {
 			s.mustRun(addr, "tuple", "write", "doc:d#viewer@"+user.String())
 			commandWatch.await(t, user.String())
 			clientWatch.await(t, user.String())
-			eventually(t, "the replica has "+user.String(), func() bool {
+			harness.Eventually(t, "the replica has "+user.String(), func() bool {
 				before := r.Status().Local
 				allowed, _ := r.Allowed(t.Context(), tuple.Object{Type: "doc", ID: "d"}, "viewer", user)
 				return allowed && r.Status().Local > before

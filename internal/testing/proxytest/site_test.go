@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
 
@@ -131,7 +132,7 @@ func (s *site) proxy(program string, edits ...string) string {
 		cmd = exec.Command(program, "-db", "-f", s.writeFile("haproxy.cfg", "global\n maxconn 100\n"+config))
 	}
 	p := start(s.t, cmd)
-	eventually(s.t, program+" listens", func() bool {
+	harness.Eventually(s.t, program+" listens", func() bool {
 		select {
 		case <-p.done:
 			s.t.Fatalf("%s has ended", program)
@@ -254,19 +255,7 @@ func (o *output) text() string {
 // await waits until the output contains text.
 func (o *output) await(t *testing.T, text string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("the output contains %q", text), func() bool { return strings.Contains(o.text(), text) })
-}
-
-func eventually(t *testing.T, what string, isTrue func() bool) {
-	t.Helper()
-	tick, deadline := time.Tick(20*time.Millisecond), time.After(timeout)
-	for !isTrue() {
-		select {
-		case <-tick:
-		case <-deadline:
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
+	harness.Eventually(t, fmt.Sprintf("the output contains %q", text), func() bool { return strings.Contains(o.text(), text) })
 }
 
 // with returns s for a subtest.

@@ -23,6 +23,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/native"
 	"github.com/pemba-authz/pemba/internal/api/spicedb"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -58,11 +59,7 @@ func openAPI(t *testing.T) *api {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { node.Close() })
-	checker, err := check.New(check.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(checker.Close)
+	checker := testnode.Checker(t, check.Options{})
 	server := guard.New(guard.Config{Log: quiet})
 	service := authz.New(node, checker, authz.Options{Now: a.now.Load})
 	native.Register(server, native.Config{Service: service, Heartbeat: 10 * time.Millisecond})

@@ -21,19 +21,13 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/server"
 )
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 func open(t *testing.T, c server.Config) *server.Server {
 	c.DataDir, c.Log, c.Version = t.TempDir(), slog.New(slog.DiscardHandler), "v0.1.0"
-	node := must(server.Open(t.Context(), c))
+	node := harness.Must(server.Open(t.Context(), c))
 	t.Cleanup(func() { node.Close() })
 	return node
 }
@@ -50,10 +44,10 @@ definition doc {
 func TestService_StartsLocksAndPages(t *testing.T) {
 	const key, instances = "a preshared key of SpiceDB", 12
 	keys := filepath.Join(t.TempDir(), "keys")
-	must(0, os.WriteFile(keys, []byte(must(server.KeyLine("apps", key))), 0o600))
+	harness.Must(0, os.WriteFile(keys, []byte(harness.Must(server.KeyLine("apps", key))), 0o600))
 	node, plaintext := open(t, server.Config{KeysFile: keys}), grpc.WithTransportCredentials(insecure.NewCredentials())
 
-	conn := must(grpc.NewClient(node.Addr(), plaintext))
+	conn := harness.Must(grpc.NewClient(node.Addr(), plaintext))
 	defer conn.Close()
 	for _, service := range []string{"", v1.PermissionsService_ServiceDesc.ServiceName, v1.SchemaService_ServiceDesc.ServiceName} {
 		if r, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{Service: service}); r.GetStatus() != healthpb.HealthCheckResponse_SERVING {
@@ -62,7 +56,7 @@ func TestService_StartsLocksAndPages(t *testing.T) {
 	}
 
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+key)
-	client := must(authzed.NewClient(node.Addr(), plaintext))
+	client := harness.Must(authzed.NewClient(node.Addr(), plaintext))
 	defer client.Close()
 	var holders atomic.Int32
 	var running sync.WaitGroup
@@ -82,7 +76,7 @@ func TestService_StartsLocksAndPages(t *testing.T) {
 		RelationshipFilter: &v1.RelationshipFilter{ResourceType: "doc"}, OptionalLimit: 4,
 	}
 	for pages, isEmpty := 0, false; !isEmpty; pages++ {
-		stream := must(client.ReadRelationships(ctx, request))
+		stream := harness.Must(client.ReadRelationships(ctx, request))
 		for isEmpty = true; ; isEmpty = false {
 			r, err := stream.Recv()
 			if errors.Is(err, io.EOF) {
@@ -93,7 +87,7 @@ func TestService_StartsLocksAndPages(t *testing.T) {
 			seen[r.GetRelationship().GetResource().GetObjectId()]++
 			request.OptionalCursor = r.GetAfterResultCursor()
 		}
-		must(client.WriteRelationships(ctx, &v1.WriteRelationshipsRequest{Updates: []*v1.RelationshipUpdate{viewerOf(fmt.Sprint("late", pages))}}))
+		harness.Must(client.WriteRelationships(ctx, &v1.WriteRelationshipsRequest{Updates: []*v1.RelationshipUpdate{viewerOf(fmt.Sprint("late", pages))}}))
 	}
 	for i := range instances {
 		if id := fmt.Sprint("i", i); seen[id] != 1 || len(seen) != instances {

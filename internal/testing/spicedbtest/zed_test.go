@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/server"
 )
 
@@ -87,7 +88,7 @@ func TestZed(t *testing.T) {
 	for i := range bulk {
 		fmt.Fprintf(&file, "  doc:bulk-%d#viewer@user:dan\n", i)
 	}
-	must(0, os.WriteFile(filepath.Join(z.dir, "all.yaml"), []byte(file.String()), 0o600))
+	harness.Must(0, os.WriteFile(filepath.Join(z.dir, "all.yaml"), []byte(file.String()), 0o600))
 	z.run("import all.yaml")
 	z.run("schema read --log-level debug", "/** A document. */", "received build version of SpiceDB")
 	z.run("version", "v1.56.0+pemba")
@@ -116,8 +117,8 @@ func TestZed(t *testing.T) {
 
 	before := strings.TrimSpace(z.run("relationship create doc:new viewer user:ann"))
 	watch := z.command("relationship", "watch", "--revision", before, "--object_types", "group")
-	changes := bufio.NewScanner(must(watch.StdoutPipe()))
-	must(0, watch.Start())
+	changes := bufio.NewScanner(harness.Must(watch.StdoutPipe()))
+	harness.Must(0, watch.Start())
 	defer watch.Wait()
 	defer watch.Process.Kill()
 	if _, log, err := z.try("relationship bulk-delete doc viewer user:dan"); err == nil || !strings.Contains(log, "could not delete doc, as more than 1000") {
@@ -128,7 +129,7 @@ func TestZed(t *testing.T) {
 		t.Errorf("%d tuples are left", len(left))
 	}
 	z.run("relationship delete group:eng member user:ann")
-	must(0, os.WriteFile(filepath.Join(z.dir, "new.zed"), []byte(z.run("schema read")+"\ndefinition team {}"), 0o600))
+	harness.Must(0, os.WriteFile(filepath.Join(z.dir, "new.zed"), []byte(z.run("schema read")+"\ndefinition team {}"), 0o600))
 	z.run("schema write new.zed")
 	for _, want := range []string{"starting watch", "DELETED group:eng member user:ann", "SCHEMA UPDATED"} {
 		if !changes.Scan() || !strings.HasPrefix(changes.Text(), want) {

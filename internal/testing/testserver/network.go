@@ -10,9 +10,11 @@ import (
 	"testing/synctest"
 
 	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
-// Virtual connects the servers and clients of the test that InVirtualTime runs, nil = none.
+// Virtual connects the servers and clients of the test that InVirtualTime runs. It is nil at other times.
 var Virtual *Network
 
 // InVirtualTime runs f in a bubble of synctest, so that timeouts take no time and do not depend
@@ -25,6 +27,15 @@ func InVirtualTime(t *testing.T, f func(t *testing.T)) {
 	// processors use it (Go 1.26, runtime/time.go, unlockAndRun).
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, f)
+}
+
+// Listen returns a listener on the network Virtual if there is one, and on a free loopback port otherwise.
+func Listen(t testing.TB) net.Listener {
+	t.Helper()
+	if Virtual != nil {
+		return Virtual.Listen()
+	}
+	return harness.Listen(t)
 }
 
 // A Network connects clients to servers in memory.

@@ -9,11 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/check"
-	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/native"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
 )
 
 // A Node is a single-node cluster.
@@ -25,23 +24,7 @@ type Node struct {
 // Open starts a node. It closes when the test ends.
 func Open(t testing.TB) *Node {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	defer cancel()
-	node, err := cluster.Open(ctx, cluster.Config{DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Close(); err != nil {
-			t.Errorf("close: %v", err)
-		}
-	})
-	checker, err := check.New(check.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(checker.Close)
-	return &Node{authz.New(node, checker, authz.Options{Caller: guard.SchedulingCaller}), t}
+	return &Node{testnode.Service(t, authz.Options{Caller: guard.SchedulingCaller}), t}
 }
 
 // WriteSchema writes the schema of the default tenant.

@@ -1,0 +1,46 @@
+// Package testnode opens a single-node cluster and its service for tests. It has no listener, so the
+// tests of every API can use it. Package testserver adds the native API.
+package testnode
+
+import (
+	"cmp"
+	"testing"
+
+	"github.com/pemba-authz/pemba/check"
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+)
+
+// Open starts a single-node cluster that is closed when the test ends. Unless c says otherwise, the
+// node keeps its data in a temporary directory and logs nothing.
+func Open(t testing.TB, c cluster.Config) *cluster.Node {
+	t.Helper()
+	if c.DataDir == "" {
+		c.DataDir = t.TempDir()
+	}
+	c.Logger = cmp.Or(c.Logger, harness.Discard)
+	node, err := cluster.Open(harness.Context(t), c)
+	harness.NoError(t, err)
+	t.Cleanup(func() {
+		if err := node.Close(); err != nil {
+			t.Errorf("close the node: got the error %q, want none", err)
+		}
+	})
+	return node
+}
+
+// Checker returns a checker that is closed when the test ends.
+func Checker(t testing.TB, o check.Options) *check.Checker {
+	t.Helper()
+	checker, err := check.New(o)
+	harness.NoError(t, err)
+	t.Cleanup(checker.Close)
+	return checker
+}
+
+// Service returns the service of a new node. The node and the checker have the default settings.
+func Service(t testing.TB, o authz.Options) *authz.Service {
+	t.Helper()
+	return authz.New(Open(t, cluster.Config{}), Checker(t, check.Options{}), o)
+}
