@@ -56,7 +56,8 @@ func TestAddressBook_AllAddressesChange(t *testing.T) {
 			labTest(t, func(t *testing.T, l *lab) {
 				ids := l.startThree(t, nil)
 				for round := 1; round <= 3; round++ {
-					if round == 3 { // the disks are then known from a snapshot
+					if round == 3 {
+						// From now on, the nodes learn the disk IDs from a snapshot instead of the log.
 						for _, id := range ids {
 							if err := l.nodes[id].Snapshot(); err != nil {
 								t.Fatal(err)
@@ -67,7 +68,7 @@ func TestAddressBook_AllAddressesChange(t *testing.T) {
 					began := time.Now()
 					l.awaitReady(t, ids...)
 					if took := time.Since(began); took > 15*time.Second {
-						t.Errorf("ready after %v", took)
+						t.Errorf("ready after %v, want at most 15s", took)
 					}
 					propose(t, l.nodes["n1"].Node, write(round))
 					l.configuredAt(t, ids)

@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// The log is on disk, and every entry is synced.
+// BenchmarkPropose measures writes with a log on disk, where every entry is synced.
 func BenchmarkPropose(b *testing.B) {
 	for _, writers := range []int{1, 16, 64, 256} {
 		b.Run(fmt.Sprintf("writers=%d", writers), func(b *testing.B) {
@@ -77,8 +77,8 @@ func BenchmarkReadIndex(b *testing.B) {
 	}
 }
 
-// 16 writers on a node with 300,000 tuples, without snapshots and with
-// snapshots taken all the time. Compare the two in one run.
+// BenchmarkPropose_WhileSnapshotting runs 16 writers on a node with 300,000 tuples, once without
+// snapshots and once with continuous snapshots. Compare the two results of the same run.
 func BenchmarkPropose_WhileSnapshotting(b *testing.B) {
 	for _, snapshots := range []bool{false, true} {
 		b.Run(fmt.Sprintf("snapshots=%v", snapshots), func(b *testing.B) {
@@ -130,7 +130,7 @@ func snapshotOn(t testing.TB, n *Node, stop chan struct{}) (taken int) {
 	}
 }
 
-// fill writes tuples; their numbers start at 1,000,000,000.
+// fill writes the given number of tuples to n, numbered from 1,000,000,000.
 func fill(t testing.TB, n *Node, tuples int) {
 	t.Helper()
 	for i := 0; i < tuples; {

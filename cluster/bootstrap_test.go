@@ -56,7 +56,7 @@ func TestBootstrap_DisagreementCreatesNoCluster(t *testing.T) {
 		}
 		<-time.After(30 * time.Second)
 		if c := l.clusters(); len(c) > 1 {
-			t.Errorf("clusters %v", c)
+			t.Errorf("got clusters %v, want at most one", c)
 		}
 	})
 }
@@ -91,17 +91,18 @@ func TestBootstrap_WaitsForEveryAddress(t *testing.T) {
 		<-time.After(30 * time.Second)
 		for _, id := range ids[:3] {
 			if stage := l.nodes[id].stage(); stage != Fresh {
-				t.Errorf("%s is %s", id, stage)
+				t.Errorf("%s is %s, want fresh", id, stage)
 			}
 			l.kill(id)
-			l.start(t, cfgs[id]) // with its disk again
+			// Restart the node with its original disk.
+			l.start(t, cfgs[id])
 		}
 		l.awaitReady(t, ids...)
 		l.end(t)
 	})
 }
 
-// Info is called while a node promises and withdraws plans.
+// Info must stay consistent while the node promises and withdraws plans concurrently.
 func TestInfo_WhilePlansChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -112,7 +113,8 @@ func TestInfo_WhilePlansChange(t *testing.T) {
 		go func() {
 			for i := range 60_000 {
 				err := n.disk.identity.change(func(id *identity) error {
-					if id.Plan = nil; i%2 == 0 {
+					id.Plan = nil
+					if i%2 == 0 {
 						id.Plan = &BootstrapPlan{Cluster: "c", Founders: []Founder{{ID: "n2", Disk: "d2"}}}
 					}
 					return nil
@@ -133,7 +135,7 @@ func TestInfo_WhilePlansChange(t *testing.T) {
 				return
 			default:
 				if s := n.Info(); (s.Stage == Promised) != (s.Proposer == "n2") {
-					t.Fatalf("%+v", s)
+					t.Fatalf("got %+v, want the proposer n2 exactly if the stage is promised", s)
 				}
 			}
 		}

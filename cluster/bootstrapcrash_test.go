@@ -17,7 +17,7 @@ import (
 type flaky struct {
 	mu    sync.Mutex
 	rng   *rand.Rand // guarded by mu
-	rate  float64    // guarded by mu; 0 = no failures
+	rate  float64    // probability that a write fails; guarded by mu
 	Disk  *Disk
 	inner *Disk
 }
@@ -26,11 +26,15 @@ var errCrash = errors.New("crash")
 
 func newFlaky(rng *rand.Rand, rate float64) *flaky {
 	f := &flaky{rng: newRand(rng.Uint64()), rate: rate, inner: labDisk()}
-	f.Disk = &Disk{Log: flakyLog{f.inner.Log, f}, Stable: flakyStable{f.inner.Stable, f}, Snapshots: f.inner.Snapshots, Identity: flakyIdentity{f.inner.Identity, f}}
+	f.Disk = &Disk{
+		Log: flakyLog{f.inner.Log, f}, Stable: flakyStable{f.inner.Stable, f},
+		Snapshots: f.inner.Snapshots, Identity: flakyIdentity{f.inner.Identity, f},
+	}
 	return f
 }
 
-// write may run w, and may return an error in either case.
+// write runs w. With probability f.rate it simulates a crash just before or just after w, and
+// returns errCrash.
 func (f *flaky) write(w func() error) error {
 	f.mu.Lock()
 	dies, before := f.rng.Float64() < f.rate, f.rng.IntN(2) == 0
@@ -84,8 +88,8 @@ func (s flakyIdentity) Save(text []byte) error {
 	return s.f.write(func() error { return s.IdentityStore.Save(text) })
 }
 
-// crashing restarts cfg's node until the start succeeds.
-func (l *lab) crashing(t *testing.T, cfg Config) {
+// startUntilItWorks restarts cfg's node until the start succeeds.
+func (l *lab) startUntilItWorks(t *testing.T, cfg Config) {
 	t.Helper()
 	for range 100 {
 		if l.tryStart(cfg) == nil {
@@ -107,7 +111,8 @@ func (l *lab) clusters() map[string]bool {
 	return out
 }
 
-// One cluster results, however often founders crash and at whichever write.
+// A bootstrap must end with exactly one cluster, no matter how often and at which write the
+// founders crash.
 func TestBootstrap_CrashesEndInOneCluster(t *testing.T) {
 	for _, seed := range seeds(t, 8) {
 		t.Run(fmt.Sprintf("PEMBA_SEED=%d", seed), func(t *testing.T) {
@@ -129,7 +134,7 @@ func TestBootstrap_CrashesEndInOneCluster(t *testing.T) {
 					})
 				}
 				if c := l.clusters(); len(c) != 1 {
-					t.Errorf("clusters %v", c)
+					t.Errorf("got clusters %v, want exactly one", c)
 				}
 				propose(t, l.nodes["n2"].Node, write(1))
 				l.end(t)
@@ -150,7 +155,7 @@ func (l *lab) founders(t *testing.T, rng *rand.Rand, n int) map[string]*flaky {
 		cfg := l.config(id, ids...)
 		disks[id] = newFlaky(rng, 0.05)
 		cfg.BootstrapExpect, cfg.Disk = 3, disks[id].Disk
-		l.crashing(t, cfg)
+		l.startUntilItWorks(t, cfg)
 	}
 	return disks
 }
@@ -164,7 +169,7 @@ func (l *lab) restartFailed(t *testing.T, rng *rand.Rand) {
 			continue
 		}
 		l.kill(id)
-		l.crashing(t, n.cfg)
+		l.startUntilItWorks(t, n.cfg)
 	}
 }
 
@@ -182,7 +187,7 @@ func TestBootstrap_CrashWithAWipedDiskNeverMakesTwoClusters(t *testing.T) {
 					l.kill(id)
 					disks[id] = newFlaky(rng, 0.05)
 					cfg.Disk = disks[id].Disk
-					l.crashing(t, cfg)
+					l.startUntilItWorks(t, cfg)
 				}
 				for range 30 {
 					<-time.After(time.Duration(rng.IntN(400)) * time.Millisecond)
@@ -196,7 +201,7 @@ func TestBootstrap_CrashWithAWipedDiskNeverMakesTwoClusters(t *testing.T) {
 				<-time.After(30 * time.Second)
 				c := l.clusters()
 				if len(c) > 1 {
-					t.Errorf("clusters %v", c)
+					t.Errorf("got clusters %v, want at most one", c)
 				}
 				for id, n := range l.nodes {
 					t.Log(id, n.stage(), n.Ready(), n.Info().ClusterID)

@@ -26,7 +26,8 @@ func TestSnapshot_InstalledOnALaggingFollower(t *testing.T) {
 		for i := range 3000 {
 			propose(t, l.nodes[leader].Node, write(i))
 		}
-		synctest.Wait() // snapshots end
+		// Let the snapshots in progress finish.
+		synctest.Wait()
 		if s := l.nodes[leader].Status(); s.SnapshotIndex == 0 {
 			t.Fatal("no snapshot")
 		}
@@ -80,8 +81,8 @@ func TestFreshness_NeedsAnAnswerNotAMessage(t *testing.T) {
 	})
 }
 
-// After an election that it did not notice, such as that of a leadership
-// transfer, a node still believes that it leads.
+// A leader that was replaced without noticing still believes that it leads. It must not report its
+// data as fresh.
 func TestFreshness_OfALeaderThatWasReplaced(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
@@ -135,7 +136,7 @@ func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 		}
 		got, err := Recover(cfgs["n3"])
 		if err != nil || got.Incarnation <= 1 || fmt.Sprint(got.Lost) != "[n1 n2]" {
-			t.Fatalf("%+v, %v", got, err)
+			t.Fatalf("got %+v, %v; want an incarnation above 1 and the lost members n1 and n2", got, err)
 		}
 		n := l.start(t, cfgs["n3"])
 		l.awaitReady(t, "n3")
@@ -158,11 +159,12 @@ func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 		l.awaitReady(t, "n1")
 		l.awaitVoters(t, "n1", "n1", "n3")
 
-		l.kill("n3") // the incarnation changes only once
+		// A restart must not change the incarnation again.
+		l.kill("n3")
 		l.start(t, cfgs["n3"])
 		l.awaitReady(t, "n3")
 		if _, incarnation := l.nodes["n3"].Store().Cluster(); incarnation != got.Incarnation {
-			t.Errorf("incarnation %d after a restart", incarnation)
+			t.Errorf("got incarnation %d after a restart, want that of the recovery", incarnation)
 		}
 		l.end(t)
 	})
@@ -193,10 +195,10 @@ func TestRecover_InterruptedIsNotForgotten(t *testing.T) {
 	}
 	n = open(t, cfg)
 	if _, incarnation := n.Store().Cluster(); incarnation != r.Incarnation || !has(t, n, 1) {
-		t.Errorf("incarnation %d", incarnation)
+		t.Errorf("got incarnation %d, want that of the recovery, and tuple 1", incarnation)
 	}
 	if id := n.disk.identity.get(); id.Generation == 0 || id.Recovery != nil {
-		t.Errorf("%+v", id)
+		t.Errorf("got identity %+v, want a generation and no pending recovery", id)
 	}
 }
 
@@ -207,12 +209,12 @@ func TestRecover_RefusesAnEmptyDir(t *testing.T) {
 	cfg := testConfig(fastDir(t))
 	open(t, cfg)
 	if _, err := Recover(cfg); !errors.Is(err, ErrLocked) {
-		t.Errorf("the dir of a running node: %v", err)
+		t.Errorf("the dir of a running node: %v, want ErrLocked", err)
 	}
 }
 
-// A leader that was replaced without noticing it may be the first to contact a
-// node that starts.
+// The first leader that contacts a starting node may already have been replaced. So the node must
+// not become ready until a majority has confirmed that leader.
 func TestFreshness_AtTheStartNeedsAMajority(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)

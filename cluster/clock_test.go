@@ -36,11 +36,11 @@ func TestClock_SetAheadLeadsByTheLimitOnce(t *testing.T) {
 		f.advance(time.Second)
 		right += int64(time.Second)
 		if got := time.Duration(c.now() - right); got < 0 || got > 10*time.Second+time.Second {
-			t.Fatalf("%v ahead", got)
+			t.Fatalf("the time is %v ahead, want 0 to 11s", got)
 		}
 	}
 	if c.offset() < 9*365*24*time.Hour {
-		t.Errorf("off by %v", c.offset())
+		t.Errorf("got offset %v, want at least nine years", c.offset())
 	}
 }
 
@@ -58,7 +58,7 @@ func TestClock_SetBackKeepsAdvancing(t *testing.T) {
 		last = now
 	}
 	if c.offset() > -29*time.Minute {
-		t.Errorf("off by %v", c.offset())
+		t.Errorf("got offset %v, want at least 29m behind", c.offset())
 	}
 }
 
@@ -74,7 +74,7 @@ func TestClock_SlightlyAheadComesBack(t *testing.T) {
 		c.now()
 	}
 	if got := c.now(); got != f.wall {
-		t.Errorf("%v ahead", time.Duration(got-f.wall))
+		t.Errorf("the time is %v ahead of the wall clock, want 0", time.Duration(got-f.wall))
 	}
 }
 
@@ -95,16 +95,16 @@ func TestClock_OldCommandsDoNotTellTheTime(t *testing.T) {
 	c := &clock{wall: func() int64 { return f.wall }, mono: func() int64 { return f.mono }}
 	c.observe(int64(time.Hour), false) // replayed
 	if c.isKnown() || c.offset() != 0 {
-		t.Errorf("known %v, off by %v", c.isKnown(), c.offset())
+		t.Errorf("got known %v and offset %v, want false and 0", c.isKnown(), c.offset())
 	}
 	c.advance(f.wall)
 	if got := c.now(); !c.isKnown() || got != f.wall {
-		t.Errorf("%v behind", time.Duration(f.wall-got))
+		t.Errorf("the time is %v behind the wall clock, want 0 and a known time", time.Duration(f.wall-got))
 	}
 }
 
-// The majority's time counts only if it is ahead, and does not restore the
-// slack otherwise.
+// The time that a majority reports is used only if it is ahead of the clock. Otherwise it must not
+// refill the allowance for jumps of the wall clock.
 func TestClock_MajorityMovesItOnlyAhead(t *testing.T) {
 	c, f := newClock()
 	right := f.wall
@@ -114,11 +114,11 @@ func TestClock_MajorityMovesItOnlyAhead(t *testing.T) {
 		right += int64(time.Second)
 		c.advance(right)
 		if got := time.Duration(c.now() - right); got > 11*time.Second {
-			t.Fatalf("%v ahead", got)
+			t.Fatalf("the time is %v ahead, want at most 11s", got)
 		}
 	}
 	c.advance(f.wall)
 	if got := c.now(); got != f.wall {
-		t.Errorf("%v behind", time.Duration(f.wall-got))
+		t.Errorf("the time is %v behind the wall clock, want 0", time.Duration(f.wall-got))
 	}
 }

@@ -16,9 +16,9 @@ const year = 365 * 24 * time.Hour
 // time.
 func ahead(n *Node) time.Duration { return time.Duration(n.Store().Time() - time.Now().UnixNano()) }
 
-// writeContinuously proposes a command on n and checks that its time is correct, except
-// for the slack of each wrong clock.
-func writeContinuously(t *testing.T, n *Node, wrong int) {
+// writeAndCheckTime proposes one command on n and checks that its timestamp is close to the real time.
+// wrong is the number of wrong clocks, each of which may have moved the time ahead by maxClockLead.
+func writeAndCheckTime(t *testing.T, n *Node, wrong int) {
 	t.Helper()
 	last := n.Store().Time()
 	propose(t, n, write(1))
@@ -32,17 +32,17 @@ func TestTime_LeaderWhoseClockJumpsAhead(t *testing.T) {
 		l := newLab(t)
 		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
-		writeContinuously(t, l.nodes[leader].Node, 1)
+		writeAndCheckTime(t, l.nodes[leader].Node, 1)
 		l.setClock(leader, year)
 		for range 120 {
 			<-time.After(time.Second)
-			writeContinuously(t, l.nodes[leader].Node, 1)
+			writeAndCheckTime(t, l.nodes[leader].Node, 1)
 		}
 		if off := l.nodes[leader].Status().ClockOff; off < year-time.Hour {
-			t.Errorf("its status says %v", off)
+			t.Errorf("got ClockOff %v, want about a year", off)
 		}
 		l.setClock(leader, 0)
-		writeContinuously(t, l.nodes[leader].Node, 1)
+		writeAndCheckTime(t, l.nodes[leader].Node, 1)
 		if off := l.nodes[leader].Status().ClockOff; off != 0 {
 			t.Errorf("after the clock is right again, its status says %v", off)
 		}
@@ -55,11 +55,11 @@ func TestTime_LeaderWhoseClockJumpsBackKeepsAdvancing(t *testing.T) {
 		l := newLab(t)
 		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
-		writeContinuously(t, l.nodes[leader].Node, 1)
+		writeAndCheckTime(t, l.nodes[leader].Node, 1)
 		l.setClock(leader, -time.Hour)
 		for range 20 {
 			<-time.After(time.Second)
-			writeContinuously(t, l.nodes[leader].Node, 1)
+			writeAndCheckTime(t, l.nodes[leader].Node, 1)
 			if d := ahead(l.nodes[leader].Node); d < -time.Second {
 				t.Fatalf("the time stands still: %v behind", -d)
 			}
@@ -85,7 +85,7 @@ func TestTime_LeadersWithSkewedClocks(t *testing.T) {
 			}
 			<-time.After(5 * time.Second)
 			l.leaderOf(t, ids...)
-			writeContinuously(t, l.nodes[to].Node, 2)
+			writeAndCheckTime(t, l.nodes[to].Node, 2)
 			rev := l.nodes[to].Store().Revision()
 			now := l.nodes[to].Store().Time()
 			if now <= last {
@@ -113,7 +113,7 @@ func TestTime_FreshLeaderAsksTheOthers(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := newLab(t)
 				ids := l.startThree(t, nil)
-				writeContinuously(t, l.nodes["n1"].Node, 1)
+				writeAndCheckTime(t, l.nodes["n1"].Node, 1)
 				cfgs := map[string]Config{}
 				for _, id := range ids {
 					cfgs[id] = l.nodes[id].cfg
@@ -129,7 +129,7 @@ func TestTime_FreshLeaderAsksTheOthers(t *testing.T) {
 					t.Fatal(err)
 				}
 				l.leaderOf(t, ids...)
-				writeContinuously(t, l.nodes["n2"].Node, 1)
+				writeAndCheckTime(t, l.nodes["n2"].Node, 1)
 				l.end(t)
 			})
 		})
@@ -142,7 +142,7 @@ func TestTime_FollowsTheMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		ids := l.startThree(t, nil)
-		writeContinuously(t, l.nodes["n1"].Node, 1)
+		writeAndCheckTime(t, l.nodes["n1"].Node, 1)
 		for _, id := range ids {
 			l.setClock(id, time.Hour)
 		}
@@ -171,10 +171,10 @@ func TestTime_SingleNodeWaitsBeforeItAcceptsAJump(t *testing.T) {
 				cfg := l.config("n1")
 				n := l.start(t, cfg)
 				l.awaitReady(t, "n1")
-				writeContinuously(t, n, 1)
+				writeAndCheckTime(t, n, 1)
 				l.setClock("n1", jump)
 				<-time.After(45 * time.Second)
-				writeContinuously(t, n, 1)
+				writeAndCheckTime(t, n, 1)
 				<-time.After(5 * time.Minute)
 				propose(t, n, write(1))
 				believed := ahead(n) > jump-time.Second
@@ -212,7 +212,7 @@ func TestTime_RequestIDsSurviveAWrongClock(t *testing.T) {
 		}
 		l.leaderOf(t, ids...)
 		if again := propose(t, l.nodes[next].Node, c); !again.Replayed || again.Revision != first.Revision {
-			t.Errorf("again: %+v, first %+v", again, first)
+			t.Errorf("the retry returned %+v, want a replay of %+v", again, first)
 		}
 		l.end(t)
 	})
@@ -232,7 +232,7 @@ func TestTime_WrongClockIsLoggedAsAnError(t *testing.T) {
 		<-time.After(3 * time.Second)
 		said := out.matching("differs from the cluster's time")
 		if len(said) < 2 || len(said) > 5 || !strings.Contains(said[0], "level=ERROR") {
-			t.Errorf("in 3 minutes: %q", said)
+			t.Errorf("logged %q in 3 minutes, want 2 to 5 errors", said)
 		}
 		if len(out.matching("agrees with the cluster's time again")) != 1 {
 			t.Error("that it is right again is not logged")

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// entries is large enough for a snapshot of several writes.
+// entries is the number of log entries that makes a snapshot large enough to need several writes.
 const entries = 3000
 
 // slowSnapshots delays each write of a snapshot, and its sync.
@@ -53,9 +53,9 @@ func (k *slowSink) Cancel() error {
 	return k.SnapshotSink.Cancel()
 }
 
-// slowly closes a node while it writes a snapshot, and returns how long that
+// closeDuringSnapshot closes a node while it writes a snapshot, and returns how long that
 // took.
-func slowly(t *testing.T, slow *slowSnapshots) (took time.Duration, logged string) {
+func closeDuringSnapshot(t *testing.T, slow *slowSnapshots) (took time.Duration, logged string) {
 	t.Helper()
 	log := &bytes.Buffer{}
 	slow.SnapshotStore, slow.writing = &memorySnapshots{}, make(chan struct{}, 1)
@@ -63,7 +63,7 @@ func slowly(t *testing.T, slow *slowSnapshots) (took time.Duration, logged strin
 		c.Disk.Snapshots, c.SnapshotBytes = slow, entries*1000
 		c.Logger = slog.New(slog.NewTextHandler(log, nil))
 	})
-	// Random data, because snapshots are compressed.
+	// Use random data, because snapshots are compressed.
 	noise, rng := make([]byte, 500), rand.New(rand.NewPCG(1, 2))
 	for i := range entries {
 		for j := range noise {
@@ -84,9 +84,9 @@ func slowly(t *testing.T, slow *slowSnapshots) (took time.Duration, logged strin
 func TestClose_AbandonsASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := &slowSnapshots{write: 3 * time.Second}
-		took, logged := slowly(t, slow)
+		took, logged := closeDuringSnapshot(t, slow)
 		if took > 5*time.Second || !slow.cancelled {
-			t.Errorf("close took %v; cancelled: %v", took, slow.cancelled)
+			t.Errorf("Close took %v and cancelled is %v, want at most 5s and true", took, slow.cancelled)
 		}
 		if logged != "" {
 			t.Errorf("it is no news that a snapshot is abandoned:\n%s", logged)
@@ -96,8 +96,8 @@ func TestClose_AbandonsASnapshot(t *testing.T) {
 
 func TestClose_WaitsForTheDiskToTakeASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if took, _ := slowly(t, &slowSnapshots{write: 12 * time.Second}); took < 10*time.Second {
-			t.Errorf("close took %v", took)
+		if took, _ := closeDuringSnapshot(t, &slowSnapshots{write: 12 * time.Second}); took < 10*time.Second {
+			t.Errorf("Close took %v, want at least 10s", took)
 		}
 	})
 }
@@ -109,13 +109,13 @@ func TestSnapshotSink_StopsWithTheNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := sink.Write([]byte("a")); err != nil || !s.isWriting() {
-		t.Errorf("before: %v, busy %v", err, s.isWriting())
+		t.Errorf("first write: got error %v and isWriting %v, want nil and true", err, s.isWriting())
 	}
 	close(s.stop)
 	if _, err := sink.Write([]byte("b")); !errors.Is(err, errAbandoned) {
-		t.Errorf("after: %v", err)
+		t.Errorf("after: %v, want errAbandoned", err)
 	}
 	if err := errors.Join(sink.Cancel(), sink.Cancel()); err != nil || s.isWriting() {
-		t.Errorf("cancel: %v, busy %v", err, s.isWriting())
+		t.Errorf("Cancel: got error %v and isWriting %v, want nil and false", err, s.isWriting())
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Compares with a plain list of what each index contains.
+// After random operations, commandIndex must agree with a plain list of which indexes hold commands.
 func TestCommandIndex_AgreesWithPlainList(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
@@ -42,7 +42,8 @@ func TestCommandIndex_SnapshotOverridesWhatItCovers(t *testing.T) {
 	g.addNonCommands(3, 3)
 	g.restored(10, 7) // 8, 9 and 10 are not commands
 	g.addNonCommands(11, 11)
-	g.truncate(9) // from the older log
+	// Truncating the log from before the snapshot must not affect what the snapshot covers.
+	g.truncate(9)
 	g.addNonCommands(11, 11)
 	for index, want := range map[uint64]uint64{6: 6, 7: 7, 8: 7, 10: 7, 11: 7, 12: 12} {
 		if got := g.lastCommand(index); got != want {

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A request without entries must not commit entries that a follower has behind
-// the one that it names, even if its commit index is higher.
+// A request without entries confirms the follower's log only up to PrevLogEntry. It must not commit
+// later entries of that log, even if its commit index is higher.
 func TestCommit_ReachesNoFurtherThanTheMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)

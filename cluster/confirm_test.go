@@ -72,7 +72,7 @@ func TestConfirm_NodesThatMayNotVoteReportNothing(t *testing.T) {
 		for _, status := range []voteStatus{unverified, superseded} {
 			n.voteStatus.Store(int32(status))
 			if r := n.termReport(); r != (TermReport{}) {
-				t.Errorf("with status %d: %+v", status, r)
+				t.Errorf("with vote status %d: got %+v, want an empty report", status, r)
 			}
 		}
 		n.voteStatus.Store(int32(mayVote))
@@ -84,13 +84,13 @@ func TestConfirm_NodesThatMayNotVoteReportNothing(t *testing.T) {
 			<-time.After(100 * time.Microsecond)
 		}
 		if r := joining.termReport(); joining.stage() != Joining || r != (TermReport{}) {
-			t.Errorf("in stage %s: %+v", joining.stage(), r)
+			t.Errorf("in stage %s: got %+v, want an empty report of a joining node", joining.stage(), r)
 		}
 	})
 }
 
-// A leader has been replaced and has not noticed it. Evidence from before the
-// election reaches it afterwards, and must not count for later reads.
+// A leader has been replaced and has not noticed it. Term reports from before the election reach it
+// afterwards, and must not confirm reads that began after the election.
 func TestConfirm_OldEvidenceDoesNotConfirmAReplacedLeader(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
@@ -118,7 +118,8 @@ func TestConfirm_OldEvidenceDoesNotConfirmAReplacedLeader(t *testing.T) {
 		if _, err := (&Service{old.Node}).ReadIndex(t.Context(), report); err != nil {
 			t.Errorf("the reads that began before the report: %v", err)
 		}
-		if <-later.done; later.err == nil {
+		<-later.done
+		if later.err == nil {
 			t.Errorf("a read that began after the election got the index %d", later.rev)
 		}
 		l.heal()
@@ -156,7 +157,7 @@ func TestConfirm_SlowVoterGetsOneRequestAtATime(t *testing.T) {
 			}
 		}
 		if got := l.termRequests.Load() - before; got > rounds+3 {
-			t.Errorf("%d requests for %d rounds", got, rounds)
+			t.Errorf("got %d requests for %d rounds, want at most 3 more requests than rounds", got, rounds)
 		}
 	})
 }

@@ -59,7 +59,8 @@ func awaitErrCopied(t *testing.T, n *Node) {
 	}
 }
 
-// The copy must end and the original continue, with or without a leader.
+// When a copy of a running node's data directory is started, the copy must stop and the original
+// must keep running, whether or not the cluster has a leader.
 func TestCopied_DataDirDoesNotRunBesideTheOriginal(t *testing.T) {
 	for _, led := range []bool{true, false} {
 		labTest(t, func(t *testing.T, l *lab) {

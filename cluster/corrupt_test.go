@@ -122,7 +122,7 @@ func TestCorrupt_UnfinishedSnapshotIsRemoved(t *testing.T) {
 		t.Errorf("state %v, want %v", got, want)
 	}
 	if _, err := os.Stat(tmp); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("left behind: %v", err)
+		t.Errorf("left behind: %v, want os.ErrNotExist", err)
 	}
 }
 
@@ -168,8 +168,8 @@ func TestCorrupt_MissingFilesRefused(t *testing.T) {
 	}
 }
 
-// raft.db is valid but new, or missing, while node.json or only the snapshots
-// show that there was data.
+// A node must refuse to start if raft.db is missing or empty, although node.json or a snapshot shows
+// that it had data.
 func TestCorrupt_EmptyLogBesideSnapshotRefused(t *testing.T) {
 	fresh := func(t *testing.T) []byte {
 		name := filepath.Join(t.TempDir(), "raft.db")
@@ -228,7 +228,7 @@ func TestCorrupt_TermBehindSnapshotRefused(t *testing.T) {
 		}
 		n := open(t, cfg)
 		if rev := n.Store().Revision(); rev == 0 || rev > want.Revision {
-			t.Errorf("revision %d", rev)
+			t.Errorf("got revision %d, want one above 0 and not above the last write", rev)
 		}
 		closed(t, n)
 	}
@@ -289,7 +289,8 @@ func TestCorrupt_NotAMemberRefused(t *testing.T) {
 	}
 }
 
-// The data of a node that goes back to an earlier version too late is not damaged.
+// A node that was downgraded too late cannot read its log. The error must blame the version, and not
+// call the data corrupt.
 func TestOpen_SaysThatALaterVersionWroteTheLog(t *testing.T) {
 	cfg, path, _, _ := dirWithoutSnapshot(t)
 	b := must(openBolt(path))
@@ -400,9 +401,9 @@ func anyByte(t *testing.T, cfg Config, path string, sound []byte, want state, ti
 	t.Logf("%d of %d started: the byte was not in use", opened, times)
 }
 
-// bbolt must be able to use every file that checkBolt accepts; otherwise it
-// panics in a goroutine, where we cannot recover. Flips every bit of all page
-// headers and of the inline buckets of a young log.
+// bbolt must be able to use every file that checkBolt accepts. Otherwise it would panic in a
+// goroutine where the panic cannot be recovered. The test flips every bit of the page headers and
+// inline buckets of a short log.
 func TestCheckBolt_AcceptsOnlyWhatBoltDoes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("damages every byte of every page header")
@@ -489,7 +490,8 @@ func TestCheckBolt_LostElementRefused(t *testing.T) {
 	}
 }
 
-// raft-boltdb would create the missing bucket, which results in an empty log.
+// A log whose bucket name is damaged must be refused. raft-boltdb would create the missing bucket,
+// and the log would appear empty.
 func TestCheckBolt_RenamedBucketRefused(t *testing.T) {
 	cfg, path, sound, _ := dirWithoutSnapshot(t)
 	for old, renamed := range map[string]string{"logs": "logr", "conf": "cone"} {

@@ -17,7 +17,8 @@ func TestDataDir_OtherUsersCannotReadIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	closed(t, n)
-	for _, dir := range []string{cfg.DataDir, filepath.Join(cfg.DataDir, "snapshots")} { // as a careless copy would leave them
+	// Make the directories readable for everyone, as a careless copy would.
+	for _, dir := range []string{cfg.DataDir, filepath.Join(cfg.DataDir, "snapshots")} {
 		if err := os.Chmod(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +33,7 @@ func TestDataDir_OtherUsersCannotReadIt(t *testing.T) {
 			return err
 		}
 		if info.Mode().Perm()&0o077 != 0 {
-			t.Errorf("%s has mode %v", path, info.Mode())
+			t.Errorf("%s has mode %v, want no access for group and others", path, info.Mode())
 		}
 		if e.IsDir() {
 			return fs.SkipDir // other users cannot enter it

@@ -44,7 +44,7 @@ func TestDiskSpace_FullFollowerLeavesWritesToTheOthers(t *testing.T) {
 			t.Errorf("its views have been growing old for 20 s, and it says %v", d)
 		}
 		if now, _ := l.nodes[leader].leader(); now != leader {
-			t.Errorf("%s leads now", now)
+			t.Errorf("%s leads now, want the same leader as before", now)
 		}
 		free[full].Store(1 << 40)
 		eventually(t, "it catches up", func() bool { return has(t, n.Node, 99) && n.LastContact() < time.Second })
@@ -64,7 +64,8 @@ func TestDiskSpace_WritesRefusedWhenAQuorumIsFull(t *testing.T) {
 		}
 		limited, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		stuck := map[int]Pending{} // fill all slots for groups in flight
+		// These commands fill all slots for groups in flight.
+		stuck := map[int]Pending{}
 		for i := range maxInFlight {
 			if p, err := n.Submit(limited, write(20+i)); err == nil {
 				stuck[20+i] = p
@@ -84,7 +85,7 @@ func TestDiskSpace_WritesRefusedWhenAQuorumIsFull(t *testing.T) {
 		for range 60 {
 			_, err := n.Propose(t.Context(), write(3))
 			if !errors.Is(err, ErrNotProposed) || !errors.Is(err, ErrDiskFull) || !strings.Contains(err.Error(), "no majority") {
-				t.Fatalf("got %v", err)
+				t.Fatalf("got %v, want ErrNotProposed and ErrDiskFull that mention the majority", err)
 			}
 			rev, err := n.ReadIndex(t.Context())
 			if err != nil || !has(t, n.Node, 1) || rev == 0 {
@@ -121,7 +122,7 @@ func TestDiskSpace_FullLeaderTransfersLeadership(t *testing.T) {
 		propose(t, l.nodes[old].Node, write(1)) // every node accepts writes
 		<-time.After(10 * time.Second)
 		if now := l.leaderOf(t, ids...); now != target {
-			t.Errorf("%s leads", now)
+			t.Errorf("%s leads, want the member with free space", now)
 		}
 		for _, id := range ids {
 			free[id].Store(1 << 40)
@@ -139,10 +140,10 @@ func TestDiskSpace_SnapshotGivesUpBeforeTheDiskIsFull(t *testing.T) {
 	propose(t, n, write(1))
 	free.Store(15 << 20)
 	if err := n.Snapshot(); err == nil || !strings.Contains(err.Error(), "almost full") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error about an almost full disk", err)
 	}
 	if n.Status().SnapshotIndex != 0 || n.Err() != nil {
-		t.Errorf("%+v, %v", n.Status(), n.Err())
+		t.Errorf("got status %+v and error %v, want no snapshot and no error", n.Status(), n.Err())
 	}
 	free.Store(1 << 40)
 	propose(t, n, write(2))

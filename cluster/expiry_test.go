@@ -44,6 +44,7 @@ func TestExpired_AreDeletedAfterTheRetention(t *testing.T) {
 		propose(t, n, expiring(DefaultTenant, 8, 9, soon.Add(time.Hour)))
 		l.stop(first) // the next leader continues
 		<-time.After(3 * expiryInterval)
-		stored(3) // the renewed ones, and that of the restore
+		// Only the renewed tuples and the tuple of the tenant being restored remain.
+		stored(3)
 	})
 }

@@ -19,7 +19,8 @@ func (l *lab) crash(id string) {
 	l.cut(id)
 }
 
-// wantFailover checks that a write through n succeeds within a time, after a single election.
+// wantFailover checks that a write through n succeeds within the given time, and that it takes only
+// one election.
 func wantFailover(t *testing.T, n *Node, within time.Duration) {
 	t.Helper()
 	began, term := time.Now(), n.raft.CurrentTerm()
@@ -83,7 +84,7 @@ func (s slowStable) SetUint64(key []byte, val uint64) error {
 	return s.StableStore.SetUint64(key, val)
 }
 
-// While a candidate syncs its vote, the other follower could start an election, too.
+// While a candidate syncs its vote to a slow disk, the other follower must not start a competing election.
 func TestFailover_SlowDisksDoNotSplitTheVote(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, func(c *Config) { c.Disk.Stable = slowStable{c.Disk.Stable} })
@@ -136,7 +137,8 @@ func TestFailover_WaitsOneTimeoutForASilentLeader(t *testing.T) {
 	}
 }
 
-// Raft's own timer may fire on one follower while the other still has the leader.
+// Raft's own timer may make one follower a candidate while the other still follows the leader and
+// refuses it. When that other follower loses the leader, it must not wait for the refused candidate.
 func TestFailover_DoesNotWaitForARefusedCandidate(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
@@ -174,7 +176,8 @@ func TestFailover_MinorityCannotReplaceTheLeader(t *testing.T) {
 	}
 }
 
-// A leader is silent for less than the timeout, and its port accepts connections.
+// A leader must not be replaced if it is silent for less than the timeout and its port still accepts
+// connections.
 func TestFailover_KeepsABusyLeader(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
@@ -221,7 +224,7 @@ func TestProbeTCP_TellsAClosedPortFromABusyProcess(t *testing.T) {
 	}
 	lis.Close()
 	if err := probeTCP(t.Context(), lis.Addr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("closed: %v", err)
+		t.Errorf("closed: %v, want syscall.ECONNREFUSED", err)
 	}
 }
 

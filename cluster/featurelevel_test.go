@@ -42,7 +42,7 @@ func TestLevel_RisesWithTheLastMember(t *testing.T) {
 			}
 			for _, c := range []store.Command{withKind(200), level2Write()} {
 				if _, err := l.nodes[id].Propose(t.Context(), c); !errors.Is(err, ErrLevel) || !errors.Is(err, ErrNotProposed) {
-					t.Errorf("got %v", err)
+					t.Errorf("got %v, want ErrLevel and ErrNotProposed", err)
 				}
 			}
 			cfg := l.nodes[id].cfg
@@ -54,7 +54,7 @@ func TestLevel_RisesWithTheLastMember(t *testing.T) {
 		}
 		eventually(t, "level 2", func() bool { return l.nodes["n1"].FeatureLevel() == 2 })
 		if out, err := l.nodes["n1"].Propose(t.Context(), level2Write()); err != nil || out.Code != store.OK {
-			t.Errorf("got %v, %v", out, err)
+			t.Errorf("got %v, %v; want OK", out, err)
 		}
 		old := l.config("n4", "n1")
 		l.start(t, old)
@@ -92,21 +92,21 @@ func TestLevel_IsHeldUntilItIsReleased(t *testing.T) {
 				continue
 			}
 			if level, err := l.nodes[id].HoldLevel(t.Context(), true, "ann", "10.0.0.1"); level != 1 || err != nil {
-				t.Fatalf("hold: level %d, %v", level, err)
+				t.Fatalf("hold: got level %d, %v; want 1", level, err)
 			}
 		}
 		for _, id := range ids {
 			if s := l.nodes[id].Status(); s.Level != 1 || !s.LevelHeld {
-				t.Errorf("%s: level %d, held: %v", id, s.Level, s.LevelHeld)
+				t.Errorf("%s: got level %d and held %v, want 1 and true", id, s.Level, s.LevelHeld)
 			}
 			if _, err := l.nodes[id].Propose(t.Context(), level2Write()); !errors.Is(err, ErrLevel) {
-				t.Errorf("%s: got %v", id, err)
+				t.Errorf("%s: got %v, want ErrLevel", id, err)
 			}
 		}
 		restart("n2", 1)
 		restart("n2", 2)
 		if level, err := l.nodes["n3"].HoldLevel(t.Context(), false, "ann", "10.0.0.1"); level != 1 || err != nil {
-			t.Fatalf("release: level %d, %v", level, err)
+			t.Fatalf("release: got level %d, %v; want 1", level, err)
 		}
 		eventually(t, "level 2", func() bool { return l.nodes["n1"].FeatureLevel() == 2 && !l.nodes["n1"].Status().LevelHeld })
 		l.end(t)
@@ -124,7 +124,7 @@ func TestLevel_OfANodeAloneHoldsWhenOthersMayJoin(t *testing.T) {
 			t.Fatal(err)
 		}
 		if out, err := alone.Propose(t.Context(), level2Write()); err != nil || out.Code != store.OK {
-			t.Errorf("got %v, %v", out, err)
+			t.Errorf("got %v, %v; want OK", out, err)
 		}
 		var refused *RefusedError
 		if _, err := alone.HoldLevel(t.Context(), true, "ann", "10.0.0.1"); !errors.As(err, &refused) {
@@ -141,15 +141,15 @@ func TestLevel_OfANodeAloneHoldsWhenOthersMayJoin(t *testing.T) {
 	})
 }
 
-// A held level also holds while a member runs alone: members of the previous version may join
-// it again.
+// A held feature level stays in effect while a member runs standalone, because members of the
+// previous version may join it again.
 func TestLevel_IsHeldWhileANodeIsAlone(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		cfg := l.config("n1")
 		l.start(t, cfg)
 		l.awaitReady(t, "n1")
 		if level, err := l.nodes["n1"].HoldLevel(t.Context(), true, "ann", "10.0.0.1"); level != 1 || err != nil {
-			t.Fatalf("hold: level %d, %v", level, err)
+			t.Fatalf("hold: got level %d, %v; want 1", level, err)
 		}
 		l.kill("n1")
 		setVersion(&cfg, 2)
@@ -158,10 +158,10 @@ func TestLevel_IsHeldWhileANodeIsAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := alone.Propose(t.Context(), level2Write()); !errors.Is(err, ErrLevel) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want ErrLevel", err)
 		}
 		if level, err := alone.HoldLevel(t.Context(), false, "ann", "10.0.0.1"); level != 2 || err != nil {
-			t.Errorf("release: level %d, %v", level, err)
+			t.Errorf("release: got level %d, %v; want 2", level, err)
 		}
 		if err := alone.Close(); err != nil {
 			t.Fatal(err)
@@ -171,7 +171,8 @@ func TestLevel_IsHeldWhileANodeIsAlone(t *testing.T) {
 	})
 }
 
-// A member goes back to the previous version while it is down, and the level rises meanwhile.
+// A member is downgraded while it is down, and the feature level rises meanwhile. It must stop when
+// it comes back.
 func TestLevel_EndsAMemberThatGoesBackTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)

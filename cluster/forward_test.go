@@ -71,7 +71,7 @@ func TestForward_FollowersTakeWritesAndReadIndexes(t *testing.T) {
 			t.Error(err)
 		}
 		if err := follower.CheckAhead(t.Context(), rev+100); !errors.Is(err, ErrFuture) {
-			t.Errorf("a revision ahead of the cluster: %v", err)
+			t.Errorf("a revision ahead of the cluster: %v, want ErrFuture", err)
 		}
 		l.end(t)
 	})
@@ -129,13 +129,13 @@ func TestForward_RefusalsOfTheLeaderKeepTheirMeaning(t *testing.T) {
 		follower := l.nodes[followers(l.leaderOf(t, ids...), ids)[0]]
 		full = true
 		if _, err := follower.Propose(t.Context(), write(1)); !errors.Is(err, ErrNotProposed) || !errors.Is(err, ErrDiskFull) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want ErrNotProposed and ErrDiskFull", err)
 		}
 		full = false
 		c := write(1)
 		c.Tenant = "nobody"
 		if out, err := follower.Propose(t.Context(), c); err != nil || out.Code != store.CodeTenantUnknown {
-			t.Errorf("got %+v, %v", out, err)
+			t.Errorf("got %+v, %v; want CodeTenantUnknown", out, err)
 		}
 		l.end(t)
 	})
@@ -151,18 +151,18 @@ func TestForward_WithoutALeaderGivesUpAfterAWhile(t *testing.T) {
 		<-time.After(5 * time.Second)
 		start := time.Now()
 		if _, err := l.nodes["n1"].Propose(t.Context(), write(1)); !errors.Is(err, ErrNotProposed) || !errors.Is(err, ErrNotLeader) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want ErrNotProposed and ErrNotLeader", err)
 		}
 		if _, err := l.nodes["n2"].ReadIndex(t.Context()); !errors.Is(err, ErrNotLeader) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want ErrNotLeader", err)
 		}
 		if took := time.Since(start); took < 5*time.Second || took > 12*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("the attempts took %v, want 5s to 12s", took)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := l.nodes["n3"].Propose(ctx, write(1)); !errors.Is(err, ErrNotProposed) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want ErrNotProposed", err)
 		}
 		for _, id := range ids {
 			l.reconnect(id)
@@ -172,8 +172,8 @@ func TestForward_WithoutALeaderGivesUpAfterAWhile(t *testing.T) {
 	})
 }
 
-// A follower that hears the leader but gets no answers from it says so in time for the caller to
-// ask another node.
+// A follower may receive heartbeats but get no answers to its forwarded requests. It must then return
+// an error soon enough for the caller to try another node.
 func TestForward_GivesUpOnALeaderThatDoesNotAnswer(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
@@ -204,9 +204,10 @@ func TestForward_GivesUpOnALeaderThatDoesNotAnswer(t *testing.T) {
 
 // ledger records the results that writers have received.
 type ledger struct {
-	mu       sync.Mutex
-	outcomes map[int]error // nil = acknowledged; guarded by mu
-	newest   uint64        // highest acknowledged revision; guarded by mu
+	mu sync.Mutex
+	// outcomes holds the error of each write, which is nil if it was acknowledged. Guarded by mu.
+	outcomes map[int]error
+	newest   uint64 // highest acknowledged revision; guarded by mu
 }
 
 func (g *ledger) note(i int, rev uint64, err error) {

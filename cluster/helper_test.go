@@ -29,7 +29,8 @@ func emptyDisk() (free, total int64, err error) { return 1 << 40, 1 << 40, nil }
 // in memory if possible, because the files need not survive a power loss.
 func fastDir(t testing.TB) string {
 	t.Helper()
-	const memory, plenty = "/dev/shm", 32 << 20 // containers have 64 MB
+	// The threshold is low because containers have only 64 MB of shared memory.
+	const memory, plenty = "/dev/shm", 32 << 20
 	if free, _, err := freeDisk(memory); err == nil && free > plenty {
 		if dir, err := os.MkdirTemp(memory, "pemba-test"); err == nil {
 			t.Cleanup(func() { os.RemoveAll(dir) })

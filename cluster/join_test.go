@@ -88,7 +88,7 @@ func TestJoin_HealthyNodesLogNothing(t *testing.T) {
 			l.stop("n1")
 		}
 		if said := append(out.matching("level=WARN"), out.matching("level=ERROR")...); len(said) > 0 {
-			t.Errorf("%q", said)
+			t.Errorf("logged %q, want no warnings or errors", said)
 		}
 	})
 }
@@ -137,11 +137,11 @@ func TestJoin_RemovedNodeDoesNotSayThatItHasFailed(t *testing.T) {
 		<-n.Failed()
 		_, err := n.ReadIndex(context.Background())
 		if !errors.Is(err, ErrFailed) || !errors.Is(err, ErrRemoved) || strings.Contains(err.Error(), "failed") {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want ErrFailed and ErrRemoved without the word failed", err)
 		}
 		synctest.Wait() // the node logs the reason when it ends
 		if said := out.matching("has failed"); len(said) > 0 || len(out.matching("was removed")) == 0 {
-			t.Errorf("it says %q", said)
+			t.Errorf("logged %q, want only a message that the node was removed", said)
 		}
 		l.kill("n2")
 		l.end(t)

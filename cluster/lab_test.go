@@ -21,26 +21,42 @@ import (
 // lab is an in-memory network of nodes for tests in virtual time. Raft
 // messages, Peers and discovery use the same links, which can be cut.
 type lab struct {
-	mu           sync.Mutex
-	services     map[string]*Service             // by address of running nodes
-	transports   map[string]*raft.InmemTransport // by address
-	cuts         map[string]bool                 // addresses without any connection
-	raftBlocked  map[string]bool                 // pairs of addresses between which Raft messages are lost
-	blocked      map[string]bool                 // pairs of addresses (from, to) between which everything is lost
-	hangs        map[string]chan struct{}        // by address of the leader; see hang
-	delays       map[string]time.Duration        // by address: how long heartbeats and requests for its term take
-	linksChanged chan struct{}                   // closed and replaced when links change
+	// mu guards the fields of this block.
+	mu sync.Mutex
+	// services and transports map the address of each running node to its endpoints.
+	services   map[string]*Service
+	transports map[string]*raft.InmemTransport
+	// cuts contains the addresses that have no connection at all.
+	cuts map[string]bool
+	// raftBlocked contains the pairs of addresses between which Raft messages are lost.
+	raftBlocked map[string]bool
+	// blocked contains the pairs of addresses (from, to) between which all messages are lost.
+	blocked map[string]bool
+	// hangs maps a leader's address to a channel. Its leadership transfers hang until that is closed.
+	hangs map[string]chan struct{}
+	// delays maps an address to the time that heartbeats and term requests to it take.
+	delays map[string]time.Duration
+	// linksChanged is closed and replaced whenever a link changes.
+	linksChanged chan struct{}
 
-	beforeInstall atomic.Pointer[func()] // called before a node sends a snapshot; nil = nothing
-	unresponsive  atomic.Bool            // leaders do not answer followers that forward writes and reads
-	termRequests  atomic.Int64           // calls of Peer.Term
-	rejects       atomic.Bool            // cut links refuse connections, like a firewall, instead of dropping them
+	// beforeInstall, if set, is called before a node sends a snapshot.
+	beforeInstall atomic.Pointer[func()]
+	// unresponsive makes leaders ignore the writes and reads that followers forward.
+	unresponsive atomic.Bool
+	// termRequests counts the calls of Peer.Term.
+	termRequests atomic.Int64
+	// rejects makes cut links refuse connections, like a firewall, instead of dropping them.
+	rejects atomic.Bool
 
-	nodes map[string]*labNode // by ID; changed only by the test's goroutine, with mu held
-	disks sync.Mutex          // held while an identity is read or written
+	// nodes maps IDs to running nodes. Only the test's goroutine changes it, with mu held.
+	nodes map[string]*labNode
+	// disks is held while an identity is read or written.
+	disks sync.Mutex
 
-	epoch  time.Time                // start of the monotonic clocks
-	clocks map[string]*atomic.Int64 // by ID: how far the clock is ahead, in nanoseconds
+	// epoch is the start of the nodes' monotonic clocks.
+	epoch time.Time
+	// clocks maps a node's ID to how far its wall clock is ahead, in nanoseconds.
+	clocks map[string]*atomic.Int64
 }
 
 // labNode is a node and its state that survives restarts.
@@ -126,7 +142,9 @@ func newLab(t testing.TB) *lab {
 		t.Cleanup(func() { runtime.GOMAXPROCS(processors) })
 	}
 	l := &lab{
-		services: map[string]*Service{}, transports: map[string]*raft.InmemTransport{}, cuts: map[string]bool{}, raftBlocked: map[string]bool{}, blocked: map[string]bool{}, hangs: map[string]chan struct{}{}, delays: map[string]time.Duration{},
+		services: map[string]*Service{}, transports: map[string]*raft.InmemTransport{},
+		cuts: map[string]bool{}, raftBlocked: map[string]bool{}, blocked: map[string]bool{},
+		hangs: map[string]chan struct{}{}, delays: map[string]time.Duration{},
 		linksChanged: make(chan struct{}), nodes: map[string]*labNode{}, clocks: map[string]*atomic.Int64{}, epoch: time.Now(),
 	}
 	t.Cleanup(l.close)
@@ -154,7 +172,7 @@ func (l *lab) config(id string, join ...string) Config {
 	return cfg
 }
 
-// labCommitTimeout makes idle time in simulations cheap.
+// labCommitTimeout is the CommitTimeout of lab nodes. It sets how many messages an idle cluster sends.
 const labCommitTimeout = 25 * time.Millisecond
 
 // clock returns how far id's clock is ahead. It survives restarts.
@@ -176,7 +194,9 @@ type labTransport struct {
 	lab *lab
 }
 
-func (w labTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (w labTransport) InstallSnapshot(
+	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	if before := w.lab.beforeInstall.Load(); before != nil {
 		(*before)()
 	}
@@ -194,8 +214,8 @@ func (w labTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, ar
 	return w.InmemTransport.TimeoutNow(id, target, args, resp)
 }
 
-// hang keeps the targets of id's leadership transfers from answering until
-// release is called, once.
+// hang makes the leadership transfers of node id wait for their target until release is called.
+// release must be called exactly once.
 func (l *lab) hang(id string) (release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -209,7 +229,7 @@ func (l *lab) hang(id string) (release func()) {
 	}
 }
 
-// handshake refuses nodes of another lineage, like port.
+// handshake refuses nodes of another cluster or generation, as the real node port does.
 func (w labTransport) handshake(target raft.ServerAddress) error {
 	w.lab.mu.Lock()
 	from, to := w.lab.services[string(w.LocalAddr())], w.lab.services[string(target)]
@@ -282,7 +302,7 @@ func (l *lab) tryStart(cfg Config) error {
 	return err
 }
 
-// probe is a TCP connection attempt.
+// probe simulates an attempt to open a TCP connection between two addresses.
 func (l *lab) probe(ctx context.Context, from, to string) error {
 	l.mu.Lock()
 	isCut, isDown := l.isCut(from, to), l.transports[to] == nil
@@ -328,8 +348,7 @@ func (l *lab) connect() {
 // isCut reports whether a cannot send to b. The caller must hold mu.
 func (l *lab) isCut(a, b string) bool { return l.cuts[a] || l.cuts[b] || l.blocked[a+" "+b] }
 
-// block drops everything that from sends to the others. partition does so in
-// both directions between two sets of nodes.
+// block drops all messages that the node from sends to the nodes in to.
 func (l *lab) block(from string, to ...string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -339,6 +358,7 @@ func (l *lab) block(from string, to ...string) {
 	l.connect()
 }
 
+// partition drops all messages between two sets of nodes, in both directions.
 func (l *lab) partition(these, those []string) {
 	for _, a := range these {
 		l.block(a, those...)
@@ -348,8 +368,10 @@ func (l *lab) partition(these, those []string) {
 	}
 }
 
-// cut disconnects a node from the network, reconnect connects it again.
-func (l *lab) cut(id string)       { l.link(id, true) }
+// cut disconnects a node from the network.
+func (l *lab) cut(id string) { l.link(id, true) }
+
+// reconnect undoes cut.
 func (l *lab) reconnect(id string) { l.link(id, false) }
 
 func (l *lab) link(id string, cut bool) {
@@ -387,15 +409,17 @@ func (l *lab) heal() {
 	l.connect()
 }
 
-// kill stops a node without a leadership transfer, stop shuts it down properly.
+// kill disconnects and stops a node, so that it cannot transfer leadership.
 func (l *lab) kill(id string) {
 	l.cut(id)
 	l.stop(id)
 }
 
+// stop shuts a node down in an orderly way.
 func (l *lab) stop(id string) {
 	n := l.nodes[id]
-	if n.Close() != nil { // it leads and cannot commit; a real process would exit
+	if n.Close() != nil {
+		// The node leads and cannot commit. A real process would exit here.
 		n.raft.Shutdown().Error()
 		if n.disk.trail != nil {
 			_ = n.disk.trail.Close()

@@ -72,7 +72,8 @@ func call[T any](ctx context.Context, p *labPeer, f func(context.Context, *Servi
 	go func() {
 		v, err := f(ctx, s)
 		if err != nil {
-			err = FailureOf(err).Err() // as over the network
+			// Convert the error as the real network would.
+			err = FailureOf(err).Err()
 		}
 		answers <- answer{v, err}
 	}()

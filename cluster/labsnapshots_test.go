@@ -14,12 +14,14 @@ import (
 // drops it as soon as the next one is started.
 type memorySnapshots struct {
 	mu     sync.Mutex
-	meta   *raft.SnapshotMeta // guarded by mu; nil = none
+	meta   *raft.SnapshotMeta // nil before the first snapshot; guarded by mu
 	state  []byte             // guarded by mu
 	serial int                // guarded by mu
 }
 
-func (s *memorySnapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+func (s *memorySnapshots) Create(
+	version raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, _ raft.Transport,
+) (raft.SnapshotSink, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.serial++

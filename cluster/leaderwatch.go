@@ -36,7 +36,9 @@ func (w *signal) notify() {
 // watchLeader runs until the node stops. It notifies leaderChange whenever Raft learns of a new
 // leader or loses one.
 func (n *Node) watchLeader() {
-	news := make(chan raft.Observation, 16) // if one is dropped, the next one has the same effect
+	// Raft drops observations when the channel is full. That is harmless, because the queued ones
+	// cause the same notification.
+	news := make(chan raft.Observation, 16)
 	o := raft.NewObserver(news, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok

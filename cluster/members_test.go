@@ -48,7 +48,7 @@ func openThree(t *testing.T) *threeNodes {
 	return c
 }
 
-// connect connects node i to the others, cut disconnects it.
+// connect connects node i to the others.
 func (c *threeNodes) connect(i int) {
 	for j, w := range c.transports {
 		if i != j {
@@ -58,6 +58,7 @@ func (c *threeNodes) connect(i int) {
 	}
 }
 
+// cut disconnects node i from the others.
 func (c *threeNodes) cut(i int) {
 	c.transports[i].DisconnectAll()
 	for j, w := range c.transports {
@@ -67,7 +68,7 @@ func (c *threeNodes) cut(i int) {
 	}
 }
 
-// leader waits for a connected leader other than not that is ready.
+// leader waits for a ready, connected leader and returns its index. It ignores the node with index not.
 func (c *threeNodes) leader(t *testing.T, not int) int {
 	t.Helper()
 	for range 100 {
@@ -121,10 +122,10 @@ func TestMembers_FollowersApplyWhatTheLeaderAcknowledged(t *testing.T) {
 		}
 		follower := c.nodes[(at+1)%3]
 		if _, err := follower.Propose(t.Context(), write(1)); !errors.Is(err, ErrNotLeader) || !errors.Is(err, ErrNotProposed) {
-			t.Errorf("propose on a follower: %v", err)
+			t.Errorf("propose on a follower: %v, want ErrNotLeader and ErrNotProposed", err)
 		}
 		if _, err := follower.ReadIndex(t.Context()); !errors.Is(err, ErrNotLeader) {
-			t.Errorf("read index on a follower: %v", err)
+			t.Errorf("read index on a follower: %v, want ErrNotLeader", err)
 		}
 		c.close(t)
 	})
@@ -137,7 +138,7 @@ func TestMembers_LeaderCutOffAnswersNothing(t *testing.T) {
 		propose(t, c.nodes[old], write(1))
 		c.cut(old)
 		if _, err := c.nodes[old].ReadIndex(t.Context()); !errors.Is(err, ErrNotLeader) {
-			t.Errorf("read index on a leader cut off: %v", err)
+			t.Errorf("read index on a leader cut off: %v, want ErrNotLeader", err)
 		}
 		now := c.leader(t, old)
 		rev := propose(t, c.nodes[now], write(2)).Revision
@@ -159,7 +160,7 @@ func TestMembers_WriteOfALeaderCutOffIsUnknown(t *testing.T) {
 		old := c.leader(t, -1)
 		c.cut(old)
 		if _, err := c.nodes[old].Propose(t.Context(), write(1)); !errors.Is(err, ErrUnknownOutcome) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want ErrUnknownOutcome", err)
 		}
 		propose(t, c.nodes[c.leader(t, old)], write(2))
 		c.connect(old)

@@ -100,7 +100,8 @@ func TestJoin_SameDiskComesBackUnderANewAddress(t *testing.T) {
 	})
 }
 
-// A node whose disk was replaced could vote twice in a term.
+// A node whose disk was replaced has forgotten its vote and could vote twice in a term. It must be
+// refused until its old membership is removed.
 func TestJoin_WipedDiskIsRefusedUntilRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -150,14 +151,14 @@ func TestRemove_NodeEndsAndDoesNotComeBack(t *testing.T) {
 		}
 		<-n.Failed()
 		if !errors.Is(n.Err(), ErrRemoved) {
-			t.Errorf("got %v", n.Err())
+			t.Errorf("got %v, want ErrRemoved", n.Err())
 		}
 		l.kill(victim)
 		n.cfg.Join = ids
 		again := l.start(t, n.cfg)
 		<-again.Failed()
 		if !errors.Is(again.Err(), ErrRemoved) {
-			t.Errorf("got %v", again.Err())
+			t.Errorf("got %v, want ErrRemoved", again.Err())
 		}
 		l.kill(victim)
 		rest := followers(victim, ids)
@@ -240,7 +241,8 @@ func TestRemove_LeaderTransfersLeadershipFirst(t *testing.T) {
 	})
 }
 
-// A new leader has not noticed yet that the old one is lost. If it removed the other voter, no node could lead.
+// A new leader has not noticed yet that the old one is down. It must still refuse to remove the other
+// voter, because no majority would remain.
 func TestOperations_RefuseWhatWouldStopTheClusterJustAfterAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -373,7 +375,7 @@ func TestNodes_HashesAgreeDuringWrites(t *testing.T) {
 			}
 			for _, n := range nodes {
 				if n.Problem != "" || n.Hash == nil || *n.Hash != *nodes[0].Hash || !n.Ready || !n.Voter {
-					t.Errorf("%+v", n)
+					t.Errorf("got %+v, want a ready voter with the same hash as the first node", n)
 				}
 			}
 		}
@@ -382,7 +384,7 @@ func TestNodes_HashesAgreeDuringWrites(t *testing.T) {
 		l.cut("n3")
 		nodes, err := l.nodes["n1"].Nodes(t.Context(), true)
 		if err != nil || len(nodes) != 3 || nodes[2].Problem == "" || nodes[1].Hash == nil || *nodes[1].Hash != *nodes[0].Hash {
-			t.Errorf("%+v, %v", nodes, err)
+			t.Errorf("got %+v, %v; want two nodes with equal hashes and a third with a problem", nodes, err)
 		}
 		l.reconnect("n3")
 		l.leaderOf(t, ids...)

@@ -13,7 +13,7 @@ import (
 // memories contains the memory use of each node in percent.
 type memories map[string]*atomic.Int64
 
-// limited sets cfg's limit to 1,000 MiB, with the use from m.
+// limited gives cfg a memory limit of 1,000 MiB, and makes the node report the use that m holds for it.
 func (m memories) limited(cfg *Config) {
 	used := new(atomic.Int64)
 	m[cfg.NodeID] = used
@@ -54,7 +54,7 @@ func TestMemory_FullVoterKeepsNewDataOut(t *testing.T) {
 					t.Fatalf("%s is full, and %s takes new data", full, id)
 				}
 				if _, err := n.Propose(t.Context(), store.Command{Kind: store.KindCreateTenant, Tenant: "other"}); !errors.Is(err, ErrStoreFull) {
-					t.Errorf("a new tenant: %v", err)
+					t.Errorf("a new tenant: %v, want ErrStoreFull", err)
 				}
 				propose(t, n, remove(1))
 				if out, err := n.ProposeReserved(t.Context(), write(2)); err != nil || out.Err() != nil {
@@ -149,7 +149,8 @@ func TestMemory_ShortensTheHistory(t *testing.T) {
 	})
 }
 
-// Commands that revoke access have a reserve, through every node, and that has a limit, too.
+// Commands that revoke access are accepted through every node when the store is full, but only up to
+// a second, higher limit.
 func TestMemory_HasAReserveForRevocations(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		used := memories{}
@@ -168,7 +169,7 @@ func TestMemory_HasAReserveForRevocations(t *testing.T) {
 	})
 }
 
-// What requests hold on one node must not stop the writes of the cluster.
+// Memory that requests use on one node must not stop the writes of the cluster.
 func TestMemory_OnlyReplicatedStateCounts(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		used := memories{}

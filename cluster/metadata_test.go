@@ -32,7 +32,8 @@ func TestSubmit_MetadataSharesNoRevisionInItsTenant(t *testing.T) {
 		commands, pending = append(commands, c), append(pending, p)
 	}
 	open()
-	keys := map[uint64][]string{} // of the default tenant, by revision
+	// keys maps each revision to the record keys that it wrote in the default tenant.
+	keys := map[uint64][]string{}
 	for i, p := range pending {
 		out, err := p.Wait(t.Context())
 		if err != nil {

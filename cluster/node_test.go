@@ -23,7 +23,7 @@ func TestOpen_ASoleVoterLeadsAtOnce(t *testing.T) {
 		start := time.Now()
 		n, _ := gated(t, nil)
 		if took := time.Since(start); took >= n.cfg.HeartbeatTimeout {
-			t.Errorf("it took %v", took)
+			t.Errorf("the start took %v, want less than a heartbeat timeout", took)
 		}
 		closed(t, n)
 	})
@@ -33,7 +33,7 @@ func TestOpen_BootstrapsInFreshDir(t *testing.T) {
 	n := open(t, testConfig(fastDir(t)))
 	s := n.Status()
 	if !n.Ready() || s.State != "Leader" || s.Leader != "n1" || len(s.ClusterID) != 36 || s.Incarnation != 1 {
-		t.Errorf("status %+v", s)
+		t.Errorf("got status %+v, want n1 as the ready leader of a new cluster", s)
 	}
 	if diff := cmp.Diff([]Member{{ID: "n1", Addr: "n1", Voter: true}}, s.Members); diff != "" {
 		t.Error(diff)
@@ -144,14 +144,14 @@ func TestOpen_FullDiskRefusesToBootstrap(t *testing.T) {
 	defer cancel()
 	_, err := Open(ctx, cfg)
 	if !errors.Is(err, ErrDiskFull) || !strings.Contains(err.Error(), "create the cluster") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrDiskFull from creating the cluster", err)
 	}
 	cfg.FreeDisk = emptyDisk // the same directory works
 	propose(t, open(t, cfg), write(1))
 }
 
-// One of three nodes cannot become ready. It logs that until the caller gives
-// up.
+// A node that runs without the other two members cannot become ready. It logs warnings until the
+// caller gives up.
 func TestOpen_WarnsWhileItWaitsForALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg, log := testConfig(""), &bytes.Buffer{}
@@ -166,7 +166,7 @@ func TestOpen_WarnsWhileItWaitsForALeader(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 16*time.Second)
 		defer cancel()
 		if _, err := Open(ctx, cfg); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want context.DeadlineExceeded", err)
 		}
 		if n := strings.Count(log.String(), "waiting to catch up"); n != 3 {
 			t.Errorf("%d warnings in 16 s:\n%s", n, log)
@@ -178,7 +178,7 @@ func TestOpen_LockedDirRefused(t *testing.T) {
 	cfg := testConfig(fastDir(t))
 	n := open(t, cfg)
 	if _, err := Open(t.Context(), cfg); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), cfg.DataDir) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrLocked with the name of the directory", err)
 	}
 	closed(t, n)
 	open(t, cfg)
@@ -189,7 +189,7 @@ func TestOpen_AnotherNodesDirRefused(t *testing.T) {
 	closed(t, open(t, cfg))
 	cfg.NodeID = "n2"
 	if _, err := Open(t.Context(), cfg); !errors.Is(err, ErrForeignDir) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrForeignDir", err)
 	}
 }
 
@@ -201,7 +201,7 @@ func TestOpen_AnotherNodesLogRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(t.Context(), b); !errors.Is(err, ErrForeignDir) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrForeignDir", err)
 	}
 }
 
@@ -210,13 +210,13 @@ func TestClose_IsIdempotentAndEndsEverything(t *testing.T) {
 	closed(t, n)
 	closed(t, n)
 	if _, err := n.Propose(t.Context(), write(1)); !errors.Is(err, ErrNotProposed) {
-		t.Errorf("propose: %v", err)
+		t.Errorf("propose: %v, want ErrNotProposed", err)
 	}
 	if _, err := n.ReadIndex(t.Context()); !errors.Is(err, ErrClosed) && !errors.Is(err, ErrNotLeader) {
 		t.Errorf("read index: %v", err)
 	}
 	if err := n.Wait(t.Context(), 1<<40); !errors.Is(err, ErrClosed) {
-		t.Errorf("wait: %v", err)
+		t.Errorf("wait: %v, want ErrClosed", err)
 	}
 }
 
@@ -224,7 +224,7 @@ func TestOpen_RaftPortOffLoopbackRefused(t *testing.T) {
 	cfg := testConfig(fastDir(t))
 	cfg.RaftAddr = "0.0.0.0:0"
 	if _, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "loopback") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error that mentions loopback", err)
 	}
 }
 

@@ -31,7 +31,8 @@ func wantOwner(t *testing.T, dir string, user uint32) {
 	}
 }
 
-// A node that runs as another user could not start otherwise.
+// When root restores or recovers a data directory, the files must get the directory's owner.
+// Otherwise a node that runs as that user could not start.
 func TestRestoreAndRecover_AsRootLeaveFilesToTheOwnerOfTheDirectory(t *testing.T) {
 	const user = 12345
 	file, _ := someState(t)

@@ -56,7 +56,7 @@ func TestElection_OneLeaderAtATime(t *testing.T) {
 				}
 			}
 			if leads != 1 {
-				t.Errorf("%d leaders", leads)
+				t.Errorf("got %d leaders, want 1", leads)
 			}
 			propose(t, l.nodes[now].Node, write(i))
 			l.start(t, cfg)

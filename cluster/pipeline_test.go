@@ -64,7 +64,7 @@ func testBadAnswers(t *testing.T, bad raft.AppendEntriesResponse) {
 	}
 }
 
-// Followers must not wait for the next write or a CommitTimeout.
+// Followers must learn of a commit at once, without waiting for the next write or a CommitTimeout.
 func TestPipeline_SendsCommitsAtOnce(t *testing.T) {
 	if underRace {
 		t.Skip("without pipelines, see labWire")

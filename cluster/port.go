@@ -117,7 +117,8 @@ func (p *port) accept() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // for example, too many open files
+		if err != nil {
+			// The error may be temporary, such as too many open files.
 			<-time.After(10 * time.Millisecond)
 			continue
 		}

@@ -152,13 +152,13 @@ func TestPropose_GroupsUpToLimits(t *testing.T) {
 		got = append(got, len(group))
 	}
 	if fmt.Sprint(got) != "[128 72 1 2 1]" || q.bytes != 0 {
-		t.Errorf("groups %v, %d bytes left", got, q.bytes)
+		t.Errorf("got groups %v with %d bytes left, want [128 72 1 2 1] and 0", got, q.bytes)
 	}
 }
 
 func TestPropose_OtherTenantsPassCommandsThatWait(t *testing.T) {
 	q := &proposer{node: &Node{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
-	// A tenant, a number, and "m" for metadata or "d" for a large deletion.
+	// Each name consists of a tenant, a number, and optionally "m" for metadata or "d" for a large deletion.
 	for _, name := range strings.Fields("a1m a2m b1 a3 b2 a4m c1d b3m c2d c3 b4 d1") {
 		p := &proposal{data: []byte(name), tenant: name[:1], hasMetadata: name[2:] == "m"}
 		if name[2:] == "d" {
@@ -181,7 +181,8 @@ func TestPropose_OtherTenantsPassCommandsThatWait(t *testing.T) {
 	}
 }
 
-// Small commands can delete much: all tuples of a row, or tuples with large contexts.
+// The deletions of one revision must be limited even if the commands are small. A small command can
+// delete many tuples, or tuples with large contexts.
 func TestPropose_LimitsWhatARevisionDeletes(t *testing.T) {
 	const rows, tuples = 12, 20 // a row has 1.2 MB
 	context := fmt.Sprintf(`{"a":%q}`, strings.Repeat("x", 60_000))
@@ -190,12 +191,14 @@ func TestPropose_LimitsWhatARevisionDeletes(t *testing.T) {
 		var deletions []store.Command
 		for i := range rows {
 			fill, empty := write(i), write(i)
-			if empty.Updates[0].Op = op; op != store.OpReplace {
+			empty.Updates[0].Op = op
+			if op != store.OpReplace {
 				empty.Updates = nil
 			}
 			for j := range tuples {
 				tp := viewer(i)
-				if tp.Subject.ID = fmt.Sprint(j); op != store.OpReplace {
+				tp.Subject.ID = fmt.Sprint(j)
+				if op != store.OpReplace {
 					empty.Updates = append(empty.Updates, store.Update{Op: op, Tuple: tp})
 				}
 				tp.Caveat, tp.Context = "large", context
@@ -215,17 +218,19 @@ func TestPropose_LimitsWhatARevisionDeletes(t *testing.T) {
 			pending = append(pending, p)
 		}
 		open()
-		commands := map[uint64]int{} // by revision
+		// commands counts the commands of each revision.
+		commands := map[uint64]int{}
 		for _, p := range pending {
 			out, err := p.Wait(t.Context())
-			if commands[out.Revision]++; err != nil || out.Code != store.OK || commands[out.Revision] > 1+maxGroupDeleted/(tuples*len(context)) {
+			commands[out.Revision]++
+			if err != nil || out.Code != store.OK || commands[out.Revision] > 1+maxGroupDeleted/(tuples*len(context)) {
 				t.Fatalf("operation %d: %+v, %v; commands by revision: %v", op, out, err, commands)
 			}
 		}
 	}
 }
 
-// What a large command deletes is not estimated, so it must be the first of its revision.
+// The deletions of a large command are not estimated, so it must be the first command of its revision.
 func TestPropose_LargeCommandsBeginAGroup(t *testing.T) {
 	n, g := gated(t, nil)
 	open := g.block()
@@ -255,8 +260,8 @@ func TestPropose_LargeCommandsBeginAGroup(t *testing.T) {
 	}
 }
 
-// A caller that cancels before its command is taken gets ErrNotProposed, later
-// ErrUnknownOutcome.
+// A caller that cancels while its command is still queued gets ErrNotProposed. A caller that cancels
+// later gets ErrUnknownOutcome.
 func TestPropose_CancelledCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, g := gated(t, nil)
@@ -299,12 +304,12 @@ func TestPropose_RequestIDTakesEffectOnceAcrossRestart(t *testing.T) {
 	c.Updates[0].Op = store.OpCreate
 	first := propose(t, n, c)
 	if again := propose(t, n, c); !again.Replayed || again.Revision != first.Revision {
-		t.Errorf("again: %+v, first %+v", again, first)
+		t.Errorf("the retry returned %+v, want a replay of %+v", again, first)
 	}
 	closed(t, n)
 	n = open(t, cfg)
 	if again := propose(t, n, c); !again.Replayed || again.Revision != first.Revision {
-		t.Errorf("after restart: %+v, first %+v", again, first)
+		t.Errorf("the retry after a restart returned %+v, want a replay of %+v", again, first)
 	}
 }
 
@@ -320,7 +325,7 @@ func TestPropose_RefusesOverLimits(t *testing.T) {
 		big := write(1)
 		big.Records = []store.RecordUpdate{{Key: "big", Value: make([]byte, store.MaxCommandBytes)}}
 		if _, err := n.Propose(t.Context(), big); !errors.Is(err, ErrTooLarge) || !errors.Is(err, ErrNotProposed) {
-			t.Errorf("large command: %v", err)
+			t.Errorf("large command: %v, want ErrTooLarge and ErrNotProposed", err)
 		}
 		open := g.block()
 		var wg sync.WaitGroup
@@ -329,7 +334,7 @@ func TestPropose_RefusesOverLimits(t *testing.T) {
 			synctest.Wait()
 		}
 		if _, err := n.Propose(t.Context(), write(9)); !errors.Is(err, ErrOverloaded) || !errors.Is(err, ErrNotProposed) {
-			t.Errorf("full queue: %v", err)
+			t.Errorf("full queue: %v, want ErrOverloaded and ErrNotProposed", err)
 		}
 		open()
 		wg.Wait()
@@ -365,7 +370,7 @@ func TestPropose_TimeNeverRunsBackwards(t *testing.T) {
 	now.Store(10)
 	propose(t, n, write(1))
 	if got := n.Store().Time(); got != 1_000 {
-		t.Errorf("time %d", got)
+		t.Errorf("got time %d, want 1000", got)
 	}
 }
 

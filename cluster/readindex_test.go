@@ -72,7 +72,7 @@ func TestReadIndex_ManyCallersShareRounds(t *testing.T) {
 		}
 		wg.Wait()
 		if len(rounds) > 2 {
-			t.Errorf("10,000 callers took %d rounds", len(rounds))
+			t.Errorf("10,000 callers took %d rounds, want at most 2", len(rounds))
 		}
 	})
 }
@@ -113,7 +113,7 @@ func TestCheckAhead_DistinguishesFutureFromLag(t *testing.T) {
 		t.Error(err)
 	}
 	if err := n.CheckAhead(t.Context(), rev+1); !errors.Is(err, ErrFuture) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrFuture", err)
 	}
 }
 
@@ -123,7 +123,7 @@ func TestWait_WakesInOrderAndLeavesOnContext(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
 	if err := n.Wait(ctx, base+3); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want context.DeadlineExceeded", err)
 	}
 	if len(n.applied.waiters) != 0 {
 		t.Error("a waiter that left is still there")
@@ -175,7 +175,7 @@ func TestReadIndex_NonvotersDoNotConfirmALeader(t *testing.T) {
 	})
 }
 
-// Answers of nonvoters nearby must not keep a leader from waiting for voters far away.
+// Quick answers from nearby nonvoters must not keep a leader from waiting for distant voters.
 func TestReadIndex_WaitsForVotersFarAway(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
@@ -230,7 +230,7 @@ func TestReadIndex_ARefusalFromTheLeaderIsNoUnknownOutcome(t *testing.T) {
 		}
 		_, err := l.nodes[rest[0]].askLeader(nil) // the follower has not noticed yet
 		if !errors.Is(err, ErrNotLeader) || !strings.Contains(err.Error(), "the leader answers") || errors.Is(err, ErrUnknownOutcome) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want the leader's ErrNotLeader and not ErrUnknownOutcome", err)
 		}
 		l.heal()
 	})

@@ -41,7 +41,7 @@ func (l *lab) wantExcluded(t *testing.T, ids ...string) {
 				t.Errorf("%s has leader %q", id, leader)
 			}
 			if err := proposeWithTimeout(t, n.Node, 1000+i); !errors.Is(err, ErrNotProposed) {
-				t.Errorf("a write on %s: %v", id, err)
+				t.Errorf("a write on %s: %v, want ErrNotProposed", id, err)
 			}
 			if n.Err() != nil {
 				t.Errorf("%s has ended: %v", id, n.Err())
@@ -65,7 +65,8 @@ func TestRecover_LostMajorityReturnsAndStaysOut(t *testing.T) {
 	})
 }
 
-// Both sides accept writes until they can reach each other.
+// A recovered node and the old majority both accept writes while they are separated. The old members
+// must stop once they can reach the recovered node.
 func TestRecover_LostMajorityStopsWhenItMeetsTheRecovered(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		cfgs := l.recovered(t)
@@ -89,7 +90,7 @@ func TestRecover_LostMajorityStopsWhenItMeetsTheRecovered(t *testing.T) {
 		<-time.After(10 * time.Second)
 		l.wantExcluded(t, "n1", "n2")
 		if said := out.matching("no longer belongs to it"); len(said) != 1 || !strings.Contains(said[0], "move the data directory aside") {
-			t.Errorf("it says %q", said)
+			t.Errorf("logged %q, want one message that says to move the data directory aside", said)
 		}
 		propose(t, l.nodes["n3"].Node, write(4))
 		l.kill("n1")
@@ -97,7 +98,7 @@ func TestRecover_LostMajorityStopsWhenItMeetsTheRecovered(t *testing.T) {
 	})
 }
 
-// A sole voter can elect itself.
+// A sole voter could elect itself. It must still stay out if the cluster was recovered without it.
 func TestRecover_OnlyVoterReturnsAndStaysOut(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		l.start(t, l.config("n1"))
@@ -208,8 +209,8 @@ func TestVoteStatus_CallsChangeNothing(t *testing.T) {
 	})
 }
 
-// A leader that was cut off has entries that the majority has replaced by other writes. Their tokens
-// have the same revisions, and must not count as contained.
+// A leader that was cut off has uncommitted entries, and the majority has committed other writes at
+// the same revisions. After a recovery of that leader, tokens of those writes must not be accepted.
 func TestRecover_PredecessorEndsAtTheLastCommittedWrite(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, func(c *Config) { c.AuditDir = t.TempDir() })

@@ -87,7 +87,7 @@ func TestNonvoter_TooSmallStops(t *testing.T) {
 		used["n4"].Store(90)
 		ended("when the data has grown")
 		if err := l.tryStart(cfg); !errors.Is(err, ErrTooSmall) || !errors.Is(err, ErrFailed) {
-			t.Errorf("when it starts again: %v", err)
+			t.Errorf("when it starts again: %v, want ErrTooSmall and ErrFailed", err)
 		}
 		used["n4"].Store(60)
 		start()
@@ -165,7 +165,7 @@ func TestReload_MakesRoomAfterDeletions(t *testing.T) {
 		fill()
 		t.Logf("full with %d tuples; %d more after %d deletions", first, filled-first, first/3)
 		if filled-first < first/5 {
-			t.Errorf("only %d", filled-first)
+			t.Errorf("added only %d more, want at least a fifth of the first fill", filled-first)
 		}
 	})
 }

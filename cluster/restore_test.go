@@ -125,7 +125,7 @@ func TestRestore_RefusesDirectoriesInUse(t *testing.T) {
 			return nil, io.EOF
 		}
 		if _, err := Restore(testConfig(dir), load); !errors.Is(err, ErrNotEmpty) {
-			t.Errorf("%s: %v", dir, err)
+			t.Errorf("%s: %v, want ErrNotEmpty", dir, err)
 		}
 	}
 	mounted := t.TempDir()
@@ -159,11 +159,12 @@ func TestRestore_CanBeRepeatedAfterACrash(t *testing.T) {
 		if _, err := Start(testConfig(dir)); !errors.As(err, &corrupt) {
 			t.Errorf("start with %d files moved: %v", moved, err)
 		}
-		if moved == 1 { // a node that restores by itself begins again
+		if moved == 1 {
+			// A node with Config.Restores must ask for the restore again.
 			cfg := testConfig(dir)
 			cfg.Restores = true
 			if _, err := Start(cfg); !errors.Is(err, ErrRestoreDue) {
-				t.Errorf("start to restore with %d files moved: %v", moved, err)
+				t.Errorf("start to restore with %d files moved: %v, want ErrRestoreDue", moved, err)
 			}
 		}
 		r, err := Restore(testConfig(dir), loading(file))
@@ -189,7 +190,7 @@ func TestRestore_CanBeRepeatedAfterACrash(t *testing.T) {
 	}
 }
 
-// One founder that must not bootstrap stops all, whether it would propose the plan or not.
+// If CheckBootstrap fails on one founder, no node bootstraps, whether or not that founder is the proposer.
 func TestCheckBootstrap_OfOneFounderStopsAll(t *testing.T) {
 	for _, refusing := range []string{"n1", "n3"} {
 		labTest(t, func(t *testing.T, l *lab) {

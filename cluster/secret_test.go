@@ -5,14 +5,13 @@ import (
 	"testing"
 )
 
-// TestOpen_BootstrapsWithASecret: the secret survives restarts, and every
-// cluster has its own.
+// Each new cluster gets its own secret, which survives restarts.
 func TestOpen_BootstrapsWithASecret(t *testing.T) {
 	cfg := testConfig(fastDir(t))
 	n := open(t, cfg)
 	secret := bytes.Clone(n.Store().Secret())
 	if len(secret) != 32 || bytes.Equal(secret, make([]byte, 32)) {
-		t.Fatalf("a secret of %d bytes", len(secret))
+		t.Fatalf("got a secret of %d bytes, want 32 bytes that are not all zero", len(secret))
 	}
 	closed(t, n)
 	if got := open(t, cfg).Store().Secret(); !bytes.Equal(got, secret) {

@@ -67,8 +67,8 @@ type sim struct {
 	l   *lab
 	rng *rand.Rand
 
-	cfgs       map[string]Config        // of current and future members
-	free       map[string]*atomic.Int64 // free bytes on their disks
+	cfgs       map[string]Config        // configurations of current and future members
+	free       map[string]*atomic.Int64 // free bytes on each member's disk
 	down       map[string]time.Time     // when each stopped node was stopped
 	faultsOver atomic.Bool              // no more faults; used by all goroutines
 
@@ -149,8 +149,10 @@ func (s *sim) partition() {
 	s.l.partition(ids[:n], ids[n:])
 }
 
-// crash kills a node, unless too many are down already.
+// stop shuts a random node down, unless one is down already.
 func (s *sim) stop() { s.end(s.l.stop) }
+
+// crash kills a random node, unless one is down already.
 func (s *sim) crash() {
 	s.end(func(id string) {
 		s.l.kill(id)
@@ -187,8 +189,8 @@ func (s *sim) transfer() {
 	s.operate(func(ctx context.Context) { n.TransferLeadership(ctx, "") })
 }
 
-// operate runs an operation with a timeout of three seconds. What the leader
-// has started may continue.
+// operate runs the membership operation f with a timeout of three seconds. The leader may still
+// complete the operation after the timeout.
 func (s *sim) operate(f func(context.Context)) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 3*time.Second)
 	defer cancel()
@@ -257,7 +259,7 @@ func (s *sim) sweep() {
 			continue
 		}
 		if !errors.Is(err, ErrRemoved) {
-			s.t.Errorf("%s: %v", id, err)
+			s.t.Errorf("%s: %v, want ErrRemoved", id, err)
 		}
 		s.l.kill(id)
 		delete(s.cfgs, id)

@@ -15,8 +15,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/audit"
 )
 
-// forgetAudit does to a node's audit trail what a power failure may do at worst: only what was
-// there when the newest snapshot became durable is left.
+// forgetAudit simulates the worst effect of a power failure on a node's audit trail. It keeps only
+// the records that existed when the newest snapshot became durable.
 func (s *sim) forgetAudit(cfg Config) {
 	metas, err := cfg.Disk.Snapshots.List()
 	if err != nil {
@@ -103,7 +103,8 @@ func (s *sim) auditOf(n *Node, until uint64) (trail string, changes map[string]i
 			}
 			fmt.Fprintf(&all, "%+v\n", r)
 		}
-		if q.From = page.Next; page.End {
+		q.From = page.Next
+		if page.End {
 			return all.String(), changes
 		}
 	}

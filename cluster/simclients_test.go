@@ -19,12 +19,16 @@ import (
 type simClients struct {
 	t          *testing.T
 	lab        *lab
-	faultsOver *atomic.Bool // start no more work
+	faultsOver *atomic.Bool // once it is true, clients start no more work
 
-	mu     sync.Mutex
-	there  map[int]bool // guarded by mu; tuples that certainly exist (true) or do not
-	newest uint64       // guarded by mu; highest revision acknowledged or returned to a read
-	count  [3]int       // guarded by mu; acknowledged writes, those that needed a retry, reads
+	// mu guards the fields below.
+	mu sync.Mutex
+	// there says for each tuple whose state is certain whether it exists.
+	there map[int]bool
+	// newest is the highest revision that a write or a read has returned.
+	newest uint64
+	// count holds the numbers of acknowledged writes, of writes that needed a retry, and of reads.
+	count [3]int
 }
 
 // highestSeen returns the highest revision that any client has seen.

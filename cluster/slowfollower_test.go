@@ -41,7 +41,7 @@ func TestSlowFollower_GetsTheLogBehindItsSnapshot(t *testing.T) {
 		l.awaitReady(t, "n4")
 		// If the leader was about to delete log entries when the transfer started, it takes two.
 		if n := sent.Load(); n > 2 {
-			t.Errorf("it took %d snapshots", n)
+			t.Errorf("the leader sent %d snapshots, want at most 2", n)
 		}
 		<-time.After(time.Minute)
 		caughtUp := leader.Status().LastLogIndex

@@ -15,7 +15,7 @@ import (
 // a test wants: they have been sent, but have not arrived.
 type slowLink struct {
 	mu   sync.Mutex
-	to   string        // guarded by mu; "" = none
+	to   string        // the delayed address, or "" if there is none; guarded by mu
 	open chan struct{} // guarded by mu; closed when the groups for to may arrive
 	held chan struct{} // one element for each delayed group
 }
@@ -102,7 +102,7 @@ func (s *slowStream) Recv() ([]Result, error) {
 	return s.Proposals.Recv()
 }
 
-// startSlow is start for a node whose groups take r.
+// startSlow starts a node that sends its groups of commands through the slow link road.
 func (l *lab) startSlow(t *testing.T, cfg Config, road *slowLink) {
 	t.Helper()
 	addr := cfg.AdvertiseAddr
@@ -137,10 +137,9 @@ func (l *lab) lead(t *testing.T, id string, n *Node) {
 	t.Fatalf("%s does not lead", id)
 }
 
-// TestSubmit_KeepsItsOrderAcrossLeaders: a group is on its way to a leader when
-// another node takes over, and arrives after the first one leads again. Later
-// groups must wait for its result. Otherwise they could overtake it through the
-// other leader, or closing the first connection would lose its outcome.
+// A group is on its way to a leader when another node takes over, and arrives after the first
+// node leads again. Later groups must wait for its result. Otherwise they could overtake it through
+// the other leader, or closing the first connection would lose its outcome.
 func TestSubmit_KeepsItsOrderAcrossLeaders(t *testing.T) {
 	const tries = 5
 	known := 0 // attempts in which both outcomes are known

@@ -11,8 +11,9 @@ import (
 type trailingLog struct {
 	keep int64 // number of bytes to keep; must be set before use
 
-	mu    sync.Mutex
-	marks []trailingMark // in ascending order; guarded by mu
+	mu sync.Mutex
+	// marks ascends in both index and bytes. Guarded by mu.
+	marks []trailingMark
 }
 
 type trailingMark struct {

@@ -6,14 +6,15 @@ import (
 	"testing/synctest"
 )
 
-// No more than the requested size is kept, and hardly less, except where the
-// log was truncated.
+// trailingLog must keep at most the requested size. It may keep much less only after the log was
+// truncated.
 func TestTrailingLog_AgreesWithPlainSum(t *testing.T) {
 	const keep, largest = 100_000, 3_000
 	for _, truncate := range []bool{false, true} {
 		t.Run(fmt.Sprint("truncate=", truncate), func(t *testing.T) {
 			rng, tl := newRand(1), trailingLog{keep: keep}
-			var sizes []int64 // of the entries 1, 2, ...
+			// sizes[i] is the size of the entry with index i+1.
+			var sizes []int64
 			written := int64(0)
 			for range 10_000 {
 				if truncate && rng.IntN(500) == 0 && len(sizes) > 100 {
@@ -38,7 +39,7 @@ func TestTrailingLog_AgreesWithPlainSum(t *testing.T) {
 					t.Fatalf("%d entries are only %d of %d bytes", got, kept, written)
 				}
 				if len(tl.marks) > trailingSteps+2 {
-					t.Fatalf("%d marks", len(tl.marks))
+					t.Fatalf("got %d marks, want at most trailingSteps+2", len(tl.marks))
 				}
 			}
 		})

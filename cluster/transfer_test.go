@@ -79,7 +79,7 @@ func TestTransfer_ChoosesTheVoterThatLagsLeast(t *testing.T) {
 	})
 }
 
-// Raft accepts no writes while it waits for the target's answer.
+// A transfer to a target that does not answer must time out, because Raft accepts no writes while it waits.
 func TestTransfer_HangingTargetIsGivenUp(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
@@ -135,7 +135,8 @@ func TestLeader_WaitsForTheEndOfAnEarlierTransfer(t *testing.T) {
 	})
 }
 
-// The node fails, a restart repairs it, and the other nodes continue.
+// A leader whose earlier transfer never ends must fail. The other nodes continue, and a restart
+// repairs the failed one.
 func TestLeader_FailsOverATransferThatNeverEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)

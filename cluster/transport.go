@@ -230,7 +230,8 @@ func (t *transport) noteCommit(rpc raft.RPC) {
 // refuse answers a request with an error, without passing it to Raft.
 func refuse(rpc raft.RPC, err error) {
 	if rpc.Reader == nil {
-		rpc.Respond(&raft.AppendEntriesResponse{}, err) // in-memory pipelines ignore the error and need a response
+		// In-memory pipelines ignore the error and need a response.
+		rpc.Respond(&raft.AppendEntriesResponse{}, err)
 		return
 	}
 	respondToSnapshot(rpc, nil, err)

@@ -16,7 +16,8 @@ func TestTransport_GetsTheVoteOfARestartedMember(t *testing.T) {
 	stop := make(chan struct{})
 	defer close(stop)
 	open := func() (*transport, *port) {
-		tr, p, err := newTransport(&Config{RaftAddr: "127.0.0.1:0", ElectionTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler)}, stop, func() lineage { return lineage{} })
+		cfg := &Config{RaftAddr: "127.0.0.1:0", ElectionTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler)}
+		tr, p, err := newTransport(cfg, stop, func() lineage { return lineage{} })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +83,7 @@ func TestTransport_GetsTheVoteOfARestartedMember(t *testing.T) {
 	}
 	for i, ask := range []func() (bool, error){vote, preVote, vote} {
 		if granted, err := ask(); err != nil || !granted {
-			t.Fatalf("request %d: %v, %v", i, granted, err)
+			t.Fatalf("request %d: got %v, %v; want the vote", i, granted, err)
 		}
 		(<-accepted)[i%2].Close()
 	}

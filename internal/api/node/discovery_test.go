@@ -34,11 +34,11 @@ func (i impostor) Discover(context.Context, *pembav1.DiscoverRequest) (*pembav1.
 func TestDiscovery_VerifiesCertificates(t *testing.T) {
 	ours, theirs := newAuthority(t), newAuthority(t)
 	for _, c := range []struct {
-		name  string
-		of    *authority // the server's certificate
-		on    string     // the name in the certificate
-		trust *authority
-		found bool
+		name   string
+		issuer *authority // signs the server's certificate
+		host   string     // the name in the certificate
+		trust  *authority
+		found  bool
 	}{
 		{"right", ours, "localhost", ours, true},
 		{"another authority", theirs, "localhost", ours, false},
@@ -47,7 +47,7 @@ func TestDiscovery_VerifiesCertificates(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			lis := harness.Listen(t)
-			conf := &tls.Config{Certificates: c.of.tls(c.on).Server.Certificates, ClientAuth: tls.RequireAnyClientCert}
+			conf := &tls.Config{Certificates: c.issuer.tls(c.host).Server.Certificates, ClientAuth: tls.RequireAnyClientCert}
 			s := grpc.NewServer(grpc.Creds(credentials.NewTLS(conf)))
 			pembav1.RegisterClusterServiceServer(s, impostor{protocol: member.Protocol})
 			go s.Serve(lis)
@@ -66,10 +66,11 @@ func TestDiscovery_VerifiesCertificates(t *testing.T) {
 			})
 			found, err := d.Discover(deadline(t), net.JoinHostPort("localhost", port))
 			if (err == nil && found[0].NodeID == "n7") != c.found {
-				t.Errorf("found %v: %v", found, err)
+				t.Errorf("got %v, %v; want the node to be found: %v", found, err, c.found)
 			}
-			if found, err := NewDiscovery(nil).Discover(deadline(t), net.JoinHostPort("localhost", port)); err == nil || !strings.HasPrefix(err.Error(), "ask client port") {
-				t.Errorf("in plaintext: %v, %v", found, err)
+			found, err = NewDiscovery(nil).Discover(deadline(t), net.JoinHostPort("localhost", port))
+			if err == nil || !strings.HasPrefix(err.Error(), "ask client port") {
+				t.Errorf("in plaintext: got %v, %v; want an error about the client port", found, err)
 			}
 		})
 	}

@@ -143,7 +143,7 @@ func (m *testMember) propose(t *testing.T, c store.Command) (store.Outcome, erro
 	}
 }
 
-// readIndex repeats ReadIndex like propose.
+// readIndex calls ReadIndex, and retries while there is no leader.
 func (m *testMember) readIndex(t *testing.T) (uint64, error) {
 	for ctx := deadline(t); ; <-time.After(10 * time.Millisecond) {
 		rev, err := m.ReadIndex(ctx)

@@ -35,7 +35,8 @@ func TestPeers_AnyNodeTakesWritesAndReadIndexes(t *testing.T) {
 	sameState(t, members)
 	for ctx := deadline(t); ; <-time.After(10 * time.Millisecond) {
 		nodes, err := members[1].Nodes(ctx, true)
-		isUnreachable := func(n cluster.NodeStatus) bool { return n.Hash == nil } // for a second, on a busy machine
+		// On a busy machine, a member may miss the deadline for its status. Ask again in that case.
+		isUnreachable := func(n cluster.NodeStatus) bool { return n.Hash == nil }
 		if (err != nil || slices.ContainsFunc(nodes, isUnreachable)) && ctx.Err() == nil {
 			continue
 		}
@@ -44,14 +45,14 @@ func TestPeers_AnyNodeTakesWritesAndReadIndexes(t *testing.T) {
 		}
 		for _, n := range nodes {
 			if n.Problem != "" || n.Hash == nil || *n.Hash != *nodes[0].Hash {
-				t.Errorf("%+v", n)
+				t.Errorf("got %+v, want no problem and the same hash as the first node", n)
 			}
 		}
 		return
 	}
 }
 
-// The address of a node that was started alone is its name.
+// A TermReport must reach the other member with all its fields.
 func TestPeers_CarriesTermReports(t *testing.T) {
 	members := bootstrapped(t, nil)
 	asked := members[1]
