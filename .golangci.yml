@@ -14,6 +14,10 @@ linters:
     lll:
       line-length: 160
       tab-width: 1
+    staticcheck:
+      # These are the default checks of the staticcheck command. The QF checks are refactorings that
+      # editors offer, not faults.
+      checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022]
   exclusions:
     generated: strict
     rules:

@@ -110,7 +110,7 @@ func (s *faultyServer) load(t testing.TB, op Op, requests int64) Load {
 	pb.RegisterBenchServiceServer(server, s)
 	pb.RegisterPermissionServiceServer(server, s)
 	listener := testserver.Listen(t)
-	go server.Serve(listener)
+	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
 	return Load{
 		Conns: []*grpc.ClientConn{connect(t, listener.Addr().String())}, Op: op, Callers: 1, Requests: requests,

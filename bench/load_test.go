@@ -196,7 +196,7 @@ func TestLoad_NoticesAStreamThatLosesRequests(t *testing.T) {
 					return nil
 				}
 				for range 2 {
-					s.Send(&pb.StreamCheckResponse{Id: r.GetId(), Answer: &pb.StreamCheckResponse_Check{Check: &pb.CheckResponse{}}})
+					_ = s.Send(&pb.StreamCheckResponse{Id: r.GetId(), Answer: &pb.StreamCheckResponse_Check{Check: &pb.CheckResponse{}}})
 				}
 			}
 		},

@@ -56,7 +56,7 @@ func mergedVariants(b *testing.B, p *Population) (variants []*mergedVariant, add
 	server := guard.New(guard.Config{Log: quiet})
 	native.Register(server, native.Config{Service: node})
 	listener := testserver.Listen(b)
-	go server.Serve(listener)
+	go func() { _ = server.Serve(listener) }()
 	b.Cleanup(func() { _ = server.Shutdown(b.Context()) })
 	if _, err := p.Install(b.Context(), connect(b, listener.Addr().String()), ""); err != nil {
 		b.Fatal(err)

@@ -62,7 +62,7 @@ func (n *Node) Start(ctx context.Context) error {
 	if ready == nil {
 		return errors.New("the server did not become ready")
 	}
-	go io.Copy(io.Discard, out)
+	go func() { _, _ = io.Copy(io.Discard, out) }()
 	n.Addr = ready[1]
 	return nil
 }
@@ -89,7 +89,7 @@ func (n *Node) Stop() { n.end(syscall.SIGTERM) }
 // Close kills the node and removes its data.
 func (n *Node) Close() {
 	n.end(os.Kill)
-	os.RemoveAll(n.dir)
+	_ = os.RemoveAll(n.dir)
 }
 
 func (n *Node) end(signal os.Signal) {

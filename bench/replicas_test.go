@@ -149,6 +149,6 @@ func placementTable(trials []*placement) string {
 			100*t.over(useOf(all[:1])), 100*t.over(useOf(g.followers)), 100*t.over(useOf(g.replicas)), 100*t.over(useOf(all))*float64(len(all)),
 			t.over(readP50), t.over(readP99), t.over(readsUnsent), t.over(writeP50), t.over(writeP99))
 	}
-	w.Flush()
+	_ = w.Flush()
 	return out.String()
 }

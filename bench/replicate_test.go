@@ -187,7 +187,7 @@ func openPlain(b *testing.B) func(int64) error {
 		}
 		rafts[i] = r
 		b.Cleanup(func() {
-			r.Shutdown().Error()
+			_ = r.Shutdown().Error()
 			log.Close()
 		})
 	}

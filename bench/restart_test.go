@@ -92,11 +92,11 @@ func (f *fleet) startWith(env map[string]string, name, addr string, args ...stri
 	f.b.Helper()
 	for key, value := range env {
 		previous, wasSet := os.LookupEnv(key)
-		os.Setenv(key, value)
+		_ = os.Setenv(key, value)
 		defer func() {
-			os.Unsetenv(key)
+			_ = os.Unsetenv(key)
 			if wasSet {
-				os.Setenv(key, previous)
+				_ = os.Setenv(key, previous)
 			}
 		}()
 	}

@@ -107,11 +107,11 @@ func serveNode(b *testing.B) (*cluster.Node, *grpc.ClientConn) {
 	server := guard.New(guard.Config{Log: quiet})
 	native.Register(server, native.Config{Service: authz.New(node, checker, authz.Options{})})
 	listener := testserver.Listen(b)
-	go server.Serve(listener)
+	go func() { _ = server.Serve(listener) }()
 	b.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		server.Shutdown(ctx)
+		_ = server.Shutdown(ctx)
 	})
 	server.SetReady(true)
 	return node, connect(b, listener.Addr().String())

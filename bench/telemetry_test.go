@@ -116,7 +116,7 @@ func newSpanSink(b *testing.B) *spanSink {
 		c.bytes.Add(int64(len(m.ProtoReflect().GetUnknown())))
 		return stream.SendMsg(&emptypb.Empty{})
 	}))
-	go server.Serve(listener)
+	go func() { _ = server.Serve(listener) }()
 	b.Cleanup(server.Stop)
 	return c
 }

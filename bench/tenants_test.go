@@ -27,7 +27,7 @@ func BenchmarkTenants(b *testing.B) {
 	install(b, service, many)
 	server, listener := guard.New(guard.Config{Log: quiet}), testserver.Listen(b)
 	native.Register(server, native.Config{Service: service})
-	go server.Serve(listener)
+	go func() { _ = server.Serve(listener) }()
 	b.Cleanup(func() { _ = server.Shutdown(context.Background()) })
 	c, err := client.Dial(client.Config{Addrs: []string{listener.Addr().String()}, Merge: client.MergeNever})
 	if err != nil {

@@ -133,7 +133,7 @@ func (f *fake) server(t testing.TB) (string, *grpc.Server) {
 	if f.health != nil {
 		healthpb.RegisterHealthServer(s, f.health)
 	}
-	go s.Serve(l)
+	go func() { _ = s.Serve(l) }()
 	t.Cleanup(s.Stop)
 	return l.Addr().String(), s
 }

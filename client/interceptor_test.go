@@ -41,7 +41,7 @@ func serveApplication(t *testing.T, c *client.Client, rules client.Rules) pb.Per
 	}
 	s := grpc.NewServer(grpc.UnaryInterceptor(client.UnaryInterceptor(c, rules)), grpc.StreamInterceptor(client.StreamInterceptor(c, rules)))
 	pb.RegisterPermissionServiceServer(s, application{})
-	go s.Serve(listener)
+	go func() { _ = s.Serve(listener) }()
 	t.Cleanup(s.Stop)
 	conn, err := grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {

@@ -100,7 +100,7 @@ func partsOfRevision(breaks func(grpc.ServerStreamingServer[pb.ListObjectsRespon
 	return &fake{list: func(r *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 		*asked = append(*asked, r)
 		next := 0
-		fmt.Sscanf(r.GetCursor(), "after %d", &next)
+		_, _ = fmt.Sscanf(r.GetCursor(), "after %d", &next)
 		for sent := 0; next < 10; sent++ {
 			if sent == 3 {
 				return breaks(s)

@@ -66,12 +66,12 @@ func TestWatch_YieldsARevisionWhole(t *testing.T) {
 		asked = append(asked, r.GetFrom())
 		switch len(asked) {
 		case 1: // breaks off in the midst of a revision
-			s.Send(&pb.WatchResponse{Token: "t1"})
-			s.Send(&pb.WatchResponse{Changes: change("a"), SchemaChanged: true})
+			_ = s.Send(&pb.WatchResponse{Token: "t1"})
+			_ = s.Send(&pb.WatchResponse{Changes: change("a"), SchemaChanged: true})
 			return status.Error(codes.Unavailable, "gone")
 		case 2:
-			s.Send(&pb.WatchResponse{Changes: change("a"), SchemaChanged: true})
-			s.Send(&pb.WatchResponse{Changes: change("b"), Token: "t2"})
+			_ = s.Send(&pb.WatchResponse{Changes: change("a"), SchemaChanged: true})
+			_ = s.Send(&pb.WatchResponse{Changes: change("b"), Token: "t2"})
 			return nil // ends, which it never should
 		}
 		return refuse(codes.OutOfRange, "TOKEN_TOO_OLD", "read anew")
@@ -99,13 +99,13 @@ func TestWatch_LeavesAStaleServerAndEndsWithItsKey(t *testing.T) {
 	var asked []string
 	stale := &fake{watch: func(r *pb.WatchRequest, s grpc.ServerStreamingServer[pb.WatchResponse]) error {
 		asked = append(asked, "stale from "+r.GetFrom())
-		s.Send(&pb.WatchResponse{Token: "t1"})
-		s.Send(&pb.WatchResponse{Changes: change})
+		_ = s.Send(&pb.WatchResponse{Token: "t1"})
+		_ = s.Send(&pb.WatchResponse{Changes: change})
 		return refuse(codes.Unavailable, "STALE", "try another node")
 	}}
 	fresh := &fake{watch: func(r *pb.WatchRequest, s grpc.ServerStreamingServer[pb.WatchResponse]) error {
 		asked = append(asked, "fresh from "+r.GetFrom())
-		s.Send(&pb.WatchResponse{Changes: change, Token: "t2"})
+		_ = s.Send(&pb.WatchResponse{Changes: change, Token: "t2"})
 		return refuse(codes.Unauthenticated, "WRONG_KEY", "use another key")
 	}}
 	c := dial(t, Config{Addrs: []string{stale.serve(t), fresh.serve(t)}}).startAt(0)
@@ -158,7 +158,7 @@ func TestWatch_RecoversFromASilentConnection(t *testing.T) {
 			return
 		}
 		defer c.Close()
-		for range c.Watch(ctx, WatchRequest{}) {
+		for range c.Watch(ctx, WatchRequest{}) { //nolint:errcheck // WatchRecovers observes the connections
 		}
 	})
 }

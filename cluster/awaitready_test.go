@@ -14,7 +14,7 @@ func TestAwaitReady_LogsTheReason(t *testing.T) {
 		start := func(cfg Config) *Node {
 			cfg.Logger = out.logger()
 			n := l.start(t, cfg)
-			go n.AwaitReady(t.Context())
+			go func() { _ = n.AwaitReady(t.Context()) }()
 			<-time.After(15 * time.Second)
 			return n
 		}

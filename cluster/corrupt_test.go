@@ -96,7 +96,7 @@ func TestCorrupt_NewestSnapshotRefused(t *testing.T) {
 				cfg, _ := writtenDir(t, nil)
 				newest, dir := newestSnapshot(cfg)
 				damage(t, filepath.Join(dir, file), change)
-				wantRefused(t, cfg, newest.ID)
+				_ = wantRefused(t, cfg, newest.ID)
 			})
 		}
 	}
@@ -109,7 +109,7 @@ func TestCorrupt_MissingNewestSnapshotRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The entries between the older snapshot and the log are missing.
-	wantRefused(t, cfg, "raft.db")
+	_ = wantRefused(t, cfg, "raft.db")
 }
 
 func TestCorrupt_UnfinishedSnapshotIsRemoved(t *testing.T) {
@@ -141,7 +141,7 @@ func TestCorrupt_LogRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cfg, _ := writtenDir(t, nil)
 			damage(t, filepath.Join(cfg.DataDir, "raft.db"), change)
-			wantRefused(t, cfg, "raft.db")
+			_ = wantRefused(t, cfg, "raft.db")
 		})
 	}
 }
@@ -162,8 +162,8 @@ func TestCorrupt_MissingFilesRefused(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			wantRefused(t, cfg, c.file)
-			wantRefused(t, cfg, c.file) // the first attempt must not have changed anything
+			_ = wantRefused(t, cfg, c.file)
+			_ = wantRefused(t, cfg, c.file) // the first attempt must not have changed anything
 		})
 	}
 }
@@ -223,7 +223,7 @@ func TestCorrupt_TermBehindSnapshotRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !fine {
-			wantRefused(t, cfg, "raft.db")
+			_ = wantRefused(t, cfg, "raft.db")
 			continue
 		}
 		n := open(t, cfg)
@@ -260,7 +260,7 @@ func TestCorrupt_ConfigurationRefused(t *testing.T) {
 		// Unused pages of bbolt may contain the entry, too; flip the byte
 		// everywhere.
 		damage(t, path, func([]byte) []byte { return bytes.ReplaceAll(sound, data, flipped(data, i)) })
-		wantRefused(t, cfg, "raft.db")
+		_ = wantRefused(t, cfg, "raft.db")
 	}
 }
 
@@ -284,7 +284,7 @@ func TestCorrupt_NotAMemberRefused(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			wantRefused(t, cfg, "raft.db")
+			_ = wantRefused(t, cfg, "raft.db")
 		})
 	}
 }
@@ -345,7 +345,7 @@ func TestCorrupt_MetaPageRefused(t *testing.T) {
 				return b
 			})
 			t.Logf("meta %d: %s", page, name)
-			wantRefused(t, cfg, "raft.db")
+			_ = wantRefused(t, cfg, "raft.db")
 		}
 	}
 }

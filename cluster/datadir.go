@@ -55,7 +55,7 @@ func openDir(path, nodeID string) (*dataDir, error) {
 		return nil, fmt.Errorf("open data dir %s: %w", path, err)
 	}
 	if err := d.identify(nodeID); err != nil {
-		d.close()
+		_ = d.close()
 		return nil, err
 	}
 	return d, nil

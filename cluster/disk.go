@@ -61,7 +61,7 @@ func openState(cfg *Config) (*disk, error) {
 	}
 	d := &disk{dir: dir}
 	if err := d.openFiles(cfg); err != nil {
-		d.close()
+		_ = d.close()
 		return nil, err
 	}
 	d.identity = &nodeIdentity{store: dir, id: dir.id}

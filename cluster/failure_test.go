@@ -58,6 +58,6 @@ func TestFailure_HangingDiskFailsTheNode(t *testing.T) {
 		// Let the blocked write complete. A real process would have exited by now.
 		open()
 		synctest.Wait()
-		n.raft.Shutdown().Error()
+		_ = n.raft.Shutdown().Error()
 	})
 }

@@ -73,7 +73,7 @@ func TestDataDir_OfAnotherFormatIsRefusedUntouched(t *testing.T) {
 		if _, err := Restore(cfg, nil); !errors.Is(err, ErrNotEmpty) {
 			t.Errorf("format %d: Restore returned %v, want %v", format, err, ErrNotEmpty)
 		}
-		if want == store.ErrOlderVersion && !strings.Contains(fmt.Sprint(openErr), "pemba tuple export") {
+		if errors.Is(want, store.ErrOlderVersion) && !strings.Contains(fmt.Sprint(openErr), "pemba tuple export") {
 			t.Errorf("the error does not say how to move the data: %v", openErr)
 		}
 		if diff := cmp.Diff(before, describeFiles(t, cfg.DataDir)); diff != "" {

@@ -306,7 +306,7 @@ func TestForward_OutcomesAreTrueWhileLeadersCrash(t *testing.T) {
 					switch rng.IntN(3) {
 					case 0:
 						limited, cancel := context.WithTimeout(ctx, 2*time.Second)
-						l.nodes[victim].TransferLeadership(limited, "")
+						_, _ = l.nodes[victim].TransferLeadership(limited, "")
 						cancel()
 					default:
 						l.cut(victim)

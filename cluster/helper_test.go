@@ -33,7 +33,7 @@ func fastDir(t testing.TB) string {
 	const memory, plenty = "/dev/shm", 32 << 20
 	if free, _, err := freeDisk(memory); err == nil && free > plenty {
 		if dir, err := os.MkdirTemp(memory, "pemba-test"); err == nil {
-			t.Cleanup(func() { os.RemoveAll(dir) })
+			t.Cleanup(func() { _ = os.RemoveAll(dir) })
 			return dir
 		}
 	}

@@ -420,7 +420,7 @@ func (l *lab) stop(id string) {
 	n := l.nodes[id]
 	if n.Close() != nil {
 		// The node leads and cannot commit. A real process would exit here.
-		n.raft.Shutdown().Error()
+		_ = n.raft.Shutdown().Error()
 		if n.disk.trail != nil {
 			_ = n.disk.trail.Close()
 		}

@@ -427,7 +427,7 @@ func (n *Node) close() error {
 			n.log.Warn("stop answering other members", "err", err)
 		}
 	}
-	isDown := isIdle && n.withCloseTimeout(func() { n.raft.Shutdown().Error() })
+	isDown := isIdle && n.withCloseTimeout(func() { _ = n.raft.Shutdown().Error() })
 	close(n.closed)
 	if !isDown {
 		return fmt.Errorf("close node: %w", errors.Join(errors.New("the disk or the cluster did not respond before the timeout"), n.Err()))

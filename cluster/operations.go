@@ -42,7 +42,7 @@ func (n *Node) operateOnce(ctx context.Context, o Operation) (string, error) {
 	// Detect an unreachable leader before the request is sent; afterwards its
 	// outcome would be unknown.
 	if _, err := peer.Info(ctx); err != nil {
-		return "", notProposed(fmt.Errorf("%w: leader %s at %s: %v", ErrNotLeader, to.id, to.addr, err))
+		return "", notProposed(fmt.Errorf("%w: leader %s at %s: %s", ErrNotLeader, to.id, to.addr, err.Error()))
 	}
 	return peer.Operate(ctx, o)
 }

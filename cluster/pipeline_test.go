@@ -100,9 +100,8 @@ func TestTransport_PassesCommitsBeforeEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 	go tr.forwardRequests()
-	go leader.AppendEntries("f", "f", &raft.AppendEntriesRequest{
-		PrevLogEntry: 4, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 5, Term: 1}}, LeaderCommitIndex: 4,
-	}, new(raft.AppendEntriesResponse))
+	request := &raft.AppendEntriesRequest{PrevLogEntry: 4, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 5, Term: 1}}, LeaderCommitIndex: 4}
+	go func() { _ = leader.AppendEntries("f", "f", request, new(raft.AppendEntriesResponse)) }()
 	for _, entries := range []int{0, 1} {
 		r := (<-tr.Consumer()).Command.(*raft.AppendEntriesRequest)
 		if len(r.Entries) != entries || r.LeaderCommitIndex != 4 || r.PrevLogEntry != 4 {

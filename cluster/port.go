@@ -128,7 +128,7 @@ func (p *port) accept() {
 
 // route performs the handshake on conn, and hands conn to the listener of Raft or of the node service.
 func (p *port) route(conn net.Conn) {
-	conn.SetDeadline(time.Now().Add(handshakeTimeout))
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	if p.tls != nil {
 		conn = tls.Server(conn, p.tls.Server)
 	}
@@ -137,7 +137,7 @@ func (p *port) route(conn net.Conn) {
 		conn.Close()
 		return
 	}
-	conn.SetDeadline(time.Time{})
+	_ = conn.SetDeadline(time.Time{})
 	to.deliver(conn)
 }
 
@@ -216,7 +216,7 @@ func (p *port) dial(ctx context.Context, addr string, kind byte) (net.Conn, erro
 		return nil, err
 	}
 	if deadline, ok := ctx.Deadline(); ok {
-		conn.SetDeadline(deadline)
+		_ = conn.SetDeadline(deadline)
 	}
 	if p.tls != nil {
 		conf := p.tls.Client
@@ -235,7 +235,7 @@ func (p *port) dial(ctx context.Context, addr string, kind byte) (net.Conn, erro
 		conn.Close()
 		return nil, err
 	}
-	conn.SetDeadline(time.Time{})
+	_ = conn.SetDeadline(time.Time{})
 	return conn, nil
 }
 

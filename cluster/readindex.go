@@ -168,7 +168,7 @@ func (n *Node) askLeader(changed <-chan struct{}) (uint64, error) {
 	if err != nil {
 		// Not %w: the leader's error may be ErrUnknownOutcome, which is only
 		// meaningful for writes.
-		return 0, fmt.Errorf("%w: leader %s at %s: %v", ErrNotLeader, to.id, to.addr, err)
+		return 0, fmt.Errorf("%w: leader %s at %s: %s", ErrNotLeader, to.id, to.addr, err.Error())
 	}
 	return rev, nil
 }

@@ -81,7 +81,7 @@ func (n *Node) reload() error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(file.Name())
+	defer func() { _ = os.Remove(file.Name()) }()
 	defer file.Close()
 	if _, err := n.store.Capture().WriteTo(file); err != nil {
 		return err

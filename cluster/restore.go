@@ -124,7 +124,7 @@ func removeFresh(cfg Config) error {
 	if err != nil {
 		return err
 	}
-	defer d.close()
+	defer func() { _ = d.close() }()
 	last, logErr := d.log.LastIndex()
 	covered, err := d.snaps.newest()
 	if err := errors.Join(logErr, err); err != nil || stageOf(d.dir.id, last > 0 || covered > 0) != Fresh {
@@ -151,7 +151,7 @@ func removeInterrupted(path string) (err error) {
 	if dir.lock, err = lockFile(dir.file("LOCK")); err != nil {
 		return err
 	}
-	defer dir.close()
+	defer func() { _ = dir.close() }()
 	if checkEmpty(path) != nil {
 		return nil
 	}
@@ -202,7 +202,7 @@ func createRestored(cfg *Config, s *store.Store) (err error) {
 	if dir.lock, err = lockFile(dir.file("LOCK")); err != nil {
 		return err
 	}
-	defer dir.close()
+	defer func() { _ = dir.close() }()
 	// Check again under the lock, because another process may have used the directory meanwhile.
 	if err := checkEmpty(dir.path); err != nil {
 		return err

@@ -116,7 +116,7 @@ func (s *scanner) entries(first, last uint64) error {
 func (s *scanner) checkMember() error {
 	current, err := s.stable.GetUint64([]byte("CurrentTerm"))
 	if err != nil || current < s.term {
-		return fmt.Errorf("the current term %d is older than the data's %d (%v)", current, s.term, err)
+		return fmt.Errorf("the current term %d is older than the data's %d (%v)", current, s.term, err) //nolint:errorlint // err may be nil
 	}
 	if !s.alone {
 		return nil

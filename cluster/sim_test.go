@@ -186,7 +186,7 @@ func (s *sim) restart() {
 
 func (s *sim) transfer() {
 	n := s.l.nodes[s.pick()]
-	s.operate(func(ctx context.Context) { n.TransferLeadership(ctx, "") })
+	s.operate(func(ctx context.Context) { _, _ = n.TransferLeadership(ctx, "") })
 }
 
 // operate runs the membership operation f with a timeout of three seconds. The leader may still
@@ -222,7 +222,7 @@ func (s *sim) join() {
 func (s *sim) remove() {
 	n, id := s.l.nodes[s.pick()], s.pick()
 	if len(n.voters()) > 3 {
-		s.operate(func(ctx context.Context) { n.RemoveNode(ctx, id, false) })
+		s.operate(func(ctx context.Context) { _ = n.RemoveNode(ctx, id, false) })
 	}
 }
 
@@ -247,7 +247,7 @@ func (s *sim) disk() {
 
 func (s *sim) snapshot() {
 	n := s.l.nodes[s.pick()]
-	go n.Snapshot() // may wait for a configuration that has not been committed
+	go func() { _ = n.Snapshot() }() // may wait for a configuration that has not been committed
 }
 
 // sweep forgets nodes that have ended because they were removed. No node may

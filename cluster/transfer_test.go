@@ -113,7 +113,7 @@ func (l *lab) startStuckTransfer(t *testing.T, ids []string) (leader string, rel
 	l.leaderOf(t, followers(leader, ids)...)
 	l.heal()
 	eventually(t, "it leads again", func() bool {
-		n.TransferLeadership(t.Context(), leader)
+		_, _ = n.TransferLeadership(t.Context(), leader)
 		return n.IsLeader()
 	})
 	return leader, release

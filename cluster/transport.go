@@ -242,7 +242,7 @@ func refuse(rpc raft.RPC, err error) {
 // request.
 func respondToSnapshot(rpc raft.RPC, resp any, err error) {
 	go func() { // ends with the connection
-		io.Copy(io.Discard, rpc.Reader)
+		_, _ = io.Copy(io.Discard, rpc.Reader)
 		rpc.Respond(resp, err)
 	}()
 }

@@ -67,7 +67,7 @@ func TestTransport_GetsTheVoteOfARestartedMember(t *testing.T) {
 				_ = in.(*net.TCPConn).SetLinger(0)
 				in.Close()
 			}()
-			go io.Copy(in, out)
+			go func() { _, _ = io.Copy(in, out) }()
 		}
 	}()
 	addr := raft.ServerAddress(relay.Addr().String())

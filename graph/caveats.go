@@ -97,7 +97,7 @@ func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, 
 		}
 	}
 	holds, missing, err = t.caveat.EvalQuick(args)
-	if err != schema.ErrQuickLimit {
+	if err != schema.ErrQuickLimit { //nolint:errorlint // a hot path, and EvalQuick does not wrap this error
 		return holds, missing, err
 	}
 	if w.scheduler != nil {

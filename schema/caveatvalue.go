@@ -3,6 +3,7 @@ package schema
 import (
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -132,7 +133,7 @@ func (s scalarTypes) convertMap(t *ParamType, v any) (ref.Val, error) {
 
 // inPath prepends step to the path of a conversion error.
 func inPath(step string, err error) error {
-	if bad, ok := err.(*conversionError); ok {
+	if bad, ok := errors.AsType[*conversionError](err); ok {
 		bad.path = step + bad.path
 	}
 	return err

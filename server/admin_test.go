@@ -246,7 +246,7 @@ func TestServer_SendsTracesAtTheLatestWhenItStops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go server.Serve(l)
+	go func() { _ = server.Serve(l) }()
 	defer server.Stop()
 	t.Run("serve", func(t *testing.T) {
 		open(t, Config{NodeID: "traced", Telemetry: TelemetryConfig{OTLPEndpoint: "http://" + l.Addr().String(), TraceRatio: 1}}).ask(t)

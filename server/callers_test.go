@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"encoding/base64"
+	"errors"
 	"log/slog"
 	"net/http"
 	"os"
@@ -230,11 +231,21 @@ func TestCallers_RateLimitWarningsAboutAnIssuerThatIsDown(t *testing.T) {
 	part := base64.RawURLEncoding.EncodeToString
 	token := part([]byte(`{"alg":"ES256","kid":"k"}`)) + "." + part([]byte("{}")) + "." + part(make([]byte, 64))
 	for range 3 {
-		if _, err := c.find(t.Context(), token, ""); err == nil || err.(*authz.Error).Reason != "ISSUER_UNAVAILABLE" {
+		if _, err := c.find(t.Context(), token, ""); err == nil || asError(t, err).Reason != "ISSUER_UNAVAILABLE" {
 			t.Fatal(err)
 		}
 	}
 	if n := strings.Count(log.String(), "cannot be verified"); n != 1 {
 		t.Errorf("%d lines:\n%s", n, &log)
 	}
+}
+
+// asError returns the *authz.Error in err. It fails the test if there is none.
+func asError(t testing.TB, err error) *authz.Error {
+	t.Helper()
+	e, ok := errors.AsType[*authz.Error](err)
+	if !ok {
+		t.Fatalf("got the error %v, want an *authz.Error", err)
+	}
+	return e
 }

@@ -19,7 +19,7 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 
 	node, err := server.Open(ctx, server.Config{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {

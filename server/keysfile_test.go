@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -88,7 +89,7 @@ func TestCallers_NameTheMissingLineAsAFileHasIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = c.find(t.Context(), "", "Billing Service")
-	if e, ok := err.(*authz.Error); !ok || !strings.Contains(e.Fix, `"cert:Billing%20Service may=..."`) {
+	if e, ok := errors.AsType[*authz.Error](err); !ok || !strings.Contains(e.Fix, `"cert:Billing%20Service may=..."`) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
@@ -38,7 +39,7 @@ func TestLogSlow_CoversEveryFrontDoor(t *testing.T) {
 	for err == nil {
 		_, err = list.Recv()
 	}
-	if err != io.EOF {
+	if !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
 	stream, err := client.StreamCheck(t.Context())

@@ -86,13 +86,21 @@ func TestTLS_FollowsItsFilesAndKeepsThemWhenTheyBreak(t *testing.T) {
 	old := read(key)
 	ca.Issue("server", 3)
 	renewed := read(key)
-	os.WriteFile(key, old, 0o600)
+	if err := os.WriteFile(key, old, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	expect("with the old key", 2, 1)
-	os.WriteFile(key, renewed, 0o600)
+	if err := os.WriteFile(key, renewed, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	expect("renewed", 3, 1)
-	os.WriteFile(cert, []byte("nonsense"), 0o600)
+	if err := os.WriteFile(cert, []byte("nonsense"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	expect("overwritten", 3, 2)
-	os.Remove(cert)
+	if err := os.Remove(cert); err != nil {
+		t.Fatal(err)
+	}
 	expect("removed", 3, 3)
 	ca.Issue("server", 4)
 	expect("renewed again", 4, 3)

@@ -190,7 +190,7 @@ func readSections(r io.Reader, jobs, order chan<- *section, stop <-chan struct{}
 		if err == nil {
 			err = s.read(in)
 		}
-		if err == io.EOF {
+		if err == io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
 			return
 		}
 		s.err = err
@@ -218,7 +218,7 @@ func readSections(r io.Reader, jobs, order chan<- *section, stop <-chan struct{}
 // readFormatLine reads and checks the first line of a snapshot, and returns its length in bytes.
 func readFormatLine(in *bufio.Reader) (int64, error) {
 	line, err := in.ReadSlice('\n')
-	if err != nil && err != io.EOF && err != bufio.ErrBufferFull {
+	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, bufio.ErrBufferFull) {
 		return 0, err
 	}
 	format, ok := ParseFormatLine(line, snapshotPrefix)

@@ -91,7 +91,7 @@ func printChanges(out io.Writer, ref string, changes []change) (worse int) {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t\n", c.name, cell(c.before, c.hasBefore), cell(c.after, c.hasAfter), difference, cell(c.limit(), c.hasBefore), note)
 	}
-	w.Flush()
+	_ = w.Flush()
 	if worse > 0 {
 		fmt.Fprintf(out, "%d figures are worse than at %s\n", worse, ref)
 	}

@@ -42,7 +42,7 @@ func run(ctx context.Context, ref string, instructions bool) (worse int, err err
 	if err != nil {
 		return 0, err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	if err := unpack(ctx, ref, dir); err != nil {
 		return 0, err
 	}

@@ -48,7 +48,7 @@ func (s *spiceDB) importBulk(ctx context.Context, p *bench.Population) error {
 
 // importExperimental uses the import API of older servers.
 func (s *spiceDB) importExperimental(ctx context.Context, p *bench.Population) error {
-	//lint:ignore SA1019 older servers have no other import
+	//nolint:staticcheck // deprecated, but older servers have no other import
 	stream, err := v1.NewExperimentalServiceClient(s.conns[0]).BulkImportRelationships(ctx)
 	if err != nil {
 		return err

@@ -90,7 +90,7 @@ func replaceBody(r *http.Request, payload string, signature *iamv1.Signature, ac
 	length := body.left
 	// Neither handlers nor net/http read a body whose length is 0.
 	if length == 0 {
-		if _, err := body.Read(nil); err != io.EOF {
+		if _, err := body.Read(nil); err != io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
 			return err
 		}
 	}
@@ -148,10 +148,10 @@ func (b *checkedBody) Read(p []byte) (n int, err error) {
 			err = fmt.Errorf("%w: it is longer than announced", ErrBody)
 		}
 	}
-	if err == io.EOF {
+	if err == io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
 		err = b.verify()
 	}
-	if b.err = err; err != nil && err != io.EOF {
+	if b.err = err; err != nil && err != io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
 		n = 0
 	}
 	return n, err

@@ -210,7 +210,7 @@ func (c *chunkReader) readTrailer(lines []string) ([]string, error) {
 
 func (c *chunkReader) readLine() (string, error) {
 	line, err := c.from.ReadSlice('\n')
-	if err != nil && err != bufio.ErrBufferFull {
+	if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
 		return "", readError(err)
 	}
 	text, ok := strings.CutSuffix(string(line), "\r\n")
@@ -223,7 +223,7 @@ func (c *chunkReader) readLine() (string, error) {
 // readError never returns io.EOF or io.ErrUnexpectedEOF: callers of io.ReadFull take both for
 // the end of the content.
 func readError(err error) error {
-	if err == io.EOF || err == io.ErrUnexpectedEOF {
+	if err == io.EOF || err == io.ErrUnexpectedEOF { //nolint:errorlint // io.ReadFull returns these errors unwrapped
 		return malformed("it ends before the last chunk")
 	}
 	return err

@@ -273,7 +273,7 @@ func FuzzRead(f *testing.F) {
 			t.Errorf("%v: %v", s, err)
 		}
 		if r.Body != nil {
-			io.Copy(io.Discard, r.Body)
+			_, _ = io.Copy(io.Discard, r.Body)
 		}
 	})
 }

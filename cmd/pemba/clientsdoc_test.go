@@ -44,7 +44,7 @@ func TestClientsPage_ServiceConfigUsesTheNodesThatAnswer(t *testing.T) {
 		l := listen(t)
 		s := grpc.NewServer()
 		pb.RegisterPermissionServiceServer(s, decidingServer{err: err})
-		go s.Serve(l)
+		go func() { _ = s.Serve(l) }()
 		t.Cleanup(s.Stop)
 		state.Addresses = append(state.Addresses, resolver.Address{Addr: l.Addr().String()})
 	}

@@ -30,7 +30,7 @@ func TestStatus_AsksAnotherNodeIfOneHasNoLeader(t *testing.T) {
 			l := listen(t)
 			s := grpc.NewServer()
 			pb.RegisterClusterServiceServer(s, statusServer{reply: r})
-			go s.Serve(l)
+			go func() { _ = s.Serve(l) }()
 			t.Cleanup(s.Stop)
 			return l.Addr().String()
 		}
@@ -71,7 +71,7 @@ func TestStatus_WaitsUntilTheClusterIsHealthy(t *testing.T) {
 			l := listen(t)
 			s := grpc.NewServer()
 			pb.RegisterClusterServiceServer(s, &recoveringServer{questions: questions})
-			go s.Serve(l)
+			go func() { _ = s.Serve(l) }()
 			t.Cleanup(s.Stop)
 			timeout := "1m"
 			if want == cli.ExitNo {

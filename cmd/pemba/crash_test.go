@@ -98,7 +98,7 @@ func (c *crash) start() {
 	if err := c.cmd.Start(); err != nil {
 		c.t.Fatal(err)
 	}
-	c.t.Cleanup(func() { c.cmd.Process.Kill() })
+	c.t.Cleanup(func() { _ = c.cmd.Process.Kill() })
 	if _, err := awaitFile(addrFile); err != nil {
 		output, _ := os.ReadFile(log.Name())
 		c.t.Fatalf("%v; it said:\n%s", err, output)

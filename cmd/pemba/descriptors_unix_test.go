@@ -62,7 +62,9 @@ func connect(t *testing.T, addr, hello string) (kept bool) {
 	}
 	t.Cleanup(func() { conn.Close() })
 	if _, err = io.WriteString(conn, hello); err == nil {
-		conn.SetReadDeadline(time.Now().Add(time.Minute))
+		if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+			t.Fatal(err)
+		}
 		_, err = conn.Read(make([]byte, 1))
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {

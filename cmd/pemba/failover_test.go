@@ -86,7 +86,7 @@ func serveFaulty(t *testing.T, f *faultyServer, options ...grpc.ServerOption) (*
 	pb.RegisterTupleServiceServer(s, f)
 	pb.RegisterSchemaServiceServer(s, f)
 	pb.RegisterPermissionServiceServer(s, f)
-	go s.Serve(l)
+	go func() { _ = s.Serve(l) }()
 	t.Cleanup(s.Stop)
 	return s, l.Addr().String()
 }

@@ -156,7 +156,7 @@ func (f *full) start() {
 			close(ended)
 		}()
 		f.nodes[i], f.ended[i] = c, ended
-		f.t.Cleanup(func() { c.Process.Kill(); <-ended })
+		f.t.Cleanup(func() { _ = c.Process.Kill(); <-ended })
 	}
 	f.must(nil, "cluster", "status", "--wait", "--voters", "3")
 }

@@ -130,7 +130,7 @@ func TestIAMDocs_MiddlewareGuards(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			where := func(*http.Request) []*iamv1.Resource { return []*iamv1.Resource{{Kind: c.kind, Id: cloud}} }
-			done := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "done") })
+			done := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "done") })
 			guarded := guard(accessClient(t, s.addr, c.key), "compute.instances.create", where, done)
 			var w *httptest.ResponseRecorder
 			for ctx := testContext(t); ctx.Err() == nil; {

@@ -50,7 +50,9 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 	organization := strings.Fields(created)[1]
 	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
 	staff := iamOutput(t, s, "federation", "create", "staff", "--organization", organization, "--issuer", issuer.URL, "--client-id", "pemba", "--create-users")
-	os.Unsetenv("PEMBA_IAM_KEY_FILE")
+	if err := os.Unsetenv("PEMBA_IAM_KEY_FILE"); err != nil {
+		t.Fatal(err)
+	}
 	t.Setenv("PEMBA_IAM_LOGIN_FILE", file)
 	for _, flow := range [][]string{{"--federation", staff}, {"--federation", staff, "--device"}} {
 		issuer.SignIn(map[string]any{"sub": "ann", "exp": time.Now().Add(time.Minute).Unix()})
@@ -90,7 +92,9 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 	if status, output := signIn(t, s, file, "--federation", staff); status != 0 || !strings.Contains(output, "unset it to act as this user") {
 		t.Errorf("with a key file: %d %s", status, output)
 	}
-	os.Unsetenv("PEMBA_IAM_KEY_FILE")
+	if err := os.Unsetenv("PEMBA_IAM_KEY_FILE"); err != nil {
+		t.Fatal(err)
+	}
 
 	issuer.SignIn(map[string]any{"sub": "ann", "exp": time.Now().Add(-time.Hour).Unix()})
 	if status, output := signIn(t, s, file, "--federation", staff); status == 0 || !strings.Contains(output, "ID token: it has expired") {

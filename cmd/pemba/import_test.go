@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -91,7 +92,7 @@ func (s *importer) Import(stream grpc.BidiStreamingServer[pb.ImportRequest, pb.I
 			return err
 		}
 		request, err := stream.Recv()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {
@@ -172,7 +173,7 @@ func serveImporter(t *testing.T, s *importer) (addr string) {
 	server := grpc.NewServer()
 	pb.RegisterTupleServiceServer(server, s)
 	pb.RegisterSchemaServiceServer(server, s)
-	go server.Serve(l)
+	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	return l.Addr().String()
 }
@@ -335,7 +336,7 @@ func TestImport_SendsAheadOfTheAnswers(t *testing.T) {
 	l := listen(t)
 	server := grpc.NewServer()
 	pb.RegisterTupleServiceServer(server, s)
-	go server.Serve(l)
+	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	name, _ := importTestFile(t, 3*client.MaxBatchesInFlight)
 	status, out, stderr := pemba("", "import", name, "--batch", "1", "--addr", l.Addr().String(), "--timeout", "1m")
@@ -359,7 +360,7 @@ func (*lateImporter) Import(stream grpc.BidiStreamingServer[pb.ImportRequest, pb
 	var waiting []uint64
 	for {
 		request, err := stream.Recv()
-		if err != nil && err != io.EOF {
+		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
 		if err == nil {

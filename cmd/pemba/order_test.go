@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -94,7 +95,7 @@ func TestCrash_AnInterruptedImportFailsClosed(t *testing.T) {
 		seen += len(reply.GetChanges())
 	}
 	c.kill()
-	client.cmd.Process.Kill()
+	_ = client.cmd.Process.Kill()
 	_ = client.cmd.Wait()
 	c.start()
 	defer c.kill()
@@ -184,7 +185,7 @@ func (w *steppedWorld) state(token string) map[tuple.Key]tuple.Tuple {
 			state[cli.TupleFrom(m).Key()] = cli.TupleFrom(m)
 		}
 	}
-	if err != io.EOF {
+	if !errors.Is(err, io.EOF) {
 		w.c.t.Fatal(err)
 	}
 	return state

@@ -39,7 +39,7 @@ func TestCrash_ImportAndWatchResume(t *testing.T) {
 		err := transfer.cmd.Wait()
 		if err != nil {
 			// Otherwise the watch would wait forever.
-			watch.cmd.Process.Kill()
+			_ = watch.cmd.Process.Kill()
 		}
 		imported <- err
 	}()
@@ -114,7 +114,7 @@ func (c *crash) client(args ...string) *clientProcess {
 	}
 	end.Close()
 	c.t.Cleanup(func() {
-		p.cmd.Process.Kill()
+		_ = p.cmd.Process.Kill()
 		out.Close()
 	})
 	return p

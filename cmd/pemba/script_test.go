@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"pemba": func() {
 		for _, variable := range os.Environ() {
 			if name, ok := strings.CutSuffix(variable, "="+unsetValue); ok {
-				os.Unsetenv(name)
+				_ = os.Unsetenv(name)
 			}
 		}
 		main()
@@ -151,7 +151,7 @@ func interrupt(ts *testscript.TestScript, _ bool, args []string) {
 	cmd.Stdout, cmd.Stderr = end, end
 	ts.Check(cmd.Start())
 	end.Close()
-	defer cmd.Process.Kill()
+	defer func() { _ = cmd.Process.Kill() }()
 	_, err = io.WriteString(input, args[0]+"\n")
 	ts.Check(err)
 	printed := bufio.NewReader(output)
@@ -191,7 +191,7 @@ func until(ts *testscript.TestScript, _ bool, args []string) {
 	output, err := cmd.StdoutPipe()
 	ts.Check(err)
 	ts.Check(cmd.Start())
-	defer cmd.Process.Kill()
+	defer func() { _ = cmd.Process.Kill() }()
 	var printed strings.Builder
 	for lines := bufio.NewScanner(output); lines.Scan(); {
 		printed.WriteString(lines.Text() + "\n")

@@ -64,7 +64,7 @@ func TestServe_WhileItStarts(t *testing.T) {
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
-			watchdog := time.AfterFunc(time.Minute, func() { cmd.Process.Kill() })
+			watchdog := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() })
 			defer watchdog.Stop()
 			<-reached
 			if conn, err := net.Dial("tcp", addr); !errors.Is(err, syscall.ECONNREFUSED) {
@@ -89,7 +89,7 @@ func TestServe_WhileItWaitsForOthers(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	watchdog := time.AfterFunc(time.Minute, func() { cmd.Process.Kill() })
+	watchdog := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() })
 	defer watchdog.Stop()
 	conn, err := failover.Dial(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
@@ -114,16 +114,20 @@ func TestServe_ReloadsOnSIGHUP(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	watchdog := time.AfterFunc(time.Minute, func() { cmd.Process.Kill() })
+	watchdog := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() })
 	defer watchdog.Stop()
 	reloaded := false
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		switch line := lines.Text(); {
 		case strings.HasPrefix(line, "pemba serves"):
-			cmd.Process.Signal(syscall.SIGHUP)
+			if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {
+				t.Fatal(err)
+			}
 		case strings.Contains(line, "reloading the keys file"):
 			reloaded = true
-			cmd.Process.Signal(syscall.SIGTERM)
+			if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
 	if err := cmd.Wait(); err != nil || !reloaded {

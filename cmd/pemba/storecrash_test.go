@@ -28,14 +28,16 @@ type threeProcesses struct {
 
 func (c *threeProcesses) start(i int) {
 	name := filepath.Join(c.dir, fmt.Sprint("n", i))
-	os.Remove(name + ".up")
+	if err := os.Remove(name + ".up"); err != nil && !os.IsNotExist(err) {
+		c.t.Fatal(err)
+	}
 	cmd := exec.Command("pemba", "serve", "--node-id", filepath.Base(name), "--data-dir", name, "--listen", c.addr[i], "--raft-addr", c.raft[i],
 		"--admin-addr", "off", "--join", strings.Join(c.addr[:], ","), "--bootstrap-expect", "3", "--addr-file", name+".up")
 	if err := cmd.Start(); err != nil {
 		c.t.Fatal(err)
 	}
 	c.cmd[i] = cmd
-	c.t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+	c.t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 }
 
 func (c *threeProcesses) await(i int) {
@@ -122,8 +124,8 @@ func TestStore_ChangesSurviveKills(t *testing.T) {
 	}
 	for round, end := 0, time.Now().Add(length); round < 3 || time.Now().Before(end); round++ {
 		awaitWrites()
-		c.cmd[round%3].Process.Kill()
-		c.cmd[round%3].Wait()
+		_ = c.cmd[round%3].Process.Kill()
+		_ = c.cmd[round%3].Wait()
 		awaitWrites()
 		c.start(round % 3)
 		c.await(round % 3)

@@ -93,7 +93,7 @@ func serveStreams(t *testing.T, acts ...streamScript) (s *streamServer, addr str
 	server := grpc.NewServer()
 	pb.RegisterTupleServiceServer(server, s)
 	pb.RegisterPermissionServiceServer(server, s)
-	go server.Serve(l)
+	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	return s, l.Addr().String()
 }

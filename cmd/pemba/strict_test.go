@@ -62,7 +62,7 @@ func TestStrict_EveryVariableRefusesAnEmptyValue(t *testing.T) {
 				return
 			}
 			t.Setenv(name, "")
-			defer os.Unsetenv(name)
+			defer func() { _ = os.Unsetenv(name) }()
 			err := cmd.PreRunE(cmd, nil)
 			if err == nil {
 				t.Errorf("%s ignores an empty $%s", cmd.CommandPath(), name)

@@ -62,7 +62,7 @@ func caller(r *http.Request) tuple.Subject {
 func (s *service) show(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	io.WriteString(w, s.notes[r.PathValue("id")].text)
+	_, _ = io.WriteString(w, s.notes[r.PathValue("id")].text)
 }
 
 func (s *service) edit(w http.ResponseWriter, r *http.Request) {

@@ -105,7 +105,7 @@ func TestRefresh_CompilesABadSchemaOnce(t *testing.T) {
 	write("from the future")
 	first := r.Refresh(t.Context(), DefaultTenant)
 	write("")
-	if again := r.Refresh(t.Context(), DefaultTenant); first == nil || again != first {
+	if again := r.Refresh(t.Context(), DefaultTenant); first == nil || again != first { //nolint:errorlint // the test wants the very same error
 		t.Errorf("after a change: %v; before: %v", again, first)
 	}
 	write(docs)

@@ -279,7 +279,7 @@ func TestGraphs_CancelingOneWaiterKeepsTheOthers(t *testing.T) {
 		synctest.Wait()
 		why := errors.New("in a hurry")
 		leave(why)
-		if err := <-left; err != why {
+		if err := <-left; !errors.Is(err, why) {
 			t.Error(err)
 		}
 		close(open)

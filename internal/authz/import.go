@@ -3,6 +3,7 @@ package authz
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -218,7 +219,7 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 
 // inBatch changes the field of an error about a write, so that it names the tuple in the batch.
 func inBatch(err error) error {
-	e, ok := err.(*Error)
+	e, ok := errors.AsType[*Error](err)
 	if !ok {
 		return err
 	}

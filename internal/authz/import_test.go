@@ -2,6 +2,7 @@ package authz
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -219,7 +220,17 @@ func TestImport_RefusesBadInput(t *testing.T) {
 	if err == nil || reasonOf(t, err) != "NOT_IN_SCHEMA" {
 		t.Fatalf("got %v", err)
 	}
-	if field := err.(*Error).Field; field != "batch.tuples[1].relation" {
+	if field := asError(t, err).Field; field != "batch.tuples[1].relation" {
 		t.Errorf("field is %s", field)
 	}
+}
+
+// asError returns the *Error in err. It fails the test if there is none.
+func asError(t testing.TB, err error) *Error {
+	t.Helper()
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
+		t.Fatalf("got the error %v, want an *Error", err)
+	}
+	return e
 }

@@ -29,8 +29,9 @@ func (w *world) wantOrphans(err error, parts ...string) {
 	if err == nil || reasonOf(w.t, err) != "SCHEMA_ORPHANS_TUPLES" {
 		w.t.Fatalf("want orphans, got %v", err)
 	}
+	e := asError(w.t, err)
 	for _, part := range parts {
-		if text := err.(*Error).Message + err.(*Error).Fix; !strings.Contains(text, part) {
+		if text := e.Message + e.Fix; !strings.Contains(text, part) {
 			w.t.Errorf("%s lacks %q", text, part)
 		}
 	}

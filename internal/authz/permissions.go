@@ -2,6 +2,7 @@ package authz
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -38,7 +39,10 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 	}
 	names := definition.Permissions()
 	results := ev.checkPermissions(ctx, r.Question, names, r.Contextual)
-	isValid := func(r BatchResult) bool { return r.Err == nil || r.Err.(*Error).Code() != apierr.CodeInvalidArgument }
+	isValid := func(r BatchResult) bool {
+		e, ok := errors.AsType[*Error](r.Err)
+		return !ok || e.Code() != apierr.CodeInvalidArgument
+	}
 	if len(results) > 0 && !slices.ContainsFunc(results, isValid) {
 		// Every permission fails as invalid, so the fault is in the request.
 		return nil, results[0].Err

@@ -186,7 +186,7 @@ func TestReplica_DoesNotResumeAfterARestore(t *testing.T) {
 	}
 	node.data = data(store.Command{Kind: store.KindIncarnation, NewIncarnation: 2})
 	_, last := c.load(t)
-	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{From: last.Token}); err == nil || err.(*Error).Reason != "OLD_INCARNATION" {
+	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{From: last.Token}); err == nil || asError(t, err).Reason != "OLD_INCARNATION" {
 		t.Errorf("resumed: %v", err)
 	}
 }

@@ -97,7 +97,7 @@ func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (st
 		}
 	}
 	return store.Outcome{}, &Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown",
-		Fix: "read the data to find out whether it took effect", Err: fmt.Errorf("repeat request %q: %s", c.RequestID, unknown)}
+		Fix: "read the data to find out whether it took effect", Err: fmt.Errorf("repeat request %q: %s", c.RequestID, unknown.Error())}
 }
 
 // newRequestID returns a UUIDv7 with the cluster's time, because this node's clock may be wrong.

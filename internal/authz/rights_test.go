@@ -3,6 +3,7 @@ package authz
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -161,7 +162,7 @@ func TestRights_RestoredTenants(t *testing.T) {
 func text(t *testing.T, err error) string {
 	t.Helper()
 	reasonOf(t, err)
-	e := *err.(*Error)
+	e := *asError(t, err)
 	e.Err = nil
 	data, jsonErr := json.Marshal(e)
 	if jsonErr != nil {
@@ -265,7 +266,7 @@ func TestLimit(t *testing.T) {
 			}
 		}
 		expect("at first", admitted(), 100)
-		err := r.Admit().(*Error)
+		err := asError(t, r.Admit())
 		if err.Reason != "RATE_LIMIT" || err.Code() != apierr.CodeResourceExhausted || err.Retry != 10*time.Millisecond {
 			t.Errorf("got %+v", err)
 		}
@@ -279,12 +280,12 @@ func TestLimit(t *testing.T) {
 		}
 		// A batch of this size overdraws the allowance of one second.
 		CountChecks(ctx, 200)
-		if err := r.Admit().(*Error); err.Retry != 1010*time.Millisecond {
+		if err := asError(t, r.Admit()); err.Retry != 1010*time.Millisecond {
 			t.Errorf("after a batch: %+v", err)
 		}
 		<-time.After(time.Hour)
 		spendReads(ctx, 3000)
-		if err := r.Admit().(*Error); err.Reason != "READS_RATE_LIMIT" || err.Retry != 2*time.Second || !strings.Contains(err.Fix, "try again in 2s,") {
+		if err := asError(t, r.Admit()); err.Reason != "READS_RATE_LIMIT" || err.Retry != 2*time.Second || !strings.Contains(err.Fix, "try again in 2s,") {
 			t.Errorf("after many reads: %+v", err)
 		}
 		<-time.After(2 * time.Second)
@@ -301,7 +302,7 @@ func TestLimit(t *testing.T) {
 		}
 		ended, cancel := context.WithCancel(ctx)
 		cancel()
-		if err := r.await(ended); err != context.Canceled {
+		if err := r.await(ended); !errors.Is(err, context.Canceled) {
 			t.Errorf("waiting without a caller: %v", err)
 		}
 	})

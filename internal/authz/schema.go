@@ -64,7 +64,7 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 		}
 		seen := s.node.Store().Revision()
 		c, err := s.schemaCommand(ctx, name, by, &r, next)
-		if err == errDeletedExpired {
+		if errors.Is(err, errDeletedExpired) {
 			raced = true
 			continue
 		}

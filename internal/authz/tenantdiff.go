@@ -2,6 +2,7 @@ package authz
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/pemba-authz/pemba/tuple"
@@ -65,7 +66,7 @@ func (s *Service) DiffTenants(ctx context.Context, r DiffTenantsRequest) (*Tenan
 }
 
 func asNewTenant(err error) error {
-	if e, ok := err.(*Error); ok && e.Field == "tenant" {
+	if e, ok := errors.AsType[*Error](err); ok && e.Field == "tenant" {
 		moved := *e
 		moved.Field = "new_tenant"
 		return &moved

@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -137,7 +138,7 @@ func TestDiffTenants_Refuses(t *testing.T) {
 		{DiffTenantsRequest{Old: "old", Cursor: "x"}, "MALFORMED_CURSOR cursor"},
 	} {
 		_, err := w.DiffTenants(t.Context(), c.r)
-		if e, ok := err.(*Error); !ok || string(e.Reason)+" "+e.Field != c.want {
+		if e, ok := errors.AsType[*Error](err); !ok || string(e.Reason)+" "+e.Field != c.want {
 			t.Errorf("%+v: %v, want %s", c.r, err, c.want)
 		}
 	}

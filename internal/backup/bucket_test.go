@@ -128,7 +128,7 @@ func TestBucket_FailingServer(t *testing.T) {
 			return false
 		}
 		w.WriteHeader(http.StatusForbidden)
-		io.WriteString(w, "<Error><Code>QuotaExceeded</Code><Message>the bucket is full</Message></Error>")
+		_, _ = io.WriteString(w, "<Error><Code>QuotaExceeded</Code><Message>the bucket is full</Message></Error>")
 		return true
 	}
 	b, _ := s3(t, fails)

@@ -33,7 +33,7 @@ func (d directory) Create(ctx context.Context, name string, write func(io.Writer
 	}
 	defer func() {
 		f.Close()
-		os.Remove(f.Name())
+		_ = os.Remove(f.Name())
 		if err != nil {
 			err = fmt.Errorf("write %s: %w", d.Path(name), err)
 		}

@@ -114,7 +114,7 @@ func readManifest(in *bufio.Reader) (m Manifest, line []byte, err error) {
 	for more := true; more; {
 		part, err := in.ReadSlice('\n')
 		line = append(line, part...)
-		if more = err == bufio.ErrBufferFull; err != nil && !more {
+		if more = errors.Is(err, bufio.ErrBufferFull); err != nil && !more {
 			return m, nil, err
 		}
 		if len(line) > maxManifest {
@@ -132,7 +132,7 @@ func (a *Reader) explain(err error) error {
 	if _, sealErr := io.Copy(io.Discard, a.sealed); sealErr != nil {
 		return sealErr
 	}
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		return corruptionError("it is truncated")
 	}
 	return err
@@ -144,7 +144,7 @@ func (a *Reader) Read(p []byte) (int, error) {
 		return 0, ErrEncrypted
 	}
 	n, err := a.body.Read(p)
-	if err == io.EOF {
+	if err == io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
 		// The decrypted data may end before the archive does.
 		if _, sealErr := io.Copy(io.Discard, a.sealed); sealErr != nil {
 			err = sealErr

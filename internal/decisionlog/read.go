@@ -26,7 +26,7 @@ func Read(r io.Reader, name string, warn func(string)) iter.Seq2[Line, error] {
 			if errors.Is(err, bufio.ErrBufferFull) {
 				err = errors.New("the line is longer than 1 MiB")
 			}
-			if isLast = err == io.EOF; err != nil && !isLast {
+			if isLast = err == io.EOF; err != nil && !isLast { //nolint:errorlint // only a bare io.EOF is the regular end
 				yield(Line{}, fmt.Errorf("%s:%d: %w", name, number, err))
 				return
 			}

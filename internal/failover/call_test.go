@@ -2,6 +2,7 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -58,7 +59,7 @@ func TestCall_ChoosesServersAndTheError(t *testing.T) {
 				}
 				return s, c.results[len(servers)-1]
 			})
-			if servers != c.servers || err != c.want || by.Addr != c.by {
+			if servers != c.servers || !errors.Is(err, c.want) || by.Addr != c.by {
 				t.Errorf("%s: tried %s, got %v from %s; want %s, %v from %s", c.name, servers, err, by.Addr, c.servers, c.want, c.by)
 			}
 		})

@@ -53,7 +53,7 @@ func (st *Stream[R]) Run(ctx context.Context, c *Call) (*Server, error) {
 		case received:
 			c.Progressed(s)
 			extended = false
-		case err == errNoResponse && !c.policy.SplitTimeout && !extended && c.Next() != nil:
+		case err == errNoResponse && !c.policy.SplitTimeout && !extended && c.Next() != nil: //nolint:errorlint // a wrapped timeout belongs to another call
 			c.restartTimeout() // the first server that hangs has used all of it; the others get as much
 			extended = true
 		}
@@ -75,9 +75,9 @@ func (st *Stream[R]) attempt(ctx context.Context, c *Call, s *Server) (received 
 		var message *R
 		message, err = stream.Recv()
 		switch {
-		case err == io.EOF && c.policy.Endless:
+		case err == io.EOF && c.policy.Endless: //nolint:errorlint // only a bare io.EOF is the regular end
 			return received, ErrStreamEnded
-		case err == io.EOF:
+		case err == io.EOF: //nolint:errorlint // only a bare io.EOF is the regular end
 			return received, nil
 		case err != nil:
 			return received, w.Explain(err)
@@ -86,7 +86,7 @@ func (st *Stream[R]) attempt(ctx context.Context, c *Call, s *Server) (received 
 		received, err = true, st.Handle(message)
 		w.Start(st.IdleTimeout)
 	}
-	switch err {
+	switch err { //nolint:errorlint // the callback returns these errors unwrapped
 	case ErrComplete:
 		_, _ = stream.Recv() // the end of the stream, so that the server does not see it canceled
 		return received, nil
@@ -129,7 +129,7 @@ func (w *Watchdog) Close() {
 
 // Explain returns the error of the stream: a timeout if the Watchdog has canceled it, otherwise err.
 func (w *Watchdog) Explain(err error) error {
-	if context.Cause(w.ctx) == errNoResponse && Status(err) != nil {
+	if errors.Is(context.Cause(w.ctx), errNoResponse) && Status(err) != nil {
 		return errNoResponse
 	}
 	return err

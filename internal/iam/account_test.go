@@ -72,7 +72,7 @@ func TestSuspendAccount_EndsAuthentication(t *testing.T) {
 	_, _, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, a.ID, otherKeys()))
 	s.refuses("ACCOUNT_SUSPENDED", err)
 	_, _, _, err = s.CreateTokenFor(t.Context(), s.owner, a.ID)
-	if got := s.refuses("ACCOUNT_INACTIVE", err).Metadata["cause"]; got != "ACCOUNT_SUSPENDED" {
+	if got := s.refusal("ACCOUNT_INACTIVE", err).Metadata["cause"]; got != "ACCOUNT_SUSPENDED" {
 		t.Errorf("got the cause %q, want ACCOUNT_SUSPENDED", got)
 	}
 	_, err = s.SuspendAccount(t.Context(), s.owner, a.ID)
@@ -160,7 +160,7 @@ func TestDeleteAccount_KeepsOwners(t *testing.T) {
 	heir := s.newAccount("heir", s.folder())
 	s.give(CloudOwner, heir, s.cloud())
 	_, err = s.DeleteAccount(t.Context(), s.as(admin), heir.ID)
-	if e := s.refuses("PERMISSION_DENIED", err); e.Metadata["permission"] != CloudOwner {
+	if e := s.refusal("PERMISSION_DENIED", err); e.Metadata["permission"] != CloudOwner {
 		t.Error(e)
 	}
 	for _, err := range []error{

@@ -36,7 +36,7 @@ func TestCreateAPIKey_ShowsTheSecretOnce(t *testing.T) {
 		}
 	}
 	_, _, err = s.CreateAPIKey(t.Context(), &call, APIKey{AccountID: a.ID, Description: "mine"})
-	if e := s.refuses("KEY_MADE_BEFORE", err); e.Metadata["key_id"] != k.ID {
+	if e := s.refusal("KEY_MADE_BEFORE", err); e.Metadata["key_id"] != k.ID {
 		t.Error(e)
 	}
 	if keys, _, err := s.APIKeys(t.Context(), s.as(a), "", Page{}); err != nil || len(keys) != 1 || keys[0].ID != k.ID {
@@ -93,7 +93,7 @@ func TestCreateAPIKey_ChecksItsFields(t *testing.T) {
 		"description": {Description: strings.Repeat("x", maxDescription+1)},
 	} {
 		_, _, err := s.CreateAPIKey(t.Context(), s.owner, k)
-		if e := s.refuses("INVALID_FIELD", err); e.Field != field {
+		if e := s.refusal("INVALID_FIELD", err); e.Field != field {
 			t.Errorf("want an error about the field %s, got %v", field, e)
 		}
 	}
@@ -220,7 +220,7 @@ func TestAuthorize_APIKeysEnd(t *testing.T) {
 	ends := func(secret, reason string) {
 		t.Helper()
 		_, err := s.authorizeKey(secret, "monitoring.metrics.write")
-		if e := s.refuses(reason, err); e.Code() != apierr.CodeUnauthenticated {
+		if e := s.refusal(reason, err); e.Code() != apierr.CodeUnauthenticated {
 			t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeUnauthenticated)
 		}
 	}

@@ -320,7 +320,7 @@ func TestEvents_ArePaginated(t *testing.T) {
 		t.Errorf("got %q, want %q", got, all)
 	}
 	for _, p := range []Page{{Size: -1}, {Size: MaxPage + 1}, {Token: "x"}} {
-		if _, err := s.Events(t.Context(), s.owner, EventQuery{Page: p}); err == nil || err.(*Error).Code() != apierr.CodeInvalidArgument {
+		if _, err := s.Events(t.Context(), s.owner, EventQuery{Page: p}); err == nil || asError(t, err).Code() != apierr.CodeInvalidArgument {
 			t.Errorf("page %+v: got %v, want InvalidArgument", p, err)
 		}
 	}

@@ -40,7 +40,7 @@ func TestCreateFolder_NeedsEditorOfTheCloud(t *testing.T) {
 			t.Errorf("with the role %s: got %v, want success", role, err)
 		}
 		if !allowed {
-			e := s.refuses("PERMISSION_DENIED", err)
+			e := s.refusal("PERMISSION_DENIED", err)
 			if e.Metadata["permission"] != "resource-manager.folders.create" || e.Metadata["resource"] != s.cloud().String() {
 				t.Error(e.Metadata)
 			}
@@ -52,7 +52,7 @@ func TestFolders_NamesAreUniqueInACloud(t *testing.T) {
 	s := newTestIAM(t)
 	f := s.newFolder("one")
 	_, err := s.CreateFolder(t.Context(), s.owner, s.CloudID, About{Name: "one"})
-	if e := s.refuses("RESOURCE_EXISTS", err); e.Code() != apierr.CodeAlreadyExists {
+	if e := s.refusal("RESOURCE_EXISTS", err); e.Code() != apierr.CodeAlreadyExists {
 		t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeAlreadyExists)
 	}
 	s.done(s.UpdateFolder(t.Context(), s.owner, FolderUpdate{ID: f.ID, About: About{Name: "two"}, Fields: []string{FieldName}}))

@@ -34,7 +34,7 @@ func TestFullStore_AcceptsRevocations(t *testing.T) {
 	for i, end := 0, time.Now().Add(time.Minute); err == nil && time.Now().Before(end); i++ {
 		_, err = s.CreateFolder(ctx, s.owner, s.CloudID, About{Name: fmt.Sprint("new-", i)})
 	}
-	if e := s.refuses("STORE_FULL", err); e.Code() != apierr.CodeResourceExhausted {
+	if e := s.refusal("STORE_FULL", err); e.Code() != apierr.CodeResourceExhausted {
 		t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeResourceExhausted)
 	}
 	_, err = s.UpdateBindings(ctx, s.owner, in, []BindingDelta{{Binding: viewer(group.subject())}})

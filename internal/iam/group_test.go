@@ -152,7 +152,7 @@ func TestUpdateGroupMembers_OfOwnersTakesAnOwner(t *testing.T) {
 	s.give("admin", admin, s.organization())
 	for _, d := range []MemberDelta{{Member: admin}, {Remove: true, Member: s.newUser("bob")}} {
 		_, err := s.UpdateGroupMembers(t.Context(), s.as(admin), g.ID, []MemberDelta{d})
-		if e := s.refuses("PERMISSION_DENIED", err); e.Metadata["permission"] != CloudOwner {
+		if e := s.refusal("PERMISSION_DENIED", err); e.Metadata["permission"] != CloudOwner {
 			t.Error(e)
 		}
 	}

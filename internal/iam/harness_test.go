@@ -2,6 +2,7 @@ package iam
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -169,10 +170,16 @@ func (s *testIAM) done(op *Operation, err error) *Operation {
 	return op
 }
 
-// refuses fails the test unless err has the reason and a readable message.
-func (s *testIAM) refuses(reason string, err error) *Error {
+// refuses fails the test unless err is an *Error with a message and this reason.
+func (s *testIAM) refuses(reason string, err error) {
 	s.t.Helper()
-	e, ok := err.(*Error)
+	_ = s.refusal(reason, err)
+}
+
+// refusal returns err as an *Error. It fails the test unless err has a message and this reason.
+func (s *testIAM) refusal(reason string, err error) *Error {
+	s.t.Helper()
+	e, ok := errors.AsType[*Error](err)
 	if !ok {
 		s.t.Fatalf("got the error %v, want %s", err, reason)
 	}
@@ -289,4 +296,14 @@ func (s *Service) uncounted(ctx context.Context, v *authz.ReservedView) (map[str
 		}
 	}
 	return lacks, nil
+}
+
+// asError returns the *Error in err. It fails the test if there is none.
+func asError(t testing.TB, err error) *Error {
+	t.Helper()
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
+		t.Fatalf("got the error %v, want an *Error", err)
+	}
+	return e
 }

@@ -39,7 +39,7 @@ func TestInitialize_FailsTheSecondTime(t *testing.T) {
 	s := newTestIAM(t)
 	again := func(public string) *Error {
 		_, err := s.Initialize(t.Context(), authz.Caller{}, InitializeRequest{PublicPEM: public})
-		e := s.refuses("ALREADY_INITIALIZED", err)
+		e := s.refusal("ALREADY_INITIALIZED", err)
 		if e.Code() != apierr.CodeFailedPrecondition {
 			t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeFailedPrecondition)
 		}
@@ -168,7 +168,7 @@ func TestReseal_LeavesANodeWithTheOldMasterKeyWhatItHasOpened(t *testing.T) {
 		t.Errorf("verifying a token of the new signing key: %v", err)
 	}
 	_, _, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys()))
-	e := s.refuses("OTHER_MASTER_KEY", err)
+	e := s.refusal("OTHER_MASTER_KEY", err)
 	for _, k := range []*credential.MasterKey{s.config.Master, next.config.Master} {
 		if !strings.Contains(e.Message, k.Fingerprint()) {
 			t.Errorf("%q does not name %s", e.Message, k.Fingerprint())

@@ -40,7 +40,7 @@ func TestCreateKey_ARetryCannotShowItAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _, err = s.CreateKey(t.Context(), &call, a.ID, "", 0)
-	if e := s.refuses("KEY_MADE_BEFORE", err); e.Metadata["key_id"] != k.ID {
+	if e := s.refusal("KEY_MADE_BEFORE", err); e.Metadata["key_id"] != k.ID {
 		t.Error(e)
 	}
 	if keys, _, err := s.Keys(t.Context(), s.owner, a.ID, Page{}); err != nil || len(keys) != 1 {
@@ -54,7 +54,7 @@ func TestCreateKey_FailsIfItCannotStartInTime(t *testing.T) {
 	ctx, cancel := context.WithDeadline(t.Context(), time.Unix(0, 0))
 	defer cancel()
 	_, _, err := s.generateKey(ctx, 2048)
-	if e := s.refuses("KEY_MAKER_BUSY", err); e.Code() != apierr.CodeResourceExhausted {
+	if e := s.refusal("KEY_MAKER_BUSY", err); e.Code() != apierr.CodeResourceExhausted {
 		t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeResourceExhausted)
 	}
 }

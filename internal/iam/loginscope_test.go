@@ -178,7 +178,7 @@ func TestRevokeLogins_InOneOrganization(t *testing.T) {
 		_, revoke := w.RevokeLogins(ctx, w.as(caller), LoginFilter{UserID: ann.ID})
 		_, _, list := w.Logins(ctx, w.as(caller), ann.ID, Page{})
 		for _, err := range []error{revoke, list} {
-			if e := w.refuses("PERMISSION_DENIED", err); strings.Contains(fmt.Sprint(e, e.Metadata), w.b.OrganizationID) {
+			if e := w.refusal("PERMISSION_DENIED", err); strings.Contains(fmt.Sprint(e, e.Metadata), w.b.OrganizationID) {
 				t.Error(e)
 			}
 		}

@@ -2,6 +2,7 @@ package iam
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -179,7 +180,7 @@ func TestCreateCloud_RacesForTheFirst(t *testing.T) {
 	for _, err := range errs {
 		if err == nil {
 			n++
-		} else if e, ok := err.(*Error); !ok || e.Code() != apierr.CodePermissionDenied {
+		} else if e, ok := errors.AsType[*Error](err); !ok || e.Code() != apierr.CodePermissionDenied {
 			t.Error(err)
 		}
 	}

@@ -127,7 +127,7 @@ func TestOwner_CredentialsRequireAnOwner(t *testing.T) {
 	}
 	for _, as := range []string{s.AccountID, lord.ID} {
 		for what, err := range try(admin, as) {
-			if e := s.refuses("PERMISSION_DENIED", err); e.Metadata["permission"] != CloudOwner && e.Metadata["permission"] != OrganizationOwner {
+			if e := s.refusal("PERMISSION_DENIED", err); e.Metadata["permission"] != CloudOwner && e.Metadata["permission"] != OrganizationOwner {
 				t.Errorf("%s: got %v, want an error that names an owner role", what, e)
 			}
 		}

@@ -85,7 +85,7 @@ func TestFacts_Quotas(t *testing.T) {
 			refused := func(limit int64) {
 				t.Helper()
 				_, err := row.make()
-				e := s.refuses("QUOTA_EXCEEDED", err)
+				e := s.refusal("QUOTA_EXCEEDED", err)
 				want := LimitError{row.id, limit, at + 1, at + 2}
 				if got := (*LimitError)(nil); e.Code() != apierr.CodeResourceExhausted || !errors.As(e, &got) || *got != want {
 					t.Errorf("%+v, cause %v, want %v", e, e.Err, want)

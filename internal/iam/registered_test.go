@@ -14,7 +14,7 @@ func TestRegister_RunsAsAnAccount(t *testing.T) {
 	g := Resource{"compute.instanceGroup", "group1"}
 	compute := s.newRegistrar("compute")
 	_, err := s.Register(t.Context(), s.as(compute), g, s.folder(), RunsAs{AccountID: a.ID})
-	if e := s.refuses("PERMISSION_DENIED", err); e.Metadata["permission"] != "iam.serviceAccounts.use" {
+	if e := s.refusal("PERMISSION_DENIED", err); e.Metadata["permission"] != "iam.serviceAccounts.use" {
 		t.Error(e)
 	}
 	s.give("iam.serviceAccounts.user", compute, Resource{ServiceAccountKind, a.ID})
@@ -24,7 +24,7 @@ func TestRegister_RunsAsAnAccount(t *testing.T) {
 		t.Error(diff, err)
 	}
 	_, err = s.DeleteAccount(t.Context(), s.owner, a.ID)
-	if e := s.refuses("ACCOUNT_IN_USE", err); e.Metadata["resource"] != g.String() {
+	if e := s.refusal("ACCOUNT_IN_USE", err); e.Metadata["resource"] != g.String() {
 		t.Error(e)
 	}
 	b := s.newAccount("b", s.folder())
@@ -118,7 +118,7 @@ func TestRegister_RefusesCredentials(t *testing.T) {
 	} {
 		r := Resource{kind, "x"}
 		_, err := s.Register(t.Context(), s.owner, r, parent, RunsAs{})
-		if e := s.refuses("INVALID_FIELD", err); e.Field != "resource.kind" {
+		if e := s.refusal("INVALID_FIELD", err); e.Field != "resource.kind" {
 			t.Error(kind, e)
 		}
 		s.registerUnchecked(r, parent)

@@ -23,7 +23,7 @@ func TestRegister_TakesARegistrarOfTheService(t *testing.T) {
 	pay, victims, own := Resource{"compute.instance", "pay-8"}, s.newFolder("a"), s.newFolder("b")
 	attacker := s.newAccount("attacker", own, "compute.admin", "admin")
 	_, err := s.Register(t.Context(), s.as(attacker), pay, own, RunsAs{})
-	e := s.refuses("NOT_REGISTRAR", err)
+	e := s.refusal("NOT_REGISTRAR", err)
 	if want := "pemba iam registrar add compute " + attacker.String(); !strings.Contains(e.Fix, want) {
 		t.Errorf("the fix %q does not say %q", e.Fix, want)
 	}

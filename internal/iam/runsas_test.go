@@ -19,7 +19,7 @@ func TestRunsAs_IsWhatTheKindTakes(t *testing.T) {
 		{cluster, RunsAs{NodeAccountID: a}, FieldAccount},
 	} {
 		_, err := s.Register(t.Context(), s.owner, c.r, s.folder(), c.as)
-		if e := s.refuses("INVALID_FIELD", err); e.Field != c.field {
+		if e := s.refusal("INVALID_FIELD", err); e.Field != c.field {
 			t.Errorf("%s as %+v: got %v, want an error about %s", c.r, c.as, e, c.field)
 		}
 		if _, there := parentOf(s.now(), c.r); there {
@@ -67,7 +67,7 @@ func TestUpdateResource_OfAGroupWithoutAccount(t *testing.T) {
 		t.Errorf("got %+v, %v; want a resource without accounts", got, err)
 	}
 	_, err := s.UpdateResource(t.Context(), s.owner, g, RunsAs{}, nil)
-	if e := s.refuses("INVALID_FIELD", err); e.Field != FieldAccount {
+	if e := s.refusal("INVALID_FIELD", err); e.Field != FieldAccount {
 		t.Error(e)
 	}
 	s.done(s.UpdateResource(t.Context(), s.owner, g, RunsAs{AccountID: s.newAccount("a", s.folder()).ID}, []string{FieldAccount}))
@@ -89,21 +89,21 @@ func TestRegister_ForAUser(t *testing.T) {
 		call.UserToken = user
 		return call
 	}
-	refuses := func(reason, user string) *Error {
+	refusal := func(reason, user string) *Error {
 		t.Helper()
 		_, err := s.Register(t.Context(), calls(user), g, s.folder(), RunsAs{AccountID: a.ID})
 		if _, there := parentOf(s.now(), g); there {
 			t.Fatal("refused, but registered")
 		}
-		return s.refuses(reason, err)
+		return s.refusal(reason, err)
 	}
 	annsToken := s.as(ann).Token
-	if e := refuses("PERMISSION_DENIED", ""); e.Metadata["subject"] != compute.String() {
+	if e := refusal("PERMISSION_DENIED", ""); e.Metadata["subject"] != compute.String() {
 		t.Error(e)
 	}
 	// It is not enough that the service may use the account. The user must be allowed to.
 	s.give("iam.serviceAccounts.user", compute, accountResource(a))
-	if e := refuses("PERMISSION_DENIED", s.as(bob).Token); e.Metadata["subject"] != bob.String() {
+	if e := refusal("PERMISSION_DENIED", s.as(bob).Token); e.Metadata["subject"] != bob.String() {
 		t.Error(e)
 	}
 	s.done(s.UpdateBindings(t.Context(), s.owner, accountResource(a), []BindingDelta{{Remove: true, Binding: Binding{"iam.serviceAccounts.user", compute}}}))
@@ -115,7 +115,7 @@ func TestRegister_ForAUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.give("iam.serviceAccounts.user", a, accountResource(a))
-	refuses("IMPERSONATION_CHAIN", impersonated)
+	_ = refusal("IMPERSONATION_CHAIN", impersonated)
 
 	s.done(s.Register(t.Context(), calls(annsToken), g, s.folder(), RunsAs{AccountID: a.ID}))
 	b := s.newAccount("b", s.folder())
@@ -126,7 +126,7 @@ func TestRegister_ForAUser(t *testing.T) {
 	if _, _, err := s.RevokeToken(t.Context(), &Call{}, annsToken); err != nil {
 		t.Fatal(err)
 	}
-	if e := refuses("TOKEN_REVOKED", annsToken); e.Metadata["field"] != "user_iam_token" {
+	if e := refusal("TOKEN_REVOKED", annsToken); e.Metadata["field"] != "user_iam_token" {
 		t.Errorf("%v does not say whose token it is", e)
 	}
 }

@@ -113,7 +113,7 @@ func TestSetCatalogue_RefusesWhatDoesNotCompile(t *testing.T) {
 		}
 		custom = append(custom, r)
 	}
-	e := s.refuses("INVALID_FIELD", s.checkCompiles(t.Context(), catalogue.Shipped(), custom))
+	e := s.refusal("INVALID_FIELD", s.checkCompiles(t.Context(), catalogue.Shipped(), custom))
 	if !strings.Contains(e.Message, "the catalogue does not compile") {
 		t.Error(e)
 	}

@@ -88,7 +88,7 @@ func TestSigner_RefusesEveryDifference(t *testing.T) {
 				t.Errorf("%s: authenticated %v, want an error", name, c.Subject)
 				continue
 			}
-			texts = append(texts, s.refuses("SIGNATURE_MISMATCH", err).Error())
+			texts = append(texts, s.refusal("SIGNATURE_MISMATCH", err).Error())
 		}
 	}
 	for _, text := range texts {
@@ -221,7 +221,7 @@ func TestCreateEphemeralKey_RefusesPoliciesAndBadNames(t *testing.T) {
 	s := newTestIAM(t)
 	for field, r := range map[string]EphemeralKeyRequest{"policy": {SessionName: "x", Policy: "{}"}, "session_name": {SessionName: "a b"}} {
 		_, err := s.CreateEphemeralKey(t.Context(), s.owner, r)
-		if e := s.refuses("INVALID_FIELD", err); e.Field != field {
+		if e := s.refusal("INVALID_FIELD", err); e.Field != field {
 			t.Error(e)
 		}
 	}
@@ -248,7 +248,7 @@ func TestDataKey_SurvivesAnotherMasterKey(t *testing.T) {
 		}
 	}
 	for _, err := range works(s.open(Config{Master: first})) {
-		e := s.refuses("WRONG_MASTER_KEY", err)
+		e := s.refusal("WRONG_MASTER_KEY", err)
 		if e.Code() != apierr.CodeUnavailable || !strings.Contains(e.Message, first.Fingerprint()) || !strings.Contains(e.Message, next.Fingerprint()) {
 			t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeUnavailable)
 		}

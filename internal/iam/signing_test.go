@@ -59,7 +59,7 @@ func TestRotateSigningKey_NeedsTheOwnerOfTheFirstOrganization(t *testing.T) {
 	admin := s.newAccount("admin", s.folder())
 	s.give("admin", admin, s.organization())
 	_, err := s.RotateSigningKey(t.Context(), s.as(admin))
-	if e := s.refuses("PERMISSION_DENIED", err); e.Metadata["permission"] != OrganizationOwner {
+	if e := s.refusal("PERMISSION_DENIED", err); e.Metadata["permission"] != OrganizationOwner {
 		t.Error(e)
 	}
 	for range maxSigningKeys - 1 {

@@ -51,7 +51,7 @@ func TestCreateToken_RefusesAssertions(t *testing.T) {
 	} {
 		t.Log(name)
 		_, _, _, err := s.CreateToken(t.Context(), &Call{}, jwt)
-		if e := s.refuses("INVALID_ASSERTION", err); e.Code() != apierr.CodeUnauthenticated {
+		if e := s.refusal("INVALID_ASSERTION", err); e.Code() != apierr.CodeUnauthenticated {
 			t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeUnauthenticated)
 		}
 	}
@@ -74,7 +74,7 @@ func TestCreateTokenFor_NeedsTokenCreator(t *testing.T) {
 	s.give("iam.serviceAccounts.tokenCreator", creator, on)
 	s.give("iam.serviceAccounts.user", user, on)
 	_, _, _, err := s.CreateTokenFor(t.Context(), s.as(user), a.ID)
-	if e := s.refuses("PERMISSION_DENIED", err); e.Metadata["permission"] != "iam.serviceAccounts.createToken" {
+	if e := s.refusal("PERMISSION_DENIED", err); e.Metadata["permission"] != "iam.serviceAccounts.createToken" {
 		t.Error(e)
 	}
 	token, _, consistency, err := s.CreateTokenFor(t.Context(), s.as(creator), a.ID)

@@ -95,7 +95,7 @@ func TestRemoveUser_KeepsOwners(t *testing.T) {
 	admin := s.newAccount("admin", s.folder())
 	s.give("organization-manager.admin", admin, s.organization())
 	_, err := s.RemoveUser(t.Context(), s.as(admin), s.OrganizationID, ann.ID)
-	if e := s.refuses("PERMISSION_DENIED", err); e.Metadata["permission"] != OrganizationOwner {
+	if e := s.refusal("PERMISSION_DENIED", err); e.Metadata["permission"] != OrganizationOwner {
 		t.Error(e)
 	}
 	bob := s.newUser("bob")

@@ -64,7 +64,7 @@ func TestWorkloadFederations_RefuseInvalidFields(t *testing.T) {
 		f := good
 		change(&f)
 		_, err := w.CreateWorkloadFederation(t.Context(), w.owner, f)
-		if e := w.refuses("INVALID_FIELD", err); e.Field != field {
+		if e := w.refusal("INVALID_FIELD", err); e.Field != field {
 			t.Errorf("want an error about %s, got %v about %s", field, err, e.Field)
 		}
 	}

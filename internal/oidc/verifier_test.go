@@ -60,7 +60,7 @@ func newProvider(t *testing.T) *provider {
 			t.Error(err)
 		}
 		// A key of an unknown type must not make the others unusable.
-		w.Write([]byte(strings.Replace(string(data), `"keys":[`, `"keys":[{"kty":"future","kid":"x"},`, 1)))
+		_, _ = w.Write([]byte(strings.Replace(string(data), `"keys":[`, `"keys":[{"kty":"future","kid":"x"},`, 1)))
 	})
 	p.Server = httptest.NewServer(mux)
 	t.Cleanup(p.Close)

@@ -24,7 +24,7 @@ func WriteFileAtomic(name string, data []byte, modTime time.Time) error {
 	}
 	if err != nil {
 		f.Close()
-		os.Remove(f.Name())
+		_ = os.Remove(f.Name())
 		return err
 	}
 	return SyncDir(filepath.Dir(name))

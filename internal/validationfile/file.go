@@ -89,7 +89,7 @@ var yamlLine = regexp.MustCompile(`^(?:yaml: )?line (\d+): `)
 func yamlError(name, prefix, message string) *Error {
 	line := 1
 	if m := yamlLine.FindStringSubmatch(message); m != nil {
-		fmt.Sscan(m[1], &line)
+		_, _ = fmt.Sscan(m[1], &line)
 	}
 	return &Error{Name: name, Line: line, Text: prefix + yamlLine.ReplaceAllString(strings.ReplaceAll(strings.TrimSpace(message), "\n", "; "), "")}
 }

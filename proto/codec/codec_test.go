@@ -228,19 +228,19 @@ func BenchmarkCodec(b *testing.B) {
 		b.Run("write/"+name+"/library", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				proto.Marshal(m)
+				_, _ = proto.Marshal(m)
 			}
 		})
 		b.Run("read/"+name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				(Codec{}).Unmarshal(split(data, 0), m.ProtoReflect().New().Interface())
+				_ = (Codec{}).Unmarshal(split(data, 0), m.ProtoReflect().New().Interface())
 			}
 		})
 		b.Run("read/"+name+"/library", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				proto.Unmarshal(data, m.ProtoReflect().New().Interface())
+				_ = proto.Unmarshal(data, m.ProtoReflect().New().Interface())
 			}
 		})
 	}

@@ -17,7 +17,7 @@ func (c *call) dispatch(handler func(context.Context) error) (err error) {
 	ctx := context.Context(c)
 	defer func() {
 		p := recover()
-		if p == http.ErrAbortHandler && c.protocol == protocolHTTP {
+		if p == http.ErrAbortHandler && c.protocol == protocolHTTP { //nolint:errorlint // net/http compares the value of the panic in this way
 			// The handler wants net/http to close the connection.
 			c.endHTTP(ctx, nil)
 			panic(p)

@@ -176,7 +176,7 @@ func (c *call) decode(data mem.BufferSlice, into any) error {
 		return tooManyObjects(limit)
 	}
 	err := codec.Codec{RefuseUnknown: true}.Unmarshal(data, into)
-	if unknown, ok := err.(*codec.UnknownFieldError); ok {
+	if unknown, ok := errors.AsType[*codec.UnknownFieldError](err); ok {
 		return &authz.Error{Reason: apierr.UnknownField, Message: unknown.Error(), Fix: "omit the field, or upgrade the server"}
 	}
 	if err != nil {

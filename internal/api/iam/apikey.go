@@ -34,7 +34,7 @@ func (s apiKeyService) list(ctx context.Context, call *core.Call, r *iamv1.ListA
 
 func (s apiKeyService) create(ctx context.Context, call *core.Call, r *iamv1.CreateApiKeyRequest) (*iamv1.CreateApiKeyResponse, error) {
 	scopes := r.GetScopes()
-	//lint:ignore SA1019 to ignore the scope that an older client sends would widen the key
+	//nolint:staticcheck // deprecated, but to ignore the scope that an older client sends would widen the key
 	if old := r.GetScope(); old != "" && !slices.Contains(scopes, old) {
 		scopes = append(slices.Clone(scopes), old)
 	}

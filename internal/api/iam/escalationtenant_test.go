@@ -2,6 +2,7 @@ package iam
 
 import (
 	"context"
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -113,13 +114,13 @@ func (w *stage) askTenant(t *testing.T, ctx context.Context, m protoreflect.Meth
 	if err != nil {
 		return reasonless(err)
 	}
-	if err := stream.SendMsg(r); err != nil && err != io.EOF {
+	if err := stream.SendMsg(r); err != nil && !errors.Is(err, io.EOF) {
 		return reasonless(err)
 	}
 	if err := stream.CloseSend(); err != nil {
 		return reasonless(err)
 	}
-	if err = stream.RecvMsg(answer); err == nil || err == io.EOF {
+	if err = stream.RecvMsg(answer); err == nil || errors.Is(err, io.EOF) {
 		return prototext.Format(answer) // a stream may answer with an error
 	}
 	st := status.Convert(err)

@@ -192,7 +192,7 @@ func TestToken_MisbehavingIssuers(t *testing.T) {
 		"redirects to the metadata": func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "https://169.254.169.254/", http.StatusFound)
 		},
-		"has no keys, or other ones ": func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"keys":[]}`) },
+		"has no keys, or other ones ": func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, `{"keys":[]}`) },
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()

@@ -2,6 +2,7 @@ package native
 
 import (
 	"cmp"
+	"errors"
 	"io"
 	"slices"
 	"testing"
@@ -192,7 +193,7 @@ func (f *fixture) read(t testing.TB, filter string, at *pembav1.Consistency) (tu
 			tuples = append(tuples, parsed.String())
 		}
 	}
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		err = nil
 	}
 	return tuples, token, err

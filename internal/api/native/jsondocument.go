@@ -69,7 +69,7 @@ func (d *jsonDocument) add(message []byte) (added int, err error) {
 func (d *jsonDocument) writeTo(to io.Writer) error {
 	w := bufio.NewWriter(to) // keeps the first error
 	separator := ""
-	w.WriteByte('{')
+	_ = w.WriteByte('{')
 	for i, parts := range d.parts {
 		f := d.fields.Get(i)
 		if len(parts) == 0 && !isResultList(f) {
@@ -79,26 +79,26 @@ func (d *jsonDocument) writeTo(to io.Writer) error {
 		separator = ","
 		switch {
 		case isResultList(f):
-			w.WriteByte('[')
+			_ = w.WriteByte('[')
 			for j, part := range parts {
 				if j > 0 {
-					w.WriteByte(',')
+					_ = w.WriteByte(',')
 				}
-				w.Write(part)
+				_, _ = w.Write(part)
 			}
-			w.WriteByte(']')
+			_ = w.WriteByte(']')
 		case f.Kind() == protoreflect.BytesKind:
-			w.WriteByte('"')
+			_ = w.WriteByte('"')
 			encoder := base64.NewEncoder(base64.StdEncoding, w)
 			for _, part := range parts {
-				encoder.Write(part)
+				_, _ = encoder.Write(part)
 			}
 			encoder.Close()
-			w.WriteByte('"')
+			_ = w.WriteByte('"')
 		default:
-			w.Write(parts[0])
+			_, _ = w.Write(parts[0])
 		}
 	}
-	w.WriteString("}\n")
+	_, _ = w.WriteString("}\n")
 	return w.Flush()
 }

@@ -50,7 +50,7 @@ func TestDiscovery_VerifiesCertificates(t *testing.T) {
 			conf := &tls.Config{Certificates: c.issuer.tls(c.host).Server.Certificates, ClientAuth: tls.RequireAnyClientCert}
 			s := grpc.NewServer(grpc.Creds(credentials.NewTLS(conf)))
 			pembav1.RegisterClusterServiceServer(s, impostor{protocol: member.Protocol})
-			go s.Serve(lis)
+			go func() { _ = s.Serve(lis) }()
 			t.Cleanup(s.Stop)
 			_, port, _ := net.SplitHostPort(lis.Addr().String())
 			d := NewDiscovery(&DiscoveryTLS{
@@ -90,7 +90,7 @@ func TestDiscovery_ReportsUnreachableAddresses(t *testing.T) {
 	lis := harness.Listen(t)
 	s := grpc.NewServer()
 	pembav1.RegisterClusterServiceServer(s, impostor{protocol: member.Protocol})
-	go s.Serve(lis)
+	go func() { _ = s.Serve(lis) }()
 	t.Cleanup(s.Stop)
 	_, port, _ := net.SplitHostPort(lis.Addr().String())
 	for _, c := range []struct {
@@ -117,7 +117,7 @@ func TestDiscovery_RefusesNodesOfAnotherProtocol(t *testing.T) {
 		lis := harness.Listen(t)
 		s := grpc.NewServer()
 		pembav1.RegisterClusterServiceServer(s, impostor{protocol: protocol})
-		go s.Serve(lis)
+		go func() { _ = s.Serve(lis) }()
 		t.Cleanup(s.Stop)
 		if found, err := NewDiscovery(nil).Discover(deadline(t), lis.Addr().String()); len(found) > 0 || !errors.Is(err, want) {
 			t.Errorf("protocol %d: got %v, %v; want no node and %v", protocol, found, err, want)

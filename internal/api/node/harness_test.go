@@ -68,7 +68,7 @@ func start(t *testing.T, cfg cluster.Config, l net.Listener) *testMember {
 	t.Cleanup(func() { n.Close() })
 	s := grpc.NewServer()
 	pembav1.RegisterClusterServiceServer(s, &discoverable{node: n})
-	go s.Serve(l)
+	go func() { _ = s.Serve(l) }()
 	t.Cleanup(s.Stop)
 	return &testMember{n, cfg}
 }

@@ -2,6 +2,7 @@ package openfga
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -68,7 +69,7 @@ func isAllowed(d authz.Decision, missing []string, err error) (bool, error) {
 
 // checkError numbers the errors about contextual tuples.
 func checkError(err error) error {
-	if e, ok := err.(*authz.Error); ok && strings.HasPrefix(e.Field, "contextual_tuples[") {
+	if e, ok := errors.AsType[*authz.Error](err); ok && strings.HasPrefix(e.Field, "contextual_tuples[") {
 		return withNumber(e, invalidTuple)
 	}
 	return err

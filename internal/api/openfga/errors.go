@@ -90,7 +90,7 @@ var (
 )
 
 func numberOf(e *authz.Error) number {
-	if n, ok := e.Err.(number); ok {
+	if n, ok := e.Err.(number); ok { //nolint:errorlint // only the number of e itself counts
 		return n
 	}
 	if n, ok := byReason[e.Reason]; ok {

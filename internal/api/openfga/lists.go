@@ -2,6 +2,7 @@ package openfga
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	fga "github.com/openfga/api/proto/openfga/v1"
@@ -173,7 +174,7 @@ func eachAllowed(ctx context.Context, list *authz.List, limit int, yield func(id
 
 // listError numbers the errors of lists and expansions about names and contextual tuples.
 func listError(err error) error {
-	e, ok := err.(*authz.Error)
+	e, ok := errors.AsType[*authz.Error](err)
 	switch {
 	case !ok:
 		return err
@@ -189,7 +190,7 @@ func listError(err error) error {
 
 // objectsError is listError, except that OpenFGA calls an unknown name in the user malformed.
 func objectsError(err error) error {
-	if e, ok := err.(*authz.Error); ok && strings.HasPrefix(e.Field, "subject.") {
+	if e, ok := errors.AsType[*authz.Error](err); ok && strings.HasPrefix(e.Field, "subject.") {
 		return e
 	}
 	return listError(err)

@@ -125,7 +125,7 @@ func subjectResponse(token string, s *v1.ResolvedSubject, excluded []*v1.Resolve
 	}
 	return &v1.LookupSubjectsResponse{
 		LookedUpAt: &v1.ZedToken{Token: token}, Subject: s, ExcludedSubjects: excluded,
-		//lint:ignore SA1019 for older clients
+		//nolint:staticcheck // deprecated, but older clients read these fields
 		SubjectObjectId: s.GetSubjectObjectId(), Permissionship: s.GetPermissionship(), PartialCaveatInfo: s.GetPartialCaveatInfo(), ExcludedSubjectIds: ids,
 	}
 }

@@ -50,7 +50,8 @@ func TestOracle_AgreesOnRandomSchemas(t *testing.T) {
 		})
 	}
 	for _, what := range []string{"allowed", "denied", "conditional", "error", "excluded denied", "later page"} {
-		if seen[what] == 0 {
+		// A short run has too few seeds for the rare cases.
+		if seen[what] == 0 && !testing.Short() {
 			t.Errorf("no case has had %s", what)
 		}
 	}

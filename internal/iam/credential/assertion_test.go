@@ -292,7 +292,7 @@ func TestVerifyAssertion_IgnoresKeysInTheHeader(t *testing.T) {
 func TestVerifyAssertion_ReturnsTheErrorOfTheLookup(t *testing.T) {
 	f := key1()
 	text := makeJWT(t, f, goodHeader(f), goodPayload(f))
-	if _, err := VerifyAssertion(text, now, audiences, belongTo(t)); err != errNoSuchKey {
+	if _, err := VerifyAssertion(text, now, audiences, belongTo(t)); !errors.Is(err, errNoSuchKey) {
 		t.Error(err)
 	}
 	nothing := func(string) (*rsa.PublicKey, string, error) { return nil, "", nil }

@@ -13,7 +13,7 @@ func BenchmarkVerify_Remembered(b *testing.B) {
 			tokens, keyOf := NewTokens(0), knows(key)
 			many := signMany(key, n)
 			for _, token := range many {
-				tokens.Verify(token, keyOf)
+				_, _ = tokens.Verify(token, keyOf)
 			}
 			b.ReportAllocs()
 			i := 0

@@ -85,7 +85,7 @@ func FuzzVerifyAssertion_SignedClaims(f *testing.F) {
 func expectRefusal(t *testing.T, err error) {
 	t.Helper()
 	var refusal *AssertionError
-	if err != nil && err != errNoSuchKey && !errors.As(err, &refusal) {
+	if err != nil && !errors.Is(err, errNoSuchKey) && !errors.As(err, &refusal) {
 		t.Errorf("%v is no refusal", err)
 	}
 }

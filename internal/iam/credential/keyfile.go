@@ -143,7 +143,7 @@ func (f KeyFile) String() string {
 }
 
 // Format prints the result of String for every verb, so that no verb reveals the private key.
-func (f KeyFile) Format(s fmt.State, _ rune) { io.WriteString(s, f.String()) }
+func (f KeyFile) Format(s fmt.State, _ rune) { _, _ = io.WriteString(s, f.String()) }
 
 // LogValue keeps the private key out of logs. It implements slog.LogValuer.
 func (f KeyFile) LogValue() slog.Value { return slog.StringValue(f.String()) }

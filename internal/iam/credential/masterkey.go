@@ -154,7 +154,7 @@ func (k *MasterKey) additionalData(context string) []byte {
 func (k *MasterKey) String() string { return "master key " + k.Fingerprint() }
 
 // Format prints the result of String for every verb, so that no verb reveals the key.
-func (k *MasterKey) Format(s fmt.State, _ rune) { io.WriteString(s, k.String()) }
+func (k *MasterKey) Format(s fmt.State, _ rune) { _, _ = io.WriteString(s, k.String()) }
 
 // LogValue keeps the key out of logs. It implements slog.LogValuer.
 func (k *MasterKey) LogValue() slog.Value { return slog.StringValue(k.String()) }

@@ -62,7 +62,7 @@ func (k *SigningKey) MarshalPrivate() []byte { return k.private().Seed() }
 func (k *SigningKey) String() string { return "signing key " + k.ID }
 
 // Format prints the result of String for every verb, so that no verb reveals the private half.
-func (k *SigningKey) Format(s fmt.State, _ rune) { io.WriteString(s, k.String()) }
+func (k *SigningKey) Format(s fmt.State, _ rune) { _, _ = io.WriteString(s, k.String()) }
 
 // LogValue keeps the private half out of logs. It implements slog.LogValuer.
 func (k *SigningKey) LogValue() slog.Value { return slog.StringValue(k.String()) }

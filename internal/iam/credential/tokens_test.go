@@ -74,9 +74,9 @@ func TestTokens_KeepWhatIsAskedForAmongWhatIsNot(t *testing.T) {
 	often := many[:4]
 	for _, once := range many[4:] {
 		for _, token := range often {
-			tokens.Verify(token, knows(key))
+			_, _ = tokens.Verify(token, knows(key))
 		}
-		tokens.Verify(once, knows(key))
+		_, _ = tokens.Verify(once, knows(key))
 	}
 	// The first uses account for 4 + 100 verifications. Allow a few more, but not one per round.
 	if got := tokens.Stats().Verified; got > 110 {

@@ -108,7 +108,7 @@ var canMount = sync.OnceValue(func() error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	s, err := newSandbox("", syscall.CLONE_NEWNS)
 	if err != nil {
 		return err

@@ -34,7 +34,9 @@ func TestNetwork_CutIsOneWay(t *testing.T) {
 		if !arrives {
 			wait = 300 * time.Millisecond
 		}
-		to.SetReadDeadline(time.Now().Add(wait))
+		if err := to.SetReadDeadline(time.Now().Add(wait)); err != nil {
+			t.Fatal(err)
+		}
 		buf := make([]byte, len(text))
 		n, err := to.Read(buf)
 		if arrived := err == nil && n == len(text); arrived != arrives {
@@ -50,7 +52,9 @@ func TestNetwork_CutIsOneWay(t *testing.T) {
 	if err := w.heal(); err != nil {
 		t.Fatal(err)
 	}
-	there.SetReadDeadline(time.Now().Add(10 * time.Second))
+	if err := there.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := there.Read(make([]byte, 1)); err != nil {
 		t.Fatalf("after healing: %v", err)
 	}

@@ -57,7 +57,7 @@ func (b *builder) remove() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.dir != "" {
-		os.RemoveAll(b.dir)
+		_ = os.RemoveAll(b.dir)
 		b.dir, b.built = "", nil
 	}
 }

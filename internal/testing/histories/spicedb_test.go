@@ -4,6 +4,7 @@ package histories
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -153,7 +154,7 @@ func (r *spiceDBRun) compare(ctx context.Context, node int) error {
 			found++
 		}
 	}
-	if err != io.EOF {
+	if !errors.Is(err, io.EOF) {
 		return err
 	}
 	if found != r.count.Load() {

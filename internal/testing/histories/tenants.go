@@ -109,7 +109,7 @@ func (c *client) deleteTenant(ctx context.Context, e *ownTenant) {
 	})
 	e.exists = [...]outcome{unknown: unknown, done: refused, refused: done}[gone]
 	if e.exists == refused {
-		c.checkOwnTenant(ctx, c.anyNode(), e)
+		_ = c.checkOwnTenant(ctx, c.anyNode(), e)
 	}
 }
 

@@ -115,7 +115,7 @@ func (r *run) upgradeAndReturn(ctx context.Context, from, to version) error {
 func (r *run) requireNewFeatureRefused(ctx context.Context) error {
 	for _, n := range r.cluster.nodes {
 		if err := r.useNewFeature(ctx, n); failover.Reason(err) != "LEVEL" {
-			return fmt.Errorf("node %s answers the new feature with %v, want the reason LEVEL", n.name(), err)
+			return fmt.Errorf("node %s answers the new feature with %v, want the reason LEVEL", n.name(), err) //nolint:errorlint // err may be nil
 		}
 	}
 	return nil

@@ -44,7 +44,7 @@ func (c *client) setRegisters(ctx context.Context) {
 func (c *client) readRegisters(ctx context.Context) {
 	for c.think(ctx) {
 		l, t := c.randomLevel()
-		c.readOnce(ctx, c.anyNode(), l, t)
+		_ = c.readOnce(ctx, c.anyNode(), l, t)
 	}
 }
 

@@ -67,7 +67,7 @@ func openFaulty(t *testing.T) func(maxWait time.Duration) *endpoint {
 		authzen.Register(g, authzen.Config{Service: service})
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		must(t, err)
-		go g.Serve(listener)
+		go func() { _ = g.Serve(listener) }()
 		t.Cleanup(func() { _ = g.Shutdown(t.Context()) }) // which has ended
 		return dial(t, listener.Addr().String(), listener.Addr().String())
 	}

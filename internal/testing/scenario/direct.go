@@ -105,8 +105,6 @@ func compile(source string, y *store.Symbols) (*graph.Graph, []schema.Warning, e
 		return nil, nil, err
 	}
 	g, err := graph.Compile(s, y)
-	if err == nil {
-	}
 	return g, warnings, err
 }
 

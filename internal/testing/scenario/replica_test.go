@@ -87,6 +87,7 @@ func (a *replicatedAPI) Check(at string, q graph.Question) (graph.Answer, error)
 			// the copy does not know yet that the scenario has changed the server's clock
 		}
 		if err != nil || local.Decision != remote.Decision || !slices.Equal(local.Missing, remote.Missing) {
+			//nolint:errorlint // err may be nil
 			return answer, fmt.Errorf("copy %d: %v %v, %v; the server: %v %v", i, local.Decision, local.Missing, err, remote.Decision, remote.Missing)
 		}
 	}

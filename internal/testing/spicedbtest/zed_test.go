@@ -119,8 +119,8 @@ func TestZed(t *testing.T) {
 	watch := z.command("relationship", "watch", "--revision", before, "--object_types", "group")
 	changes := bufio.NewScanner(harness.Must(watch.StdoutPipe()))
 	harness.Must(0, watch.Start())
-	defer watch.Wait()
-	defer watch.Process.Kill()
+	defer func() { _ = watch.Wait() }()
+	defer func() { _ = watch.Process.Kill() }()
 	if _, log, err := z.try("relationship bulk-delete doc viewer user:dan"); err == nil || !strings.Contains(log, "could not delete doc, as more than 1000") {
 		t.Errorf("a deletion above the limit: %v, %s", err, log)
 	}

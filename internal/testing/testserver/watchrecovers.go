@@ -26,7 +26,7 @@ func WatchRecovers(t *testing.T, watch func(ctx context.Context, dial DialFunc))
 		s, n := &watched{begun: make(chan time.Time)}, &network{Listener: bufconn.Listen(64 << 10), silent: make(chan struct{})}
 		server := grpc.NewServer()
 		pb.RegisterTupleServiceServer(server, s)
-		go server.Serve(n)
+		go func() { _ = server.Serve(n) }()
 		defer server.Stop()
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})

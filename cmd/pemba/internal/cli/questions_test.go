@@ -10,7 +10,7 @@ import (
 func TestQuestions_EndWithTheContextWhileInputIsOpen(t *testing.T) {
 	r, w := io.Pipe()
 	defer w.Close()
-	go io.WriteString(w, "doc:a view user:ann\n")
+	go func() { _, _ = io.WriteString(w, "doc:a view user:ann\n") }()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var got []error

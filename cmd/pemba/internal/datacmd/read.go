@@ -165,8 +165,8 @@ func (r *filterRead) handle(reply *pb.ReadResponse) error {
 func printTuples(stdio *cli.IO, out *bufio.Writer, tuples []tuple.Tuple) error {
 	for _, t := range tuples {
 		if !stdio.JSON {
-			out.WriteString(t.String())
-			out.WriteByte('\n')
+			_, _ = out.WriteString(t.String())
+			_ = out.WriteByte('\n')
 		} else if err := cli.PrintJSON(out, cli.TupleToJSON(t)); err != nil {
 			return err
 		}

@@ -122,20 +122,20 @@ func (w *watch) print(token string) error {
 		return cli.PrintJSON(w.out, jsonRevision(w.changes, w.schemaChanged, token))
 	}
 	if w.schemaChanged {
-		w.out.WriteString("schema changed\n")
+		_, _ = w.out.WriteString("schema changed\n")
 	}
 	for _, c := range w.changes {
 		sign := "+ "
 		if c.GetOperation() == pb.TupleChange_OPERATION_DELETED {
 			sign = "- "
 		}
-		w.out.WriteString(sign)
-		w.out.WriteString(cli.TupleFrom(c.GetTuple()).String())
-		w.out.WriteByte('\n')
+		_, _ = w.out.WriteString(sign)
+		_, _ = w.out.WriteString(cli.TupleFrom(c.GetTuple()).String())
+		_ = w.out.WriteByte('\n')
 	}
 	if w.tokens {
 		w.printedToken = token
-		w.out.WriteString("token " + token + "\n")
+		_, _ = w.out.WriteString("token " + token + "\n")
 	}
 	return nil
 }

@@ -70,4 +70,4 @@ func (f *keyFile) complete() error {
 }
 
 // discard removes the file.
-func (f *keyFile) discard() { os.Remove(f.name) }
+func (f *keyFile) discard() { _ = os.Remove(f.name) }

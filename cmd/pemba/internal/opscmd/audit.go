@@ -173,7 +173,7 @@ func (t *auditOptions) print(p *audit.Page) error {
 			r.Token = p.Next
 		}
 		if !t.env.JSON {
-			t.out.WriteString(recordText(&r.Record))
+			_, _ = t.out.WriteString(recordText(&r.Record))
 		} else if err := cli.PrintJSON(t.out, r); err != nil {
 			return err
 		}

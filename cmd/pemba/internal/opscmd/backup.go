@@ -281,7 +281,9 @@ func verifyBackup(ctx context.Context, stdio *cli.IO, location string, o backup.
 		fmt.Fprintf(w, "IAM master key\t%s\n", m.MasterKey)
 	}
 	fmt.Fprintf(w, "tuples\t%s\n", tuplesIn(m))
-	w.Flush()
+	if err := w.Flush(); err != nil {
+		return err
+	}
 	_, err = table.WriteTo(stdio.Out)
 	return err
 }

@@ -113,12 +113,12 @@ func (l *list) print(r listResult) error {
 		_, err := fmt.Fprintf(l.env.Err, "pemba: %s: %s\n", name, itemError(e))
 		return err
 	}
-	l.out.WriteString(name)
+	_, _ = l.out.WriteString(name)
 	switch r.GetDecision() {
 	case pb.Decision_DECISION_CONDITIONAL:
-		l.out.WriteString("  conditional on " + strings.Join(r.GetMissingContext(), ", "))
+		_, _ = l.out.WriteString("  conditional on " + strings.Join(r.GetMissingContext(), ", "))
 	case pb.Decision_DECISION_DENIED:
-		l.out.WriteString("  except")
+		_, _ = l.out.WriteString("  except")
 	}
 	return l.out.WriteByte('\n')
 }
