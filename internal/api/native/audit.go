@@ -16,19 +16,26 @@ import (
 )
 
 const (
-	maxAuditToken     = 4 << 10     // bytes; a token has a part for each node that was ever a member
-	auditPollInterval = time.Second // between two looks for new records
-	auditPageTime     = time.Second // after which a page ends, even without records
-	maxAuditLimit     = 1000        // records of a page
+	// maxAuditToken limits the size of a position in the audit trail, in bytes. The token has a
+	// part for every node that was ever a member of the cluster.
+	maxAuditToken = 4 << 10
+	// auditPollInterval is how often a stream that follows the trail looks for new records.
+	auditPollInterval = time.Second
+	// auditPageTime is how long readPage searches before it returns an empty page.
+	auditPageTime = time.Second
+	// maxAuditLimit is the largest number of records that a client may request as one page.
+	maxAuditLimit = 1000
 )
 
-// An auditServer is pemba.v1.AuditService.
+// An auditServer implements pemba.v1.AuditService.
 type auditServer struct {
 	pembav1.UnimplementedAuditServiceServer
 	base
 }
 
-// ReadAuditTrail streams records.
+// ReadAuditTrail streams the audit records that match the request. With a limit, it sends a single
+// page. Otherwise it reads to the end of the trail, and then waits for new records if the request
+// sets follow.
 func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream grpc.ServerStreamingServer[pembav1.ReadAuditTrailResponse]) error {
 	query, err := auditQueryOf(r)
 	if err != nil {
@@ -49,11 +56,14 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 		if err != nil {
 			return err
 		}
+		// An empty page is sent only as a heartbeat, as the last message, or to report that the set
+		// of missing nodes has changed.
 		if len(page.Records) > 0 || time.Since(sent) >= s.heartbeat || page.End && !r.GetFollow() || !slices.Equal(missing, page.Missing) {
 			if err := stream.Send(protoAudit(page, r)); err != nil {
 				return err
 			}
-			sent, missing = time.Now(), page.Missing
+			sent = time.Now()
+			missing = page.Missing
 		}
 		query.From = page.Next
 		if !page.End {
@@ -70,7 +80,8 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 	}
 }
 
-// readPage reads until it has found a record, or the time for a page is over.
+// readPage returns the first page that has records or that ends the trail. If it finds no such page
+// within auditPageTime, it returns an empty page, from whose token the client can continue.
 func (s *auditServer) readPage(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	for start := time.Now(); ; {
 		page, err := s.service.Audit(ctx, q)
@@ -106,7 +117,8 @@ func auditQueryOf(r *pembav1.ReadAuditTrailRequest) (audit.Query, error) {
 		if f.from == nil {
 			continue
 		}
-		if *f.to = f.from.AsTime(); f.from.CheckValid() != nil || f.to.Year() < 1970 || f.to.Year() > 2261 {
+		*f.to = f.from.AsTime()
+		if f.from.CheckValid() != nil || f.to.Year() < 1970 || f.to.Year() > 2261 {
 			return q, invalid(f.name, f.to.Format(time.RFC3339Nano), "a time between 1970 and 2261")
 		}
 	}
@@ -126,7 +138,9 @@ func protoAudit(p *audit.Page, r *pembav1.ReadAuditTrailRequest) *pembav1.ReadAu
 	return out
 }
 
-// selectTuples applies max_tuples, and returns how many tuples it leaves out.
+// selectTuples applies the request's max_tuples to the tuples of one record. If max_tuples is set
+// and the request names an object, it selects only tuples about that object. The result more is the
+// number of tuples that were left out.
 func selectTuples(all []string, r *pembav1.ReadAuditTrailRequest) (selected []string, more uint32) {
 	if r.GetMaxTuples() == 0 {
 		return all, 0
@@ -155,7 +169,8 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 		RequestId: r.RequestID, Deleted: protoTuples(r.Deleted), Written: protoTuples(r.Written), RecordKeys: r.Records, Schema: r.Schema, Event: r.Event,
 		AfterRevision: r.After, TokenBefore: r.TokenBefore, TokenAfter: r.TokenAfter,
 	}
-	if r.Count > 0 { // a call
+	// Only records that describe calls have a count.
+	if r.Count > 0 {
 		out.Refused = &pembav1.RefusedCall{NodeId: r.Node, Method: r.Method, Code: r.Code, Reason: r.Reason, Message: r.Message, Count: uint64(r.Count)}
 		if !r.Last.IsZero() {
 			out.Refused.LastTime = timestamppb.New(r.Last)
@@ -167,7 +182,8 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 	return out
 }
 
-// protoTuples translates tuples from the trail, which were valid when they were written.
+// protoTuples parses the tuples of an audit record and converts them to messages. It ignores parse
+// errors, because the tuples were validated when they were written.
 func protoTuples(texts []string) []*pembav1.Tuple {
 	var out []*pembav1.Tuple
 	for _, text := range texts {

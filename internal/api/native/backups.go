@@ -10,9 +10,10 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-const backupPart = 256 << 10 // bytes in a message
+// backupPart is the largest number of archive bytes in one message.
+const backupPart = 256 << 10
 
-// Backup streams an archive.
+// Backup streams a backup archive to the client.
 func (s *clusterServer) Backup(_ *pembav1.BackupRequest, stream grpc.ServerStreamingServer[pembav1.BackupResponse]) error {
 	ctx := stream.Context()
 	b, err := s.service.Backup(ctx, guard.AuditCaller(ctx))
@@ -23,7 +24,7 @@ func (s *clusterServer) Backup(_ *pembav1.BackupRequest, stream grpc.ServerStrea
 	return source.Write(backupStream{stream})
 }
 
-// backupStream sends what is written to it.
+// A backupStream is an io.Writer that sends its input to the client as BackupResponse messages.
 type backupStream struct {
 	stream grpc.ServerStreamingServer[pembav1.BackupResponse]
 }

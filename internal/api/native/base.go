@@ -10,16 +10,20 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// base is what every service of the server needs.
+// base holds the dependencies that the gRPC services of this package share.
 type base struct {
-	service   *authz.Service
-	heartbeat time.Duration     // of watches
-	log       *slog.Logger      // for what clients must not see
-	tracer    *telemetry.Tracer // nil = nothing is traced
-	slow      *guard.SlowLog    // for questions of streams; nil = off
+	service *authz.Service
+	// heartbeat is how long a watch or an audit stream stays silent before it sends its token.
+	heartbeat time.Duration
+	// log receives the details of internal errors, which clients must not see.
+	log *slog.Logger
+	// tracer records spans. It is nil if tracing is off.
+	tracer *telemetry.Tracer
+	// slow logs the slow checks of StreamCheck. It is nil if the slow-request log is off.
+	slow *guard.SlowLog
 }
 
-// consistencyOf translates a consistency; absent is any.
+// consistencyOf converts the consistency of a request. A request without one gets authz.Any.
 func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
 	switch level := c.GetLevel().(type) {
 	case *pembav1.Consistency_AtLeast:
@@ -30,18 +34,21 @@ func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
 		return authz.Consistency{Mode: authz.Latest}, nil
 	}
 	if len(c.ProtoReflect().GetUnknown()) > 0 {
-		// A level of a later version must not pass for the weakest one.
+		// The client asks for a mode that this version does not know. Falling back to the weakest
+		// mode could return staler data than the client accepts.
 		return authz.Consistency{}, invalid("consistency", "", "use any, at_least, exactly or latest")
 	}
 	return authz.Consistency{Mode: authz.Any}, nil
 }
 
-func withToken(level authz.ConsistencyMode, field, token string) (authz.Consistency, error) {
+// withToken returns a consistency with the given mode, after checking its token with tokenOf.
+func withToken(mode authz.ConsistencyMode, field, token string) (authz.Consistency, error) {
 	token, err := tokenOf(field, token)
-	return authz.Consistency{Mode: level, Token: token}, err
+	return authz.Consistency{Mode: mode, Token: token}, err
 }
 
-// tokenOf checks that a token is there and not too long; the service reads it.
+// tokenOf returns token, or an error about field if token is empty or too long. Parsing the token
+// is left to authz.Service.
 func tokenOf(field, token string) (string, error) {
 	if token == "" {
 		return "", missing(field, "send the token of a write or of another response")

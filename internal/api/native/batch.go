@@ -11,7 +11,8 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// batchBuffer is memory for the questions of a batch and their results.
+// A batchBuffer holds the questions of a batch and their results. Buffers are pooled, so that a
+// batch does not have to allocate these slices.
 type batchBuffer struct {
 	questions []authz.Question
 	results   []authz.BatchResult
@@ -19,7 +20,7 @@ type batchBuffer struct {
 
 var batchBuffers = sync.Pool{New: func() any { return new(batchBuffer) }}
 
-// maxPooledQuestions bounds the questions that a buffer keeps memory for.
+// maxPooledQuestions is the capacity of the largest buffer that is returned to the pool.
 const maxPooledQuestions = 256
 
 func (b *batchBuffer) release() {
@@ -30,7 +31,8 @@ func (b *batchBuffer) release() {
 	}
 }
 
-// BatchCheck answers several questions at one view. It takes r, whose memory is reused.
+// BatchCheck answers several checks at the same revision. It returns r to a pool, so the caller must
+// not use r afterwards.
 func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheckRequest) (*pembav1.BatchCheckResponse, error) {
 	defer r.ReturnToVTPool()
 	buffer := batchBuffers.Get().(*batchBuffer)
@@ -42,26 +44,26 @@ func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheck
 	if err != nil {
 		return nil, err
 	}
-	asked, err := consistencyOf(r.GetConsistency())
+	consistency, err := consistencyOf(r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
 	ctx, span := s.tracer.Part(ctx, "check")
 	answer, err := s.service.BatchCheck(ctx, authz.BatchRequest{
-		Tenant: r.GetTenant(), Questions: buffer.questions, Contextual: contextual, Consistency: asked, Buffer: buffer.results,
+		Tenant: r.GetTenant(), Questions: buffer.questions, Contextual: contextual, Consistency: consistency, Buffer: buffer.results,
 	})
 	if span.Traced() {
 		traceBatch(span, &answer, err)
 	}
 	if err != nil {
-		return nil, atConsistency(err, asked)
+		return nil, atConsistency(err, consistency)
 	}
 	reply := &pembav1.BatchCheckResponse{Results: s.batchResults(answer.Results), Token: answer.Token, DecisionTime: &timestamppb.Timestamp{}}
 	reply.DecisionTime.Seconds, reply.DecisionTime.Nanos = splitNanos(answer.Time)
 	return reply, nil
 }
 
-// translate makes questions of items, and a buffer for as many results.
+// translate converts items into b.questions and makes room in b.results for one result per item.
 func (b *batchBuffer) translate(items []*pembav1.BatchCheckItem) error {
 	n := len(items)
 	if n == 0 {
@@ -73,6 +75,7 @@ func (b *batchBuffer) translate(items []*pembav1.BatchCheckItem) error {
 	b.questions = slices.Grow(b.questions[:0], n)
 	b.results = slices.Grow(b.results[:0], n)[:n]
 	for i, item := range items {
+		// The path is needed only for errors in the context, and building it allocates.
 		field := ""
 		if item.GetContextJson() != "" {
 			field = at("items", i) + ".context_json"
@@ -86,7 +89,7 @@ func (b *batchBuffer) translate(items []*pembav1.BatchCheckItem) error {
 	return nil
 }
 
-// batchResults makes all results in one allocation.
+// batchResults converts the results of a batch to messages. The messages share one allocation.
 func (s *permissionServer) batchResults(from []authz.BatchResult) []*pembav1.BatchCheckResult {
 	buffer := make([]struct {
 		result pembav1.BatchCheckResult
@@ -94,13 +97,16 @@ func (s *permissionServer) batchResults(from []authz.BatchResult) []*pembav1.Bat
 	}, len(from))
 	results := make([]*pembav1.BatchCheckResult, len(from))
 	for i := range from {
-		f, r := &from[i], &buffer[i].result
-		if results[i] = r; f.Err != nil {
-			r.Error = s.itemError(at("items", i), f.Err)
+		source, r := &from[i], &buffer[i].result
+		results[i] = r
+		if source.Err != nil {
+			r.Error = s.itemError(at("items", i), source.Err)
 			continue
 		}
-		r.Decision, r.MissingContext, r.Work = decisionOf(f.Decision), f.Missing, &buffer[i].work
-		r.Work.Steps, r.Work.Reads = clampInt32(f.Steps), clampInt32(f.Reads)
+		r.Decision = decisionOf(source.Decision)
+		r.MissingContext = source.Missing
+		r.Work = &buffer[i].work
+		r.Work.Steps, r.Work.Reads = clampInt32(source.Steps), clampInt32(source.Reads)
 	}
 	return results
 }

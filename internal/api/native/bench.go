@@ -13,15 +13,16 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A benchServer is the baseline for benchmarks. The guard only admits and counts its calls, so they
-// cost little more than gRPC alone.
+// A benchServer implements pemba.v1.BenchService, which returns fixed replies. Benchmarks use it as
+// a baseline: its calls are only admitted and counted, so they cost little more than gRPC itself.
 type benchServer struct {
 	pembav1.UnimplementedBenchServiceServer
-	reply  *pembav1.CheckResponse    // shared by all calls, never changed
-	result *pembav1.BatchCheckResult // the same
+	// reply and result are shared by all calls and must not be modified.
+	reply  *pembav1.CheckResponse
+	result *pembav1.BatchCheckResult
 }
 
-// newBenchServer prepares a reply as long as that of a typical Check.
+// newBenchServer returns a server whose replies are about as large as those of a typical check.
 func newBenchServer() *benchServer {
 	return &benchServer{reply: &pembav1.CheckResponse{
 		Work:         &pembav1.Work{Steps: 12, Reads: 8},
@@ -37,15 +38,18 @@ func (s *benchServer) Echo(context.Context, *pembav1.CheckRequest) (*pembav1.Che
 
 // BatchEcho returns a prepared result for each item.
 func (s *benchServer) BatchEcho(_ context.Context, r *pembav1.BatchCheckRequest) (*pembav1.BatchCheckResponse, error) {
-	reply := &pembav1.BatchCheckResponse{Results: make([]*pembav1.BatchCheckResult, len(r.GetItems())), Token: s.reply.GetToken(), DecisionTime: s.reply.GetDecisionTime()}
+	reply := &pembav1.BatchCheckResponse{
+		Results:      make([]*pembav1.BatchCheckResult, len(r.GetItems())),
+		Token:        s.reply.GetToken(),
+		DecisionTime: s.reply.GetDecisionTime(),
+	}
 	for i := range reply.Results {
 		reply.Results[i] = s.result
 	}
 	return reply, nil
 }
 
-// StreamEcho returns a prepared reply for each message, in the order in which
-// they come.
+// StreamEcho sends a prepared reply for each message that it receives, in the same order.
 func (s *benchServer) StreamEcho(stream grpc.BidiStreamingServer[pembav1.StreamCheckRequest, pembav1.StreamCheckResponse]) error {
 	for {
 		request, err := stream.Recv()

@@ -10,12 +10,12 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A callerServer is pemba.v1.CallerService.
+// A callerServer implements pemba.v1.CallerService.
 type callerServer struct {
 	pembav1.UnimplementedCallerServiceServer
 }
 
-// WhoAmI describes the caller.
+// WhoAmI returns the name, the rights and the expiry time of the credential that made the call.
 func (callerServer) WhoAmI(ctx context.Context, _ *pembav1.WhoAmIRequest) (*pembav1.WhoAmIResponse, error) {
 	c := guard.CallerOf(ctx)
 	out := &pembav1.WhoAmIResponse{Name: c.Name, Credential: c.Credential, Scopes: authz.AllScopes.Names()}

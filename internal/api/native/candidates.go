@@ -11,8 +11,11 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// listCandidates answers ListObjects with through.
-func (s *permissionServer) listCandidates(r *pembav1.ListObjectsRequest, request authz.ListObjectsRequest, stream grpc.ServerStreamingServer[pembav1.ListObjectsResponse]) error {
+// listCandidates answers a ListObjects request that sets the field through. Instead of the objects,
+// it streams the candidates that authz.Service.ListCandidates finds, in at least one message.
+func (s *permissionServer) listCandidates(
+	r *pembav1.ListObjectsRequest, request authz.ListObjectsRequest, stream grpc.ServerStreamingServer[pembav1.ListObjectsResponse],
+) error {
 	if r.GetCountOnly() {
 		return &authz.Error{Reason: apierr.InvalidField, Field: "count_only",
 			Message: "the number of candidates is not the number of objects", Fix: "omit count_only, or through"}

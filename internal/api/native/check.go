@@ -9,7 +9,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// Check answers one question.
+// Check reports whether a subject has a permission on an object.
 func (s *permissionServer) Check(ctx context.Context, r *pembav1.CheckRequest) (*pembav1.CheckResponse, error) {
 	request, err := checkRequestOf(r)
 	if err != nil {
@@ -46,7 +46,7 @@ func checkRequestOf(r *pembav1.CheckRequest) (request authz.CheckRequest, err er
 	return request, err
 }
 
-// questionMessage is a CheckRequest or an item of a batch.
+// A questionMessage is a message that describes one check: a CheckRequest or a BatchCheckItem.
 type questionMessage interface {
 	GetObject() *pembav1.Object
 	GetPermission() string
@@ -54,7 +54,8 @@ type questionMessage interface {
 	GetContextJson() string
 }
 
-// questionOf translates a question; contextField is the path of its context.
+// questionOf converts m to a question. If the caveat context of m is invalid, the error names
+// contextField as the field at fault.
 func questionOf(contextField string, m questionMessage) (authz.Question, error) {
 	context, err := contextOf(contextField, m.GetContextJson())
 	return authz.Question{
@@ -66,7 +67,8 @@ func missingPermission() error {
 	return missing("permission", "set it to a permission or relation of the object's type")
 }
 
-// newCheckResponse makes a reply and its parts in one allocation.
+// newCheckResponse builds a response and its nested messages in a single allocation. The time is in
+// Unix nanoseconds.
 func newCheckResponse(a *authz.Answer, token string, time int64) *pembav1.CheckResponse {
 	reply := &struct {
 		response pembav1.CheckResponse
@@ -74,8 +76,11 @@ func newCheckResponse(a *authz.Answer, token string, time int64) *pembav1.CheckR
 		time     timestamppb.Timestamp
 	}{}
 	r := &reply.response
-	r.Decision, r.MissingContext, r.Token = decisionOf(a.Decision), a.Missing, token
-	r.Work, r.DecisionTime = &reply.work, &reply.time
+	r.Decision = decisionOf(a.Decision)
+	r.MissingContext = a.Missing
+	r.Token = token
+	r.Work = &reply.work
+	r.DecisionTime = &reply.time
 	r.Work.Steps, r.Work.Reads = clampInt32(a.Steps), clampInt32(a.Reads)
 	r.DecisionTime.Seconds, r.DecisionTime.Nanos = splitNanos(time)
 	return r

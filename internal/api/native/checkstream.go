@@ -18,16 +18,17 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// maxWaiting is how many messages of one stream may wait for another node or for a
-// revision, or take long, at a time. More are not taken from the stream.
+// maxWaiting limits the extra goroutines of one stream. Each of them answers a request that is slow
+// or that may wait for another node or for a revision. At the limit, such requests occupy the
+// stream's workers, which then stop receiving.
 const maxWaiting = 1024
 
-// maxInlineTime is how long an answer may take before another goroutine receives.
+// maxInlineTime is how long a worker may spend on one answer before a new worker replaces it.
 const maxInlineTime = 2 * time.Millisecond
 
-// checkStream is one stream of checks. A few goroutines take turns at receiving: each answers
-// the question that it has received, while the next one receives. So a question is read only
-// when a goroutine can answer it, and flow control limits the client.
+// A checkStream serves one StreamCheck call. A few worker goroutines take turns receiving: each
+// worker answers the request that it has received, while the next worker receives. A request is
+// therefore read only when a worker is free, and gRPC's flow control slows down the client.
 type checkStream struct {
 	server *permissionServer
 	stream grpc.ServerStream
@@ -35,19 +36,21 @@ type checkStream struct {
 
 	receiving sync.Mutex
 	sending   sync.Mutex
-	waiting   atomic.Int32 // questions that wait or take long
-	workers   sync.WaitGroup
+	// waiting counts the stream's extra goroutines, up to maxWaiting.
+	waiting atomic.Int32
+	workers sync.WaitGroup
 }
 
-// StreamCheck answers questions as they come.
+// StreamCheck answers a stream of checks and batches. The answers may be sent in any order.
 func (s *permissionServer) StreamCheck(stream grpc.BidiStreamingServer[pembav1.StreamCheckRequest, pembav1.StreamCheckResponse]) error {
-	// After this, guard.ReportAge fails, because one header cannot tell the age of each answer:
-	// answers from data older than usual are refused.
+	// One header cannot report the age of the data behind each answer. Sending the header now makes
+	// guard.ReportAge fail, so answers from unusually stale data are refused.
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
 	ctx := stream.Context()
-	ctx = authz.WithRights(ctx, authz.RightsOf(ctx)) // each question looks for them, and now finds them at once
+	// Every check looks up the caller's rights. In the outermost context they are found at once.
+	ctx = authz.WithRights(ctx, authz.RightsOf(ctx))
 	c := &checkStream{server: s, stream: stream, ctx: ctx}
 	ended := make(chan error, 1)
 	n := max(2, runtime.GOMAXPROCS(0))
@@ -67,7 +70,8 @@ func (s *permissionServer) StreamCheck(stream grpc.BidiStreamingServer[pembav1.S
 	}
 }
 
-// startWorker starts a goroutine that works, and reports its error if that is the first.
+// startWorker runs c.work in a new goroutine. If the worker fails, its error is sent to ended,
+// unless ended already holds an error.
 func (c *checkStream) startWorker(ended chan<- error) {
 	c.workers.Go(func() {
 		if err := c.work(func() { c.startWorker(ended) }); err != nil {
@@ -79,18 +83,24 @@ func (c *checkStream) startWorker(ended chan<- error) {
 	})
 }
 
-// work receives and answers until the client has sent everything. If an answer takes
-// long, it calls replace, so that the messages behind it do not wait, and ends after it.
+// work receives and answers requests until the client closes its side of the stream. If an answer
+// takes longer than maxInlineTime, work calls replace to start another worker, so that later
+// requests do not wait. It then finishes the slow answer and returns.
 func (c *checkStream) work(replace func()) (err error) {
-	replaced := make(chan func(), 1) // what reserve has returned
+	// When the timer fires, it sends the result of c.reserve here. Nil means that the worker was
+	// not replaced.
+	replaced := make(chan func(), 1)
 	timer := time.AfterFunc(time.Hour, func() {
 		release := c.reserve()
 		if release != nil {
-			replace() // work waits for replaced, so this is before the end of all workers
+			// This worker is still running, because it waits for replaced. So c.workers.Wait cannot
+			// return before the new worker has been added.
+			replace()
 		}
 		replaced <- release
 	})
-	timer.Stop() // it runs during answers only
+	// The timer runs only while a request is being answered.
+	timer.Stop()
 	for c.ctx.Err() == nil {
 		asked := new(pembav1.StreamCheckRequest)
 		c.receiving.Lock()
@@ -120,7 +130,8 @@ func (c *checkStream) work(replace func()) (err error) {
 	return c.ctx.Err()
 }
 
-// mayWait reports whether an answer may have to wait for more than this node.
+// mayWait reports whether the consistency of r may make the answer wait for another node or for a
+// revision that this node has not applied yet.
 func mayWait(r *pembav1.StreamCheckRequest) bool {
 	var consistency *pembav1.Consistency
 	switch q := r.GetQuestion().(type) {
@@ -136,8 +147,8 @@ func mayWait(r *pembav1.StreamCheckRequest) bool {
 	return false
 }
 
-// reserve counts another goroutine for the stream and for its caller, until release is called. It
-// returns nil if either has too many.
+// reserve counts one extra goroutine against the limits of the stream and of its caller, and returns
+// the function that undoes this. It returns nil if either limit has been reached.
 func (c *checkStream) reserve() (release func()) {
 	if c.waiting.Add(1) <= maxWaiting {
 		if releaseRequest := guard.AcquireRequest(c.ctx); releaseRequest != nil {
@@ -151,7 +162,8 @@ func (c *checkStream) reserve() (release func()) {
 	return nil
 }
 
-// answerAsync answers in another goroutine. It reports false if there are too many.
+// answerAsync answers a request in a new goroutine. If reserve allows no further goroutine, it does
+// nothing and returns false.
 func (c *checkStream) answerAsync(asked *pembav1.StreamCheckRequest) bool {
 	release := c.reserve()
 	if release == nil {
@@ -159,19 +171,21 @@ func (c *checkStream) answerAsync(asked *pembav1.StreamCheckRequest) bool {
 	}
 	c.workers.Go(func() {
 		defer release()
-		_ = c.send(c.server.streamAnswer(c.ctx, asked)) // if the stream is broken, receiving fails, too
+		// Sending fails only if the stream is broken, which the workers notice when they receive.
+		_ = c.send(c.server.streamAnswer(c.ctx, asked))
 	})
 	return true
 }
 
-// send sends one message.
+// send sends one response. It is safe for concurrent use.
 func (c *checkStream) send(reply *pembav1.StreamCheckResponse) error {
 	c.sending.Lock()
 	defer c.sending.Unlock()
 	return c.stream.SendMsg(reply)
 }
 
-// streamAnswer answers one message. A panic is that message's error only.
+// streamAnswer answers one request of a stream and records its metrics and its trace. An error or a
+// panic becomes an error response to that request and does not end the stream.
 func (s *permissionServer) streamAnswer(ctx context.Context, asked *pembav1.StreamCheckRequest) (reply *pembav1.StreamCheckResponse) {
 	measured, name := s.checks, "StreamCheck/Check"
 	if asked.GetBatch() != nil {
@@ -198,6 +212,8 @@ func (s *permissionServer) streamAnswer(ctx context.Context, asked *pembav1.Stre
 	return reply
 }
 
+// streamDecide admits one request of a stream under the caller's rights, and then runs its check or
+// batch.
 func (s *permissionServer) streamDecide(ctx context.Context, asked *pembav1.StreamCheckRequest) (*pembav1.StreamCheckResponse, error) {
 	if err := authz.RightsOf(ctx).Admit(); err != nil {
 		return nil, err

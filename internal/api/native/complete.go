@@ -10,12 +10,13 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// These are the default and the maximum number of objects that CompleteId returns.
 const (
 	defaultCompletions = 20
 	maxCompletions     = 100
 )
 
-// CompleteId returns stored objects by the beginning of their ID.
+// CompleteId returns stored objects of a type whose IDs start with a prefix, for autocompletion.
 func (s *tupleServer) CompleteId(ctx context.Context, r *pembav1.CompleteIdRequest) (*pembav1.CompleteIdResponse, error) {
 	limit := cmp.Or(int(r.GetLimit()), defaultCompletions)
 	if limit > maxCompletions {

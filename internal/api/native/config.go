@@ -6,18 +6,19 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// Config configures the API. Its limits are those of the guard.
+// Config configures the native API. Request limits and deadlines are configured in package guard.
 type Config struct {
-	// Service answers. Required.
+	// Service answers the requests. It is required.
 	Service *authz.Service
 
 	// Version is shown by ClusterService.Status.
 	Version string
 
-	// BackupRecord returns the encoded backup.State of the cluster; nil = there are no scheduled backups.
+	// BackupRecord returns the encoded backup.State of the cluster. It is nil if no backups are
+	// scheduled.
 	BackupRecord func() []byte
 
 	// Heartbeat is the time after which a watch without changes sends its token.
-	// Default 5 s.
+	// The default is 5 seconds.
 	Heartbeat time.Duration
 }

@@ -10,11 +10,14 @@ import (
 )
 
 const (
-	maxDiffChecks  = 10_000
+	// maxDiffChecks limits the number of checks in one DiffChecks request.
+	maxDiffChecks = 10_000
+	// diffChecksTime is how long one DiffChecks request may spend on comparing checks.
 	diffChecksTime = time.Second
 )
 
-// DiffChecks returns the checks that a schema decides differently from the current one.
+// DiffChecks evaluates the given checks under the current schema and under a proposed schema, and
+// returns the checks whose decisions differ.
 func (s *schemaServer) DiffChecks(ctx context.Context, r *pembav1.DiffChecksRequest) (*pembav1.DiffChecksResponse, error) {
 	request, err := diffChecksRequestOf(r)
 	if err != nil {
@@ -62,7 +65,8 @@ func diffChecksRequestOf(r *pembav1.DiffChecksRequest) (request authz.DiffChecks
 		if err != nil {
 			return request, withFieldPrefix(at("checks", i), err)
 		}
-		request.Questions, request.Contextual = append(request.Questions, q), append(request.Contextual, contextual)
+		request.Questions = append(request.Questions, q)
+		request.Contextual = append(request.Contextual, contextual)
 	}
 	request.Consistency, err = consistencyOf(r.GetConsistency())
 	return request, err

@@ -14,15 +14,16 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// statusOf converts an error to a gRPC status, with the path that its field has in the .proto file.
+// statusOf converts e to a gRPC status error. It renames the field at fault to the path that the
+// field has in the .proto files.
 func statusOf(e *authz.Error) error {
 	renamed := *e
 	renamed.Field = protoPath(e.Field)
 	return guard.NewStatus(&renamed, guard.Domain).Err()
 }
 
-// itemError returns the error of one part of a request, such as a question of a batch. field is
-// the path of the part, "" = the whole request.
+// itemError converts the error of one part of a request, such as one check of a batch, to a message.
+// field is the path of that part, or empty if the error concerns the whole request.
 func (b base) itemError(field string, err error) *pembav1.Error {
 	e := guard.DomainError(err)
 	guard.LogInternal(b.log, err, "item", field)
@@ -48,7 +49,7 @@ func (b base) itemError(field string, err error) *pembav1.Error {
 
 func truncate(s string) string { return guard.Truncate(s, guard.MaxQuoted) }
 
-// invalid says that a field's value cannot be used.
+// invalid returns the error for a field whose value cannot be used. fix tells the client what to do.
 func invalid(field, value, fix string) error {
 	return &authz.Error{
 		Reason: apierr.InvalidField, Field: field, Value: value,
@@ -56,12 +57,12 @@ func invalid(field, value, fix string) error {
 	}
 }
 
-// missing says that a required field is absent.
+// missing returns the error for a required field that is absent. fix tells the client what to do.
 func missing(field, fix string) error {
 	return &authz.Error{Reason: apierr.MissingField, Field: field, Message: field + " is missing", Fix: fix}
 }
 
-// tooMany says that a repeated field holds more than limit elements.
+// tooMany returns the error for a repeated field that has n elements where limit are allowed.
 func tooMany(field string, n, limit int) error {
 	return &authz.Error{
 		Reason: apierr.TooMany, Field: field, Value: fmt.Sprint(n),
@@ -69,7 +70,7 @@ func tooMany(field string, n, limit int) error {
 	}
 }
 
-// tooLong says that a text holds more than limit bytes.
+// tooLong returns the error for a string field that has n bytes where limit are allowed.
 func tooLong(field string, n, limit int) error {
 	return &authz.Error{
 		Reason: apierr.TooLong, Field: field, Value: fmt.Sprint(n),
@@ -77,7 +78,8 @@ func tooLong(field string, n, limit int) error {
 	}
 }
 
-// tupleFieldError turns an error of package tuple into one about a field below field.
+// tupleFieldError converts a *tuple.FieldError to an API error. field is the path of the tuple or
+// filter in the request, and becomes the prefix of the error's field. Other errors are unchanged.
 func tupleFieldError(field string, err error) error {
 	var fe *tuple.FieldError
 	if !errors.As(err, &fe) {

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// maxNodes bounds the tree of an expansion.
+	// maxNodes is the largest value that a client may set as max_nodes of Expand.
 	maxNodes = 100_000
-	// maxLevels bounds how deep trees and explanations nest. Clients of most
-	// languages refuse messages of more than 100 levels; above the root of a tree
-	// is the reply, below its last node a tuple with its parts.
+	// maxLevels limits the depth of the trees that Expand and Explain return. Most protobuf
+	// libraries reject messages that nest more than 100 levels. The margin leaves room for the
+	// response that holds the tree and for the tuples in its leaves.
 	maxLevels = 90
 )
 
-// Expand returns the tree behind a permission.
+// Expand returns the tree of relations and tuples that make up a permission on an object.
 func (s *permissionServer) Expand(ctx context.Context, r *pembav1.ExpandRequest) (*pembav1.ExpandResponse, error) {
 	request, err := expandRequestOf(r)
 	if err != nil {
@@ -70,8 +70,8 @@ func expandRequestOf(r *pembav1.ExpandRequest) (request authz.ExpandRequest, err
 	return request, err
 }
 
-// protoTree translates a tree. Kinds and caveat states have the same numbers on
-// both sides.
+// protoTree converts an expansion tree to its message. The constants for kinds and caveat states
+// have the same numbers in package authz and in the .proto files.
 func protoTree(t *authz.Tree) *pembav1.ExpandNode {
 	n := &pembav1.ExpandNode{
 		Kind: pembav1.ExpandNode_Kind(t.Kind), Relation: t.Relation, Text: t.Text,
@@ -89,7 +89,7 @@ func protoTree(t *authz.Tree) *pembav1.ExpandNode {
 	return n
 }
 
-// Explain answers one question and says why.
+// Explain answers one check and returns the reasons for the decision.
 func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainRequest) (*pembav1.ExplainResponse, error) {
 	if r.GetCheck() == nil {
 		return nil, missing("check", "send a valid check request")
@@ -114,7 +114,12 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	if err := e.Why.WriteText(&text); err != nil {
 		return nil, err
 	}
-	reply := &pembav1.ExplainResponse{Answer: newCheckResponse(&e.Answer, e.Token, e.Time), Why: protoStep(e.Why.Root), Text: text.String(), Reason: protoReason(e)}
+	reply := &pembav1.ExplainResponse{
+		Answer: newCheckResponse(&e.Answer, e.Token, e.Time),
+		Why:    protoStep(e.Why.Root),
+		Text:   text.String(),
+		Reason: protoReason(e),
+	}
 	for i := range e.Why.Remedies {
 		reply.Remedies = append(reply.Remedies, protoRemedy(&e.Why.Remedies[i]))
 	}
@@ -123,7 +128,8 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 		reply.AuditSince = timestamppb.New(e.AuditSince)
 	}
 	if e.Err != nil {
-		reply.Answer.Decision, reply.Error = pembav1.Decision_DECISION_UNSPECIFIED, s.itemError("check", e.Err)
+		reply.Answer.Decision = pembav1.Decision_DECISION_UNSPECIFIED
+		reply.Error = s.itemError("check", e.Err)
 		return reply, nil
 	}
 	if e.IsSufficient {
@@ -141,7 +147,8 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	return reply, nil
 }
 
-// decisionTimeOf translates the time of an earlier decision; 0 = there is none.
+// decisionTimeOf converts the time of a past decision to Unix nanoseconds. It returns 0 if t is nil.
+// A time is valid only together with the consistency mode Exactly.
 func decisionTimeOf(t *timestamppb.Timestamp, c authz.Consistency) (int64, error) {
 	const field = "decision_time"
 	switch {
@@ -155,8 +162,8 @@ func decisionTimeOf(t *timestamppb.Timestamp, c authz.Consistency) (int64, error
 	return t.AsTime().UnixNano(), nil
 }
 
-// protoStep translates an explanation. Kinds and outcomes have the same numbers
-// on both sides.
+// protoStep converts a step of an explanation, with its children, to a message. The constants for
+// kinds and outcomes have the same numbers in package authz and in the .proto files.
 func protoStep(t *authz.Step) *pembav1.ExplainStep {
 	n := &pembav1.ExplainStep{
 		Kind: pembav1.ExplainStep_Kind(t.Kind), Outcome: pembav1.ExplainStep_Outcome(t.Outcome), Relation: t.Relation, Text: t.Text,

@@ -9,20 +9,21 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// The service names fields in domain words. What follows turns them into paths
-// of the .proto messages, on the way out of a failed request only.
+// Errors from package authz name the field at fault in that package's own terms. The functions in
+// this file rewrite those names as paths in the .proto messages. They run only when a request fails.
 
-// fieldSuffixes gives the ends of domain paths their names in the .proto files.
+// fieldSuffixes maps the last part of a field path in package authz to its name in the .proto files.
 var fieldSuffixes = []struct{ domain, proto string }{
 	{"caveat.context", "caveat.context_json"},
 	{"context", "context_json"},
 	{"metadata", "metadata_json"},
 	{"caveat", "caveat.name"},
 	{"expiration", "expires"},
-	{"].tuple", "]"}, // of contextual_tuples[i]: an element is a tuple
+	// An element of contextual_tuples is itself the tuple, so the path has no ".tuple".
+	{"].tuple", "]"},
 }
 
-// protoPath returns the path of a field in the .proto messages.
+// protoPath converts a field path of package authz to the path in the .proto messages.
 func protoPath(field string) string {
 	for _, end := range fieldSuffixes {
 		before, ok := strings.CutSuffix(field, end.domain)
@@ -39,7 +40,8 @@ func protoPath(field string) string {
 	return field
 }
 
-// renamed returns err with the beginning of its field's path changed.
+// renamed returns a copy of err in whose field path the prefix from is replaced by to. It returns
+// err itself if err is not an *authz.Error or its field path does not start with from.
 func renamed(err error, from, to string) error {
 	var e *authz.Error
 	if !errors.As(err, &e) {
@@ -54,7 +56,8 @@ func renamed(err error, from, to string) error {
 	return &moved
 }
 
-// withFieldPrefix moves an error's field below another.
+// withFieldPrefix returns a copy of err whose field path starts with field and a dot. It returns err
+// itself if err names no field.
 func withFieldPrefix(field string, err error) error {
 	var e *authz.Error
 	if !errors.As(err, &e) || e.Field == "" {
@@ -65,8 +68,9 @@ func withFieldPrefix(field string, err error) error {
 	return &moved
 }
 
-// atConsistency points an error about a token at the level that carried it. A
-// revision that is not readable is such an error: only a token names one.
+// atConsistency rewrites an error about the consistency token so that it names the request field
+// that carried the token: consistency.at_least or consistency.exactly. An out-of-range error without
+// a field also counts as such an error, because only the token can select an unreadable revision.
 func atConsistency(err error, c authz.Consistency) error {
 	var field string
 	switch c.Mode {
@@ -86,8 +90,8 @@ func atConsistency(err error, c authz.Consistency) error {
 	return renamed(err, "consistency.token", field)
 }
 
-// atPreconditions points an error about a precondition's parts at the condition
-// that it has.
+// atPreconditions rewrites an error about the filter or the token of a precondition so that it names
+// the field that the client set, such as preconditions[0].tuples_match.
 func atPreconditions(err error, preconditions []*pembav1.Precondition) error {
 	for i, p := range preconditions {
 		field := at("preconditions", i)

@@ -8,12 +8,14 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// These are the default and the maximum time for computing who gains and loses access by a change.
 const (
 	defaultImpactTime = 2 * time.Second
 	maxImpactTime     = 30 * time.Second
 )
 
-// impactTimeOf returns how long to compare who has access; 0 = not at all.
+// impactTimeOf returns how long DiffSchema may spend on computing who gains and loses access. It
+// returns 0 if the request does not ask for that.
 func impactTimeOf(r *pembav1.DiffSchemaRequest) (time.Duration, error) {
 	const field = "impact_time"
 	d := r.GetImpactTime()
@@ -33,7 +35,7 @@ func impactTimeOf(r *pembav1.DiffSchemaRequest) (time.Duration, error) {
 // maxPreviewUpdates is the maximum number of updates in a preview.
 const maxPreviewUpdates = 100
 
-// PreviewWrite says who would gain and lose access by a write.
+// PreviewWrite reports who would gain and lose access by a write, without applying the write.
 func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteRequest) (*pembav1.PreviewWriteResponse, error) {
 	if n := len(r.GetUpdates()); n > maxPreviewUpdates {
 		return nil, tooMany("updates", n, maxPreviewUpdates)
@@ -71,14 +73,16 @@ func protoAccessChanges(all []authz.AccessChange) []*pembav1.AccessChange {
 	out := make([]*pembav1.AccessChange, len(all))
 	for i, a := range all {
 		out[i] = &pembav1.AccessChange{
-			Object: &pembav1.Object{Type: a.Object.Type, Id: a.Object.ID}, Subject: &pembav1.Subject{Type: a.Subject.Type, Id: a.Subject.ID, Relation: a.Subject.Relation},
-			Before: decisionOfOutcome(a.Before), After: decisionOfOutcome(a.After),
+			Object:  &pembav1.Object{Type: a.Object.Type, Id: a.Object.ID},
+			Subject: &pembav1.Subject{Type: a.Subject.Type, Id: a.Subject.ID, Relation: a.Subject.Relation},
+			Before:  decisionOfOutcome(a.Before), After: decisionOfOutcome(a.After),
 		}
 	}
 	return out
 }
 
-// decisionOfOutcome translates an outcome. Outcomes have the numbers of the API.
+// decisionOfOutcome converts an outcome to a decision. The constants of authz.Outcome have the same
+// numbers as those of pembav1.ExplainStep_Outcome.
 func decisionOfOutcome(o authz.Outcome) pembav1.Decision {
 	switch pembav1.ExplainStep_Outcome(o) {
 	case pembav1.ExplainStep_OUTCOME_ALLOWED:

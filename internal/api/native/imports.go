@@ -17,8 +17,8 @@ import (
 
 type importStream = grpc.BidiStreamingServer[pembav1.ImportRequest, pembav1.ImportResponse]
 
-// Import writes a stream of batches. One goroutine receives them; this one reports to the client
-// which are durable.
+// Import writes a stream of batches of tuples. A separate goroutine receives the batches, while the
+// handler tells the client which batches have become durable.
 func (s *tupleServer) Import(stream importStream) error {
 	ctx := stream.Context()
 	run, err := s.startImport(ctx, stream)
@@ -36,7 +36,8 @@ func (s *tupleServer) Import(stream importStream) error {
 		err = <-received
 	}
 	if err == nil {
-		if err = run.Finish(ctx); err == nil {
+		err = run.Finish(ctx)
+		if err == nil {
 			return s.sendProgress(stream, run, true)
 		}
 	}
@@ -44,6 +45,8 @@ func (s *tupleServer) Import(stream importStream) error {
 	return err
 }
 
+// startImport receives the first message of the stream and starts or resumes the import that the
+// message describes.
 func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*authz.Import, error) {
 	first, err := stream.Recv()
 	if errors.Is(err, io.EOF) {
@@ -56,14 +59,17 @@ func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*au
 	if start == nil {
 		return nil, missing("start", "the first message of an import must be a start")
 	}
-	run, err := s.service.Import(ctx, guard.AuditCaller(ctx), authz.ImportRequest{Tenant: start.GetTenant(), ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring()})
+	run, err := s.service.Import(ctx, guard.AuditCaller(ctx), authz.ImportRequest{
+		Tenant: start.GetTenant(), ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring(),
+	})
 	if err != nil {
 		return nil, withFieldPrefix("start", err)
 	}
 	return run, nil
 }
 
-// reportImport reports each batch to the client when it is durable, until there are no more.
+// reportImport sends a progress message whenever a batch has become durable. It returns after the
+// last batch.
 func (s *tupleServer) reportImport(ctx context.Context, stream importStream, run *authz.Import) error {
 	for {
 		more, err := run.Next(ctx)
@@ -82,11 +88,12 @@ func (s *tupleServer) sendProgress(stream importStream, run *authz.Import, compl
 	return stream.Send(reply)
 }
 
-// receiveBatches adds what the client sends, and closes the import at the end
-// or at the first error, so that what came before is still settled.
+// receiveBatches adds the client's batches to run. At the end of the stream or at the first error it
+// closes run, so that the batches received until then are still committed and reported.
 func receiveBatches(ctx context.Context, stream importStream, run *authz.Import) (err error) {
 	defer run.Close()
-	defer func() { // the guard does not recover panics of this goroutine
+	// The guard recovers panics only in the handler's own goroutine.
+	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("receive batches: panic: %v\n%s", p, debug.Stack())
 		}

@@ -22,14 +22,15 @@ var jsonServices = []*grpc.ServiceDesc{
 	&pembav1.CallerService_ServiceDesc,
 }
 
-// streamResponses describes the responses of the methods that return streams, by their paths.
+// streamResponses maps the URL path of each streaming method to the type of its response message.
 var streamResponses = func() map[string]protoreflect.MessageDescriptor {
 	responses := map[string]protoreflect.MessageDescriptor{}
 	for _, s := range jsonServices {
 		for _, m := range s.Streams {
 			d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(s.ServiceName + "." + m.StreamName))
 			if err != nil {
-				panic(err) // generated code registers it
+				// This cannot happen, because the generated code registers every method.
+				panic(err)
 			}
 			responses["/"+s.ServiceName+"/"+m.StreamName] = d.(protoreflect.MethodDescriptor).Output()
 		}
@@ -37,7 +38,7 @@ var streamResponses = func() map[string]protoreflect.MessageDescriptor {
 	return responses
 }()
 
-// transcoding serves jsonServices over HTTP/1.1.
+// transcoding returns the configuration with which the guard serves jsonServices over HTTP.
 func transcoding() guard.Transcoding {
 	t := guard.Transcoding{Prepare: prepareJSON, Wrap: wrapJSONStreams, NoQuery: true, Refuse: refuse, Patterns: map[string]guard.Auth{}}
 	for _, s := range jsonServices {
@@ -47,15 +48,15 @@ func transcoding() guard.Transcoding {
 	return t
 }
 
-// isPlain reports whether a request is plain JSON, such as curl sends: it has the content type
-// of no protocol.
+// isPlain reports whether r is a plain JSON request, such as curl sends. Every request counts as
+// plain JSON unless its content type is binary protobuf, Connect streaming, gRPC or gRPC-Web.
 func isPlain(r *http.Request) bool {
 	media := r.Header.Get("Content-Type")
 	return media != "application/proto" && !strings.HasPrefix(media, "application/connect+") && !strings.HasPrefix(media, "application/grpc")
 }
 
-// prepareJSON turns plain JSON into a request of the Connect protocol. Without Connect's header,
-// vanguard would look for a REST path.
+// prepareJSON adds the headers that make a plain JSON request a request of the Connect protocol.
+// Without Connect-Protocol-Version, the transcoder (vanguard) would treat it as a REST request.
 func prepareJSON(r *http.Request) {
 	r.Header.Set("Connect-Protocol-Version", "1")
 	if isPlain(r) {
@@ -63,7 +64,8 @@ func prepareJSON(r *http.Request) {
 	}
 }
 
-// wrapJSONStreams passes plain JSON for methods that return a stream to serveJSONStream.
+// wrapJSONStreams returns a handler that passes plain JSON requests for streaming methods to
+// serveJSONStream, and all other requests to next.
 func wrapJSONStreams(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if response := streamResponses[r.URL.Path]; response != nil && isPlain(r) {
@@ -74,7 +76,8 @@ func wrapJSONStreams(next http.Handler) http.Handler {
 	})
 }
 
-// refuse writes why a request reaches no method.
+// refuse writes e, in Connect's error format, as the response to a request that is rejected before
+// it reaches a method.
 func refuse(w http.ResponseWriter, r *http.Request, e *authz.Error) {
 	if isPlain(r) {
 		r.Header.Set("Content-Type", "application/json")
@@ -82,12 +85,17 @@ func refuse(w http.ResponseWriter, r *http.Request, e *authz.Error) {
 	guard.WriteConnectError(w, r, statusOf(e))
 }
 
-// description is the JSON API in OpenAPI 3.
+// description is the OpenAPI 3 description of the JSON API.
 //
 //go:embed openapi.json
 var description []byte
 
-var descriptionHandler = guard.Handler{Pattern: "GET /openapi.json", Rule: guard.PublicRoute, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(description) // fails only if the client is gone
-})}
+// descriptionHandler serves the OpenAPI description without authentication.
+var descriptionHandler = guard.Handler{
+	Pattern: "GET /openapi.json",
+	Rule:    guard.PublicRoute,
+	Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write(description) // fails only if the client is gone
+	}),
+}

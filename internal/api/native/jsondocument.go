@@ -10,14 +10,17 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// A jsonDocument merges the messages of a stream into one. Lists of messages and bytes are concatenated.
-// Other fields, such as cursors and counts, have their value in the last message, except stickyFields.
+// A jsonDocument merges the JSON messages of a response stream into a single JSON object. Repeated
+// message fields and bytes fields are concatenated. Any other field, such as a cursor or a count,
+// takes its value from the last message, unless it is listed in stickyFields.
 type jsonDocument struct {
 	fields protoreflect.FieldDescriptors
-	parts  [][]json.RawMessage // by the index of the field; for bytes, decoded
+	// parts holds the collected pieces of each field's value, indexed like fields. The pieces of a
+	// bytes field are raw bytes instead of JSON, because base64 strings cannot be concatenated.
+	parts [][]json.RawMessage
 }
 
-// stickyFields keep their value if a later message has the default.
+// stickyFields lists the fields whose value is not overwritten by a default value in a later message.
 var stickyFields = map[protoreflect.FullName]bool{
 	"pemba.v1.ExportResponse.schema":                   true,
 	"pemba.v1.ReadChangesResponse.schema_changed":      true,
@@ -25,13 +28,13 @@ var stickyFields = map[protoreflect.FullName]bool{
 }
 
 func newJSONDocument(response protoreflect.MessageDescriptor) *jsonDocument {
-	return &jsonDocument{response.Fields(), make([][]json.RawMessage, response.Fields().Len())}
+	return &jsonDocument{fields: response.Fields(), parts: make([][]json.RawMessage, response.Fields().Len())}
 }
 
 func isResultList(f protoreflect.FieldDescriptor) bool { return f.IsList() && f.Message() != nil }
 
-// add merges the next message, which must have all fields with default values. It returns by how many
-// bytes the document has grown.
+// add merges the next message into the document and returns the number of bytes by which the
+// document has grown. The message must be encoded with its default-valued fields included.
 func (d *jsonDocument) add(message []byte) (added int, err error) {
 	var values map[string]json.RawMessage
 	if err := json.Unmarshal(message, &values); err != nil {
@@ -46,6 +49,7 @@ func (d *jsonDocument) add(message []byte) (added int, err error) {
 			if isDefault {
 				continue
 			}
+			// Strip the brackets, so that writeTo can join the elements of all messages.
 			value = value[1 : len(value)-1]
 		case f.Kind() == protoreflect.BytesKind:
 			var data []byte
@@ -56,6 +60,7 @@ func (d *jsonDocument) add(message []byte) (added int, err error) {
 		case value == nil, len(parts) > 0 && isDefault && stickyFields[f.FullName()]:
 			continue
 		case len(parts) > 0:
+			// The new value replaces the previous one.
 			added -= len(parts[0])
 			parts = parts[:0]
 		}

@@ -20,15 +20,18 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// jsonLines is the media type of a response that has one JSON object on each line.
 const jsonLines = "application/x-ndjson"
 
-// pagedMethods are the methods with a stream whose limit selects a page.
+// pagedMethods lists the streaming methods that return one page if the request sets a limit.
 var pagedMethods = []string{
 	pembav1.PermissionService_ListObjects_FullMethodName, pembav1.PermissionService_ListSubjects_FullMethodName,
 	pembav1.TupleService_Read_FullMethodName, pembav1.AuditService_ReadAuditTrail_FullMethodName,
 }
 
-// serveJSONStream answers plain JSON for a method that returns a stream of response.
+// serveJSONStream serves a plain JSON request for a streaming method whose messages have the type
+// response. It passes the request to next as a Connect stream, and converts the frames that next
+// writes to a single JSON document or to JSON lines.
 func serveJSONStream(next http.Handler, w http.ResponseWriter, r *http.Request, response protoreflect.MessageDescriptor) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -38,7 +41,8 @@ func serveJSONStream(next http.Handler, w http.ResponseWriter, r *http.Request, 
 		request = []byte("{}")
 	}
 	if !prefersLines(r.Header) && !isEndless(r.URL.Path, request) {
-		s.document, s.fix = newJSONDocument(response), `ask for lines with "Accept: `+jsonLines+`"`
+		s.document = newJSONDocument(response)
+		s.fix = `ask for lines with "Accept: ` + jsonLines + `"`
 		if slices.Contains(pagedMethods, r.URL.Path) {
 			s.fix += `, or for pages with "limit"`
 		}
@@ -50,11 +54,12 @@ func serveJSONStream(next http.Handler, w http.ResponseWriter, r *http.Request, 
 	next.ServeHTTP(s, r)
 }
 
-// prefersLines reports whether the Accept header puts lines before JSON, by weight or else by order.
+// prefersLines reports whether the Accept header prefers JSON lines to application/json. If both
+// have the same weight, the first one wins.
 func prefersLines(h http.Header) (lines bool) {
 	best := 0.0
 	for item := range strings.SplitSeq(strings.Join(h.Values("Accept"), ","), ",") {
-		media, parameters, _ := mime.ParseMediaType(item) // "" if it is invalid
+		media, parameters, _ := mime.ParseMediaType(item) // media is empty if item is invalid
 		weight, err := strconv.ParseFloat(parameters["q"], 64)
 		if err != nil {
 			weight = 1
@@ -66,32 +71,46 @@ func prefersLines(h http.Header) (lines bool) {
 	return lines
 }
 
-// isEndless reports whether a request opens a stream that only its client ends.
+// isEndless reports whether a request opens a stream that runs until the client cancels it.
 func isEndless(path string, request []byte) bool {
 	var audit struct{ Follow bool }
 	return path == pembav1.TupleService_Watch_FullMethodName ||
 		path == pembav1.AuditService_ReadAuditTrail_FullMethodName && json.Unmarshal(request, &audit) == nil && audit.Follow
 }
 
-// frameHead is the length of what is before each message of a Connect stream: flags and length.
-const frameHead = 5
+const (
+	// frameHead is the size of the header before each message of a Connect stream. The header has
+	// one byte of flags and four bytes of length.
+	frameHead = 5
+	// endStreamFlag marks the last frame of a Connect stream, which carries the error, if any.
+	endStreamFlag = 2
+)
 
-// A jsonStream writes the messages of a Connect stream as one document, or as lines: {"result": MESSAGE},
-// and at the end {"error": ERROR} if the stream has failed. A failure before the first byte is
-// written like that of a unary method.
+// A jsonStream is an http.ResponseWriter that converts the frames of a Connect stream to a single
+// JSON document or to JSON lines. Each line has the form {"result": MESSAGE}, and a stream that
+// fails ends with the line {"error": ERROR}. If the stream fails before anything has been written,
+// the response is an HTTP error, as for a unary method.
 type jsonStream struct {
 	http.ResponseWriter
-	ctx      context.Context
-	cancel   func()        // ends the call
-	document *jsonDocument // nil = lines
-	fix      string        // what to do if the document is too large
-	rest     bytes.Buffer  // an incomplete frame
-	begun    bool          // the status is written
-	refused  bool          // the document was too large, and the error is written
-	raw      bool          // there are no frames, but text that says why the request is not possible
+	ctx context.Context
+	// cancel ends the call.
+	cancel func()
+	// document collects the messages. It is nil if they are written as lines.
+	document *jsonDocument
+	// fix is the advice that the client gets if the document grows too large.
+	fix string
+	// rest buffers the start of a frame until the frame is complete.
+	rest bytes.Buffer
+	// begun is set once the HTTP status has been written.
+	begun bool
+	// refused is set once the document has grown too large and the error has been written.
+	refused bool
+	// raw is set if the response is an HTTP error instead of a stream. Its body is passed through.
+	raw bool
 }
 
-// WriteHeader leaves the status of a stream to its frames.
+// WriteHeader passes an error status through. It holds back status 200, because the frames that
+// follow may still turn the response into an error.
 func (s *jsonStream) WriteHeader(status int) {
 	if status != http.StatusOK {
 		s.raw = true
@@ -111,10 +130,11 @@ func (s *jsonStream) Write(b []byte) (int, error) {
 			break
 		}
 		write := s.writeMessage
-		if head[0]&2 != 0 {
+		if head[0]&endStreamFlag != 0 {
 			write = s.writeEnd
 		}
-		if frame := s.rest.Next(n); !s.refused {
+		frame := s.rest.Next(n)
+		if !s.refused {
 			if err := write(frame[frameHead:]); err != nil {
 				return 0, err
 			}
@@ -123,6 +143,8 @@ func (s *jsonStream) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// writeMessage writes a message as a line or adds it to the document. If the document exceeds the
+// caller's memory limit, writeMessage cancels the call and writes an error response.
 func (s *jsonStream) writeMessage(message json.RawMessage) error {
 	if s.document == nil {
 		s.begin(http.StatusOK, jsonLines)
@@ -140,6 +162,7 @@ func (s *jsonStream) writeMessage(message json.RawMessage) error {
 	return nil
 }
 
+// writeEnd finishes the response when the last frame of the stream arrives.
 func (s *jsonStream) writeEnd(message json.RawMessage) error {
 	var end struct{ Error json.RawMessage }
 	if err := json.Unmarshal(message, &end); err != nil {
@@ -159,7 +182,7 @@ func (s *jsonStream) writeEnd(message json.RawMessage) error {
 	return nil
 }
 
-// begin writes the status, unless it is written.
+// begin writes the HTTP status and the content type, unless they have been written already.
 func (s *jsonStream) begin(status int, media string) {
 	if !s.begun {
 		s.begun = true
@@ -168,7 +191,7 @@ func (s *jsonStream) begin(status int, media string) {
 	}
 }
 
-// httpStatus returns the HTTP status of an error in the form of Connect.
+// httpStatus returns the HTTP status for a JSON-encoded Connect error.
 func httpStatus(text []byte) int {
 	var e struct{ Code connect.Code }
 	if json.Unmarshal(text, &e) != nil {
@@ -177,7 +200,8 @@ func httpStatus(text []byte) int {
 	return guard.HTTPStatus(codes.Code(e.Code))
 }
 
-// Flush is for vanguard, which flushes after each message.
+// Flush implements http.Flusher, which the transcoder calls after each message. It does nothing
+// until the status has been written.
 func (s *jsonStream) Flush() {
 	if s.begun {
 		_ = http.NewResponseController(s.ResponseWriter).Flush() // fails only if the client is gone

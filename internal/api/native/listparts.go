@@ -8,15 +8,18 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// Sizes of the messages of a list, in results: a small one first, so that it arrives early,
-// then larger ones, which cost less per result.
+// A list is streamed in parts, one per message. The first part has firstListPart results, so that it
+// arrives early. Each further part is listPartGrowth times larger, up to maxListPart results,
+// because large messages cost less per result.
 const (
 	firstListPart  = 16
 	listPartGrowth = 4
 	maxListPart    = 512
 )
 
-// sendList sends the results, at least one message; or only how many there are.
+// sendList streams the results of list. It converts each result with fill, and passes each part to
+// send together with the counts so far. It calls send at least once. If countOnly is set, it sends
+// only the final counts.
 func sendList[R any](ctx context.Context, list *authz.List, countOnly bool,
 	fill func(*R, authz.Listed), send func([]*R, authz.ListCount) error) error {
 	if countOnly {
@@ -28,32 +31,35 @@ func sendList[R any](ctx context.Context, list *authz.List, countOnly bool,
 	}
 	var n authz.ListCount
 	var part listPart[R]
-	var failed error
+	var sendErr error
 	err := list.Each(ctx, func(r authz.Listed) bool {
 		n.Add(&r)
 		fill(part.add(), r)
 		if part.isFull() {
-			failed = send(part.take(), n)
+			sendErr = send(part.take(), n)
 		}
-		return failed == nil
+		return sendErr == nil
 	})
 	switch {
-	case failed != nil:
-		return failed
+	case sendErr != nil:
+		return sendErr
 	case err != nil:
 		return err
 	}
 	return send(part.take(), n)
 }
 
-// listPart collects the results of one message after the other. It uses their memory again, because
-// the guard has encoded or copied a message when its send returns.
+// A listPart collects the results for the next message of a list. It reuses their memory for the
+// following message. That is safe because a message has been encoded or copied when Send returns.
 type listPart[R any] struct {
-	results []*R // as many as the message holds
-	used    int
+	// results has one element for each result that fits into the current message.
+	results []*R
+	// used is the number of elements of results that have been filled.
+	used int
 }
 
-// add returns where the next result belongs. The caller must set all its fields.
+// add returns the element that receives the next result. The element may hold an earlier result, so
+// the caller must set all its fields.
 func (p *listPart[R]) add() *R {
 	if p.used == 0 {
 		size := max(firstListPart, min(listPartGrowth*len(p.results), maxListPart))
@@ -69,7 +75,7 @@ func (p *listPart[R]) add() *R {
 
 func (p *listPart[R]) isFull() bool { return p.used == len(p.results) }
 
-// take returns what has been collected. It is valid until the next add.
+// take returns the collected results and empties the part. They are valid until the next call of add.
 func (p *listPart[R]) take() []*R {
 	results := p.results[:p.used]
 	p.used = 0
@@ -81,7 +87,10 @@ func (s *permissionServer) listedObject(to *pembav1.ListedObject, r authz.Listed
 		*to = pembav1.ListedObject{Id: r.ID, Error: s.itemError("", r.Err)}
 		return
 	}
-	to.Id, to.Decision, to.MissingContext, to.Error = r.ID, decisionOf(r.Decision), r.Missing, nil
+	to.Id = r.ID
+	to.Decision = decisionOf(r.Decision)
+	to.MissingContext = r.Missing
+	to.Error = nil
 }
 
 func (s *permissionServer) listedSubject(to *pembav1.ListedSubject, r authz.Listed) {
@@ -89,5 +98,8 @@ func (s *permissionServer) listedSubject(to *pembav1.ListedSubject, r authz.List
 		*to = pembav1.ListedSubject{Id: r.ID, Error: s.itemError("", r.Err)}
 		return
 	}
-	to.Id, to.Decision, to.MissingContext, to.Error = r.ID, decisionOf(r.Decision), r.Missing, nil
+	to.Id = r.ID
+	to.Decision = decisionOf(r.Decision)
+	to.MissingContext = r.Missing
+	to.Error = nil
 }

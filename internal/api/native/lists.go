@@ -11,7 +11,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// ListObjects streams the objects that a subject reaches.
+// ListObjects streams the objects of a type on which a subject has a permission.
 func (s *permissionServer) ListObjects(r *pembav1.ListObjectsRequest, stream grpc.ServerStreamingServer[pembav1.ListObjectsResponse]) error {
 	request, err := listObjectsOf(r)
 	if err != nil {
@@ -60,7 +60,7 @@ func listObjectsOf(r *pembav1.ListObjectsRequest) (request authz.ListObjectsRequ
 	return request, err
 }
 
-// ListSubjects streams the subjects that reach an object.
+// ListSubjects streams the subjects of a type that have a permission on an object.
 func (s *permissionServer) ListSubjects(r *pembav1.ListSubjectsRequest, stream grpc.ServerStreamingServer[pembav1.ListSubjectsResponse]) error {
 	request, err := listSubjectsOf(r)
 	if err != nil {
@@ -106,7 +106,8 @@ func listSubjectsOf(r *pembav1.ListSubjectsRequest) (request authz.ListSubjectsR
 	return request, err
 }
 
-// cursorOf checks that a cursor is not too long; the service reads it.
+// cursorOf returns text, or an error if text is too long for a cursor. Parsing the cursor is left to
+// authz.Service.
 func cursorOf(text string) (string, error) {
 	if len(text) > authz.MaxCursorLen {
 		return "", tooLong("cursor", len(text), authz.MaxCursorLen)

@@ -10,7 +10,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// Discover describes this node to nodes that look for a cluster.
+// Discover describes this node to another node that is looking for a cluster to form or join.
 func (s *clusterServer) Discover(context.Context, *pembav1.DiscoverRequest) (*pembav1.DiscoverResponse, error) {
 	info := s.service.NodeInfo()
 	return &pembav1.DiscoverResponse{
@@ -34,7 +34,7 @@ func protoNode(n authz.NodeStatus) *pembav1.NodeStatus {
 	return out
 }
 
-// AddNode makes a fresh node join.
+// AddNode adds a new node to the cluster and returns its ID.
 func (s *clusterServer) AddNode(ctx context.Context, r *pembav1.AddNodeRequest) (*pembav1.AddNodeResponse, error) {
 	if r.GetClientAddress() == "" {
 		return nil, missing("client_address", "set it to the client address of the new node, for example 10.0.0.4:50051")
@@ -46,7 +46,7 @@ func (s *clusterServer) AddNode(ctx context.Context, r *pembav1.AddNodeRequest) 
 	return &pembav1.AddNodeResponse{Id: id}, nil
 }
 
-// RemoveNode takes a member out of the cluster.
+// RemoveNode removes a member from the cluster.
 func (s *clusterServer) RemoveNode(ctx context.Context, r *pembav1.RemoveNodeRequest) (*pembav1.RemoveNodeResponse, error) {
 	if r.GetId() == "" {
 		return nil, missingID()
@@ -54,7 +54,7 @@ func (s *clusterServer) RemoveNode(ctx context.Context, r *pembav1.RemoveNodeReq
 	return &pembav1.RemoveNodeResponse{}, s.service.RemoveNode(ctx, guard.AuditCaller(ctx), r.GetId(), r.GetForce())
 }
 
-// PromoteNode gives a nonvoter a vote.
+// PromoteNode turns a nonvoting member into a voter.
 func (s *clusterServer) PromoteNode(ctx context.Context, r *pembav1.PromoteNodeRequest) (*pembav1.PromoteNodeResponse, error) {
 	if r.GetId() == "" {
 		return nil, missingID()
@@ -62,7 +62,7 @@ func (s *clusterServer) PromoteNode(ctx context.Context, r *pembav1.PromoteNodeR
 	return &pembav1.PromoteNodeResponse{}, s.service.PromoteNode(ctx, guard.AuditCaller(ctx), r.GetId())
 }
 
-// DemoteNode takes a voter's vote.
+// DemoteNode turns a voter into a nonvoting member.
 func (s *clusterServer) DemoteNode(ctx context.Context, r *pembav1.DemoteNodeRequest) (*pembav1.DemoteNodeResponse, error) {
 	if r.GetId() == "" {
 		return nil, missingID()
@@ -70,7 +70,7 @@ func (s *clusterServer) DemoteNode(ctx context.Context, r *pembav1.DemoteNodeReq
 	return &pembav1.DemoteNodeResponse{}, s.service.DemoteNode(ctx, guard.AuditCaller(ctx), r.GetId(), r.GetForce())
 }
 
-// TransferLeadership makes another voter lead.
+// TransferLeadership makes another voter the leader.
 func (s *clusterServer) TransferLeadership(ctx context.Context, r *pembav1.TransferLeadershipRequest) (*pembav1.TransferLeadershipResponse, error) {
 	leader, err := s.service.TransferLeadership(ctx, r.GetId())
 	if err != nil {
@@ -79,7 +79,8 @@ func (s *clusterServer) TransferLeadership(ctx context.Context, r *pembav1.Trans
 	return &pembav1.TransferLeadershipResponse{LeaderId: leader}, nil
 }
 
-// HoldLevel keeps the feature level as it is, or releases it.
+// HoldLevel stops the cluster from raising its feature level, or lets it rise again if the request
+// sets release.
 func (s *clusterServer) HoldLevel(ctx context.Context, r *pembav1.HoldLevelRequest) (*pembav1.HoldLevelResponse, error) {
 	level, err := s.service.HoldLevel(ctx, guard.AuditCaller(ctx), !r.GetRelease())
 	if err != nil {

@@ -8,12 +8,14 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A permissionServer is pemba.v1.PermissionService.
+// A permissionServer implements pemba.v1.PermissionService.
 type permissionServer struct {
 	pembav1.UnimplementedPermissionServiceServer
 	base
-	checks  *telemetry.Method // questions of streams
-	batches *telemetry.Method // batches of streams
+	// checks and batches record the metrics of the checks and batches that arrive through
+	// StreamCheck.
+	checks  *telemetry.Method
+	batches *telemetry.Method
 }
 
 func newPermissionServer(b base, meter *telemetry.Meter) *permissionServer {
@@ -25,7 +27,7 @@ func newPermissionServer(b base, meter *telemetry.Meter) *permissionServer {
 	}
 }
 
-// decisionOf translates a decision; one that it does not know is none.
+// decisionOf converts a decision to its API value. An unknown decision becomes DECISION_UNSPECIFIED.
 func decisionOf(d authz.Decision) pembav1.Decision {
 	switch d {
 	case authz.Allowed:
@@ -40,11 +42,13 @@ func decisionOf(d authz.Decision) pembav1.Decision {
 
 func clampInt32(n int) int32 { return int32(min(n, math.MaxInt32)) }
 
-// splitNanos splits Unix nanoseconds as google.protobuf.Timestamp has them.
-func splitNanos(ns int64) (s int64, rest int32) {
-	s, rest = ns/1e9, int32(ns%1e9)
-	if rest < 0 {
-		s, rest = s-1, rest+1e9
+// splitNanos splits Unix nanoseconds into the seconds and the non-negative nanoseconds of a
+// google.protobuf.Timestamp.
+func splitNanos(ns int64) (seconds int64, nanos int32) {
+	seconds, nanos = ns/1e9, int32(ns%1e9)
+	if nanos < 0 {
+		seconds--
+		nanos += 1e9
 	}
-	return s, rest
+	return seconds, nanos
 }

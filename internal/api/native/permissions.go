@@ -10,7 +10,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// ListPermissions returns what a subject may do with an object.
+// ListPermissions checks the permissions of an object for one subject and returns the decisions.
 func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListPermissionsRequest) (*pembav1.ListPermissionsResponse, error) {
 	request := authz.CheckRequest{Tenant: r.GetTenant()}
 	request.Object, request.Subject = objectOf(r.GetObject()), subjectOf(r.GetSubject())
@@ -41,7 +41,8 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 		p := &a.Permissions[i]
 		listed := &pembav1.ListedPermission{Name: p.Name, Decision: decisionOf(p.Decision), MissingContext: p.Missing}
 		if p.Err != nil {
-			listed.Decision, listed.Error = pembav1.Decision_DECISION_UNSPECIFIED, s.itemError(p.Name, p.Err)
+			listed.Decision = pembav1.Decision_DECISION_UNSPECIFIED
+			listed.Error = s.itemError(p.Name, p.Err)
 		}
 		reply.Permissions = append(reply.Permissions, listed)
 	}

@@ -11,13 +11,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Limits of one message of a stream of tuples. Its last tuple may exceed batchBytes.
+// A message in a stream of tuples is sent once it has readBatch tuples or batchBytes bytes. Its last
+// tuple may take it beyond batchBytes.
 const (
 	readBatch  = 256
 	batchBytes = 1 << 20
 )
 
-// batchLen returns how many of items go into the next message, which has at most limit.
+// batchLen returns the number of leading items that go into the next message. It stops at limit
+// items, or as soon as their total size reaches batchBytes.
 func batchLen[T any](items []T, limit int, sizeOf func(T) int) int {
 	n := 0
 	for size := 0; n < min(len(items), limit) && size < batchBytes; n++ {
@@ -26,7 +28,7 @@ func batchLen[T any](items []T, limit int, sizeOf func(T) int) int {
 	return n
 }
 
-// Read streams tuples at one view.
+// Read streams the tuples that match a filter, all at the same revision.
 func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingServer[pembav1.ReadResponse]) error {
 	if r.GetFilter() == nil {
 		return missing("filter", "set at least the type of the objects or a subject")
@@ -52,7 +54,8 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 	})
 }
 
-// Export streams the schema and all tuples at one view.
+// Export streams a tenant's schema and tuples, all at the same revision. Only the first message has
+// the schema.
 func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreamingServer[pembav1.ExportResponse]) error {
 	filter, err := anyFilterOf("filter", r.GetFilter())
 	if err != nil {
@@ -67,7 +70,8 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 		return err
 	}
 	ctx := stream.Context()
-	reading, err := s.service.Export(ctx, guard.AuditCaller(ctx), authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Consistency: consistency, Cursor: cursor})
+	request := authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Consistency: consistency, Cursor: cursor}
+	reading, err := s.service.Export(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return atConsistency(err, consistency)
 	}
@@ -79,29 +83,31 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 	})
 }
 
-// sendTuples sends what is read in messages, at least one.
+// sendTuples passes the tuples of reading to send in batches, each with the cursor that continues
+// after it. It calls send at least once.
 func sendTuples(ctx context.Context, reading *authz.Reading, send func(tuples []*pembav1.Tuple, cursor string) error) error {
 	var batch []*pembav1.Tuple
-	var failed error
+	var sendErr error
 	size := 0
 	err := reading.Each(ctx, func(t tuple.Tuple) bool {
 		batch = append(batch, protoTuple(t))
-		if size += t.Size(); len(batch) == readBatch || size >= batchBytes {
-			failed = send(batch, reading.Cursor())
+		size += t.Size()
+		if len(batch) == readBatch || size >= batchBytes {
+			sendErr = send(batch, reading.Cursor())
 			batch, size = nil, 0
 		}
-		return failed == nil
+		return sendErr == nil
 	})
 	switch {
-	case failed != nil:
-		return failed
+	case sendErr != nil:
+		return sendErr
 	case err != nil:
 		return err
 	}
 	return send(batch, reading.Cursor())
 }
 
-// DeleteMatching deletes what a filter selects.
+// DeleteMatching deletes the tuples that match a filter and streams its progress.
 func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream grpc.ServerStreamingServer[pembav1.DeleteMatchingResponse]) error {
 	if r.GetFilter() == nil {
 		return missing("filter", "set at least the type of the objects or a subject")
@@ -134,7 +140,8 @@ func (s *tupleServer) ReadChanges(r *pembav1.ReadChangesRequest, stream grpc.Ser
 	request := authz.ChangesRequest{Tenant: r.GetTenant(), From: r.GetFrom(), To: r.GetTo(), Filter: filter}
 	return s.service.ReadChanges(ctx, request, func(part authz.Changes) error {
 		for n, rest := 0, part.Tuples; len(rest) > 0; rest = rest[n:] {
-			n = batchLen(rest, readBatch/2, differenceSize) // each has up to two tuples
+			// A difference holds up to two tuples, so a message takes half as many.
+			n = batchLen(rest, readBatch/2, differenceSize)
 			reply := &pembav1.ReadChangesResponse{}
 			for _, d := range rest[:n] {
 				reply.Changes = append(reply.Changes, protoDifference(d))

@@ -19,13 +19,17 @@ import (
 )
 
 const (
+	// These three limit the number of permissions, the number of types and the length of the version
+	// string in the first message of Replicate.
 	maxReplicaPermissions = 1000
 	maxReplicaTypes       = 10_000
 	maxReplicaVersion     = 128
-	replicaMessageBytes   = 1 << 20 // bytes of entries in one message
+	// replicaMessageBytes limits the total size of the encoded revisions in one message.
+	replicaMessageBytes = 1 << 20
 )
 
-// Replicate streams a snapshot of a tenant and its changes.
+// Replicate streams a snapshot of a tenant, followed by the tenant's changes, to a client that keeps
+// a replica. The client's first message starts the stream, and its later messages are pings.
 func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.ReplicateRequest, pembav1.ReplicateResponse]) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
@@ -43,7 +47,8 @@ func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.Replicat
 	}
 	defer c.Close()
 	c.Ping(first.GetPing())
-	go func() { // until the stream ends
+	// Receive pings until the stream ends.
+	go func() {
 		defer cancel()
 		for {
 			r, err := stream.Recv()
@@ -86,7 +91,9 @@ func replicaRequestOf(r *pembav1.ReplicateStart) (authz.ReplicaRequest, error) {
 		}
 	}
 	for i, typ := range request.Types {
-		if !tuple.ValidType(typ) { // replicas with equal types share their changes, so "a b" must not pass for two types
+		// Replicas with the same list of types share their encoded changes. Without this check, the
+		// single name "a b" could be mistaken for the list of the two types a and b.
+		if !tuple.ValidType(typ) {
 			return request, invalid(at("start.object_types", i), typ, "the types that the replica's first message had")
 		}
 	}
@@ -114,41 +121,48 @@ func sendReplicaPart(send func(any) error, part *authz.ReplicaPart) error {
 		reply.Tuples = proto.Uint64(uint64(part.Tuples))
 	}
 	if part.Ping != 0 {
-		reply.Ping, reply.Age, reply.Time = part.Ping, durationpb.New(part.Age), timestamppb.New(time.Unix(0, part.Time))
+		reply.Ping = part.Ping
+		reply.Age = durationpb.New(part.Age)
+		reply.Time = timestamppb.New(time.Unix(0, part.Time))
 	}
 	return send(reply)
 }
 
-// encodedChanges are messages of limited size, the last of which has the token.
+// encodedChanges is the cached result of encodeChanges.
 type encodedChanges struct {
 	messages []codec.Encoded
 	err      error
 }
 
-// encodeChanges encodes changes once for all replicas.
+// encodeChanges encodes c as messages of limited size, the last of which carries the token. The
+// result is cached in c, so that all replicas that receive c share one encoding.
 func encodeChanges(c *authz.ReplicaChanges) ([]codec.Encoded, error) {
 	out := c.Encoded(func() any {
 		out := &encodedChanges{}
-		reply, left := &pembav1.ReplicateResponse{}, replicaMessageBytes
-		end := func() {
+		reply := &pembav1.ReplicateResponse{}
+		freeBytes := replicaMessageBytes
+		flush := func() {
 			m, err := proto.Marshal(reply)
-			out.messages, out.err = append(out.messages, m), errors.Join(out.err, err)
-			reply, left = &pembav1.ReplicateResponse{}, replicaMessageBytes
+			out.messages = append(out.messages, m)
+			out.err = errors.Join(out.err, err)
+			reply = &pembav1.ReplicateResponse{}
+			freeBytes = replicaMessageBytes
 		}
 		for _, r := range c.Revisions {
-			for len(r.Entry) > left { // rare: one revision may change very many tuples
-				reply.Revisions = append(reply.Revisions, &pembav1.ReplicateRevision{Revision: r.Revision, Entry: r.Entry[:left], Incomplete: true})
-				r.Entry = r.Entry[left:]
-				end()
+			// A revision that does not fit into the current message is split across messages.
+			for len(r.Entry) > freeBytes {
+				reply.Revisions = append(reply.Revisions, &pembav1.ReplicateRevision{Revision: r.Revision, Entry: r.Entry[:freeBytes], Incomplete: true})
+				r.Entry = r.Entry[freeBytes:]
+				flush()
 			}
 			reply.Revisions = append(reply.Revisions, &pembav1.ReplicateRevision{Revision: r.Revision, Entry: r.Entry})
-			left -= len(r.Entry)
+			freeBytes -= len(r.Entry)
 		}
 		reply.Token = c.Token
 		if c.Counted {
 			reply.Tuples = proto.Uint64(uint64(c.Tuples))
 		}
-		end()
+		flush()
 		return out
 	}).(*encodedChanges)
 	return out.messages, out.err

@@ -11,7 +11,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// BeginRestore creates a tenant that only an import can reach.
+// BeginRestore creates a tenant to restore data into. Until FinishRestore, only imports can access
+// the tenant.
 func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestoreRequest) (*pembav1.BeginRestoreResponse, error) {
 	request := authz.RestoreRequest{Tenant: r.GetTenant(), Source: r.GetSource(), Schema: r.GetSchema(), Tokens: r.GetTokens()}
 	if st := r.GetStore(); st != nil {
@@ -23,7 +24,7 @@ func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestore
 	return &pembav1.BeginRestoreResponse{}, nil
 }
 
-// FinishRestore opens a restored tenant.
+// FinishRestore ends a restore and makes the tenant available to all requests.
 func (s *tenantServer) FinishRestore(ctx context.Context, r *pembav1.FinishRestoreRequest) (*pembav1.FinishRestoreResponse, error) {
 	end := authz.RestoreEnd{Tenant: r.GetTenant(), Source: r.GetSource(), Tuples: int64(r.GetTuples())}
 	token, err := s.service.FinishRestore(ctx, guard.AuditCaller(ctx), end)
@@ -33,7 +34,7 @@ func (s *tenantServer) FinishRestore(ctx context.Context, r *pembav1.FinishResto
 	return &pembav1.FinishRestoreResponse{Token: token}, nil
 }
 
-// ImportStore adds a model and tuples to a store.
+// ImportStore adds an authorization model to an OpenFGA store, and writes and deletes its tuples.
 func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRequest) (*pembav1.ImportStoreResponse, error) {
 	if n := len(r.GetWrites()) + len(r.GetDeletes()); n > maxUpdates {
 		return nil, tooMany("writes", n, maxUpdates)
@@ -63,7 +64,7 @@ func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRe
 	return &pembav1.ImportStoreResponse{Token: token}, nil
 }
 
-// DiffTenants streams what differs between two tenants.
+// DiffTenants streams the tuples that differ between two tenants.
 func (s *tenantServer) DiffTenants(r *pembav1.DiffTenantsRequest, stream grpc.ServerStreamingServer[pembav1.DiffTenantsResponse]) error {
 	cursor, err := cursorOf(r.GetCursor())
 	if err != nil {
@@ -95,7 +96,7 @@ func protoDifference(d authz.Difference) *pembav1.TupleDifference {
 	return &pembav1.TupleDifference{Old: protoTupleOrNil(d.Old), New: protoTupleOrNil(d.New)}
 }
 
-// protoTupleOrNil is protoTuple for a tuple that may be nil.
+// protoTupleOrNil converts a tuple to its message. It returns nil if t is nil.
 func protoTupleOrNil(t *tuple.Tuple) *pembav1.Tuple {
 	if t == nil {
 		return nil

@@ -5,7 +5,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// The guard's rules for each service.
+// These tables have one rule for each method of a service. Package guard enforces the rule before
+// the method runs. Kind selects the limits and the deadline, Scopes lists the rights that the caller
+// needs, and Tenant is the path of the request field that names the tenant.
 var (
 	permissionRules = guard.Rules{
 		"Check":           {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant"},
@@ -27,9 +29,10 @@ var (
 		"Watch":        {Kind: guard.KindLongStream, Scopes: authz.ScopeWatch, Tenant: "tenant"},
 		"Replicate":    {Kind: guard.KindLongStream, Scopes: authz.ScopeRead | authz.ScopeWatch, Tenant: "start.tenant"},
 		"Write":        {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"},
-		"OrderUpdates": {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"}, // as large as a write
 		"Import":       {Kind: guard.KindLongStream, Scopes: authz.ScopeWrite, Tenant: "start.tenant"},
-		// It keeps the view of what it deletes.
+		// OrderUpdates writes nothing, but its requests are as large as those of Write.
+		"OrderUpdates": {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"},
+		// DeleteMatching is limited like a read, because it holds a view of the data while it runs.
 		"DeleteMatching": {Kind: guard.KindRead, Scopes: authz.ScopeWrite, Tenant: "tenant", Interruptible: true},
 	}
 
@@ -38,13 +41,15 @@ var (
 		"DescribeSchema": {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"SchemaHistory":  {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"ValidateSchema": {Kind: guard.KindRead, Scopes: authz.ScopeRead},
-		"DiffSchema":     {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", TimeoutFactor: 2}, // with maxImpactTime
 		"DiffChecks":     {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
 		"WriteSchema":    {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
+		// DiffSchema has a longer deadline, because it may spend maxImpactTime on computing the impact.
+		"DiffSchema": {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", TimeoutFactor: 2},
 	}
 
 	tenantRules = guard.Rules{
-		"ListTenants":    {Kind: guard.KindCheck, Scopes: authz.ScopeRead}, // readers must not need the right to delete
+		// ListTenants does not need ScopeTenant, which would also let a reader delete tenants.
+		"ListTenants":    {Kind: guard.KindCheck, Scopes: authz.ScopeRead},
 		"DiffTenants":    {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"GetTenantLimit": {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"SetTenantLimit": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster, Tenant: "tenant"},
@@ -56,7 +61,8 @@ var (
 	}
 
 	clusterRules = guard.Rules{
-		"Discover":           {Kind: guard.KindCheck, Auth: guard.AuthProbe, MaxRequestBytes: 1 << 10}, // nodes that look for their cluster have no key
+		// Discover needs no API key, because a node that is looking for its cluster has none.
+		"Discover":           {Kind: guard.KindCheck, Auth: guard.AuthProbe, MaxRequestBytes: 1 << 10},
 		"Status":             {Kind: guard.KindCheck, Scopes: authz.ScopeCluster},
 		"AddNode":            {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"RemoveNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
@@ -64,14 +70,14 @@ var (
 		"DemoteNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"TransferLeadership": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"HoldLevel":          {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
-		// Its clients may wait for a remote store.
+		// Backup has a longer deadline, because its client may be uploading to slow remote storage.
 		"Backup": {Kind: guard.KindRead, Scopes: authz.ScopeBackup, Interruptible: true, TimeoutFactor: 4},
 	}
 
 	auditRules  = guard.Rules{"ReadAuditTrail": {Kind: guard.KindLongStream, Scopes: authz.ScopeAudit, Tenant: "tenant"}}
 	callerRules = guard.Rules{"WhoAmI": {Kind: guard.KindCheck}}
 
-	// These return no data, so they need no scope.
+	// The benchmark and reflection services return no tenant data, so they need no scope.
 	benchRules      = guard.Rules{"Echo": {Kind: guard.KindCheck}, "BatchEcho": {Kind: guard.KindCheck}, "StreamEcho": {Kind: guard.KindLongStream}}
 	reflectionRules = guard.Rules{"ServerReflectionInfo": {Kind: guard.KindLongStream}}
 )

@@ -8,7 +8,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A schemaServer is pemba.v1.SchemaService.
+// A schemaServer implements pemba.v1.SchemaService.
 type schemaServer struct {
 	pembav1.UnimplementedSchemaServiceServer
 	base
@@ -90,7 +90,7 @@ func protoTypes(types []*authz.Definition) []*pembav1.ObjectType {
 	return out
 }
 
-// ValidateSchema checks the text of a schema.
+// ValidateSchema returns the errors and warnings of a schema without storing the schema.
 func (s *schemaServer) ValidateSchema(ctx context.Context, r *pembav1.ValidateSchemaRequest) (*pembav1.ValidateSchemaResponse, error) {
 	if n := len(r.GetSchema()); n > maxSchemaBytes {
 		return nil, tooLong("schema", n, maxSchemaBytes)
@@ -108,7 +108,7 @@ func (s *schemaServer) ValidateSchema(ctx context.Context, r *pembav1.ValidateSc
 	return reply, nil
 }
 
-// DiffSchema says what writing a schema would change.
+// DiffSchema reports how a proposed schema differs from the tenant's schema, without storing it.
 func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequest) (*pembav1.DiffSchemaResponse, error) {
 	if n := len(r.GetSchema()); n > maxSchemaBytes {
 		return nil, tooLong("schema", n, maxSchemaBytes)
@@ -138,7 +138,7 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 	return reply, nil
 }
 
-// SchemaHistory lists the schemas that are still readable.
+// SchemaHistory lists the versions of a tenant's schema that are still retained.
 func (s *schemaServer) SchemaHistory(ctx context.Context, r *pembav1.SchemaHistoryRequest) (*pembav1.SchemaHistoryResponse, error) {
 	consistency, err := consistencyOf(r.GetConsistency())
 	if err != nil {
@@ -155,8 +155,8 @@ func (s *schemaServer) SchemaHistory(ctx context.Context, r *pembav1.SchemaHisto
 	return reply, nil
 }
 
-// protoSchemaChange translates a change. The kinds of the wire count from 1, in
-// the same order.
+// protoSchemaChange converts a schema change to its message. The .proto file lists the kinds in the
+// same order as package authz, but numbers them from 1 instead of 0.
 func protoSchemaChange(c authz.Change) *pembav1.SchemaChange {
 	out := &pembav1.SchemaChange{
 		Kind: pembav1.SchemaChange_Kind(c.Kind + 1), Type: c.Type, Name: c.Name, Before: c.Before, After: c.After, Text: c.Text,

@@ -1,5 +1,5 @@
-// Package native is the front door of pemba's own API, pemba.v1 over gRPC. It
-// translates requests, answers and errors and decides nothing.
+// Package native serves pemba's own API, pemba.v1, over gRPC and as JSON. It only converts requests,
+// responses and errors. All decisions are made by package authz.
 package native
 
 import (
@@ -13,18 +13,19 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// maxBareRequest limits the requests of reflection and of the baseline for benchmarks, in bytes.
+// maxBareRequest limits the size of requests to the reflection and benchmark services, in bytes.
 const maxBareRequest = 256 << 10
 
-// Register adds pemba.v1 and reflection to a server.
+// Register adds the pemba.v1 services, their JSON endpoints and gRPC reflection to a server.
 func Register(to *guard.Server, c Config) {
 	b := base{service: c.Service, heartbeat: cmp.Or(c.Heartbeat, 5*time.Second), log: to.Log, tracer: to.Tracer, slow: to.SlowLog}
+	cluster := &clusterServer{base: b, version: c.Version, backupRecord: c.BackupRecord}
 	to.Register(
 		guard.Service{Desc: &pembav1.PermissionService_ServiceDesc, Impl: newPermissionServer(b, to.Meter), Rules: permissionRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.TupleService_ServiceDesc, Impl: &tupleServer{base: b}, Rules: tupleRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.SchemaService_ServiceDesc, Impl: &schemaServer{base: b}, Rules: schemaRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.TenantService_ServiceDesc, Impl: &tenantServer{base: b}, Rules: tenantRules, Status: statusOf},
-		guard.Service{Desc: &pembav1.ClusterService_ServiceDesc, Impl: &clusterServer{base: b, version: c.Version, backupRecord: c.BackupRecord}, Rules: clusterRules, Status: statusOf},
+		guard.Service{Desc: &pembav1.ClusterService_ServiceDesc, Impl: cluster, Rules: clusterRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.AuditService_ServiceDesc, Impl: &auditServer{base: b}, Rules: auditRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.CallerService_ServiceDesc, Impl: callerServer{}, Rules: callerRules},
 		guard.Service{Desc: &pembav1.BenchService_ServiceDesc, Impl: newBenchServer(), Rules: benchRules, Bare: true, MaxRequestBytes: maxBareRequest},
@@ -34,7 +35,8 @@ func Register(to *guard.Server, c Config) {
 	reflection.Register(reflectionRegistrar{to})
 }
 
-// reflectionRegistrar registers the services of gRPC reflection, which describes all others.
+// A reflectionRegistrar adapts a guard.Server to reflection.Register, so that the reflection
+// services are registered with reflectionRules.
 type reflectionRegistrar struct{ *guard.Server }
 
 func (r reflectionRegistrar) RegisterService(desc *grpc.ServiceDesc, impl any) {

@@ -11,12 +11,12 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A clusterServer is pemba.v1.ClusterService.
+// A clusterServer implements pemba.v1.ClusterService.
 type clusterServer struct {
 	pembav1.UnimplementedClusterServiceServer
 	base
 	version      string
-	backupRecord func() []byte // see Config
+	backupRecord func() []byte // see Config.BackupRecord
 }
 
 // Status describes the cluster as this node sees it.
@@ -58,6 +58,7 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 	return reply, nil
 }
 
+// backupStatus returns the state of the scheduled backups, or nil if there is nothing to report.
 func (s *clusterServer) backupStatus() *pembav1.BackupStatus {
 	if s.backupRecord == nil {
 		return nil

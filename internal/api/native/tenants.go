@@ -8,12 +8,13 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// These are the default and the maximum page size of ListTenants.
 const (
 	defaultTenants = 100
 	maxTenants     = 1000
 )
 
-// A tenantServer is pemba.v1.TenantService.
+// A tenantServer implements pemba.v1.TenantService.
 type tenantServer struct {
 	pembav1.UnimplementedTenantServiceServer
 	base
@@ -28,8 +29,8 @@ func (s *tenantServer) CreateTenant(ctx context.Context, r *pembav1.CreateTenant
 	return &pembav1.CreateTenantResponse{Token: token}, nil
 }
 
-// ListTenants returns a page of tenants. A page token is the last name of the
-// page before.
+// ListTenants returns a page of tenants. The page token is the name of the last tenant on the
+// previous page.
 func (s *tenantServer) ListTenants(ctx context.Context, r *pembav1.ListTenantsRequest) (*pembav1.ListTenantsResponse, error) {
 	size := int(r.GetPageSize())
 	switch {
@@ -55,7 +56,7 @@ func (s *tenantServer) ListTenants(ctx context.Context, r *pembav1.ListTenantsRe
 	return reply, nil
 }
 
-// DeleteTenant deletes a tenant with all that it holds.
+// DeleteTenant deletes a tenant and all its data.
 func (s *tenantServer) DeleteTenant(ctx context.Context, r *pembav1.DeleteTenantRequest) (*pembav1.DeleteTenantResponse, error) {
 	if err := s.service.DeleteTenant(ctx, guard.AuditCaller(ctx), r.GetName()); err != nil {
 		return nil, renamed(err, "tenant", "name")
@@ -63,7 +64,7 @@ func (s *tenantServer) DeleteTenant(ctx context.Context, r *pembav1.DeleteTenant
 	return &pembav1.DeleteTenantResponse{}, nil
 }
 
-// GetTenantLimit returns the size and the limit of a tenant.
+// GetTenantLimit returns the current size of a tenant and the limit on that size.
 func (s *tenantServer) GetTenantLimit(ctx context.Context, r *pembav1.GetTenantLimitRequest) (*pembav1.GetTenantLimitResponse, error) {
 	if err := checkLimitTarget(r.GetTenant(), r.GetDefault()); err != nil {
 		return nil, err
@@ -75,12 +76,13 @@ func (s *tenantServer) GetTenantLimit(ctx context.Context, r *pembav1.GetTenantL
 	return &pembav1.GetTenantLimitResponse{Limit: protoLimit(limit)}, nil
 }
 
-// SetTenantLimit sets the limit of a tenant.
+// SetTenantLimit sets the size limit of a tenant, or the default limit for all tenants.
 func (s *tenantServer) SetTenantLimit(ctx context.Context, r *pembav1.SetTenantLimitRequest) (*pembav1.SetTenantLimitResponse, error) {
 	if err := checkLimitTarget(r.GetTenant(), r.GetDefault()); err != nil {
 		return nil, err
 	}
-	maxSize := max(r.GetMaxSizeBytes(), 1) // so that no size has a special meaning
+	// Sizes below 1 are raised to 1, so that they are not mistaken for NoLimit or DefaultLimit.
+	maxSize := max(r.GetMaxSizeBytes(), 1)
 	switch _, isSize := r.GetLimit().(*pembav1.SetTenantLimitRequest_MaxSizeBytes); {
 	case r.GetUnlimited():
 		maxSize = authz.NoLimit
@@ -96,7 +98,8 @@ func (s *tenantServer) SetTenantLimit(ctx context.Context, r *pembav1.SetTenantL
 	return &pembav1.SetTenantLimitResponse{Limit: protoLimit(limit)}, nil
 }
 
-// checkLimitTarget keeps a name that is empty by mistake from selecting all tenants.
+// checkLimitTarget returns an error unless the request either names a tenant or sets default. This
+// keeps an accidentally empty name from selecting the default limit, which applies to all tenants.
 func checkLimitTarget(tenant string, isDefault bool) error {
 	if (tenant == "") != isDefault {
 		return invalid("tenant", tenant, "either a name or default")

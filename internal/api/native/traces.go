@@ -7,8 +7,8 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// traceCheck ends the span of a question with what the walk cost. Names and ids
-// stay out of traces.
+// traceCheck records the decision and the cost of a check in span, and ends the span. It records no
+// names or IDs, because they must not appear in traces.
 func traceCheck(span telemetry.Span, a *authz.CheckAnswer, err error) {
 	defer span.End()
 	if err != nil {
@@ -21,6 +21,7 @@ func traceCheck(span telemetry.Span, a *authz.CheckAnswer, err error) {
 	span.Int("pemba.revision", int64(a.Revision))
 }
 
+// traceBatch records the size and the total cost of a batch in span, and ends the span.
 func traceBatch(span telemetry.Span, a *authz.BatchAnswer, err error) {
 	defer span.End()
 	if err != nil {
@@ -30,7 +31,8 @@ func traceBatch(span telemetry.Span, a *authz.BatchAnswer, err error) {
 	results := a.Results
 	steps, reads, failed := 0, 0, 0
 	for i := range results {
-		steps, reads = steps+results[i].Steps, reads+results[i].Reads
+		steps += results[i].Steps
+		reads += results[i].Reads
 		if results[i].Err != nil {
 			failed++
 		}
@@ -52,7 +54,8 @@ func decisionText(d authz.Decision) string {
 	return "denied"
 }
 
-// endItem says how one message of a stream of checks ended.
+// endItem records the outcome of one StreamCheck request in its metrics and its span, and ends both.
+// err is nil if the request succeeded.
 func endItem(call telemetry.Call, span telemetry.Span, err *pembav1.Error) {
 	if span.Traced() {
 		span.Int("rpc.grpc.status_code", int64(err.GetCode()))

@@ -10,20 +10,19 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Limits that the .proto files promise.
+// These limits on requests are documented in the .proto files.
 const (
-	maxContextBytes  = 64 << 10 // caveat context of a question
-	maxItems         = 1000     // questions of a batch
-	maxContextual    = 100      // contextual tuples of a request
-	maxUpdates       = 10_000   // updates of a write
-	maxPreconditions = 100      // preconditions of a write
-	maxSchemaBytes   = 1 << 20  // text of a schema
-	maxTokenBytes    = 256      // a consistency token
+	maxContextBytes  = 64 << 10 // bytes of caveat context in one check
+	maxItems         = 1000     // checks in one batch
+	maxContextual    = 100      // contextual tuples in one request
+	maxUpdates       = 10_000   // updates in one write
+	maxPreconditions = 100      // preconditions in one write
+	maxSchemaBytes   = 1 << 20  // bytes in the text of a schema
+	maxTokenBytes    = 256      // bytes in a consistency token
 )
 
-// Absent messages translate to zero values, whose names are not valid, so the
-// check of names also finds what is missing.
-
+// objectOf converts an object without validating it. A nil message becomes the zero Object, which
+// fails validation later because its names are empty.
 func objectOf(o *pembav1.Object) tuple.Object {
 	return tuple.Object{Type: o.GetType(), ID: o.GetId()}
 }
@@ -32,7 +31,8 @@ func subjectOf(s *pembav1.Subject) tuple.Subject {
 	return plainSubject(s.GetType(), s.GetId(), s.GetRelation())
 }
 
-// plainSubject makes a subject; "..." in place of a relation says "none".
+// plainSubject returns the subject with the given parts. The relation "..." (tuple.Plain) means that
+// the subject has no relation, and becomes the empty string.
 func plainSubject(typ, id, relation string) tuple.Subject {
 	sub := tuple.Subject{Type: typ, ID: id, Relation: relation}
 	if sub.Relation == tuple.Plain {
@@ -41,7 +41,7 @@ func plainSubject(typ, id, relation string) tuple.Subject {
 	return sub
 }
 
-// tupleOf translates and checks a tuple; field is its path in the request.
+// tupleOf converts and validates a tuple. field is the tuple's path in the request, for errors.
 func tupleOf(field string, p *pembav1.Tuple) (tuple.Tuple, error) {
 	t := tuple.Tuple{
 		Object:   objectOf(p.GetObject()),
@@ -56,7 +56,8 @@ func tupleOf(field string, p *pembav1.Tuple) (tuple.Tuple, error) {
 		if err != nil {
 			return tuple.Tuple{}, tupleFieldError(field, err)
 		}
-		if t.Caveat = c.GetName(); !tuple.ValidType(t.Caveat) {
+		t.Caveat = c.GetName()
+		if !tuple.ValidType(t.Caveat) {
 			return tuple.Tuple{}, invalid(field+".caveat.name", t.Caveat, "a caveat that the schema declares, or no caveat at all")
 		}
 		t.Context = context
@@ -69,7 +70,7 @@ func tupleOf(field string, p *pembav1.Tuple) (tuple.Tuple, error) {
 	return t, nil
 }
 
-// expiryOf translates an expiry to Unix nanoseconds, 0 = none.
+// expiryOf converts the expiry time of a tuple to Unix nanoseconds. It returns 0 if p is nil.
 func expiryOf(field string, p *timestamppb.Timestamp) (int64, error) {
 	if p == nil {
 		return 0, nil
@@ -81,7 +82,7 @@ func expiryOf(field string, p *timestamppb.Timestamp) (int64, error) {
 	return expires, nil
 }
 
-// contextualTuplesOf translates contextual tuples.
+// contextualTuplesOf converts and validates the contextual tuples of a request.
 func contextualTuplesOf(ps []*pembav1.Tuple) ([]tuple.Tuple, error) {
 	const field = "contextual_tuples"
 	if len(ps) == 0 {
@@ -101,7 +102,7 @@ func contextualTuplesOf(ps []*pembav1.Tuple) ([]tuple.Tuple, error) {
 	return ts, nil
 }
 
-// contextOf decodes the caveat context of a question; "" is none.
+// contextOf decodes the JSON caveat context of a check. It returns nil if text is empty.
 func contextOf(field, text string) (map[string]any, error) {
 	if text == "" {
 		return nil, nil
@@ -116,7 +117,7 @@ func contextOf(field, text string) (map[string]any, error) {
 	return m, nil
 }
 
-// filterOf translates and checks a filter; field is its path.
+// filterOf converts and validates a filter. field is the filter's path in the request, for errors.
 func filterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
 	f := tuple.Filter{
 		Type:            p.GetType(),
@@ -136,7 +137,8 @@ func filterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
 	return f, nil
 }
 
-// anyFilterOf is filterOf where no filter selects everything.
+// anyFilterOf converts and validates an optional filter. If p is nil, it returns the zero Filter,
+// which matches every tuple.
 func anyFilterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
 	if p == nil {
 		return tuple.Filter{}, nil
@@ -144,7 +146,7 @@ func anyFilterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
 	return filterOf(field, p)
 }
 
-// protoTuple translates a stored tuple.
+// protoTuple converts a tuple to its message.
 func protoTuple(t tuple.Tuple) *pembav1.Tuple {
 	p := &pembav1.Tuple{
 		Object:   &pembav1.Object{Type: t.Object.Type, Id: t.Object.ID},
@@ -160,10 +162,11 @@ func protoTuple(t tuple.Tuple) *pembav1.Tuple {
 	return p
 }
 
-// at names one element of a repeated field.
+// at returns the path of element i of a repeated field, such as "items[3]".
 func at(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
 
-// validRow checks the names of a row (object, relation).
+// validRow returns an error if o is not a valid object or relation is not a valid name. Together
+// they identify a row: the tuples that share an object and a relation.
 func validRow(field string, o tuple.Object, relation string) error {
 	if err := o.Validate("object"); err != nil {
 		return tupleFieldError(field, err)

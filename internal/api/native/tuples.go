@@ -8,13 +8,13 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A tupleServer is pemba.v1.TupleService.
+// A tupleServer implements pemba.v1.TupleService.
 type tupleServer struct {
 	pembav1.UnimplementedTupleServiceServer
 	base
 }
 
-// Write changes tuples.
+// Write applies a list of tuple updates atomically, provided that all preconditions hold.
 func (s *tupleServer) Write(ctx context.Context, r *pembav1.WriteRequest) (*pembav1.WriteResponse, error) {
 	request, err := writeRequestOf(r)
 	if err != nil {
@@ -31,7 +31,8 @@ func protoCounts(n authz.WriteCounts) *pembav1.WriteCounts {
 	return &pembav1.WriteCounts{Created: uint64(n.Created), Changed: uint64(n.Changed), Deleted: uint64(n.Deleted), Unchanged: uint64(n.Unchanged)}
 }
 
-// OrderUpdates says in which order to make a change that needs several writes.
+// OrderUpdates assigns each update to a step, so that a client can split a large change into several
+// writes and apply them in a safe order. It writes nothing.
 func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesRequest) (*pembav1.OrderUpdatesResponse, error) {
 	write, err := writeRequestOf(&pembav1.WriteRequest{Updates: r.GetUpdates()})
 	if err != nil {

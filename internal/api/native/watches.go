@@ -10,11 +10,12 @@ import (
 )
 
 const (
-	maxWatchTypes = 100
+	maxWatchTypes = 100 // object types in one request
 	watchBatch    = 512 // changes in one message
 )
 
-// Watch streams what changes.
+// Watch streams the changes to a tenant until the client cancels the call. The first message
+// carries only the token at which the watch starts.
 func (s *tupleServer) Watch(r *pembav1.WatchRequest, stream grpc.ServerStreamingServer[pembav1.WatchResponse]) error {
 	request, err := watchRequestOf(r)
 	if err != nil {
@@ -55,7 +56,8 @@ func watchRequestOf(r *pembav1.WatchRequest) (authz.WatchRequest, error) {
 	return request, err
 }
 
-// sendChanges sends a revision in messages, the last of which has the token.
+// sendChanges sends the changes of one revision in one or more messages. Only the last message
+// carries the token and the metadata.
 func sendChanges(stream grpc.ServerStreamingServer[pembav1.WatchResponse], r authz.WatchedRevision) error {
 	for first := true; first || len(r.Tuples) > 0; first = false {
 		part := r.Tuples[:batchLen(r.Tuples, watchBatch, func(c authz.TupleChange) int { return c.Tuple.Size() })]
