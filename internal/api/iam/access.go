@@ -10,15 +10,15 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// Limits that access_service.proto promises.
+// These limits on requests are documented in access_service.proto.
 const (
 	maxIAMToken         = 4096 // bytes
 	maxAPIKey           = 256  // bytes
 	maxConsistencyToken = 256  // bytes
 )
 
-// accessServer is pemba.iam.v1.AccessService. Its callers are services, which are
-// admitted by the server's keys.
+// An accessServer implements pemba.iam.v1.AccessService. Its callers are the services of a cloud,
+// which authenticate with one of the server's API keys instead of an IAM token.
 type accessServer struct {
 	pb.UnimplementedAccessServiceServer
 	interceptor *interceptor
@@ -35,7 +35,7 @@ func (ic *interceptor) accessService() Mounted {
 	}}
 }
 
-// Authenticate returns the owner of a token, an API key or a signature.
+// Authenticate returns the subject to whom an IAM token, an API key or a request signature belongs.
 func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	authenticate, err := s.authentication(r)
 	if err != nil {
@@ -52,7 +52,7 @@ func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateReque
 	return &pb.AuthenticateResponse{Caller: pbCaller(c)}, nil
 }
 
-// authentication returns what authenticates the identity in a request.
+// authentication validates the one credential in r and returns the function that authenticates it.
 func (s *accessServer) authentication(r *pb.AuthenticateRequest) (func(context.Context, authz.Consistency) (*core.Caller, error), error) {
 	token, apiKey, signature := r.GetIamToken(), r.GetApiKey(), r.GetSignature()
 	switch {
@@ -75,7 +75,7 @@ func (s *accessServer) authentication(r *pb.AuthenticateRequest) (func(context.C
 	}, checkToken(token)
 }
 
-// Authorize answers one question.
+// Authorize reports whether a subject has a permission on a resource.
 func (s *accessServer) Authorize(ctx context.Context, r *pb.AuthorizeRequest) (*pb.AuthorizeResponse, error) {
 	ask, err := authorizeRequestOf(r)
 	if err != nil {
@@ -108,13 +108,15 @@ func authorizeRequestOf(r *pb.AuthorizeRequest) (*core.AuthorizeRequest, error) 
 	var err error
 	switch who := r.GetIdentity().(type) {
 	case *pb.AuthorizeRequest_IamToken:
-		ask.Token, err = who.IamToken, checkToken(who.IamToken)
+		ask.Token = who.IamToken
+		err = checkToken(who.IamToken)
 	case *pb.AuthorizeRequest_ApiKey:
-		ask.APIKey, err = who.ApiKey, checkAPIKey(who.ApiKey)
+		ask.APIKey = who.ApiKey
+		err = checkAPIKey(who.ApiKey)
 	case *pb.AuthorizeRequest_Signature:
 		ask.Signature, err = signatureOf(who.Signature)
 	case *pb.AuthorizeRequest_Subject:
-		ask.Subject, err = givenSubject(who.Subject.GetType(), who.Subject.GetId())
+		ask.Subject, err = requireSubject(who.Subject.GetType(), who.Subject.GetId())
 	case *pb.AuthorizeRequest_Anonymous:
 	default:
 		err = noIdentity()
@@ -129,7 +131,8 @@ func authorizeRequestOf(r *pb.AuthorizeRequest) (*core.AuthorizeRequest, error) 
 	return ask, err
 }
 
-// BulkAuthorize answers several questions.
+// BulkAuthorize checks several permissions and resources for one subject. The response says allowed
+// only if none of the results is a denial.
 func (s *accessServer) BulkAuthorize(ctx context.Context, r *pb.BulkAuthorizeRequest) (*pb.BulkAuthorizeResponse, error) {
 	ask, err := bulkOf(r)
 	if err != nil {
@@ -157,19 +160,21 @@ func actionResult(r *core.ActionResult) *pb.ActionResult {
 	return out
 }
 
-// bulkOf translates a BulkAuthorizeRequest.
+// bulkOf converts and validates a BulkAuthorizeRequest.
 func bulkOf(r *pb.BulkAuthorizeRequest) (*core.BulkRequest, error) {
 	ask := &core.BulkRequest{Explain: r.GetExplain()}
 	var err error
 	switch who := r.GetIdentity().(type) {
 	case *pb.BulkAuthorizeRequest_IamToken:
-		ask.Token, err = who.IamToken, checkToken(who.IamToken)
+		ask.Token = who.IamToken
+		err = checkToken(who.IamToken)
 	case *pb.BulkAuthorizeRequest_ApiKey:
-		ask.APIKey, err = who.ApiKey, checkAPIKey(who.ApiKey)
+		ask.APIKey = who.ApiKey
+		err = checkAPIKey(who.ApiKey)
 	case *pb.BulkAuthorizeRequest_Signature:
 		ask.Signature, err = signatureOf(who.Signature)
 	case *pb.BulkAuthorizeRequest_Subject:
-		ask.Subject, err = givenSubject(who.Subject.GetType(), who.Subject.GetId())
+		ask.Subject, err = requireSubject(who.Subject.GetType(), who.Subject.GetId())
 	case *pb.BulkAuthorizeRequest_Anonymous:
 	default:
 		err = noIdentity()
@@ -193,7 +198,8 @@ func bulkOf(r *pb.BulkAuthorizeRequest) (*core.BulkRequest, error) {
 	return ask, questionsOf(r, ask)
 }
 
-// questionsOf translates the actions and the matrix of a request.
+// questionsOf copies the checks of r into ask. A request lists them as single actions, or as a
+// matrix of permissions and resource paths.
 func questionsOf(r *pb.BulkAuthorizeRequest, ask *core.BulkRequest) error {
 	for i, a := range r.GetActions() {
 		path, err := pathOf(at("actions", i)+".resource_path", a.GetResourcePath())
@@ -213,7 +219,8 @@ func questionsOf(r *pb.BulkAuthorizeRequest, ask *core.BulkRequest) error {
 	return nil
 }
 
-// decisionOf translates a decision. No other code returns DECISION_ALLOWED.
+// decisionOf converts a decision to its API value. It is the only function in this package that
+// returns DECISION_ALLOWED.
 func decisionOf(allowed bool) pembav1.Decision {
 	if allowed {
 		return pembav1.Decision_DECISION_ALLOWED

@@ -64,7 +64,7 @@ func BenchmarkAuthorize(b *testing.B) {
 	a := newAsked(b)
 	b.Run("core", func(b *testing.B) {
 		b.ReportAllocs()
-		path := []core.Resource{ownResource(a.message.GetResourcePath()[0]), ownResource(a.message.GetResourcePath()[1])}
+		path := []core.Resource{coreResource(a.message.GetResourcePath()[0]), coreResource(a.message.GetResourcePath()[1])}
 		for b.Loop() {
 			got, err := a.iam.Authorize(context.Background(), &core.AuthorizeRequest{Token: a.message.GetIamToken(), Permission: a.message.GetPermission(), Path: path})
 			if err != nil || !got.Allowed {

@@ -148,7 +148,7 @@ func (w *accessWorld) calls(t *testing.T) map[string]func(ctx context.Context) e
 	t.Helper()
 	calls := map[string]func(ctx context.Context) error{}
 	guarded := map[string]string{}
-	for _, k := range guardedKinds {
+	for _, k := range bindingOnlyKinds {
 		guarded["yandex.cloud."+k.service] = k.kind
 	}
 	for _, service := range w.services(t) {

@@ -13,8 +13,8 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// checkToken refuses IAM tokens of an invalid length. An empty one would mean an anonymous
-// caller.
+// checkToken returns an error if an IAM token is empty or too long. An empty token must be rejected
+// here, because package core would treat it as an anonymous caller.
 func checkToken(token string) error {
 	switch {
 	case token == "":
@@ -25,7 +25,7 @@ func checkToken(token string) error {
 	return nil
 }
 
-// checkAPIKey is checkToken for API keys.
+// checkAPIKey returns an error if an API key is empty or too long.
 func checkAPIKey(secret string) error {
 	switch {
 	case secret == "":
@@ -36,8 +36,8 @@ func checkAPIKey(secret string) error {
 	return nil
 }
 
-// signatureOf translates a signature and checks the limits of signature.proto. Their values
-// come from the caller, but client/sigv4 passes on no others.
+// signatureOf converts a request signature and checks its fields against the limits in
+// signature.proto. Signatures that package client/sigv4 extracts from a request meet these limits.
 func signatureOf(g *pb.Signature) (*core.Signature, error) {
 	for _, f := range []struct {
 		name, value string
@@ -67,9 +67,9 @@ func signatureOf(g *pb.Signature) (*core.Signature, error) {
 	}, nil
 }
 
-// givenSubject translates a subject that a service says has authenticated; an
-// empty one would be an anonymous caller.
-func givenSubject(typ, id string) (core.Subject, error) {
+// requireSubject converts a subject that the calling service has already authenticated. It rejects
+// an empty type or ID, because package core would treat an empty subject as an anonymous caller.
+func requireSubject(typ, id string) (core.Subject, error) {
 	switch {
 	case typ == "":
 		return core.Subject{}, missing("subject.type", "set it to userAccount, serviceAccount or federatedUser")
@@ -83,12 +83,12 @@ func noIdentity() error {
 	return missing("identity", "set iam_token, api_key, signature, subject or anonymous")
 }
 
-// missing says that a required field is absent.
+// missing returns the error for a required field that is absent. fix tells the client what to do.
 func missing(field, fix string) error {
 	return &authz.Error{Reason: apierr.MissingField, Field: field, Message: field + " is missing", Fix: fix}
 }
 
-// at names one element of a repeated field.
+// at returns the path of element i of a repeated field, such as "actions[3]".
 func at(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
 
 func noPath(field string) error {
@@ -99,21 +99,22 @@ func incompleteResource(field string) error {
 	return missing(field, "a resource needs a kind and an ID")
 }
 
-// pathOf translates a resource path.
+// pathOf converts a resource path. The path must not be empty, and each element needs a kind and an ID.
 func pathOf(field string, path []*pb.Resource) ([]core.Resource, error) {
 	if len(path) == 0 {
 		return nil, noPath(field)
 	}
 	out := make([]core.Resource, len(path))
 	for i, r := range path {
-		if out[i] = ownResource(r); out[i].Kind == "" || out[i].ID == "" {
+		out[i] = coreResource(r)
+		if out[i].Kind == "" || out[i].ID == "" {
 			return nil, incompleteResource(at(field, i))
 		}
 	}
 	return out, nil
 }
 
-// consistencyOf translates a consistency; absent = any.
+// consistencyOf converts the consistency of a request. A request without one gets authz.Any.
 func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
 	switch level := c.GetLevel().(type) {
 	case nil, *pembav1.Consistency_Any:
@@ -138,7 +139,8 @@ func withToken(level authz.ConsistencyMode, field, token string) (authz.Consiste
 	return authz.Consistency{Mode: level, Token: token}, nil
 }
 
-// accessError sets the field of an error about a consistency token to the path in the request.
+// accessError renames the field that err blames to the path that it has in an AccessService request.
+// This affects errors about the consistency token and about the kind of a resource.
 func accessError(err error, c authz.Consistency) error {
 	var e *authz.Error
 	if !errors.As(err, &e) {
@@ -150,7 +152,8 @@ func accessError(err error, c authz.Consistency) error {
 		moved.Field = "consistency.at_least"
 	case c.Mode == authz.Exactly && aboutToken(e):
 		moved.Field = "consistency.exactly"
-	case strings.HasSuffix(e.Field, "].type"): // of a path
+	case strings.HasSuffix(e.Field, "].type"):
+		// In a resource path, this API says "kind" where package core says "type".
 		moved.Field = strings.TrimSuffix(e.Field, "type") + "kind"
 	default:
 		return err
@@ -158,8 +161,8 @@ func accessError(err error, c authz.Consistency) error {
 	return &moved
 }
 
-// aboutToken reports whether an error is about a consistency token. This includes an unreadable
-// revision, because only a token can name one.
+// aboutToken reports whether e concerns the consistency token. An out-of-range error without a field
+// counts too, because only the token can select a revision that is not readable.
 func aboutToken(e *authz.Error) bool {
 	return strings.HasPrefix(e.Field, "consistency") || e.Code() == apierr.CodeOutOfRange && e.Field == ""
 }

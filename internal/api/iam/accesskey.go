@@ -29,7 +29,7 @@ func (s accessKeyService) get(ctx context.Context, call *core.Call, r *awscompat
 
 func (s accessKeyService) list(ctx context.Context, call *core.Call, r *awscompatibility.ListAccessKeysRequest) (*awscompatibility.ListAccessKeysResponse, error) {
 	found, next, err := s.iam.AccessKeys(ctx, call, r.GetServiceAccountId(), pageIn(r))
-	return &awscompatibility.ListAccessKeysResponse{AccessKeys: all(found, protoAccessKey), NextPageToken: next}, err
+	return &awscompatibility.ListAccessKeysResponse{AccessKeys: mapSlice(found, protoAccessKey), NextPageToken: next}, err
 }
 
 func (s accessKeyService) create(ctx context.Context, call *core.Call, r *awscompatibility.CreateAccessKeyRequest) (*awscompatibility.CreateAccessKeyResponse, error) {
@@ -42,7 +42,7 @@ func (s accessKeyService) create(ctx context.Context, call *core.Call, r *awscom
 }
 
 func (s accessKeyService) update(ctx context.Context, call *core.Call, r *awscompatibility.UpdateAccessKeyRequest) (*operation.Operation, error) {
-	op, err := s.iam.UpdateAccessKey(ctx, call, r.GetAccessKeyId(), r.GetDescription(), updated(r))
+	op, err := s.iam.UpdateAccessKey(ctx, call, r.GetAccessKeyId(), r.GetDescription(), updatedFields(r))
 	return operationOf(call, op, err)
 }
 

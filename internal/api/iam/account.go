@@ -34,7 +34,7 @@ func (s accountService) list(ctx context.Context, call *core.Call, r *iamv1.List
 		return nil, err
 	}
 	found, next, err := s.iam.Accounts(ctx, call, r.GetFolderId(), name, pageIn(r))
-	return &iamv1.ListServiceAccountsResponse{ServiceAccounts: all(found, protoAccount), NextPageToken: next}, err
+	return &iamv1.ListServiceAccountsResponse{ServiceAccounts: mapSlice(found, protoAccount), NextPageToken: next}, err
 }
 
 func (s accountService) create(ctx context.Context, call *core.Call, r *iamv1.CreateServiceAccountRequest) (*operation.Operation, error) {
@@ -46,7 +46,7 @@ func (s accountService) create(ctx context.Context, call *core.Call, r *iamv1.Cr
 func (s accountService) update(ctx context.Context, call *core.Call, r *iamv1.UpdateServiceAccountRequest) (*operation.Operation, error) {
 	op, err := s.iam.UpdateAccount(ctx, call, core.AccountUpdate{
 		ID: r.GetServiceAccountId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
-		ExpiresAt: timeOf(r.GetExpiresAt()), Fields: updated(r),
+		ExpiresAt: timeOf(r.GetExpiresAt()), Fields: updatedFields(r),
 	})
 	return operationOf(call, op, err)
 }
@@ -61,7 +61,8 @@ func (s accountService) listOperations(ctx context.Context, call *core.Call, r *
 	return &iamv1.ListServiceAccountOperationsResponse{Operations: found, NextPageToken: next}, err
 }
 
-// suspend takes no expiry; set the expiry of the account instead.
+// suspend suspends a service account. It rejects the request's expires_at field, which is not
+// supported. Clients can set the account's expiry with Update instead.
 func (s accountService) suspend(ctx context.Context, call *core.Call, r *iamv1.SuspendServiceAccountRequest) (*operation.Operation, error) {
 	if r.GetExpiresAt() != nil {
 		return nil, unimplemented("suspending a service account does not change its expiry; use Update with expires_at")

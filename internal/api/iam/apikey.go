@@ -29,12 +29,14 @@ func (s apiKeyService) get(ctx context.Context, call *core.Call, r *iamv1.GetApi
 
 func (s apiKeyService) list(ctx context.Context, call *core.Call, r *iamv1.ListApiKeysRequest) (*iamv1.ListApiKeysResponse, error) {
 	found, next, err := s.iam.APIKeys(ctx, call, r.GetServiceAccountId(), pageIn(r))
-	return &iamv1.ListApiKeysResponse{ApiKeys: all(found, protoAPIKey), NextPageToken: next}, err
+	return &iamv1.ListApiKeysResponse{ApiKeys: mapSlice(found, protoAPIKey), NextPageToken: next}, err
 }
 
 func (s apiKeyService) create(ctx context.Context, call *core.Call, r *iamv1.CreateApiKeyRequest) (*iamv1.CreateApiKeyResponse, error) {
 	scopes := r.GetScopes()
-	//nolint:staticcheck // deprecated, but to ignore the scope that an older client sends would widen the key
+	// Older clients send the deprecated field scope. Ignoring it would give the key more rights
+	// than the client asked for.
+	//nolint:staticcheck // older clients still send this field
 	if old := r.GetScope(); old != "" && !slices.Contains(scopes, old) {
 		scopes = append(slices.Clone(scopes), old)
 	}
@@ -50,7 +52,7 @@ func (s apiKeyService) create(ctx context.Context, call *core.Call, r *iamv1.Cre
 
 func (s apiKeyService) update(ctx context.Context, call *core.Call, r *iamv1.UpdateApiKeyRequest) (*operation.Operation, error) {
 	op, err := s.iam.UpdateAPIKey(ctx, call, core.APIKeyUpdate{
-		ID: r.GetApiKeyId(), Description: r.GetDescription(), Scopes: r.GetScopes(), ExpiresAt: timeOf(r.GetExpiresAt()), Fields: updated(r),
+		ID: r.GetApiKeyId(), Description: r.GetDescription(), Scopes: r.GetScopes(), ExpiresAt: timeOf(r.GetExpiresAt()), Fields: updatedFields(r),
 	})
 	return operationOf(call, op, err)
 }

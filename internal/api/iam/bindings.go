@@ -9,29 +9,29 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// bindings returns the three methods for access bindings, which all services have whose resources
-// can have them.
+// bindings returns the methods that list, set and update the access bindings of resources of the
+// given kind. Every service whose resources can have access bindings includes these three methods.
 func (ic *interceptor) bindings(kind string) []method {
 	on := func(id string) core.Resource { return core.Resource{Kind: kind, ID: id} }
 	return []method{
 		rpc("ListAccessBindings", func(ctx context.Context, call *core.Call, r *access.ListAccessBindingsRequest) (*access.ListAccessBindingsResponse, error) {
 			found, next, err := ic.iam.Bindings(ctx, call, on(r.GetResourceId()), pageIn(r))
-			return &access.ListAccessBindingsResponse{AccessBindings: all(found, protoBinding), NextPageToken: next}, err
+			return &access.ListAccessBindingsResponse{AccessBindings: mapSlice(found, protoBinding), NextPageToken: next}, err
 		}),
 		rpc(setBindings, func(ctx context.Context, call *core.Call, r *access.SetAccessBindingsRequest) (*operation.Operation, error) {
-			op, err := ic.iam.SetBindings(ctx, call, on(r.GetResourceId()), all(r.GetAccessBindings(), bindingOf))
+			op, err := ic.iam.SetBindings(ctx, call, on(r.GetResourceId()), mapSlice(r.GetAccessBindings(), bindingOf))
 			return operationOf(call, op, err)
 		}),
 		rpc(updateBindings, func(ctx context.Context, call *core.Call, r *access.UpdateAccessBindingsRequest) (*operation.Operation, error) {
-			op, err := ic.iam.UpdateBindings(ctx, call, on(r.GetResourceId()), all(r.GetAccessBindingDeltas(), deltaOf))
+			op, err := ic.iam.UpdateBindings(ctx, call, on(r.GetResourceId()), mapSlice(r.GetAccessBindingDeltas(), deltaOf))
 			return operationOf(call, op, err)
 		}),
 	}
 }
 
-// guarded serves only the access bindings of a resource kind. Another server has the kind's own
-// service.
-func (ic *interceptor) guarded(k guardedKind) Mounted {
+// bindingOnlyService returns the vendor's service for k with only its access binding methods. The
+// other methods of that service are implemented by the server that owns the resources.
+func (ic *interceptor) bindingOnlyService(k bindingOnlyKind) Mounted {
 	return ic.service("yandex.cloud."+k.service, "yandex/cloud/"+k.file, ic.bindings(k.kind)...)
 }
 
@@ -43,8 +43,8 @@ func protoBinding(b core.Binding) *access.AccessBinding {
 	return &access.AccessBinding{RoleId: b.RoleID, Subject: &access.Subject{Id: b.Subject.ID, Type: string(b.Subject.Type)}}
 }
 
-// deltaOf translates a delta. The rules of the request have already checked that its action is
-// known.
+// deltaOf converts a change to an access binding. Request validation has already rejected unknown
+// actions.
 func deltaOf(d *access.AccessBindingDelta) core.BindingDelta {
 	return core.BindingDelta{Remove: d.GetAction() == access.AccessBindingAction_REMOVE, Binding: bindingOf(d.GetAccessBinding())}
 }

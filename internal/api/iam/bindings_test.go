@@ -77,7 +77,7 @@ func TestBindings_OfEveryKindAreListedSetAndUpdated(t *testing.T) {
 	s := open(t)
 	robot, _ := s.account(t, "robot")
 	other, _ := s.account(t, "other")
-	for _, k := range guardedKinds {
+	for _, k := range bindingOnlyKinds {
 		c := bindingsClient{s.conn, "yandex.cloud." + k.service}
 		id := s.registered(t, k.kind)
 		op, err := c.set(s.ctx, id, binding("viewer", "serviceAccount", robot))

@@ -9,9 +9,11 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// Methods of access policies, which deny what roles grant.
+// noPolicies is the error message of policyMethods. The vendor's access policies deny actions that
+// roles would grant, and pemba does not implement them.
 const noPolicies = "access policies are not supported; an action is denied unless a role allows it"
 
+// policyMethods lists the access policy methods of organizations, clouds and folders.
 var policyMethods = []string{"ListAccessPolicyBindings", "BindAccessPolicy", "UnbindAccessPolicy", "UpdateAccessPolicyBindingParameters"}
 
 // cloudService serves resourcemanager.v1.CloudService.
@@ -22,7 +24,7 @@ func (s cloudService) mounted() Mounted {
 		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
 		rpc("ListOperations", s.listOperations))
 	return s.service("yandex.cloud.resourcemanager.v1.CloudService", "yandex/cloud/resourcemanager/v1/cloud_service.proto",
-		append(methods, lacking(noPolicies, policyMethods...)...)...)
+		append(methods, unsupported(noPolicies, policyMethods...)...)...)
 }
 
 func (s cloudService) get(ctx context.Context, call *core.Call, r *resv1.GetCloudRequest) (*resv1.Cloud, error) {
@@ -39,7 +41,7 @@ func (s cloudService) list(ctx context.Context, call *core.Call, r *resv1.ListCl
 		return nil, err
 	}
 	found, next, err := s.iam.Clouds(ctx, call, r.GetOrganizationId(), name, pageIn(r))
-	return &resv1.ListCloudsResponse{Clouds: all(found, protoCloud), NextPageToken: next}, err
+	return &resv1.ListCloudsResponse{Clouds: mapSlice(found, protoCloud), NextPageToken: next}, err
 }
 
 func (s cloudService) create(ctx context.Context, call *core.Call, r *resv1.CreateCloudRequest) (*operation.Operation, error) {
@@ -49,7 +51,7 @@ func (s cloudService) create(ctx context.Context, call *core.Call, r *resv1.Crea
 
 func (s cloudService) update(ctx context.Context, call *core.Call, r *resv1.UpdateCloudRequest) (*operation.Operation, error) {
 	op, err := s.iam.UpdateCloud(ctx, call, core.CloudUpdate{
-		ID: r.GetCloudId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updated(r),
+		ID: r.GetCloudId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
 	})
 	return operationOf(call, op, err)
 }

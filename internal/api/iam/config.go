@@ -7,16 +7,16 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// Config configures the services.
+// Config configures the services of this package.
 type Config struct {
-	// Service is the IAM layer. Required.
+	// Service is the IAM that answers the requests. Only OwnWithout accepts nil.
 	Service *core.Service
 
-	// Address is the HOST:PORT that ApiEndpointService returns for all services. "" = the one that
-	// each request has used.
+	// Address is the HOST:PORT that ApiEndpointService returns for every service. If it is empty,
+	// each client gets the address to which it sent its request.
 	Address string
 
-	// Log is for errors that clients must not see. nil = slog.Default().
+	// Log receives the details of errors that clients must not see. The default is slog.Default().
 	Log *slog.Logger
 }
 
@@ -27,5 +27,5 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// A Mounted service can be registered with a guard.Server.
+// Mounted is a gRPC service with its rules, ready to be registered with a guard.Server.
 type Mounted = guard.Service

@@ -1,4 +1,7 @@
-// Package iam is the front door of the IAM layer: the vendor's public gRPC API,
-// and our own beside it. It translates requests, answers and errors and decides
-// nothing; the layer itself, package iam of the module, is called core here.
+// Package iam serves the APIs of pemba's cloud IAM. One is the public gRPC and REST API of Yandex
+// Cloud, called "the vendor" here, so that the vendor's SDKs work unchanged. The other is pemba's
+// own pemba.iam.v1.
+//
+// The package only converts requests, responses and errors. All decisions are made by the module's
+// top-level package iam, which is imported under the name core.
 package iam

@@ -16,23 +16,23 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// endpoints serves endpoint.ApiEndpointService. It returns the same address for every service of
-// which the node serves at least a part; see Config.Address.
+// endpoints returns the service endpoint.ApiEndpointService, which SDKs ask for the addresses of the
+// other services. It reports the same address for all of them. public is Config.Address.
 func (ic *interceptor) endpoints(public string) Mounted {
 	ids := endpointIDs()
 	return ic.service("yandex.cloud.endpoint.ApiEndpointService", "yandex/cloud/endpoint/api_endpoint_service.proto",
-		opened(rpc("Get", func(ctx context.Context, _ *core.Call, r *endpoint.GetApiEndpointRequest) (*endpoint.ApiEndpoint, error) {
+		withoutAuth(rpc("Get", func(ctx context.Context, _ *core.Call, r *endpoint.GetApiEndpointRequest) (*endpoint.ApiEndpoint, error) {
 			id := r.GetApiEndpointId()
 			if !slices.Contains(ids, id) {
 				return nil, &authz.Error{Reason: apierr.EndpointNotFound, Field: "api_endpoint_id", Value: id,
 					Message: "this server has no service with this ID", Fix: "list the endpoints to see the supported services"}
 			}
-			address, err := discover(ctx, public)
+			address, err := endpointAddress(ctx, public)
 			return &endpoint.ApiEndpoint{Id: id, Address: address}, err
 		})),
-		opened(rpc("List", func(ctx context.Context, _ *core.Call, _ *endpoint.ListApiEndpointsRequest) (*endpoint.ListApiEndpointsResponse, error) {
-			address, err := discover(ctx, public)
-			return &endpoint.ListApiEndpointsResponse{Endpoints: all(ids, func(id string) *endpoint.ApiEndpoint {
+		withoutAuth(rpc("List", func(ctx context.Context, _ *core.Call, _ *endpoint.ListApiEndpointsRequest) (*endpoint.ListApiEndpointsResponse, error) {
+			address, err := endpointAddress(ctx, public)
+			return &endpoint.ListApiEndpointsResponse{Endpoints: mapSlice(ids, func(id string) *endpoint.ApiEndpoint {
 				return &endpoint.ApiEndpoint{Id: id, Address: address}
 			})}, err
 		})),
@@ -42,10 +42,11 @@ func (ic *interceptor) endpoints(public string) Mounted {
 // hostPort matches HOST[:PORT].
 var hostPort = regexp.MustCompile(`^([\w.-]{1,253}|\[[[:xdigit:]:.]{2,45}\])(?::(\d{1,5}))?$`)
 
-// discover returns the public address, or else the one that the request has used: the client has
-// verified the certificate for that name. It forbids caching, because otherwise one client could
-// choose where others send their credentials.
-func discover(ctx context.Context, public string) (string, error) {
+// endpointAddress returns the address that clients should use. That is public if it is set, and
+// otherwise the host of the request, for which the client has already verified the certificate.
+// The response is marked as not cacheable. Otherwise one client could poison a shared cache with a
+// host of its choice, and other clients would send their credentials there.
+func endpointAddress(ctx context.Context, public string) (string, error) {
 	if err := grpc.SetHeader(ctx, metadata.Pairs("cache-control", "no-store")); err != nil || public != "" {
 		return public, err
 	}
@@ -56,11 +57,10 @@ func discover(ctx context.Context, public string) (string, error) {
 	return m[1] + ":" + cmp.Or(m[2], "443"), nil
 }
 
-// endpointIDs returns the IDs, sorted, with which clients look up the services that this node
-// serves.
+// endpointIDs returns the sorted IDs under which SDKs look up the services that this node serves.
 func endpointIDs() []string {
 	ids := []string{"endpoint", "iam", "operation", "organization-manager", "organizationmanager", "quota-manager", "resource-manager", "resourcemanager"}
-	for _, k := range guardedKinds {
+	for _, k := range bindingOnlyKinds {
 		ids = append(ids, k.endpoint)
 	}
 	slices.Sort(ids)

@@ -16,10 +16,10 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// domain is the domain of ErrorInfo, which defines the reasons.
+// domain is the domain in the ErrorInfo details of this package's errors.
 const domain = "pemba.iam.v1"
 
-// A failure is a gRPC status together with its cause, which traces show.
+// A failure is a gRPC status error that keeps its cause, so that traces can show the cause.
 type failure struct {
 	status *status.Status
 	cause  error
@@ -29,34 +29,39 @@ func (f *failure) Error() string              { return f.status.Err().Error() }
 func (f *failure) GRPCStatus() *status.Status { return f.status }
 func (f *failure) Unwrap() error              { return f.cause }
 
-// failed turns any error into a gRPC status. An error that the table does not have is logged
-// and becomes INTERNAL without its text. The details contain the request ID, to find it in the
-// log.
-func (ic *interceptor) failed(method, requestID string, err error) error {
+// statusError converts the error of a method to a gRPC status error. An unexpected error is logged
+// and reaches the client as INTERNAL, without its text. The status details contain the request ID,
+// with which an operator can find the log entry.
+func (ic *interceptor) statusError(method, requestID string, err error) error {
 	request := &errdetails.RequestInfo{RequestId: requestID}
-	if own, ok := err.(interface{ GRPCStatus() *status.Status }); ok { // of gRPC, or unimplemented
-		return &failure{withDetails(own.GRPCStatus(), request), err}
+	// Errors from gRPC itself and from unimplemented already have a status.
+	if withStatus, ok := err.(interface{ GRPCStatus() *status.Status }); ok {
+		return &failure{status: withDetails(withStatus.GRPCStatus(), request), cause: err}
 	}
 	guard.LogInternal(ic.log, err, "method", method, "request", requestID)
-	return &failure{statusOf(err, request), err}
+	return &failure{status: statusOf(err, request), cause: err}
 }
 
-// statusOf is the guard's default with the differences of the vendor's API.
+// statusOf converts err to a gRPC status that follows the conventions of the vendor's API. Only
+// INVALID_ARGUMENT names a field, an exceeded quota has QuotaFailure details, and any other
+// RESOURCE_EXHAUSTED error has a retry delay.
 func statusOf(err error, details ...protoadapt.MessageV1) *status.Status {
 	e := *guard.DomainError(err)
 	if e.Code() != apierr.CodeInvalidArgument {
 		e.Field = ""
 	}
 	if over := (*core.LimitError)(nil); errors.As(err, &over) {
-		details, e.Retry = append(details, quotaFailure(over)), -1 // repeating does not help
+		details = append(details, quotaFailure(over))
+		// A negative delay tells the client that retrying will not help.
+		e.Retry = -1
 	} else if e.Code() == apierr.CodeResourceExhausted {
 		e.Retry = cmp.Or(e.Retry, time.Second)
 	}
 	return guard.NewStatus(&e, domain, details...)
 }
 
-// status converts errors outside of serve: refusals of the guard, and errors of services that are not
-// made of methods.
+// status converts an error that does not pass through serve, and gives it a new request ID. These
+// are the refusals of package guard and the errors of AccessService and SetupService.
 func (ic *interceptor) status(e *authz.Error) error {
 	return statusOf(e, &errdetails.RequestInfo{RequestId: newRequestID()}).Err()
 }

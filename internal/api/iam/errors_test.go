@@ -22,7 +22,7 @@ import (
 func failing(err error) (*status.Status, string) {
 	var log bytes.Buffer
 	ic := &interceptor{log: slog.New(slog.NewTextHandler(&log, nil))}
-	return status.Convert(ic.failed("/s/M", "request-1", err)), log.String()
+	return status.Convert(ic.statusError("/s/M", "request-1", err)), log.String()
 }
 
 // detail returns the detail of a type.
@@ -96,7 +96,7 @@ func TestErrors_InternalOnesLeakNothing(t *testing.T) {
 func TestErrors_KeepTheirCauseForTraces(t *testing.T) {
 	ic := &interceptor{log: discard}
 	var e *authz.Error
-	if err := ic.failed("/s/M", "r", &authz.Error{Reason: "RESOURCE_NOT_FOUND"}); !errors.As(err, &e) || e.Reason != "RESOURCE_NOT_FOUND" {
+	if err := ic.statusError("/s/M", "r", &authz.Error{Reason: "RESOURCE_NOT_FOUND"}); !errors.As(err, &e) || e.Reason != "RESOURCE_NOT_FOUND" {
 		t.Errorf("got %v", err)
 	}
 }

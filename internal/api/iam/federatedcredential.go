@@ -27,7 +27,7 @@ func (s federatedCredentialService) get(ctx context.Context, call *core.Call, r 
 
 func (s federatedCredentialService) list(ctx context.Context, call *core.Call, r *workloadv1.ListFederatedCredentialsRequest) (*workloadv1.ListFederatedCredentialsResponse, error) {
 	found, next, err := s.iam.FederatedCredentials(ctx, call, r.GetServiceAccountId(), pageIn(r))
-	return &workloadv1.ListFederatedCredentialsResponse{FederatedCredentials: all(found, protoFederatedCredential), NextPageToken: next}, err
+	return &workloadv1.ListFederatedCredentialsResponse{FederatedCredentials: mapSlice(found, protoFederatedCredential), NextPageToken: next}, err
 }
 
 func (s federatedCredentialService) create(ctx context.Context, call *core.Call, r *workloadv1.CreateFederatedCredentialRequest) (*operation.Operation, error) {

@@ -15,8 +15,9 @@ import (
 
 const noDomains = "domains of federations are not supported"
 
-// federationService serves organizationmanager.v1.saml.FederationService. Its SAML settings
-// are stored, but users sign in with OpenID Connect: see AdminService.SetIdentityProvider.
+// federationService serves organizationmanager.v1.saml.FederationService. It stores a federation's
+// SAML settings but does not use them. Users sign in with OpenID Connect, which is configured with
+// AdminService.SetIdentityProvider.
 type federationService struct{ *interceptor }
 
 func (s federationService) mounted() Mounted {
@@ -26,7 +27,7 @@ func (s federationService) mounted() Mounted {
 		rpc("DeleteUserAccounts", s.deleteUsers), rpc("SuspendUserAccounts", s.suspendUsers), rpc("ReactivateUserAccounts", s.reactivateUsers),
 	}
 	return s.service("yandex.cloud.organizationmanager.v1.saml.FederationService", "yandex/cloud/organizationmanager/v1/saml/federation_service.proto",
-		append(methods, lacking(noDomains, "GetDomain", "ListDomains", "AddDomain", "ValidateDomain", "DeleteDomain")...)...)
+		append(methods, unsupported(noDomains, "GetDomain", "ListDomains", "AddDomain", "ValidateDomain", "DeleteDomain")...)...)
 }
 
 func (s federationService) get(ctx context.Context, call *core.Call, r *samlv1.GetFederationRequest) (*samlv1.Federation, error) {
@@ -43,10 +44,10 @@ func (s federationService) list(ctx context.Context, call *core.Call, r *samlv1.
 		return nil, err
 	}
 	found, next, err := s.iam.Federations(ctx, call, r.GetOrganizationId(), name, pageIn(r))
-	return &samlv1.ListFederationsResponse{Federations: all(found, protoFederation), NextPageToken: next}, err
+	return &samlv1.ListFederationsResponse{Federations: mapSlice(found, protoFederation), NextPageToken: next}, err
 }
 
-// federationFields are the fields that requests to create and to update a federation share.
+// federationFields has the getters that CreateFederationRequest and UpdateFederationRequest share.
 type federationFields interface {
 	GetName() string
 	GetDescription() string
@@ -79,7 +80,7 @@ func (s federationService) create(ctx context.Context, call *core.Call, r *samlv
 }
 
 func (s federationService) update(ctx context.Context, call *core.Call, r *samlv1.UpdateFederationRequest) (*operation.Operation, error) {
-	u := core.FederationUpdate{Federation: coreFederation(r), Fields: updated(r)}
+	u := core.FederationUpdate{Federation: coreFederation(r), Fields: updatedFields(r)}
 	u.ID = r.GetFederationId()
 	op, err := s.iam.UpdateFederation(ctx, call, u)
 	return operationOf(call, op, err)
@@ -95,7 +96,7 @@ func (s federationService) listOperations(ctx context.Context, call *core.Call, 
 	return &samlv1.ListFederationOperationsResponse{Operations: found, NextPageToken: next}, err
 }
 
-// nameIDPattern is the one expression that lists of federated users can be filtered by.
+// nameIDPattern matches name_id="NAME", the only filter that lists of federated users support.
 var nameIDPattern = regexp.MustCompile(`^\s*name_id\s*=\s*(?:"([^"]+)"|'([^']+)')\s*$`)
 
 func (s federationService) listUsers(ctx context.Context, call *core.Call, r *samlv1.ListFederatedUserAccountsRequest) (*samlv1.ListFederatedUserAccountsResponse, error) {
@@ -108,7 +109,7 @@ func (s federationService) listUsers(ctx context.Context, call *core.Call, r *sa
 		name = m[1] + m[2]
 	}
 	found, next, err := s.iam.FederationUsers(ctx, call, r.GetFederationId(), name, pageIn(r))
-	return &samlv1.ListFederatedUserAccountsResponse{UserAccounts: all(found, orgUser), NextPageToken: next}, err
+	return &samlv1.ListFederatedUserAccountsResponse{UserAccounts: mapSlice(found, orgUser), NextPageToken: next}, err
 }
 
 func (s federationService) addUsers(ctx context.Context, call *core.Call, r *samlv1.AddFederatedUserAccountsRequest) (*operation.Operation, error) {
@@ -144,7 +145,8 @@ func protoFederation(f *core.Federation) *samlv1.Federation {
 	return out
 }
 
-// orgUser translates a federated user for organizationmanager.v1.
+// orgUser converts a federated user to an organizationmanager.v1.UserAccount.
 func orgUser(u *core.User) *orgv1.UserAccount {
-	return &orgv1.UserAccount{Id: u.ID, UserAccount: &orgv1.UserAccount_SamlUserAccount{SamlUserAccount: &orgv1.SamlUserAccount{FederationId: u.FederationID, NameId: u.Name()}}}
+	account := &orgv1.SamlUserAccount{FederationId: u.FederationID, NameId: u.Name()}
+	return &orgv1.UserAccount{Id: u.ID, UserAccount: &orgv1.UserAccount_SamlUserAccount{SamlUserAccount: account}}
 }

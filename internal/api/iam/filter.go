@@ -4,10 +4,10 @@ import (
 	"regexp"
 )
 
-// filterPattern is the one expression that lists can be filtered by.
+// filterPattern matches name="NAME", the only filter that lists of resources support.
 var filterPattern = regexp.MustCompile(`^\s*name\s*=\s*(?:"([^"]*)"|'([^']*)')\s*$`)
 
-// nameIn returns the name that a filter asks for, "" = no filter.
+// nameIn returns the name from a filter of the form name="NAME". It returns "" for an empty filter.
 func nameIn(filter string) (string, error) {
 	if filter == "" {
 		return "", nil

@@ -18,7 +18,7 @@ func (s folderService) mounted() Mounted {
 		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
 		rpc("ListOperations", s.listOperations))
 	return s.service("yandex.cloud.resourcemanager.v1.FolderService", "yandex/cloud/resourcemanager/v1/folder_service.proto",
-		append(methods, lacking(noPolicies, policyMethods...)...)...)
+		append(methods, unsupported(noPolicies, policyMethods...)...)...)
 }
 
 func (s folderService) get(ctx context.Context, call *core.Call, r *resv1.GetFolderRequest) (*resv1.Folder, error) {
@@ -35,7 +35,7 @@ func (s folderService) list(ctx context.Context, call *core.Call, r *resv1.ListF
 		return nil, err
 	}
 	found, next, err := s.iam.Folders(ctx, call, r.GetCloudId(), name, pageIn(r))
-	return &resv1.ListFoldersResponse{Folders: all(found, protoFolder), NextPageToken: next}, err
+	return &resv1.ListFoldersResponse{Folders: mapSlice(found, protoFolder), NextPageToken: next}, err
 }
 
 func (s folderService) create(ctx context.Context, call *core.Call, r *resv1.CreateFolderRequest) (*operation.Operation, error) {
@@ -45,7 +45,7 @@ func (s folderService) create(ctx context.Context, call *core.Call, r *resv1.Cre
 
 func (s folderService) update(ctx context.Context, call *core.Call, r *resv1.UpdateFolderRequest) (*operation.Operation, error) {
 	op, err := s.iam.UpdateFolder(ctx, call, core.FolderUpdate{
-		ID: r.GetFolderId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updated(r),
+		ID: r.GetFolderId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
 	})
 	return operationOf(call, op, err)
 }
@@ -60,8 +60,8 @@ func (s folderService) listOperations(ctx context.Context, call *core.Call, r *r
 	return &resv1.ListFolderOperationsResponse{Operations: found, NextPageToken: next}, err
 }
 
-// deletionOf translates the time of a deletion; 0 = the request has none. It returns 1 for 1970
-// itself, which is a time in the past like any other.
+// deletionOf converts the time of a scheduled deletion to Unix nanoseconds. It returns 0 only if t is
+// nil. The Unix epoch becomes 1, so that it still counts as a time in the past.
 func deletionOf(t *timestamppb.Timestamp) int64 {
 	if t == nil {
 		return 0

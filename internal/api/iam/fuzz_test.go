@@ -41,11 +41,11 @@ func FuzzRules(f *testing.F) {
 		}
 		switch r := m.Interface().(type) {
 		case *access.SetAccessBindingsRequest:
-			if n := len(all(r.GetAccessBindings(), bindingOf)); n > 1000 {
+			if n := len(mapSlice(r.GetAccessBindings(), bindingOf)); n > 1000 {
 				t.Errorf("%d bindings pass", n)
 			}
 		case *access.UpdateAccessBindingsRequest:
-			for _, d := range all(r.GetAccessBindingDeltas(), deltaOf) {
+			for _, d := range mapSlice(r.GetAccessBindingDeltas(), deltaOf) {
 				if d.Binding.RoleID == "" || d.Binding.Subject.ID == "" || d.Binding.Subject.Type == "" {
 					t.Errorf("%+v passes", d)
 				}
@@ -54,8 +54,8 @@ func FuzzRules(f *testing.F) {
 			if at := deletionOf(r.GetDeleteAfter()); (at == 0) != (r.GetDeleteAfter() == nil) || at < 0 {
 				t.Errorf("%v is deleted after %d", r, at)
 			}
-		case updating:
-			if len(updated(r)) == 0 {
+		case updateRequest:
+			if len(updatedFields(r)) == 0 {
 				t.Errorf("%v updates nothing", r)
 			}
 		}

@@ -24,9 +24,9 @@ func (s groupService) mounted() Mounted {
 	methods := append(s.bindings(core.GroupKind),
 		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
 		rpc("ListOperations", s.listOperations), rpc("ListMembers", s.listMembers), rpc("UpdateMembers", s.updateMembers))
-	methods = append(methods, lacking(noExternalGroups, "ResolveExternal", "ListExternal", "CreateExternal", "ConvertToExternal", "ConvertAllToBasic")...)
+	methods = append(methods, unsupported(noExternalGroups, "ResolveExternal", "ListExternal", "CreateExternal", "ConvertToExternal", "ConvertAllToBasic")...)
 	return s.service("yandex.cloud.organizationmanager.v1.GroupService", "yandex/cloud/organizationmanager/v1/group_service.proto",
-		append(methods, lacking(noEffective, "ListEffective")...)...)
+		append(methods, unsupported(noEffective, "ListEffective")...)...)
 }
 
 func (s groupService) get(ctx context.Context, call *core.Call, r *orgv1.GetGroupRequest) (*orgv1.Group, error) {
@@ -43,7 +43,7 @@ func (s groupService) list(ctx context.Context, call *core.Call, r *orgv1.ListGr
 		return nil, err
 	}
 	found, next, err := s.iam.Groups(ctx, call, r.GetOrganizationId(), name, pageIn(r))
-	return &orgv1.ListGroupsResponse{Groups: all(found, protoGroup), NextPageToken: next}, err
+	return &orgv1.ListGroupsResponse{Groups: mapSlice(found, protoGroup), NextPageToken: next}, err
 }
 
 func (s groupService) create(ctx context.Context, call *core.Call, r *orgv1.CreateGroupRequest) (*operation.Operation, error) {
@@ -53,7 +53,7 @@ func (s groupService) create(ctx context.Context, call *core.Call, r *orgv1.Crea
 
 func (s groupService) update(ctx context.Context, call *core.Call, r *orgv1.UpdateGroupRequest) (*operation.Operation, error) {
 	op, err := s.iam.UpdateGroup(ctx, call, core.GroupUpdate{
-		ID: r.GetGroupId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updated(r),
+		ID: r.GetGroupId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
 	})
 	return operationOf(call, op, err)
 }
@@ -71,14 +71,15 @@ func (s groupService) listOperations(ctx context.Context, call *core.Call, r *or
 func (s groupService) listMembers(ctx context.Context, call *core.Call, r *orgv1.ListGroupMembersRequest) (*orgv1.ListGroupMembersResponse, error) {
 	found, next, err := s.iam.GroupMembers(ctx, call, r.GetGroupId(), pageIn(r))
 	return &orgv1.ListGroupMembersResponse{
-		Members: all(found, func(m core.Subject) *orgv1.GroupMember {
+		Members: mapSlice(found, func(m core.Subject) *orgv1.GroupMember {
 			return &orgv1.GroupMember{SubjectId: m.ID, SubjectType: string(m.Type)}
 		}),
 		NextPageToken: next,
 	}, err
 }
 
-// updateMembers looks up the types of the members, because the request contains only their IDs.
+// updateMembers adds members to a group and removes members from it. The request has only their IDs,
+// so the type of each member is looked up first.
 func (s groupService) updateMembers(ctx context.Context, call *core.Call, r *orgv1.UpdateGroupMembersRequest) (*operation.Operation, error) {
 	lookup := *call
 	var deltas []core.MemberDelta
@@ -87,15 +88,17 @@ func (s groupService) updateMembers(ctx context.Context, call *core.Call, r *org
 		if err != nil {
 			return nil, err
 		}
-		lookup.Stale, lookup.Consistency = true, authz.Consistency{Mode: authz.AtLeast, Token: lookup.Seen} // one read index for all
+		// The remaining lookups reuse the revision of this one, so only the first contacts the leader.
+		lookup.Stale = true
+		lookup.Consistency = authz.Consistency{Mode: authz.AtLeast, Token: lookup.Seen}
 		deltas = append(deltas, core.MemberDelta{Remove: d.GetAction() == orgv1.MemberDelta_REMOVE, Member: member})
 	}
 	op, err := s.iam.UpdateGroupMembers(ctx, call, r.GetGroupId(), deltas)
 	return operationOf(call, op, err)
 }
 
-// memberOf returns the subject with an ID: a user if there is one, otherwise a service account,
-// which may not exist.
+// memberOf returns the subject that has the given ID. If no user has the ID, it assumes a service
+// account, without checking that the account exists.
 func (s groupService) memberOf(ctx context.Context, call *core.Call, id string) (core.Subject, error) {
 	u, err := s.iam.User(ctx, call, id)
 	var e *authz.Error

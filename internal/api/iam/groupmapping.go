@@ -32,7 +32,8 @@ func (s groupMappingService) create(ctx context.Context, call *core.Call, r *org
 	return operationOf(call, op, err)
 }
 
-// update ignores the mask: enabled is the only field that it can name.
+// update enables or disables a group mapping. It ignores the update mask, because enabled is the only
+// field that can be updated.
 func (s groupMappingService) update(ctx context.Context, call *core.Call, r *orgv1.UpdateGroupMappingRequest) (*operation.Operation, error) {
 	op, err := s.iam.EnableGroupMapping(ctx, call, r.GetFederationId(), r.GetEnabled())
 	return operationOf(call, op, err)
@@ -43,7 +44,8 @@ func (s groupMappingService) delete(ctx context.Context, call *core.Call, r *org
 	return operationOf(call, op, err)
 }
 
-// itemFilterPattern matches the expressions that lists of items can be filtered by.
+// itemFilterPattern matches the filters that ListItems supports: external_group_id="NAME" and
+// internal_group_id="ID".
 var itemFilterPattern = regexp.MustCompile(`^\s*(external|internal)_group_id\s*=\s*(?:"([^"]+)"|'([^']+)')\s*$`)
 
 func (s groupMappingService) listItems(ctx context.Context, call *core.Call, r *orgv1.ListGroupMappingItemsRequest) (*orgv1.ListGroupMappingItemsResponse, error) {
@@ -58,7 +60,7 @@ func (s groupMappingService) listItems(ctx context.Context, call *core.Call, r *
 		filter.GroupID = m[2] + m[3]
 	}
 	found, next, err := s.iam.GroupMappingItems(ctx, call, r.GetFederationId(), filter, pageIn(r))
-	return &orgv1.ListGroupMappingItemsResponse{GroupMappingItems: all(found, protoMappingItem), NextPageToken: next}, err
+	return &orgv1.ListGroupMappingItemsResponse{GroupMappingItems: mapSlice(found, protoMappingItem), NextPageToken: next}, err
 }
 
 func (s groupMappingService) updateItems(ctx context.Context, call *core.Call, r *orgv1.UpdateGroupMappingItemsRequest) (*operation.Operation, error) {
@@ -78,7 +80,7 @@ func (s groupMappingService) updateItems(ctx context.Context, call *core.Call, r
 
 func (admin adminServer) listMappedMembers(ctx context.Context, call *core.Call, r *pb.ListMappedMembersRequest) (*pb.ListMappedMembersResponse, error) {
 	found, next, err := admin.iam.MappedMembers(ctx, call, r.GetGroupId(), pageOf(r.GetPageSize(), r.GetPageToken()))
-	return &pb.ListMappedMembersResponse{UserIds: all(found, func(s core.Subject) string { return s.ID }), NextPageToken: next}, err
+	return &pb.ListMappedMembersResponse{UserIds: mapSlice(found, func(s core.Subject) string { return s.ID }), NextPageToken: next}, err
 }
 
 func protoGroupMapping(m *core.GroupMapping) *orgv1.GroupMapping {

@@ -16,27 +16,38 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// An interceptor surrounds every method of the vendor's API: it reads the metadata of the request, checks
-// the message against the rules of its .proto file, and sets the headers of the answer.
+// An interceptor runs the steps that the methods of the vendor's API and of AdminService share. It
+// reads the request metadata, validates the request against the rules in its .proto file, and sets
+// the response headers.
 type interceptor struct {
 	iam *core.Service
 	log *slog.Logger
 
-	rejections *authz.Rights // limits the log of rejected token requests; nil = no limit
+	// rejections limits the rate at which rejected token requests are logged. Nil means no limit.
+	rejections *authz.Rights
 }
 
-// A method is one RPC of a hand-built service.
+// A method is one RPC of a service that interceptor.service assembles without generated stubs.
 type method struct {
-	name       string
-	rules      *rules // of its request
-	make       func() proto.Message
-	do         func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error)
-	hasSecrets bool       // its request may have some; see parametersOf
-	auth       guard.Auth // tokens in metadata are read only with AuthFrontDoor
-	lacks      string     // why the method is not implemented, "" = it is
+	name string
+	// rules holds the constraints that a request must meet.
+	rules *rules
+	// newRequest returns an empty request message.
+	newRequest func() proto.Message
+	// handle answers a decoded and validated request.
+	handle func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error)
+	// hasSecrets is set if the request type has fields that must stay out of the audit trail.
+	hasSecrets bool
+	// auth says how callers authenticate. The IAM token in the metadata is used only if auth is
+	// guard.AuthFrontDoor.
+	auth guard.Auth
+	// unsupportedReason is the error message of a method that is not implemented. It is empty for
+	// all other methods.
+	unsupportedReason string
 }
 
-// rpc makes a method of a function.
+// rpc returns a method with the given name that is handled by do. Q is the request message, R is a
+// pointer to Q, and A is the response. By default, callers authenticate with an IAM token.
 func rpc[Q any, R interface {
 	*Q
 	proto.Message
@@ -44,26 +55,28 @@ func rpc[Q any, R interface {
 	request := R(new(Q)).ProtoReflect().Descriptor()
 	return method{
 		name: name, auth: guard.AuthFrontDoor, rules: rulesOf(request), hasSecrets: hasSecrets(request),
-		make: func() proto.Message { return R(new(Q)) },
-		do: func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error) {
+		newRequest: func() proto.Message { return R(new(Q)) },
+		handle: func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error) {
 			return do(ctx, call, r.(R))
 		},
 	}
 }
 
-// opened returns m without authentication.
-func opened(m method) method {
+// withoutAuth returns a copy of m that anyone may call without credentials.
+func withoutAuth(m method) method {
 	m.auth = guard.AuthNone
 	return m
 }
 
-// login returns m as a method whose credentials are in its request.
-func login(m method) method {
+// asLogin returns a copy of m that takes its credentials from the request message instead of the
+// metadata.
+func asLogin(m method) method {
 	m.auth = guard.AuthLogin
 	return m
 }
 
-// rule returns the guard's rule. The API's naming convention tells which methods only read.
+// rule returns the rule that package guard enforces for m. The name of the method tells whether it
+// only reads.
 func (m *method) rule() guard.Rule {
 	if strings.HasPrefix(m.name, "Get") || strings.HasPrefix(m.name, "List") || slices.Contains([]string{"Why", "Who", "What", "SearchSubjects"}, m.name) {
 		return guard.Rule{Kind: guard.KindCheck, Auth: m.auth}
@@ -71,16 +84,16 @@ func (m *method) rule() guard.Rule {
 	return guard.Rule{Kind: guard.KindWrite, Auth: m.auth}
 }
 
-// lacking returns methods that are not implemented, with the reason.
-func lacking(why string, names ...string) []method {
+// unsupported returns methods with the given names that fail with UNIMPLEMENTED and the message why.
+func unsupported(why string, names ...string) []method {
 	var out []method
 	for _, name := range names {
-		out = append(out, method{name: name, auth: guard.AuthFrontDoor, lacks: why})
+		out = append(out, method{name: name, auth: guard.AuthFrontDoor, unsupportedReason: why})
 	}
 	return out
 }
 
-// service returns a gRPC service with these methods. file is the path of its .proto file.
+// service assembles a gRPC service from methods. file is the path of the service's .proto file.
 func (ic *interceptor) service(name, file string, methods ...method) Mounted {
 	desc := &grpc.ServiceDesc{ServiceName: name, HandlerType: (*any)(nil), Metadata: file}
 	rules := guard.Rules{}
@@ -89,7 +102,7 @@ func (ic *interceptor) service(name, file string, methods ...method) Mounted {
 		full := "/" + name + "/" + m.name
 		desc.Methods = append(desc.Methods, grpc.MethodDesc{
 			MethodName: m.name,
-			// The server has no interceptors for unary calls.
+			// The handler can ignore the gRPC interceptor, because the server installs none for unary calls.
 			Handler: func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 				return ic.serve(ctx, full, &m, decode)
 			},
@@ -98,16 +111,18 @@ func (ic *interceptor) service(name, file string, methods ...method) Mounted {
 	return Mounted{Desc: desc, Impl: ic, Rules: rules, Status: ic.status, Subject: ic.subject}
 }
 
-// subject is the guard.SubjectFunc for IAM tokens.
+// subject implements guard.SubjectFunc. It identifies the caller by the IAM token in the metadata.
 func (ic *interceptor) subject(ctx context.Context) (subject, group string) {
-	token, _ := bearer(metadata.ValueFromIncomingContext(ctx, "authorization")) // serve reports the error
+	// A malformed header is ignored here, because serve reports it.
+	token, _ := bearer(metadata.ValueFromIncomingContext(ctx, "authorization"))
 	if token == "" {
 		return "", ""
 	}
 	return ic.iam.TokenSubject(ctx, token)
 }
 
-// serve answers one request.
+// serve handles one call of m, sets the response headers and converts errors to gRPC statuses. full
+// is the full name of the method, "/SERVICE/METHOD".
 func (ic *interceptor) serve(ctx context.Context, full string, m *method, decode func(any) error) (any, error) {
 	in := readMetadata(ctx)
 	answer, err := ic.answer(ctx, full, m, &in, decode)
@@ -115,7 +130,8 @@ func (ic *interceptor) serve(ctx context.Context, full string, m *method, decode
 	if in.call.Seen != "" {
 		headers.Set(tokenHeader, in.call.Seen)
 	}
-	// If the request was too large, gRPC has already answered.
+	// Setting headers fails if gRPC has already answered, as it does for a request that is too
+	// large. That is worth a warning only if the call has succeeded.
 	if headerErr := grpc.SetHeader(ctx, headers); headerErr != nil && err == nil {
 		ic.log.Warn("cannot send headers", "method", full, "error", headerErr)
 	}
@@ -123,15 +139,18 @@ func (ic *interceptor) serve(ctx context.Context, full string, m *method, decode
 		if ic.iam != nil {
 			ic.iam.DescribeRefusal(ctx, &in.call, err)
 		}
-		return nil, ic.failed(full, in.call.RequestID, err)
+		return nil, ic.statusError(full, in.call.RequestID, err)
 	}
 	return answer, nil
 }
 
+// answer decodes and validates a request and passes it to the handler of m.
 func (ic *interceptor) answer(ctx context.Context, full string, m *method, in *incoming, decode func(any) error) (proto.Message, error) {
-	if m.lacks != "" {
-		return nil, unimplemented(m.lacks)
+	if m.unsupportedReason != "" {
+		return nil, unimplemented(m.unsupportedReason)
 	}
+	// Methods that need no IAM token ignore the authorization header, because SDKs send expired
+	// tokens with them.
 	isOpen := m.auth != guard.AuthFrontDoor
 	if in.err != nil && !(isOpen && in.unauthenticated()) {
 		return nil, in.err
@@ -139,7 +158,7 @@ func (ic *interceptor) answer(ctx context.Context, full string, m *method, in *i
 	if isOpen {
 		in.call.Token = ""
 	}
-	r := m.make()
+	r := m.newRequest()
 	if err := decode(r); err != nil {
 		return nil, err
 	}
@@ -149,16 +168,19 @@ func (ic *interceptor) answer(ctx context.Context, full string, m *method, in *i
 	if in.call.Idempotency != "" {
 		in.call.Request = digest(full, r)
 	}
-	in.call.Method, in.call.Parameters = full, func() []byte { return parametersOf(r, m.hasSecrets) }
-	return m.do(ctx, &in.call, r)
+	in.call.Method = full
+	in.call.Parameters = func() []byte { return parametersOf(r, m.hasSecrets) }
+	return m.handle(ctx, &in.call, r)
 }
 
-// digest returns a hash that identifies a request. It may differ between versions of pemba, because
-// retries arrive within the lifetime of the idempotency key.
+// digest returns a hash of a method name and a request, which detects an idempotency key that is
+// reused for a different request. The hash may change between versions of pemba. That is acceptable
+// because idempotency keys are short-lived.
 func digest(method string, r proto.Message) [32]byte {
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(r)
 	if err != nil {
-		data = nil // a message that was decoded can be encoded
+		// This cannot happen, because r was just decoded.
+		data = nil
 	}
 	return sha256.Sum256(append([]byte(method+"\x00"), data...))
 }

@@ -196,7 +196,7 @@ func TestEndpoints_AreThePublicAddress(t *testing.T) {
 
 func TestDoor_UnimplementedMethodsSayWhy(t *testing.T) {
 	ic := &interceptor{log: discard}
-	_, err := ic.serve(context.Background(), "/s/M", &lacking("not here", "M")[0], nil)
+	_, err := ic.serve(context.Background(), "/s/M", &unsupported("not here", "M")[0], nil)
 	if status.Convert(err).Message() != "not here" {
 		t.Errorf("got %v", err)
 	}

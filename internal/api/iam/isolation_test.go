@@ -37,7 +37,7 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 	names := slices.Sorted(maps.Keys(calls))
 	reads := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		service, rpc, _ := strings.Cut(name[1:], "/")
-		isIAM := strings.HasPrefix(service, "yandex.") && !isGuarded(service) || service == "pemba.iam.v1.AdminService"
+		isIAM := strings.HasPrefix(service, "yandex.") && !isBindingOnly(service) || service == "pemba.iam.v1.AdminService"
 		return !isIAM || (&method{name: rpc}).rule().Kind != guard.KindCheck || rpc == "ListAuditEvents" // it shows the refused calls
 	})
 	answers := func() map[string]string {

@@ -28,7 +28,7 @@ func (s keyService) get(ctx context.Context, call *core.Call, r *iamv1.GetKeyReq
 
 func (s keyService) list(ctx context.Context, call *core.Call, r *iamv1.ListKeysRequest) (*iamv1.ListKeysResponse, error) {
 	found, next, err := s.iam.Keys(ctx, call, r.GetServiceAccountId(), pageIn(r))
-	return &iamv1.ListKeysResponse{Keys: all(found, protoKey), NextPageToken: next}, err
+	return &iamv1.ListKeysResponse{Keys: mapSlice(found, protoKey), NextPageToken: next}, err
 }
 
 func (s keyService) create(ctx context.Context, call *core.Call, r *iamv1.CreateKeyRequest) (*iamv1.CreateKeyResponse, error) {
@@ -45,7 +45,7 @@ func (s keyService) create(ctx context.Context, call *core.Call, r *iamv1.Create
 }
 
 func (s keyService) update(ctx context.Context, call *core.Call, r *iamv1.UpdateKeyRequest) (*operation.Operation, error) {
-	op, err := s.iam.UpdateKey(ctx, call, r.GetKeyId(), r.GetDescription(), updated(r))
+	op, err := s.iam.UpdateKey(ctx, call, r.GetKeyId(), r.GetDescription(), updatedFields(r))
 	return operationOf(call, op, err)
 }
 

@@ -1,29 +1,38 @@
 package iam
 
-// A guarded kind is a kind of resources that other services create and delete. Here, it has only
-// access bindings.
-type guardedKind struct {
-	service  string // below yandex.cloud
-	file     string // that defines it, below yandex/cloud
-	kind     string
-	endpoint string // service id of those who look for its address
-	answer   bindingsAnswer
+// A bindingOnlyKind is a kind of resource that another service of the cloud creates and deletes, such
+// as a disk. For such resources, pemba serves only the methods for access bindings.
+type bindingOnlyKind struct {
+	// service is the name of the gRPC service, without the prefix "yandex.cloud.".
+	service string
+	// file is the path of the service's .proto file, without the prefix "yandex/cloud/".
+	file string
+	// kind is the ID of the resource kind.
+	kind string
+	// endpoint is the ID under which SDKs look up the address of the service.
+	endpoint string
+	// answer selects the messages that the service's binding operations return.
+	answer bindingsAnswer
 }
 
-// bindingsAnswer is the form of the operations that change access bindings, as declared in the
-// .proto file of a service.
+// A bindingsAnswer says which response and metadata messages an operation has that changes access
+// bindings. The vendor's services differ in this.
 type bindingsAnswer uint8
 
 const (
-	withDeltas    bindingsAnswer = iota // access.AccessBindingsOperationResult
-	withEmpty                           // google.protobuf.Empty
-	ofCommunities                       // likewise, with metadata of its own
-	ofProjects                          // likewise
+	// withDeltas means that the response is an access.AccessBindingsOperationResult.
+	withDeltas bindingsAnswer = iota
+	// withEmpty means that the response is a google.protobuf.Empty.
+	withEmpty
+	// ofCommunities means an empty response and the metadata messages of DataSphere communities.
+	ofCommunities
+	// ofProjects means an empty response and the metadata messages of DataSphere projects.
+	ofProjects
 )
 
-// guardedKinds has a row for every service of the vendor's API that sets access bindings, except
-// for those that are served completely.
-var guardedKinds = []guardedKind{
+// bindingOnlyKinds lists every service of the vendor's API that has access bindings, except the
+// services that pemba implements completely.
+var bindingOnlyKinds = []bindingOnlyKind{
 	{"airflow.v1.ClusterService", "airflow/v1/cluster_service.proto", "managed-airflow.cluster", "managed-airflow", withDeltas},
 	{"audittrails.v1.TrailService", "audittrails/v1/trail_service.proto", "audit-trails.trail", "audittrails", withEmpty},
 	{"certificatemanager.v1.CertificateService", "certificatemanager/v1/certificate_service.proto", "certificate-manager.certificate", "certificate-manager", withEmpty},

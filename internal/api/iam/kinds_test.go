@@ -81,7 +81,7 @@ func TestGuardedKinds_AreAllServicesWithBindings(t *testing.T) {
 		t.Errorf("the vendor's API has %d services with access bindings, want 67", len(want))
 	}
 	got := map[string]declaredBindings{}
-	for _, k := range guardedKinds {
+	for _, k := range bindingOnlyKinds {
 		got[k.service] = declaredBindings{"yandex/cloud/" + k.file, bindingMethods(k.answer)}
 	}
 	for service, kind := range wholeServices {
@@ -94,7 +94,7 @@ func TestGuardedKinds_AreAllServicesWithBindings(t *testing.T) {
 
 func TestGuardedKinds_AreInTheCatalogue(t *testing.T) {
 	seen := map[string]bool{}
-	for _, k := range guardedKinds {
+	for _, k := range bindingOnlyKinds {
 		if _, ok := catalogue.Shipped().Kind(k.kind); !ok {
 			t.Errorf("%s: no kind %s", k.service, k.kind)
 		}

@@ -15,30 +15,36 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// Names of metadata in requests and answers.
+// These are the metadata keys of requests and responses.
 const (
 	requestIDHeader   = "x-request-id"
 	idempotencyHeader = "idempotency-key"
-	consistencyHeader = "pemba-consistency"       // any | latest | at-least TOKEN; latest if absent
-	tokenHeader       = "pemba-consistency-token" // of answers
+	// consistencyHeader selects the consistency of a read: "any", "at-least TOKEN" or the default,
+	// "latest".
+	consistencyHeader = "pemba-consistency"
+	// tokenHeader carries the consistency token of a response.
+	tokenHeader = "pemba-consistency-token"
 )
 
-// maxHeader bounds ids that clients choose, in bytes.
+// maxHeader limits the length of request IDs, idempotency keys and consistency tokens, in bytes.
 const maxHeader = 128
 
-// incoming is the metadata of a request.
+// incoming holds the parsed metadata of a request.
 type incoming struct {
 	call core.Call
-	err  error // of the metadata
+	// err is the first error that was found in the metadata.
+	err error
 }
 
-// unauthenticated reports whether the only error is about the caller's authentication.
+// unauthenticated reports whether in.err is about the authorization header. That header is parsed
+// last, so the rest of the metadata is then valid.
 func (in *incoming) unauthenticated() bool {
 	var e *authz.Error
 	return errors.As(in.err, &e) && e.Code() == apierr.CodeUnauthenticated
 }
 
-// readMetadata reads the metadata of a request. The call has a request ID even after an error.
+// readMetadata parses the metadata of a request. The result has a request ID even if the metadata is
+// invalid.
 func readMetadata(ctx context.Context) incoming {
 	md, _ := metadata.FromIncomingContext(ctx)
 	in := incoming{call: core.Call{
@@ -52,7 +58,8 @@ func readMetadata(ctx context.Context) incoming {
 		in.err = invalid(idempotencyHeader, "invalid idempotency key", "use up to 128 printable ASCII characters, for example a UUID")
 		return in
 	}
-	if in.err = in.readConsistency(md.Get(consistencyHeader)); in.err == nil {
+	in.err = in.readConsistency(md.Get(consistencyHeader))
+	if in.err == nil {
 		in.call.Token, in.err = bearer(md.Get("authorization"))
 	}
 	return in
@@ -67,7 +74,8 @@ func first(md metadata.MD, key string) string {
 	return ""
 }
 
-// printable reports whether a client's ID can be stored and logged.
+// printable reports whether an ID from a client is safe to store and log. It must consist of 1 to
+// maxHeader printable ASCII characters other than space.
 func printable(id string) bool {
 	for i := range len(id) {
 		if id[i] <= ' ' || id[i] > '~' {
@@ -77,7 +85,8 @@ func printable(id string) bool {
 	return id != "" && len(id) <= maxHeader
 }
 
-// bearer returns the IAM token that a caller has sent, "" = none.
+// bearer returns the IAM token from the values of the authorization header. It returns "" if the
+// request has no such header.
 func bearer(values []string) (string, error) {
 	if len(values) == 0 {
 		return "", nil
@@ -90,7 +99,7 @@ func bearer(values []string) (string, error) {
 	return values[0][len(scheme):], nil
 }
 
-// readConsistency reads the requested consistency.
+// readConsistency parses the values of consistencyHeader into in.call.
 func (in *incoming) readConsistency(values []string) error {
 	if len(values) == 0 {
 		return nil
@@ -101,10 +110,12 @@ func (in *incoming) readConsistency(values []string) error {
 	case level == "latest" && token == "":
 		return nil
 	case level == "any" && token == "":
-		in.call.Stale, in.call.Consistency = true, authz.Consistency{Mode: authz.Any}
+		in.call.Stale = true
+		in.call.Consistency = authz.Consistency{Mode: authz.Any}
 		return nil
 	case level == "at-least" && printable(token):
-		in.call.Stale, in.call.Consistency = true, authz.Consistency{Mode: authz.AtLeast, Token: token}
+		in.call.Stale = true
+		in.call.Consistency = authz.Consistency{Mode: authz.AtLeast, Token: token}
 		return nil
 	}
 	return invalid(consistencyHeader, "invalid consistency", `send "latest", "any" or "at-least TOKEN" with the `+tokenHeader+" of a response")

@@ -17,7 +17,7 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// Parameters of token requests (RFC 6749 and RFC 8693).
+// These are the grant types and token types of token requests (RFC 6749 and RFC 8693).
 const (
 	grantExchange = "urn:ietf:params:oauth:grant-type:token-exchange"
 	grantRefresh  = "refresh_token"
@@ -27,11 +27,12 @@ const (
 	typeAccess    = "urn:ietf:params:oauth:token-type:access_token"
 )
 
-// maxTokenRequest is the maximum size of the body of a token request, in bytes. An ID token has up to 128 KiB,
-// and an access token may have the same claims.
+// maxTokenRequest limits the body of a token request, in bytes. It leaves room for an ID token of
+// 128 KiB and an access token of the same size.
 const maxTokenRequest = 272 << 10
 
-// maxLogged bounds why a request was rejected, in bytes: anybody can write it to the log.
+// maxLogged limits the length of the logged reason for a rejected request, in bytes. The reason may
+// quote input from an unauthenticated client.
 const maxLogged = 1 << 10
 
 // tokenReply is a response of the token endpoint (RFC 6749, 5.1; RFC 8693, 2.2.1).
@@ -53,9 +54,10 @@ type oauthError struct {
 func (e *oauthError) Error() string { return e.Code + ": " + e.Description }
 
 func badRequest(code, description string) *oauthError {
-	return &oauthError{http.StatusBadRequest, code, description}
+	return &oauthError{status: http.StatusBadRequest, Code: code, Description: description}
 }
 
+// These are the OAuth error codes for requests that the client has to correct.
 const (
 	invalidRequest = "invalid_request"
 	invalidGrant   = "invalid_grant"
@@ -76,7 +78,8 @@ func TokenHandler(c Config) guard.Handler {
 func (ic *interceptor) serveToken(w http.ResponseWriter, r *http.Request) {
 	ctx := r.Context()
 	call := readMetadata(ctx).call
-	call.Token, call.Stale = "", false
+	call.Token = ""
+	call.Stale = false
 	reply, err := ic.token(r, &call)
 	w.Header().Set(requestIDHeader, call.RequestID)
 	if err != nil {
@@ -100,10 +103,11 @@ func (ic *interceptor) serveToken(w http.ResponseWriter, r *http.Request) {
 	writeToken(w, http.StatusOK, reply)
 }
 
-// refusedLogin returns the error of a request without a valid ID token or refresh token, for the
-// audit trail; nil = it failed for another reason. Its readers learn as much as the client.
-func refusedLogin(err error, said *oauthError) *authz.Error {
-	refused := &authz.Error{Message: said.Description}
+// refusedLogin returns the error to record in the audit trail if err rejects an ID token, a refresh
+// token or an authorization code. It returns nil for any other error. The message is copied from
+// response, so that the trail reveals no more than the client was told.
+func refusedLogin(err error, response *oauthError) *authz.Error {
+	refused := &authz.Error{Message: response.Description}
 	if grant := (*grantError)(nil); errors.As(err, &grant) {
 		refused.Reason = guard.DomainError(grant).Reason
 	} else if token := (*core.IDTokenError)(nil); errors.As(err, &token) {
@@ -123,12 +127,13 @@ func writeToken(w http.ResponseWriter, status int, body any) {
 	_ = json.NewEncoder(w).Encode(body) // fails only if the client is gone
 }
 
-// refuseToken writes a refusal of the guard.
+// refuseToken writes an OAuth error for a request that package guard has rejected.
 func refuseToken(w http.ResponseWriter, err *authz.Error) {
 	e := tokenError(err)
 	writeToken(w, e.status, e)
 }
 
+// token parses a token request and issues an IAM token according to the request's grant type.
 func (ic *interceptor) token(r *http.Request, call *core.Call) (*tokenReply, error) {
 	form, err := tokenForm(r)
 	if err != nil {
@@ -141,13 +146,15 @@ func (ic *interceptor) token(r *http.Request, call *core.Call) (*tokenReply, err
 		if err := checkExchange(form); err != nil {
 			return nil, err
 		}
-		reply.IssuedTokenType, call.AccessToken = typeAccess, form.Get("access_token")
+		reply.IssuedTokenType = typeAccess
+		call.AccessToken = form.Get("access_token")
 		session, err = ic.iam.Exchange(r.Context(), call, form.Get("audience"), form.Get("subject_token"))
 	case grantRefresh:
 		if !form.Has("refresh_token") {
 			return nil, badRequest(invalidRequest, "refresh_token is missing")
 		}
-		if session, err = ic.iam.Refresh(r.Context(), call, form.Get("refresh_token")); isUnauthenticated(err) {
+		session, err = ic.iam.Refresh(r.Context(), call, form.Get("refresh_token"))
+		if isUnauthenticated(err) {
 			return nil, &grantError{err}
 		}
 	case grantCode:
@@ -169,7 +176,8 @@ func (ic *interceptor) token(r *http.Request, call *core.Call) (*tokenReply, err
 	return reply, nil
 }
 
-// tokenForm reads the parameters of a request. Those without a value count as omitted.
+// tokenForm parses the form in the body of r. As RFC 6749 requires, it rejects repeated parameters
+// and treats empty parameters as omitted.
 func tokenForm(r *http.Request) (url.Values, error) {
 	body, err := io.ReadAll(r.Body) // the guard has already read and limited it
 	if err != nil {
@@ -190,7 +198,8 @@ func tokenForm(r *http.Request) (url.Values, error) {
 	return form, nil
 }
 
-// checkExchange refuses requests other than for an IAM token in exchange for an ID token.
+// checkExchange returns an error unless form asks to exchange an ID token for an IAM token. No other
+// kind of token exchange is supported.
 func checkExchange(form url.Values) error {
 	switch {
 	case !form.Has("subject_token"):
@@ -210,10 +219,12 @@ func checkExchange(form url.Values) error {
 // verifierPattern matches code verifiers (RFC 7636, 4.1).
 var verifierPattern = regexp.MustCompile(`^[A-Za-z0-9._~-]{43,128}$`)
 
-// maxCode bounds what a request makes the server send to an issuer, in bytes.
+// maxCode limits the total size of the parameters that the server forwards to the identity provider
+// when it redeems an authorization code, in bytes.
 const maxCode = 8 << 10
 
-// checkCode refuses codes without PKCE.
+// checkCode returns an error if an authorization code is missing or too long, or if it comes without
+// a valid PKCE verifier.
 func checkCode(code core.Code) error {
 	switch {
 	case code.Value == "":
@@ -226,7 +237,7 @@ func checkCode(code core.Code) error {
 	return nil
 }
 
-// grantError is the rejection of a refresh token.
+// A grantError wraps the error with which a refresh token was rejected.
 type grantError struct{ error }
 
 func (e *grantError) Unwrap() error { return e.error }
@@ -236,49 +247,49 @@ func isUnauthenticated(err error) bool {
 	return errors.As(err, &e) && e.Code() == apierr.CodeUnauthenticated
 }
 
-// unsignedText describes every error that is found before the signature of an ID token is
-// verified. Its sender may be anybody, and must not learn anything about the issuer or the
-// network.
+// unsignedText is the description of every error that occurs before the signature of an ID token has
+// been verified. Anyone can send such a token, so the response must reveal nothing about the issuer
+// or the server's network.
 const unsignedText = "the ID token is not valid here" + seeLog
 
 const seeLog = "; the server's log has the reason under the ID in the response header x-request-id"
 
-// tokenError translates an error.
+// tokenError converts err to the OAuth error that is sent to the client.
 func tokenError(err error) *oauthError {
 	var (
-		own   *oauthError
+		oauth *oauthError
 		grant *grantError
 		token *core.IDTokenError
 		code  *core.CodeError
 	)
 	switch {
-	case errors.As(err, &own):
-		return plain(own)
+	case errors.As(err, &oauth):
+		return sanitize(oauth)
 	case errors.As(err, &grant):
-		return plain(badRequest(invalidGrant, guard.DomainError(grant).Message))
+		return sanitize(badRequest(invalidGrant, guard.DomainError(grant).Message))
 	case errors.As(err, &code):
 		return badRequest(invalidGrant, "the identity provider has not accepted the code"+seeLog)
 	case errors.As(err, &token) && token.IsSigned:
-		return plain(badRequest(invalidRequest, token.Error()))
+		return sanitize(badRequest(invalidRequest, token.Error()))
 	case token != nil:
 		return badRequest(invalidRequest, unsignedText)
 	}
 	switch e := guard.DomainError(err); e.Code() {
 	case apierr.CodeInternal:
-		return &oauthError{http.StatusInternalServerError, "server_error", "see the server's log for details"}
+		return &oauthError{status: http.StatusInternalServerError, Code: "server_error", Description: "see the server's log for details"}
 	case apierr.CodeUnavailable, apierr.CodeResourceExhausted, apierr.CodeAborted, apierr.CodeDeadlineExceeded, apierr.CodeCanceled, apierr.CodeUnknownOutcome:
-		return plain(&oauthError{http.StatusServiceUnavailable, "temporarily_unavailable", e.Error()})
+		return sanitize(&oauthError{status: http.StatusServiceUnavailable, Code: "temporarily_unavailable", Description: e.Error()})
 	default:
 		code := invalidRequest
 		if e.Reason == apierr.UnknownAudience {
 			code = invalidTarget
 		}
-		return plain(badRequest(code, e.Error()))
+		return sanitize(badRequest(code, e.Error()))
 	}
 }
 
-// plain replaces the characters that RFC 6749 does not allow in a description.
-func plain(e *oauthError) *oauthError {
+// sanitize replaces the characters of e.Description that RFC 6749 does not allow, and returns e.
+func sanitize(e *oauthError) *oauthError {
 	e.Description = strings.Map(func(r rune) rune {
 		switch {
 		case r == '"':
@@ -291,5 +302,6 @@ func plain(e *oauthError) *oauthError {
 	return e
 }
 
-// maxLoggedRejections is how many rejected token requests are logged per second. Anybody can send them.
+// maxLoggedRejections is the number of rejected token requests that are logged per second. The limit
+// keeps unauthenticated clients from flooding the log.
 const maxLoggedRejections = 20

@@ -15,7 +15,7 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// operations serves operation.OperationService.
+// operations returns the service operation.OperationService, which gets and cancels operations.
 func (ic *interceptor) operations() Mounted {
 	return ic.service("yandex.cloud.operation.OperationService", "yandex/cloud/operation/operation_service.proto",
 		rpc("Get", func(ctx context.Context, call *core.Call, r *operation.GetOperationRequest) (*operation.Operation, error) {
@@ -29,7 +29,8 @@ func (ic *interceptor) operations() Mounted {
 	)
 }
 
-// operationOf translates the outcome of a change.
+// operationOf converts the results of a core.Service method that returns an operation. It also stores
+// the operation's consistency token in call, from where it goes into the response headers.
 func operationOf(call *core.Call, op *core.Operation, err error) (*operation.Operation, error) {
 	if err != nil {
 		return nil, err
@@ -41,12 +42,13 @@ func operationOf(call *core.Call, op *core.Operation, err error) (*operation.Ope
 }
 
 func protoOperation(op *core.Operation) (*operation.Operation, error) {
-	said := outcomeOf(op)
+	result := outcomeOf(op)
 	out := &operation.Operation{
 		Id: op.ID, Description: op.Description, CreatedAt: protoTime(op.CreatedAt), CreatedBy: op.CreatedBy,
-		ModifiedAt: protoTime(op.ModifiedAt), Done: op.Done, Metadata: said.metadata,
+		ModifiedAt: protoTime(op.ModifiedAt), Done: op.Done, Metadata: result.metadata,
 	}
-	if op.Impersonator != (core.Subject{}) { // the vendor's message has no field for it
+	// The vendor's message has no field for the impersonator, so the description names them.
+	if op.Impersonator != (core.Subject{}) {
 		out.Description += ", impersonated by " + op.Impersonator.String()
 	}
 	switch {
@@ -56,7 +58,7 @@ func protoOperation(op *core.Operation) (*operation.Operation, error) {
 		out.Result = &operation.Operation_Error{Error: &status.Status{Code: int32(code.Code_CANCELLED), Message: "the operation was canceled before it started"}}
 		return out, nil
 	}
-	response, err := anypb.New(said.response)
+	response, err := anypb.New(result.response)
 	if err != nil {
 		return nil, internal("encode an operation's response", err)
 	}
@@ -65,10 +67,10 @@ func protoOperation(op *core.Operation) (*operation.Operation, error) {
 }
 
 func protoOperations(ops []*core.Operation) ([]*operation.Operation, error) {
-	return each(ops, protoOperation)
+	return tryMapSlice(ops, protoOperation)
 }
 
-// operationsOn answers a request for a resource's operations.
+// operationsOn returns one page of the operations on a resource, and the token of the next page.
 func (ic *interceptor) operationsOn(ctx context.Context, call *core.Call, kind, id string, r paged) ([]*operation.Operation, string, error) {
 	ops, next, err := ic.iam.Operations(ctx, call, core.Resource{Kind: kind, ID: id}, pageIn(r))
 	if err != nil {
@@ -78,7 +80,7 @@ func (ic *interceptor) operationsOn(ctx context.Context, call *core.Call, kind, 
 	return out, next, err
 }
 
-// paged is a request for a page.
+// paged is implemented by the requests of all list methods that have pagination.
 type paged interface {
 	GetPageSize() int64
 	GetPageToken() string
@@ -86,8 +88,9 @@ type paged interface {
 
 func pageIn(r paged) core.Page { return core.Page{Size: r.GetPageSize(), Token: r.GetPageToken()} }
 
-// each translates a slice.
-func each[A, B any](in []A, translate func(A) (B, error)) ([]B, error) {
+// tryMapSlice returns the results of calling translate on each element of in. It stops at the first
+// error.
+func tryMapSlice[A, B any](in []A, translate func(A) (B, error)) ([]B, error) {
 	out := make([]B, 0, len(in))
 	for _, a := range in {
 		b, err := translate(a)
@@ -99,8 +102,8 @@ func each[A, B any](in []A, translate func(A) (B, error)) ([]B, error) {
 	return out, nil
 }
 
-// all is each for what cannot fail.
-func all[A, B any](in []A, translate func(A) B) []B {
+// mapSlice returns the results of calling translate on each element of in.
+func mapSlice[A, B any](in []A, translate func(A) B) []B {
 	out := make([]B, 0, len(in))
 	for _, a := range in {
 		out = append(out, translate(a))
@@ -108,7 +111,7 @@ func all[A, B any](in []A, translate func(A) B) []B {
 	return out
 }
 
-// protoTime translates Unix nanoseconds, 0 = none.
+// protoTime converts Unix nanoseconds to a timestamp. It returns nil for 0, which means "not set".
 func protoTime(ns int64) *timestamppb.Timestamp {
 	if ns == 0 {
 		return nil
@@ -116,12 +119,14 @@ func protoTime(ns int64) *timestamppb.Timestamp {
 	return timestamppb.New(time.Unix(0, ns))
 }
 
-// timeOf is the inverse of protoTime. Requests contain no times after 2105.
+// timeOf converts a timestamp to Unix nanoseconds. It returns 0, which means "not set", only if t is
+// nil.
 func timeOf(t *timestamppb.Timestamp) int64 {
 	if t == nil {
 		return 0
 	}
-	return max(t.AsTime().UnixNano(), 1) // an empty timestamp is long past, not "never"
+	// An empty timestamp means 1970. It must not become 0, which as an expiry would mean "never".
+	return max(t.AsTime().UnixNano(), 1)
 }
 
 func internal(what string, err error) *authz.Error {

@@ -16,7 +16,7 @@ func (s organizationService) mounted() Mounted {
 	methods := append(s.bindings(core.OrganizationKind),
 		rpc("Get", s.get), rpc("List", s.list), rpc("Update", s.update), rpc("ListOperations", s.listOperations))
 	return s.service("yandex.cloud.organizationmanager.v1.OrganizationService", "yandex/cloud/organizationmanager/v1/organization_service.proto",
-		append(methods, lacking(noPolicies, policyMethods...)...)...)
+		append(methods, unsupported(noPolicies, policyMethods...)...)...)
 }
 
 func (s organizationService) get(ctx context.Context, call *core.Call, r *orgv1.GetOrganizationRequest) (*orgv1.Organization, error) {
@@ -33,13 +33,13 @@ func (s organizationService) list(ctx context.Context, call *core.Call, r *orgv1
 		return nil, err
 	}
 	found, next, err := s.iam.Organizations(ctx, call, name, pageIn(r))
-	return &orgv1.ListOrganizationsResponse{Organizations: all(found, protoOrganization), NextPageToken: next}, err
+	return &orgv1.ListOrganizationsResponse{Organizations: mapSlice(found, protoOrganization), NextPageToken: next}, err
 }
 
 func (s organizationService) update(ctx context.Context, call *core.Call, r *orgv1.UpdateOrganizationRequest) (*operation.Operation, error) {
 	op, err := s.iam.UpdateOrganization(ctx, call, core.OrganizationUpdate{
 		ID: r.GetOrganizationId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
-		Title: r.GetTitle(), Fields: updated(r),
+		Title: r.GetTitle(), Fields: updatedFields(r),
 	})
 	return operationOf(call, op, err)
 }

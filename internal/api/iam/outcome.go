@@ -21,19 +21,21 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// An outcome is the metadata and the response of an operation, as declared in the .proto file of
-// the method that made it.
+// An outcome holds the metadata and the response of an operation. Their message types are declared
+// in the .proto file of the method that started the operation.
 type outcome struct {
-	metadata *anypb.Any    // nil = the vendor's API has no such method
-	response proto.Message // once the operation is done
+	// metadata is nil if the kind of operation has no row in outcomes.
+	metadata *anypb.Any
+	// response is sent only when the operation is done.
+	response proto.Message
 }
 
-// described returns the parts of an outcome before they are encoded.
-type described func(op *core.Operation) (metadata, response proto.Message)
+// An outcomeFunc builds the metadata and response messages of an operation.
+type outcomeFunc func(op *core.Operation) (metadata, response proto.Message)
 
-// outcomes has a row for each kind of operation of the vendor's API, and for those of our own
-// that wait.
-var outcomes = map[string]described{
+// outcomes maps each kind of operation to the function that builds its messages. It covers all
+// operations of the vendor's API, and the operations of AdminService that finish later.
+var outcomes = map[string]outcomeFunc{
 	"DeleteOrganization": func(op *core.Operation) (proto.Message, proto.Message) {
 		return &pb.DeleteOrganizationMetadata{OrganizationId: op.Resource.ID, DeleteAfter: protoTime(op.DeleteAfter)}, &emptypb.Empty{}
 	},
@@ -114,7 +116,7 @@ var outcomes = map[string]described{
 	},
 	"UpdateGroupMappingItems": func(op *core.Operation) (proto.Message, proto.Message) {
 		return &orgv1.UpdateGroupMappingItemsMetadata{FederationId: op.Resource.ID},
-			&orgv1.UpdateGroupMappingItemsResponse{GroupMappingItemDeltas: all(op.MappingDeltas, protoMappingDelta)}
+			&orgv1.UpdateGroupMappingItemsResponse{GroupMappingItemDeltas: mapSlice(op.MappingDeltas, protoMappingDelta)}
 	},
 	"DeleteMembership": func(op *core.Operation) (proto.Message, proto.Message) {
 		return &orgv1.DeleteMembershipMetadata{OrganizationId: op.Resource.ID, SubjectId: op.User.ID},
@@ -145,7 +147,7 @@ var outcomes = map[string]described{
 		return &samlv1.DeleteFederationMetadata{FederationId: op.Resource.ID}, &emptypb.Empty{}
 	},
 	"AddFederatedUserAccounts": func(op *core.Operation) (proto.Message, proto.Message) {
-		return &samlv1.AddFederatedUserAccountsMetadata{FederationId: op.Resource.ID}, &samlv1.AddFederatedUserAccountsResponse{UserAccounts: all(op.Users, orgUser)}
+		return &samlv1.AddFederatedUserAccountsMetadata{FederationId: op.Resource.ID}, &samlv1.AddFederatedUserAccountsResponse{UserAccounts: mapSlice(op.Users, orgUser)}
 	},
 	"DeleteFederatedUserAccounts": func(op *core.Operation) (proto.Message, proto.Message) {
 		return &samlv1.DeleteFederatedUserAccountsMetadata{FederationId: op.Resource.ID},
@@ -160,7 +162,8 @@ var outcomes = map[string]described{
 			&samlv1.ReactivateFederatedUserAccountsResponse{SubjectIds: op.SubjectIDs}
 	},
 	"RevokeRefreshToken": func(op *core.Operation) (proto.Message, proto.Message) {
-		return &iamv1.RevokeRefreshTokenMetadata{SubjectId: strings.Join(op.SubjectIDs, ""), RefreshTokenIds: op.LoginIDs}, &iamv1.RevokeRefreshTokenResponse{RefreshTokenIds: op.LoginIDs}
+		return &iamv1.RevokeRefreshTokenMetadata{SubjectId: strings.Join(op.SubjectIDs, ""), RefreshTokenIds: op.LoginIDs},
+			&iamv1.RevokeRefreshTokenResponse{RefreshTokenIds: op.LoginIDs}
 	},
 	setBindings: func(op *core.Operation) (proto.Message, proto.Message) {
 		return bindingsMetadata(op, &access.SetAccessBindingsMetadata{ResourceId: op.Resource.ID}), bindingsResponse(op)
@@ -170,8 +173,8 @@ var outcomes = map[string]described{
 	},
 }
 
-// canceledAt returns when a deletion was canceled, nil = it was not. Only the audit trail
-// knows by whom.
+// canceledAt returns the time at which op was canceled, or nil if it was not canceled. The operation
+// does not record who canceled it, but the audit trail does.
 func canceledAt(op *core.Operation) *timestamppb.Timestamp {
 	if !op.Canceled {
 		return nil
@@ -179,30 +182,33 @@ func canceledAt(op *core.Operation) *timestamppb.Timestamp {
 	return protoTime(op.ModifiedAt)
 }
 
-// Kinds of operations that change bindings.
+// These are the kinds of the operations that change access bindings, and the names of their methods.
 const (
 	setBindings    = "SetAccessBindings"
 	updateBindings = "UpdateAccessBindings"
 )
 
-// outcomeOf returns the outcome of an operation.
+// outcomeOf builds the metadata and the response of op.
 func outcomeOf(op *core.Operation) outcome {
 	describe, ok := outcomes[op.Kind]
 	if !ok {
-		return outcome{response: &emptypb.Empty{}} // one of our own API
+		// The operations of AdminService have no metadata and an empty response.
+		return outcome{response: &emptypb.Empty{}}
 	}
 	metadata, response := describe(op)
 	packed, err := anypb.New(metadata)
 	if err != nil {
-		packed = nil // a message of plain ids can be encoded
+		// This cannot happen, because the metadata holds only IDs and times.
+		packed = nil
 	}
-	return outcome{packed, response}
+	return outcome{metadata: packed, response: response}
 }
 
-// bindingAnswers has the form of the operations that change access bindings, by kind of resource.
+// bindingAnswers maps a resource kind to the form of its binding operations. A kind that is not in the
+// map has the zero value, withDeltas.
 var bindingAnswers = func() map[string]bindingsAnswer {
 	answers := map[string]bindingsAnswer{core.OrganizationKind: withEmpty}
-	for _, k := range guardedKinds {
+	for _, k := range bindingOnlyKinds {
 		answers[k.kind] = k.answer
 	}
 	return answers
@@ -212,11 +218,11 @@ func bindingsResponse(op *core.Operation) proto.Message {
 	if bindingAnswers[op.Resource.Kind] != withDeltas {
 		return &emptypb.Empty{}
 	}
-	return &access.AccessBindingsOperationResult{EffectiveDeltas: all(op.Deltas, protoDelta)}
+	return &access.AccessBindingsOperationResult{EffectiveDeltas: mapSlice(op.Deltas, protoDelta)}
 }
 
-// bindingsMetadata returns the metadata of an operation that changes access bindings. Two services
-// declare their own; all others have usual.
+// bindingsMetadata returns the metadata of an operation that changes access bindings. DataSphere's
+// communities and projects have their own metadata messages. For all other kinds it returns usual.
 func bindingsMetadata(op *core.Operation, usual proto.Message) proto.Message {
 	id, sets := op.Resource.ID, op.Kind == setBindings
 	switch answer := bindingAnswers[op.Resource.Kind]; {

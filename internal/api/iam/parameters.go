@@ -12,19 +12,19 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 )
 
-// maxParameters bounds what the audit trail keeps of a request, in bytes.
+// maxParameters limits the size of the copy of a request that is kept in the audit trail, in bytes.
 const maxParameters = 4 << 10
 
-// secretFields matches the names of fields that may contain a secret. It also matches public
-// keys, which are long.
+// secretFields matches the names of fields that may contain a secret. It also matches public keys,
+// which are not secret but too long to be worth keeping.
 var secretFields = regexp.MustCompile(`(^|_)(token|jwt|key|secret|password|signature|certificate)s?$`)
 
 func isSecret(f protoreflect.FieldDescriptor) bool {
 	return secretFields.MatchString(string(f.Name()))
 }
 
-// hasSecrets reports whether messages of a type may contain a secret. The type is part of those
-// in within.
+// hasSecrets reports whether a message of type m may contain a secret at any depth. within lists the
+// enclosing message types, which stops the recursion for a type that contains itself.
 func hasSecrets(m protoreflect.MessageDescriptor, within ...protoreflect.FullName) bool {
 	if slices.Contains(within, m.FullName()) {
 		return false
@@ -39,16 +39,17 @@ func hasSecrets(m protoreflect.MessageDescriptor, within ...protoreflect.FullNam
 	return false
 }
 
-// parametersOf encodes a request for the audit trail, without secrets. mayHide is hasSecrets of
-// its type. If it is too long, its lists are omitted; if it is still too long then, it is omitted.
+// parametersOf encodes a request for the audit trail, without its secrets. mayHide must be the result
+// of hasSecrets for the type of r. If the encoding exceeds maxParameters, lists and maps are left out
+// too. If it is still too long, parametersOf returns nil.
 func parametersOf(r proto.Message, mayHide bool) []byte {
 	shown := r
 	if mayHide {
 		shown = without(r, isSecret)
 	}
-	data := packed(shown)
+	data := encodeWithName(shown)
 	if len(data) > maxParameters {
-		data = packed(without(r, func(f protoreflect.FieldDescriptor) bool { return isSecret(f) || f.IsList() || f.IsMap() }))
+		data = encodeWithName(without(r, func(f protoreflect.FieldDescriptor) bool { return isSecret(f) || f.IsList() || f.IsMap() }))
 	}
 	if len(data) > maxParameters {
 		return nil
@@ -56,7 +57,7 @@ func parametersOf(r proto.Message, mayHide bool) []byte {
 	return data
 }
 
-// without returns a message without the fields that omit selects. It does not change r.
+// without returns a copy of r in which the fields that omit selects are cleared, at any depth.
 func without(r proto.Message, omit func(protoreflect.FieldDescriptor) bool) proto.Message {
 	out := proto.Clone(r)
 	clearFields(out.ProtoReflect(), omit)
@@ -80,17 +81,19 @@ func clearFields(m protoreflect.Message, omit func(protoreflect.FieldDescriptor)
 	})
 }
 
-// packed returns the name of a message and its encoding, separated by a space.
-func packed(r proto.Message) []byte {
+// encodeWithName returns the full name of r's type, a space, and the protobuf encoding of r.
+func encodeWithName(r proto.Message) []byte {
 	data, err := proto.MarshalOptions{}.MarshalAppend(append([]byte(r.ProtoReflect().Descriptor().FullName()), ' '), r)
 	if err != nil {
-		return nil // a message that was decoded can be encoded
+		// This cannot happen, because r was just decoded.
+		return nil
 	}
 	return data
 }
 
-// parametersIn returns the request that parametersOf has encoded, as the vendor's audit logs
-// show it; nil = none, or its message no longer exists.
+// parametersIn decodes a request that parametersOf has encoded, and returns it in the JSON form of
+// the vendor's audit logs. It returns nil if data is empty or cannot be decoded, for example because
+// the message type no longer exists.
 func parametersIn(data []byte) *structpb.Struct {
 	name, encoded, _ := bytes.Cut(data, []byte{' '})
 	known, err := protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(name))

@@ -33,22 +33,22 @@ func (s quotaService) get(ctx context.Context, call *core.Call, r *quotav1.GetQu
 
 func (s quotaService) list(ctx context.Context, call *core.Call, r *quotav1.ListQuotaLimitsRequest) (*quotav1.ListQuotaLimitsResponse, error) {
 	found, next, err := s.iam.Quotas(ctx, call, quotaResource(r.GetResource()), r.GetService(), pageIn(r))
-	return &quotav1.ListQuotaLimitsResponse{Resource: r.GetResource(), QuotaLimits: all(found, protoQuota), NextPageToken: next}, err
+	return &quotav1.ListQuotaLimitsResponse{Resource: r.GetResource(), QuotaLimits: mapSlice(found, protoQuota), NextPageToken: next}, err
 }
 
 func (s quotaService) listServices(ctx context.Context, call *core.Call, r *quotav1.ListServicesRequest) (*quotav1.ListServicesResponse, error) {
 	found, next, err := s.iam.QuotaServices(ctx, call, r.GetResourceType(), pageIn(r))
-	return &quotav1.ListServicesResponse{Services: all(found, protoQuotaOwner), NextPageToken: next}, err
+	return &quotav1.ListServicesResponse{Services: mapSlice(found, protoQuotaOwner), NextPageToken: next}, err
 }
 
-// quotaOwners has the names of the services with quotas.
+// quotaOwners maps the ID of each service that has quotas to its display name.
 var quotaOwners = map[string]string{"iam": "Identity and Access Management", "resource-manager": "Resource Manager"}
 
 func protoQuotaOwner(service string) *quotav1.Service {
 	return &quotav1.Service{Id: service, Name: quotaOwners[service]}
 }
 
-// protoQuota translates a quota. It omits a limit that does not exist.
+// protoQuota converts a quota to its message. The limit stays unset if the quota is unlimited.
 func protoQuota(q *core.Quota) *quotav1.QuotaLimit {
 	out := &quotav1.QuotaLimit{QuotaId: q.ID, Usage: wrapperspb.Double(float64(q.Usage))}
 	if q.Limit != nil {
@@ -57,14 +57,14 @@ func protoQuota(q *core.Quota) *quotav1.QuotaLimit {
 	return out
 }
 
-// quotaFailure describes the limit that refused a request.
+// quotaFailure returns the error details for a request that would exceed a quota.
 func quotaFailure(e *core.LimitError) *quota.QuotaFailure {
 	metric := &quota.QuotaMetric{Name: e.Name, Limit: e.Limit, Usage: float64(e.Usage)}
 	return &quota.QuotaFailure{Violations: []*quota.QuotaFailure_Violation{{Metric: metric, Required: e.Required}}}
 }
 
 func (admin adminServer) setQuotaLimit(ctx context.Context, call *core.Call, r *pb.SetQuotaLimitRequest) (*pb.SetQuotaLimitResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}

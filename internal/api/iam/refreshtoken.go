@@ -9,8 +9,8 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// refreshTokenService serves iam.v1.RefreshTokenService. A login has one refresh token at a
-// time, so the ID of the login is that of its token.
+// refreshTokenService serves iam.v1.RefreshTokenService. A login session has one refresh token at a
+// time, so the service uses the ID of the login as the ID of the token.
 type refreshTokenService struct{ *interceptor }
 
 func (s refreshTokenService) mounted() Mounted {
@@ -23,12 +23,13 @@ func (s refreshTokenService) list(ctx context.Context, call *core.Call, r *iamv1
 		return nil, invalid("filter", "this list does not support filters", "omit it; a user has at most 40 refresh tokens")
 	}
 	found, next, err := s.iam.Logins(ctx, call, r.GetSubjectId(), pageIn(r))
-	return &iamv1.ListRefreshTokensResponse{RefreshTokens: all(found, protoRefreshToken), NextPageToken: next}, err
+	return &iamv1.ListRefreshTokensResponse{RefreshTokens: mapSlice(found, protoRefreshToken), NextPageToken: next}, err
 }
 
 func (s refreshTokenService) revoke(ctx context.Context, call *core.Call, r *iamv1.RevokeRefreshTokenRequest) (*operation.Operation, error) {
 	f := r.GetRevokeFilter()
-	if f.GetSubjectId()+f.GetClientId()+f.GetClientInstanceInfo()+r.GetRefreshTokenId()+r.GetRefreshToken() == "" { // would be all of the caller
+	// An empty filter is rejected, because it would revoke all of the caller's refresh tokens.
+	if f.GetSubjectId()+f.GetClientId()+f.GetClientInstanceInfo()+r.GetRefreshTokenId()+r.GetRefreshToken() == "" {
 		return nil, invalid("filter", "the refresh token is missing", "set its ID, the token itself or a field of the filter")
 	}
 	op, err := s.iam.RevokeLogins(ctx, call, core.LoginFilter{

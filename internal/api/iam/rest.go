@@ -11,13 +11,13 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// restPaths begin the paths in the vendor's .proto files of all services that REST serves.
+// restPaths lists the URL prefixes of the REST API, as the vendor's .proto files define them.
 var restPaths = []string{
 	"/iam/", "/resource-manager/", "/organization-manager/", "/quota-manager/", "/operations/", "/endpoints", "/endpoints/",
 }
 
-// REST serves the services of Vendor as the vendor's REST API, without those of which only the access
-// bindings are served.
+// REST returns the configuration with which package guard serves the vendor's REST API. vendor is the
+// result of Vendor. Services of which pemba implements only the access bindings are left out.
 func REST(c Config, vendor []Mounted) guard.Transcoding {
 	c = c.withDefaults()
 	ic := &interceptor{iam: c.Service, log: c.Log}
@@ -29,28 +29,29 @@ func REST(c Config, vendor []Mounted) guard.Transcoding {
 		t.Patterns[path] = guard.AuthFrontDoor
 	}
 	for _, service := range vendor {
-		if !isGuarded(service.Desc.ServiceName) {
+		if !isBindingOnly(service.Desc.ServiceName) {
 			t.Services = append(t.Services, service.Desc.ServiceName)
 		}
 	}
 	return t
 }
 
-// isGuarded reports whether only the access bindings of a service are served.
-func isGuarded(service string) bool {
-	return slices.ContainsFunc(guardedKinds, func(k guardedKind) bool { return "yandex.cloud."+k.service == service })
+// isBindingOnly reports whether pemba implements only the access binding methods of a service.
+func isBindingOnly(service string) bool {
+	return slices.ContainsFunc(bindingOnlyKinds, func(k bindingOnlyKind) bool { return "yandex.cloud."+k.service == service })
 }
 
-// prepareREST makes vanguard treat a request as REST with JSON. Like the vendor's server, it ignores
-// the content type, because scripts send whatever type curl sets.
+// prepareREST makes the transcoder (vanguard) treat r as a REST request with a JSON body. Like the
+// vendor's server, it ignores the content type, because scripts often leave it at curl's default.
 func prepareREST(r *http.Request) {
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Del("Connect-Protocol-Version")
-	r.URL.Path = r.URL.EscapedPath() // vanguard decodes it
+	// The transcoder unescapes the path itself.
+	r.URL.Path = r.URL.EscapedPath()
 }
 
-// refuse writes an error of a request that reaches no method as google.rpc.Status, like those
-// of methods.
+// refuse answers a REST request that is rejected before it reaches a method. The body is a
+// google.rpc.Status in JSON, the same as for an error from a method.
 func (ic *interceptor) refuse(w http.ResponseWriter, _ *http.Request, e *authz.Error) {
 	id := newRequestID()
 	body, err := protojson.Marshal(statusOf(e, &errdetails.RequestInfo{RequestId: id}).Proto())

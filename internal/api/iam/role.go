@@ -8,8 +8,8 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// roleService serves iam.v1.RoleService, whose roles have no names. A filter by name selects the
-// role with this ID and custom roles with this name.
+// roleService serves iam.v1.RoleService. The vendor's Role message has no name, so the list filter
+// name="X" matches the role whose ID is X and the custom roles whose name is X.
 type roleService struct{ *interceptor }
 
 func (s roleService) mounted() Mounted {
@@ -30,7 +30,7 @@ func (s roleService) list(ctx context.Context, call *core.Call, r *iamv1.ListRol
 		return nil, err
 	}
 	found, next, err := s.iam.Roles(ctx, call, core.RoleFilter{Name: name}, pageIn(r))
-	return &iamv1.ListRolesResponse{Roles: all(found, protoRole), NextPageToken: next}, err
+	return &iamv1.ListRolesResponse{Roles: mapSlice(found, protoRole), NextPageToken: next}, err
 }
 
 func protoRole(r *core.Role) *iamv1.Role {

@@ -9,36 +9,49 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Rules are the constraints on the fields of a message. They are read from the vendor's options in
-// the .proto files, so they are exactly the published ones.
+// rules holds the constraints on the fields of a message type. They are read from the options in the
+// vendor's .proto files, so they are exactly the constraints that the vendor publishes.
 type rules struct {
 	fields []*fieldRules
-	oneofs []protoreflect.OneofDescriptor // of which exactly one field has to be set
-	mask   protoreflect.FieldDescriptor   // update_mask, nil = none
-	masked map[string]bool                // fields that the mask may name
+	// oneofs lists the oneof groups in which a field must be set.
+	oneofs []protoreflect.OneofDescriptor
+	// mask is the field update_mask, or nil if the message has no such field.
+	mask protoreflect.FieldDescriptor
+	// masked holds the names of the fields that the update mask may list.
+	masked map[string]bool
 }
 
-// fieldRules are the constraints on one field.
+// fieldRules holds the constraints on one field. A nil constraint allows everything. For a list or a
+// map, pattern, length, value and message apply to each element.
 type fieldRules struct {
 	field    protoreflect.FieldDescriptor
 	required bool
-	pattern  *regexp.Regexp // of the value, of each element, or of each value of a map
-	length   *span          // likewise, in characters
-	value    *span          // likewise, of a number, or of a time or a duration in seconds
-	size     *span          // number of elements
-	unique   bool           // elements differ
-	key      *fieldRules    // of each key of a map; pattern and length only
-	message  *rules         // of the value or of each element
+	// pattern must match the whole of a string.
+	pattern *regexp.Regexp
+	// length limits the number of characters in a string.
+	length *span
+	// value limits a number, or a timestamp or duration in seconds.
+	value *span
+	// size limits the number of elements in a list or a map.
+	size *span
+	// unique forbids duplicates in a list.
+	unique bool
+	// key holds the pattern and the length for the keys of a map.
+	key *fieldRules
+	// message holds the constraints on a nested message.
+	message *rules
 }
 
 const maskName = "update_mask"
 
-// rulesOf reads the rules of a message. It panics if it does not know one of them, which a test of
-// all services would detect.
+// rulesOf reads the constraints of a message type from its options. It panics on an option that it
+// does not understand. That happens when the services are built, so any test detects it.
 func rulesOf(m protoreflect.MessageDescriptor) *rules {
 	return compileRules(m, map[protoreflect.FullName]*rules{})
 }
 
+// compileRules returns the rules of m. known holds the types that have been visited, so that the
+// recursion ends for a type that contains itself.
 func compileRules(m protoreflect.MessageDescriptor, known map[protoreflect.FullName]*rules) *rules {
 	if r, ok := known[m.FullName()]; ok {
 		return r
@@ -60,7 +73,8 @@ func compileRules(m protoreflect.MessageDescriptor, known map[protoreflect.FullN
 	}
 	if r.mask != nil {
 		r.masked = map[string]bool{}
-		for _, f := range r.fields[1:] { // the first is the id of what is updated
+		// The first field is the ID of the resource, which cannot be updated.
+		for _, f := range r.fields[1:] {
 			r.masked[string(f.field.Name())] = true
 		}
 	}
@@ -102,7 +116,7 @@ const (
 	durationName  = "google.protobuf.Duration"
 )
 
-// extension returns an option, or its zero value.
+// extension returns the value of the option x, or the zero value if x is not set.
 func extension[T any](options proto.Message, x protoreflect.ExtensionType) T {
 	value, _ := proto.GetExtension(options, x).(T)
 	return value

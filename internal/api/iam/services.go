@@ -4,14 +4,15 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// latest is the consistency for decisions.
+// latest requests a linearizable read, which sees every completed write.
 var latest = authz.Consistency{Mode: authz.Latest}
 
-// maxRequest bounds requests of the vendor's API: 1,000 bindings have at most 300 KB.
+// maxRequest limits the size of a request to the vendor's API, in bytes. A request with the maximum of
+// 1,000 access bindings takes at most 300 KB.
 const maxRequest = 1 << 20
 
-// Vendor returns the services of the vendor's public API that are served,
-// whole or their access bindings only.
+// Vendor returns the services of the vendor's public API that pemba implements. For the services in
+// bindingOnlyKinds, it implements only the access binding methods.
 func Vendor(c Config) []Mounted {
 	c = c.withDefaults()
 	ic := &interceptor{iam: c.Service, log: c.Log}
@@ -26,8 +27,8 @@ func Vendor(c Config) []Mounted {
 	services = append(services, workloadFederationService{ic}.mounted(), federatedCredentialService{ic}.mounted())
 	services = append(services, federationService{ic}.mounted(), groupMappingService{ic}.mounted(), refreshTokenService{ic}.mounted())
 	services = append(services, quotaService{ic}.mounted())
-	for _, k := range guardedKinds {
-		services = append(services, ic.guarded(k))
+	for _, k := range bindingOnlyKinds {
+		services = append(services, ic.bindingOnlyService(k))
 	}
 	for i := range services {
 		services[i].MaxRequestBytes = maxRequest

@@ -26,7 +26,7 @@ func wholly(t *testing.T) map[*grpc.ServiceDesc]protoreflect.ServiceDescriptor {
 	t.Helper()
 	out := map[*grpc.ServiceDesc]protoreflect.ServiceDescriptor{}
 	for _, m := range Vendor(Config{Log: discard}) {
-		if isGuarded(m.Desc.ServiceName) {
+		if isBindingOnly(m.Desc.ServiceName) {
 			continue
 		}
 		d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(m.Desc.ServiceName))

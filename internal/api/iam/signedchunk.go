@@ -7,13 +7,13 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// Limits that signature.proto promises.
+// These limits on requests are documented in signature.proto.
 const (
 	maxChunks    = 1000
 	digestLength = 64
 )
 
-// VerifyChunks verifies the signatures in the body of an upload.
+// VerifyChunks verifies the chain of chunk signatures in the body of a streamed S3-style upload.
 func (s *accessServer) VerifyChunks(ctx context.Context, r *pb.VerifyChunksRequest) (*pb.VerifyChunksResponse, error) {
 	g, err := signatureOf(r.GetSignature())
 	if err != nil {

@@ -8,21 +8,22 @@ import (
 	"time"
 )
 
-// A span holds the numbers from min to max.
+// A span is the range of integers from min to max, inclusive.
 type span struct {
 	min, max int64
-	text     string // as the definition says it
+	// text is the range as written in the .proto file, for error messages.
+	text string
 }
 
 func (s *span) has(n int64) bool { return s.min <= n && n <= s.max }
 
 // countSpan parses a range of numbers as written in the .proto files: "1-63", "<=256", ">0" or "5".
-// "" = none.
+// It returns nil for the empty string.
 func countSpan(text string) *span {
 	return parseSpan(text, func(bound string) (int64, error) { return strconv.ParseInt(bound, 10, 64) })
 }
 
-// timeSpan reads a span of times, "FROM-TO", in seconds since 1970.
+// timeSpan parses a range of times, "FROM-TO", into Unix seconds.
 func timeSpan(text string) *span {
 	return parseSpan(text, func(bound string) (int64, error) {
 		t, err := time.Parse("20060102T150405.999999999", bound)
@@ -30,7 +31,7 @@ func timeSpan(text string) *span {
 	})
 }
 
-// durationSpan reads a span of durations, such as "10m-12h", in seconds.
+// durationSpan parses a range of durations, such as "10m-12h", into seconds.
 func durationSpan(text string) *span {
 	return parseSpan(text, func(bound string) (int64, error) {
 		d, err := time.ParseDuration(bound)
@@ -38,6 +39,8 @@ func durationSpan(text string) *span {
 	})
 }
 
+// parseSpan parses a range whose bounds are read by parse. It returns nil if text is empty, and
+// panics if text is malformed.
 func parseSpan(text string, parse func(string) (int64, error)) *span {
 	if text == "" {
 		return nil
@@ -49,7 +52,7 @@ func parseSpan(text string, parse func(string) (int64, error)) *span {
 		}
 		return n
 	}
-	s := &span{math.MinInt64, math.MaxInt64, text}
+	s := &span{min: math.MinInt64, max: math.MaxInt64, text: text}
 	switch {
 	case strings.HasPrefix(text, "<="):
 		s.max = bound(text[2:])

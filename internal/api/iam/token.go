@@ -15,7 +15,7 @@ type tokenService struct{ *interceptor }
 
 func (s tokenService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.IamTokenService", "yandex/cloud/iam/v1/iam_token_service.proto",
-		login(rpc("Create", s.create)), rpc("CreateForServiceAccount", s.createFor), login(rpc("Revoke", s.revoke)))
+		asLogin(rpc("Create", s.create)), rpc("CreateForServiceAccount", s.createFor), asLogin(rpc("Revoke", s.revoke)))
 }
 
 func (s tokenService) create(ctx context.Context, call *core.Call, r *iamv1.CreateIamTokenRequest) (*iamv1.CreateIamTokenResponse, error) {
@@ -33,7 +33,7 @@ func (s tokenService) createFor(ctx context.Context, call *core.Call, r *iamv1.C
 	return protoToken(call)(s.iam.CreateTokenFor(ctx, call, r.GetServiceAccountId()))
 }
 
-// revoke needs no authentication except for the token to revoke.
+// revoke revokes an IAM token. Knowing the token is enough, so the caller needs no other credentials.
 func (s tokenService) revoke(ctx context.Context, call *core.Call, r *iamv1.RevokeIamTokenRequest) (*iamv1.RevokeIamTokenResponse, error) {
 	of, seen, err := s.iam.RevokeToken(ctx, call, r.GetIamToken())
 	if err != nil {
@@ -43,7 +43,8 @@ func (s tokenService) revoke(ctx context.Context, call *core.Call, r *iamv1.Revo
 	return &iamv1.RevokeIamTokenResponse{SubjectId: of.ID}, nil
 }
 
-// protoToken translates a token that was made, and its expiry in Unix seconds.
+// protoToken returns a function that converts the results of issuing an IAM token to a response. That
+// function takes the expiry in Unix seconds, and stores the consistency token seen in call.
 func protoToken(call *core.Call) func(token string, expiresAt int64, seen string, err error) (*iamv1.CreateIamTokenResponse, error) {
 	return func(token string, expiresAt int64, seen string, err error) (*iamv1.CreateIamTokenResponse, error) {
 		if err != nil {

@@ -11,9 +11,8 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// userService serves the three services that show users: iam.v1's
-// UserAccountService and YandexPassportUserAccountService, and
-// organizationmanager.v1.UserService.
+// userService serves the three services that deal with users: iam.v1.UserAccountService,
+// iam.v1.YandexPassportUserAccountService and organizationmanager.v1.UserService.
 type userService struct{ *interceptor }
 
 func (s userService) mounted() []Mounted {
@@ -36,11 +35,11 @@ func (s userService) getByLogin(ctx context.Context, call *core.Call, r *iamv1.G
 
 func (s userService) listMembers(ctx context.Context, call *core.Call, r *orgv1.ListMembersRequest) (*orgv1.ListMembersResponse, error) {
 	found, next, err := s.iam.Users(ctx, call, r.GetOrganizationId(), pageIn(r))
-	return &orgv1.ListMembersResponse{Users: all(found, protoMember), NextPageToken: next}, err
+	return &orgv1.ListMembersResponse{Users: mapSlice(found, protoMember), NextPageToken: next}, err
 }
 
-// deleteMembership ends the membership of a user, or of the caller if the request names no
-// user.
+// deleteMembership removes a user from an organization. If the request names no user, it removes the
+// caller.
 func (s userService) deleteMembership(ctx context.Context, call *core.Call, r *orgv1.DeleteMembershipRequest) (*operation.Operation, error) {
 	id := r.GetSubjectId()
 	if id == "" {

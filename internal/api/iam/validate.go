@@ -12,23 +12,25 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// check returns an error if a request violates its rules. If the request has an update mask, it
-// checks only the fields in the mask; no mask means all fields.
+// check returns an error if the request m violates r. If m has an update mask, updatable fields that
+// the mask does not list are not checked.
 func (r *rules) check(m protoreflect.Message) error {
 	paths, err := r.maskOf(m)
 	if err != nil {
 		return err
 	}
-	return r.below("", m, paths)
+	return r.checkFields("", m, paths)
 }
 
-// maskOf returns the fields in the update mask of a request; nil = all, or there is no mask.
+// maskOf validates the update mask of a request and returns the field names in it. It returns nil if
+// the request has no mask, which means that all fields are updated.
 func (r *rules) maskOf(m protoreflect.Message) ([]string, error) {
 	if r.mask == nil {
 		return nil, nil
 	}
 	mask, _ := m.Get(r.mask).Message().Interface().(*fieldmaskpb.FieldMask)
-	if m.Has(r.mask) && len(mask.GetPaths()) == 0 { // would be all
+	// An empty mask is rejected, because it would be treated as a mask of all fields.
+	if m.Has(r.mask) && len(mask.GetPaths()) == 0 {
 		return nil, invalid(maskName, "the mask is empty", "name the fields to update")
 	}
 	for _, path := range mask.GetPaths() {
@@ -39,31 +41,33 @@ func (r *rules) maskOf(m protoreflect.Message) ([]string, error) {
 	return mask.GetPaths(), nil
 }
 
-// updating is a request that updates fields of a resource.
-type updating interface {
+// An updateRequest is a request that has an update mask.
+type updateRequest interface {
 	proto.Message
 	GetUpdateMask() *fieldmaskpb.FieldMask
 }
 
-// updated returns the names of the fields that a request updates: those of its
-// mask, or all.
-func updated(r updating) []string {
+// updatedFields returns the names of the fields that r updates. These are the fields in its update
+// mask, or all updatable fields if it has no mask.
+func updatedFields(r updateRequest) []string {
 	if paths := r.GetUpdateMask().GetPaths(); len(paths) > 0 {
 		return paths
 	}
 	var all []string
 	fields := r.ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
-		if name := fields.Get(i).Name(); i > 0 && name != maskName { // the first is the id of what is updated
+		// The first field is the ID of the resource, which cannot be updated.
+		if name := fields.Get(i).Name(); i > 0 && name != maskName {
 			all = append(all, string(name))
 		}
 	}
 	return all
 }
 
-// below checks a message inside a request; path is its path. Of the fields that an update mask can
-// contain, it checks only those in paths, nil = all.
-func (r *rules) below(path string, m protoreflect.Message, paths []string) error {
+// checkFields checks the fields of m, which is a request or a message nested in one. path is the
+// prefix for field names in errors. If paths is not empty, it is the request's update mask, and
+// updatable fields that it does not list are skipped.
+func (r *rules) checkFields(path string, m protoreflect.Message, paths []string) error {
 	for _, o := range r.oneofs {
 		if m.WhichOneof(o) == nil {
 			return invalid(path+string(o.Name()), "one of its fields must be set", "set one")
@@ -81,7 +85,8 @@ func (r *rules) below(path string, m protoreflect.Message, paths []string) error
 	return nil
 }
 
-// check checks a field. A field that is not set is valid, unless it is required.
+// check returns an error if the field f.field of m violates f. A field that is not set is valid,
+// unless it is required or must have elements.
 func (f *fieldRules) check(path string, m protoreflect.Message) error {
 	if !m.Has(f.field) {
 		switch {
@@ -122,11 +127,11 @@ func (f *fieldRules) checkList(path string, list protoreflect.List) error {
 		if !f.unique {
 			continue
 		}
-		if v := list.Get(i).Interface(); seen[v] {
+		v := list.Get(i).Interface()
+		if seen[v] {
 			return invalid(at, "it is a duplicate", "omit it")
-		} else {
-			seen[v] = true
 		}
+		seen[v] = true
 	}
 	return nil
 }
@@ -147,7 +152,7 @@ func (f *fieldRules) checkMap(path string, m protoreflect.Map) (err error) {
 	return err
 }
 
-// checkValue checks a value, or an element, of a kind.
+// checkValue checks a single value, or one element of a list or map. kind describes its type.
 func (f *fieldRules) checkValue(path string, kind protoreflect.FieldDescriptor, value protoreflect.Value) error {
 	switch kind.Kind() {
 	case protoreflect.StringKind:
@@ -183,7 +188,7 @@ func (f *fieldRules) checkMessage(path string, m protoreflect.Message) error {
 	case ok || f.message == nil:
 		return nil
 	}
-	return f.message.below(path+".", m, nil)
+	return f.message.checkFields(path+".", m, nil)
 }
 
 func (f *fieldRules) checkText(path, text string) error {

@@ -126,11 +126,11 @@ func TestMask_SaysWhichFieldsCount(t *testing.T) {
 }
 
 func TestUpdated_WithoutMaskIsEverything(t *testing.T) {
-	got := strings.Join(updated(&iamv1.UpdateServiceAccountRequest{}), " ")
+	got := strings.Join(updatedFields(&iamv1.UpdateServiceAccountRequest{}), " ")
 	if want := "name description labels expires_at"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	if got := updated(&resv1.UpdateCloudRequest{UpdateMask: mask("labels")}); len(got) != 1 || got[0] != "labels" {
+	if got := updatedFields(&resv1.UpdateCloudRequest{UpdateMask: mask("labels")}); len(got) != 1 || got[0] != "labels" {
 		t.Errorf("got %v, want [labels]", got)
 	}
 }

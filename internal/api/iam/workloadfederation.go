@@ -28,7 +28,7 @@ func (s workloadFederationService) get(ctx context.Context, call *core.Call, r *
 
 func (s workloadFederationService) list(ctx context.Context, call *core.Call, r *oidcv1.ListFederationsRequest) (*oidcv1.ListFederationsResponse, error) {
 	found, next, err := s.iam.WorkloadFederations(ctx, call, r.GetFolderId(), pageIn(r))
-	return &oidcv1.ListFederationsResponse{Federations: all(found, protoWorkloadFederation), NextPageToken: next}, err
+	return &oidcv1.ListFederationsResponse{Federations: mapSlice(found, protoWorkloadFederation), NextPageToken: next}, err
 }
 
 func (s workloadFederationService) create(ctx context.Context, call *core.Call, r *oidcv1.CreateFederationRequest) (*operation.Operation, error) {
@@ -45,7 +45,7 @@ func (s workloadFederationService) update(ctx context.Context, call *core.Call, 
 			ID: r.GetFederationId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
 			KeySetURL: r.GetJwksUrl(), Audiences: r.GetAudiences(), Disabled: r.GetDisabled(),
 		},
-		Fields: updated(r),
+		Fields: updatedFields(r),
 	})
 	return operationOf(call, op, err)
 }

@@ -15,7 +15,7 @@ import (
 )
 
 func grantTexts(grants []*pb.NamedGrant) []string {
-	return list(grants, func(g *pb.NamedGrant) string {
+	return mapSlice(grants, func(g *pb.NamedGrant) string {
 		return fmt.Sprint(g.GetRoleId(), " ", g.GetSubject().GetName(), " ", g.GetResourcePath()[0].GetResource().GetKind(), " ", len(g.GetResourcePath()))
 	})
 }
@@ -45,7 +45,7 @@ func TestDirectory_ServesTheAdminOfOneFolder(t *testing.T) {
 	}
 	for query, want := range map[string][]string{"ANN": {"Joanna", "ann-bot", "planners"}, group: {"planners"}, "nobody": {}} {
 		found := must(w.admin.SearchSubjects(ctx, &pb.SearchSubjectsRequest{OrganizationId: w.OrganizationID, Query: query}))(t)
-		if diff := cmp.Diff(want, list(found.GetSubjects(), (*pb.NamedSubject).GetName)); diff != "" {
+		if diff := cmp.Diff(want, mapSlice(found.GetSubjects(), (*pb.NamedSubject).GetName)); diff != "" {
 			t.Error(query, diff)
 		}
 	}
@@ -121,7 +121,7 @@ func TestListAuditEvents_NewestFirstAndBySubject(t *testing.T) {
 	var statuses []string
 	for r := (&pb.ListAuditEventsRequest{NewestFirst: true, SubjectId: id, PageSize: 1}); ; {
 		page := must(w.admin.ListAuditEvents(w.ctx, r))(t)
-		statuses = append(statuses, list(page.GetEvents(), (*pb.AuditEvent).GetEventStatus)...)
+		statuses = append(statuses, mapSlice(page.GetEvents(), (*pb.AuditEvent).GetEventStatus)...)
 		if r.PageToken = page.GetNextPageToken(); r.GetPageToken() == "" {
 			break
 		}

@@ -1,17 +1,14 @@
 package iam
 
 import (
-	"time"
-
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// Own returns the services of pemba.iam.v1: AccessService and AdminService, and
-// SetupService.
+// Own returns the services of pemba's own IAM API, pemba.iam.v1: AccessService, SetupService and
+// AdminService.
 func Own(c Config) []Mounted {
 	c = c.withDefaults()
 	ic := &interceptor{iam: c.Service, log: c.Log}
@@ -20,12 +17,12 @@ func Own(c Config) []Mounted {
 	return []Mounted{ic.accessService(), ic.setupService(), admin}
 }
 
-// maxAdminRequest bounds requests of AdminService, which are read before it is known
-// who calls: a catalogue has at most 4 MiB.
+// maxAdminRequest limits the size of AdminService requests, which are read before the caller is
+// authenticated. The largest valid request carries a catalogue of 4 MiB.
 const maxAdminRequest = 4<<20 + 64<<10
 
-// OwnWithout returns SetupService for a node without an IAM layer: it says what
-// the node lacks.
+// OwnWithout returns the pemba.iam.v1 services for a node on which the IAM is not enabled. The only
+// one is SetupService, which answers with an error that explains how to enable the IAM.
 func OwnWithout(c Config) []Mounted {
 	c = c.withDefaults()
 	ic := &interceptor{log: c.Log}
@@ -38,7 +35,7 @@ func (ic *interceptor) adminService() Mounted {
 		rpc("CreateOrganization", admin.createOrganization), rpc("DeleteOrganization", admin.deleteOrganization),
 		rpc("AddUser", admin.addUser), rpc("GetUser", admin.getUser), rpc("ListUsers", admin.listUsers), rpc("RemoveUser", admin.removeUser),
 		rpc("ListMappedMembers", admin.listMappedMembers),
-		opened(rpc("GetIdentityProvider", admin.getIdentityProvider)), rpc("SetIdentityProvider", admin.setIdentityProvider),
+		withoutAuth(rpc("GetIdentityProvider", admin.getIdentityProvider)), rpc("SetIdentityProvider", admin.setIdentityProvider),
 		rpc("CreateRole", admin.createRole), rpc("UpdateRole", admin.updateRole), rpc("DeleteRole", admin.deleteRole),
 		rpc("GetRole", admin.getRole), rpc("ListRoles", admin.listRoles),
 		rpc("ListKinds", admin.listKinds),
@@ -60,7 +57,8 @@ func (ic *interceptor) adminService() Mounted {
 // adminServer implements pemba.iam.v1.AdminService.
 type adminServer struct{ iam *core.Service }
 
-// responseOf returns the reply to a change, which fill makes of the operation.
+// responseOf builds the response of an AdminService method from the results of a change. It returns
+// err if err is not nil, and fill(op) otherwise.
 func responseOf[A proto.Message](op *core.Operation, err error, fill func(op *core.Operation) A) (A, error) {
 	if err != nil {
 		var none A
@@ -71,7 +69,7 @@ func responseOf[A proto.Message](op *core.Operation, err error, fill func(op *co
 
 func pageOf(size int64, token string) core.Page { return core.Page{Size: size, Token: token} }
 
-func ownSubject(s *pb.Subject) core.Subject {
+func coreSubject(s *pb.Subject) core.Subject {
 	return core.Subject{Type: core.SubjectType(s.GetType()), ID: s.GetId()}
 }
 
@@ -82,19 +80,20 @@ func pbSubject(s core.Subject) *pb.Subject {
 	return &pb.Subject{Type: string(s.Type), Id: s.ID}
 }
 
-func ownResource(r *pb.Resource) core.Resource {
+func coreResource(r *pb.Resource) core.Resource {
 	return core.Resource{Kind: r.GetKind(), ID: r.GetId()}
 }
 
-// givenResource is ownResource for a field that is required.
-func givenResource(field string, r *pb.Resource) (core.Resource, error) {
+// requireResource converts the resource in a required field. It returns an error if the kind or the
+// ID is missing.
+func requireResource(field string, r *pb.Resource) (core.Resource, error) {
 	switch {
 	case r.GetKind() == "":
 		return core.Resource{}, invalid(field+".kind", "it is missing", "set it to a resource kind, for example resource-manager.folder")
 	case r.GetId() == "":
 		return core.Resource{}, invalid(field+".id", "it is missing", "set it to the ID of the resource")
 	}
-	return ownResource(r), nil
+	return coreResource(r), nil
 }
 
 func pbResource(r core.Resource) *pb.Resource {
@@ -105,7 +104,7 @@ func pbResource(r core.Resource) *pb.Resource {
 }
 
 func pbResources(path []core.Resource) []*pb.Resource {
-	return list(path, pbResource)
+	return mapSlice(path, pbResource)
 }
 
 func pbBinding(b core.Binding) *pb.AccessBinding {
@@ -114,21 +113,4 @@ func pbBinding(b core.Binding) *pb.AccessBinding {
 
 func pbGrant(b core.BindingAt) *pb.Grant {
 	return &pb.Grant{Resource: pbResource(b.Resource), AccessBinding: pbBinding(b.Binding)}
-}
-
-// list translates the elements of a list.
-func list[A, B any](from []A, one func(A) B) []B {
-	to := make([]B, 0, len(from))
-	for _, a := range from {
-		to = append(to, one(a))
-	}
-	return to
-}
-
-// timestampOrNil translates Unix nanoseconds; 0 = none.
-func timestampOrNil(ns int64) *timestamppb.Timestamp {
-	if ns == 0 {
-		return nil
-	}
-	return timestamppb.New(time.Unix(0, ns))
 }

@@ -11,8 +11,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// setupServer is pemba.iam.v1.SetupService. Its callers are admitted by the
-// server's keys.
+// A setupServer implements pemba.iam.v1.SetupService. Its callers authenticate with one of the
+// server's API keys, because no IAM account exists yet.
 type setupServer struct {
 	pb.UnimplementedSetupServiceServer
 	interceptor *interceptor
@@ -20,11 +20,13 @@ type setupServer struct {
 
 func (ic *interceptor) setupService() Mounted {
 	return Mounted{Desc: &pb.SetupService_ServiceDesc, Impl: &setupServer{interceptor: ic}, Status: ic.status, Rules: guard.Rules{
-		"Initialize": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster}, // creates the first owner of everything
+		// Initialize needs the cluster scope, because it creates the account that owns everything.
+		"Initialize": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 	}}
 }
 
-// Initialize creates the first organization with everything that it needs.
+// Initialize creates the first organization, with a cloud, a folder, and a service account that
+// authenticates with the public key in the request.
 func (s *setupServer) Initialize(ctx context.Context, r *pb.InitializeRequest) (*pb.InitializeResponse, error) {
 	if s.interceptor.iam == nil {
 		return nil, &authz.Error{Reason: apierr.NoMasterKey, Message: "this node does not serve the IAM because it has no master key",
@@ -35,7 +37,7 @@ func (s *setupServer) Initialize(ctx context.Context, r *pb.InitializeRequest) (
 		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(),
 	})
 	if err != nil {
-		return before(err)
+		return earlierResponse(err)
 	}
 	return &pb.InitializeResponse{
 		OrganizationId: f.OrganizationID, CloudId: f.CloudID, FolderId: f.FolderID,
@@ -43,8 +45,9 @@ func (s *setupServer) Initialize(ctx context.Context, r *pb.InitializeRequest) (
 	}, nil
 }
 
-// before returns the answer to an earlier, equal request if err says that there was one.
-func before(err error) (*pb.InitializeResponse, error) {
+// earlierResponse makes Initialize safe to retry. If err says that an identical request has already
+// initialized the IAM, it returns the IDs that were created then. Otherwise it returns err.
+func earlierResponse(err error) (*pb.InitializeResponse, error) {
 	var e *authz.Error
 	if !errors.As(err, &e) || e.Reason != apierr.AlreadyInitialized || e.Metadata["key_id"] == "" {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 
 func pbUser(u *core.User) *pb.User {
 	return &pb.User{
-		Id: u.ID, Type: string(u.Type), CreatedAt: timestampOrNil(u.CreatedAt), OrganizationIds: u.Organizations,
+		Id: u.ID, Type: string(u.Type), CreatedAt: protoTime(u.CreatedAt), OrganizationIds: u.Organizations,
 		FederationId: u.FederationID, Login: u.Name(), Email: u.Email,
 	}
 }
@@ -38,7 +38,7 @@ func (admin adminServer) listUsers(ctx context.Context, call *core.Call, r *pb.L
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ListUsersResponse{Users: list(users, pbUser), NextPageToken: next}, nil
+	return &pb.ListUsersResponse{Users: mapSlice(users, pbUser), NextPageToken: next}, nil
 }
 
 func (admin adminServer) removeUser(ctx context.Context, call *core.Call, r *pb.RemoveUserRequest) (*pb.RemoveUserResponse, error) {

@@ -7,10 +7,10 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// asked returns the subject of a question, by default the caller.
-func (admin adminServer) asked(ctx context.Context, call *core.Call, s *pb.Subject) (core.Subject, error) {
+// subjectOrCaller returns the subject s, or the authenticated caller if s is nil.
+func (admin adminServer) subjectOrCaller(ctx context.Context, call *core.Call, s *pb.Subject) (core.Subject, error) {
 	if s != nil {
-		return ownSubject(s), nil
+		return coreSubject(s), nil
 	}
 	caller, err := admin.iam.Authenticate(ctx, call.Token, call.Consistency)
 	if err != nil {
@@ -19,12 +19,13 @@ func (admin adminServer) asked(ctx context.Context, call *core.Call, s *pb.Subje
 	return caller.Subject, nil
 }
 
+// why reports whether a subject has a permission on a resource, and which bindings grant it.
 func (admin adminServer) why(ctx context.Context, call *core.Call, r *pb.WhyRequest) (*pb.WhyResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	who, err := admin.asked(ctx, call, r.GetSubject())
+	who, err := admin.subjectOrCaller(ctx, call, r.GetSubject())
 	if err != nil {
 		return nil, err
 	}
@@ -32,11 +33,12 @@ func (admin adminServer) why(ctx context.Context, call *core.Call, r *pb.WhyRequ
 	if err != nil {
 		return nil, err
 	}
-	return &pb.WhyResponse{Allowed: why.Allowed, Grants: list(why.Bindings, pbGrant), ResourcePath: pbResources(why.Path)}, nil
+	return &pb.WhyResponse{Allowed: why.Allowed, Grants: mapSlice(why.Bindings, pbGrant), ResourcePath: pbResources(why.Path)}, nil
 }
 
+// who lists the subjects that have a permission on a resource.
 func (admin adminServer) who(ctx context.Context, call *core.Call, r *pb.WhoRequest) (*pb.WhoResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
@@ -44,15 +46,15 @@ func (admin adminServer) who(ctx context.Context, call *core.Call, r *pb.WhoRequ
 	if err != nil {
 		return nil, err
 	}
-	return &pb.WhoResponse{Subjects: list(subjects, pbSubject), NextPageToken: next}, nil
+	return &pb.WhoResponse{Subjects: mapSlice(subjects, pbSubject), NextPageToken: next}, nil
 }
 
 func (admin adminServer) what(ctx context.Context, call *core.Call, r *pb.WhatRequest) (*pb.WhatResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	who, err := admin.asked(ctx, call, r.GetSubject())
+	who, err := admin.subjectOrCaller(ctx, call, r.GetSubject())
 	if err != nil {
 		return nil, err
 	}
@@ -60,5 +62,5 @@ func (admin adminServer) what(ctx context.Context, call *core.Call, r *pb.WhatRe
 	if err != nil {
 		return nil, err
 	}
-	return &pb.WhatResponse{Grants: list(grants, pbGrant), NextPageToken: next}, nil
+	return &pb.WhatResponse{Grants: mapSlice(grants, pbGrant), NextPageToken: next}, nil
 }

@@ -18,11 +18,12 @@ import (
 )
 
 func (admin adminServer) listAuditEvents(ctx context.Context, call *core.Call, r *pb.ListAuditEventsRequest) (*pb.ListAuditEventsResponse, error) {
-	q := core.EventQuery{Page: pageOf(r.GetPageSize(), r.GetPageToken()), Since: instant(r.GetSince()), Until: instant(r.GetUntil())}
-	q.NewestFirst, q.SubjectID = r.GetNewestFirst(), r.GetSubjectId()
+	q := core.EventQuery{Page: pageOf(r.GetPageSize(), r.GetPageToken()), Since: timeOrZero(r.GetSince()), Until: timeOrZero(r.GetUntil())}
+	q.NewestFirst = r.GetNewestFirst()
+	q.SubjectID = r.GetSubjectId()
 	if r.GetResource() != nil {
 		var err error
-		if q.On, err = givenResource("resource", r.GetResource()); err != nil {
+		if q.On, err = requireResource("resource", r.GetResource()); err != nil {
 			return nil, err
 		}
 	}
@@ -30,17 +31,17 @@ func (admin adminServer) listAuditEvents(ctx context.Context, call *core.Call, r
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ListAuditEventsResponse{Events: list(page.Events, pbEvent), NextPageToken: page.Next, MissingMembers: page.Missing}, nil
+	return &pb.ListAuditEventsResponse{Events: mapSlice(page.Events, pbEvent), NextPageToken: page.Next, MissingMembers: page.Missing}, nil
 }
 
-func instant(t *timestamppb.Timestamp) time.Time {
+func timeOrZero(t *timestamppb.Timestamp) time.Time {
 	if t == nil {
 		return time.Time{}
 	}
 	return t.AsTime()
 }
 
-// pbEvent translates an event to the form of the vendor's audit logs.
+// pbEvent converts an event to a message that has the structure of the vendor's audit logs.
 func pbEvent(e *core.RecordedEvent) *pb.AuditEvent {
 	source, _, _ := strings.Cut(strings.TrimPrefix(e.Type(), "yandex.cloud.audit."), ".")
 	out := &pb.AuditEvent{
@@ -54,7 +55,7 @@ func pbEvent(e *core.RecordedEvent) *pb.AuditEvent {
 		out.EventStatus = string(e.Status)
 	}
 	if e.Operation != "" {
-		out.Response = object(map[string]any{"operation_id": e.Operation})
+		out.Response = structOf(map[string]any{"operation_id": e.Operation})
 	}
 	if e.Subject != (core.Subject{}) {
 		out.Authentication = authenticationOf(e)
@@ -62,27 +63,31 @@ func pbEvent(e *core.RecordedEvent) *pb.AuditEvent {
 	}
 	switch e.Record.Kind {
 	case audit.Refused:
-		refuse(out, e.Record)
+		addRefusal(out, e.Record)
 	case audit.Gap:
-		out.EventStatus, out.Error = "ERROR", &pb.AuditError{Code: int32(codes.DataLoss), Message: "events before this one are lost: no member of the cluster has them"}
+		out.EventStatus = "ERROR"
+		out.Error = &pb.AuditError{Code: int32(codes.DataLoss), Message: "events before this one are lost: no member of the cluster has them"}
 	}
-	out.Details = object(detailsOf(e))
+	out.Details = structOf(detailsOf(e))
 	return out
 }
 
-// refuse adds why a call was refused.
-func refuse(out *pb.AuditEvent, r *audit.Record) {
+// addRefusal marks out as a refused call. It records whether authentication or authorization failed,
+// and the reason from r.
+func addRefusal(out *pb.AuditEvent, r *audit.Record) {
 	code := codes.Unauthenticated
 	if out.Authentication == nil {
 		out.Authentication = &pb.AuditAuthentication{}
 	}
-	isKnown := r.Code == apierr.CodePermissionDenied.String()
-	out.Authentication.Authenticated, out.Authorization = proto.Bool(isKnown), nil
-	if isKnown {
-		code, out.Authorization = codes.PermissionDenied, &pb.AuditAuthorization{Authorized: proto.Bool(false)}
+	isAuthenticated := r.Code == apierr.CodePermissionDenied.String()
+	out.Authentication.Authenticated = proto.Bool(isAuthenticated)
+	out.Authorization = nil
+	if isAuthenticated {
+		code = codes.PermissionDenied
+		out.Authorization = &pb.AuditAuthorization{Authorized: proto.Bool(false)}
 	}
 	out.EventStatus = "ERROR"
-	out.Error = &pb.AuditError{Code: int32(code), Message: r.Message, Details: []*structpb.Struct{object(map[string]any{"reason": r.Reason})}}
+	out.Error = &pb.AuditError{Code: int32(code), Message: r.Message, Details: []*structpb.Struct{structOf(map[string]any{"reason": r.Reason})}}
 }
 
 func pathOfEvent(e *core.RecordedEvent) *pb.AuditResourceMetadata {
@@ -121,11 +126,13 @@ func auditType(t core.SubjectType) string {
 	}[t]
 }
 
-// detailsOf returns the IDs and names of what an event is about, and what has changed.
+// detailsOf returns the details of an event: the IDs and names of the affected resource and subjects,
+// and the changes that were made.
 func detailsOf(e *core.RecordedEvent) map[string]any {
 	out := map[string]any{}
 	for i, r := range e.Path {
-		if i > 0 && r.Kind != core.ServiceAccountKind { // keys also name their account
+		// The details name the resource itself and, for a key, the service account that owns it.
+		if i > 0 && r.Kind != core.ServiceAccountKind {
 			break
 		}
 		noun := snakeCase(r.Kind[strings.LastIndexByte(r.Kind, '.')+1:])
@@ -136,12 +143,12 @@ func detailsOf(e *core.RecordedEvent) map[string]any {
 	}
 	switch {
 	case strings.HasSuffix(e.Kind, "FederatedUserAccounts"):
-		out["subject_ids"] = texts(e.Users)
+		out["subject_ids"] = anySlice(e.Users)
 	case len(e.Users) > 0:
 		out["subject_id"] = e.Users[0]
 	}
 	if len(e.Logins) > 0 {
-		out["refresh_token_ids"] = texts(e.Logins)
+		out["refresh_token_ids"] = anySlice(e.Logins)
 	}
 	if e.Revoked != "" {
 		out["token_id"] = e.Revoked
@@ -150,12 +157,15 @@ func detailsOf(e *core.RecordedEvent) map[string]any {
 		out["on_behalf_of"] = map[string]any{"subject_id": e.For.ID, "subject_type": auditType(e.For.Type)}
 	}
 	if r := e.Record; r.Count > 1 {
-		out["count"], out["last_time"] = r.Count, r.Last.Format(time.RFC3339Nano)
+		out["count"] = r.Count
+		out["last_time"] = r.Last.Format(time.RFC3339Nano)
 	}
 	addChanges(out, e)
 	return out
 }
 
+// addChanges adds the changed bindings, the changed group members and the deleted resources of e to
+// the details in out.
 func addChanges(out map[string]any, e *core.RecordedEvent) {
 	add := func(list string, row map[string]any) {
 		all, _ := out[list].([]any)
@@ -189,7 +199,7 @@ func action(remove bool) string {
 	return "ADD"
 }
 
-func texts(all []string) []any {
+func anySlice(all []string) []any {
 	out := make([]any, 0, len(all))
 	for _, s := range all {
 		out = append(out, s)
@@ -210,14 +220,15 @@ func snakeCase(s string) string {
 	return out.String()
 }
 
-// object returns a JSON object, nil if it is empty.
-func object(fields map[string]any) *structpb.Struct {
+// structOf converts fields to a Struct message. It returns nil if there are no fields.
+func structOf(fields map[string]any) *structpb.Struct {
 	if len(fields) == 0 {
 		return nil
 	}
 	out, err := structpb.NewStruct(fields)
 	if err != nil {
-		return nil // it contains only types that can be encoded
+		// This cannot happen, because callers pass only types that a Struct can hold.
+		return nil
 	}
 	return out
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// JSON serves a service of Own or OwnWithout over HTTP/1.1, like pemba.v1: as plain JSON, and to
-// clients of Connect and gRPC-Web.
+// JSON returns the configuration with which package guard serves a pemba.iam.v1 service over HTTP,
+// as plain JSON and to Connect and gRPC-Web clients. The service comes from Own or OwnWithout.
 func JSON(service Mounted) guard.Transcoding {
 	name, auth := service.Desc.ServiceName, guard.AuthKey
 	if service.Subject != nil {
@@ -26,8 +26,8 @@ func JSON(service Mounted) guard.Transcoding {
 	}
 }
 
-// prepareJSON turns a request into one of the Connect protocol. Unless its content type is that of
-// binary protobuf or of gRPC-Web, the body counts as JSON, whatever type curl has sent.
+// prepareJSON adds the headers that make r a request of the Connect protocol. Any body other than
+// binary protobuf or gRPC-Web is treated as JSON, because curl sends a form content type by default.
 func prepareJSON(r *http.Request) {
 	r.Header.Set("Connect-Protocol-Version", "1")
 	if media := r.Header.Get("Content-Type"); media != "application/proto" && !strings.HasPrefix(media, "application/grpc") {

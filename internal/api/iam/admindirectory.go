@@ -12,16 +12,16 @@ func (admin adminServer) getCaller(ctx context.Context, call *core.Call, _ *pb.G
 	if err != nil {
 		return nil, err
 	}
-	return &pb.GetCallerResponse{Caller: pbCaller(self.Caller), Name: self.Name, Organizations: list(self.Organizations, pbNamedResource)}, nil
+	return &pb.GetCallerResponse{Caller: pbCaller(self.Caller), Name: self.Name, Organizations: mapSlice(self.Organizations, pbNamedResource)}, nil
 }
 
 func (admin adminServer) listCallerGrants(ctx context.Context, call *core.Call, r *pb.ListCallerGrantsRequest) (*pb.ListCallerGrantsResponse, error) {
 	grants, next, err := admin.iam.CallerGrants(ctx, call, pageIn(r))
-	return &pb.ListCallerGrantsResponse{Grants: list(grants, pbNamedGrant), NextPageToken: next}, err
+	return &pb.ListCallerGrantsResponse{Grants: mapSlice(grants, pbNamedGrant), NextPageToken: next}, err
 }
 
 func (admin adminServer) listCallerPermissions(ctx context.Context, call *core.Call, r *pb.ListCallerPermissionsRequest) (*pb.ListCallerPermissionsResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
@@ -30,17 +30,17 @@ func (admin adminServer) listCallerPermissions(ctx context.Context, call *core.C
 }
 
 func (admin adminServer) listGrants(ctx context.Context, call *core.Call, r *pb.ListGrantsRequest) (*pb.ListGrantsResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
 	grants, next, err := admin.iam.Grants(ctx, call, on, pageIn(r))
-	return &pb.ListGrantsResponse{Grants: list(grants, pbNamedGrant), NextPageToken: next}, err
+	return &pb.ListGrantsResponse{Grants: mapSlice(grants, pbNamedGrant), NextPageToken: next}, err
 }
 
 func (admin adminServer) searchSubjects(ctx context.Context, call *core.Call, r *pb.SearchSubjectsRequest) (*pb.SearchSubjectsResponse, error) {
 	subjects, next, err := admin.iam.SearchSubjects(ctx, call, r.GetOrganizationId(), r.GetQuery(), pageIn(r))
-	return &pb.SearchSubjectsResponse{Subjects: list(subjects, pbNamedSubject), NextPageToken: next}, err
+	return &pb.SearchSubjectsResponse{Subjects: mapSlice(subjects, pbNamedSubject), NextPageToken: next}, err
 }
 
 func pbNamedResource(r core.NamedResource) *pb.NamedResource {
@@ -55,5 +55,5 @@ func pbNamedSubject(s core.NamedSubject) *pb.NamedSubject {
 }
 
 func pbNamedGrant(g core.NamedGrant) *pb.NamedGrant {
-	return &pb.NamedGrant{RoleId: g.RoleID, RoleName: g.RoleName, Subject: pbNamedSubject(g.Subject), ResourcePath: list(g.Path, pbNamedResource)}
+	return &pb.NamedGrant{RoleId: g.RoleID, RoleName: g.RoleName, Subject: pbNamedSubject(g.Subject), ResourcePath: mapSlice(g.Path, pbNamedResource)}
 }

@@ -28,7 +28,7 @@ func (w *stage) mustBeRecorded(t *testing.T, permission string, on *pb.Resource)
 	page, err := w.engine.Audit(t.Context(), audit.Query{Limit: 1, Match: func(r *audit.Record) bool {
 		var e core.Event
 		return r.Kind == audit.Refused && strings.Contains(r.Message, permission) && json.Unmarshal(r.Event, &e) == nil &&
-			len(e.Path) > 0 && e.Path[0] == ownResource(on)
+			len(e.Path) > 0 && e.Path[0] == coreResource(on)
 	}})
 	if err != nil || len(page.Records) != 1 {
 		t.Errorf("the refusal is not in the audit trail: %v", err)

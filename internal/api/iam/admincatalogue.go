@@ -9,7 +9,10 @@ import (
 )
 
 func pbKind(k *catalogue.Kind) *pb.Kind {
-	return &pb.Kind{Id: k.ID, PermissionPrefix: k.Permissions, ParentKinds: k.Parents, ServiceAccount: accountUses[k.Account], NodeServiceAccount: accountUses[k.NodeAccount]}
+	return &pb.Kind{
+		Id: k.ID, PermissionPrefix: k.Permissions, ParentKinds: k.Parents,
+		ServiceAccount: accountUses[k.Account], NodeServiceAccount: accountUses[k.NodeAccount],
+	}
 }
 
 var accountUses = map[catalogue.AccountUse]pb.AccountUse{
@@ -21,7 +24,7 @@ func (admin adminServer) listKinds(ctx context.Context, call *core.Call, _ *pb.L
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ListKindsResponse{Kinds: list(kinds, pbKind)}, nil
+	return &pb.ListKindsResponse{Kinds: mapSlice(kinds, pbKind)}, nil
 }
 
 func (admin adminServer) getCatalogue(ctx context.Context, call *core.Call, _ *pb.GetCatalogueRequest) (*pb.GetCatalogueResponse, error) {

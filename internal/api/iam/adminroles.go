@@ -10,11 +10,12 @@ import (
 func pbRole(r *core.Role) *pb.Role {
 	return &pb.Role{
 		Id: r.ID, Description: r.Description, Permissions: r.Permissions, IncludedRoleIds: r.Includes, Kinds: r.Kinds,
-		OrganizationId: r.OrganizationID, Name: r.Name, CreatedAt: timestampOrNil(r.CreatedAt),
+		OrganizationId: r.OrganizationID, Name: r.Name, CreatedAt: protoTime(r.CreatedAt),
 	}
 }
 
-// listedRole is pbRole without what makes a list of roles large.
+// listedRole converts a role for a list response. It omits the permissions, which would make the list
+// very large.
 func listedRole(r *core.Role) *pb.Role {
 	m := pbRole(r)
 	m.Permissions = nil
@@ -72,5 +73,5 @@ func (admin adminServer) listRoles(ctx context.Context, call *core.Call, r *pb.L
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ListRolesResponse{Roles: list(roles, listedRole), NextPageToken: next}, nil
+	return &pb.ListRolesResponse{Roles: mapSlice(roles, listedRole), NextPageToken: next}, nil
 }

@@ -12,11 +12,11 @@ func pbPlaced(r *core.Registered) *pb.PlacedResource {
 }
 
 func (admin adminServer) registerResource(ctx context.Context, call *core.Call, r *pb.RegisterResourceRequest) (*pb.RegisterResourceResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	parent, err := givenResource("parent", r.GetParent())
+	parent, err := requireResource("parent", r.GetParent())
 	if err != nil {
 		return nil, err
 	}
@@ -29,7 +29,8 @@ func (admin adminServer) registerResource(ctx context.Context, call *core.Call, 
 	})
 }
 
-// actFor sets the user for whom a service makes a call, by the user's token; "" = none.
+// actFor records in call the IAM token of the user on whose behalf a service is calling. The token is
+// empty if the service acts for itself.
 func actFor(call *core.Call, userToken string) error {
 	if len(userToken) > maxIAMToken {
 		return invalid("user_iam_token", "it is too long to be an IAM token", "send the user's token without \"Bearer\"")
@@ -39,7 +40,7 @@ func actFor(call *core.Call, userToken string) error {
 }
 
 func (admin adminServer) updateResource(ctx context.Context, call *core.Call, r *pb.UpdateResourceRequest) (*pb.UpdateResourceResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +63,7 @@ func (admin adminServer) updateResource(ctx context.Context, call *core.Call, r 
 }
 
 func (admin adminServer) unregisterResource(ctx context.Context, call *core.Call, r *pb.UnregisterResourceRequest) (*pb.UnregisterResourceResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +74,7 @@ func (admin adminServer) unregisterResource(ctx context.Context, call *core.Call
 }
 
 func (admin adminServer) getResource(ctx context.Context, call *core.Call, r *pb.GetResourceRequest) (*pb.GetResourceResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +86,7 @@ func (admin adminServer) getResource(ctx context.Context, call *core.Call, r *pb
 }
 
 func (admin adminServer) listResources(ctx context.Context, call *core.Call, r *pb.ListResourcesRequest) (*pb.ListResourcesResponse, error) {
-	parent, err := givenResource("parent", r.GetParent())
+	parent, err := requireResource("parent", r.GetParent())
 	if err != nil {
 		return nil, err
 	}
@@ -93,5 +94,5 @@ func (admin adminServer) listResources(ctx context.Context, call *core.Call, r *
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ListResourcesResponse{Resources: list(placed, pbPlaced), NextPageToken: next}, nil
+	return &pb.ListResourcesResponse{Resources: mapSlice(placed, pbPlaced), NextPageToken: next}, nil
 }

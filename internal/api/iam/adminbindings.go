@@ -8,8 +8,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-func ownBinding(b *pb.AccessBinding) core.Binding {
-	return core.Binding{RoleID: b.GetRoleId(), Subject: ownSubject(b.GetSubject())}
+func coreBinding(b *pb.AccessBinding) core.Binding {
+	return core.Binding{RoleID: b.GetRoleId(), Subject: coreSubject(b.GetSubject())}
 }
 
 func pbDelta(d core.BindingDelta) *pb.AccessBindingDelta {
@@ -20,11 +20,11 @@ func pbDelta(d core.BindingDelta) *pb.AccessBindingDelta {
 	return m
 }
 
-// ownDeltas translates deltas. A delta without an action is an error.
-func ownDeltas(deltas []*pb.AccessBindingDelta) ([]core.BindingDelta, error) {
+// coreDeltas converts changes to access bindings. It returns an error if a change has no action.
+func coreDeltas(deltas []*pb.AccessBindingDelta) ([]core.BindingDelta, error) {
 	out := make([]core.BindingDelta, len(deltas))
 	for i, d := range deltas {
-		out[i].Binding = ownBinding(d.GetAccessBinding())
+		out[i].Binding = coreBinding(d.GetAccessBinding())
 		switch d.GetAction() {
 		case pb.AccessBindingDelta_ACTION_ADD:
 		case pb.AccessBindingDelta_ACTION_REMOVE:
@@ -37,7 +37,7 @@ func ownDeltas(deltas []*pb.AccessBindingDelta) ([]core.BindingDelta, error) {
 }
 
 func (admin adminServer) listAccessBindings(ctx context.Context, call *core.Call, r *pb.ListAccessBindingsRequest) (*pb.ListAccessBindingsResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
@@ -45,31 +45,31 @@ func (admin adminServer) listAccessBindings(ctx context.Context, call *core.Call
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ListAccessBindingsResponse{AccessBindings: list(bindings, pbBinding), NextPageToken: next}, nil
+	return &pb.ListAccessBindingsResponse{AccessBindings: mapSlice(bindings, pbBinding), NextPageToken: next}, nil
 }
 
 func (admin adminServer) setAccessBindings(ctx context.Context, call *core.Call, r *pb.SetAccessBindingsRequest) (*pb.SetAccessBindingsResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	op, err := admin.iam.SetBindings(ctx, call, on, list(r.GetAccessBindings(), ownBinding))
+	op, err := admin.iam.SetBindings(ctx, call, on, mapSlice(r.GetAccessBindings(), coreBinding))
 	return responseOf(op, err, func(op *core.Operation) *pb.SetAccessBindingsResponse {
-		return &pb.SetAccessBindingsResponse{EffectiveDeltas: list(op.Deltas, pbDelta), OperationId: op.ID}
+		return &pb.SetAccessBindingsResponse{EffectiveDeltas: mapSlice(op.Deltas, pbDelta), OperationId: op.ID}
 	})
 }
 
 func (admin adminServer) updateAccessBindings(ctx context.Context, call *core.Call, r *pb.UpdateAccessBindingsRequest) (*pb.UpdateAccessBindingsResponse, error) {
-	on, err := givenResource("resource", r.GetResource())
+	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	deltas, err := ownDeltas(r.GetAccessBindingDeltas())
+	deltas, err := coreDeltas(r.GetAccessBindingDeltas())
 	if err != nil {
 		return nil, err
 	}
 	op, err := admin.iam.UpdateBindings(ctx, call, on, deltas)
 	return responseOf(op, err, func(op *core.Operation) *pb.UpdateAccessBindingsResponse {
-		return &pb.UpdateAccessBindingsResponse{EffectiveDeltas: list(op.Deltas, pbDelta), OperationId: op.ID}
+		return &pb.UpdateAccessBindingsResponse{EffectiveDeltas: mapSlice(op.Deltas, pbDelta), OperationId: op.ID}
 	})
 }
