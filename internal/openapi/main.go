@@ -1,5 +1,5 @@
-// Command openapi reads what protoc-gen-openapiv2 has written about pemba.v1 and pemba.iam.v1, and
-// writes the description in OpenAPI 3 that nodes serve at /openapi.json.
+// Command openapi generates the OpenAPI 3 description that nodes serve at /openapi.json. It merges the
+// two OpenAPI 2 files that protoc-gen-openapiv2 writes for pemba.v1 and pemba.iam.v1.
 package main
 
 import (
@@ -29,6 +29,7 @@ func main() {
 	}
 }
 
+// read reads an OpenAPI 2 file and converts it to OpenAPI 3. It renames the error type to errorName.
 func read(file string) (*openapi3.T, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -48,6 +49,8 @@ func read(file string) (*openapi3.T, error) {
 	return doc, nil
 }
 
+// convert merges the descriptions of the native API and the IAM API, corrects their security schemes,
+// errors and streams, and writes the result to the file named to.
 func convert(nativeFile, iamFile, to string) error {
 	doc, err := read(nativeFile)
 	if err != nil {
@@ -65,14 +68,23 @@ func convert(nativeFile, iamFile, to string) error {
 		}
 		doc.Paths.Set(path, item)
 	}
-	doc.Info = &openapi3.Info{Title: "pemba.v1", Version: "v1", Description: "The API of pemba as JSON over HTTP/1.1. A list is one document, or one message per line with " +
-		"Accept: application/x-ndjson. Streams without end are always lines."}
+	doc.Info = &openapi3.Info{
+		Title:   "pemba.v1",
+		Version: "v1",
+		Description: "The API of pemba as JSON over HTTP/1.1. A list is one document, or one message per line with " +
+			"Accept: application/x-ndjson. Streams without end are always lines.",
+	}
 	bearer := &openapi3.SecuritySchemeRef{Value: openapi3.NewSecurityScheme().WithType("http").WithScheme("bearer")}
 	doc.Components.SecuritySchemes = openapi3.SecuritySchemes{"key": bearer, "iamToken": bearer}
 	doc.Security = openapi3.SecurityRequirements{{"key": {}}, {}}
 	doc.Components.Schemas[errorName] = openapi3.NewSchemaRef("", errorSchema())
-	for _, path := range []string{pembav1.PermissionService_StreamCheck_FullMethodName, pembav1.TupleService_Import_FullMethodName, pembav1.TupleService_Replicate_FullMethodName} {
-		doc.Paths.Delete(path) // their clients send streams, which is possible only over gRPC
+	// The clients of these methods send streams, which is possible only over gRPC.
+	for _, path := range []string{
+		pembav1.PermissionService_StreamCheck_FullMethodName,
+		pembav1.TupleService_Import_FullMethodName,
+		pembav1.TupleService_Replicate_FullMethodName,
+	} {
+		doc.Paths.Delete(path)
 	}
 	for path, item := range doc.Paths.Map() {
 		describeStream(path, item.Post.Responses.Status(http.StatusOK).Value)
@@ -84,8 +96,9 @@ func convert(nativeFile, iamFile, to string) error {
 	return os.WriteFile(to, append(text, '\n'), 0o666)
 }
 
-// describeStream corrects the response of a method that returns a stream. The generator has described
-// one of its lines as application/json.
+// describeStream corrects the response of a streaming method, and leaves other responses alone. The
+// generator describes a single line of the stream as application/json. In fact, pemba sends such lines
+// as application/x-ndjson, and one merged document as application/json.
 func describeStream(path string, response *openapi3.Response) {
 	line := response.Content.Get("application/json")
 	if line.Schema.Ref != "" || !strings.HasPrefix(line.Schema.Value.Title, "Stream result") {
@@ -109,7 +122,7 @@ func describeStream(path string, response *openapi3.Response) {
 
 const errorName = "Error"
 
-// errorSchema describes errors, which have the form of the Connect protocol.
+// errorSchema returns the schema of an error response, which follows the Connect protocol.
 func errorSchema() *openapi3.Schema {
 	debug := openapi3.NewObjectSchema().WithProperty("reason", openapi3.NewStringSchema()).WithAnyAdditionalProperties()
 	debug.Description = "The detail as JSON. That of the type google.rpc.ErrorInfo has the reason."

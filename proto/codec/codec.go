@@ -1,11 +1,12 @@
-// Package codec is a gRPC codec that encodes and decodes checks, lists and Authorize with
-// generated code, and all other messages with the protobuf library. The bytes are the same.
+// Package codec provides a faster gRPC codec for protobuf. It handles the messages of checks, lists
+// and Authorize with generated code, and all other messages with the protobuf library. The wire format
+// is unchanged, so either side of a connection can use it alone.
 //
 //	grpc.NewServer(grpc.ForceServerCodecV2(codec.Codec{}))
 //	grpc.NewClient(addr, grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.Codec{})))
 //
-// The strings of a decoded message share one copy of its bytes: a string that is kept
-// keeps all of them. So do the results in one message of a list.
+// The strings of a decoded message all point into one copy of the encoded message. Keeping one string
+// therefore keeps that whole copy in memory. The results in a list message also share one allocation.
 package codec
 
 import (
@@ -20,10 +21,11 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// Codec is gRPC's codec "proto". It is safe for concurrent use.
+// Codec implements gRPC's "proto" codec. It is safe for concurrent use.
 type Codec struct {
-	// RefuseUnknown makes unknown fields in messages of pemba's public APIs an *UnknownFieldError. It is
-	// for servers: a field of a later version may narrow a request, and must not be ignored.
+	// RefuseUnknown makes Unmarshal return an *UnknownFieldError if a message of pemba's public APIs has
+	// an unknown field. Servers set it, because a field from a newer client may restrict the request
+	// and must not be ignored.
 	RefuseUnknown bool
 }
 
@@ -32,7 +34,7 @@ var _ encoding.CodecV2 = Codec{}
 // Name returns the content subtype, "proto".
 func (Codec) Name() string { return "proto" }
 
-// generated is a message with code by protoc-gen-go-vtproto.
+// generated is implemented by messages for which protoc-gen-go-vtproto has generated code.
 type generated interface {
 	proto.Message
 	Reset()
@@ -41,9 +43,9 @@ type generated interface {
 	UnmarshalVTUnsafe(b []byte) error
 }
 
-// messageOf returns v with its generated code, and its strings. The list must not contain
-// recursive messages, because the generated decoder has no recursion limit: a deeply nested
-// message would overflow the stack and end the process.
+// messageOf returns v and its layout if v is a message that the codec handles with generated code.
+// Otherwise it returns nil. Do not add recursive messages here: the generated decoder has no recursion
+// limit, so a deeply nested message would overflow the stack and crash the process.
 func messageOf(v any) (generated, *layout) {
 	switch m := v.(type) {
 	case *pb.CheckRequest:
@@ -83,12 +85,12 @@ var (
 	authorizeResponse    = layoutOf(&iampb.AuthorizeResponse{})
 )
 
-// Encoded is a message in protobuf's binary format, to be sent to several receivers. It must not
-// be changed.
+// Encoded is a message that is already in protobuf's binary format. Marshal passes it through, so a
+// message for many receivers has to be encoded only once. Its bytes must not be modified.
 type Encoded []byte
 
-// Marshal returns the message v in protobuf's binary format. Strings that are not valid
-// UTF-8 may be an error here or where they are decoded.
+// Marshal encodes the message v in protobuf's binary format. It does not always detect strings that are
+// not valid UTF-8. The receiver then reports the error.
 func (Codec) Marshal(v any) (mem.BufferSlice, error) {
 	if b, ok := v.(Encoded); ok {
 		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
@@ -112,8 +114,9 @@ func (Codec) Marshal(v any) (mem.BufferSlice, error) {
 	return finished(b, pooled), nil
 }
 
-// buffer returns size bytes, and their owner if they are from gRPC's pool. For more than 32 KiB, the pool
-// clears 1 MiB, which takes longer than to allocate up to 256 KiB.
+// buffer returns a slice of size bytes. If the slice is from gRPC's buffer pool, pooled is the pointer
+// with which it goes back. Sizes from 32 KiB to 256 KiB bypass the pool, because the pool would clear
+// a 1 MiB buffer for them, which is slower than allocating.
 func buffer(size int) (b []byte, pooled *[]byte) {
 	if mem.IsBelowBufferPoolingThreshold(size) || size > 32<<10 && size <= 256<<10 {
 		return make([]byte, size), nil
@@ -122,7 +125,7 @@ func buffer(size int) (b []byte, pooled *[]byte) {
 	return *pooled, pooled
 }
 
-// finished hands b, which buffer returned, to gRPC.
+// finished wraps the results of buffer in a BufferSlice. Freeing it returns a pooled buffer to the pool.
 func finished(b []byte, pooled *[]byte) mem.BufferSlice {
 	if pooled == nil {
 		return mem.BufferSlice{mem.SliceBuffer(b)}
@@ -131,14 +134,15 @@ func finished(b []byte, pooled *[]byte) mem.BufferSlice {
 	return mem.BufferSlice{mem.NewBuffer(pooled, mem.DefaultBufferPool())}
 }
 
-// Unmarshal decodes data into the message v. A BatchCheckRequest or BatchCheckResponse gets the memory of an
-// earlier one that was returned with ReturnToVTPool. What the generated code does not accept, the
-// protobuf library decides.
+// Unmarshal decodes data into the message v. A BatchCheckRequest or BatchCheckResponse reuses the
+// memory of an earlier message that was released with ReturnToVTPool. Input that the generated decoder
+// cannot handle safely is passed to the protobuf library, which decodes it or reports the error.
 func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if m, layout := messageOf(v); m != nil {
 		b := data.Materialize() // a copy, which the message's strings refer to
 		m.Reset()
-		switch v := v.(type) { // the generated code fills the elements in the capacity of these lists
+		// The generated decoder reuses the elements in the spare capacity of these slices.
+		switch v := v.(type) {
 		case *pb.BatchCheckRequest:
 			used := pb.BatchCheckRequestFromVTPool()
 			v.Items, v.ContextualTuples = used.Items, used.ContextualTuples
@@ -163,8 +167,9 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return c.unmarshal(b.ReadOnlyData(), m)
 }
 
-// allocateResults returns an empty list whose capacity has an element, all from one allocation, for each
-// result at the start of an encoded message. Results are field 1.
+// allocateResults preallocates the results of the encoded list response b, which are in field 1 at the
+// start of b. It returns an empty slice whose spare capacity points to one zero value for each result.
+// The values share a single allocation.
 func allocateResults[R any](b []byte) []*R {
 	const tag = 1<<3 | byte(protowire.BytesType)
 	count := 0
@@ -182,7 +187,7 @@ func allocateResults[R any](b []byte) []*R {
 	return list[:0]
 }
 
-// joined returns data in one piece. The caller frees it.
+// joined returns the bytes of data as one contiguous buffer. The caller must free the buffer.
 func joined(data mem.BufferSlice) mem.Buffer {
 	if len(data) == 1 {
 		data.Ref()

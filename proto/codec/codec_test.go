@@ -14,8 +14,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// messages are new ones of each kind that this package has code for, and one
-// that it has none for.
+// messages returns an empty message of each type that the codec handles with generated code, and of one
+// type that it does not.
 func messages() []proto.Message {
 	return []proto.Message{
 		&pb.CheckRequest{}, &pb.CheckResponse{}, &pb.BatchCheckRequest{}, &pb.BatchCheckResponse{},
@@ -25,7 +25,7 @@ func messages() []proto.Message {
 	}
 }
 
-// fill sets some fields of m at random, to a certain depth.
+// fill sets randomly chosen fields of m to random values, down to the given depth.
 func fill(rng *rand.Rand, m protoreflect.Message, depth int) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
@@ -43,7 +43,8 @@ func fill(rng *rand.Rand, m protoreflect.Message, depth int) {
 			m.Set(f, element(rng, f, func() protoreflect.Value { return m.NewField(f) }, depth))
 		}
 	}
-	if rng.IntN(40) == 0 && m.Descriptor().ParentFile().Package() != "google.protobuf" { // whose messages do not change
+	// Sometimes add an unknown field, except to the well-known types, which never gain fields.
+	if rng.IntN(40) == 0 && m.Descriptor().ParentFile().Package() != "google.protobuf" {
 		m.SetUnknown(protoreflect.RawFields{0xf8, 0x3f, 1}) // field 1023 of a later version
 	}
 }
@@ -86,7 +87,7 @@ func encoded(t testing.TB, m proto.Message) []byte {
 	return data.Materialize()
 }
 
-// split is b in two buffers, as it may come from the wire.
+// split returns b as two buffers that are split at the given offset, as gRPC may deliver it.
 func split(b []byte, at int) mem.BufferSlice {
 	if at == 0 || at >= len(b) {
 		return mem.BufferSlice{mem.SliceBuffer(b)}
@@ -108,7 +109,8 @@ func TestCodec_WritesAndReadsWhatTheLibraryDoes(t *testing.T) {
 				t.Fatalf("%T %v:\n%x, the library\n%x", m, m, b, want)
 			}
 			got := m.ProtoReflect().New().Interface()
-			fill(rng, got.ProtoReflect(), 1) // a message that is used again
+			// Decode into a message that already has content, as happens when messages are reused.
+			fill(rng, got.ProtoReflect(), 1)
 			if err := (Codec{}).Unmarshal(split(b, rng.IntN(len(b)+1)), got); err != nil || !proto.Equal(got, m) {
 				t.Fatalf("%T: %v, %v\nwant %v", m, err, got, m)
 			}
@@ -132,7 +134,8 @@ func TestCodec_GeneratedCodeAcceptsTypicalMessages(t *testing.T) {
 
 func TestCodec_RefusesWhatIsNotUTF8(t *testing.T) {
 	m := &pb.CheckRequest{}
-	b := []byte{0x1a, 1, 0xff} // a permission
+	// This encodes the field permission with a string that is not valid UTF-8.
+	b := []byte{0x1a, 1, 0xff}
 	if err := (Codec{}).Unmarshal(split(b, 0), m); err == nil {
 		t.Error("read")
 	}
@@ -147,7 +150,7 @@ func TestCodec_RefusesWhatIsNoMessage(t *testing.T) {
 	}
 }
 
-// typical are messages as services exchange them.
+// typical returns messages like those that real services exchange.
 func typical() []proto.Message {
 	reply := &pb.CheckResponse{
 		Decision: pb.Decision_DECISION_ALLOWED, Work: &pb.Work{Steps: 4, Reads: 20}, Token: strings.Repeat("t", 40),
@@ -177,7 +180,7 @@ func typical() []proto.Message {
 	}
 }
 
-// typicalAuthorize are a question and its answer as services exchange them.
+// typicalAuthorize returns a realistic Authorize request and its response.
 func typicalAuthorize() (*iampb.AuthorizeRequest, *iampb.AuthorizeResponse) {
 	who := &iampb.Subject{Type: "serviceAccount", Id: "aje0123456789abcdefg"}
 	return &iampb.AuthorizeRequest{
@@ -189,12 +192,13 @@ func typicalAuthorize() (*iampb.AuthorizeRequest, *iampb.AuthorizeResponse) {
 		}
 }
 
-// FuzzCodec_ReadsWhatTheLibraryReads: for every input, message and error equal those of the library.
+// For every input, the codec must produce the same message and the same error as the protobuf library.
 func FuzzCodec_ReadsWhatTheLibraryReads(f *testing.F) {
 	for i, m := range typical() {
 		b, _ := proto.Marshal(m)
 		f.Add(i, b)
-		f.Add(4+i%2, b) // as one of a stream
+		// Also try the message as the type that streams use.
+		f.Add(4+i%2, b)
 	}
 	f.Add(0, []byte{0, 1, 2})
 	f.Add(0, []byte{0x0a, 1, 'a', 0x0a, 1, 'b'})

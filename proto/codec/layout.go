@@ -8,25 +8,28 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// layout says which fields of a message are strings, and which are messages.
+// A layout records which fields of a message type are strings and which are nested messages. It lets
+// isPlain validate an encoded message without reflection.
 type layout struct {
-	fields []layoutField // by number
+	fields []layoutField // indexed by field number
 }
 
 type layoutField struct {
-	kind    fieldKind
-	message *layout // of kind message
+	kind fieldKind
+	// message is the layout of the nested message. It is nil for other kinds of fields.
+	message *layout
 }
 
 type fieldKind uint8
 
 const (
-	other fieldKind = iota // also: there is no such field
+	// other is the kind of all remaining fields, and of field numbers that are not in use.
+	other fieldKind = iota
 	text
 	message
 )
 
-// layoutOf returns the layout of a message that is not recursive.
+// layoutOf returns the layout of the type of m. That type must not be recursive.
 func layoutOf(m proto.Message) *layout { return newLayout(m.ProtoReflect().Descriptor()) }
 
 func newLayout(d protoreflect.MessageDescriptor) *layout {
@@ -41,19 +44,23 @@ func newLayout(d protoreflect.MessageDescriptor) *layout {
 		case f.Kind() == protoreflect.StringKind:
 			field.kind = text
 		case f.Message() != nil:
-			field.kind, field.message = message, newLayout(f.Message())
+			field.kind = message
+			field.message = newLayout(f.Message())
 		}
 	}
 	return l
 }
 
-// isPlain reports whether the generated code decodes b as the protobuf library does. That
-// requires well-formed input with known fields only, and strings in valid UTF-8.
+// isPlain reports whether b is safe for the generated decoder, which then gives the same result as the
+// protobuf library. That is so if b is well-formed, has no field number beyond the known ones, and
+// has only valid UTF-8 in its strings.
 func (l *layout) isPlain(b []byte) bool {
 	for len(b) > 0 {
+		// Most tags take one byte, which is decoded inline.
 		number, kind, n := protowire.Number(b[0]>>3), protowire.Type(b[0]&7), 1
 		if b[0] >= 0x80 || number == 0 {
-			if number, kind, n = protowire.ConsumeTag(b); n < 0 {
+			number, kind, n = protowire.ConsumeTag(b)
+			if n < 0 {
 				return false
 			}
 		}
@@ -62,7 +69,8 @@ func (l *layout) isPlain(b []byte) bool {
 		}
 		f, rest := &l.fields[number], b[n:]
 		if f.kind == other {
-			if n = protowire.ConsumeFieldValue(number, kind, rest); n < 0 {
+			n = protowire.ConsumeFieldValue(number, kind, rest)
+			if n < 0 {
 				return false
 			}
 			b = rest[n:]
@@ -72,11 +80,14 @@ func (l *layout) isPlain(b []byte) bool {
 			return false
 		}
 		var value []byte
-		if len(rest) > 0 && int(rest[0]) < min(0x80, len(rest)) { // a length of one byte
+		if len(rest) > 0 && int(rest[0]) < min(0x80, len(rest)) {
+			// The length takes one byte, which is decoded inline.
 			value, b = rest[1:1+rest[0]], rest[1+rest[0]:]
-		} else if value, n = protowire.ConsumeBytes(rest); n < 0 {
-			return false
 		} else {
+			value, n = protowire.ConsumeBytes(rest)
+			if n < 0 {
+				return false
+			}
 			b = rest[n:]
 		}
 		if f.kind == text && !utf8.Valid(value) || f.kind == message && !f.message.isPlain(value) {

@@ -8,7 +8,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// UnknownFieldError is the error of a Codec with RefuseUnknown.
+// An UnknownFieldError reports a field that this version of pemba does not know. A Codec returns it if
+// RefuseUnknown is set.
 type UnknownFieldError struct {
 	Message protoreflect.FullName
 	Number  protowire.Number
@@ -18,7 +19,8 @@ func (e *UnknownFieldError) Error() string {
 	return fmt.Sprintf("%s has no field %d in this version of pemba", e.Message, e.Number)
 }
 
-// unmarshal decodes b with the protobuf library.
+// unmarshal decodes b with the protobuf library, and then rejects unknown fields if c.RefuseUnknown
+// is set.
 func (c Codec) unmarshal(b []byte, m proto.Message) error {
 	if err := proto.Unmarshal(b, m); err != nil || !c.RefuseUnknown {
 		return err
@@ -29,17 +31,17 @@ func (c Codec) unmarshal(b []byte, m proto.Message) error {
 	return nil
 }
 
-// findUnknown returns an error for the first field that d does not have. The protobuf library has
-// accepted b, so it is valid and its depth is bounded.
+// findUnknown returns an error for the first field in b, at any depth, that the message type d does not
+// declare. The protobuf library must have accepted b, so that b is well-formed and its depth is bounded.
 func findUnknown(b []byte, d protoreflect.MessageDescriptor) error {
 	for fields := d.Fields(); len(b) > 0; {
 		number, kind, n := protowire.ConsumeTag(b)
 		f, value := fields.ByNumber(number), b[n:]
 		b = value[protowire.ConsumeFieldValue(number, kind, value):]
 		if f == nil {
-			return &UnknownFieldError{d.FullName(), number}
+			return &UnknownFieldError{Message: d.FullName(), Number: number}
 		}
-		if f != nil && kind == protowire.BytesType && f.Message() != nil {
+		if kind == protowire.BytesType && f.Message() != nil {
 			value, _ = protowire.ConsumeBytes(value)
 			if err := findUnknown(value, f.Message()); err != nil {
 				return err

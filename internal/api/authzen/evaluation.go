@@ -16,7 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// Evaluation answers one question.
+// Evaluation reports whether a subject may perform an action on a resource.
 func (s *server) Evaluation(ctx context.Context, r *pb.EvaluationRequest) (*pb.EvaluationResponse, error) {
 	q, e := questionOf(r.GetSubject(), r.GetAction(), r.GetResource(), r.GetContext(), nothing)
 	if e != nil {
@@ -31,7 +31,9 @@ func (s *server) Evaluation(ctx context.Context, r *pb.EvaluationRequest) (*pb.E
 	return newResponse(answer.Answer, err), nil
 }
 
-// Evaluations answers several questions at one view. The request has defaults for the parts of each.
+// Evaluations answers several evaluations at the same revision. The subject, action, resource and
+// context at the top level of the request are the defaults for each item. All items are evaluated.
+// A semantic other than execute_all only cuts the response off after the first denial or permit.
 func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb.EvaluationsResponse, error) {
 	semantic := r.GetOptions().GetEvaluationsSemantic()
 	if pb.EvaluationsSemantic_name[int32(semantic)] == "" {
@@ -52,24 +54,28 @@ func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb
 		return nil, err
 	}
 	if semantic != pb.EvaluationsSemantic_execute_all {
-		final := semantic == pb.EvaluationsSemantic_permit_on_first_permit
-		if i := slices.IndexFunc(out, func(e *pb.EvaluationResponse) bool { return e.GetDecision() == final }); i >= 0 {
+		stopDecision := semantic == pb.EvaluationsSemantic_permit_on_first_permit
+		if i := slices.IndexFunc(out, func(e *pb.EvaluationResponse) bool { return e.GetDecision() == stopDecision }); i >= 0 {
 			out = out[:i+1]
 		}
 	}
 	return &pb.EvaluationsResponse{Evaluations: out}, nil
 }
 
-// withDefaults completes the items of a request. Defaults count against its size once for each item.
+// withDefaults fills the missing parts of each item of r from the request's defaults. The completed
+// items must fit into maxRequestBytes, so that a large default cannot multiply the server's work.
 func withDefaults(r *pb.EvaluationsRequest) ([]*pb.EvaluationsItemRequest, error) {
 	items, size := r.GetEvaluations(), 0
 	if len(items) > maxItems {
 		return nil, openfga.TooMany("evaluations", len(items), maxItems)
 	}
 	for _, item := range items {
-		item.Subject, item.Action = cmp.Or(item.GetSubject(), r.GetSubject()), cmp.Or(item.GetAction(), r.GetAction())
-		item.Resource, item.Context = cmp.Or(item.GetResource(), r.GetResource()), cmp.Or(item.GetContext(), r.GetContext())
-		if size += proto.Size(item); size > maxRequestBytes {
+		item.Subject = cmp.Or(item.GetSubject(), r.GetSubject())
+		item.Action = cmp.Or(item.GetAction(), r.GetAction())
+		item.Resource = cmp.Or(item.GetResource(), r.GetResource())
+		item.Context = cmp.Or(item.GetContext(), r.GetContext())
+		size += proto.Size(item)
+		if size > maxRequestBytes {
 			return nil, &authz.Error{Reason: apierr.TooLong, Field: "evaluations",
 				Message: fmt.Sprintf("with their defaults, the evaluations have more than %d bytes", maxRequestBytes), Fix: "send fewer at a time"}
 		}
@@ -77,6 +83,8 @@ func withDefaults(r *pb.EvaluationsRequest) ([]*pb.EvaluationsItemRequest, error
 	return items, nil
 }
 
+// evaluate checks the valid items as one batch and returns a response for every item, in order. An
+// invalid item gets a denial that describes the error.
 func (s *server) evaluate(ctx context.Context, store string, items []*pb.EvaluationsItemRequest) ([]*pb.EvaluationResponse, error) {
 	out := make([]*pb.EvaluationResponse, len(items))
 	var questions []authz.Question
@@ -96,13 +104,15 @@ func (s *server) evaluate(ctx context.Context, store string, items []*pb.Evaluat
 	results := batch.Results
 	for i := range out {
 		if out[i] == nil {
-			out[i], results = newResponse(results[0].Answer, results[0].Err), results[1:]
+			out[i] = newResponse(results[0].Answer, results[0].Err)
+			results = results[1:]
 		}
 	}
 	return out, nil
 }
 
-// newResponse translates an answer or its error. The context says why a denial is not final.
+// newResponse converts the result of a check to a response. AuthZEN has only true and false, so an
+// error or a conditional decision becomes false, with the reason in the response's context.
 func newResponse(a authz.Answer, err error) *pb.EvaluationResponse {
 	switch {
 	case isDenial(err):

@@ -30,14 +30,17 @@ var standardJSON = &runtime.JSONPb{
 	UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
 }
 
-// newGateway returns the generated gateway, with what the standard's HTTP binding adds to it.
+// newGateway returns the HTTP handler of the API. It wraps the generated gRPC gateway and adds the
+// requirements of AuthZEN's HTTP binding: its paths, the request ID header, and checks of the body.
 func newGateway(conn grpc.ClientConnInterface) http.Handler {
 	mux := openfga.NewMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, standardJSON))
 	_ = pb.RegisterAuthZenServiceHandlerClient(context.Background(), mux, pb.NewAuthZenServiceClient(conn)) // never fails
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		returnRequestID(w, r)
 		routed, url := *r, *r.URL
-		routed.URL, url.Path, url.RawPath = &url, generatedPath(url.Path), ""
+		url.Path = generatedPath(url.Path)
+		url.RawPath = ""
+		routed.URL = &url
 		if r.Method == http.MethodPost {
 			if err := checkBody(&routed); err != nil {
 				openfga.WriteError(w, r, err)
@@ -54,8 +57,8 @@ func returnRequestID(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// generatedPath returns the path under which the generated gateway serves a request. Its store ID is empty
-// for the caller's tenant.
+// generatedPath rewrites a standard AuthZEN path to the path that the generated gateway expects,
+// which always has a store ID. An empty store ID selects the caller's tenant.
 func generatedPath(path string) string {
 	if strings.HasPrefix(path, accessPath) {
 		return "/stores/" + path
@@ -66,14 +69,16 @@ func generatedPath(path string) string {
 	return strings.Replace(path, metadataPath+"/stores/", metadataPath+"/", 1)
 }
 
-// checkBody applies the rules that the messages cannot express: the body is JSON, an unknown semantic is an
-// error, and a request without evaluations is a single one, also in the form of its response.
+// checkBody enforces the rules that the protobuf messages cannot express. The body must be a single
+// JSON value, and its evaluations_semantic must be known. A batch request without items is rerouted
+// to the single evaluation endpoint, because the standard requires that endpoint's form of response.
 func checkBody(r *http.Request) *authz.Error {
 	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/json" {
 		return malformed("the content type is not application/json")
 	}
 	body := guard.Body(r.Context())
-	if !json.Valid(body) { // the gateway would ignore what follows the first value
+	// The gateway would silently ignore anything after the first JSON value.
+	if !json.Valid(body) {
 		return malformed("the body is not one JSON value")
 	}
 	if !strings.HasSuffix(r.URL.Path, "/evaluations") {

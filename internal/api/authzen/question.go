@@ -13,14 +13,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// An entity is a subject or a resource, or the filter for one in a search.
+// An entity is the subject or the resource of a request. In a search it may lack its ID.
 type entity interface {
 	GetType() string
 	GetId() string
 	GetProperties() *structpb.Struct
 }
 
-// A part is the part of a question that a search looks for.
+// A part names the part of a request that a search looks for, and that the request may therefore
+// omit. An evaluation looks for nothing.
 type part uint8
 
 const (
@@ -30,7 +31,8 @@ const (
 	actionName
 )
 
-// questionOf translates the parts of a request. All but the sought one are required.
+// questionOf converts the parts of a request to a question. Every part except sought is required. The
+// properties of the subject, resource and action become caveat context, with prefixed names.
 func questionOf(subject entity, action *pb.Action, resource entity, context *structpb.Struct, sought part) (q authz.Question, err *authz.Error) {
 	switch {
 	case subject.GetType() == "":
@@ -44,15 +46,18 @@ func questionOf(subject entity, action *pb.Action, resource entity, context *str
 	case resource.GetId() == "" && sought != resourceID:
 		return q, openfga.Missing("resource.id")
 	}
-	q.Object, q.Permission = tuple.Object{Type: resource.GetType(), ID: resource.GetId()}, action.GetName()
-	if q.Subject = (tuple.Subject{Type: subject.GetType(), ID: subject.GetId()}); q.Subject.IsWildcard() {
+	q.Object = tuple.Object{Type: resource.GetType(), ID: resource.GetId()}
+	q.Permission = action.GetName()
+	q.Subject = tuple.Subject{Type: subject.GetType(), ID: subject.GetId()}
+	if q.Subject.IsWildcard() {
 		q.Subject.ID = authz.UnnamedID
 	}
 	return q, cmp.Or(
 		addContext(&q, "subject.properties", "subject_", subject.GetProperties()),
 		addContext(&q, "resource.properties", "resource_", resource.GetProperties()),
 		addContext(&q, "action.properties", "action_", action.GetProperties()),
-		addContext(&q, "context", "", context), // last, so it wins
+		// The request's context is added last, so it overrides properties with the same name.
+		addContext(&q, "context", "", context),
 	)
 }
 
@@ -67,8 +72,9 @@ func addContext(q *authz.Question, field, prefix string, from *structpb.Struct) 
 	return err
 }
 
-// isDenial reports whether an error means "no": the question has a type, an action or an ID that the schema
-// does not or cannot know, or the decision depends on its own negation.
+// isDenial reports whether err should be reported as a plain denial instead of an error. That is so
+// if the request has a type or an action that the schema does not define, if it has an ID that no
+// tuple can contain, or if the decision depends on its own negation.
 func isDenial(err error) bool {
 	e, ok := errors.AsType[*authz.Error](err)
 	return ok && (e.Reason == apierr.UnknownType || e.Reason == apierr.UnknownRelation || openfga.IsNegativeCycle(e) ||

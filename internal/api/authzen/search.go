@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// SubjectSearch returns a page of the subjects that may do something. The ID "*" means those that no
-// tuple names.
+// SubjectSearch returns a page of the subjects that may perform an action on a resource. A result with
+// the ID "*" stands for all subjects that no tuple mentions.
 func (s *server) SubjectSearch(ctx context.Context, r *pb.SubjectSearchRequest) (*pb.SubjectSearchResponse, error) {
 	q, e := questionOf(r.GetSubject(), r.GetAction(), r.GetResource(), r.GetContext(), subjectID)
 	if e != nil {
@@ -30,7 +30,7 @@ func (s *server) SubjectSearch(ctx context.Context, r *pb.SubjectSearchRequest) 
 	return out, err
 }
 
-// ResourceSearch returns a page of the resources with which a subject may do something.
+// ResourceSearch returns a page of the resources on which a subject may perform an action.
 func (s *server) ResourceSearch(ctx context.Context, r *pb.ResourceSearchRequest) (*pb.ResourceSearchResponse, error) {
 	q, e := questionOf(r.GetSubject(), r.GetAction(), r.GetResource(), r.GetContext(), resourceID)
 	if e != nil {
@@ -50,10 +50,12 @@ func (s *server) ResourceSearch(ctx context.Context, r *pb.ResourceSearchRequest
 	return out, err
 }
 
-// limitOf returns the size of a page. Without a limit it is the largest, for clients that do not page.
+// limitOf returns the page size of a search. The default is the maximum, so that clients that ignore
+// pagination get as many results as possible.
 func limitOf(page *pb.PageRequest) uint32 { return min(cmp.Or(page.GetLimit(), maxItems), maxItems) }
 
-// readPage adds the next results that an evaluation would permit. One that would fail ends the search.
+// readPage calls add for each allowed result of list until the page is full. It sets the token of the
+// next page only if more results follow. A result that could not be decided fails the search.
 func readPage(ctx context.Context, list *authz.List, request *pb.PageRequest, add func(id string)) (*pb.PageResponse, error) {
 	page, limit := &pb.PageResponse{}, limitOf(request)
 	var end string
@@ -70,7 +72,8 @@ func readPage(ctx context.Context, list *authz.List, request *pb.PageRequest, ad
 			return false
 		}
 		add(r.ID)
-		if page.Count++; page.Count == limit {
+		page.Count++
+		if page.Count == limit {
 			end = list.CursorAfter()
 		}
 		return true
@@ -81,7 +84,8 @@ func readPage(ctx context.Context, list *authz.List, request *pb.PageRequest, ad
 	return page, cmp.Or(failure, err)
 }
 
-// ActionSearch returns a page of what a subject may do with a resource, by name. The token is the last name.
+// ActionSearch returns a page of the actions that a subject may perform on a resource, sorted by name.
+// The page token is the name of the last action on the previous page.
 func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*pb.ActionSearchResponse, error) {
 	q, e := questionOf(r.GetSubject(), nil, r.GetResource(), r.GetContext(), actionName)
 	if e != nil {

@@ -1,5 +1,6 @@
-// Package authzen serves the OpenID AuthZEN Authorization API 1.0 for every tenant, with the messages and
-// the errors of OpenFGA's authzen.v1. It only translates. See ../openfga/DESIGN.md.
+// Package authzen serves the OpenID AuthZEN Authorization API 1.0 for every tenant. It uses the
+// protobuf messages (authzen.v1) and the error format of OpenFGA's implementation. All decisions are
+// made by package authz. See ../openfga/DESIGN.md.
 package authzen
 
 import (
@@ -19,13 +20,15 @@ import (
 // Config configures the API.
 type Config struct {
 	Service *authz.Service
-	// PublicURL is the base of the URLs in the metadata. nil = there is no metadata.
+	// PublicURL is the base of the endpoint URLs in the metadata document. If it is nil, the server
+	// does not offer that document.
 	PublicURL *url.URL
 }
 
-// Limits of requests.
 const (
-	maxItems        = 1000 // evaluations of a request, results of a page
+	// maxItems limits the evaluations in one request and the results on one page.
+	maxItems = 1000
+	// maxRequestBytes limits the size of a request.
 	maxRequestBytes = 4 << 20
 )
 
@@ -43,7 +46,7 @@ type server struct {
 	Config
 }
 
-// Register adds the API to a guard.
+// Register adds the AuthZEN service and its HTTP routes to a server.
 func Register(to *guard.Server, c Config) {
 	desc := &pb.AuthZenService_ServiceDesc
 	to.Register(guard.Service{Desc: desc, Impl: &server{Config: c}, Rules: rules, Status: openfga.Status, MaxRequestBytes: maxRequestBytes})
@@ -60,18 +63,20 @@ func Register(to *guard.Server, c Config) {
 	})
 }
 
-// tenantOf returns the tenant of a request with a store ID, "" = the caller's.
+// tenantOf returns the tenant that a request addresses: its store ID, or the caller's tenant if the
+// store ID is empty.
 func tenantOf(ctx context.Context, store string) string { return cmp.Or(store, guard.Tenant(ctx)) }
 
-// modelOf returns the model of a store that the request's header names, "" = none.
+// modelOf returns the ID of the authorization model that the request's header selects, or "" if the
+// header is absent.
 func modelOf(ctx context.Context) string {
 	return cmp.Or(metadata.ValueFromIncomingContext(ctx, openfga.ModelHeader)...)
 }
 
 var latest = authz.Consistency{Mode: authz.Latest}
 
-// GetConfiguration returns the metadata of the decision point. It needs no key, so it does not say whether
-// the store exists.
+// GetConfiguration returns the metadata document, which lists the URLs of the endpoints. Callers need
+// no API key, so it does not reveal whether the store exists.
 func (s *server) GetConfiguration(_ context.Context, r *pb.GetConfigurationRequest) (*pb.GetConfigurationResponse, error) {
 	if s.PublicURL == nil {
 		return nil, openfga.UnknownPath("the server does not know its URL", "start it with --public-url")

@@ -12,22 +12,24 @@ import (
 	"time"
 )
 
-// embedded is what "make console" builds from the directory web.
+// embedded holds the bundle: the static files that "make console" builds from the directory web.
 //
 //go:embed static
 var embedded embed.FS
 
 // A bundleFile is a file of the bundle, ready to be sent.
 type bundleFile struct {
-	content    []byte
-	compressed []byte // with gzip
-	etag       string // weak, so it is valid for both
+	content []byte
+	// compressed is content, compressed with gzip.
+	compressed []byte
+	// etag is a weak entity tag, so that it is valid for both the plain and the compressed content.
+	etag string
 }
 
-// bundle returns the embedded files by name. The first request pays for the compression, not the
-// start of the node.
+// bundle returns the embedded files by name. It compresses them on first use, so that they do not
+// slow down the start of the node.
 var bundle = sync.OnceValue(func() map[string]bundleFile {
-	// Neither embedded files nor writes to a buffer fail.
+	// Errors are ignored, because reading embedded files and writing to a buffer cannot fail.
 	entries, _ := embedded.ReadDir("static")
 	files := map[string]bundleFile{}
 	for _, e := range entries {
@@ -36,7 +38,7 @@ var bundle = sync.OnceValue(func() map[string]bundleFile {
 		w := gzip.NewWriter(&compressed)
 		_, _ = w.Write(content)
 		_ = w.Close()
-		files[e.Name()] = bundleFile{content, compressed.Bytes(), fmt.Sprintf(`W/"%x"`, sha256.Sum256(content))}
+		files[e.Name()] = bundleFile{content: content, compressed: compressed.Bytes(), etag: fmt.Sprintf(`W/"%x"`, sha256.Sum256(content))}
 	}
 	return files
 })
@@ -53,13 +55,15 @@ func serveBundle(w http.ResponseWriter, r *http.Request) {
 	}
 	content := f.content
 	for coding := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
-		if strings.TrimSpace(coding) == "gzip" { // as browsers write it
+		// Browsers send the plain word, so weights such as "gzip;q=0.5" are not parsed.
+		if strings.TrimSpace(coding) == "gzip" {
 			w.Header().Set("Content-Encoding", "gzip")
 			content = f.compressed
 		}
 	}
 	if strings.HasSuffix(name, ".txt") {
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8") // not every system knows it
+		// Not every system has a MIME table that knows this extension.
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	}
 	w.Header().Add("Vary", "Accept-Encoding")
 	w.Header().Set("ETag", f.etag)

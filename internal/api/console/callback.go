@@ -7,8 +7,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 )
 
-// callback is the redirect URI of identity providers, with the ID of a federation or "users". It
-// passes the authorization response on to the pages, which compare it with their request.
+// callback handles the OAuth redirect URI, to which an identity provider returns the browser after
+// sign-in. The last path element is the ID of a federation, or "users". The handler redirects to the
+// console with the provider's response in the URL fragment, where the console's script validates it.
 var callback = guard.Handler{
 	Pattern: "GET " + Path + "callback/{federation}", Rule: guard.PublicRoute,
 	Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

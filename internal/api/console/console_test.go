@@ -13,7 +13,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 )
 
-// serve returns the address of a server that requires a key if isClosed is set.
+// serve starts a server with the console and returns its address. If isClosed is set, the server
+// requires an API key.
 func serve(t *testing.T, isClosed bool) string {
 	t.Helper()
 	c := guard.Config{Log: slog.New(slog.DiscardHandler)}
@@ -44,7 +45,7 @@ func get(t *testing.T, addr, host, path string) (*http.Response, string) {
 	return send(t, "http://"+addr+path, "Host", host)
 }
 
-// send gets a URL with a header, unless its value is empty.
+// send makes a GET request and returns the response and its body. It sets header unless value is empty.
 func send(t *testing.T, url, header, value string) (*http.Response, string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), "GET", url, nil)
@@ -80,14 +81,16 @@ func TestConsole_IsServedWithoutAKeyAndWithItsPolicy(t *testing.T) {
 	}
 }
 
-// A web page whose name leads to loopback must not pass for the console of an open server.
+// A server without authentication must reject foreign host names. Otherwise a web page whose DNS name
+// resolves to loopback could use the server as if it were the console.
 func TestConsole_RefusesForeignHosts(t *testing.T) {
 	if reply, _ := get(t, serve(t, false), "attacker.example", Path); reply.StatusCode != http.StatusForbidden {
 		t.Errorf("got %s", reply.Status)
 	}
 }
 
-// The browser tests check that the script loads nothing from elsewhere.
+// This test inspects only the files. The browser tests check that the script loads nothing from other
+// servers.
 func TestBundle_IsSmallAndHasNoInlineCode(t *testing.T) {
 	const maxBytes = 600_000
 	inline := regexp.MustCompile(`(?i)(?:src|href)="(?:https?:)?//|@import|\burl\([^#]|<style|style="|\son\w+="|<script[^>]*>[^<]`)
@@ -106,7 +109,7 @@ func TestBundle_IsSmallAndHasNoInlineCode(t *testing.T) {
 func TestBundle_IsCompressedAndSentOnce(t *testing.T) {
 	url := "http://" + serve(t, true) + Path
 	want := string(bundle()["main.js"].content)
-	// Without the header, the client asks for gzip and decompresses.
+	// If Accept-Encoding is not set, Go's HTTP client asks for gzip and decompresses the body itself.
 	for accept, isCompressed := range map[string]bool{"": true, "identity": false, "gzip;q=0": false} {
 		reply, body := send(t, url+"main.js", "Accept-Encoding", accept)
 		if reply.Uncompressed != isCompressed || body != want {

@@ -17,33 +17,41 @@ import (
 )
 
 const (
-	maxFileBytes = 1 << 20          // bytes of a validation file
-	maxTuples    = 10_000           // what one write can hold
-	maxPlayTime  = 10 * time.Second // to check a file
+	// maxFileBytes limits the size of a validation file.
+	maxFileBytes = 1 << 20
+	// maxTuples limits the tuples in a validation file to the number that fit into one write.
+	maxTuples = 10_000
+	// maxPlayTime limits the time for checking a validation file.
+	maxPlayTime = 10 * time.Second
+
 	playPath     = Path + "play"
 	playFilesURL = Path + "files.json"
 )
 
-// playRule is that of a request that replaces a tenant.
+// playRule is the access rule for submitting a file. It needs all the scopes that are required to
+// replace a tenant.
 var playRule = guard.Rule{Kind: guard.KindWrite, Scopes: authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite, MaxRequestBytes: maxFileBytes}
 
-// A File is a validation file with the name that people see.
+// A File is an example for the playground: a validation file and its display name. A validation file
+// holds a schema, tuples and assertions about them.
 type File struct {
 	Name string
 	Text []byte
 }
 
-// A Playground is a page of the console on which people edit validation files and see at once
-// what follows from them. The valid ones replace the default tenant, so that the other pages
-// work on it, too.
+// A Playground is a console page on which users edit a validation file and see the results at once.
+// Each version with a valid schema replaces the default tenant, so that the other pages of the
+// console show the same data.
 type Playground struct {
-	files   []byte // replaces files.json of the bundle, which is an empty list
+	// files is the JSON list of examples. It is served in place of the bundle's empty files.json.
+	files   []byte
 	service *authz.Service
-	mu      sync.Mutex // held while a file is checked and loaded
+	// mu is held while a file is checked and loaded.
+	mu sync.Mutex
 }
 
-// NewPlayground returns a playground that offers files, the first one at the start. An error is
-// one in a file.
+// NewPlayground returns a playground that offers files as examples and opens the first one. It returns
+// an error if one of the files is malformed.
 func NewPlayground(files ...File) (*Playground, error) {
 	sections := make([]*validationfile.Sections, len(files))
 	for i, f := range files {
@@ -59,8 +67,8 @@ func NewPlayground(files ...File) (*Playground, error) {
 	return &Playground{files: text}, nil
 }
 
-// Register adds the playground to a server that has the console. Its callers can replace the
-// default tenant of service.
+// Register adds the playground to a server on which the console is registered. Users of the playground
+// can then replace the default tenant of service.
 func (p *Playground) Register(to *guard.Server, service *authz.Service) {
 	p.service = service
 	to.Handle(
@@ -72,23 +80,28 @@ func (p *Playground) Register(to *guard.Server, service *authz.Service) {
 	)
 }
 
-// A result is the response to a validation file. Lines count from 1.
+// A result is the JSON response to a submitted validation file. Line numbers start at 1.
 type result struct {
-	IsSchemaValid bool        `json:"isSchemaValid"` // otherwise nothing else was checked, and nothing was loaded
+	// IsSchemaValid is false if the schema has errors. Then nothing else was checked or loaded.
+	IsSchemaValid bool        `json:"isSchemaValid"`
 	Errors        []lineError `json:"mistakes"`
-	Passed        []int       `json:"held"` // lines of assertions and expected subjects
+	// Passed lists the lines of the assertions and expected subjects that hold.
+	Passed []int `json:"held"`
 }
 
+// A lineError is an error on one line of a validation file.
 type lineError struct {
 	Line   int    `json:"line"`
-	Column int    `json:"column"` // 0 = unknown
+	Column int    `json:"column"` // 0 if unknown
 	Text   string `json:"text"`
-	Reason string `json:"reason"` // of a failed assertion
 
-	Question *question `json:"question,omitempty"` // of a failed assertion
+	// Reason and Question are set for a failed assertion. Reason explains the actual decision, and
+	// Question is the check that the assertion makes.
+	Reason   string    `json:"reason"`
+	Question *question `json:"question,omitempty"`
 }
 
-// A question has the parameters of the page Ask.
+// A question describes a check, so that the playground can link to it on the console's Ask page.
 type question struct {
 	Subject    string `json:"subject"`
 	Permission string `json:"permission"`
@@ -113,7 +126,8 @@ func asDomainError(err error) *authz.Error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return &authz.Error{Reason: apierr.DeadlineExceeded, Message: fmt.Sprintf("the assertions take more than %s", maxPlayTime), Fix: "remove some of them"}
 	}
-	return &authz.Error{Reason: apierr.Internal, Message: err.Error(), Err: err} // the caller owns the server
+	// The text of an internal error may be shown, because playground users run their own server.
+	return &authz.Error{Reason: apierr.Internal, Message: err.Error(), Err: err}
 }
 
 // load checks a validation file and, if its schema is valid, replaces the default tenant.
@@ -145,10 +159,11 @@ func (p *Playground) load(ctx context.Context, text []byte) (*result, error) {
 	return resultOf(r, f.Assertions...), nil
 }
 
-// replace deletes the default tenant and creates it again, because a tenant keeps the history of
-// its data for an hour.
+// replace loads schema and the tuples of r into the default tenant. It deletes and recreates the tenant
+// first, because otherwise the tenant's history would keep earlier versions in memory.
 func (p *Playground) replace(ctx context.Context, schema string, r *validationfile.Result) error {
-	ctx = context.WithoutCancel(ctx) // a client that is gone must not leave an empty tenant
+	// A client that disconnects halfway must not leave the tenant empty.
+	ctx = context.WithoutCancel(ctx)
 	by := guard.AuditCaller(ctx)
 	err := p.service.DeleteTenant(ctx, by, authz.DefaultTenant)
 	if e := (*authz.Error)(nil); err != nil && (!errors.As(err, &e) || e.Code() != apierr.CodeNotFound) {
@@ -165,12 +180,13 @@ func resultOf(r *validationfile.Result, assertions ...validationfile.Assertion) 
 	questions := questionsOf(assertions)
 	o := &result{IsSchemaValid: r.IsSchemaValid, Passed: append([]int{}, r.Passed...), Errors: []lineError{}}
 	for _, m := range r.Errors {
-		o.Errors = append(o.Errors, lineError{m.Line, m.Column, m.Text, m.Reason, questions[m.Line]})
+		o.Errors = append(o.Errors, lineError{Line: m.Line, Column: m.Column, Text: m.Text, Reason: m.Reason, Question: questions[m.Line]})
 	}
 	return o
 }
 
-// questionsOf returns the questions of valid assertions by their lines. A line with several has none.
+// questionsOf maps the line number of each assertion to its check. The entry is nil if the assertion
+// is invalid or shares its line with another assertion.
 func questionsOf(assertions []validationfile.Assertion) map[int]*question {
 	questions := map[int]*question{}
 	for _, a := range assertions {
@@ -178,7 +194,7 @@ func questionsOf(assertions []validationfile.Assertion) map[int]*question {
 		questions[a.Line] = nil
 		if q, _, err := a.Question(); err == nil && !isShared {
 			_, caveatContext, _ := strings.Cut(a.Text, " with ")
-			questions[a.Line] = &question{q.Subject.String(), q.Relation, q.Object.String(), caveatContext}
+			questions[a.Line] = &question{Subject: q.Subject.String(), Permission: q.Relation, Object: q.Object.String(), Context: caveatContext}
 		}
 	}
 	return questions

@@ -20,8 +20,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// An asked is a layer with a question about its owner, by token, as it comes over
-// the wire.
+// An authorizeFixture is an IAM together with an encoded Authorize request, which identifies the
+// organization's owner by an IAM token.
 type asked struct {
 	engine  *authz.Service
 	iam     *core.Service
@@ -58,8 +58,8 @@ func newAsked(t testing.TB) *asked {
 	return a
 }
 
-// BenchmarkAuthorize is what one question costs between gRPC's bytes: the core
-// alone, and with the message decoded and the answer encoded.
+// BenchmarkAuthorize measures one Authorize call without the network. It measures the decision alone,
+// and the decision together with decoding the request and encoding the response.
 func BenchmarkAuthorize(b *testing.B) {
 	a := newAsked(b)
 	b.Run("core", func(b *testing.B) {
@@ -91,8 +91,8 @@ func BenchmarkAuthorize(b *testing.B) {
 	})
 }
 
-// BenchmarkAuthorize_Identities compares the rates of Authorize over gRPC by the caller's
-// credential. The bursts alternate, so that all see the same machine.
+// BenchmarkAuthorize_Identities compares the throughput of Authorize over gRPC for each kind of
+// credential. The kinds take turns in short bursts, so that other load affects them equally.
 func BenchmarkAuthorize_Identities(b *testing.B) {
 	a := newAsked(b)
 	conn, err := grpc.NewClient(serveOwn(b, a.engine, Own(Config{Service: a.iam, Log: discard})), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -138,7 +138,7 @@ func BenchmarkAuthorize_Identities(b *testing.B) {
 	b.ReportMetric(token.Seconds()/signature.Seconds(), "signature/token")
 }
 
-// sign returns a signature with a new static key of the owner.
+// sign creates a static access key for the owner and returns a signature made with it.
 func (a *asked) sign(t testing.TB) *pb.Signature {
 	t.Helper()
 	k, secret, err := a.iam.CreateAccessKey(t.Context(), &core.Call{Token: a.message.GetIamToken()}, "", "")

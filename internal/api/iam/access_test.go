@@ -25,7 +25,7 @@ func latestView() *pembav1.Consistency {
 	return &pembav1.Consistency{Level: &pembav1.Consistency_Latest{Latest: &pembav1.Consistency_LatestLevel{}}}
 }
 
-// asks is a question about a subject in the first folder.
+// asks returns a request that checks whether who has a permission on the first folder.
 func (s *ownSite) asks(who *pb.Subject, permission string) *pb.AuthorizeRequest {
 	return &pb.AuthorizeRequest{
 		Identity: &pb.AuthorizeRequest_Subject{Subject: who}, Permission: permission,
@@ -33,7 +33,7 @@ func (s *ownSite) asks(who *pb.Subject, permission string) *pb.AuthorizeRequest 
 	}
 }
 
-// viewer makes an account that may view the first folder, and a token of it.
+// viewer creates a service account that may view the first folder, and returns it with its IAM token.
 func (s *ownSite) viewer(t *testing.T) (who *pb.Subject, token string) {
 	t.Helper()
 	id, _ := s.account(t, "viewer")
@@ -75,8 +75,8 @@ func TestAuthorize_DecidesForSubjectTokenAndNobody(t *testing.T) {
 	}
 }
 
-// A missing identity is an error of the calling service. It must not be answered as a question
-// about another subject or an anonymous one.
+// A request without a valid identity is a bug in the calling service. It must fail instead of being
+// answered for an anonymous caller or for some other subject.
 func TestAuthorize_RefusesAnInvalidIdentity(t *testing.T) {
 	s := openOwn(t)
 	for name, r := range map[string]*pb.AuthorizeRequest{

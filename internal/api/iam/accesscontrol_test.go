@@ -33,11 +33,11 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// TestAccessControl calls every RPC that a server has as four callers: with no
-// credentials, with a key of the server, with an IAM token of an account without roles,
-// and with a token of an administrator that was made by impersonation.
-// testdata/accesscontrol.txt has what each may do. A new RPC fails the test until it has a
-// row there; run it with -rewrite, and read the row.
+// TestAccessControl calls every RPC of the server as four different callers: without credentials,
+// with a server API key, with the IAM token of an account without roles, and with an administrator's
+// token that was obtained by impersonation. It compares the outcomes with testdata/accesscontrol.txt.
+// A new RPC fails the test until it has a row in that file. Run the test with -rewrite to add the
+// row, and then review it.
 func TestAccessControl(t *testing.T) {
 	datadriven.RunTest(t, "testdata/accesscontrol.txt", func(t *testing.T, d *datadriven.TestData) string {
 		if d.Cmd != "rpcs" {
@@ -47,7 +47,7 @@ func TestAccessControl(t *testing.T) {
 	})
 }
 
-// accessWorld is a stage with something for each RPC to be about.
+// An accessWorld is a test server that has a resource of every kind that an RPC can refer to.
 type accessWorld struct {
 	*stage
 	callers []context.Context
@@ -72,7 +72,8 @@ func openAccessWorld(t *testing.T) *accessWorld {
 	federation := w.federation(t, "staff").GetId()
 	joined := must(w.federations().AddUserAccounts(w.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: federation, NameIds: []string{"fred"}}))(t)
 	fred := response[*samlv1.AddFederatedUserAccountsResponse](t, joined).GetUserAccounts()[0].GetId()
-	signer, _ := w.someone(t, "signer") // target is deleted before access keys are
+	// Access keys need their own account, because the account target is deleted before they are.
+	signer, _ := w.someone(t, "signer")
 	accessKey := must(awscompatibility.NewAccessKeyServiceClient(w.conn).Create(w.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: signer}))(t)
 	w.fields = map[string]any{
 		"access_key_id": accessKey.GetAccessKey().GetId(), "session_name": "test",
@@ -101,7 +102,7 @@ func openAccessWorld(t *testing.T) *accessWorld {
 	return w
 }
 
-// table returns a row for each RPC, sorted by name.
+// table calls every RPC and returns the outcomes as text, with one row per RPC, sorted by name.
 func (w *accessWorld) table(t *testing.T) string {
 	t.Helper()
 	calls, rows := w.calls(t), map[string]string{}
@@ -121,14 +122,14 @@ func (w *accessWorld) table(t *testing.T) string {
 	return out.String()
 }
 
-// destruction orders calls, so that those that remove something come last.
+// destruction returns the sort key of a method. Methods that remove something sort last.
 func destruction(method string) int {
 	_, name, _ := strings.Cut(method[1:], "/")
 	return slices.IndexFunc([]string{"Suspend", "Unregister", "Remove", "Delete"}, func(verb string) bool { return strings.HasPrefix(name, verb) })
 }
 
-// answerText is why a caller was refused. "admitted" is everything that a call can end with
-// after that: an answer, or something that is wrong with the request.
+// answerText returns the reason for which a caller was refused. It returns "admitted" if the call got
+// past access control, whether it then succeeded or failed for another reason.
 func answerText(err error) string {
 	st := status.Convert(err)
 	switch st.Code() {
@@ -143,7 +144,7 @@ func answerText(err error) string {
 	return "admitted"
 }
 
-// calls returns a call of each RPC that the server lists, by full method name.
+// calls returns a function that calls each RPC of the server, keyed by the full method name.
 func (w *accessWorld) calls(t *testing.T) map[string]func(ctx context.Context) error {
 	t.Helper()
 	calls := map[string]func(ctx context.Context) error{}
@@ -176,7 +177,7 @@ func (w *accessWorld) calls(t *testing.T) map[string]func(ctx context.Context) e
 	return calls
 }
 
-// services asks the server for its services.
+// services returns the names of the services that the server reports.
 func (w *accessWorld) services(t *testing.T) []string {
 	t.Helper()
 	stream := must(reflectionpb.NewServerReflectionClient(w.conn).ServerReflectionInfo(w.service))(t)
@@ -190,7 +191,7 @@ func (w *accessWorld) services(t *testing.T) []string {
 	return names
 }
 
-// call sends one request and waits for the first answer.
+// call sends one request to a method and waits for the first response.
 func (w *accessWorld) call(t *testing.T, ctx context.Context, name string, m protoreflect.MethodDescriptor) error {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
@@ -211,7 +212,7 @@ func (w *accessWorld) call(t *testing.T, ctx context.Context, name string, m pro
 	return nil
 }
 
-// request fills a request by the names of its fields.
+// request builds a request of type d. It chooses the value of each field by the field's name.
 func (w *accessWorld) request(t *testing.T, name string, d protoreflect.MessageDescriptor) proto.Message {
 	t.Helper()
 	kind, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
@@ -235,7 +236,8 @@ func (w *accessWorld) request(t *testing.T, name string, d protoreflect.MessageD
 			value = []string{"service_account_id"}
 		case f.Name() == "resource_id":
 			value = w.resourceID(name)
-		case f.Name() == "federation_id" && strings.HasSuffix(name, "/AddUser"): // who adds a user account
+			// This AddUser call adds a plain user account, which belongs to no federation.
+		case f.Name() == "federation_id" && strings.HasSuffix(name, "/AddUser"):
 			value = nil
 		}
 		switch value := value.(type) {
@@ -249,7 +251,8 @@ func (w *accessWorld) request(t *testing.T, name string, d protoreflect.MessageD
 			for _, v := range value {
 				m.Mutable(f).List().Append(protoreflect.ValueOfString(v))
 			}
-		case []proto.Message: // one for each API that has such a field
+			// The field has a different message type in each API, so there are several candidates.
+		case []proto.Message:
 			for _, v := range value {
 				if f.Message() == nil || f.Message().FullName() != v.ProtoReflect().Descriptor().FullName() {
 					continue
@@ -265,7 +268,7 @@ func (w *accessWorld) request(t *testing.T, name string, d protoreflect.MessageD
 	return m.Interface()
 }
 
-// resourceID returns what a method about access bindings names, by its service.
+// resourceID returns the ID of a resource that belongs to the service of an access binding method.
 func (w *accessWorld) resourceID(method string) any {
 	for service, field := range map[string]string{
 		"ServiceAccountService": "service_account_id", "CloudService": "cloud_id", "FolderService": "folder_id", "OrganizationService": "organization_id", "GroupService": "group_id",

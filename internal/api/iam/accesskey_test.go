@@ -58,7 +58,7 @@ func TestCreateEphemeral_ChecksItsFields(t *testing.T) {
 	}
 }
 
-// signedNow returns the signature of a request that is sent now.
+// signedNow returns a request signature that is made with the given key at the current time.
 func signedNow(keyID, secret, session string) *pb.Signature {
 	now := time.Now().UTC()
 	day := now.Format("20060102")

@@ -33,14 +33,16 @@ func TestAdmin_AnswersNobodyWithoutAToken(t *testing.T) {
 	s := openOwn(t)
 	for _, name := range methods(pb.AdminService_ServiceDesc) {
 		if name == pb.AdminService_GetIdentityProvider_FullMethodName {
-			continue // says how to get a token
+			// This method needs no token, because it tells clients how to get one.
+			continue
 		}
 		err := s.conn.Invoke(deadline(t), name, &emptypb.Empty{}, &emptypb.Empty{})
 		if code := status.Code(err); code != codes.Unauthenticated && code != codes.InvalidArgument {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	_, err := s.admin.ListKinds(s.service, &pb.ListKindsRequest{}) // a server's key is no IAM token
+	// A server API key is not accepted in place of an IAM token.
+	_, err := s.admin.ListKinds(s.service, &pb.ListKindsRequest{})
 	refused(t, err, "Unauthenticated INVALID_TOKEN")
 }
 
@@ -126,7 +128,8 @@ func TestAdmin_ResourceIsRegisteredAndForgotten(t *testing.T) {
 	refused(t, err, "InvalidArgument INVALID_FIELD")
 }
 
-// A service passes its user's token along. Errors say whose token is refused.
+// A service can register a resource on behalf of a user by passing the user's token. If a token is
+// refused, the error says whether it was the service's or the user's.
 func TestAdmin_ResourceIsRegisteredForAUser(t *testing.T) {
 	s := openOwn(t)
 	runner, _ := s.account(t, "runner")
@@ -250,7 +253,8 @@ func TestAdmin_ReportsWhyWhoAndWhat(t *testing.T) {
 	if path := why.GetResourcePath(); len(path) != 3 || path[2].GetKind() != core.OrganizationKind {
 		t.Error(path)
 	}
-	why = must(s.admin.Why(as, &pb.WhyRequest{Permission: "compute.instances.delete", Resource: s.folder()}))(t) // the caller
+	// Without a subject, the question is about the caller.
+	why = must(s.admin.Why(as, &pb.WhyRequest{Permission: "compute.instances.delete", Resource: s.folder()}))(t)
 	if why.GetAllowed() || len(why.GetGrants()) > 0 {
 		t.Error(why)
 	}
@@ -266,7 +270,7 @@ func TestAdmin_ReportsWhyWhoAndWhat(t *testing.T) {
 	refused(t, err, "Unauthenticated NO_TOKEN")
 }
 
-// Who calls is known only after a request has been read.
+// The size of requests must be limited, because they are read before the caller is authenticated.
 func TestAdmin_RequestsAreOfABoundedSize(t *testing.T) {
 	s := openOwn(t)
 	_, err := s.admin.SetCatalogue(deadline(t), &pb.SetCatalogueRequest{Source: make([]byte, maxAdminRequest)})

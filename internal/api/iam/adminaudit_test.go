@@ -21,8 +21,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// mustBeRecorded fails the test unless the audit trail has a call that was refused for want of
-// a permission, with an event about the resource.
+// mustBeRecorded fails the test unless the audit trail has an event about the resource on, for a call
+// that was refused because the caller lacked permission.
 func (w *stage) mustBeRecorded(t *testing.T, permission string, on *pb.Resource) {
 	t.Helper()
 	page, err := w.engine.Audit(t.Context(), audit.Query{Limit: 1, Match: func(r *audit.Record) bool {
@@ -35,7 +35,7 @@ func (w *stage) mustBeRecorded(t *testing.T, permission string, on *pb.Resource)
 	}
 }
 
-// auditEvents returns what a caller sees, in the vendor's form.
+// auditEvents returns the audit events on a resource that the caller in ctx can see, as JSON objects.
 func (w *stage) auditEvents(t *testing.T, ctx context.Context, on *pb.Resource) []map[string]any {
 	t.Helper()
 	var all []map[string]any
@@ -104,8 +104,8 @@ func TestListAuditEvents_HasTheVendorsForm(t *testing.T) {
 	}
 }
 
-// An IAM token that is passed along after it was revoked is refused, and the trail says whose
-// it was.
+// When a service passes along a revoked IAM token, the call is refused, and the audit event names the
+// token's subject.
 func TestListAuditEvents_NamesTheSubjectOfARevokedToken(t *testing.T) {
 	w := openStage(t, false)
 	token := w.token(t, w.newKey(t, w.robot))
@@ -149,8 +149,8 @@ func TestAuditTrail_HasEscalations(t *testing.T) {
 			return only(w.clouds.Create(ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: "mine"}))
 		}, w.ctx, w.robotContext, clouds + "create", w.organization()},
 	})
-	// The service passes a token of its user along, who may not use the account, and whose
-	// token is revoked then.
+	// The service passes along the token of a user who may not use the account. Later that token is
+	// revoked.
 	user := w.token(t, w.newKey(t, w.robot))
 	r := &pb.RegisterResourceRequest{Resource: resource("compute.instanceGroup", "web"), Parent: w.folder(), ServiceAccountId: w.AccountID, UserIamToken: user}
 	lacks(t, only(w.admin.RegisterResource(ctx, r)), accounts+"use", accountResource(w.AccountID))
@@ -165,7 +165,7 @@ func TestAuditTrail_HasEscalations(t *testing.T) {
 	}
 }
 
-// Neither the trail nor what is made of it contains anything that would let a reader sign in.
+// Neither the stored audit trail nor the events built from it may contain a credential.
 func TestAuditTrail_HasNoSecrets(t *testing.T) {
 	w := openStage(t, false)
 	private, public := sharedKey()
@@ -210,7 +210,7 @@ func TestAuditTrail_HasNoSecrets(t *testing.T) {
 	}
 }
 
-// Failed logins are events of the federation.
+// A failed login appears among the audit events of its federation.
 func TestTokenHandler_RecordsRefusedLogins(t *testing.T) {
 	w := openTokens(t)
 	for reason, change := range map[string]url.Values{

@@ -61,7 +61,8 @@ func TestListCallerPermissions_AgreesWithAuthorize(t *testing.T) {
 	permissions := func(ctx context.Context, on *pb.Resource) []string {
 		return must(w.admin.ListCallerPermissions(ctx, &pb.ListCallerPermissionsRequest{Resource: on, Prefix: "iam.", PageSize: 1000}))(t).GetPermissions()
 	}
-	all := permissions(w.ctx, w.folder()) // of the owner
+	// The context w.ctx calls as the owner.
+	all := permissions(w.ctx, w.folder())
 	for _, on := range []*pb.Resource{w.organization(), w.cloud(), w.folder(), accountResource(w.robot)} {
 		got := permissions(ctx, on)
 		for _, p := range all {

@@ -18,10 +18,10 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// serviceKey is a key that an ownSite's server knows.
+// serviceKey is an API key that the server of an ownSite accepts.
 const serviceKey = "key-of-the-shop"
 
-// limitedKey may be used only in the tenant "other".
+// limitedKey is an API key that may be used only in the tenant "other".
 const limitedKey = "key-of-another-shop"
 
 var limited = &authz.Rights{Scopes: authz.AllScopes, Tenants: []string{"other"}}
@@ -33,17 +33,18 @@ func ownClients(ctx context.Context, key, certificate string) (guard.Caller, err
 	return guard.Keys(func(key string) (string, bool) { return "shop", key == serviceKey })(ctx, key, certificate)
 }
 
-// An ownSite is a site that also serves pemba.iam.v1.
+// An ownSite is a test server that serves pemba.iam.v1 in addition to the vendor's API.
 type ownSite struct {
 	*site
 	admin  pb.AdminServiceClient
 	access pb.AccessServiceClient
 	setup  pb.SetupServiceClient
 
-	service context.Context // calls as a service that has a key
+	// service is the context for calls that authenticate with serviceKey.
+	service context.Context
 }
 
-// openOwn starts an ownSite that ends with the test.
+// openOwn starts an ownSite and stops it when the test ends.
 func openOwn(t *testing.T) *ownSite {
 	t.Helper()
 	engine := newEngine(t)
@@ -62,14 +63,14 @@ func openOwn(t *testing.T) *ownSite {
 	return s
 }
 
-// newEngine opens a node of its own.
+// newEngine starts a new single-node authorization service.
 func newEngine(t testing.TB) *authz.Service {
 	t.Helper()
 	return testnode.Service(t, authz.Options{})
 }
 
-// serveOwn runs a server that knows serviceKey, and returns its address. recorded takes the
-// refused calls.
+// serveOwn starts a server that accepts serviceKey, and returns its address. The server reports refused
+// calls to recorded.
 func serveOwn(t testing.TB, engine *authz.Service, mounted []Mounted, recorded ...func(audit.Refusal)) string {
 	t.Helper()
 	c := guard.Config{Log: discard, Authenticator: ownClients}
@@ -103,7 +104,7 @@ func (s *ownSite) organization() *pb.Resource {
 	return &pb.Resource{Kind: core.OrganizationKind, Id: s.OrganizationID}
 }
 
-// methods yields the full names of a service's methods.
+// methods returns the full names of the methods of a service.
 func methods(desc grpc.ServiceDesc) []string {
 	var names []string
 	for _, m := range desc.Methods {

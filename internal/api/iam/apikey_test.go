@@ -30,7 +30,8 @@ func TestAPIKeys_Lifecycle(t *testing.T) {
 	if key.GetServiceAccountId() != id || key.GetDescription() != "first" || key.GetCreatedAt() == nil || !key.GetExpiresAt().AsTime().Equal(until.AsTime()) {
 		t.Errorf("made %v", key)
 	}
-	if !regexp.MustCompile(`^AQVN[A-Za-z0-9_-]{35,38}$`).MatchString(made.GetSecret()) { // what secret scanners search for
+	// Secret scanners recognize API keys by this pattern.
+	if !regexp.MustCompile(`^AQVN[A-Za-z0-9_-]{35,38}$`).MatchString(made.GetSecret()) {
 		t.Errorf("secret %s", made.GetSecret())
 	}
 	op := must(keys.Update(s.ctx, &iamv1.UpdateApiKeyRequest{ApiKeyId: key.GetId(), Description: "second", UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"description", "expires_at"}}}))(t)
@@ -123,7 +124,7 @@ func TestEscalation_ByAPIKeys(t *testing.T) {
 		}, w.ctx, editor, core.CloudOwner, w.cloud()},
 	})
 
-	// A token from impersonation leaves no key behind, and widens none.
+	// A token obtained by impersonation can neither create an API key nor widen the scopes of one.
 	mine := must(keys.Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: w.robot, Scopes: []string{"yc.logging.write"}}))(t)
 	token := must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: w.robot}))(t)
 	must(w.bind(w.ctx, accountResource(w.robot), plusBinding("editor", "serviceAccount", w.robot)))(t)
@@ -131,7 +132,7 @@ func TestEscalation_ByAPIKeys(t *testing.T) {
 	refused(t, create("")(robot), "PermissionDenied IMPERSONATION_CHAIN")
 	refused(t, only(keys.Update(robot, &iamv1.UpdateApiKeyRequest{ApiKeyId: mine.GetApiKey().GetId(), Scopes: []string{"pemba.services"}})), "PermissionDenied IMPERSONATION_CHAIN")
 
-	// The managing API does not take API keys, however they are sent.
+	// The management API does not accept API keys under any authorization scheme.
 	for _, scheme := range []string{"Api-Key ", "Bearer "} {
 		ctx := metadata.AppendToOutgoingContext(deadline(t), "authorization", scheme+mine.GetSecret())
 		if err := create("")(ctx); status.Code(err) != codes.Unauthenticated || !strings.Contains(err.Error(), "IAM token") {

@@ -15,7 +15,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
-// bindingsClient calls the three methods of any service.
+// A bindingsClient calls the three access binding methods of any service.
 type bindingsClient struct {
 	conn    *grpc.ClientConn
 	service string
@@ -40,7 +40,7 @@ func (c bindingsClient) update(ctx context.Context, id string, deltas ...*access
 	return out, c.invoke(ctx, updateBindings, &access.UpdateAccessBindingsRequest{ResourceId: id, AccessBindingDeltas: deltas}, out)
 }
 
-// registered registers a resource of a kind, below a parent of a kind that it may have.
+// registered registers a resource of the given kind under a suitable parent, and returns its ID.
 func (s *site) registered(t *testing.T, kind string) string {
 	t.Helper()
 	if id := s.known[kind]; id != "" {
@@ -140,7 +140,8 @@ func TestBindings_OfAccountsAndClouds(t *testing.T) {
 	if got := must(s.accounts.ListAccessBindings(s.ctx, &access.ListAccessBindingsRequest{ResourceId: s.AccountID}))(t); len(got.GetAccessBindings()) != 1 {
 		t.Errorf("listed %v", got)
 	}
-	_, err := s.accounts.SetAccessBindings(s.ctx, &access.SetAccessBindingsRequest{ResourceId: s.FolderID}) // of another kind
+	// The service for accounts must not accept the ID of a folder.
+	_, err := s.accounts.SetAccessBindings(s.ctx, &access.SetAccessBindingsRequest{ResourceId: s.FolderID})
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
 }
 
@@ -154,17 +155,20 @@ func TestBindings_Refusals(t *testing.T) {
 		})
 		return err
 	}
-	refused(t, update(ctx, binding("viewer", "serviceAccount", robot)), "PermissionDenied PERMISSION_DENIED") // 1.3: an editor assigns no roles
+	// An editor may not assign roles.
+	refused(t, update(ctx, binding("viewer", "serviceAccount", robot)), "PermissionDenied PERMISSION_DENIED")
 	for _, b := range []*access.AccessBinding{
 		binding("no.such.role", "serviceAccount", robot), binding("viewer", "martian", robot), binding("viewer", "serviceAccount", "nobody"),
-		binding("resource-manager.clouds.owner", "serviceAccount", robot), // 1.5.8: on a cloud only
+		// This role can be granted only on a cloud.
+		binding("resource-manager.clouds.owner", "serviceAccount", robot),
 	} {
 		if got := reasonless(update(s.ctx, b)); got != "InvalidArgument" && got != "NotFound" && got != "FailedPrecondition" {
 			t.Errorf("%v: got %s", b, got)
 		}
 	}
 	_, err := s.clouds.SetAccessBindings(s.ctx, &access.SetAccessBindingsRequest{ResourceId: s.CloudID})
-	if got := reasonless(err); got != "FailedPrecondition" { // 1.5.2: a cloud keeps an owner
+	// A cloud must keep at least one owner.
+	if got := reasonless(err); got != "FailedPrecondition" {
 		t.Errorf("the last owner: got %v", err)
 	}
 }

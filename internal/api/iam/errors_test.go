@@ -18,14 +18,14 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// failing turns an error into a status and returns what was logged.
+// failing converts err as a method would, and returns the gRPC status and the log output.
 func failing(err error) (*status.Status, string) {
 	var log bytes.Buffer
 	ic := &interceptor{log: slog.New(slog.NewTextHandler(&log, nil))}
 	return status.Convert(ic.statusError("/s/M", "request-1", err)), log.String()
 }
 
-// detail returns the detail of a type.
+// detail returns the status detail of type T.
 func detail[T any](st *status.Status) (found T) {
 	for _, d := range st.Details() {
 		if is, ok := d.(T); ok {

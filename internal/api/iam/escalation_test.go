@@ -13,14 +13,15 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// An attempt is a call that one caller may not make. Another caller makes the same call
-// afterwards, so that only the caller can be the reason.
+// An attempt is a call that one caller must not be allowed to make. An authorized caller then makes the
+// same call, which proves that the refusal was due to the caller and not to the request.
 type attempt struct {
-	name       string
-	call       func(ctx context.Context) error
-	may        context.Context
-	mayNot     context.Context
-	permission string // that is lacking
+	name   string
+	call   func(ctx context.Context) error
+	may    context.Context
+	mayNot context.Context
+	// permission is the permission that the refused caller lacks.
+	permission string
 	on         *pb.Resource
 }
 
@@ -37,7 +38,7 @@ func (w *stage) run(t *testing.T, attempts []attempt) {
 	}
 }
 
-// only drops a call's answer.
+// only returns the error of a call and discards its response.
 func only[A any](_ A, err error) error { return err }
 
 const (
@@ -77,7 +78,8 @@ func TestEscalation_ByBindings(t *testing.T) {
 		{"an editor assigns roles", bind(w.folder(), viewer), folderAdmin, editor, folders + updateOfBindings, w.folder()},
 		{"an editor sets all bindings", func(ctx context.Context) error {
 			return only(w.folders.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{ResourceId: w.FolderID, AccessBindings: []*access.AccessBinding{
-				binding("admin", "serviceAccount", w.AccountID), // the next caller is an owner
+				// This binding makes the authorized caller an owner.
+				binding("admin", "serviceAccount", w.AccountID),
 			}}))
 		}, w.ctx, editor, folders + updateOfBindings, w.folder()},
 		{"an admin of a folder assigns on its cloud", bind(w.cloud(), viewer), w.ctx, folderAdmin, clouds + updateOfBindings, w.cloud()},
@@ -143,14 +145,14 @@ func TestEscalation_ByAccounts(t *testing.T) {
 	}, manager, w.robotContext, accounts + "delete", accountResource(unused)}})
 }
 
-// robotOf makes one more account without any right.
+// robotOf creates a service account without roles and returns a context that calls as that account.
 func (w *stage) robotOf(t *testing.T, name string) context.Context {
 	t.Helper()
 	_, ctx := w.someone(t, name)
 	return ctx
 }
 
-// Who may make credentials where an owner stands is not an owner for that.
+// The right to create credentials in an owner's folder must not let a caller act as that owner.
 func TestEscalation_ByReplacingAnOwner(t *testing.T) {
 	w := openStage(t, false)
 	_, admin := w.computing(t, "admin", given{"admin", w.folder()})
@@ -185,7 +187,8 @@ func TestEscalation_ByReplacingAnOwner(t *testing.T) {
 		{"an admin suspends an owner", suspend, lord, admin, core.CloudOwner, w.cloud()},
 		{"an admin of groups joins the owners", func(ctx context.Context) error { return w.join(ctx, group, w.robot) }, w.ctx, members, core.CloudOwner, w.cloud()},
 	})
-	lacks(t, token(w.AccountID)(lord), core.OrganizationOwner, w.organization()) // of a cloud only
+	// This caller owns a cloud but not the organization.
+	lacks(t, token(w.AccountID)(lord), core.OrganizationOwner, w.organization())
 }
 
 func TestEscalation_ByRolesAndTheRest(t *testing.T) {

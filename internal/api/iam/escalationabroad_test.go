@@ -12,8 +12,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// Nothing of another organization can be given anything here, nor does an owner
-// here own anything there.
+// Subjects of another organization cannot be granted roles in this one, and this organization's owner
+// has no rights in the other.
 func TestEscalation_AcrossOrganizations(t *testing.T) {
 	w := openStage(t, false)
 	there := w.neighbour(t)
@@ -63,7 +63,7 @@ func TestEscalation_AcrossOrganizations(t *testing.T) {
 	}
 }
 
-// What services register is not put over, or into, what is others'.
+// A service cannot register a resource that replaces, or is placed inside, someone else's resource.
 func TestEscalation_ByRegisteringResources(t *testing.T) {
 	w := openStage(t, false)
 	second := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "second"}))(t)).GetId()
@@ -94,7 +94,7 @@ func TestEscalation_ByRegisteringResources(t *testing.T) {
 	refused(t, only(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{Resource: resource("compute.instanceGroup", "g"), Parent: in, ServiceAccountId: w.robot})), "PermissionDenied PERMISSION_DENIED")
 	must(w.bind(w.ctx, accountResource(w.robot), plusBinding("iam.serviceAccounts.user", "system", "allAuthenticatedUsers")))(t)
 	refused(t, only(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{Resource: resource("compute.instanceGroup", "g"), Parent: in, ServiceAccountId: w.robot})), "FailedPrecondition OTHER_FOLDER")
-	// An asking service that puts it elsewhere gets no answer.
+	// A check that claims a different location for the resource is not answered.
 	who := &pb.Subject{Type: "serviceAccount", Id: w.robot}
 	for path, want := range map[*pb.Resource]string{w.folder(): "", in: "InvalidArgument PATH_CONTRADICTS", w.cloud(): "InvalidArgument PATH_CONTRADICTS"} {
 		_, err := w.access.Authorize(w.service, &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Subject{Subject: who}, Permission: "viewer", ResourcePath: []*pb.Resource{vm, path}, Consistency: latestView()})
@@ -105,7 +105,7 @@ func TestEscalation_ByRegisteringResources(t *testing.T) {
 	}
 }
 
-// Ids are data: none of them reads as something else of the engine.
+// IDs are plain data. No ID may be interpreted as tuple syntax or as the name of another object.
 func TestEscalation_ByIDs(t *testing.T) {
 	w := openStage(t, false)
 	must(w.bind(w.ctx, w.folder(), plusBinding("viewer", "serviceAccount", w.robot)))(t)
@@ -162,7 +162,8 @@ func TestEscalation_ByIDs(t *testing.T) {
 	}
 }
 
-// A role is for some kinds of resources, and its neighbour in the hierarchy is none.
+// A role can be granted only on the kinds of resources that it is defined for, and not on their parents
+// or children.
 func TestEscalation_ByRolesWhereTheyAreNotFor(t *testing.T) {
 	w := openStage(t, false)
 	for _, c := range []struct {

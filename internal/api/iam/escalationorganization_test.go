@@ -13,7 +13,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// The owner of another organization is no operator.
+// Owning another organization does not make a caller an operator of the installation.
 func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 	w := openStage(t, false)
 	there := w.neighbour(t)
@@ -54,14 +54,15 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 			return only(w.admin.ListUsers(ctx, &pb.ListUsersRequest{OrganizationId: w.OrganizationID}))
 		}, w.ctx, there.ctx, "organization-manager.users.list", w.organization()},
 	})
-	// An operator has no role there.
+	// Conversely, an operator has no role in the other organization.
 	lacks(t, only(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: there.folder})), folders+"get", resource(core.FolderKind, there.folder))
 	if got := must(w.orgs.List(there.ctx, &orgv1.ListOrganizationsRequest{}))(t).GetOrganizations(); len(got) != 1 || got[0].GetId() != there.organization {
 		t.Errorf("listed %v", got)
 	}
 }
 
-// The key would outlive the revocation of the token.
+// A token obtained by impersonation must not create an organization, because the key of the new
+// organization's owner would stay valid after the token is revoked.
 func TestEscalation_ByCreatingAnOrganizationWithATokenFromImpersonation(t *testing.T) {
 	w := openStage(t, false)
 	_, public := sharedKey()

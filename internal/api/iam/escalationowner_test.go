@@ -17,8 +17,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// 1.5.2: a cloud and an organization keep an owner, in every way in which the last one could
-// be lost. Each way works while there is another owner.
+// A cloud and an organization must always keep an owner. The test tries every way of removing an
+// owner. Each must succeed while another owner remains, and fail for the last owner.
 func TestEscalation_LeavesAnOwner(t *testing.T) {
 	w := openStage(t, false)
 	folder := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "second"}))(t)).GetId()
@@ -34,7 +34,8 @@ func TestEscalation_LeavesAnOwner(t *testing.T) {
 		t.Fatal(err)
 	}
 	must(w.bind(lord, w.cloud(), plusBinding(core.CloudOwner, "group", group)))(t)
-	must(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))(t) // now there is but the last one, and a group
+	// After this, the cloud is owned only by one account and by a group.
+	must(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))(t)
 	expiring := func() error {
 		return only(w.accounts.Update(lord, &iamv1.UpdateServiceAccountRequest{ServiceAccountId: last, ExpiresAt: timestamppb.New(time.Now().Add(time.Hour)), UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"expires_at"}}}))
 	}
@@ -73,7 +74,7 @@ func TestEscalation_LeavesAnOwner(t *testing.T) {
 	}
 	must(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", last)))(t)
 
-	// The organization's.
+	// The organization must keep its last owner too.
 	_, err := w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: w.AccountID})
 	refused(t, err, "FailedPrecondition LAST_OWNER")
 	_, err = w.orgs.SetAccessBindings(w.ctx, &access.SetAccessBindingsRequest{ResourceId: w.OrganizationID})
@@ -82,18 +83,19 @@ func TestEscalation_LeavesAnOwner(t *testing.T) {
 	refused(t, err, "FailedPrecondition LAST_OWNER")
 }
 
-// A user who is the last owner stays, too.
+// The last owner cannot be removed if that owner is a user instead of a service account.
 func TestEscalation_LeavesAnOwnerWhoIsAUser(t *testing.T) {
 	w := openStage(t, false)
 	ann := w.user(t, "ann")
 	must(w.bind(w.ctx, w.cloud(), plusBinding(core.CloudOwner, "userAccount", ann), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))(t)
 	_, err := w.members.DeleteMembership(w.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: w.OrganizationID, SubjectId: ann})
-	lacks(t, err, core.CloudOwner, w.cloud()) // an owner of the organization only
+	// The caller owns the organization but not the cloud.
+	lacks(t, err, core.CloudOwner, w.cloud())
 	bob := w.user(t, "bob")
 	must(w.members.DeleteMembership(w.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: w.OrganizationID, SubjectId: bob}))(t)
 }
 
-// Of two who revoke each other's ownership, the last two there are, one fails.
+// If the last two owners revoke each other's ownership at the same time, one of the calls must fail.
 func TestEscalation_RacingRevocationsOfTheLastTwoOwners(t *testing.T) {
 	w := openStage(t, false)
 	one, oneContext := w.someone(t, "one", given{core.CloudOwner, w.cloud()})
@@ -136,7 +138,8 @@ func TestEscalation_RacingRevocationsOfTheLastTwoOwners(t *testing.T) {
 	t.Log(lost)
 }
 
-// The same for other ways: if two callers end each other, one fails.
+// If one of the last two owners suspends the other while losing their own role to the other, one of
+// the calls must fail.
 func TestEscalation_RacingSuspensionAndRevocation(t *testing.T) {
 	w := openStage(t, false)
 	one, oneContext := w.someone(t, "one", given{core.CloudOwner, w.cloud()})
@@ -173,7 +176,7 @@ func (w *stage) ownersOf(t *testing.T, on *pb.Resource) (ids []string) {
 	return ids
 }
 
-// 1.5.3, the older rule, as an option: callers cannot grant what they do not have.
+// In the optional strict mode, callers cannot grant permissions that they do not have themselves.
 func TestEscalation_StrictlyNobodyGrantsMoreThanTheyHold(t *testing.T) {
 	w := openStage(t, true)
 	id, _ := w.someone(t, "somebody")

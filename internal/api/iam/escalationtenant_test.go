@@ -31,8 +31,8 @@ const (
 	allTuples = `filter { type: "iam.resource" }`
 )
 
-// tenantCalls has a request for each method of pemba.v1 that speaks of a tenant,
-// which would be right but for the tenant.
+// tenantCalls has a request for each pemba.v1 method that names a tenant. Each request is valid, so that
+// only the choice of tenant can make it fail.
 var tenantCalls = map[string]string{
 	"PermissionService/Check":           aCheck,
 	"PermissionService/BatchCheck":      `tenant: "TENANT" items { ` + anObject + ` ` + aSubject + ` }`,
@@ -70,7 +70,7 @@ var tenantCalls = map[string]string{
 	"TupleService/Replicate":            `start { tenant: "TENANT" }`,
 }
 
-// speaksOfTenants reports whether a message has a tenant's name in it.
+// speaksOfTenants reports whether a message of type m, or one nested in it, has a field for a tenant.
 func speaksOfTenants(m protoreflect.MessageDescriptor, within int) bool {
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
@@ -81,8 +81,7 @@ func speaksOfTenants(m protoreflect.MessageDescriptor, within int) bool {
 	return false
 }
 
-// tenantMethods returns the methods of pemba.v1 that speak of tenants, by
-// SERVICE/METHOD.
+// tenantMethods returns the pemba.v1 methods whose requests name a tenant, keyed by SERVICE/METHOD.
 func tenantMethods() map[string]protoreflect.MethodDescriptor {
 	all := map[string]protoreflect.MethodDescriptor{}
 	protoregistry.GlobalFiles.RangeFilesByPackage("pemba.v1", func(file protoreflect.FileDescriptor) bool {
@@ -100,7 +99,7 @@ func tenantMethods() map[string]protoreflect.MethodDescriptor {
 	return all
 }
 
-// askTenant makes a call of a method, and returns how it failed.
+// askTenant calls the method m for a tenant and returns its error or its response as text.
 func (w *stage) askTenant(t *testing.T, ctx context.Context, m protoreflect.MethodDescriptor, text, tenant string) string {
 	t.Helper()
 	name := string(m.Parent().FullName()) + "/" + string(m.Name())
@@ -121,22 +120,25 @@ func (w *stage) askTenant(t *testing.T, ctx context.Context, m protoreflect.Meth
 		return reasonless(err)
 	}
 	if err = stream.RecvMsg(answer); err == nil || errors.Is(err, io.EOF) {
-		return prototext.Format(answer) // a stream may answer with an error
+		// A stream may report its error inside a response message.
+		return prototext.Format(answer)
 	}
 	st := status.Convert(err)
 	return st.Code().String() + " " + detail[*errdetails.ErrorInfo](st).GetReason()
 }
 
-// Only the IAM can use its own tenant. Every other API refuses to read and write it.
+// The IAM keeps its data in a reserved tenant. Every other API must refuse to read or write that tenant.
 func TestEscalation_IntoTheReservedTenant(t *testing.T) {
 	w := openStage(t, false)
 	const reserved = "RESERVED_TENANT"
 	methods := tenantMethods()
 	for name, m := range methods {
-		if tenantCalls[name] == "" && name != "AuditService/ReadAuditTrail" { // the trail covers all tenants
+		// ReadAuditTrail is exempt, because the audit trail covers all tenants.
+		if tenantCalls[name] == "" && name != "AuditService/ReadAuditTrail" {
 			t.Errorf("%s is not tried", name)
 		}
-		if got := w.askTenant(t, w.ctx, m, tenantCalls[name], core.Tenant); !strings.Contains(got, "Unauthenticated") { // an IAM token is no key
+		// An IAM token is not accepted in place of an API key.
+		if got := w.askTenant(t, w.ctx, m, tenantCalls[name], core.Tenant); !strings.Contains(got, "Unauthenticated") {
 			t.Errorf("%s with an owner's token: %s", name, got)
 		}
 	}
@@ -149,7 +151,8 @@ func TestEscalation_IntoTheReservedTenant(t *testing.T) {
 			}
 		}
 		if method == "TupleService/Watch" || method == "TupleService/Replicate" {
-			continue // which would wait
+			// This call would block.
+			continue
 		}
 		if got := w.askTenant(t, w.service, m, text, "default"); strings.Contains(got, reserved) {
 			t.Errorf("%s of another tenant: %s", name, got)
@@ -164,7 +167,7 @@ func TestEscalation_IntoTheReservedTenant(t *testing.T) {
 	}
 }
 
-// For a key that is limited to some tenants, others do not exist. The IAM's is one of them.
+// An API key that is limited to some tenants cannot access any other tenant, including the IAM's.
 func TestEscalation_IntoAForeignTenant(t *testing.T) {
 	w := openStage(t, false)
 	ctx := metadata.AppendToOutgoingContext(deadline(t), "authorization", "Bearer "+limitedKey)
@@ -172,9 +175,11 @@ func TestEscalation_IntoAForeignTenant(t *testing.T) {
 	for name, text := range tenantCalls {
 		method, _, other := strings.Cut(name, " ")
 		if other {
-			continue // the request's other tenant is foreign, too
+			// This request names a second tenant, which the key may not use either.
+			continue
 		}
-		want := "PermissionDenied TENANT_OUT_OF_SCOPE" // whether it exists or not
+		// The error must be the same whether or not the tenant exists.
+		want := "PermissionDenied TENANT_OUT_OF_SCOPE"
 		if !slices.Contains([]string{"TenantService/CreateTenant", "TenantService/BeginRestore", "TenantService/FinishRestore", "TenantService/ImportStore"}, method) {
 			want = w.askTenant(t, w.service, methods[method], text, "nowhere")
 		}

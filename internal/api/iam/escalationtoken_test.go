@@ -27,14 +27,15 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// A forger writes assertions as no library would.
+// A forger builds JWT assertions by hand, so that tests can make them invalid in ways that no library
+// would allow.
 type forger struct {
 	header, claims map[string]any
 	private        *rsa.PrivateKey
 	publicPEM      string
 }
 
-// forger returns one whose assertions are right until they are changed.
+// forger returns a forger whose assertion is valid for key until the test modifies it.
 func (w *stage) forger(t *testing.T, key *credential.KeyFile) *forger {
 	t.Helper()
 	private, public := sharedKey()
@@ -51,7 +52,7 @@ func (w *stage) forger(t *testing.T, key *credential.KeyFile) *forger {
 	}
 }
 
-// sign makes the assertion, as its algorithm says.
+// sign encodes the assertion and signs it with the algorithm that its header names.
 func (f *forger) sign(t *testing.T) string {
 	t.Helper()
 	part := func(v any) string {
@@ -132,7 +133,7 @@ func TestEscalation_ByAssertions(t *testing.T) {
 	}
 }
 
-// whoami is a call that every authenticated caller may make.
+// whoami makes a call that every authenticated caller is allowed to make, and returns its error.
 func (w *stage) whoami(ctx context.Context) error {
 	return only(w.roles.Get(ctx, &iamv1.GetRoleRequest{RoleId: "viewer"}))
 }
@@ -143,9 +144,11 @@ func TestEscalation_ByTokens(t *testing.T) {
 	if err := w.whoami(w.as(t, token)); err != nil {
 		t.Fatal(err)
 	}
-	for i := 3; i < len(token); i += 7 { // a letter of the claims or of the signature
+	// Change one character at a time, in the claims and in the signature.
+	for i := 3; i < len(token); i += 7 {
 		if i == len(token)-1 {
-			continue // of which two bits do not count
+			// Two bits of this base64 character are unused, so changing it may have no effect.
+			continue
 		}
 		forged := []byte(token)
 		forged[i] = "AB"[map[bool]int{true: 1}[forged[i] == 'A']]
@@ -153,7 +156,7 @@ func TestEscalation_ByTokens(t *testing.T) {
 			t.Errorf("letter %d: %v", i, err)
 		}
 	}
-	// A signing key of a stranger, under its own ID and without an ID.
+	// Sign tokens with a key that the server does not know, once with the key's ID and once without.
 	foreign, err := credential.NewSigningKey(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -173,7 +176,7 @@ func TestEscalation_ByTokens(t *testing.T) {
 	failed(t, only(w.access.Authenticate(w.service, &pb.AuthenticateRequest{IamToken: token, Consistency: latestView()})), "Unauthenticated TOKEN_REVOKED")
 }
 
-// ended is a caller with a valid token, and what ends it.
+// An ended is a test case: a caller with a valid token, and the action that invalidates the token.
 type ended struct {
 	name string
 	end  func(t *testing.T, id string, key *credential.KeyFile)
@@ -205,7 +208,8 @@ func TestEscalation_ByFormerlyValidTokens(t *testing.T) {
 			key := w.newKey(t, id)
 			token := w.token(t, key)
 			ask := &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_IamToken{IamToken: token}, Permission: "viewer", ResourcePath: []*pb.Resource{w.folder()}}
-			for range 2 { // the caller is cached
+			// The second call finds the caller in the cache.
+			for range 2 {
 				if err := w.whoami(w.as(t, token)); err != nil {
 					t.Fatal(err)
 				}
@@ -232,7 +236,8 @@ func TestEscalation_ByImpersonation(t *testing.T) {
 	asks := func(ctx context.Context, id string) (*iamv1.CreateIamTokenResponse, error) {
 		return w.tokens.CreateForServiceAccount(ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: id})
 	}
-	must(asks(w.robotContext, third))(t) // the robot itself may
+	// The same call succeeds if the account makes it without impersonation.
+	must(asks(w.robotContext, third))(t)
 	asRobot := w.as(t, must(asks(ctx, w.robot))(t).GetIamToken())
 	if err := w.whoami(asRobot); err != nil {
 		t.Fatal(err)
@@ -240,7 +245,8 @@ func TestEscalation_ByImpersonation(t *testing.T) {
 	refused(t, only(asks(asRobot, third)), "PermissionDenied IMPERSONATION_CHAIN")
 	refused(t, only(asks(asRobot, w.robot)), "PermissionDenied PERMISSION_DENIED")
 	must(w.accounts.Suspend(w.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: id}))(t)
-	refused(t, w.whoami(asRobot), "Unauthenticated ACCOUNT_SUSPENDED") // who impersonates
+	// Suspending the impersonator invalidates the token too.
+	refused(t, w.whoami(asRobot), "Unauthenticated ACCOUNT_SUSPENDED")
 	must(w.accounts.Reactivate(w.ctx, &iamv1.ReactivateServiceAccountRequest{ServiceAccountId: id}))(t)
 	if err := w.whoami(asRobot); err != nil {
 		t.Fatal(err)
@@ -249,7 +255,7 @@ func TestEscalation_ByImpersonation(t *testing.T) {
 	refused(t, w.whoami(asRobot), "Unauthenticated ACCOUNT_DELETED")
 }
 
-// An idempotency key of another caller does not count.
+// Reusing another caller's idempotency key must not return that caller's result.
 func TestEscalation_ByIdempotencyKeys(t *testing.T) {
 	w := openStage(t, false)
 	r := &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: "once"}
@@ -265,7 +271,7 @@ func TestEscalation_ByIdempotencyKeys(t *testing.T) {
 	refused(t, err, "InvalidArgument IDEMPOTENCY_KEY_REUSED")
 }
 
-// once puts the same idempotency key to a call.
+// once returns ctx with a fixed idempotency key.
 func once(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, idempotencyHeader, "0f0d5c57-7e1f-4a53-9a8e-8a4a8c4a1c11")
 }

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// fuzzed are requests of every shape that there is.
+// fuzzed lists request types that together cover every kind of field and constraint.
 var fuzzed = []proto.Message{
 	&iamv1.CreateServiceAccountRequest{FolderId: "f", Name: "a", Labels: map[string]string{"k": "v"}},
 	&iamv1.UpdateServiceAccountRequest{ServiceAccountId: "a", UpdateMask: mask("labels", "expires_at")},
@@ -21,8 +21,8 @@ var fuzzed = []proto.Message{
 	&orgv1.UpdateGroupMembersRequest{GroupId: "g", MemberDeltas: []*orgv1.MemberDelta{{Action: orgv1.MemberDelta_ADD, SubjectId: "a"}}},
 }
 
-// FuzzRules applies the rules to all messages that random bytes decode to, and translates
-// those that pass.
+// FuzzRules decodes random bytes as requests and validates them. It also converts the requests that
+// pass validation.
 func FuzzRules(f *testing.F) {
 	var compiled []*rules
 	for i, m := range fuzzed {

@@ -11,14 +11,14 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// group makes a group and returns its id.
+// group creates a group and returns its ID.
 func (s *site) group(t *testing.T, name string) string {
 	t.Helper()
 	op := must(s.groups.Create(s.ctx, &orgv1.CreateGroupRequest{OrganizationId: s.OrganizationID, Name: name}))(t)
 	return response[*orgv1.Group](t, op).GetId()
 }
 
-// user makes a user of the organization and returns its id.
+// user adds a user to the organization and returns the user's ID.
 func (s *site) user(t *testing.T, login string) string {
 	t.Helper()
 	op, err := s.iam.AddUser(deadline(t), &core.Call{Token: s.token(t, s.key)}, s.OrganizationID, core.User{Type: core.UserAccount, Login: login, Email: login + "@example.com"})
@@ -154,5 +154,6 @@ func TestUsers_AreListedAndRemoved(t *testing.T) {
 func TestUsers_WithoutSubjectTheMembershipIsTheCallers(t *testing.T) {
 	s := open(t)
 	_, err := s.members.DeleteMembership(s.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: s.OrganizationID})
-	refused(t, err, "NotFound RESOURCE_NOT_FOUND") // a service account is a member of none
+	// A service account has no membership in an organization.
+	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
 }

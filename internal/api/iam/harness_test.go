@@ -32,15 +32,16 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/testnode"
 )
 
-// audience is the one that the vendor's SDKs make their assertions out to.
+// audience is the audience that the vendor's SDKs put into their JWT assertions.
 const audience = "https://iam.api.cloud.yandex.net/iam/v1/tokens"
 
-// A site is a node with everything on its listener, its first organization, and
-// clients that call as the owner.
+// A site is a test server that serves the vendor's API and has one organization. Its clients call as
+// the owner of that organization.
 type site struct {
 	*core.Initialized
-	iam  *core.Service
-	key  *credential.KeyFile // the owner's
+	iam *core.Service
+	// key is the owner's authorized key.
+	key  *credential.KeyFile
 	conn *grpc.ClientConn
 
 	endpoints endpoint.ApiEndpointServiceClient
@@ -58,14 +59,16 @@ type site struct {
 	groups    orgv1.GroupServiceClient
 	members   orgv1.UserServiceClient
 
-	ctx   context.Context   // calls as the owner
-	known map[string]string // by kind the resource that was registered
+	// ctx is the context for calls as the owner.
+	ctx context.Context
+	// known maps a resource kind to the ID of the resource that was registered for it.
+	known map[string]string
 }
 
-// here is the address that the site says it has.
+// here is the public address that a site reports.
 const here = "pemba.example:443"
 
-// sharedKey makes RSA keys, which take long, only once.
+// sharedKey returns an RSA key pair that all tests share, because generating one is slow.
 var sharedKey = sync.OnceValues(func() (private string, public string) {
 	private, public, err := credential.GenerateKey(2048)
 	if err != nil {
@@ -74,7 +77,7 @@ var sharedKey = sync.OnceValues(func() (private string, public string) {
 	return private, public
 })
 
-// open starts a site that ends with the test.
+// open starts a site and stops it when the test ends.
 func open(t *testing.T) *site {
 	t.Helper()
 	s := unfounded(t)
@@ -103,8 +106,8 @@ func keyFile(id, account, private string) *credential.KeyFile {
 	return &credential.KeyFile{ID: id, ServiceAccountID: account, PrivateKey: private, KeyAlgorithm: "RSA_2048"}
 }
 
-// serve runs a server that asks for a key wherever callers do not authenticate
-// themselves, and returns its address.
+// serve starts a server and returns its address. The server requires an API key for all methods that
+// do not have their own authentication.
 func serve(t *testing.T, engine *authz.Service, layer *core.Service, recorded func(audit.Refusal)) string {
 	t.Helper()
 	server := guard.New(guard.Config{Log: discard, Authenticator: guard.Keys(func(string) (string, bool) { return "", false }), Refused: recorded})
@@ -166,14 +169,14 @@ func (s *site) token(t *testing.T, key *credential.KeyFile) string {
 	return got.GetIamToken()
 }
 
-// as returns a context of calls with a token, for the length of a test.
+// as returns a context for calls that authenticate with token. It is valid until the test ends.
 func (s *site) as(t *testing.T, token string) context.Context {
 	t.Helper()
 	return metadata.AppendToOutgoingContext(deadline(t), "authorization", "Bearer "+token)
 }
 
-// account makes a service account in the first folder and returns its id and
-// calls as it.
+// account creates a service account in the first folder. It returns the account's ID and a context for
+// calls as that account.
 func (s *site) account(t *testing.T, name string) (id string, ctx context.Context) {
 	t.Helper()
 	op := must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: name}))(t)
@@ -198,7 +201,8 @@ func binding(role, typ, id string) *access.AccessBinding {
 	return &access.AccessBinding{RoleId: role, Subject: &access.Subject{Type: typ, Id: id}}
 }
 
-// must fails the test unless a call has succeeded.
+// must takes the results of a call. The function that it returns fails the test if err is not nil, and
+// otherwise returns answer.
 func must[A any](answer A, err error) func(t *testing.T) A {
 	return func(t *testing.T) A {
 		t.Helper()
@@ -209,13 +213,13 @@ func must[A any](answer A, err error) func(t *testing.T) A {
 	}
 }
 
-// response returns what an operation was answered with.
+// response decodes the response of a finished operation.
 func response[A proto.Message](t *testing.T, op *operation.Operation) A {
 	t.Helper()
 	return unpacked[A](t, op, op.GetResponse())
 }
 
-// meta returns what an operation is described by.
+// meta decodes the metadata of an operation.
 func meta[A proto.Message](t *testing.T, op *operation.Operation) A {
 	t.Helper()
 	return unpacked[A](t, op, op.GetMetadata())
@@ -236,7 +240,7 @@ func unpacked[A proto.Message](t *testing.T, op *operation.Operation, packed int
 	return is
 }
 
-// refused fails the test unless a call has failed in a way, as "CODE REASON".
+// refused fails the test unless err has the code and reason in want, which has the form "CODE REASON".
 func refused(t *testing.T, err error, want string) {
 	t.Helper()
 	st := status.Convert(err)

@@ -20,7 +20,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// reasonless is how a call failed, without the reason.
+// reasonless returns the name of the gRPC code of err.
 func reasonless(err error) string { return status.Code(err).String() }
 
 func TestDoor_NeedsAToken(t *testing.T) {
@@ -32,7 +32,8 @@ func TestDoor_NeedsAToken(t *testing.T) {
 	refused(t, err, "Unauthenticated INVALID_AUTHORIZATION")
 	token := s.token(t, s.key)
 	tampered := []byte(token)
-	tampered[len(token)-10] ^= 1 // from one letter, digit or '-' to another or to what no token has
+	// Flipping the lowest bit gives another token character or an invalid one.
+	tampered[len(token)-10] ^= 1
 	_, err = s.accounts.Get(s.as(t, string(tampered)), r)
 	refused(t, err, "Unauthenticated INVALID_TOKEN")
 	_, err = s.accounts.Create(deadline(t), &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: "a"})
@@ -125,7 +126,8 @@ func TestDoor_RetriesWithAKeyChangeOnce(t *testing.T) {
 	refused(t, err, "InvalidArgument IDEMPOTENCY_KEY_REUSED")
 	_, other := s.account(t, "other")
 	_, err = s.accounts.Create(metadata.AppendToOutgoingContext(other, "idempotency-key", "0f0d5c57-7e1f-4a53-9a8e-8a4a8c4a1c11"), r)
-	refused(t, err, "PermissionDenied PERMISSION_DENIED") // a key is one caller's
+	// An idempotency key applies only to the caller who used it.
+	refused(t, err, "PermissionDenied PERMISSION_DENIED")
 }
 
 func TestDoor_WireLimitsAreToldByField(t *testing.T) {
@@ -173,7 +175,8 @@ func TestEndpoints_AreTheHostOfTheRequest(t *testing.T) {
 
 func TestEndpoints_AreThePublicAddress(t *testing.T) {
 	s := open(t)
-	ctx := deadline(t) // without authentication
+	// This context has no credentials.
+	ctx := deadline(t)
 	got := must(s.endpoints.List(ctx, &endpoint.ListApiEndpointsRequest{}))(t)
 	seen := map[string]bool{}
 	for _, e := range got.GetEndpoints() {

@@ -20,9 +20,9 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// The owner of another organization calls every RPC: about the things of the first organization,
-// and about its own and a user of both. What tokens can do in two organizations is tested in
-// package iam.
+// The owner of a second organization calls every RPC. The calls refer to resources of the first
+// organization, to the caller's own resources, and to a user who belongs to both. None of them may
+// change what the first owner sees. Package internal/iam tests the use of tokens across organizations.
 func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 	w := openAccessWorld(t)
 	there, ann := w.neighbour(t), w.fields["user_id"].(string)
@@ -38,7 +38,8 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 	reads := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		service, rpc, _ := strings.Cut(name[1:], "/")
 		isIAM := strings.HasPrefix(service, "yandex.") && !isBindingOnly(service) || service == "pemba.iam.v1.AdminService"
-		return !isIAM || (&method{name: rpc}).rule().Kind != guard.KindCheck || rpc == "ListAuditEvents" // it shows the refused calls
+		// ListAuditEvents is left out, because it is expected to show the refused calls.
+		return !isIAM || (&method{name: rpc}).rule().Kind != guard.KindCheck || rpc == "ListAuditEvents"
 	})
 	answers := func() map[string]string {
 		w.fields = ours
@@ -47,7 +48,8 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 			d := must(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.Replace(name[1:], "/", ".", 1))))(t).(protoreflect.MethodDescriptor)
 			reply := dynamicpb.NewMessage(d.Output())
 			err := w.conn.Invoke(w.ctx, name, w.request(t, name, d.Input()), reply)
-			for _, field := range []protoreflect.Name{"token", "consistency_token", "next_page_token"} { // they contain the revision
+			// Tokens contain the revision, which changes with every write.
+			for _, field := range []protoreflect.Name{"token", "consistency_token", "next_page_token"} {
 				if f := d.Output().Fields().ByName(field); f != nil {
 					reply.Clear(f)
 				}
@@ -58,7 +60,8 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 	}
 	before := answers()
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(destruction(a), destruction(b)) })
-	slices.SortStableFunc(names, func(a, b string) int { // the user must be there for the other calls
+	// Order the calls so that the user exists when the other calls need it.
+	slices.SortStableFunc(names, func(a, b string) int {
 		return cmp.Compare(strings.Count(b, "/AddUser"), strings.Count(a, "/AddUser"))
 	})
 	for _, fields := range []map[string]any{ours, theirs} {
@@ -68,7 +71,8 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 				changes++
 			}
 			if i+1 < len(names) && destruction(names[i+1]) == destruction(name) {
-				continue // compare before things are removed again, and at the end
+				// The views are compared only before the calls that remove things, and at the end.
+				continue
 			}
 			for read, answer := range answers() {
 				if answer != before[read] {

@@ -17,7 +17,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// Each method admits the same callers as over gRPC, and answers as /openapi.json says.
+// Over JSON, each method admits the same callers as over gRPC, and its response matches /openapi.json.
 func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 	w := openAccessWorld(t)
 	send := func(r *http.Request) (int, []byte) {
@@ -44,7 +44,8 @@ func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 				}
 				callers := w.callers
 				if name := string(m.Name()); !strings.HasPrefix(name, "Get") && !strings.HasPrefix(name, "List") {
-					callers = callers[:3] // the last one would change something
+					// Skip the last caller, whose call would change data.
+					callers = callers[:3]
 				}
 				for _, ctx := range callers {
 					md, _ := metadata.FromOutgoingContext(ctx)

@@ -15,7 +15,8 @@ func TestKeys_Lifecycle(t *testing.T) {
 	if key.GetServiceAccountId() != id || key.GetKeyAlgorithm() != iamv1.Key_RSA_2048 || key.GetDescription() != "first" || key.GetCreatedAt() == nil {
 		t.Errorf("made %v", key)
 	}
-	s.token(t, keyFile(key.GetId(), id, made.GetPrivateKey())) // it is of use
+	// The new key can be exchanged for a token.
+	s.token(t, keyFile(key.GetId(), id, made.GetPrivateKey()))
 
 	op := must(s.keys.Update(s.ctx, &iamv1.UpdateKeyRequest{KeyId: key.GetId(), Description: "second"}))(t)
 	if got := response[*iamv1.Key](t, op); got.GetDescription() != "second" || meta[*iamv1.UpdateKeyMetadata](t, op).GetKeyId() != key.GetId() {

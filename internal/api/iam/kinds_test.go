@@ -12,7 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
-// wholeServices have bindings and all the rest.
+// wholeServices lists the services with access bindings that pemba implements completely.
 var wholeServices = map[string]string{
 	"iam.v1.ServiceAccountService":               core.ServiceAccountKind,
 	"resourcemanager.v1.CloudService":            core.CloudKind,
@@ -22,7 +22,7 @@ var wholeServices = map[string]string{
 	"iam.v1.workload.oidc.FederationService":     core.WorkloadFederationKind,
 }
 
-// declaredBindings is what a .proto file says of a service with bindings.
+// declaredBindings describes the access binding methods that a .proto file declares for a service.
 type declaredBindings struct {
 	File    string
 	Methods map[string]declaredMethod
@@ -41,7 +41,8 @@ func declaredKinds(t *testing.T) map[string]declaredBindings {
 					d.Methods[m.GetName()] = methodOf(m)
 				}
 			}
-			if _, ok := d.Methods[setBindings]; ok { // not billing accounts, which stand in no organization
+			// This excludes billing accounts, which do not belong to an organization.
+			if _, ok := d.Methods[setBindings]; ok {
 				declared[strings.TrimPrefix(file.GetPackage(), "yandex.cloud.")+"."+s.GetName()] = d
 			}
 		}
@@ -54,7 +55,7 @@ func methodOf(m *descriptorpb.MethodDescriptorProto) declaredMethod {
 	return declaredMethod{m.GetInputType(), m.GetOutputType(), op.GetMetadata(), op.GetResponse()}
 }
 
-// bindingMethods is what the three methods are if they are as most are.
+// bindingMethods returns the expected declarations of the three access binding methods.
 func bindingMethods(answer bindingsAnswer) map[string]declaredMethod {
 	const access, operation = ".yandex.cloud.access.", ".yandex.cloud.operation.Operation"
 	own, response := "access.%AccessBindingsMetadata", "google.protobuf.Empty"

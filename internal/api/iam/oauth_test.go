@@ -22,7 +22,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 )
 
-// A tokenSite is a site whose federation signs in with an issuer in this process.
+// A tokenSite is a test server with a federation whose OpenID Connect issuer runs in the test process.
 type tokenSite struct {
 	*site
 	issuer     *oidctest.Provider
@@ -54,7 +54,7 @@ func (w *tokenSite) idToken(change map[string]any) string {
 	return w.issuer.Token(claims)
 }
 
-// exchange returns the parameters of a request for ann.
+// exchange returns the parameters of a token exchange for the user ann, with change applied.
 func (w *tokenSite) exchange(change url.Values) url.Values {
 	form := url.Values{"grant_type": {grantExchange}, "subject_token": {w.idToken(nil)}, "subject_token_type": {typeIDToken}, "audience": {w.federation}}
 	maps.Copy(form, change)
@@ -90,7 +90,8 @@ func (w *tokenSite) postBody(t *testing.T, body io.Reader) (status int, reply ma
 func TestToken_ExchangesAndRefreshes(t *testing.T) {
 	w := openTokens(t)
 	status, reply := w.post(t, w.exchange(nil).Encode())
-	if status != http.StatusOK || reply["token_type"] != "Bearer" || reply["issued_token_type"] != typeAccess || reply["expires_in"].(float64) > 3600 || reply["expires_in"].(float64) < 1800 { // cookie_max_age is an hour
+	// The token lives for at most an hour, which is the federation's cookie_max_age.
+	if status != http.StatusOK || reply["token_type"] != "Bearer" || reply["issued_token_type"] != typeAccess || reply["expires_in"].(float64) > 3600 || reply["expires_in"].(float64) < 1800 {
 		t.Fatal(status, reply)
 	}
 	ctx := w.as(t, reply["access_token"].(string))
@@ -104,7 +105,7 @@ func TestToken_ExchangesAndRefreshes(t *testing.T) {
 		t.Error(status, reply)
 	}
 
-	// The SDKs send the refresh token where the vendor has an OAuth token.
+	// The SDKs send the refresh token in the field that the vendor uses for its OAuth tokens.
 	made := must(w.tokens.Create(deadline(t), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: refreshToken}}))(t)
 	ctx = w.as(t, made.GetIamToken())
 	op := must(iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(ctx, &iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RefreshToken{RefreshToken: refreshToken}}))(t)
@@ -131,7 +132,8 @@ func TestToken_RefusesBadInput(t *testing.T) {
 	stranger := oidctest.NewProvider(t)
 	exp := time.Now().Add(time.Hour).Unix()
 	for what, c := range map[string]struct {
-		body, code, description string // part of it
+		// description is a substring of the expected error description.
+		body, code, description string
 	}{
 		"nothing":                  {"", invalidRequest, "grant_type"},
 		"not a form":               {"%zz", invalidRequest, "urlencoded"},
@@ -157,14 +159,14 @@ func TestToken_RefusesBadInput(t *testing.T) {
 			t.Errorf("%s: %d %v", what, status, reply)
 		}
 	}
-	// The length of this one is not known in advance.
+	// This body is sent without a Content-Length.
 	status, reply := w.postBody(t, io.MultiReader(strings.NewReader("x="), strings.NewReader(strings.Repeat("x", maxTokenRequest))))
 	if status != http.StatusBadRequest || reply["error"] != invalidRequest || !strings.Contains(reply["error_description"].(string), "limit is 278528 bytes") {
 		t.Error(status, reply)
 	}
 }
 
-// Strangers must not be able to fill the disk.
+// Unauthenticated clients must not be able to fill the disk with log output.
 func TestToken_LogsLittle(t *testing.T) {
 	w := openTokens(t)
 	var log bytes.Buffer
@@ -178,7 +180,7 @@ func TestToken_LogsLittle(t *testing.T) {
 	}
 }
 
-// Regardless of what an issuer does, the reply comes in time and tells nothing about it.
+// However an issuer misbehaves, the response must arrive in time and reveal nothing about the issuer.
 func TestToken_MisbehavingIssuers(t *testing.T) {
 	for what, keys := range map[string]http.HandlerFunc{
 		"hangs": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },

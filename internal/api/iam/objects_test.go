@@ -11,7 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// An empty object has 2 or 3 bytes in a request, but some 100 in memory. Anybody can send a request.
+// An empty object takes 2 or 3 bytes in a request but about 100 bytes in memory. The server must limit
+// their number, because it decodes requests before it authenticates the caller.
 func TestVendor_RefusesManySmallObjects(t *testing.T) {
 	s := unfounded(t)
 	const n, want = 20_000, "more than 13107 objects"

@@ -42,7 +42,7 @@ func TestQuota_FailsAsTheVendorsDo(t *testing.T) {
 	}
 }
 
-// The fixed limits fail like quotas.
+// Exceeding a fixed limit returns the same kind of error as exceeding a quota.
 func TestLimits_FailLikeQuotas(t *testing.T) {
 	w := openStage(t, false)
 	r := &pb.SetAccessBindingsRequest{Resource: w.cloud()}

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// BenchmarkCreateAccount measures the rate of changes over gRPC with 64 callers. Run this file
-// on two versions in turns to compare them.
+// BenchmarkCreateAccount measures the throughput of writes over gRPC with 64 concurrent callers. To
+// compare two versions of pemba, run it on each of them alternately.
 func BenchmarkCreateAccount(b *testing.B) {
 	const callers = 64
 	a := newAsked(b)

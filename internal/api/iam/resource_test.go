@@ -20,7 +20,8 @@ func TestClouds_Lifecycle(t *testing.T) {
 		t.Errorf("made %v", made)
 	}
 	op = must(s.clouds.Update(s.ctx, &resv1.UpdateCloudRequest{CloudId: made.GetId(), Description: "new", UpdateMask: mask("description", "name")}))(t)
-	if got := response[*resv1.Cloud](t, op); got.GetDescription() != "new" || got.GetName() != "second" { // an empty name stays what it was
+	// An empty name in the update leaves the name unchanged.
+	if got := response[*resv1.Cloud](t, op); got.GetDescription() != "new" || got.GetName() != "second" {
 		t.Errorf("updated to %v", got)
 	}
 	if got := must(s.clouds.Get(s.ctx, &resv1.GetCloudRequest{CloudId: made.GetId()}))(t); got.GetDescription() != "new" {

@@ -37,7 +37,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 )
 
-// restMethods returns the methods that have a path, by service and name.
+// restMethods returns the methods that have a REST path, sorted by service and name.
 func restMethods(t *testing.T) []protoreflect.MethodDescriptor {
 	t.Helper()
 	var out []protoreflect.MethodDescriptor
@@ -61,7 +61,7 @@ func nameOf(m protoreflect.MethodDescriptor) string {
 	return "/" + string(m.Parent().FullName()) + "/" + string(m.Name())
 }
 
-// newMessage makes a message of Go's type for it.
+// newMessage returns an empty message of the generated Go type for d.
 func newMessage(t *testing.T, d protoreflect.MessageDescriptor) proto.Message {
 	t.Helper()
 	made, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
@@ -124,10 +124,11 @@ func scalar(f protoreflect.FieldDescriptor, text func(protoreflect.FieldDescript
 	case protoreflect.DoubleKind:
 		return protoreflect.ValueOfFloat64(1.5)
 	}
-	return protoreflect.ValueOfInt64(1 << 60) // more than JSON's numbers can hold
+	// This value is too large for a JSON number to hold exactly.
+	return protoreflect.ValueOfInt64(1 << 60)
 }
 
-// restRequest is the request of a method as REST.
+// restRequest builds the HTTP request that calls the method m with message through the REST API.
 func restRequest(t *testing.T, addr string, m protoreflect.MethodDescriptor, message proto.Message) *http.Request {
 	t.Helper()
 	rest := proto.Clone(message).ProtoReflect()
@@ -241,23 +242,25 @@ func ask(t *testing.T, r *http.Request) (code int, body []byte) {
 	return got.StatusCode, body
 }
 
-// httpCodes are those of the vendor's errors.
+// httpCodes maps gRPC codes to the HTTP statuses that the vendor's REST API uses for them.
 var httpCodes = map[codes.Code]int{
 	codes.OK: 200, codes.InvalidArgument: 400, codes.NotFound: 404, codes.AlreadyExists: 409, codes.PermissionDenied: 403, codes.ResourceExhausted: 429,
 	codes.FailedPrecondition: 400, codes.Unimplemented: 501, codes.Unavailable: 503, codes.Unauthenticated: 401,
 }
 
-// Each method is called over gRPC and then as REST, with the same idempotency key, so that both
-// have the same result. Half of the calls have no token.
+// The test calls each method over gRPC and then over REST, and compares the results. Both calls use the
+// same idempotency key, so that a change returns the same result twice. Half of the calls have no token.
 func TestREST_AnswersLikeGRPC(t *testing.T) {
 	w := open(t)
 	robot, _ := w.account(t, "robot")
-	known := map[string]string{ // values of fields
+	// known maps the names of request fields to the values to use for them.
+	known := map[string]string{
 		"folder_id": w.FolderID, "cloud_id": w.CloudID, "organization_id": w.OrganizationID, "service_account_id": robot, "api_endpoint_id": "iam", "role_id": "viewer",
 		"type": "serviceAccount", "issuer": "https://issuer.example", "jwks_url": "https://issuer.example/keys", "scopes": "yc.logging.write", "policy": "", "filter": "", "page_token": "",
 	}
 	methods := restMethods(t)
-	order := func(m protoreflect.MethodDescriptor) int { // what is created is used and then deleted
+	// Resources are first created, then used, and finally deleted.
+	order := func(m protoreflect.MethodDescriptor) int {
 		return strings.Count(string(m.Name()), "Delete") - strings.Count(string(m.Name()), "Create")
 	}
 	slices.SortStableFunc(methods, func(a, b protoreflect.MethodDescriptor) int { return cmp.Compare(order(a), order(b)) })
@@ -287,7 +290,8 @@ func TestREST_AnswersLikeGRPC(t *testing.T) {
 			err := w.conn.Invoke(ctx, nameOf(m), request, want)
 			learn(known, want.ProtoReflect())
 			code, body := ask(t, r)
-			if code == http.StatusConflict && err == nil { // secrets are shown once
+			// A call that returns a secret cannot be repeated, because the secret is shown only once.
+			if code == http.StatusConflict && err == nil {
 				succeeded++
 				err = w.conn.Invoke(ctx, nameOf(m), request, want)
 			}
@@ -313,7 +317,7 @@ func TestREST_AnswersLikeGRPC(t *testing.T) {
 	}
 }
 
-// learn remembers the IDs of what a call has created.
+// learn adds to known the IDs of the resources that the response m reports as created.
 func learn(known map[string]string, m protoreflect.Message) {
 	if packed, ok := m.Interface().(*anypb.Any); ok {
 		if made, err := packed.UnmarshalNew(); err == nil {
@@ -333,12 +337,12 @@ func learn(known map[string]string, m protoreflect.Message) {
 	})
 }
 
-// idField returns the field for the ID of a type: api_key_id for ApiKey.
+// idField returns the name of the ID field for a message name, such as api_key_id for ApiKey.
 func idField(name string) string {
 	return strings.ToLower(regexp.MustCompile(`([a-z])([A-Z])`).ReplaceAllString(name, "${1}_$2")) + "_id"
 }
 
-// fit makes requests for lists and updates possible.
+// fit adjusts a generated list or update request so that it passes validation.
 func fit(m protoreflect.Message) {
 	fields := m.Descriptor().Fields()
 	if f := fields.ByName("page_size"); f != nil {
@@ -349,7 +353,7 @@ func fit(m protoreflect.Message) {
 	}
 }
 
-// sameError compares errors without the IDs of their requests.
+// sameError fails the test unless the REST error in body equals want, apart from the request ID.
 func sameError(t *testing.T, m protoreflect.MethodDescriptor, want *statuspb.Status, body []byte) {
 	t.Helper()
 	got := &statuspb.Status{}
@@ -368,7 +372,8 @@ func TestREST_RefusesBadInput(t *testing.T) {
 	for _, c := range []struct {
 		method, path, body string
 		status             int
-		want               string // part of the answer
+		// want is a substring of the expected response.
+		want string
 	}{
 		{"POST", "/iam/v1/tokens", `{"jwt": `, 400, "MALFORMED_REQUEST"},
 		{"POST", "/iam/v1/tokens", `{"jwt": "x", "token": "secret"}`, 400, `unknown field \"token\"`},
@@ -376,7 +381,8 @@ func TestREST_RefusesBadInput(t *testing.T) {
 		{"GET", "/iam/v1/serviceAccounts?folder=x", "", 400, `\"folder\"`},
 		{"GET", "/iam/v1/roles?pageSize=many", "", 400, `\"page_size\"`},
 		{"GET", "/iam/v1/nothing", "", 404, "UNKNOWN_PATH"},
-		{"GET", "/compute/v1/instances", "", 404, "UNKNOWN_PATH"}, // only its bindings are served, over gRPC
+		// Of this service, pemba serves only the access bindings, and only over gRPC.
+		{"GET", "/compute/v1/instances", "", 404, "UNKNOWN_PATH"},
 		{"GET", "/organization-manager/v1/idp/userpools/x:listAccessBindings", "", 404, "UNKNOWN_PATH"},
 		{"PUT", "/iam/v1/roles", "{}", 405, "WRONG_METHOD"},
 		{"POST", "/iam/v1/tokens", `{"jwt": "` + strings.Repeat("x", maxRequest) + `"}`, 413, "TOO_LONG"},

@@ -18,8 +18,9 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// The restrictions of 1.5 from outside. Others are elsewhere: 2 and 3 in
-// escalationowner_test.go, 8 in escalationabroad_test.go (roles where they are not for).
+// The tests in this file check the IAM's restrictions through its public APIs. The rules about owners
+// are tested in escalationowner_test.go, and the kinds on which a role can be granted in
+// escalationabroad_test.go.
 
 // decides asks AccessService whether an account has a permission on a resource.
 func (w *stage) decides(t *testing.T, account, permission string, on ...*pb.Resource) bool {
@@ -31,7 +32,8 @@ func (w *stage) decides(t *testing.T, account, permission string, on ...*pb.Reso
 	return got.GetDecision() == allowed
 }
 
-// 1.5.1: who may assign roles, there and below, not above nor beside.
+// The right to assign roles on a resource extends to the resources below it, but not to its parent or
+// its siblings.
 func TestRestriction1_WhoMayAssignRoles(t *testing.T) {
 	w := openStage(t, false)
 	ann := w.user(t, "ann")
@@ -61,7 +63,7 @@ func TestRestriction1_WhoMayAssignRoles(t *testing.T) {
 	}
 }
 
-// 1.5.4 and 1.3: what editor and admin have not.
+// The roles editor and admin lack certain permissions. They are not blocked by any separate deny rule.
 func TestRestriction4_ExclusionsAreAbsentPermissions(t *testing.T) {
 	w := openStage(t, false)
 	for role, c := range map[string]struct{ has, lacks string }{
@@ -85,14 +87,15 @@ func TestRestriction4_ExclusionsAreAbsentPermissions(t *testing.T) {
 	}
 }
 
-// 1.5.5: an instance group works under an account of its folder. Its caller must be allowed to
-// use the account, which has its own roles and cannot be deleted before the group.
+// An instance group runs as a service account of its folder. Whoever creates the group must be allowed
+// to use that account. The account has its own roles, and cannot be deleted while the group exists.
 func TestRestriction5_InstanceGroupsAndTheirAccount(t *testing.T) {
 	w := openStage(t, false)
 	group := resource("compute.instanceGroup", "web")
 	_, maker := w.computing(t, "maker", given{"compute.editor", w.folder()})
 	r := &pb.RegisterResourceRequest{Resource: group, Parent: w.folder(), ServiceAccountId: w.robot}
-	lacks(t, only(w.admin.RegisterResource(maker, r)), accounts+"use", accountResource(w.robot)) // compute.editor does not contain it
+	// The role compute.editor does not include the permission to use an account.
+	lacks(t, only(w.admin.RegisterResource(maker, r)), accounts+"use", accountResource(w.robot))
 	_, both := w.computing(t, "both", given{"compute.editor", w.folder()}, given{"iam.serviceAccounts.user", accountResource(w.robot)})
 	must(w.admin.RegisterResource(both, r))(t)
 	if w.decides(t, w.robot, "compute.instances.create", w.folder()) {
@@ -114,7 +117,7 @@ func TestRestriction5_InstanceGroupsAndTheirAccount(t *testing.T) {
 
 }
 
-// 1.5.6: a token of another account says who asked for it.
+// A token that was issued for another account records who requested it.
 func TestRestriction6_ImpersonatorsAreNamed(t *testing.T) {
 	w := openStage(t, false)
 	id, ctx := w.someone(t, "creator", given{"iam.serviceAccounts.tokenCreator", accountResource(w.robot)})
@@ -130,7 +133,7 @@ func TestRestriction6_ImpersonatorsAreNamed(t *testing.T) {
 	}
 }
 
-// 1.5.7: rights on keys are the account's, and so is their life.
+// Permissions on a key come from the key's service account, and the key is deleted with the account.
 func TestRestriction7_KeysAreTheirAccounts(t *testing.T) {
 	w := openStage(t, false)
 	key := w.newKey(t, w.robot)
@@ -139,7 +142,8 @@ func TestRestriction7_KeysAreTheirAccounts(t *testing.T) {
 	r := &iamv1.GetKeyRequest{KeyId: key.ID}
 	must(w.keys.Get(keeper, r))(t)
 	lacks(t, only(w.keys.Get(beside, r)), "iam.keys.get", resource(core.KeyKind, key.ID))
-	must(w.keys.Get(w.robotContext, r))(t) // its own
+	// An account may read its own key.
+	must(w.keys.Get(w.robotContext, r))(t)
 	must(w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: w.robot}))(t)
 	refused(t, only(w.keys.Get(keeper, r)), "NotFound RESOURCE_NOT_FOUND")
 	if err := w.exchange(t, must(key.Assertion(time.Now(), audience))(t)); reasonless(err) != "Unauthenticated" {
@@ -147,7 +151,8 @@ func TestRestriction7_KeysAreTheirAccounts(t *testing.T) {
 	}
 }
 
-// 1.5.9: a change counts at once, with the token of its answer as with latest.
+// A change of bindings is visible at once to a check that uses the change's consistency token, and to a
+// check with the consistency latest.
 func TestRestriction9_ChangesTakeEffectAtOnce(t *testing.T) {
 	w := openStage(t, false)
 	ask := &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: w.robot}}, Permission: "viewer", ResourcePath: []*pb.Resource{w.folder()}}
@@ -177,7 +182,7 @@ func (w *stage) bindSeen(t *testing.T, d *pb.AccessBindingDelta) string {
 	return first(header, tokenHeader)
 }
 
-// 1.5.11: a suspended or expired account keeps its roles and cannot use them.
+// A suspended or expired account keeps its roles but cannot use them.
 func TestRestriction11_SuspendedAccountsKeepTheirRoles(t *testing.T) {
 	w := openStage(t, false)
 	id, ctx := w.someone(t, "sleeper", given{"viewer", w.folder()})
@@ -199,7 +204,7 @@ func TestRestriction11_SuspendedAccountsKeepTheirRoles(t *testing.T) {
 	}
 }
 
-// 1.5.13: folders and clouds wait to be deleted, unless told otherwise.
+// Folders and clouds are deleted only after a delay, unless the request asks for immediate deletion.
 func TestRestriction13_DeletionWaits(t *testing.T) {
 	w := openStage(t, false)
 	folder := func(name string) string {

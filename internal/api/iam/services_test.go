@@ -21,7 +21,7 @@ import (
 
 var discard = harness.Discard
 
-// wholly returns the services that are served whole, with their definitions.
+// wholly returns the services that pemba implements completely, with their protobuf descriptors.
 func wholly(t *testing.T) map[*grpc.ServiceDesc]protoreflect.ServiceDescriptor {
 	t.Helper()
 	out := map[*grpc.ServiceDesc]protoreflect.ServiceDescriptor{}
@@ -69,14 +69,15 @@ func TestVendor_MethodsTakeTheRequestsOfTheirDefinitions(t *testing.T) {
 				return stop
 			}, nil)
 			want := d.Methods().ByName(protoreflect.Name(m.MethodName)).Input().FullName()
-			if request != nil && request.ProtoReflect().Descriptor().FullName() != want { // those that are not there decode nothing
+			// request is nil for a method that is not implemented, because it decodes nothing.
+			if request != nil && request.ProtoReflect().Descriptor().FullName() != want {
 				t.Errorf("%s/%s takes %T, want %s", desc.ServiceName, m.MethodName, request, want)
 			}
 		}
 	}
 }
 
-// kindsOfOperations names the operations of methods whose names do not.
+// kindsOfOperations lists the methods whose operation kind cannot be derived from the method's name.
 var kindsOfOperations = map[string]string{
 	"GroupMappingService.UpdateItems": "UpdateGroupMappingItems",
 	"UserService.DeleteMembership":    "DeleteMembership", "GroupService.UpdateMembers": "UpdateGroupMembers",
@@ -84,11 +85,12 @@ var kindsOfOperations = map[string]string{
 	"FederationService.SuspendUserAccounts": "SuspendFederatedUserAccounts", "FederationService.ReactivateUserAccounts": "ReactivateFederatedUserAccounts",
 }
 
-// kindOfOperation is what core calls the operation of a method.
+// kindOfOperation returns the kind that package core gives to the operations of the method m.
 func kindOfOperation(m protoreflect.MethodDescriptor) string {
 	service := string(m.Parent().Name())
 	if strings.Contains(string(m.FullName()), ".workload.oidc.") && !strings.HasSuffix(string(m.Name()), "AccessBindings") {
-		return string(m.Name()) + "WorkloadFederation" // another service is called FederationService, too
+		// Two services are named FederationService, so the kinds of this one have a longer suffix.
+		return string(m.Name()) + "WorkloadFederation"
 	}
 	if kind, ok := kindsOfOperations[service+"."+string(m.Name())]; ok {
 		return kind
@@ -100,7 +102,8 @@ func kindOfOperation(m protoreflect.MethodDescriptor) string {
 }
 
 func TestOutcomes_AreWhatMethodsDeclare(t *testing.T) {
-	checked := map[string]bool{"DeleteOrganization": true} // a method of our own
+	// DeleteOrganization belongs to AdminService, not to the vendor's API.
+	checked := map[string]bool{"DeleteOrganization": true}
 	for _, d := range wholly(t) {
 		for i := range d.Methods().Len() {
 			m := d.Methods().Get(i)
@@ -129,8 +132,8 @@ func TestOutcomes_AreWhatMethodsDeclare(t *testing.T) {
 	}
 }
 
-// resolves reports whether a name that an option gives is a full name: it is
-// relative to the method's package or to one above it.
+// resolves reports whether the type name given, from an option of m, refers to the type full. The name
+// may be relative to the package of m or to any enclosing package.
 func resolves(m protoreflect.MethodDescriptor, given string, full protoreflect.FullName) bool {
 	for scope := m.ParentFile().Package(); scope != ""; scope = scope.Parent() {
 		if full == scope+"."+protoreflect.FullName(given) {

@@ -12,8 +12,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// failed fails the test unless a call that native's guard stands around has
-// failed in a way, as "CODE REASON".
+// failed fails the test unless err has the code and reason in want, which has the form "CODE REASON". It
+// is for the services whose callers authenticate with a server API key.
 func failed(t *testing.T, err error, want string) {
 	t.Helper()
 	st := status.Convert(err)
@@ -44,7 +44,8 @@ func TestSetup_IsDoneOnce(t *testing.T) {
 
 func TestSetup_NeedsTheServersKey(t *testing.T) {
 	s := openOwn(t)
-	_, err := s.setup.Initialize(s.ctx, &pb.InitializeRequest{}) // an IAM token is no server's key
+	// An IAM token is not accepted in place of a server API key.
+	_, err := s.setup.Initialize(s.ctx, &pb.InitializeRequest{})
 	failed(t, err, "Unauthenticated WRONG_KEY")
 }
 

@@ -22,7 +22,7 @@ type closableHash struct{ hash.Hash }
 
 func (closableHash) Close() {}
 
-// MinIO's client signs each 64 KiB of an upload.
+// The test uses MinIO's client, which signs each 64 KiB chunk of an upload separately.
 func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 	const chunk = 64 << 10
 	s := openOwn(t)
@@ -36,7 +36,7 @@ func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 			sum := sha256.Sum256(content)
 			r.Trailer = http.Header{"x-amz-checksum-sha256": {base64.StdEncoding.EncodeToString(sum[:])}}
 		}
-		// The upload has outlasted its signature.
+		// Sign an upload so long ago that its signature has expired while the upload is in progress.
 		r = signer.StreamingSignV4(r, key[0], key[1], key[2], "ru-central1", int64(len(content)), time.Now().UTC().Add(-time.Hour), closableHash{sha256.New()})
 		if change != nil {
 			r.Body = io.NopCloser(bytes.NewReader(change(must(io.ReadAll(r.Body))(t))))

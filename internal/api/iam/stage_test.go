@@ -23,13 +23,15 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// A stage is an ownSite whose clock a test moves.
+// A stage is a test server with all IAM APIs and a clock that the test can advance.
 type stage struct {
 	*ownSite
-	ahead  *atomic.Int64 // nanoseconds
+	// ahead is how far the server's clock has been advanced, in nanoseconds.
+	ahead  *atomic.Int64
 	engine *authz.Service
 
-	robot        string // an account of the folder that has nothing
+	// robot is the ID of a service account in the first folder that has no roles.
+	robot        string
 	robotContext context.Context
 }
 
@@ -68,14 +70,14 @@ func resource(kind, id string) *pb.Resource { return &pb.Resource{Kind: kind, Id
 
 func accountResource(id string) *pb.Resource { return resource(core.ServiceAccountKind, id) }
 
-// a role that a subject gets on a resource.
+// A given is a role to be granted on a resource.
 type given struct {
 	role string
 	on   *pb.Resource
 }
 
-// someone makes a service account in the first folder with a key of its own and
-// roles, and returns its id and calls as it.
+// someone creates a service account in the first folder and grants it roles. It returns the account's
+// ID and a context for calls as that account.
 func (w *stage) someone(t *testing.T, name string, roles ...given) (id string, ctx context.Context) {
 	t.Helper()
 	op := must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: strings.ToLower(strings.ReplaceAll(name, ".", "-"))}))(t)
@@ -86,7 +88,8 @@ func (w *stage) someone(t *testing.T, name string, roles ...given) (id string, c
 	return id, w.as(t, w.token(t, w.newKey(t, id)))
 }
 
-// computing is someone who may also register resources of the service compute.
+// computing creates a service account with roles that may also register resources of the compute
+// service. It returns the account's ID and a context for calls as that account.
 func (w *stage) computing(t *testing.T, name string, roles ...given) (id string, ctx context.Context) {
 	t.Helper()
 	id, ctx = w.someone(t, name, roles...)
@@ -94,7 +97,7 @@ func (w *stage) computing(t *testing.T, name string, roles ...given) (id string,
 	return id, ctx
 }
 
-// newKey makes an authorized key of an account.
+// newKey creates an authorized key for a service account.
 func (w *stage) newKey(t *testing.T, account string) *credential.KeyFile {
 	t.Helper()
 	private, public := sharedKey()
@@ -102,7 +105,7 @@ func (w *stage) newKey(t *testing.T, account string) *credential.KeyFile {
 	return keyFile(k.GetKeyId(), account, private)
 }
 
-// bind changes bindings of any resource.
+// bind applies deltas to the access bindings of a resource of any kind.
 func (w *stage) bind(ctx context.Context, on *pb.Resource, deltas ...*pb.AccessBindingDelta) (*pb.UpdateAccessBindingsResponse, error) {
 	return w.admin.UpdateAccessBindings(ctx, &pb.UpdateAccessBindingsRequest{Resource: on, AccessBindingDeltas: deltas})
 }
@@ -117,12 +120,12 @@ func minusBinding(role, typ, id string) *pb.AccessBindingDelta {
 	return d
 }
 
-// vendorDeltas is plusBinding for the vendor's API.
+// vendorDeltas returns the vendor API's deltas that grant role to the service account id.
 func vendorDeltas(role, id string) []*access.AccessBindingDelta {
 	return []*access.AccessBindingDelta{added(role, "serviceAccount", id)}
 }
 
-// join puts accounts into a group.
+// join adds service accounts to a group.
 func (w *stage) join(ctx context.Context, group string, accounts ...string) error {
 	r := &orgv1.UpdateGroupMembersRequest{GroupId: group}
 	for _, id := range accounts {
@@ -132,11 +135,12 @@ func (w *stage) join(ctx context.Context, group string, accounts ...string) erro
 	return err
 }
 
-// An abroad is another organization, with one of everything.
+// An abroad is a second organization that has one resource of each kind.
 type abroad struct {
 	organization, cloud, folder, account, group, user, role string
 
-	ctx context.Context // calls as its owner
+	// ctx is the context for calls as the owner of this organization.
+	ctx context.Context
 }
 
 // neighbour creates another organization, in which no subject of the first one has a role.
@@ -152,8 +156,8 @@ func (w *stage) neighbour(t *testing.T) *abroad {
 	return a
 }
 
-// lacks fails the test unless a call was refused for want of a permission on a
-// resource, and both are named.
+// lacks fails the test unless err is a PermissionDenied error that names the given permission and
+// resource.
 func lacks(t *testing.T, err error, permission string, on *pb.Resource) {
 	t.Helper()
 	st := status.Convert(err)

@@ -16,16 +16,15 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// The table "what roles do I need" (1.4), row by row from outside, and what the
-// pages of Resource Manager and Compute add to it. Each row is a minimum: its role
-// passes, so does any with more, and a neighbouring one with less does not.
+// The tests in this file check which roles allow which common actions. For each action, the weakest
+// sufficient role and the stronger roles must be allowed, and similar but weaker roles must be refused.
 
-// A tableRow is an action and the roles with which it is possible or not, when
-// they are given on a resource.
+// A tableRow is an action together with the roles that allow it and the roles that do not.
 type tableRow struct {
-	name    string
-	on      *pb.Resource
-	passes  string // roles, with blanks between
+	name string
+	on   *pb.Resource
+	// passes and refused are lists of role IDs, separated by spaces.
+	passes  string
 	refused string
 	call    func(ctx context.Context) error
 }
@@ -56,8 +55,8 @@ func (w *stage) rows(t *testing.T, rows []tableRow) {
 	}
 }
 
-// where returns a resource, or what stands above it and is of a kind that the
-// role is for.
+// where returns the resource on which to grant role: on itself if the role can be granted there, and
+// otherwise a suitable ancestor.
 func (w *stage) where(t *testing.T, role string, on *pb.Resource) *pb.Resource {
 	t.Helper()
 	r, known := catalogue.Shipped().Role(role)
@@ -77,7 +76,7 @@ func (w *stage) where(t *testing.T, role string, on *pb.Resource) *pb.Resource {
 	return nil
 }
 
-// fresh makes texts that have not been there.
+// fresh returns a function that returns a new name with the given prefix on each call.
 func fresh(prefix string) func() string {
 	n := 0
 	return func() string { n++; return fmt.Sprintf("%s-%d", prefix, n) }
@@ -89,12 +88,12 @@ func (w *stage) newAccount(t *testing.T, name string) string {
 	return response[*iamv1.ServiceAccount](t, op).GetId()
 }
 
-// Rows 1 and 2 take nothing but authentication.
+// Getting a token and looking up a user require only authentication, and no role.
 func TestTable_Rows1And2TakeAuthenticationOnly(t *testing.T) {
 	w := openStage(t, false)
 	ann := w.user(t, "ann")
 	key := w.newKey(t, w.robot)
-	ctx := w.as(t, w.token(t, key)) // row 1
+	ctx := w.as(t, w.token(t, key))
 	must(w.users.Get(ctx, &iamv1.GetUserAccountRequest{UserAccountId: ann}))(t)
 	must(w.logins.GetByLogin(ctx, &iamv1.GetUserAccountByLoginRequest{Login: "ann"}))(t)
 	_, err := w.users.Get(deadline(t), &iamv1.GetUserAccountRequest{UserAccountId: ann})
@@ -152,7 +151,8 @@ func TestTable_Rows3To8AreAboutViewingAndAccounts(t *testing.T) {
 				return only(w.keys.Delete(ctx, &iamv1.DeleteKeyRequest{KeyId: made.GetKeyId()}))
 			}},
 	})
-	for _, role := range strings.Fields("viewer iam.serviceAccounts.user iam.serviceAccounts.keyAdmin editor iam.serviceAccounts.admin") { // row 7, delete: what can be done once
+	// An account can be deleted only once, so each role gets an account of its own.
+	for _, role := range strings.Fields("viewer iam.serviceAccounts.user iam.serviceAccounts.keyAdmin editor iam.serviceAccounts.admin") {
 		id := w.newAccount(t, name())
 		_, ctx := w.someone(t, name(), given{role, accountResource(id)})
 		_, err := w.accounts.Delete(ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: id})
@@ -183,7 +183,8 @@ func TestTable_Rows9To12AreAboutGrants(t *testing.T) {
 			return only(w.tokens.CreateForServiceAccount(ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: w.robot}))
 		}},
 	}
-	for _, on := range []*pb.Resource{w.folder(), robot, vm} { // the cloud is row 9
+	// Granting roles on a cloud is covered above.
+	for _, on := range []*pb.Resource{w.folder(), robot, vm} {
 		rows = append(rows,
 			tableRow{"11 grant and revoke on " + on.GetKind(), on, "admin iam.admin resource-manager.admin organization-manager.admin", less, func(ctx context.Context) error {
 				if _, err := w.bind(ctx, on, plusBinding("viewer", "userAccount", ann)); err != nil {
@@ -191,13 +192,13 @@ func TestTable_Rows9To12AreAboutGrants(t *testing.T) {
 				}
 				return only(w.bind(ctx, on, minusBinding("viewer", "userAccount", ann)))
 			}},
-			// A contradiction of the material: that roles are viewed is a read permission here.
+			// Listing the access bindings of a resource needs only a read permission.
 			tableRow{"11 view roles on " + on.GetKind(), on, "admin auditor viewer editor", "iam.serviceAccounts.tokenCreator vpc.viewer", func(ctx context.Context) error {
 				return only(w.admin.ListAccessBindings(ctx, &pb.ListAccessBindingsRequest{Resource: on}))
 			}})
 	}
 	w.rows(t, rows)
-	// Row 11, set: it removes the caller's own role if the request does not contain it.
+	// Replacing all bindings removes the caller's own role if the request does not list it.
 	id, ctx := w.someone(t, "setter", given{"admin", robot})
 	must(w.accounts.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{ResourceId: w.robot, AccessBindings: []*access.AccessBinding{binding("admin", "serviceAccount", id), binding("viewer", "userAccount", ann)}}))(t)
 	_, err := w.accounts.SetAccessBindings(w.robotContext, &access.SetAccessBindingsRequest{ResourceId: w.robot})
@@ -207,7 +208,7 @@ func TestTable_Rows9To12AreAboutGrants(t *testing.T) {
 	lacks(t, err, accounts+updateOfBindings, robot)
 }
 
-// Resource Manager's own page.
+// This test covers the roles and actions that are specific to the Resource Manager service.
 func TestTable_ResourceManager(t *testing.T) {
 	w := openStage(t, false)
 	name := fresh("made")
@@ -247,7 +248,7 @@ func TestTable_ResourceManager(t *testing.T) {
 	}
 }
 
-// Compute's own page: what its service asks of AccessService.
+// This test covers the checks that a compute service would send to AccessService.
 func TestTable_Compute(t *testing.T) {
 	w := openStage(t, false)
 	for roles, permissions := range map[string]string{
@@ -266,8 +267,8 @@ func TestTable_Compute(t *testing.T) {
 	}
 }
 
-// holds reports whether a subject with a role on the first folder may do something with an
-// instance in it.
+// holds reports whether a subject that has role on the first folder has permission on an instance in
+// that folder.
 func (w *stage) holds(t *testing.T, role, permission string) bool {
 	t.Helper()
 	if w.known["role "+role] == "" {

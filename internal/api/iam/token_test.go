@@ -32,7 +32,8 @@ func TestTokens_RevokedOnesAreRefused(t *testing.T) {
 	}
 	_, err := s.keys.List(ctx, &iamv1.ListKeysRequest{})
 	refused(t, err, "Unauthenticated TOKEN_REVOKED")
-	must(s.keys.List(s.ctx, &iamv1.ListKeysRequest{}))(t) // another token of the same key
+	// Another token that was issued for the same key still works.
+	must(s.keys.List(s.ctx, &iamv1.ListKeysRequest{}))(t)
 }
 
 func TestTokens_NeedNoAuthenticationToBeMade(t *testing.T) {
@@ -41,7 +42,7 @@ func TestTokens_NeedNoAuthenticationToBeMade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// An SDK may send a token that has expired with the request for a new one.
+	// An SDK may send its expired token along with the request for a new token.
 	must(s.tokens.Create(s.as(t, "t1.stale"), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: jwt}}))(t)
 }
 

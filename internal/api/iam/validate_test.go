@@ -16,7 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 )
 
-// fieldOf returns the field that a request fails by, "" = it passes.
+// fieldOf validates r and returns the field that the error names, or "" if r is valid.
 func fieldOf(r proto.Message) string {
 	if err := rulesOf(r.ProtoReflect().Descriptor()).check(r.ProtoReflect()); err != nil {
 		return guard.DomainError(err).Field
@@ -53,8 +53,9 @@ func TestRules_AreThoseOfTheProtoFiles(t *testing.T) {
 		return out
 	}
 	for _, c := range []struct {
-		name  string
-		want  string // the field to blame
+		name string
+		// want is the field that the error must name.
+		want  string
 		given proto.Message
 	}{
 		{"required", "service_account_id", &iamv1.GetServiceAccountRequest{}},

@@ -17,9 +17,8 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// vendorFiles returns the definitions of the vendor's files that speak of access
-// bindings, with their options. They are read from the source of the generated
-// code, so that no package of it need be linked.
+// vendorFiles returns the descriptors of the vendor's .proto files that mention access bindings. It
+// reads them from the source of the generated Go code, so that the test need not link those packages.
 func vendorFiles(t *testing.T) []*descriptorpb.FileDescriptorProto {
 	t.Helper()
 	dir, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/yandex-cloud/go-genproto").Output()
@@ -54,7 +53,7 @@ func vendorFiles(t *testing.T) []*descriptorpb.FileDescriptorProto {
 	return files
 }
 
-// rawDescriptor returns the constant that holds a file's definition, "" = none.
+// rawDescriptor returns the encoded descriptor in a generated Go file, or "" if the file has none.
 func rawDescriptor(t *testing.T, file *ast.File) (raw string) {
 	t.Helper()
 	ast.Inspect(file, func(n ast.Node) bool {
@@ -66,7 +65,7 @@ func rawDescriptor(t *testing.T, file *ast.File) (raw string) {
 	return raw
 }
 
-// constant evaluates a sum of literal texts.
+// constant evaluates a concatenation of string literals.
 func constant(t *testing.T, e ast.Expr) string {
 	t.Helper()
 	switch e := e.(type) {
@@ -83,7 +82,7 @@ func constant(t *testing.T, e ast.Expr) string {
 	return ""
 }
 
-// declaredOperation returns what a method declares of its operations.
+// declaredOperation returns the option that declares the metadata and response types of m's operation.
 func declaredOperation(m *descriptorpb.MethodDescriptorProto) *api.Operation {
 	declared, _ := proto.GetExtension(m.GetOptions(), api.E_Operation).(*api.Operation)
 	return declared

@@ -21,7 +21,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// findKey admits one key, whose name is "app".
+// findKey accepts only the API key "right", which belongs to the caller "app".
 func findKey(key string) (string, bool) { return "app", key == "right" }
 
 func withKey(ctx context.Context, value string) context.Context {
@@ -36,7 +36,8 @@ func TestAdmission_RequiresAValidKey(t *testing.T) {
 		"Basic right":  {codes.Unauthenticated, "NO_KEY", "", true},
 		"Bearer wrong": {codes.Unauthenticated, "WRONG_KEY", "", true},
 		"Bearer ":      {codes.Unauthenticated, "WRONG_KEY", "", true},
-		"Bearer right": {codes.InvalidArgument, "MISSING_FIELD", "object", true}, // admitted
+		// This call is admitted, and then fails because its request is empty.
+		"Bearer right": {codes.InvalidArgument, "MISSING_FIELD", "object", true},
 		"bearer right": {codes.InvalidArgument, "MISSING_FIELD", "object", true},
 	} {
 		ctx := deadline(t)
@@ -54,8 +55,8 @@ func TestAdmission_RequiresAValidKey(t *testing.T) {
 	}
 }
 
-// Every method refuses anonymous callers, except health and those that are listed here:
-// a new one cannot be forgotten.
+// Every method must refuse anonymous callers, except the health check and the methods listed in the
+// test. The test enumerates the methods, so that it also covers new ones.
 func TestAdmission_AppliesToEveryMethod(t *testing.T) {
 	s := newServer(guard.Config{Authenticator: guard.Keys(findKey)}, Config{})
 	conn := start(t, s)
@@ -100,7 +101,7 @@ func TestAdmission_AllowsReflectionAndEchoWithAKey(t *testing.T) {
 	}
 }
 
-// keyring admits every key until all are revoked, and knows which were used.
+// A keyring accepts every API key until all keys are revoked, and records which keys were used.
 type keyring struct {
 	used    sync.Map
 	revoked atomic.Bool
@@ -111,8 +112,8 @@ func (r *keyring) admit(key string) (string, bool) {
 	return "app", !r.revoked.Load()
 }
 
-// A stream ends with its key. This test opens every method that is a stream, so that
-// a new one cannot be forgotten, and leaves its handler waiting in Recv.
+// A stream must end when its API key is revoked. The test enumerates the streaming methods, so that it
+// also covers new ones, and revokes the key while each handler waits in Recv.
 func TestAdmission_EveryStreamEndsWithItsKey(t *testing.T) {
 	var keys keyring
 	s := newServer(guard.Config{Authenticator: guard.Keys(keys.admit), Recheck: 10 * time.Millisecond}, Config{})
@@ -147,8 +148,8 @@ func TestAdmission_EveryStreamEndsWithItsKey(t *testing.T) {
 	}
 }
 
-// The same where a handler waits for changes, for a question, and in Send for a
-// client that reads nothing.
+// A stream must also end when its API key is revoked while the handler waits for changes, waits for the
+// next check, or is blocked in Send because the client does not read.
 func TestAdmission_ActiveStreamsEndWithTheirKey(t *testing.T) {
 	var keys keyring
 	f, s := serverWith(t, t.TempDir(), guard.Config{Authenticator: guard.Keys(keys.admit), Recheck: 10 * time.Millisecond},
@@ -158,7 +159,8 @@ func TestAdmission_ActiveStreamsEndWithTheirKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	var texts []string
-	for i := range 10_000 { // more than the windows of a stream hold
+	// Write more tuples than fit into the flow control window of a stream.
+	for i := range 10_000 {
 		texts = append(texts, fmt.Sprintf("doc:%d#viewer@user:somebody-with-a-name", i))
 	}
 	if _, err := f.tuples.Write(ctx, &pembav1.WriteRequest{Updates: updates(t, pembav1.Update_OPERATION_TOUCH, texts...)}); err != nil {

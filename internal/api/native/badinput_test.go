@@ -14,7 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A refusal is a request with one mistake and what its sender must get.
+// A refusal is a request with one mistake, together with the error that it must get.
 type refusal struct {
 	name string
 	call func(t *testing.T) error
@@ -27,7 +27,8 @@ func requireRefusals(t *testing.T, refusals []refusal) {
 	for _, r := range refusals {
 		err := r.call(t)
 		got := failureOf(err)
-		got.Fix = got.Fix && r.want.Fix // one more fix than wanted is fine
+		// An error may suggest a fix even if the test case does not require one.
+		got.Fix = got.Fix && r.want.Fix
 		if diff := cmp.Diff(r.want, got); diff != "" {
 			t.Errorf("%s: %v (-want +got):\n%s", r.name, err, diff)
 		}

@@ -14,8 +14,8 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// batchHandler returns what a method does between the bytes of a request and those of
-// its answer, gRPC left out.
+// batchHandler returns a function that decodes request, calls the method and encodes the response,
+// without going through gRPC.
 func (f *fixture) batchHandler(t testing.TB, method string, request proto.Message) func() {
 	t.Helper()
 	checker, err := check.New(check.Options{MaxCost: -1})
@@ -73,8 +73,8 @@ func TestBatchCheck_AllocatesNothingForAQuestion(t *testing.T) {
 	}
 }
 
-// BenchmarkBatchHandler is what a request costs, and a question of it, between bytes
-// and bytes.
+// BenchmarkBatchHandler measures the cost per request and per check, including decoding and encoding
+// but not gRPC.
 func BenchmarkBatchHandler(b *testing.B) {
 	f := openWith(b)
 	populate(b, f)

@@ -27,14 +27,14 @@ const (
 	benchGroups  = 200
 )
 
-// BenchmarkEchoUnary is what gRPC costs on this server, BenchmarkCheckUnary what
-// an answer costs: the same bytes, the same callers, random questions over
-// 20,000 tuples. Quote their ratio from one run.
+// BenchmarkEchoUnary measures the cost of gRPC alone on this server. BenchmarkCheckUnary sends the same
+// number of bytes from the same callers, but answers random checks over 20,000 tuples. Compare the two
+// only within one run.
 func BenchmarkEchoUnary(b *testing.B)  { benchmarkUnary(b, (*fixture).echo) }
 func BenchmarkCheckUnary(b *testing.B) { benchmarkUnary(b, (*fixture).check) }
 
-// BenchmarkCheckJSON compares the rates of Check as JSON and over gRPC. The bursts alternate, so
-// that both see the same machine.
+// BenchmarkCheckJSON compares the throughput of Check over JSON and over gRPC. The two take turns in
+// short bursts, so that other load affects them equally.
 func BenchmarkCheckJSON(b *testing.B) {
 	const calls = 100 * benchCallers
 	f := openWith(b)
@@ -90,7 +90,8 @@ func checkJSON(ctx context.Context, client *http.Client, url string, r *pembav1.
 	if answer.Decision == "" {
 		return nil, errors.New(reply.Status)
 	}
-	_, err = io.Copy(io.Discard, reply.Body) // the newline; the connection is used again
+	// Read the trailing newline, so that the connection can be reused.
+	_, err = io.Copy(io.Discard, reply.Body)
 	return nil, err
 }
 
@@ -130,7 +131,7 @@ func randomQuestion(random *rand.Rand) *pembav1.CheckRequest {
 	}
 }
 
-// populate writes groups of groups of users, and documents that they see.
+// populate writes nested groups of users, and documents that the groups may view.
 func populate(b testing.TB, f *fixture) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var batch []string

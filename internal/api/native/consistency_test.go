@@ -22,11 +22,12 @@ func TestConsistency_EachLevelSeesTheWriteItPromises(t *testing.T) {
 		want pembav1.Decision
 	}{
 		"at least the removal": {atLeast(removed), denied},
-		"at least the write":   {atLeast(written), denied}, // this node is further
-		"exactly the write":    {exactly(written), allowed},
-		"exactly the removal":  {exactly(removed), denied},
-		"latest":               {latest(), denied},
-		"any":                  {nil, denied},
+		// The node has applied a later revision, and answers from that.
+		"at least the write":  {atLeast(written), denied},
+		"exactly the write":   {exactly(written), allowed},
+		"exactly the removal": {exactly(removed), denied},
+		"latest":              {latest(), denied},
+		"any":                 {nil, denied},
 	} {
 		if got := f.ask(t, question, c.at); got.GetDecision() != c.want {
 			t.Errorf("%s: got %v, want %v", name, got.GetDecision(), c.want)

@@ -18,7 +18,7 @@ import (
 
 const cheap, expensive = "doc:cheap#viewer@user:ann", "doc:expensive#viewer@user:ann"
 
-// withExpensive returns a server for a cheap and an expensive question.
+// withExpensive returns a server whose data makes one check cheap and another check expensive.
 func withExpensive(t *testing.T, caller func(context.Context) (string, bool)) *fixture {
 	f, _ := serverWith(t, t.TempDir(), guard.Config{}, func(*Config) {}, authz.Options{Caller: caller})
 	schema := `
@@ -32,8 +32,8 @@ definition doc { relation viewer: user | user with loops }`
 	return f
 }
 
-// With the header pemba-cheap-only, an expensive question ends immediately; in a batch
-// only that one does.
+// With the header pemba-cheap-only, an expensive check fails immediately. In a batch, the other checks
+// are still answered.
 func TestCheapOnly_RefusesExpensiveQuestions(t *testing.T) {
 	f := withExpensive(t, guard.SchedulingCaller)
 	if got := f.ask(t, expensive, nil); got.GetDecision() != allowed {
@@ -72,8 +72,7 @@ func TestCheapOnly_RefusesExpensiveQuestions(t *testing.T) {
 	}
 }
 
-// Expensive questions that wait for their turn do not block the questions behind them
-// on the same stream.
+// An expensive check that is waiting for its turn must not block later checks on the same stream.
 func TestStreamCheck_AnswersBehindExpensiveQuestions(t *testing.T) {
 	turn, ready := make(chan struct{}), false // ready is set before the questions are sent
 	f := withExpensive(t, func(ctx context.Context) (string, bool) {

@@ -10,7 +10,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// TestDeleteMatching_OfExpiredOnly deletes each kind of subject.
+// With expired_only, DeleteMatching deletes the expired tuples of every kind of subject.
 func TestDeleteMatching_OfExpiredOnly(t *testing.T) {
 	const old = "[expiration:2001-01-01T00:00:00Z]"
 	f := open(t)

@@ -23,7 +23,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// testSchema has each kind of thing that a request can get wrong.
+// testSchema uses every schema feature that a request can violate.
 const testSchema = `use expiration
 
 caveat adult(age int, minimum int) {
@@ -45,7 +45,7 @@ definition doc {
 }
 `
 
-// A fixture is a server on a real node with its clients.
+// A fixture is a server on a real node, together with clients for its services.
 type fixture struct {
 	node        *cluster.Node
 	conn        *grpc.ClientConn
@@ -59,7 +59,7 @@ type fixture struct {
 
 var discard = harness.Discard
 
-// open starts a node without a schema in a directory of t's.
+// open starts a server without a schema, in a temporary directory.
 func open(t testing.TB) *fixture {
 	t.Helper()
 	return openIn(t, t.TempDir())
@@ -71,19 +71,20 @@ func newServer(g guard.Config, c Config) *guard.Server {
 	return s
 }
 
-// used returns how much of a limit the clients of a server hold.
+// used returns how much of the named limit the clients of s currently occupy.
 func used(s *guard.Server, limit string) int64 {
 	all := s.Usage()
 	return all[slices.IndexFunc(all, func(u guard.Usage) bool { return u.Limit == limit && u.Pool == guard.ClientPool })].Used
 }
 
-// openServer is open for tests that stop the server themselves.
+// openServer starts a server without a schema and also returns the guard.Server, so that a test can
+// stop it.
 func openServer(t testing.TB) (*fixture, *guard.Server) {
 	t.Helper()
 	return serverIn(t, t.TempDir())
 }
 
-// openWithShortStall is openServer with a server that soon cuts off clients that do not read.
+// openWithShortStall starts a server that quickly disconnects clients that stop reading.
 func openWithShortStall(t testing.TB) (*fixture, *guard.Server) {
 	t.Helper()
 	f, s := serverWith(t, t.TempDir(), guard.Config{MaxStall: 500 * time.Millisecond}, func(*Config) {}, authz.Options{})
@@ -93,7 +94,7 @@ func openWithShortStall(t testing.TB) (*fixture, *guard.Server) {
 	return f, s
 }
 
-// openIn starts a node in a directory.
+// openIn starts a server that keeps its data in dir.
 func openIn(t testing.TB, dir string) *fixture {
 	t.Helper()
 	f, _ := serverIn(t, dir)
@@ -105,7 +106,7 @@ func serverIn(t testing.TB, dir string) (*fixture, *guard.Server) {
 	return serverWith(t, dir, guard.Config{}, func(*Config) {}, authz.Options{})
 }
 
-// serverWith starts a node and a server whose configuration is amended.
+// serverWith starts a server in dir with the given settings. amend can modify the API's Config first.
 func serverWith(t testing.TB, dir string, g guard.Config, amend func(*Config), options authz.Options) (*fixture, *guard.Server) {
 	t.Helper()
 	node := testnode.Open(t, cluster.Config{DataDir: dir})
@@ -163,7 +164,7 @@ func (f *fixture) remove(t testing.TB, tuples ...string) string {
 	return reply.GetToken()
 }
 
-// ask asks one question, written as a tuple, at a consistency.
+// ask runs one check, which is written in tuple syntax, with the consistency at.
 func (f *fixture) ask(t testing.TB, question string, at *pembav1.Consistency) *pembav1.CheckResponse {
 	t.Helper()
 	request := checkRequest(t, question)
@@ -175,7 +176,7 @@ func (f *fixture) ask(t testing.TB, question string, at *pembav1.Consistency) *p
 	return reply
 }
 
-// read returns the text of every tuple that a filter, in text form, selects.
+// read returns the tuples that match filter. Both the filter and the tuples are in text form.
 func (f *fixture) read(t testing.TB, filter string, at *pembav1.Consistency) (tuples []string, token string, err error) {
 	t.Helper()
 	stream, err := f.tuples.Read(deadline(t), &pembav1.ReadRequest{Filter: filterText(t, filter), Consistency: at})
@@ -199,7 +200,7 @@ func (f *fixture) read(t testing.TB, filter string, at *pembav1.Consistency) (tu
 	return tuples, token, err
 }
 
-// checkRequest makes a request of a question written as a tuple.
+// checkRequest builds a CheckRequest from a check that is written in tuple syntax.
 func checkRequest(t testing.TB, question string) *pembav1.CheckRequest {
 	p := parse(t, question)
 	return &pembav1.CheckRequest{Object: p.GetObject(), Permission: p.GetRelation(), Subject: p.GetSubject()}
@@ -244,12 +245,14 @@ func latest() *pembav1.Consistency {
 	return &pembav1.Consistency{Level: &pembav1.Consistency_Latest{Latest: &pembav1.Consistency_LatestLevel{}}}
 }
 
-// A failure is what a client's program sees of an error.
+// A failure holds the parts of an error that a client program can inspect.
 type failure struct {
 	Code   codes.Code
 	Reason string
-	Field  string // "" = no field is to blame
-	Fix    bool   // the error says what to do
+	// Field is the request field that the error names, or empty if it names none.
+	Field string
+	// Fix reports whether the error suggests a fix.
+	Fix bool
 }
 
 func metadataOf(err error) map[string]string {

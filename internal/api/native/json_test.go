@@ -34,8 +34,8 @@ const (
 	anna      = `"subject": {"type": "user", "id": "anna"}`
 )
 
-// jsonRequests has a request for every method that is served as JSON. Those that change
-// something can be repeated, or fail in the same way each time.
+// jsonRequests has a request for every method that is served as JSON. Requests that change data give
+// the same result when they are repeated.
 var jsonRequests = map[string]string{
 	"PermissionService/Check":           `{` + aQuestion + `, ` + anna + `, "consistency": {"latest": {}}}`,
 	"PermissionService/BatchCheck":      `{"items": [{` + aQuestion + `, ` + anna + `}, {` + aQuestion + `}]}`,
@@ -82,13 +82,13 @@ var jsonRequests = map[string]string{
 	"ClusterService/HoldLevel":          `{"release": true}`,
 }
 
-// An outcome is what a client gets: messages as JSON, and the code of an error.
+// An outcome is the result of a call as a client sees it: the messages as JSON, and the error code.
 type outcome struct {
 	Messages []any
 	Error    string
 }
 
-// volatile are fields that differ between two calls, by their names in JSON.
+// volatile lists the JSON names of the fields whose values differ from call to call.
 var volatile = map[string]bool{"token": true, "decisionTime": true, "work": true, "cursor": true, "text": true, "since": true, "lastContact": true,
 	"commitIndex": true, "appliedRevision": true, "lastLogIndex": true, "logBytes": true, "diskFreeBytes": true, "memoryUsedBytes": true, "data": true}
 
@@ -110,7 +110,7 @@ func (o *outcome) addText(t *testing.T, text []byte) {
 	o.Messages = append(o.Messages, withoutVolatile(message))
 }
 
-// withoutVolatile removes what is volatile.
+// withoutVolatile returns a decoded JSON value without the fields that are listed in volatile.
 func withoutVolatile(value any) any {
 	switch value := value.(type) {
 	case map[string]any:
@@ -193,7 +193,7 @@ func (m jsonMethod) withConnect(t *testing.T, url string, options ...connect.Cli
 	return o
 }
 
-// post sends plain JSON as curl does, and compares the response with its description.
+// post sends plain JSON, as curl does, and checks that the response matches openapi.json.
 func (m jsonMethod) post(t *testing.T, url, accept string) (*http.Response, []byte) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(deadline(t), "POST", url+m.path, strings.NewReader(m.request))
@@ -243,10 +243,10 @@ func (m jsonMethod) asPlainJSON(t *testing.T, url, accept string) (o outcome) {
 	return o
 }
 
-// described is the description of the API.
+// described returns the parsed OpenAPI description.
 var described = sync.OnceValues(func() (*openapi3.T, error) { return openapi3.NewLoader().LoadFromData(description) })
 
-// isDescribed compares a response of plain JSON with openapi.json.
+// isDescribed fails the test unless a plain JSON response matches its schema in openapi.json.
 func (m jsonMethod) isDescribed(t *testing.T, reply *http.Response, body []byte) {
 	t.Helper()
 	doc, err := described()
@@ -341,7 +341,7 @@ func TestJSON_EveryMethodAnswersLikeGRPC(t *testing.T) {
 	}
 }
 
-// A watch stays open, and its changes arrive at once.
+// Over plain JSON, a watch stays open and delivers each change at once, as one line.
 func TestJSON_WatchIsAStreamOfLines(t *testing.T) {
 	f, url := serveJSON(t, guard.Config{})
 	ctx, cancel := context.WithCancel(deadline(t))
@@ -372,7 +372,8 @@ func TestJSON_RefusesBadInput(t *testing.T) {
 	for _, c := range []struct {
 		method, path, body, key string
 		status                  int
-		want                    string // part of the body
+		// want is a substring of the expected response body.
+		want string
 	}{
 		{"POST", "PermissionService/Check", `{"consistncy": {"latest": {}}}`, "right", 400, `unknown field \"consistncy\"`},
 		{"POST", "PermissionService/Check", `{`, "right", 400, `{"code":"invalid_argument"`},

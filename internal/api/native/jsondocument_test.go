@@ -63,7 +63,8 @@ func TestJSON_ALargeListIsAnErrorOrLines(t *testing.T) {
 	f, url := serveJSON(t, guard.Config{MaxBytes: 2 << 20})
 	touchMany(t, f, 3000, strings.Repeat("x", 100))
 	read := jsonMethod{path: pembav1.TupleService_Read_FullMethodName, request: `{"filter": {"type": "doc"}}`}
-	for range 5 { // more than a share, unless each request returns its bytes
+	// Together these requests exceed the caller's memory limit, unless each one releases its bytes.
+	for range 5 {
 		if reply, body := read.post(t, url, "*/*"); reply.StatusCode != http.StatusBadRequest || !json.Valid(body) || !bytes.Contains(body, []byte("RESPONSE_TOO_LARGE")) {
 			t.Fatalf("status %d: %.300s", reply.StatusCode, body)
 		}
@@ -90,7 +91,8 @@ func TestJSONStream_AFailureIsNeverAShortList(t *testing.T) {
 }
 
 func TestJSONDocument_MergesFields(t *testing.T) {
-	for path, c := range map[string][]string{ // messages, and the document
+	// Each case lists the messages of a stream, followed by the document that they merge into.
+	for path, c := range map[string][]string{
 		pembav1.ClusterService_Backup_FullMethodName: {`{"data":"YQ=="}`, `{"data":"YmM="}`, `{"data":"YWJj"}`},
 		pembav1.TupleService_ReadChanges_FullMethodName: {`{"changes":[],"schemaChanged":true,"token":"a"}`, `{"changes":[],"schemaChanged":false,"token":"b"}`,
 			`{"changes":[],"schemaChanged":true,"token":"b"}`},

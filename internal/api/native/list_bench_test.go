@@ -9,8 +9,8 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// BenchmarkList reads a list of 100,000 objects over loopback, client and server
-// in this process, and counts it.
+// BenchmarkList measures listing and counting 100,000 objects over loopback. The client and the server
+// both run in this process.
 func BenchmarkList(b *testing.B) {
 	const n = 100_000
 	f := openWith(b)

@@ -52,7 +52,7 @@ func TestListObjects_FirstMessageIsSmall(t *testing.T) {
 	}
 }
 
-// Messages share the memory of their results, so nothing may remain of an earlier one.
+// Successive messages of a list reuse the same memory, so no field of an earlier result may survive.
 func TestListObjects_ResultsDoNotLeakIntoLaterMessages(t *testing.T) {
 	kinds := []struct{ caveat, want string }{
 		{"", "DECISION_ALLOWED [] false"},
@@ -109,7 +109,8 @@ func TestListSubjects_CountReportsExceptions(t *testing.T) {
 	}
 }
 
-// TestListSubjects_PrefixKeepsTheWildcard: it includes subjects with that prefix.
+// A list that is filtered by an ID prefix still contains the wildcard, because the wildcard also covers
+// subjects with that prefix.
 func TestListSubjects_PrefixKeepsTheWildcard(t *testing.T) {
 	f := openWith(t, "doc:a#viewer@user:*", "doc:a#banned@user:bob", "doc:a#banned@user:cid")
 	stream, err := f.permissions.ListSubjects(deadline(t), &pembav1.ListSubjectsRequest{

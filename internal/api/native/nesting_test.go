@@ -11,7 +11,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// nesting returns how many messages of m lie within each other.
+// nesting returns the depth to which messages are nested in m.
 func nesting(m protoreflect.Message) int {
 	limit := 0
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
@@ -29,8 +29,8 @@ func nesting(m protoreflect.Message) int {
 	return 1 + limit
 }
 
-// TestTrees_StayWithinTheNestingLimit: outside Go, a hundred levels are the
-// most that the protobuf libraries decode.
+// Responses must not nest more than 100 levels, which is the limit of the protobuf libraries in
+// languages other than Go.
 func TestTrees_StayWithinTheNestingLimit(t *testing.T) {
 	const groups = 450
 	tuples := []string{"doc:a#viewer@group:0#member", fmt.Sprintf("group:%d#member@user:ann", groups)}

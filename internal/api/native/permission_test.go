@@ -58,7 +58,7 @@ func TestCheck_MissingContextIsConditionalAndNamed(t *testing.T) {
 }
 
 func TestCheck_ContextKeepsLargeIntegersExact(t *testing.T) {
-	// As floating-point numbers both would be 2^53.
+	// As floating-point numbers, both values in this test would be rounded to 2^53.
 	f := openWith(t, `doc:readme#viewer@user:ann[adult:{"minimum":9007199254740993}]`)
 	request := checkRequest(t, "doc:readme#view@user:ann")
 	request.ContextJson = `{"age": 9007199254740992}`
@@ -122,7 +122,7 @@ func TestEcho_RepliesAsManyBytesAsCheck(t *testing.T) {
 	if echo.GetDecision() != pembav1.Decision_DECISION_UNSPECIFIED {
 		t.Errorf("echo decides: %v", echo)
 	}
-	// A few bytes depend on the revision and the nanoseconds of the moment.
+	// The sizes may differ by a few bytes, which depend on the revision and the current time.
 	if a, b := proto.Size(check), proto.Size(echo); a-b > 8 || b-a > 8 {
 		t.Errorf("check replies %d bytes, echo %d", a, b)
 	}

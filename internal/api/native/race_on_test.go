@@ -2,5 +2,5 @@
 
 package native
 
-// isRaceBuild says that the race detector is on, under which pools lose items at random.
+// isRaceBuild reports whether the race detector is on. It makes sync.Pool drop items at random.
 const isRaceBuild = true

@@ -23,8 +23,7 @@ func reason(err error) string {
 	return ""
 }
 
-// wide writes more tuples than fit between a server and a client that does not
-// read.
+// wide returns a server with so many tuples that Read blocks if the client does not receive them.
 func wide(t *testing.T) *fixture {
 	t.Helper()
 	f, _ := openWithShortStall(t)
@@ -71,15 +70,15 @@ func TestRead_StalledClientReleasesItsSlot(t *testing.T) {
 	if got := reason(err); err != nil && got != "TOO_MANY_READS" {
 		t.Fatal(err)
 	}
-	// The stalled one fills its window and is cut off, which ends its stream
-	// once the client reads what is under way.
+	// The stalled Read fills its flow control window, and the server cuts it off. The client sees the error
+	// after it has read the messages that were already sent.
 	<-awaitFreeSlot(f)
 	if err := drain(stalled); reason(err) != "SLOW_READER" {
 		t.Errorf("got %v", err)
 	}
 }
 
-// awaitFreeSlot closes its channel once another Read finds the one slot free.
+// awaitFreeSlot returns a channel that is closed once a new Read gets the server's only slot for reads.
 func awaitFreeSlot(f *fixture) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {

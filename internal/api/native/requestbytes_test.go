@@ -18,7 +18,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// largeWrite has about that many bytes.
+// largeWrite returns a write request of about n bytes.
 func largeWrite(t *testing.T, n int) *pembav1.WriteRequest {
 	t.Helper()
 	r := &pembav1.WriteRequest{}
@@ -38,7 +38,7 @@ func largeBatch(t *testing.T, n int) *pembav1.BatchCheckRequest {
 	return r
 }
 
-// A blocker keeps requests until it is told to release them.
+// A blocker holds requests inside their handler until it is told to release them.
 type blocker struct{ blocked, release chan struct{} }
 
 func newBlocker() *blocker { return &blocker{make(chan struct{}), make(chan struct{})} }
@@ -57,9 +57,10 @@ func (k *blocker) service(name string, kind guard.Kind) guard.Service {
 	}}
 }
 
-// take sends n bytes, which are under way until the returned function has been called.
+// take occupies n bytes of the server's budget for requests, until the returned function is called.
 func (k *blocker) take(t *testing.T, conn *grpc.ClientConn, name string, n int) (give func()) {
-	const requests = 2 // each counts as at most half a share
+	// One request counts for at most half of a caller's share of the budget, so two are needed.
+	const requests = 2
 	answered := make(chan error, requests)
 	for range requests {
 		go func() {
@@ -77,8 +78,8 @@ func (k *blocker) take(t *testing.T, conn *grpc.ClientConn, name string, n int) 
 	}
 }
 
-// TestLargeRequests_AreRefusedAboveTheByteLimit, to be tried again; small
-// ones are not, nor are questions for the sake of writes.
+// When the memory budget for requests is used up, large writes are refused with a retryable error.
+// Small requests are still accepted, and writes do not use up the budget of checks.
 func TestLargeRequests_AreRefusedAboveTheByteLimit(t *testing.T) {
 	const limit = 64 << 10
 	var service *authz.Service
@@ -112,7 +113,7 @@ func TestLargeRequests_AreRefusedAboveTheByteLimit(t *testing.T) {
 	}
 	giveChanges()
 	giveQuestions()
-	// This needs all bytes, so the others have been given back.
+	// This write needs the whole budget, so it shows that the earlier requests have released theirs.
 	if _, err := f.tuples.Write(deadline(t), largeWrite(t, 100<<10)); err != nil {
 		t.Errorf("a write that is larger than the bound, alone: %v", err)
 	}
@@ -121,7 +122,7 @@ func TestLargeRequests_AreRefusedAboveTheByteLimit(t *testing.T) {
 	}
 }
 
-// retryOf is how long a status says to wait before another try, 0 = it does not.
+// retryOf returns the retry delay in the status of err, or 0 if the status has none.
 func retryOf(err error) time.Duration {
 	for _, d := range status.Convert(err).Details() {
 		if r, ok := d.(*errdetails.RetryInfo); ok {

@@ -16,14 +16,14 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A mutableClient client has other rights from one moment to the next.
+// A mutableClient is a caller whose rights a test can change at any time.
 type mutableClient struct{ rights atomic.Pointer[authz.Rights] }
 
 func (c *mutableClient) find(context.Context, string, string) (guard.Caller, error) {
 	return guard.Caller{Name: "app", Credential: guard.CredentialKey, Rights: c.rights.Load()}, nil
 }
 
-// serveLimited returns a server whose client has these rights once there is a schema with a tuple.
+// serveLimited returns a server that has a schema and one tuple, and whose caller has the rights r.
 func serveLimited(t *testing.T, r *authz.Rights) (*fixture, *mutableClient) {
 	t.Helper()
 	c := &mutableClient{}
@@ -36,7 +36,7 @@ func serveLimited(t *testing.T, r *authz.Rights) (*fixture, *mutableClient) {
 	return f, c
 }
 
-// Open streams end when the rights of their client change, also if it may open them again.
+// An open stream ends when its caller's rights change, even if the new rights allow the stream too.
 func TestRights_ChangesReachOpenStreams(t *testing.T) {
 	before := &authz.Rights{Scopes: authz.AllScopes}
 	lost, changed := failure{codes.PermissionDenied, "MISSING_SCOPE", "", true}, failure{codes.Unavailable, "RIGHTS_CHANGED", "", true}
@@ -92,7 +92,8 @@ func TestRights_RequestsAboveTheLimit(t *testing.T) {
 		t.Errorf("within the limit: %v", reply)
 	}
 	batch := &pembav1.BatchCheckRequest{}
-	for range 900 { // five minutes' worth
+	// These checks use up five minutes of the rate limit.
+	for range 900 {
 		batch.Items = append(batch.Items, &pembav1.BatchCheckItem{Object: &pembav1.Object{Type: "doc", Id: "a"}, Permission: "view", Subject: &pembav1.Subject{Type: "user", Id: "anna"}})
 	}
 	if _, err := f.permissions.BatchCheck(deadline(t), batch); err != nil {
@@ -115,11 +116,12 @@ func TestRights_RequestsAboveTheLimit(t *testing.T) {
 	}
 }
 
-// Streams of services without data count their messages, too.
+// The rate limit also applies to the messages of streams that return no tenant data.
 func TestRights_MessagesOfBareStreamsCount(t *testing.T) {
 	f, _ := serveLimited(t, &authz.Rights{Scopes: authz.AllScopes, Rate: authz.NewLimit(1)})
 	stream, err := f.bench.StreamEcho(deadline(t))
-	for err == nil { // a slow test may send some within the limit
+	// On a slow machine, several messages may fit within the rate limit.
+	for err == nil {
 		_ = stream.Send(&pembav1.StreamCheckRequest{}) // Recv returns the stream's error
 		_, err = stream.Recv()
 	}
@@ -128,7 +130,7 @@ func TestRights_MessagesOfBareStreamsCount(t *testing.T) {
 	}
 }
 
-// A caller that keeps its streams open leaves slots for others.
+// One caller with many open streams must not occupy all the slots that the server has for streams.
 func TestRights_OneCallerDoesNotGetAllSlots(t *testing.T) {
 	callers := map[string]*authz.Rights{"greedy": {Scopes: authz.AllScopes}, "other": {Scopes: authz.AllScopes}}
 	find := func(_ context.Context, key, _ string) (guard.Caller, error) {

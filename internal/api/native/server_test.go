@@ -19,10 +19,10 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// start serves s on loopback and returns a connection to it; both end with t.
+// start serves s on loopback and returns a connection to it. Both are closed when the test ends.
 func start(t testing.TB, s *guard.Server) *grpc.ClientConn {
 	t.Helper()
-	// A fixed window, so that a client that does not read holds the server up.
+	// The flow control window has a fixed size, so that a client that does not read blocks the server.
 	conn, err := grpc.NewClient(harness.Serve(t, s), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<20))
 	if err != nil {
@@ -142,7 +142,7 @@ func TestServer_OversizeMessageNamesBothSizes(t *testing.T) {
 }
 
 func TestServer_HandlerPanicReachesTheClientAsInternal(t *testing.T) {
-	// Without a service every question panics.
+	// The server has no authz.Service, so every check panics.
 	conn := start(t, newServer(guard.Config{Log: discard}, Config{}))
 	reply, err := pembav1.NewPermissionServiceClient(conn).Check(deadline(t), checkRequest(t, "doc:readme#view@user:ann"))
 	if status.Code(err) != codes.Internal || reply.GetDecision() != pembav1.Decision_DECISION_UNSPECIFIED {

@@ -10,8 +10,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// TestStreamCheck_StalledClientReleasesItsSlot: a client that takes no answer
-// for MaxStall is cut off.
+// A client that reads no response for MaxStall is disconnected, which frees the slot of its stream.
 func TestStreamCheck_StalledClientReleasesItsSlot(t *testing.T) {
 	f, s := openWithShortStall(t)
 	ctx, cancel := context.WithCancel(deadline(t))
@@ -42,7 +41,7 @@ func TestStreamCheck_StalledClientReleasesItsSlot(t *testing.T) {
 	}
 }
 
-// A client has opened an import and a copy, and sends nothing.
+// Shutdown must not wait for a client that has opened Import and Replicate streams and sends nothing.
 func TestShutdown_DoesNotWaitForIdleClients(t *testing.T) {
 	f, s := openServer(t)
 	silent, err := f.tuples.Import(deadline(t))
@@ -67,13 +66,13 @@ func TestShutdown_DoesNotWaitForIdleClients(t *testing.T) {
 	}
 }
 
-// brokenImport panics where it receives.
+// A brokenImport is an import stream whose Recv method panics.
 type brokenImport struct{ importStream }
 
 func (s *brokenImport) Recv() (*pembav1.ImportRequest, error) { panic("hostile") }
 
-// TestImport_PanicWhileReceivingEndsThatImportOnly: what receives an import
-// runs beside the handler, where no guard would catch a panic.
+// The batches of an import are received in a separate goroutine, whose panics the guard cannot recover.
+// Such a panic must end only that import, and not the process.
 func TestImport_PanicWhileReceivingEndsThatImportOnly(t *testing.T) {
 	var service *authz.Service
 	f, _ := serverWith(t, t.TempDir(), guard.Config{}, func(c *Config) { service = c.Service }, authz.Options{})

@@ -11,7 +11,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// BenchmarkStream asks on streams with 64 questions in flight on each.
+// BenchmarkStream measures StreamCheck with 64 checks in flight on each stream.
 func BenchmarkStream(b *testing.B) {
 	for _, streams := range []int{1, 4, 64} {
 		b.Run(fmt.Sprintf("echo/streams=%d", streams), func(b *testing.B) {

@@ -33,8 +33,8 @@ func (f *fixture) checkStream(t testing.TB) grpc.BidiStreamingClient[pembav1.Str
 	return stream
 }
 
-// TestStreamCheck_AnswersEachQuestionByItsID has thousands in flight, of every
-// consistency, single and in batches.
+// Each response of a stream must carry the ID of its request. The test keeps thousands of single checks
+// and batches in flight, with every kind of consistency.
 func TestStreamCheck_AnswersEachQuestionByItsID(t *testing.T) {
 	f := openWith(t)
 	var texts []string
@@ -119,8 +119,8 @@ func TestStreamCheck_BadQuestionFailsAlone(t *testing.T) {
 	}
 }
 
-// TestStreamCheck_SlowReaderBlocksOnlyItsOwnStream: flow control stops a client that does not
-// read; other streams continue, and no queue grows.
+// Flow control stops a client that does not read its responses. Other streams continue, and the server
+// queues nothing.
 func TestStreamCheck_SlowReaderBlocksOnlyItsOwnStream(t *testing.T) {
 	f := openWith(t, "doc:a#viewer@user:ann")
 	ctx, cancel := context.WithCancel(deadline(t))
@@ -210,8 +210,7 @@ func batchOfTexts(t testing.TB, sequence uint64, texts ...string) *pembav1.Impor
 	return &pembav1.ImportRequest{Part: &pembav1.ImportRequest_Batch{Batch: batch}}
 }
 
-// TestImport_ReportsEachDurableBatchImmediately: a client that waits for each answer gets it
-// immediately.
+// A client that waits for each batch to be confirmed before it sends the next must not be kept waiting.
 func TestImport_ReportsEachDurableBatchImmediately(t *testing.T) {
 	f := openWith(t)
 	stream, err := f.tuples.Import(deadline(t))
@@ -374,7 +373,8 @@ func TestExplain_OverGRPC(t *testing.T) {
 	}
 }
 
-// TestKinds_HaveTheSameNumbersOnTheWire, which protoTree and protoStep rely on.
+// The constants of package authz must have the same numbers as the enums in the .proto files, because
+// protoTree and protoStep convert them with a plain type conversion.
 func TestKinds_HaveTheSameNumbersOnTheWire(t *testing.T) {
 	lower := func(prefix string, name string) string {
 		return strings.ToLower(strings.TrimPrefix(name, prefix))
@@ -434,7 +434,8 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 				return err
 			}
 			part += len(reply.GetChanges())
-			if reply.GetToken() != "" { // a revision counts once it is whole
+			// Only the last message of a revision has a token.
+			if reply.GetToken() != "" {
 				seen, part, token, before = seen+part, 0, reply.GetToken(), token
 			}
 		}
@@ -444,7 +445,7 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 		t.Error("a client that took nothing was not cut off")
 	}
 	for ; err != nil; err = follow(watch) {
-		// The message that was waited for may still arrive, just as the server gives up.
+		// The last message may still arrive just as the server gives up, so either token is correct.
 		if told := metadataOf(err)["token"]; reason(err) != "SLOW_READER" || told != token && told != before {
 			t.Fatalf("cut off with %v at %s, last seen %s", err, told, token)
 		}
@@ -509,7 +510,7 @@ func TestStreamCheck_RefusesARequestWithoutAQuestion(t *testing.T) {
 	}
 }
 
-// With the sufficient tuples alone, another tenant gives the same answer.
+// A tenant that has only the sufficient tuples of an explanation must reach the same decision.
 func TestExplain_ReturnsSufficientTuples(t *testing.T) {
 	f := open(t)
 	writeSchema := func(tenant string) {
@@ -531,7 +532,8 @@ definition doc {
 		"doc:c#parent@doc:a", "doc:c#parent@doc:b", "doc:d#parent@doc:a")
 	for i, c := range []struct {
 		question string
-		want     int // tuples, -1 = not checked
+		// want is the expected number of tuples, or -1 if the number is not checked.
+		want int
 	}{
 		{"doc:a#view@user:ann", 2}, {"doc:a#view@user:bob", 3}, {"doc:a#view@user:eve", 0}, {"doc:d#view_all@user:ann", 3}, {"doc:c#view_all@user:ann", -1},
 	} {

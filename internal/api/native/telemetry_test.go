@@ -61,7 +61,8 @@ func TestMeter_CountsUnauthenticatedCallsAndPanics(t *testing.T) {
 	conn := start(t, newServer(guard.Config{Authenticator: guard.Keys(findKey), Meter: meter, Log: discard}, Config{}))
 	client := pembav1.NewPermissionServiceClient(conn)
 	_, _ = client.Check(deadline(t), &pembav1.CheckRequest{})
-	_, _ = client.Check(withKey(deadline(t), "Bearer right"), checkRequest(t, "doc:a#view@user:b")) // panics without a service
+	// This call panics in the server, which has no authz.Service.
+	_, _ = client.Check(withKey(deadline(t), "Bearer right"), checkRequest(t, "doc:a#view@user:b"))
 	m := meter.Stats()[0]
 	if m.Codes[codes.Unauthenticated] != 1 || m.Codes[codes.Internal] != 1 || m.InFlight != 0 {
 		t.Errorf("got %+v", m)
@@ -70,7 +71,7 @@ func TestMeter_CountsUnauthenticatedCallsAndPanics(t *testing.T) {
 
 const traced = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
-// inTrace makes a request part of the caller's trace.
+// inTrace returns ctx with metadata that makes a request part of an existing trace.
 func inTrace(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "traceparent", traced)
 }

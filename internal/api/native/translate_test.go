@@ -110,8 +110,8 @@ func TestDecision_UnknownIsNone(t *testing.T) {
 	}
 }
 
-// FuzzTranslate feeds arbitrary request bytes to the translation. It must not
-// panic, must say which field it refuses, and what it lets through must be valid.
+// FuzzTranslate decodes arbitrary bytes as requests and converts them. The conversion must not panic,
+// an error must name a field, and every accepted tuple must be valid.
 func FuzzTranslate(f *testing.F) {
 	parsed, err := tuple.ParseTuple(`doc:readme#viewer@user:ann[office:{"ip":"10.0.0.1"}][expiration:2030-01-02T15:04:05Z]`)
 	if err != nil {
@@ -164,7 +164,7 @@ func FuzzTranslate(f *testing.F) {
 	})
 }
 
-// requireTranslation checks what a translation of arbitrary bytes promises.
+// requireTranslation fails the test unless err names a field, or err is nil and all tuples are valid.
 func requireTranslation(t *testing.T, err error, tuples []tuple.Tuple) {
 	t.Helper()
 	if err != nil {

@@ -158,7 +158,7 @@ func rowUnchanged(typ, id, relation, since string) *pembav1.Precondition {
 	}}}
 }
 
-// uuidv7 makes an id of a moment; n tells ids of one moment apart.
+// uuidv7 returns a version 7 UUID with the timestamp at. n distinguishes UUIDs with the same timestamp.
 func uuidv7(at time.Time, n byte) string {
 	ms := at.UnixMilli()
 	return fmt.Sprintf("%08x-%04x-7000-8000-0000000000%02x", ms>>16, ms&0xffff, n)

@@ -15,7 +15,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Check answers one question.
+// Check reports whether a user has a relation with an object.
 func (s *server) Check(ctx context.Context, r *fga.CheckRequest) (*fga.CheckResponse, error) {
 	q, contextual, e := checkOf(r)
 	if e != nil {
@@ -35,7 +35,7 @@ func (s *server) Check(ctx context.Context, r *fga.CheckRequest) (*fga.CheckResp
 	return &fga.CheckResponse{Allowed: allowed}, nil
 }
 
-// A checkMessage is a CheckRequest or an item of a batch.
+// A checkMessage is a message that describes one check: a CheckRequest or a BatchCheckItem.
 type checkMessage interface {
 	GetTupleKey() *fga.CheckRequestTupleKey
 	GetContextualTuples() *fga.ContextualTupleKeys
@@ -53,7 +53,8 @@ func checkOf(m checkMessage) (q authz.Question, contextual []tuple.Tuple, err *a
 	return q, contextual, err
 }
 
-// isAllowed translates a decision or its error. OpenFGA has no conditional answers, so these are errors.
+// isAllowed converts the result of a check to OpenFGA's boolean. The API cannot express a conditional
+// decision, so that becomes an error that names the missing context parameters.
 func isAllowed(d authz.Decision, missing []string, err error) (bool, error) {
 	switch {
 	case IsNegativeCycle(err):
@@ -67,7 +68,8 @@ func isAllowed(d authz.Decision, missing []string, err error) (bool, error) {
 	return d == authz.Allowed, nil
 }
 
-// checkError numbers the errors about contextual tuples.
+// checkError gives an error about a contextual tuple OpenFGA's code invalid_tuple. It returns other
+// errors unchanged.
 func checkError(err error) error {
 	if e, ok := errors.AsType[*authz.Error](err); ok && strings.HasPrefix(e.Field, "contextual_tuples[") {
 		return withNumber(e, invalidTuple)
@@ -75,7 +77,8 @@ func checkError(err error) error {
 	return err
 }
 
-// BatchCheck answers several questions at one view. An invalid one does not affect the others.
+// BatchCheck answers several checks at the same revision. A check that is invalid gets its own error
+// and does not affect the others.
 func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga.BatchCheckResponse, error) {
 	items := r.GetChecks()
 	if len(items) == 0 {
@@ -99,7 +102,8 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 		if q, tuples, err := checkOf(item); err != nil {
 			results[i].CheckResult = newItemError(err)
 		} else {
-			questions, contextual = append(questions, q), append(contextual, tuples)
+			questions = append(questions, q)
+			contextual = append(contextual, tuples)
 		}
 	}
 	model, consistency, err := target(r)

@@ -15,16 +15,21 @@ import (
 )
 
 const (
-	maxContextDepth = 32        // as in tuple.DecodeContext
-	maxContextBytes = 640 << 10 // a little more than OpenFGA's largest request
+	// maxContextDepth limits the nesting of a context. It matches the limit of tuple.DecodeContext.
+	maxContextDepth = 32
+	// maxContextBytes limits the size of a context. It is a little more than the largest request that
+	// OpenFGA accepts.
+	maxContextBytes = 640 << 10
 )
 
-// contextOf translates the context of a condition, nil = it is empty. Like OpenFGA, it refuses control characters.
+// contextOf converts and validates the context of a condition. It returns nil if the context is empty.
+// Like OpenFGA, it rejects strings that contain control characters.
 func contextOf(field string, context *structpb.Struct) (map[string]any, *authz.Error) {
 	return decodeContext(field, context, func(text string) bool { return !strings.ContainsFunc(text, unicode.IsControl) })
 }
 
-// DecodeContext translates a context that may contain any text, nil = it is empty.
+// DecodeContext converts and validates a context whose strings may contain any characters. It returns
+// nil if the context is empty. field is the name of the context in errors.
 func DecodeContext(field string, context *structpb.Struct) (map[string]any, *authz.Error) {
 	return decodeContext(field, context, func(string) bool { return true })
 }
@@ -45,10 +50,12 @@ func decodeContext(field string, context *structpb.Struct, isValid func(string) 
 
 var errControl = errors.New("contains control characters, which are forbidden")
 
-// checkValue validates a value inside depth lists and objects.
+// checkValue validates v and the values nested in it. depth is the number of lists and objects that
+// enclose v. Every string and key must satisfy isValid.
 func checkValue(v *structpb.Value, depth int, isValid func(string) bool) error {
 	switch number := v.GetNumberValue(); {
-	case math.IsNaN(number) || math.IsInf(number, 0): // AsMap would turn it into a string
+	case math.IsNaN(number) || math.IsInf(number, 0):
+		// Struct.AsMap would silently turn such a number into a string.
 		return errors.New("contains a number that is not finite")
 	case !isValid(v.GetStringValue()):
 		return errControl

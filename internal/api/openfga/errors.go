@@ -15,7 +15,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// A number is one of OpenFGA's error codes, which it also sends as the code of gRPC.
+// A number is one of OpenFGA's numeric error codes. OpenFGA sends it in place of the standard gRPC
+// status code.
 type number int32
 
 const (
@@ -48,8 +49,9 @@ const (
 	unimplemented    = number(fga.NotFoundErrorCode_unimplemented)
 )
 
-// byReason and byCode are the error table. An error that is in neither is an internalError. SDKs repeat
-// requests that end with status 429 or 5xx, so an unknown outcome must have another one.
+// byReason and byCode map pemba's errors to OpenFGA's codes. byReason takes precedence, and an error
+// that is in neither map becomes internalError. OpenFGA's SDKs retry after HTTP status 429 or 5xx. A
+// write with an unknown outcome must not be retried, so it maps to conflict (409).
 var (
 	byReason = map[apierr.Reason]number{
 		apierr.NoKey:           noKey,
@@ -89,6 +91,7 @@ var (
 	}
 )
 
+// numberOf returns the OpenFGA code of e. A code that was set with withNumber overrides the tables.
 func numberOf(e *authz.Error) number {
 	if n, ok := e.Err.(number); ok { //nolint:errorlint // only the number of e itself counts
 		return n
@@ -102,15 +105,15 @@ func numberOf(e *authz.Error) number {
 	return cmp.Or(byCode[e.Code()], internalError)
 }
 
-// withNumber returns e with a number other than that of the table, for errors that OpenFGA numbers by
-// their method. The audit trail and the metrics still see its code and reason.
+// withNumber returns a copy of e that is reported with the OpenFGA code n. It is for errors whose code
+// in OpenFGA depends on the method. The audit trail and the metrics still see pemba's own reason.
 func withNumber(e *authz.Error, n number) *authz.Error {
 	numbered := *e
 	numbered.Err = n
 	return &numbered
 }
 
-// Error returns the name of the number in responses over HTTP.
+// Error returns the name of the code, as it appears in HTTP responses.
 func (n number) Error() string {
 	switch n {
 	case exhausted:
@@ -122,7 +125,8 @@ func (n number) Error() string {
 	return cmp.Or(fga.AuthErrorCode_name[i], fga.ErrorCode_name[i], fga.InternalErrorCode_name[i], fga.NotFoundErrorCode_name[i])
 }
 
-// standardCode returns the code of gRPC with the HTTP status of the number.
+// standardCode returns the standard gRPC code that has the same HTTP status as n. OpenFGA groups its
+// codes in ranges, and each range has one status.
 func (n number) standardCode() codes.Code {
 	switch {
 	case n < noKey:
@@ -139,13 +143,14 @@ func (n number) standardCode() codes.Code {
 	return codes.NotFound
 }
 
-// MaxErrorText limits a text of an error, in bytes. It may quote a context.
+// MaxErrorText limits the length of an error message, in bytes. A message may quote a large context.
 const MaxErrorText = 800
 
-// messageOf returns the text of an error in OpenFGA's terms. Applications match the beginnings of those
-// about tuples.
+// messageOf returns the message of e in OpenFGA's wording. The messages about existing and missing
+// tuples must start exactly as OpenFGA's do, because applications match them.
 func messageOf(e *authz.Error) string {
-	switch e = guard.Shorten(e, MaxErrorText); e.Reason {
+	e = guard.Shorten(e, MaxErrorText)
+	switch e.Reason {
 	case apierr.UnknownTenant:
 		return fmt.Sprintf("there is no store %q, or the caller may not use it", guard.Truncate(e.Value, guard.MaxQuoted))
 	case apierr.TupleExists:
@@ -164,27 +169,29 @@ func messageOf(e *authz.Error) string {
 	return e.Error()
 }
 
-// describeKey turns the text of a tuple's key into OpenFGA's description.
+// describeKey rewrites a tuple key of the form object#relation@user as OpenFGA prints it in errors.
 func describeKey(key string) string {
 	object, rest, _ := strings.Cut(key, "#")
 	relation, user, _ := strings.Cut(rest, "@")
 	return fmt.Sprintf("user: '%s', relation: '%s', object: '%s'", strings.TrimSuffix(user, "#..."), relation, object)
 }
 
-// Status converts an error to OpenFGA's format. The details are those of the native API.
+// Status converts e to a gRPC status error with OpenFGA's code and message. The status details are the
+// same as in pemba's native API.
 func Status(e *authz.Error) error {
 	st := guard.NewStatus(guard.Shorten(e, MaxErrorText), guard.Domain).Proto()
-	st.Code, st.Message = int32(numberOf(e)), messageOf(e)
+	st.Code = int32(numberOf(e))
+	st.Message = messageOf(e)
 	return status.ErrorProto(st)
 }
 
-// HTTPStatus returns the status of a response that fails with e.
+// HTTPStatus returns the HTTP status that OpenFGA would send for e.
 func HTTPStatus(e *authz.Error) int { return numberOf(e).httpStatus() }
 
 func (n number) httpStatus() int { return guard.HTTPStatus(n.standardCode()) }
 
-// IsNegativeCycle reports whether a decision has failed because it depends on its own negation. OpenFGA
-// answers false then.
+// IsNegativeCycle reports whether err says that a decision depends on its own negation. OpenFGA answers
+// such a check with false instead of an error.
 func IsNegativeCycle(err error) bool {
 	e, ok := errors.AsType[*authz.Error](err)
 	return ok && e.Reason == apierr.NegativeCycle
@@ -206,10 +213,12 @@ func TooMany(field string, n, limit int) *authz.Error {
 		Message: fmt.Sprintf("%s has %d items", field, n), Fix: fmt.Sprintf("send at most %d", limit)}
 }
 
-// inItem returns e with the position of the item that it is about.
+// inItem prefixes the field and the message of e with the list element field[i]. It modifies and
+// returns e.
 func inItem(e *authz.Error, field string, i int) *authz.Error {
 	item := fmt.Sprintf("%s[%d]", field, i)
-	e.Field, e.Message = item+"."+e.Field, item+": "+e.Message
+	e.Field = item + "." + e.Field
+	e.Message = item + ": " + e.Message
 	return e
 }
 

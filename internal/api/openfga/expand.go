@@ -14,8 +14,8 @@ import (
 // maxExpandNodes limits the tuples and operators of an expansion.
 const maxExpandNodes = 100_000
 
-// Expand returns the definition of a relation with the object's tuples, one level deep. Conditions
-// do not matter.
+// Expand returns the definition of a relation as a tree whose leaves hold the object's tuples. It does
+// not expand other relations, and it ignores the conditions of tuples.
 func (s *server) Expand(ctx context.Context, r *fga.ExpandRequest) (*fga.ExpandResponse, error) {
 	q := authz.ExpandRequest{Permission: r.GetTupleKey().GetRelation(), Shallow: true, MaxNodes: maxExpandNodes}
 	if q.Permission == "" {
@@ -41,13 +41,15 @@ func (s *server) Expand(ctx context.Context, r *fga.ExpandRequest) (*fga.ExpandR
 	return out, listError(err)
 }
 
-// An expansion translates the tree of one relation.
+// An expansion converts the tree of one relation of one object to OpenFGA's UsersetTree.
 type expansion struct {
 	object string
-	name   string // object#relation, which is the name of every node
+	// name is "object#relation". OpenFGA gives this name to every node of the tree.
+	name string
 }
 
-// node translates the tree of an expression, nil = the relation's own tuples.
+// node converts the expression e, whose expanded form is tree. A nil e stands for the tuples that are
+// stored directly on the relation.
 func (x expansion) node(e schema.Expr, tree *authz.Tree) *fga.UsersetTree_Node {
 	var children []*fga.UsersetTree_Node
 	for i, child := range schema.Children(e) {
@@ -83,7 +85,7 @@ func (x expansion) leaf(e schema.Expr, tree *authz.Tree) *fga.UsersetTree_Leaf {
 	panic(fmt.Sprintf("openfga: a model has an expression of type %T", e))
 }
 
-// usersOf returns the users of the tuples below a node, sorted.
+// usersOf returns the sorted users of the tuples that are the children of tree.
 func usersOf(tree *authz.Tree) []string {
 	users := make([]string, len(tree.Children))
 	for i, child := range tree.Children {

@@ -16,7 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// NewMux returns a router for generated gateways that answers with OpenFGA's statuses and errors.
+// NewMux returns a grpc-gateway router that responds with OpenFGA's HTTP statuses and error format.
 func NewMux(options ...runtime.ServeMuxOption) *runtime.ServeMux {
 	return runtime.NewServeMux(append(options,
 		runtime.WithForwardResponseOption(writeSuccessStatus),
@@ -24,7 +24,7 @@ func NewMux(options ...runtime.ServeMuxOption) *runtime.ServeMux {
 			n, message := fromStatus(err)
 			writeError(w, n, message)
 		}),
-		// The gateway writes the errors of streams itself, and knows only the standard codes.
+		// The gateway writes the error of a stream itself, and it understands only standard gRPC codes.
 		runtime.WithStreamErrorHandler(func(_ context.Context, err error) *status.Status {
 			n, message := fromStatus(err)
 			return status.New(n.standardCode(), message)
@@ -42,10 +42,12 @@ func writeSuccessStatus(_ context.Context, w http.ResponseWriter, response proto
 	return nil
 }
 
-// maxGatewayMessage limits the gateway's own errors, which quote the request, in bytes.
+// maxGatewayMessage limits the length of the gateway's own error messages, in bytes. They may quote the
+// request.
 const maxGatewayMessage = 512
 
-// fromStatus returns the number and the text of an error of a method, or of the gateway itself.
+// fromStatus returns the OpenFGA code and the message for a status error. An error from a method
+// already has an OpenFGA code. An error from the gateway itself has a standard code, which is converted.
 func fromStatus(err error) (number, string) {
 	st := status.Convert(err)
 	n := number(st.Code())
@@ -69,7 +71,8 @@ func fromStatus(err error) (number, string) {
 	return n, guard.Truncate(strings.TrimSpace(strings.TrimPrefix(st.Message(), "proto:")), maxGatewayMessage)
 }
 
-// WriteError writes an error that has not passed through a gateway.
+// WriteError writes e as an HTTP response in OpenFGA's format. It is for requests that are rejected
+// before they reach the gateway.
 func WriteError(w http.ResponseWriter, _ *http.Request, e *authz.Error) {
 	guard.SetError(w, e)
 	writeError(w, numberOf(e), messageOf(e))

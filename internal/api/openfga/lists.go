@@ -13,7 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ListObjects returns the objects on which a user has a relation, up to the limit.
+// ListObjects returns the objects with which a user has a relation, at most Config.ListLimit of them.
 func (s *server) ListObjects(ctx context.Context, r *fga.ListObjectsRequest) (*fga.ListObjectsResponse, error) {
 	list, err := s.listObjects(ctx, r)
 	if err != nil {
@@ -27,10 +27,10 @@ func (s *server) ListObjects(ctx context.Context, r *fga.ListObjectsRequest) (*f
 	return out, objectsError(err)
 }
 
-// streamBatch is the number of results that a stream finds before it sends them.
+// streamBatch is the number of results that StreamedListObjects collects before it sends them.
 const streamBatch = 128
 
-// StreamedListObjects is ListObjects without a limit.
+// StreamedListObjects streams all objects with which a user has a relation.
 func (s *server) StreamedListObjects(r *fga.StreamedListObjectsRequest, stream fga.OpenFGAService_StreamedListObjectsServer) error {
 	ctx := stream.Context()
 	list, err := s.listObjects(ctx, r)
@@ -39,7 +39,8 @@ func (s *server) StreamedListObjects(r *fga.StreamedListObjectsRequest, stream f
 	}
 	var ids []string
 	flush := func() error {
-		list.ReleaseSlot() // the client may be slow
+		// A slow client must not hold one of the slots that limit concurrent expensive requests.
+		list.ReleaseSlot()
 		for _, id := range ids {
 			if err := stream.Send(&fga.StreamedListObjectsResponse{Object: r.GetType() + ":" + id}); err != nil {
 				return err
@@ -49,7 +50,8 @@ func (s *server) StreamedListObjects(r *fga.StreamedListObjectsRequest, stream f
 		return nil
 	}
 	err = eachAllowed(ctx, list, 0, func(id string) error {
-		if ids = append(ids, id); len(ids) < streamBatch {
+		ids = append(ids, id)
+		if len(ids) < streamBatch {
 			return nil
 		}
 		return flush()
@@ -96,8 +98,9 @@ func (s *server) listObjects(ctx context.Context, r objectsMessage) (*authz.List
 	return s.service.ListObjects(ctx, q)
 }
 
-// ListUsers returns the users of one type that have a relation on an object, up to the limit. The API cannot
-// express exceptions from a wildcard: those users are only left out.
+// ListUsers returns the users of one type that have a relation with an object, at most
+// Config.ListLimit of them. The API cannot express "everyone except these users", so the users that
+// are excluded from a wildcard are not reported.
 func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.ListUsersResponse, error) {
 	q, e := listUsersOf(r)
 	if e != nil {
@@ -138,7 +141,9 @@ func listUsersOf(r *fga.ListUsersRequest) (q authz.ListSubjectsRequest, err *aut
 	}
 	filter := r.GetUserFilters()[0]
 	q.Object = tuple.Object{Type: r.GetObject().GetType(), ID: r.GetObject().GetId()}
-	q.Permission, q.Type, q.Relation = r.GetRelation(), filter.GetType(), filter.GetRelation()
+	q.Permission = r.GetRelation()
+	q.Type = filter.GetType()
+	q.Relation = filter.GetRelation()
 	if q.Relation == tuple.Plain {
 		return q, invalid("user_filters[0].relation", q.Relation, "omit it to list users that are not usersets")
 	}
@@ -146,8 +151,9 @@ func listUsersOf(r *fga.ListUsersRequest) (q authz.ListSubjectsRequest, err *aut
 	return q, err
 }
 
-// eachAllowed calls yield for the allowed results of a list. A result without a decision ends it with
-// an error. If there may be more than limit results, 0 = any number, the response says so in a header.
+// eachAllowed calls yield with the ID of each allowed result of list. It returns an error if a result
+// is conditional or could not be decided. If limit is positive and results remain after that many,
+// it stops and sets the response header pemba-truncated.
 func eachAllowed(ctx context.Context, list *authz.List, limit int, yield func(id string) error) error {
 	var n int
 	var failure error
@@ -172,7 +178,8 @@ func eachAllowed(ctx context.Context, list *authz.List, limit int, yield func(id
 	return err
 }
 
-// listError numbers the errors of lists and expansions about names and contextual tuples.
+// listError gives the errors of lists and expansions the codes that OpenFGA uses in those methods. This
+// affects unknown types, unknown relations and invalid contextual tuples.
 func listError(err error) error {
 	e, ok := errors.AsType[*authz.Error](err)
 	switch {
@@ -188,7 +195,8 @@ func listError(err error) error {
 	return checkError(e)
 }
 
-// objectsError is listError, except that OpenFGA calls an unknown name in the user malformed.
+// objectsError assigns OpenFGA's codes to the errors of ListObjects. An unknown type or relation in the
+// user keeps the general code validation_error. All other errors are handled by listError.
 func objectsError(err error) error {
 	if e, ok := errors.AsType[*authz.Error](err); ok && strings.HasPrefix(e.Field, "subject.") {
 		return e

@@ -15,13 +15,14 @@ import (
 	"github.com/pemba-authz/pemba/schema"
 )
 
-// WriteAuthorizationModel adds a model to a store. It becomes the newest one.
+// WriteAuthorizationModel adds a model to a store. Requests that name no model use it from then on.
 func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthorizationModelRequest) (*fga.WriteAuthorizationModelResponse, error) {
 	if err := checkIDs(r.GetStoreId(), ""); err != nil {
 		return nil, err
 	}
 	m := &fga.AuthorizationModel{SchemaVersion: r.GetSchemaVersion(), TypeDefinitions: r.GetTypeDefinitions(), Conditions: r.GetConditions()}
-	original, err := proto.MarshalOptions{Deterministic: true}.Marshal(m) // equal models are stored once
+	// The encoding is deterministic, so that equal models can be recognized and stored only once.
+	original, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("encode model: %w", err)
 	}
@@ -40,7 +41,9 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 		return nil, modelError(err.Error())
 	}
 	id, err := s.service.WriteModel(ctx, guard.AuditCaller(ctx), r.GetStoreId(), authz.Model{Original: original, Schema: text})
-	if e, ok := errors.AsType[*schema.Error](err); ok { // its position is in a text that the caller has not seen
+	// Drop the line and column of a schema error. They refer to the generated text, which the caller
+	// has never seen.
+	if e, ok := errors.AsType[*schema.Error](err); ok {
 		return nil, modelError(e.Message)
 	}
 	return &fga.WriteAuthorizationModelResponse{AuthorizationModelId: id}, err
@@ -92,12 +95,13 @@ func newModel(stored authz.Model) (*fga.AuthorizationModel, error) {
 	return m, nil
 }
 
-// WriteAssertions replaces the assertions of a model. They must fit the model, but need not hold.
+// WriteAssertions replaces the assertions of a model. It checks that they are valid for the model, but
+// does not evaluate them.
 func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequest) (*fga.WriteAssertionsResponse, error) {
 	if e := validate(r); e != nil {
 		return nil, e
 	}
-	// Models never change, so any view that has the model will do.
+	// Models never change, so any revision that contains the model is fresh enough.
 	p, err := s.service.Evaluator(ctx, r.GetStoreId(), selectModel(r.GetAuthorizationModelId()), authz.Consistency{Mode: authz.Any})
 	if err != nil {
 		return nil, err

@@ -1,5 +1,6 @@
-// Package openfga serves OpenFGA's API, openfga.v1, over gRPC and HTTP. It only translates: a store
-// is a tenant, a model is a schema, and package authz decides. See DESIGN.md.
+// Package openfga serves OpenFGA's API, openfga.v1, over gRPC and HTTP. An OpenFGA store is a pemba
+// tenant, and an authorization model is a schema. The package only converts requests, responses and
+// errors. All decisions are made by package authz. See DESIGN.md.
 package openfga
 
 import (
@@ -19,26 +20,27 @@ import (
 // Config configures the API.
 type Config struct {
 	Service *authz.Service
-	// ListLimit is the maximum number of results of ListObjects and ListUsers. 0 = DefaultListLimit.
+	// ListLimit is the maximum number of results of ListObjects and ListUsers. The default is
+	// DefaultListLimit.
 	ListLimit int
 }
 
 // DefaultListLimit is the default of Config.ListLimit.
 const DefaultListLimit = 1000
 
-// Limits of requests.
+// These are the limits on requests.
 const (
-	maxItems        = 1000 // tuples of a write, checks of a batch
-	maxContextual   = 100
+	maxItems        = 1000 // tuples in one write, or checks in one batch
+	maxContextual   = 100  // contextual tuples in one check or list
 	maxPageSize     = 100
 	defaultPageSize = 50
 	maxRequestBytes = 4 << 20
 )
 
-// Headers of responses.
 const (
-	// ModelHeader names the model that a request has used.
-	ModelHeader     = "openfga-authorization-model-id"
+	// ModelHeader is the response header that has the ID of the model that answered the request.
+	ModelHeader = "openfga-authorization-model-id"
+	// truncatedHeader is the response header that marks a list as cut off at Config.ListLimit.
 	truncatedHeader = "pemba-truncated"
 )
 
@@ -73,7 +75,7 @@ type server struct {
 	listLimit int
 }
 
-// Register adds the API to a guard.
+// Register adds the OpenFGA service and its HTTP routes to a server.
 func Register(to *guard.Server, c Config) {
 	desc := fga.OpenFGAService_ServiceDesc
 	// OpenFGA declares UpdateStore, but does not implement it either.
@@ -94,14 +96,15 @@ func Register(to *guard.Server, c Config) {
 	})
 }
 
-// A modelRequest asks a question about a store with one of its models.
+// A modelRequest is a request that is evaluated with one authorization model of a store.
 type modelRequest interface {
 	GetStoreId() string
 	GetAuthorizationModelId() string
 	GetConsistency() fga.ConsistencyPreference
 }
 
-// target returns the model and the consistency of a request.
+// target validates the store and model IDs of r, and returns the model and the consistency that r
+// asks for.
 func target(r modelRequest) (authz.ModelSelector, authz.Consistency, error) {
 	if err := checkIDs(r.GetStoreId(), r.GetAuthorizationModelId()); err != nil {
 		return authz.ModelSelector{}, authz.Consistency{}, err
@@ -110,15 +113,15 @@ func target(r modelRequest) (authz.ModelSelector, authz.Consistency, error) {
 	return selectModel(r.GetAuthorizationModelId()), authz.Consistency{Mode: level}, err
 }
 
-// selectModel selects the model with this ID, or the newest model if the ID is empty. The header
-// of the response will name the model.
+// selectModel returns a selector for the model with the given ID, or for the newest model if id is
+// empty. The ID of the selected model is reported in the response header ModelHeader.
 func selectModel(id string) authz.ModelSelector {
 	return authz.ModelSelector{ID: id, RequireStore: true, OnSelect: setModelHeader}
 }
 
 func setModelHeader(ctx context.Context, id string) { setHeader(ctx, ModelHeader, id) }
 
-// evaluator chooses the view and the model for an expansion.
+// evaluator returns an evaluator for the model and the consistency that r asks for.
 func (s *server) evaluator(ctx context.Context, r modelRequest) (authz.Evaluator, error) {
 	model, consistency, err := target(r)
 	if err != nil {

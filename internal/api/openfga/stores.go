@@ -9,7 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 )
 
-// CreateStore creates a tenant whose name is a new ULID.
+// CreateStore creates a store. The store is a tenant whose name is the store's ID, a new ULID.
 func (s *server) CreateStore(ctx context.Context, r *fga.CreateStoreRequest) (*fga.CreateStoreResponse, error) {
 	if e := validate(r); e != nil {
 		return nil, e
@@ -19,7 +19,7 @@ func (s *server) CreateStore(ctx context.Context, r *fga.CreateStoreRequest) (*f
 	return &fga.CreateStoreResponse{Id: store.ID, Name: store.Name, CreatedAt: created, UpdatedAt: created}, err
 }
 
-// GetStore returns the name and the age of a store.
+// GetStore returns the name and the creation time of a store.
 func (s *server) GetStore(ctx context.Context, r *fga.GetStoreRequest) (*fga.GetStoreResponse, error) {
 	if e := validate(r); e != nil {
 		return nil, e

@@ -14,7 +14,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// OpenFGA's limits for "type:id" and "type:id#relation", in characters. Package tuple has the other rules.
+// These are OpenFGA's limits on the length of an object ("type:id") and of a user
+// ("type:id#relation"), in characters. Package tuple enforces the other rules for names.
 const (
 	maxObjectLen = 256
 	maxUserLen   = 512
@@ -56,7 +57,8 @@ func userOf(text string) (tuple.Subject, *authz.Error) {
 	return s, nil
 }
 
-// askerOf returns the user of a question. A wildcard means a subject that no tuple names.
+// askerOf parses the user of a check or a list request. A wildcard such as "user:*" asks about a user
+// that no tuple mentions, so its ID becomes authz.UnnamedID.
 func askerOf(text string) (tuple.Subject, *authz.Error) {
 	s, err := userOf(text)
 	if s.IsWildcard() {
@@ -65,7 +67,7 @@ func askerOf(text string) (tuple.Subject, *authz.Error) {
 	return s, err
 }
 
-// userText is the inverse of splitUser.
+// userText formats a subject as an OpenFGA user: "type:id" or "type:id#relation".
 func userText(s tuple.Subject) string {
 	if s.Relation == "" {
 		return s.Type + ":" + s.ID
@@ -73,7 +75,7 @@ func userText(s tuple.Subject) string {
 	return s.Type + ":" + s.ID + "#" + s.Relation
 }
 
-// A keyMessage is one of the messages that name a tuple.
+// A keyMessage is any of OpenFGA's messages that identify a tuple by user, relation and object.
 type keyMessage interface {
 	GetUser() string
 	GetRelation() string
@@ -93,11 +95,13 @@ func questionOf(key keyMessage, context *structpb.Struct) (q authz.Question, err
 }
 
 func tupleOf(key *fga.TupleKey) (t tuple.Tuple, err *authz.Error) {
-	t.Relation, t.Caveat = key.GetRelation(), key.GetCondition().GetName()
+	t.Relation = key.GetRelation()
+	t.Caveat = key.GetCondition().GetName()
 	if t.Object, err = objectOf(key.GetObject()); err != nil {
 		return t, err
 	}
-	if t.Subject, err = userOf(key.GetUser()); err != nil || key.GetCondition() == nil {
+	t.Subject, err = userOf(key.GetUser())
+	if err != nil || key.GetCondition() == nil {
 		return t, err
 	}
 	if t.Caveat == "" {
@@ -118,7 +122,8 @@ func tupleOf(key *fga.TupleKey) (t tuple.Tuple, err *authz.Error) {
 	return t, nil
 }
 
-// contextualOf translates contextual tuples. Of several with the same key, the first counts.
+// contextualOf converts and validates contextual tuples. If several have the same key, it keeps the
+// first.
 func contextualOf(keys []*fga.TupleKey) (tuples []tuple.Tuple, err *authz.Error) {
 	const field = "contextual_tuples"
 	if len(keys) > maxContextual {
@@ -139,7 +144,7 @@ func contextualOf(keys []*fga.TupleKey) (tuples []tuple.Tuple, err *authz.Error)
 	return tuples, nil
 }
 
-// newTupleKey translates a stored tuple.
+// newTupleKey converts a stored tuple, with its condition, to OpenFGA's message.
 func newTupleKey(t tuple.Tuple) (*fga.TupleKey, error) {
 	key := &fga.TupleKey{User: userText(t.Subject), Relation: t.Relation, Object: t.Object.String()}
 	if t.Caveat == "" {

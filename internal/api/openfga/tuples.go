@@ -57,7 +57,9 @@ func writeOf(r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {
 		}
 		w.Writes = append(w.Writes, t)
 	}
-	for i, key := range deletes { // also with IDs that only the other APIs can write
+	// Deletions are validated less strictly than writes, so that clients can also delete tuples with
+	// IDs that only pemba's other APIs accept.
+	for i, key := range deletes {
 		user, ok := splitUser(key.GetUser())
 		if !ok {
 			return w, inItem(invalid("user", key.GetUser(), userFix), "deletes", i)
@@ -74,7 +76,7 @@ func isIgnored(field, option string) (bool, *authz.Error) {
 	return option == "ignore", nil
 }
 
-// Read returns a page of stored tuples, including those that no model allows.
+// Read returns a page of stored tuples. It includes tuples that are not valid under any current model.
 func (s *server) Read(ctx context.Context, r *fga.ReadRequest) (*fga.ReadResponse, error) {
 	if e := validate(r); e != nil {
 		return nil, e
@@ -104,7 +106,8 @@ func (s *server) Read(ctx context.Context, r *fga.ReadRequest) (*fga.ReadRespons
 	return out, nil
 }
 
-// filterOf translates the key of a read. "type:" means all objects or users of a type.
+// filterOf converts the tuple key of a Read request to a filter. An object or user of the form "type:"
+// matches every ID of that type.
 func filterOf(key *fga.ReadRequestTupleKey) (tuple.Filter, *authz.Error) {
 	if key == nil {
 		return tuple.Filter{}, nil
@@ -129,7 +132,8 @@ func (s *server) ReadChanges(ctx context.Context, r *fga.ReadChangesRequest) (*f
 	if e := validate(r); e != nil {
 		return nil, e
 	}
-	if r.GetPageSize().GetValue() > maxPageSize { // its definition has no maximum
+	// Unlike the other requests, this message declares no maximum page size for validate to enforce.
+	if r.GetPageSize().GetValue() > maxPageSize {
 		return nil, withNumber(invalid("page_size", fmt.Sprint(r.GetPageSize().GetValue()), fmt.Sprintf("use at most %d", maxPageSize)), invalidPageSize)
 	}
 	q := authz.StoreChanges{Store: r.GetStoreId(), Type: r.GetType(), Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize())}
@@ -143,8 +147,10 @@ func (s *server) ReadChanges(ctx context.Context, r *fga.ReadChangesRequest) (*f
 	out := &fga.ReadChangesResponse{ContinuationToken: next}
 	for _, c := range changes {
 		change := &fga.TupleChange{Operation: fga.TupleOperation_TUPLE_OPERATION_WRITE, Timestamp: timestamppb.New(c.Time)}
-		if c.Deleted { // OpenFGA reports only the key
-			change.Operation, c.Tuple.Caveat = fga.TupleOperation_TUPLE_OPERATION_DELETE, ""
+		if c.Deleted {
+			change.Operation = fga.TupleOperation_TUPLE_OPERATION_DELETE
+			// OpenFGA reports a deleted tuple without its condition.
+			c.Tuple.Caveat = ""
 		}
 		if change.TupleKey, err = newTupleKey(c.Tuple); err != nil {
 			return nil, err

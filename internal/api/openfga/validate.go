@@ -11,7 +11,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// checkIDs validates the IDs of a store and of a model, "" = the newest.
+// checkIDs returns an error if a store ID or a model ID is malformed. The model ID may be empty, which
+// selects the newest model.
 func checkIDs(store, model string) error {
 	const fix = "use a ULID: 26 digits and capital letters"
 	switch {
@@ -23,25 +24,27 @@ func checkIDs(store, model string) error {
 	return nil
 }
 
-// isID applies the pattern of OpenFGA's IDs.
+// isID reports whether s has the form of a ULID, which OpenFGA uses for its IDs.
 func isID(s string) bool {
 	return len(s) == 26 && strings.Trim(s, "0123456789ABCDEFGHJKMNPQRSTVWXYZ") == ""
 }
 
-// A violation is an error of a generated Validate method.
+// A violation is the error type that the generated Validate methods of OpenFGA's messages return.
 type violation interface {
 	Field() string
 	Reason() string
 	Cause() error
 }
 
-// validate applies the rules in the definition of a message. Their regular expressions take longer than
-// a check, so questions and writes are validated while they are translated.
+// validate runs the generated validator of a request and converts its error. Checks, most lists and
+// writes do not use it, because its regular expressions take longer than a check. They are validated
+// while they are converted.
 func validate(r interface{ Validate() error }) *authz.Error {
 	var path []string
 	var last violation
 	for v, ok := r.Validate().(violation); ok; v, ok = v.Cause().(violation) {
-		path, last = append(path, v.Field()), v
+		path = append(path, v.Field())
+		last = v
 	}
 	if last == nil {
 		return nil
@@ -59,7 +62,7 @@ func validate(r interface{ Validate() error }) *authz.Error {
 	return e
 }
 
-// pageSizeOf returns the size of a page for a validated request.
+// pageSizeOf returns the requested page size, or defaultPageSize if the request has none.
 func pageSizeOf(size *wrapperspb.Int32Value) int {
 	return cmp.Or(int(size.GetValue()), defaultPageSize)
 }

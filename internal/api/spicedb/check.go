@@ -15,9 +15,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-const maxChecks = 10_000 // of a bulk request
+// maxChecks limits the number of checks in one bulk request.
+const maxChecks = 10_000
 
-// A checkMessage is a CheckPermissionRequest or an item of a bulk request.
+// A checkMessage is a message that describes one check: a CheckPermissionRequest or an item of a bulk
+// request.
 type checkMessage interface {
 	GetResource() *v1.ObjectReference
 	GetPermission() string
@@ -66,7 +68,8 @@ func (s *permissionServer) CheckPermission(ctx context.Context, r *v1.CheckPermi
 	return newCheckResponse(&answer.Answer, answer.Token), nil
 }
 
-// checkWithTrace answers the only question of r, and adds its trace to the response.
+// checkWithTrace answers a batch that holds a single check, and attaches the check's debug trace to the
+// response.
 func (s *permissionServer) checkWithTrace(ctx context.Context, r authz.BatchRequest) (*v1.CheckPermissionResponse, error) {
 	answer, traces, err := s.traceBatch(ctx, r, maxMessageBytes)
 	if err != nil {
@@ -129,31 +132,41 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 	return &v1.CheckBulkPermissionsResponse{CheckedAt: &v1.ZedToken{Token: answer.Token}, Pairs: s.pairsOf(items, answer.Results, traces)}, nil
 }
 
-// maxItemErrorBytes limits the complete errors in a bulk response. Further ones are short.
+// maxItemErrorBytes limits the total size of the detailed errors in a bulk response. Beyond it, errors
+// lose their details and their messages are truncated.
 const maxItemErrorBytes = 1 << 20
 
-// pairsOf returns the items with their results. traces is nil, or has one element for each.
+// pairsOf pairs each item of a bulk request with its result. traces is either nil or has one element
+// per item.
 func (s *permissionServer) pairsOf(items []*v1.CheckBulkPermissionsRequestItem, results []authz.BatchResult, traces []*v1.DebugInformation) []*v1.CheckBulkPermissionsPair {
-	memory := make([]struct { // one allocation
+	// The messages of all pairs share one allocation.
+	memory := make([]struct {
 		pair     v1.CheckBulkPermissionsPair
 		response v1.CheckBulkPermissionsPair_Item
 		item     v1.CheckBulkPermissionsResponseItem
 	}, len(items))
-	pairs, errorBytes := make([]*v1.CheckBulkPermissionsPair, len(items)), 0
+	pairs := make([]*v1.CheckBulkPermissionsPair, len(items))
+	errorBytes := 0
 	for i, r := range results {
 		m := &memory[i]
-		pairs[i], m.pair.Request = &m.pair, items[i]
+		pairs[i] = &m.pair
+		m.pair.Request = items[i]
 		if r.Err != nil {
 			guard.LogInternal(s.log, r.Err, "item", i)
 			e := status.Convert(statusOf(guard.DomainError(r.Err))).Proto()
-			if errorBytes += proto.Size(e); errorBytes > maxItemErrorBytes {
-				e.Message, e.Details = guard.Truncate(e.Message, 80), nil
+			errorBytes += proto.Size(e)
+			if errorBytes > maxItemErrorBytes {
+				const shortMessageBytes = 80
+				e.Message = guard.Truncate(e.Message, shortMessageBytes)
+				e.Details = nil
 			}
 			m.pair.Response = &v1.CheckBulkPermissionsPair_Error{Error: e}
 			continue
 		}
-		m.pair.Response, m.response.Item = &m.response, &m.item
-		m.item.Permissionship, m.item.PartialCaveatInfo = permissionships[r.Decision], partialInfo(r.Decision, r.Missing)
+		m.pair.Response = &m.response
+		m.response.Item = &m.item
+		m.item.Permissionship = permissionships[r.Decision]
+		m.item.PartialCaveatInfo = partialInfo(r.Decision, r.Missing)
 		if traces != nil {
 			m.item.DebugTrace = traces[i]
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// consistencyOf translates a consistency. authz validates its token.
+// consistencyOf converts the consistency of a request. Validating the token is left to package authz.
 func consistencyOf(c *v1.Consistency) (authz.Consistency, error) {
 	switch c := c.GetRequirement().(type) {
 	case *v1.Consistency_FullyConsistent:
@@ -28,7 +28,8 @@ func consistencyOf(c *v1.Consistency) (authz.Consistency, error) {
 	return authz.Consistency{}, nil
 }
 
-// startOf translates where a page starts. A cursor selects the view, so the consistency is ignored.
+// startOf returns the consistency and the cursor with which a paginated request starts. A cursor
+// already fixes the revision, so c is ignored if the request has a cursor.
 func startOf(c *v1.Consistency, cursor *v1.Cursor) (authz.Consistency, string, error) {
 	if cursor.GetToken() != "" {
 		return authz.Consistency{}, cursor.GetToken(), nil
@@ -37,7 +38,8 @@ func startOf(c *v1.Consistency, cursor *v1.Cursor) (authz.Consistency, string, e
 	return consistency, "", err
 }
 
-// ownToken returns a token that must name a revision of this cluster.
+// ownToken returns the text of a token that must identify a revision of this cluster. It returns an
+// error for a token that SpiceDB issued, which a client may still hold after migrating to pemba.
 func ownToken(t *v1.ZedToken) (string, error) {
 	if isSpiceDBToken(t.GetToken()) {
 		return "", &authz.Error{Reason: apierr.ForeignToken, Message: "the token was issued by SpiceDB, whose revisions pemba does not have",
@@ -46,11 +48,13 @@ func ownToken(t *v1.ZedToken) (string, error) {
 	return t.GetToken(), nil
 }
 
-// isSpiceDBToken reports whether a token has the form of SpiceDB's: base64 of a message whose field 3,
-// or 2 in early versions, is a message that begins with the revision in field 1.
+// isSpiceDBToken reports whether token looks like a token that SpiceDB issued. Such a token is a
+// base64-encoded protobuf message. Its field 3 (field 2 in early versions) is a nested message that
+// starts with the revision as field 1.
 func isSpiceDBToken(token string) bool {
 	const maxLen = 1024
-	if len(token) > maxLen || strings.Contains(token, "_") { // pemba's have one
+	// Every pemba token contains an underscore, which standard base64 does not use.
+	if len(token) > maxLen || strings.Contains(token, "_") {
 		return false
 	}
 	message, err := base64.StdEncoding.DecodeString(token)
@@ -61,7 +65,7 @@ func isSpiceDBToken(token string) bool {
 			return false
 		}
 		if kind == protowire.BytesType && (number == 2 || number == 3) {
-			value, _ := protowire.ConsumeBytes(message[1:]) // after a tag of one byte
+			value, _ := protowire.ConsumeBytes(message[1:]) // skip the one-byte tag
 			first, _, size := protowire.ConsumeField(value)
 			hasRevision = first == 1 && size > 0
 		}

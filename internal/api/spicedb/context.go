@@ -15,13 +15,13 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Limits of the context of a question.
+// These limit the size and the nesting of the caveat context in a request.
 const (
 	maxContextBytes = 64 << 10
 	maxContextDepth = 32
 )
 
-// contextOf translates the context of a question.
+// contextOf converts and validates the caveat context of a request. It returns nil if s is empty.
 func contextOf(s *structpb.Struct) (map[string]any, error) {
 	if len(s.GetFields()) == 0 {
 		return nil, nil
@@ -35,7 +35,7 @@ func contextOf(s *structpb.Struct) (map[string]any, error) {
 	return s.AsMap(), nil
 }
 
-// depthOf returns the number of objects and lists around the deepest part of v.
+// depthOf returns how deeply objects and lists are nested in v. A scalar has depth 0.
 func depthOf(v *structpb.Value) (depth int) {
 	if v.GetStructValue() == nil && v.GetListValue() == nil {
 		return 0
@@ -49,7 +49,7 @@ func depthOf(v *structpb.Value) (depth int) {
 	return depth + 1
 }
 
-// jsonOf returns s as a JSON object with sorted keys, "" = it is empty.
+// jsonOf encodes s as a JSON object with sorted keys. It returns "" if s is empty.
 func jsonOf(s *structpb.Struct) string {
 	if len(s.GetFields()) == 0 {
 		return ""
@@ -57,11 +57,13 @@ func jsonOf(s *structpb.Struct) string {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(s.AsMap()) // AsMap returns only what JSON has
+	// Encoding cannot fail, because AsMap returns only values that JSON can represent.
+	_ = encoder.Encode(s.AsMap())
 	return strings.TrimSuffix(text.String(), "\n")
 }
 
-// storedContextOf translates the context of the tuple t at index i of a field.
+// storedContextOf converts s, the caveat context of the tuple t, to the canonical JSON in which it is
+// stored. Errors name the tuple as field[i].
 func storedContextOf(field string, i int, t tuple.Tuple, s *structpb.Struct) (string, error) {
 	text := jsonOf(s)
 	if len(text) > tuple.MaxContextLen {
@@ -76,7 +78,8 @@ func storedContextOf(field string, i int, t tuple.Tuple, s *structpb.Struct) (st
 	return text, nil
 }
 
-// protoStruct translates a JSON object that pemba has validated; "" is nil.
+// protoStruct converts a JSON object that pemba has already validated to a Struct. It returns nil if
+// text is empty.
 func protoStruct(text string) *structpb.Struct {
 	if text == "" {
 		return nil
@@ -84,7 +87,7 @@ func protoStruct(text string) *structpb.Struct {
 	var object any
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.UseNumber()
-	_ = decoder.Decode(&object) // it is valid
+	_ = decoder.Decode(&object) // cannot fail, because text is valid JSON
 	return protoValue(object).GetStructValue()
 }
 
@@ -103,7 +106,8 @@ func protoValue(v any) *structpb.Value {
 		}
 		return structpb.NewListValue(list)
 	case json.Number:
-		// The protocol has only doubles. Caveats accept larger integers as strings.
+		// A Struct stores numbers as doubles. An integer that would lose precision is sent as a string,
+		// which caveats accept too.
 		f, err := v.Float64()
 		if isInteger := !strings.ContainsAny(string(v), ".eE"); err != nil || isInteger && strconv.FormatFloat(f, 'f', -1, 64) != string(v) {
 			return structpb.NewStringValue(string(v))

@@ -18,19 +18,20 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// errorDomain is the domain of google.rpc.ErrorInfo, whose reasons are those of v1.ErrorReason.
+// errorDomain is the domain in the ErrorInfo details of SpiceDB's errors. Their reasons are the names
+// of the v1.ErrorReason values.
 const errorDomain = "authzed.com"
 
-// A row is an error as SpiceDB's clients know it.
+// A row is an entry of the error table: the gRPC code and the reason that SpiceDB's clients expect.
 type row struct {
 	code   codes.Code
 	reason v1.ErrorReason
 }
 
-// errorTable translates pemba's reasons. A reason without a row keeps its own code.
+// errorTable maps pemba's error reasons to SpiceDB's. A reason that is not listed keeps pemba's code.
 //
-// Clients repeat UNKNOWN, UNAVAILABLE, ABORTED, INTERNAL and RESOURCE_EXHAUSTED, also for writes. So
-// these codes must mean that nothing was written.
+// SpiceDB's clients retry after UNKNOWN, UNAVAILABLE, ABORTED, INTERNAL and RESOURCE_EXHAUSTED, even for
+// writes. An error may therefore have one of these codes only if nothing was written.
 var errorTable = tableOf(map[row][]apierr.Reason{
 	{codes.InvalidArgument, 0}: {
 		apierr.MissingField, apierr.InvalidField, apierr.TooMany, apierr.TooLong, apierr.MessageTooLarge,
@@ -107,7 +108,7 @@ func tableOf(rows map[row][]apierr.Reason) map[apierr.Reason]row {
 	return table
 }
 
-// rowOf returns the row of a reason.
+// rowOf returns the SpiceDB code and reason for one of pemba's error reasons.
 func rowOf(reason apierr.Reason) row {
 	if r, ok := errorTable[reason]; ok {
 		return r
@@ -115,7 +116,8 @@ func rowOf(reason apierr.Reason) row {
 	return row{code: guard.GRPCCode(reason.Code())}
 }
 
-// statusOf converts an error of a handler or of the guard to a gRPC status.
+// statusOf converts e to the gRPC status error that SpiceDB would return. pemba's own reason is kept in
+// the metadata as pemba_reason.
 func statusOf(e *authz.Error) error {
 	out := authz.Error{Reason: e.Reason, Message: e.Message, Fix: e.Fix, Retry: e.Retry, Metadata: map[string]string{"pemba_reason": string(e.Reason)}}
 	maps.Copy(out.Metadata, e.Metadata)
@@ -132,10 +134,11 @@ func statusOf(e *authz.Error) error {
 	return guard.NewForeignStatus(guard.Shorten(&out, maxErrorText), r.code, r.reason.String(), errorDomain).Err()
 }
 
-// maxErrorText limits a text of an error, in bytes.
+// maxErrorText limits the length of an error message, in bytes.
 const maxErrorText = 1200
 
-// refine returns the row of an error, and adds the metadata that clients expect.
+// refine returns the most specific SpiceDB code and reason for e. It also adds to metadata the entries
+// that SpiceDB's clients expect with that reason.
 func refine(e *authz.Error, metadata map[string]string) row {
 	switch {
 	case e.Field == "cursor" && e.Code() == apierr.CodeInvalidArgument:
@@ -162,7 +165,8 @@ func refine(e *authz.Error, metadata map[string]string) row {
 		}
 	case apierr.InvalidSchema:
 		first, ok := errors.AsType[*schema.Error](e.Err)
-		if ok && first.Line > 0 { // counted from 0
+		if ok && first.Line > 0 {
+			// SpiceDB counts lines and columns from 0.
 			line, column := strconv.Itoa(first.Line-1), strconv.Itoa(first.Col-1)
 			maps.Copy(metadata, map[string]string{
 				"start_line_number": line, "end_line_number": line, "start_column_position": column, "end_column_position": column, "source_code": first.Word,
@@ -187,13 +191,15 @@ func refine(e *authz.Error, metadata map[string]string) row {
 	return rowOf(e.Reason)
 }
 
-// The names that SpiceDB's language can have. Others are malformed rather than unknown.
+// These patterns match the names that SpiceDB's schema language allows. Any other name is reported as
+// malformed instead of unknown.
 var (
 	typeName     = regexp.MustCompile(`^([a-z][a-z0-9_]{0,63}/)*[a-z][a-z0-9_]{0,63}$`)
 	relationName = regexp.MustCompile(`^[a-z][a-z0-9_]{0,63}$`)
 )
 
-// refineUnknown is refine for an unknown type, or an unknown relation of a type.
+// refineUnknown returns the row for an unknown type or relation, and adds the name to metadata. For a
+// relation, ofType is the type in which it was looked up.
 func refineUnknown(reason apierr.Reason, name, ofType string, metadata map[string]string) row {
 	switch {
 	case reason == apierr.UnknownType && typeName.MatchString(name):
@@ -206,7 +212,8 @@ func refineUnknown(reason apierr.Reason, name, ofType string, metadata map[strin
 	return rowOf(reason)
 }
 
-// refineNotAllowed is refine for a tuple that the schema does not allow.
+// refineNotAllowed returns the row for a tuple that the schema does not allow, and adds the offending
+// name to metadata.
 func refineNotAllowed(e *schema.NotAllowedError, metadata map[string]string) row {
 	switch e.Kind {
 	case schema.UnknownType:
@@ -226,17 +233,17 @@ func refineNotAllowed(e *schema.NotAllowedError, metadata map[string]string) row
 	return rowOf(apierr.NotInSchema)
 }
 
-// Error makes a row usable as the cause of an error, which is how a handler chooses the row.
+// Error implements error, so that withRow can store a row as the cause of an *authz.Error.
 func (r row) Error() string { return r.reason.String() }
 
-// withRow returns a copy of e that is reported as r instead of as the row of its reason.
+// withRow returns a copy of e that is reported with the code and reason in r, overriding errorTable.
 func withRow(e *authz.Error, r row) *authz.Error {
 	out := *e
 	out.Err = r
 	return &out
 }
 
-// domainError returns err if it is an *authz.Error with the reason, else nil.
+// domainError returns the *authz.Error in err's chain if it has the given reason, and otherwise nil.
 func domainError(err error, reason apierr.Reason) *authz.Error {
 	if e, ok := errors.AsType[*authz.Error](err); ok && e.Reason == reason {
 		return e
@@ -244,12 +251,13 @@ func domainError(err error, reason apierr.Reason) *authz.Error {
 	return nil
 }
 
-// invalid says that the value of a field cannot be used.
+// invalid returns the error for a field whose value cannot be used. fix tells the client what to do.
 func invalid(field, message, fix string) *authz.Error {
 	return &authz.Error{Reason: apierr.InvalidField, Field: field, Message: message, Fix: fix}
 }
 
-// invalidValue converts an error of package tuple about a value below field.
+// invalidValue converts a *tuple.FieldError to an API error. field is the path of the tuple or filter
+// in the request. Any other error, including nil, is returned unchanged.
 func invalidValue(field string, err error) error {
 	e, ok := errors.AsType[*tuple.FieldError](err)
 	if !ok {
@@ -260,14 +268,15 @@ func invalidValue(field string, err error) error {
 	return out
 }
 
-// tooMany says that a request has more than limit updates, preconditions, checks or filters.
+// tooMany returns the error for a request that has n elements where limit are allowed. what names one
+// element: "update", "precondition", "check" or "filter".
 func tooMany(r row, what string, n, limit int) error {
 	e := &authz.Error{Reason: apierr.TooMany, Message: fmt.Sprintf("the request has %d %ss", n, what), Fix: fmt.Sprintf("send at most %d at a time", limit),
 		Metadata: map[string]string{what + "_count": strconv.Itoa(n), "maximum_" + what + "s_allowed": strconv.Itoa(limit)}}
 	return withRow(e, r)
 }
 
-// responseTooLarge says that one message would have more than maxMessageBytes.
+// responseTooLarge returns the error for a response message that would exceed maxMessageBytes.
 func responseTooLarge(what, fix string) error {
 	return &authz.Error{Reason: apierr.ResponseTooLarge, Message: what + " would be larger than the 4 MiB that clients accept", Fix: fix}
 }

@@ -19,7 +19,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
-// unreachable are the reasons of operations that this API does not have, and of requests that reach no method. They keep their code.
+// unreachable lists the error reasons that no method of this API can return. They need no row in
+// errorTable, and keep pemba's code.
 var unreachable = strings.Fields(`TENANT_EXISTS NO_AUDIT_TRAIL AUDIT_INCOMPLETE OLD_REPLICA IMPORT_CONFLICT TOO_MANY_IMPORTS RESTORE_CONFLICT
 	RESTORE_INCOMPLETE CHANGES_UNAVAILABLE UNKNOWN_NODE NO_ANSWER NOT_FRESH OTHER_DISK OTHER_CLUSTER OTHER_FOUNDERS ADDRESS_IN_USE NO_NODE_PORT
 	NOT_CAUGHT_UP NOT_A_VOTER LAST_VOTER HEIR_FAILED MODEL_TOO_LARGE MODEL_CONFLICT MODELS_FULL NO_MODEL UNKNOWN_MODEL TUPLE_DIFFERS TUPLE_MISSING
@@ -39,7 +40,7 @@ func TestErrorTable_HasEveryReason(t *testing.T) {
 	}
 }
 
-// The rows that no short sequence of requests produces.
+// This test covers the errors that are too hard to provoke with real requests.
 func TestErrorTable_Codes(t *testing.T) {
 	for _, c := range []struct {
 		reason apierr.Reason
@@ -67,7 +68,8 @@ func TestWrite_WithUnknownOutcomeIsNotRepeatable(t *testing.T) {
 	}
 }
 
-// The guard may end an import while its write is on its way.
+// The guard may cancel an import while one of its writes is still in flight. The error must then have a
+// code after which clients do not retry.
 func TestImport_EndedByTheGuardIsNotRepeatable(t *testing.T) {
 	f := open(t, nil, guard.Config{Recheck: time.Millisecond})
 	upload := harness.Must(f.ImportBulkRelationships(metadata.NewOutgoingContext(f.ctx, metadata.Pairs("authorization", "Bearer changing"))))
@@ -98,7 +100,8 @@ func TestConsistency_CountsTokensOfSpiceDB(t *testing.T) {
 	f.writeSchema(viewerSchema)
 	own := f.touch(viewers(1, 1)).GetToken()
 	for token, isForeign := range map[string]bool{
-		"GhUKEzE3MDAwMDAwMDAwMDAwMDAwMDA=": true, "GgYKBENOSUI=": true, "CAESAggB": true, // the current and the first format
+		// These tokens are in SpiceDB's current format and in its first format.
+		"GhUKEzE3MDAwMDAwMDAwMDAwMDAwMDA=": true, "GgYKBENOSUI=": true, "CAESAggB": true,
 		own: false, own[4:]: false, "": false, "GhUK": false, "bm9uc2Vuc2U=": false,
 	} {
 		_, before := f.service.ForeignTokens()

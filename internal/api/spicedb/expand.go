@@ -13,7 +13,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-const maxTreeNodes = 100_000 // as in pemba.v1
+// maxTreeNodes limits the size of an expansion. The native API has the same limit.
+const maxTreeNodes = 100_000
 
 func (s *permissionServer) ExpandPermissionTree(ctx context.Context, r *v1.ExpandPermissionTreeRequest) (reply *v1.ExpandPermissionTreeResponse, err error) {
 	request := authz.ExpandRequest{
@@ -31,12 +32,16 @@ func (s *permissionServer) ExpandPermissionTree(ctx context.Context, r *v1.Expan
 	return reply, err
 }
 
-// An expander translates an expansion. The protocol cannot refer to other parts of a tree, so these
-// are repeated, and a cycle is too deep.
+// An expander converts an authz.Tree to SpiceDB's tree. An authz.Tree expands each relation once and
+// refers to it elsewhere. SpiceDB's tree has no references, so the expander repeats the subtree. A
+// cycle therefore ends with the error that the tree is too deep.
 type expander struct {
-	expanded  map[tuple.Subject]*authz.Tree // by usersetOf
+	// expanded maps each object and relation to the node in which it is expanded.
+	expanded map[tuple.Subject]*authz.Tree
+	// bytesLeft is the room that remains in the response.
 	bytesLeft int
-	err       error // nothing more is translated
+	// err is set when a limit is exceeded, which stops the conversion.
+	err error
 }
 
 func usersetOf(t *authz.Tree) tuple.Subject {
@@ -52,13 +57,15 @@ func (x *expander) index(t *authz.Tree) {
 	}
 }
 
-// relation translates the node of a relation or permission, or a reference to it.
+// relation converts the node of a relation or permission. If t is only a reference, relation converts
+// the node that t refers to.
 func (x *expander) relation(t *authz.Tree, level int) *v1.PermissionRelationshipTree {
 	t = x.expanded[usersetOf(t)]
 	if body := t.Children[0]; body.Relation == "" {
 		return x.part(body, t, level)
 	}
-	return x.operation(v1.AlgebraicSubjectSet_OPERATION_UNION, t, t, level) // it has only the name of another one
+	// The permission is an alias for another relation, which becomes the only operand of a union.
+	return x.operation(v1.AlgebraicSubjectSet_OPERATION_UNION, t, t, level)
 }
 
 var operations = map[authz.TreeKind]v1.AlgebraicSubjectSet_Operation{
@@ -69,46 +76,50 @@ var operations = map[authz.TreeKind]v1.AlgebraicSubjectSet_Operation{
 	authz.TreeExclusion:    v1.AlgebraicSubjectSet_OPERATION_EXCLUSION,
 }
 
-// part translates a node in the expression of the relation or permission of.
-func (x *expander) part(t, of *authz.Tree, level int) *v1.PermissionRelationshipTree {
+// part converts the node t, which is part of the expression that defines the relation or permission
+// owner.
+func (x *expander) part(t, owner *authz.Tree, level int) *v1.PermissionRelationshipTree {
 	if t.Relation != "" {
 		return x.relation(t, level)
 	}
 	if op, ok := operations[t.Kind]; ok && (t.Kind != authz.TreeAll || len(t.Children) > 0) {
-		return x.operation(op, t, of, level)
+		return x.operation(op, t, owner, level)
 	}
-	leaf := &v1.DirectSubjectSet{} // stays empty for nil, and for tuples that an arrow cannot follow
+	// The leaf stays empty for the expression nil and for tuples that an arrow cannot follow.
+	leaf := &v1.DirectSubjectSet{}
 	if t.Kind == authz.TreeSelf {
-		leaf.Subjects = append(leaf.Subjects, &v1.SubjectReference{Object: protoObject(of.Object)})
+		leaf.Subjects = append(leaf.Subjects, &v1.SubjectReference{Object: protoObject(owner.Object)})
 	}
 	for _, child := range t.Children {
 		if child.Caveat != authz.CaveatFails {
 			leaf.Subjects = append(leaf.Subjects, protoSubject(child.Tuple.Subject))
 		}
 	}
-	return x.add(of, level, &v1.PermissionRelationshipTree{TreeType: &v1.PermissionRelationshipTree_Leaf{Leaf: leaf}})
+	return x.add(owner, level, &v1.PermissionRelationshipTree{TreeType: &v1.PermissionRelationshipTree_Leaf{Leaf: leaf}})
 }
 
-func (x *expander) operation(op v1.AlgebraicSubjectSet_Operation, t, of *authz.Tree, level int) *v1.PermissionRelationshipTree {
+func (x *expander) operation(op v1.AlgebraicSubjectSet_Operation, t, owner *authz.Tree, level int) *v1.PermissionRelationshipTree {
 	set := &v1.AlgebraicSubjectSet{Operation: op}
-	node := x.add(of, level, &v1.PermissionRelationshipTree{TreeType: &v1.PermissionRelationshipTree_Intermediate{Intermediate: set}})
+	node := x.add(owner, level, &v1.PermissionRelationshipTree{TreeType: &v1.PermissionRelationshipTree_Intermediate{Intermediate: set}})
 	for _, child := range t.Children {
 		if x.err == nil {
-			set.Children = append(set.Children, x.part(child, of, level+1))
+			set.Children = append(set.Children, x.part(child, owner, level+1))
 		}
 	}
 	return node
 }
 
-// add names a node that has no children yet, and counts it against the limits.
-func (x *expander) add(of *authz.Tree, level int, node *v1.PermissionRelationshipTree) *v1.PermissionRelationshipTree {
-	const nesting = 8 // bytes for tags and lengths
-	node.ExpandedObject, node.ExpandedRelation = protoObject(of.Object), of.Relation
+// add labels node with the object and relation of owner, and returns it. It sets x.err if the node
+// exceeds the limit on depth or size. The node must not have children yet, or they are counted twice.
+func (x *expander) add(owner *authz.Tree, level int, node *v1.PermissionRelationshipTree) *v1.PermissionRelationshipTree {
+	const nesting = 8 // bytes for the tags and lengths that embed the node in its parent
+	node.ExpandedObject, node.ExpandedRelation = protoObject(owner.Object), owner.Relation
 	x.bytesLeft -= proto.Size(node) + nesting
 	switch {
 	case level > maxLevels:
 		x.err = &authz.Error{Reason: apierr.DepthLimit, Metadata: map[string]string{"limit": strconv.Itoa(maxLevels)},
-			Message: fmt.Sprintf("the tree has a cycle or more than %d levels at %s", maxLevels, usersetOf(of)), Fix: `expand that separately, or use "pemba expand"`}
+			Message: fmt.Sprintf("the tree has a cycle or more than %d levels at %s", maxLevels, usersetOf(owner)),
+			Fix:     `expand that separately, or use "pemba expand"`}
 	case x.bytesLeft < 0:
 		x.err = responseTooLarge("the tree", "use LookupSubjects, or expand its parts")
 	}

@@ -8,15 +8,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// experimentalServer serves the earlier names of methods. Their messages have other names, but the
-// same encoding.
+// An experimentalServer implements SpiceDB's ExperimentalService, which has the older versions of
+// methods that have since become stable. It forwards them to the stable methods, whose messages have
+// different names but the same wire format.
 type experimentalServer struct {
 	v1.UnimplementedExperimentalServiceServer
 	permissions *permissionServer
 	schemas     *schemaServer
 }
 
-// forward calls a method with messages that have the same encoding as request and reply.
+// forward converts request into the message as, calls method with it, and converts the result into
+// reply. Each pair of messages must have the same wire format.
 func forward[Request, Reply proto.Message](request proto.Message, as Request, method func(Request) (Reply, error), reply proto.Message) error {
 	if err := recode(request, as); err != nil {
 		return err
@@ -39,7 +41,8 @@ func recode(from, to proto.Message) error {
 func (s *experimentalServer) BulkCheckPermission(ctx context.Context, r *v1.BulkCheckPermissionRequest) (*v1.BulkCheckPermissionResponse, error) {
 	reply := &v1.BulkCheckPermissionResponse{}
 	return reply, forward(r, &v1.CheckBulkPermissionsRequest{}, func(r *v1.CheckBulkPermissionsRequest) (*v1.CheckBulkPermissionsResponse, error) {
-		return s.permissions.checkBulk(ctx, r, false) // its response has no traces
+		// The experimental response has no field for traces.
+		return s.permissions.checkBulk(ctx, r, false)
 	}, reply)
 }
 

@@ -37,7 +37,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestGolden runs the files of testdata over gRPC and over HTTP, with the same results. Commands:
+// TestGolden runs the files in testdata over gRPC and over HTTP, and expects the same results from both.
+// The files use these commands:
 //
 //	METHOD [key=KEY] [header=(NAME,VALUE)] [first=N]   requests as JSON; first ends a stream after N messages
 //	schema, tuples                                     write these
@@ -132,7 +133,7 @@ func (g *golden) run(t *testing.T, d *datadriven.TestData) string {
 	return g.abbreviate(c.out.String())
 }
 
-// A goldenCall is one call, and what it has received.
+// A goldenCall is one call from a golden file, with the responses that it has received so far.
 type goldenCall struct {
 	guard.Method
 	desc   protoreflect.MethodDescriptor
@@ -142,7 +143,7 @@ type goldenCall struct {
 	out    strings.Builder
 }
 
-// print writes a response, and reports whether more are wanted.
+// print records a response, and reports whether the call should read further responses.
 func (c *goldenCall) print(m proto.Message) bool {
 	var text bytes.Buffer
 	harness.Must(0, json.Compact(&text, harness.Must(protojson.Marshal(m))))
@@ -166,7 +167,7 @@ func (c *goldenCall) overGRPC(ctx context.Context, conn *grpc.ClientConn) error 
 		harness.Must(0, protojson.Unmarshal(text, request))
 		_ = stream.SendMsg(request) // RecvMsg returns the error
 	}
-	_ = stream.CloseSend() // the same
+	_ = stream.CloseSend() // RecvMsg returns the error
 	header, _ := stream.Header()
 	c.printVersion(header.Get(versionHeader))
 	for {

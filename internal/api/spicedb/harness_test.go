@@ -29,19 +29,21 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A fixture is a node with this front door, and SpiceDB's Go client. A key is a list of scopes, "all",
-// "slow" with a rate of 1, "changing" with new rights each time, or "only-TENANT".
+// A fixture is a node that serves the SpiceDB API, together with SpiceDB's Go client. The text of an API
+// key determines its rights. It is a list of scopes, or "all", or "only-TENANT". The key "slow" has a
+// rate limit of 1, and the key "changing" gets new rights on every use.
 type fixture struct {
 	*authzed.ClientWithExperimental
-	t       *testing.T
-	ctx     context.Context // with the key "all"
+	t *testing.T
+	// ctx is the context for calls with the API key "all".
+	ctx     context.Context
 	conn    *grpc.ClientConn
 	service *authz.Service
 	guard   *guard.Server
 	node    *lossyNode
 }
 
-// A lossyNode can lose writes without learning that.
+// A lossyNode is a node that can drop a write and report its outcome as unknown.
 type lossyNode struct {
 	*cluster.Node
 	loses atomic.Bool
@@ -54,7 +56,7 @@ func (n *lossyNode) Propose(ctx context.Context, c store.Command) (store.Outcome
 	return n.Node.Propose(ctx, c)
 }
 
-// open starts a fixture. now is its clock, nil = the real one.
+// open starts a fixture whose clock is now. If now is nil, it uses the real clock.
 func open(t *testing.T, now func() int64, limits guard.Config) *fixture {
 	t.Helper()
 	ctx := harness.Context(t)
@@ -152,7 +154,7 @@ func infoOf(err error) *errdetails.ErrorInfo {
 	return nil
 }
 
-// wantError checks the code of an error, and its reason without the prefix.
+// wantError fails the test unless err has the given code and reason. reason omits "ERROR_REASON_".
 func wantError(t *testing.T, err error, code codes.Code, reason string) {
 	t.Helper()
 	if info := infoOf(err); status.Code(err) != code || info.GetDomain() != "authzed.com" || info.GetReason() != "ERROR_REASON_"+reason {

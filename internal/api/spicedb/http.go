@@ -20,9 +20,10 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// registerHTTP adds the routes of registered services.
+// registerHTTP adds the HTTP routes of the named gRPC services, which must already be registered.
 func registerHTTP(to *guard.Server, services []string) {
-	isStream := map[string]bool{} // by route: the response is a stream
+	// isStream records for each route whether its response is a stream.
+	isStream := map[string]bool{}
 	to.Gateway(guard.Gateway{
 		Services: services, Patterns: map[string]guard.Auth{"/v1/": guard.AuthKey}, Handler: newGateway,
 		Refuse: func(w http.ResponseWriter, r *http.Request, e *authz.Error) { refuse(w, e, isStream[r.Pattern]) },
@@ -36,7 +37,8 @@ func newGateway(conn grpc.ClientConnInterface) http.Handler {
 	mux := runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, jsonCodec),
 		runtime.WithErrorHandler(writeError),
-		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }), // the guard passes all
+		// The gateway forwards no headers, because the guard already passes all of them as metadata.
+		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),
 		runtime.WithWriteContentLength(),
 	)
 	ctx := context.Background()
@@ -46,21 +48,24 @@ func newGateway(conn grpc.ClientConnInterface) http.Handler {
 		v1.RegisterWatchServiceHandlerClient(ctx, mux, v1.NewWatchServiceClient(conn)),
 		v1.RegisterExperimentalServiceHandlerClient(ctx, mux, v1.NewExperimentalServiceClient(conn)),
 	); err != nil {
-		panic(err) // the generated code returns none
+		panic(err) // the generated functions never return an error
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.Header.Del("Content-Type") // every body is JSON; the gateway would log invalid types
+		// Every body is treated as JSON. The gateway would log an error for an invalid content type.
+		r.Header.Del("Content-Type")
 		mux.ServeHTTP(w, r)
 	})
 }
 
-// jsonCodec is the default codec of grpc-gateway, which SpiceDB uses, with a stricter decoder.
+// jsonCodec encodes JSON like grpc-gateway's default codec, which SpiceDB uses, but decodes more
+// strictly.
 var jsonCodec = codec{&runtime.JSONPb{MarshalOptions: protojson.MarshalOptions{EmitUnpopulated: true}}}
 
 type codec struct{ *runtime.JSONPb }
 
-// NewDecoder refuses unknown fields in changes: without its misspelled caveat, precondition or part
-// of a filter, a request would grant or delete more than its sender wants.
+// NewDecoder returns a decoder that rejects unknown fields in requests that change data, and ignores
+// them in other requests. If a misspelled caveat, precondition or filter field were ignored, the
+// request would grant or delete more than its sender intended.
 func (codec) NewDecoder(r io.Reader) runtime.Decoder {
 	decoder := json.NewDecoder(r)
 	return runtime.DecoderFunc(func(into any) error {
@@ -76,7 +81,8 @@ func (codec) NewDecoder(r io.Reader) runtime.Decoder {
 	})
 }
 
-// writeError writes an error of a method, or of the gateway itself, which has no details.
+// writeError is the gateway's error handler. The gateway's own errors for unreadable requests have no
+// details, so writeError first gives them the same form as the errors of methods.
 func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
 	if st := status.Convert(err); st.Code() == codes.InvalidArgument && len(st.Proto().GetDetails()) == 0 {
 		err = statusOf(&authz.Error{Reason: apierr.MalformedRequest, Message: "the request cannot be read: " + st.Message()})
@@ -84,7 +90,8 @@ func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler,
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
 }
 
-// refuse writes a refusal of the guard as the gateway writes the errors of methods.
+// refuse writes the response to a request that the guard has rejected. It uses the same format as the
+// gateway uses for the errors of methods.
 func refuse(w http.ResponseWriter, e *authz.Error, isStream bool) {
 	st := status.Convert(statusOf(e))
 	var body any = st.Proto()

@@ -47,8 +47,8 @@ func checksOf(tuples []tuple.Tuple) (items []*v1.CheckBulkPermissionsRequestItem
 	return items
 }
 
-// acceptedByClients fails unless m can be decoded with the depth limit of clients in other languages.
-// The Go client has checked its size.
+// acceptedByClients fails the test unless m stays within the nesting limit of clients in other languages.
+// The Go client has already enforced the size limit.
 func acceptedByClients(t *testing.T, m proto.Message) {
 	t.Helper()
 	if err := (proto.UnmarshalOptions{RecursionLimit: 100}).Unmarshal(harness.Must(proto.Marshal(m)), m.ProtoReflect().New().Interface()); err != nil {
@@ -98,10 +98,12 @@ func TestLimits_OfRequests(t *testing.T) {
 	}
 }
 
-// The generated decoder would overflow the stack and end the process.
+// Deeply nested requests must be rejected. The generated decoder would overflow the stack on them and
+// crash the process.
 func TestLimits_OfNestedRequests(t *testing.T) {
 	f := open(t, nil, guard.Config{})
-	const levels = 50_000 // of Struct, its entry, Value
+	// Each level consists of three messages: a Struct, its map entry and a Value.
+	const levels = 50_000
 	sizes := make([]int, 3*levels)
 	for i := len(sizes) - 2; i >= 0; i-- {
 		sizes[i] = 1 + protowire.SizeBytes(sizes[i+1])
@@ -199,7 +201,8 @@ func TestLimits_OfTracesAndTrees(t *testing.T) {
 	wantError(t, err, codes.FailedPrecondition, "UNSPECIFIED")
 }
 
-// The import is larger than the memory for requests, and the export than a message.
+// The import is larger than the server's memory budget for requests, and the export does not fit into
+// one message.
 func TestLimits_OfLargeStreams(t *testing.T) {
 	f := open(t, nil, guard.Config{MaxBytes: 4 << 20})
 	f.writeSchema(viewerSchema)
@@ -223,7 +226,7 @@ func TestLimits_OfLargeStreams(t *testing.T) {
 		t.Errorf("%d were exported, and %d over HTTP", exported, strings.Count(text, `"relation"`))
 	}
 
-	// A client that leaves in the middle of a stream holds nothing afterwards.
+	// After a client disconnects in the middle of a stream, the server must release all its resources.
 	conn := harness.Must(net.Dial("tcp", f.conn.Target()))
 	harness.Must(io.WriteString(conn, "POST /v1/relationships/exportbulk HTTP/1.1\r\nHost: pemba\r\nAuthorization: Bearer all\r\n\r\n"))
 	harness.Must(conn.Read(make([]byte, 1)))
@@ -258,7 +261,8 @@ func TestWatch_SplitsLargeRevisions(t *testing.T) {
 	f.writeSchema(viewerSchema)
 	from, tuples := f.touch(viewers(1, 2)), viewers(45, 1)
 	var write authz.WriteRequest
-	for _, t := range tuples { // small as JSON, large as a message
+	// These contexts are small as JSON but large as protobuf messages.
+	for _, t := range tuples {
 		t.Caveat, t.Context = "has", `{"data":[`+strings.Repeat("0,", 6000)+`0]}`
 		write.Updates = append(write.Updates, authz.Update{Op: authz.Touch, Tuple: t})
 	}

@@ -12,8 +12,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// lookupPermissionship also serves excluded subjects, for which "has permission" means that the
-// exclusion is certain.
+// lookupPermissionship converts the decision of a lookup result. Every decision that is not conditional
+// becomes HAS_PERMISSION. Denied subjects are sent only as exclusions from a wildcard, where
+// HAS_PERMISSION means "is certainly excluded".
 func lookupPermissionship(d authz.Decision) v1.LookupPermissionship {
 	if d == authz.Conditional {
 		return v1.LookupPermissionship_LOOKUP_PERMISSIONSHIP_CONDITIONAL_PERMISSION
@@ -21,11 +22,13 @@ func lookupPermissionship(d authz.Decision) v1.LookupPermissionship {
 	return v1.LookupPermissionship_LOOKUP_PERMISSIONSHIP_HAS_PERMISSION
 }
 
-// eachListed calls use for the results of a list, until one is undecidable or use fails.
+// eachListed calls use for each result of list. It stops and returns the error if a result could not
+// be decided or if use fails.
 func eachListed(stream grpc.ServerStream, list *authz.List, use func(authz.Listed) error) error {
 	var failed error
 	err := list.Each(stream.Context(), func(r authz.Listed) bool {
-		if failed = r.Err; failed == nil {
+		failed = r.Err
+		if failed == nil {
 			failed = use(r)
 		}
 		return failed == nil
@@ -47,15 +50,19 @@ func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream 
 	if err != nil {
 		return err
 	}
-	reply, release := &v1.LookupResourcesResponse{LookedUpAt: &v1.ZedToken{Token: list.Token}, AfterResultCursor: &v1.Cursor{}}, list.ReleaseSlot
+	reply := &v1.LookupResourcesResponse{LookedUpAt: &v1.ZedToken{Token: list.Token}, AfterResultCursor: &v1.Cursor{}}
+	release := list.ReleaseSlot
 	return eachListed(stream, list, func(r authz.Listed) error {
-		reply.ResourceObjectId, reply.AfterResultCursor.Token = r.ID, list.CursorAfter()
-		reply.Permissionship, reply.PartialCaveatInfo = lookupPermissionship(r.Decision), partialInfo(r.Decision, r.Missing)
+		reply.ResourceObjectId = r.ID
+		reply.AfterResultCursor.Token = list.CursorAfter()
+		reply.Permissionship = lookupPermissionship(r.Decision)
+		reply.PartialCaveatInfo = partialInfo(r.Decision, r.Missing)
 		return guard.SendReleasingSlot(stream, reply, release)
 	})
 }
 
-// LookupSubjects sends the wildcard last, when its exceptions are known.
+// LookupSubjects streams the subjects that have a permission on a resource. It sends the wildcard last,
+// because that message must list all the subjects that are excluded from it.
 func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream grpc.ServerStreamingServer[v1.LookupSubjectsResponse]) error {
 	list, err := s.listSubjects(stream, r)
 	if err != nil {
@@ -65,7 +72,7 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 		return guard.SendReleasingSlot(stream, subjectResponse(list.Token, resolvedSubject(r), excluded), list.ReleaseSlot)
 	}
 	var (
-		wildcard      authz.Listed // denied unless it is listed
+		wildcard      authz.Listed // stays Denied unless the list contains the wildcard
 		excluded      []*v1.ResolvedSubject
 		excludedBytes int
 	)
@@ -78,10 +85,14 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 		if withWildcard && r.IsException {
 			subject := resolvedSubject(r)
 			excluded = append(excluded, subject)
-			if excludedBytes += proto.Size(subject) + len(r.ID) + 6; excludedBytes > maxMessageBytes {
+			// The response has each ID a second time, in a deprecated field.
+			const framingBytes = 6
+			excludedBytes += proto.Size(subject) + len(r.ID) + framingBytes
+			if excludedBytes > maxMessageBytes {
 				return responseTooLarge("the subjects that are excluded from the wildcard", `use "pemba list subjects", which streams them`)
 			}
-			if r.IsNegated { // only the wildcard grants it anything
+			// A subject that only exclusions mention is not a result of its own.
+			if r.IsNegated {
 				return nil
 			}
 		}
@@ -117,7 +128,8 @@ func resolvedSubject(r authz.Listed) *v1.ResolvedSubject {
 	return &v1.ResolvedSubject{SubjectObjectId: r.ID, Permissionship: lookupPermissionship(r.Decision), PartialCaveatInfo: partialInfo(r.Decision, r.Missing)}
 }
 
-// subjectResponse also sets the deprecated fields, which older clients read.
+// subjectResponse returns the response for one subject. It also sets the deprecated fields, because
+// older clients read them.
 func subjectResponse(token string, s *v1.ResolvedSubject, excluded []*v1.ResolvedSubject) *v1.LookupSubjectsResponse {
 	var ids []string
 	for _, e := range excluded {

@@ -22,7 +22,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestOracle_AgreesOnRandomSchemas runs for the duration PEMBA_SIM, from the seed PEMBA_SEED.
+// TestOracle_AgreesOnRandomSchemas compares the API's answers with a reference implementation. The
+// environment variables PEMBA_SIM and PEMBA_SEED set the duration and the first seed.
 func TestOracle_AgreesOnRandomSchemas(t *testing.T) {
 	now := random.Begin + 5*int64(time.Second)
 	f := open(t, func() int64 { return now }, guard.Config{})
@@ -57,7 +58,7 @@ func TestOracle_AgreesOnRandomSchemas(t *testing.T) {
 	}
 }
 
-// A world is a random tenant, with one context for all questions.
+// A world is a tenant with a random schema and random tuples. All its checks use the same caveat context.
 type world struct {
 	fixture
 	*oracle.World
@@ -88,7 +89,7 @@ var (
 	listValues  = map[v1.LookupPermissionship]oracle.Value{1: oracle.Allowed, 2: oracle.Conditional}
 )
 
-// compareSubject compares the checks, traces and lists of one subject.
+// compareSubject compares the checks, traces and lists for one subject with the reference's answers.
 func (w *world) compareSubject(subject tuple.Subject) {
 	table, atoms := w.solve(subject), w.atoms()
 	request := &v1.CheckBulkPermissionsRequest{}
@@ -121,7 +122,8 @@ func (w *world) compareTrace(s *v1.CheckDebugTrace, table oracle.Table) {
 	}
 }
 
-// compareResources compares the list of some objects of one type and relation.
+// compareResources compares LookupResources with the reference's answers for objects, which all have the
+// same type and relation.
 func (w *world) compareResources(objects []oracle.Atom, subject tuple.Subject, table oracle.Table) {
 	r := &v1.LookupResourcesRequest{ResourceObjectType: objects[0].Object.Type, Permission: objects[0].Relation, Subject: protoSubject(subject), Context: w.protoContext}
 	all, err := readAll(w.LookupResources(w.ctx, r))
@@ -191,7 +193,7 @@ func (w *world) compareReads() {
 	})
 }
 
-// compareSubjects compares what a client concludes from LookupSubjects about each subject of a type.
+// compareSubjects checks that LookupSubjects implies the reference's answer for each subject of a type.
 func (w *world) compareSubjects(typ string) {
 	tables := map[string]oracle.Table{}
 	for _, o := range append(random.Objects(typ), tuple.Object{ID: "nobody"}) {

@@ -26,9 +26,11 @@ func (s *permissionServer) ReadRelationships(r *v1.ReadRelationshipsRequest, str
 		return err
 	}
 	var failed error
-	reply, release := &v1.ReadRelationshipsResponse{ReadAt: &v1.ZedToken{Token: reading.Token}, AfterResultCursor: &v1.Cursor{}}, reading.ReleaseSlot
+	reply := &v1.ReadRelationshipsResponse{ReadAt: &v1.ZedToken{Token: reading.Token}, AfterResultCursor: &v1.Cursor{}}
+	release := reading.ReleaseSlot
 	err = reading.Each(ctx, func(t tuple.Tuple) bool {
-		reply.Relationship, reply.AfterResultCursor.Token = protoTuple(t), reading.CursorAfter()
+		reply.Relationship = protoTuple(t)
+		reply.AfterResultCursor.Token = reading.CursorAfter()
 		failed = guard.SendReleasingSlot(stream, reply, release)
 		return failed == nil
 	})
@@ -52,11 +54,13 @@ func (s *permissionServer) ExportBulkRelationships(r *v1.ExportBulkRelationships
 // defaultPage is the number of tuples in a message of an export, unless the request has a limit.
 const defaultPage = 1000
 
-// export sends all selected tuples in the messages that response makes. The limit is that of one message.
+// export streams all tuples that r selects, and builds each message with response. The limit in r is
+// the number of tuples per message, not the total.
 func (s *permissionServer) export(r exportMessage, stream grpc.ServerStream, response func([]*v1.Relationship, *v1.Cursor) any) error {
 	reading, err := s.openExport(r, stream)
 	if domainError(err, apierr.NoSchema) != nil && r.GetOptionalRelationshipFilter() == nil {
-		return nil // there are no tuples
+		// A tenant without a schema has no tuples to export.
+		return nil
 	} else if err != nil {
 		return err
 	}
@@ -71,7 +75,8 @@ func (s *permissionServer) export(r exportMessage, stream grpc.ServerStream, res
 	}
 	limit := cmp.Or(int(r.GetOptionalLimit()), defaultPage)
 	err = reading.Each(stream.Context(), func(t tuple.Tuple) bool {
-		page, bytes = append(page, protoTuple(t)), bytes+t.Size()
+		page = append(page, protoTuple(t))
+		bytes += t.Size()
 		if len(page) == limit || bytes >= batchBytes {
 			send()
 		}

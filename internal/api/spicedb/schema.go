@@ -18,8 +18,8 @@ type schemaServer struct {
 	base
 }
 
-// ReadSchema has no consistency in its request. It reads the latest schema, because backups export at
-// its token.
+// ReadSchema returns the latest schema. The request cannot choose a consistency, and backup tools
+// export the tuples at the token of the response, so the read must not be stale.
 func (s *schemaServer) ReadSchema(ctx context.Context, _ *v1.ReadSchemaRequest) (*v1.ReadSchemaResponse, error) {
 	source, token, err := s.service.ReadSchema(ctx, s.begin(ctx), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
@@ -28,7 +28,8 @@ func (s *schemaServer) ReadSchema(ctx context.Context, _ *v1.ReadSchemaRequest) 
 	return &v1.ReadSchemaResponse{SchemaText: source, ReadAt: &v1.ZedToken{Token: token}}, nil
 }
 
-// schemaNotFound returns the error of a request that reads the schema.
+// schemaNotFound makes the error for a tenant without a schema a NOT_FOUND error, as SpiceDB reports it
+// when the schema is read. It returns other errors unchanged.
 func schemaNotFound(err error) error {
 	if e := domainError(err, apierr.NoSchema); e != nil {
 		return withRow(e, noSchemaToRead)
@@ -61,12 +62,15 @@ func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaReq
 	if err != nil {
 		return nil, schemaNotFound(err)
 	}
-	reply, bytes := &v1.ReflectSchemaResponse{ReadAt: &v1.ZedToken{Token: p.Token}}, 0
+	reply := &v1.ReflectSchemaResponse{ReadAt: &v1.ZedToken{Token: p.Token}}
+	bytes := 0
 	for _, d := range p.Schema().Definitions {
 		if selected := filters.ofDefinition(d.Name); len(filters) == 0 || len(selected) > 0 {
 			definition := reflectDefinition(d, selected)
 			reply.Definitions = append(reply.Definitions, definition)
-			if bytes += definition.SizeVT() + 4; bytes > maxMessageBytes {
+			// Stop as soon as the response is too large. The check below then returns the error.
+			bytes += definition.SizeVT() + elementOverhead
+			if bytes > maxMessageBytes {
 				break
 			}
 		}
@@ -92,7 +96,9 @@ func (fs schemaFilters) validate() error {
 		return tooMany(tooManyFilters, "filter", len(fs), maxSchemaFilters)
 	}
 	for i, f := range fs {
-		hasDefinition, hasRelation, hasPermission := f.GetOptionalDefinitionNameFilter() != "", f.GetOptionalRelationNameFilter() != "", f.GetOptionalPermissionNameFilter() != ""
+		hasDefinition := f.GetOptionalDefinitionNameFilter() != ""
+		hasRelation := f.GetOptionalRelationNameFilter() != ""
+		hasPermission := f.GetOptionalPermissionNameFilter() != ""
 		if hasDefinition && f.GetOptionalCaveatNameFilter() != "" || hasRelation && hasPermission || !hasDefinition && (hasRelation || hasPermission) {
 			return invalid(at("optional_filters", i), "the filter combines names that do not belong together", "name a caveat, or a definition and at most a relation or a permission")
 		}
@@ -100,12 +106,12 @@ func (fs schemaFilters) validate() error {
 	return nil
 }
 
-// selects reports whether the given field of a filter is a prefix of name.
+// selects reports whether some filter has a prefix of name in the given field. Empty fields do not count.
 func (fs schemaFilters) selects(name string, field func(*v1.ReflectionSchemaFilter) string) bool {
 	return slices.ContainsFunc(fs, func(f *v1.ReflectionSchemaFilter) bool { return field(f) != "" && strings.HasPrefix(name, field(f)) })
 }
 
-// ofDefinition returns the filters that select a definition.
+// ofDefinition returns the filters that match the definition with the given name.
 func (fs schemaFilters) ofDefinition(name string) (selected schemaFilters) {
 	for i := range fs {
 		if fs[i:i+1].selects(name, (*v1.ReflectionSchemaFilter).GetOptionalDefinitionNameFilter) {
@@ -115,7 +121,8 @@ func (fs schemaFilters) ofDefinition(name string) (selected schemaFilters) {
 	return selected
 }
 
-// selectsMember is selects for a relation or permission. If no filter has the field, all are selected.
+// selectsMember reports whether the filters select the relation or permission with the given name. If
+// no filter sets field, every name is selected.
 func (fs schemaFilters) selectsMember(name string, field func(*v1.ReflectionSchemaFilter) string) bool {
 	return fs.selects(name, field) || !slices.ContainsFunc(fs, func(f *v1.ReflectionSchemaFilter) bool { return field(f) != "" })
 }

@@ -1,5 +1,6 @@
-// Package spicedb is the front door for SpiceDB's clients: authzed.api.v1 over gRPC and HTTP. It
-// translates requests, answers and errors and decides nothing. See DESIGN.md.
+// Package spicedb serves SpiceDB's API, authzed.api.v1, over gRPC and HTTP, so that SpiceDB's clients
+// work with pemba. It only converts requests, responses and errors. All decisions are made by package
+// authz. See DESIGN.md.
 package spicedb
 
 import (
@@ -18,12 +19,13 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// Config configures the front door.
+// Config configures the SpiceDB API.
 type Config struct {
 	Service *authz.Service
-	Version string // of pemba
+	// Version is pemba's version. It is reported to clients that ask for the server's version.
+	Version string
 
-	// Checkpoints is the time between two checkpoints of a watch. Default 5 s.
+	// Checkpoints is the time between two checkpoints of a watch. The default is 5 seconds.
 	Checkpoints time.Duration
 }
 
@@ -50,7 +52,8 @@ func rule(kind guard.Kind, scopes authz.Scopes) guard.Rule {
 	return guard.Rule{Kind: kind, Scopes: scopes, Tenant: guard.CallerTenant}
 }
 
-// The guard's rules for each service. Traces also need ScopeRead, which authz requires.
+// These tables have the rule that package guard enforces for each method. A check with a debug trace
+// also needs ScopeRead, which package authz enforces.
 var (
 	permissionRules = guard.Rules{
 		"CheckPermission":         rule(guard.KindCheck, authz.ScopeCheck),
@@ -61,9 +64,9 @@ var (
 		"ReadRelationships":       rule(guard.KindRead, authz.ScopeRead),
 		"ExportBulkRelationships": rule(guard.KindRead, authz.ScopeRead),
 		"WriteRelationships":      rule(guard.KindWrite, authz.ScopeWrite),
-		// It may take many commands.
+		// DeleteRelationships has a longer deadline, because a large deletion takes many writes.
 		"DeleteRelationships": {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: guard.CallerTenant, TimeoutFactor: 4},
-		// It keeps the tuples of a command in memory, so it takes a slot.
+		// An import buffers many tuples, so it is limited like an expensive read.
 		"ImportBulkRelationships": rule(guard.KindRead, authz.ScopeWrite),
 	}
 
@@ -92,10 +95,10 @@ var (
 	}
 )
 
-// base is what all services need.
+// base holds the dependencies that the gRPC services of this package share.
 type base struct {
 	service *authz.Service
-	version string // for versionHeader
+	version string // the value of versionHeader
 	log     *slog.Logger
 }
 
@@ -104,7 +107,7 @@ type permissionServer struct {
 	base
 }
 
-// Headers of the protocol. Over HTTP, they may have gatewayPrefix.
+// These are the headers of SpiceDB's protocol. Over HTTP, their names may start with gatewayPrefix.
 const (
 	requestVersionHeader = "io.spicedb.requestversion"
 	requestTraceHeader   = "io.spicedb.requestdebuginfo"
@@ -116,20 +119,23 @@ func hasHeader(ctx context.Context, name string) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, name)) > 0
 }
 
-// begin answers the headers of a request, and returns its tenant.
+// begin is the first step of every method. It sets the version header if the client has asked for it,
+// and returns the caller's tenant.
 func (b *base) begin(ctx context.Context) (tenant string) {
+	// Setting a header fails only if the client is gone.
 	if hasHeader(ctx, requestVersionHeader) {
-		_ = grpc.SetHeader(ctx, metadata.Pairs(versionHeader, b.version)) // fails only if the client is gone
+		_ = grpc.SetHeader(ctx, metadata.Pairs(versionHeader, b.version))
 	} else if hasHeader(ctx, gatewayPrefix+requestVersionHeader) {
-		_ = grpc.SetHeader(ctx, metadata.Pairs(gatewayPrefix+versionHeader, b.version)) // the same
+		_ = grpc.SetHeader(ctx, metadata.Pairs(gatewayPrefix+versionHeader, b.version))
 	}
 	return guard.Tenant(ctx)
 }
 
 var buildIdentifier = regexp.MustCompile(`[0-9A-Za-z-]+`)
 
-// versionOf returns the version of SpiceDB whose API this is, with pemba's as the build. zed looks
-// for updates on the internet unless this is a valid semantic version with a build.
+// versionOf returns the version to report to clients: the SpiceDB version whose API pemba implements,
+// with pemba's version as the build metadata. Unless it gets a valid semantic version with build
+// metadata, SpiceDB's command-line tool zed contacts the internet to look for updates.
 func versionOf(pemba string) string {
 	return strings.Join(append([]string{"v1.56.0+pemba"}, buildIdentifier.FindAllString(pemba, -1)...), ".")
 }

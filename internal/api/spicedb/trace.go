@@ -36,8 +36,8 @@ func (s *permissionServer) traceBatch(ctx context.Context, r authz.BatchRequest,
 	return answer, traces, err
 }
 
-// A tracer translates an explanation. A trace has only its steps for relations and permissions, not
-// those for operators and tuples.
+// A tracer converts the explanation of a check to a SpiceDB debug trace. The trace keeps only the steps
+// for relations and permissions, and omits the steps for operators and tuples.
 type tracer struct {
 	schema    *schema.Schema
 	subject   *v1.SubjectReference
@@ -50,7 +50,8 @@ var traceResults = [...]v1.CheckDebugTrace_Permissionship{
 	authz.OutcomeAllowed:     v1.CheckDebugTrace_PERMISSIONSHIP_HAS_PERMISSION,
 }
 
-// trace translates the step of a relation or permission, and as many below it as the limits allow.
+// trace converts the step of a relation or permission, with as many of its descendants as fit into the
+// limits on depth and size.
 func (t *tracer) trace(s *authz.Step, level int) *v1.CheckDebugTrace {
 	out := &v1.CheckDebugTrace{
 		Resource: protoObject(s.Object), Permission: s.Relation, PermissionType: v1.CheckDebugTrace_PERMISSION_TYPE_RELATION,
@@ -60,11 +61,12 @@ func (t *tracer) trace(s *authz.Step, level int) *v1.CheckDebugTrace {
 		out.PermissionType = v1.CheckDebugTrace_PERMISSION_TYPE_PERMISSION
 	}
 	out.CaveatEvaluationInfo = caveatInfo(s, t.bytesLeft)
-	const nesting = 12 // bytes for tags and lengths
+	const nesting = 12 // bytes for the tags and lengths that embed the step in its parent
 	t.bytesLeft -= proto.Size(out) + nesting
 	below := subproblems(nil, s)
 	if len(below) == 0 && s.Kind != authz.StepSkipped && s.Kind != authz.StepCycle {
-		return out // zed shows the subject below an allowed step without subproblems
+		// Leave the list of subproblems unset. The zed tool then shows the subject below an allowed step.
+		return out
 	}
 	problems := &v1.CheckDebugTrace_SubProblems{}
 	out.Resolution = &v1.CheckDebugTrace_SubProblems_{SubProblems: problems}
@@ -80,7 +82,8 @@ func (t *tracer) trace(s *authz.Step, level int) *v1.CheckDebugTrace {
 // maxStepBytes is the usual size of a step without its object, subject and caveat.
 const maxStepBytes = 128
 
-// subproblems appends the nearest steps below s that are for relations and permissions and were evaluated.
+// subproblems appends to found the closest descendants of s that are steps for relations or
+// permissions. It leaves out the steps that were not evaluated.
 func subproblems(found []*authz.Step, s *authz.Step) []*authz.Step {
 	for _, child := range s.Children {
 		if child.Relation == "" {
@@ -98,10 +101,12 @@ var caveatResults = [...]v1.CaveatEvalInfo_Result{
 	authz.OutcomeAllowed:     v1.CaveatEvalInfo_RESULT_TRUE,
 }
 
-// caveatInfo describes a caveat that has the outcome of s, in at most about maxBytes. A conditional step
-// always has one, because zed needs it; others may have nil.
+// caveatInfo describes the caveat that explains the outcome of s, or returns nil if there is no such
+// caveat. For a conditional step it never returns nil, because the zed tool would crash. If the
+// description exceeds maxBytes, the caveat's expression and context are omitted.
 func caveatInfo(s *authz.Step, maxBytes int) *v1.CaveatEvalInfo {
-	info, c := &v1.CaveatEvalInfo{Result: caveatResults[s.Outcome]}, findCaveat(s, s.Outcome)
+	info := &v1.CaveatEvalInfo{Result: caveatResults[s.Outcome]}
+	c := findCaveat(s, s.Outcome)
 	if s.Outcome == authz.OutcomeConditional {
 		info.PartialCaveatInfo = &v1.PartialCaveatInfo{MissingRequiredContext: s.Missing}
 	} else if c == nil {
@@ -110,9 +115,13 @@ func caveatInfo(s *authz.Step, maxBytes int) *v1.CaveatEvalInfo {
 	if c == nil {
 		return info
 	}
-	info.CaveatName, info.Expression, info.Context = c.Name, c.Expression, protoStruct(c.Context)
+	info.CaveatName = c.Name
+	info.Expression = c.Expression
+	info.Context = protoStruct(c.Context)
 	for name, value := range info.Context.GetFields() {
-		const maxDepth = 3 // each is three of the levels that maxLevels leaves
+		// Each level of a value takes up to three levels of protobuf messages, and a trace of maxLevels
+		// leaves few of the 100 levels that clients accept.
+		const maxDepth = 3
 		if depthOf(value) > maxDepth {
 			info.Context.Fields[name] = structpb.NewStringValue("(nested too deeply)")
 		}
@@ -123,8 +132,8 @@ func caveatInfo(s *authz.Step, maxBytes int) *v1.CaveatEvalInfo {
 	return info
 }
 
-// findCaveat returns the first caveat with an outcome in the tuples of s. A conditional one may also be
-// in its subproblems.
+// findCaveat returns the first caveat on the tuples of s that has the given outcome, or nil. For a
+// conditional outcome, it also searches the relations and permissions below s.
 func findCaveat(s *authz.Step, outcome authz.Outcome) *authz.CaveatUse {
 	for _, child := range s.Children {
 		if child.Caveat != nil && child.Caveat.Outcome == outcome && child.Outcome == outcome {

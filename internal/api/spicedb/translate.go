@@ -10,18 +10,25 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// What clients accept by default.
+// These limits keep responses within what gRPC clients accept by default.
 const (
-	maxMessageBytes = 4<<20 - 4<<10 // with room for tokens
-	maxLevels       = 40            // of a trace or tree; each is two of the 100 levels of a message
+	// maxMessageBytes is a little less than 4 MiB, which leaves room for tokens.
+	maxMessageBytes = 4<<20 - 4<<10
+	// maxLevels limits the depth of a trace or a tree. Each level takes two of the 100 levels of
+	// nested messages that clients accept.
+	maxLevels = 40
 )
 
-// batchBytes is the size, by tuple.Tuple.Size, from which a message of a stream takes no more tuples. A
-// context can be six times as large in a message.
+// elementOverhead is the number of bytes for the tag and the length of an element of a repeated field.
+const elementOverhead = 4
+
+// batchBytes is the total size of tuples, as measured by tuple.Tuple.Size, at which a message of a
+// stream is full. It is far below maxMessageBytes, because a caveat context can be six times as large
+// in a message.
 const batchBytes = 512 << 10
 
-// Absent messages translate to zero values, whose names are not valid.
-
+// objectOf converts an object without validating it. A nil message becomes the zero Object, which fails
+// validation later because its names are empty.
 func objectOf(o *v1.ObjectReference) tuple.Object {
 	return tuple.Object{Type: o.GetObjectType(), ID: o.GetObjectId()}
 }
@@ -34,16 +41,18 @@ func subjectOf(s *v1.SubjectReference) tuple.Subject {
 	return subject
 }
 
-// keyOf translates a relationship without its caveat and expiry. authz validates it.
+// keyOf converts a relationship to a tuple without its caveat and expiry. Validation is left to package
+// authz.
 func keyOf(r *v1.Relationship) tuple.Tuple {
 	return tuple.Tuple{Object: objectOf(r.GetResource()), Relation: r.GetRelation(), Subject: subjectOf(r.GetSubject())}
 }
 
-// tupleOf translates the relationship at index i of a field.
+// tupleOf converts a relationship, with its caveat and expiry. Errors name the relationship as field[i].
 func tupleOf(field string, i int, r *v1.Relationship) (t tuple.Tuple, err error) {
 	t = keyOf(r)
 	if c := r.GetOptionalCaveat(); c != nil {
-		if t.Caveat = c.GetCaveatName(); t.Caveat == "" {
+		t.Caveat = c.GetCaveatName()
+		if t.Caveat == "" {
 			return t, invalid(at(field, i), "the caveat has no name", "set its name, or omit the caveat")
 		}
 		if t.Context, err = storedContextOf(field, i, t, c.GetContext()); err != nil {
@@ -52,7 +61,8 @@ func tupleOf(field string, i int, r *v1.Relationship) (t tuple.Tuple, err error)
 	}
 	if expiry := r.GetOptionalExpiresAt(); expiry != nil {
 		var ok bool
-		if t.Expires, ok = tuple.ExpiryOf(expiry.AsTime()); !ok || !expiry.IsValid() {
+		t.Expires, ok = tuple.ExpiryOf(expiry.AsTime())
+		if !ok || !expiry.IsValid() {
 			return t, invalid(at(field, i), "the expiry is not a time between 1970 and 9999", "correct it, or omit it for a relationship that does not expire")
 		}
 	}
@@ -61,7 +71,7 @@ func tupleOf(field string, i int, r *v1.Relationship) (t tuple.Tuple, err error)
 
 func at(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
 
-// filterOf translates and validates a filter, which must not be empty.
+// filterOf converts and validates a filter, which must not be empty. field is its path in the request.
 func filterOf(field string, p *v1.RelationshipFilter) (tuple.Filter, error) {
 	subject := p.GetOptionalSubjectFilter()
 	f := tuple.Filter{
@@ -72,7 +82,8 @@ func filterOf(field string, p *v1.RelationshipFilter) (tuple.Filter, error) {
 		f.SubjectRelation = tuple.Plain
 	}
 	switch {
-	case len(p.ProtoReflect().GetUnknown())+len(subject.ProtoReflect().GetUnknown()) > 0: // without it, the filter may select more
+	case len(p.ProtoReflect().GetUnknown())+len(subject.ProtoReflect().GetUnknown()) > 0:
+		// Ignoring an unknown field could make the filter select more than the client intended.
 		return f, invalid(field+".filter", "the filter has a field of a later version of the API", "omit it, or upgrade the server")
 	case subject != nil && f.SubjectType == "":
 		return f, invalid(field+".filter", "the subject filter has no type", "set subject_type, or omit the subject filter")
@@ -103,7 +114,8 @@ func protoTuple(t tuple.Tuple) *v1.Relationship {
 	return r
 }
 
-// partialInfo names the missing context of a conditional decision; nil for others.
+// partialInfo returns the message that lists the missing context of a conditional decision. It returns
+// nil for any other decision.
 func partialInfo(d authz.Decision, missing []string) *v1.PartialCaveatInfo {
 	if d != authz.Conditional {
 		return nil

@@ -10,7 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// unimplemented says that pemba lacks a part of the API.
+// unimplemented returns the error for a part of SpiceDB's API that pemba lacks. what names that part,
+// and instead suggests an alternative.
 func unimplemented(what, instead string) error {
 	st := status.Newf(codes.Unimplemented, "pemba does not implement %s: %s", what, instead)
 	detailed, _ := st.WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: v1.ErrorReason_ERROR_REASON_UNSPECIFIED.String()})

@@ -14,7 +14,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-const maxWatchFilters = 200 // or types
+// maxWatchFilters limits the number of filters or object types in a Watch request.
+const maxWatchFilters = 200
 
 type watchServer struct {
 	v1.UnimplementedWatchServiceServer
@@ -22,7 +23,8 @@ type watchServer struct {
 	checkpoints time.Duration
 }
 
-// Watch always sends the changes of tuples, whichever kinds are requested: zed relies on that.
+// Watch streams the changes to a tenant. It sends tuple changes even if the request lists only other
+// kinds of updates, because SpiceDB's command-line tool zed relies on that.
 func (s *watchServer) Watch(r *v1.WatchRequest, stream grpc.ServerStreamingServer[v1.WatchResponse]) error {
 	ctx := stream.Context()
 	request, err := s.requestOf(ctx, r)
@@ -33,15 +35,18 @@ func (s *watchServer) Watch(r *v1.WatchRequest, stream grpc.ServerStreamingServe
 	if err != nil {
 		return err
 	}
-	if err := stream.SendHeader(nil); err != nil { // the watch has begun
+	// Sending the header tells the client that the watch has started.
+	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
 	withSchema := slices.Contains(r.GetOptionalUpdateKinds(), v1.WatchKind_WATCH_KIND_INCLUDE_SCHEMA_UPDATES)
 	withCheckpoints := slices.Contains(r.GetOptionalUpdateKinds(), v1.WatchKind_WATCH_KIND_INCLUDE_CHECKPOINTS)
+	// sent is the token of the last revision that was sent, and due is the time of the next checkpoint.
 	for sent, due := watch.Token(), time.Now(); ; {
 		guard.SetResumeToken(ctx, sent)
 		if now := time.Now(); !now.Before(due) {
-			if due = now.Add(s.checkpoints); withCheckpoints {
+			due = now.Add(s.checkpoints)
+			if withCheckpoints {
 				if err := stream.Send(&v1.WatchResponse{ChangesThrough: &v1.ZedToken{Token: sent}, IsCheckpoint: true}); err != nil {
 					return err
 				}
@@ -84,8 +89,9 @@ func (s *watchServer) requestOf(ctx context.Context, r *v1.WatchRequest) (reques
 	return request, err
 }
 
-// sendRevision sends the changes of a revision, if it has any. A large one takes several messages. All
-// but the last have the token before, so that a client that resumes from them misses nothing.
+// sendRevision sends the changes of a revision, if it has any. A large revision takes several messages.
+// Only the last carries the revision's token. The others carry before, the token of the previous
+// revision, so that a client that resumes from one of them misses nothing.
 func sendRevision(stream grpc.ServerStreamingServer[v1.WatchResponse], r authz.WatchedRevision, before string) error {
 	for changes := r.Tuples; len(changes) > 0 || r.Schema; {
 		reply := &v1.WatchResponse{ChangesThrough: &v1.ZedToken{Token: before}, OptionalTransactionMetadata: protoStruct(r.Metadata)}
@@ -97,10 +103,14 @@ func sendRevision(stream grpc.ServerStreamingServer[v1.WatchResponse], r authz.W
 			if changes[0].Deleted {
 				update.Operation = v1.RelationshipUpdate_OPERATION_DELETE
 			}
-			reply.Updates, bytes = append(reply.Updates, update), bytes+update.SizeVT()+4
+			reply.Updates = append(reply.Updates, update)
+			bytes += update.SizeVT() + elementOverhead
 		}
 		if len(changes) == 0 {
-			reply.ChangesThrough.Token, reply.SchemaUpdated, r.Schema = r.Token, r.Schema, false
+			reply.ChangesThrough.Token = r.Token
+			reply.SchemaUpdated = r.Schema
+			// The schema change has been reported, so the loop can end.
+			r.Schema = false
 		}
 		if err := stream.Send(reply); err != nil {
 			return err
@@ -109,6 +119,6 @@ func sendRevision(stream grpc.ServerStreamingServer[v1.WatchResponse], r authz.W
 	return nil
 }
 
-// watchBytes is the size from which a message takes no more updates. It leaves room for the largest
-// update, and twice for the largest metadata.
+// watchBytes is the size at which a Watch message is full. It leaves room for one more update of the
+// largest size, and for two copies of the largest transaction metadata.
 const watchBytes = 2 << 20

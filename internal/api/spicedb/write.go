@@ -18,7 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Limits of a write.
+// These limit the number of updates and preconditions in one write.
 const (
 	maxUpdates       = 10_000
 	maxPreconditions = 1000
@@ -90,7 +90,8 @@ func preconditionsOf(in []*v1.Precondition) (preconditions []authz.Precondition,
 	return preconditions, nil
 }
 
-// withPrecondition describes the precondition that has failed, if that is the error, in its metadata.
+// withPrecondition adds the filter and the operation of the failed precondition to the metadata of err.
+// It returns err unchanged if err is not about a failed precondition.
 func withPrecondition(err error, preconditions []authz.Precondition) error {
 	e := domainError(err, apierr.PreconditionFailed)
 	if e == nil {
@@ -109,7 +110,8 @@ func withPrecondition(err error, preconditions []authz.Precondition) error {
 	return out
 }
 
-// withFilter returns a copy of e with the fields of a filter in its metadata.
+// withFilter returns a copy of e whose metadata also has the non-empty fields of f, with prefix before
+// their names.
 func withFilter(e *authz.Error, prefix string, f tuple.Filter) *authz.Error {
 	out := *e
 	out.Metadata = map[string]string{}
@@ -171,13 +173,16 @@ func (s *permissionServer) ImportBulkRelationships(stream grpc.ClientStreamingSe
 	return stream.SendAndClose(&v1.ImportBulkRelationshipsResponse{NumLoaded: created})
 }
 
-// createAll creates the relationships that receive returns until io.EOF.
+// createAll creates the relationships that receive returns, until receive returns io.EOF. A large import
+// takes several writes, so after an error the first created relationships remain stored.
 func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.Relationship, error)) (created uint64, err error) {
 	created, err = s.service.CreateAll(ctx, guard.AuditCaller(ctx), s.begin(ctx), func(yield func(tuple.Tuple, error) bool) {
 		for i := 0; ; {
 			batch, err := receive()
 			if err != nil {
-				_ = errors.Is(err, io.EOF) || yield(tuple.Tuple{}, err)
+				if !errors.Is(err, io.EOF) {
+					yield(tuple.Tuple{}, err)
+				}
 				return
 			}
 			for _, r := range batch {
@@ -193,10 +198,12 @@ func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.
 		return created, err
 	}
 	e := *cause
-	if i, ok := indexIn(e.Field, "updates"); ok { // of the last write
+	// The error has an index into the last write. Convert it to an index into the whole import.
+	if i, ok := indexIn(e.Field, "updates"); ok {
 		e.Field = at("relationships", int(created)+i)
 	}
-	if created > 0 && e.Metadata["durable"] == "" { // an error of the request
+	// An error that arose while reading the request does not say yet how many tuples were stored.
+	if created > 0 && e.Metadata["durable"] == "" {
 		e.Message = fmt.Sprintf("the first %d tuples are durable, then: %s", created, e.Message)
 		e.Metadata = map[string]string{"durable": fmt.Sprint(created)}
 		maps.Copy(e.Metadata, cause.Metadata)
@@ -204,7 +211,7 @@ func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.
 	return created, &e
 }
 
-// indexIn returns N if the path of a field begins with "list[N]".
+// indexIn returns N if the field path starts with the name list followed by "[N]".
 func indexIn(path, list string) (i int, ok bool) {
 	_, err := fmt.Sscanf(path, list+"[%d]", &i)
 	return i, err == nil

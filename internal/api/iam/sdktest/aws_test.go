@@ -27,12 +27,13 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// storage is a service with an S3-compatible API that asks pemba who its callers are. It
-// answers a request with the caller's ID, and remembers why it refused one.
+// storage is a fake S3-compatible service that has pemba authenticate its callers. It responds with
+// the caller's ID, and records the error if it refuses a request.
 type storage struct {
-	url     string
-	access  iamv1.AccessServiceClient
-	refusal error // of the last request, or nil
+	url    string
+	access iamv1.AccessServiceClient
+	// refusal is the error with which the last request was refused, or nil.
+	refusal error
 }
 
 func (c *cloud) storage(t *testing.T) *storage {
@@ -81,7 +82,7 @@ func reasonOf(err error) string {
 	return err.Error()
 }
 
-// changing sends requests after a change that their signature does not know.
+// changing is an HTTP client that modifies each request after it has been signed.
 type changing func(r *http.Request)
 
 func (c changing) Do(r *http.Request) (*http.Response, error) {
@@ -97,7 +98,7 @@ func (s *storage) client(creds aws.CredentialsProvider, change changing) *s3.Cli
 	})
 }
 
-// awsKeys makes a static and an ephemeral key for an account with the vendor's SDK.
+// awsKeys creates a static and an ephemeral access key for an account, using the vendor's SDK.
 func awsKeys(t *testing.T, sdk *ycsdk.SDK, id string) map[string]aws.CredentialsProvider {
 	t.Helper()
 	static, err := awscompatibilitysdk.NewAccessKeyClient(sdk).Create(t.Context(), &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: id})
@@ -153,7 +154,7 @@ func replaceIn(r *http.Request, header, from, to string) {
 	r.Header.Set(header, strings.Replace(r.Header.Get(header), from, to, 1))
 }
 
-// changeTime moves the time of a signature. Its day is also in the credential.
+// changeTime shifts the time of a signed request. The date appears in the credential scope too.
 func changeTime(r *http.Request, by time.Duration) {
 	const day, format = "/20060102/", "20060102T150405Z"
 	at, _ := time.Parse(format, r.Header.Get("X-Amz-Date"))
@@ -186,7 +187,7 @@ func TestAWS_PresignsURLs(t *testing.T) {
 	}
 }
 
-// get returns what the service answers.
+// get sends a request to the service and returns the response as text.
 func (s *storage) get(t *testing.T, method, url string) string {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, url, nil)

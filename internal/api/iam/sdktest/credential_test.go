@@ -24,8 +24,8 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// office is where credentials are created: by an owner of the organization, with one
-// version of the SDK, most of them for the service account robot.
+// An office is the fixture in which an owner of the organization creates credentials with one version
+// of the SDK. Most of the credentials belong to the service account robot.
 type office struct {
 	*vendor
 	cloud   *cloud
@@ -33,14 +33,16 @@ type office struct {
 	issuer  *issuer
 	storage *storage
 	robot   string
-	bob     string // a user
+	// bob is the ID of a user.
+	bob string
 }
 
-// use fails with Unauthenticated if the credential is refused.
+// A use makes a call with a credential. It returns an Unauthenticated error if the credential is refused.
 type use func() error
 
-// Each version of the SDK, with a key file and as a user, creates every credential, uses and
-// deletes it. Then it is refused, and so are the tokens made from it.
+// The test creates, uses and deletes every kind of credential. Afterwards the credential and the tokens
+// obtained with it must be refused. It runs with each version of the SDK, signed in with a key file and
+// as a user.
 func TestSDK_CredentialsLiveAndDie(t *testing.T) {
 	issuer := newIssuer(t)
 	c := start(t, "--iam-allow-issuer", "127.0.0.1")
@@ -93,7 +95,7 @@ func liveAndDie(t *testing.T, create func(*testing.T) ([]use, func())) {
 	}
 }
 
-// signIn uses a credential with the SDK: with one IAM token, and with a new one each time.
+// signIn returns two uses of a credential: one reuses an IAM token, and one gets a new token each time.
 func (o *office) signIn(t *testing.T, s secret) []use {
 	call := func(v *vendor) error {
 		_, err := v.listRoles(t.Context(), &iam.ListRolesRequest{})
@@ -129,7 +131,8 @@ func (o *office) accessKey(t *testing.T) ([]use, func()) {
 	}
 }
 
-// An ephemeral key ends with the IAM token that it was requested with.
+// ephemeralKey creates an ephemeral access key. It returns the key's uses and a function that ends the
+// key by revoking the IAM token with which it was requested.
 func (o *office) ephemeralKey(t *testing.T) ([]use, func()) {
 	token, err := o.token(t.Context())
 	must(t, err)
@@ -142,7 +145,7 @@ func (o *office) ephemeralKey(t *testing.T) ([]use, func()) {
 	}
 }
 
-// sign uses an access key with the SDK of AWS.
+// sign returns uses of an access key that sign requests with the AWS SDK.
 func (o *office) sign(t *testing.T, id, secret, session string) []use {
 	client := o.storage.client(awscredentials.NewStaticCredentialsProvider(id, secret, session), nil)
 	return []use{func() error {
@@ -164,7 +167,8 @@ func (o *office) federatedCredential(t *testing.T) ([]use, func()) {
 	}
 }
 
-// linkWorkload lets a job act as the account.
+// linkWorkload creates a workload federation and a federated credential, which let an external job act
+// as the service account.
 func (o *office) linkWorkload(t *testing.T) (federation, credential string, uses []use) {
 	federation = o.createWorkloadFederation(t, &oidc.CreateFederationRequest{
 		FolderId: o.cloud.FolderID, Name: "ci", Audiences: []string{"pemba"}, Issuer: o.issuer.URL, JwksUrl: o.issuer.URL + "/keys",

@@ -23,11 +23,11 @@ import (
 	"github.com/yandex-cloud/go-sdk/v2/pkg/options"
 )
 
-// certFile and keyFile have a certificate for the name localhost only, which this process trusts.
+// certFile and keyFile hold a certificate that this process trusts. It is valid only for localhost.
 var certFile, keyFile string
 
-// trustCertificate creates them. The SDK's discovery uses only the system's authorities, which a
-// process reads once.
+// trustCertificate creates certFile and keyFile and adds the certificate to the system's roots, which
+// are the only roots that the SDK's discovery uses. It must run early, because a process reads them once.
 func trustCertificate(dir string) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -51,7 +51,7 @@ func startTLS(t *testing.T, flags ...string) *cloud {
 	return start(t, append(flags, "--tls-cert", certFile, "--tls-key", keyFile)...)
 }
 
-// discovered returns the address of the IAM, as the REST API tells it.
+// discovered returns the address of the IAM that the REST API's endpoint service reports.
 func (c *cloud) discovered(t *testing.T) string {
 	t.Helper()
 	reply, err := http.Get("https://" + c.addr + "/endpoints/iam")
@@ -65,7 +65,7 @@ func (c *cloud) discovered(t *testing.T) string {
 	return got.Address
 }
 
-// The vendor's Terraform provider connects in this way.
+// The vendor's Terraform provider finds the services through endpoint discovery, as this test does.
 func TestDiscovery_LeadsToTheNameInTheCertificate(t *testing.T) {
 	c := startTLS(t)
 	if got := c.discovered(t); got != c.addr {

@@ -1,4 +1,4 @@
-// Package sdktest drives a real pemba with the cloud vendor's own Go SDKs, as their
-// users do: nothing of them is replaced but the address. It is a module of its
-// own, so that the SDKs stay out of the product's dependencies.
+// Package sdktest tests a real pemba server with the unmodified Go SDKs of the cloud vendor whose API
+// pemba implements. Only the SDKs' server address is changed. The package is a separate module, so
+// that the SDKs do not become dependencies of pemba.
 package sdktest

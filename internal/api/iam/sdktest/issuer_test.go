@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// issuer is an OpenID Connect issuer in this process.
+// issuer is an OpenID Connect issuer that runs in the test process.
 type issuer struct {
 	*httptest.Server
 	key *rsa.PrivateKey
@@ -56,7 +56,7 @@ func (i *issuer) token(t *testing.T, name string) string {
 	return text + "." + encoded(signature)
 }
 
-// setIssuer lets the users of a federation, or those with user accounts, sign in.
+// setIssuer makes i the identity provider of a federation or of the plain user accounts.
 func (c *cloud) setIssuer(t *testing.T, i *issuer, flags ...string) {
 	t.Helper()
 	output(t, append([]string{"iam", "provider", "set", "--issuer", i.URL, "--client-id", "pemba", "--addr", c.addr, "--iam-key-file", c.keyFile}, flags...)...)
@@ -77,8 +77,8 @@ type tokens struct {
 	Description  string `json:"error_description"`
 }
 
-// exchange sends an ID token. The audience is a federation, a service account, or empty for
-// a user account. A refusal is Unauthenticated, as in gRPC.
+// exchange trades an ID token for IAM tokens. audience is the ID of a federation or a service account,
+// or empty for a user account. A refusal is returned as the gRPC error Unauthenticated.
 func (c *cloud) exchange(idToken, audience string) (*tokens, error) {
 	reply, err := http.PostForm("http://"+c.addr+"/oauth/token", url.Values{
 		"grant_type": {"urn:ietf:params:oauth:grant-type:token-exchange"}, "subject_token_type": {"urn:ietf:params:oauth:token-type:id_token"},

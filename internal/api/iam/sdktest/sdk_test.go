@@ -24,8 +24,8 @@ import (
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 )
 
-// conn returns a connection of the SDK, with its tokens, for services of which
-// the SDK has no client of its own.
+// conn returns an authenticated gRPC connection from the SDK. It is for services that have no client in
+// the SDK.
 func conn(t *testing.T, sdk *ycsdk.SDK, method protoreflect.FullName) grpc.ClientConnInterface {
 	t.Helper()
 	c, err := sdk.GetConnection(t.Context(), method)
@@ -37,7 +37,7 @@ func folders(t *testing.T, sdk *ycsdk.SDK) resourcemanager.FolderServiceClient {
 	return resourcemanager.NewFolderServiceClient(conn(t, sdk, "yandex.cloud.resourcemanager.v1.FolderService.Get"))
 }
 
-// account makes a service account, with the SDK's own waiting.
+// account creates a service account and lets the SDK wait for the operation to finish.
 func account(t *testing.T, sdk *ycsdk.SDK, folder, name string) *iam.ServiceAccount {
 	t.Helper()
 	op, err := iamsdk.NewServiceAccountClient(sdk).Create(t.Context(), &iam.CreateServiceAccountRequest{FolderId: folder, Name: name})
@@ -50,7 +50,7 @@ func account(t *testing.T, sdk *ycsdk.SDK, folder, name string) *iam.ServiceAcco
 	return a
 }
 
-// credentialsOf makes a key of an account and returns the SDK's credentials with it.
+// credentialsOf creates an authorized key for an account and returns it as SDK credentials.
 func credentialsOf(t *testing.T, sdk *ycsdk.SDK, id string) credentials.Credentials {
 	t.Helper()
 	made, err := iamsdk.NewKeyClient(sdk).Create(t.Context(), &iam.CreateKeyRequest{ServiceAccountId: id})
@@ -201,7 +201,7 @@ func TestSDK_Impersonation(t *testing.T) {
 	must(t, err)
 	token, err := tokens.CreateForServiceAccount(ctx, forBoss)
 	must(t, err)
-	// What the token can do is what the account that it is for can.
+	// The token has the permissions of the account for which it was issued.
 	keys, err := iamsdk.NewKeyClient(c.sdk(t, credentials.IAMToken(token.IamToken))).List(ctx, &iam.ListKeysRequest{})
 	must(t, err)
 	if len(keys.Keys) != 0 {
@@ -229,7 +229,7 @@ func TestSDK_APIKeysLiveAndDie(t *testing.T) {
 	}
 	made, err := keys.Create(ctx, &iam.CreateApiKeyRequest{ServiceAccountId: robot.Id, Scopes: []string{"yc.postbox.send"}})
 	must(t, err)
-	// What a service asks for a caller who sends the key.
+	// This is the check that a service makes for a caller who presents the API key.
 	may := func(permission string) string {
 		text, _ := exec.Command(pemba, "iam", "authorize", "folder/"+c.FolderID, permission, "--token", made.Secret, "--explain", "--latest", "--addr", c.addr).CombinedOutput()
 		first, _, _ := strings.Cut(string(text), "\n")

@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// pemba is the binary under test.
+// pemba is the path of the binary under test.
 var pemba string
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
@@ -60,7 +60,7 @@ type cloud struct {
 	ServiceAccountID string `json:"service_account_id"`
 }
 
-// start runs a server, which ends with the test, and founds an organization.
+// start runs a server until the test ends, and creates its first organization.
 func start(t *testing.T, flags ...string) *cloud {
 	t.Helper()
 	dir := t.TempDir()
@@ -91,7 +91,7 @@ func start(t *testing.T, flags ...string) *cloud {
 	return c
 }
 
-// await returns what a file holds once it is there.
+// await waits until the named file exists, and returns its content.
 func await(t *testing.T, name string, ended chan error) string {
 	t.Helper()
 	tick, late := time.NewTicker(10*time.Millisecond), time.After(2*time.Minute)
@@ -99,7 +99,8 @@ func await(t *testing.T, name string, ended chan error) string {
 	for {
 		select {
 		case err := <-ended:
-			ended <- err // for who waits for the end
+			// Put the error back for the code that waits for the server to exit.
+			ended <- err
 			t.Fatalf("the server ended: %v", err)
 		case <-late:
 			t.Fatal("the server is not ready after 2 minutes")
@@ -123,7 +124,7 @@ func output(t *testing.T, args ...string) []byte {
 	return out
 }
 
-// sdk returns the vendor's SDK with some credentials.
+// sdk returns a client of the vendor's SDK that authenticates with creds.
 func (c *cloud) sdk(t *testing.T, creds credentials.Credentials) *ycsdk.SDK {
 	t.Helper()
 	sdk, err := ycsdk.Build(t.Context(),
@@ -136,7 +137,7 @@ func (c *cloud) sdk(t *testing.T, creds credentials.Credentials) *ycsdk.SDK {
 	return sdk
 }
 
-// owner returns the SDK with the key that init made.
+// owner returns an SDK client that authenticates as the owner of the first organization.
 func (c *cloud) owner(t *testing.T) *ycsdk.SDK {
 	t.Helper()
 	creds, err := credentials.ServiceAccountKeyFile(c.keyFile)

@@ -24,7 +24,7 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// bucket is a service that stores uploads, written as the documentation of client/sigv4 says.
+// bucket is a service that stores uploads. It verifies them as the documentation of client/sigv4 advises.
 type bucket struct {
 	t      *testing.T
 	access iamv1.AccessServiceClient
@@ -90,8 +90,8 @@ for name in "empty", "small", "large":
     s3.upload_file(name, "b", "boto-sha256/" + name, ExtraArgs={"ChecksumAlgorithm": "SHA256"})
 `
 
-// Newer versions of these clients always send checksums in a trailer; those of Debian 12 do so
-// if they are given an algorithm.
+// Newer versions of these S3 clients always send checksums in a trailer. The versions in Debian 12 do so
+// only if they are given a checksum algorithm.
 func TestUploads_ArriveUnchanged(t *testing.T) {
 	c := start(t)
 	b := &bucket{t: t, access: c.storage(t).access, parts: map[string]map[int][]byte{}, chunked: map[string]bool{}}

@@ -20,17 +20,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// secret is a credential that both versions of the SDK accept. One field is set.
+// A secret is a credential that both versions of the SDK accept. Exactly one field is set.
 type secret struct{ keyFile, refreshToken, iamToken string }
 
-// call is a method of the SDK.
+// A call is the signature of an SDK method.
 type call[Req, Res any] func(context.Context, Req, ...grpc.CallOption) (Res, error)
 
-// change calls a method that starts an operation, waits for the end and returns the ID of
-// what has been created.
+// A change calls a method that starts an operation, waits for the operation to finish, and returns the
+// ID of the created resource.
 type change[Req any] func(*testing.T, Req) string
 
-// vendor has the methods for credentials of one version of the SDK.
+// vendor gives the credential methods of both SDK versions a common form.
 type vendor struct {
 	token       func(context.Context) (string, error)
 	revokeToken call[*iam.RevokeIamTokenRequest, *iam.RevokeIamTokenResponse]
@@ -57,7 +57,7 @@ type vendor struct {
 	deleteFederation   change[*saml.DeleteFederationRequest]
 }
 
-// versions connects with each version of the SDK. File vendorv1_test.go adds version 1.
+// versions maps each SDK version to the function that connects with it. vendorv1_test.go adds version 1.
 var versions = map[string]func(*testing.T, *cloud, secret) *vendor{"v2": connectV2}
 
 func connectV2(t *testing.T, c *cloud, s secret) *vendor {
@@ -106,7 +106,7 @@ func connectV2(t *testing.T, c *cloud, s secret) *vendor {
 	}
 }
 
-// awaited waits as version 1 does.
+// awaited returns a change that calls start and then polls the operation, as version 1 of the SDK does.
 func awaited[Req any](operations operation.OperationServiceClient, start call[Req, *operation.Operation]) change[Req] {
 	return func(t *testing.T, r Req) string {
 		t.Helper()

@@ -6,23 +6,30 @@ import (
 	openfgav1 "github.com/openfga/api/proto/openfga/v1"
 )
 
-// entrySearch looks for entry points: a relation must lead to one that accepts objects or a
-// wildcard. A union needs one operand with an entry point, the other operators need all.
+// An entrySearch checks that every relation has an entry point, which means that some tuple can grant
+// it. A relation has an entry point if it accepts plain objects or a wildcard, or if it leads to a
+// relation that does. A union needs one operand with an entry point. An intersection or a difference
+// needs an entry point in every operand.
 //
-// The verdict must be OpenFGA's, which is stricter than this rule. While its depth-first search is
-// inside a type, it enters each relation of that type once. On the second arrival, a relation counts
-// only if it has accepted objects itself, and never as a userset.
+// The result must match OpenFGA's, whose depth-first search is stricter than that rule. During one
+// visit to a type, OpenFGA enters each relation of the type only once. If the search reaches the
+// relation again, the relation counts only if it directly accepted an object during that visit. If
+// it is reached again as a userset, it does not count at all.
 //
-// So a result depends on the way to a relation, and cannot be cached. The exception is a straight
-// search, which follows only the first operands of unions and meets no relation twice: it always
-// takes the same way. Its results make chains of relations cost linear time.
+// The result for a relation therefore depends on the path to it, and in general cannot be cached. The
+// exception is a "straight" search, which passes through no operator but unions and reaches no
+// relation twice. Such a search always takes the same path, so its success is cached. That keeps the
+// cost of long chains of relations linear.
 type entrySearch struct {
 	*validator
-	visits     int  // of types, so far
-	isStraight bool // the current search, so far
+	// visits counts the visits to types so far. It gives each visit a unique number.
+	visits int
+	// isStraight is set as long as the current search is straight.
+	isStraight bool
 	err        error
 }
 
+// check returns an error if r has no entry point or the search runs out of steps.
 func (s *entrySearch) check(r *relation) error {
 	s.isStraight = true
 	if found := s.enter(r); found || s.err != nil {
@@ -31,7 +38,7 @@ func (s *entrySearch) check(r *relation) error {
 	return errors.New("no entrypoints defined: it must lead to a relation that accepts objects, without a loop")
 }
 
-// find reports whether the part u of r's rewrite has an entry point.
+// find reports whether u, which is r's rewrite or a part of it, has an entry point.
 func (s *entrySearch) find(r *relation, u *openfgav1.Userset) bool {
 	children := operands(u)
 	if s.err == nil {
@@ -56,13 +63,16 @@ func (s *entrySearch) find(r *relation, u *openfgav1.Userset) bool {
 	return !isUnion
 }
 
+// findInLeaf reports whether u, a part of r's rewrite that is not an operator, has an entry point. It
+// marks r as visited, and starts a visit to r's type unless one is in progress.
 func (s *entrySearch) findInLeaf(r *relation, u *openfgav1.Userset) bool {
 	if r.of.visit == 0 {
 		s.visits++
 		r.of.visit = s.visits
 		defer func() { r.of.visit = 0 }()
 	}
-	r.visit, r.hasEntry = r.of.visit, false
+	r.visit = r.of.visit
+	r.hasEntry = false
 	switch u.GetUserset().(type) {
 	case *openfgav1.Userset_ComputedUserset:
 		return s.enter(r.of.relations[u.GetComputedUserset().GetRelation()])
@@ -91,6 +101,8 @@ func (s *entrySearch) findInLeaf(r *relation, u *openfgav1.Userset) bool {
 	return false
 }
 
+// enter reports whether r has an entry point. It searches r's rewrite only if r has not been visited
+// and no cached result applies.
 func (s *entrySearch) enter(r *relation) bool {
 	if r.isVisited() {
 		s.isStraight = false
@@ -101,4 +113,5 @@ func (s *entrySearch) enter(r *relation) bool {
 	return found
 }
 
+// isVisited reports whether the search has reached r during the current visit to r's type.
 func (r *relation) isVisited() bool { return r.visit != 0 && r.visit == r.of.visit }

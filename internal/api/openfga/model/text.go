@@ -1,5 +1,5 @@
-// Package model translates OpenFGA's authorization models to the schema language, and refuses the
-// models that OpenFGA refuses.
+// Package model translates OpenFGA authorization models to pemba's schema language. It rejects the
+// same models as OpenFGA does.
 package model
 
 import (
@@ -15,17 +15,18 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Text returns the schema text of m. Equal models have equal texts; the ID and the metadata of
-// modules do not count. An error says why m is invalid.
+// Text returns the schema text for m, or an error that says why m is invalid. Equal models get equal
+// texts. The ID of the model and its module metadata do not affect the text.
 //
-// Text does not compile the expressions of conditions, which can take seconds: m is valid only if
-// schema.Validate accepts the text.
+// Text does not compile the expressions of conditions, because that can take seconds. The caller must
+// pass the text to schema.Validate to find errors in them.
 func Text(m *openfgav1.AuthorizationModel) (string, error) {
 	s, err := translate(m)
 	if err != nil {
 		return "", err
 	}
 	text := schema.Print(s)
+	// Parse the text again, to be sure that no name or expression in the model has changed its structure.
 	parsed, err := schema.Parse(text)
 	if err != nil {
 		return "", fmt.Errorf("the model cannot be written as a schema: %w", err)
@@ -68,32 +69,37 @@ func translate(m *openfgav1.AuthorizationModel) (*schema.Schema, error) {
 			}
 			d.Relations = append(d.Relations, out)
 		}
-		s.Definitions, s.Order = append(s.Definitions, d), append(s.Order, d)
+		s.Definitions = append(s.Definitions, d)
+		s.Order = append(s.Order, d)
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.GetConditions())) {
 		c, err := caveat(name, m.GetConditions()[name])
 		if err != nil {
 			return nil, fmt.Errorf("condition %s: %w", schema.QuoteWord(name), err)
 		}
-		s.Caveats, s.Order = append(s.Caveats, c), append(s.Order, c)
+		s.Caveats = append(s.Caveats, c)
+		s.Order = append(s.Order, c)
 	}
 	return s, nil
 }
 
-// expr translates a valid rewrite to the form that the parser returns: unions and intersections are
-// flat and have two operands or more. Operators as operands are in parentheses.
+// expr converts a validated rewrite to the expression that the schema parser would return for it.
+// Nested unions and nested intersections are flattened, and an operator with a single operand is
+// replaced by that operand. Other nested operators are marked as parenthesized where necessary.
 func expr(u *openfgav1.Userset) schema.Expr {
 	var children []schema.Expr
 	for _, child := range operands(u) {
 		e := expr(child)
 		switch e := e.(type) {
 		case *schema.Union:
-			if e.Grouped = true; u.GetUnion() != nil {
+			e.Grouped = true
+			if u.GetUnion() != nil {
 				children = append(children, e.Children...)
 				continue
 			}
 		case *schema.Intersection:
-			if e.Grouped = true; u.GetIntersection() != nil {
+			e.Grouped = true
+			if u.GetIntersection() != nil {
 				children = append(children, e.Children...)
 				continue
 			}
@@ -121,7 +127,7 @@ func expr(u *openfgav1.Userset) schema.Expr {
 	return &schema.Exclusion{Base: children[0], Minus: children[1]}
 }
 
-// operands returns the operands of an operator, nil for other rewrites.
+// operands returns the operands of u if u is a union, an intersection or a difference, and otherwise nil.
 func operands(u *openfgav1.Userset) []*openfgav1.Userset {
 	if d := u.GetDifference(); d != nil {
 		return []*openfgav1.Userset{d.GetBase(), d.GetSubtract()}
@@ -132,7 +138,7 @@ func operands(u *openfgav1.Userset) []*openfgav1.Userset {
 	return u.GetIntersection().GetChild()
 }
 
-// arrow returns the names in "target from tupleset".
+// arrow returns the two relation names of a rewrite of the form "target from tupleset".
 func arrow(u *openfgav1.Userset) (tupleset, target string) {
 	return u.GetTupleToUserset().GetTupleset().GetRelation(), u.GetTupleToUserset().GetComputedUserset().GetRelation()
 }
@@ -158,7 +164,7 @@ func caveat(name string, c *openfgav1.Condition) (*schema.Caveat, error) {
 	return out, nil
 }
 
-// paramType translates a type. Both languages have the same names for types.
+// paramType converts the type of a condition parameter. OpenFGA and pemba use the same type names.
 func paramType(t *openfgav1.ConditionParamTypeRef) (*schema.ParamType, error) {
 	name, isKnown := strings.CutPrefix(strings.ToLower(t.GetTypeName().String()), "type_name_")
 	if !isKnown || t.GetTypeName() == openfgav1.ConditionParamTypeRef_TYPE_NAME_UNSPECIFIED {

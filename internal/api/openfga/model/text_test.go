@@ -14,7 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/schema"
 )
 
-// modelOf builds a model from a schema under "use openfga" that need not be valid.
+// modelOf builds an OpenFGA model from schema text in the "use openfga" dialect. The model may be invalid.
 func modelOf(t testing.TB, source string) *openfgav1.AuthorizationModel {
 	t.Helper()
 	s, err := schema.Parse("use openfga\ndefinition user {}\n" + source)
@@ -150,7 +150,7 @@ func TestText_RefusesInvalidRelations(t *testing.T) {
 		"relation a: user = _this + nil":                                    "it is empty",
 		"relation this: user":                                               "reserved",
 		"} definition user {":                                               "duplicate types",
-		// OpenFGA does not enter b twice.
+		// OpenFGA rejects this model, because its search for entry points does not enter b a second time.
 		"relation a: user; permission b = a; permission c = b & b; permission d = c": `relation "d" in object type "doc" is invalid: no entrypoints`,
 	} {
 		if _, err := Text(modelOf(t, "definition doc { "+members+" }")); !strings.Contains(fmt.Sprint(err), want) {
@@ -238,7 +238,7 @@ func randomModel(t testing.TB, r *rand.Rand) *openfgav1.AuthorizationModel {
 	return modelOf(t, source)
 }
 
-// Text never panics, and only conditions can make its result invalid.
+// Text must never panic. If it accepts a model, the schema can be invalid only because of a condition.
 func FuzzText(f *testing.F) {
 	r := rand.New(rand.NewPCG(1, 1))
 	models := []*openfgav1.AuthorizationModel{decode(f, example)}

@@ -22,32 +22,45 @@ type objectType struct {
 	name      string
 	relations map[string]*relation
 	sorted    []*relation // by name
-	visit     int         // see entrySearch; 0 = the search is not inside this type
+	// visit is the number of the entrySearch's current visit to this type, or 0 outside of a visit.
+	visit int
 }
 
 // A relation is a relation of a model with resolved references.
 type relation struct {
-	name         string
-	of           *objectType
-	rewrite      *openfgav1.Userset
-	restrictions []schema.TypeRestriction // without duplicates
-	subjects     []subject                // of restrictions
-	references   []*relation              // of the same object, in the rewrite
-	hasThis      bool
+	name string
+	// of is the type that declares the relation.
+	of      *objectType
+	rewrite *openfgav1.Userset
+	// restrictions lists the subject types that the relation accepts, without duplicates.
+	restrictions []schema.TypeRestriction
+	// subjects has the resolved form of each element of restrictions.
+	subjects []subject
+	// references lists the relations of the same object that the rewrite refers to.
+	references []*relation
+	// hasThis is set if the rewrite includes the relation's own tuples.
+	hasThis bool
 
-	isOnPath, isAcyclic bool // see findCycle
-	visit               int  // see entrySearch
-	hasEntry            bool // found in this visit
-	isStraight          bool // see entrySearch
+	// findCycle sets isOnPath while it searches below the relation, and isAcyclic when it has found
+	// no cycle there.
+	isOnPath, isAcyclic bool
+
+	// visit is the number of the visit in which the entrySearch last reached the relation.
+	visit int
+	// hasEntry is set if the relation directly accepted an object during that visit.
+	hasEntry bool
+	// isStraight caches that a straight search has found an entry point. See entrySearch.
+	isStraight bool
 }
 
-// A subject is a type that a relation accepts, with the relation of a userset or nil.
+// A subject is a resolved type restriction. userset is the relation in a restriction such as
+// group#member, and nil for plain objects and wildcards.
 type subject struct {
 	of      *objectType
 	userset *relation
 }
 
-// isDirect reports whether r consists of its tuples only.
+// isDirect reports whether r is granted only by its own tuples, without any computed part.
 func (r *relation) isDirect() bool {
 	_, ok := r.rewrite.GetUserset().(*openfgav1.Userset_This)
 	return ok
@@ -63,21 +76,22 @@ type validator struct {
 	steps int
 }
 
-// maxSteps limits the work for a model to a fraction of a second. Some rules take quadratic time,
-// and the search for entry points exponential time.
+// maxSteps limits the work of validating one model to a fraction of a second. Without a limit, some
+// rules could take quadratic time, and the search for entry points exponential time.
 const maxSteps = 2_000_000
 
 var errTooComplex = fmt.Errorf("validating it takes more than %d steps; use shorter chains of relations", maxSteps)
 
-// spend counts n steps.
+// spend adds n to the steps taken, and returns errTooComplex once they exceed maxSteps.
 func (v *validator) spend(n int) error {
-	if v.steps += n; v.steps > maxSteps {
+	v.steps += n
+	if v.steps > maxSteps {
 		return errTooComplex
 	}
 	return nil
 }
 
-// validate checks the type definitions of m and returns them in its order.
+// validate checks the type definitions of m and returns them, resolved, in their original order.
 func validate(m *openfgav1.AuthorizationModel) ([]*objectType, error) {
 	v := &validator{model: m, types: map[string]*objectType{}}
 	var types []*objectType
@@ -93,7 +107,8 @@ func validate(m *openfgav1.AuthorizationModel) ([]*objectType, error) {
 	for i, t := range types {
 		metadata[t] = m.GetTypeDefinitions()[i].GetMetadata()
 	}
-	for _, check := range []func(*relation) error{ // each relies on the ones before it
+	// Each pass runs over all relations, and relies on the results of the passes before it.
+	for _, check := range []func(*relation) error{
 		func(r *relation) error {
 			return v.restrict(r, metadata[r.of].GetRelations()[r.name].GetDirectlyRelatedUserTypes())
 		},
@@ -125,7 +140,8 @@ func (v *validator) declare(d *openfgav1.TypeDefinition) (*objectType, error) {
 		if err := checkName(name, tuple.ValidName); err != nil {
 			return nil, r.wrap(err)
 		}
-		t.relations[name], t.sorted = r, append(t.sorted, r)
+		t.relations[name] = r
+		t.sorted = append(t.sorted, r)
 	}
 	return t, nil
 }
@@ -140,7 +156,7 @@ func checkName(name string, isValid func(string) bool) error {
 	return nil
 }
 
-// restrict resolves the subject types of r.
+// restrict resolves the type restrictions of r, which are listed in all, and stores them in r.
 func (v *validator) restrict(r *relation, all []*openfgav1.RelationReference) error {
 	seen := map[schema.TypeRestriction]bool{}
 	for _, ref := range all {
@@ -150,7 +166,8 @@ func (v *validator) restrict(r *relation, all []*openfgav1.RelationReference) er
 			return fmt.Errorf("the type %s is undefined", schema.QuoteWord(t.Type))
 		}
 		if ref.GetRelationOrWildcard() != nil && !t.Wildcard {
-			if s.userset = s.of.relations[t.Relation]; s.userset == nil {
+			s.userset = s.of.relations[t.Relation]
+			if s.userset == nil {
 				return undefined(s.of, t.Relation)
 			}
 		}
@@ -159,7 +176,8 @@ func (v *validator) restrict(r *relation, all []*openfgav1.RelationReference) er
 		}
 		if !seen[t] {
 			seen[t] = true
-			r.restrictions, r.subjects = append(r.restrictions, t), append(r.subjects, s)
+			r.restrictions = append(r.restrictions, t)
+			r.subjects = append(r.subjects, s)
 		}
 	}
 	return nil
@@ -169,7 +187,8 @@ func undefined(t *objectType, relation string) error {
 	return fmt.Errorf("the relation %s is undefined", schema.QuoteWord(t.name+"#"+relation))
 }
 
-// resolve checks the rewrite of r.
+// resolve checks that the rewrite of r refers only to relations that exist, and that r has type
+// restrictions exactly if it accepts tuples of its own.
 func (v *validator) resolve(r *relation) error {
 	switch err := v.resolvePart(r, r.rewrite, 1); {
 	case err != nil:
@@ -182,7 +201,7 @@ func (v *validator) resolve(r *relation) error {
 	return nil
 }
 
-// maxDepth limits the nesting of rewrites, like the parser of schemas.
+// maxDepth limits the nesting of rewrites. The schema parser has the same limit.
 const maxDepth = 100
 
 func (v *validator) resolvePart(r *relation, u *openfgav1.Userset, depth int) error {
@@ -236,7 +255,7 @@ func (v *validator) resolveArrow(t *objectType, u *openfgav1.Userset) error {
 	return v.spend(len(tupleset.subjects))
 }
 
-// findCycle fails if r leads to a relation that refers to itself on the same object.
+// findCycle returns an error if following the references of r on the same object runs into a cycle.
 func findCycle(r *relation) error {
 	if r.isOnPath {
 		return fmt.Errorf("an authorization model cannot contain a cycle: %s depends on itself", schema.QuoteWord(r.name))
@@ -250,6 +269,7 @@ func findCycle(r *relation) error {
 			return err
 		}
 	}
-	r.isOnPath, r.isAcyclic = false, true
+	r.isOnPath = false
+	r.isAcyclic = true
 	return nil
 }
