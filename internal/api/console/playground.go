@@ -56,7 +56,8 @@ func NewPlayground(files ...File) (*Playground, error) {
 	sections := make([]*validationfile.Sections, len(files))
 	for i, f := range files {
 		var err error
-		if sections[i], err = validationfile.Cut(f.Name, f.Text); err != nil {
+		sections[i], err = validationfile.Cut(f.Name, f.Text)
+		if err != nil {
 			return nil, err
 		}
 	}

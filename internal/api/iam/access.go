@@ -124,7 +124,8 @@ func authorizeRequestOf(r *pb.AuthorizeRequest) (*core.AuthorizeRequest, error) 
 	if err != nil {
 		return nil, err
 	}
-	if ask.Consistency, err = consistencyOf(r.GetConsistency()); err != nil {
+	ask.Consistency, err = consistencyOf(r.GetConsistency())
+	if err != nil {
 		return nil, err
 	}
 	ask.Path, err = pathOf("resource_path", r.GetResourcePath())
@@ -192,7 +193,8 @@ func bulkOf(r *pb.BulkAuthorizeRequest) (*core.BulkRequest, error) {
 	default:
 		return nil, invalid("result_filter", "unknown filter", "leave it out, or ask for FIRST_FAILED or ALL_FAILED")
 	}
-	if ask.Consistency, err = consistencyOf(r.GetConsistency()); err != nil {
+	ask.Consistency, err = consistencyOf(r.GetConsistency())
+	if err != nil {
 		return nil, err
 	}
 	return ask, questionsOf(r, ask)

@@ -22,14 +22,14 @@ import (
 
 // An authorizeFixture is an IAM together with an encoded Authorize request, which identifies the
 // organization's owner by an IAM token.
-type asked struct {
+type authorizeFixture struct {
 	engine  *authz.Service
 	iam     *core.Service
 	message *pb.AuthorizeRequest
 	wire    mem.BufferSlice
 }
 
-func newAsked(t testing.TB) *asked {
+func newAsked(t testing.TB) *authorizeFixture {
 	t.Helper()
 	engine := newEngine(t)
 	layer := core.New(core.Config{Service: engine, Master: credential.NewMasterKey(), Log: discard})
@@ -46,7 +46,7 @@ func newAsked(t testing.TB) *asked {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &asked{engine: engine, iam: layer, message: &pb.AuthorizeRequest{
+	a := &authorizeFixture{engine: engine, iam: layer, message: &pb.AuthorizeRequest{
 		Identity: &pb.AuthorizeRequest_IamToken{IamToken: token}, Permission: "compute.instances.start",
 		ResourcePath: []*pb.Resource{{Kind: "compute.instance", Id: "epd0123456789abcdefg"}, {Kind: core.FolderKind, Id: f.FolderID}},
 	}}
@@ -75,7 +75,9 @@ func BenchmarkAuthorize(b *testing.B) {
 	b.Run("wire", func(b *testing.B) {
 		b.ReportAllocs()
 		server := &accessServer{interceptor: &interceptor{iam: a.iam}}
-		handler := pb.AccessService_ServiceDesc.Methods[slices.IndexFunc(pb.AccessService_ServiceDesc.Methods, func(m grpc.MethodDesc) bool { return m.MethodName == "Authorize" })].Handler
+		methods := pb.AccessService_ServiceDesc.Methods
+		index := slices.IndexFunc(methods, func(m grpc.MethodDesc) bool { return m.MethodName == "Authorize" })
+		handler := methods[index].Handler
 		receive := func(into any) error { return codec.Codec{}.Unmarshal(a.wire, into) }
 		for b.Loop() {
 			out, err := handler(server, context.Background(), receive, nil)
@@ -95,7 +97,7 @@ func BenchmarkAuthorize(b *testing.B) {
 // credential. The kinds take turns in short bursts, so that other load affects them equally.
 func BenchmarkAuthorize_Identities(b *testing.B) {
 	a := newAsked(b)
-	conn, err := grpc.NewClient(serveOwn(b, a.engine, Own(Config{Service: a.iam, Log: discard})), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(serveAdmin(b, a.engine, Own(Config{Service: a.iam, Log: discard})), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -139,7 +141,7 @@ func BenchmarkAuthorize_Identities(b *testing.B) {
 }
 
 // sign creates a static access key for the owner and returns a signature made with it.
-func (a *asked) sign(t testing.TB) *pb.Signature {
+func (a *authorizeFixture) sign(t testing.TB) *pb.Signature {
 	t.Helper()
 	k, secret, err := a.iam.CreateAccessKey(t.Context(), &core.Call{Token: a.message.GetIamToken()}, "", "")
 	if err != nil {

@@ -25,8 +25,8 @@ func latestView() *pembav1.Consistency {
 	return &pembav1.Consistency{Level: &pembav1.Consistency_Latest{Latest: &pembav1.Consistency_LatestLevel{}}}
 }
 
-// asks returns a request that checks whether who has a permission on the first folder.
-func (s *ownSite) asks(who *pb.Subject, permission string) *pb.AuthorizeRequest {
+// authorizeRequest returns a request that checks whether who has a permission on the first folder.
+func (s *adminSite) authorizeRequest(who *pb.Subject, permission string) *pb.AuthorizeRequest {
 	return &pb.AuthorizeRequest{
 		Identity: &pb.AuthorizeRequest_Subject{Subject: who}, Permission: permission,
 		ResourcePath: []*pb.Resource{{Kind: "compute.disk", Id: "d1"}, s.folder()}, Consistency: latestView(),
@@ -34,7 +34,7 @@ func (s *ownSite) asks(who *pb.Subject, permission string) *pb.AuthorizeRequest 
 }
 
 // viewer creates a service account that may view the first folder, and returns it with its IAM token.
-func (s *ownSite) viewer(t *testing.T) (who *pb.Subject, token string) {
+func (s *adminSite) viewer(t *testing.T) (who *pb.Subject, token string) {
 	t.Helper()
 	id, _ := s.account(t, "viewer")
 	s.grant(t, "viewer", "serviceAccount", id)
@@ -43,15 +43,15 @@ func (s *ownSite) viewer(t *testing.T) (who *pb.Subject, token string) {
 }
 
 func TestAccess_NeedsTheServersKey(t *testing.T) {
-	s := openOwn(t)
-	_, err := s.access.Authorize(s.ctx, s.asks(&pb.Subject{Type: "serviceAccount", Id: s.AccountID}, "viewer"))
+	s := openAdminSite(t)
+	_, err := s.access.Authorize(s.ctx, s.authorizeRequest(&pb.Subject{Type: "serviceAccount", Id: s.AccountID}, "viewer"))
 	failed(t, err, "Unauthenticated WRONG_KEY")
 	_, err = s.access.Authenticate(deadline(t), &pb.AuthenticateRequest{IamToken: "t1.x.y"})
 	failed(t, err, "Unauthenticated NO_KEY")
 }
 
 func TestAuthorize_DecidesForSubjectTokenAndNobody(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	who, token := s.viewer(t)
 	for name, c := range map[string]struct {
 		ask  func(r *pb.AuthorizeRequest)
@@ -66,7 +66,7 @@ func TestAuthorize_DecidesForSubjectTokenAndNobody(t *testing.T) {
 		"nobody may not":  {func(r *pb.AuthorizeRequest) { r.Identity = &pb.AuthorizeRequest_Anonymous{Anonymous: &pb.Anonymous{}} }, denied},
 		"a role is asked": {func(r *pb.AuthorizeRequest) { r.Permission = "auditor" }, allowed},
 	} {
-		r := s.asks(who, "compute.disks.get")
+		r := s.authorizeRequest(who, "compute.disks.get")
 		c.ask(r)
 		got := must(s.access.Authorize(s.service, r))(t)
 		if got.GetDecision() != c.want || got.GetToken() == "" || got.GetGrant() != nil {
@@ -78,7 +78,7 @@ func TestAuthorize_DecidesForSubjectTokenAndNobody(t *testing.T) {
 // A request without a valid identity is a bug in the calling service. It must fail instead of being
 // answered for an anonymous caller or for some other subject.
 func TestAuthorize_RefusesAnInvalidIdentity(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	for name, r := range map[string]*pb.AuthorizeRequest{
 		"absent":        {},
 		"empty token":   {Identity: &pb.AuthorizeRequest_IamToken{}},
@@ -96,7 +96,7 @@ func TestAuthorize_RefusesAnInvalidIdentity(t *testing.T) {
 }
 
 func TestAuthorize_RefusesWhatItCannotDecide(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	who, _ := s.viewer(t)
 	for name, c := range map[string]struct {
 		ask  func(r *pb.AuthorizeRequest)
@@ -122,7 +122,7 @@ func TestAuthorize_RefusesWhatItCannotDecide(t *testing.T) {
 			r.Consistency = &pembav1.Consistency{Level: &pembav1.Consistency_AtLeast{AtLeast: "junk"}}
 		}, "InvalidArgument MALFORMED_TOKEN"},
 	} {
-		r := s.asks(who, "compute.disks.get")
+		r := s.authorizeRequest(who, "compute.disks.get")
 		c.ask(r)
 		_, err := s.access.Authorize(s.service, r)
 		t.Log(name)
@@ -131,9 +131,9 @@ func TestAuthorize_RefusesWhatItCannotDecide(t *testing.T) {
 }
 
 func TestAuthorize_ExplainsWhatAllowed(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	who, _ := s.viewer(t)
-	r := s.asks(who, "compute.disks.get")
+	r := s.authorizeRequest(who, "compute.disks.get")
 	r.Explain = true
 	got := must(s.access.Authorize(s.service, r))(t)
 	want := &pb.AuthorizeResponse{
@@ -147,7 +147,7 @@ func TestAuthorize_ExplainsWhatAllowed(t *testing.T) {
 }
 
 func TestAuthenticate_ReportsWhoImpersonates(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	who, token := s.viewer(t)
 	got := must(s.access.Authenticate(s.service, &pb.AuthenticateRequest{IamToken: token, Consistency: latestView()}))(t).GetCaller()
 	if diff := cmp.Diff(who, got.GetSubject(), protocmp.Transform()); diff != "" {
@@ -164,11 +164,16 @@ func TestAuthenticate_ReportsWhoImpersonates(t *testing.T) {
 }
 
 func TestBulkAuthorize_AnswersActionsAndMatrix(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	who, _ := s.viewer(t)
 	path := []*pb.Resource{s.folder()}
-	actions := []*pb.Action{{Permission: "compute.disks.get", ResourcePath: path}, {Permission: "compute.disks.delete", ResourcePath: path}, {Permission: "compute.disks.create", ResourcePath: path}}
-	matrix := &pb.Matrix{Permissions: []string{"compute.disks.get", "compute.disks.delete", "compute.disks.create"}, ResourcePaths: []*pb.ResourcePath{{Path: path}}}
+	actions := []*pb.Action{
+		{Permission: "compute.disks.get", ResourcePath: path}, {Permission: "compute.disks.delete", ResourcePath: path},
+		{Permission: "compute.disks.create", ResourcePath: path},
+	}
+	matrix := &pb.Matrix{
+		Permissions: []string{"compute.disks.get", "compute.disks.delete", "compute.disks.create"}, ResourcePaths: []*pb.ResourcePath{{Path: path}},
+	}
 	for filter, want := range map[pb.BulkAuthorizeRequest_ResultFilter][]uint32{
 		pb.BulkAuthorizeRequest_RESULT_FILTER_UNSPECIFIED:  {0, 1, 2},
 		pb.BulkAuthorizeRequest_RESULT_FILTER_FIRST_FAILED: {1},
@@ -192,7 +197,7 @@ func TestBulkAuthorize_AnswersActionsAndMatrix(t *testing.T) {
 }
 
 func TestBulkAuthorize_IsAllowedIfAllIs(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	who, _ := s.viewer(t)
 	for filter := range pb.BulkAuthorizeRequest_ResultFilter_name {
 		got := must(s.access.BulkAuthorize(s.service, &pb.BulkAuthorizeRequest{
@@ -206,16 +211,20 @@ func TestBulkAuthorize_IsAllowedIfAllIs(t *testing.T) {
 }
 
 func TestBulkAuthorize_RefusesTooManyAndNone(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	who, _ := s.viewer(t)
 	one := &pb.Action{Permission: "compute.disks.get", ResourcePath: []*pb.Resource{s.folder()}}
 	for name, r := range map[string]*pb.BulkAuthorizeRequest{
 		"none":         {},
 		"empty matrix": {Matrix: &pb.Matrix{}},
 		"no paths":     {Matrix: &pb.Matrix{Permissions: []string{"viewer"}}},
-		"both":         {Actions: []*pb.Action{one}, Matrix: &pb.Matrix{Permissions: []string{"viewer"}, ResourcePaths: []*pb.ResourcePath{{Path: one.ResourcePath}}}},
-		"too many":     {Actions: slices.Repeat([]*pb.Action{one}, 1001)},
-		"too large":    {Matrix: &pb.Matrix{Permissions: slices.Repeat([]string{"viewer"}, 101), ResourcePaths: slices.Repeat([]*pb.ResourcePath{{Path: one.ResourcePath}}, 10)}},
+		"both": {
+			Actions: []*pb.Action{one}, Matrix: &pb.Matrix{Permissions: []string{"viewer"}, ResourcePaths: []*pb.ResourcePath{{Path: one.ResourcePath}}},
+		},
+		"too many": {Actions: slices.Repeat([]*pb.Action{one}, 1001)},
+		"too large": {
+			Matrix: &pb.Matrix{Permissions: slices.Repeat([]string{"viewer"}, 101), ResourcePaths: slices.Repeat([]*pb.ResourcePath{{Path: one.ResourcePath}}, 10)},
+		},
 		"filter":       {Actions: []*pb.Action{one}, ResultFilter: 9},
 		"one is wrong": {Actions: []*pb.Action{one, {Permission: "compute.disks.paint", ResourcePath: one.ResourcePath}}},
 	} {

@@ -58,13 +58,14 @@ func openAccessWorld(t *testing.T) *accessWorld {
 	t.Helper()
 	w := &accessWorld{stage: openStage(t, false)}
 	w.known = map[string]string{}
-	administrator, _ := w.someone(t, "administrator", given{core.CloudOwner, w.cloud()}, given{core.OrganizationOwner, w.organization()})
+	administrator, _ := w.accountWith(t, "administrator", roleGrant{core.CloudOwner, w.cloud()}, roleGrant{core.OrganizationOwner, w.organization()})
 	made := must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: administrator}))(t)
 	w.callers = []context.Context{deadline(t), w.service, w.robotContext, w.as(t, made.GetIamToken())}
 
-	target, _ := w.someone(t, "target")
+	target, _ := w.accountWith(t, "target")
 	op := must(w.accounts.Update(w.ctx, &iamv1.UpdateServiceAccountRequest{ServiceAccountId: target, Description: "x", UpdateMask: mask("description")}))(t)
-	role := must(w.admin.CreateRole(w.ctx, &pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "custom", Permissions: []string{"compute.instances.get"}}))(t)
+	role := must(w.admin.CreateRole(w.ctx,
+		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "custom", Permissions: []string{"compute.instances.get"}}))(t)
 	vm := resource("compute.instance", w.registered(t, "compute.instance"))
 	user := w.user(t, "ann")
 	_, public := sharedKey()
@@ -73,7 +74,7 @@ func openAccessWorld(t *testing.T) *accessWorld {
 	joined := must(w.federations().AddUserAccounts(w.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: federation, NameIds: []string{"fred"}}))(t)
 	fred := response[*samlv1.AddFederatedUserAccountsResponse](t, joined).GetUserAccounts()[0].GetId()
 	// Access keys need their own account, because the account target is deleted before they are.
-	signer, _ := w.someone(t, "signer")
+	signer, _ := w.accountWith(t, "signer")
 	accessKey := must(awscompatibility.NewAccessKeyServiceClient(w.conn).Create(w.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: signer}))(t)
 	w.fields = map[string]any{
 		"access_key_id": accessKey.GetAccessKey().GetId(), "session_name": "test",
@@ -81,7 +82,8 @@ func openAccessWorld(t *testing.T) *accessWorld {
 		"federation_id": federation, "issuer": "urn:idp", "sso_url": "https://idp.example.com", "sso_binding": samlv1.BindingType_POST.Number(),
 		"name_ids": []string{"fay"}, "subject_ids": []string{fred},
 		"organization_id": w.OrganizationID, "cloud_id": w.CloudID, "folder_id": w.FolderID, "service_account_id": target, "key_id": w.newKey(t, target).ID,
-		"group_id": w.group(t, "group"), "user_id": user, "user_account_id": user, "subject_id": w.user(t, "boris"), "operation_id": op.GetId(), "role_id": role.GetRole().GetId(),
+		"group_id": w.group(t, "group"), "user_id": user, "user_account_id": user, "subject_id": w.user(t, "boris"),
+		"operation_id": op.GetId(), "role_id": role.GetRole().GetId(),
 		"name": "new", "login": "ann", "permission": "compute.instances.get", "permissions": []string{"compute.instances.get"}, "public_key": public,
 		"kind": "compute.instance", "resource": []proto.Message{vm, &quotav1.Resource{Type: core.CloudKind, Id: w.CloudID}}, "parent": []proto.Message{w.folder()},
 		"quota_id": "iam.serviceAccounts.count", "resource_type": core.CloudKind,
@@ -94,11 +96,17 @@ func openAccessWorld(t *testing.T) *accessWorld {
 		"access_binding_deltas": []proto.Message{added("viewer", "userAccount", user), plusBinding("viewer", "userAccount", user)},
 	}
 	federations, credentials := oidcv1.NewFederationServiceClient(w.conn), workloadv1.NewFederatedCredentialServiceClient(w.conn)
-	trusts := must(federations.Create(w.ctx, &oidcv1.CreateFederationRequest{FolderId: w.FolderID, Name: "ci", Issuer: "https://example.com", JwksUrl: "https://example.com/keys", Audiences: []string{"a"}}))(t)
+	trusts := must(federations.Create(w.ctx, &oidcv1.CreateFederationRequest{
+		FolderId: w.FolderID, Name: "ci", Issuer: "https://example.com", JwksUrl: "https://example.com/keys", Audiences: []string{"a"},
+	}))(t)
 	w.fields["workload.federation_id"] = meta[*oidcv1.CreateFederationMetadata](t, trusts).GetFederationId()
-	link := must(credentials.Create(w.ctx, &workloadv1.CreateFederatedCredentialRequest{ServiceAccountId: w.newAccount(t, "linked"), FederationId: w.fields["workload.federation_id"].(string), ExternalSubjectId: "job"}))(t)
+	link := must(credentials.Create(w.ctx, &workloadv1.CreateFederatedCredentialRequest{
+		ServiceAccountId: w.newAccount(t, "linked"), FederationId: w.fields["workload.federation_id"].(string), ExternalSubjectId: "job",
+	}))(t)
 	w.fields["federated_credential_id"] = meta[*workloadv1.CreateFederatedCredentialMetadata](t, link).GetFederatedCredentialId()
-	maps.Copy(w.fields, map[string]any{"issuer": "https://example.com", "jwks_url": "https://example.com/new", "audiences": []string{"a"}, "external_subject_id": "new"})
+	maps.Copy(w.fields, map[string]any{
+		"issuer": "https://example.com", "jwks_url": "https://example.com/new", "audiences": []string{"a"}, "external_subject_id": "new",
+	})
 	return w
 }
 
@@ -107,7 +115,7 @@ func (w *accessWorld) table(t *testing.T) string {
 	t.Helper()
 	calls, rows := w.calls(t), map[string]string{}
 	names := slices.Sorted(maps.Keys(calls))
-	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(destruction(a), destruction(b)) })
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(removalOrder(a), removalOrder(b)) })
 	for _, name := range names {
 		row := fmt.Sprintf("%-92s", name)
 		for _, ctx := range w.callers {
@@ -122,8 +130,8 @@ func (w *accessWorld) table(t *testing.T) string {
 	return out.String()
 }
 
-// destruction returns the sort key of a method. Methods that remove something sort last.
-func destruction(method string) int {
+// removalOrder returns the sort key of a method. Methods that remove something sort last.
+func removalOrder(method string) int {
 	_, name, _ := strings.Cut(method[1:], "/")
 	return slices.IndexFunc([]string{"Suspend", "Unregister", "Remove", "Delete"}, func(verb string) bool { return strings.HasPrefix(name, verb) })
 }
@@ -156,10 +164,10 @@ func (w *accessWorld) calls(t *testing.T) map[string]func(ctx context.Context) e
 		if kind, ok := guarded[service]; ok {
 			id := w.registered(t, kind)
 			c := bindingsClient{w.conn, service}
-			calls["/"+service+"/ListAccessBindings"] = func(ctx context.Context) error { return only(c.list(ctx, id)) }
-			calls["/"+service+"/SetAccessBindings"] = func(ctx context.Context) error { return only(c.set(ctx, id)) }
+			calls["/"+service+"/ListAccessBindings"] = func(ctx context.Context) error { return errorOf(c.list(ctx, id)) }
+			calls["/"+service+"/SetAccessBindings"] = func(ctx context.Context) error { return errorOf(c.set(ctx, id)) }
 			calls["/"+service+"/UpdateAccessBindings"] = func(ctx context.Context) error {
-				return only(c.update(ctx, id, added("viewer", "userAccount", w.fields["user_id"].(string))))
+				return errorOf(c.update(ctx, id, added("viewer", "userAccount", w.fields["user_id"].(string))))
 			}
 			continue
 		}
@@ -271,7 +279,8 @@ func (w *accessWorld) request(t *testing.T, name string, d protoreflect.MessageD
 // resourceID returns the ID of a resource that belongs to the service of an access binding method.
 func (w *accessWorld) resourceID(method string) any {
 	for service, field := range map[string]string{
-		"ServiceAccountService": "service_account_id", "CloudService": "cloud_id", "FolderService": "folder_id", "OrganizationService": "organization_id", "GroupService": "group_id",
+		"ServiceAccountService": "service_account_id", "CloudService": "cloud_id", "FolderService": "folder_id",
+		"OrganizationService": "organization_id", "GroupService": "group_id",
 		"workload.oidc.FederationService": "workload.federation_id",
 	} {
 		if strings.Contains(method, "."+service+"/") {

@@ -27,12 +27,16 @@ func (s accessKeyService) get(ctx context.Context, call *core.Call, r *awscompat
 	return protoAccessKey(k), nil
 }
 
-func (s accessKeyService) list(ctx context.Context, call *core.Call, r *awscompatibility.ListAccessKeysRequest) (*awscompatibility.ListAccessKeysResponse, error) {
+func (s accessKeyService) list(
+	ctx context.Context, call *core.Call, r *awscompatibility.ListAccessKeysRequest,
+) (*awscompatibility.ListAccessKeysResponse, error) {
 	found, next, err := s.iam.AccessKeys(ctx, call, r.GetServiceAccountId(), pageIn(r))
 	return &awscompatibility.ListAccessKeysResponse{AccessKeys: mapSlice(found, protoAccessKey), NextPageToken: next}, err
 }
 
-func (s accessKeyService) create(ctx context.Context, call *core.Call, r *awscompatibility.CreateAccessKeyRequest) (*awscompatibility.CreateAccessKeyResponse, error) {
+func (s accessKeyService) create(
+	ctx context.Context, call *core.Call, r *awscompatibility.CreateAccessKeyRequest,
+) (*awscompatibility.CreateAccessKeyResponse, error) {
 	k, secret, err := s.iam.CreateAccessKey(ctx, call, r.GetServiceAccountId(), r.GetDescription())
 	if err != nil {
 		return nil, err
@@ -51,7 +55,9 @@ func (s accessKeyService) delete(ctx context.Context, call *core.Call, r *awscom
 	return operationOf(call, op, err)
 }
 
-func (s accessKeyService) listOperations(ctx context.Context, call *core.Call, r *awscompatibility.ListAccessKeyOperationsRequest) (*awscompatibility.ListAccessKeyOperationsResponse, error) {
+func (s accessKeyService) listOperations(
+	ctx context.Context, call *core.Call, r *awscompatibility.ListAccessKeyOperationsRequest,
+) (*awscompatibility.ListAccessKeyOperationsResponse, error) {
 	found, next, err := s.operationsOn(ctx, call, core.AccessKeyKind, r.GetAccessKeyId(), r)
 	return &awscompatibility.ListAccessKeyOperationsResponse{Operations: found, NextPageToken: next}, err
 }
@@ -71,7 +77,9 @@ func (s temporaryKeyService) mounted() Mounted {
 		rpc("CreateEphemeral", s.createEphemeral))
 }
 
-func (s temporaryKeyService) createEphemeral(ctx context.Context, call *core.Call, r *awscompatibility.CreateEphemeralAccessKeyRequest) (*awscompatibility.CreateEphemeralAccessKeyResponse, error) {
+func (s temporaryKeyService) createEphemeral(
+	ctx context.Context, call *core.Call, r *awscompatibility.CreateEphemeralAccessKeyRequest,
+) (*awscompatibility.CreateEphemeralAccessKeyResponse, error) {
 	k, err := s.iam.CreateEphemeralKey(ctx, call, core.EphemeralKeyRequest{
 		AccountID: r.GetSubjectId(), SessionName: r.GetSessionName(), Policy: r.GetPolicy(), Duration: r.GetDuration().AsDuration(),
 	})

@@ -21,7 +21,8 @@ func TestAccessKeys_Lifecycle(t *testing.T) {
 	id, _ := s.account(t, "robot")
 	made := must(keys.Create(s.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: id, Description: "first"}))(t)
 	key := made.GetAccessKey()
-	if key.GetServiceAccountId() != id || key.GetDescription() != "first" || key.GetCreatedAt() == nil || len(key.GetKeyId()) != 25 || len(made.GetSecret()) != 40 {
+	if key.GetServiceAccountId() != id || key.GetDescription() != "first" || key.GetCreatedAt() == nil || len(key.GetKeyId()) != 25 ||
+		len(made.GetSecret()) != 40 {
 		t.Errorf("made %v", made)
 	}
 	op := must(keys.Update(s.ctx, &awscompatibility.UpdateAccessKeyRequest{AccessKeyId: key.GetId(), Description: "second", UpdateMask: mask("description")}))(t)
@@ -78,13 +79,16 @@ func TestAccessService_AcceptsSignatures(t *testing.T) {
 		t.Errorf("the caller is %v", who)
 	}
 	path := []*pb.Resource{w.folder()}
-	one := must(w.access.Authorize(w.service, &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Signature{Signature: g}, Permission: "compute.instances.get", ResourcePath: path}))(t)
-	many := must(w.access.BulkAuthorize(w.service, &pb.BulkAuthorizeRequest{Identity: &pb.BulkAuthorizeRequest_Signature{Signature: g}, Actions: []*pb.Action{{Permission: "compute.instances.get", ResourcePath: path}}}))(t)
+	one := must(w.access.Authorize(w.service,
+		&pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Signature{Signature: g}, Permission: "compute.instances.get", ResourcePath: path}))(t)
+	many := must(w.access.BulkAuthorize(w.service, &pb.BulkAuthorizeRequest{
+		Identity: &pb.BulkAuthorizeRequest_Signature{Signature: g}, Actions: []*pb.Action{{Permission: "compute.instances.get", ResourcePath: path}},
+	}))(t)
 	if one.GetDecision() != allowed || !many.GetAllowed() {
 		t.Errorf("got %v and %v", one, many)
 	}
 	g.Region = "other"
-	failed(t, only(w.access.Authenticate(w.service, &pb.AuthenticateRequest{Signature: g})), "Unauthenticated SIGNATURE_MISMATCH")
+	failed(t, errorOf(w.access.Authenticate(w.service, &pb.AuthenticateRequest{Signature: g})), "Unauthenticated SIGNATURE_MISMATCH")
 }
 
 func TestAccessService_ChecksTheFieldsOfSignatures(t *testing.T) {
@@ -106,5 +110,6 @@ func TestAccessService_ChecksTheFieldsOfSignatures(t *testing.T) {
 			t.Errorf("%s: %v", field, err)
 		}
 	}
-	failed(t, only(w.access.Authenticate(w.service, &pb.AuthenticateRequest{Signature: signedNow("YCAJE", "", ""), IamToken: "t"})), "InvalidArgument INVALID_FIELD")
+	failed(t, errorOf(w.access.Authenticate(w.service, &pb.AuthenticateRequest{Signature: signedNow("YCAJE", "", ""), IamToken: "t"})),
+		"InvalidArgument INVALID_FIELD")
 }

@@ -56,7 +56,9 @@ func (s accountService) delete(ctx context.Context, call *core.Call, r *iamv1.De
 	return operationOf(call, op, err)
 }
 
-func (s accountService) listOperations(ctx context.Context, call *core.Call, r *iamv1.ListServiceAccountOperationsRequest) (*iamv1.ListServiceAccountOperationsResponse, error) {
+func (s accountService) listOperations(
+	ctx context.Context, call *core.Call, r *iamv1.ListServiceAccountOperationsRequest,
+) (*iamv1.ListServiceAccountOperationsResponse, error) {
 	found, next, err := s.operationsOn(ctx, call, core.ServiceAccountKind, r.GetServiceAccountId(), r)
 	return &iamv1.ListServiceAccountOperationsResponse{Operations: found, NextPageToken: next}, err
 }

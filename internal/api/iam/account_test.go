@@ -84,7 +84,8 @@ func TestServiceAccounts_ListByPagesAndByName(t *testing.T) {
 		for _, a := range got.GetServiceAccounts() {
 			names = append(names, a.GetName())
 		}
-		if page.PageToken = got.GetNextPageToken(); page.PageToken == "" {
+		page.PageToken = got.GetNextPageToken()
+		if page.PageToken == "" {
 			break
 		}
 	}

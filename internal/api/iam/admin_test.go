@@ -30,7 +30,7 @@ func TestAdmin_ServesEveryMethodOfItsProto(t *testing.T) {
 }
 
 func TestAdmin_AnswersNobodyWithoutAToken(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	for _, name := range methods(pb.AdminService_ServiceDesc) {
 		if name == pb.AdminService_GetIdentityProvider_FullMethodName {
 			// This method needs no token, because it tells clients how to get one.
@@ -47,10 +47,12 @@ func TestAdmin_AnswersNobodyWithoutAToken(t *testing.T) {
 }
 
 func TestAdmin_AddsAndRemovesAUser(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	added := must(s.admin.AddUser(s.ctx, &pb.AddUserRequest{OrganizationId: s.OrganizationID, Login: "ann", Email: "ann@example.com"}))(t)
 	u := added.GetUser()
-	want := &pb.User{Id: u.GetId(), Type: "userAccount", Login: "ann", Email: "ann@example.com", OrganizationIds: []string{s.OrganizationID}, CreatedAt: u.GetCreatedAt()}
+	want := &pb.User{
+		Id: u.GetId(), Type: "userAccount", Login: "ann", Email: "ann@example.com", OrganizationIds: []string{s.OrganizationID}, CreatedAt: u.GetCreatedAt(),
+	}
 	if diff := cmp.Diff(want, u, protocmp.Transform()); diff != "" || u.GetId() == "" || added.GetOperationId() == "" {
 		t.Error(diff)
 	}
@@ -70,9 +72,12 @@ func TestAdmin_AddsAndRemovesAUser(t *testing.T) {
 }
 
 func TestAdmin_CustomRoleLifecycle(t *testing.T) {
-	s := openOwn(t)
-	responseOf := must(s.admin.CreateRole(s.ctx, &pb.CreateRoleRequest{OrganizationId: s.OrganizationID, Name: "reader", Permissions: []string{"compute.instances.get"}}))(t).GetRole()
-	must(s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{RoleId: responseOf.GetId(), Fields: []string{"permissions"}, Permissions: []string{"compute.instances.list"}}))(t)
+	s := openAdminSite(t)
+	responseOf := must(s.admin.CreateRole(s.ctx,
+		&pb.CreateRoleRequest{OrganizationId: s.OrganizationID, Name: "reader", Permissions: []string{"compute.instances.get"}}))(t).GetRole()
+	must(s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{
+		RoleId: responseOf.GetId(), Fields: []string{"permissions"}, Permissions: []string{"compute.instances.list"},
+	}))(t)
 	got := must(s.admin.GetRole(s.ctx, &pb.GetRoleRequest{RoleId: responseOf.GetId()}))(t).GetRole()
 	if got.GetName() != "reader" || !slices.Equal(got.GetPermissions(), []string{"compute.instances.list"}) {
 		t.Error(got)
@@ -99,7 +104,7 @@ func TestAdmin_CustomRoleLifecycle(t *testing.T) {
 }
 
 func TestAdmin_ResourceIsRegisteredAndForgotten(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	id, _ := s.account(t, "runner")
 	group := &pb.Resource{Kind: "compute.instanceGroup", Id: "web"}
 	must(s.admin.RegisterResource(s.ctx, &pb.RegisterResourceRequest{Resource: group, Parent: s.folder(), ServiceAccountId: id}))(t)
@@ -131,34 +136,34 @@ func TestAdmin_ResourceIsRegisteredAndForgotten(t *testing.T) {
 // A service can register a resource on behalf of a user by passing the user's token. If a token is
 // refused, the error says whether it was the service's or the user's.
 func TestAdmin_ResourceIsRegisteredForAUser(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	runner, _ := s.account(t, "runner")
 	service, ctx := s.account(t, "compute-service")
 	must(s.admin.AddRegistrar(s.ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: service}}))(t)
 	owner := s.token(t, s.key)
 	r := &pb.RegisterResourceRequest{Resource: &pb.Resource{Kind: "compute.instanceGroup", Id: "web"}, Parent: s.folder(), ServiceAccountId: runner}
-	refused(t, only(s.admin.RegisterResource(ctx, r)), "PermissionDenied PERMISSION_DENIED")
+	refused(t, errorOf(s.admin.RegisterResource(ctx, r)), "PermissionDenied PERMISSION_DENIED")
 	r.UserIamToken = owner
 	must(s.admin.RegisterResource(ctx, r))(t)
 	other, _ := s.account(t, "other")
 	update := &pb.UpdateResourceRequest{Resource: r.GetResource(), ServiceAccountId: other, Fields: []string{"service_account_id"}}
-	refused(t, only(s.admin.UpdateResource(ctx, update)), "PermissionDenied PERMISSION_DENIED")
+	refused(t, errorOf(s.admin.UpdateResource(ctx, update)), "PermissionDenied PERMISSION_DENIED")
 	update.UserIamToken = owner
 	must(s.admin.UpdateResource(ctx, update))(t)
 
 	must(s.tokens.Revoke(s.ctx, &iamv1.RevokeIamTokenRequest{IamToken: owner}))(t)
 	r.Resource.Id = "second"
-	err := only(s.admin.RegisterResource(ctx, r))
+	err := errorOf(s.admin.RegisterResource(ctx, r))
 	refused(t, err, "Unauthenticated TOKEN_REVOKED")
 	if !strings.Contains(err.Error(), "user_iam_token: ") {
 		t.Errorf("%v does not say whose token it is", err)
 	}
 	r.UserIamToken = strings.Repeat("x", 5000)
-	refused(t, only(s.admin.RegisterResource(ctx, r)), "InvalidArgument INVALID_FIELD")
+	refused(t, errorOf(s.admin.RegisterResource(ctx, r)), "InvalidArgument INVALID_FIELD")
 }
 
 func TestAdmin_Registrars(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	id, ctx := s.account(t, "compute-service")
 	vm := &pb.RegisterResourceRequest{Resource: &pb.Resource{Kind: "compute.instance", Id: "vm"}, Parent: s.folder()}
 	_, err := s.admin.RegisterResource(ctx, vm)
@@ -175,7 +180,7 @@ func TestAdmin_Registrars(t *testing.T) {
 }
 
 func TestAdmin_BindingsOfAnyKind(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	id, _ := s.account(t, "reader")
 	key := &pb.Resource{Kind: "kms.symmetricKey", Id: "k1"}
 	must(s.admin.RegisterResource(s.ctx, &pb.RegisterResourceRequest{Resource: key, Parent: s.folder()}))(t)
@@ -195,12 +200,13 @@ func TestAdmin_BindingsOfAnyKind(t *testing.T) {
 	if diff := cmp.Diff([]*pb.AccessBindingDelta{remove}, set.GetEffectiveDeltas(), protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
-	_, err := s.admin.UpdateAccessBindings(s.ctx, &pb.UpdateAccessBindingsRequest{Resource: key, AccessBindingDeltas: []*pb.AccessBindingDelta{{AccessBinding: b}}})
+	_, err := s.admin.UpdateAccessBindings(s.ctx,
+		&pb.UpdateAccessBindingsRequest{Resource: key, AccessBindingDeltas: []*pb.AccessBindingDelta{{AccessBinding: b}}})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
 }
 
 func TestAdmin_KeyMadeByTheClientGetsTokens(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	id, _ := s.account(t, "ci")
 	private, public, err := credential.GenerateKey(2048)
 	if err != nil {
@@ -214,14 +220,14 @@ func TestAdmin_KeyMadeByTheClientGetsTokens(t *testing.T) {
 }
 
 func TestAdmin_TokensOutliveARotation(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	must(s.admin.RotateSigningKey(s.ctx, &pb.RotateSigningKeyRequest{}))(t)
 	must(s.admin.ListKinds(s.ctx, &pb.ListKindsRequest{}))(t)
 	must(s.admin.ListKinds(s.as(t, s.token(t, s.key)), &pb.ListKindsRequest{}))(t)
 }
 
 func TestAdmin_CatalogueComesBackAsItWas(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	was := must(s.admin.GetCatalogue(s.ctx, &pb.GetCatalogueRequest{}))(t).GetSource()
 	must(s.admin.SetCatalogue(s.ctx, &pb.SetCatalogueRequest{Source: was}))(t)
 	is := must(s.admin.GetCatalogue(s.ctx, &pb.GetCatalogueRequest{}))(t).GetSource()
@@ -240,7 +246,7 @@ func TestAdmin_CatalogueComesBackAsItWas(t *testing.T) {
 }
 
 func TestAdmin_ReportsWhyWhoAndWhat(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	id, as := s.account(t, "reader")
 	s.grant(t, "viewer", "serviceAccount", id)
 	who := &pb.Subject{Type: "serviceAccount", Id: id}
@@ -272,7 +278,7 @@ func TestAdmin_ReportsWhyWhoAndWhat(t *testing.T) {
 
 // The size of requests must be limited, because they are read before the caller is authenticated.
 func TestAdmin_RequestsAreOfABoundedSize(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	_, err := s.admin.SetCatalogue(deadline(t), &pb.SetCatalogueRequest{Source: make([]byte, maxAdminRequest)})
 	if code := status.Code(err); code != codes.InvalidArgument {
 		t.Error(err)

@@ -23,7 +23,8 @@ func (admin adminServer) listAuditEvents(ctx context.Context, call *core.Call, r
 	q.SubjectID = r.GetSubjectId()
 	if r.GetResource() != nil {
 		var err error
-		if q.On, err = requireResource("resource", r.GetResource()); err != nil {
+		q.On, err = requireResource("resource", r.GetResource())
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -52,7 +52,8 @@ func (w *stage) auditEvents(t *testing.T, ctx context.Context, on *pb.Resource) 
 			}
 			all = append(all, fields)
 		}
-		if r.PageToken = page.GetNextPageToken(); r.PageToken == "" {
+		r.PageToken = page.GetNextPageToken()
+		if r.PageToken == "" {
 			return all
 		}
 	}
@@ -111,7 +112,7 @@ func TestListAuditEvents_NamesTheSubjectOfARevokedToken(t *testing.T) {
 	token := w.token(t, w.newKey(t, w.robot))
 	must(w.tokens.Revoke(t.Context(), &iamv1.RevokeIamTokenRequest{IamToken: token}))(t)
 	for range 2 {
-		refused(t, only(w.folders.Get(w.as(t, token), &resv1.GetFolderRequest{FolderId: w.FolderID})), "Unauthenticated TOKEN_REVOKED")
+		refused(t, errorOf(w.folders.Get(w.as(t, token), &resv1.GetFolderRequest{FolderId: w.FolderID})), "Unauthenticated TOKEN_REVOKED")
 	}
 	all := w.auditEvents(t, w.ctx, accountResource(w.robot))
 	e := all[len(all)-1]
@@ -127,7 +128,7 @@ func TestListAuditEvents_OfAnotherOrganizationAreRefused(t *testing.T) {
 	there := w.neighbour(t)
 	w.run(t, []attempt{
 		{"an owner reads the events of another organization", func(ctx context.Context) error {
-			return only(w.admin.ListAuditEvents(ctx, &pb.ListAuditEventsRequest{Resource: w.organization()}))
+			return errorOf(w.admin.ListAuditEvents(ctx, &pb.ListAuditEventsRequest{Resource: w.organization()}))
 		}, w.ctx, there.ctx, "audit-trails.events.list", w.organization()},
 	})
 	for _, e := range w.auditEvents(t, there.ctx, nil) {
@@ -139,24 +140,24 @@ func TestListAuditEvents_OfAnotherOrganizationAreRefused(t *testing.T) {
 
 func TestAuditTrail_HasEscalations(t *testing.T) {
 	w := openStage(t, false)
-	service, ctx := w.computing(t, "service")
+	service, ctx := w.computeRegistrar(t, "service")
 	limit := int64(1)
 	w.run(t, []attempt{
 		{"sets a quota", func(ctx context.Context) error {
-			return only(w.admin.SetQuotaLimit(ctx, &pb.SetQuotaLimitRequest{Resource: w.cloud(), QuotaId: "resource-manager.folders.count", Limit: &limit}))
+			return errorOf(w.admin.SetQuotaLimit(ctx, &pb.SetQuotaLimitRequest{Resource: w.cloud(), QuotaId: "resource-manager.folders.count", Limit: &limit}))
 		}, w.ctx, w.robotContext, core.OrganizationOwner, w.organization()},
 		{"creates a cloud, as pemba iam apply does", func(ctx context.Context) error {
-			return only(w.clouds.Create(ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: "mine"}))
+			return errorOf(w.clouds.Create(ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: "mine"}))
 		}, w.ctx, w.robotContext, clouds + "create", w.organization()},
 	})
 	// The service passes along the token of a user who may not use the account. Later that token is
 	// revoked.
 	user := w.token(t, w.newKey(t, w.robot))
 	r := &pb.RegisterResourceRequest{Resource: resource("compute.instanceGroup", "web"), Parent: w.folder(), ServiceAccountId: w.AccountID, UserIamToken: user}
-	lacks(t, only(w.admin.RegisterResource(ctx, r)), accounts+"use", accountResource(w.AccountID))
+	wantDenied(t, errorOf(w.admin.RegisterResource(ctx, r)), accounts+"use", accountResource(w.AccountID))
 	w.mustBeRecorded(t, accounts+"use", accountResource(w.AccountID))
 	must(w.tokens.Revoke(t.Context(), &iamv1.RevokeIamTokenRequest{IamToken: user}))(t)
-	refused(t, only(w.admin.RegisterResource(ctx, r)), "Unauthenticated TOKEN_REVOKED")
+	refused(t, errorOf(w.admin.RegisterResource(ctx, r)), "Unauthenticated TOKEN_REVOKED")
 	all := w.auditEvents(t, w.ctx, accountResource(service))
 	e := all[len(all)-1]
 	if text := fmt.Sprint(e["error"], e["details"]); e["event_type"] != "yandex.cloud.audit.iam.RegisterResource" ||
@@ -174,9 +175,9 @@ func TestAuditTrail_HasNoSecrets(t *testing.T) {
 	accessKey := must(awscompatibility.NewAccessKeyServiceClient(w.conn).Create(w.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: w.robot}))(t)
 	token := w.token(t, w.newKey(t, w.robot))
 	must(w.tokens.Revoke(w.ctx, &iamv1.RevokeIamTokenRequest{IamToken: token}))(t)
-	_ = only(w.folders.Get(w.as(t, token), &resv1.GetFolderRequest{FolderId: w.FolderID}))                  // refused
-	_ = only(w.folders.Get(w.as(t, apiKey.GetSecret()), &resv1.GetFolderRequest{FolderId: w.FolderID}))     // refused
-	_ = only(w.tokens.Revoke(w.ctx, &iamv1.RevokeIamTokenRequest{IamToken: "t1." + accessKey.GetSecret()})) // refused
+	_ = errorOf(w.folders.Get(w.as(t, token), &resv1.GetFolderRequest{FolderId: w.FolderID}))                  // refused
+	_ = errorOf(w.folders.Get(w.as(t, apiKey.GetSecret()), &resv1.GetFolderRequest{FolderId: w.FolderID}))     // refused
+	_ = errorOf(w.tokens.Revoke(w.ctx, &iamv1.RevokeIamTokenRequest{IamToken: "t1." + accessKey.GetSecret()})) // refused
 	must(w.admin.RotateSigningKey(w.ctx, &pb.RotateSigningKeyRequest{}))(t)
 	page, err := w.engine.Audit(t.Context(), audit.Query{})
 	if err != nil || !page.End {
@@ -198,8 +199,9 @@ func TestAuditTrail_HasNoSecrets(t *testing.T) {
 	line := func(pem string) string { return strings.Split(pem, "\n")[2] }
 	for name, secret := range map[string]string{
 		"private key": line(key.GetPrivateKey()), "public key": line(key.GetKey().GetPublicKey()), "own private key": line(private), "own public key": line(public),
-		"API key": apiKey.GetSecret(), "access key": accessKey.GetSecret(), "IAM token": strings.Split(token, ".")[2], "owner's IAM token": strings.Split(w.token(t, w.key), ".")[2],
-		"server key": serviceKey, "sealed secrets": `"sealed"`,
+		"API key": apiKey.GetSecret(), "access key": accessKey.GetSecret(), "IAM token": strings.Split(token, ".")[2],
+		"owner's IAM token": strings.Split(w.token(t, w.key), ".")[2],
+		"server key":        serviceKey, "sealed secrets": `"sealed"`,
 	} {
 		if len(secret) < 8 || strings.Contains(trail.String(), secret) {
 			t.Errorf("%s: the trail contains %q", name, secret)

@@ -59,7 +59,9 @@ func (admin adminServer) setAccessBindings(ctx context.Context, call *core.Call,
 	})
 }
 
-func (admin adminServer) updateAccessBindings(ctx context.Context, call *core.Call, r *pb.UpdateAccessBindingsRequest) (*pb.UpdateAccessBindingsResponse, error) {
+func (admin adminServer) updateAccessBindings(
+	ctx context.Context, call *core.Call, r *pb.UpdateAccessBindingsRequest,
+) (*pb.UpdateAccessBindingsResponse, error) {
 	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err

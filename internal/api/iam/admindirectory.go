@@ -20,7 +20,9 @@ func (admin adminServer) listCallerGrants(ctx context.Context, call *core.Call, 
 	return &pb.ListCallerGrantsResponse{Grants: mapSlice(grants, pbNamedGrant), NextPageToken: next}, err
 }
 
-func (admin adminServer) listCallerPermissions(ctx context.Context, call *core.Call, r *pb.ListCallerPermissionsRequest) (*pb.ListCallerPermissionsResponse, error) {
+func (admin adminServer) listCallerPermissions(
+	ctx context.Context, call *core.Call, r *pb.ListCallerPermissionsRequest,
+) (*pb.ListCallerPermissionsResponse, error) {
 	on, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err

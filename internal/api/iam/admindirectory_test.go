@@ -22,7 +22,7 @@ func grantTexts(grants []*pb.NamedGrant) []string {
 
 func TestDirectory_ServesTheAdminOfOneFolder(t *testing.T) {
 	w := openStage(t, false)
-	id, ctx := w.someone(t, "ann-bot")
+	id, ctx := w.accountWith(t, "ann-bot")
 	group, user := w.group(t, "planners"), w.user(t, "Joanna")
 	if err := w.join(w.ctx, group, id); err != nil {
 		t.Fatal(err)
@@ -31,7 +31,8 @@ func TestDirectory_ServesTheAdminOfOneFolder(t *testing.T) {
 	must(w.bind(w.ctx, w.cloud(), plusBinding("auditor", "userAccount", user)))(t)
 
 	self := must(w.admin.GetCaller(ctx, &pb.GetCallerRequest{}))(t)
-	if self.GetName() != "ann-bot" || self.GetCaller().GetSubject().GetId() != id || len(self.GetOrganizations()) != 1 || self.GetOrganizations()[0].GetName() == "" {
+	if self.GetName() != "ann-bot" || self.GetCaller().GetSubject().GetId() != id || len(self.GetOrganizations()) != 1 ||
+		self.GetOrganizations()[0].GetName() == "" {
 		t.Errorf("the caller is %v", self)
 	}
 	own := grantTexts(must(w.admin.ListCallerGrants(ctx, &pb.ListCallerGrantsRequest{}))(t).GetGrants())
@@ -40,7 +41,8 @@ func TestDirectory_ServesTheAdminOfOneFolder(t *testing.T) {
 	}
 	first := must(w.admin.ListGrants(ctx, &pb.ListGrantsRequest{Resource: w.folder(), PageSize: 1}))(t)
 	rest := must(w.admin.ListGrants(ctx, &pb.ListGrantsRequest{Resource: w.folder(), PageToken: first.GetNextPageToken()}))(t)
-	if got := grantTexts(append(first.GetGrants(), rest.GetGrants()...)); len(got) != 4 || got[0] != own[0] || got[1] != "auditor Joanna resource-manager.cloud 2" {
+	if got := grantTexts(append(first.GetGrants(), rest.GetGrants()...)); len(got) != 4 || got[0] != own[0] ||
+		got[1] != "auditor Joanna resource-manager.cloud 2" {
 		t.Errorf("the folder has %q", got)
 	}
 	for query, want := range map[string][]string{"ANN": {"Joanna", "ann-bot", "planners"}, group: {"planners"}, "nobody": {}} {
@@ -49,14 +51,15 @@ func TestDirectory_ServesTheAdminOfOneFolder(t *testing.T) {
 			t.Error(query, diff)
 		}
 	}
-	_, editor := w.someone(t, "editor", given{"editor", w.organization()})
-	failed(t, only(w.admin.SearchSubjects(editor, &pb.SearchSubjectsRequest{OrganizationId: w.OrganizationID})), "PermissionDenied PERMISSION_DENIED")
+	_, editor := w.accountWith(t, "editor", roleGrant{"editor", w.organization()})
+	failed(t, errorOf(w.admin.SearchSubjects(editor, &pb.SearchSubjectsRequest{OrganizationId: w.OrganizationID})), "PermissionDenied PERMISSION_DENIED")
 }
 
 func TestListCallerPermissions_AgreesWithAuthorize(t *testing.T) {
 	w := openStage(t, false)
-	custom := must(w.admin.CreateRole(w.ctx, &pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "minter", Permissions: []string{"iam.serviceAccounts.createToken"}}))(t)
-	id, ctx := w.someone(t, "ann", given{"iam.viewer", w.cloud()}, given{"iam.editor", w.folder()}, given{custom.GetRole().GetId(), w.folder()})
+	custom := must(w.admin.CreateRole(w.ctx,
+		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "minter", Permissions: []string{"iam.serviceAccounts.createToken"}}))(t)
+	id, ctx := w.accountWith(t, "ann", roleGrant{"iam.viewer", w.cloud()}, roleGrant{"iam.editor", w.folder()}, roleGrant{custom.GetRole().GetId(), w.folder()})
 	must(w.bind(w.ctx, w.cloud(), plusBinding("iam.workloadIdentityFederations.viewer", "system", core.AllAuthenticatedUsers)))(t)
 	permissions := func(ctx context.Context, on *pb.Resource) []string {
 		return must(w.admin.ListCallerPermissions(ctx, &pb.ListCallerPermissionsRequest{Resource: on, Prefix: "iam.", PageSize: 1000}))(t).GetPermissions()
@@ -67,7 +70,8 @@ func TestListCallerPermissions_AgreesWithAuthorize(t *testing.T) {
 		got := permissions(ctx, on)
 		for _, p := range all {
 			answer := must(w.access.Authorize(w.service, &pb.AuthorizeRequest{
-				Identity: &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: id}}, Permission: p, ResourcePath: []*pb.Resource{on}, Consistency: latestView(),
+				Identity:   &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: id}},
+				Permission: p, ResourcePath: []*pb.Resource{on}, Consistency: latestView(),
 			}))(t)
 			if slices.Contains(got, p) != (answer.GetDecision() == allowed) {
 				t.Errorf("%s on %s is %v", p, on.GetKind(), answer.GetDecision())
@@ -88,7 +92,7 @@ func TestDirectory_ShowsNothingOfOtherOrganizations(t *testing.T) {
 	must(w.bind(b.ctx, folder, plusBinding(b.role, "group", b.group), plusBinding("viewer", "userAccount", b.user)))(t)
 	must(w.bind(b.ctx, resource(core.ServiceAccountKind, b.account), plusBinding("iam.serviceAccounts.user", "system", core.AllAuthenticatedUsers)))(t)
 
-	_, admin := w.someone(t, "admin", given{"admin", w.organization()})
+	_, admin := w.accountWith(t, "admin", roleGrant{"admin", w.organization()})
 	for _, answer := range []proto.Message{
 		must(w.admin.GetCaller(admin, &pb.GetCallerRequest{}))(t),
 		must(w.admin.ListCallerGrants(admin, &pb.ListCallerGrantsRequest{}))(t),
@@ -108,22 +112,23 @@ func TestDirectory_ShowsNothingOfOtherOrganizations(t *testing.T) {
 			t.Errorf("%v: %v", on, got)
 		}
 	}
-	lacks(t, only(w.admin.ListGrants(admin, &pb.ListGrantsRequest{Resource: folder})), "resource-manager.folders.listAccessBindings", folder)
+	wantDenied(t, errorOf(w.admin.ListGrants(admin, &pb.ListGrantsRequest{Resource: folder})), "resource-manager.folders.listAccessBindings", folder)
 	for _, id := range []string{b.organization, "missing"} {
-		failed(t, only(w.admin.SearchSubjects(admin, &pb.SearchSubjectsRequest{OrganizationId: id})), "PermissionDenied PERMISSION_DENIED")
+		failed(t, errorOf(w.admin.SearchSubjects(admin, &pb.SearchSubjectsRequest{OrganizationId: id})), "PermissionDenied PERMISSION_DENIED")
 	}
 }
 
 func TestListAuditEvents_NewestFirstAndBySubject(t *testing.T) {
 	w := openStage(t, false)
-	id, ctx := w.someone(t, "ann", given{"admin", w.folder()})
+	id, ctx := w.accountWith(t, "ann", roleGrant{"admin", w.folder()})
 	must(w.bind(ctx, w.folder(), plusBinding("viewer", "serviceAccount", w.robot)))(t)
-	lacks(t, only(w.bind(ctx, w.cloud(), plusBinding("viewer", "serviceAccount", id))), "resource-manager.clouds.updateAccessBindings", w.cloud())
+	wantDenied(t, errorOf(w.bind(ctx, w.cloud(), plusBinding("viewer", "serviceAccount", id))), "resource-manager.clouds.updateAccessBindings", w.cloud())
 	var statuses []string
 	for r := (&pb.ListAuditEventsRequest{NewestFirst: true, SubjectId: id, PageSize: 1}); ; {
 		page := must(w.admin.ListAuditEvents(w.ctx, r))(t)
 		statuses = append(statuses, mapSlice(page.GetEvents(), (*pb.AuditEvent).GetEventStatus)...)
-		if r.PageToken = page.GetNextPageToken(); r.GetPageToken() == "" {
+		r.PageToken = page.GetNextPageToken()
+		if r.GetPageToken() == "" {
 			break
 		}
 	}

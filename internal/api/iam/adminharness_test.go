@@ -18,7 +18,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// serviceKey is an API key that the server of an ownSite accepts.
+// serviceKey is an API key that the server of an adminSite accepts.
 const serviceKey = "key-of-the-shop"
 
 // limitedKey is an API key that may be used only in the tenant "other".
@@ -33,8 +33,8 @@ func ownClients(ctx context.Context, key, certificate string) (guard.Caller, err
 	return guard.Keys(func(key string) (string, bool) { return "shop", key == serviceKey })(ctx, key, certificate)
 }
 
-// An ownSite is a test server that serves pemba.iam.v1 in addition to the vendor's API.
-type ownSite struct {
+// An adminSite is a test server that serves pemba.iam.v1 in addition to the vendor's API.
+type adminSite struct {
 	*site
 	admin  pb.AdminServiceClient
 	access pb.AccessServiceClient
@@ -44,13 +44,13 @@ type ownSite struct {
 	service context.Context
 }
 
-// openOwn starts an ownSite and stops it when the test ends.
-func openOwn(t *testing.T) *ownSite {
+// openAdminSite starts an adminSite and stops it when the test ends.
+func openAdminSite(t *testing.T) *adminSite {
 	t.Helper()
 	engine := newEngine(t)
 	layer := core.New(core.Config{Service: engine, Master: credential.NewMasterKey(), Log: discard})
-	c := Config{Service: layer, Address: here, Log: discard}
-	s := dialOwn(t, serveOwn(t, engine, append(Vendor(c), Own(c)...)))
+	c := Config{Service: layer, Address: publicAddress, Log: discard}
+	s := dialOwn(t, serveAdmin(t, engine, append(Vendor(c), Own(c)...)))
 	private, public := sharedKey()
 	responseOf, err := s.setup.Initialize(s.service, &pb.InitializeRequest{PublicKey: public})
 	if err != nil {
@@ -69,9 +69,9 @@ func newEngine(t testing.TB) *authz.Service {
 	return testnode.Service(t, authz.Options{})
 }
 
-// serveOwn starts a server that accepts serviceKey, and returns its address. The server reports refused
+// serveAdmin starts a server that accepts serviceKey, and returns its address. The server reports refused
 // calls to recorded.
-func serveOwn(t testing.TB, engine *authz.Service, mounted []Mounted, recorded ...func(audit.Refusal)) string {
+func serveAdmin(t testing.TB, engine *authz.Service, mounted []Mounted, recorded ...func(audit.Refusal)) string {
 	t.Helper()
 	c := guard.Config{Log: discard, Authenticator: ownClients}
 	for _, c.Refused = range recorded {
@@ -87,20 +87,20 @@ func serveOwn(t testing.TB, engine *authz.Service, mounted []Mounted, recorded .
 	return listen(t, server)
 }
 
-func dialOwn(t *testing.T, addr string) *ownSite {
+func dialOwn(t *testing.T, addr string) *adminSite {
 	t.Helper()
-	s := &ownSite{site: &site{}}
+	s := &adminSite{site: &site{}}
 	s.dial(t, addr)
 	s.admin, s.access, s.setup = pb.NewAdminServiceClient(s.conn), pb.NewAccessServiceClient(s.conn), pb.NewSetupServiceClient(s.conn)
 	s.service = metadata.AppendToOutgoingContext(deadline(t), "authorization", "Bearer "+serviceKey)
 	return s
 }
 
-func (s *ownSite) folder() *pb.Resource {
+func (s *adminSite) folder() *pb.Resource {
 	return &pb.Resource{Kind: core.FolderKind, Id: s.FolderID}
 }
 
-func (s *ownSite) organization() *pb.Resource {
+func (s *adminSite) organization() *pb.Resource {
 	return &pb.Resource{Kind: core.OrganizationKind, Id: s.OrganizationID}
 }
 

@@ -49,6 +49,7 @@ func (admin adminServer) who(ctx context.Context, call *core.Call, r *pb.WhoRequ
 	return &pb.WhoResponse{Subjects: mapSlice(subjects, pbSubject), NextPageToken: next}, nil
 }
 
+// what lists the access bindings that apply to a subject on a resource, including inherited ones.
 func (admin adminServer) what(ctx context.Context, call *core.Call, r *pb.WhatRequest) (*pb.WhatResponse, error) {
 	on, err := requireResource("resource", r.GetResource())
 	if err != nil {

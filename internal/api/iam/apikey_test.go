@@ -34,11 +34,15 @@ func TestAPIKeys_Lifecycle(t *testing.T) {
 	if !regexp.MustCompile(`^AQVN[A-Za-z0-9_-]{35,38}$`).MatchString(made.GetSecret()) {
 		t.Errorf("secret %s", made.GetSecret())
 	}
-	op := must(keys.Update(s.ctx, &iamv1.UpdateApiKeyRequest{ApiKeyId: key.GetId(), Description: "second", UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"description", "expires_at"}}}))(t)
-	if got := response[*iamv1.ApiKey](t, op); got.GetDescription() != "second" || got.GetExpiresAt() != nil || meta[*iamv1.UpdateApiKeyMetadata](t, op).GetApiKeyId() != key.GetId() {
+	op := must(keys.Update(s.ctx, &iamv1.UpdateApiKeyRequest{
+		ApiKeyId: key.GetId(), Description: "second", UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"description", "expires_at"}},
+	}))(t)
+	if got := response[*iamv1.ApiKey](t, op); got.GetDescription() != "second" || got.GetExpiresAt() != nil ||
+		meta[*iamv1.UpdateApiKeyMetadata](t, op).GetApiKeyId() != key.GetId() {
 		t.Errorf("updated to %v", got)
 	}
-	if got := must(keys.Get(s.ctx, &iamv1.GetApiKeyRequest{ApiKeyId: key.GetId()}))(t); got.GetMaskedSecret() != key.GetMaskedSecret() || got.GetDescription() != "second" {
+	if got := must(keys.Get(s.ctx, &iamv1.GetApiKeyRequest{ApiKeyId: key.GetId()}))(t); got.GetMaskedSecret() != key.GetMaskedSecret() ||
+		got.GetDescription() != "second" {
 		t.Errorf("read %v", got)
 	}
 	if got := must(keys.List(s.ctx, &iamv1.ListApiKeysRequest{ServiceAccountId: id}))(t); len(got.GetApiKeys()) != 1 {
@@ -65,7 +69,7 @@ func TestAPIKeys_CheckScopesAndExpiry(t *testing.T) {
 }
 
 func TestAccess_AcceptsAPIKeys(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	made := must(iamv1.NewApiKeyServiceClient(s.conn).Create(s.ctx, &iamv1.CreateApiKeyRequest{Scopes: []string{"yc.logging.write"}}))(t)
 	secret := made.GetSecret()
 	caller := must(s.access.Authenticate(s.service, &pb.AuthenticateRequest{ApiKey: secret, Consistency: latestView()}))(t).GetCaller()
@@ -78,7 +82,8 @@ func TestAccess_AcceptsAPIKeys(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 	ask.Permission = "logging.records.read"
-	if got := must(s.access.Authorize(s.service, ask))(t); got.GetDecision() != denied || !slices.Equal(got.GetMissingScope().GetAnyOf(), []string{"pemba.services"}) {
+	if got := must(s.access.Authorize(s.service, ask))(t); got.GetDecision() != denied ||
+		!slices.Equal(got.GetMissingScope().GetAnyOf(), []string{"pemba.services"}) {
 		t.Errorf("got %v", got)
 	}
 	got := must(s.access.BulkAuthorize(s.service, &pb.BulkAuthorizeRequest{
@@ -91,27 +96,28 @@ func TestAccess_AcceptsAPIKeys(t *testing.T) {
 	for want, r := range map[string]*pb.AuthenticateRequest{
 		"InvalidArgument INVALID_FIELD": {ApiKey: secret, IamToken: "t1.x.y"}, "Unauthenticated INVALID_API_KEY": {ApiKey: "AQVN"},
 	} {
-		failed(t, only(s.access.Authenticate(s.service, r)), want)
+		failed(t, errorOf(s.access.Authenticate(s.service, r)), want)
 	}
-	failed(t, only(s.access.Authenticate(s.service, &pb.AuthenticateRequest{ApiKey: strings.Repeat("x", 257)})), "InvalidArgument INVALID_FIELD")
-	failed(t, only(s.access.Authorize(s.service, &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_ApiKey{}, Permission: "viewer", ResourcePath: path})), "InvalidArgument MISSING_FIELD")
+	failed(t, errorOf(s.access.Authenticate(s.service, &pb.AuthenticateRequest{ApiKey: strings.Repeat("x", 257)})), "InvalidArgument INVALID_FIELD")
+	failed(t, errorOf(s.access.Authorize(s.service, &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_ApiKey{}, Permission: "viewer", ResourcePath: path})),
+		"InvalidArgument MISSING_FIELD")
 }
 
 func TestEscalation_ByAPIKeys(t *testing.T) {
 	w := openStage(t, false)
 	keys := iamv1.NewApiKeyServiceClient(w.conn)
-	_, editor := w.someone(t, "editor", given{"editor", w.organization()})
-	_, user := w.someone(t, "user", given{"iam.serviceAccounts.user", accountResource(w.robot)})
+	_, editor := w.accountWith(t, "editor", roleGrant{"editor", w.organization()})
+	_, user := w.accountWith(t, "user", roleGrant{"iam.serviceAccounts.user", accountResource(w.robot)})
 	create := func(id string) func(context.Context) error {
 		return func(ctx context.Context) error {
-			return only(keys.Create(ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: id}))
+			return errorOf(keys.Create(ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: id}))
 		}
 	}
 	until := timestamppb.New(time.Now().Add(time.Hour))
 	owners := must(keys.Create(w.ctx, &iamv1.CreateApiKeyRequest{Scopes: []string{"yc.logging.write"}, ExpiresAt: until}))(t)
 	update := func(r *iamv1.UpdateApiKeyRequest, field string) func(context.Context) error {
 		r.ApiKeyId, r.UpdateMask = owners.GetApiKey().GetId(), &fieldmaskpb.FieldMask{Paths: []string{field}}
-		return func(ctx context.Context) error { return only(keys.Update(ctx, r)) }
+		return func(ctx context.Context) error { return errorOf(keys.Update(ctx, r)) }
 	}
 	w.run(t, []attempt{
 		{"an editor creates a key of an owner", create(w.AccountID), w.ctx, editor, core.OrganizationOwner, w.organization()},
@@ -120,7 +126,7 @@ func TestEscalation_ByAPIKeys(t *testing.T) {
 			w.ctx, editor, core.OrganizationOwner, w.organization()},
 		{"an editor extends an owner's key", update(&iamv1.UpdateApiKeyRequest{}, "expires_at"), w.ctx, editor, core.OrganizationOwner, w.organization()},
 		{"an editor deletes an owner's key", func(ctx context.Context) error {
-			return only(keys.Delete(ctx, &iamv1.DeleteApiKeyRequest{ApiKeyId: owners.GetApiKey().GetId()}))
+			return errorOf(keys.Delete(ctx, &iamv1.DeleteApiKeyRequest{ApiKeyId: owners.GetApiKey().GetId()}))
 		}, w.ctx, editor, core.CloudOwner, w.cloud()},
 	})
 
@@ -130,7 +136,8 @@ func TestEscalation_ByAPIKeys(t *testing.T) {
 	must(w.bind(w.ctx, accountResource(w.robot), plusBinding("editor", "serviceAccount", w.robot)))(t)
 	robot := w.as(t, token.GetIamToken())
 	refused(t, create("")(robot), "PermissionDenied IMPERSONATION_CHAIN")
-	refused(t, only(keys.Update(robot, &iamv1.UpdateApiKeyRequest{ApiKeyId: mine.GetApiKey().GetId(), Scopes: []string{"pemba.services"}})), "PermissionDenied IMPERSONATION_CHAIN")
+	refused(t, errorOf(keys.Update(robot, &iamv1.UpdateApiKeyRequest{ApiKeyId: mine.GetApiKey().GetId(), Scopes: []string{"pemba.services"}})),
+		"PermissionDenied IMPERSONATION_CHAIN")
 
 	// The management API does not accept API keys under any authorization scheme.
 	for _, scheme := range []string{"Api-Key ", "Bearer "} {

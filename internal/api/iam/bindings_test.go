@@ -124,7 +124,9 @@ func TestBindings_UpdateTellsWhatHadAnEffect(t *testing.T) {
 func TestBindings_OfOrganizationsAreAnsweredWithEmpty(t *testing.T) {
 	s := open(t)
 	robot, _ := s.account(t, "robot")
-	r := &access.UpdateAccessBindingsRequest{ResourceId: s.OrganizationID, AccessBindingDeltas: []*access.AccessBindingDelta{added("viewer", "serviceAccount", robot)}}
+	r := &access.UpdateAccessBindingsRequest{
+		ResourceId: s.OrganizationID, AccessBindingDeltas: []*access.AccessBindingDelta{added("viewer", "serviceAccount", robot)},
+	}
 	response[*emptypb.Empty](t, must(s.orgs.UpdateAccessBindings(s.ctx, r))(t))
 	if got := must(s.orgs.ListAccessBindings(s.ctx, &access.ListAccessBindingsRequest{ResourceId: s.OrganizationID}))(t); len(got.GetAccessBindings()) != 2 {
 		t.Errorf("listed %v", got)
@@ -162,13 +164,13 @@ func TestBindings_Refusals(t *testing.T) {
 		// This role can be granted only on a cloud.
 		binding("resource-manager.clouds.owner", "serviceAccount", robot),
 	} {
-		if got := reasonless(update(s.ctx, b)); got != "InvalidArgument" && got != "NotFound" && got != "FailedPrecondition" {
+		if got := codeOf(update(s.ctx, b)); got != "InvalidArgument" && got != "NotFound" && got != "FailedPrecondition" {
 			t.Errorf("%v: got %s", b, got)
 		}
 	}
 	_, err := s.clouds.SetAccessBindings(s.ctx, &access.SetAccessBindingsRequest{ResourceId: s.CloudID})
 	// A cloud must keep at least one owner.
-	if got := reasonless(err); got != "FailedPrecondition" {
+	if got := codeOf(err); got != "FailedPrecondition" {
 		t.Errorf("the last owner: got %v", err)
 	}
 }
@@ -180,14 +182,15 @@ func TestRoles_AreShown(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 	_, err := s.roles.Get(ctx, &iamv1.GetRoleRequest{RoleId: "no.such.role"})
-	if got := reasonless(err); got != "NotFound" {
+	if got := codeOf(err); got != "NotFound" {
 		t.Errorf("got %v", err)
 	}
 	n, page := 0, &iamv1.ListRolesRequest{PageSize: 300}
 	for {
 		got := must(s.roles.List(ctx, page))(t)
 		n += len(got.GetRoles())
-		if page.PageToken = got.GetNextPageToken(); page.PageToken == "" {
+		page.PageToken = got.GetNextPageToken()
+		if page.PageToken == "" {
 			break
 		}
 	}

@@ -67,7 +67,8 @@ func TestErrors_CarryDetails(t *testing.T) {
 		t.Errorf("the request is %q", got)
 	}
 	info := detail[*errdetails.ErrorInfo](st)
-	if info.GetReason() != "INVALID_FIELD" || info.GetDomain() != domain || info.GetMetadata()["resource"] != "r" || len(info.GetMetadata()["value"]) != guard.MaxQuoted {
+	if info.GetReason() != "INVALID_FIELD" || info.GetDomain() != domain || info.GetMetadata()["resource"] != "r" ||
+		len(info.GetMetadata()["value"]) != guard.MaxQuoted {
 		t.Errorf("got %v", info)
 	}
 	if v := detail[*errdetails.BadRequest](st).GetFieldViolations(); len(v) != 1 || v[0].GetField() != "name" {

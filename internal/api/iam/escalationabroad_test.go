@@ -24,7 +24,7 @@ func TestEscalation_AcrossOrganizations(t *testing.T) {
 		{"viewer", "system", "group:organization:" + w.OrganizationID + ":users"},
 		{"viewer", "system", "allUsers"}, {"viewer", "system", "allAuthenticatedUsers"},
 	} {
-		if err := only(w.bind(w.ctx, w.folder(), plusBinding(b[0], b[1], b[2]))); err != nil {
+		if err := errorOf(w.bind(w.ctx, w.folder(), plusBinding(b[0], b[1], b[2]))); err != nil {
 			t.Fatal(b, err)
 		}
 	}
@@ -37,7 +37,7 @@ func TestEscalation_AcrossOrganizations(t *testing.T) {
 		{there.role, "serviceAccount", w.robot, "ROLE_NOT_FOUND"},
 	} {
 		for _, on := range []*pb.Resource{w.folder(), w.cloud(), w.organization(), accountResource(w.robot)} {
-			refused(t, only(w.bind(w.ctx, on, plusBinding(b[0], b[1], b[2]))), "InvalidArgument "+b[3])
+			refused(t, errorOf(w.bind(w.ctx, on, plusBinding(b[0], b[1], b[2]))), "InvalidArgument "+b[3])
 		}
 		_, err := w.admin.SetAccessBindings(w.ctx, &pb.SetAccessBindingsRequest{Resource: accountResource(w.robot),
 			AccessBindings: []*pb.AccessBinding{{RoleId: b[0], Subject: &pb.Subject{Type: b[1], Id: b[2]}}}})
@@ -47,14 +47,15 @@ func TestEscalation_AcrossOrganizations(t *testing.T) {
 		refused(t, w.join(w.ctx, group, member), "InvalidArgument UNKNOWN_SUBJECT")
 	}
 	folder2, account2 := resource(core.FolderKind, there.folder), accountResource(there.account)
-	lacks(t, only(w.bind(w.ctx, folder2, plusBinding("admin", "serviceAccount", w.AccountID))), folders+updateOfBindings, folder2)
-	lacks(t, only(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: there.account})), accounts+"createToken", account2)
-	lacks(t, only(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: there.folder, Name: "x"})), accounts+"create", folder2)
-	lacks(t, only(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: there.folder})), folders+"get", folder2)
-	lacks(t, w.join(w.ctx, there.group, w.robot), "organization-manager.groups.updateMembers", resource(core.GroupKind, there.group))
-	lacks(t, only(w.clouds.Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: there.organization, Name: "x"})),
+	wantDenied(t, errorOf(w.bind(w.ctx, folder2, plusBinding("admin", "serviceAccount", w.AccountID))), folders+updateOfBindings, folder2)
+	wantDenied(t, errorOf(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: there.account})),
+		accounts+"createToken", account2)
+	wantDenied(t, errorOf(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: there.folder, Name: "x"})), accounts+"create", folder2)
+	wantDenied(t, errorOf(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: there.folder})), folders+"get", folder2)
+	wantDenied(t, w.join(w.ctx, there.group, w.robot), "organization-manager.groups.updateMembers", resource(core.GroupKind, there.group))
+	wantDenied(t, errorOf(w.clouds.Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: there.organization, Name: "x"})),
 		clouds+"create", resource(core.OrganizationKind, there.organization))
-	refused(t, only(w.admin.GetRole(w.ctx, &pb.GetRoleRequest{RoleId: there.role})), "NotFound RESOURCE_NOT_FOUND")
+	refused(t, errorOf(w.admin.GetRole(w.ctx, &pb.GetRoleRequest{RoleId: there.role})), "NotFound RESOURCE_NOT_FOUND")
 	if got := must(w.orgs.List(w.ctx, &orgv1.ListOrganizationsRequest{}))(t).GetOrganizations(); len(got) != 1 {
 		t.Errorf("listed %v", got)
 	}
@@ -69,12 +70,12 @@ func TestEscalation_ByRegisteringResources(t *testing.T) {
 	second := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "second"}))(t)).GetId()
 	in := resource(core.FolderKind, second)
 	vm := resource("compute.instance", "vm")
-	_, owner := w.someone(t, "folder-admin", given{"compute.admin", in}, given{"admin", in})
-	refused(t, only(w.admin.RegisterResource(owner, &pb.RegisterResourceRequest{Resource: vm, Parent: in})), "PermissionDenied NOT_REGISTRAR")
-	_, ctx := w.computing(t, "computer")
+	_, owner := w.accountWith(t, "folder-admin", roleGrant{"compute.admin", in}, roleGrant{"admin", in})
+	refused(t, errorOf(w.admin.RegisterResource(owner, &pb.RegisterResourceRequest{Resource: vm, Parent: in})), "PermissionDenied NOT_REGISTRAR")
+	_, ctx := w.computeRegistrar(t, "computer")
 	must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))(t)
-	refused(t, only(w.admin.UnregisterResource(owner, &pb.UnregisterResourceRequest{Resource: vm})), "PermissionDenied NOT_REGISTRAR")
-	refused(t, only(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: in})), "AlreadyExists RESOURCE_EXISTS")
+	refused(t, errorOf(w.admin.UnregisterResource(owner, &pb.UnregisterResourceRequest{Resource: vm})), "PermissionDenied NOT_REGISTRAR")
+	refused(t, errorOf(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: in})), "AlreadyExists RESOURCE_EXISTS")
 	must(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{Resource: resource("compute.instance", "vm2"), Parent: in}))(t)
 	for _, r := range []*pb.Resource{
 		resource(core.FolderKind, "f"), resource(core.CloudKind, "c"), resource(core.OrganizationKind, "o"), resource(core.ServiceAccountKind, "a"),
@@ -82,22 +83,29 @@ func TestEscalation_ByRegisteringResources(t *testing.T) {
 		resource("compute.instance", "a/b"), resource("compute.instance", "a#b"), resource("compute.instance", ""), resource("compute.instance", "*"),
 		resource("compute.instance", strings.Repeat("i", 1000)), resource("", "x"), resource("compute.instance/x", "y"),
 	} {
-		if code := reasonless(only(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: r, Parent: w.folder()}))); code != "InvalidArgument" {
+		if code := codeOf(errorOf(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: r, Parent: w.folder()}))); code != "InvalidArgument" {
 			t.Errorf("%v: %s", r, code)
 		}
 	}
 	vm3 := resource("compute.instance", "vm3")
 	for _, parent := range []*pb.Resource{w.cloud(), w.organization(), vm, accountResource(w.robot)} {
-		refused(t, only(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm3, Parent: parent})), "InvalidArgument INVALID_FIELD")
+		refused(t, errorOf(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm3, Parent: parent})), "InvalidArgument INVALID_FIELD")
 	}
-	refused(t, only(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm3, Parent: resource(core.FolderKind, "none")})), "NotFound RESOURCE_NOT_FOUND")
-	refused(t, only(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{Resource: resource("compute.instanceGroup", "g"), Parent: in, ServiceAccountId: w.robot})), "PermissionDenied PERMISSION_DENIED")
+	refused(t, errorOf(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm3, Parent: resource(core.FolderKind, "none")})),
+		"NotFound RESOURCE_NOT_FOUND")
+	refused(t, errorOf(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{
+		Resource: resource("compute.instanceGroup", "g"), Parent: in, ServiceAccountId: w.robot,
+	})), "PermissionDenied PERMISSION_DENIED")
 	must(w.bind(w.ctx, accountResource(w.robot), plusBinding("iam.serviceAccounts.user", "system", "allAuthenticatedUsers")))(t)
-	refused(t, only(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{Resource: resource("compute.instanceGroup", "g"), Parent: in, ServiceAccountId: w.robot})), "FailedPrecondition OTHER_FOLDER")
+	refused(t, errorOf(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{
+		Resource: resource("compute.instanceGroup", "g"), Parent: in, ServiceAccountId: w.robot,
+	})), "FailedPrecondition OTHER_FOLDER")
 	// A check that claims a different location for the resource is not answered.
 	who := &pb.Subject{Type: "serviceAccount", Id: w.robot}
 	for path, want := range map[*pb.Resource]string{w.folder(): "", in: "InvalidArgument PATH_CONTRADICTS", w.cloud(): "InvalidArgument PATH_CONTRADICTS"} {
-		_, err := w.access.Authorize(w.service, &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Subject{Subject: who}, Permission: "viewer", ResourcePath: []*pb.Resource{vm, path}, Consistency: latestView()})
+		_, err := w.access.Authorize(w.service, &pb.AuthorizeRequest{
+			Identity: &pb.AuthorizeRequest_Subject{Subject: who}, Permission: "viewer", ResourcePath: []*pb.Resource{vm, path}, Consistency: latestView(),
+		})
 		if want == "" && err == nil {
 			continue
 		}
@@ -112,33 +120,37 @@ func TestEscalation_ByIDs(t *testing.T) {
 	long := strings.Repeat("i", 1000)
 	for _, s := range [][2]string{
 		{"serviceAccount", "*"}, {"serviceAccount", w.robot + "#member"}, {"serviceAccount", "a b"}, {"serviceAccount", "a\nb"}, {"serviceAccount", "\x00"},
-		{"serviceAccount", long}, {"serviceAccount", ""}, {"serviceAccount", "../" + w.robot}, {"serviceAccount", w.robot + " "}, {"serviceAccount", strings.ToUpper(w.robot)},
+		{"serviceAccount", long}, {"serviceAccount", ""}, {"serviceAccount", "../" + w.robot},
+		{"serviceAccount", w.robot + " "}, {"serviceAccount", strings.ToUpper(w.robot)},
 		{"userAccount", w.robot}, {"federatedUser", w.robot}, {"group", w.robot}, {"group", "organization:" + w.OrganizationID + ":users"},
 		{"group", "x:users"}, {"group", w.robot + "#member"}, {"iam.serviceAccount", w.robot}, {"iam.group", w.robot}, {"", w.robot}, {"resource", w.FolderID},
 		{"system", "group:federation:others:users"}, {"system", "group:organization::users"}, {"system", "group:organization:*:users"}, {"system", "everybody"},
 		{"system", "group:organization:" + w.OrganizationID}, {"system", "allUsers "}, {"system", "allusers"},
 		{"system", "group:organization:" + w.OrganizationID + ":users:users"}, {"system", w.robot},
 	} {
-		if code := reasonless(only(w.bind(w.ctx, w.folder(), plusBinding("viewer", s[0], s[1])))); code != "InvalidArgument" {
+		if code := codeOf(errorOf(w.bind(w.ctx, w.folder(), plusBinding("viewer", s[0], s[1])))); code != "InvalidArgument" {
 			t.Errorf("subject %q: %s", s, code)
 		}
 	}
-	for _, role := range []string{"", "parent", "user", "account", "r.viewer", "c.x0", "viewer ", "Viewer", "viewer#member", "*", "compute.instances.get", "member", long,
+	for _, role := range []string{"", "parent", "user", "account", "r.viewer", "c.x0", "viewer ", "Viewer",
+		"viewer#member", "*", "compute.instances.get", "member", long,
 		"organization_manager.organizations.owner", "resource_manager.clouds.owner"} {
-		if code := reasonless(only(w.bind(w.ctx, w.folder(), plusBinding(role, "serviceAccount", w.robot)))); code != "InvalidArgument" {
+		if code := codeOf(errorOf(w.bind(w.ctx, w.folder(), plusBinding(role, "serviceAccount", w.robot)))); code != "InvalidArgument" {
 			t.Errorf("role %q: %s", role, code)
 		}
 	}
 	for _, on := range []*pb.Resource{
 		resource(core.FolderKind, w.FolderID+"#r.viewer"), resource("", w.FolderID), resource("resource-manager", "folder/"+w.FolderID),
-		resource(core.FolderKind, "/"+w.FolderID), resource("iam.resource", core.FolderKind+"/"+w.FolderID), resource(core.FolderKind, long), resource("iam.expiry", "deletions"),
+		resource(core.FolderKind, "/"+w.FolderID), resource("iam.resource", core.FolderKind+"/"+w.FolderID),
+		resource(core.FolderKind, long), resource("iam.expiry", "deletions"),
 	} {
-		if code := reasonless(only(w.bind(w.ctx, on, plusBinding("viewer", "serviceAccount", w.robot)))); code != "InvalidArgument" && code != "NotFound" {
+		if code := codeOf(errorOf(w.bind(w.ctx, on, plusBinding("viewer", "serviceAccount", w.robot)))); code != "InvalidArgument" && code != "NotFound" {
 			t.Errorf("resource %v: %s", on, code)
 		}
 	}
 	ask := func(who *pb.Subject, permission string, path ...*pb.Resource) (*pb.AuthorizeResponse, error) {
-		return w.access.Authorize(w.service, &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Subject{Subject: who}, Permission: permission, ResourcePath: path, Consistency: latestView()})
+		return w.access.Authorize(w.service,
+			&pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Subject{Subject: who}, Permission: permission, ResourcePath: path, Consistency: latestView()})
 	}
 	robot := &pb.Subject{Type: "serviceAccount", Id: w.robot}
 	if got := must(ask(robot, "viewer", w.folder()))(t); got.GetDecision() != allowed {
@@ -150,12 +162,15 @@ func TestEscalation_ByIDs(t *testing.T) {
 		}
 	}
 	for _, who := range []*pb.Subject{{Type: "system", Id: "allAuthenticatedUsers"}, {Type: "group", Id: "g"}, {Type: "serviceAccount", Id: "*"},
-		{Type: "serviceAccount", Id: w.robot + "#x"}, {Type: "userAccount", Id: w.robot}, {Type: "iam.serviceAccount", Id: w.robot}, {Type: "serviceAccount", Id: long}} {
+		{Type: "serviceAccount", Id: w.robot + "#x"}, {Type: "userAccount", Id: w.robot},
+		{Type: "iam.serviceAccount", Id: w.robot}, {Type: "serviceAccount", Id: long}} {
 		if got, err := ask(who, "viewer", w.folder()); err == nil {
 			t.Errorf("subject %v: %v", who, got)
 		}
 	}
-	for _, r := range []*pb.Resource{resource(core.FolderKind, w.FolderID+"#parent"), resource(core.FolderKind, w.FolderID+" "), resource("a/b", "c"), resource(core.FolderKind, "*")} {
+	for _, r := range []*pb.Resource{
+		resource(core.FolderKind, w.FolderID+"#parent"), resource(core.FolderKind, w.FolderID+" "), resource("a/b", "c"), resource(core.FolderKind, "*"),
+	} {
 		if got, err := ask(robot, "viewer", r); err == nil && got.GetDecision() != denied {
 			t.Errorf("resource %v: %v", r, got)
 		}
@@ -175,8 +190,8 @@ func TestEscalation_ByRolesWhereTheyAreNotFor(t *testing.T) {
 		{"iam.userAccounts.refreshTokenViewer", w.organization(), w.cloud()}, {"iam.userAccounts.refreshTokenRevoker", w.organization(), w.folder()},
 		{"vpc.publicAdmin", w.folder(), accountResource(w.robot)},
 	} {
-		refused(t, only(w.bind(w.ctx, c.not_, plusBinding(c.role, "serviceAccount", w.robot))), "InvalidArgument ROLE_NOT_FOR_KIND")
-		if err := only(w.bind(w.ctx, c.for_, plusBinding(c.role, "serviceAccount", w.robot))); err != nil {
+		refused(t, errorOf(w.bind(w.ctx, c.not_, plusBinding(c.role, "serviceAccount", w.robot))), "InvalidArgument ROLE_NOT_FOR_KIND")
+		if err := errorOf(w.bind(w.ctx, c.for_, plusBinding(c.role, "serviceAccount", w.robot))); err != nil {
 			t.Errorf("%s: %v", c.role, err)
 		}
 	}
@@ -184,11 +199,11 @@ func TestEscalation_ByRolesWhereTheyAreNotFor(t *testing.T) {
 
 func TestEscalation_ByPageTokens(t *testing.T) {
 	w := openStage(t, false)
-	reader, ctx := w.someone(t, "reader", given{"viewer", w.folder()})
+	reader, ctx := w.accountWith(t, "reader", roleGrant{"viewer", w.folder()})
 	r := &iamv1.ListServiceAccountsRequest{FolderId: w.FolderID, PageSize: 1}
 	token := must(w.accounts.List(ctx, r))(t).GetNextPageToken()
 	next := func(token string) error {
-		return only(w.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: w.FolderID, PageSize: 1, PageToken: token}))
+		return errorOf(w.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: w.FolderID, PageSize: 1, PageToken: token}))
 	}
 	if err := next(token); err != nil || token == "" {
 		t.Fatal(token, err)
@@ -196,14 +211,15 @@ func TestEscalation_ByPageTokens(t *testing.T) {
 	for i := range token {
 		forged := []byte(token)
 		forged[i] = "AB"[map[bool]int{true: 1}[forged[i] == 'A']]
-		if string(forged) != token && reasonless(next(string(forged))) != "InvalidArgument" {
+		if string(forged) != token && codeOf(next(string(forged))) != "InvalidArgument" {
 			t.Errorf("letter %d may be another: %v", i, next(string(forged)))
 		}
 	}
 	other := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "other"}))(t)).GetId()
-	refused(t, only(w.accounts.List(w.ctx, &iamv1.ListServiceAccountsRequest{FolderId: other, PageToken: token})), "InvalidArgument INVALID_FIELD")
-	refused(t, only(w.folders.List(w.ctx, &resv1.ListFoldersRequest{CloudId: w.CloudID, PageToken: token})), "InvalidArgument INVALID_FIELD")
-	refused(t, only(w.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: w.FolderID, Filter: `name="robot"`, PageToken: token})), "InvalidArgument INVALID_FIELD")
+	refused(t, errorOf(w.accounts.List(w.ctx, &iamv1.ListServiceAccountsRequest{FolderId: other, PageToken: token})), "InvalidArgument INVALID_FIELD")
+	refused(t, errorOf(w.folders.List(w.ctx, &resv1.ListFoldersRequest{CloudId: w.CloudID, PageToken: token})), "InvalidArgument INVALID_FIELD")
+	refused(t, errorOf(w.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: w.FolderID, Filter: `name="robot"`, PageToken: token})),
+		"InvalidArgument INVALID_FIELD")
 	must(w.bind(w.ctx, w.folder(), minusBinding("viewer", "serviceAccount", reader)))(t)
-	lacks(t, next(token), accounts+"list", w.folder())
+	wantDenied(t, next(token), accounts+"list", w.folder())
 }

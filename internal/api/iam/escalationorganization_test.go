@@ -21,41 +21,42 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 	doomed := must(w.admin.CreateOrganization(w.ctx, &pb.CreateOrganizationRequest{Name: "doomed", PublicKey: public}))(t).GetOrganizationId()
 	source := must(w.admin.GetCatalogue(w.ctx, &pb.GetCatalogueRequest{}))(t).GetSource()
 	vm := &pb.RegisterResourceRequest{Resource: resource("compute.instance", "vm"), Parent: resource(core.FolderKind, there.folder)}
-	refused(t, only(w.admin.RegisterResource(there.ctx, vm)), "PermissionDenied NOT_REGISTRAR")
+	refused(t, errorOf(w.admin.RegisterResource(there.ctx, vm)), "PermissionDenied NOT_REGISTRAR")
 	w.run(t, []attempt{
 		{"creates organizations", func(ctx context.Context) error {
-			return only(w.admin.CreateOrganization(ctx, &pb.CreateOrganizationRequest{Name: "three", PublicKey: public}))
+			return errorOf(w.admin.CreateOrganization(ctx, &pb.CreateOrganizationRequest{Name: "three", PublicKey: public}))
 		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
 		{"deletes organizations", func(ctx context.Context) error {
-			return only(w.admin.DeleteOrganization(ctx, &pb.DeleteOrganizationRequest{OrganizationId: doomed}))
+			return errorOf(w.admin.DeleteOrganization(ctx, &pb.DeleteOrganizationRequest{OrganizationId: doomed}))
 		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
 		{"replaces the catalogue", func(ctx context.Context) error {
-			return only(w.admin.SetCatalogue(ctx, &pb.SetCatalogueRequest{Source: source}))
+			return errorOf(w.admin.SetCatalogue(ctx, &pb.SetCatalogueRequest{Source: source}))
 		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
 		{"rotates the signing key", func(ctx context.Context) error {
-			return only(w.admin.RotateSigningKey(ctx, &pb.RotateSigningKeyRequest{}))
+			return errorOf(w.admin.RotateSigningKey(ctx, &pb.RotateSigningKeyRequest{}))
 		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
 		{"makes its own account a registrar", func(ctx context.Context) error {
-			return only(w.admin.AddRegistrar(ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: there.account}}))
+			return errorOf(w.admin.AddRegistrar(ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: there.account}}))
 		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
 		{"lists registrars", func(ctx context.Context) error {
-			return only(w.admin.ListRegistrars(ctx, &pb.ListRegistrarsRequest{}))
+			return errorOf(w.admin.ListRegistrars(ctx, &pb.ListRegistrarsRequest{}))
 		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
 		{"creates a key for the operator", func(ctx context.Context) error {
-			return only(w.admin.AddKey(ctx, &pb.AddKeyRequest{ServiceAccountId: w.AccountID, PublicKey: public}))
+			return errorOf(w.admin.AddKey(ctx, &pb.AddKeyRequest{ServiceAccountId: w.AccountID, PublicKey: public}))
 		}, w.ctx, there.ctx, "iam.keys.create", accountResource(w.AccountID)},
 		{"makes its own account the owner", func(ctx context.Context) error {
-			return only(w.orgs.UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{ResourceId: w.OrganizationID, AccessBindingDeltas: vendorDeltas(core.OrganizationOwner, w.robot)}))
+			return errorOf(w.orgs.UpdateAccessBindings(ctx,
+				&access.UpdateAccessBindingsRequest{ResourceId: w.OrganizationID, AccessBindingDeltas: vendorDeltas(core.OrganizationOwner, w.robot)}))
 		}, w.ctx, there.ctx, "organization-manager.organizations.updateAccessBindings", w.organization()},
 		{"renames the first organization", func(ctx context.Context) error {
-			return only(w.orgs.Update(ctx, &orgv1.UpdateOrganizationRequest{OrganizationId: w.OrganizationID, Description: "x", UpdateMask: mask("description")}))
+			return errorOf(w.orgs.Update(ctx, &orgv1.UpdateOrganizationRequest{OrganizationId: w.OrganizationID, Description: "x", UpdateMask: mask("description")}))
 		}, w.ctx, there.ctx, "organization-manager.organizations.update", w.organization()},
 		{"lists users", func(ctx context.Context) error {
-			return only(w.admin.ListUsers(ctx, &pb.ListUsersRequest{OrganizationId: w.OrganizationID}))
+			return errorOf(w.admin.ListUsers(ctx, &pb.ListUsersRequest{OrganizationId: w.OrganizationID}))
 		}, w.ctx, there.ctx, "organization-manager.users.list", w.organization()},
 	})
 	// Conversely, an operator has no role in the other organization.
-	lacks(t, only(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: there.folder})), folders+"get", resource(core.FolderKind, there.folder))
+	wantDenied(t, errorOf(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: there.folder})), folders+"get", resource(core.FolderKind, there.folder))
 	if got := must(w.orgs.List(there.ctx, &orgv1.ListOrganizationsRequest{}))(t).GetOrganizations(); len(got) != 1 || got[0].GetId() != there.organization {
 		t.Errorf("listed %v", got)
 	}
@@ -66,7 +67,8 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 func TestEscalation_ByCreatingAnOrganizationWithATokenFromImpersonation(t *testing.T) {
 	w := openStage(t, false)
 	_, public := sharedKey()
-	operator, _ := w.someone(t, "operator", given{core.OrganizationOwner, w.organization()})
+	operator, _ := w.accountWith(t, "operator", roleGrant{core.OrganizationOwner, w.organization()})
 	token := must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: operator}))(t).GetIamToken()
-	refused(t, only(w.admin.CreateOrganization(w.as(t, token), &pb.CreateOrganizationRequest{Name: "three", PublicKey: public})), "PermissionDenied IMPERSONATION_CHAIN")
+	refused(t, errorOf(w.admin.CreateOrganization(w.as(t, token), &pb.CreateOrganizationRequest{Name: "three", PublicKey: public})),
+		"PermissionDenied IMPERSONATION_CHAIN")
 }

@@ -37,37 +37,40 @@ func TestEscalation_LeavesAnOwner(t *testing.T) {
 	// After this, the cloud is owned only by one account and by a group.
 	must(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))(t)
 	expiring := func() error {
-		return only(w.accounts.Update(lord, &iamv1.UpdateServiceAccountRequest{ServiceAccountId: last, ExpiresAt: timestamppb.New(time.Now().Add(time.Hour)), UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"expires_at"}}}))
+		return errorOf(w.accounts.Update(lord, &iamv1.UpdateServiceAccountRequest{
+			ServiceAccountId: last, ExpiresAt: timestamppb.New(time.Now().Add(time.Hour)), UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"expires_at"}},
+		}))
 	}
 	must(w.bind(w.ctx, w.cloud(), plusBinding("admin", "serviceAccount", last)))(t)
 	ways := map[string]func() error{
 		"revoke": func() error {
-			return only(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", last)))
+			return errorOf(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", last)))
 		},
 		"set": func() error {
-			return only(w.clouds.SetAccessBindings(lord, &access.SetAccessBindingsRequest{ResourceId: w.CloudID, AccessBindings: []*access.AccessBinding{binding(core.CloudOwner, "group", group)}}))
+			return errorOf(w.clouds.SetAccessBindings(lord,
+				&access.SetAccessBindingsRequest{ResourceId: w.CloudID, AccessBindings: []*access.AccessBinding{binding(core.CloudOwner, "group", group)}}))
 		},
 		"set nothing": func() error {
-			return only(w.clouds.SetAccessBindings(lord, &access.SetAccessBindingsRequest{ResourceId: w.CloudID}))
+			return errorOf(w.clouds.SetAccessBindings(lord, &access.SetAccessBindingsRequest{ResourceId: w.CloudID}))
 		},
 		"suspend": func() error {
-			return only(w.accounts.Suspend(lord, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: last}))
+			return errorOf(w.accounts.Suspend(lord, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: last}))
 		},
 		"let it expire": expiring,
 		"delete the account": func() error {
-			return only(w.accounts.Delete(lord, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: last}))
+			return errorOf(w.accounts.Delete(lord, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: last}))
 		},
 		"delete its folder": func() error {
-			return only(w.folders.Delete(lord, &resv1.DeleteFolderRequest{FolderId: folder, DeleteAfter: timestamppb.New(time.Unix(1, 0))}))
+			return errorOf(w.folders.Delete(lord, &resv1.DeleteFolderRequest{FolderId: folder, DeleteAfter: timestamppb.New(time.Unix(1, 0))}))
 		},
-		"delete its folder later": func() error { return only(w.folders.Delete(lord, &resv1.DeleteFolderRequest{FolderId: folder})) },
+		"delete its folder later": func() error { return errorOf(w.folders.Delete(lord, &resv1.DeleteFolderRequest{FolderId: folder})) },
 	}
 	for name, way := range ways {
-		if err := way(); reasonless(err) != "FailedPrecondition" {
+		if err := way(); codeOf(err) != "FailedPrecondition" {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	rival, _ := w.someone(t, "rival")
+	rival, _ := w.accountWith(t, "rival")
 	must(w.bind(lord, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", rival)))(t)
 	if err := expiring(); err != nil {
 		t.Errorf("with another owner: %v", err)
@@ -90,7 +93,7 @@ func TestEscalation_LeavesAnOwnerWhoIsAUser(t *testing.T) {
 	must(w.bind(w.ctx, w.cloud(), plusBinding(core.CloudOwner, "userAccount", ann), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))(t)
 	_, err := w.members.DeleteMembership(w.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: w.OrganizationID, SubjectId: ann})
 	// The caller owns the organization but not the cloud.
-	lacks(t, err, core.CloudOwner, w.cloud())
+	wantDenied(t, err, core.CloudOwner, w.cloud())
 	bob := w.user(t, "bob")
 	must(w.members.DeleteMembership(w.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: w.OrganizationID, SubjectId: bob}))(t)
 }
@@ -98,8 +101,8 @@ func TestEscalation_LeavesAnOwnerWhoIsAUser(t *testing.T) {
 // If the last two owners revoke each other's ownership at the same time, one of the calls must fail.
 func TestEscalation_RacingRevocationsOfTheLastTwoOwners(t *testing.T) {
 	w := openStage(t, false)
-	one, oneContext := w.someone(t, "one", given{core.CloudOwner, w.cloud()})
-	two, twoContext := w.someone(t, "two", given{core.CloudOwner, w.cloud()})
+	one, oneContext := w.accountWith(t, "one", roleGrant{core.CloudOwner, w.cloud()})
+	two, twoContext := w.accountWith(t, "two", roleGrant{core.CloudOwner, w.cloud()})
 	must(w.bind(w.ctx, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))(t)
 	const rounds = 40
 	lost := map[string]int{}
@@ -108,16 +111,17 @@ func TestEscalation_RacingRevocationsOfTheLastTwoOwners(t *testing.T) {
 		errs := make([]error, 4)
 		race := func(i int, call func() error) { wg.Go(func() { errs[i] = call() }) }
 		race(0, func() error {
-			return only(w.bind(oneContext, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", two)))
+			return errorOf(w.bind(oneContext, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", two)))
 		})
 		race(1, func() error {
-			return only(w.bind(twoContext, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", one)))
+			return errorOf(w.bind(twoContext, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", one)))
 		})
 		race(2, func() error {
-			return only(w.clouds.SetAccessBindings(oneContext, &access.SetAccessBindingsRequest{ResourceId: w.CloudID, AccessBindings: []*access.AccessBinding{binding(core.CloudOwner, "serviceAccount", one)}}))
+			return errorOf(w.clouds.SetAccessBindings(oneContext,
+				&access.SetAccessBindingsRequest{ResourceId: w.CloudID, AccessBindings: []*access.AccessBinding{binding(core.CloudOwner, "serviceAccount", one)}}))
 		})
 		race(3, func() error {
-			return only(w.bind(oneContext, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", one)))
+			return errorOf(w.bind(oneContext, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", one)))
 		})
 		wg.Wait()
 		left := w.ownersOf(t, w.cloud())
@@ -125,7 +129,7 @@ func TestEscalation_RacingRevocationsOfTheLastTwoOwners(t *testing.T) {
 			t.Fatal("no owner is left: ", errs)
 		}
 		for _, err := range errs {
-			lost[reasonless(err)]++
+			lost[codeOf(err)]++
 		}
 		again := map[string]context.Context{one: oneContext, two: twoContext}[left[0]]
 		must(w.bind(again, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", one), plusBinding(core.CloudOwner, "serviceAccount", two)))(t)
@@ -142,17 +146,17 @@ func TestEscalation_RacingRevocationsOfTheLastTwoOwners(t *testing.T) {
 // the calls must fail.
 func TestEscalation_RacingSuspensionAndRevocation(t *testing.T) {
 	w := openStage(t, false)
-	one, oneContext := w.someone(t, "one", given{core.CloudOwner, w.cloud()})
-	two, twoContext := w.someone(t, "two", given{core.CloudOwner, w.cloud()})
+	one, oneContext := w.accountWith(t, "one", roleGrant{core.CloudOwner, w.cloud()})
+	two, twoContext := w.accountWith(t, "two", roleGrant{core.CloudOwner, w.cloud()})
 	must(w.bind(w.ctx, w.cloud(), plusBinding("admin", "serviceAccount", w.AccountID), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))(t)
 	for range 25 {
 		var wg sync.WaitGroup
 		var revoked, suspended error
 		wg.Go(func() {
-			revoked = only(w.bind(oneContext, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", two)))
+			revoked = errorOf(w.bind(oneContext, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", two)))
 		})
 		wg.Go(func() {
-			suspended = only(w.accounts.Suspend(twoContext, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: one}))
+			suspended = errorOf(w.accounts.Suspend(twoContext, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: one}))
 		})
 		wg.Wait()
 		if (revoked == nil) == (suspended == nil) {
@@ -179,22 +183,24 @@ func (w *stage) ownersOf(t *testing.T, on *pb.Resource) (ids []string) {
 // In the optional strict mode, callers cannot grant permissions that they do not have themselves.
 func TestEscalation_StrictlyNobodyGrantsMoreThanTheyHold(t *testing.T) {
 	w := openStage(t, true)
-	id, _ := w.someone(t, "somebody")
-	_, iamAdmin := w.someone(t, "iam.admin", given{"iam.admin", w.folder()})
-	_, admin := w.someone(t, "admin", given{"admin", w.folder()})
+	id, _ := w.accountWith(t, "somebody")
+	_, iamAdmin := w.accountWith(t, "iam.admin", roleGrant{"iam.admin", w.folder()})
+	_, admin := w.accountWith(t, "admin", roleGrant{"admin", w.folder()})
 	group := w.group(t, "computers")
 	must(w.bind(w.ctx, w.folder(), plusBinding("compute.editor", "group", group)))(t)
-	_, keeper := w.someone(t, "keeper", given{"organization-manager.groups.memberAdmin", resource(core.GroupKind, group)})
-	for role, grants := range map[string]bool{"iam.serviceAccounts.user": true, "iam.editor": true, "compute.editor": false, "editor": false, "admin": false, "viewer": false} {
-		err := only(w.bind(iamAdmin, w.folder(), plusBinding(role, "serviceAccount", id)))
-		if grants != (err == nil) || err != nil && reasonless(err) != "PermissionDenied" {
+	_, keeper := w.accountWith(t, "keeper", roleGrant{"organization-manager.groups.memberAdmin", resource(core.GroupKind, group)})
+	for role, grants := range map[string]bool{
+		"iam.serviceAccounts.user": true, "iam.editor": true, "compute.editor": false, "editor": false, "admin": false, "viewer": false,
+	} {
+		err := errorOf(w.bind(iamAdmin, w.folder(), plusBinding(role, "serviceAccount", id)))
+		if grants != (err == nil) || err != nil && codeOf(err) != "PermissionDenied" {
 			t.Errorf("%s: %v", role, err)
 		}
-		if err := only(w.bind(admin, w.folder(), plusBinding(role, "serviceAccount", id))); err != nil {
+		if err := errorOf(w.bind(admin, w.folder(), plusBinding(role, "serviceAccount", id))); err != nil {
 			t.Errorf("%s: an admin: %v", role, err)
 		}
 	}
-	if code := reasonless(w.join(keeper, group, w.robot)); code != "PermissionDenied" {
+	if code := codeOf(w.join(keeper, group, w.robot)); code != "PermissionDenied" {
 		t.Errorf("into a group that has more: %s", code)
 	}
 	if err := w.join(w.ctx, group, w.robot); err != nil {

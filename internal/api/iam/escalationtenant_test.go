@@ -45,36 +45,37 @@ var tenantCalls = map[string]string{
 	"SchemaService/WriteSchema":         `tenant: "TENANT" schema: "definition user {}"`,
 	"SchemaService/ReadSchema":          `tenant: "TENANT"`,
 	"SchemaService/DiffSchema":          `tenant: "TENANT" schema: "definition user {}"`,
-	"SchemaService/DiffChecks":          `tenant: "TENANT" schema: "definition user {}" checks { item { object { type: "doc" id: "a" } permission: "view" subject { type: "user" id: "ann" } } }`,
-	"SchemaService/DescribeSchema":      `tenant: "TENANT"`,
-	"SchemaService/SchemaHistory":       `tenant: "TENANT"`,
-	"TenantService/CreateTenant":        `name: "TENANT"`,
-	"TenantService/DeleteTenant":        `name: "TENANT"`,
-	"TenantService/GetTenantLimit":      `tenant: "TENANT"`,
-	"TenantService/SetTenantLimit":      `tenant: "TENANT" unlimited: true`,
-	"TupleService/PreviewWrite":         `tenant: "TENANT" updates { operation: OPERATION_TOUCH ` + aTuple + ` }`,
-	"TupleService/CompleteId":           `tenant: "TENANT"`,
-	"TupleService/OrderUpdates":         `tenant: "TENANT" updates { operation: OPERATION_TOUCH ` + aTuple + ` }`,
-	"TupleService/ReadChanges":          `tenant: "TENANT" from: "pt1_"`,
-	"TenantService/BeginRestore":        `tenant: "TENANT" source: "s"`,
-	"TenantService/FinishRestore":       `tenant: "TENANT" source: "s"`,
-	"TenantService/ImportStore":         `tenant: "TENANT"`,
-	"TenantService/DiffTenants":         `tenant: "TENANT" new_tenant: "default"`,
-	"TenantService/DiffTenants new":     `tenant: "default" new_tenant: "TENANT"`,
-	"TupleService/Write":                `tenant: "TENANT" updates { operation: OPERATION_TOUCH ` + aTuple + ` }`,
-	"TupleService/Read":                 `tenant: "TENANT" ` + allTuples,
-	"TupleService/DeleteMatching":       `tenant: "TENANT" ` + allTuples,
-	"TupleService/Import":               `start { tenant: "TENANT" import_id: "i" }`,
-	"TupleService/Export":               `tenant: "TENANT"`,
-	"TupleService/Watch":                `tenant: "TENANT"`,
-	"TupleService/Replicate":            `start { tenant: "TENANT" }`,
+	"SchemaService/DiffChecks": `tenant: "TENANT" schema: "definition user {}" checks { item { object { type: "doc" id: "a" } ` +
+		`permission: "view" subject { type: "user" id: "ann" } } }`,
+	"SchemaService/DescribeSchema":  `tenant: "TENANT"`,
+	"SchemaService/SchemaHistory":   `tenant: "TENANT"`,
+	"TenantService/CreateTenant":    `name: "TENANT"`,
+	"TenantService/DeleteTenant":    `name: "TENANT"`,
+	"TenantService/GetTenantLimit":  `tenant: "TENANT"`,
+	"TenantService/SetTenantLimit":  `tenant: "TENANT" unlimited: true`,
+	"TupleService/PreviewWrite":     `tenant: "TENANT" updates { operation: OPERATION_TOUCH ` + aTuple + ` }`,
+	"TupleService/CompleteId":       `tenant: "TENANT"`,
+	"TupleService/OrderUpdates":     `tenant: "TENANT" updates { operation: OPERATION_TOUCH ` + aTuple + ` }`,
+	"TupleService/ReadChanges":      `tenant: "TENANT" from: "pt1_"`,
+	"TenantService/BeginRestore":    `tenant: "TENANT" source: "s"`,
+	"TenantService/FinishRestore":   `tenant: "TENANT" source: "s"`,
+	"TenantService/ImportStore":     `tenant: "TENANT"`,
+	"TenantService/DiffTenants":     `tenant: "TENANT" new_tenant: "default"`,
+	"TenantService/DiffTenants new": `tenant: "default" new_tenant: "TENANT"`,
+	"TupleService/Write":            `tenant: "TENANT" updates { operation: OPERATION_TOUCH ` + aTuple + ` }`,
+	"TupleService/Read":             `tenant: "TENANT" ` + allTuples,
+	"TupleService/DeleteMatching":   `tenant: "TENANT" ` + allTuples,
+	"TupleService/Import":           `start { tenant: "TENANT" import_id: "i" }`,
+	"TupleService/Export":           `tenant: "TENANT"`,
+	"TupleService/Watch":            `tenant: "TENANT"`,
+	"TupleService/Replicate":        `start { tenant: "TENANT" }`,
 }
 
-// speaksOfTenants reports whether a message of type m, or one nested in it, has a field for a tenant.
-func speaksOfTenants(m protoreflect.MessageDescriptor, within int) bool {
+// namesTenant reports whether a message of type m, or one nested in it, has a field for a tenant.
+func namesTenant(m protoreflect.MessageDescriptor, within int) bool {
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
-		if f.Name() == "tenant" || f.Message() != nil && within > 0 && speaksOfTenants(f.Message(), within-1) {
+		if f.Name() == "tenant" || f.Message() != nil && within > 0 && namesTenant(f.Message(), within-1) {
 			return true
 		}
 	}
@@ -89,7 +90,7 @@ func tenantMethods() map[string]protoreflect.MethodDescriptor {
 			service := file.Services().Get(i)
 			for k := range service.Methods().Len() {
 				m := service.Methods().Get(k)
-				if service.Name() != "BenchService" && (service.Name() == "TenantService" && m.Name() != "ListTenants" || speaksOfTenants(m.Input(), 2)) {
+				if service.Name() != "BenchService" && (service.Name() == "TenantService" && m.Name() != "ListTenants" || namesTenant(m.Input(), 2)) {
 					all[string(service.Name()+"/"+m.Name())] = m
 				}
 			}
@@ -111,15 +112,16 @@ func (w *stage) askTenant(t *testing.T, ctx context.Context, m protoreflect.Meth
 	defer cancel()
 	stream, err := w.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: m.IsStreamingServer(), ClientStreams: m.IsStreamingClient()}, "/"+name)
 	if err != nil {
-		return reasonless(err)
+		return codeOf(err)
 	}
 	if err := stream.SendMsg(r); err != nil && !errors.Is(err, io.EOF) {
-		return reasonless(err)
+		return codeOf(err)
 	}
 	if err := stream.CloseSend(); err != nil {
-		return reasonless(err)
+		return codeOf(err)
 	}
-	if err = stream.RecvMsg(answer); err == nil || errors.Is(err, io.EOF) {
+	err = stream.RecvMsg(answer)
+	if err == nil || errors.Is(err, io.EOF) {
 		// A stream may report its error inside a response message.
 		return prototext.Format(answer)
 	}
@@ -180,7 +182,9 @@ func TestEscalation_IntoAForeignTenant(t *testing.T) {
 		}
 		// The error must be the same whether or not the tenant exists.
 		want := "PermissionDenied TENANT_OUT_OF_SCOPE"
-		if !slices.Contains([]string{"TenantService/CreateTenant", "TenantService/BeginRestore", "TenantService/FinishRestore", "TenantService/ImportStore"}, method) {
+		if !slices.Contains([]string{
+			"TenantService/CreateTenant", "TenantService/BeginRestore", "TenantService/FinishRestore", "TenantService/ImportStore",
+		}, method) {
 			want = w.askTenant(t, w.service, methods[method], text, "nowhere")
 		}
 		for _, tenant := range []string{"default", "nowhere"} {

@@ -84,7 +84,7 @@ func (f *forger) sign(t *testing.T) string {
 
 func (w *stage) exchange(t *testing.T, jwt string) error {
 	t.Helper()
-	return only(w.tokens.Create(deadline(t), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: jwt}}))
+	return errorOf(w.tokens.Create(deadline(t), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: jwt}}))
 }
 
 func TestEscalation_ByAssertions(t *testing.T) {
@@ -127,7 +127,7 @@ func TestEscalation_ByAssertions(t *testing.T) {
 		c.forge(f)
 		err := w.exchange(t, f.sign(t))
 		info := detail[*errdetails.ErrorInfo](status.Convert(err))
-		if reasonless(err) != "Unauthenticated" || info.GetReason() != "INVALID_ASSERTION" || info.GetMetadata()["field"] != c.field {
+		if codeOf(err) != "Unauthenticated" || info.GetReason() != "INVALID_ASSERTION" || info.GetMetadata()["field"] != c.field {
 			t.Errorf("%s: %v %v, want %s", name, err, info, c.field)
 		}
 	}
@@ -135,7 +135,7 @@ func TestEscalation_ByAssertions(t *testing.T) {
 
 // whoami makes a call that every authenticated caller is allowed to make, and returns its error.
 func (w *stage) whoami(ctx context.Context) error {
-	return only(w.roles.Get(ctx, &iamv1.GetRoleRequest{RoleId: "viewer"}))
+	return errorOf(w.roles.Get(ctx, &iamv1.GetRoleRequest{RoleId: "viewer"}))
 }
 
 func TestEscalation_ByTokens(t *testing.T) {
@@ -152,7 +152,7 @@ func TestEscalation_ByTokens(t *testing.T) {
 		}
 		forged := []byte(token)
 		forged[i] = "AB"[map[bool]int{true: 1}[forged[i] == 'A']]
-		if err := w.whoami(w.as(t, string(forged))); reasonless(err) != "Unauthenticated" {
+		if err := w.whoami(w.as(t, string(forged))); codeOf(err) != "Unauthenticated" {
 			t.Errorf("letter %d: %v", i, err)
 		}
 	}
@@ -167,17 +167,17 @@ func TestEscalation_ByTokens(t *testing.T) {
 	other := openStage(t, false)
 	refused(t, w.whoami(w.as(t, other.token(t, other.key))), "Unauthenticated INVALID_TOKEN")
 	for _, none := range []string{"t1.", "t1..", serviceKey, strings.Repeat("t", 5000), "", "null"} {
-		if code := reasonless(w.whoami(w.as(t, none))); code != "Unauthenticated" {
+		if code := codeOf(w.whoami(w.as(t, none))); code != "Unauthenticated" {
 			t.Errorf("%.10q: %s", none, code)
 		}
 	}
 	must(w.tokens.Revoke(deadline(t), &iamv1.RevokeIamTokenRequest{IamToken: token}))(t)
 	refused(t, w.whoami(w.as(t, token)), "Unauthenticated TOKEN_REVOKED")
-	failed(t, only(w.access.Authenticate(w.service, &pb.AuthenticateRequest{IamToken: token, Consistency: latestView()})), "Unauthenticated TOKEN_REVOKED")
+	failed(t, errorOf(w.access.Authenticate(w.service, &pb.AuthenticateRequest{IamToken: token, Consistency: latestView()})), "Unauthenticated TOKEN_REVOKED")
 }
 
-// An ended is a test case: a caller with a valid token, and the action that invalidates the token.
-type ended struct {
+// An invalidation is a test case: a caller with a valid token, and the action that invalidates the token.
+type invalidation struct {
 	name string
 	end  func(t *testing.T, id string, key *credential.KeyFile)
 	want string
@@ -185,7 +185,7 @@ type ended struct {
 
 func TestEscalation_ByFormerlyValidTokens(t *testing.T) {
 	w := openStage(t, false)
-	for _, c := range []ended{
+	for _, c := range []invalidation{
 		{"suspended", func(t *testing.T, id string, _ *credential.KeyFile) {
 			must(w.accounts.Suspend(w.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: id}))(t)
 		}, "ACCOUNT_SUSPENDED"},
@@ -196,7 +196,9 @@ func TestEscalation_ByFormerlyValidTokens(t *testing.T) {
 			must(w.keys.Delete(w.ctx, &iamv1.DeleteKeyRequest{KeyId: key.ID}))(t)
 		}, "KEY_DELETED"},
 		{"expired account", func(t *testing.T, id string, _ *credential.KeyFile) {
-			must(w.accounts.Update(w.ctx, &iamv1.UpdateServiceAccountRequest{ServiceAccountId: id, ExpiresAt: timestamppb.New(time.Now().Add(time.Hour)), UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"expires_at"}}}))(t)
+			must(w.accounts.Update(w.ctx, &iamv1.UpdateServiceAccountRequest{
+				ServiceAccountId: id, ExpiresAt: timestamppb.New(time.Now().Add(time.Hour)), UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"expires_at"}},
+			}))(t)
 			w.ahead.Store(int64(2 * time.Hour))
 		}, "ACCOUNT_EXPIRED"},
 		{"expired token", func(*testing.T, string, *credential.KeyFile) { w.ahead.Store(int64(13 * time.Hour)) }, "TOKEN_EXPIRED"},
@@ -217,11 +219,11 @@ func TestEscalation_ByFormerlyValidTokens(t *testing.T) {
 			}
 			c.end(t, id, key)
 			refused(t, w.whoami(w.as(t, token)), "Unauthenticated "+c.want)
-			failed(t, only(w.access.Authorize(w.service, ask)), "Unauthenticated "+c.want)
+			failed(t, errorOf(w.access.Authorize(w.service, ask)), "Unauthenticated "+c.want)
 			if c.want == "TOKEN_EXPIRED" {
 				return
 			}
-			if err := w.exchange(t, must(key.Assertion(time.Now().Add(time.Duration(w.ahead.Load())), audience))(t)); reasonless(err) != "Unauthenticated" {
+			if err := w.exchange(t, must(key.Assertion(time.Now().Add(time.Duration(w.ahead.Load())), audience))(t)); codeOf(err) != "Unauthenticated" {
 				t.Errorf("a new token: %v", err)
 			}
 		})
@@ -230,8 +232,8 @@ func TestEscalation_ByFormerlyValidTokens(t *testing.T) {
 
 func TestEscalation_ByImpersonation(t *testing.T) {
 	w := openStage(t, false)
-	id, ctx := w.someone(t, "creator", given{"iam.serviceAccounts.tokenCreator", w.folder()})
-	third, _ := w.someone(t, "third")
+	id, ctx := w.accountWith(t, "creator", roleGrant{"iam.serviceAccounts.tokenCreator", w.folder()})
+	third, _ := w.accountWith(t, "third")
 	must(w.bind(w.ctx, accountResource(third), plusBinding("iam.serviceAccounts.tokenCreator", "serviceAccount", w.robot)))(t)
 	asks := func(ctx context.Context, id string) (*iamv1.CreateIamTokenResponse, error) {
 		return w.tokens.CreateForServiceAccount(ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: id})
@@ -242,8 +244,8 @@ func TestEscalation_ByImpersonation(t *testing.T) {
 	if err := w.whoami(asRobot); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, only(asks(asRobot, third)), "PermissionDenied IMPERSONATION_CHAIN")
-	refused(t, only(asks(asRobot, w.robot)), "PermissionDenied PERMISSION_DENIED")
+	refused(t, errorOf(asks(asRobot, third)), "PermissionDenied IMPERSONATION_CHAIN")
+	refused(t, errorOf(asks(asRobot, w.robot)), "PermissionDenied PERMISSION_DENIED")
 	must(w.accounts.Suspend(w.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: id}))(t)
 	// Suspending the impersonator invalidates the token too.
 	refused(t, w.whoami(asRobot), "Unauthenticated ACCOUNT_SUSPENDED")
@@ -259,19 +261,19 @@ func TestEscalation_ByImpersonation(t *testing.T) {
 func TestEscalation_ByIdempotencyKeys(t *testing.T) {
 	w := openStage(t, false)
 	r := &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: "once"}
-	first := must(w.accounts.Create(once(w.ctx), r))(t)
-	if again := must(w.accounts.Create(once(w.ctx), r))(t); again.GetId() != first.GetId() {
+	first := must(w.accounts.Create(withIdempotencyKey(w.ctx), r))(t)
+	if again := must(w.accounts.Create(withIdempotencyKey(w.ctx), r))(t); again.GetId() != first.GetId() {
 		t.Fatal("it is made twice")
 	}
-	_, err := w.accounts.Create(once(w.robotContext), r)
-	lacks(t, err, "iam.serviceAccounts.create", w.folder())
-	_, err = w.accounts.Create(once(deadline(t)), r)
+	_, err := w.accounts.Create(withIdempotencyKey(w.robotContext), r)
+	wantDenied(t, err, "iam.serviceAccounts.create", w.folder())
+	_, err = w.accounts.Create(withIdempotencyKey(deadline(t)), r)
 	refused(t, err, "Unauthenticated NO_TOKEN")
-	_, err = w.folders.Create(once(w.ctx), &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "once"})
+	_, err = w.folders.Create(withIdempotencyKey(w.ctx), &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "once"})
 	refused(t, err, "InvalidArgument IDEMPOTENCY_KEY_REUSED")
 }
 
-// once returns ctx with a fixed idempotency key.
-func once(ctx context.Context) context.Context {
+// withIdempotencyKey returns ctx with a fixed idempotency key.
+func withIdempotencyKey(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, idempotencyHeader, "0f0d5c57-7e1f-4a53-9a8e-8a4a8c4a1c11")
 }

@@ -17,7 +17,9 @@ func (s federatedCredentialService) mounted() Mounted {
 		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Delete", s.delete))
 }
 
-func (s federatedCredentialService) get(ctx context.Context, call *core.Call, r *workloadv1.GetFederatedCredentialRequest) (*workloadv1.FederatedCredential, error) {
+func (s federatedCredentialService) get(
+	ctx context.Context, call *core.Call, r *workloadv1.GetFederatedCredentialRequest,
+) (*workloadv1.FederatedCredential, error) {
 	k, err := s.iam.FederatedCredential(ctx, call, r.GetFederatedCredentialId())
 	if err != nil {
 		return nil, err
@@ -25,7 +27,9 @@ func (s federatedCredentialService) get(ctx context.Context, call *core.Call, r 
 	return protoFederatedCredential(k), nil
 }
 
-func (s federatedCredentialService) list(ctx context.Context, call *core.Call, r *workloadv1.ListFederatedCredentialsRequest) (*workloadv1.ListFederatedCredentialsResponse, error) {
+func (s federatedCredentialService) list(
+	ctx context.Context, call *core.Call, r *workloadv1.ListFederatedCredentialsRequest,
+) (*workloadv1.ListFederatedCredentialsResponse, error) {
 	found, next, err := s.iam.FederatedCredentials(ctx, call, r.GetServiceAccountId(), pageIn(r))
 	return &workloadv1.ListFederatedCredentialsResponse{FederatedCredentials: mapSlice(found, protoFederatedCredential), NextPageToken: next}, err
 }

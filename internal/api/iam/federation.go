@@ -91,7 +91,9 @@ func (s federationService) delete(ctx context.Context, call *core.Call, r *samlv
 	return operationOf(call, op, err)
 }
 
-func (s federationService) listOperations(ctx context.Context, call *core.Call, r *samlv1.ListFederationOperationsRequest) (*samlv1.ListFederationOperationsResponse, error) {
+func (s federationService) listOperations(
+	ctx context.Context, call *core.Call, r *samlv1.ListFederationOperationsRequest,
+) (*samlv1.ListFederationOperationsResponse, error) {
 	found, next, err := s.operationsOn(ctx, call, core.FederationKind, r.GetFederationId(), r)
 	return &samlv1.ListFederationOperationsResponse{Operations: found, NextPageToken: next}, err
 }
@@ -99,7 +101,9 @@ func (s federationService) listOperations(ctx context.Context, call *core.Call, 
 // nameIDPattern matches name_id="NAME", the only filter that lists of federated users support.
 var nameIDPattern = regexp.MustCompile(`^\s*name_id\s*=\s*(?:"([^"]+)"|'([^']+)')\s*$`)
 
-func (s federationService) listUsers(ctx context.Context, call *core.Call, r *samlv1.ListFederatedUserAccountsRequest) (*samlv1.ListFederatedUserAccountsResponse, error) {
+func (s federationService) listUsers(
+	ctx context.Context, call *core.Call, r *samlv1.ListFederatedUserAccountsRequest,
+) (*samlv1.ListFederatedUserAccountsResponse, error) {
 	name := ""
 	if r.GetFilter() != "" {
 		m := nameIDPattern.FindStringSubmatch(r.GetFilter())
@@ -127,7 +131,9 @@ func (s federationService) suspendUsers(ctx context.Context, call *core.Call, r 
 	return operationOf(call, op, err)
 }
 
-func (s federationService) reactivateUsers(ctx context.Context, call *core.Call, r *samlv1.ReactivateFederatedUserAccountsRequest) (*operation.Operation, error) {
+func (s federationService) reactivateUsers(
+	ctx context.Context, call *core.Call, r *samlv1.ReactivateFederatedUserAccountsRequest,
+) (*operation.Operation, error) {
 	op, err := s.iam.ReactivateFederationUsers(ctx, call, r.GetFederationId(), r.GetSubjectIds())
 	return operationOf(call, op, err)
 }

@@ -31,14 +31,17 @@ func TestFederations_Lifecycle(t *testing.T) {
 	s := open(t)
 	made := s.federation(t, "staff")
 	got := must(s.federations().Get(s.ctx, &samlv1.GetFederationRequest{FederationId: made.GetId()}))(t)
-	if diff := cmp.Diff(made, got, protocmp.Transform()); diff != "" || got.GetCookieMaxAge().AsDuration() != time.Hour || !got.GetSecuritySettings().GetForceAuthn() {
+	if diff := cmp.Diff(made, got, protocmp.Transform()); diff != "" || got.GetCookieMaxAge().AsDuration() != time.Hour ||
+		!got.GetSecuritySettings().GetForceAuthn() {
 		t.Error(diff, got)
 	}
-	op := must(s.federations().Update(s.ctx, &samlv1.UpdateFederationRequest{FederationId: made.GetId(), SsoUrl: "https://other.example.com", UpdateMask: mask("sso_url")}))(t)
+	op := must(s.federations().Update(s.ctx,
+		&samlv1.UpdateFederationRequest{FederationId: made.GetId(), SsoUrl: "https://other.example.com", UpdateMask: mask("sso_url")}))(t)
 	if f := response[*samlv1.Federation](t, op); f.GetSsoUrl() != "https://other.example.com" || f.GetIssuer() != "urn:idp" || f.GetName() != "staff" {
 		t.Errorf("updated to %v", f)
 	}
-	if all := must(s.federations().List(s.ctx, &samlv1.ListFederationsRequest{OrganizationId: s.OrganizationID, Filter: `name="staff"`}))(t); len(all.GetFederations()) != 1 {
+	if all := must(s.federations().List(s.ctx,
+		&samlv1.ListFederationsRequest{OrganizationId: s.OrganizationID, Filter: `name="staff"`}))(t); len(all.GetFederations()) != 1 {
 		t.Errorf("listed %v", all)
 	}
 	if ops := must(s.federations().ListOperations(s.ctx, &samlv1.ListFederationOperationsRequest{FederationId: made.GetId()}))(t); len(ops.GetOperations()) != 2 {
@@ -62,9 +65,12 @@ func TestFederations_ChecksDurations(t *testing.T) {
 func TestFederations_HaveUsers(t *testing.T) {
 	s := open(t)
 	id := s.federation(t, "staff").GetId()
-	added := response[*samlv1.AddFederatedUserAccountsResponse](t, must(s.federations().AddUserAccounts(s.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: id, NameIds: []string{"ann", "bob"}}))(t))
+	added := response[*samlv1.AddFederatedUserAccountsResponse](t,
+		must(s.federations().AddUserAccounts(s.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: id, NameIds: []string{"ann", "bob"}}))(t))
 	ann := added.GetUserAccounts()[0]
-	want := &orgv1.UserAccount{Id: ann.GetId(), UserAccount: &orgv1.UserAccount_SamlUserAccount{SamlUserAccount: &orgv1.SamlUserAccount{FederationId: id, NameId: "ann"}}}
+	want := &orgv1.UserAccount{
+		Id: ann.GetId(), UserAccount: &orgv1.UserAccount_SamlUserAccount{SamlUserAccount: &orgv1.SamlUserAccount{FederationId: id, NameId: "ann"}},
+	}
 	if diff := cmp.Diff(want, ann, protocmp.Transform()); diff != "" || ann.GetId() == "" {
 		t.Error(diff)
 	}
@@ -75,16 +81,19 @@ func TestFederations_HaveUsers(t *testing.T) {
 	_, err := s.federations().ListUserAccounts(s.ctx, &samlv1.ListFederatedUserAccountsRequest{FederationId: id, Filter: `name="ann"`})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
 	ids := []string{ann.GetId()}
-	response[*samlv1.SuspendFederatedUserAccountsResponse](t, must(s.federations().SuspendUserAccounts(s.ctx, &samlv1.SuspendFederatedUserAccountsRequest{FederationId: id, SubjectIds: ids}))(t))
-	response[*samlv1.ReactivateFederatedUserAccountsResponse](t, must(s.federations().ReactivateUserAccounts(s.ctx, &samlv1.ReactivateFederatedUserAccountsRequest{FederationId: id, SubjectIds: ids}))(t))
-	gone := response[*samlv1.DeleteFederatedUserAccountsResponse](t, must(s.federations().DeleteUserAccounts(s.ctx, &samlv1.DeleteFederatedUserAccountsRequest{FederationId: id, SubjectIds: append(ids, "none")}))(t))
+	response[*samlv1.SuspendFederatedUserAccountsResponse](t,
+		must(s.federations().SuspendUserAccounts(s.ctx, &samlv1.SuspendFederatedUserAccountsRequest{FederationId: id, SubjectIds: ids}))(t))
+	response[*samlv1.ReactivateFederatedUserAccountsResponse](t,
+		must(s.federations().ReactivateUserAccounts(s.ctx, &samlv1.ReactivateFederatedUserAccountsRequest{FederationId: id, SubjectIds: ids}))(t))
+	gone := response[*samlv1.DeleteFederatedUserAccountsResponse](t,
+		must(s.federations().DeleteUserAccounts(s.ctx, &samlv1.DeleteFederatedUserAccountsRequest{FederationId: id, SubjectIds: append(ids, "none")}))(t))
 	if len(gone.GetDeletedSubjects()) != 1 || len(gone.GetNonExistingSubjects()) != 1 {
 		t.Errorf("got %v", gone)
 	}
 }
 
 func TestAdmin_ProvidersArePublic(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	want := &pb.IdentityProvider{Issuer: "https://sso.example.com", ClientIds: []string{"pemba"}, NameClaim: "email"}
 	must(s.admin.SetIdentityProvider(s.ctx, &pb.SetIdentityProviderRequest{IdentityProvider: want}))(t)
 	got := must(s.admin.GetIdentityProvider(deadline(t), &pb.GetIdentityProviderRequest{}))(t).GetIdentityProvider()

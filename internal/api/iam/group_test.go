@@ -21,7 +21,8 @@ func (s *site) group(t *testing.T, name string) string {
 // user adds a user to the organization and returns the user's ID.
 func (s *site) user(t *testing.T, login string) string {
 	t.Helper()
-	op, err := s.iam.AddUser(deadline(t), &core.Call{Token: s.token(t, s.key)}, s.OrganizationID, core.User{Type: core.UserAccount, Login: login, Email: login + "@example.com"})
+	op, err := s.iam.AddUser(deadline(t), &core.Call{Token: s.token(t, s.key)}, s.OrganizationID,
+		core.User{Type: core.UserAccount, Login: login, Email: login + "@example.com"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,8 +78,9 @@ func TestGroups_MembersAreUsersAndAccountsByTheirIDs(t *testing.T) {
 	if got := types(); len(got) != 1 || got[robot] == "" {
 		t.Errorf("after one left, the members are %v", got)
 	}
-	_, err := s.groups.UpdateMembers(s.ctx, &orgv1.UpdateGroupMembersRequest{GroupId: id, MemberDeltas: []*orgv1.MemberDelta{{Action: orgv1.MemberDelta_ADD, SubjectId: "nobody"}}})
-	if got := reasonless(err); got != "NotFound" && got != "FailedPrecondition" && got != "InvalidArgument" {
+	_, err := s.groups.UpdateMembers(s.ctx,
+		&orgv1.UpdateGroupMembersRequest{GroupId: id, MemberDeltas: []*orgv1.MemberDelta{{Action: orgv1.MemberDelta_ADD, SubjectId: "nobody"}}})
+	if got := codeOf(err); got != "NotFound" && got != "FailedPrecondition" && got != "InvalidArgument" {
 		t.Errorf("nobody was added: %v", err)
 	}
 }
@@ -87,7 +89,8 @@ func TestGroups_GiveTheirMembersWhatTheyHave(t *testing.T) {
 	s := open(t)
 	id := s.group(t, "ops")
 	robot, ctx := s.account(t, "robot")
-	must(s.groups.UpdateMembers(s.ctx, &orgv1.UpdateGroupMembersRequest{GroupId: id, MemberDeltas: []*orgv1.MemberDelta{{Action: orgv1.MemberDelta_ADD, SubjectId: robot}}}))(t)
+	must(s.groups.UpdateMembers(s.ctx,
+		&orgv1.UpdateGroupMembersRequest{GroupId: id, MemberDeltas: []*orgv1.MemberDelta{{Action: orgv1.MemberDelta_ADD, SubjectId: robot}}}))(t)
 	list := func() error {
 		_, err := s.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID})
 		return err

@@ -16,7 +16,8 @@ type groupMappingService struct{ *interceptor }
 
 func (s groupMappingService) mounted() Mounted {
 	return s.service("yandex.cloud.organizationmanager.v1.GroupMappingService", "yandex/cloud/organizationmanager/v1/group_mapping_service.proto",
-		rpc("Get", s.get), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete), rpc("ListItems", s.listItems), rpc("UpdateItems", s.updateItems))
+		rpc("Get", s.get), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
+		rpc("ListItems", s.listItems), rpc("UpdateItems", s.updateItems))
 }
 
 func (s groupMappingService) get(ctx context.Context, call *core.Call, r *orgv1.GetGroupMappingRequest) (*orgv1.GetGroupMappingResponse, error) {
@@ -48,7 +49,9 @@ func (s groupMappingService) delete(ctx context.Context, call *core.Call, r *org
 // internal_group_id="ID".
 var itemFilterPattern = regexp.MustCompile(`^\s*(external|internal)_group_id\s*=\s*(?:"([^"]+)"|'([^']+)')\s*$`)
 
-func (s groupMappingService) listItems(ctx context.Context, call *core.Call, r *orgv1.ListGroupMappingItemsRequest) (*orgv1.ListGroupMappingItemsResponse, error) {
+func (s groupMappingService) listItems(
+	ctx context.Context, call *core.Call, r *orgv1.ListGroupMappingItemsRequest,
+) (*orgv1.ListGroupMappingItemsResponse, error) {
 	var filter core.GroupMappingItem
 	switch m := itemFilterPattern.FindStringSubmatch(r.GetFilter()); {
 	case r.GetFilter() == "":

@@ -65,8 +65,8 @@ type site struct {
 	known map[string]string
 }
 
-// here is the public address that a site reports.
-const here = "pemba.example:443"
+// publicAddress is the public address that a site reports.
+const publicAddress = "pemba.example:443"
 
 // sharedKey returns an RSA key pair that all tests share, because generating one is slow.
 var sharedKey = sync.OnceValues(func() (private string, public string) {
@@ -80,7 +80,7 @@ var sharedKey = sync.OnceValues(func() (private string, public string) {
 // open starts a site and stops it when the test ends.
 func open(t *testing.T) *site {
 	t.Helper()
-	s := unfounded(t)
+	s := openEmpty(t)
 	private, public := sharedKey()
 	founded, err := s.iam.Initialize(deadline(t), authz.Caller{Name: "test"}, core.InitializeRequest{PublicPEM: public})
 	if err != nil {
@@ -91,12 +91,14 @@ func open(t *testing.T) *site {
 	return s
 }
 
-// unfounded starts a site without an organization.
-func unfounded(t *testing.T) *site {
+// openEmpty starts a site without an organization.
+func openEmpty(t *testing.T) *site {
 	t.Helper()
 	node := testnode.Open(t, cluster.Config{})
 	engine := authz.New(node, testnode.Checker(t, check.Options{}), authz.Options{})
-	layer := core.New(core.Config{Service: engine, Master: credential.NewMasterKey(), Log: discard, Issuers: oidc.New(oidc.Config{AllowHosts: []string{"localhost"}})})
+	layer := core.New(core.Config{
+		Service: engine, Master: credential.NewMasterKey(), Log: discard, Issuers: oidc.New(oidc.Config{AllowHosts: []string{"localhost"}}),
+	})
 	s := &site{iam: layer, known: map[string]string{}}
 	s.dial(t, serve(t, engine, layer, node.Refused))
 	return s
@@ -112,7 +114,7 @@ func serve(t *testing.T, engine *authz.Service, layer *core.Service, recorded fu
 	t.Helper()
 	server := guard.New(guard.Config{Log: discard, Authenticator: guard.Keys(func(string) (string, bool) { return "", false }), Refused: recorded})
 	native.Register(server, native.Config{Service: engine})
-	c := Config{Service: layer, Address: here, Log: discard}
+	c := Config{Service: layer, Address: publicAddress, Log: discard}
 	vendor := Vendor(c)
 	server.Register(vendor...)
 	server.Transcode(REST(c, vendor))

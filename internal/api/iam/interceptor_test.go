@@ -20,8 +20,8 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// reasonless returns the name of the gRPC code of err.
-func reasonless(err error) string { return status.Code(err).String() }
+// codeOf returns the name of the gRPC code of err.
+func codeOf(err error) string { return status.Code(err).String() }
 
 func TestDoor_NeedsAToken(t *testing.T) {
 	s := open(t)
@@ -41,7 +41,7 @@ func TestDoor_NeedsAToken(t *testing.T) {
 }
 
 func TestDoor_BeforeAnOrganizationThereIsNothing(t *testing.T) {
-	s := unfounded(t)
+	s := openEmpty(t)
 	_, err := s.tokens.Create(deadline(t), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: "a.b.c"}})
 	refused(t, err, "FailedPrecondition IAM_NOT_INITIALIZED")
 	_, err = s.folders.Get(s.as(t, "t1.x"), &resv1.GetFolderRequest{FolderId: "f"})
@@ -50,7 +50,7 @@ func TestDoor_BeforeAnOrganizationThereIsNothing(t *testing.T) {
 }
 
 func TestDoor_RequestsAreOfABoundedSize(t *testing.T) {
-	s := unfounded(t)
+	s := openEmpty(t)
 	_, err := s.tokens.Revoke(deadline(t), &iamv1.RevokeIamTokenRequest{IamToken: strings.Repeat("x", maxRequest)})
 	refused(t, err, "InvalidArgument TOO_LONG")
 }
@@ -104,8 +104,9 @@ func TestDoor_ChangesTellTheirView(t *testing.T) {
 		t.Errorf("%s: listed %v", after, got)
 	}
 	must(s.accounts.List(metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", "any"), &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID}))(t)
-	_, err := s.accounts.List(metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", "at-least nonsense"), &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID})
-	if reasonless(err) != "InvalidArgument" {
+	_, err := s.accounts.List(metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", "at-least nonsense"),
+		&iamv1.ListServiceAccountsRequest{FolderId: s.FolderID})
+	if codeOf(err) != "InvalidArgument" {
 		t.Errorf("got %v", err)
 	}
 	_, err = s.accounts.List(metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", "sometimes"), &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID})
@@ -147,7 +148,7 @@ func TestOperations_AreFoundAndDone(t *testing.T) {
 		t.Errorf("got %v, want %v", got, op)
 	}
 	_, err := s.ops.Cancel(s.ctx, &operation.CancelOperationRequest{OperationId: op.GetId()})
-	if reasonless(err) != "FailedPrecondition" {
+	if codeOf(err) != "FailedPrecondition" {
 		t.Errorf("cancel: got %v", err)
 	}
 	_, err = s.ops.Get(s.ctx, &operation.GetOperationRequest{OperationId: "none"})
@@ -180,7 +181,7 @@ func TestEndpoints_AreThePublicAddress(t *testing.T) {
 	got := must(s.endpoints.List(ctx, &endpoint.ListApiEndpointsRequest{}))(t)
 	seen := map[string]bool{}
 	for _, e := range got.GetEndpoints() {
-		if e.GetAddress() != here || seen[e.GetId()] {
+		if e.GetAddress() != publicAddress || seen[e.GetId()] {
 			t.Errorf("got %v", e)
 		}
 		seen[e.GetId()] = true
@@ -190,7 +191,7 @@ func TestEndpoints_AreThePublicAddress(t *testing.T) {
 			t.Errorf("no %s", id)
 		}
 	}
-	if e := must(s.endpoints.Get(ctx, &endpoint.GetApiEndpointRequest{ApiEndpointId: "iam"}))(t); e.GetAddress() != here || e.GetId() != "iam" {
+	if e := must(s.endpoints.Get(ctx, &endpoint.GetApiEndpointRequest{ApiEndpointId: "iam"}))(t); e.GetAddress() != publicAddress || e.GetId() != "iam" {
 		t.Errorf("got %v", e)
 	}
 	_, err := s.endpoints.Get(ctx, &endpoint.GetApiEndpointRequest{ApiEndpointId: "teleport"})

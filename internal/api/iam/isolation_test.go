@@ -31,7 +31,8 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 	ours, theirs := w.fields, maps.Clone(w.fields)
 	maps.Copy(theirs, map[string]any{
 		"organization_id": there.organization, "cloud_id": there.cloud, "folder_id": there.folder, "group_id": there.group, "role_id": there.role,
-		"email": "ann@evil.test", "resource": []proto.Message{resource(core.FolderKind, there.folder)}, "revoke_filter": []proto.Message{&iamv1.RevokeFilter{SubjectId: ann}},
+		"email": "ann@evil.test", "resource": []proto.Message{resource(core.FolderKind, there.folder)},
+		"revoke_filter": []proto.Message{&iamv1.RevokeFilter{SubjectId: ann}},
 	})
 	calls := w.calls(t)
 	names := slices.Sorted(maps.Keys(calls))
@@ -59,7 +60,7 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 		return all
 	}
 	before := answers()
-	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(destruction(a), destruction(b)) })
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(removalOrder(a), removalOrder(b)) })
 	// Order the calls so that the user exists when the other calls need it.
 	slices.SortStableFunc(names, func(a, b string) int {
 		return cmp.Compare(strings.Count(b, "/AddUser"), strings.Count(a, "/AddUser"))
@@ -67,10 +68,11 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 	for _, fields := range []map[string]any{ours, theirs} {
 		changes := 0
 		for i, name := range names {
-			if w.fields = fields; calls[name](there.ctx) == nil && !slices.Contains(reads, name) {
+			w.fields = fields
+			if calls[name](there.ctx) == nil && !slices.Contains(reads, name) {
 				changes++
 			}
-			if i+1 < len(names) && destruction(names[i+1]) == destruction(name) {
+			if i+1 < len(names) && removalOrder(names[i+1]) == removalOrder(name) {
 				// The views are compared only before the calls that remove things, and at the end.
 				continue
 			}

@@ -28,7 +28,7 @@ func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 	post := func(path, body string, md metadata.MD) (int, []byte) {
 		r := must(http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+w.conn.Target()+path, strings.NewReader(body)))(t)
 		r.Header["Authorization"] = md["authorization"]
-		r.Header.Set("Content-Type", "application/x-www-form-urlencoded") // as curl does
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded") // the default of curl -d
 		return send(r)
 	}
 	_, text := send(must(http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+w.conn.Target()+"/openapi.json", nil))(t))
@@ -77,7 +77,8 @@ func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 	if code, body := post(pb.AccessService_Authorize_FullMethodName, question, md); code != http.StatusOK || !strings.Contains(string(body), "DECISION_ALLOWED") {
 		t.Errorf("%d %s", code, body)
 	}
-	if code, body := post(pb.AccessService_Authorize_FullMethodName, `{"permision": "x"}`, md); code != http.StatusBadRequest || !strings.Contains(string(body), "permision") {
+	if code, body := post(pb.AccessService_Authorize_FullMethodName, `{"permision": "x"}`, md); code != http.StatusBadRequest ||
+		!strings.Contains(string(body), "permision") {
 		t.Errorf("%d %s", code, body)
 	}
 }

@@ -35,7 +35,10 @@ const (
 var bindingOnlyKinds = []bindingOnlyKind{
 	{"airflow.v1.ClusterService", "airflow/v1/cluster_service.proto", "managed-airflow.cluster", "managed-airflow", withDeltas},
 	{"audittrails.v1.TrailService", "audittrails/v1/trail_service.proto", "audit-trails.trail", "audittrails", withEmpty},
-	{"certificatemanager.v1.CertificateService", "certificatemanager/v1/certificate_service.proto", "certificate-manager.certificate", "certificate-manager", withEmpty},
+	{
+		"certificatemanager.v1.CertificateService", "certificatemanager/v1/certificate_service.proto",
+		"certificate-manager.certificate", "certificate-manager", withEmpty,
+	},
 	{"clouddesktop.v1.api.DesktopGroupService", "clouddesktop/v1/desktop_group_service.proto", "vdi.desktopGroup", "clouddesktops", withEmpty},
 	{"cloudregistry.v1.ArtifactService", "cloudregistry/v1/artifact_service.proto", "cloud-registry.artifact", "cloud-registry", withEmpty},
 	{"cloudregistry.v1.RegistryService", "cloudregistry/v1/registry_service.proto", "cloud-registry.registry", "cloud-registry", withEmpty},
@@ -60,8 +63,14 @@ var bindingOnlyKinds = []bindingOnlyKind{
 	{"dns.v1.DnsZoneService", "dns/v1/dns_zone_service.proto", "dns.dnsZone", "dns", withEmpty},
 	{"k8s.v1.ClusterService", "k8s/v1/cluster_service.proto", "k8s.cluster", "managed-kubernetes", withDeltas},
 	{"kms.v1.SymmetricKeyService", "kms/v1/symmetric_key_service.proto", "kms.symmetricKey", "kms", withEmpty},
-	{"kms.v1.asymmetricencryption.AsymmetricEncryptionKeyService", "kms/v1/asymmetricencryption/asymmetric_encryption_key_service.proto", "kms.asymmetricEncryptionKey", "kms", withEmpty},
-	{"kms.v1.asymmetricsignature.AsymmetricSignatureKeyService", "kms/v1/asymmetricsignature/asymmetric_signature_key_service.proto", "kms.asymmetricSignatureKey", "kms", withEmpty},
+	{
+		"kms.v1.asymmetricencryption.AsymmetricEncryptionKeyService", "kms/v1/asymmetricencryption/asymmetric_encryption_key_service.proto",
+		"kms.asymmetricEncryptionKey", "kms", withEmpty,
+	},
+	{
+		"kms.v1.asymmetricsignature.AsymmetricSignatureKeyService", "kms/v1/asymmetricsignature/asymmetric_signature_key_service.proto",
+		"kms.asymmetricSignatureKey", "kms", withEmpty,
+	},
 	{"lockbox.v1.SecretService", "lockbox/v1/secret_service.proto", "lockbox.secret", "lockbox", withEmpty},
 	{"logging.v1.ExportService", "logging/v1/export_service.proto", "logging.export", "logging", withEmpty},
 	{"logging.v1.LogGroupService", "logging/v1/log_group_service.proto", "logging.logGroup", "logging", withEmpty},
@@ -76,13 +85,31 @@ var bindingOnlyKinds = []bindingOnlyKind{
 	{"mdb.redis.v1.ClusterService", "mdb/redis/v1/cluster_service.proto", "managed-redis.cluster", "managed-redis", withDeltas},
 	{"mdb.spqr.v1.ClusterService", "mdb/spqr/v1/cluster_service.proto", "managed-spqr.cluster", "managed-spqr", withDeltas},
 	{"metastore.v1.ClusterService", "metastore/v1/cluster_service.proto", "managed-metastore.cluster", "managed-metastore", withDeltas},
-	{"organizationmanager.v1.idp.UserpoolService", "organizationmanager/v1/idp/userpool_service.proto", "organization-manager.userpool", "organization-manager", withDeltas},
-	{"organizationmanager.v1.idp.application.oauth.ApplicationService", "organizationmanager/v1/idp/application/oauth/application_service.proto", "organization-manager.oauthApplication", "organization-manager", withDeltas},
-	{"organizationmanager.v1.idp.application.saml.ApplicationService", "organizationmanager/v1/idp/application/saml/application_service.proto", "organization-manager.samlApplication", "organization-manager", withDeltas},
-	{"serverless.apigateway.v1.ApiGatewayService", "serverless/apigateway/v1/apigateway_service.proto", "api-gateway.apiGateway", "serverless-apigateway", withEmpty},
-	{"serverless.containers.v1.ContainerService", "serverless/containers/v1/container_service.proto", "serverless-containers.container", "serverless-containers", withEmpty},
+	{
+		"organizationmanager.v1.idp.UserpoolService", "organizationmanager/v1/idp/userpool_service.proto",
+		"organization-manager.userpool", "organization-manager", withDeltas,
+	},
+	{
+		"organizationmanager.v1.idp.application.oauth.ApplicationService", "organizationmanager/v1/idp/application/oauth/application_service.proto",
+		"organization-manager.oauthApplication", "organization-manager", withDeltas,
+	},
+	{
+		"organizationmanager.v1.idp.application.saml.ApplicationService", "organizationmanager/v1/idp/application/saml/application_service.proto",
+		"organization-manager.samlApplication", "organization-manager", withDeltas,
+	},
+	{
+		"serverless.apigateway.v1.ApiGatewayService", "serverless/apigateway/v1/apigateway_service.proto",
+		"api-gateway.apiGateway", "serverless-apigateway", withEmpty,
+	},
+	{
+		"serverless.containers.v1.ContainerService", "serverless/containers/v1/container_service.proto",
+		"serverless-containers.container", "serverless-containers", withEmpty,
+	},
 	{"serverless.eventrouter.v1.BusService", "serverless/eventrouter/v1/bus_service.proto", "serverless.bus", "serverless-eventrouter", withEmpty},
-	{"serverless.eventrouter.v1.ConnectorService", "serverless/eventrouter/v1/connector_service.proto", "serverless.eventrouterConnector", "serverless-eventrouter", withEmpty},
+	{
+		"serverless.eventrouter.v1.ConnectorService", "serverless/eventrouter/v1/connector_service.proto",
+		"serverless.eventrouterConnector", "serverless-eventrouter", withEmpty,
+	},
 	{"serverless.eventrouter.v1.RuleService", "serverless/eventrouter/v1/rule_service.proto", "serverless.eventrouterRule", "serverless-eventrouter", withEmpty},
 	{"serverless.functions.v1.FunctionService", "serverless/functions/v1/function_service.proto", "functions.function", "serverless-functions", withEmpty},
 	{"serverless.mcpgateway.v1.McpGatewayService", "serverless/mcpgateway/v1/mcp_gateway_service.proto", "serverless.mcpGateway", "mcp-gateway", withEmpty},

@@ -91,7 +91,8 @@ func TestToken_ExchangesAndRefreshes(t *testing.T) {
 	w := openTokens(t)
 	status, reply := w.post(t, w.exchange(nil).Encode())
 	// The token lives for at most an hour, which is the federation's cookie_max_age.
-	if status != http.StatusOK || reply["token_type"] != "Bearer" || reply["issued_token_type"] != typeAccess || reply["expires_in"].(float64) > 3600 || reply["expires_in"].(float64) < 1800 {
+	if status != http.StatusOK || reply["token_type"] != "Bearer" || reply["issued_token_type"] != typeAccess || reply["expires_in"].(float64) > 3600 ||
+		reply["expires_in"].(float64) < 1800 {
 		t.Fatal(status, reply)
 	}
 	ctx := w.as(t, reply["access_token"].(string))
@@ -106,17 +107,21 @@ func TestToken_ExchangesAndRefreshes(t *testing.T) {
 	}
 
 	// The SDKs send the refresh token in the field that the vendor uses for its OAuth tokens.
-	made := must(w.tokens.Create(deadline(t), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: refreshToken}}))(t)
+	made := must(w.tokens.Create(deadline(t),
+		&iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: refreshToken}}))(t)
 	ctx = w.as(t, made.GetIamToken())
-	op := must(iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(ctx, &iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RefreshToken{RefreshToken: refreshToken}}))(t)
+	op := must(iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(ctx,
+		&iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RefreshToken{RefreshToken: refreshToken}}))(t)
 	if gone := response[*iamv1.RevokeRefreshTokenResponse](t, op); len(gone.GetRefreshTokenIds()) != 1 || gone.GetRefreshTokenIds()[0] != own[0].GetId() {
 		t.Error(gone)
 	}
-	_, err := w.tokens.Create(deadline(t), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: refreshToken}})
+	_, err := w.tokens.Create(deadline(t),
+		&iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: refreshToken}})
 	refused(t, err, "Unauthenticated INVALID_REFRESH_TOKEN")
 	_, err = iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(w.ctx, &iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RefreshToken{}})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
-	_, err = iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(w.ctx, &iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RevokeFilter{RevokeFilter: &iamv1.RevokeFilter{}}})
+	_, err = iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(w.ctx,
+		&iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RevokeFilter{RevokeFilter: &iamv1.RevokeFilter{}}})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
 }
 
@@ -146,12 +151,16 @@ func TestToken_RefusesBadInput(t *testing.T) {
 		"a body above 272 KiB":     {w.exchange(url.Values{"x": {strings.Repeat("x", maxTokenRequest)}}).Encode(), invalidRequest, "the limit is 278528"},
 		"an unknown audience":      {w.exchange(url.Values{"audience": {"none"}}).Encode(), invalidTarget, "federation"},
 		"user accounts, no issuer": {w.exchange(url.Values{"audience": {""}}).Encode(), invalidTarget, "federation"},
-		"another issuer":           {w.exchange(url.Values{"subject_token": {stranger.Token(map[string]any{"aud": "pemba", "sub": "ann", "exp": exp})}}).Encode(), invalidRequest, unsignedText},
-		"no JWT":                   {w.exchange(url.Values{"subject_token": {"x"}}).Encode(), invalidRequest, unsignedText},
-		"another client":           {w.exchange(url.Values{"subject_token": {w.idToken(map[string]any{"aud": "shop"})}}).Encode(), invalidRequest, "audience is ['shop']"},
-		"an unknown user":          {w.exchange(url.Values{"subject_token": {w.idToken(map[string]any{"sub": "böb\""})}}).Encode(), invalidRequest, "no user 'b?b?'"},
-		"no refresh token":         {"grant_type=refresh_token", invalidRequest, "refresh_token is missing"},
-		"a wrong refresh token":    {"grant_type=refresh_token&refresh_token=x", invalidGrant, "invalid"},
+		"another issuer": {
+			w.exchange(url.Values{"subject_token": {stranger.Token(map[string]any{"aud": "pemba", "sub": "ann", "exp": exp})}}).Encode(), invalidRequest, unsignedText,
+		},
+		"no JWT": {w.exchange(url.Values{"subject_token": {"x"}}).Encode(), invalidRequest, unsignedText},
+		"another client": {
+			w.exchange(url.Values{"subject_token": {w.idToken(map[string]any{"aud": "shop"})}}).Encode(), invalidRequest, "audience is ['shop']",
+		},
+		"an unknown user":       {w.exchange(url.Values{"subject_token": {w.idToken(map[string]any{"sub": "böb\""})}}).Encode(), invalidRequest, "no user 'b?b?'"},
+		"no refresh token":      {"grant_type=refresh_token", invalidRequest, "refresh_token is missing"},
+		"a wrong refresh token": {"grant_type=refresh_token&refresh_token=x", invalidGrant, "invalid"},
 	} {
 		status, reply := w.post(t, c.body)
 		description, _ := reply["error_description"].(string)

@@ -44,7 +44,9 @@ func (s organizationService) update(ctx context.Context, call *core.Call, r *org
 	return operationOf(call, op, err)
 }
 
-func (s organizationService) listOperations(ctx context.Context, call *core.Call, r *orgv1.ListOrganizationOperationsRequest) (*orgv1.ListOrganizationOperationsResponse, error) {
+func (s organizationService) listOperations(
+	ctx context.Context, call *core.Call, r *orgv1.ListOrganizationOperationsRequest,
+) (*orgv1.ListOrganizationOperationsResponse, error) {
 	found, next, err := s.operationsOn(ctx, call, core.OrganizationKind, r.GetOrganizationId(), r)
 	return &orgv1.ListOrganizationOperationsResponse{Operations: found, NextPageToken: next}, err
 }

@@ -147,7 +147,8 @@ var outcomes = map[string]outcomeFunc{
 		return &samlv1.DeleteFederationMetadata{FederationId: op.Resource.ID}, &emptypb.Empty{}
 	},
 	"AddFederatedUserAccounts": func(op *core.Operation) (proto.Message, proto.Message) {
-		return &samlv1.AddFederatedUserAccountsMetadata{FederationId: op.Resource.ID}, &samlv1.AddFederatedUserAccountsResponse{UserAccounts: mapSlice(op.Users, orgUser)}
+		return &samlv1.AddFederatedUserAccountsMetadata{FederationId: op.Resource.ID},
+			&samlv1.AddFederatedUserAccountsResponse{UserAccounts: mapSlice(op.Users, orgUser)}
 	},
 	"DeleteFederatedUserAccounts": func(op *core.Operation) (proto.Message, proto.Message) {
 		return &samlv1.DeleteFederatedUserAccountsMetadata{FederationId: op.Resource.ID},

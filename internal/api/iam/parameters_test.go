@@ -39,10 +39,12 @@ func TestParameters_ShowTheRequest(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 	r.Labels["long"] = strings.Repeat("x", maxParameters)
-	if got = parametersIn(shown(r)).AsMap(); len(got) != 2 {
+	got = parametersIn(shown(r)).AsMap()
+	if len(got) != 2 {
 		t.Errorf("%v", got)
 	}
-	if r.Description = strings.Repeat("x", maxParameters); shown(r) != nil {
+	r.Description = strings.Repeat("x", maxParameters)
+	if shown(r) != nil {
 		t.Error("a long request is kept")
 	}
 	if parametersIn(nil) != nil || parametersIn([]byte("none x")) != nil {

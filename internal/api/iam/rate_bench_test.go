@@ -17,7 +17,7 @@ import (
 func BenchmarkCreateAccount(b *testing.B) {
 	const callers = 64
 	a := newAsked(b)
-	conn, err := grpc.NewClient(serveOwn(b, a.engine, Vendor(Config{Service: a.iam, Log: discard})), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(serveAdmin(b, a.engine, Vendor(Config{Service: a.iam, Log: discard})), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -16,7 +16,8 @@ func TestClouds_Lifecycle(t *testing.T) {
 	s := open(t)
 	op := must(s.clouds.Create(s.ctx, &resv1.CreateCloudRequest{OrganizationId: s.OrganizationID, Name: "second", Labels: map[string]string{"a": "b"}}))(t)
 	made := response[*resv1.Cloud](t, op)
-	if id := meta[*resv1.CreateCloudMetadata](t, op).GetCloudId(); id == "" || made.GetId() != id || made.GetOrganizationId() != s.OrganizationID || made.GetLabels()["a"] != "b" {
+	if id := meta[*resv1.CreateCloudMetadata](t, op).GetCloudId(); id == "" || made.GetId() != id || made.GetOrganizationId() != s.OrganizationID ||
+		made.GetLabels()["a"] != "b" {
 		t.Errorf("made %v", made)
 	}
 	op = must(s.clouds.Update(s.ctx, &resv1.UpdateCloudRequest{CloudId: made.GetId(), Description: "new", UpdateMask: mask("description", "name")}))(t)
@@ -45,7 +46,8 @@ func TestFolders_Lifecycle(t *testing.T) {
 	s := open(t)
 	op := must(s.folders.Create(s.ctx, &resv1.CreateFolderRequest{CloudId: s.CloudID, Name: "second"}))(t)
 	made := response[*resv1.Folder](t, op)
-	if id := meta[*resv1.CreateFolderMetadata](t, op).GetFolderId(); id == "" || made.GetId() != id || made.GetCloudId() != s.CloudID || made.GetStatus() != resv1.Folder_ACTIVE {
+	if id := meta[*resv1.CreateFolderMetadata](t, op).GetFolderId(); id == "" || made.GetId() != id || made.GetCloudId() != s.CloudID ||
+		made.GetStatus() != resv1.Folder_ACTIVE {
 		t.Errorf("made %v", made)
 	}
 	op = must(s.folders.Update(s.ctx, &resv1.UpdateFolderRequest{FolderId: made.GetId(), Name: "renamed"}))(t)
@@ -100,7 +102,8 @@ func TestPolicies_AreUnimplemented(t *testing.T) {
 
 func TestOrganizations_AreFoundAndUpdated(t *testing.T) {
 	s := open(t)
-	if got := must(s.orgs.List(s.ctx, &orgv1.ListOrganizationsRequest{}))(t); len(got.GetOrganizations()) != 1 || got.GetOrganizations()[0].GetId() != s.OrganizationID {
+	if got := must(s.orgs.List(s.ctx, &orgv1.ListOrganizationsRequest{}))(t); len(got.GetOrganizations()) != 1 ||
+		got.GetOrganizations()[0].GetId() != s.OrganizationID {
 		t.Errorf("listed %v", got)
 	}
 	op := must(s.orgs.Update(s.ctx, &orgv1.UpdateOrganizationRequest{OrganizationId: s.OrganizationID, Title: "Works", UpdateMask: mask("title")}))(t)

@@ -41,7 +41,7 @@ import (
 func restMethods(t *testing.T) []protoreflect.MethodDescriptor {
 	t.Helper()
 	var out []protoreflect.MethodDescriptor
-	for _, s := range wholly(t) {
+	for _, s := range completeServices(t) {
 		for i := range s.Methods().Len() {
 			if m := s.Methods().Get(i); ruleOf(m) != nil {
 				out = append(out, m)
@@ -153,7 +153,8 @@ func restRequest(t *testing.T, addr string, m protoreflect.MethodDescriptor, mes
 	var body []byte
 	if ruleOf(m).GetBody() == "*" {
 		var err error
-		if body, err = protojson.Marshal(rest.Interface()); err != nil {
+		body, err = protojson.Marshal(rest.Interface())
+		if err != nil {
 			t.Fatal(err)
 		}
 	} else {
@@ -190,7 +191,7 @@ func TestREST_EveryMethodGetsItsRequest(t *testing.T) {
 	server := guard.New(guard.Config{Log: discard})
 	got := map[string]proto.Message{}
 	var services []Mounted
-	for desc, d := range wholly(t) {
+	for desc, d := range completeServices(t) {
 		service := Mounted{Desc: &grpc.ServiceDesc{ServiceName: desc.ServiceName, HandlerType: (*any)(nil)}, Rules: guard.Rules{}}
 		for i := range d.Methods().Len() {
 			m := d.Methods().Get(i)
@@ -233,7 +234,8 @@ func ask(t *testing.T, r *http.Request) (code int, body []byte) {
 		t.Fatal(err)
 	}
 	defer got.Body.Close()
-	if body, err = io.ReadAll(got.Body); err != nil {
+	body, err = io.ReadAll(got.Body)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if got.Header.Get(requestIDHeader) == "" && got.StatusCode != http.StatusOK {
@@ -255,8 +257,10 @@ func TestREST_AnswersLikeGRPC(t *testing.T) {
 	robot, _ := w.account(t, "robot")
 	// known maps the names of request fields to the values to use for them.
 	known := map[string]string{
-		"folder_id": w.FolderID, "cloud_id": w.CloudID, "organization_id": w.OrganizationID, "service_account_id": robot, "api_endpoint_id": "iam", "role_id": "viewer",
-		"type": "serviceAccount", "issuer": "https://issuer.example", "jwks_url": "https://issuer.example/keys", "scopes": "yc.logging.write", "policy": "", "filter": "", "page_token": "",
+		"folder_id": w.FolderID, "cloud_id": w.CloudID, "organization_id": w.OrganizationID,
+		"service_account_id": robot, "api_endpoint_id": "iam", "role_id": "viewer",
+		"type": "serviceAccount", "issuer": "https://issuer.example", "jwks_url": "https://issuer.example/keys",
+		"scopes": "yc.logging.write", "policy": "", "filter": "", "page_token": "",
 	}
 	methods := restMethods(t)
 	// Resources are first created, then used, and finally deleted.

@@ -34,29 +34,32 @@ func (w *stage) decides(t *testing.T, account, permission string, on ...*pb.Reso
 
 // The right to assign roles on a resource extends to the resources below it, but not to its parent or
 // its siblings.
-func TestRestriction1_WhoMayAssignRoles(t *testing.T) {
+func TestRestriction_WhoMayAssignRoles(t *testing.T) {
 	w := openStage(t, false)
 	ann := w.user(t, "ann")
 	robot, group, vm := accountResource(w.robot), resource(core.GroupKind, w.group(t, "crew")), resource("compute.instance", "vm")
-	beside := resource(core.FolderKind, response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "beside"}))(t)).GetId())
+	beside := resource(core.FolderKind,
+		response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "beside"}))(t)).GetId())
 	must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))(t)
 	everything := []*pb.Resource{w.organization(), group, w.cloud(), beside, w.folder(), robot, vm}
 	inCloud, inFolder := everything[2:], everything[4:]
 	for _, c := range []struct {
-		given
+		roleGrant
 		may []*pb.Resource
 	}{
-		{given{"admin", w.folder()}, inFolder}, {given{"iam.admin", w.folder()}, inFolder}, {given{"resource-manager.admin", w.folder()}, inFolder},
-		{given{"admin", w.cloud()}, inCloud}, {given{core.CloudOwner, w.cloud()}, inCloud}, {given{"resource-manager.admin", w.cloud()}, inCloud},
-		{given{"organization-manager.admin", w.organization()}, everything}, {given{core.OrganizationOwner, w.organization()}, everything}, {given{"admin", w.organization()}, everything},
-		{given{"compute.admin", w.folder()}, []*pb.Resource{vm}}, {given{"iam.serviceAccounts.admin", w.folder()}, []*pb.Resource{robot}},
-		{given{"organization-manager.groups.admin", w.organization()}, []*pb.Resource{group}},
-		{given{"editor", w.organization()}, nil}, {given{"viewer", w.organization()}, nil}, {given{"iam.serviceAccounts.tokenCreator", w.organization()}, nil},
+		{roleGrant{"admin", w.folder()}, inFolder}, {roleGrant{"iam.admin", w.folder()}, inFolder}, {roleGrant{"resource-manager.admin", w.folder()}, inFolder},
+		{roleGrant{"admin", w.cloud()}, inCloud}, {roleGrant{core.CloudOwner, w.cloud()}, inCloud}, {roleGrant{"resource-manager.admin", w.cloud()}, inCloud},
+		{roleGrant{"organization-manager.admin", w.organization()}, everything}, {roleGrant{core.OrganizationOwner, w.organization()}, everything},
+		{roleGrant{"admin", w.organization()}, everything},
+		{roleGrant{"compute.admin", w.folder()}, []*pb.Resource{vm}}, {roleGrant{"iam.serviceAccounts.admin", w.folder()}, []*pb.Resource{robot}},
+		{roleGrant{"organization-manager.groups.admin", w.organization()}, []*pb.Resource{group}},
+		{roleGrant{"editor", w.organization()}, nil}, {roleGrant{"viewer", w.organization()}, nil},
+		{roleGrant{"iam.serviceAccounts.tokenCreator", w.organization()}, nil},
 	} {
-		_, ctx := w.someone(t, strings.ReplaceAll(strings.ToLower(c.role), ".", "-")+"-"+c.on.GetKind()[strings.LastIndex(c.on.GetKind(), ".")+1:], c.given)
+		_, ctx := w.accountWith(t, strings.ReplaceAll(strings.ToLower(c.role), ".", "-")+"-"+c.on.GetKind()[strings.LastIndex(c.on.GetKind(), ".")+1:], c.roleGrant)
 		for _, on := range everything {
-			err := only(w.bind(ctx, on, plusBinding("viewer", "userAccount", ann)))
-			if may := slices.Contains(c.may, on); may != (err == nil) || err != nil && reasonless(err) != "PermissionDenied" {
+			err := errorOf(w.bind(ctx, on, plusBinding("viewer", "userAccount", ann)))
+			if may := slices.Contains(c.may, on); may != (err == nil) || err != nil && codeOf(err) != "PermissionDenied" {
 				t.Errorf("%s of a %s on %s: %v", c.role, c.on.GetKind(), on.GetKind(), err)
 			}
 		}
@@ -64,16 +67,18 @@ func TestRestriction1_WhoMayAssignRoles(t *testing.T) {
 }
 
 // The roles editor and admin lack certain permissions. They are not blocked by any separate deny rule.
-func TestRestriction4_ExclusionsAreAbsentPermissions(t *testing.T) {
+func TestRestriction_ExclusionsAreAbsentPermissions(t *testing.T) {
 	w := openStage(t, false)
 	for role, c := range map[string]struct{ has, lacks string }{
 		"editor": {"compute.instances.delete resource-manager.folders.delete kms.symmetricKeys.create kms.symmetricKeys.update",
-			"kms.symmetricKeys.delete organization-manager.organizations.delete organization-manager.organizations.transfer resource-manager.clouds.delete compute.instances.updateAccessBindings resource-manager.folders.updateAccessBindings iam.serviceAccounts.createToken"},
+			"kms.symmetricKeys.delete organization-manager.organizations.delete organization-manager.organizations.transfer " +
+				"resource-manager.clouds.delete compute.instances.updateAccessBindings resource-manager.folders.updateAccessBindings iam.serviceAccounts.createToken"},
 		"admin": {"kms.symmetricKeys.delete compute.instances.updateAccessBindings resource-manager.folders.updateAccessBindings iam.serviceAccounts.createToken",
-			"organization-manager.organizations.delete organization-manager.organizations.transfer resource-manager.clouds.delete " + core.CloudOwner + " " + core.OrganizationOwner},
+			"organization-manager.organizations.delete organization-manager.organizations.transfer resource-manager.clouds.delete " + core.CloudOwner + " " +
+				core.OrganizationOwner},
 		core.OrganizationOwner: {"organization-manager.organizations.delete organization-manager.organizations.transfer resource-manager.clouds.delete", ""},
 	} {
-		id, _ := w.someone(t, "with."+strings.ReplaceAll(strings.ToLower(role), ".", "-"), given{role, w.organization()})
+		id, _ := w.accountWith(t, "with."+strings.ReplaceAll(strings.ToLower(role), ".", "-"), roleGrant{role, w.organization()})
 		for permission := range strings.FieldsSeq(c.has) {
 			if !w.decides(t, id, permission, w.organization()) {
 				t.Errorf("%s lacks %s", role, permission)
@@ -89,14 +94,14 @@ func TestRestriction4_ExclusionsAreAbsentPermissions(t *testing.T) {
 
 // An instance group runs as a service account of its folder. Whoever creates the group must be allowed
 // to use that account. The account has its own roles, and cannot be deleted while the group exists.
-func TestRestriction5_InstanceGroupsAndTheirAccount(t *testing.T) {
+func TestRestriction_InstanceGroupsAndTheirAccount(t *testing.T) {
 	w := openStage(t, false)
 	group := resource("compute.instanceGroup", "web")
-	_, maker := w.computing(t, "maker", given{"compute.editor", w.folder()})
+	_, maker := w.computeRegistrar(t, "maker", roleGrant{"compute.editor", w.folder()})
 	r := &pb.RegisterResourceRequest{Resource: group, Parent: w.folder(), ServiceAccountId: w.robot}
 	// The role compute.editor does not include the permission to use an account.
-	lacks(t, only(w.admin.RegisterResource(maker, r)), accounts+"use", accountResource(w.robot))
-	_, both := w.computing(t, "both", given{"compute.editor", w.folder()}, given{"iam.serviceAccounts.user", accountResource(w.robot)})
+	wantDenied(t, errorOf(w.admin.RegisterResource(maker, r)), accounts+"use", accountResource(w.robot))
+	_, both := w.computeRegistrar(t, "both", roleGrant{"compute.editor", w.folder()}, roleGrant{"iam.serviceAccounts.user", accountResource(w.robot)})
 	must(w.admin.RegisterResource(both, r))(t)
 	if w.decides(t, w.robot, "compute.instances.create", w.folder()) {
 		t.Error("the account has the rights of who named it")
@@ -110,7 +115,8 @@ func TestRestriction5_InstanceGroupsAndTheirAccount(t *testing.T) {
 	_, err := w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: w.robot})
 	refused(t, err, "FailedPrecondition ACCOUNT_IN_USE")
 	other := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "other"}))(t)).GetId()
-	_, err = w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: resource("compute.instanceGroup", "far"), Parent: resource(core.FolderKind, other), ServiceAccountId: w.robot})
+	_, err = w.admin.RegisterResource(w.ctx,
+		&pb.RegisterResourceRequest{Resource: resource("compute.instanceGroup", "far"), Parent: resource(core.FolderKind, other), ServiceAccountId: w.robot})
 	refused(t, err, "FailedPrecondition OTHER_FOLDER")
 	must(w.admin.UnregisterResource(both, &pb.UnregisterResourceRequest{Resource: group}))(t)
 	must(w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: w.robot}))(t)
@@ -118,9 +124,9 @@ func TestRestriction5_InstanceGroupsAndTheirAccount(t *testing.T) {
 }
 
 // A token that was issued for another account records who requested it.
-func TestRestriction6_ImpersonatorsAreNamed(t *testing.T) {
+func TestRestriction_ImpersonatorsAreNamed(t *testing.T) {
 	w := openStage(t, false)
-	id, ctx := w.someone(t, "creator", given{"iam.serviceAccounts.tokenCreator", accountResource(w.robot)})
+	id, ctx := w.accountWith(t, "creator", roleGrant{"iam.serviceAccounts.tokenCreator", accountResource(w.robot)})
 	token := must(w.tokens.CreateForServiceAccount(ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: w.robot}))(t).GetIamToken()
 	caller := must(w.access.Authenticate(w.service, &pb.AuthenticateRequest{IamToken: token}))(t).GetCaller()
 	if caller.GetSubject().GetId() != w.robot || caller.GetImpersonator().GetId() != id {
@@ -134,35 +140,40 @@ func TestRestriction6_ImpersonatorsAreNamed(t *testing.T) {
 }
 
 // Permissions on a key come from the key's service account, and the key is deleted with the account.
-func TestRestriction7_KeysAreTheirAccounts(t *testing.T) {
+func TestRestriction_KeysAreTheirAccounts(t *testing.T) {
 	w := openStage(t, false)
 	key := w.newKey(t, w.robot)
-	_, keeper := w.someone(t, "keeper", given{"iam.serviceAccounts.authorizedKeyAdmin", accountResource(w.robot)})
-	_, beside := w.someone(t, "beside", given{"iam.serviceAccounts.authorizedKeyAdmin", accountResource(w.AccountID)})
+	_, keeper := w.accountWith(t, "keeper", roleGrant{"iam.serviceAccounts.authorizedKeyAdmin", accountResource(w.robot)})
+	_, beside := w.accountWith(t, "beside", roleGrant{"iam.serviceAccounts.authorizedKeyAdmin", accountResource(w.AccountID)})
 	r := &iamv1.GetKeyRequest{KeyId: key.ID}
 	must(w.keys.Get(keeper, r))(t)
-	lacks(t, only(w.keys.Get(beside, r)), "iam.keys.get", resource(core.KeyKind, key.ID))
+	wantDenied(t, errorOf(w.keys.Get(beside, r)), "iam.keys.get", resource(core.KeyKind, key.ID))
 	// An account may read its own key.
 	must(w.keys.Get(w.robotContext, r))(t)
 	must(w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: w.robot}))(t)
-	refused(t, only(w.keys.Get(keeper, r)), "NotFound RESOURCE_NOT_FOUND")
-	if err := w.exchange(t, must(key.Assertion(time.Now(), audience))(t)); reasonless(err) != "Unauthenticated" {
+	refused(t, errorOf(w.keys.Get(keeper, r)), "NotFound RESOURCE_NOT_FOUND")
+	if err := w.exchange(t, must(key.Assertion(time.Now(), audience))(t)); codeOf(err) != "Unauthenticated" {
 		t.Error(err)
 	}
 }
 
 // A change of bindings is visible at once to a check that uses the change's consistency token, and to a
 // check with the consistency latest.
-func TestRestriction9_ChangesTakeEffectAtOnce(t *testing.T) {
+func TestRestriction_ChangesTakeEffectAtOnce(t *testing.T) {
 	w := openStage(t, false)
-	ask := &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: w.robot}}, Permission: "viewer", ResourcePath: []*pb.Resource{w.folder()}}
+	ask := &pb.AuthorizeRequest{
+		Identity:   &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: w.robot}},
+		Permission: "viewer", ResourcePath: []*pb.Resource{w.folder()},
+	}
 	for i := range 20 {
 		d, want := plusBinding("viewer", "serviceAccount", w.robot), allowed
 		if i%2 == 1 {
 			d, want = minusBinding("viewer", "serviceAccount", w.robot), denied
 		}
 		seen := w.bindSeen(t, d)
-		for _, at := range []*pembav1.Consistency{latestView(), {Level: &pembav1.Consistency_AtLeast{AtLeast: seen}}, {Level: &pembav1.Consistency_Exactly{Exactly: seen}}} {
+		for _, at := range []*pembav1.Consistency{
+			latestView(), {Level: &pembav1.Consistency_AtLeast{AtLeast: seen}}, {Level: &pembav1.Consistency_Exactly{Exactly: seen}},
+		} {
 			ask.Consistency = at
 			if got := must(w.access.Authorize(w.service, ask))(t); got.GetDecision() != want {
 				t.Fatalf("round %d at %v: %v", i, at, got)
@@ -175,7 +186,8 @@ func TestRestriction9_ChangesTakeEffectAtOnce(t *testing.T) {
 func (w *stage) bindSeen(t *testing.T, d *pb.AccessBindingDelta) string {
 	t.Helper()
 	var header metadata.MD
-	_, err := w.admin.UpdateAccessBindings(w.ctx, &pb.UpdateAccessBindingsRequest{Resource: w.folder(), AccessBindingDeltas: []*pb.AccessBindingDelta{d}}, grpc.Header(&header))
+	_, err := w.admin.UpdateAccessBindings(w.ctx, &pb.UpdateAccessBindingsRequest{Resource: w.folder(), AccessBindingDeltas: []*pb.AccessBindingDelta{d}},
+		grpc.Header(&header))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,16 +195,19 @@ func (w *stage) bindSeen(t *testing.T, d *pb.AccessBindingDelta) string {
 }
 
 // A suspended or expired account keeps its roles but cannot use them.
-func TestRestriction11_SuspendedAccountsKeepTheirRoles(t *testing.T) {
+func TestRestriction_SuspendedAccountsKeepTheirRoles(t *testing.T) {
 	w := openStage(t, false)
-	id, ctx := w.someone(t, "sleeper", given{"viewer", w.folder()})
-	read := func() error { return only(w.folders.Get(ctx, &resv1.GetFolderRequest{FolderId: w.FolderID})) }
+	id, ctx := w.accountWith(t, "sleeper", roleGrant{"viewer", w.folder()})
+	read := func() error { return errorOf(w.folders.Get(ctx, &resv1.GetFolderRequest{FolderId: w.FolderID})) }
 	if err := read(); err != nil {
 		t.Fatal(err)
 	}
 	must(w.accounts.Suspend(w.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: id}))(t)
 	refused(t, read(), "Unauthenticated ACCOUNT_SUSPENDED")
-	_, err := w.access.Authorize(w.service, &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: id}}, Permission: "viewer", ResourcePath: []*pb.Resource{w.folder()}, Consistency: latestView()})
+	_, err := w.access.Authorize(w.service, &pb.AuthorizeRequest{
+		Identity: &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: id}}, Permission: "viewer",
+		ResourcePath: []*pb.Resource{w.folder()}, Consistency: latestView(),
+	})
 	failed(t, err, "Unauthenticated ACCOUNT_SUSPENDED")
 	got := must(w.accounts.Get(w.ctx, &iamv1.GetServiceAccountRequest{ServiceAccountId: id}))(t)
 	if got.GetStatus() != iamv1.ServiceAccount_SUSPENDED {
@@ -205,7 +220,7 @@ func TestRestriction11_SuspendedAccountsKeepTheirRoles(t *testing.T) {
 }
 
 // Folders and clouds are deleted only after a delay, unless the request asks for immediate deletion.
-func TestRestriction13_DeletionWaits(t *testing.T) {
+func TestRestriction_DeletionWaits(t *testing.T) {
 	w := openStage(t, false)
 	folder := func(name string) string {
 		return response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: name}))(t)).GetId()
@@ -218,8 +233,9 @@ func TestRestriction13_DeletionWaits(t *testing.T) {
 	if got := status(id); got != resv1.Folder_PENDING_DELETION || op.GetDone() {
 		t.Errorf("%v, %v", got, op)
 	}
-	refused(t, only(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: id, Name: "in-it"})), "FailedPrecondition BEING_DELETED")
-	refused(t, only(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: resource("compute.instance", "vm"), Parent: resource(core.FolderKind, id)})), "FailedPrecondition BEING_DELETED")
+	refused(t, errorOf(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: id, Name: "in-it"})), "FailedPrecondition BEING_DELETED")
+	refused(t, errorOf(w.admin.RegisterResource(w.ctx,
+		&pb.RegisterResourceRequest{Resource: resource("compute.instance", "vm"), Parent: resource(core.FolderKind, id)})), "FailedPrecondition BEING_DELETED")
 	must(w.ops.Cancel(w.ctx, &operation.CancelOperationRequest{OperationId: op.GetId()}))(t)
 	if got := status(id); got != resv1.Folder_ACTIVE {
 		t.Error(got)
@@ -229,5 +245,5 @@ func TestRestriction13_DeletionWaits(t *testing.T) {
 	if !op.GetDone() {
 		t.Error(op)
 	}
-	refused(t, only(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: now})), "NotFound RESOURCE_NOT_FOUND")
+	refused(t, errorOf(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: now})), "NotFound RESOURCE_NOT_FOUND")
 }

@@ -21,8 +21,8 @@ import (
 
 var discard = harness.Discard
 
-// wholly returns the services that pemba implements completely, with their protobuf descriptors.
-func wholly(t *testing.T) map[*grpc.ServiceDesc]protoreflect.ServiceDescriptor {
+// completeServices returns the services that pemba implements completely, with their protobuf descriptors.
+func completeServices(t *testing.T) map[*grpc.ServiceDesc]protoreflect.ServiceDescriptor {
 	t.Helper()
 	out := map[*grpc.ServiceDesc]protoreflect.ServiceDescriptor{}
 	for _, m := range Vendor(Config{Log: discard}) {
@@ -39,7 +39,7 @@ func wholly(t *testing.T) map[*grpc.ServiceDesc]protoreflect.ServiceDescriptor {
 }
 
 func TestVendor_ServesEveryMethodOfItsServices(t *testing.T) {
-	services := wholly(t)
+	services := completeServices(t)
 	if len(services) != 23 {
 		t.Errorf("%d services are served whole, want 23", len(services))
 	}
@@ -61,7 +61,7 @@ func TestVendor_ServesEveryMethodOfItsServices(t *testing.T) {
 
 func TestVendor_MethodsTakeTheRequestsOfTheirDefinitions(t *testing.T) {
 	stop := errors.New("decoded")
-	for desc, d := range wholly(t) {
+	for desc, d := range completeServices(t) {
 		for _, m := range desc.Methods {
 			var request proto.Message
 			_, _ = m.Handler(nil, context.Background(), func(v any) error {
@@ -104,7 +104,7 @@ func kindOfOperation(m protoreflect.MethodDescriptor) string {
 func TestOutcomes_AreWhatMethodsDeclare(t *testing.T) {
 	// DeleteOrganization belongs to AdminService, not to the vendor's API.
 	checked := map[string]bool{"DeleteOrganization": true}
-	for _, d := range wholly(t) {
+	for _, d := range completeServices(t) {
 		for i := range d.Methods().Len() {
 			m := d.Methods().Get(i)
 			declared, _ := proto.GetExtension(m.Options(), api.E_Operation).(*api.Operation)
@@ -146,7 +146,8 @@ func resolves(m protoreflect.MethodDescriptor, given string, full protoreflect.F
 func fullOperation(kind string) *core.Operation {
 	return &core.Operation{
 		ID: "op", Kind: kind, Done: true, Resource: core.Resource{ID: "an-id"}, Account: &core.Account{}, Folder: &core.Folder{},
-		Cloud: &core.Cloud{}, Organization: &core.Organization{}, Group: &core.Group{}, User: &core.User{}, Federation: &core.Federation{}, Key: &core.Key{}, APIKey: &core.APIKey{}, AccessKey: &core.AccessKey{}, DeleteAfter: 1,
+		Cloud: &core.Cloud{}, Organization: &core.Organization{}, Group: &core.Group{}, User: &core.User{}, Federation: &core.Federation{},
+		Key: &core.Key{}, APIKey: &core.APIKey{}, AccessKey: &core.AccessKey{}, DeleteAfter: 1,
 		WorkloadFederation: &core.WorkloadFederation{}, FederatedCredential: &core.FederatedCredential{}, GroupMapping: &core.GroupMapping{},
 	}
 }

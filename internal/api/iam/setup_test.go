@@ -23,7 +23,7 @@ func failed(t *testing.T, err error, want string) {
 }
 
 func TestSetup_AnswersARepetitionAsBefore(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	_, public := sharedKey()
 	again := must(s.setup.Initialize(s.service, &pb.InitializeRequest{PublicKey: public}))(t)
 	want := &pb.InitializeResponse{OrganizationId: s.OrganizationID, CloudId: s.CloudID, FolderId: s.FolderID, ServiceAccountId: s.AccountID, KeyId: s.KeyID}
@@ -33,7 +33,7 @@ func TestSetup_AnswersARepetitionAsBefore(t *testing.T) {
 }
 
 func TestSetup_IsDoneOnce(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	_, public, err := credential.GenerateKey(2048)
 	if err != nil {
 		t.Fatal(err)
@@ -43,14 +43,14 @@ func TestSetup_IsDoneOnce(t *testing.T) {
 }
 
 func TestSetup_NeedsTheServersKey(t *testing.T) {
-	s := openOwn(t)
+	s := openAdminSite(t)
 	// An IAM token is not accepted in place of a server API key.
 	_, err := s.setup.Initialize(s.ctx, &pb.InitializeRequest{})
 	failed(t, err, "Unauthenticated WRONG_KEY")
 }
 
 func TestSetup_SaysThatThereIsNoMasterKey(t *testing.T) {
-	s := dialOwn(t, serveOwn(t, newEngine(t), OwnWithout(Config{Log: discard})))
+	s := dialOwn(t, serveAdmin(t, newEngine(t), OwnWithout(Config{Log: discard})))
 	_, err := s.setup.Initialize(s.service, &pb.InitializeRequest{})
 	failed(t, err, "FailedPrecondition NO_MASTER_KEY")
 }

@@ -25,9 +25,10 @@ func (closableHash) Close() {}
 // The test uses MinIO's client, which signs each 64 KiB chunk of an upload separately.
 func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 	const chunk = 64 << 10
-	s := openOwn(t)
+	s := openAdminSite(t)
 	static := must(awscompatibility.NewAccessKeyServiceClient(s.conn).Create(s.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: s.AccountID}))(t)
-	ephemeral := must(awscompatibility.NewTemporaryAccessKeyServiceClient(s.conn).CreateEphemeral(s.ctx, &awscompatibility.CreateEphemeralAccessKeyRequest{SessionName: "test"}))(t)
+	ephemeral := must(awscompatibility.NewTemporaryAccessKeyServiceClient(s.conn).CreateEphemeral(s.ctx,
+		&awscompatibility.CreateEphemeralAccessKeyRequest{SessionName: "test"}))(t)
 	key := [3]string{static.GetAccessKey().GetKeyId(), static.GetSecret()}
 	upload := func(content []byte, withTrailer bool, change func([]byte) []byte) error {
 		t.Helper()
@@ -86,5 +87,6 @@ func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 		t.Error("another secret:", err)
 	}
 	g := signedNow(static.GetAccessKey().GetKeyId(), static.GetSecret(), "")
-	failed(t, only(s.access.VerifyChunks(s.service, &pb.VerifyChunksRequest{Signature: g, PreviousSignature: g.GetSignature()})), "InvalidArgument INVALID_FIELD")
+	failed(t, errorOf(s.access.VerifyChunks(s.service, &pb.VerifyChunksRequest{Signature: g, PreviousSignature: g.GetSignature()})),
+		"InvalidArgument INVALID_FIELD")
 }

@@ -25,7 +25,7 @@ import (
 
 // A stage is a test server with all IAM APIs and a clock that the test can advance.
 type stage struct {
-	*ownSite
+	*adminSite
 	// ahead is how far the server's clock has been advanced, in nanoseconds.
 	ahead  *atomic.Int64
 	engine *authz.Service
@@ -51,8 +51,8 @@ func openStage(t *testing.T, strict bool) *stage {
 	checker := testnode.Checker(t, check.Options{})
 	engine := authz.New(node, checker, authz.Options{Now: now})
 	layer := core.New(core.Config{Service: engine, Master: credential.NewMasterKey(), Strict: strict, Log: discard})
-	c := Config{Service: layer, Address: here, Log: discard}
-	w.ownSite = dialOwn(t, serveOwn(t, engine, append(Vendor(c), Own(c)...), node.Refused))
+	c := Config{Service: layer, Address: publicAddress, Log: discard}
+	w.adminSite = dialOwn(t, serveAdmin(t, engine, append(Vendor(c), Own(c)...), node.Refused))
 	w.engine = engine
 	private, public := sharedKey()
 	made := must(w.setup.Initialize(w.service, &pb.InitializeRequest{PublicKey: public}))(t)
@@ -60,7 +60,7 @@ func openStage(t *testing.T, strict bool) *stage {
 		AccountID: made.GetServiceAccountId(), KeyID: made.GetKeyId()}
 	w.iam, w.key = layer, keyFile(w.KeyID, w.AccountID, private)
 	w.ctx = w.as(t, w.token(t, w.key))
-	w.robot, w.robotContext = w.someone(t, "robot")
+	w.robot, w.robotContext = w.accountWith(t, "robot")
 	return w
 }
 
@@ -70,15 +70,15 @@ func resource(kind, id string) *pb.Resource { return &pb.Resource{Kind: kind, Id
 
 func accountResource(id string) *pb.Resource { return resource(core.ServiceAccountKind, id) }
 
-// A given is a role to be granted on a resource.
-type given struct {
+// A roleGrant is a role to be granted on a resource.
+type roleGrant struct {
 	role string
 	on   *pb.Resource
 }
 
-// someone creates a service account in the first folder and grants it roles. It returns the account's
+// accountWith creates a service account in the first folder and grants it roles. It returns the account's
 // ID and a context for calls as that account.
-func (w *stage) someone(t *testing.T, name string, roles ...given) (id string, ctx context.Context) {
+func (w *stage) accountWith(t *testing.T, name string, roles ...roleGrant) (id string, ctx context.Context) {
 	t.Helper()
 	op := must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: strings.ToLower(strings.ReplaceAll(name, ".", "-"))}))(t)
 	id = response[*iamv1.ServiceAccount](t, op).GetId()
@@ -88,11 +88,11 @@ func (w *stage) someone(t *testing.T, name string, roles ...given) (id string, c
 	return id, w.as(t, w.token(t, w.newKey(t, id)))
 }
 
-// computing creates a service account with roles that may also register resources of the compute
+// computeRegistrar creates a service account with roles that may also register resources of the compute
 // service. It returns the account's ID and a context for calls as that account.
-func (w *stage) computing(t *testing.T, name string, roles ...given) (id string, ctx context.Context) {
+func (w *stage) computeRegistrar(t *testing.T, name string, roles ...roleGrant) (id string, ctx context.Context) {
 	t.Helper()
-	id, ctx = w.someone(t, name, roles...)
+	id, ctx = w.accountWith(t, name, roles...)
 	must(w.admin.AddRegistrar(w.ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: id}}))(t)
 	return id, ctx
 }
@@ -111,7 +111,9 @@ func (w *stage) bind(ctx context.Context, on *pb.Resource, deltas ...*pb.AccessB
 }
 
 func plusBinding(role, typ, id string) *pb.AccessBindingDelta {
-	return &pb.AccessBindingDelta{Action: pb.AccessBindingDelta_ACTION_ADD, AccessBinding: &pb.AccessBinding{RoleId: role, Subject: &pb.Subject{Type: typ, Id: id}}}
+	return &pb.AccessBindingDelta{
+		Action: pb.AccessBindingDelta_ACTION_ADD, AccessBinding: &pb.AccessBinding{RoleId: role, Subject: &pb.Subject{Type: typ, Id: id}},
+	}
 }
 
 func minusBinding(role, typ, id string) *pb.AccessBindingDelta {
@@ -135,8 +137,8 @@ func (w *stage) join(ctx context.Context, group string, accounts ...string) erro
 	return err
 }
 
-// An abroad is a second organization that has one resource of each kind.
-type abroad struct {
+// An otherOrganization is a second organization that has one resource of each kind.
+type otherOrganization struct {
 	organization, cloud, folder, account, group, user, role string
 
 	// ctx is the context for calls as the owner of this organization.
@@ -144,21 +146,22 @@ type abroad struct {
 }
 
 // neighbour creates another organization, in which no subject of the first one has a role.
-func (w *stage) neighbour(t *testing.T) *abroad {
+func (w *stage) neighbour(t *testing.T) *otherOrganization {
 	t.Helper()
 	private, public := sharedKey()
 	made := must(w.admin.CreateOrganization(w.ctx, &pb.CreateOrganizationRequest{Name: "two", PublicKey: public}))(t)
-	a := &abroad{organization: made.GetOrganizationId(), cloud: made.GetCloudId(), folder: made.GetFolderId(), account: made.GetServiceAccountId()}
+	a := &otherOrganization{organization: made.GetOrganizationId(), cloud: made.GetCloudId(), folder: made.GetFolderId(), account: made.GetServiceAccountId()}
 	a.ctx = w.as(t, w.token(t, keyFile(made.GetKeyId(), a.account, private)))
 	a.group = response[*orgv1.Group](t, must(w.groups.Create(a.ctx, &orgv1.CreateGroupRequest{OrganizationId: a.organization, Name: "two"}))(t)).GetId()
 	a.user = must(w.admin.AddUser(a.ctx, &pb.AddUserRequest{OrganizationId: a.organization, Login: "two"}))(t).GetUser().GetId()
-	a.role = must(w.admin.CreateRole(a.ctx, &pb.CreateRoleRequest{OrganizationId: a.organization, Name: "two", Permissions: []string{"compute.instances.get"}}))(t).GetRole().GetId()
+	a.role = must(w.admin.CreateRole(a.ctx,
+		&pb.CreateRoleRequest{OrganizationId: a.organization, Name: "two", Permissions: []string{"compute.instances.get"}}))(t).GetRole().GetId()
 	return a
 }
 
-// lacks fails the test unless err is a PermissionDenied error that names the given permission and
+// wantDenied fails the test unless err is a PermissionDenied error that names the given permission and
 // resource.
-func lacks(t *testing.T, err error, permission string, on *pb.Resource) {
+func wantDenied(t *testing.T, err error, permission string, on *pb.Resource) {
 	t.Helper()
 	st := status.Convert(err)
 	info := detail[*errdetails.ErrorInfo](st)

@@ -37,9 +37,9 @@ func (w *stage) rows(t *testing.T, rows []tableRow) {
 			for i, roles := range []string{r.refused, r.passes} {
 				for role := range strings.FieldsSeq(roles) {
 					n++
-					_, ctx := w.someone(t, fmt.Sprintf("row-%d", n), given{role, w.where(t, role, r.on)})
+					_, ctx := w.accountWith(t, fmt.Sprintf("row-%d", n), roleGrant{role, w.where(t, role, r.on)})
 					switch err := r.call(ctx); {
-					case i == 0 && reasonless(err) != "PermissionDenied":
+					case i == 0 && codeOf(err) != "PermissionDenied":
 						t.Errorf("%s: %v, want a refusal", role, err)
 					case i == 1 && err != nil:
 						t.Errorf("%s: %v", role, err)
@@ -47,8 +47,8 @@ func (w *stage) rows(t *testing.T, rows []tableRow) {
 				}
 			}
 			n++
-			_, ctx := w.someone(t, fmt.Sprintf("row-%d", n))
-			if err := r.call(ctx); reasonless(err) != "PermissionDenied" {
+			_, ctx := w.accountWith(t, fmt.Sprintf("row-%d", n))
+			if err := r.call(ctx); codeOf(err) != "PermissionDenied" {
 				t.Errorf("without any role: %v", err)
 			}
 		})
@@ -89,7 +89,7 @@ func (w *stage) newAccount(t *testing.T, name string) string {
 }
 
 // Getting a token and looking up a user require only authentication, and no role.
-func TestTable_Rows1And2TakeAuthenticationOnly(t *testing.T) {
+func TestTable_TokensAndUsersNeedOnlyAuthentication(t *testing.T) {
 	w := openStage(t, false)
 	ann := w.user(t, "ann")
 	key := w.newKey(t, w.robot)
@@ -104,7 +104,7 @@ func TestTable_Rows1And2TakeAuthenticationOnly(t *testing.T) {
 
 const allPowerful = " editor admin "
 
-func TestTable_Rows3To8AreAboutViewingAndAccounts(t *testing.T) {
+func TestTable_ViewingAndAccounts(t *testing.T) {
 	w := openStage(t, false)
 	robot := accountResource(w.robot)
 	vm := resource("compute.instance", "vm")
@@ -112,59 +112,68 @@ func TestTable_Rows3To8AreAboutViewingAndAccounts(t *testing.T) {
 	name := fresh("made")
 	_, public := sharedKey()
 	w.rows(t, []tableRow{
-		{"3 view an account", robot, "iam.serviceAccounts.user viewer iam.viewer iam.serviceAccounts.admin" + allPowerful, "compute.viewer resource-manager.viewer vpc.admin", func(ctx context.Context) error {
-			return only(w.accounts.Get(ctx, &iamv1.GetServiceAccountRequest{ServiceAccountId: w.robot}))
+		{"view an account", robot, "iam.serviceAccounts.user viewer iam.viewer iam.serviceAccounts.admin" + allPowerful,
+			"compute.viewer resource-manager.viewer vpc.admin", func(ctx context.Context) error {
+				return errorOf(w.accounts.Get(ctx, &iamv1.GetServiceAccountRequest{ServiceAccountId: w.robot}))
+			}},
+		{"list accounts", w.folder(), "iam.serviceAccounts.user viewer iam.viewer" + allPowerful,
+			"compute.viewer iam.serviceAccounts.authorizedKeyAdmin", func(ctx context.Context) error {
+				return errorOf(w.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: w.FolderID}))
+			}},
+		{"list an account's operations", robot, "iam.serviceAccounts.user viewer" + allPowerful,
+			"compute.viewer iam.serviceAccounts.accessKeyAdmin", func(ctx context.Context) error {
+				return errorOf(w.accounts.ListOperations(ctx, &iamv1.ListServiceAccountOperationsRequest{ServiceAccountId: w.robot}))
+			}},
+		{"view a folder", w.folder(), "iam.auditor iam.viewer resource-manager.viewer viewer" + allPowerful,
+			"iam.serviceAccounts.tokenCreator iam.serviceAccounts.accessKeyAdmin", func(ctx context.Context) error {
+				return errorOf(w.folders.Get(ctx, &resv1.GetFolderRequest{FolderId: w.FolderID}))
+			}},
+		{"view a cloud", w.cloud(), "iam.auditor resource-manager.viewer viewer" + allPowerful,
+			"iam.serviceAccounts.tokenCreator iam.serviceAccounts.user", func(ctx context.Context) error {
+				return errorOf(w.clouds.Get(ctx, &resv1.GetCloudRequest{CloudId: w.CloudID}))
+			}},
+		{"list folders", w.cloud(), "iam.auditor resource-manager.viewer viewer" + allPowerful,
+			"iam.serviceAccounts.tokenCreator iam.serviceAccounts.user", func(ctx context.Context) error {
+				return errorOf(w.folders.List(ctx, &resv1.ListFoldersRequest{CloudId: w.CloudID}))
+			}},
+		{"view any resource", vm, "viewer compute.viewer" + allPowerful, "iam.viewer resource-manager.viewer vpc.viewer", func(ctx context.Context) error {
+			return errorOf(w.admin.GetResource(ctx, &pb.GetResourceRequest{Resource: vm}))
 		}},
-		{"3 list accounts", w.folder(), "iam.serviceAccounts.user viewer iam.viewer" + allPowerful, "compute.viewer iam.serviceAccounts.authorizedKeyAdmin", func(ctx context.Context) error {
-			return only(w.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: w.FolderID}))
+		{"list any resources", w.folder(), "viewer compute.viewer" + allPowerful, "iam.viewer resource-manager.viewer vpc.viewer", func(ctx context.Context) error {
+			return errorOf(w.admin.ListResources(ctx, &pb.ListResourcesRequest{Parent: w.folder(), Kind: "compute.instance"}))
 		}},
-		{"3 list an account's operations", robot, "iam.serviceAccounts.user viewer" + allPowerful, "compute.viewer iam.serviceAccounts.accessKeyAdmin", func(ctx context.Context) error {
-			return only(w.accounts.ListOperations(ctx, &iamv1.ListServiceAccountOperationsRequest{ServiceAccountId: w.robot}))
-		}},
-		{"4 view a folder", w.folder(), "iam.auditor iam.viewer resource-manager.viewer viewer" + allPowerful, "iam.serviceAccounts.tokenCreator iam.serviceAccounts.accessKeyAdmin", func(ctx context.Context) error {
-			return only(w.folders.Get(ctx, &resv1.GetFolderRequest{FolderId: w.FolderID}))
-		}},
-		{"4 view a cloud", w.cloud(), "iam.auditor resource-manager.viewer viewer" + allPowerful, "iam.serviceAccounts.tokenCreator iam.serviceAccounts.user", func(ctx context.Context) error {
-			return only(w.clouds.Get(ctx, &resv1.GetCloudRequest{CloudId: w.CloudID}))
-		}},
-		{"4 list folders", w.cloud(), "iam.auditor resource-manager.viewer viewer" + allPowerful, "iam.serviceAccounts.tokenCreator iam.serviceAccounts.user", func(ctx context.Context) error {
-			return only(w.folders.List(ctx, &resv1.ListFoldersRequest{CloudId: w.CloudID}))
-		}},
-		{"5 view any resource", vm, "viewer compute.viewer" + allPowerful, "iam.viewer resource-manager.viewer vpc.viewer", func(ctx context.Context) error {
-			return only(w.admin.GetResource(ctx, &pb.GetResourceRequest{Resource: vm}))
-		}},
-		{"5 list any resources", w.folder(), "viewer compute.viewer" + allPowerful, "iam.viewer resource-manager.viewer vpc.viewer", func(ctx context.Context) error {
-			return only(w.admin.ListResources(ctx, &pb.ListResourcesRequest{Parent: w.folder(), Kind: "compute.instance"}))
-		}},
-		{"6 create an account", w.folder(), "iam.serviceAccounts.admin iam.editor" + allPowerful, "iam.serviceAccounts.keyAdmin iam.serviceAccounts.user iam.serviceAccounts.tokenCreator viewer compute.editor", func(ctx context.Context) error {
-			return only(w.accounts.Create(ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: name()}))
-		}},
-		{"7 update an account", robot, "iam.serviceAccounts.admin iam.editor" + allPowerful, "iam.serviceAccounts.keyAdmin iam.serviceAccounts.user iam.serviceAccounts.tokenCreator viewer", func(ctx context.Context) error {
-			return only(w.accounts.Update(ctx, &iamv1.UpdateServiceAccountRequest{ServiceAccountId: w.robot, Description: name(), UpdateMask: mask("description")}))
-		}},
-		{"8 create and delete keys", robot, "iam.serviceAccounts.authorizedKeyAdmin iam.serviceAccounts.keyAdmin iam.serviceAccounts.admin iam.editor" + allPowerful,
-			"iam.serviceAccounts.apiKeyAdmin iam.serviceAccounts.accessKeyAdmin iam.serviceAccounts.user iam.serviceAccounts.tokenCreator viewer", func(ctx context.Context) error {
+		{"create an account", w.folder(), "iam.serviceAccounts.admin iam.editor" + allPowerful,
+			"iam.serviceAccounts.keyAdmin iam.serviceAccounts.user iam.serviceAccounts.tokenCreator viewer compute.editor", func(ctx context.Context) error {
+				return errorOf(w.accounts.Create(ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: name()}))
+			}},
+		{"update an account", robot, "iam.serviceAccounts.admin iam.editor" + allPowerful,
+			"iam.serviceAccounts.keyAdmin iam.serviceAccounts.user iam.serviceAccounts.tokenCreator viewer", func(ctx context.Context) error {
+				return errorOf(w.accounts.Update(ctx, &iamv1.UpdateServiceAccountRequest{ServiceAccountId: w.robot, Description: name(), UpdateMask: mask("description")}))
+			}},
+		{"create and delete keys", robot, "iam.serviceAccounts.authorizedKeyAdmin iam.serviceAccounts.keyAdmin iam.serviceAccounts.admin iam.editor" + allPowerful,
+			"iam.serviceAccounts.apiKeyAdmin iam.serviceAccounts.accessKeyAdmin iam.serviceAccounts.user iam.serviceAccounts.tokenCreator viewer",
+			func(ctx context.Context) error {
 				made, err := w.admin.AddKey(ctx, &pb.AddKeyRequest{ServiceAccountId: w.robot, PublicKey: public})
 				if err != nil {
 					return err
 				}
-				return only(w.keys.Delete(ctx, &iamv1.DeleteKeyRequest{KeyId: made.GetKeyId()}))
+				return errorOf(w.keys.Delete(ctx, &iamv1.DeleteKeyRequest{KeyId: made.GetKeyId()}))
 			}},
 	})
 	// An account can be deleted only once, so each role gets an account of its own.
 	for _, role := range strings.Fields("viewer iam.serviceAccounts.user iam.serviceAccounts.keyAdmin editor iam.serviceAccounts.admin") {
 		id := w.newAccount(t, name())
-		_, ctx := w.someone(t, name(), given{role, accountResource(id)})
+		_, ctx := w.accountWith(t, name(), roleGrant{role, accountResource(id)})
 		_, err := w.accounts.Delete(ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: id})
 		if may := role == "editor" || role == "iam.serviceAccounts.admin"; may != (err == nil) {
-			t.Errorf("row 7: delete as %s: %v", role, err)
+			t.Errorf("delete as %s: %v", role, err)
 		} else if !may {
-			lacks(t, err, accounts+"delete", accountResource(id))
+			wantDenied(t, err, accounts+"delete", accountResource(id))
 		}
 	}
 }
 
-func TestTable_Rows9To12AreAboutGrants(t *testing.T) {
+func TestTable_Grants(t *testing.T) {
 	w := openStage(t, false)
 	robot := accountResource(w.robot)
 	ann := w.user(t, "ann")
@@ -173,39 +182,50 @@ func TestTable_Rows9To12AreAboutGrants(t *testing.T) {
 	viewer := []*access.AccessBindingDelta{added("viewer", "userAccount", ann)}
 	const less = "editor viewer auditor iam.editor compute.editor resource-manager.editor"
 	rows := []tableRow{
-		{"9 add a user to a cloud", w.cloud(), "admin iam.admin resource-manager.admin organization-manager.admin " + core.CloudOwner, less + " compute.admin", func(ctx context.Context) error {
-			return only(w.clouds.UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{ResourceId: w.CloudID, AccessBindingDeltas: []*access.AccessBindingDelta{added("resource-manager.clouds.member", "userAccount", ann)}}))
-		}},
-		{"10 make somebody owner of a cloud", w.cloud(), core.CloudOwner, "admin iam.admin resource-manager.admin organization-manager.admin " + less, func(ctx context.Context) error {
-			return only(w.clouds.UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{ResourceId: w.CloudID, AccessBindingDeltas: []*access.AccessBindingDelta{added(core.CloudOwner, "userAccount", ann)}}))
-		}},
-		{"12 a token of an account", robot, "iam.serviceAccounts.tokenCreator iam.serviceAccounts.admin iam.admin admin", "iam.serviceAccounts.user iam.serviceAccounts.keyAdmin iam.editor editor viewer", func(ctx context.Context) error {
-			return only(w.tokens.CreateForServiceAccount(ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: w.robot}))
-		}},
+		{"add a user to a cloud", w.cloud(), "admin iam.admin resource-manager.admin organization-manager.admin " + core.CloudOwner,
+			less + " compute.admin", func(ctx context.Context) error {
+				return errorOf(w.clouds.UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{
+					ResourceId: w.CloudID, AccessBindingDeltas: []*access.AccessBindingDelta{added("resource-manager.clouds.member", "userAccount", ann)},
+				}))
+			}},
+		{"make somebody owner of a cloud", w.cloud(), core.CloudOwner, "admin iam.admin resource-manager.admin organization-manager.admin " + less,
+			func(ctx context.Context) error {
+				return errorOf(w.clouds.UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{
+					ResourceId: w.CloudID, AccessBindingDeltas: []*access.AccessBindingDelta{added(core.CloudOwner, "userAccount", ann)},
+				}))
+			}},
+		{"a token of an account", robot, "iam.serviceAccounts.tokenCreator iam.serviceAccounts.admin iam.admin admin",
+			"iam.serviceAccounts.user iam.serviceAccounts.keyAdmin iam.editor editor viewer", func(ctx context.Context) error {
+				return errorOf(w.tokens.CreateForServiceAccount(ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: w.robot}))
+			}},
 	}
 	// Granting roles on a cloud is covered above.
 	for _, on := range []*pb.Resource{w.folder(), robot, vm} {
 		rows = append(rows,
-			tableRow{"11 grant and revoke on " + on.GetKind(), on, "admin iam.admin resource-manager.admin organization-manager.admin", less, func(ctx context.Context) error {
-				if _, err := w.bind(ctx, on, plusBinding("viewer", "userAccount", ann)); err != nil {
-					return err
-				}
-				return only(w.bind(ctx, on, minusBinding("viewer", "userAccount", ann)))
-			}},
+			tableRow{"grant and revoke on " + on.GetKind(), on, "admin iam.admin resource-manager.admin organization-manager.admin",
+				less, func(ctx context.Context) error {
+					if _, err := w.bind(ctx, on, plusBinding("viewer", "userAccount", ann)); err != nil {
+						return err
+					}
+					return errorOf(w.bind(ctx, on, minusBinding("viewer", "userAccount", ann)))
+				}},
 			// Listing the access bindings of a resource needs only a read permission.
-			tableRow{"11 view roles on " + on.GetKind(), on, "admin auditor viewer editor", "iam.serviceAccounts.tokenCreator vpc.viewer", func(ctx context.Context) error {
-				return only(w.admin.ListAccessBindings(ctx, &pb.ListAccessBindingsRequest{Resource: on}))
-			}})
+			tableRow{"view roles on " + on.GetKind(), on, "admin auditor viewer editor",
+				"iam.serviceAccounts.tokenCreator vpc.viewer", func(ctx context.Context) error {
+					return errorOf(w.admin.ListAccessBindings(ctx, &pb.ListAccessBindingsRequest{Resource: on}))
+				}})
 	}
 	w.rows(t, rows)
 	// Replacing all bindings removes the caller's own role if the request does not list it.
-	id, ctx := w.someone(t, "setter", given{"admin", robot})
-	must(w.accounts.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{ResourceId: w.robot, AccessBindings: []*access.AccessBinding{binding("admin", "serviceAccount", id), binding("viewer", "userAccount", ann)}}))(t)
+	id, ctx := w.accountWith(t, "setter", roleGrant{"admin", robot})
+	must(w.accounts.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{
+		ResourceId: w.robot, AccessBindings: []*access.AccessBinding{binding("admin", "serviceAccount", id), binding("viewer", "userAccount", ann)},
+	}))(t)
 	_, err := w.accounts.SetAccessBindings(w.robotContext, &access.SetAccessBindingsRequest{ResourceId: w.robot})
-	lacks(t, err, accounts+updateOfBindings, robot)
+	wantDenied(t, err, accounts+updateOfBindings, robot)
 	must(w.accounts.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{ResourceId: w.robot}))(t)
 	_, err = w.accounts.UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{ResourceId: w.robot, AccessBindingDeltas: viewer})
-	lacks(t, err, accounts+updateOfBindings, robot)
+	wantDenied(t, err, accounts+updateOfBindings, robot)
 }
 
 // This test covers the roles and actions that are specific to the Resource Manager service.
@@ -217,31 +237,34 @@ func TestTable_ResourceManager(t *testing.T) {
 	}
 	victim := folder()
 	w.rows(t, []tableRow{
-		{"create a cloud, not the first one", w.organization(), "editor resource-manager.editor admin " + core.OrganizationOwner, "viewer resource-manager.viewer iam.editor", func(ctx context.Context) error {
-			return only(w.clouds.Create(ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: name()}))
-		}},
-		{"update a cloud", w.cloud(), "editor resource-manager.editor admin", "viewer resource-manager.viewer iam.serviceAccounts.admin compute.admin", func(ctx context.Context) error {
-			return only(w.clouds.Update(ctx, &resv1.UpdateCloudRequest{CloudId: w.CloudID, Description: name(), UpdateMask: mask("description")}))
-		}},
+		{"create a cloud, not the first one", w.organization(), "editor resource-manager.editor admin " + core.OrganizationOwner,
+			"viewer resource-manager.viewer iam.editor", func(ctx context.Context) error {
+				return errorOf(w.clouds.Create(ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: name()}))
+			}},
+		{"update a cloud", w.cloud(), "editor resource-manager.editor admin",
+			"viewer resource-manager.viewer iam.serviceAccounts.admin compute.admin", func(ctx context.Context) error {
+				return errorOf(w.clouds.Update(ctx, &resv1.UpdateCloudRequest{CloudId: w.CloudID, Description: name(), UpdateMask: mask("description")}))
+			}},
 		{"create a folder", w.cloud(), "editor resource-manager.editor admin", "viewer resource-manager.viewer compute.admin", func(ctx context.Context) error {
-			return only(w.folders.Create(ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: name()}))
+			return errorOf(w.folders.Create(ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: name()}))
 		}},
 		{"update a folder", w.folder(), "editor resource-manager.editor admin", "viewer resource-manager.viewer compute.admin", func(ctx context.Context) error {
-			return only(w.folders.Update(ctx, &resv1.UpdateFolderRequest{FolderId: w.FolderID, Description: name(), UpdateMask: mask("description")}))
+			return errorOf(w.folders.Update(ctx, &resv1.UpdateFolderRequest{FolderId: w.FolderID, Description: name(), UpdateMask: mask("description")}))
 		}},
-		{"delete a folder", resource(core.FolderKind, victim), "editor resource-manager.editor admin", "viewer resource-manager.viewer compute.admin", func(ctx context.Context) error {
-			return only(w.folders.Delete(ctx, &resv1.DeleteFolderRequest{FolderId: victim}))
-		}},
+		{"delete a folder", resource(core.FolderKind, victim), "editor resource-manager.editor admin",
+			"viewer resource-manager.viewer compute.admin", func(ctx context.Context) error {
+				return errorOf(w.folders.Delete(ctx, &resv1.DeleteFolderRequest{FolderId: victim}))
+			}},
 		{"list bindings of a cloud", w.cloud(), "viewer resource-manager.viewer auditor", "compute.viewer iam.serviceAccounts.user", func(ctx context.Context) error {
-			return only(w.clouds.ListAccessBindings(ctx, &access.ListAccessBindingsRequest{ResourceId: w.CloudID}))
+			return errorOf(w.clouds.ListAccessBindings(ctx, &access.ListAccessBindingsRequest{ResourceId: w.CloudID}))
 		}},
 	})
 	cloud := response[*resv1.Cloud](t, must(w.clouds.Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: "doomed"}))(t)).GetId()
 	for _, role := range []string{"editor", "admin", "resource-manager.editor", "resource-manager.admin", core.CloudOwner} {
-		_, ctx := w.someone(t, name(), given{role, resource(core.CloudKind, cloud)})
+		_, ctx := w.accountWith(t, name(), roleGrant{role, resource(core.CloudKind, cloud)})
 		_, err := w.clouds.Delete(ctx, &resv1.DeleteCloudRequest{CloudId: cloud, DeleteAfter: timestamppb.Now()})
 		if role != core.CloudOwner {
-			lacks(t, err, clouds+"delete", resource(core.CloudKind, cloud))
+			wantDenied(t, err, clouds+"delete", resource(core.CloudKind, cloud))
 		} else if err != nil {
 			t.Errorf("%s: %v", role, err)
 		}
@@ -252,10 +275,14 @@ func TestTable_ResourceManager(t *testing.T) {
 func TestTable_Compute(t *testing.T) {
 	w := openStage(t, false)
 	for roles, permissions := range map[string]string{
-		"compute.viewer compute.operator compute.editor compute.admin": "compute.instances.get compute.instances.list compute.instanceGroups.get compute.instances.listAccessBindings",
-		"compute.operator compute.editor compute.admin":                "compute.instances.start compute.instances.stop compute.instances.restart compute.instanceGroups.start compute.instanceGroups.stop compute.instanceGroups.rollingRestart compute.instanceGroups.rollingRecreate",
-		"compute.editor compute.admin":                                 "compute.instances.create compute.instances.update compute.instances.delete compute.instanceGroups.create",
-		"compute.admin":                                                "compute.instances.updateAccessBindings compute.instanceGroups.updateAccessBindings",
+		"compute.viewer compute.operator compute.editor compute.admin": "compute.instances.get compute.instances.list " +
+			"compute.instanceGroups.get compute.instances.listAccessBindings",
+		"compute.operator compute.editor compute.admin": "compute.instances.start compute.instances.stop " +
+			"compute.instances.restart compute.instanceGroups.start compute.instanceGroups.stop compute.instanceGroups.rollingRestart " +
+			"compute.instanceGroups.rollingRecreate",
+		"compute.editor compute.admin": "compute.instances.create compute.instances.update " +
+			"compute.instances.delete compute.instanceGroups.create",
+		"compute.admin": "compute.instances.updateAccessBindings compute.instanceGroups.updateAccessBindings",
 	} {
 		for _, role := range strings.Fields("compute.viewer compute.operator compute.editor compute.admin") {
 			for permission := range strings.FieldsSeq(permissions) {
@@ -272,7 +299,7 @@ func TestTable_Compute(t *testing.T) {
 func (w *stage) holds(t *testing.T, role, permission string) bool {
 	t.Helper()
 	if w.known["role "+role] == "" {
-		id, _ := w.someone(t, "with."+strings.ReplaceAll(role, ".", "-"), given{role, w.folder()})
+		id, _ := w.accountWith(t, "with."+strings.ReplaceAll(role, ".", "-"), roleGrant{role, w.folder()})
 		if w.known == nil {
 			w.known = map[string]string{}
 		}

@@ -48,7 +48,9 @@ func TestTokens_NeedNoAuthenticationToBeMade(t *testing.T) {
 
 func TestTokens_Refusals(t *testing.T) {
 	s := open(t)
-	_, err := s.tokens.Create(s.ctx, &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: "y0_x"}})
+	_, err := s.tokens.Create(s.ctx, &iamv1.CreateIamTokenRequest{
+		Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: "y0_x"},
+	})
 	refused(t, err, "Unauthenticated INVALID_REFRESH_TOKEN")
 	_, err = s.tokens.Create(s.ctx, &iamv1.CreateIamTokenRequest{})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
@@ -58,7 +60,7 @@ func TestTokens_Refusals(t *testing.T) {
 	}
 	for _, jwt := range []string{wrong, "no.jwt.atall"} {
 		_, err = s.tokens.Create(s.ctx, &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: jwt}})
-		if got := reasonless(err); got != "Unauthenticated" {
+		if got := codeOf(err); got != "Unauthenticated" {
 			t.Errorf("got %v, want UNAUTHENTICATED", err)
 		}
 		if strings.Contains(err.Error(), jwt) {

@@ -80,9 +80,15 @@ func TestRules_AreThoseOfTheProtoFiles(t *testing.T) {
 		{"1000 bindings", "", &access.SetAccessBindingsRequest{ResourceId: "r", AccessBindings: bindings(1000)}},
 		{"1001 bindings", "access_bindings", &access.SetAccessBindingsRequest{ResourceId: "r", AccessBindings: bindings(1001)}},
 		{"no bindings", "", &access.SetAccessBindingsRequest{ResourceId: "r"}},
-		{"a binding without subject", "access_bindings[0].subject", &access.SetAccessBindingsRequest{ResourceId: "r", AccessBindings: []*access.AccessBinding{{RoleId: "viewer"}}}},
+		{
+			"a binding without subject", "access_bindings[0].subject",
+			&access.SetAccessBindingsRequest{ResourceId: "r", AccessBindings: []*access.AccessBinding{{RoleId: "viewer"}}},
+		},
 		{"no deltas", "access_binding_deltas", &access.UpdateAccessBindingsRequest{ResourceId: "r"}},
-		{"1001 deltas", "access_binding_deltas", &access.UpdateAccessBindingsRequest{ResourceId: "r", AccessBindingDeltas: deltas(1001, access.AccessBindingAction_ADD)}},
+		{
+			"1001 deltas", "access_binding_deltas",
+			&access.UpdateAccessBindingsRequest{ResourceId: "r", AccessBindingDeltas: deltas(1001, access.AccessBindingAction_ADD)},
+		},
 		{"a delta without action", "access_binding_deltas[0].action", &access.UpdateAccessBindingsRequest{ResourceId: "r", AccessBindingDeltas: deltas(1, 0)}},
 		{"a delta of an action to come", "access_binding_deltas[0].action", &access.UpdateAccessBindingsRequest{ResourceId: "r", AccessBindingDeltas: deltas(1, 3)}},
 		{"no identity", "identity", &iamv1.CreateIamTokenRequest{}},

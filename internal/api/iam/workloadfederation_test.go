@@ -25,7 +25,8 @@ func TestWorkloadFederations_Lifecycle(t *testing.T) {
 	if diff := cmp.Diff(want, response[*oidcv1.Federation](t, op), protocmp.Transform()); diff != "" {
 		t.Errorf("created (-want +got):\n%s", diff)
 	}
-	op = must(federations.Update(s.ctx, &oidcv1.UpdateFederationRequest{FederationId: want.GetId(), Disabled: true, Name: "ignored", UpdateMask: mask("disabled")}))(t)
+	op = must(federations.Update(s.ctx,
+		&oidcv1.UpdateFederationRequest{FederationId: want.GetId(), Disabled: true, Name: "ignored", UpdateMask: mask("disabled")}))(t)
 	want.Enabled = false
 	response[*oidcv1.Federation](t, op)
 	if diff := cmp.Diff(want, must(federations.Get(s.ctx, &oidcv1.GetFederationRequest{FederationId: want.GetId()}))(t), protocmp.Transform()); diff != "" {
@@ -36,7 +37,9 @@ func TestWorkloadFederations_Lifecycle(t *testing.T) {
 	}
 
 	robot, _ := s.account(t, "robot")
-	link := &workloadv1.CreateFederatedCredentialRequest{ServiceAccountId: robot, FederationId: want.GetId(), ExternalSubjectId: "repo:acme/shop:ref:refs/heads/main"}
+	link := &workloadv1.CreateFederatedCredentialRequest{
+		ServiceAccountId: robot, FederationId: want.GetId(), ExternalSubjectId: "repo:acme/shop:ref:refs/heads/main",
+	}
 	op = must(credentials.Create(s.ctx, link))(t)
 	made := &workloadv1.FederatedCredential{
 		Id: meta[*workloadv1.CreateFederatedCredentialMetadata](t, op).GetFederatedCredentialId(), ServiceAccountId: robot, FederationId: want.GetId(),
@@ -45,7 +48,8 @@ func TestWorkloadFederations_Lifecycle(t *testing.T) {
 	if diff := cmp.Diff(made, response[*workloadv1.FederatedCredential](t, op), protocmp.Transform()); diff != "" {
 		t.Errorf("linked (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff(made, must(credentials.Get(s.ctx, &workloadv1.GetFederatedCredentialRequest{FederatedCredentialId: made.GetId()}))(t), protocmp.Transform()); diff != "" {
+	if diff := cmp.Diff(made, must(credentials.Get(s.ctx, &workloadv1.GetFederatedCredentialRequest{FederatedCredentialId: made.GetId()}))(t),
+		protocmp.Transform()); diff != "" {
 		t.Errorf("read (-want +got):\n%s", diff)
 	}
 	if got := must(credentials.List(s.ctx, &workloadv1.ListFederatedCredentialsRequest{ServiceAccountId: robot}))(t); len(got.GetFederatedCredentials()) != 1 {

@@ -88,7 +88,10 @@ func TestBadInput_Batch(t *testing.T) {
 	requireRefusals(t, []refusal{
 		{"no items", batch(&pembav1.BatchCheckRequest{}), refused("MISSING_FIELD", "items")},
 		{"too many items", batch(&pembav1.BatchCheckRequest{Items: make([]*pembav1.BatchCheckItem, maxItems+1)}), refused("TOO_MANY", "items")},
-		{"bad context", batch(&pembav1.BatchCheckRequest{Items: []*pembav1.BatchCheckItem{{}, {ContextJson: "x"}}}), refused("INVALID_FIELD", "items[1].context_json")},
+		{
+			"bad context", batch(&pembav1.BatchCheckRequest{Items: []*pembav1.BatchCheckItem{{}, {ContextJson: "x"}}}),
+			refused("INVALID_FIELD", "items[1].context_json"),
+		},
 	})
 }
 
@@ -177,11 +180,20 @@ func TestBadInput_Write(t *testing.T) {
 	requireRefusals(t, []refusal{
 		{"nothing", write(&pembav1.WriteRequest{}), refused("MISSING_FIELD", "updates")},
 		{"too many", write(&pembav1.WriteRequest{Updates: make([]*pembav1.Update, maxUpdates+1)}), refused("TOO_MANY", "updates")},
-		{"no operation", write(&pembav1.WriteRequest{Updates: []*pembav1.Update{{Tuple: parse(t, "doc:a#viewer@user:a")}}}), refused("INVALID_FIELD", "updates[0].operation")},
-		{"no tuple", write(&pembav1.WriteRequest{Updates: []*pembav1.Update{{Operation: pembav1.Update_OPERATION_TOUCH}}}), refused("MISSING_FIELD", "updates[0].tuple")},
+		{
+			"no operation", write(&pembav1.WriteRequest{Updates: []*pembav1.Update{{Tuple: parse(t, "doc:a#viewer@user:a")}}}),
+			refused("INVALID_FIELD", "updates[0].operation"),
+		},
+		{
+			"no tuple", write(&pembav1.WriteRequest{Updates: []*pembav1.Update{{Operation: pembav1.Update_OPERATION_TOUCH}}}),
+			refused("MISSING_FIELD", "updates[0].tuple"),
+		},
 		{"unknown tenant", write(&pembav1.WriteRequest{Tenant: "nobody", Updates: valid}), failure{codes.NotFound, "UNKNOWN_TENANT", "tenant", true}},
 		{"bad request id", write(&pembav1.WriteRequest{RequestId: "7", Updates: valid}), refused("INVALID_FIELD", "request_id")},
-		{"old request id", write(&pembav1.WriteRequest{RequestId: uuidv7(time.Now().Add(-48*time.Hour), 1), Updates: valid}), failure{codes.FailedPrecondition, "REQUEST_ID_TOO_OLD", "request_id", true}},
+		{
+			"old request id", write(&pembav1.WriteRequest{RequestId: uuidv7(time.Now().Add(-48*time.Hour), 1), Updates: valid}),
+			failure{codes.FailedPrecondition, "REQUEST_ID_TOO_OLD", "request_id", true},
+		},
 		{"same tuple twice", one("doc:new#viewer@user:ann"), refused("DUPLICATE_UPDATE", "updates[1].tuple")},
 		{"unknown type", one("dok:a#viewer@user:ann"), refused("NOT_IN_SCHEMA", "updates[1].tuple.object.type")},
 		{"unknown relation", one("doc:a#reader@user:ann"), refused("NOT_IN_SCHEMA", "updates[1].tuple.relation")},
@@ -197,7 +209,10 @@ func TestBadInput_Write(t *testing.T) {
 			failure{codes.FailedPrecondition, "PRECONDITION_FAILED", "preconditions[0]", true}},
 		{"a match", one("doc:a#owner@user:ann", &pembav1.Precondition{Condition: &pembav1.Precondition_TuplesAbsent{TuplesAbsent: filterText(t, "doc:readme")}}),
 			failure{codes.FailedPrecondition, "PRECONDITION_FAILED", "preconditions[0]", true}},
-		{"row changed", one("doc:a#owner@user:ann", rowUnchanged("doc", "a", "viewer", since)), failure{codes.FailedPrecondition, "PRECONDITION_FAILED", "preconditions[0]", true}},
+		{
+			"row changed", one("doc:a#owner@user:ann", rowUnchanged("doc", "a", "viewer", since)),
+			failure{codes.FailedPrecondition, "PRECONDITION_FAILED", "preconditions[0]", true},
+		},
 		{"row since nothing", one("doc:a#owner@user:ann", rowUnchanged("doc", "a", "viewer", "")), refused("MISSING_FIELD", "preconditions[0].row_unchanged.since")},
 	})
 }
@@ -232,11 +247,20 @@ func TestBadInput_Read(t *testing.T) {
 		{"no filter", read(&pembav1.ReadRequest{}), refused("MISSING_FIELD", "filter")},
 		{"ID and prefix", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Id: "a", IdPrefix: "a"}}), refused("INVALID_FIELD", "filter.id_prefix")},
 		{"no field", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{}}), refused("MISSING_FIELD", "filter.type")},
-		{"empty subject", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc", Subject: &pembav1.SubjectFilter{}}}), refused("MISSING_FIELD", "filter.subject.type")},
+		{
+			"empty subject", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc", Subject: &pembav1.SubjectFilter{}}}),
+			refused("MISSING_FIELD", "filter.subject.type"),
+		},
 		{"bad id", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc", Id: "a#b"}}), refused("INVALID_FIELD", "filter.id")},
 		{"unknown type", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "dok"}}), refused("UNKNOWN_TYPE", "filter.type")},
-		{"unknown relation", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc", Relation: "reader"}}), refused("UNKNOWN_RELATION", "filter.relation")},
-		{"unknown tenant", read(&pembav1.ReadRequest{Tenant: "nobody", Filter: &pembav1.TupleFilter{Type: "doc"}}), failure{codes.NotFound, "UNKNOWN_TENANT", "tenant", true}},
+		{
+			"unknown relation", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc", Relation: "reader"}}),
+			refused("UNKNOWN_RELATION", "filter.relation"),
+		},
+		{
+			"unknown tenant", read(&pembav1.ReadRequest{Tenant: "nobody", Filter: &pembav1.TupleFilter{Type: "doc"}}),
+			failure{codes.NotFound, "UNKNOWN_TENANT", "tenant", true},
+		},
 	})
 }
 

@@ -85,7 +85,8 @@ func BenchmarkBatchHandler(b *testing.B) {
 		request      proto.Message
 		questions    int
 	}{
-		{"check", "Check", one, 1}, {"batch/1", "BatchCheck", testBatch(1), 1}, {"batch/32", "BatchCheck", testBatch(32), 32}, {"batch/128", "BatchCheck", testBatch(128), 128},
+		{"check", "Check", one, 1}, {"batch/1", "BatchCheck", testBatch(1), 1}, {"batch/32", "BatchCheck", testBatch(32), 32},
+		{"batch/128", "BatchCheck", testBatch(128), 128},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			ask := f.batchHandler(b, c.method, c.request)

@@ -140,7 +140,8 @@ func populate(b testing.TB, f *fixture) {
 		batch = batch[:0]
 	}
 	add := func(format string, args ...any) {
-		if batch = append(batch, fmt.Sprintf(format, args...)); len(batch) == 1000 {
+		batch = append(batch, fmt.Sprintf(format, args...))
+		if len(batch) == 1000 {
 			flush()
 		}
 	}

@@ -36,10 +36,12 @@ func checkRequestOf(r *pembav1.CheckRequest) (request authz.CheckRequest, err er
 		return request, missing("subject", "set it to the subject to check")
 	}
 	request.Tenant = r.GetTenant()
-	if request.Question, err = questionOf("context_json", r); err != nil {
+	request.Question, err = questionOf("context_json", r)
+	if err != nil {
 		return request, err
 	}
-	if request.Contextual, err = contextualTuplesOf(r.GetContextualTuples()); err != nil {
+	request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	if err != nil {
 		return request, err
 	}
 	request.Consistency, err = consistencyOf(r.GetConsistency())

@@ -39,7 +39,8 @@ func TestPreviewWrite_ShowsTheEffectAndWritesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := "doc#view: gained once, lost once\n  + doc:new user:cat (now conditional)\n  - doc:a user:ann\n"
-		if got.GetText() != want || !got.GetComplete() || len(got.GetPermissions()) != 1 || !slices.Equal(got.GetUnchangedUpdates(), []uint32{1, 2}) || got.GetToken() == "" {
+		if got.GetText() != want || !got.GetComplete() || len(got.GetPermissions()) != 1 || !slices.Equal(got.GetUnchangedUpdates(), []uint32{1, 2}) ||
+			got.GetToken() == "" {
 			t.Errorf("got %v", got)
 		}
 	}
@@ -133,7 +134,8 @@ func TestValidateSchema_HasPositionsAsFields(t *testing.T) {
 func TestReadAuditTrail_HasPagesWithTheNewestFirst(t *testing.T) {
 	f := openWith(t, "doc:a#owner@user:ann", "doc:b#owner@user:bob", "doc:c#owner@user:ann", "doc:d#owner@user:ann")
 	for _, text := range []string{"doc:e#owner@user:bob", "doc:f#owner@user:ann"} {
-		if _, err := f.tuples.Write(deadline(t), &pembav1.WriteRequest{Updates: []*pembav1.Update{previewUpdate(t, pembav1.Update_OPERATION_TOUCH, text)}}); err != nil {
+		if _, err := f.tuples.Write(deadline(t),
+			&pembav1.WriteRequest{Updates: []*pembav1.Update{previewUpdate(t, pembav1.Update_OPERATION_TOUCH, text)}}); err != nil {
 			t.Fatal(err)
 		}
 	}

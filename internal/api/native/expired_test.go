@@ -26,7 +26,8 @@ definition doc { relation viewer: user with expiration | user:* with expiration 
 	var last *pembav1.DeleteMatchingResponse
 	for err == nil {
 		var reply *pembav1.DeleteMatchingResponse
-		if reply, err = stream.Recv(); err == nil {
+		reply, err = stream.Recv()
+		if err == nil {
 			last = reply
 		}
 	}

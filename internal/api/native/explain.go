@@ -60,10 +60,12 @@ func expandRequestOf(r *pembav1.ExpandRequest) (request authz.ExpandRequest, err
 		Tenant: r.GetTenant(), Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
 		Depth: int(r.GetDepth()), MaxNodes: int(r.GetMaxNodes()),
 	}
-	if request.Context, err = contextOf("context_json", r.GetContextJson()); err != nil {
+	request.Context, err = contextOf("context_json", r.GetContextJson())
+	if err != nil {
 		return request, err
 	}
-	if request.Contextual, err = contextualTuplesOf(r.GetContextualTuples()); err != nil {
+	request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	if err != nil {
 		return request, err
 	}
 	request.Consistency, err = consistencyOf(r.GetConsistency())

@@ -182,7 +182,8 @@ func (f *fixture) read(t testing.TB, filter string, at *pembav1.Consistency) (tu
 	stream, err := f.tuples.Read(deadline(t), &pembav1.ReadRequest{Filter: filterText(t, filter), Consistency: at})
 	for err == nil {
 		var reply *pembav1.ReadResponse
-		if reply, err = stream.Recv(); err != nil {
+		reply, err = stream.Recv()
+		if err != nil {
 			break
 		}
 		token = reply.GetToken()

@@ -45,20 +45,24 @@ var jsonRequests = map[string]string{
 	"PermissionService/Expand":          `{` + aQuestion + `}`,
 	"PermissionService/Explain":         `{"check": {` + aQuestion + `, ` + anna + `}}`,
 	"CallerService/WhoAmI":              ``,
-	"TupleService/Write":                `{"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, "relation": "owner", ` + anna + `}}]}`,
-	"TupleService/Read":                 `{"filter": {"type": "doc"}}`,
-	"TupleService/DeleteMatching":       `{"filter": {"type": "group"}, "all": true}`,
-	"TupleService/OrderUpdates":         `{"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, "relation": "viewer", "subject": {"type": "user", "id": "x"}}}]}`,
-	"TupleService/PreviewWrite":         `{"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, "relation": "viewer", "subject": {"type": "user", "id": "x"}}}]}`,
-	"TupleService/CompleteId":           `{"idPrefix": "a"}`,
-	"SchemaService/ValidateSchema":      `{"schema": "definition a { relation b: c }"}`,
-	"TupleService/ReadChanges":          `{"from": "no token"}`,
-	"TupleService/Export":               ``,
-	"TupleService/Watch":                `{"from": "no token"}`,
-	"SchemaService/WriteSchema":         `{"schema": "definition a {"}`,
-	"SchemaService/ReadSchema":          `{}`,
-	"SchemaService/DescribeSchema":      `{}`,
-	"SchemaService/DiffChecks":          `{"schema": "definition user {}", "checks": [{"item": {"object": {"type": "doc", "id": "a"}, "permission": "view", "subject": {"type": "user", "id": "ann"}}}]}`,
+	"TupleService/Write": `{"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, "relation": "owner", ` +
+		anna + `}}]}`,
+	"TupleService/Read":           `{"filter": {"type": "doc"}}`,
+	"TupleService/DeleteMatching": `{"filter": {"type": "group"}, "all": true}`,
+	"TupleService/OrderUpdates": `{"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, ` +
+		`"relation": "viewer", "subject": {"type": "user", "id": "x"}}}]}`,
+	"TupleService/PreviewWrite": `{"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, ` +
+		`"relation": "viewer", "subject": {"type": "user", "id": "x"}}}]}`,
+	"TupleService/CompleteId":      `{"idPrefix": "a"}`,
+	"SchemaService/ValidateSchema": `{"schema": "definition a { relation b: c }"}`,
+	"TupleService/ReadChanges":     `{"from": "no token"}`,
+	"TupleService/Export":          ``,
+	"TupleService/Watch":           `{"from": "no token"}`,
+	"SchemaService/WriteSchema":    `{"schema": "definition a {"}`,
+	"SchemaService/ReadSchema":     `{}`,
+	"SchemaService/DescribeSchema": `{}`,
+	"SchemaService/DiffChecks": `{"schema": "definition user {}", "checks": [{"item": {"object": {"type": "doc", "id": "a"}, ` +
+		`"permission": "view", "subject": {"type": "user", "id": "ann"}}}]}`,
 	"SchemaService/DiffSchema":          `{"schema": "definition user {}"}`,
 	"SchemaService/SchemaHistory":       `{}`,
 	"TenantService/CreateTenant":        `{"name": "_reserved"}`,
@@ -154,7 +158,8 @@ func (m jsonMethod) overGRPC(t *testing.T, conn *grpc.ClientConn) (o outcome) {
 	}
 	for err == nil {
 		reply := dynamicpb.NewMessage(m.Output())
-		if err = stream.RecvMsg(reply); err == nil {
+		err = stream.RecvMsg(reply)
+		if err == nil {
 			o.add(t, reply)
 		}
 	}
@@ -174,7 +179,8 @@ func (m jsonMethod) withConnect(t *testing.T, url string, options ...connect.Cli
 	var err error
 	if m.IsStreamingServer() {
 		var stream *connect.ServerStreamForClient[dynamicpb.Message]
-		if stream, err = client.CallServerStream(deadline(t), connect.NewRequest(m.message(t))); err == nil {
+		stream, err = client.CallServerStream(deadline(t), connect.NewRequest(m.message(t)))
+		if err == nil {
 			defer stream.Close()
 			for stream.Receive() {
 				o.add(t, stream.Msg())
@@ -183,7 +189,8 @@ func (m jsonMethod) withConnect(t *testing.T, url string, options ...connect.Cli
 		}
 	} else {
 		var reply *connect.Response[dynamicpb.Message]
-		if reply, err = client.CallUnary(deadline(t), connect.NewRequest(m.message(t))); err == nil {
+		reply, err = client.CallUnary(deadline(t), connect.NewRequest(m.message(t)))
+		if err == nil {
 			o.add(t, reply.Msg)
 		}
 	}
@@ -303,7 +310,8 @@ func TestJSON_EveryMethodAnswersLikeGRPC(t *testing.T) {
 		for i := range methods.Len() {
 			m := jsonMethod{MethodDescriptor: methods.Get(i), path: "/" + s.ServiceName + "/" + string(methods.Get(i).Name())}
 			var ok bool
-			if m.request, ok = jsonRequests[strings.TrimPrefix(m.path, "/pemba.v1.")]; m.IsStreamingClient() {
+			m.request, ok = jsonRequests[strings.TrimPrefix(m.path, "/pemba.v1.")]
+			if m.IsStreamingClient() {
 				continue
 			}
 			served++

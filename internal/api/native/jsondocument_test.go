@@ -65,7 +65,8 @@ func TestJSON_ALargeListIsAnErrorOrLines(t *testing.T) {
 	read := jsonMethod{path: pembav1.TupleService_Read_FullMethodName, request: `{"filter": {"type": "doc"}}`}
 	// Together these requests exceed the caller's memory limit, unless each one releases its bytes.
 	for range 5 {
-		if reply, body := read.post(t, url, "*/*"); reply.StatusCode != http.StatusBadRequest || !json.Valid(body) || !bytes.Contains(body, []byte("RESPONSE_TOO_LARGE")) {
+		if reply, body := read.post(t, url, "*/*"); reply.StatusCode != http.StatusBadRequest || !json.Valid(body) ||
+			!bytes.Contains(body, []byte("RESPONSE_TOO_LARGE")) {
 			t.Fatalf("status %d: %.300s", reply.StatusCode, body)
 		}
 	}
@@ -85,7 +86,8 @@ func TestJSONStream_AFailureIsNeverAShortList(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Flush()
-	if err := s.writeEnd([]byte(`{"error": {"code": "unavailable"}}`)); err != nil || w.Code != http.StatusServiceUnavailable || w.Body.String() != `{"code":"unavailable"}`+"\n" {
+	if err := s.writeEnd([]byte(`{"error": {"code": "unavailable"}}`)); err != nil || w.Code != http.StatusServiceUnavailable ||
+		w.Body.String() != `{"code":"unavailable"}`+"\n" {
 		t.Errorf("status %d: %s, %v", w.Code, w.Body, err)
 	}
 }
@@ -121,7 +123,8 @@ func TestJSONStream_LinesOnlyOnRequest(t *testing.T) {
 			t.Errorf("Accept: %s: want %t", accept, want)
 		}
 	}
-	if audit := pembav1.AuditService_ReadAuditTrail_FullMethodName; !isEndless(audit, []byte(`{"follow": true}`)) || isEndless(audit, []byte(`{"follow": false}`)) {
+	if audit := pembav1.AuditService_ReadAuditTrail_FullMethodName; !isEndless(audit, []byte(`{"follow": true}`)) ||
+		isEndless(audit, []byte(`{"follow": false}`)) {
 		t.Error("only an audit trail with follow has no end")
 	}
 }

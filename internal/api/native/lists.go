@@ -47,13 +47,16 @@ func listObjectsOf(r *pembav1.ListObjectsRequest) (request authz.ListObjectsRequ
 		Tenant: r.GetTenant(), Type: r.GetType(), Permission: r.GetPermission(), Subject: subjectOf(r.GetSubject()),
 		Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()),
 	}
-	if request.Context, err = contextOf("context_json", r.GetContextJson()); err != nil {
+	request.Context, err = contextOf("context_json", r.GetContextJson())
+	if err != nil {
 		return request, err
 	}
-	if request.Contextual, err = contextualTuplesOf(r.GetContextualTuples()); err != nil {
+	request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	if err != nil {
 		return request, err
 	}
-	if request.Cursor, err = cursorOf(r.GetCursor()); err != nil {
+	request.Cursor, err = cursorOf(r.GetCursor())
+	if err != nil {
 		return request, err
 	}
 	request.Consistency, err = consistencyOf(r.GetConsistency())
@@ -93,13 +96,16 @@ func listSubjectsOf(r *pembav1.ListSubjectsRequest) (request authz.ListSubjectsR
 		Tenant: r.GetTenant(), Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
 		Type: r.GetSubjectType(), Relation: r.GetSubjectRelation(), Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()),
 	}
-	if request.Context, err = contextOf("context_json", r.GetContextJson()); err != nil {
+	request.Context, err = contextOf("context_json", r.GetContextJson())
+	if err != nil {
 		return request, err
 	}
-	if request.Contextual, err = contextualTuplesOf(r.GetContextualTuples()); err != nil {
+	request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	if err != nil {
 		return request, err
 	}
-	if request.Cursor, err = cursorOf(r.GetCursor()); err != nil {
+	request.Cursor, err = cursorOf(r.GetCursor())
+	if err != nil {
 		return request, err
 	}
 	request.Consistency, err = consistencyOf(r.GetConsistency())

@@ -38,10 +38,12 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 		return err
 	}
 	request := authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Limit: int(r.GetLimit())}
-	if request.Cursor, err = cursorOf(r.GetCursor()); err != nil {
+	request.Cursor, err = cursorOf(r.GetCursor())
+	if err != nil {
 		return err
 	}
-	if request.Consistency, err = consistencyOf(r.GetConsistency()); err != nil {
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	if err != nil {
 		return err
 	}
 	ctx := stream.Context()

@@ -21,7 +21,9 @@ func TestReplicaRequest_HasValidTypes(t *testing.T) {
 
 func TestEncodeChanges_SplitsLargeRevisions(t *testing.T) {
 	large := bytes.Repeat([]byte("0123456789"), replicaMessageBytes/4)
-	changes := &authz.ReplicaChanges{Token: "end", Revisions: []authz.ReplicaRevision{{Revision: 1, Entry: []byte("a")}, {Revision: 2, Entry: large}, {Revision: 3, Entry: []byte("b")}}}
+	changes := &authz.ReplicaChanges{
+		Token: "end", Revisions: []authz.ReplicaRevision{{Revision: 1, Entry: []byte("a")}, {Revision: 2, Entry: large}, {Revision: 3, Entry: []byte("b")}},
+	}
 	messages, err := encodeChanges(changes)
 	if err != nil {
 		t.Fatal(err)

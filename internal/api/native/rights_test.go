@@ -40,7 +40,9 @@ func serveLimited(t *testing.T, r *authz.Rights) (*fixture, *mutableClient) {
 func TestRights_ChangesReachOpenStreams(t *testing.T) {
 	before := &authz.Rights{Scopes: authz.AllScopes}
 	lost, changed := failure{codes.PermissionDenied, "MISSING_SCOPE", "", true}, failure{codes.Unavailable, "RIGHTS_CHANGED", "", true}
-	for after, want := range map[*authz.Rights]failure{{Scopes: authz.ScopeAudit}: lost, {Scopes: authz.AllScopes, Tenants: []string{"other"}}: changed, nil: changed} {
+	for after, want := range map[*authz.Rights]failure{
+		{Scopes: authz.ScopeAudit}: lost, {Scopes: authz.AllScopes, Tenants: []string{"other"}}: changed, nil: changed,
+	} {
 		f, c := serveLimited(t, before)
 		watch, err := f.tuples.Watch(deadline(t), &pembav1.WatchRequest{})
 		if err != nil {
@@ -94,7 +96,8 @@ func TestRights_RequestsAboveTheLimit(t *testing.T) {
 	batch := &pembav1.BatchCheckRequest{}
 	// These checks use up five minutes of the rate limit.
 	for range 900 {
-		batch.Items = append(batch.Items, &pembav1.BatchCheckItem{Object: &pembav1.Object{Type: "doc", Id: "a"}, Permission: "view", Subject: &pembav1.Subject{Type: "user", Id: "anna"}})
+		batch.Items = append(batch.Items,
+			&pembav1.BatchCheckItem{Object: &pembav1.Object{Type: "doc", Id: "a"}, Permission: "view", Subject: &pembav1.Subject{Type: "user", Id: "anna"}})
 	}
 	if _, err := f.permissions.BatchCheck(deadline(t), batch); err != nil {
 		t.Fatal(err)
@@ -144,7 +147,9 @@ func TestRights_OneCallerDoesNotGetAllSlots(t *testing.T) {
 		}
 		return err
 	}
-	for _, want := range []struct{ key, reason string }{{"greedy", ""}, {"greedy", ""}, {"greedy", ""}, {"greedy", "TOO_MANY_STREAMS"}, {"other", ""}, {"other", "TOO_MANY_STREAMS"}} {
+	for _, want := range []struct{ key, reason string }{
+		{"greedy", ""}, {"greedy", ""}, {"greedy", ""}, {"greedy", "TOO_MANY_STREAMS"}, {"other", ""}, {"other", "TOO_MANY_STREAMS"},
+	} {
 		if err := watch(want.key); reason(err) != want.reason || (err == nil) != (want.reason == "") {
 			t.Errorf("%s: got %v, want %q", want.key, err, want.reason)
 		}

@@ -118,7 +118,8 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 		return nil, err
 	}
 	request := authz.DiffSchemaRequest{Tenant: r.GetTenant(), Source: r.GetSchema(), Consistency: consistency}
-	if request.Impact, err = impactTimeOf(r); err != nil {
+	request.Impact, err = impactTimeOf(r)
+	if err != nil {
 		return nil, err
 	}
 	d, err := s.service.DiffSchema(ctx, request)

@@ -37,7 +37,8 @@ func TestSchema_DescribesItsTypes(t *testing.T) {
 	want := []*pembav1.ObjectType{{Name: "user"}, {Name: "doc", Relations: []*pembav1.ObjectType_Relation{
 		{Name: "viewer", Subjects: []string{"user", "user:*", "doc#view"}}, {Name: "view", Permission: true},
 	}}}
-	if diff := cmp.Diff(want, got.GetTypes(), protocmp.Transform(), protocmp.IgnoreFields(&pembav1.ObjectType_Relation{}, "subject_kinds", "expression")); diff != "" || got.GetToken() == "" {
+	if diff := cmp.Diff(want, got.GetTypes(), protocmp.Transform(),
+		protocmp.IgnoreFields(&pembav1.ObjectType_Relation{}, "subject_kinds", "expression")); diff != "" || got.GetToken() == "" {
 		t.Errorf("token %q (-want +got):\n%s", got.GetToken(), diff)
 	}
 }
@@ -92,15 +93,17 @@ func TestDiffSchema_HasImpactOnRequest(t *testing.T) {
 		t.Errorf("without impact: %v, %v", got.GetImpact(), err)
 	}
 	r.Impact, r.ImpactTime = true, durationpb.New(maxImpactTime)
-	if got, err = f.schemas.DiffSchema(deadline(t), r); err != nil {
+	got, err = f.schemas.DiffSchema(deadline(t), r)
+	if err != nil {
 		t.Fatal(err)
 	}
 	i := slices.IndexFunc(got.GetImpact().GetPermissions(), func(p *pembav1.PermissionImpact) bool { return p.GetPermission() == "view" })
 	if i < 0 {
 		t.Fatalf("no impact on view: %v", got.GetImpact())
 	}
-	want := &pembav1.PermissionImpact{Type: "doc", Permission: "view", Complete: true, Text: "user:ann could no longer view doc:a", LostCount: 1, Lost: []*pembav1.AccessChange{{
-		Object: &pembav1.Object{Type: "doc", Id: "a"}, Subject: &pembav1.Subject{Type: "user", Id: "ann"}, Before: allowed, After: denied}}}
+	want := &pembav1.PermissionImpact{Type: "doc", Permission: "view", Complete: true,
+		Text: "user:ann could no longer view doc:a", LostCount: 1, Lost: []*pembav1.AccessChange{{
+			Object: &pembav1.Object{Type: "doc", Id: "a"}, Subject: &pembav1.Subject{Type: "user", Id: "ann"}, Before: allowed, After: denied}}}
 	if diff := cmp.Diff(want, got.GetImpact().GetPermissions()[i], protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}

@@ -27,7 +27,9 @@ func BenchmarkStream(b *testing.B) {
 	}
 }
 
-func benchmarkStream(b *testing.B, streams int, open func(*fixture) (grpc.BidiStreamingClient[pembav1.StreamCheckRequest, pembav1.StreamCheckResponse], error)) {
+func benchmarkStream(
+	b *testing.B, streams int, open func(*fixture) (grpc.BidiStreamingClient[pembav1.StreamCheckRequest, pembav1.StreamCheckResponse], error),
+) {
 	const inFlight = 64
 	f := openWith(b)
 	populate(b, f)
@@ -44,7 +46,9 @@ func benchmarkStream(b *testing.B, streams int, open func(*fixture) (grpc.BidiSt
 	}
 }
 
-func askOnStream(f *fixture, open func(*fixture) (grpc.BidiStreamingClient[pembav1.StreamCheckRequest, pembav1.StreamCheckResponse], error), seed uint64, n, inFlight int) error {
+func askOnStream(
+	f *fixture, open func(*fixture) (grpc.BidiStreamingClient[pembav1.StreamCheckRequest, pembav1.StreamCheckResponse], error), seed uint64, n, inFlight int,
+) error {
 	stream, err := open(f)
 	if err != nil {
 		return err

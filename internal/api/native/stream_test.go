@@ -94,7 +94,8 @@ func TestStreamCheck_BadQuestionFailsAlone(t *testing.T) {
 	f := openWith(t, "doc:a#viewer@user:ann")
 	stream := f.checkStream(t)
 	for i, request := range []*pembav1.StreamCheckRequest{
-		{}, streamRequest(t, 0, "dok:a#view@user:ann", nil), streamRequest(t, 0, "doc:a#view@user:ann", atLeast("junk")), streamRequest(t, 0, "doc:a#view@user:ann", nil),
+		{}, streamRequest(t, 0, "dok:a#view@user:ann", nil), streamRequest(t, 0, "doc:a#view@user:ann", atLeast("junk")),
+		streamRequest(t, 0, "doc:a#view@user:ann", nil),
 	} {
 		request.Id = uint64(i)
 		if err := stream.Send(request); err != nil {
@@ -187,7 +188,8 @@ func TestShutdown_EndsLongStreams(t *testing.T) {
 	if reason(err) != "SHUTTING_DOWN" {
 		t.Errorf("checks: %v", err)
 	}
-	if _, err = imports.Recv(); reason(err) != "SHUTTING_DOWN" {
+	_, err = imports.Recv()
+	if reason(err) != "SHUTTING_DOWN" {
 		t.Errorf("import: %v", err)
 	}
 	for err = nil; err == nil; {
@@ -266,7 +268,10 @@ func TestImport_HostileStreams(t *testing.T) {
 		{[]*pembav1.ImportRequest{startOf("a b", false)}, failure{codes.InvalidArgument, "INVALID_FIELD", "start.import_id", true}},
 		{[]*pembav1.ImportRequest{startOf("", false), startOf("", false)}, failure{codes.InvalidArgument, "MISSING_FIELD", "batch", true}},
 		{[]*pembav1.ImportRequest{startOf("", false), batchOfTexts(t, 1)}, failure{codes.InvalidArgument, "MISSING_FIELD", "batch.tuples", true}},
-		{[]*pembav1.ImportRequest{startOf("", false), batchOfTexts(t, 0, "doc:a#viewer@user:ann")}, failure{codes.InvalidArgument, "INVALID_FIELD", "batch.sequence", true}},
+		{
+			[]*pembav1.ImportRequest{startOf("", false), batchOfTexts(t, 0, "doc:a#viewer@user:ann")},
+			failure{codes.InvalidArgument, "INVALID_FIELD", "batch.sequence", true},
+		},
 		{[]*pembav1.ImportRequest{startOf("", false), twice}, failure{codes.InvalidArgument, "DUPLICATE_UPDATE", "batch.tuples[1]", true}},
 		{[]*pembav1.ImportRequest{startOf("", false), broken}, failure{codes.InvalidArgument, "MISSING_FIELD", "batch.tuples[0].object.type", true}},
 	} {
@@ -394,7 +399,9 @@ func TestKinds_HaveTheSameNumbersOnTheWire(t *testing.T) {
 			t.Errorf("%s is %s", name, authz.Outcome(n))
 		}
 	}
-	words := map[authz.ChangeKind]string{authz.Widened: "widened", authz.Narrowed: "narrowed", authz.Added: "added", authz.Removed: "removed", authz.Changed: "changed"}
+	words := map[authz.ChangeKind]string{
+		authz.Widened: "widened", authz.Narrowed: "narrowed", authz.Added: "added", authz.Removed: "removed", authz.Changed: "changed",
+	}
 	for n, name := range pembav1.SchemaChange_Kind_name {
 		if n > 0 && words[authz.ChangeKind(n-1)] != lower("KIND_", name) {
 			t.Errorf("%s is %s", name, authz.ChangeKind(n-1))
@@ -441,7 +448,8 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 		}
 		return nil
 	}
-	if err = follow(watch); err == nil {
+	err = follow(watch)
+	if err == nil {
 		t.Error("a client that took nothing was not cut off")
 	}
 	for ; err != nil; err = follow(watch) {
@@ -449,7 +457,8 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 		if told := metadataOf(err)["token"]; reason(err) != "SLOW_READER" || told != token && told != before {
 			t.Fatalf("cut off with %v at %s, last seen %s", err, told, token)
 		}
-		if watch, err = f.tuples.Watch(ctx, &pembav1.WatchRequest{From: token}); err != nil {
+		watch, err = f.tuples.Watch(ctx, &pembav1.WatchRequest{From: token})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -118,7 +118,8 @@ func TestTracer_RecordsTheReasonWithoutTheMessage(t *testing.T) {
 	if diff := cmp.Diff(recorded.Tree{name: {"check": {}}}, spans.Below(recorded.Root)); diff != "" {
 		t.Error(diff)
 	}
-	if spans.Failure(name) != "NO_SCHEMA" || spans.Failure("check") != "NO_SCHEMA" || spans.Attribute(name, "rpc.grpc.status_code") != fmt.Sprint(int(codes.FailedPrecondition)) {
+	if spans.Failure(name) != "NO_SCHEMA" || spans.Failure("check") != "NO_SCHEMA" ||
+		spans.Attribute(name, "rpc.grpc.status_code") != fmt.Sprint(int(codes.FailedPrecondition)) {
 		t.Errorf("got %q, %q, %q", spans.Failure(name), spans.Failure("check"), spans.Attribute(name, "rpc.grpc.status_code"))
 	}
 }

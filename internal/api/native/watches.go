@@ -32,7 +32,8 @@ func (s *tupleServer) Watch(r *pembav1.WatchRequest, stream grpc.ServerStreaming
 			return err
 		}
 		guard.SetResumeToken(ctx, revision.Token)
-		if revision, err = watch.Next(ctx, s.heartbeat); err != nil {
+		revision, err = watch.Next(ctx, s.heartbeat)
+		if err != nil {
 			return err
 		}
 	}

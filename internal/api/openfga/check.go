@@ -46,7 +46,8 @@ func checkOf(m checkMessage) (q authz.Question, contextual []tuple.Tuple, err *a
 	if m.GetTupleKey() == nil {
 		return q, nil, Missing("tuple_key")
 	}
-	if q, err = questionOf(m.GetTupleKey(), m.GetContext()); err != nil {
+	q, err = questionOf(m.GetTupleKey(), m.GetContext())
+	if err != nil {
 		return q, nil, err
 	}
 	contextual, err = contextualOf(m.GetContextualTuples().GetTupleKeys())

@@ -22,10 +22,12 @@ func (s *server) Expand(ctx context.Context, r *fga.ExpandRequest) (*fga.ExpandR
 		return nil, Missing("tuple_key.relation")
 	}
 	var e *authz.Error
-	if q.Object, e = objectOf(r.GetTupleKey().GetObject()); e != nil {
+	q.Object, e = objectOf(r.GetTupleKey().GetObject())
+	if e != nil {
 		return nil, e
 	}
-	if q.Contextual, e = contextualOf(r.GetContextualTuples().GetTupleKeys()); e != nil {
+	q.Contextual, e = contextualOf(r.GetContextualTuples().GetTupleKeys())
+	if e != nil {
 		return nil, e
 	}
 	p, err := s.evaluator(ctx, r)

@@ -81,18 +81,22 @@ func (s *server) listObjects(ctx context.Context, r objectsMessage) (*authz.List
 	case q.Permission == "":
 		return nil, Missing("relation")
 	}
-	if q.Subject, e = askerOf(r.GetUser()); e != nil {
+	q.Subject, e = askerOf(r.GetUser())
+	if e != nil {
 		return nil, e
 	}
-	if q.Context, e = contextOf("context", r.GetContext()); e != nil {
+	q.Context, e = contextOf("context", r.GetContext())
+	if e != nil {
 		return nil, e
 	}
-	if q.Contextual, e = contextualOf(r.GetContextualTuples().GetTupleKeys()); e != nil {
+	q.Contextual, e = contextualOf(r.GetContextualTuples().GetTupleKeys())
+	if e != nil {
 		return nil, e
 	}
 	var err error
 	q.Tenant = r.GetStoreId()
-	if q.Model, q.Consistency, err = target(r); err != nil {
+	q.Model, q.Consistency, err = target(r)
+	if err != nil {
 		return nil, err
 	}
 	return s.service.ListObjects(ctx, q)
@@ -108,7 +112,8 @@ func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.L
 	}
 	var err error
 	q.Tenant = r.GetStoreId()
-	if q.Model, q.Consistency, err = target(r); err != nil {
+	q.Model, q.Consistency, err = target(r)
+	if err != nil {
 		return nil, err
 	}
 	users, err := s.service.ListSubjects(ctx, q)
@@ -133,7 +138,8 @@ func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.L
 }
 
 func listUsersOf(r *fga.ListUsersRequest) (q authz.ListSubjectsRequest, err *authz.Error) {
-	if q.Contextual, err = contextualOf(r.GetContextualTuples()); err != nil {
+	q.Contextual, err = contextualOf(r.GetContextualTuples())
+	if err != nil {
 		return q, err
 	}
 	if err := validate(r); err != nil {

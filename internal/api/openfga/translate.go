@@ -84,10 +84,12 @@ type keyMessage interface {
 
 func questionOf(key keyMessage, context *structpb.Struct) (q authz.Question, err *authz.Error) {
 	q.Permission = key.GetRelation()
-	if q.Object, err = objectOf(key.GetObject()); err != nil {
+	q.Object, err = objectOf(key.GetObject())
+	if err != nil {
 		return q, err
 	}
-	if q.Subject, err = askerOf(key.GetUser()); err != nil {
+	q.Subject, err = askerOf(key.GetUser())
+	if err != nil {
 		return q, err
 	}
 	q.Context, err = contextOf("context", context)
@@ -97,7 +99,8 @@ func questionOf(key keyMessage, context *structpb.Struct) (q authz.Question, err
 func tupleOf(key *fga.TupleKey) (t tuple.Tuple, err *authz.Error) {
 	t.Relation = key.GetRelation()
 	t.Caveat = key.GetCondition().GetName()
-	if t.Object, err = objectOf(key.GetObject()); err != nil {
+	t.Object, err = objectOf(key.GetObject())
+	if err != nil {
 		return t, err
 	}
 	t.Subject, err = userOf(key.GetUser())

@@ -41,10 +41,12 @@ func writeOf(r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {
 	case n > maxItems:
 		return w, TooMany("the write", n, maxItems)
 	}
-	if w.IgnoreExisting, err = isIgnored("on_duplicate", r.GetWrites().GetOnDuplicate()); err != nil {
+	w.IgnoreExisting, err = isIgnored("on_duplicate", r.GetWrites().GetOnDuplicate())
+	if err != nil {
 		return w, err
 	}
-	if w.IgnoreMissing, err = isIgnored("on_missing", r.GetDeletes().GetOnMissing()); err != nil {
+	w.IgnoreMissing, err = isIgnored("on_missing", r.GetDeletes().GetOnMissing())
+	if err != nil {
 		return w, err
 	}
 	for i, key := range writes {
@@ -152,7 +154,8 @@ func (s *server) ReadChanges(ctx context.Context, r *fga.ReadChangesRequest) (*f
 			// OpenFGA reports a deleted tuple without its condition.
 			c.Tuple.Caveat = ""
 		}
-		if change.TupleKey, err = newTupleKey(c.Tuple); err != nil {
+		change.TupleKey, err = newTupleKey(c.Tuple)
+		if err != nil {
 			return nil, err
 		}
 		out.Changes = append(out.Changes, change)

@@ -108,7 +108,8 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 	questions := make([]authz.Question, len(items))
 	for i, item := range items {
 		var err error
-		if questions[i], err = questionOf(item); err != nil {
+		questions[i], err = questionOf(item)
+		if err != nil {
 			e := *guard.DomainError(err)
 			e.Field = at("items", i)
 			return nil, &e
@@ -138,7 +139,9 @@ const maxItemErrorBytes = 1 << 20
 
 // pairsOf pairs each item of a bulk request with its result. traces is either nil or has one element
 // per item.
-func (s *permissionServer) pairsOf(items []*v1.CheckBulkPermissionsRequestItem, results []authz.BatchResult, traces []*v1.DebugInformation) []*v1.CheckBulkPermissionsPair {
+func (s *permissionServer) pairsOf(
+	items []*v1.CheckBulkPermissionsRequestItem, results []authz.BatchResult, traces []*v1.DebugInformation,
+) []*v1.CheckBulkPermissionsPair {
 	// The messages of all pairs share one allocation.
 	memory := make([]struct {
 		pair     v1.CheckBulkPermissionsPair

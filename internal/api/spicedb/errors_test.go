@@ -63,7 +63,8 @@ func TestWrite_WithUnknownOutcomeIsNotRepeatable(t *testing.T) {
 	f.writeSchema(viewerSchema)
 	f.node.loses.Store(true)
 	_, err := f.WriteRelationships(context.WithoutCancel(f.ctx), &v1.WriteRelationshipsRequest{Updates: touches(viewers(1, 1))})
-	if wantError(t, err, codes.DeadlineExceeded, "UNSPECIFIED"); !strings.Contains(status.Convert(err).Message(), "unknown") {
+	wantError(t, err, codes.DeadlineExceeded, "UNSPECIFIED")
+	if !strings.Contains(status.Convert(err).Message(), "unknown") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -90,7 +91,8 @@ func TestCheckBulk_CountsEachCheckForTheRate(t *testing.T) {
 	slow := metadata.NewOutgoingContext(f.ctx, metadata.Pairs("authorization", "Bearer slow"))
 	harness.Must(f.CheckBulkPermissions(slow, &v1.CheckBulkPermissionsRequest{Items: checksOf(viewers(1000, 1))}))
 	_, err := f.ReadSchema(slow, &v1.ReadSchemaRequest{})
-	if wantError(t, err, codes.ResourceExhausted, "UNSPECIFIED"); !regexp.MustCompile(`again in 1\dm`).MatchString(status.Convert(err).Message()) {
+	wantError(t, err, codes.ResourceExhausted, "UNSPECIFIED")
+	if !regexp.MustCompile(`again in 1\dm`).MatchString(status.Convert(err).Message()) {
 		t.Errorf("got %v, want to wait for about 1,000 s", err)
 	}
 }
@@ -105,7 +107,8 @@ func TestConsistency_CountsTokensOfSpiceDB(t *testing.T) {
 		own: false, own[4:]: false, "": false, "GhUK": false, "bm9uc2Vuc2U=": false,
 	} {
 		_, before := f.service.ForeignTokens()
-		_, err := f.ReflectSchema(f.ctx, &v1.ReflectSchemaRequest{Consistency: &v1.Consistency{Requirement: &v1.Consistency_AtLeastAsFresh{AtLeastAsFresh: &v1.ZedToken{Token: token}}}})
+		_, err := f.ReflectSchema(f.ctx,
+			&v1.ReflectSchemaRequest{Consistency: &v1.Consistency{Requirement: &v1.Consistency_AtLeastAsFresh{AtLeastAsFresh: &v1.ZedToken{Token: token}}}})
 		if _, after := f.service.ForeignTokens(); (after > before) != isForeign || (err == nil) != (isForeign || token == own) {
 			t.Errorf("%q: counted %d times; %v", token, after-before, err)
 		}

@@ -20,7 +20,8 @@ func (s *permissionServer) ExpandPermissionTree(ctx context.Context, r *v1.Expan
 	request := authz.ExpandRequest{
 		Tenant: s.begin(ctx), Object: objectOf(r.GetResource()), Permission: r.GetPermission(), Depth: maxLevels, KeepUsersets: true, MaxNodes: maxTreeNodes,
 	}
-	if request.Consistency, err = consistencyOf(r.GetConsistency()); err != nil {
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	if err != nil {
 		return nil, err
 	}
 	err = s.service.Expand(ctx, request, func(e *authz.Expansion) error {

@@ -46,20 +46,26 @@ func (s *experimentalServer) BulkCheckPermission(ctx context.Context, r *v1.Bulk
 	}, reply)
 }
 
-func (s *experimentalServer) ExperimentalReflectSchema(ctx context.Context, r *v1.ExperimentalReflectSchemaRequest) (*v1.ExperimentalReflectSchemaResponse, error) {
+func (s *experimentalServer) ExperimentalReflectSchema(
+	ctx context.Context, r *v1.ExperimentalReflectSchemaRequest,
+) (*v1.ExperimentalReflectSchemaResponse, error) {
 	reply := &v1.ExperimentalReflectSchemaResponse{}
 	return reply, forward(r, &v1.ReflectSchemaRequest{}, func(r *v1.ReflectSchemaRequest) (*v1.ReflectSchemaResponse, error) {
 		return s.schemas.ReflectSchema(ctx, r)
 	}, reply)
 }
 
-func (s *experimentalServer) BulkExportRelationships(r *v1.BulkExportRelationshipsRequest, stream grpc.ServerStreamingServer[v1.BulkExportRelationshipsResponse]) error {
+func (s *experimentalServer) BulkExportRelationships(
+	r *v1.BulkExportRelationshipsRequest, stream grpc.ServerStreamingServer[v1.BulkExportRelationshipsResponse],
+) error {
 	return s.permissions.export(r, stream, func(page []*v1.Relationship, after *v1.Cursor) any {
 		return &v1.BulkExportRelationshipsResponse{Relationships: page, AfterResultCursor: after}
 	})
 }
 
-func (s *experimentalServer) BulkImportRelationships(stream grpc.ClientStreamingServer[v1.BulkImportRelationshipsRequest, v1.BulkImportRelationshipsResponse]) error {
+func (s *experimentalServer) BulkImportRelationships(
+	stream grpc.ClientStreamingServer[v1.BulkImportRelationshipsRequest, v1.BulkImportRelationshipsResponse],
+) error {
 	created, err := s.permissions.createAll(stream.Context(), func() ([]*v1.Relationship, error) {
 		r, err := stream.Recv()
 		return r.GetRelationships(), err

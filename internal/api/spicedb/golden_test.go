@@ -208,7 +208,8 @@ func (c *goldenCall) overHTTP(ctx context.Context, conn *grpc.ClientConn) error 
 			return status.ErrorProto(st)
 		}
 		reply := dynamicpb.NewMessage(c.desc.Output())
-		if harness.Must(0, protojson.Unmarshal(m.Result, reply)); !c.print(reply) {
+		harness.Must(0, protojson.Unmarshal(m.Result, reply))
+		if !c.print(reply) {
 			break
 		}
 	}

@@ -135,7 +135,8 @@ func (f *fixture) touch(tuples []tuple.Tuple) *v1.ZedToken {
 func readAll[M any](stream grpc.ServerStreamingClient[M], err error) (all []*M, _ error) {
 	for err == nil {
 		var m *M
-		if m, err = stream.Recv(); err == nil {
+		m, err = stream.Recv()
+		if err == nil {
 			all = append(all, m)
 		}
 	}

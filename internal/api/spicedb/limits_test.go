@@ -35,7 +35,9 @@ definition doc {
 // viewers returns n tuples of doc:a, whose subjects have IDs of at least idLen bytes.
 func viewers(n, idLen int) (tuples []tuple.Tuple) {
 	for i := range n {
-		tuples = append(tuples, tuple.Tuple{Object: tuple.Object{Type: "doc", ID: "a"}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: fmt.Sprintf("%0*d", idLen, i)}})
+		tuples = append(tuples, tuple.Tuple{
+			Object: tuple.Object{Type: "doc", ID: "a"}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: fmt.Sprintf("%0*d", idLen, i)},
+		})
 	}
 	return tuples
 }
@@ -60,7 +62,9 @@ func TestLimits_OfRequests(t *testing.T) {
 	f := open(t, nil, guard.Config{})
 	f.writeSchema(viewerSchema)
 	tuples := viewers(10_001, 1)
-	absent := slices.Repeat([]*v1.Precondition{{Operation: v1.Precondition_OPERATION_MUST_NOT_MATCH, Filter: &v1.RelationshipFilter{ResourceType: "doc", OptionalResourceId: "b"}}}, 1001)
+	absent := slices.Repeat([]*v1.Precondition{
+		{Operation: v1.Precondition_OPERATION_MUST_NOT_MATCH, Filter: &v1.RelationshipFilter{ResourceType: "doc", OptionalResourceId: "b"}},
+	}, 1001)
 	text := func(n int) *structpb.Struct {
 		return harness.Must(structpb.NewStruct(map[string]any{"data": strings.Repeat("<", n-len(`{"data":""}`))}))
 	}
@@ -135,7 +139,7 @@ func TestLimits_OfNestedRequests(t *testing.T) {
 func (f *fixture) post(path, body string) (status int, text string) {
 	r := harness.Must(http.NewRequestWithContext(f.ctx, "POST", "http://"+f.conn.Target()+path, strings.NewReader(body)))
 	r.Header.Set("Authorization", "Bearer all")
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded") // as curl -d sends
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded") // the default of curl -d
 	r.Close = true
 	response := harness.Must(http.DefaultClient.Do(r))
 	defer response.Body.Close()
@@ -146,7 +150,8 @@ func TestHTTP_NeverIgnoresAPartOfAChange(t *testing.T) {
 	f := open(t, nil, guard.Config{})
 	f.writeSchema(viewerSchema)
 	f.touch(viewers(1, 1))
-	const relationship = `{"relationships": [{"resource": {"objectType": "doc", "objectId": "b"}, "relation": "viewer", "subject": {"object": {"objectType": "user", "objectId": "ann"}}}]}`
+	const relationship = `{"relationships": [{"resource": {"objectType": "doc", "objectId": "b"}, "relation": "viewer", "subject": ` +
+		`{"object": {"objectType": "user", "objectId": "ann"}}}]}`
 	for path, body := range map[string]string{
 		"/v1/relationships/delete":     `{"relationshipFilter": {"resourceType": "doc", "resourceId": "b"}}`,
 		"/v1/relationships/importbulk": relationship + `{"relationships": [`,
@@ -155,7 +160,8 @@ func TestHTTP_NeverIgnoresAPartOfAChange(t *testing.T) {
 			t.Errorf("%s: got %d, %s", path, code, got)
 		}
 	}
-	if _, got := f.post("/v1/relationships/read", `{"relationshipFilter": {"resourceType": "doc"}, "unknown": 1}`); strings.Count(got, `"objectId":"a"`) != 1 || strings.Count(got, "\n") != 1 {
+	if _, got := f.post("/v1/relationships/read", `{"relationshipFilter": {"resourceType": "doc"}, "unknown": 1}`); strings.Count(got, `"objectId":"a"`) != 1 ||
+		strings.Count(got, "\n") != 1 {
 		t.Errorf("got %s", got)
 	}
 	if code, got := f.post("/v1/nothing", "{}"); code != http.StatusNotFound || !strings.Contains(got, `"code":5`) {
@@ -272,7 +278,8 @@ func TestWatch_SplitsLargeRevisions(t *testing.T) {
 	for left := len(tuples); left > 0; messages++ {
 		r := harness.Must(stream.Recv())
 		want := from
-		if left -= len(r.GetUpdates()); left == 0 {
+		left -= len(r.GetUpdates())
+		if left == 0 {
 			want = written
 		}
 		if !proto.Equal(r.GetChangesThrough(), want) {

@@ -38,12 +38,15 @@ func eachListed(stream grpc.ServerStream, list *authz.List, use func(authz.Liste
 
 func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream grpc.ServerStreamingServer[v1.LookupResourcesResponse]) (err error) {
 	request := authz.ListObjectsRequest{
-		Tenant: s.begin(stream.Context()), Type: r.GetResourceObjectType(), Permission: r.GetPermission(), Subject: subjectOf(r.GetSubject()), Limit: int(r.GetOptionalLimit()),
+		Tenant: s.begin(stream.Context()), Type: r.GetResourceObjectType(), Permission: r.GetPermission(),
+		Subject: subjectOf(r.GetSubject()), Limit: int(r.GetOptionalLimit()),
 	}
-	if request.Context, err = contextOf(r.GetContext()); err != nil {
+	request.Context, err = contextOf(r.GetContext())
+	if err != nil {
 		return err
 	}
-	if request.Consistency, request.Cursor, err = startOf(r.GetConsistency(), r.GetOptionalCursor()); err != nil {
+	request.Consistency, request.Cursor, err = startOf(r.GetConsistency(), r.GetOptionalCursor())
+	if err != nil {
 		return err
 	}
 	list, err := s.service.ListObjects(stream.Context(), request)
@@ -115,10 +118,12 @@ func (s *permissionServer) listSubjects(stream grpc.ServerStream, r *v1.LookupSu
 	if r.GetOptionalConcreteLimit() != 0 {
 		return nil, unimplemented("the limit of LookupSubjects", "omit it, and cancel the call when you have enough")
 	}
-	if request.Context, err = contextOf(r.GetContext()); err != nil {
+	request.Context, err = contextOf(r.GetContext())
+	if err != nil {
 		return nil, err
 	}
-	if request.Consistency, err = consistencyOf(r.GetConsistency()); err != nil {
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	if err != nil {
 		return nil, err
 	}
 	return s.service.ListSubjects(stream.Context(), request)

@@ -94,12 +94,14 @@ func (w *world) compareSubject(subject tuple.Subject) {
 	table, atoms := w.solve(subject), w.atoms()
 	request := &v1.CheckBulkPermissionsRequest{}
 	for _, a := range atoms {
-		request.Items = append(request.Items, &v1.CheckBulkPermissionsRequestItem{Resource: protoObject(a.Object), Permission: a.Relation, Subject: protoSubject(subject), Context: w.protoContext})
+		request.Items = append(request.Items,
+			&v1.CheckBulkPermissionsRequestItem{Resource: protoObject(a.Object), Permission: a.Relation, Subject: protoSubject(subject), Context: w.protoContext})
 	}
 	for _, request.WithTracing = range []bool{false, true} {
 		for i, p := range harness.Must(w.CheckBulkPermissions(w.ctx, request)).GetPairs() {
 			got := checkValues[p.GetItem().GetPermissionship()]
-			if w.seen[got.String()]++; got != table[atoms[i]].Value() {
+			w.seen[got.String()]++
+			if got != table[atoms[i]].Value() {
 				w.t.Fatalf("got %v, want %v", p, table[atoms[i]].Value())
 			}
 			if trace := p.GetItem().GetDebugTrace().GetCheck(); request.WithTracing && got != oracle.Failed {
@@ -113,7 +115,9 @@ func (w *world) compareSubject(subject tuple.Subject) {
 }
 
 func (w *world) compareTrace(s *v1.CheckDebugTrace, table oracle.Table) {
-	got, want := checkValues[v1.CheckPermissionResponse_Permissionship(s.GetResult())], table[oracle.Atom{Object: objectOf(s.GetResource()), Relation: s.GetPermission()}].Value()
+	got, want := checkValues[v1.CheckPermissionResponse_Permissionship(s.GetResult())], table[oracle.Atom{
+		Object: objectOf(s.GetResource()), Relation: s.GetPermission(),
+	}].Value()
 	if got != want || got == oracle.Conditional && len(s.GetCaveatEvaluationInfo().GetPartialCaveatInfo().GetMissingRequiredContext()) == 0 {
 		w.t.Fatalf("got the step %v, want %v", s, want)
 	}
@@ -125,7 +129,9 @@ func (w *world) compareTrace(s *v1.CheckDebugTrace, table oracle.Table) {
 // compareResources compares LookupResources with the reference's answers for objects, which all have the
 // same type and relation.
 func (w *world) compareResources(objects []oracle.Atom, subject tuple.Subject, table oracle.Table) {
-	r := &v1.LookupResourcesRequest{ResourceObjectType: objects[0].Object.Type, Permission: objects[0].Relation, Subject: protoSubject(subject), Context: w.protoContext}
+	r := &v1.LookupResourcesRequest{
+		ResourceObjectType: objects[0].Object.Type, Permission: objects[0].Relation, Subject: protoSubject(subject), Context: w.protoContext,
+	}
 	all, err := readAll(w.LookupResources(w.ctx, r))
 	got := map[string]oracle.Value{}
 	for _, m := range all {
@@ -137,7 +143,8 @@ func (w *world) compareResources(objects []oracle.Atom, subject tuple.Subject, t
 			continue
 		}
 		v, isListed := got[a.Object.ID]
-		if canFail = canFail || bounds.Value() == oracle.Failed; v != bounds.Value() && (isListed || err == nil) {
+		canFail = canFail || bounds.Value() == oracle.Failed
+		if v != bounds.Value() && (isListed || err == nil) {
 			w.t.Fatalf("%v: %v is %v, want %v", r, a, v, bounds.Value())
 		}
 	}
@@ -184,7 +191,8 @@ func (w *world) compareReads() {
 			want = append(want, t.Key().String())
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+	slices.Sort(got)
+	if !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 		w.t.Fatalf("read %v, want %v", got, want)
 	}
 	comparePages(w, all, func(limit uint32, after *v1.Cursor) ([]*v1.ReadRelationshipsResponse, error) {
@@ -200,12 +208,15 @@ func (w *world) compareSubjects(typ string) {
 		tables[o.ID] = w.solve(tuple.Subject{Type: typ, ID: o.ID})
 	}
 	for _, a := range w.atoms() {
-		all, err := readAll(w.LookupSubjects(w.ctx, &v1.LookupSubjectsRequest{Resource: protoObject(a.Object), Permission: a.Relation, SubjectObjectType: typ, Context: w.protoContext}))
+		all, err := readAll(w.LookupSubjects(w.ctx,
+			&v1.LookupSubjectsRequest{Resource: protoObject(a.Object), Permission: a.Relation, SubjectObjectType: typ, Context: w.protoContext}))
 		listed, excluded, canFail := map[string]oracle.Value{}, map[string]oracle.Value{}, false
 		for _, m := range all {
 			listed[m.GetSubject().GetSubjectObjectId()] = listValues[m.GetSubject().GetPermissionship()]
 			for _, e := range m.GetExcludedSubjects() {
-				excluded[e.GetSubjectObjectId()] = map[oracle.Value]oracle.Value{oracle.Allowed: oracle.Denied, oracle.Conditional: oracle.Conditional}[listValues[e.GetPermissionship()]]
+				excluded[e.GetSubjectObjectId()] = map[oracle.Value]oracle.Value{
+					oracle.Allowed: oracle.Denied, oracle.Conditional: oracle.Conditional,
+				}[listValues[e.GetPermissionship()]]
 			}
 		}
 		for id, table := range tables {
@@ -214,7 +225,8 @@ func (w *world) compareSubjects(typ string) {
 				byWildcard = v
 				w.seen["excluded "+v.String()]++
 			}
-			if canFail = canFail || want == oracle.Failed; err == nil && max(listed[id], byWildcard) != want {
+			canFail = canFail || want == oracle.Failed
+			if err == nil && max(listed[id], byWildcard) != want {
 				w.t.Fatalf("%v: %s is %v by the oracle, but the list is %v", a, id, want, all)
 			}
 		}

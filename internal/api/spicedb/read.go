@@ -15,10 +15,12 @@ import (
 func (s *permissionServer) ReadRelationships(r *v1.ReadRelationshipsRequest, stream grpc.ServerStreamingServer[v1.ReadRelationshipsResponse]) (err error) {
 	ctx := stream.Context()
 	request := authz.ReadRequest{Tenant: s.begin(ctx), Limit: int(r.GetOptionalLimit())}
-	if request.Filter, err = filterOf("relationship_filter", r.GetRelationshipFilter()); err != nil {
+	request.Filter, err = filterOf("relationship_filter", r.GetRelationshipFilter())
+	if err != nil {
 		return err
 	}
-	if request.Consistency, request.Cursor, err = startOf(r.GetConsistency(), r.GetOptionalCursor()); err != nil {
+	request.Consistency, request.Cursor, err = startOf(r.GetConsistency(), r.GetOptionalCursor())
+	if err != nil {
 		return err
 	}
 	reading, err := s.service.Read(ctx, request)
@@ -45,7 +47,9 @@ type exportMessage interface {
 	GetOptionalRelationshipFilter() *v1.RelationshipFilter
 }
 
-func (s *permissionServer) ExportBulkRelationships(r *v1.ExportBulkRelationshipsRequest, stream grpc.ServerStreamingServer[v1.ExportBulkRelationshipsResponse]) error {
+func (s *permissionServer) ExportBulkRelationships(
+	r *v1.ExportBulkRelationshipsRequest, stream grpc.ServerStreamingServer[v1.ExportBulkRelationshipsResponse],
+) error {
 	return s.export(r, stream, func(page []*v1.Relationship, after *v1.Cursor) any {
 		return &v1.ExportBulkRelationshipsResponse{Relationships: page, AfterResultCursor: after}
 	})
@@ -93,11 +97,13 @@ func (s *permissionServer) openExport(r exportMessage, stream grpc.ServerStream)
 	method, _ := grpc.Method(ctx)
 	request := authz.ReadRequest{Tenant: s.begin(ctx), Method: method[1:]}
 	if f := r.GetOptionalRelationshipFilter(); f != nil {
-		if request.Filter, err = filterOf("optional_relationship_filter", f); err != nil {
+		request.Filter, err = filterOf("optional_relationship_filter", f)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if request.Consistency, request.Cursor, err = startOf(r.GetConsistency(), r.GetOptionalCursor()); err != nil {
+	request.Consistency, request.Cursor, err = startOf(r.GetConsistency(), r.GetOptionalCursor())
+	if err != nil {
 		return nil, err
 	}
 	return s.service.Export(ctx, guard.AuditCaller(ctx), request)

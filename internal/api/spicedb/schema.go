@@ -100,7 +100,8 @@ func (fs schemaFilters) validate() error {
 		hasRelation := f.GetOptionalRelationNameFilter() != ""
 		hasPermission := f.GetOptionalPermissionNameFilter() != ""
 		if hasDefinition && f.GetOptionalCaveatNameFilter() != "" || hasRelation && hasPermission || !hasDefinition && (hasRelation || hasPermission) {
-			return invalid(at("optional_filters", i), "the filter combines names that do not belong together", "name a caveat, or a definition and at most a relation or a permission")
+			return invalid(at("optional_filters", i), "the filter combines names that do not belong together",
+				"name a caveat, or a definition and at most a relation or a permission")
 		}
 	}
 	return nil
@@ -135,7 +136,8 @@ func reflectDefinition(d *schema.Definition, filters schemaFilters) *v1.Reflecti
 		case r.IsPermission() && filters.selectsMember(r.Name, (*v1.ReflectionSchemaFilter).GetOptionalPermissionNameFilter):
 			out.Permissions = append(out.Permissions, &v1.ReflectionPermission{Name: r.Name, Comment: comment, ParentDefinitionName: d.Name})
 		case !r.IsPermission() && filters.selectsMember(r.Name, (*v1.ReflectionSchemaFilter).GetOptionalRelationNameFilter):
-			out.Relations = append(out.Relations, &v1.ReflectionRelation{Name: r.Name, Comment: comment, ParentDefinitionName: d.Name, SubjectTypes: reflectTypes(r.Types)})
+			out.Relations = append(out.Relations,
+				&v1.ReflectionRelation{Name: r.Name, Comment: comment, ParentDefinitionName: d.Name, SubjectTypes: reflectTypes(r.Types)})
 		}
 	}
 	return out

@@ -55,7 +55,8 @@ func tupleOf(field string, i int, r *v1.Relationship) (t tuple.Tuple, err error)
 		if t.Caveat == "" {
 			return t, invalid(at(field, i), "the caveat has no name", "set its name, or omit the caveat")
 		}
-		if t.Context, err = storedContextOf(field, i, t, c.GetContext()); err != nil {
+		t.Context, err = storedContextOf(field, i, t, c.GetContext())
+		if err != nil {
 			return t, err
 		}
 	}

@@ -40,22 +40,32 @@ func (*experimentalServer) ExperimentalDiffSchema(context.Context, *v1.Experimen
 	return nil, errNoDiff
 }
 
-func (*experimentalServer) ExperimentalComputablePermissions(context.Context, *v1.ExperimentalComputablePermissionsRequest) (*v1.ExperimentalComputablePermissionsResponse, error) {
+func (*experimentalServer) ExperimentalComputablePermissions(
+	context.Context, *v1.ExperimentalComputablePermissionsRequest,
+) (*v1.ExperimentalComputablePermissionsResponse, error) {
 	return nil, errNoDependencies
 }
 
-func (*experimentalServer) ExperimentalDependentRelations(context.Context, *v1.ExperimentalDependentRelationsRequest) (*v1.ExperimentalDependentRelationsResponse, error) {
+func (*experimentalServer) ExperimentalDependentRelations(
+	context.Context, *v1.ExperimentalDependentRelationsRequest,
+) (*v1.ExperimentalDependentRelationsResponse, error) {
 	return nil, errNoDependencies
 }
 
-func (*experimentalServer) ExperimentalCountRelationships(context.Context, *v1.ExperimentalCountRelationshipsRequest) (*v1.ExperimentalCountRelationshipsResponse, error) {
+func (*experimentalServer) ExperimentalCountRelationships(
+	context.Context, *v1.ExperimentalCountRelationshipsRequest,
+) (*v1.ExperimentalCountRelationshipsResponse, error) {
 	return nil, errNoCounters
 }
 
-func (*experimentalServer) ExperimentalRegisterRelationshipCounter(context.Context, *v1.ExperimentalRegisterRelationshipCounterRequest) (*v1.ExperimentalRegisterRelationshipCounterResponse, error) {
+func (*experimentalServer) ExperimentalRegisterRelationshipCounter(
+	context.Context, *v1.ExperimentalRegisterRelationshipCounterRequest,
+) (*v1.ExperimentalRegisterRelationshipCounterResponse, error) {
 	return nil, errNoCounters
 }
 
-func (*experimentalServer) ExperimentalUnregisterRelationshipCounter(context.Context, *v1.ExperimentalUnregisterRelationshipCounterRequest) (*v1.ExperimentalUnregisterRelationshipCounterResponse, error) {
+func (*experimentalServer) ExperimentalUnregisterRelationshipCounter(
+	context.Context, *v1.ExperimentalUnregisterRelationshipCounterRequest,
+) (*v1.ExperimentalUnregisterRelationshipCounterResponse, error) {
 	return nil, errNoCounters
 }

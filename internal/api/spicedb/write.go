@@ -26,10 +26,12 @@ const (
 
 func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRelationshipsRequest) (_ *v1.WriteRelationshipsResponse, err error) {
 	request := authz.WriteRequest{Tenant: s.begin(ctx), Metadata: jsonOf(r.GetOptionalTransactionMetadata())}
-	if request.Updates, err = updatesOf(r.GetUpdates()); err != nil {
+	request.Updates, err = updatesOf(r.GetUpdates())
+	if err != nil {
 		return nil, err
 	}
-	if request.Preconditions, err = preconditionsOf(r.GetOptionalPreconditions()); err != nil {
+	request.Preconditions, err = preconditionsOf(r.GetOptionalPreconditions())
+	if err != nil {
 		return nil, err
 	}
 	result, err := s.service.Write(ctx, guard.AuditCaller(ctx), request)
@@ -56,7 +58,8 @@ func updatesOf(in []*v1.RelationshipUpdate) (updates []authz.Update, err error) 
 		default:
 			return nil, invalid(at("updates", i), "the operation is missing or unknown", "use CREATE, TOUCH or DELETE")
 		}
-		if updates[i].Tuple, err = tupleOf("updates", i, u.GetRelationship()); err != nil {
+		updates[i].Tuple, err = tupleOf("updates", i, u.GetRelationship())
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -135,10 +138,12 @@ func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.Delete
 	if r.GetOptionalCursor().GetToken() != "" {
 		return nil, unimplemented("the cursor of DeleteRelationships", "repeat the request without it until the deletion is complete")
 	}
-	if request.Filter, err = filterOf("relationship_filter", r.GetRelationshipFilter()); err != nil {
+	request.Filter, err = filterOf("relationship_filter", r.GetRelationshipFilter())
+	if err != nil {
 		return nil, err
 	}
-	if request.Preconditions, err = preconditionsOf(r.GetOptionalPreconditions()); err != nil {
+	request.Preconditions, err = preconditionsOf(r.GetOptionalPreconditions())
+	if err != nil {
 		return nil, err
 	}
 	var last authz.Deletion
@@ -154,7 +159,8 @@ func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.Delete
 		return nil, withPrecondition(err, request.Preconditions)
 	}
 	reply := &v1.DeleteRelationshipsResponse{
-		DeletedAt: &v1.ZedToken{Token: last.Token}, RelationshipsDeletedCount: last.Deleted, DeletionProgress: v1.DeleteRelationshipsResponse_DELETION_PROGRESS_PARTIAL,
+		DeletedAt: &v1.ZedToken{Token: last.Token}, RelationshipsDeletedCount: last.Deleted,
+		DeletionProgress: v1.DeleteRelationshipsResponse_DELETION_PROGRESS_PARTIAL,
 	}
 	if last.Complete {
 		reply.DeletionProgress = v1.DeleteRelationshipsResponse_DELETION_PROGRESS_COMPLETE
@@ -162,7 +168,9 @@ func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.Delete
 	return reply, nil
 }
 
-func (s *permissionServer) ImportBulkRelationships(stream grpc.ClientStreamingServer[v1.ImportBulkRelationshipsRequest, v1.ImportBulkRelationshipsResponse]) error {
+func (s *permissionServer) ImportBulkRelationships(
+	stream grpc.ClientStreamingServer[v1.ImportBulkRelationshipsRequest, v1.ImportBulkRelationshipsResponse],
+) error {
 	created, err := s.createAll(stream.Context(), func() ([]*v1.Relationship, error) {
 		r, err := stream.Recv()
 		return r.GetRelationships(), err

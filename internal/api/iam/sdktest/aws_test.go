@@ -167,7 +167,8 @@ func TestAWS_PresignsURLs(t *testing.T) {
 	s, sdk := c.storage(t), c.owner(t)
 	robot := account(t, sdk, c.FolderID, "robot")
 	for name, key := range awsKeys(t, sdk, robot.Id) {
-		signed, err := s3.NewPresignClient(s.client(key, nil)).PresignGetObject(t.Context(), &s3.GetObjectInput{Bucket: aws.String("b"), Key: aws.String("k")}, s3.WithPresignExpires(time.Hour))
+		signed, err := s3.NewPresignClient(s.client(key, nil)).PresignGetObject(t.Context(),
+			&s3.GetObjectInput{Bucket: aws.String("b"), Key: aws.String("k")}, s3.WithPresignExpires(time.Hour))
 		must(t, err)
 		for _, change := range [][3]string{
 			{"", "", ""},

@@ -48,11 +48,13 @@ func TestSDK_CredentialsLiveAndDie(t *testing.T) {
 	c := start(t, "--iam-allow-issuer", "127.0.0.1")
 	c.setIssuer(t, issuer)
 	ann, bob := c.addUser(t, "ann"), c.addUser(t, "bob")
-	organizations := organizationmanager.NewOrganizationServiceClient(conn(t, c.owner(t), "yandex.cloud.organizationmanager.v1.OrganizationService.UpdateAccessBindings"))
-	_, err := organizations.UpdateAccessBindings(t.Context(), &access.UpdateAccessBindingsRequest{ResourceId: c.OrganizationID, AccessBindingDeltas: []*access.AccessBindingDelta{{
-		Action:        access.AccessBindingAction_ADD,
-		AccessBinding: &access.AccessBinding{RoleId: "organization-manager.organizations.owner", Subject: &access.Subject{Id: ann, Type: "userAccount"}},
-	}}})
+	organizations := organizationmanager.NewOrganizationServiceClient(conn(t, c.owner(t),
+		"yandex.cloud.organizationmanager.v1.OrganizationService.UpdateAccessBindings"))
+	_, err := organizations.UpdateAccessBindings(t.Context(),
+		&access.UpdateAccessBindingsRequest{ResourceId: c.OrganizationID, AccessBindingDeltas: []*access.AccessBindingDelta{{
+			Action:        access.AccessBindingAction_ADD,
+			AccessBinding: &access.AccessBinding{RoleId: "organization-manager.organizations.owner", Subject: &access.Subject{Id: ann, Type: "userAccount"}},
+		}}})
 	must(t, err)
 	login, err := c.exchange(issuer.token(t, "ann"), "")
 	must(t, err)
@@ -173,7 +175,8 @@ func (o *office) linkWorkload(t *testing.T) (federation, credential string, uses
 	federation = o.createWorkloadFederation(t, &oidc.CreateFederationRequest{
 		FolderId: o.cloud.FolderID, Name: "ci", Audiences: []string{"pemba"}, Issuer: o.issuer.URL, JwksUrl: o.issuer.URL + "/keys",
 	})
-	credential = o.createFederatedCredential(t, &workload.CreateFederatedCredentialRequest{ServiceAccountId: o.robot, FederationId: federation, ExternalSubjectId: "job"})
+	credential = o.createFederatedCredential(t,
+		&workload.CreateFederatedCredentialRequest{ServiceAccountId: o.robot, FederationId: federation, ExternalSubjectId: "job"})
 	exchange := func() error {
 		_, err := o.cloud.exchange(o.issuer.token(t, "job"), o.robot)
 		return err

@@ -82,7 +82,8 @@ func TestDiscovery_LeadsToTheNameInTheCertificate(t *testing.T) {
 
 	federations := saml.NewFederationServiceClient(conn(t, sdk, "yandex.cloud.organizationmanager.v1.saml.FederationService.Create"))
 	op, err := federations.Create(t.Context(), &saml.CreateFederationRequest{
-		OrganizationId: c.OrganizationID, Name: "staff", Issuer: "urn:idp", SsoUrl: "https://example.com", SsoBinding: saml.BindingType_POST, CaseInsensitiveNameIds: true,
+		OrganizationId: c.OrganizationID, Name: "staff", Issuer: "urn:idp", SsoUrl: "https://example.com",
+		SsoBinding: saml.BindingType_POST, CaseInsensitiveNameIds: true,
 	})
 	must(t, err)
 	var staff saml.Federation

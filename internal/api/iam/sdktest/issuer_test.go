@@ -35,7 +35,8 @@ func newIssuer(t *testing.T) *issuer {
 		fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":%q}`, i.URL, i.URL+"/keys")
 	})
 	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, `{"keys":[{"kty":"RSA","alg":"RS256","use":"sig","kid":"k","n":%q,"e":%q}]}`, encoded(key.N.Bytes()), encoded(big.NewInt(int64(key.E)).Bytes()))
+		fmt.Fprintf(w, `{"keys":[{"kty":"RSA","alg":"RS256","use":"sig","kid":"k","n":%q,"e":%q}]}`,
+			encoded(key.N.Bytes()), encoded(big.NewInt(int64(key.E)).Bytes()))
 	})
 	i.Server = httptest.NewServer(mux)
 	t.Cleanup(i.Close)
@@ -66,7 +67,8 @@ func (c *cloud) setIssuer(t *testing.T, i *issuer, flags ...string) {
 func (c *cloud) addUser(t *testing.T, name string) string {
 	t.Helper()
 	var user struct{ ID string }
-	must(t, json.Unmarshal(output(t, "iam", "user", "add", name, "--organization", c.OrganizationID, "--json", "--addr", c.addr, "--iam-key-file", c.keyFile), &user))
+	must(t, json.Unmarshal(output(t, "iam", "user", "add", name, "--organization", c.OrganizationID,
+		"--json", "--addr", c.addr, "--iam-key-file", c.keyFile), &user))
 	return user.ID
 }
 

@@ -231,7 +231,8 @@ func TestSDK_APIKeysLiveAndDie(t *testing.T) {
 	must(t, err)
 	// This is the check that a service makes for a caller who presents the API key.
 	may := func(permission string) string {
-		text, _ := exec.Command(pemba, "iam", "authorize", "folder/"+c.FolderID, permission, "--token", made.Secret, "--explain", "--latest", "--addr", c.addr).CombinedOutput()
+		text, _ := exec.Command(pemba, "iam", "authorize", "folder/"+c.FolderID, permission, "--token",
+			made.Secret, "--explain", "--latest", "--addr", c.addr).CombinedOutput()
 		first, _, _ := strings.Cut(string(text), "\n")
 		return first
 	}

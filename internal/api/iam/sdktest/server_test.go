@@ -33,7 +33,8 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	if pemba = os.Getenv("PEMBA_BINARY"); pemba == "" {
+	pemba = os.Getenv("PEMBA_BINARY")
+	if pemba == "" {
 		pemba = filepath.Join(dir, "pemba")
 		build := exec.Command("go", "build", "-o", pemba, "./cmd/pemba")
 		build.Dir, build.Stdout, build.Stderr = "../../../..", os.Stderr, os.Stderr

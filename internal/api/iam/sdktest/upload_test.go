@@ -30,7 +30,7 @@ type bucket struct {
 	access iamv1.AccessServiceClient
 
 	mu      sync.Mutex                // guards the following
-	parts   map[string]map[int][]byte // by path and part number
+	parts   map[string]map[int][]byte // keyed by path, then by part number
 	chunked map[string]bool           // paths that were uploaded with the encoding aws-chunked
 }
 
@@ -111,7 +111,8 @@ func TestUploads_ArriveUnchanged(t *testing.T) {
 	run := func(program string, args ...string) {
 		cmd := exec.CommandContext(t.Context(), program, args...)
 		cmd.Dir, cmd.Env = dir, []string{
-			"PATH=/usr/bin:/bin", "HOME=" + home, "AWS_CA_BUNDLE=" + ca, "AWS_DEFAULT_REGION=ru-central1", "AWS_EC2_METADATA_DISABLED=true", "AWS_PAGER=", "AWS_MAX_ATTEMPTS=1",
+			"PATH=/usr/bin:/bin", "HOME=" + home, "AWS_CA_BUNDLE=" + ca, "AWS_DEFAULT_REGION=ru-central1",
+			"AWS_EC2_METADATA_DISABLED=true", "AWS_PAGER=", "AWS_MAX_ATTEMPTS=1",
 			"AWS_ACCESS_KEY_ID=" + key.AccessKeyID, "AWS_SECRET_ACCESS_KEY=" + key.SecretAccessKey,
 		}
 		if out, err := cmd.CombinedOutput(); err != nil {

@@ -101,7 +101,8 @@ func validText(t testing.TB, m *openfgav1.AuthorizationModel) (string, error) {
 	if err != nil {
 		t.Fatalf("%v in\n%s", err, text)
 	}
-	if _, err = schema.Validate(s); err != nil && len(m.GetConditions()) == 0 {
+	_, err = schema.Validate(s)
+	if err != nil && len(m.GetConditions()) == 0 {
 		t.Fatalf("%v in\n%s", err, text)
 	}
 	return text, err

@@ -21,7 +21,7 @@ var (
 type objectType struct {
 	name      string
 	relations map[string]*relation
-	sorted    []*relation // by name
+	sorted    []*relation // the relations in alphabetical order
 	// visit is the number of the entrySearch's current visit to this type, or 0 outside of a visit.
 	visit int
 }
