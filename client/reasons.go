@@ -16,8 +16,8 @@ const (
 	// ReasonMalformedRequest has the code INVALID_ARGUMENT. The request cannot be decoded, for
 	// example because its JSON has an unknown field. Correct its encoding.
 	ReasonMalformedRequest Reason = "MALFORMED_REQUEST"
-	// ReasonTooMany has the code INVALID_ARGUMENT. A list in the request has too many items. Split
-	// the request.
+	// ReasonTooMany has the code INVALID_ARGUMENT. A list in the request has too many items, or the
+	// whole request has too many objects or values. Split the request.
 	ReasonTooMany Reason = "TOO_MANY"
 	// ReasonTooLong has the code INVALID_ARGUMENT. A value or the whole request has too many bytes.
 	// Shorten the value, or split the request.

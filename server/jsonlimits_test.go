@@ -76,8 +76,11 @@ func (n *conformanceNode) postJSON(route jsonRoute, message string) string {
 func TestJSON_EveryRouteCountsInTheSameWay(t *testing.T) {
 	n := openConformance(t, defaultLimits)
 	for _, route := range slices.Concat(nativeBatchRoutes, otherJSONRoutes) {
-		refusal := fmt.Sprintf("more than %d objects", route.maxObjects)
-		for _, item := range []string{"{},", "[],", "0,0,"} {
+		for item, refusal := range map[string]string{
+			"{},":  fmt.Sprintf("more than %d objects", route.maxObjects),
+			"[],":  fmt.Sprintf("more than %d arrays", route.maxObjects),
+			"0,0,": fmt.Sprintf("more than %d values", 2*route.maxObjects),
+		} {
 			list := "[" + strings.Repeat(item, route.maxObjects+1) + "0]"
 			// The string before the list ends in an escaped backslash, which does not escape the quote.
 			if got := n.postJSON(route, `{"a":"\\","b":`+list+`}`); !strings.Contains(got, refusal) {

@@ -16,8 +16,8 @@ const (
 	// MalformedRequest has the code INVALID_ARGUMENT. The request cannot be decoded, for example
 	// because its JSON has an unknown field. Correct its encoding.
 	MalformedRequest Reason = "MALFORMED_REQUEST"
-	// TooMany has the code INVALID_ARGUMENT. A list in the request has too many items. Split the
-	// request.
+	// TooMany has the code INVALID_ARGUMENT. A list in the request has too many items, or the whole
+	// request has too many objects or values. Split the request.
 	TooMany Reason = "TOO_MANY"
 	// TooLong has the code INVALID_ARGUMENT. A value or the whole request has too many bytes.
 	// Shorten the value, or split the request.

@@ -15,7 +15,7 @@ var sections = []Section{
 		{"MALFORMED_REQUEST", CodeInvalidArgument,
 			"The request cannot be decoded, for example because its JSON has an unknown field. Correct its encoding."},
 		{"TOO_MANY", CodeInvalidArgument,
-			"A list in the request has too many items. Split the request."},
+			"A list in the request has too many items, or the whole request has too many objects or values. Split the request."},
 		{"TOO_LONG", CodeInvalidArgument,
 			"A value or the whole request has too many bytes. Shorten the value, or split the request."},
 		{"MESSAGE_TOO_LARGE", CodeResourceExhausted,

@@ -142,14 +142,18 @@ func bodyTooLong(limit int) *authz.Error {
 // a request of 16 MiB could take 1 GiB of memory once it is decoded.
 const maxObjects = 200_000
 
+// bytesPerObject is the part of a method's size limit that allows one object.
+const bytesPerObject = 80
+
 // maxObjectsIn returns how many objects a request may have if its method allows maxBytes. Methods
 // that anybody may call have a small maxBytes, and so they also allow fewer objects.
 func maxObjectsIn(maxBytes int) int {
-	const bytesPerObject = 80
 	return min(maxObjects, maxBytes/bytesPerObject)
 }
 
-func tooManyObjects(limit int) *authz.Error {
+// tooMany returns the error for a request with more than limit objects, arrays or values. what is
+// one of these three words.
+func tooMany(what string, limit int) *authz.Error {
 	return &authz.Error{Reason: apierr.TooMany,
-		Message: fmt.Sprintf("the request has more than %d objects", limit), Fix: "split it"}
+		Message: fmt.Sprintf("the request has more than %d %s", limit, what), Fix: "split it"}
 }

@@ -37,8 +37,14 @@ func (c *jsonCounter) Write(text []byte) (int, error) {
 			c.commas++
 		}
 	}
-	if max(c.objects, c.arrays, c.commas/2) > c.limit {
-		return len(text), tooManyObjects(c.limit)
+	switch {
+	case c.objects > c.limit:
+		return len(text), tooMany("objects", c.limit)
+	case c.arrays > c.limit:
+		return len(text), tooMany("arrays", c.limit)
+	case c.commas/2 > c.limit:
+		// Every comma stands between two values.
+		return len(text), tooMany("values", 2*c.limit)
 	}
 	return len(text), nil
 }

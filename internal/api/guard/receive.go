@@ -39,7 +39,6 @@ func (c *call) receiveSingle(into any) error {
 }
 
 // startArrivalTimer starts a timer that aborts the call. The caller stops it when the message has arrived.
-
 func (c *call) startArrivalTimer() *time.Timer {
 	return time.AfterFunc(c.method.maxStall, func() { c.abort(errArrivalTimeout) })
 }
@@ -173,7 +172,7 @@ func (c *call) releaseRequest(held int64) {
 func (c *call) decode(data mem.BufferSlice, into any) error {
 	limit := maxObjectsIn(c.method.MaxRequestBytes)
 	if m, ok := into.(proto.Message); ok && codec.HasMore(m, data, limit) {
-		return tooManyObjects(limit)
+		return tooMany("objects", limit)
 	}
 	err := codec.Codec{RefuseUnknown: true}.Unmarshal(data, into)
 	if unknown, ok := errors.AsType[*codec.UnknownFieldError](err); ok {

@@ -126,7 +126,7 @@ func TestLimits_OfNestedRequests(t *testing.T) {
 	const commas = 400_002
 	for body, want := range map[string]string{
 		`{"context": ` + strings.Repeat(`{"a":`, 40) + "1" + strings.Repeat("}", 41): "nested too deeply",
-		`{"context": {"a": [` + strings.Repeat("0,", commas) + "0]}}":                "more than 200000 objects",
+		`{"context": {"a": [` + strings.Repeat("0,", commas) + "0]}}":                "more than 400000 values",
 		`{"context": {"a": "` + strings.Repeat("a", 65<<10) + `"}}`:                  "the context has",
 		`{"resource": 5}`: "MALFORMED_REQUEST",
 	} {

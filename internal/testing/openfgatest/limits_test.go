@@ -32,8 +32,8 @@ condition known(names: map<bool>, name: string) {
 		"600 KiB":          {`"` + strings.Repeat("x", 600<<10) + `"`, ""},
 		"700 KiB":          {`"` + strings.Repeat("x", 700<<10) + `"`, "the limit is 655360"},
 		"brackets in text": {`"\"` + strings.Repeat("{[,", 150_000) + `"`, ""},
-		"many numbers":     {"[" + strings.Repeat("0,", 150_000) + "0]", "more than 52428 objects"},
-		"many arrays":      {"[" + strings.Repeat("[[[[]]]],", 20_000) + "0]", "more than 52428 objects"},
+		"many numbers":     {"[" + strings.Repeat("0,", 150_000) + "0]", "more than 104856 values"},
+		"many arrays":      {"[" + strings.Repeat("[[[[]]]],", 20_000) + "0]", "more than 52428 arrays"},
 	} {
 		r := e.send("POST", "/stores/"+store+"/check", fmt.Sprintf(question, c.value), nil)
 		if (r.message == "") != (c.want == "") || !strings.Contains(r.message, c.want) {
