@@ -14,12 +14,12 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxCompared is the maximum number of answers that are compared with the oracle,
-// which is slow. They are spread evenly over the history.
+// maxCompared limits how many answers are compared with the oracle, because the oracle is slow.
+// The compared answers are spread evenly over the history.
 const maxCompared = 4000
 
-// wrongAnswers compares decisions with the oracle, at the revision and time of each
-// answer.
+// wrongAnswers returns a finding for each check whose decision differs from the decision that the
+// oracle computes for the same revision and time.
 func (v *verifier) wrongAnswers() []string {
 	parsed, err := schema.Parse(schemaText)
 	if err != nil {
@@ -40,6 +40,7 @@ func (v *verifier) wrongAnswers() []string {
 		for ; next < len(v.log) && v.log[next].rev <= a.rev; next++ {
 			applyWorld(state, v.log[next])
 		}
+		// If there are too many answers, skip all but maxCompared of them.
 		if len(asks) > maxCompared && i*maxCompared/len(asks) == (i+1)*maxCompared/len(asks) {
 			continue
 		}
@@ -56,6 +57,7 @@ func (v *verifier) wrongAnswers() []string {
 	return out
 }
 
+// applyWorld applies the changes that r makes to documents, folders and groups to state.
 func applyWorld(state map[tuple.Key]tuple.Tuple, r revision) {
 	for key, c := range r.changes {
 		switch {

@@ -19,13 +19,14 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// backupContent is what a backup contains once it is restored.
+// backupContent records one backup: when it was taken, and the tuples that restoring it produced.
 type backupContent struct {
 	operation
 	tuples map[tuple.Key]content
 }
 
-// backUp repeatedly takes backups of random nodes and restores them.
+// backUp takes a backup of a random node, restores it in memory and records the result. It repeats
+// this until ctx ends.
 func (c *client) backUp(ctx context.Context) {
 	for pause(ctx, 300*time.Millisecond) {
 		n := c.anyNode()
@@ -64,6 +65,8 @@ func (c *client) receiveBackup(ctx context.Context, n *node) ([]byte, error) {
 	}
 }
 
+// restore restores the backup in data into a new store, checks the store against the backup's
+// manifest, and saves the revision and the tuples in a.
 func (a *backupContent) restore(data []byte) error {
 	r, err := backup.NewReader(bytes.NewReader(data))
 	if err != nil {
@@ -80,7 +83,8 @@ func (a *backupContent) restore(data []byte) error {
 	if err != nil {
 		return err
 	}
-	a.rev, a.tuples = s.Revision(), map[tuple.Key]content{}
+	a.rev = s.Revision()
+	a.tuples = map[tuple.Key]content{}
 	for t := range v.Tuples(tuple.Filter{}) {
 		a.tuples[t.Key()] = contentOf(t)
 	}
@@ -96,7 +100,8 @@ func (h *history) addBackup(a *backupContent) {
 	h.backups = append(h.backups, a)
 }
 
-// wrongBackups compares all backups with the log up to their revisions.
+// wrongBackups returns a finding for each backup whose tuples differ from the result of replaying
+// the log up to the backup's revision.
 func (v *verifier) wrongBackups() []string {
 	var out []string
 	all := slices.Clone(v.history.backups)

@@ -15,7 +15,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// attemptTimeout is the timeout of one attempt.
+// attemptTimeout limits one request to one node.
 const attemptTimeout = 2 * time.Second
 
 // token is a consistency token with its decoded revision.
@@ -24,19 +24,21 @@ type token struct {
 	rev  uint64
 }
 
-// client is one client of a cluster. Not safe for concurrent use.
+// A client sends requests to the cluster and records their results in the history. It is not safe
+// for concurrent use.
 type client struct {
 	number  int
 	cluster *cluster
 	history *history
 	rand    *rand.Rand
-	last    token // the newest token received; "" = none
+	last    token // the newest token that the client has received, if any
 	tokens  *tokenPool
-	lastErr error         // error of the last attempt to write
-	clock   time.Duration // offset of its clock
+	lastErr error         // the error of the most recent write attempt
+	clock   time.Duration // how far the client's clock is ahead of the real time
 }
 
-// tokenPool holds some of the tokens received, for questions at "exactly".
+// tokenPool holds a sample of the tokens that clients have received. Clients pick tokens from it to
+// read at past revisions.
 type tokenPool struct {
 	mu     sync.Mutex
 	tokens []token // guarded by mu
@@ -64,7 +66,9 @@ func (p *tokenPool) pick(r *rand.Rand) (token, bool) {
 // anyNode returns a random node.
 func (c *client) anyNode() *node { return c.cluster.nodes[c.rand.IntN(len(c.cluster.nodes))] }
 
-// noteToken records the token of an answer.
+// noteToken decodes the token of an answer and returns its revision. It remembers the token unless
+// the client already has a newer one. If the token is malformed, it records a violation and returns
+// false.
 func (c *client) noteToken(text string) (uint64, bool) {
 	rev, err := revisionOf(text)
 	if err != nil {
@@ -78,7 +82,8 @@ func (c *client) noteToken(text string) (uint64, bool) {
 	return rev, true
 }
 
-// violation records a violation that is evident without further analysis.
+// violation records a broken guarantee that a client has noticed during the run. Only the first
+// 1,000 violations are kept.
 func (h *history) violation(format string, args ...any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -87,23 +92,24 @@ func (h *history) violation(format string, args ...any) {
 	}
 }
 
-// expect records an error that no injected fault explains.
+// expect records a violation if err is an error that no injected fault can explain.
 func (c *client) expect(what string, n *node, err error) {
 	if why := unexpectedError(err); why != "" {
 		c.history.violation("client %d: %s on %s: %s", c.number, what, n.name(), why)
 	}
 }
 
-// write makes one write. It tries one node after another until the outcome is known
-// or ctx ends; sometimes it gives up early.
+// write applies the updates in one request and records the write in the history. It retries on
+// random nodes until the outcome is known or ctx ends. One write in ten is never retried, so that
+// the history also contains writes with an unknown outcome.
 func (c *client) write(ctx context.Context, updates ...*pb.Update) *write {
 	request := &pb.WriteRequest{Updates: updates, RequestId: c.newRequestID()}
 	w := &write{request: request, updates: updatesOf(request)}
 	w.client, w.call, w.ret = c.number, c.history.now(), never
 	c.history.addWrite(w)
-	careless := c.rand.IntN(10) == 0
+	neverRetry := c.rand.IntN(10) == 0
 	for attempt := 0; !c.attempt(ctx, w, attempt > 0); attempt++ {
-		if careless {
+		if neverRetry {
 			w.abandoned = true
 			return w
 		}
@@ -123,8 +129,9 @@ func (c *client) newRequestID() string {
 	return id.String()
 }
 
-// attempt sends w to one node and reports whether the outcome is known. maybeApplied says
-// that an earlier attempt may have succeeded.
+// attempt sends w to a random node and reports whether the outcome of w is now known. The caller
+// sets maybeApplied if an earlier attempt may have succeeded. In that case, a refusal is final only
+// if the whole cluster has decided it.
 func (c *client) attempt(ctx context.Context, w *write, maybeApplied bool) bool {
 	n := c.anyNode()
 	w.node = n.name()
@@ -144,11 +151,13 @@ func (c *client) attempt(ctx context.Context, w *write, maybeApplied bool) bool 
 		}
 		w.rev = rev
 	}
-	w.outcome, w.exists, w.ret = o, decided && o == refused, c.history.now()
+	w.outcome = o
+	w.exists = decided && o == refused
+	w.ret = c.history.now()
 	return true
 }
 
-// randomLevel returns a random level with a matching token.
+// randomLevel returns a random consistency level and, if the level needs one, a token.
 func (c *client) randomLevel() (level, token) {
 	switch n := c.rand.IntN(10); {
 	case n < 4:

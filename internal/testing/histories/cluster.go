@@ -23,18 +23,25 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// setup describes a cluster.
+// setup describes the cluster that a test wants to launch.
 type setup struct {
 	program program
 	nodes   int
-	expect  int           // number of bootstrap nodes; 0 = all
-	cut     bool          // give each node its own network, if this process may
-	disk    int64         // size of a separate disk for each node in bytes, if this process may mount one; 0 = shared
-	horizon time.Duration // history retention; 0 = default
-	env     []string      // of all nodes
+	// expect is the value of --bootstrap-expect. The default is the number of nodes.
+	expect int
+	// cut gives each node its own network, so that nodes can be cut off from each other. It is
+	// ignored if this process may not create network namespaces.
+	cut bool
+	// disk is the size in bytes of a separate file system for each node. If it is zero, or if this
+	// process may not mount file systems, the nodes use plain directories.
+	disk int64
+	// horizon is the value of --history-retention. Zero selects the server's default.
+	horizon time.Duration
+	// env holds additional environment variables for all nodes.
+	env []string
 }
 
-// cluster is a set of node processes on this machine. close ends them.
+// cluster is a set of node processes on this machine. Call close to end them.
 type cluster struct {
 	setup
 	dir   string
@@ -79,7 +86,8 @@ func launch(ctx context.Context, dir string, s setup) (*cluster, error) {
 	return c, nil
 }
 
-// prepare creates the directories of a node.
+// prepare adds a node to the cluster without starting it. It creates the node's directories and
+// disk, chooses its addresses and opens a client connection.
 func (c *cluster) prepare(index int) error {
 	n := &node{index: index, sandbox: c.net.sandboxes[index], id: c.newName(), dir: filepath.Join(c.dir, fmt.Sprint("node", index+1))}
 	for _, dir := range []string{n.disk(), n.control()} {
@@ -98,7 +106,8 @@ func (c *cluster) prepare(index int) error {
 	if err != nil {
 		return err
 	}
-	c.nodes, c.conns = append(c.nodes, n), append(c.conns, conn)
+	c.nodes = append(c.nodes, n)
+	c.conns = append(c.conns, conn)
 	return nil
 }
 
@@ -113,8 +122,8 @@ func (c *cluster) newName() string {
 	return fmt.Sprintf("n%d", c.names)
 }
 
-// address returns an address at ip. It uses port if ip belongs to the node alone,
-// else a free port.
+// address returns a listen address for a node. If each node has its own network, the address is
+// ip:port. Otherwise it is a free loopback address.
 func (c *cluster) address(ip, port string) string {
 	if c.net.canCut() {
 		return net.JoinHostPort(ip, port)
@@ -130,7 +139,8 @@ func (c *cluster) dial(addr string) (*grpc.ClientConn, error) {
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: quick, MinConnectTimeout: dialTimeout}))
 }
 
-// reach connects a client to the node that clients know as addr.
+// reach opens a connection to the node whose original address is addr, even if the node has moved
+// to another port since.
 func (c *cluster) reach(ctx context.Context, addr string) (net.Conn, error) {
 	for _, n := range c.nodes {
 		if n.grpc == addr {
@@ -152,7 +162,8 @@ func (c *cluster) start(n *node) error {
 	}
 	if len(c.nodes) > 1 {
 		args = append(args, "--raft-addr", n.at(n.raft), "--join", c.addresses())
-		if n.name() == fmt.Sprintf("n%d", n.index+1) { // a bootstrap node
+		// Only the original nodes bootstrap the cluster. A replaced node has a new ID and joins.
+		if n.name() == fmt.Sprintf("n%d", n.index+1) {
 			args = append(args, "--bootstrap-expect", fmt.Sprint(cmp.Or(c.expect, len(c.nodes))))
 		}
 	}
@@ -180,6 +191,7 @@ func (c *cluster) awaitAll(ctx context.Context) error {
 	return nil
 }
 
+// isReady returns an error unless n has caught up and knows a leader.
 func (c *cluster) isReady(ctx context.Context, n *node) error {
 	st, err := c.status(ctx, n)
 	switch {

@@ -13,14 +13,14 @@ import (
 	"unsafe"
 )
 
-// A node's own disk is a file system in a file, mounted only for that node. It can
-// be filled, or shut down to simulate a power loss: synced data survive, other data
-// may be lost.
+// This file gives a node its own disk: an ext4 image that is mounted only in the node's mount
+// namespace. A test can fill the disk, or shut it down to simulate a power loss. After a shutdown,
+// synced data survives and other data may be lost.
 
-// image is the file that contains n's disk.
+// image returns the path of the file that contains n's disk.
 func (n *node) image() string { return filepath.Join(n.dir, "disk.img") }
 
-// makeDisk creates a disk of this size for n.
+// makeDisk creates and mounts a disk of the given size for n.
 func (n *node) makeDisk(bytes int64) error {
 	f, err := os.Create(n.image())
 	if err != nil {
@@ -39,7 +39,8 @@ func (n *node) makeDisk(bytes int64) error {
 
 func (n *node) mount() error { return n.sandbox.run("mount -o loop " + n.image() + " " + n.disk()) }
 
-// EXT4_IOC_SHUTDOWN, see ioctl_fs in the kernel: it does not even flush the journal.
+// fsShutdown is the Linux ioctl EXT4_IOC_SHUTDOWN. With the flag shutdownNoJournal, it stops a file
+// system without flushing data or the journal.
 const (
 	fsShutdown        = 0x8004587d
 	shutdownNoJournal = uint32(2)
@@ -60,7 +61,7 @@ func (n *node) breakDisk() error {
 	return nil
 }
 
-// repairDisk reverses breakDisk after the process has ended.
+// repairDisk mounts n's disk again after breakDisk. The node's process must have ended.
 func (n *node) repairDisk() error {
 	if err := n.sandbox.run("umount " + n.disk()); err != nil {
 		return err
@@ -68,13 +69,14 @@ func (n *node) repairDisk() error {
 	if err := n.mount(); err != nil {
 		return err
 	}
-	return n.removeFiller() // the file may have reappeared
+	// If the removal of the filler file was not synced, the file is back.
+	return n.removeFiller()
 }
 
-// fillerFile is the file that fills n's disk.
+// fillerFile returns the path of the file that fill writes.
 func (n *node) fillerFile() string { return n.sandbox.path(filepath.Join(n.disk(), "filler")) }
 
-// removeFiller removes the filler file.
+// removeFiller frees the space that fill has used. It does nothing if the disk was not filled.
 func (n *node) removeFiller() error {
 	if err := os.Remove(n.fillerFile()); !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -99,7 +101,8 @@ func (n *node) fill() error {
 	return err
 }
 
-// canMount returns why nodes cannot have their own disks, or nil. It tries once.
+// canMount returns nil if this process can give nodes their own disks, and otherwise the reason why
+// it cannot. The first call finds out by mounting a small disk.
 var canMount = sync.OnceValue(func() error {
 	if err := canUnshare(); err != nil {
 		return err

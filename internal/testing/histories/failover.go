@@ -17,12 +17,16 @@ import (
 
 // failoverResult is the effect of one loss of the leader on clients.
 type failoverResult struct {
-	pause  time.Duration // from the loss to the first acknowledged write that started after it
-	reads  int           // reads at "any" on the other nodes during and shortly after the loss
-	failed []string      // errors of failed reads
+	// pause is the time from the loss of the leader until a write that started after the loss was
+	// acknowledged.
+	pause time.Duration
+	// reads counts the checks at consistency "any" that the other nodes received around the loss.
+	reads int
+	// failed holds the errors of the checks that failed.
+	failed []string
 }
 
-// failoverResults are several measurements.
+// failoverResults holds the results of several losses of the leader.
 type failoverResults []failoverResult
 
 func (l failoverResults) pauses() []time.Duration {
@@ -61,8 +65,8 @@ func (l failoverResults) String() string {
 // writers is the number of clients that write during the loss.
 const writers = 8
 
-// loseLeader ends the leader with a signal under load, and restarts it after the
-// cluster has recovered.
+// loseLeader ends the leader with sig while clients write and read, and measures the effect on the
+// clients. It restarts the former leader after writes have resumed.
 func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResult, error) {
 	if err := retryUntil(ctx, func() error { return r.cluster.checkHealthy(ctx) }); err != nil {
 		return failoverResult{}, err
@@ -91,7 +95,8 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResul
 			reads, failed := c.readAny(load, n)
 			mu.Lock()
 			defer mu.Unlock()
-			l.reads, l.failed = l.reads+reads, append(l.failed, failed...)
+			l.reads += reads
+			l.failed = append(l.failed, failed...)
 		})
 	}
 	pause(ctx, time.Second)
@@ -112,8 +117,8 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResul
 	return l, r.cluster.start(leader)
 }
 
-// writeUntilLost writes registers one after another through changing nodes, and
-// reports the first acknowledged write that started after the loss.
+// writeUntilLost writes to a register until ctx ends. Once lost holds the time at which the leader
+// was lost, it sends on first the time at which a write that started later was acknowledged.
 func (c *client) writeUntilLost(ctx context.Context, lost *atomic.Int64, first chan<- timestamp) {
 	for n := 0; ctx.Err() == nil; n++ {
 		w := c.write(ctx, touch(registerTuple(c.number%registers, fmt.Sprintf("c%d-%d", c.number, n))))
@@ -127,7 +132,8 @@ func (c *client) writeUntilLost(ctx context.Context, lost *atomic.Int64, first c
 	}
 }
 
-// readAny reads at "any" from one node until ctx ends.
+// readAny sends checks at consistency "any" to n until ctx ends. It returns the number of checks
+// and the errors of those that failed.
 func (c *client) readAny(ctx context.Context, n *node) (reads int, failed []string) {
 	q := randomQuestion(c.rand)
 	for pause(ctx, 2*time.Millisecond) {

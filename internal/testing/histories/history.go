@@ -14,19 +14,19 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// timestamp is the time since the start of a history in nanoseconds, monotonic.
+// timestamp is the number of nanoseconds since the start of the history, on the monotonic clock.
 type timestamp int64
 
 // never is the end time of an operation without a known end.
 const never = timestamp(math.MaxInt64)
 
-// outcome is a client's knowledge about a write.
+// outcome says whether a write took effect, as far as its client knows.
 type outcome uint8
 
 const (
-	unknown outcome = iota // it may have taken effect, or still may
-	done                   // it took effect at a known revision
-	refused                // it did not and will not take effect
+	unknown outcome = iota // the write may have taken effect, or may still do so
+	done                   // the write took effect at a known revision
+	refused                // the write did not take effect and never will
 )
 
 func (o outcome) String() string { return [...]string{"unknown", "done", "refused"}[o] }
@@ -46,16 +46,16 @@ func (l level) String() string { return [...]string{"any", "at least", "exactly"
 // operation contains the common fields of all recorded operations.
 type operation struct {
 	client    int
-	node      string // the last node asked
-	call, ret timestamp
-	rev       uint64 // revision of the answer's view, or of a successful write
+	node      string    // the ID of the node that received the last attempt
+	call, ret timestamp // when the operation started and when it returned
+	rev       uint64    // the revision that the operation read or wrote
 }
 
 // update is one change of one tuple.
 type update struct {
 	key     tuple.Key
 	content content
-	create  bool // must fail if the tuple exists
+	create  bool // the update must fail if the tuple exists
 }
 
 // content is a tuple without its key. The zero value means that the tuple does not
@@ -67,9 +67,11 @@ type content struct {
 	expires int64
 }
 
-func contentOf(t tuple.Tuple) content { return content{true, t.Caveat, t.Context, t.Expires} }
+func contentOf(t tuple.Tuple) content {
+	return content{present: true, caveat: t.Caveat, context: t.Context, expires: t.Expires}
+}
 
-// of returns the tuple of key with content c.
+// of combines key and c into a tuple.
 func (c content) of(key tuple.Key) tuple.Tuple {
 	return tuple.Tuple{Object: key.Object, Relation: key.Relation, Subject: key.Subject, Caveat: c.caveat, Context: c.context, Expires: c.expires}
 }
@@ -84,11 +86,13 @@ func (c content) String() string {
 // write is one atomic write. It may have been sent several times.
 type write struct {
 	operation
-	request   *pb.WriteRequest
-	updates   []update
-	outcome   outcome
-	exists    bool // refused because a tuple exists, which reveals the state
-	abandoned bool // the client gave up
+	request *pb.WriteRequest
+	updates []update
+	outcome outcome
+	// exists is set if the write was refused because a tuple that it creates already exists.
+	exists bool
+	// abandoned is set if the client chose not to retry, so the outcome remains unknown.
+	abandoned bool
 }
 
 // read is the result of reading all registers.
@@ -99,14 +103,17 @@ type read struct {
 	values map[string]string
 }
 
-// checkResult is the answer to one question.
+// checkResult records one permission check and its answer.
 type checkResult struct {
 	operation
-	level    level
-	at       uint64
-	question graph.Question // including the time that the answer reports
+	level level
+	at    uint64 // revision of the token that was sent
+	// question is what was checked. Its Now field holds the decision time that the answer reported.
+	question graph.Question
 	decision pb.Decision
-	stale    time.Duration // maximum age of a replica's own answer; 0 = asked a node
+	// stale is the staleness limit of the replica that answered from its local copy. It is zero if a
+	// node answered.
+	stale time.Duration
 }
 
 // revision holds the changes of one revision, as reported by a watch.
@@ -115,14 +122,16 @@ type revision struct {
 	changes map[tuple.Key]content
 }
 
-// watchedChanges is what one watcher has received, beginning after first.
+// watchedChanges records the revisions that one watcher has received.
 type watchedChanges struct {
 	name      string
-	first     uint64
+	first     uint64 // the revision after which the watch began
 	revisions []revision
-	moves     int         // number of times it resumed on another node
-	seen      []timestamp // only subscribers: arrival time of each revision
-	ended     timestamp   // only subscribers: time when it stopped
+	moves     int // how often the watcher has reconnected
+	// seen holds the arrival time of each revision, and ended is the time when the watcher stopped.
+	// Only client.subscribe sets these two fields.
+	seen  []timestamp
+	ended timestamp
 }
 
 // statusReport is a node's status at one time.
@@ -147,7 +156,7 @@ type history struct {
 	statuses   []statusReport
 	tenants    []*ownTenant
 	backups    []*backupContent
-	violations []string // evident violations, in words
+	violations []string // broken guarantees that were noticed during the run
 }
 
 func (h *history) now() timestamp { return timestamp(time.Since(h.began)) }

@@ -26,9 +26,9 @@ type iamRun struct {
 	run
 	world iamWorld
 
-	mu      sync.Mutex  // guards the fields below
-	answers []iamAnswer // in order of arrival
-	acks    []ack       // of changes
+	mu      sync.Mutex // guards the fields below
+	answers []iamAnswer
+	acks    []ack
 }
 
 // iamAnswer is a recorded answer of Authorize.
@@ -42,18 +42,20 @@ type iamAnswer struct {
 	allowed           bool
 }
 
-// ack is the time when a change was acknowledged, and a revision that includes it.
+// ack records when a change was acknowledged, and a revision that includes the change.
 type ack struct {
 	at  timestamp
 	rev uint64
 }
 
-// as returns the context for a request of the first owner.
+// as returns a context that authenticates requests as the owner whom Initialize created. The
+// arguments in more are additional metadata, as pairs of key and value.
 func (w *iamWorld) as(ctx context.Context, more ...string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, append(more, "authorization", "Bearer "+w.owner)...)
 }
 
-// initialize initializes the IAM before faults are injected.
+// initialize sets up the IAM, logs in as its first owner and creates the resources of the test. It
+// must be called before faults are injected.
 func (r *iamRun) initialize(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
@@ -76,10 +78,13 @@ func (r *iamRun) initialize(ctx context.Context) error {
 		return err
 	}
 	w := &r.world
-	w.owner, w.cloud, w.folders = token.GetIamToken(), made.GetCloudId(), []string{made.GetFolderId()}
+	w.owner = token.GetIamToken()
+	w.cloud = made.GetCloudId()
+	w.folders = []string{made.GetFolderId()}
 	return r.populate(w.as(ctx), conn, made)
 }
 
+// populate creates a second folder, four service accounts, two groups and the custom role.
 func (r *iamRun) populate(ctx context.Context, conn *grpc.ClientConn, made *iamv1.InitializeResponse) error {
 	w := &r.world
 	folder := &rmpb.CreateFolderMetadata{}
@@ -145,6 +150,7 @@ func (w *iamWorld) resource(id string) *iamv1.Resource {
 	return folderOf(id)
 }
 
+// deltaOf returns a request that adds or removes one access binding.
 func deltaOf(role, kind, subject string, on *iamv1.Resource, add bool) *iamv1.UpdateAccessBindingsRequest {
 	action := iamv1.AccessBindingDelta_ACTION_REMOVE
 	if add {
@@ -161,7 +167,7 @@ type iamChange struct {
 	make func(ctx context.Context, conn *grpc.ClientConn, value bool, opts ...grpc.CallOption) error
 }
 
-// changes returns all possible changes.
+// changes registers every fact that clients may change in w.facts, and returns one change for each.
 func (w *iamWorld) changes() []iamChange {
 	var out []iamChange
 	add := func(name string, do func(context.Context, *grpc.ClientConn, bool, ...grpc.CallOption) error) {
@@ -204,12 +210,13 @@ func (w *iamWorld) changes() []iamChange {
 	return out
 }
 
-// changeFacts keeps toggling its own facts. If the outcome of a change is unknown,
-// it retries on another node with the same idempotency key.
-func (r *iamRun) changeFacts(ctx context.Context, c *client, own []iamChange) {
+// changeFacts sets random facts among changes to random values until ctx ends. No other client may
+// change the same facts. A failed request is retried on a random node with the same idempotency key.
+func (r *iamRun) changeFacts(ctx context.Context, c *client, changes []iamChange) {
 	known := r.base.rev
 	for pause(ctx, time.Duration(c.rand.IntN(30))*time.Millisecond) {
-		change, value := own[c.rand.IntN(len(own))], c.rand.IntN(5) < 2
+		change := changes[c.rand.IntN(len(changes))]
+		value := c.rand.IntN(5) < 2
 		change.fact.begin(known, value)
 		key, first := rand.Text(), true
 		for {
@@ -217,6 +224,8 @@ func (r *iamRun) changeFacts(ctx context.Context, c *client, own []iamChange) {
 			rev, err := r.try(ctx, c, n, change, value, key)
 			c.expect(change.fact.name, n, err)
 			if err == nil {
+				// A first attempt took effect exactly at rev. After a retry, an earlier attempt may have
+				// taken effect at any revision since the client's previous change.
 				after := known
 				if first {
 					after = rev - 1
@@ -225,7 +234,8 @@ func (r *iamRun) changeFacts(ctx context.Context, c *client, own []iamChange) {
 				known = rev
 				break
 			}
-			if first = false; !pause(ctx, 50*time.Millisecond) {
+			first = false
+			if !pause(ctx, 50*time.Millisecond) {
 				return
 			}
 		}
@@ -251,11 +261,12 @@ func (r *iamRun) try(ctx context.Context, c *client, n *node, change iamChange, 
 	r.tokens.add(c.rand, token{text, rev})
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.acks = append(r.acks, ack{r.history.now(), rev})
+	r.acks = append(r.acks, ack{at: r.history.now(), rev: rev})
 	return rev, nil
 }
 
-// checkAccess asks all nodes random questions at all levels.
+// checkAccess sends random Authorize requests to random nodes, at all consistency levels, and
+// records the answers until ctx ends.
 func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 	w := &r.world
 	for pause(ctx, time.Millisecond) {
@@ -293,20 +304,23 @@ func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 	}
 }
 
-// maxIAMStaleness is the maximum age of an answer at "any": the program's limit plus half
-// a second for scheduling delays.
+// maxIAMStaleness is the maximum age of an answer at consistency "any". It is the server's limit of
+// ten seconds plus half a second for scheduling delays.
 const maxIAMStaleness = timestamp(10*time.Second + 500*time.Millisecond)
 
-// check compares every answer with the oracle at its revision, and the revision with
-// the requested level. It returns the numbers of answers.
+// check records a violation for each answer that disagrees with the oracle or is older than its
+// consistency level permits. It returns how many answers were correctly allowed, how many were
+// correctly denied, and how many the oracle could not decide.
 func (r *iamRun) check() (allowed, denied, unsure int) {
 	slices.SortFunc(r.acks, func(a, b ack) int { return int(a.at - b.at) })
-	for i := 1; i < len(r.acks); i++ { // replace each by the newest revision acknowledged at that time
+	// Make each entry hold the newest revision that had been acknowledged by its time.
+	for i := 1; i < len(r.acks); i++ {
 		r.acks[i].rev = max(r.acks[i].rev, r.acks[i-1].rev)
 	}
 	for _, a := range r.answers {
 		want := r.world.has(a.account, a.name, a.on, a.rev)
-		if a.account == r.world.accounts[3] && a.rev >= r.base.rev { // it has no rights before
+		// The last account has only the custom role, which it received at the base revision.
+		if a.account == r.world.accounts[3] && a.rev >= r.base.rev {
 			want = r.world.permits(a.name, a.rev)
 		}
 		switch {
@@ -326,7 +340,8 @@ func (r *iamRun) check() (allowed, denied, unsure int) {
 	return allowed, denied, unsure
 }
 
-// tooOld returns why an answer's revision does not satisfy the request, or "".
+// tooOld explains why the revision of a does not satisfy the requested consistency level. It
+// returns "" if the revision is acceptable.
 func (r *iamRun) tooOld(a iamAnswer) string {
 	newest := func(at timestamp) uint64 {
 		i, _ := slices.BinarySearchFunc(r.acks, at, func(x ack, at timestamp) int { return int(x.at - at) })

@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// truth is the knowledge about a fact at a revision.
+// truth says whether a fact holds at some revision: yes, no or maybe.
 type truth uint8
 
 const (
@@ -17,15 +17,16 @@ const (
 	maybe // a change whose revision is unknown may have taken effect
 )
 
-// transition is one change of a fact. It took effect after the revision after, and no
-// later than upTo.
+// transition is one change of a fact. The exact revision of the change may be unknown, but it lies
+// in the interval (after, upTo].
 type transition struct {
 	after, upTo uint64
 	value       bool
 }
 
-// fact is a binding, a membership or the permissions of a custom role. Only one
-// client changes it.
+// A fact is a true-or-false statement about the IAM's state: that an access binding exists, that an
+// account is in a group, or that the custom role has a certain permission. Each fact is changed by
+// only one client.
 type fact struct {
 	name string
 
@@ -33,13 +34,14 @@ type fact struct {
 	transitions []transition // guarded by mu
 }
 
-// begin records the start of a change, end its success.
+// begin records that a client is about to set f to value, at some revision greater than after.
 func (f *fact) begin(after uint64, value bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.transitions = append(f.transitions, transition{after, math.MaxUint64, value})
+	f.transitions = append(f.transitions, transition{after: after, upTo: math.MaxUint64, value: value})
 }
 
+// end records that the change started by begin took effect at a revision in (after, upTo].
 func (f *fact) end(after, upTo uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -47,7 +49,7 @@ func (f *fact) end(after, upTo uint64) {
 	t.after, t.upTo = after, upTo
 }
 
-// at returns the knowledge about the fact at a revision.
+// at returns whether f holds at revision rev, or maybe if that is not known.
 func (f *fact) at(rev uint64) truth {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -66,7 +68,7 @@ func (f *fact) at(rev uint64) truth {
 	return no
 }
 
-// and is "and", either is "or".
+// and is the conjunction of three-valued logic.
 func and(a, b truth) truth {
 	switch {
 	case a == no || b == no:
@@ -77,6 +79,7 @@ func and(a, b truth) truth {
 	return maybe
 }
 
+// or is the disjunction of three-valued logic.
 func or(a, b truth) truth {
 	switch {
 	case a == yes || b == yes:
@@ -90,20 +93,22 @@ func or(a, b truth) truth {
 // iamWorld describes the data of an IAM history: accounts with roles on folders and
 // on the cloud, granted directly or through groups, and a custom role.
 type iamWorld struct {
-	owner    string // IAM token
+	owner    string // the IAM token of the first owner
 	cloud    string
 	folders  []string
 	accounts []string
 	groups   []string
-	custom   string // ID of a custom role that only the last account has, on the first folder
+	// custom is the ID of the custom role. Only the last account has it, on the first folder.
+	custom string
 
-	facts map[string]*fact // by name
+	// facts maps the name of each fact to the fact.
+	facts map[string]*fact
 }
 
-// iamRoles are the roles that are granted. Each includes the previous ones.
+// iamRoles lists the predefined roles that clients grant. Each role includes the roles before it.
 var iamRoles = []string{"viewer", "editor"}
 
-// customOf holds the two permissions that the custom role alternates between.
+// customOf maps the value of customFact to the one permission that the custom role then has.
 var customOf = map[bool]string{true: "compute.instances.get", false: "compute.disks.get"}
 
 func bindingFact(role, subject, resource string) string {
@@ -114,12 +119,13 @@ func memberFact(account, group string) string { return fmt.Sprintf("%s in %s", a
 
 const customFact = "the custom role"
 
-// has is the oracle: it returns whether an account has a role on a folder at a
-// revision.
+// has returns whether account should have role on folder at revision rev. It is the oracle for the
+// predefined roles.
 func (w *iamWorld) has(account, role, folder string, rev uint64) truth {
 	out, included := no, false
 	for _, r := range iamRoles {
-		if included = included || r == role; !included {
+		included = included || r == role
+		if !included {
 			continue
 		}
 		for _, on := range []string{folder, w.cloud} {
@@ -132,11 +138,11 @@ func (w *iamWorld) has(account, role, folder string, rev uint64) truth {
 	return out
 }
 
-// permits is the oracle for the permission of the custom role.
+// permits returns whether the custom role should contain permission at revision rev.
 func (w *iamWorld) permits(permission string, rev uint64) truth {
 	first := w.fact(customFact, rev)
 	if permission == customOf[false] && first != maybe {
-		first = yes - first
+		first = yes - first // swaps yes and no
 	}
 	return first
 }

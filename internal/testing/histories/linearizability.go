@@ -15,16 +15,18 @@ type registerInput struct {
 	register string
 	write    bool
 	create   bool
-	value    string // "" = absent; the value after a write
+	// value is the value that a write stores. A deletion stores "".
+	value string
 }
 
 // registerOutput is the result of an operation.
 type registerOutput struct {
-	value  string // of a read
-	exists bool   // a create failed because the register exists
+	value  string // the value that a read returned
+	exists bool   // set if a create failed because the register exists
 }
 
-// register is the model of one register. Its state is the value.
+// register tells porcupine how a register behaves. The state is the register's value, or "" if the
+// register does not exist.
 var register = porcupine.Model{
 	Partition: func(all []porcupine.Operation) [][]porcupine.Operation {
 		by := map[string][]porcupine.Operation{}
@@ -54,20 +56,20 @@ var register = porcupine.Model{
 	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v -> %+v", input, output) },
 }
 
-// linearizeTimeout limits the search for a linearization. A search that takes longer is not
-// a finding, because all operations are also compared with the revisions.
+// linearizeTimeout limits the search for a linearization. A timeout does not fail the test, because
+// the other checks still verify the order of all operations by their revisions.
 const linearizeTimeout = 20 * time.Second
 
-// notLinearizable searches for a linearization of the writes and the reads at latest
-// for each register with porcupine. It does not use revisions.
+// notLinearizable returns a finding if the writes to a register and the reads at consistency
+// "latest" cannot be put into one valid order. It uses porcupine and ignores revisions, so it does
+// not rely on the order that the server reports.
 func (v *verifier) notLinearizable() []string {
 	var all []porcupine.Operation
 	seen := v.firstSeen()
 	for _, w := range v.history.writes {
 		for _, o := range v.registerWrites(w) {
-			// A value that was read had been written by then. That narrows the
-			// search, because a write with an unknown outcome would otherwise never
-			// end.
+			// A write must have taken effect by the time its value was first read. Ending the write there
+			// narrows the search, because a write with an unknown outcome has no end time.
 			if at, ok := seen[o.Input.(registerInput).value]; ok {
 				o.Return = min(o.Return, max(int64(at), o.Call))
 			}
@@ -93,8 +95,8 @@ func (v *verifier) notLinearizable() []string {
 	return nil
 }
 
-// firstSeen returns the end time of the first read of each value. Every value is
-// written once.
+// firstSeen maps each register value to the earliest time at which a read returned it. No two
+// writes use the same value.
 func (v *verifier) firstSeen() map[string]timestamp {
 	seen := map[string]timestamp{}
 	for _, r := range v.history.reads {
@@ -107,8 +109,8 @@ func (v *verifier) firstSeen() map[string]timestamp {
 	return seen
 }
 
-// registerWrites converts w to operations on registers. It omits writes with an
-// unknown outcome that no revision contains, because they may take effect later.
+// registerWrites converts w to porcupine operations, one for each register that w updates. It omits
+// an update whose outcome is unknown and whose value appears in no revision.
 func (v *verifier) registerWrites(w *write) []porcupine.Operation {
 	var out []porcupine.Operation
 	if w.outcome == refused && !w.exists {

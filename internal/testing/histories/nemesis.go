@@ -26,15 +26,22 @@ type nemesis struct {
 	injected []string // injected faults, in order
 }
 
-// A fault is something that can go wrong. It lasts as long as hold and
-// leaves a cluster that can recover without help.
+// A fault is one kind of failure that a nemesis can inject.
 type fault struct {
-	name       string
-	possible   func(*cluster) bool // nil = always
-	inject     func(*nemesis, context.Context, *node) error
-	leader     bool // n must be the leader; skipped if there is none
-	net        bool // affects only the network, so it can overlap with faults of processes
-	byNameOnly bool // too slow for random selection; only used by name
+	name string
+	// possible reports whether a cluster supports the fault. If it is nil, every cluster does.
+	possible func(*cluster) bool
+	// inject causes the fault on a node, lets it last for a while and then undoes it, so that the
+	// cluster can recover by itself.
+	inject func(*nemesis, context.Context, *node) error
+	// leader directs the fault at the leader instead of a random node. The fault is skipped while
+	// there is no leader.
+	leader bool
+	// net marks faults that leave the processes running, such as network cuts, delays and wrong
+	// clocks. A second nemesis injects them, so they overlap with the other faults.
+	net bool
+	// byNameOnly marks faults that take so long that they run only if a test names them.
+	byNameOnly bool
 }
 
 // faults are all faults that a nemesis can inject.
@@ -89,8 +96,8 @@ func canSplit(c *cluster) bool      { return c.net.canCut() && len(c.nodes) > 3 
 func hasFaultHooks(c *cluster) bool { return c.program.faulty }
 func canJoin(c *cluster) bool       { return len(c.nodes) >= 3 }
 
-// selectFaults returns the named faults (all if there are no names) that are possible in
-// the cluster.
+// selectFaults returns the named faults that c supports. Without names, it returns all faults that
+// c supports, except those marked byNameOnly.
 func selectFaults(c *cluster, names ...string) []fault {
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
 		if len(names) == 0 && f.byNameOnly || len(names) > 0 && !slices.Contains(names, f.name) {
@@ -100,7 +107,8 @@ func selectFaults(c *cluster, names ...string) []fault {
 	})
 }
 
-// injectFaults injects random faults until ctx ends, and then repairs the cluster.
+// injectFaults injects random faults from some, one at a time, until ctx ends. It undoes the last
+// fault before it returns.
 func (m *nemesis) injectFaults(ctx context.Context, some []fault) error {
 	for len(some) > 0 && pause(ctx, m.pauseLength()) {
 		if err := m.inject(ctx, some[m.rand.IntN(len(some))]); err != nil {
@@ -113,7 +121,8 @@ func (m *nemesis) injectFaults(ctx context.Context, some []fault) error {
 func (m *nemesis) inject(ctx context.Context, f fault) error {
 	n := m.cluster.nodes[m.rand.IntN(len(m.cluster.nodes))]
 	if f.leader {
-		if n = m.cluster.leader(ctx); n == nil {
+		n = m.cluster.leader(ctx)
+		if n == nil {
 			return nil
 		}
 	}
@@ -127,7 +136,7 @@ func (m *nemesis) inject(ctx context.Context, f fault) error {
 	return nil
 }
 
-// randomDuration returns a random duration between two numbers of milliseconds.
+// randomDuration returns a random duration of at least lo and less than hi milliseconds.
 func (m *nemesis) randomDuration(lo, hi int) time.Duration {
 	return time.Duration(lo+m.rand.IntN(hi-lo)) * time.Millisecond
 }
@@ -140,7 +149,7 @@ func (m *nemesis) pauseLength() time.Duration {
 	return m.randomDuration(300, 1500)
 }
 
-// hold waits for the duration of a fault.
+// hold lets a fault last for a random time of up to a few seconds, or until ctx ends.
 func (m *nemesis) hold(ctx context.Context) {
 	hi := 4000
 	if m.rapid {
@@ -178,17 +187,18 @@ func (m *nemesis) moveAll(_ context.Context, _ *node) error {
 	})
 }
 
-// endAll applies first to all nodes, kills them, applies then, and restarts them.
-func (m *nemesis) endAll(first, then func(*node) error) error {
+// endAll kills all nodes and then restarts them, both in random order. It calls beforeKill on each
+// node just before killing it, and afterExit once the node's process has ended.
+func (m *nemesis) endAll(beforeKill, afterExit func(*node) error) error {
 	var err error
 	for _, i := range m.rand.Perm(len(m.cluster.nodes)) {
 		n := m.cluster.nodes[i]
 		n.expectExit()
-		err = errors.Join(err, first(n), n.signal(syscall.SIGKILL, true))
+		err = errors.Join(err, beforeKill(n), n.signal(syscall.SIGKILL, true))
 	}
 	for _, n := range m.cluster.nodes {
 		n.end(nodeTimeout)
-		err = errors.Join(err, then(n))
+		err = errors.Join(err, afterExit(n))
 	}
 	for _, i := range m.rand.Perm(len(m.cluster.nodes)) {
 		err = errors.Join(err, m.cluster.start(m.cluster.nodes[i]))
@@ -196,6 +206,7 @@ func (m *nemesis) endAll(first, then func(*node) error) error {
 	return err
 }
 
+// losePower simulates a power loss on n, which loses the data that n has not synced, and restarts n.
 func (m *nemesis) losePower(_ context.Context, n *node) error {
 	n.expectExit()
 	if err := errors.Join(n.breakDisk(), n.kill(), n.repairDisk()); err != nil {
@@ -208,6 +219,7 @@ func (m *nemesis) losePowerOfAll(_ context.Context, _ *node) error {
 	return m.endAll((*node).breakDisk, (*node).repairDisk)
 }
 
+// stopFor suspends the process of n for a while.
 func (m *nemesis) stopFor(ctx context.Context, n *node) error {
 	if err := n.signal(syscall.SIGSTOP, false); err != nil {
 		return err
@@ -225,10 +237,13 @@ func (m *nemesis) endAndStart(_ context.Context, n *node) error {
 	return m.cluster.start(n)
 }
 
+// cutFor applies the cuts for a random time. See cutWhile for their format.
 func (m *nemesis) cutFor(ctx context.Context, cuts ...[2][]int) error {
 	return m.cutWhile(func() { m.hold(ctx) }, cuts...)
 }
 
+// cutWhile applies the cuts, calls wait and heals the network. Each cut is a pair of lists of node
+// indexes, and drops the packets from the nodes in the first list to the nodes in the second.
 func (m *nemesis) cutWhile(wait func(), cuts ...[2][]int) error {
 	for _, c := range cuts {
 		if err := m.cluster.net.cut(c[0], c[1]); err != nil {
@@ -256,13 +271,14 @@ func (m *nemesis) cutOutgoing(ctx context.Context, n *node) error {
 	return m.cutFor(ctx, [2][]int{{n.index}, m.otherIndexes(n)})
 }
 
-// rejectAll cuts n off behind a firewall that refuses connections. The others take it for
-// dead and replace it, before it notices.
+// rejectAll puts n behind a firewall that refuses the connections of all other nodes. They conclude
+// that n is dead and elect a new leader before n notices.
 func (m *nemesis) rejectAll(ctx context.Context, n *node) error {
 	return m.rejectFor(ctx, n, m.otherIndexes(n))
 }
 
-// rejectMajority leaves n one follower, which is cut off from the others, too.
+// rejectMajority makes n refuse the connections of all other nodes but one. That one follower
+// receives no packets from the refused nodes either.
 func (m *nemesis) rejectMajority(ctx context.Context, n *node) error {
 	rest := m.otherIndexes(n)
 	m.rand.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
@@ -272,12 +288,14 @@ func (m *nemesis) rejectMajority(ctx context.Context, n *node) error {
 	return m.rejectFor(ctx, n, rest[1:])
 }
 
-// rejectOne separates n from one other node, which takes it for dead.
+// rejectOne makes n refuse the connections of one other node, which concludes that n is dead.
 func (m *nemesis) rejectOne(ctx context.Context, n *node) error {
 	rest := m.otherIndexes(n)
 	return m.rejectFor(ctx, n, rest[m.rand.IntN(len(rest)):][:1])
 }
 
+// rejectFor makes connections from the rejected nodes to n fail at once, and drops the packets in
+// the other direction, for a random time.
 func (m *nemesis) rejectFor(ctx context.Context, n *node, rejected []int) error {
 	if err := m.cluster.net.reject(rejected, n.index); err != nil {
 		return err
@@ -289,8 +307,8 @@ func (m *nemesis) cutPair(ctx context.Context, n *node) error {
 	return m.cutFor(ctx, m.somePair(n)...)
 }
 
-// cutPairLong separates two nodes for much longer than the staleness limit of
-// "any".
+// cutPairLong separates n from a random other node for about 20 seconds, which is twice the
+// staleness limit of consistency "any".
 func (m *nemesis) cutPairLong(ctx context.Context, n *node) error {
 	return m.cutWhile(func() { pause(ctx, m.randomDuration(18_000, 22_000)) }, m.somePair(n)...)
 }
@@ -309,15 +327,15 @@ func (m *nemesis) split(ctx context.Context, _ *node) error {
 	return m.cutFor(ctx, [2][]int{one, other}, [2][]int{other, one})
 }
 
-// splitButOne separates two halves that can both still reach one node.
+// splitButOne splits the cluster into two halves and one node that both halves can still reach.
 func (m *nemesis) splitButOne(ctx context.Context, _ *node) error {
 	order := m.rand.Perm(len(m.cluster.nodes))[1:]
 	one, other := order[:len(order)/2], order[len(order)/2:]
 	return m.cutFor(ctx, [2][]int{one, other}, [2][]int{other, one})
 }
 
-// freeze stops n for longer than the staleness limit of "any" and cuts it off before
-// it resumes.
+// freeze suspends n for longer than the staleness limit of consistency "any". It cuts n off from
+// the other nodes before resuming it, so that n wakes up with stale data and cannot catch up.
 func (m *nemesis) freeze(ctx context.Context, n *node) error {
 	if err := n.signal(syscall.SIGSTOP, false); err != nil {
 		return err
@@ -358,8 +376,8 @@ func (m *nemesis) removeMember(ctx context.Context, n *node) error {
 	return err
 }
 
-// demoteFor takes n's vote for a while. The request may be refused, or take effect after
-// an error.
+// demoteFor makes n a non-voter for a while and then promotes it again. An error of the demotion is
+// only logged, because the cluster may refuse it or apply it in spite of the error.
 func (m *nemesis) demoteFor(ctx context.Context, n *node) error {
 	anyNode := func() pb.ClusterServiceClient {
 		return pb.NewClusterServiceClient(m.cluster.conns[m.rand.IntN(len(m.cluster.nodes))])
@@ -378,7 +396,8 @@ func (m *nemesis) demoteFor(ctx context.Context, n *node) error {
 	})
 }
 
-// transfer requests a random new leader. The request may be refused.
+// transfer asks a random node to make n the leader. An error is only logged, because the cluster
+// may refuse the transfer.
 func (m *nemesis) transfer(ctx context.Context, n *node) error {
 	asked := m.rand.IntN(len(m.cluster.nodes))
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)

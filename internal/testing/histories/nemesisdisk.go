@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// enableFault creates a file in the control directory of n.
+// enableFault turns on the named hook of package faulty in n, by creating a file in n's control
+// directory. The text is the hook's argument.
 func (m *nemesis) enableFault(n *node, name, text string) error {
 	return os.WriteFile(filepath.Join(n.control(), name), []byte(text), 0o600)
 }
@@ -27,8 +28,8 @@ func (m *nemesis) slowDisk(ctx context.Context, n *node) error {
 	return m.disableFault(n, "slow")
 }
 
-// slowNetwork delays the votes for n, and votes and entries sent to n, but not
-// heartbeats.
+// slowNetwork delays n's vote requests, as well as the vote requests and log entries that other
+// nodes send to n. Heartbeats are not delayed.
 func (m *nemesis) slowNetwork(ctx context.Context, n *node) error {
 	control := func(o *node) (name, text string) {
 		if o == n {
@@ -42,7 +43,8 @@ func (m *nemesis) slowNetwork(ctx context.Context, n *node) error {
 			return err
 		}
 	}
-	pause(ctx, m.randomDuration(4000, 10_000)) // one or two elections
+	// Wait long enough for one or two elections.
+	pause(ctx, m.randomDuration(4000, 10_000))
 	var err error
 	for _, o := range m.cluster.nodes {
 		name, _ := control(o)
@@ -51,8 +53,8 @@ func (m *nemesis) slowNetwork(ctx context.Context, n *node) error {
 	return err
 }
 
-// breakDisk makes the next write of the log report an error after it has succeeded.
-// The node must exit.
+// breakDisk makes n's next write to its Raft log report an error although the data was written. The
+// node is expected to exit, and is then restarted.
 func (m *nemesis) breakDisk(ctx context.Context, n *node) error {
 	n.expectExit()
 	if err := m.enableFault(n, "sync-error", ""); err != nil {
@@ -68,7 +70,8 @@ func (m *nemesis) breakDisk(ctx context.Context, n *node) error {
 // restartIfExited restarts n if its process has ended.
 func (m *nemesis) restartIfExited(n *node) error {
 	l := n.current()
-	pause(context.Background(), 200*time.Millisecond) // a failed node may be about to exit
+	// Give a node that has just failed some time to exit.
+	pause(context.Background(), 200*time.Millisecond)
 	select {
 	case <-l.ended:
 		n.end(0)
@@ -79,8 +82,8 @@ func (m *nemesis) restartIfExited(n *node) error {
 	}
 }
 
-// fillDisk uses all free space of n's disk. The node may keep serving reads, or
-// exit.
+// fillDisk fills n's disk for a while. The node may keep serving reads, or it may exit, in which
+// case it is restarted.
 func (m *nemesis) fillDisk(ctx context.Context, n *node) error {
 	n.expectExit()
 	if err := n.fill(); err != nil {
@@ -93,8 +96,8 @@ func (m *nemesis) fillDisk(ctx context.Context, n *node) error {
 	return m.restartIfExited(n)
 }
 
-// breakFiles makes every operation on n's file system fail. The node must exit
-// unless it has nothing to write. Data that were not synced are lost.
+// breakFiles makes every operation on n's file system fail for a while, and then kills and restarts
+// n. The node may exit earlier by itself. Data that it had not synced is lost.
 func (m *nemesis) breakFiles(ctx context.Context, n *node) error {
 	n.expectExit()
 	if err := n.breakDisk(); err != nil {
@@ -107,7 +110,8 @@ func (m *nemesis) breakFiles(ctx context.Context, n *node) error {
 	return m.cluster.start(n)
 }
 
-// lag delays commits on n, by less than the timeout of clients.
+// lag delays the log entries that are sent to n, so that n falls behind. The delay is shorter than
+// the clients' timeout.
 func (m *nemesis) lag(ctx context.Context, n *node) error {
 	var err error
 	for _, i := range m.otherIndexes(n) {
@@ -120,10 +124,10 @@ func (m *nemesis) lag(ctx context.Context, n *node) error {
 	return err
 }
 
-// maxClockError is the maximum error of a clock.
+// maxClockError limits how far a simulated wrong clock is ahead or behind.
 const maxClockError = 20 * time.Second
 
-// setClock makes n's clock jump and return.
+// setClock shifts n's clock by a random offset for a while.
 func (m *nemesis) setClock(ctx context.Context, n *node) error {
 	if err := m.enableFault(n, "clock", m.randomDuration(-int(maxClockError.Milliseconds()), int(maxClockError.Milliseconds())).String()); err != nil {
 		return err
@@ -132,10 +136,10 @@ func (m *nemesis) setClock(ctx context.Context, n *node) error {
 	return m.disableFault(n, "clock")
 }
 
-// tearLog damages the end of the log of a killed node. The node must refuse to
-// start, or recover. If it refuses, it returns with an empty disk and a new ID.
+// tearLog kills n, damages its Raft log and restarts it. The node must either recover or refuse to
+// start. If it refuses, tearLog replaces it with a node that has an empty disk and a new ID.
 func (m *nemesis) tearLog(ctx context.Context, n *node) error {
-	// A majority must never lose its disks.
+	// Damage a log only while all nodes are healthy, so that a majority never loses its data.
 	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
 		return nil
 	}
@@ -150,7 +154,7 @@ func (m *nemesis) tearLog(ctx context.Context, n *node) error {
 	}
 	n.expectExit()
 	life := n.current()
-	// Do not stop when ctx ends: a node that refuses later would never be replaced.
+	// Keep waiting even if ctx ends. Otherwise a node that exits later would never be replaced.
 	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), nodeTimeout)
 	defer cancel()
 	err := retryUntil(wait, func() error {
@@ -171,7 +175,7 @@ func (m *nemesis) tearLog(ctx context.Context, n *node) error {
 	}
 }
 
-// pageSize is the page size of the log's file.
+// pageSize is the page size of the file that holds the Raft log.
 const pageSize = 4096
 
 // damage truncates the used part of a file, or overwrites its end or one used page
@@ -182,7 +186,8 @@ func (m *nemesis) damage(name string) error {
 		return err
 	}
 	end := len(content)
-	for end > 0 && content[end-1] == 0 { // the file is preallocated
+	// The file is preallocated, so its used part ends before the trailing zeros.
+	for end > 0 && content[end-1] == 0 {
 		end--
 	}
 	size := min(end, 1+m.rand.IntN(8*pageSize))

@@ -12,24 +12,26 @@ import (
 	"time"
 )
 
-// A network connects sandboxes with a switch and can cut them off from each other. A cut
-// drops packets silently, like a broken cable. Clients are at the hub, which is
-// never cut off.
+// A network connects sandboxes through a virtual switch and can cut them off from each other. A cut
+// drops packets silently, like a broken cable.
 type network struct {
-	hub       *sandbox // nil = all sandboxes use loopback, and cuts are impossible
+	// hub holds the switch. Clients connect from there, so they are never cut off. If hub is nil, all
+	// sandboxes share the loopback interface and cuts are impossible.
+	hub       *sandbox
 	sandboxes []*sandbox
 	cuts      map[cut]bool
 	rejects   map[cut]bool
 }
 
-// cut drops packets from one sandbox to another. Both are indexes into network.sandboxes.
+// A cut is one blocked direction between two sandboxes. Its fields are indexes into
+// network.sandboxes.
 type cut struct{ from, to int }
 
 const netMask = "24"
 
-// loopback returns a network of n sandboxes without cuts. Each has a random loopback
-// address, so that no other program takes the ports of a stopped node: outgoing
-// connections use ports of 127.0.0.1.
+// loopback returns a network of n sandboxes that cannot be cut. Each sandbox gets a random loopback
+// address instead of 127.0.0.1, where the outgoing connections of other programs could take the
+// ports of a stopped node.
 func loopback(n int) (*network, error) {
 	w := &network{cuts: map[cut]bool{}}
 	for range n {
@@ -63,6 +65,7 @@ func separate(n int) (*network, error) {
 	return w, nil
 }
 
+// attach creates sandbox i and connects it to the switch.
 func (w *network) attach(i int) error {
 	s, err := newSandbox(fmt.Sprintf("10.9.0.%d", i+1), syscall.CLONE_NEWNET|syscall.CLONE_NEWNS)
 	if err != nil {
@@ -72,8 +75,7 @@ func (w *network) attach(i int) error {
 	err = runAll(s, "ip link set lo up",
 		fmt.Sprintf("ip link add eth0 type veth peer name port%d netns %d", i, w.hub.tid),
 		"ip link set eth0 up", "ip addr add "+s.ip+"/"+netMask+" dev eth0",
-		// the rule that drops packets must precede the one that delivers them
-		// locally
+		// Move the rule for local delivery back, so that the rules that drop packets come before it.
 		"ip rule add pref 1000 table local", "ip rule del pref 0")
 	if err != nil {
 		return err
@@ -110,8 +112,8 @@ func (w *network) cut(from, to []int) error {
 	return nil
 }
 
-// reject makes the connections from each sandbox in from to the sandbox to fail at once,
-// like a firewall that answers with resets.
+// reject makes connections fail at once, like a firewall that answers with resets. It affects the
+// connections that the sandboxes listed in from open to the sandbox with index to.
 func (w *network) reject(from []int, to int) error {
 	for _, f := range from {
 		if err := w.changeReject("add", cut{f, to}); err != nil {
@@ -122,8 +124,9 @@ func (w *network) reject(from []int, to int) error {
 	return nil
 }
 
-// changeReject adds or deletes a route that ends at the sender, where nothing listens on the
-// receiver's address. A rule keeps the sender from answering ARP requests for it.
+// changeReject starts (verb "add") or stops (verb "del") refusing the connections described by c.
+// It routes the receiver's address to the sender's own loopback interface, where nothing listens.
+// An additional rule keeps the sender from answering ARP requests for that address.
 func (w *network) changeReject(verb string, c cut) error {
 	from, to := w.sandboxes[c.from], w.sandboxes[c.to]
 	commands := []string{
@@ -153,10 +156,10 @@ func (w *network) heal() error {
 	return nil
 }
 
-// dialTimeout limits connection attempts of clients. All nodes are local.
+// dialTimeout limits a client's attempt to connect. It is short because all nodes are local.
 const dialTimeout = 2 * time.Second
 
-// dial connects a client at the hub.
+// dial opens a client connection to addr, from the hub if there is one.
 func (w *network) dial(ctx context.Context, addr string) (net.Conn, error) {
 	d := net.Dialer{Timeout: dialTimeout}
 	if w.hub == nil {

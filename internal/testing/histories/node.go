@@ -24,10 +24,12 @@ import (
 type node struct {
 	index   int // index in cluster.nodes and network.sandboxes
 	sandbox *sandbox
-	grpc    string       // HOST:PORT for clients; see at
-	raft    string       // HOST:PORT for other nodes; see at
-	dir     string       // directory of data, log and control files, as the node sees it
-	moves   atomic.Int64 // number of address changes
+	// grpc is the address for clients and raft is the address for other nodes, as first assigned.
+	// The method at returns the current addresses.
+	grpc  string
+	raft  string
+	dir   string       // holds the data, the log and the control files
+	moves atomic.Int64 // how often the node has changed its addresses
 
 	// program is the path of the node's binary, if it differs from that of the cluster.
 	program string
@@ -36,7 +38,7 @@ type node struct {
 
 	mu      sync.Mutex // guards the fields below
 	id      string
-	process *processRun // nil = not started
+	process *processRun // nil while the node is not started
 }
 
 // A processRun is one run of a node's process.
@@ -44,11 +46,11 @@ type processRun struct {
 	cmd          *exec.Cmd
 	ended        chan struct{} // closed after the process has ended
 	exitExpected bool          // the process is expected to end; guarded by node.mu
-	stopped      bool          // by SIGSTOP; guarded by node.mu
+	stopped      bool          // the process is suspended by SIGSTOP; guarded by node.mu
 }
 
-// at returns the current form of one of the node's addresses. Each address change
-// uses another port, below the range that the kernel assigns to clients.
+// at translates one of the node's original addresses to its current address. Each move adds one to
+// the port, modulo 1,000, so that it stays below the range of ephemeral ports.
 func (n *node) at(addr string) string {
 	host, text, _ := net.SplitHostPort(addr)
 	port, _ := strconv.Atoi(text)
@@ -69,15 +71,15 @@ func (n *node) rename(id string) {
 	n.id = id
 }
 
-// disk is the mount point of the node's own disk, if it has one.
+// disk returns the mount point of the node's own disk, or a plain directory if it has no disk.
 func (n *node) disk() string    { return filepath.Join(n.dir, "disk") }
 func (n *node) dataDir() string { return filepath.Join(n.disk(), "data") }
 func (n *node) logFile() string { return filepath.Join(n.dir, "log") }
 
-// control is the directory for fault requests. See package faulty.
+// control returns the directory in which files turn on the hooks of package faulty.
 func (n *node) control() string { return filepath.Join(n.dir, "control") }
 
-// start starts the process.
+// start runs binary in the node's sandbox and appends its output to the node's log file.
 func (n *node) start(binary string, args, env []string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -104,14 +106,15 @@ func (n *node) start(binary string, args, env []string) error {
 	return nil
 }
 
-// current returns the current run, nil if there is none.
+// current returns the node's process, or nil if the node is not started.
 func (n *node) current() *processRun {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.process
 }
 
-// signal sends sig to the process. expectExit says whether it is expected to end.
+// signal sends sig to the node's process. If expectExit is set, the end of the process is no longer
+// reported as a violation.
 func (n *node) signal(sig syscall.Signal, expectExit bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -136,18 +139,18 @@ func (n *node) expectExit() {
 	}
 }
 
-// isRunning reports whether the process is running.
+// isRunning reports whether the node has been started and is not suspended.
 func (n *node) isRunning() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.process != nil && !n.process.stopped
 }
 
-// nodeTimeout limits every wait for a node. Machines that run tests can be busy.
+// nodeTimeout limits every wait for a node. It is generous because test machines can be busy.
 const nodeTimeout = 2 * time.Minute
 
-// end waits for the process to end, kills it after some time, and returns its exit
-// status, or -1 after a signal.
+// end waits for the node's process to exit, and kills it if it is still running after wait. It
+// returns the exit status, which is -1 if a signal ended the process.
 func (n *node) end(wait time.Duration) int {
 	l := n.current()
 	if l == nil {
@@ -165,7 +168,7 @@ func (n *node) end(wait time.Duration) int {
 	return l.cmd.ProcessState.ExitCode()
 }
 
-// kill sends SIGKILL.
+// kill sends SIGKILL to the node's process and waits until it has ended.
 func (n *node) kill() error {
 	if err := n.signal(syscall.SIGKILL, true); err != nil {
 		return err
@@ -174,7 +177,7 @@ func (n *node) kill() error {
 	return nil
 }
 
-// unexpectedExit describes an unexpected end of the process, or returns "".
+// unexpectedExit returns a description if the node's process has ended unexpectedly, and otherwise "".
 func (n *node) unexpectedExit() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -228,11 +231,11 @@ func retryUntil(ctx context.Context, f func() error) error {
 	}
 }
 
-// others returns the indexes of all nodes except the given ones.
-func others(n int, but ...int) []int {
+// others returns the indexes from 0 to n-1 that are not listed in except.
+func others(n int, except ...int) []int {
 	var out []int
 	for i := range n {
-		if !slices.Contains(but, i) {
+		if !slices.Contains(except, i) {
 			out = append(out, i)
 		}
 	}

@@ -16,11 +16,11 @@ type program struct {
 	faulty bool // built with the tag "faults"
 }
 
-// builder builds each variant of the program once.
+// builder builds pemba with and without fault hooks, at most once each.
 type builder struct {
 	mu    sync.Mutex
-	dir   string // "" = nothing built yet
-	built map[bool]string
+	dir   string          // temporary directory of the binaries; empty before the first build
+	built map[bool]string // maps the argument of build to the path of the binary
 }
 
 var builds builder
@@ -37,10 +37,12 @@ func (b *builder) build(faulty bool) (program, error) {
 		if err != nil {
 			return program{}, err
 		}
-		b.dir, b.built = dir, map[bool]string{}
+		b.dir = dir
+		b.built = map[bool]string{}
 	}
 	path := filepath.Join(b.dir, fmt.Sprintf("pemba-%v", faulty))
-	args := []string{"build", "-ldflags", "-s -w", "-o", path} // skipping debug information halves the time to link
+	// Leaving out debug information halves the time to link.
+	args := []string{"build", "-ldflags", "-s -w", "-o", path}
 	if faulty {
 		args = append(args, "-tags", "faults")
 	}

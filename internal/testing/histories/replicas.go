@@ -14,16 +14,18 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// replicaStaleness is the maximum age of answers from a replica. Many faults last longer.
+// replicaStaleness is the staleness limit of the replicas. It is shorter than many faults, so the
+// replicas often reach it.
 const replicaStaleness = time.Second
 
-// decisions translates those of package client.
+// decisions maps the decisions of package client to their protobuf values.
 var decisions = map[pemba.Decision]pb.Decision{
 	pemba.Allowed: pb.Decision_DECISION_ALLOWED, pemba.Denied: pb.Decision_DECISION_DENIED, pemba.Conditional: pb.Decision_DECISION_CONDITIONAL,
 }
 
-// askReplica changes the world and asks a replica, whose copy starts on the node home. If the copy
-// moves to other nodes, it must not need another snapshot.
+// askReplica opens an in-process replica that first connects to home. Until ctx ends, it sends
+// random checks to the replica and occasionally writes to the cluster. It records a violation if the
+// replica downloads a second snapshot, because a replica must be able to resume on any node.
 func (c *client) askReplica(ctx context.Context, home *node) {
 	var copies snapshotCount
 	to, err := c.connect(home, grpc.WithChainStreamInterceptor(copies.intercept))
@@ -44,7 +46,8 @@ func (c *client) askReplica(ctx context.Context, home *node) {
 	defer r.Close()
 	for c.think(ctx) {
 		if c.rand.IntN(20) == 0 {
-			c.write(ctx, randomUpdates(c.rand)...) // the next question may have its token
+			// The next check may carry the token of this write.
+			c.write(ctx, randomUpdates(c.rand)...)
 		}
 		c.askOneReplica(ctx, r)
 	}
@@ -54,12 +57,13 @@ func (c *client) askReplica(ctx context.Context, home *node) {
 	}
 }
 
+// askOneReplica sends one random check to r and records the answer.
 func (c *client) askOneReplica(ctx context.Context, r *replica.Replica) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	l, t := c.randomLevel()
 	if l == latest {
-		l = anyLevel // only nodes answer at latest
+		l = anyLevel // a replica would forward the check to a node
 	}
 	a := &checkResult{level: l, at: t.rev, question: randomQuestion(c.rand)}
 	a.client, a.node, a.call = c.number, "a replica", c.history.now()
@@ -74,7 +78,8 @@ func (c *client) askOneReplica(ctx context.Context, r *replica.Replica) {
 	answer, err := r.Check(ctx, q)
 	a.ret = c.history.now()
 	if err != nil {
-		return // the clients of the nodes check the errors
+		// Unexpected errors are detected by the clients that ask the nodes directly.
+		return
 	}
 	if r.Status().Local > before {
 		a.stale = replicaStaleness
@@ -86,13 +91,16 @@ func (c *client) askOneReplica(ctx context.Context, r *replica.Replica) {
 	}
 }
 
-// snapshotCount counts the snapshots that a replica receives although it has a complete one.
+// snapshotCount counts the snapshots that a replica receives after its first complete snapshot.
 type snapshotCount struct {
-	complete bool // only the goroutine that receives uses it
+	complete bool // accessed only by the goroutine that reads the stream
 	repeated atomic.Int64
 }
 
-func (n *snapshotCount) intercept(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+// intercept is a gRPC stream interceptor that counts the snapshots on each stream.
+func (n *snapshotCount) intercept(
+	ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	s, err := open(ctx, d, conn, method, opts...)
 	return countedStream{s, n}, err
 }

@@ -24,34 +24,43 @@ import (
 // plan describes one run of the harness.
 type plan struct {
 	setup
-	seed            uint64
-	length          time.Duration // duration of the phase with clients and faults
-	faults          []string      // names; nil = all possible faults
-	askConstantly   bool          // ask every node at "any" all the time
-	checkWatchDelay bool          // check that subscribers see changes in time
-	rapid           bool          // short faults with short pauses
-	quiet           bool          // do not log each fault
+	seed uint64
+	// length is how long the clients work while faults are injected.
+	length time.Duration
+	// faults names the faults to inject. If it is empty, all faults that the cluster supports are used.
+	faults []string
+	// askConstantly adds clients that send checks at consistency "any" to every node all the time.
+	askConstantly bool
+	// checkWatchDelay requires that subscribers receive each change within maxWatchDelay.
+	checkWatchDelay bool
+	// rapid makes the faults and the pauses between them shorter.
+	rapid bool
+	// quiet turns off the log line for each fault.
+	quiet bool
 
-	steps func(context.Context, *run) error // in place of faults; the clients end after them
+	// steps, if set, runs instead of the random faults. The clients stop when it returns.
+	steps func(context.Context, *run) error
 
 	logf func(format string, args ...any)
 }
 
-// run is a running plan with its findings.
+// run holds the state of one execution of a plan.
 type run struct {
 	plan
 	cluster *cluster
 	history *history
 	tokens  tokenPool
-	base    token // of the schema; all other data are newer
+	// base is the token of the schema write. Everything that clients write comes after it.
+	base    token
 	clients int
 }
 
-// execute runs a cluster in dir with clients and faults and returns the violations,
-// in words. An error means that there is no result.
+// execute launches a cluster in dir, runs the clients and faults of p, and returns a description of
+// each broken guarantee. It returns an error if the run could not be started.
 func (p plan) execute(ctx context.Context, dir string) (findings []string, err error) {
 	r := &run{plan: p, history: &history{began: time.Now()}}
-	if r.cluster, err = launch(ctx, dir, p.setup); err != nil {
+	r.cluster, err = launch(ctx, dir, p.setup)
+	if err != nil {
 		return nil, err
 	}
 	defer r.cluster.close()
@@ -71,14 +80,16 @@ func (p plan) execute(ctx context.Context, dir string) (findings []string, err e
 		v.reportViolations()
 		return v.found, nil
 	}
-	if findings = v.verify(); len(findings) > 0 {
+	findings = v.verify()
+	if len(findings) > 0 {
 		r.saveData()
 	}
 	r.logf("%s; converged in %v, verified in %v", r.summary(v), settled.Sub(worked).Round(time.Millisecond), time.Since(settled).Round(time.Millisecond))
 	return findings, nil
 }
 
-// saveData copies the nodes' data and logs to the directory PEMBA_KEEP.
+// saveData stops the nodes and copies their data and logs to the directory that the environment
+// variable PEMBA_KEEP names. It does nothing if the variable is not set or the run is quiet.
 func (r *run) saveData() {
 	to := os.Getenv("PEMBA_KEEP")
 	if to == "" || r.quiet {
@@ -96,7 +107,7 @@ func (r *run) saveData() {
 	r.logf("kept in %s: %v", to, err)
 }
 
-// newClient returns a client with its own random numbers.
+// newClient returns a client with its own random source. One client in three gets a wrong clock.
 func (r *run) newClient() *client {
 	r.clients++
 	c := &client{number: r.clients, cluster: r.cluster, history: r.history, tokens: &r.tokens, last: r.base,
@@ -107,6 +118,7 @@ func (r *run) newClient() *client {
 	return c
 }
 
+// writeSchema writes the schema, sets r.base and waits until every node has the schema.
 func (r *run) writeSchema(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
@@ -121,11 +133,13 @@ func (r *run) writeSchema(ctx context.Context) error {
 		return fmt.Errorf("write the schema: %w", err)
 	}
 	r.base.text = reply.GetToken()
-	if r.base.rev, err = revisionOf(r.base.text); err != nil {
+	r.base.rev, err = revisionOf(r.base.text)
+	if err != nil {
 		return err
 	}
 	c := r.newClient()
-	for _, n := range r.cluster.nodes { // at "any" a node may not have the schema yet
+	// Wait for every node, because a request at consistency "any" could otherwise miss the schema.
+	for _, n := range r.cluster.nodes {
 		if err := retryUntil(ctx, func() error { return c.readOnce(ctx, n, atLeast, r.base) }); err != nil {
 			return fmt.Errorf("read on node %s: %w", n.name(), err)
 		}
@@ -133,7 +147,7 @@ func (r *run) writeSchema(ctx context.Context) error {
 	return nil
 }
 
-// work runs clients and faults for the length of the run.
+// work runs the clients and injects faults until r.length has passed.
 func (r *run) work(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.length)
 	defer cancel()
@@ -153,7 +167,8 @@ func (r *run) work(ctx context.Context) error {
 	start(1, (*client).pollStatus)
 	start(1, (*client).backUp)
 	start(2, func(c *client, ctx context.Context) {
-		_ = c.watch(ctx, fmt.Sprint("watcher ", c.number), r.base, 0, r.cluster.nodes) // it ends with ctx
+		// The watch returns an error only when ctx ends.
+		_ = c.watch(ctx, fmt.Sprint("watcher ", c.number), r.base, 0, r.cluster.nodes)
 	})
 	for _, n := range r.cluster.nodes {
 		start(1, func(c *client, ctx context.Context) { c.subscribe(ctx, n) })
@@ -172,7 +187,8 @@ func (r *run) work(ctx context.Context) error {
 	return err
 }
 
-// injectFaults runs one nemesis for processes and disks and one for the network.
+// injectFaults runs two nemeses concurrently until ctx ends, one for processes and disks and one
+// for the network. If the plan has steps, it runs those instead.
 func (r *run) injectFaults(ctx context.Context) error {
 	if r.steps != nil {
 		return r.steps(ctx, r)
@@ -204,8 +220,8 @@ func (r *run) watchExits(ctx context.Context, cancel func()) {
 	}
 }
 
-// converge waits until the cluster is healthy, determines the outcomes of all writes,
-// and compares the nodes with each other.
+// converge waits until the cluster has recovered, retries the writes whose outcome is unknown, and
+// checks that all nodes have the same data. It returns a verifier for the recorded history.
 func (r *run) converge(ctx context.Context) (*verifier, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*nodeTimeout)
 	defer cancel()
@@ -230,14 +246,15 @@ func (r *run) converge(ctx context.Context) (*verifier, error) {
 	if err := r.compareHashes(ctx); err != nil {
 		return nil, err
 	}
-	if r.horizon == 0 { // otherwise no node has the complete history
+	// With a short history retention, no node has the complete history.
+	if r.horizon == 0 {
 		return v, r.compareHistories(ctx, c, v)
 	}
 	return v, nil
 }
 
-// compareHistories reads the complete history from every node and compares the histories and
-// the data.
+// compareHistories reads the complete history from every node. It checks that all histories are
+// equal and that each node's tuples match them, and stores the history in v.log.
 func (r *run) compareHistories(ctx context.Context, c *client, v *verifier) error {
 	end := c.last
 	for i, n := range r.cluster.nodes {
@@ -262,7 +279,8 @@ func (r *run) compareHistories(ctx context.Context, c *client, v *verifier) erro
 	return nil
 }
 
-// resolve repeats writes with an unknown outcome, except some.
+// resolve retries each write with an unknown outcome until the outcome is known. It skips the
+// writes that their clients abandoned on purpose.
 func (r *run) resolve(ctx context.Context, c *client) error {
 	for _, w := range r.history.writes {
 		if w.outcome != unknown || w.abandoned {
@@ -281,7 +299,7 @@ func (r *run) resolve(ctx context.Context, c *client) error {
 	return nil
 }
 
-// readHistory returns the complete history according to n.
+// readHistory watches n from the schema write up to end and returns the revisions.
 func (r *run) readHistory(ctx context.Context, n *node, end token) ([]revision, error) {
 	f := &watchedChanges{name: "account of " + n.name(), first: r.base.rev}
 	c, from := r.newClient(), r.base
@@ -289,7 +307,8 @@ func (r *run) readHistory(ctx context.Context, n *node, end token) ([]revision, 
 	return f.revisions, err
 }
 
-// compare compares an export of n with the history.
+// compare exports the tuples of n at end, and records a violation for each difference from the
+// result of replaying log.
 func (r *run) compare(ctx context.Context, n *node, end token, log []revision) error {
 	stream, err := pb.NewTupleServiceClient(r.cluster.conns[n.index]).Export(ctx, &pb.ExportRequest{Consistency: consistency(exactly, end.text)})
 	if err != nil {
@@ -326,7 +345,7 @@ func (r *run) compare(ctx context.Context, n *node, end token, log []revision) e
 	return nil
 }
 
-// compareHashes compares the state hashes of all nodes at one revision.
+// compareHashes records a violation unless all nodes report the same state hash at the same revision.
 func (r *run) compareHashes(ctx context.Context) error {
 	var reply *pb.StatusResponse
 	err := retryUntil(ctx, func() (err error) {
@@ -359,7 +378,7 @@ func (r *run) compareHashes(ctx context.Context) error {
 	return nil
 }
 
-// summary returns statistics of a run, to reveal runs without content.
+// summary returns statistics of the run, so that a reader can tell whether it tested anything.
 func (r *run) summary(v *verifier) string {
 	h, outcomes := r.history, map[outcome]int{}
 	for _, w := range h.writes {
@@ -384,7 +403,8 @@ func (r *run) summary(v *verifier) string {
 	for _, s := range h.statuses {
 		terms[s.term] = true
 	}
-	fmt.Fprintf(&b, "%d revisions, %d terms; writes: %v; reads %d, checks %d (%d by replicas), by level: %v; watchers moved %d times; %d tenants; %d backups; %d statuses; order: %s",
+	fmt.Fprintf(&b, "%d revisions, %d terms; writes: %v; reads %d, checks %d (%d by replicas), by level: %v; "+
+		"watchers moved %d times; %d tenants; %d backups; %d statuses; order: %s",
 		len(v.log), len(terms), outcomes, len(h.reads), len(h.checks), replicas, levels, moves, len(h.tenants), len(h.backups), len(h.statuses), v.order)
 	return b.String()
 }

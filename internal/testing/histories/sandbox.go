@@ -14,24 +14,24 @@ import (
 	"syscall"
 )
 
-// A sandbox is the environment of a node: a thread of this process, optionally with its
-// own network and mount namespace. Processes that the thread starts inherit both.
-// They disappear with the thread, even if this process is killed.
+// A sandbox is the environment in which a node runs. It is an operating system thread of this
+// process, optionally with its own network and mount namespaces. Processes that the thread starts
+// inherit the namespaces, and they are killed when the thread ends, even if this process is killed.
 type sandbox struct {
 	ip   string
-	tid  int // of the thread
+	tid  int // the kernel's ID of the thread
 	work chan func()
 	quit chan struct{}
 }
 
-// newSandbox starts the thread with the flags of unshare(2). close ends it.
+// newSandbox starts a sandbox whose thread calls unshare(2) with flags. Call close to end it.
 func newSandbox(ip string, flags int) (*sandbox, error) {
 	s := &sandbox{ip: ip, work: make(chan func()), quit: make(chan struct{})}
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked, so the thread ends with the goroutine
 		s.tid = syscall.Gettid()
-		err := error(nil)
+		var err error
 		if flags != 0 {
 			err = syscall.Unshare(flags)
 		}
@@ -71,7 +71,7 @@ func (s *sandbox) do(f func() error) error {
 
 func (s *sandbox) close() { close(s.quit) }
 
-// run runs a command at the sandbox and waits for it.
+// run runs a command in the sandbox and waits for it. The command is split at white space.
 func (s *sandbox) run(command string) error {
 	words := strings.Fields(command)
 	cmd := exec.Command(words[0], words[1:]...)
@@ -86,14 +86,14 @@ func (s *sandbox) run(command string) error {
 	return nil
 }
 
-// start starts cmd at the sandbox. It is killed when the sandbox closes.
+// start starts cmd in the sandbox. The process is killed when the sandbox is closed.
 func (s *sandbox) start(cmd *exec.Cmd) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	return s.do(cmd.Start)
 }
 
-// path returns the path under which this process sees a file of the sandbox, whose
-// mounts may differ.
+// path translates a path inside the sandbox, which may have its own mounts, to a path that the rest
+// of this process can open.
 func (s *sandbox) path(name string) string {
 	return filepath.Join(fmt.Sprintf("/proc/self/task/%d/root", s.tid), name)
 }
@@ -101,8 +101,8 @@ func (s *sandbox) path(name string) string {
 // errNotRoot says why nodes cannot have their own networks and mounts.
 var errNotRoot = errors.New("only root can give each node a network of its own, and cut it")
 
-// canUnshare returns why nodes cannot have their own networks, or nil. It tries
-// once.
+// canUnshare returns nil if this process can give nodes their own networks, and otherwise the
+// reason why it cannot. The first call finds out by creating a network.
 var canUnshare = sync.OnceValue(func() error {
 	if os.Geteuid() != 0 {
 		return errNotRoot

@@ -14,8 +14,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// subscribe watches all changes with package client. It starts on the node home and
-// returns there after some time; between, the package may move to other nodes.
+// subscribe watches all changes through the Go client library until ctx ends. The watch starts on
+// home, and the library may move it to other nodes. Every 10 to 30 seconds, subscribe resumes the
+// watch on home.
 func (c *client) subscribe(ctx context.Context, home *node) {
 	f := &watchedChanges{name: "subscriber at " + home.grpc, first: c.last.rev}
 	defer func() {
@@ -30,18 +31,20 @@ func (c *client) subscribe(ctx context.Context, home *node) {
 		if !ended {
 			continue
 		}
-		if e := (*pemba.Error)(nil); c.cluster.horizon == 0 || !errors.As(err, &e) || e.Reason != pemba.ReasonTokenTooOld {
+		// A watch may end by itself only if the history retention is short and its token has expired.
+		var e *pemba.Error
+		if c.cluster.horizon == 0 || !errors.As(err, &e) || e.Reason != pemba.ReasonTokenTooOld {
 			c.history.violation("subscriber at %s: the watch ended: %v", home.grpc, err)
 		}
 		return
 	}
 }
 
-// pinDuration is how long a subscriber can reach no other node, so that its watch
-// starts at home if that node answers.
+// pinDuration is how long a new client can connect only to its home node. This makes its first
+// streams start on that node.
 const pinDuration = time.Second
 
-// connect returns a client whose first streams are with home, if that node answers.
+// connect returns a client for all nodes that can reach only home during the first pinDuration.
 func (c *client) connect(home *node, more ...grpc.DialOption) (*pemba.Client, error) {
 	began := time.Now()
 	config := pemba.Config{DialOptions: append(more, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
@@ -56,7 +59,8 @@ func (c *client) connect(home *node, more ...grpc.DialOption) (*pemba.Client, er
 	return pemba.Dial(config)
 }
 
-// watchFrom watches until ctx or the watch ends, and stores the last token in from.
+// watchFrom watches from the token *from until ctx or the watch ends. It appends the revisions to f
+// and advances *from.
 func (c *client) watchFrom(ctx context.Context, home *node, from *string, f *watchedChanges) error {
 	to, err := c.connect(home)
 	if err != nil {
@@ -77,11 +81,13 @@ func (c *client) watchFrom(ctx context.Context, home *node, from *string, f *wat
 		}
 		changes := map[tuple.Key]content{}
 		for _, ch := range r.Changes {
-			if changes[ch.Tuple.Key()] = (content{}); !ch.Deleted {
+			changes[ch.Tuple.Key()] = content{}
+			if !ch.Deleted {
 				changes[ch.Tuple.Key()] = contentOf(ch.Tuple)
 			}
 		}
-		f.revisions, f.seen = append(f.revisions, revision{rev, changes}), append(f.seen, c.history.now())
+		f.revisions = append(f.revisions, revision{rev: rev, changes: changes})
+		f.seen = append(f.seen, c.history.now())
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ definition doc {
 }
 `
 
-// access is the only tuple that a tenant may have.
+// access is the one tuple that clients write and delete in the tenants that they create.
 var access = tuple.Tuple{
 	Object: tuple.Object{Type: "doc", ID: "deed"}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "somebody"},
 }
@@ -34,15 +34,17 @@ var access = tuple.Tuple{
 // client uses it during the run.
 type ownTenant struct {
 	name    string
-	created uint64  // first revision, or 0
-	token   token   // newest token of the tenant
-	has     bool    // access
-	unsure  bool    // the outcome of a change is unknown, so has may be wrong
-	exists  outcome // refused = never created, or deleted
+	created uint64 // the revision that created the tenant, or 0 if it is not known
+	token   token  // the token of the newest change in the tenant
+	has     bool   // whether the tuple access exists in the tenant
+	unsure  bool   // set if the outcome of a change is unknown, so that has may be wrong
+	// exists is done if the tenant exists, refused if it was never created or has been deleted, and
+	// unknown if the client cannot tell.
+	exists outcome
 }
 
-// churnTenants creates tenants and moves between nodes with their tokens, so that
-// lagging nodes are asked about tenants and data that they have not applied yet.
+// churnTenants creates, uses, deletes and recreates tenants until ctx ends. It sends each new token
+// to all nodes, so that lagging nodes are asked about tenants and data that they do not have yet.
 func (c *client) churnTenants(ctx context.Context) {
 	for n := 0; c.think(ctx); n++ {
 		e := &ownTenant{name: fmt.Sprintf("t%d-%d", c.number, n)}
@@ -59,7 +61,8 @@ func (c *client) churnTenants(ctx context.Context) {
 	}
 }
 
-// runLifecycle creates e, grants and revokes access, and asks all nodes after each change.
+// runLifecycle creates the tenant e, writes its schema, and then grants and revokes access a few
+// times. After each change it checks the answers of all nodes.
 func (c *client) runLifecycle(ctx context.Context, e *ownTenant) {
 	c.history.addTenant(e)
 	e.exists = c.retryChange(ctx, "create tenant", func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error {
@@ -95,7 +98,8 @@ func (c *client) runLifecycle(ctx context.Context, e *ownTenant) {
 			c.saveToken(e, reply.GetToken(), err)
 			return err
 		})
-		e.has, e.unsure = !e.has, wrote != done
+		e.has = !e.has
+		e.unsure = wrote != done
 	}
 }
 
@@ -107,14 +111,15 @@ func (c *client) deleteTenant(ctx context.Context, e *ownTenant) {
 		}
 		return err
 	})
+	// The tenant still exists exactly if the deletion was refused.
 	e.exists = [...]outcome{unknown: unknown, done: refused, refused: done}[gone]
 	if e.exists == refused {
 		_ = c.checkOwnTenant(ctx, c.anyNode(), e)
 	}
 }
 
-// retryChange retries a change on one node after another until it succeeds or ctx ends.
-// maybeApplied says that an earlier attempt may have succeeded.
+// retryChange calls f with connections to random nodes until it succeeds or ctx ends, and returns
+// the outcome of the change. It tells f whether an earlier attempt may have succeeded.
 func (c *client) retryChange(ctx context.Context, what string, f func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error) outcome {
 	for maybeApplied := false; ; {
 		n := c.anyNode()
@@ -136,7 +141,8 @@ func (c *client) retryChange(ctx context.Context, what string, f func(ctx contex
 	}
 }
 
-// saveToken stores the token of a change of e.
+// saveToken stores the token that a change in e returned, unless the change failed with err. It
+// records a violation if the token is older than the previous one.
 func (c *client) saveToken(e *ownTenant, text string, err error) {
 	if err != nil {
 		return
@@ -149,7 +155,8 @@ func (c *client) saveToken(e *ownTenant, text string, err error) {
 	e.token = token{text, rev}
 }
 
-// askOwnTenant asks all nodes at once with the newest token.
+// askOwnTenant asks all nodes concurrently whether access is granted in e, passing e's newest
+// token, and records a violation for each wrong or stale answer.
 func (c *client) askOwnTenant(ctx context.Context, e *ownTenant) {
 	var wg sync.WaitGroup
 	for _, n := range c.cluster.nodes {
@@ -165,8 +172,9 @@ func (c *client) askOwnTenant(ctx context.Context, e *ownTenant) {
 	wg.Wait()
 }
 
-// askWithOld asks with a token of a deleted tenant. A lagging node may answer from
-// the old tenant, but never from the new one.
+// askWithOld sends every node a check with a token of the deleted tenant old, whose name has been
+// reused for tenant. A lagging node may answer from the deleted tenant, but no node may answer from
+// the new one.
 func (c *client) askWithOld(ctx context.Context, old, tenant *ownTenant) {
 	if tenant.exists != done || tenant.created == 0 {
 		return
@@ -180,7 +188,7 @@ func (c *client) askWithOld(ctx context.Context, old, tenant *ownTenant) {
 	}
 }
 
-// askIn asks whether e's tuple exists.
+// askIn asks n whether access is granted in the tenant e, and returns the revision of the answer.
 func (c *client) askIn(ctx context.Context, n *node, e *ownTenant, l level) (has bool, rev uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -195,8 +203,8 @@ func (c *client) askIn(ctx context.Context, n *node, e *ownTenant, l level) (has
 	return reply.GetDecision() == pb.Decision_DECISION_ALLOWED, rev, err
 }
 
-// checkOwnTenant compares the state of e on n, at latest, with the expected one. An
-// error means that there is no answer.
+// checkOwnTenant asks n about e at consistency "latest" and records a violation if the answer is
+// wrong. It returns an error if n cannot answer at the moment, so that the caller can retry.
 func (c *client) checkOwnTenant(ctx context.Context, n *node, e *ownTenant) error {
 	if e.exists == unknown || e.unsure {
 		return nil
@@ -210,7 +218,8 @@ func (c *client) checkOwnTenant(ctx context.Context, n *node, e *ownTenant) erro
 	case err == nil && has != e.has:
 		c.history.violation("tenant %s: node %s says %v at revision %d, want %v", e.name, n.name(), has, rev, e.has)
 	}
-	if unexpectedError(err) != "" { // an error that waiting does not resolve
+	// Retrying would not resolve an unexpected error, so record it as a violation.
+	if unexpectedError(err) != "" {
 		c.expect(fmt.Sprintf("check in tenant %s, made at %d, at latest", e.name, e.created), n, err)
 		return nil
 	}
@@ -220,7 +229,7 @@ func (c *client) checkOwnTenant(ctx context.Context, n *node, e *ownTenant) erro
 // checkedTenants is the number of tenants that are checked at the end.
 const checkedTenants = 40
 
-// checkOwnTenants asks every node about the last tenants.
+// checkOwnTenants checks the most recently created tenants on every node.
 func (r *run) checkOwnTenants(ctx context.Context, c *client) error {
 	newest := map[string]*ownTenant{}
 	all := r.history.tenants

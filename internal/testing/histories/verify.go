@@ -15,22 +15,23 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A verifier checks a history against the guarantees. It uses the cluster's own log
-// of all revisions, which has been compared between the nodes.
+// A verifier checks what the clients have observed against pemba's guarantees. Its reference is the
+// log of all revisions that was read from the cluster after the run.
 type verifier struct {
-	history         *history
-	log             []revision            // all revisions after first, in order; nil = unknown
-	first           uint64                // revision before the log
-	last            uint64                // last revision
-	checkWatchDelay bool                  // subscribers must see each change in time
-	order           porcupine.CheckResult // result of the search for a linearization
-	found           []string
+	history *history
+	// log holds all revisions after first, in order. It is nil if the nodes have not kept them all.
+	log             []revision
+	first           uint64                // the revision just before the log begins
+	last            uint64                // the last revision of the run
+	checkWatchDelay bool                  // whether to report changes that reach subscribers too late
+	order           porcupine.CheckResult // the result of the search for a linearization
+	found           []string              // the findings so far
 }
 
 // maxFindings is the maximum number of findings of one kind that are printed.
 const maxFindings = 5
 
-// report adds findings of one kind.
+// report adds the first maxFindings entries of wrong to the findings, each prefixed with kind.
 func (v *verifier) report(kind string, wrong []string) {
 	for i, w := range wrong {
 		if i == maxFindings {
@@ -45,20 +46,20 @@ func (v *verifier) report(kind string, wrong []string) {
 // word, so that many of one kind do not hide the others.
 func (v *verifier) reportViolations() {
 	var kinds []string
-	of := map[string][]string{}
+	byKind := map[string][]string{}
 	for _, f := range v.history.violations {
 		kind, _, _ := strings.Cut(f, " ")
-		if of[kind] == nil {
+		if byKind[kind] == nil {
 			kinds = append(kinds, kind)
 		}
-		of[kind] = append(of[kind], f)
+		byKind[kind] = append(byKind[kind], f)
 	}
 	for _, kind := range kinds {
-		v.report("seen", of[kind])
+		v.report("seen", byKind[kind])
 	}
 }
 
-// verify returns all violations in words, or nil.
+// verify runs all checks and returns a description of each broken guarantee.
 func (v *verifier) verify() []string {
 	v.reportViolations()
 	v.report("real time", v.olderThanAcknowledged())
@@ -82,6 +83,7 @@ func (v *verifier) verify() []string {
 	return v.found
 }
 
+// unordered finds revisions in the log that are not greater than their predecessor.
 func (v *verifier) unordered() []string {
 	var out []string
 	last := v.first
@@ -94,7 +96,7 @@ func (v *verifier) unordered() []string {
 	return out
 }
 
-// explains reports whether w may have changed u.key to c at rev.
+// explains reports whether w may have changed the tuple key to c at revision rev.
 func (w *write) explains(key tuple.Key, c content, rev uint64) bool {
 	if w.outcome == refused || w.outcome == done && w.rev != rev {
 		return false
@@ -113,12 +115,12 @@ func (v *verifier) byKey() map[tuple.Key][]*write {
 	return out
 }
 
-// unexplained finds changes that no write explains: those of refused or unknown
-// writes, and repeated ones.
+// unexplained finds changes in the log that no write accounts for. Such a change comes from a write
+// that was refused, that no client sent, or that took effect twice.
 func (v *verifier) unexplained() []string {
 	var out []string
 	writes := v.byKey()
-	once := map[*write]uint64{} // revision of each write with an unknown outcome
+	appliedAt := map[*write]uint64{}
 	for _, r := range v.log {
 		for key, c := range r.changes {
 			var by *write
@@ -131,17 +133,17 @@ func (v *verifier) unexplained() []string {
 				out = append(out, fmt.Sprintf("revision %d: %s becomes %v%s", r.rev, key, c, claims(writes[key], key, c)))
 				continue
 			}
-			// Only values are unique; a deletion may belong to another write.
-			if at, seen := once[by]; seen && at != r.rev && key.Object.Type == "register" && c.present {
+			// Only register values are unique. Any other change may belong to a different write.
+			if at, seen := appliedAt[by]; seen && at != r.rev && key.Object.Type == "register" && c.present {
 				out = append(out, fmt.Sprintf("revision %d: %s becomes %v a second time, after %d", r.rev, key, c, at))
 			}
-			once[by] = r.rev
+			appliedAt[by] = r.rev
 		}
 	}
 	return out
 }
 
-// claims lists the writes with the same content.
+// claims describes the writes that tried to change the tuple key to c, for use in a finding.
 func claims(writes []*write, key tuple.Key, c content) string {
 	var b strings.Builder
 	for _, w := range writes {
@@ -154,8 +156,8 @@ func claims(writes []*write, key tuple.Key, c content) string {
 	return b.String()
 }
 
-// lost finds acknowledged writes that their revision does not contain, unless a
-// later write of the same revision replaced them.
+// lost finds acknowledged writes whose updates are missing at their revision. An update may be
+// missing if another write that was committed in the same revision has overwritten it.
 func (v *verifier) lost() []string {
 	var out []string
 	writes := v.byKey()
@@ -182,39 +184,42 @@ func (v *verifier) lost() []string {
 	return out
 }
 
-// timed is an operation that must follow everything that ended before it started.
+// timed is a linearizable operation. It must observe every such operation that ended before it
+// started.
 type timed struct {
 	operation
 	what   string
 	writes bool
 }
 
-// linear returns the linearizable operations: writes, and answers at latest.
+// linear returns the operations that must be linearizable: acknowledged writes, backups, and reads
+// and checks at consistency "latest".
 func (v *verifier) linear() []timed {
 	var out []timed
 	for _, w := range v.history.writes {
 		if w.outcome == done {
-			out = append(out, timed{w.operation, "write", true})
+			out = append(out, timed{operation: w.operation, what: "write", writes: true})
 		}
 	}
 	for _, r := range v.history.reads {
 		if r.level == latest {
-			out = append(out, timed{r.operation, "read", false})
+			out = append(out, timed{operation: r.operation, what: "read"})
 		}
 	}
 	for _, a := range v.history.checks {
 		if a.level == latest {
-			out = append(out, timed{a.operation, "check", false})
+			out = append(out, timed{operation: a.operation, what: "check"})
 		}
 	}
 	for _, a := range v.history.backups {
-		out = append(out, timed{a.operation, "backup", false})
+		out = append(out, timed{operation: a.operation, what: "backup"})
 	}
 	return out
 }
 
-// olderThanAcknowledged finds answers at latest that are older than something acknowledged or
-// answered at latest before they started, and writes with a revision before it.
+// olderThanAcknowledged finds linearizable operations that go back in time: their revision is older
+// than the revision of an operation that had ended before they started. A write must also have a
+// greater revision than every write that ended before it started.
 func (v *verifier) olderThanAcknowledged() []string {
 	var out []string
 	all := v.linear()
@@ -237,7 +242,8 @@ func (v *verifier) olderThanAcknowledged() []string {
 	return out
 }
 
-// wrongLevel finds answers whose revision does not satisfy the token.
+// wrongLevel finds answers whose revision does not match the token of an "exactly" request, or is
+// older than the token of an "at least" request.
 func (v *verifier) wrongLevel() []string {
 	var out []string
 	look := func(what string, l level, at uint64, b operation) {
@@ -254,11 +260,12 @@ func (v *verifier) wrongLevel() []string {
 	return out
 }
 
-// maxStale is the maximum age of an answer at any, with an allowance for a process
-// that is descheduled between reading its clock and its data.
+// maxStale is the maximum age of an answer at consistency "any". It is the server's limit of ten
+// seconds plus half a second, in case the server is descheduled between reading its clock and its data.
 const maxStale = 10*time.Second + 500*time.Millisecond
 
-// tooStale finds answers at any that miss writes acknowledged too long before.
+// tooStale finds answers that miss a write although the write was acknowledged longer ago than the
+// staleness limit of the node or replica that answered.
 func (v *verifier) tooStale() []string {
 	var out []string
 	writes := slices.DeleteFunc(v.linear(), func(t timed) bool { return !t.writes })
@@ -286,7 +293,7 @@ func (v *verifier) tooStale() []string {
 	return out
 }
 
-// wrongReads compares all reads with the registers at their revisions.
+// wrongReads finds reads whose values differ from the values of the registers at the read's revision.
 func (v *verifier) wrongReads() []string {
 	var out []string
 	reads := slices.Clone(v.history.reads)
@@ -297,7 +304,6 @@ func (v *verifier) wrongReads() []string {
 		for ; next < len(v.log) && v.log[next].rev <= r.rev; next++ {
 			applyRegisters(state, v.log[next])
 		}
-		// Revisions can be empty, also after the last write.
 		if !maps.Equal(state, r.values) {
 			out = append(out, fmt.Sprintf("on %s %v at revision %d has %v, want %v", r.node, r.level, r.rev, r.values, state))
 		}
@@ -317,7 +323,7 @@ func applyRegisters(state map[string]string, r revision) {
 	}
 }
 
-// wrongWatches compares what watchers received with the log.
+// wrongWatches finds watchers whose received revisions differ from the log.
 func (v *verifier) wrongWatches() []string {
 	var out []string
 	for _, f := range v.history.watches {
@@ -329,9 +335,9 @@ func (v *verifier) wrongWatches() []string {
 	return out
 }
 
-// maxWatchDelay is the maximum delay between the acknowledgement of a write and its
-// delivery to a subscriber. A node without a leader keeps a watch open as long as it
-// answers at any.
+// maxWatchDelay limits the time between the acknowledgement of a write and its delivery to a
+// subscriber. It must exceed maxStale, because a node that has lost its leader keeps a watch open for
+// that long before the subscriber moves to another node.
 const maxWatchDelay = maxStale + 4*time.Second
 
 // lateWatches finds writes that subscribers received too late or not at all.
@@ -357,8 +363,7 @@ func (v *verifier) lateWatches() []string {
 	return out
 }
 
-// differs describes the first position where got is not a prefix of want, or returns
-// "".
+// differs returns "" if got is a prefix of want. Otherwise it describes the first difference.
 func differs(want, got []revision) string {
 	for i, r := range got {
 		switch {
@@ -373,8 +378,9 @@ func differs(want, got []revision) string {
 	return ""
 }
 
-// severalLeaders finds terms with several leaders. Only nodes that report twice in a row that
-// they lead a term count, because one status can mix two moments.
+// severalLeaders finds Raft terms in which more than one node was the leader. A node counts as the
+// leader of a term only if two consecutive status reports say so, because a single report may read
+// the term and the role at different moments.
 func (v *verifier) severalLeaders() []string {
 	var out []string
 	sights := slices.Clone(v.history.statuses)

@@ -17,8 +17,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// revisionOf returns the revision in a token. Tokens are opaque to clients; the
-// harness decodes them because revisions order everything.
+// revisionOf returns the revision in a token. Real clients treat tokens as opaque, but the harness
+// needs the revisions to put all operations in order.
 func revisionOf(token string) (uint64, error) {
 	p, err := consistencytoken.Parse(token)
 	if err != nil {
@@ -39,7 +39,7 @@ func consistency(l level, token string) *pb.Consistency {
 	return &pb.Consistency{Level: &pb.Consistency_Any{Any: &pb.Consistency_AnyLevel{}}}
 }
 
-// reasonOf returns the reason in an error of the server, "" = none.
+// reasonOf returns the reason that the server attached to err, or "" if there is none.
 func reasonOf(err error) apierr.Reason {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
@@ -49,8 +49,8 @@ func reasonOf(err error) apierr.Reason {
 	return ""
 }
 
-// outcomeOf converts err to the outcome of a change, and reports whether the whole
-// cluster has decided it; otherwise only this attempt has failed.
+// outcomeOf returns the outcome of a write attempt that ended with err. If decided is true, the
+// cluster has decided the write for good. Otherwise the outcome applies only to this attempt.
 func outcomeOf(err error) (o outcome, decided bool) {
 	if err == nil {
 		return done, true
@@ -64,8 +64,8 @@ func outcomeOf(err error) (o outcome, decided bool) {
 	return refused, false
 }
 
-// unexpectedError describes errors that mean that the harness or the server is faulty. "" =
-// the error is expected under faults.
+// unexpectedError describes err if it points to a bug in the server or the harness. It returns ""
+// if err is nil or can be caused by an injected fault or a conflicting write.
 func unexpectedError(err error) string {
 	st := status.Convert(err)
 	switch st.Code() {

@@ -18,11 +18,13 @@ import (
 // thinkTime is the average pause between two requests of a client.
 const thinkTime = 15 * time.Millisecond
 
+// think pauses for a random time and reports whether ctx is still active.
 func (c *client) think(ctx context.Context) bool {
 	return pause(ctx, time.Duration(c.rand.Int64N(int64(2*thinkTime))))
 }
 
-// setRegisters writes one or two registers at a time. Every value is written once.
+// setRegisters writes or deletes one or two registers at a time until ctx ends. No two writes use
+// the same value.
 func (c *client) setRegisters(ctx context.Context) {
 	for n := 0; c.think(ctx); n++ {
 		i := c.rand.IntN(registers)
@@ -40,7 +42,7 @@ func (c *client) setRegisters(ctx context.Context) {
 	}
 }
 
-// readRegisters reads all registers at all levels.
+// readRegisters reads all registers from random nodes at random consistency levels until ctx ends.
 func (c *client) readRegisters(ctx context.Context) {
 	for c.think(ctx) {
 		l, t := c.randomLevel()
@@ -48,6 +50,7 @@ func (c *client) readRegisters(ctx context.Context) {
 	}
 }
 
+// readOnce reads all registers from n and records the result.
 func (c *client) readOnce(ctx context.Context, n *node, l level, t token) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -58,7 +61,8 @@ func (c *client) readOnce(ctx context.Context, n *node, l level, t token) error 
 	})
 	for text := ""; err == nil; {
 		var reply *pb.ReadResponse
-		if reply, err = stream.Recv(); err == nil {
+		reply, err = stream.Recv()
+		if err == nil {
 			text = reply.GetToken()
 			for _, t := range reply.GetTuples() {
 				r.values[t.GetObject().GetId()] = valueOf(tupleOf(t))
@@ -76,14 +80,14 @@ func (c *client) readOnce(ctx context.Context, n *node, l level, t token) error 
 	return err
 }
 
-// changeWorld writes the tuples that askQuestions depends on.
+// changeWorld writes and deletes random tuples of documents, folders and groups until ctx ends.
 func (c *client) changeWorld(ctx context.Context) {
 	for c.think(ctx) {
 		c.write(ctx, randomUpdates(c.rand)...)
 	}
 }
 
-// askQuestions asks random questions at all levels.
+// askQuestions sends random checks to random nodes at random consistency levels until ctx ends.
 func (c *client) askQuestions(ctx context.Context) {
 	for c.think(ctx) {
 		l, t := c.randomLevel()
@@ -92,7 +96,8 @@ func (c *client) askQuestions(ctx context.Context) {
 			continue
 		}
 		q := randomQuestion(c.rand)
-		for range 2 { // the second answer may come from the cache
+		// Ask twice, so that the second answer may come from a cache.
+		for range 2 {
 			if _, err := c.ask(ctx, c.anyNode(), q, l, t); err != nil {
 				break
 			}
@@ -100,15 +105,15 @@ func (c *client) askQuestions(ctx context.Context) {
 	}
 }
 
-// askConstantly asks one node at "any" in a loop, even while it cannot answer, so that a
-// question is waiting when the node recovers.
+// askConstantly sends checks at consistency "any" to n until ctx ends. It continues while n cannot
+// answer, so that a check is already waiting at the moment when n recovers.
 func (c *client) askConstantly(ctx context.Context, n *node) {
 	for pause(ctx, time.Duration(c.rand.Int64N(int64(20*time.Millisecond)))) {
 		_, _ = c.ask(ctx, n, randomQuestion(c.rand), anyLevel, token{})
 	}
 }
 
-// ask asks one question.
+// ask sends the check q to n and records the answer.
 func (c *client) ask(ctx context.Context, n *node, q graph.Question, l level, t token) (pb.Decision, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -130,7 +135,7 @@ func (c *client) ask(ctx context.Context, n *node, q graph.Question, l level, t 
 	return a.decision, nil
 }
 
-// askBatch asks several questions in one batch, which is answered at one view.
+// askBatch sends a batch of random checks to n and records the answers, which share one revision.
 func (c *client) askBatch(ctx context.Context, n *node, l level, t token) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -160,8 +165,9 @@ func (c *client) askBatch(ctx context.Context, n *node, l level, t token) {
 	}
 }
 
-// testNewEnemy tests the new-enemy problem of the Zanzibar paper: after access was
-// revoked and content was added, it asks every node with the tokens of both changes.
+// testNewEnemy tests for the "new enemy" problem of the Zanzibar paper until ctx ends. It revokes a
+// user's access and then adds new content. A check that carries the token of either change must not
+// allow the user, on any node.
 func (c *client) testNewEnemy(ctx context.Context) {
 	for n := 0; c.think(ctx); n++ {
 		name := fmt.Sprintf("e%d-%d", c.number, n)
@@ -189,13 +195,15 @@ func (c *client) testNewEnemy(ctx context.Context) {
 	}
 }
 
-// askAll asks every node at once, at t or later.
+// askAll sends the check q to all nodes concurrently, at least as fresh as t. If removed is set,
+// access has been revoked, and a node that still allows it causes a violation.
 func (c *client) askAll(ctx context.Context, q graph.Question, t token, removed bool) {
 	var wg sync.WaitGroup
 	answers := make([]pb.Decision, len(c.cluster.nodes))
 	for i, n := range c.cluster.nodes {
+		// A client is not safe for concurrent use, so each goroutine gets its own copy.
 		helper := *c
-		helper.tokens = &tokenPool{} // separate from the shared pool
+		helper.tokens = &tokenPool{}
 		wg.Go(func() { answers[i], _ = helper.ask(ctx, n, q, atLeast, t) })
 	}
 	wg.Wait()
@@ -206,8 +214,9 @@ func (c *client) askAll(ctx context.Context, q graph.Question, t token, removed 
 	}
 }
 
-// watch watches all changes after t. It moves to another node when a stream breaks,
-// and sometimes without a reason. It ends at revision end, or with ctx if end is 0.
+// watch records all changes after t. Whenever its stream breaks, it resumes on a random node. It
+// returns when it reaches revision end. If end is 0, it runs until ctx ends and also changes nodes
+// every few seconds.
 func (c *client) watch(ctx context.Context, name string, t token, end uint64, nodes []*node) error {
 	f := &watchedChanges{name: name, first: t.rev}
 	defer c.history.addWatched(f)
@@ -231,7 +240,8 @@ func (c *client) watch(ctx context.Context, name string, t token, end uint64, no
 	}
 }
 
-// stream watches on one node and updates t.
+// stream watches n from *t until it reaches revision end, or until an error occurs if end is 0. It
+// appends the revisions to f and advances *t.
 func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChanges, end uint64) error {
 	stream, err := pb.NewTupleServiceClient(c.cluster.conns[n.index]).Watch(ctx, &pb.WatchRequest{From: t.text})
 	if err != nil {
@@ -270,7 +280,7 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 	return nil
 }
 
-// pollStatus repeatedly reads the status of every node.
+// pollStatus records the status of every node ten times a second until ctx ends.
 func (c *client) pollStatus(ctx context.Context) {
 	for pause(ctx, 100*time.Millisecond) {
 		var wg sync.WaitGroup
@@ -280,8 +290,13 @@ func (c *client) pollStatus(ctx context.Context) {
 				if err != nil {
 					return
 				}
-				c.history.addStatus(statusReport{st.GetNodeId(), c.history.now(), st.GetTerm(),
-					st.GetState() == pb.NodeState_NODE_STATE_LEADER, st.GetAppliedRevision()})
+				c.history.addStatus(statusReport{
+					node:    st.GetNodeId(),
+					at:      c.history.now(),
+					term:    st.GetTerm(),
+					leads:   st.GetState() == pb.NodeState_NODE_STATE_LEADER,
+					applied: st.GetAppliedRevision(),
+				})
 			})
 		}
 		wg.Wait()

@@ -12,8 +12,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// schemaText defines registers, whose values are stored in the context of a caveat;
-// gates for the new-enemy test; and a few document types.
+// schemaText is the schema of every run. A register is a tuple that stores a value in its caveat
+// context, so that tests can read back what they wrote. Gates and secrets serve the new-enemy test.
+// Groups, folders and documents form the "world" that random checks ask about.
 const schemaText = `use expiration
 
 caveat tagged(tag string) {
@@ -53,7 +54,8 @@ definition doc {
 }
 `
 
-// The world is small, so that questions repeat while their data change.
+// These are the numbers of objects of each type. They are small, so that the same checks are
+// repeated while their answers change.
 const (
 	registers = 6
 	users     = 5
@@ -62,7 +64,7 @@ const (
 	docs      = 5
 )
 
-// registerTuple returns the tuple of a register; value "" is for deletions.
+// registerTuple returns the tuple that stores value in register i. For a deletion, pass "".
 func registerTuple(i int, value string) tuple.Tuple {
 	t := tuple.Tuple{
 		Object: tuple.Object{Type: "register", ID: fmt.Sprint("r", i)}, Relation: "value",
@@ -83,7 +85,7 @@ func valueOf(t tuple.Tuple) string {
 	return fmt.Sprint(args["tag"])
 }
 
-// randomTuple returns a random tuple of a document type.
+// randomTuple returns a random tuple of a group, a folder or a document.
 func randomTuple(r *rand.Rand) tuple.Tuple {
 	user := tuple.Subject{Type: "user", ID: fmt.Sprint("u", r.IntN(users))}
 	g := r.IntN(groups)
@@ -134,7 +136,7 @@ func randomUpdates(r *rand.Rand) []*pb.Update {
 	return out
 }
 
-// randomQuestion returns a random question about documents.
+// randomQuestion returns a random check of a user against a document, a folder or a group.
 func randomQuestion(r *rand.Rand) graph.Question {
 	q := graph.Question{
 		Object: tuple.Object{Type: "doc", ID: fmt.Sprint("d", r.IntN(docs))}, Permission: "view",
@@ -149,5 +151,5 @@ func randomQuestion(r *rand.Rand) graph.Question {
 	return q
 }
 
-// inWorld reports whether answers can depend on objects of this type.
+// inWorld reports whether typ is one of the types that randomTuple and randomQuestion use.
 func inWorld(typ string) bool { return typ == "doc" || typ == "folder" || typ == "group" }
