@@ -1,30 +1,30 @@
-// Package examples holds the example policies as validation files: schema,
-// tuples and assertions in one YAML text, which "pemba validate" proves.
+// Package examples embeds the example policies. Each one is a validation file: a YAML document with
+// a schema, tuples and assertions, which "pemba validate" checks.
 //
 // This package is not part of the supported API and may change in any version.
 package examples
 
 import _ "embed"
 
-// Cloud is a cloud's IAM: organization, clouds, folders and resources, roles
-// and their inheritance.
+// Cloud models the IAM of a cloud: an organization with clouds, folders and resources, and roles
+// that are inherited down this hierarchy.
 //
 //go:embed cloud.yaml
 var Cloud string
 
-// Docs is document sharing: folders, groups, public links, a block list,
-// access that ends by itself or depends on the request.
+// Docs models document sharing, with folders, groups, public links, a block list, and access that
+// expires or depends on the request.
 //
 //go:embed docs.yaml
 var Docs string
 
-// SaaS is a multi-tenant product: built-in roles and roles that customers make,
-// sharing by link and with guests, suspended members, plans, break-glass.
+// SaaS models a multi-tenant product, with built-in and custom roles, sharing by link and with
+// guests, suspended members, subscription plans and emergency access.
 //
 //go:embed saas.yaml
 var SaaS string
 
-// Notes is the policy of the tutorial: notebooks, shared and private notes. It is the smallest.
+// Notes is the small policy of the tutorial. It models notebooks with shared and private notes.
 //
 //go:embed notes/policy.yaml
 var Notes string

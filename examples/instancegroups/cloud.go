@@ -11,14 +11,16 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// cloud simulates the services that instance groups are built on: machines, and the target groups
-// of load balancers. Like real ones, they ask pemba on each call whether its caller may do it.
+// cloud simulates the services that instance groups are built on, namely virtual machines and load
+// balancers. Like the real services, it asks pemba to authorize every call.
 type cloud struct {
 	iam *iamClient
 
-	mu       sync.Mutex
-	machines map[string]*machine // by ID
-	targets  map[string][]string // IDs of the machines behind a balancer, by target group
+	mu sync.Mutex
+	// machines maps machine IDs to machines.
+	machines map[string]*machine
+	// targets maps each target group of a load balancer to the IDs of its machines.
+	targets map[string][]string
 }
 
 type machine struct {
@@ -26,10 +28,11 @@ type machine struct {
 	running        bool
 }
 
-// balancers have a role each that an instance group's account needs.
-var balancers = map[string]string{"load-balancer": "load-balancer.editor", "alb": "alb.editor"}
+// balancerRoles maps each kind of load balancer to the role that is needed to change its targets.
+var balancerRoles = map[string]string{"load-balancer": "load-balancer.editor", "alb": "alb.editor"}
 
-// allow refuses a caller who lacks a permission in a folder, and names the role that has it.
+// allow returns an error unless the owner of token has permission in the folder. If the permission
+// is missing, the error suggests granting role.
 func (c *cloud) allow(ctx context.Context, token, folderID, permission, role string) error {
 	err := c.iam.authorize(ctx, token, permission, folderResource(folderID))
 	if status.Code(err) == codes.PermissionDenied {
@@ -45,11 +48,11 @@ func (c *cloud) createMachine(ctx context.Context, token, folderID, name string)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	id = uuid.NewString()
-	c.machines[id] = &machine{folderID, name, true}
+	c.machines[id] = &machine{folderID: folderID, name: name, running: true}
 	return id, nil
 }
 
-// changeMachine does what an action says: start, stop or delete.
+// changeMachine starts, stops or deletes a machine. The action is "start", "stop" or "delete".
 func (c *cloud) changeMachine(ctx context.Context, token, id, action string) error {
 	m, ok := c.machine(id)
 	if !ok {
@@ -77,8 +80,8 @@ func (c *cloud) machine(id string) (machine, bool) {
 	return machine{}, false
 }
 
-// setTargets replaces the machines behind a balancer. The target group is created with the first
-// ones and deleted with the last. name is unique in the folder.
+// setTargets replaces the machines in the named target group of a load balancer. It creates the
+// target group if necessary, and deletes it if machines is empty.
 func (c *cloud) setTargets(ctx context.Context, token, balancer, folderID, name string, machines []string) error {
 	id := fmt.Sprintf("%s/%s/%s", balancer, folderID, name)
 	c.mu.Lock()
@@ -93,12 +96,13 @@ func (c *cloud) setTargets(ctx context.Context, token, balancer, folderID, name 
 	case len(machines) == 0:
 		action = "delete"
 	}
-	if err := c.allow(ctx, token, folderID, balancer+".targetGroups."+action, balancers[balancer]); err != nil {
+	if err := c.allow(ctx, token, folderID, balancer+".targetGroups."+action, balancerRoles[balancer]); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.targets[id] = slices.Clone(machines); len(machines) == 0 {
+	c.targets[id] = slices.Clone(machines)
+	if len(machines) == 0 {
 		delete(c.targets, id)
 	}
 	return nil

@@ -14,17 +14,18 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// group is an instance group. One operation at a time changes it.
+// group is the state of one instance group. Only one operation at a time may change it.
 type group struct {
 	iam   *iamClient
 	cloud *cloud
 
-	key *iamkey.Key // of the account that the group runs as; only the operation uses it
+	// key belongs to the service account that the group runs as. Only the running operation uses it.
+	key *iamkey.Key
 
 	mu       sync.Mutex
 	busy     bool // an operation is in progress
 	current  *instancegroup.InstanceGroup
-	machines []string // IDs, the oldest first
+	machines []string // the IDs of the group's machines, oldest first
 }
 
 // spec returns a copy of the group's specification.
@@ -40,7 +41,8 @@ func (g *group) machineIDs() []string {
 	return slices.Clone(g.machines)
 }
 
-// begin edits the specification and reserves the group for an operation, until end.
+// begin reserves the group for one operation and applies edit to its specification. It fails if
+// another operation is in progress. After it succeeds, the caller must call end.
 func (g *group) begin(edit func(*instancegroup.InstanceGroup) error) error {
 	g.mu.Lock()
 	busy, next := g.busy, proto.CloneOf(g.current)
@@ -65,8 +67,9 @@ func (g *group) end() {
 	g.busy = false
 }
 
-// converge makes the machines and balancers what the specification says, with the key of the
-// group's account alone. After an error, it can be repeated.
+// converge creates, deletes, starts and stops machines until they match the specification. It
+// changes machines and load balancers with the rights of the group's service account, not those of
+// this service. It is safe to call again after an error.
 func (g *group) converge(ctx context.Context) error {
 	spec := g.spec()
 	size := int(spec.GetScalePolicy().GetFixedScale().GetSize())
@@ -97,7 +100,8 @@ func (g *group) converge(ctx context.Context) error {
 	return nil
 }
 
-// forget deletes the key, and unregisters a group without machines.
+// forget deletes the group's key and unregisters the group from pemba. The group must have no
+// machines left.
 func (g *group) forget(ctx context.Context, spec *instancegroup.InstanceGroup) error {
 	if err := g.dropKey(ctx); err != nil {
 		return err
@@ -116,7 +120,8 @@ func (g *group) dropKey(ctx context.Context) error {
 	return nil
 }
 
-// renewKey creates a key of the group's account, and deletes that of an earlier one.
+// renewKey makes sure that g.key belongs to the service account in spec. If the account has
+// changed, it deletes the old key and creates a new one.
 func (g *group) renewKey(ctx context.Context, spec *instancegroup.InstanceGroup) error {
 	if g.key.GetServiceAccountId() == spec.GetServiceAccountId() {
 		return nil
@@ -125,13 +130,15 @@ func (g *group) renewKey(ctx context.Context, spec *instancegroup.InstanceGroup)
 	if err != nil {
 		return err
 	}
-	if g.key, err = g.iam.createKey(ctx, spec.GetId(), spec.GetServiceAccountId()); err != nil {
+	g.key, err = g.iam.createKey(ctx, spec.GetId(), spec.GetServiceAccountId())
+	if err != nil {
 		return fmt.Errorf("create a key of the group's service account: %w", err)
 	}
 	return nil
 }
 
-// resize creates or deletes machines. Machines are behind the balancers only while they exist.
+// resize creates or deletes machines until the group has size machines. It removes a machine from
+// the load balancers before it deletes the machine.
 func (g *group) resize(ctx context.Context, token string, spec *instancegroup.InstanceGroup, size int) error {
 	machines := g.machineIDs()
 	for len(machines) < size {
@@ -162,7 +169,8 @@ func (g *group) setMachines(ids []string) {
 	g.machines = slices.Clone(ids)
 }
 
-// balance puts machines behind the balancers of the specification.
+// balance makes machines the targets of the load balancers that spec asks for, and removes the
+// group's targets from any other load balancer.
 func (g *group) balance(ctx context.Context, token string, spec *instancegroup.InstanceGroup, machines []string) error {
 	for balancer, wanted := range map[string]bool{"load-balancer": spec.GetLoadBalancerSpec() != nil, "alb": spec.GetApplicationLoadBalancerSpec() != nil} {
 		var behind []string
@@ -176,8 +184,9 @@ func (g *group) balance(ctx context.Context, token string, spec *instancegroup.I
 	return nil
 }
 
-// switchAll starts or stops all machines.
-func (g *group) switchAll(ctx context.Context, token, action string, then instancegroup.InstanceGroup_Status) error {
+// switchAll applies action, which is "start" or "stop", to all machines, and then sets the status
+// of the group to finalStatus.
+func (g *group) switchAll(ctx context.Context, token, action string, finalStatus instancegroup.InstanceGroup_Status) error {
 	for _, id := range g.machineIDs() {
 		if m, _ := g.cloud.machine(id); m.running == (action == "start") {
 			continue
@@ -188,6 +197,6 @@ func (g *group) switchAll(ctx context.Context, token, action string, then instan
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.current.Status = then
+	g.current.Status = finalStatus
 	return nil
 }

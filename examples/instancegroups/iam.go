@@ -27,19 +27,25 @@ import (
 
 // config says how to reach pemba.
 type config struct {
-	Pemba     string // HOST:PORT
-	TLS       bool
-	KeyFile   string // of this service's account
-	ServerKey string // admits to AccessService; "" = the server requires none
+	Pemba string // HOST:PORT
+	TLS   bool
+	// KeyFile is the path of the key file of this service's own service account.
+	KeyFile string
+	// ServerKey is the key that pemba requires for calls of AccessService, if it requires one.
+	ServerKey string
 }
 
-// iamClient is pemba, as this service uses it.
+// iamClient wraps the calls that this service makes to pemba's IAM.
 type iamClient struct {
 	config config
-	conn   *grpc.ClientConn // for checks, with the server key
+
+	// conn and access serve access checks, which authenticate with the server key.
+	conn   *grpc.ClientConn
 	access iamv1.AccessServiceClient
-	sdk    *ycsdk.SDK // with this service's own IAM tokens
-	admin  iamv1.AdminServiceClient
+
+	// sdk and admin serve all other calls, which authenticate as this service's account.
+	sdk   *ycsdk.SDK
+	admin iamv1.AdminServiceClient
 }
 
 func connect(ctx context.Context, c config) (*iamClient, error) {
@@ -48,17 +54,20 @@ func connect(ctx context.Context, c config) (*iamClient, error) {
 		return nil, fmt.Errorf("read the key file: %w", err)
 	}
 	i := &iamClient{config: c}
-	if i.sdk, err = i.as(ctx, creds); err != nil {
-		return nil, err
-	}
-	own, err := i.sdk.GetConnection(ctx, "pemba.iam.v1.AdminService.RegisterResource")
+	i.sdk, err = i.newSDK(ctx, creds)
 	if err != nil {
 		return nil, err
 	}
-	if i.conn, err = grpc.NewClient(c.Pemba, grpc.WithTransportCredentials(c.transport())); err != nil {
+	adminConn, err := i.sdk.GetConnection(ctx, "pemba.iam.v1.AdminService.RegisterResource")
+	if err != nil {
 		return nil, err
 	}
-	i.admin, i.access = iamv1.NewAdminServiceClient(own), iamv1.NewAccessServiceClient(i.conn)
+	i.conn, err = grpc.NewClient(c.Pemba, grpc.WithTransportCredentials(c.transport()))
+	if err != nil {
+		return nil, err
+	}
+	i.admin = iamv1.NewAdminServiceClient(adminConn)
+	i.access = iamv1.NewAccessServiceClient(i.conn)
 	return i, nil
 }
 
@@ -69,8 +78,8 @@ func (c config) transport() transport.TransportCredentials {
 	return insecure.NewCredentials()
 }
 
-// as returns an SDK that calls pemba with some credentials, and renews their IAM tokens.
-func (i *iamClient) as(ctx context.Context, creds credentials.Credentials) (*ycsdk.SDK, error) {
+// newSDK returns an SDK that calls pemba with creds. The SDK obtains and renews IAM tokens by itself.
+func (i *iamClient) newSDK(ctx context.Context, creds credentials.Credentials) (*ycsdk.SDK, error) {
 	resolver := endpoints.NewSingleEndpointResolver(i.config.Pemba, grpc.WithTransportCredentials(i.config.transport()))
 	all := []options.Option{options.WithCredentials(creds), options.WithEndpointsResolver(resolver)}
 	if !i.config.TLS {
@@ -84,8 +93,9 @@ func (i *iamClient) close() {
 	_ = i.conn.Close()
 }
 
-// authorize refuses a caller who lacks a permission on a resource. The path begins with the
-// resource and ends with a folder, which comes from this service's own records.
+// authorize returns an error unless the owner of token has permission on path[0]. The path lists
+// the resource and its ancestors up to a folder. Take it from this service's own records, not from
+// the caller.
 func (i *iamClient) authorize(ctx context.Context, token, permission string, path ...*iamv1.Resource) error {
 	if token == "" {
 		return status.Error(codes.Unauthenticated, `send an IAM token: "authorization: Bearer TOKEN"`)
@@ -98,41 +108,44 @@ func (i *iamClient) authorize(ctx context.Context, token, permission string, pat
 	})
 	reason := infoOf(err).GetReason()
 	switch {
-	case reason == "NO_KEY" || reason == "WRONG_KEY": // the server key, not the caller's token
+	case reason == "NO_KEY" || reason == "WRONG_KEY":
+		// pemba has rejected this service's server key, which is not the caller's fault.
 		return notSetUp(err)
 	case err != nil:
 		return err
 	case answer.GetDecision() != pembav1.Decision_DECISION_ALLOWED:
 		who := answer.GetCaller().GetSubject()
-		return status.Errorf(codes.PermissionDenied, "%s:%s lacks the permission %s on %s/%s", who.GetType(), who.GetId(), permission, path[0].GetKind(), path[0].GetId())
+		return status.Errorf(codes.PermissionDenied, "%s:%s lacks the permission %s on %s/%s",
+			who.GetType(), who.GetId(), permission, path[0].GetKind(), path[0].GetId())
 	}
 	return nil
 }
 
-// register records a new group and the account that it runs as. pemba decides in one step whether
-// this service may register groups and whether the user may use the account.
+// register tells pemba about a new group and the service account that it runs as. In the same step,
+// pemba checks that this service may register groups and that the user may use the account.
 func (i *iamClient) register(ctx context.Context, id, folderID, accountID, userToken string) error {
 	_, err := i.admin.RegisterResource(ctx, &iamv1.RegisterResourceRequest{
 		Resource: groupResource(id), Parent: folderResource(folderID), ServiceAccountId: accountID, UserIamToken: userToken,
 	})
-	return ofRegistration(err)
+	return registrationError(err)
 }
 
-// changeAccount is like register, for another account of an existing group.
+// changeAccount tells pemba that a group now runs as another service account. pemba checks that
+// the user may use that account.
 func (i *iamClient) changeAccount(ctx context.Context, id, accountID, userToken string) error {
 	_, err := i.admin.UpdateResource(ctx, &iamv1.UpdateResourceRequest{
 		Resource: groupResource(id), ServiceAccountId: accountID, Fields: []string{"service_account_id"}, UserIamToken: userToken,
 	})
-	return ofRegistration(err)
+	return registrationError(err)
 }
 
-// unregister is the inverse of register. The group may be unregistered already.
+// unregister removes a group from pemba. It succeeds if the group is not registered.
 func (i *iamClient) unregister(ctx context.Context, id string) error {
 	_, err := i.admin.UnregisterResource(ctx, &iamv1.UnregisterResourceRequest{Resource: groupResource(id)})
 	return unlessNotFound(err)
 }
 
-// createKey creates an authorized key of a group's account.
+// createKey creates a key with which a group can sign in as its service account.
 func (i *iamClient) createKey(ctx context.Context, groupID, accountID string) (*iamkey.Key, error) {
 	made, err := iamsdk.NewKeyClient(i.sdk).Create(ctx, &iam.CreateKeyRequest{ServiceAccountId: accountID, Description: "instance group " + groupID})
 	if err != nil {
@@ -141,7 +154,7 @@ func (i *iamClient) createKey(ctx context.Context, groupID, accountID string) (*
 	return iamkey.New(made), nil
 }
 
-// deleteKey is the inverse of createKey. The key may be deleted already.
+// deleteKey deletes a key of a service account. It succeeds if the key does not exist.
 func (i *iamClient) deleteKey(ctx context.Context, id string) error {
 	op, err := iamsdk.NewKeyClient(i.sdk).Delete(ctx, &iam.DeleteKeyRequest{KeyId: id})
 	if err == nil {
@@ -156,7 +169,7 @@ func (i *iamClient) tokenOf(ctx context.Context, key *iamkey.Key) (string, error
 	if err != nil {
 		return "", err
 	}
-	sdk, err := i.as(ctx, creds)
+	sdk, err := i.newSDK(ctx, creds)
 	if err != nil {
 		return "", err
 	}
@@ -168,9 +181,9 @@ func (i *iamClient) tokenOf(ctx context.Context, key *iamkey.Key) (string, error
 	return token.GetIamToken(), nil
 }
 
-// ofRegistration returns an error that the user can do something about. If pemba refuses this
-// service itself, the user only learns that the service is not set up.
-func ofRegistration(err error) error {
+// registrationError converts the error of a registration to an error for the user. If pemba has
+// refused this service rather than the user, the result says that the service is not set up.
+func registrationError(err error) error {
 	info := infoOf(err)
 	refused := status.Code(err) == codes.Unauthenticated && info.GetMetadata()["field"] != "user_iam_token"
 	if refused || info.GetReason() == "NOT_REGISTRAR" {
@@ -207,7 +220,7 @@ func groupResource(id string) *iamv1.Resource {
 	return &iamv1.Resource{Kind: "compute.instanceGroup", Id: id}
 }
 
-// callerToken returns the IAM token that a request carries, "" = none.
+// callerToken returns the IAM token of the incoming request, or "" if the request has none.
 func callerToken(ctx context.Context) string {
 	md, _ := metadata.FromIncomingContext(ctx)
 	if values := md.Get("authorization"); len(values) == 1 {

@@ -1,5 +1,5 @@
-// Command instancegroups serves the vendor's InstanceGroupService over simulated machines. It shows
-// how a service uses pemba's IAM; see README.md.
+// Command instancegroups is an example of a service that uses pemba's IAM. It implements Yandex
+// Cloud's InstanceGroupService over simulated machines. See README.md.
 package main
 
 import (

@@ -15,28 +15,34 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// operations runs changes in the background and serves the vendor's OperationService, with which
-// clients wait for them.
+// operations runs changes in the background. It implements OperationService, which clients poll to
+// learn when a change is done.
 type operations struct {
 	operation.UnimplementedOperationServiceServer
-	ctx     context.Context // of the server; the operations end with it
+	ctx     context.Context // canceled when the server shuts down
 	iam     *iamClient
 	running sync.WaitGroup
 
-	mu  sync.Mutex
-	all map[string]*groupOperation // by ID; a real service deletes old ones
+	mu sync.Mutex
+	// all maps IDs to operations. A real service would delete old entries.
+	all map[string]*groupOperation
 }
 
 type groupOperation struct {
 	*operation.Operation
-	path []*iamv1.Resource // of the group
+	path []*iamv1.Resource // the group and its folder, used to authorize Get
 }
 
-// start runs do and returns its operation, which is done when do returns.
-func (o *operations) start(description string, path []*iamv1.Resource, metadata proto.Message, do func(ctx context.Context) (proto.Message, error)) *operation.Operation {
+// start runs do in the background and returns a new operation, which is done when do returns.
+func (o *operations) start(
+	description string, path []*iamv1.Resource, metadata proto.Message, do func(ctx context.Context) (proto.Message, error),
+) *operation.Operation {
 	packed := pack(metadata)
 	now := timestamppb.Now()
-	op := &groupOperation{&operation.Operation{Id: uuid.NewString(), Description: description, CreatedAt: now, ModifiedAt: now, Metadata: packed}, path}
+	op := &groupOperation{
+		Operation: &operation.Operation{Id: uuid.NewString(), Description: description, CreatedAt: now, ModifiedAt: now, Metadata: packed},
+		path:      path,
+	}
 	started := proto.CloneOf(op.Operation)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -51,7 +57,8 @@ func (o *operations) start(description string, path []*iamv1.Resource, metadata 
 func (o *operations) end(op *operation.Operation, response proto.Message, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	op.Done, op.ModifiedAt = true, timestamppb.Now()
+	op.Done = true
+	op.ModifiedAt = timestamppb.Now()
 	if err != nil {
 		op.Result = &operation.Operation_Error{Error: status.Convert(err).Proto()}
 		return
@@ -62,12 +69,13 @@ func (o *operations) end(op *operation.Operation, response proto.Message, err er
 func pack(m proto.Message) *anypb.Any {
 	packed, err := anypb.New(m)
 	if err != nil {
-		panic(err) // messages of this program can be encoded
+		// Encoding cannot fail for the messages that this program creates.
+		panic(err)
 	}
 	return packed
 }
 
-// Get returns an operation to those who may get its group.
+// Get returns an operation. The caller needs the permission to get the operation's instance group.
 func (o *operations) Get(ctx context.Context, r *operation.GetOperationRequest) (*operation.Operation, error) {
 	o.mu.Lock()
 	op := o.all[r.GetOperationId()]

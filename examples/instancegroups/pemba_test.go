@@ -24,7 +24,8 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	if pemba = os.Getenv("PEMBA_BINARY"); pemba == "" {
+	pemba = os.Getenv("PEMBA_BINARY")
+	if pemba == "" {
 		pemba = filepath.Join(dir, "pemba")
 		build := exec.Command("go", "build", "-o", pemba, "./cmd/pemba")
 		build.Dir, build.Stdout, build.Stderr = "../..", os.Stderr, os.Stderr
@@ -36,7 +37,7 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// node is a running pemba. Its commands are run by the owner of the first organization.
+// node is a running pemba server. Its methods run commands as the owner of the first organization.
 type node struct {
 	t    *testing.T
 	dir  string
@@ -46,7 +47,7 @@ type node struct {
 	FolderID string `json:"folder_id"`
 }
 
-// startNode starts a pemba that ends with the test.
+// startNode starts a pemba server that is stopped when the test ends.
 func startNode(t *testing.T) *node {
 	t.Helper()
 	n := &node{t: t, dir: t.TempDir()}

@@ -22,16 +22,17 @@ import (
 // maxSize is the maximum number of machines of a group.
 const maxSize = 100
 
-// service serves the vendor's InstanceGroupService. Every method first asks pemba whether its
-// caller may do it.
+// service implements InstanceGroupService. Every method asks pemba to authorize the caller before
+// it does anything.
 type service struct {
 	instancegroup.UnimplementedInstanceGroupServiceServer
 	iam        *iamClient
 	cloud      *cloud
 	operations *operations
 
-	mu     sync.Mutex
-	groups map[string]*group // by ID
+	mu sync.Mutex
+	// groups maps IDs to instance groups.
+	groups map[string]*group
 }
 
 func newService(ctx context.Context, iam *iamClient) *service {
@@ -45,7 +46,8 @@ func pathOf(g *instancegroup.InstanceGroup) []*iamv1.Resource {
 	return []*iamv1.Resource{groupResource(g.GetId()), folderResource(g.GetFolderId())}
 }
 
-// group returns a group if the caller has a permission on it.
+// group looks up an instance group and checks that the caller has the permission
+// "compute.instanceGroups."+permission on it.
 func (s *service) group(ctx context.Context, id, permission string) (*group, error) {
 	s.mu.Lock()
 	g := s.groups[id]
@@ -83,7 +85,9 @@ func (s *service) List(ctx context.Context, r *instancegroup.ListInstanceGroupsR
 	return &instancegroup.ListInstanceGroupsResponse{InstanceGroups: all}, nil
 }
 
-func (s *service) ListInstances(ctx context.Context, r *instancegroup.ListInstanceGroupInstancesRequest) (*instancegroup.ListInstanceGroupInstancesResponse, error) {
+func (s *service) ListInstances(
+	ctx context.Context, r *instancegroup.ListInstanceGroupInstancesRequest,
+) (*instancegroup.ListInstanceGroupInstancesResponse, error) {
 	g, err := s.group(ctx, r.GetInstanceGroupId(), "listInstances")
 	if err != nil {
 		return nil, err
@@ -103,8 +107,8 @@ func (s *service) ListInstances(ctx context.Context, r *instancegroup.ListInstan
 	return &instancegroup.ListInstanceGroupInstancesResponse{Instances: all}, nil
 }
 
-// Create registers the group at pemba before anything else. If the user may not use the account,
-// or it is in another folder, nothing is created.
+// Create creates an instance group. It registers the group with pemba first, so nothing is created
+// if the user may not use the service account or if that account is in another folder.
 func (s *service) Create(ctx context.Context, r *instancegroup.CreateInstanceGroupRequest) (*operation.Operation, error) {
 	token := callerToken(ctx)
 	if err := s.iam.authorize(ctx, token, "compute.instanceGroups.create", folderResource(r.GetFolderId())); err != nil {
@@ -120,7 +124,8 @@ func (s *service) Create(ctx context.Context, r *instancegroup.CreateInstanceGro
 		return nil, err
 	}
 	if err := s.iam.register(ctx, spec.Id, spec.FolderId, spec.ServiceAccountId, token); err != nil {
-		if isUnknown(err) { // it may be registered
+		// The registration may have succeeded in spite of the error, so undo it.
+		if isUnknown(err) {
 			_ = s.iam.unregister(context.WithoutCancel(ctx), spec.Id)
 		}
 		return nil, err
@@ -129,7 +134,8 @@ func (s *service) Create(ctx context.Context, r *instancegroup.CreateInstanceGro
 	s.mu.Lock()
 	s.groups[spec.Id] = g
 	s.mu.Unlock()
-	return s.change(g, "Create instance group", &instancegroup.CreateInstanceGroupMetadata{InstanceGroupId: spec.Id}, func(*instancegroup.InstanceGroup) error { return nil })
+	metadata := &instancegroup.CreateInstanceGroupMetadata{InstanceGroupId: spec.Id}
+	return s.change(g, "Create instance group", metadata, func(*instancegroup.InstanceGroup) error { return nil })
 }
 
 // isUnknown reports whether a change that failed may have taken effect.
@@ -137,7 +143,7 @@ func isUnknown(err error) bool {
 	return slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown}, status.Code(err))
 }
 
-// check refuses what the simulation cannot do.
+// check returns an error if g uses a setting that this example does not support.
 func check(g *instancegroup.InstanceGroup) error {
 	scale := g.GetScalePolicy().GetFixedScale()
 	switch {
@@ -149,13 +155,15 @@ func check(g *instancegroup.InstanceGroup) error {
 	return nil
 }
 
-// Update changes the fields in the mask. Another account takes the same rights as in Create.
+// Update changes the fields in the update mask. To change the service account, the user must be
+// allowed to use the new account.
 func (s *service) Update(ctx context.Context, r *instancegroup.UpdateInstanceGroupRequest) (*operation.Operation, error) {
 	g, err := s.group(ctx, r.GetInstanceGroupId(), "update")
 	if err != nil {
 		return nil, err
 	}
-	return s.change(g, "Update instance group", &instancegroup.UpdateInstanceGroupMetadata{InstanceGroupId: r.GetInstanceGroupId()}, func(spec *instancegroup.InstanceGroup) error {
+	metadata := &instancegroup.UpdateInstanceGroupMetadata{InstanceGroupId: r.GetInstanceGroupId()}
+	return s.change(g, "Update instance group", metadata, func(spec *instancegroup.InstanceGroup) error {
 		account := spec.GetServiceAccountId()
 		if err := copyFields(spec, r); err != nil {
 			return err
@@ -167,7 +175,7 @@ func (s *service) Update(ctx context.Context, r *instancegroup.UpdateInstanceGro
 	})
 }
 
-// copyFields copies the fields in the mask of an update. They have the same names in both messages.
+// copyFields copies the fields in r's update mask from r to the fields of the same names in spec.
 func copyFields(spec *instancegroup.InstanceGroup, r *instancegroup.UpdateInstanceGroupRequest) error {
 	paths := r.GetUpdateMask().GetPaths()
 	if len(paths) == 0 {
@@ -190,20 +198,27 @@ func copyFields(spec *instancegroup.InstanceGroup, r *instancegroup.UpdateInstan
 }
 
 func (s *service) Start(ctx context.Context, r *instancegroup.StartInstanceGroupRequest) (*operation.Operation, error) {
-	return s.setStatus(ctx, r.GetInstanceGroupId(), "start", &instancegroup.StartInstanceGroupMetadata{InstanceGroupId: r.GetInstanceGroupId()}, instancegroup.InstanceGroup_STARTING)
+	metadata := &instancegroup.StartInstanceGroupMetadata{InstanceGroupId: r.GetInstanceGroupId()}
+	return s.setStatus(ctx, r.GetInstanceGroupId(), "start", metadata, instancegroup.InstanceGroup_STARTING)
 }
 
 func (s *service) Stop(ctx context.Context, r *instancegroup.StopInstanceGroupRequest) (*operation.Operation, error) {
-	return s.setStatus(ctx, r.GetInstanceGroupId(), "stop", &instancegroup.StopInstanceGroupMetadata{InstanceGroupId: r.GetInstanceGroupId()}, instancegroup.InstanceGroup_STOPPING)
+	metadata := &instancegroup.StopInstanceGroupMetadata{InstanceGroupId: r.GetInstanceGroupId()}
+	return s.setStatus(ctx, r.GetInstanceGroupId(), "stop", metadata, instancegroup.InstanceGroup_STOPPING)
 }
 
 // Delete deletes the machines, the key of the account, and finally the registration. If one of
 // these steps fails, the group stays, and Delete can be repeated.
 func (s *service) Delete(ctx context.Context, r *instancegroup.DeleteInstanceGroupRequest) (*operation.Operation, error) {
-	return s.setStatus(ctx, r.GetInstanceGroupId(), "delete", &instancegroup.DeleteInstanceGroupMetadata{InstanceGroupId: r.GetInstanceGroupId()}, instancegroup.InstanceGroup_DELETING)
+	metadata := &instancegroup.DeleteInstanceGroupMetadata{InstanceGroupId: r.GetInstanceGroupId()}
+	return s.setStatus(ctx, r.GetInstanceGroupId(), "delete", metadata, instancegroup.InstanceGroup_DELETING)
 }
 
-func (s *service) setStatus(ctx context.Context, id, action string, metadata proto.Message, to instancegroup.InstanceGroup_Status) (*operation.Operation, error) {
+// setStatus authorizes action on a group, sets the group's status and starts an operation that
+// carries out the action.
+func (s *service) setStatus(
+	ctx context.Context, id, action string, metadata proto.Message, to instancegroup.InstanceGroup_Status,
+) (*operation.Operation, error) {
 	g, err := s.group(ctx, id, action)
 	if err != nil {
 		return nil, err
@@ -214,13 +229,15 @@ func (s *service) setStatus(ctx context.Context, id, action string, metadata pro
 	})
 }
 
-// change edits the specification of a group, and starts an operation that makes it true.
+// change edits the specification of a group and starts an operation that brings the machines in
+// line with it.
 func (s *service) change(g *group, description string, metadata proto.Message, edit func(*instancegroup.InstanceGroup) error) (*operation.Operation, error) {
 	if err := g.begin(edit); err != nil {
 		return nil, err
 	}
 	return s.operations.start(description, pathOf(g.spec()), metadata, func(ctx context.Context) (proto.Message, error) {
-		defer g.end() // before the operation is done, so that the next one can follow
+		// Release the group before the operation is marked done, so that the client's next one can start.
+		defer g.end()
 		if err := g.converge(ctx); err != nil {
 			return nil, err
 		}

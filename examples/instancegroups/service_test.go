@@ -20,12 +20,12 @@ import (
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 )
 
-// site is the service with everything around it, and the vendor's SDK of a user.
+// site is a running instance group service, with a pemba server and the SDK clients of one user.
 type site struct {
 	*node
-	folder string // folder/ID
-	user   string // service account in the role of a user
-	runner string // account for groups; has no roles at first
+	folder string // the test's folder, in the form "folder/ID"
+	user   string // the service account that plays the user
+	runner string // the service account that groups run as; it starts without roles
 
 	groups     instancegroup.InstanceGroupServiceClient
 	operations operation.OperationServiceClient
@@ -36,7 +36,7 @@ func newSite(t *testing.T) *site {
 	s := &site{node: startNode(t)}
 	s.folder = "folder/" + s.FolderID
 
-	// What README.md says that the service needs.
+	// Set up the service's account as README.md describes.
 	service := s.account("instance-groups", s.FolderID)
 	s.command("registrar", "add", "compute", "serviceAccount:"+service)
 	s.grant("cloud/"+s.CloudID, "iam.serviceAccounts.authorizedKeyAdmin", service)
@@ -63,7 +63,8 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-// connect signs in with the vendor's SDK, which calls pemba for tokens and the service for the rest.
+// connect signs in with Yandex Cloud's SDK. The SDK gets its IAM tokens from pemba and sends all
+// other calls to the instance group service.
 func (s *site) connect(keyFile, service string) {
 	s.t.Helper()
 	creds, err := credentials.ServiceAccountKeyFile(keyFile)
@@ -125,7 +126,7 @@ func (s *site) failsWith(text string) func(*operation.Operation, error) {
 	}
 }
 
-// refused fails the test unless a call is refused at once.
+// refused fails the test unless err has the code want and contains text.
 func (s *site) refused(want codes.Code, text string, err error) {
 	s.t.Helper()
 	if status.Code(err) != want || !strings.Contains(err.Error(), text) {
@@ -172,7 +173,7 @@ func (s *site) registered() string {
 	return s.command("resource", "list", s.folder, "compute.instanceGroup")
 }
 
-// A user creates, changes and deletes a group with the vendor's SDK.
+// A user creates, changes and deletes a group with Yandex Cloud's SDK.
 func TestInstanceGroup_LivesWithItsAccount(t *testing.T) {
 	s := newSite(t)
 	ctx := t.Context()
@@ -190,14 +191,16 @@ func TestInstanceGroup_LivesWithItsAccount(t *testing.T) {
 		t.Errorf("%d machines run, want 2", running)
 	}
 
-	// Without one of its roles, the account can do less, and the operation names the role.
+	// If the group's account lacks a role, the operation that needs the role fails and names it.
 	for _, c := range []struct {
 		role, field string
 		update      *instancegroup.UpdateInstanceGroupRequest
 	}{
 		{"compute.editor", "scale_policy", &instancegroup.UpdateInstanceGroupRequest{ScalePolicy: fixed(3)}},
 		{"load-balancer.editor", "scale_policy", &instancegroup.UpdateInstanceGroupRequest{ScalePolicy: fixed(4)}},
-		{"alb.editor", "application_load_balancer_spec", &instancegroup.UpdateInstanceGroupRequest{ApplicationLoadBalancerSpec: &instancegroup.ApplicationLoadBalancerSpec{}}},
+		{"alb.editor", "application_load_balancer_spec", &instancegroup.UpdateInstanceGroupRequest{
+			ApplicationLoadBalancerSpec: &instancegroup.ApplicationLoadBalancerSpec{},
+		}},
 	} {
 		c.update.InstanceGroupId = id
 		s.revoke(s.folder, c.role, s.runner)
@@ -215,7 +218,7 @@ func TestInstanceGroup_LivesWithItsAccount(t *testing.T) {
 		t.Errorf("%d machines run and %d are stopped, want 0 and 4", running, stopped)
 	}
 
-	// Another account, with a key of its own.
+	// Switch the group to another account, for which the service must create a new key.
 	other := s.account("other", s.FolderID)
 	change := &instancegroup.UpdateInstanceGroupRequest{InstanceGroupId: id, ServiceAccountId: other}
 	_, err = s.update(change, "service_account_id")
@@ -241,7 +244,7 @@ func TestInstanceGroup_LivesWithItsAccount(t *testing.T) {
 	}
 }
 
-// What is refused leaves nothing behind.
+// If Create refuses a service account, it must not leave a group or a registration behind.
 func TestCreate_RefusesAccounts(t *testing.T) {
 	s := newSite(t)
 	elsewhere := s.command("folder", "create", "elsewhere", "--cloud", s.CloudID)

@@ -17,12 +17,12 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A service keeps notes in memory. Who may do what with them is in pemba.
+// A service keeps notes in memory and asks pemba who may read and edit them.
 type service struct {
 	pemba *client.Client
 
 	mu    sync.Mutex
-	notes map[string]note // by ID; guarded by mu
+	notes map[string]note // maps IDs to notes; guarded by mu
 }
 
 type note struct{ id, notebook, text string }
@@ -42,7 +42,8 @@ func newService(pemba *client.Client) http.Handler {
 	return mux
 }
 
-// require lets only callers pass that have a permission on the object with the request's ID.
+// require wraps next in a permission check. The caller needs the permission on the object whose ID
+// is in the request's path.
 func (s *service) require(objectType, permission string, next http.HandlerFunc) http.Handler {
 	return client.Require(s.pemba, func(r *http.Request) (client.CheckRequest, error) {
 		return client.CheckRequest{
@@ -53,8 +54,8 @@ func (s *service) require(objectType, permission string, next http.HandlerFunc) 
 	}, next)
 }
 
-// caller returns the user who sent a request. Only a login proxy may set this header: other
-// services read a session or a token.
+// caller returns the user who sent a request. This example trusts the header X-User, which is safe
+// only behind a login proxy that sets it. Other services would read a session or a token.
 func caller(r *http.Request) tuple.Subject {
 	return tuple.Subject{Type: "user", ID: r.Header.Get("X-User")}
 }
@@ -69,7 +70,7 @@ func (s *service) edit(w http.ResponseWriter, r *http.Request) {
 	s.save(w, r, r.PathValue("id"), "")
 }
 
-// save replaces the text of a note with the body of a request. A new note needs a notebook.
+// save stores the body of the request as the text of a note. For an existing note, notebook may be "".
 func (s *service) save(w http.ResponseWriter, r *http.Request, id, notebook string) {
 	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 64<<10))
 	if err != nil {
@@ -106,7 +107,7 @@ func reader(r *http.Request) tuple.Tuple {
 	}
 }
 
-// write changes a tuple. If that fails, it responds and returns false.
+// write applies op to the tuple t in pemba. If that fails, it sends an error response and returns false.
 func (s *service) write(w http.ResponseWriter, r *http.Request, op client.Op, t tuple.Tuple) bool {
 	if !tuple.ValidID(t.Subject.ID) {
 		http.Error(w, "this ID is not valid", http.StatusBadRequest)
@@ -130,7 +131,9 @@ func (s *service) list(w http.ResponseWriter, r *http.Request) {
 		Type: "note", Permission: "view", Subject: user, Through: []string{"notebook"},
 		Rows: s.find, ID: func(n note) string { return n.id },
 		PageSize: 50, After: &note{id: r.FormValue("after")},
-		MaxChecks: math.MaxInt, // so that the link to the next page never names a hidden note
+		// Never stop early. Otherwise the link to the next page could contain the ID of a note that
+		// the user may not view.
+		MaxChecks: math.MaxInt,
 	})
 	if err != nil {
 		log.Printf("list notes: %v", err)
@@ -145,7 +148,10 @@ func (s *service) list(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// find does what a database would: WHERE id > after AND (notebook IN ... OR id IN ...) ORDER BY id LIMIT n.
+// find returns the next notes that the user might be allowed to view. With a database, it would be
+// this query:
+//
+//	WHERE id > after AND (notebook IN (...) OR id IN (...)) ORDER BY id LIMIT n
 func (s *service) find(_ context.Context, q client.RowQuery[note]) (found []note, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -27,7 +27,7 @@ func TestService_SharedNotebook(t *testing.T) {
 		{"ann", "PUT", "/notebooks/trip/readers/ben", http.StatusOK, ""},
 		{"ben", "GET", "/notes/packing", http.StatusOK, "tent, stove, map\n"},
 		{"ben", "PUT", "/notes/packing", http.StatusForbidden, ""},
-		{"ben", "GET", "/notes/gift", http.StatusForbidden, ""}, // private
+		{"ben", "GET", "/notes/gift", http.StatusForbidden, ""}, // the note is private
 		{"ben", "GET", "/notes", http.StatusOK, "/notes/packing\n"},
 		{"ann", "GET", "/notes", http.StatusOK, "/notes/gift\n/notes/packing\n"},
 		{"ann", "GET", "/notes?after=gift", http.StatusOK, "/notes/packing\n"},

@@ -1,6 +1,6 @@
-// Package oracle decides questions in the simplest possible way: a fixpoint over
-// every relation of every object, computed directly from the parsed schema. Tests
-// compare the evaluator of package graph with it.
+// Package oracle is a slow but simple reference implementation of permission checks. It evaluates
+// every relation of every object directly from the parsed schema, until nothing changes any more.
+// Tests compare the answers of package graph with it.
 package oracle
 
 import (
@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Value is the access of a set of subjects to an atom. Values are ordered: union is
-// the maximum, intersection the minimum.
+// A Value is the result of a check. Values are ordered, so that the value of a union is the maximum
+// of its parts and the value of an intersection is the minimum.
 type Value uint8
 
 const (
@@ -24,13 +24,13 @@ func (v Value) String() string {
 	return [...]string{"denied", "conditional", "error", "allowed"}[v]
 }
 
-// not is the negation of a value.
+// not maps each value to its negation.
 var not = [...]Value{Denied: Allowed, Conditional: Conditional, Failed: Failed, Allowed: Denied}
 
-// Bounds are the lower and upper bound of a value: Low <= value <= High.
+// Bounds is the range of values that a result may still have, from Low to High inclusive.
 type Bounds struct{ Low, High Value }
 
-// Value returns the value if the bounds are equal, else Failed.
+// Value returns the only value within b, or Failed if the bounds differ.
 func (b Bounds) Value() Value {
 	if b.Low == b.High {
 		return b.Low
@@ -42,7 +42,7 @@ func exactly(v Value) Bounds       { return Bounds{v, v} }
 func union(a, b Bounds) Bounds     { return Bounds{max(a.Low, b.Low), max(a.High, b.High)} }
 func intersect(a, b Bounds) Bounds { return Bounds{min(a.Low, b.Low), min(a.High, b.High)} }
 
-// negate returns the bounds of the negated values.
+// negate returns the smallest bounds that contain the negation of every value within b.
 func negate(b Bounds) Bounds {
 	out := exactly(not[b.Low])
 	for v := b.Low; v <= b.High; v++ {
@@ -51,21 +51,23 @@ func negate(b Bounds) Bounds {
 	return out
 }
 
-// Atom is a relation or permission of an object.
+// An Atom is one relation or permission of one object, such as doc:readme#view.
 type Atom struct {
 	Object   tuple.Object
 	Relation string
 }
 
-// Table holds the access of a set of subjects to every atom.
+// A Table holds the result of every atom for the subjects of one question.
 type Table map[Atom]Bounds
 
-// Solve decides every relation of every object in w or q, for q's subjects, context,
-// contextual tuples and time. It computes the well-founded model: values under a
-// negation (on the right side of "-", in .all()) come from the previous table, which
-// initially allows everything that the types permit and is narrowed until it no
-// longer changes. If the bounds of an atom still differ, the atom depends on its own
-// negation.
+// Solve computes every relation and permission of every object in w or q, using the subjects,
+// context, contextual tuples and time of q.
+//
+// A schema may be recursive through negation, so Solve works in rounds and computes what logic
+// programming calls the well-founded model. In each round, an operand of a negation (the right side
+// of "-", or the target of .all()) takes its bounds from the previous round. The first bounds are as
+// wide as the types permit, and each round narrows them. If the bounds of an atom still differ when
+// nothing changes any more, the atom depends on its own negation.
 func Solve(w *World, q *graph.Question) Table {
 	s := newQuestionView(w, q)
 	s.table = Table{}
@@ -85,7 +87,8 @@ func Solve(w *World, q *graph.Question) Table {
 	}
 }
 
-// leastFixpoint raises all atoms from "denied" until every rewrite is satisfied.
+// leastFixpoint computes one round of Solve. It starts with every atom denied and re-evaluates all
+// atoms until none changes.
 func (s *questionView) leastFixpoint() Table {
 	t := Table{}
 	for _, a := range s.atoms {
@@ -95,13 +98,15 @@ func (s *questionView) leastFixpoint() Table {
 		changed = false
 		for _, a := range s.atoms {
 			if v := s.atom(t, a); v != t[a] {
-				t[a], changed = v, true
+				t[a] = v
+				changed = true
 			}
 		}
 	}
 	return t
 }
 
+// atom evaluates a, taking the values of other atoms from t.
 func (s *questionView) atom(t Table, a Atom) Bounds {
 	r := s.relations[a.Object.Type][a.Relation]
 	switch {
@@ -113,6 +118,7 @@ func (s *questionView) atom(t Table, a Atom) Bounds {
 	return s.direct(t, a)
 }
 
+// eval evaluates the expression e on the object of a, taking the values of other atoms from t.
 func (s *questionView) eval(t Table, a Atom, e schema.Expr) Bounds {
 	switch e := e.(type) {
 	case *schema.Ref:
@@ -140,10 +146,10 @@ func (s *questionView) eval(t Table, a Atom, e schema.Expr) Bounds {
 	case *schema.Exclusion:
 		return intersect(s.eval(t, a, e.Base), negate(s.eval(s.table, a, e.Minus)))
 	}
-	return exactly(Denied) // nil
+	return exactly(Denied) // e is the empty set "nil", or "self" did not match
 }
 
-// direct evaluates the tuples of a.
+// direct evaluates the tuples that are stored for a, following usersets through t.
 func (s *questionView) direct(t Table, a Atom) Bounds {
 	out := exactly(Denied)
 	for _, f := range s.facts[a] {
@@ -158,8 +164,9 @@ func (s *questionView) direct(t Table, a Atom) Bounds {
 	return out
 }
 
-// arrow evaluates the target on the objects that the tupleset refers to. Types
-// without the target grant nothing.
+// arrow evaluates e.Target on each object that the relation e.Tupleset of a's object points to. It
+// returns the union of the results, or their intersection for .all(). An object whose type lacks
+// the target counts as denied.
 func (s *questionView) arrow(t Table, a Atom, e *schema.Arrow) Bounds {
 	some, all := exactly(Denied), exactly(Denied)
 	for i, f := range s.facts[Atom{a.Object, e.Tupleset}] {

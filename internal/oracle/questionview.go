@@ -8,13 +8,14 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// World is everything that an answer depends on except the question.
+// A World is a schema with its compiled caveats and a set of tuples.
 type World struct {
 	Schema  *schema.Schema
 	Caveats map[string]*schema.CompiledCaveat
 	Tuples  []tuple.Tuple
 }
 
+// NewWorld compiles the caveats of s and returns a world with the given tuples.
 func NewWorld(s *schema.Schema, tuples []tuple.Tuple) (*World, error) {
 	w := &World{Schema: s, Caveats: map[string]*schema.CompiledCaveat{}, Tuples: tuples}
 	for _, c := range s.Caveats {
@@ -27,21 +28,29 @@ func NewWorld(s *schema.Schema, tuples []tuple.Tuple) (*World, error) {
 	return w, nil
 }
 
-// questionView is a world from the perspective of one question.
+// questionView indexes the parts of a world that are needed to answer one question.
 type questionView struct {
-	relations map[string]map[string]*schema.Relation // by type and name
-	atoms     []Atom
-	facts     map[Atom][]fact
-	subjects  map[tuple.Subject]bool
-	types     map[string]bool // of the plain subjects
-	table     Table           // from the previous iteration
-	admitted  map[kind]bool   // atoms that can reach the subjects according to their types
+	// relations maps a type and a relation name to the relation's definition.
+	relations map[string]map[string]*schema.Relation
+	// atoms lists every relation and permission of every known object.
+	atoms []Atom
+	// facts holds the unexpired, valid tuples of each atom.
+	facts map[Atom][]fact
+	// subjects is the set of the question's subjects.
+	subjects map[tuple.Subject]bool
+	// types is true for the type of each subject that is not a userset. Wildcards match these types.
+	types map[string]bool
+	// table is the result of the previous round of Solve.
+	table Table
+	// admitted is the set of relations from which the schema allows a path to one of the subjects.
+	// The method admits fills it.
+	admitted map[kind]bool
 }
 
-// fact is a tuple that is visible to the question.
+// A fact is the subject of a tuple, together with the result of the tuple's caveat.
 type fact struct {
 	subject tuple.Subject
-	value   Value // result of its caveat
+	value   Value
 }
 
 func newQuestionView(w *World, q *graph.Question) *questionView {
@@ -72,7 +81,8 @@ func newQuestionView(w *World, q *graph.Question) *questionView {
 	return s
 }
 
-// visible returns unexpired tuples. Contextual tuples replace stored ones.
+// visible returns the stored and contextual tuples that have not expired at q.Now. A contextual
+// tuple replaces a stored tuple with the same key.
 func (w *World) visible(q *graph.Question) []tuple.Tuple {
 	all := map[tuple.Key]tuple.Tuple{}
 	for _, t := range append(append([]tuple.Tuple(nil), w.Tuples...), q.Contextual...) {
@@ -87,6 +97,7 @@ func (w *World) visible(q *graph.Question) []tuple.Tuple {
 	return out
 }
 
+// named returns the set of objects that q or the tuples mention.
 func named(q *graph.Question, tuples []tuple.Tuple) map[tuple.Object]bool {
 	objects := map[tuple.Object]bool{q.Object: true}
 	for _, s := range q.Subjects {
@@ -99,7 +110,7 @@ func named(q *graph.Question, tuples []tuple.Tuple) map[tuple.Object]bool {
 	return objects
 }
 
-// allows reports whether r accepts t: its subject type, caveat and expiry.
+// allows reports whether one of r's type restrictions matches the subject, caveat and expiry of t.
 func allows(r *schema.Relation, t tuple.Tuple) bool {
 	for _, k := range r.Types {
 		if k.Type == t.Subject.Type && k.Relation == t.Subject.Relation && k.Wildcard == t.Subject.IsWildcard() &&
@@ -110,7 +121,7 @@ func allows(r *schema.Relation, t tuple.Tuple) bool {
 	return false
 }
 
-// fits reports whether t's caveat accepts all of its stored context.
+// fits reports whether every value in t's stored context is valid for a parameter of t's caveat.
 func (w *World) fits(t tuple.Tuple) bool {
 	if t.Context == "" {
 		return true
@@ -124,8 +135,7 @@ func (w *World) fits(t tuple.Tuple) bool {
 	return err == nil
 }
 
-// caveatValue evaluates t's caveat. Stored context takes precedence over that of the
-// question.
+// caveatValue evaluates t's caveat. Values in t's stored context override those in q's context.
 func (w *World) caveatValue(q *graph.Question, t tuple.Tuple) Value {
 	if t.Caveat == "" {
 		return Allowed
@@ -149,8 +159,8 @@ func (w *World) caveatValue(q *graph.Question, t tuple.Tuple) Value {
 	return Denied
 }
 
-// Subjects returns the plain subjects of a type in w or q that have q's permission
-// on q's object. It solves the world once per subject.
+// Subjects returns the subjects of type typ that w or q mention and that are not denied q's
+// permission on q's object. It calls Solve once for each subject, and ignores usersets.
 func Subjects(w *World, q graph.Question, typ string) map[tuple.Subject]Value {
 	out := map[tuple.Subject]Value{}
 	for o := range named(&q, append(w.visible(&q), q.Contextual...)) {

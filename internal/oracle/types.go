@@ -7,12 +7,13 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// kind is a relation or permission of a type.
+// A kind is a relation or permission of a type, such as doc#view. If relation is empty, it stands
+// for the objects of the type themselves.
 type kind struct{ typ, relation string }
 
-// admits returns the maximum value of a according to the types of the schema. If no
-// tuples can lead from its type to one of the subjects, it is Denied, even in a
-// cycle.
+// admits returns the initial upper bound of a. That is Denied if the schema allows no chain of
+// tuples from a to one of the question's subjects, and Allowed otherwise. The first call computes
+// s.admitted.
 func (s *questionView) admits(schema *schema.Schema, a Atom) Value {
 	if s.admitted == nil {
 		s.admitted = map[kind]bool{}
@@ -24,7 +25,8 @@ func (s *questionView) admits(schema *schema.Schema, a Atom) Value {
 			for _, d := range schema.Definitions {
 				for _, r := range d.Relations {
 					if k := (kind{d.Name, r.Name}); !s.admitted[k] && s.leads(d.Name, r, r.Rewrite) {
-						s.admitted[k], changed = true, true
+						s.admitted[k] = true
+						changed = true
 					}
 				}
 			}
@@ -36,8 +38,8 @@ func (s *questionView) admits(schema *schema.Schema, a Atom) Value {
 	return Denied
 }
 
-// leads reports whether some part of e, or of the relation itself, leads to an
-// admitted kind. A plain subject is a kind without a relation.
+// leads reports whether the expression e, which is part of the relation r of type typ, refers to a
+// kind in s.admitted. If e is nil or "_this", it looks at the subject types of r.
 func (s *questionView) leads(typ string, r *schema.Relation, e schema.Expr) bool {
 	part := func(e schema.Expr) bool { return s.leads(typ, r, e) }
 	switch e := e.(type) {
@@ -61,8 +63,7 @@ func (s *questionView) leads(typ string, r *schema.Relation, e schema.Expr) bool
 	return slices.ContainsFunc(r.Types, func(t schema.TypeRestriction) bool { return s.admitted[kind{t.Type, t.Relation}] })
 }
 
-// Objects returns the objects of a type on which the subjects have a relation, with
-// their values. It solves the world once per object.
+// Objects returns the value of the relation on each object of type typ, omitting denied objects.
 func (t Table) Objects(typ, relation string) map[tuple.Object]Value {
 	out := map[tuple.Object]Value{}
 	for a, b := range t {

@@ -1,4 +1,4 @@
-// Package allocations measures in tests how often code allocates memory.
+// Package allocations helps tests count the memory allocations of a function.
 package allocations
 
 import (
@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// PerRun returns how often a call of f allocates. testing.AllocsPerRun also counts what the rest of the
-// process allocates, so PerRun repeats it until the result is at most expected, up to ten times, and
-// returns the lowest result.
+// PerRun returns the average number of allocations in a call of f. It uses testing.AllocsPerRun,
+// which also counts the allocations of other goroutines. PerRun therefore measures up to ten times,
+// until the result is at most expected, and returns the lowest result.
 func PerRun(runs int, expected float64, f func()) float64 {
 	lowest := math.Inf(1)
 	for i := 0; i < 10 && lowest > expected; i++ {

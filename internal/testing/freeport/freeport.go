@@ -8,20 +8,28 @@ import (
 	"sync"
 )
 
-// The ports are below those that systems choose for listeners on port 0. A port that was
-// chosen so can be taken by another program before the program of the test listens on it, or
-// while that restarts.
-const first, blocks = 20_000, 1200
+// Ports are handed out in blocks of ten, beginning at the port first. They lie below the range of
+// ephemeral ports. An ephemeral port could be assigned to another program before the test's program
+// listens on it, or while that program restarts.
+const (
+	first  = 20_000
+	blocks = 1200
+)
 
 var (
-	mu    sync.Mutex
-	order = rand.Perm(blocks) // guarded by mu; the block that was returned last is at the end
-	// UDP sockets on the first ports of the blocks of this process, guarded by mu. They stay open
-	// until it ends, so that the tests of other packages, which run at the same time, use other blocks.
+	mu sync.Mutex // guards order and claims
+
+	// order lists the blocks in the order in which Ten tries them. A block that was tried moves to
+	// the end.
+	order = rand.Perm(blocks)
+
+	// claims holds a UDP socket on the first port of each block that this process has claimed. The
+	// sockets stay open until the process exits, which keeps other test processes away from the blocks.
 	claims = map[int]net.PacketConn{}
 )
 
-// Ten returns the first of ten loopback ports that nothing listens on, a multiple of ten.
+// Ten finds ten consecutive loopback ports on which nothing listens, and returns the first one,
+// which is a multiple of ten.
 func Ten() int {
 	mu.Lock()
 	defer mu.Unlock()
@@ -35,7 +43,7 @@ func Ten() int {
 	panic("freeport: all ports are in use")
 }
 
-// claim reports whether the block at port is this process's.
+// claim reserves the block that begins at port. It returns false if another process has reserved it.
 func claim(port int) bool {
 	if claims[port] == nil {
 		c, err := net.ListenPacket("udp", fmt.Sprintf("127.0.0.1:%d", port))

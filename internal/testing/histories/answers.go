@@ -65,7 +65,7 @@ func applyWorld(state map[tuple.Key]tuple.Tuple, r revision) {
 		case !c.present:
 			delete(state, key)
 		default:
-			state[key] = c.of(key)
+			state[key] = c.withKey(key)
 		}
 	}
 }

@@ -34,7 +34,7 @@ type client struct {
 	last    token // the newest token that the client has received, if any
 	tokens  *tokenPool
 	lastErr error         // the error of the most recent write attempt
-	clock   time.Duration // how far the client's clock is ahead of the real time
+	clock   time.Duration // the error of the client's clock
 }
 
 // tokenPool holds a sample of the tokens that clients have received. Clients pick tokens from it to

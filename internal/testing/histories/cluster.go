@@ -35,8 +35,8 @@ type setup struct {
 	// disk is the size in bytes of a separate file system for each node. If it is zero, or if this
 	// process may not mount file systems, the nodes use plain directories.
 	disk int64
-	// horizon is the value of --history-retention. Zero selects the server's default.
-	horizon time.Duration
+	// retention is the value of --history-retention. Zero selects the server's default.
+	retention time.Duration
 	// env holds additional environment variables for all nodes.
 	env []string
 }
@@ -144,7 +144,7 @@ func (c *cluster) dial(addr string) (*grpc.ClientConn, error) {
 func (c *cluster) reach(ctx context.Context, addr string) (net.Conn, error) {
 	for _, n := range c.nodes {
 		if n.grpc == addr {
-			addr = n.at(addr)
+			addr = n.currentAddr(addr)
 			break
 		}
 	}
@@ -153,15 +153,15 @@ func (c *cluster) reach(ctx context.Context, addr string) (net.Conn, error) {
 
 // start starts the process of n with its existing data.
 func (c *cluster) start(n *node) error {
-	args := []string{"serve", "--node-id", n.name(), "--data-dir", n.dataDir(), "--listen", n.at(n.grpc), "--admin-addr", "off"}
+	args := []string{"serve", "--node-id", n.name(), "--data-dir", n.dataDir(), "--listen", n.currentAddr(n.grpc), "--admin-addr", "off"}
 	if c.net.canCut() {
 		args = append(args, "--insecure", "--open", "--insecure-nodes")
 	}
-	if c.horizon > 0 {
-		args = append(args, "--history-retention", c.horizon.String())
+	if c.retention > 0 {
+		args = append(args, "--history-retention", c.retention.String())
 	}
 	if len(c.nodes) > 1 {
-		args = append(args, "--raft-addr", n.at(n.raft), "--join", c.addresses())
+		args = append(args, "--raft-addr", n.currentAddr(n.raft), "--join", c.addresses())
 		// Only the original nodes bootstrap the cluster. A replaced node has a new ID and joins.
 		if n.name() == fmt.Sprintf("n%d", n.index+1) {
 			args = append(args, "--bootstrap-expect", fmt.Sprint(cmp.Or(c.expect, len(c.nodes))))
@@ -174,7 +174,7 @@ func (c *cluster) start(n *node) error {
 func (c *cluster) addresses() string {
 	var all []string
 	for _, n := range c.nodes {
-		all = append(all, n.at(n.grpc))
+		all = append(all, n.currentAddr(n.grpc))
 	}
 	return strings.Join(all, ",")
 }

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// Synced data survive a power loss, other data may be lost, and writes to a full
-// disk fail.
+// TestDisk_LosesPower checks that synced data survives a simulated power loss, and that writes to a
+// full disk fail.
 func TestDisk_LosesPower(t *testing.T) {
 	if err := canMount(); err != nil {
 		t.Skip(err)

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// TestHistory_Failover measures the effect of losing the leader on clients, by kill
-// -9 and by an orderly shutdown. PEMBA_SIM sets the duration of each; it stops after
-// 50 losses.
+// TestHistory_Failover measures how long writes pause when the leader is killed, and when it shuts
+// down gracefully. Each of the two cases runs for the duration in PEMBA_SIM, or until it has ended
+// 50 leaders.
 func TestHistory_Failover(t *testing.T) {
 	seed, length := simulation(t)
 	if length == 0 {
@@ -21,7 +21,7 @@ func TestHistory_Failover(t *testing.T) {
 	for _, c := range []struct {
 		name            string
 		signal          syscall.Signal
-		median, longest time.Duration // guaranteed limits
+		median, longest time.Duration // upper limits for the pauses
 	}{
 		{"kill", syscall.SIGKILL, 500 * time.Millisecond, 3 * time.Second},
 		{"terminate", syscall.SIGTERM, 500 * time.Millisecond, 500 * time.Millisecond},

@@ -29,7 +29,7 @@ func simulation(t *testing.T) (seed uint64, length time.Duration) {
 func runPlan(t *testing.T, p plan) {
 	t.Helper()
 	p.logf = t.Logf
-	t.Logf("seed %d: %d nodes, with fault hooks: %v, own disks: %v, horizon: %v, rapid: %v", p.seed, p.nodes, p.program.faulty, p.disk > 0, p.horizon, p.rapid)
+	t.Logf("seed %d: %d nodes, with fault hooks: %v, own disks: %v, horizon: %v, rapid: %v", p.seed, p.nodes, p.program.faulty, p.disk > 0, p.retention, p.rapid)
 	findings, err := p.execute(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -67,10 +67,9 @@ func TestHistory_OneNode(t *testing.T) {
 // roundTime is the length of one round in a long run.
 const roundTime = 30 * time.Second
 
-// TestHistory_Cluster injects all possible faults into three nodes for a few
-// seconds. With PEMBA_SIM it runs many rounds and alternates between setups: the
-// hooks of package faulty with constant snapshots, small disks with power losses,
-// five nodes, short history retention, and faults without pauses.
+// TestHistory_Cluster injects all possible faults into three nodes for a few seconds. If PEMBA_SIM
+// is set, it runs many rounds and varies the setup between them. The variations are fault hooks with
+// frequent snapshots, small separate disks, five nodes, a short history retention, and rapid faults.
 func TestHistory_Cluster(t *testing.T) {
 	seed, length := simulation(t)
 	p := plan{setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed, length: 6 * time.Second}
@@ -83,7 +82,7 @@ func TestHistory_Cluster(t *testing.T) {
 	end := time.Now().Add(length)
 	for round := uint64(0); round == 0 || time.Now().Before(end); round++ {
 		p.seed = seed + round
-		p.program, p.nodes, p.disk, p.horizon, p.env = buildProgram(t, round%2 == 1), 3, 0, 0, nil
+		p.program, p.nodes, p.disk, p.retention, p.env = buildProgram(t, round%2 == 1), 3, 0, 0, nil
 		if p.seed%5 == 4 {
 			p.nodes = 5
 		}
@@ -91,7 +90,7 @@ func TestHistory_Cluster(t *testing.T) {
 			p.disk = 192 << 20
 		}
 		if p.seed%7 == 6 {
-			p.horizon = 5 * time.Second
+			p.retention = 5 * time.Second
 		}
 		p.rapid = p.seed%4 >= 2
 		if p.program.faulty {

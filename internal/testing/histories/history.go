@@ -71,8 +71,8 @@ func contentOf(t tuple.Tuple) content {
 	return content{present: true, caveat: t.Caveat, context: t.Context, expires: t.Expires}
 }
 
-// of combines key and c into a tuple.
-func (c content) of(key tuple.Key) tuple.Tuple {
+// withKey combines key and c into a tuple.
+func (c content) withKey(key tuple.Key) tuple.Tuple {
 	return tuple.Tuple{Object: key.Object, Relation: key.Relation, Subject: key.Subject, Caveat: c.caveat, Context: c.context, Expires: c.expires}
 }
 
@@ -80,7 +80,7 @@ func (c content) String() string {
 	if !c.present {
 		return "absent"
 	}
-	return fmt.Sprint("present", strings.TrimPrefix(c.of(tuple.Key{}).String(), tuple.Key{}.String()))
+	return fmt.Sprint("present", strings.TrimPrefix(c.withKey(tuple.Key{}).String(), tuple.Key{}.String()))
 }
 
 // write is one atomic write. It may have been sent several times.
@@ -127,7 +127,7 @@ type watchedChanges struct {
 	name      string
 	first     uint64 // the revision after which the watch began
 	revisions []revision
-	moves     int // how often the watcher has reconnected
+	moves     int // the number of reconnections
 	// seen holds the arrival time of each revision, and ended is the time when the watcher stopped.
 	// Only client.subscribe sets these two fields.
 	seen  []timestamp

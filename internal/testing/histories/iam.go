@@ -48,9 +48,9 @@ type ack struct {
 	rev uint64
 }
 
-// as returns a context that authenticates requests as the owner whom Initialize created. The
+// asOwner returns a context that authenticates requests as the owner whom Initialize created. The
 // arguments in more are additional metadata, as pairs of key and value.
-func (w *iamWorld) as(ctx context.Context, more ...string) context.Context {
+func (w *iamWorld) asOwner(ctx context.Context, more ...string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, append(more, "authorization", "Bearer "+w.owner)...)
 }
 
@@ -81,7 +81,7 @@ func (r *iamRun) initialize(ctx context.Context) error {
 	w.owner = token.GetIamToken()
 	w.cloud = made.GetCloudId()
 	w.folders = []string{made.GetFolderId()}
-	return r.populate(w.as(ctx), conn, made)
+	return r.populate(w.asOwner(ctx), conn, made)
 }
 
 // populate creates a second folder, four service accounts, two groups and the custom role.
@@ -244,7 +244,7 @@ func (r *iamRun) changeFacts(ctx context.Context, c *client, changes []iamChange
 
 // try sends a change to a node and returns the revision that includes it.
 func (r *iamRun) try(ctx context.Context, c *client, n *node, change iamChange, value bool, key string) (uint64, error) {
-	ctx, cancel := context.WithTimeout(r.world.as(ctx, "idempotency-key", key), attemptTimeout)
+	ctx, cancel := context.WithTimeout(r.world.asOwner(ctx, "idempotency-key", key), attemptTimeout)
 	defer cancel()
 	var header metadata.MD
 	if err := change.make(ctx, r.cluster.conns[n.index], value, grpc.Header(&header)); err != nil {

@@ -60,7 +60,7 @@ func (r *iamRun) execute(t *testing.T) {
 	}
 }
 
-// runWorkload runs clients and faults.
+// runWorkload runs the IAM clients and injects faults until r.length has passed.
 func (r *iamRun) runWorkload(ctx context.Context, t *testing.T) {
 	ctx, cancel := context.WithTimeout(ctx, r.length)
 	defer cancel()

@@ -12,17 +12,19 @@ import (
 
 // A knownBug is a bug that the harness must detect, with a plan that triggers it.
 type knownBug struct {
-	name            string // as in package faulty, optionally followed by a space and a comment
+	// name is the name of a bug in package faulty. A space and a description of the case may follow.
+	name            string
 	faults          []string
 	env             []string
-	horizon         time.Duration
+	retention       time.Duration
 	disk            int64
-	nodes           int           // 0 = 3
-	length          time.Duration // of one round; 0 = 8 s
-	timeout         time.Duration // of all rounds
+	nodes           int           // the size of the cluster; the default is 3
+	length          time.Duration // the duration of one round; the default is 8 s
+	timeout         time.Duration // the time within which some round must detect the bug
 	askConstantly   bool
 	checkWatchDelay bool
-	symptoms        []string // a finding that contains one of these texts detects the bug
+	// symptoms are the texts that reveal the bug. Some finding must contain one of them.
+	symptoms []string
 }
 
 var knownBugs = []knownBug{
@@ -36,7 +38,7 @@ var knownBugs = []knownBug{
 	{name: "cache-for-ever", faults: []string{"kill"}, timeout: time.Minute, symptoms: []string{"answer: "}},
 	{name: "snapshot-drops", faults: []string{"kill"}, timeout: time.Minute, env: []string{"PEMBA_FAULT_SNAPSHOT_BYTES=32768"},
 		symptoms: []string{"has a history that differs", "the state of ", "acknowledged write: ", "says false at revision", "exports "}},
-	{name: "local-horizon", faults: []string{"cut one pair"}, timeout: time.Minute, horizon: 3 * time.Second, symptoms: []string{"the state of "}},
+	{name: "local-horizon", faults: []string{"cut one pair"}, timeout: time.Minute, retention: 3 * time.Second, symptoms: []string{"the state of "}},
 	{name: "no-wait", faults: []string{"lag", "cut incoming"}, timeout: time.Minute, symptoms: []string{"level: ", "new enemy"}},
 	{name: "no-wait for tenants", faults: []string{"lag", "cut incoming"}, timeout: time.Minute, symptoms: []string{"check in tenant ", "tenant t"}},
 	{name: "stale-any", faults: []string{"freeze"}, timeout: 2 * time.Minute, length: 30 * time.Second, askConstantly: true, symptoms: []string{"staleness: "}},
@@ -46,8 +48,8 @@ var knownBugs = []knownBug{
 		symptoms: []string{"two leaders: ", "acknowledged write: ", "has a history that differs", "the state of "}},
 }
 
-// TestHistory_CatchesBug runs a cluster with a known bug until the harness reports
-// it.
+// TestHistory_CatchesBug tests the harness itself. For each known bug, it runs a cluster with that
+// bug turned on and requires the harness to report it.
 func TestHistory_CatchesBug(t *testing.T) {
 	seed, length := simulation(t)
 	if length == 0 {
@@ -57,8 +59,12 @@ func TestHistory_CatchesBug(t *testing.T) {
 		t.Run(b.name, func(t *testing.T) {
 			fault, _, _ := strings.Cut(b.name, " ")
 			p := plan{
-				setup: setup{program: buildProgram(t, true), nodes: cmp.Or(b.nodes, 3), cut: true, horizon: b.horizon, disk: b.disk, env: append(b.env, "PEMBA_FAULT="+fault)},
-				seed:  seed, length: cmp.Or(b.length, 8*time.Second), faults: b.faults, askConstantly: b.askConstantly, checkWatchDelay: b.checkWatchDelay, logf: t.Logf, quiet: true,
+				setup: setup{
+					program: buildProgram(t, true), nodes: cmp.Or(b.nodes, 3), cut: true,
+					retention: b.retention, disk: b.disk, env: append(b.env, "PEMBA_FAULT="+fault),
+				},
+				seed: seed, length: cmp.Or(b.length, 8*time.Second), faults: b.faults,
+				askConstantly: b.askConstantly, checkWatchDelay: b.checkWatchDelay, logf: t.Logf, quiet: true,
 			}
 			if b.disk > 0 && canMount() != nil {
 				t.Skip(canMount())
@@ -68,7 +74,8 @@ func TestHistory_CatchesBug(t *testing.T) {
 	}
 }
 
-// catch runs rounds until one has a finding that matches b.
+// catch executes p with one seed after another until a finding shows a symptom of b. It fails the
+// test if that takes longer than b.timeout.
 func (p plan) catch(t *testing.T, b knownBug) {
 	t.Helper()
 	began := time.Now()

@@ -122,7 +122,7 @@ func (v *verifier) registerWrites(w *write) []porcupine.Operation {
 		}
 		in := registerInput{register: u.key.Object.ID, write: true, create: u.create}
 		if u.content.present {
-			in.value = valueOf(u.content.of(u.key))
+			in.value = valueOf(u.content.withKey(u.key))
 		}
 		if w.outcome == unknown && u.content.present && !v.shows(u) {
 			continue

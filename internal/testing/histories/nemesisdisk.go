@@ -28,14 +28,14 @@ func (m *nemesis) slowDisk(ctx context.Context, n *node) error {
 	return m.disableFault(n, "slow")
 }
 
-// slowNetwork delays n's vote requests, as well as the vote requests and log entries that other
+// slowNetwork delays the answers to n's vote requests, and the vote requests and log entries that other
 // nodes send to n. Heartbeats are not delayed.
 func (m *nemesis) slowNetwork(ctx context.Context, n *node) error {
 	control := func(o *node) (name, text string) {
 		if o == n {
 			return "slow-votes", "900ms 2s"
 		}
-		return "slow-to", n.at(n.raft) + " 2500ms"
+		return "slow-to", n.currentAddr(n.raft) + " 2500ms"
 	}
 	for _, o := range m.cluster.nodes {
 		name, text := control(o)
@@ -115,7 +115,7 @@ func (m *nemesis) breakFiles(ctx context.Context, n *node) error {
 func (m *nemesis) lag(ctx context.Context, n *node) error {
 	var err error
 	for _, i := range m.otherIndexes(n) {
-		err = errors.Join(err, m.enableFault(m.cluster.nodes[i], "slow-to", n.at(n.raft)+" "+m.randomDuration(100, 900).String()))
+		err = errors.Join(err, m.enableFault(m.cluster.nodes[i], "slow-to", n.currentAddr(n.raft)+" "+m.randomDuration(100, 900).String()))
 	}
 	m.hold(ctx)
 	for _, i := range m.otherIndexes(n) {

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// A cut interrupts an established connection in one direction only. After healing,
-// lost data are sent again.
+// TestNetwork_CutIsOneWay checks that a cut interrupts an established connection in only one
+// direction, and that the dropped data arrives after the network has healed.
 func TestNetwork_CutIsOneWay(t *testing.T) {
 	if err := canUnshare(); err != nil {
 		t.Skip(err)
@@ -71,7 +71,7 @@ func TestNetwork_RejectRefusesConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.close()
-	// Without the rule, the cut would make the attempt time out.
+	// The cut alone would make a connection attempt time out. The reject must make it fail at once.
 	if err := errors.Join(w.reject([]int{0}, 1), w.cut([]int{1}, []int{0})); err != nil {
 		t.Fatal(err)
 	}

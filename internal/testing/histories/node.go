@@ -25,11 +25,11 @@ type node struct {
 	index   int // index in cluster.nodes and network.sandboxes
 	sandbox *sandbox
 	// grpc is the address for clients and raft is the address for other nodes, as first assigned.
-	// The method at returns the current addresses.
+	// The method currentAddr returns the current addresses.
 	grpc  string
 	raft  string
 	dir   string       // holds the data, the log and the control files
-	moves atomic.Int64 // how often the node has changed its addresses
+	moves atomic.Int64 // the number of address changes
 
 	// program is the path of the node's binary, if it differs from that of the cluster.
 	program string
@@ -49,9 +49,9 @@ type processRun struct {
 	stopped      bool          // the process is suspended by SIGSTOP; guarded by node.mu
 }
 
-// at translates one of the node's original addresses to its current address. Each move adds one to
+// currentAddr translates one of the node's original addresses to its current address. Each move adds one to
 // the port, modulo 1,000, so that it stays below the range of ephemeral ports.
-func (n *node) at(addr string) string {
+func (n *node) currentAddr(addr string) string {
 	host, text, _ := net.SplitHostPort(addr)
 	port, _ := strconv.Atoi(text)
 	return net.JoinHostPort(host, fmt.Sprint(port+int(n.moves.Load())%1000))

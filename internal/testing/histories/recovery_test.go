@@ -12,8 +12,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// startForRecovery starts a cluster with a schema, for tests in which operators act and
-// acknowledged writes may be lost.
+// startForRecovery starts a cluster and writes the schema. It starts no clients and verifies no
+// history, because a manual recovery may lose acknowledged writes.
 func startForRecovery(t *testing.T, s setup) *run {
 	t.Helper()
 	seed, length := simulation(t)
@@ -38,7 +38,7 @@ func startForRecovery(t *testing.T, s setup) *run {
 	return r
 }
 
-// write writes through one node.
+// write sends one write to n, without retrying.
 func (r *run) write(t *testing.T, n *node) error {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
@@ -58,8 +58,7 @@ func (r *run) awaitWrite(t *testing.T, n *node) {
 	}
 }
 
-// whileWorking checks for ten seconds that the given nodes accept writes and all
-// others do not.
+// whileWorking checks for ten seconds that the nodes in work accept writes and that no other node does.
 func (r *run) whileWorking(t *testing.T, work ...*node) {
 	t.Helper()
 	works := map[*node]bool{}
@@ -75,7 +74,7 @@ func (r *run) whileWorking(t *testing.T, work ...*node) {
 	}
 }
 
-// each applies do to some nodes.
+// each calls do for each of the nodes and fails the test on an error.
 func each(t *testing.T, nodes []*node, do func(*node) error) {
 	t.Helper()
 	for _, n := range nodes {
@@ -98,8 +97,8 @@ func (r *run) awaitHealthy(t *testing.T) {
 	}
 }
 
-// TestHistory_LostMajorityReturns recovers one node of three. The others return with
-// their disks and must not form a cluster of their own.
+// TestHistory_LostMajorityReturns turns the last survivor of three nodes into a new cluster. When
+// the other two nodes return with their old disks, they must not form a second cluster.
 func TestHistory_LostMajorityReturns(t *testing.T) {
 	r := startForRecovery(t, setup{nodes: 3, cut: true})
 	all, one, lost := r.cluster.nodes, r.cluster.nodes[0], r.cluster.nodes[1:]
@@ -116,8 +115,8 @@ func TestHistory_LostMajorityReturns(t *testing.T) {
 	r.whileWorking(t, all...)
 }
 
-// TestHistory_RecoveryBesideMajority recovers a node although the majority is
-// healthy. The node must exit and must not disturb the others.
+// TestHistory_RecoveryBesideMajority starts a node in recovery mode by mistake, while the majority
+// is healthy. The node must exit and must not disturb the others.
 func TestHistory_RecoveryBesideMajority(t *testing.T) {
 	r := startForRecovery(t, setup{nodes: 3, cut: true})
 	one, rest := r.cluster.nodes[0], r.cluster.nodes[1:]
@@ -131,8 +130,8 @@ func TestHistory_RecoveryBesideMajority(t *testing.T) {
 	r.whileWorking(t, rest...)
 }
 
-// TestHistory_DisksNotMounted starts three of five nodes without their disks while
-// the others are down. They are enough to bootstrap a new cluster, and must not.
+// TestHistory_DisksNotMounted starts three of five nodes with empty data directories while the other
+// two are down. Three nodes satisfy --bootstrap-expect, but they must not bootstrap a new cluster.
 func TestHistory_DisksNotMounted(t *testing.T) {
 	r := startForRecovery(t, setup{nodes: 5, expect: 3, cut: true})
 	r.awaitHealthy(t)

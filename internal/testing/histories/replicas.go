@@ -51,7 +51,7 @@ func (c *client) askReplica(ctx context.Context, home *node) {
 		}
 		c.askOneReplica(ctx, r)
 	}
-	resumes := c.cluster.horizon == 0
+	resumes := c.cluster.retention == 0
 	if s := r.Status(); s.Lost > 0 || resumes && copies.repeated.Load() > 0 {
 		c.history.violation("replica from %s has received %d more snapshots: %+v", home.name(), copies.repeated.Load(), s)
 	}

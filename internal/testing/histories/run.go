@@ -247,7 +247,7 @@ func (r *run) converge(ctx context.Context) (*verifier, error) {
 		return nil, err
 	}
 	// With a short history retention, no node has the complete history.
-	if r.horizon == 0 {
+	if r.retention == 0 {
 		return v, r.compareHistories(ctx, c, v)
 	}
 	return v, nil

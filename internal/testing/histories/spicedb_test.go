@@ -28,9 +28,10 @@ type spiceDBRun struct {
 	count   atomic.Int64
 }
 
-// TestHistory_SpiceDBClientsRetry kills leaders and followers while clients create tuples and repeat
-// every error that SpiceDB's clients repeat. A write that takes effect twice fails with
-// ALREADY_EXISTS, which is allowed only after its own connection was lost: no server can prevent that.
+// TestHistory_SpiceDBClientsRetry kills leaders and followers while clients create tuples. The
+// clients retry the same errors as SpiceDB's own clients. If a write is applied and then retried, the
+// retry fails with ALREADY_EXISTS. The test accepts that only if the client lost its connection,
+// because no server can prevent it in that case.
 func TestHistory_SpiceDBClientsRetry(t *testing.T) {
 	seed, length := simulation(t)
 	ctx, cancel := context.WithTimeout(t.Context(), length+3*nodeTimeout)
@@ -42,7 +43,9 @@ func TestHistory_SpiceDBClientsRetry(t *testing.T) {
 	defer c.close()
 	r := &spiceDBRun{t: t, cluster: c}
 	if err := retryUntil(ctx, func() error {
-		_, err := v1.NewSchemaServiceClient(c.conns[0]).WriteSchema(ctx, &v1.WriteSchemaRequest{Schema: "definition user {}\ndefinition doc { relation viewer: user }"})
+		_, err := v1.NewSchemaServiceClient(c.conns[0]).WriteSchema(ctx, &v1.WriteSchemaRequest{
+			Schema: "definition user {}\ndefinition doc { relation viewer: user }",
+		})
 		return err
 	}); err != nil {
 		t.Fatal(err)
@@ -71,7 +74,8 @@ func TestHistory_SpiceDBClientsRetry(t *testing.T) {
 	t.Logf("%d writes", r.count.Load())
 }
 
-// killAndStart kills the leader or a follower, and starts it again when the others have taken writes.
+// killAndStart kills the leader or a follower, and restarts it after the other nodes have
+// acknowledged more writes.
 func (r *spiceDBRun) killAndStart(ctx context.Context, follower bool) error {
 	awaitWrites := func() error {
 		want := r.count.Load() + 100
@@ -87,7 +91,8 @@ func (r *spiceDBRun) killAndStart(ctx context.Context, follower bool) error {
 	}
 	n := r.cluster.leader(ctx)
 	if n == nil {
-		return nil // an election is under way, which is as good
+		// An election is under way, which disturbs the clients just as well.
+		return nil
 	}
 	if follower {
 		n = r.cluster.nodes[(n.index+1)%3]
@@ -106,7 +111,7 @@ func (r *spiceDBRun) killAndStart(ctx context.Context, follower bool) error {
 	return r.cluster.awaitAll(ctx)
 }
 
-// create creates one tuple, on one node after another until it has a final answer.
+// create creates one tuple. It tries random nodes until one gives an answer that is not retried.
 func (r *spiceDBRun) create(ctx context.Context, random *rand.Rand, id string) {
 	request := &v1.WriteRelationshipsRequest{Updates: []*v1.RelationshipUpdate{{
 		Operation: v1.RelationshipUpdate_OPERATION_CREATE,
@@ -130,7 +135,8 @@ func (r *spiceDBRun) create(ctx context.Context, random *rand.Rand, id string) {
 			return
 		case code == codes.Unknown, code == codes.Unavailable, code == codes.Aborted, code == codes.Internal, code == codes.ResourceExhausted:
 			wasCutOff, earlier = wasCutOff || r.lives[i].Load() != life, append(earlier, err)
-		default: // also an unknown outcome: a majority is always there to find it out
+		default:
+			// Even an unknown outcome is a failure, because a majority is always up and can resolve it.
 			r.t.Errorf("write %s: %v, after %v", id, err, earlier)
 			return
 		}

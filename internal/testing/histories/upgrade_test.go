@@ -53,8 +53,11 @@ func TestUpgrade(t *testing.T) {
 }
 
 const (
-	workFor   = 2 * time.Second // how long clients work with each mix of versions
-	settleFor = 6 * time.Second // with equal ones: the IAM looks every 2 s what it can update
+	// workFor is how long the clients work with each mix of versions.
+	workFor = 2 * time.Second
+	// settleFor is how long they work once all nodes have the same version. It is longer because the
+	// IAM checks only every 2 s whether it can update itself.
+	settleFor = 6 * time.Second
 )
 
 func (r *run) upgradeAndReturn(ctx context.Context, from, to version) error {
@@ -157,7 +160,7 @@ func (r *run) replace(ctx context.Context, n *node, v version) error {
 	return nil
 }
 
-// holdLevel holds or releases the feature level and returns it.
+// holdLevel asks n to hold the cluster's feature level, or to release it, and returns the level.
 func (r *run) holdLevel(ctx context.Context, n *node, release bool) (level int, err error) {
 	err = retryUntil(ctx, func() error {
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)

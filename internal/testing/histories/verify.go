@@ -318,7 +318,7 @@ func applyRegisters(state map[string]string, r revision) {
 		case !c.present:
 			delete(state, key.Object.ID)
 		default:
-			state[key.Object.ID] = valueOf(c.of(key))
+			state[key.Object.ID] = valueOf(c.withKey(key))
 		}
 	}
 }

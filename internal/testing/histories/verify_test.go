@@ -38,7 +38,9 @@ func validHistory() *verifier {
 	q := graph.Question{Object: access.Object, Permission: "view", Subjects: []tuple.Subject{access.Subject}, Now: 1}
 	for i, d := range []pb.Decision{pb.Decision_DECISION_ALLOWED, pb.Decision_DECISION_DENIED} {
 		rev := uint64(13 + i)
-		h.checks = append(h.checks, &checkResult{operation: operation{client: 3, node: "n3", call: 50, ret: 55, rev: rev}, level: exactly, at: rev, question: q, decision: d})
+		h.checks = append(h.checks, &checkResult{
+			operation: operation{client: 3, node: "n3", call: 50, ret: 55, rev: rev}, level: exactly, at: rev, question: q, decision: d,
+		})
 	}
 	h.watches = []*watchedChanges{{name: "w", first: 10, revisions: v.log[:3:3]}}
 	saved := map[tuple.Key]content{}

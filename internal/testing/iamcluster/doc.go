@@ -1,3 +1,3 @@
-// Package iamcluster tests the IAM on three nodes in virtual time: changes on one
-// node apply on the others, and revoked access is refused everywhere.
+// Package iamcluster tests the IAM on a three-node cluster in virtual time. The tests check that a
+// change made on one node takes effect on the others, and that every node refuses revoked access.
 package iamcluster

@@ -19,7 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/testcluster"
 )
 
-// keyPair is an authorized key. Tests share one, because generating it is slow.
+// keyPair is an RSA key pair for service accounts. All tests share one, because generating it is slow.
 type keyPair struct{ private, public string }
 
 var keys = sync.OnceValue(func() keyPair {
@@ -30,10 +30,11 @@ var keys = sync.OnceValue(func() keyPair {
 	return keyPair{private, public}
 })
 
-// maxStaleness is longer than the default, which applies to the IAM in any case.
+// maxStaleness is the staleness limit of the nodes in these tests. It is longer than the default, so
+// that a test can show that the IAM keeps to the default.
 const maxStaleness = 2 * time.Minute
 
-// ids are the nodes of a fixture.
+// ids lists the node IDs of a fixture.
 var ids = []string{"n1", "n2", "n3"}
 
 // fixture is an IAM on three nodes.
@@ -43,7 +44,8 @@ type fixture struct {
 	lab    *testcluster.Lab
 	master *credential.MasterKey
 	nodes  map[string]*member
-	change func(*cluster.Config) // changes the configuration of started nodes; nil = defaults
+	// change, if set, edits the configuration of each node before it starts.
+	change func(*cluster.Config)
 }
 
 // member is a running node.
@@ -53,10 +55,12 @@ type member struct {
 	node   *cluster.Node
 	engine *authz.Service
 	check  *check.Checker
-	age    time.Duration // of the data of the last answer whose caller was told; 0 = none was
+	// age is the most recent age of stale data that the node has reported to a caller, or 0.
+	age time.Duration
 
 	jobs sync.WaitGroup
-	stop context.CancelFunc // ends its maintenance; nil = not running
+	// stop ends the goroutine that runMaintenance started. It is nil if there is none.
+	stop context.CancelFunc
 }
 
 // withCluster runs f in virtual time with an initialized IAM, and checks at the end that
@@ -77,7 +81,8 @@ func withClusterOf(t *testing.T, change func(*cluster.Config), f func(t *testing
 	}
 	synctest.Test(t, func(t *testing.T) {
 		w := &fixture{t: t, lab: testcluster.New(), master: credential.NewMasterKey(), nodes: map[string]*member{}, change: change}
-		defer func() { <-time.After(time.Minute) }() // let background work of closed connections finish
+		// At the end, let the background work of closed connections finish.
+		defer func() { <-time.After(time.Minute) }()
 		defer w.close()
 		for _, id := range ids {
 			w.start(id, iam.Config{Master: w.master})
@@ -101,10 +106,12 @@ func (w *fixture) start(id string, c iam.Config) *member {
 	}
 	m := &member{id: id}
 	var err error
-	if m.node, err = w.lab.Start(config); err != nil {
+	m.node, err = w.lab.Start(config)
+	if err != nil {
 		w.t.Fatal(err)
 	}
-	if m.check, err = check.New(check.Options{MaxCost: -1}); err != nil {
+	m.check, err = check.New(check.Options{MaxCost: -1})
+	if err != nil {
 		w.t.Fatal(err)
 	}
 	m.engine = authz.New(m.node, m.check, authz.Options{MaxStaleness: maxStaleness, ReportAge: func(_ context.Context, age time.Duration) bool {
@@ -117,7 +124,7 @@ func (w *fixture) start(id string, c iam.Config) *member {
 	return m
 }
 
-// runMaintenance runs maintenance on a node.
+// runMaintenance starts the IAM's periodic maintenance on m in the background.
 func (m *member) runMaintenance() {
 	ctx, stop := context.WithCancel(context.Background())
 	m.stop = stop
@@ -154,7 +161,7 @@ func (w *fixture) close() {
 	}
 }
 
-// eventually advances the time until ok returns true.
+// eventually lets virtual time pass until ok returns true.
 func (w *fixture) eventually(what string, ok func() bool) {
 	w.t.Helper()
 	for range 1200 {
@@ -226,7 +233,7 @@ func (w *fixture) agree() {
 	}
 }
 
-// requestContext returns the context of a request.
+// requestContext returns a context with the timeout for one request.
 func (w *fixture) requestContext() context.Context {
 	ctx, cancel := context.WithTimeout(w.t.Context(), 3*time.Second)
 	w.t.Cleanup(cancel)
@@ -244,7 +251,7 @@ func (w *fixture) assertion(keyID, accountID string) string {
 	return jwt
 }
 
-// token returns a token for an account, issued by m.
+// token signs in to m with a key of a service account. It returns the IAM token and a consistency token.
 func (w *fixture) token(m *member, keyID, accountID string) (token, consistency string) {
 	w.t.Helper()
 	token, _, consistency, err := m.CreateToken(w.requestContext(), &iam.Call{}, w.assertion(keyID, accountID))
@@ -254,14 +261,14 @@ func (w *fixture) token(m *member, keyID, accountID string) (token, consistency 
 	return token, consistency
 }
 
-// owner returns a call of the first owner with a token issued by m.
+// owner signs in to m as the organization's first owner, and returns a Call with that identity.
 func (w *fixture) owner(m *member) *iam.Call {
 	w.t.Helper()
 	token, _ := w.token(m, w.KeyID, w.AccountID)
 	return &iam.Call{Token: token}
 }
 
-// done fails the test unless a change has succeeded and is done.
+// done returns op. It fails the test unless the operation has finished successfully.
 func (w *fixture) done(op *iam.Operation, err error) *iam.Operation {
 	w.t.Helper()
 	if err != nil {
@@ -275,12 +282,13 @@ func (w *fixture) done(op *iam.Operation, err error) *iam.Operation {
 
 func (w *fixture) folder() iam.Resource { return iam.Resource{Kind: iam.FolderKind, ID: w.FolderID} }
 
-// serviceAccount is a service account with a key, a token, and permission to see the folder.
+// serviceAccount is a test account that has a key, an IAM token and permission to view the folder.
 type serviceAccount struct {
 	subject      iam.Subject
 	keyID, token string
 	binding      iam.Binding
-	seen         string // consistency token of a view that includes all of it
+	// seen is a consistency token that covers the creation of the account, its key and its permission.
+	seen string
 }
 
 func (w *fixture) newAccount(m *member, name string) *serviceAccount {
@@ -298,8 +306,8 @@ func (w *fixture) newAccount(m *member, name string) *serviceAccount {
 	return r
 }
 
-// ask returns m's answer to whether the robot may see the folder: allowed, denied or
-// the reason of an error.
+// ask asks m whether the service account r may view the folder. It returns "allowed", "denied" or
+// the reason of the error.
 func (w *fixture) ask(m *member, r *serviceAccount, c authz.Consistency) string {
 	a, err := m.Authorize(w.requestContext(), &iam.AuthorizeRequest{
 		Token: r.token, Permission: "resource-manager.folders.get", Path: []iam.Resource{w.folder()}, Consistency: c,

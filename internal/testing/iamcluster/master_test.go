@@ -7,8 +7,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// restart restarts a node with different master keys, as operators do during a
-// rotation. The caller runs the other steps of a start.
+// restart restarts a node with the master keys in c, as an operator does during a key rotation.
 func (w *fixture) restart(id string, c iam.Config) *member {
 	w.t.Helper()
 	w.end(id)
@@ -28,7 +27,8 @@ func TestMasterKey_IsReplacedNodeByNode(t *testing.T) {
 	withCluster(t, func(t *testing.T, w *fixture) {
 		next := credential.NewMasterKey()
 		early := w.newAccount(w.nodes["n1"], "robot")
-		for _, m := range w.nodes { // as a start does
+		// A real server checks its master key when it starts.
+		for _, m := range w.nodes {
 			if err := m.CheckMaster(w.requestContext()); err != nil {
 				t.Fatal(err)
 			}
@@ -67,8 +67,8 @@ func TestMasterKey_IsReplacedNodeByNode(t *testing.T) {
 	})
 }
 
-// If all nodes have both keys first, a rotation of the signing key or a restart in
-// between does no harm.
+// The master key can also be replaced in two rounds, of which the first gives both keys to all
+// nodes. It is then safe to rotate the signing key or to restart a node between the rounds.
 func TestMasterKey_IsReplacedInTwoRounds(t *testing.T) {
 	withCluster(t, func(t *testing.T, w *fixture) {
 		next := credential.NewMasterKey()
@@ -76,7 +76,8 @@ func TestMasterKey_IsReplacedInTwoRounds(t *testing.T) {
 		for _, id := range ids {
 			w.restart(id, prepared)
 		}
-		w.restart("n1", iam.Config{Master: next, Old: w.master}) // reseals the secrets
+		// Starting with the new key re-encrypts the stored secrets.
+		w.restart("n1", iam.Config{Master: next, Old: w.master})
 		w.done(w.nodes["n1"].RotateSigningKey(w.requestContext(), w.owner(w.nodes["n1"])))
 		w.done(w.nodes["n2"].RotateSigningKey(w.requestContext(), w.owner(w.nodes["n2"])))
 		w.end("n3")

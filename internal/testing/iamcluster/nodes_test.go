@@ -36,8 +36,8 @@ func TestToken_IsValidOnAllNodes(t *testing.T) {
 	})
 }
 
-// revocations remove a robot's access in different ways, and return the expected
-// error.
+// revocations holds the different ways to remove a service account's access. Each function returns
+// a consistency token of the change and the answer that fixture.ask should give afterwards.
 var revocations = map[string]func(w *fixture, m *member, r *serviceAccount) (seen string, reported string){
 	"token revoked": func(w *fixture, m *member, r *serviceAccount) (string, string) {
 		_, seen, err := m.RevokeToken(w.requestContext(), &iam.Call{}, r.token)
@@ -68,9 +68,10 @@ func TestRevoked_IsRefusedOnAllNodes(t *testing.T) {
 			for _, at := range ids {
 				i++
 				r := w.newAccount(w.nodes[at], fmt.Sprint("robot-", i))
-				for _, m := range w.nodes { // all nodes have cached it
+				// Ask every node first, so that all of them have cached the answer.
+				for _, m := range w.nodes {
 					if got := w.ask(m, r, atLeast(r.seen)); got != "allowed" {
-						t.Fatalf("%s: %s", m.id, got)
+						t.Fatalf("%s: got %s, want allowed", m.id, got)
 					}
 				}
 				seen, reported := revoke(w, w.nodes[at], r)
@@ -86,8 +87,8 @@ func TestRevoked_IsRefusedOnAllNodes(t *testing.T) {
 	})
 }
 
-// A partitioned node enforces earlier revocations at "any" until it exceeds the
-// staleness limit. It refuses all other levels.
+// A node that is cut off cannot learn of a revocation. It must stop answering at consistency "any"
+// once it exceeds the staleness limit, and it must refuse all other consistency levels.
 func TestRevoked_IsRefusedByAPartitionedNodeWithinSeconds(t *testing.T) {
 	withCluster(t, func(t *testing.T, w *fixture) {
 		cut := w.follower()
@@ -134,8 +135,8 @@ func TestRevoked_IsRefusedByAPartitionedNodeWithinSeconds(t *testing.T) {
 	})
 }
 
-// A watch on a node without a leader ends when checks at "any" start to fail, even
-// without changes. It resumes on another node without a gap.
+// When a node has lost its leader for so long that checks at consistency "any" fail, its watches
+// end too, even if they are idle. They can resume on another node without missing a change.
 func TestWatch_EndsOnANodeThatIsCutOff(t *testing.T) {
 	withCluster(t, func(t *testing.T, w *fixture) {
 		leader, cut := w.leader(), w.follower()
@@ -201,7 +202,8 @@ func TestLeader_LostAmongChanges(t *testing.T) {
 	withCluster(t, func(t *testing.T, w *fixture) {
 		call := w.owner(w.nodes["n1"])
 		var mu sync.Mutex
-		made, failed := map[string]string{}, 0 // name -> ID
+		// made maps the name of each created account to its ID.
+		made, failed := map[string]string{}, 0
 		stop := make(chan struct{})
 		var writers sync.WaitGroup
 		for _, m := range w.nodes {
@@ -248,7 +250,8 @@ func TestLeader_LostAmongChanges(t *testing.T) {
 				for _, a := range all {
 					there[a.Name] = a.ID
 				}
-				if p.Token = next; next == "" {
+				p.Token = next
+				if next == "" {
 					break
 				}
 			}
@@ -261,7 +264,7 @@ func TestLeader_LostAmongChanges(t *testing.T) {
 	})
 }
 
-// isGone reports whether a folder is deleted, at latest.
+// isGone reports whether m says that the folder does not exist.
 func (w *fixture) isGone(m *member, call *iam.Call, id string) bool {
 	_, err := m.Folder(w.requestContext(), call, id)
 	var e *authz.Error
@@ -321,7 +324,8 @@ func TestRestart_FromASnapshotKeepsEverything(t *testing.T) {
 		w.eventually("snapshots", func() bool {
 			return w.lab.HasSnapshot("n1") && w.lab.HasSnapshot("n2") && w.lab.HasSnapshot("n3")
 		})
-		for _, id := range ids { // all nodes at once, so only the disks remain
+		// Stop all nodes, so that the state survives only on their disks.
+		for _, id := range ids {
 			w.end(id)
 		}
 		for _, id := range ids {
@@ -360,7 +364,8 @@ func TestCustomRole_CountsOnAllNodes(t *testing.T) {
 		op := w.done(leader.CreateRole(w.requestContext(), call, w.OrganizationID, "seer", "", []string{"resource-manager.folders.get"}))
 		r := w.newAccount(leader, "robot")
 		w.done(leader.UpdateBindings(w.requestContext(), call, w.folder(), []iam.BindingDelta{{Binding: r.binding, Remove: true}}))
-		given := w.done(leader.UpdateBindings(w.requestContext(), call, w.folder(), []iam.BindingDelta{{Binding: iam.Binding{RoleID: op.Resource.ID, Subject: r.subject}}}))
+		deltas := []iam.BindingDelta{{Binding: iam.Binding{RoleID: op.Resource.ID, Subject: r.subject}}}
+		given := w.done(leader.UpdateBindings(w.requestContext(), call, w.folder(), deltas))
 		for _, c := range []authz.Consistency{latest, atLeast(given.Token)} {
 			if got := w.ask(follower, r, c); got != "allowed" {
 				t.Errorf("level %d: %s", c.Mode, got)

@@ -25,7 +25,8 @@ func (w *fixture) accounts(m *member) int64 {
 	return int64(len(all))
 }
 
-// limit sets the quota of accounts to n more than there are, once they are counted.
+// limit waits until the existing accounts have been counted, and then sets the quota so that n more
+// accounts can be created.
 func (w *fixture) limit(n int64) {
 	w.t.Helper()
 	w.eventually("a limit is set", func() bool {
@@ -36,7 +37,7 @@ func (w *fixture) limit(n int64) {
 	})
 }
 
-// create creates an account, on one node after the other until the outcome is known.
+// create creates a service account. It tries one node after another until the outcome is known.
 func (w *fixture) create(call iam.Call, members []*member, i int) string {
 	call.Idempotency, call.Request = fmt.Sprint("call ", i), [32]byte{byte(i), byte(i >> 8)}
 	for try := i; ; try++ {
@@ -51,7 +52,7 @@ func (w *fixture) create(call iam.Call, members []*member, i int) string {
 	}
 }
 
-// 64 callers race for the last place while the leader is lost. One of them gets it.
+// 64 callers race for the last unit of a quota while the leader is killed. Exactly one must get it.
 func TestQuota_LastUnitIsUsedOnceWhileTheLeaderIsKilled(t *testing.T) {
 	withCluster(t, func(t *testing.T, w *fixture) {
 		w.leader().runMaintenance()

@@ -9,8 +9,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// After the majority is lost, a node answers questions at "any" for as long as its
-// configuration allows, and tells the age. The IAM and watches end after the default time.
+// After losing the majority, a node answers checks at consistency "any" until it reaches its
+// configured staleness limit, and reports the age of its data. The IAM and watches ignore that
+// setting and stop at the default limit.
 func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
 	withCluster(t, func(t *testing.T, w *fixture) {
 		schema := authz.WriteSchemaRequest{Source: "definition user {}\ndefinition doc { relation viewer: user }"}

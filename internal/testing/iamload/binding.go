@@ -6,18 +6,19 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// binding is an access binding with an example of a resource and a user to which it
-// applies.
+// A binding grants a role on a resource to a subject. It also names one resource and one user that
+// it affects, from which Question builds a check that the binding allows.
 type binding struct {
 	on   tuple.Object
 	role *role
 	to   tuple.Subject
 
-	organization int
-	at           int // index of a resource to which it applies
-	user         int // index within the organization of a user to whom it applies
+	organization int // index of the organization
+	at           int // index of a resource that the binding affects
+	user         int // index, within the organization, of a user whom the binding affects
 }
 
+// binding generates the n-th access binding.
 func (l *Load) binding(n int) binding {
 	random := l.plan.randomFor('b', n)
 	b := binding{at: random.IntN(l.plan.Resources)}
@@ -25,8 +26,10 @@ func (l *Load) binding(n int) binding {
 	b.organization = l.organizationOf(folder)
 	b.on = l.scopeOf(random, b.at)
 	kind := l.kindOf(b.at).ID
+	// Try a few times to draw a role that may be granted on this kind of resource.
 	for range 8 {
-		if b.role = l.drawRole(random); b.role.allowedOn(kind) {
+		b.role = l.drawRole(random)
+		if b.role.allowedOn(kind) {
 			break
 		}
 	}
@@ -38,14 +41,16 @@ func (l *Load) binding(n int) binding {
 		members := l.members(b.organization, g)
 		b.user = members[random.IntN(len(members))]
 		b.to = tuple.Subject{Type: groupType, ID: l.group(b.organization, g).ID, Relation: "member"}
-	case random.IntN(systemEvery) == 0 && b.on == l.resource(b.at): // not on an ancestor, where that would be a mistake
+	case random.IntN(systemEvery) == 0 && b.on == l.resource(b.at):
+		// Realistic policies grant roles to system groups only on single resources, not on folders.
 		groups := systemGroups(l.organization(b.organization))
 		b.to = groups[1+random.IntN(2)]
 	}
 	return b
 }
 
-// scopeOf returns a resource or one of its ancestors, usually the folder.
+// scopeOf chooses where to put a binding that affects resource. That is usually the resource
+// itself, sometimes its folder, and rarely its cloud or organization.
 func (l *Load) scopeOf(random *rand.Rand, resource int) tuple.Object {
 	folder := l.folderOf(resource)
 	if random.IntN(aboveEvery) > 0 {

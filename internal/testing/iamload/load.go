@@ -12,28 +12,29 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Load is a population. It is immutable and safe for concurrent use.
+// A Load generates the schema, tuples and questions that a Plan describes. It is immutable and safe
+// for concurrent use.
 type Load struct {
 	plan   Plan
 	custom []catalogue.CustomRole
 	schema string
-	kinds  []*catalogue.Kind // of resources in folders
-	roles  []role            // most common first
-	weight []float64         // cumulative share of the roles, up to 1
+	kinds  []*catalogue.Kind // the kinds of resources that a folder can contain
+	roles  []role            // sorted from most to least common
+	weight []float64         // weight[i] is the probability of drawing one of roles[:i+1]
 }
 
 type role struct {
 	relation    string
-	permissions []string // that it grants
+	permissions []string
 	allowedOn   func(kind string) bool
 }
 
-// New returns the population of a plan, with the shipped catalogue.
+// New returns the load that p describes. Its predefined roles come from the shipped catalogue.
 func New(p Plan) *Load {
 	l, c := &Load{plan: p.withDefaults()}, catalogue.Shipped()
 	random := l.plan.randomFor('r', 0)
 	for _, r := range c.Roles() {
-		l.roles = append(l.roles, role{catalogue.RelationOf(r.ID), r.Permissions, r.AllowedOn})
+		l.roles = append(l.roles, role{relation: catalogue.RelationOf(r.ID), permissions: r.Permissions, allowedOn: r.AllowedOn})
 	}
 	for i := range l.plan.Custom {
 		r := catalogue.CustomRole{ID: fmt.Sprintf("org%d.custom%d", i%l.plan.Organizations, i)}
@@ -41,7 +42,7 @@ func New(p Plan) *Load {
 			r.Permissions = append(r.Permissions, c.Permissions()[random.IntN(len(c.Permissions()))])
 		}
 		l.custom = append(l.custom, r)
-		l.roles = append(l.roles, role{catalogue.RelationOf(r.ID), r.Permissions, func(string) bool { return true }})
+		l.roles = append(l.roles, role{relation: catalogue.RelationOf(r.ID), permissions: r.Permissions, allowedOn: func(string) bool { return true }})
 	}
 	l.rank(random)
 	for _, k := range c.Kinds() {
@@ -54,8 +55,8 @@ func New(p Plan) *Load {
 	return l
 }
 
-// rank sorts the roles by how common they are: the primitive roles first, the others
-// in random order.
+// rank puts the basic roles, such as viewer, first and the other roles in random order. It then
+// computes l.weight, so that the roles follow a Zipf distribution in that order.
 func (l *Load) rank(random *rand.Rand) {
 	random.Shuffle(len(l.roles), func(i, j int) { l.roles[i], l.roles[j] = l.roles[j], l.roles[i] })
 	common := []string{"auditor", "admin", "editor", "viewer"}
@@ -78,6 +79,7 @@ func (l *Load) drawRole(random *rand.Rand) *role {
 	return &l.roles[min(i, len(l.roles)-1)]
 }
 
+// Schema returns the IAM's schema, including the custom roles.
 func (l *Load) Schema() string { return l.schema }
 
 const (
@@ -94,7 +96,8 @@ func resource(kind string, n int) tuple.Object {
 	return tuple.Object{Type: resourceType, ID: kind + "/" + id(kind[0], n)}
 }
 
-// id returns an ID of twenty letters and digits, like those of real resources.
+// id returns a 20-character ID that looks like the ID of a real resource. The first part is a hash
+// of n, and the last five characters encode n itself.
 func id(letter byte, n int) string {
 	const digits = "0123456789abcdefghijklmnopqrstuv"
 	var text [20]byte
@@ -122,7 +125,7 @@ func (l *Load) kindOf(n int) *catalogue.Kind {
 
 func (l *Load) resource(n int) tuple.Object { return resource(l.kindOf(n).ID, n) }
 
-// Parents in the hierarchy.
+// cloudOf returns the index of the cloud that contains a folder.
 func (l *Load) cloudOf(folder int) int        { return folder % l.plan.Clouds }
 func (l *Load) folderOf(resource int) int     { return resource % l.plan.Folders }
 func (l *Load) organizationOf(folder int) int { return l.cloudOf(folder) % l.plan.Organizations }
@@ -139,7 +142,7 @@ func (l *Load) user(organization, n int) tuple.Subject {
 	return tuple.Subject{Type: "iam.userAccount", ID: id('u', all)}
 }
 
-// usersEach and groupsEach return the numbers of users and groups per organization.
+// usersEach returns the number of users in each organization.
 func (l *Load) usersEach() int  { return max(1, l.plan.Users/l.plan.Organizations) }
 func (l *Load) groupsEach() int { return max(1, l.plan.Groups/l.plan.Organizations) }
 
@@ -147,8 +150,8 @@ func (l *Load) group(organization, n int) tuple.Object {
 	return tuple.Object{Type: groupType, ID: id('g', organization+l.plan.Organizations*n)}
 }
 
-// members returns the indexes of the users in a group: between two and a few
-// hundred.
+// members returns the indexes of the users in the n-th group of an organization. Most groups are
+// small, and a few have hundreds of members.
 func (l *Load) members(organization, n int) []int {
 	random := l.plan.randomFor('g', organization+l.plan.Organizations*n)
 	var out []int
@@ -158,8 +161,8 @@ func (l *Load) members(organization, n int) []int {
 	return out
 }
 
-// systemGroups returns the system groups of an organization's users. The last one
-// contains only users, not service accounts.
+// systemGroups returns the built-in groups that every user of the organization belongs to. Service
+// accounts belong only to the first two.
 func systemGroups(organization tuple.Object) []tuple.Subject {
 	_, name, _ := strings.Cut(organization.ID, "/")
 	return []tuple.Subject{
@@ -168,15 +171,15 @@ func systemGroups(organization tuple.Object) []tuple.Subject {
 	}
 }
 
-// Tuples yields all tuples; a few occur more than once.
+// Tuples yields all tuples of the load. A few tuples occur more than once.
 func (l *Load) Tuples() iter.Seq[tuple.Tuple] {
 	return func(yield func(tuple.Tuple) bool) {
 		_ = l.hierarchy(yield) && l.memberships(yield) && l.bindings(yield)
 	}
 }
 
-// hierarchy yields the hierarchy. Like the functions below, it reports whether to
-// continue.
+// hierarchy yields the parent tuple of every cloud, folder and resource. It returns false as soon
+// as yield does.
 func (l *Load) hierarchy(yield func(tuple.Tuple) bool) bool {
 	put := func(child, parent tuple.Object) bool {
 		return yield(tuple.Tuple{Object: child, Relation: "parent", Subject: tuple.Subject{Type: parent.Type, ID: parent.ID}})

@@ -27,10 +27,10 @@ func TestLoad_IsDeterministic(t *testing.T) {
 	}
 }
 
-// naive answers directly from the tuples: a role with the permission is bound, on
-// the resource or an ancestor, to one of the subjects or its groups.
+// naive answers questions directly from the tuples. It allows access if the resource or an ancestor
+// grants a role with the permission to one of the subjects, or to a group that contains one.
 type naive struct {
-	grants map[string][]string // relation -> permissions
+	grants map[string][]string // maps the relation of each role to the role's permissions
 	rows   map[tuple.Object]map[string][]tuple.Subject
 }
 
@@ -58,7 +58,8 @@ func (n *naive) isAllowed(q Question) bool {
 			}
 		}
 		parents := n.rows[at]["parent"]
-		if found = len(parents) > 0; found {
+		found = len(parents) > 0
+		if found {
 			at = tuple.Object{Type: parents[0].Type, ID: parents[0].ID}
 		}
 	}
@@ -90,7 +91,8 @@ func TestLoad_AgreesWithANaiveEvaluator(t *testing.T) {
 }
 
 func TestLoad_HasQuestionsOfBothAnswers(t *testing.T) {
-	l := New(small) // always the same: a few of many seeds have one answer nearly everywhere
+	// The seed is fixed, because a few seeds produce data in which nearly all answers are the same.
+	l := New(small)
 	n, allowed := newNaive(l), 0
 	const questions = 1000
 	for i := range questions {

@@ -1,7 +1,6 @@
-// Package iamload generates large IAM populations for tests and benchmarks:
-// organizations with clouds, folders and resources, users and groups, access
-// bindings, and questions about them. Equal plans give equal populations, in
-// any order of generation.
+// Package iamload generates large IAM data sets for tests and benchmarks. A data set has
+// organizations, clouds, folders, resources, users, groups and access bindings, and comes with
+// questions about them. The same plan always produces the same data.
 package iamload
 
 import (
@@ -9,22 +8,24 @@ import (
 	"math/rand/v2"
 )
 
-// Plan describes a population. Zero fields mean defaults. All numbers are totals;
-// users and groups are spread evenly over organizations, folders over clouds, and
-// resources over folders.
+// A Plan describes the size of a data set. All numbers are totals. Users and groups are spread
+// evenly over the organizations, folders over the clouds, and resources over the folders.
 type Plan struct {
-	Seed              uint64 // default 1
-	Organizations     int    // default 10
-	Clouds            int    // default 100
-	Folders           int    // default 10,000
-	Resources         int    // in folders; default 1,000,000
-	Bindings          int    // default 1,000,000
-	Users             int    // default 100,000: user accounts, service accounts, federated users
-	Groups            int    // default 5,000
-	Custom            int    // custom roles; default 0
-	CustomPermissions int    // permissions of each; default 50
+	Seed          uint64 // default 1
+	Organizations int    // default 10
+	Clouds        int    // default 100
+	Folders       int    // default 10,000
+	Resources     int    // default 1,000,000
+	Bindings      int    // default 1,000,000
+	Groups        int    // default 5,000
 
-	// Skew is the exponent of the Zipf distribution of roles; default 1.1.
+	// Users counts user accounts, service accounts and federated users. The default is 100,000.
+	Users int
+	// Custom is the number of custom roles. The default is none.
+	Custom int
+	// CustomPermissions is the number of permissions in each custom role. The default is 50.
+	CustomPermissions int
+	// Skew is the exponent of the Zipf distribution from which roles are drawn. The default is 1.1.
 	Skew float64
 }
 
@@ -44,14 +45,18 @@ func (p Plan) withDefaults() Plan {
 	}
 }
 
-// One in this many bindings has the property.
 const (
-	groupEvery  = 3  // the subject is a group
-	systemEvery = 50 // of the others on a resource itself: the subject is a system group
-	aboveEvery  = 10 // on an ancestor of a resource
+	// One in groupEvery bindings grants its role to a group.
+	groupEvery = 3
+	// One in systemEvery of the remaining bindings on single resources grants its role to a system
+	// group, such as all authenticated users.
+	systemEvery = 50
+	// One in aboveEvery bindings is on a folder, a cloud or an organization.
+	aboveEvery = 10
 )
 
-// randomFor returns the random numbers for the n-th thing of a kind.
+// randomFor returns the random source for the n-th item of a kind, such as 'b' for bindings. Each
+// item has its own source, so items can be generated in any order.
 func (p *Plan) randomFor(kind byte, n int) *rand.Rand {
 	return rand.New(rand.NewPCG(p.Seed<<8|uint64(kind), uint64(n)))
 }

@@ -12,13 +12,12 @@ type Question struct {
 	Subjects   []tuple.Subject // the caller and its system groups
 }
 
-// actions that questions are about.
+// actions are the last parts of the permissions that random questions ask for.
 var actions = []string{"get", "list", "update", "delete", "use", "listAccessBindings"}
 
-// Question returns the n-th question. Every other question is about a binding: it
-// asks for a permission of the role, for a user and resource to which the binding
-// applies. The others combine a random resource with a random user of its
-// organization.
+// Question returns the n-th question. For an even n, it picks a binding and asks whether a user
+// whom the binding affects has one of the role's permissions, so the answer is usually yes. For an
+// odd n, it asks about a random resource and a random user of the same organization.
 func (l *Load) Question(n int) Question {
 	random := l.plan.randomFor('q', n)
 	at := random.IntN(l.plan.Resources)
@@ -37,5 +36,5 @@ func (l *Load) Question(n int) Question {
 	if who.Type == "iam.serviceAccount" {
 		implied = implied[:2]
 	}
-	return Question{l.resource(at), catalogue.NameOf(permission), append([]tuple.Subject{who}, implied...)}
+	return Question{Object: l.resource(at), Permission: catalogue.NameOf(permission), Subjects: append([]tuple.Subject{who}, implied...)}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// supported are the packages that other modules can rely on.
+// supported lists the packages whose API other modules can rely on.
 var supported = []string{"client", "tuple", "schema", "server", "proto"}
 
 func TestAPI_OtherPackagesSayThatTheyMayChange(t *testing.T) {
@@ -25,8 +25,8 @@ func TestAPI_OtherPackagesSayThatTheyMayChange(t *testing.T) {
 	}
 }
 
-// Other modules cannot name internal types, and should not need unsupported ones. An alias makes
-// such a type part of the API.
+// The API of a supported package must not mention types of unsupported packages, because other
+// modules cannot or should not import those. A type is exempt if a supported package has an alias for it.
 func TestAPI_SupportedPackagesNeedNoOthers(t *testing.T) {
 	for _, f := range goFiles(t) {
 		if f.test || !within(f.dir, supported) || isInternal(f.dir) {

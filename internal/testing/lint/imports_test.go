@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// A row says on which floor a package stands and which packages of the module
-// its product code may import.
+// A row assigns a directory to a layer of the architecture, called a floor, and lists the packages
+// of this module that its non-test code may import. Higher floors build on lower ones.
 type row struct {
-	dir   string // a directory, with everything below it
+	dir   string // the row also covers all subdirectories
 	floor int
 	may   []string
 }
@@ -17,8 +17,8 @@ type row struct {
 // everything lets a row import any package on its floor or below.
 const everything = "*"
 
-// plan is the floor plan of the design. The first row that holds a directory
-// counts.
+// plan lists the allowed imports of every package. A package follows the first row that covers its
+// directory.
 var plan = []row{
 	{"cmd/pemba/internal/cli", 9, []string{everything}},
 	{"cmd/pemba/internal/datacmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
@@ -28,7 +28,7 @@ var plan = []row{
 	{"cmd/pemba/internal/iamcmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd/pemba/internal/benchcmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd", 9, []string{everything}},
-	{"bench", 9, []string{everything, "internal/oracle"}}, // the reference that answers are verified with
+	{"bench", 9, []string{everything, "internal/oracle"}}, // benchmarks verify their answers with the oracle
 	{"examples", 9, []string{everything}},
 	{"internal/migrate", 9, []string{
 		"client", "internal/api/openfga/model", "internal/authz", "internal/backup", "internal/failover", "internal/system", "proto", "schema", "store", "tuple",
@@ -38,29 +38,37 @@ var plan = []row{
 	{"internal/api/guard", 6, []string{"internal/audit", "internal/authz", "proto", "internal/telemetry", "internal/system"}},
 	{"internal/api/spicedb", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard"}},
 	{"internal/api/openfga", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard"}},
-	{"internal/api/authzen", 7, []string{"internal/authz", "tuple", "internal/api/guard", "internal/api/openfga"}}, // it has the same errors
-	{"internal/api/node", 7, []string{"internal/audit", "cluster", "cluster/member", "store", "proto"}},            // what members say to each other, not to clients
+	// AuthZEN reports errors in the same way as OpenFGA.
+	{"internal/api/authzen", 7, []string{"internal/authz", "tuple", "internal/api/guard", "internal/api/openfga"}},
+	// This API serves other nodes, not clients.
+	{"internal/api/node", 7, []string{"internal/audit", "cluster", "cluster/member", "store", "proto"}},
 	{"internal/api/console", 7, []string{"internal/authz", "internal/validationfile", "internal/api/guard"}},
-	{"internal/api", 7, []string{"internal/audit", "internal/authz", "internal/backup", "internal/iam", "tuple", "proto", "internal/telemetry", "internal/api/guard"}},
+	{"internal/api", 7, []string{
+		"internal/audit", "internal/authz", "internal/backup", "internal/iam", "tuple", "proto", "internal/telemetry", "internal/api/guard",
+	}},
 	{"internal/restore", 6, []string{"internal/iam", "internal/backup", "cluster", "store"}},
-	{"internal/iam/iamfile", 5, []string{"internal/iam"}}, // for cmd
+	{"internal/iam/iamfile", 5, []string{"internal/iam"}},
 	{"internal/iam", 5, []string{"internal/audit", "internal/authz", "tuple", "internal/oidc"}},
-	// Neither cluster nor backup: services with a replica contain no Raft and no S3 client.
-	{"internal/authz", 4, []string{"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple", "internal/consistencytoken", "internal/decisionlog", "internal/system/stripe", "internal/system/throttle"}},
+	// authz must not import cluster or backup, so that services that embed a replica link neither
+	// Raft nor an S3 client.
+	{"internal/authz", 4, []string{
+		"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple",
+		"internal/consistencytoken", "internal/decisionlog", "internal/system/stripe", "internal/system/throttle",
+	}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
-	{"cluster/member", 3, []string{"store"}}, // what members of a cluster say about themselves
+	{"cluster/member", 3, []string{"store"}},
 	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/system"}},
 	{"internal/validationfile", 3, []string{"graph", "schema", "store", "tuple"}},
 	{"internal/audit", 2, []string{"store", "tuple", "internal/system"}},
 	{"internal/backup", 2, []string{"store", "internal/system"}},
-	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}}, // who gains and loses access by a change
-	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}}, // explanations in a few lines
+	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}},
+	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/prefetch"}},
 	{"internal/decisionlog", 1, []string{"tuple"}},
 	{"schema", 1, []string{"tuple"}},
 	{"store", 1, []string{"tuple", "internal/system/prefetch"}},
 	{"tuple", 0, nil},
-	{"client/pembatest", 9, []string{everything}}, // for tests of applications
+	{"client/pembatest", 9, []string{everything}}, // runs a whole server inside an application's tests
 	{"client/bulk", 9, []string{"client", "tuple"}},
 	{"client/replica", 9, []string{"internal/authz", "check", "client", "store", "tuple", "internal/decisionlog", "internal/system/stripe"}},
 	{"client", 1, []string{"proto", "tuple", "internal/failover", "internal/consistencytoken", "internal/system"}},
@@ -71,62 +79,66 @@ var plan = []row{
 	{"internal/consistencytoken", 0, nil},
 	{"internal/oidc", 0, nil},
 	{"internal/system", 0, nil},
-	{"internal/openapi", 1, []string{"proto"}}, // a generator
+	{"internal/openapi", 1, []string{"proto"}},
 	{"internal/oracle", testFloor, []string{everything}},
 	{"internal/testing", testFloor, []string{everything}},
 }
 
-// testFloor is that of packages which the tests of every floor may import.
+// testFloor is the floor of test helpers. The tests of every package may import them.
 const testFloor = 10
 
-// wire lists the packages that may speak gRPC and protobuf.
-var wire = []string{"internal/api", "internal/failover", "internal/migrate", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "internal/testing"}
-
-// A home says where an outside library may be imported. Product and tests alike.
-type home struct {
-	library string   // an import path, with everything below it
-	dirs    []string // nil = nowhere but in tests and their helpers
+// wire lists the packages that may import gRPC and protobuf.
+var wire = []string{
+	"internal/api", "internal/failover", "internal/migrate", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "internal/testing",
 }
 
-// homes lists every outside library. What is not listed needs a sentence in the
-// commit that lists it.
+// A home lists the directories that may import a third-party library. It also applies to tests.
+type home struct {
+	// library is an import path. The home also covers all packages below it.
+	library string
+	// dirs are the allowed directories. If dirs is nil, only tests and their helpers may use the library.
+	dirs []string
+}
+
+// homes lists every third-party library that the module uses. A commit that adds a library must say
+// why it is needed.
 var homes = []home{
-	{"github.com/hashicorp/raft", []string{"cluster", "bench", "internal/testing/testcluster"}}, // bench measures plain Raft beside pemba
+	{"github.com/hashicorp/raft", []string{"cluster", "bench", "internal/testing/testcluster"}}, // bench compares pemba with plain Raft
 	{"github.com/hashicorp/raft-boltdb", []string{"cluster", "bench"}},
 	{"github.com/hashicorp/go-hclog", []string{"cluster", "bench"}},
 	{"go.etcd.io/bbolt", []string{"cluster", "bench"}},
-	{"github.com/go-jose/go-jose", []string{"internal/oidc"}},                                        // key sets and ID tokens of OpenID issuers
-	{"golang.org/x/oauth2", []string{"cmd", "internal/oidc"}},                                        // how people sign in at an issuer
-	{"github.com/golang-jwt/jwt", []string{"internal/iam"}},                                          // assertions of authorized keys: signatures are no place for own code
-	{"github.com/yandex-cloud/go-genproto", []string{"internal/api/iam", "cmd", "internal/testing"}}, // the vendor's API definitions
+	{"github.com/go-jose/go-jose", []string{"internal/oidc"}},                                        // verifies OpenID Connect ID tokens
+	{"golang.org/x/oauth2", []string{"cmd", "internal/oidc"}},                                        // signs users in at an identity provider
+	{"github.com/golang-jwt/jwt", []string{"internal/iam"}},                                          // signs and verifies the JWTs of service accounts
+	{"github.com/yandex-cloud/go-genproto", []string{"internal/api/iam", "cmd", "internal/testing"}}, // defines Yandex Cloud's API
 	{"cel.dev/cel-go", []string{"schema"}},
 	{"github.com/dgraph-io/ristretto", []string{"check"}},
-	{"connectrpc.com/vanguard", []string{"internal/api/guard"}},                       // gRPC services as REST and JSON, from their .proto files
-	{"connectrpc.com/connect", []string{"internal/api/guard", "internal/api/native"}}, // errors in the client's protocol
-	{"github.com/rs/cors", []string{"internal/api/guard"}},                            // what browsers ask before they send requests of other origins
-	{"github.com/grpc-ecosystem/grpc-gateway", []string{"internal/api"}},              // the runtime of the HTTP gateways that other protocols publish
+	{"connectrpc.com/vanguard", []string{"internal/api/guard"}},                       // serves gRPC services as REST and JSON
+	{"connectrpc.com/connect", []string{"internal/api/guard", "internal/api/native"}}, // writes errors in the client's protocol
+	{"github.com/rs/cors", []string{"internal/api/guard"}},                            // answers the CORS preflight requests of browsers
+	{"github.com/grpc-ecosystem/grpc-gateway", []string{"internal/api"}},              // runs the HTTP gateways of the compatible APIs
 	// The definitions of SpiceDB's API, and its client.
 	{"github.com/authzed/authzed-go", []string{"internal/api/spicedb", "internal/migrate", "cmd", "bench", "internal/testing"}},
-	{"github.com/getkin/kin-openapi", nil}, // makes and tests the description of the JSON API
+	{"github.com/getkin/kin-openapi", nil}, // generates and tests the OpenAPI description
 	{"google.golang.org/grpc", wire},
 	{"github.com/openfga/language", []string{"cmd", "internal/testing/openfgatest"}}, // OpenFGA's modelling language
 	{"github.com/openfga/api/proto", wire},                                           // OpenFGA's API definitions
 	{"google.golang.org/protobuf", wire},
 	{"google.golang.org/genproto", wire},
-	{"github.com/planetscale/vtprotobuf", []string{"proto"}}, // generated code for checks, which are too many for the protobuf library
+	{"github.com/planetscale/vtprotobuf", []string{"proto"}}, // encodes checks faster than the protobuf library
 	{"go.opentelemetry.io/otel", []string{"internal/telemetry"}},
 	{"github.com/prometheus/client_golang", []string{"server"}},
 	{"github.com/google/uuid", []string{"cluster", "internal/authz", "internal/validationfile", "client", "cmd", "bench", "internal/testing"}},
-	{"github.com/oklog/ulid", []string{"internal/authz"}},                          // IDs of stores and models
-	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}},      // the memory of containers: cgroups differ by version and nesting
-	{"github.com/klauspost/compress", []string{"internal/audit"}},                  // zstd, at a fraction of the time of the standard library's compressors
-	{"filippo.io/age", []string{"internal/backup"}},                                // encryption of archives, which other tools can decrypt
-	{"github.com/minio/minio-go", []string{"internal/backup", "internal/api/iam"}}, // archives in S3 buckets; in tests, a client that signs chunks
+	{"github.com/oklog/ulid", []string{"internal/authz"}},                          // generates the IDs of OpenFGA stores and models
+	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}},      // reads the memory limit of a container
+	{"github.com/klauspost/compress", []string{"internal/audit"}},                  // provides zstd, which is much faster than gzip
+	{"filippo.io/age", []string{"internal/backup"}},                                // encrypts backups in a standard format
+	{"github.com/minio/minio-go", []string{"internal/backup", "internal/api/iam"}}, // stores backups in S3, and signs S3 requests in tests
 	{"github.com/spf13/cobra", []string{"cmd"}},
 	{"github.com/spf13/pflag", []string{"cmd"}},
 	{"go.yaml.in/yaml", []string{"cmd", "bench", "internal/clusterconfig", "internal/validationfile", "internal/iam/iamfile", "internal/testing"}},
 	{"github.com/HdrHistogram/hdrhistogram-go", []string{"bench", "cmd"}},
-	{"github.com/lib/pq", []string{"bench/search"}}, // a module of its own, which measures with a real database
+	{"github.com/lib/pq", []string{"bench/search"}}, // this separate module benchmarks searches in PostgreSQL
 	{"golang.org/x/mod/semver", []string{"internal/authz"}},
 	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench"}},
 
@@ -147,8 +159,8 @@ func TestImports_FollowTheFloorPlan(t *testing.T) {
 			continue
 		}
 		for _, path := range f.imports() {
-			dir, own := strings.CutPrefix(path, module+"/")
-			if own && !mayImport(f, from, dir) {
+			dir, isInModule := strings.CutPrefix(path, module+"/")
+			if isInModule && !mayImport(f, from, dir) {
 				t.Errorf("%s: %s may not import %s", f.path, f.dir, dir)
 			}
 		}
@@ -168,7 +180,8 @@ func TestImports_KeepLibrariesAtHome(t *testing.T) {
 				t.Errorf("%s: %s has no home; list it with a reason", f.path, path)
 			case homes[i].dirs == nil && !f.test && !within(f.dir, []string{"internal/testing", "internal/openapi"}):
 				t.Errorf("%s: %s is for tests only", f.path, path)
-			case f.test && within(f.dir, []string{"cmd", "server"}): // tests of a whole node inject faults at every seam
+			case f.test && within(f.dir, []string{"cmd", "server"}):
+				// Tests of a whole node may use any listed library, because they inject faults everywhere.
 			case homes[i].dirs != nil && !within(f.dir, homes[i].dirs):
 				t.Errorf("%s: %s is at home in %s only", f.path, path, strings.Join(homes[i].dirs, ", "))
 			}
@@ -176,8 +189,8 @@ func TestImports_KeepLibrariesAtHome(t *testing.T) {
 	}
 }
 
-// mayImport applies the plan. Product code follows its row; tests may also use
-// every lower floor and internal/testing.
+// mayImport reports whether the file f, which the row from covers, may import the package in dir.
+// Tests may also import the packages on lower floors and the test helpers.
 func mayImport(f goFile, from row, dir string) bool {
 	if within(dir, []string{f.dir, from.dir}) || dir == "internal/system/faulty" || dir == "internal/apierr" {
 		return true
@@ -238,7 +251,7 @@ func TestMayImport_AppliesTheTable(t *testing.T) {
 	} {
 		from, _ := rowOf(c.dir)
 		if got := mayImport(goFile{dir: c.dir, test: c.test}, from, c.to); got != c.want {
-			t.Errorf("may %s (test %v) import %s: got %v", c.dir, c.test, c.to, got)
+			t.Errorf("may %s (test %v) import %s: got %v, want %v", c.dir, c.test, c.to, got, c.want)
 		}
 	}
 }

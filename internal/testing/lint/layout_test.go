@@ -22,7 +22,8 @@ func TestLayout_PackageMainIsSmall(t *testing.T) {
 
 func TestLayout_HasFewTopLevelFolders(t *testing.T) {
 	const limit = 16
-	folders := map[string]bool{"tools": true} // which sources skips
+	// The function sources skips the folder tools, so add it here.
+	folders := map[string]bool{"tools": true}
 	sources(t, func(path string) {
 		if folder, _, ok := strings.Cut(path, "/"); ok && !strings.HasPrefix(folder, ".") {
 			folders[folder] = true

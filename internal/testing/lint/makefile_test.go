@@ -23,7 +23,8 @@ func testFunctions(t *testing.T) []string {
 	return tests
 }
 
-// A renamed test would otherwise return to "make race" unnoticed, and make it minutes slower.
+// "make race" skips slow tests by name. If one of them were renamed, it would silently run again and
+// make that target minutes slower.
 func TestMakefile_SkipsOnlyTestsThatExist(t *testing.T) {
 	tests := testFunctions(t)
 	skipped := regexp.MustCompile(`(?m)^NOT_RACY := (.*)`).FindStringSubmatch(read(t, "Makefile"))[1]

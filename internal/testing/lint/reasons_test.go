@@ -12,11 +12,11 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// literalsAllowed lists the files with strings that are spelled like reasons.
+// literalsAllowed lists the files that may contain string literals that look like error reasons.
 var literalsAllowed = []string{
-	"client/reasons.go",                  // generated from the table
-	"cluster/failure.go",                 // the protocol between members
-	"cmd/pemba/internal/opscmd/serve.go", // the placeholder of --log-level
+	"client/reasons.go",                  // is generated from the table of reasons
+	"cluster/failure.go",                 // defines the error codes that nodes send to each other
+	"cmd/pemba/internal/opscmd/serve.go", // has such a placeholder in the help of --log-level
 }
 
 // Go converts a string literal to a Reason silently, so the compiler would accept a misspelled one.
@@ -40,7 +40,7 @@ func TestReasons_AreNotLiterals(t *testing.T) {
 	}
 }
 
-// The reference must not describe errors that no longer exist.
+// Every error reason must be used, so that the reference documents no error that cannot occur.
 func TestReasons_AreUsed(t *testing.T) {
 	used := map[string]bool{}
 	for _, f := range goFiles(t) {
@@ -70,7 +70,8 @@ func TestReasons_AreUsed(t *testing.T) {
 	}
 }
 
-// The console is written in TypeScript, so it cannot use the constants.
+// The console is written in TypeScript and cannot use the Go constants, so this test checks that
+// the error reasons in its source exist.
 func TestReasons_OfTheConsoleExist(t *testing.T) {
 	comparison := regexp.MustCompile(`\.reason [!=]== "(\w+)"`)
 	found := 0

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Services with a replica link no Raft, no S3 client and no server.
+// A service that embeds a replica must not link Raft, an S3 client or the server.
 func TestImports_ReplicasLinkNoServerCode(t *testing.T) {
 	serverOnly := []string{"github.com/hashicorp/raft", "go.etcd.io/bbolt", "github.com/minio", "filippo.io/age", "server", "internal/api", "internal/backup"}
 	cmd := exec.Command("go", "list", "-deps", "./client/replica")

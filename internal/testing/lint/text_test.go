@@ -11,7 +11,7 @@ import (
 
 func TestTests_DoNotSleep(t *testing.T) {
 	for _, f := range goFiles(t) {
-		// In a synctest bubble the clock is virtual and sleeping is the idiom.
+		// Tests that use synctest may sleep, because their clock is virtual.
 		if !f.test || slices.Contains(f.imports(), "testing/synctest") {
 			continue
 		}
@@ -28,8 +28,8 @@ func TestTests_DoNotSleep(t *testing.T) {
 	}
 }
 
-// unwanted finds what belongs to one machine or one afternoon. The patterns are
-// written so that this file does not match them.
+// unwanted lists text that must not be committed because it is specific to one machine or only
+// temporary. The patterns are written so that this file does not match them.
 var unwanted = []struct {
 	what    string
 	pattern *regexp.Regexp
@@ -39,7 +39,7 @@ var unwanted = []struct {
 	{"a registry's host", regexp.MustCompile(`(proxy|sum)\.go` + `lang\.org|go` + `proxy\.|arti` + `factory|\bregi` + `stry\.\w+\.`)},
 }
 
-// texts are the kinds of files that people read.
+// texts lists the extensions of the text files that these tests check.
 var texts = []string{".go", ".md", ".proto", ".sh", ".yaml", ".yml", ".txt", ".zed"}
 
 func TestText_HoldsNothingOfOneMachine(t *testing.T) {

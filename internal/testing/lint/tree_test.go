@@ -7,25 +7,26 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 )
 
-// root is the repository, seen from this package.
+// root is the path of the repository's root, relative to this package.
 const root = "../../.."
 
 // module is the product's module path.
 const module = "github.com/pemba-authz/pemba"
 
-// otherModules are directories of modules of their own, whose code is not the product's.
+// otherModules lists the directories of nested Go modules, which are not part of the product.
 var otherModules = []string{"bench/peers", "internal/api/iam/sdktest", "examples/instancegroups"}
 
 // A goFile is one parsed file of the product's module.
 type goFile struct {
-	path string // from the root, with slashes
+	path string // relative to the repository's root, with slashes
 	dir  string // the package's directory, "." for the root
-	test bool   // *_test.go
+	test bool   // whether the file's name ends in _test.go
 	fset *token.FileSet
 	ast  *ast.File
 }
@@ -55,8 +56,8 @@ func within(dir string, dirs []string) bool {
 	return false
 }
 
-// sources calls visit with the path of every file that belongs to the source:
-// not what is built, hidden or test data.
+// sources calls visit with the path of every source file in the repository. It skips build output,
+// dependencies, hidden directories and test data.
 func sources(t *testing.T, visit func(path string)) {
 	t.Helper()
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -66,7 +67,8 @@ func sources(t *testing.T, visit func(path string)) {
 		rel, _ := filepath.Rel(root, path)
 		rel = filepath.ToSlash(rel)
 		hidden := strings.HasPrefix(d.Name(), ".") && rel != "." && rel != ".ci"
-		if d.IsDir() && (hidden || rel == "bin" || rel == "dist" || rel == "tools" || d.Name() == "testdata" || d.Name() == "node_modules" || d.Name() == "pemba-data") {
+		skipped := slices.Contains([]string{"bin", "dist", "tools"}, rel) || slices.Contains([]string{"testdata", "node_modules", "pemba-data"}, d.Name())
+		if d.IsDir() && (hidden || skipped) {
 			return filepath.SkipDir
 		}
 		if !d.IsDir() {

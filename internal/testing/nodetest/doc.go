@@ -1,3 +1,4 @@
-// Package nodetest calls the JSON API with the npm package @connectrpc/connect-node, and SpiceDB's API with
-// @authzed/authzed-node. "make integration ONLY=node" runs it.
+// Package nodetest tests pemba with Node.js clients. It calls the JSON API with the npm package
+// @connectrpc/connect-node, and the SpiceDB API with @authzed/authzed-node. Run it with
+// "make integration ONLY=node".
 package nodetest

@@ -41,7 +41,7 @@ func TestAuthzedNode_CallsTheSpiceDBAPI(t *testing.T) {
 	run(t, "spicedb.js", node.Addr())
 }
 
-// run runs a script with node.
+// run runs a script with Node.js.
 func run(t *testing.T, name string, args ...string) {
 	modules := os.Getenv("NODE_MODULES")
 	if modules == "" {
@@ -52,7 +52,7 @@ func run(t *testing.T, name string, args ...string) {
 		t.Fatal(err)
 	}
 	defer script.Close()
-	// A script from standard input imports the packages of the working directory.
+	// When Node.js reads a script from standard input, it resolves imports in the working directory.
 	cmd := exec.CommandContext(t.Context(), "node", append([]string{"--input-type=module", "-"}, args...)...)
 	cmd.Dir, cmd.Stdin = filepath.Dir(modules), script
 	out, err := cmd.CombinedOutput()

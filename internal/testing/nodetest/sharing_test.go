@@ -31,9 +31,9 @@ func TestSharingExamples(t *testing.T) {
 				{"", "GET", "/documents/plan", 401, ""},
 				{"ann", "GET", "/documents/a%20b", 400, ""},
 				{"ben", "GET", "/documents/plan", 403, ""},
-				{"ben", "GET", "/documents/menu", 200, "menu"}, // the context has the address
+				{"ben", "GET", "/documents/menu", 200, "menu"}, // the service passes the address that the caveat needs
 				{"ben", "GET", "/documents/prices", 403, ""},
-				{"ben", "GET", "/documents/salaries", 403, ""}, // conditional
+				{"ben", "GET", "/documents/salaries", 403, ""}, // a conditional answer counts as denied
 				{"ben", "PUT", "/documents/plan/readers/ben", 403, ""},
 				{"ann", "PUT", "/documents/plan/readers/ben", 200, ""},
 				{"ben", "GET", "/documents/plan", 200, "plan"},
@@ -54,9 +54,10 @@ func TestSharingExamples(t *testing.T) {
 			}
 			openSharing(t, node.Addr())
 			for _, path := range []string{"/documents/plan", "/documents"} {
-				for before := s.refusedTokens(t); s.refusedTokens(t) == before; { // the service may not be connected yet
+				// Repeat the request until it reaches pemba, because the service may not have reconnected yet.
+				for before := s.refusedTokens(t); s.refusedTokens(t) == before; {
 					if status, _ := s.ask(t, "ann", "GET", path); status != 503 {
-						t.Fatalf("%s with the token of another cluster: status %d", path, status)
+						t.Fatalf("%s with the token of another cluster: got status %d, want 503", path, status)
 					}
 				}
 			}
@@ -73,7 +74,7 @@ func openSharing(t *testing.T, addr string) *server.Server {
 	return node
 }
 
-// A service is a running example.
+// A service is a running process of the example application.
 type service struct{ url, logFile string }
 
 func startService(t *testing.T, command []string, pemba string) service {
@@ -92,7 +93,7 @@ func startService(t *testing.T, command []string, pemba string) service {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Wait() // it is killed
+		_ = cmd.Wait() // the error only says that the process was killed
 		if text, _ := os.ReadFile(log.Name()); t.Failed() {
 			t.Logf("%s", text)
 		}

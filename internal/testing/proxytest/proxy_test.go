@@ -63,7 +63,8 @@ func TestStreams_ResumeWhenNodesAreKilled(t *testing.T) {
 	})
 }
 
-// With buffering, the first line would wait until heartbeats have filled 4 KiB, which takes longer than the timeout.
+// If the proxy buffered the response, the first line would arrive only after heartbeats had filled
+// 4 KiB, and the test would time out.
 func TestJSONWatch_IsNotBuffered(t *testing.T) {
 	s := newSite(t, 1)
 	forEachProxy(t, func(t *testing.T, program string) {
@@ -82,8 +83,10 @@ func TestJSONWatch_IsNotBuffered(t *testing.T) {
 
 func TestImport_ContinuesAtTheBodyLimit(t *testing.T) {
 	s := newSite(t, 1)
-	addr := s.proxy("nginx", "client_max_body_size 0;", "") // 1 MiB
-	for _, idBytes := range []int{100, 1000} {              // the limit has room for several batches, or for one
+	// Without this directive, nginx limits request bodies to 1 MiB.
+	addr := s.proxy("nginx", "client_max_body_size 0;", "")
+	// With short IDs several batches fit within that limit, and with long IDs only one does.
+	for _, idBytes := range []int{100, 1000} {
 		var lines strings.Builder
 		n := 4 << 20 / idBytes
 		for i := range n {
@@ -101,12 +104,16 @@ func TestMistakes_NameTheSetting(t *testing.T) {
 	large := s.writeFile("large.zed", strings.Repeat("// a comment\n", 1000))
 	for _, c := range []struct {
 		name, program, old, new string
-		args                    []string // of a command that fails; nil = a request with JSON fails
-		want                    string
+		// args is the pemba command that must fail. If it is nil, a JSON request must fail instead.
+		args []string
+		want string
 	}{
 		{"gRPC over HTTP 1", "nginx", "grpc_pass grpcs://pemba_grpc;", "", []string{"schema", "read"}, "grpc_pass"},
 		{"gRPC over HTTP 1", "haproxy", "alpn h2 track", "alpn h2,http/1.1 track", []string{"schema", "read"}, `"alpn h2"`},
-		{"stream over HTTP 1", "haproxy", "alpn h2 track", "alpn h2,http/1.1 track", []string{"import", s.writeFile("tuples", "doc:d#viewer@user:ann\n")}, `"alpn h2"`},
+		{
+			"stream over HTTP 1", "haproxy", "alpn h2 track", "alpn h2,http/1.1 track",
+			[]string{"import", s.writeFile("tuples", "doc:d#viewer@user:ann\n")}, `"alpn h2"`,
+		},
 		{"JSON over HTTP 2", "nginx", `"^application/grpc($|[+;])"`, `"."`, nil, ""},
 		{"JSON over HTTP 2", "haproxy", "default_backend pemba_http", "default_backend pemba_grpc", nil, ""},
 		{"no HTTP 2 for clients", "nginx", "ssl http2", "ssl", []string{"schema", "read"}, "nginx: http2"},
@@ -121,8 +128,9 @@ func TestMistakes_NameTheSetting(t *testing.T) {
 				return
 			}
 			out, err := s.command(addr, c.args...).CombinedOutput()
-			if t.Logf("%s", out); err == nil || !strings.Contains(string(out), c.want) {
-				t.Errorf("%v, want an error with %q", err, c.want)
+			t.Logf("%s", out)
+			if err == nil || !strings.Contains(string(out), c.want) {
+				t.Errorf("got %v, want an error with %q", err, c.want)
 			}
 		})
 	}
@@ -142,14 +150,15 @@ func TestConsole_WorksUnderAPath(t *testing.T) {
 				}
 			}
 			s.expect(s.request(root+prefix+"/console/main.js", ""), http.StatusOK, "Code generated")
-			call, err := s.request(root+prefix+"/", "").Request.URL.Parse("../pemba.v1.SchemaService/ReadSchema") // as the script does
+			// Resolve the API's path relative to the page, as the console's script does.
+			call, err := s.request(root+prefix+"/", "").Request.URL.Parse("../pemba.v1.SchemaService/ReadSchema")
 			if err != nil || !strings.HasPrefix(call.Path, prefix+"/pemba.v1.") {
 				t.Fatalf("the console at %s/ calls %v (%v)", prefix, call, err)
 			}
 			s.expect(s.request(call.String(), "{}", "Origin", "https://example.com"), http.StatusOK, "viewer")
 			s.expect(s.request(call.String(), "{}", "Origin", "https://example.org"), http.StatusForbidden, "--public-url")
 		}
-		// As the warning about auth_request says.
+		// The API stays reachable outside the console's path, as the documentation of auth_request warns.
 		s.expect(s.request(root+"/pemba.v1.PermissionService/Check",
 			`{"object":{"type":"doc","id":"d"},"permission":"viewer","subject":{"type":"user","id":"eve"}}`), http.StatusOK, "DECISION_DENIED")
 	})

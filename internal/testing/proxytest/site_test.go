@@ -31,10 +31,10 @@ const timeout = 2 * time.Minute
 // A site is a cluster with TLS, and the certificates for proxies in front of it.
 type site struct {
 	t     *testing.T
-	dir   string // in place of /etc/pemba
+	dir   string // replaces /etc/pemba in the documented configurations
 	ca    *testcerts.Authority
-	tls   *tls.Config // for clients
-	addrs []string    // of the nodes
+	tls   *tls.Config // the TLS configuration of clients
+	addrs []string    // the addresses of the nodes
 	flags [][]string
 	nodes []*process
 }
@@ -89,7 +89,7 @@ func (s *site) pemba(args ...string) *exec.Cmd {
 	return exec.Command(binary, args...)
 }
 
-// command returns a command of pemba that asks addr.
+// command returns a pemba command that connects to addr.
 func (s *site) command(addr string, args ...string) *exec.Cmd {
 	return s.pemba(append([]string{"--addr", addr, "--tls-ca", s.ca.File, "--timeout", timeout.String()}, args...)...)
 }
@@ -104,7 +104,7 @@ func (s *site) mustRun(addr string, args ...string) string {
 }
 
 // proxy starts "nginx" or "haproxy" with its configuration from the documentation, and returns its
-// address. edits are pairs of an old and a new text.
+// address. The arguments in edits are pairs of a text in the configuration and its replacement.
 func (s *site) proxy(program string, edits ...string) string {
 	s.t.Helper()
 	addr := freeport.Addr()
@@ -202,7 +202,7 @@ func readFile(t *testing.T, path string) string {
 	return string(data)
 }
 
-// A process runs until its test ends.
+// A process is a child process that is killed when its test ends.
 type process struct {
 	cmd  *exec.Cmd
 	done chan struct{} // closed when it has ended
@@ -217,7 +217,7 @@ func start(t *testing.T, cmd *exec.Cmd) *process {
 		t.Fatal(err)
 	}
 	go func() {
-		_ = cmd.Wait() // it is killed
+		_ = cmd.Wait() // the error only says that the process was killed
 		close(p.done)
 	}()
 	t.Cleanup(func() {
@@ -230,7 +230,7 @@ func start(t *testing.T, cmd *exec.Cmd) *process {
 }
 
 func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // fails if it has ended
+	_ = p.cmd.Process.Kill() // fails only if the process has already ended
 	<-p.done
 }
 
@@ -258,7 +258,7 @@ func (o *output) await(t *testing.T, text string) {
 	harness.Eventually(t, fmt.Sprintf("the output contains %q", text), func() bool { return strings.Contains(o.text(), text) })
 }
 
-// with returns s for a subtest.
+// with returns a copy of s that reports failures to the subtest t.
 func (s site) with(t *testing.T) *site {
 	s.t = t
 	return &s

@@ -6,19 +6,20 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"github.com/pemba-authz/pemba/schema"
 )
 
 // Kinds selects optional features of random schemas.
 type Kinds struct {
-	Negation       bool // "-" and .all()
-	NegativeCycles bool // recursion through negation, which may have no answer
-	Traits         bool // caveats and expiry
-	Dense          bool // few types with many relations between them
+	Negation       bool // use exclusion ("-") and .all()
+	NegativeCycles bool // allow recursion through negation, so that a check may have no answer
+	Traits         bool // use caveats and expiry
+	Dense          bool // use few types with many relations between them
 }
 
-// Everything selects the whole language.
+// Everything selects all features of the schema language.
 var Everything = Kinds{Negation: true, NegativeCycles: true, Traits: true}
 
 var (
@@ -27,7 +28,8 @@ var (
 	permissionNames = []string{"view", "edit", "admin", "share"}
 )
 
-// These caveats can fail: division by zero, missing keys.
+// caveats are the caveats that random schemas choose from. The last two can fail during evaluation,
+// by a division by zero or a missing key.
 const caveats = `
 caveat old_enough(age int, limit int) { age >= limit }
 caveat in_region(region string, regions list<string>) { region in regions }
@@ -35,18 +37,20 @@ caveat quota(used int, seats int) { used / seats < 2 }
 caveat tagged(tags map<string>, key string) { tags[key] == "yes" }
 `
 
+// A generator builds one random schema.
 type generator struct {
 	*rand.Rand
-	kinds   Kinds
-	schema  *schema.Schema
-	members map[string]map[string]*schema.Relation // by type
+	kinds  Kinds
+	schema *schema.Schema
+	// members maps a type and a name to the relation or permission of that name.
+	members map[string]map[string]*schema.Relation
 }
 
 func (m *generator) chance(percent int) bool { return m.IntN(100) < percent }
 
 func pick[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
 
-// some returns between low and high random elements of all, in order.
+// some returns between low and high random elements of all, in their original order.
 func some[T any](r *rand.Rand, all []T, low, high int) []T {
 	n := low + r.IntN(high-low+1)
 	at := r.Perm(len(all))[:min(n, len(all))]
@@ -73,11 +77,14 @@ func Schema(r *rand.Rand, kinds Kinds) *schema.Schema {
 	}
 }
 
+// make builds the schema in three passes. It declares all names, then gives the relations their
+// subject types, and finally generates the expressions, which may refer to any name.
 func (m *generator) make() *schema.Schema {
 	m.schema = &schema.Schema{Uses: []schema.Use{{Flag: "expiration"}, {Flag: "self"}}}
 	header := ""
 	if m.chance(30) {
-		m.schema.Uses, header = append(m.schema.Uses, schema.Use{Flag: "openfga"}), "use openfga"
+		m.schema.Uses = append(m.schema.Uses, schema.Use{Flag: "openfga"})
+		header = "use openfga"
 	}
 	if m.kinds.Traits {
 		parsed, err := schema.Parse(header + caveats)
@@ -116,7 +123,8 @@ func (m *generator) make() *schema.Schema {
 	return m.schema
 }
 
-// declare adds a definition with member names. If bare, it usually has none.
+// declare adds a definition with random relations and permissions that have only names so far. If
+// bare is set, the definition is usually empty, as a user type would be.
 func (m *generator) declare(name string, bare bool) {
 	d := &schema.Definition{Name: name}
 	m.members[name] = map[string]*schema.Relation{}
@@ -134,8 +142,8 @@ func (m *generator) declare(name string, bare bool) {
 	m.schema.Definitions = append(m.schema.Definitions, d)
 }
 
-// restrict gives rel one to four subject types. Relations named parent accept only
-// objects, so that arrows can follow them.
+// restrict gives rel one to four random subject types. A relation named parent never gets a
+// wildcard, so that arrows can follow it.
 func (m *generator) restrict(rel *schema.Relation) {
 	seen := map[string]bool{}
 	for range 1 + m.IntN(4) {
@@ -192,7 +200,8 @@ func (m *generator) expr(d *schema.Definition, depth int) schema.Expr {
 	return &schema.Union{Children: []schema.Expr{first, second}}
 }
 
-// withThis adds "_this" to e, or replaces one of its parts by it.
+// withThis returns e with one occurrence of "_this", which stands for the relation's own tuples.
+// It either replaces an operand of e or forms a union with that operand.
 func (m *generator) withThis(e schema.Expr) schema.Expr {
 	switch e := e.(type) {
 	case *schema.Union:
@@ -229,7 +238,7 @@ func (m *generator) leaf(d *schema.Definition) schema.Expr {
 	return &schema.Ref{Name: pick(m.Rand, d.Relations).Name}
 }
 
-// arrow returns a random arrow of d, nil if no relation leads to an object.
+// arrow returns a random arrow that is valid in d, or nil if there is none.
 func (m *generator) arrow(d *schema.Definition) schema.Expr {
 	var all []*schema.Arrow
 	for _, ts := range d.Relations {
@@ -245,7 +254,7 @@ func (m *generator) arrow(d *schema.Definition) schema.Expr {
 	if len(all) == 0 {
 		return nil
 	}
-	slices.SortFunc(all, func(a, b *schema.Arrow) int { return compareText(a.String(), b.String()) })
+	slices.SortFunc(all, func(a, b *schema.Arrow) int { return strings.Compare(a.String(), b.String()) })
 	a := pick(m.Rand, all)
 	a.All = m.kinds.Negation && m.chance(25)
 	a.Any = !a.All && m.chance(20)

@@ -12,17 +12,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-func compareText(a, b string) int { return strings.Compare(a, b) }
-
-// Begin is the start time of random worlds. Expiries and questions are within ten
-// seconds after it.
+// Begin is the start time of the generated data, in Unix nanoseconds. Tuples expire, and questions
+// are asked, within about ten seconds of it.
 var Begin = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano()
 
 const second = int64(time.Second)
 
 var (
 	ids        = []string{"a", "b:1", "c@x.org", "[d]"}
-	unknownIDs = []string{"nobody", "no-one"} // occur in no tuple
+	unknownIDs = []string{"nobody", "no-one"} // no generated tuple uses these IDs
 )
 
 // Objects returns the objects of a type that random tuples use.
@@ -34,13 +32,13 @@ func Objects(typ string) []tuple.Object {
 	return out
 }
 
-// Tuples returns up to n random tuples for s with distinct keys. If odd, the schema
-// does not allow some of them, or their context has a wrong type.
-func Tuples(r *rand.Rand, s *schema.Schema, n int, odd bool) []tuple.Tuple {
+// Tuples returns up to n random tuples for s, with distinct keys. If someInvalid is set, a few of
+// the tuples violate the schema or have a context with wrong types.
+func Tuples(r *rand.Rand, s *schema.Schema, n int, someInvalid bool) []tuple.Tuple {
 	seen := map[tuple.Key]bool{}
 	var out []tuple.Tuple
 	for range n {
-		t, ok := oneTuple(r, s, odd)
+		t, ok := oneTuple(r, s, someInvalid)
 		if ok && !seen[t.Key()] {
 			seen[t.Key()] = true
 			out = append(out, t)
@@ -49,7 +47,7 @@ func Tuples(r *rand.Rand, s *schema.Schema, n int, odd bool) []tuple.Tuple {
 	return out
 }
 
-func oneTuple(r *rand.Rand, s *schema.Schema, odd bool) (tuple.Tuple, bool) {
+func oneTuple(r *rand.Rand, s *schema.Schema, someInvalid bool) (tuple.Tuple, bool) {
 	d := pick(r, s.Definitions)
 	if len(d.Relations) == 0 {
 		return tuple.Tuple{}, false
@@ -59,9 +57,11 @@ func oneTuple(r *rand.Rand, s *schema.Schema, odd bool) (tuple.Tuple, bool) {
 		return tuple.Tuple{}, false
 	}
 	k := pick(r, rel.Types)
-	if odd && r.IntN(100) < 8 { // a caveat or expiry that the schema may not allow
+	// Sometimes choose a caveat and an expiry without regard to what the schema allows.
+	if someInvalid && r.IntN(100) < 8 {
 		k.Expiration = r.IntN(2) == 0
-		if k.Caveat = ""; len(s.Caveats) > 0 && r.IntN(2) == 0 {
+		k.Caveat = ""
+		if len(s.Caveats) > 0 && r.IntN(2) == 0 {
 			k.Caveat = pick(r, s.Caveats).Name
 		}
 	}
@@ -72,7 +72,7 @@ func oneTuple(r *rand.Rand, s *schema.Schema, odd bool) (tuple.Tuple, bool) {
 	}
 	if k.Caveat != "" {
 		t.Caveat = k.Caveat
-		t.Context = storedContext(r, s, k.Caveat, odd)
+		t.Context = storedContext(r, s, k.Caveat, someInvalid)
 	}
 	if k.Expiration {
 		t.Expires = Begin + r.Int64N(10)*second
@@ -80,17 +80,21 @@ func oneTuple(r *rand.Rand, s *schema.Schema, odd bool) (tuple.Tuple, bool) {
 	return t, true
 }
 
-// storedContext returns values for some of a caveat's parameters. If odd, a few do not fit.
-func storedContext(r *rand.Rand, s *schema.Schema, caveat string, odd bool) string {
-	wrong := map[bool]int{true: 1}[odd]
+// storedContext returns a JSON object with values for some of the caveat's parameters. If
+// someInvalid is set, it occasionally includes a value of the wrong type or an unknown parameter.
+func storedContext(r *rand.Rand, s *schema.Schema, caveat string, someInvalid bool) string {
+	wrongPercent := 0
+	if someInvalid {
+		wrongPercent = 1
+	}
 	i := slices.IndexFunc(s.Caveats, func(c *schema.Caveat) bool { return c.Name == caveat })
 	var parts []string
 	for _, p := range s.Caveats[i].Params {
 		if r.IntN(100) < 40 {
-			parts = append(parts, fmt.Sprintf("%q:%s", p.Name, literal(r, p, wrong)))
+			parts = append(parts, fmt.Sprintf("%q:%s", p.Name, literal(r, p, wrongPercent)))
 		}
 	}
-	if odd && r.IntN(100) < 2 {
+	if someInvalid && r.IntN(100) < 2 {
 		parts = append(parts, `"renamed":1`)
 	}
 	text, err := tuple.CanonicalContext([]byte("{" + strings.Join(parts, ",") + "}"))
@@ -100,11 +104,14 @@ func storedContext(r *rand.Rand, s *schema.Schema, caveat string, odd bool) stri
 	return text
 }
 
-// literal returns a JSON value for p, sometimes of a wrong type.
-func literal(r *rand.Rand, p schema.Param, wrong int) string {
+// literal returns a random JSON value for p. In wrongPercent of all calls it has the wrong type.
+func literal(r *rand.Rand, p schema.Param, wrongPercent int) string {
 	typ := p.Type.String()
-	if r.IntN(100) < wrong {
-		return map[bool]string{true: `"wrong"`, false: "7"}[typ == "int"]
+	if r.IntN(100) < wrongPercent {
+		if typ == "int" {
+			return `"wrong"`
+		}
+		return "7"
 	}
 	switch typ {
 	case "int":
@@ -119,7 +126,8 @@ func literal(r *rand.Rand, p schema.Param, wrong int) string {
 	panic("no values of " + typ)
 }
 
-// Context returns the context of a question: complete, partial, or with wrong types.
+// Context returns a random caveat context for a question. It may lack parameters, and some values
+// may have the wrong type.
 func Context(r *rand.Rand, s *schema.Schema) map[string]any {
 	share, wrong := pick(r, []int{0, 30, 60, 90, 100}), 0
 	if r.IntN(100) < 25 {
@@ -140,7 +148,8 @@ func Context(r *rand.Rand, s *schema.Schema) map[string]any {
 	return m
 }
 
-// Time returns a random time, often exactly an expiry or one nanosecond before.
+// Time returns a random time in Unix nanoseconds. It is often exactly a time at which tuples expire,
+// or one nanosecond earlier.
 func Time(r *rand.Rand) int64 {
 	return Begin + r.Int64N(10)*second - pick(r, []int64{0, 1, second / 2})
 }
@@ -161,12 +170,13 @@ func Subject(r *rand.Rand, s *schema.Schema) tuple.Subject {
 	return sub
 }
 
-// Question returns a random question without a permission. Its object is in no tuple;
-// callers replace it with one that is.
+// Question returns a random question whose permission is empty and whose object occurs in no tuple.
+// The caller sets the permission and may replace the object.
 func Question(r *rand.Rand, s *schema.Schema) graph.Question {
 	q := graph.Question{Subjects: []tuple.Subject{Subject(r, s)}, Context: Context(r, s), Now: Time(r)}
 	q.Object = tuple.Object{Type: pick(r, s.Definitions).Name, ID: pick(r, unknownIDs)}
-	if r.IntN(100) < 35 { // a caller with additional subjects, sometimes more than the walk handles in parallel
+	// Sometimes give the caller additional subjects, occasionally more than the evaluator handles at once.
+	if r.IntN(100) < 35 {
 		for range 1 + r.IntN(1+r.IntN(8)) {
 			q.Subjects = append(q.Subjects, Subject(r, s))
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// TestScenarios_VerbsAgree asks every question of every file in all other ways: both
-// lists and the explanation must agree with Check.
+// TestScenarios_VerbsAgree repeats every check of every scenario with ListObjects, ListSubjects and
+// Explain. All three must agree with Check.
 func TestScenarios_VerbsAgree(t *testing.T) {
 	asked := 0
 	rerun(t, func(t *testing.T) Engine {
@@ -45,7 +45,7 @@ func isAboutTheQuestion(err error) bool {
 	return err != nil && !errors.As(err, &caveat) && !errors.As(err, &cycle)
 }
 
-// verbAnswer is the answer of one verb to a question.
+// verbAnswer is the answer to a question, as derived from a list or an explanation.
 type verbAnswer struct {
 	decision graph.Decision
 	missing  []string
@@ -89,7 +89,8 @@ func fromObjects(t *testing.T, g *graph.Graph, v store.View, q *graph.Question) 
 	return got
 }
 
-// fromSubjects also handles subjects that only a wildcard covers.
+// fromSubjects answers q with ListSubjects. If the list lacks q's subject, the entry of the wildcard
+// decides.
 func fromSubjects(t *testing.T, g *graph.Graph, v store.View, q *graph.Question) verbAnswer {
 	t.Helper()
 	s := q.Subjects[0]

@@ -94,8 +94,9 @@ func serve(t *testing.T, s *guard.Server) *grpc.ClientConn {
 	return conn
 }
 
-// Skips reports whether the API lacks a command: limits of a question, several
-// subjects, schemas that orphan tuples, and everything after such a schema.
+// Skips reports whether the API cannot express the command d. It has no limits per question, no
+// questions with several subjects and no unchecked schema writes. After an unchecked write, the rest
+// of the file is skipped too.
 func (a *api) Skips(d *datadriven.TestData) bool {
 	a.unsupported = a.unsupported || d.HasArg("unchecked")
 	limited := d.HasArg("depth") || d.HasArg("reads") || d.HasArg("contextual")

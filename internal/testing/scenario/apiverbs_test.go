@@ -115,7 +115,7 @@ func (a *api) Expand(at string, q graph.ExpandQuestion) (string, error) {
 	return r.GetText(), err
 }
 
-// Changes watches until it receives the token of the latest view.
+// Changes watches from the token from until it has caught up with the latest revision.
 func (a *api) Changes(from string, f tuple.Filter) (lines []string, err error) {
 	v, err := a.schemas.ReadSchema(a.ctx, &pembav1.ReadSchemaRequest{Consistency: consistency("")})
 	if err != nil {

@@ -39,7 +39,7 @@ func tupleOf(p *pembav1.Tuple) tuple.Tuple {
 		Context:  p.GetCaveat().GetContextJson(),
 	}
 	if p.GetExpires() != nil {
-		t.Expires, _ = tuple.ExpiryOf(p.GetExpires().AsTime()) // the server has checked it
+		t.Expires, _ = tuple.ExpiryOf(p.GetExpires().AsTime()) // cannot fail for a time that the server sent
 	}
 	return t
 }
@@ -63,7 +63,7 @@ func protoPrecondition(p store.Precondition, since string) *pembav1.Precondition
 	return &pembav1.Precondition{Condition: &pembav1.Precondition_RowUnchanged_{RowUnchanged: row}}
 }
 
-// consistency requests the view at a token, or the latest one.
+// consistency returns the consistency "exactly" for the token at, or "latest" if at is empty.
 func consistency(at string) *pembav1.Consistency {
 	if at == "" {
 		return &pembav1.Consistency{Level: &pembav1.Consistency_Latest{Latest: &pembav1.Consistency_LatestLevel{}}}

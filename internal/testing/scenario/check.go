@@ -12,7 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// check prints the answers to a command's questions, one per line.
+// check runs the command "check". It returns one line with an answer for each question in the input.
 func (r *Run) check(d *datadriven.TestData) (string, error) {
 	at, err := r.at(d)
 	if err != nil {
@@ -45,6 +45,7 @@ func (r *Run) check(d *datadriven.TestData) (string, error) {
 	return out.String(), nil
 }
 
+// limitsOf returns the limits that the arguments depth, reads and contextual of a command set.
 func limitsOf(d *datadriven.TestData) (graph.Limits, error) {
 	var l graph.Limits
 	for _, a := range d.CmdArgs {
@@ -56,7 +57,8 @@ func limitsOf(d *datadriven.TestData) (graph.Limits, error) {
 			return l, fmt.Errorf("no such argument: %s", a.Key)
 		}
 		var err error
-		if *into, err = strconv.Atoi(a.Vals[0]); err != nil {
+		*into, err = strconv.Atoi(a.Vals[0])
+		if err != nil {
 			return l, err
 		}
 	}
@@ -68,7 +70,8 @@ func parseQuestion(line string) (graph.Question, error) {
 	var q graph.Question
 	if brace := strings.Index(line, " {"); brace >= 0 {
 		var err error
-		if q.Context, err = tuple.DecodeContext([]byte(line[brace:])); err != nil {
+		q.Context, err = tuple.DecodeContext([]byte(line[brace:]))
+		if err != nil {
 			return q, err
 		}
 		line = line[:brace]
@@ -109,8 +112,8 @@ var (
 	wording = regexp.MustCompile(`(?m)^(error|warning): .*(\n\t.*)*$`)
 )
 
-// Decisions removes from an output what may differ between engines: costs and the
-// wording of errors and warnings.
+// Decisions returns output without the parts that may differ between engines, namely the costs of
+// checks and the wording of errors and warnings.
 func Decisions(output string) string {
 	return wording.ReplaceAllString(costs.ReplaceAllString(output, ""), "$1")
 }

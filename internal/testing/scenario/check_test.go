@@ -9,7 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// checkerEngine returns an engine that uses a checker of this cache size.
+// checkerEngine returns an engine that answers checks by calling ask with a Checker whose cache
+// has the size maxCost.
 func checkerEngine(t *testing.T, maxCost int64, ask func(c *check.Checker, g *graph.Graph, v store.View, q *graph.Question) (graph.Answer, error)) Engine {
 	t.Helper()
 	c, err := check.New(check.Options{MaxCost: maxCost, Eager: true})
@@ -26,7 +27,7 @@ func once(c *check.Checker, g *graph.Graph, v store.View, q *graph.Question) (gr
 	return c.Check(context.Background(), g, v, q)
 }
 
-// twice repeats the question and returns the cached answer.
+// twice asks q two times and returns the second answer, which may come from the cache.
 func twice(c *check.Checker, g *graph.Graph, v store.View, q *graph.Question) (graph.Answer, error) {
 	if _, err := once(c, g, v, q); err != nil {
 		return graph.Answer{}, err

@@ -14,16 +14,17 @@ import (
 
 const tenant = "default"
 
-// Direct runs commands on a store without a node. The field Ask determines how it
-// checks: with the graph only, with a cache, or on a restored store.
+// Direct is an Engine that runs commands directly on a store, without a node or an API.
 type Direct struct {
+	// Ask answers a check. By default it calls g.Check. Tests replace it to try other evaluators.
 	Ask func(g *graph.Graph, v store.View, q *graph.Question) (graph.Answer, error)
-	// Restored makes it answer every question from a new store, restored from a
-	// snapshot.
+	// Restored makes the engine take a snapshot before every read, restore it into a new store and
+	// read from that store.
 	Restored bool
 
-	store  *store.Store
-	graphs map[string]*graph.Graph // by source
+	store *store.Store
+	// graphs caches the compiled graph of each schema text.
+	graphs map[string]*graph.Graph
 	now    int64
 }
 
@@ -40,8 +41,10 @@ func NewDirect() *Direct {
 	return d
 }
 
+// SetTime sets the engine's clock, in Unix nanoseconds.
 func (d *Direct) SetTime(now int64) { d.now = now }
 
+// apply applies c to the store and returns the new revision as a position.
 func (d *Direct) apply(c store.Command) (string, error) {
 	c.Tenant, c.Time = tenant, d.now
 	rev := d.store.Revision() + 1
@@ -55,7 +58,7 @@ func (d *Direct) apply(c store.Command) (string, error) {
 	return strconv.FormatUint(rev, 10), nil
 }
 
-// view returns a view and the graph of its schema.
+// view returns a view of the store at a position, and the compiled schema of that view.
 func (d *Direct) view(at string) (store.View, *graph.Graph, error) {
 	rev := uint64(0)
 	if at != "" {
@@ -81,7 +84,7 @@ func (d *Direct) view(at string) (store.View, *graph.Graph, error) {
 	return v, g, err
 }
 
-// readable returns the store that answers questions.
+// readable returns the store to read from, which is a restored copy if d.Restored is set.
 func (d *Direct) readable() (*store.Store, error) {
 	if !d.Restored {
 		return d.store, nil
@@ -108,6 +111,8 @@ func compile(source string, y *store.Symbols) (*graph.Graph, []schema.Warning, e
 	return g, warnings, err
 }
 
+// Schema writes a schema and returns its position and warnings. Unless unchecked is set, it fails
+// if stored tuples use a part of the old schema that the new one removes.
 func (d *Direct) Schema(source string, unchecked bool) (string, []string, error) {
 	g, warnings, err := compile(source, d.store.Symbols())
 	if err != nil {
@@ -145,8 +150,8 @@ func (d *Direct) Write(updates []store.Update, pre []store.Precondition, since [
 	return d.apply(store.Command{Kind: store.KindWrite, Updates: updates, Preconditions: pre})
 }
 
-// Check answers a question at the clock's time or that of the newest write,
-// whichever is later.
+// Check answers q at a position. Tuples expire by the engine's clock, or by the time of the
+// position's revision if that is later.
 func (d *Direct) Check(at string, q graph.Question) (graph.Answer, error) {
 	v, g, err := d.view(at)
 	if err != nil {
@@ -156,7 +161,7 @@ func (d *Direct) Check(at string, q graph.Question) (graph.Answer, error) {
 	return d.Ask(g, v, &q)
 }
 
-// Read returns unexpired tuples.
+// Read returns the unexpired tuples that match f at a position.
 func (d *Direct) Read(at string, f tuple.Filter) ([]tuple.Tuple, error) {
 	v, _, err := d.view(at)
 	if err != nil {

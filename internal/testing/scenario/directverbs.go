@@ -67,7 +67,8 @@ func (d *Direct) Expand(at string, q graph.ExpandQuestion) (string, error) {
 	return text.String(), err
 }
 
-// Changes returns the output of a watch after a revision.
+// Changes returns, as lines of text, the schema changes and the matching tuple changes that were
+// made after the position from.
 func (d *Direct) Changes(from string, f tuple.Filter) ([]string, error) {
 	after, err := strconv.ParseUint(from, 10, 64)
 	if err != nil {
@@ -88,7 +89,7 @@ func (d *Direct) Changes(from string, f tuple.Filter) ([]string, error) {
 	return lines, err
 }
 
-// changeLines formats one revision.
+// changeLines formats the changes of one revision. The flag schema says whether the schema changed.
 func changeLines(schema bool, changes []store.TupleChange) []string {
 	lines := []string{"revision"}
 	if schema {
@@ -104,7 +105,7 @@ func changeLines(schema bool, changes []store.TupleChange) []string {
 	return lines
 }
 
-// Diff returns the effect of writing a schema.
+// Diff describes the differences between the current schema and source.
 func (d *Direct) Diff(source string) (string, error) {
 	next, _, err := compile(source, d.store.Symbols())
 	if err != nil {

@@ -22,15 +22,15 @@ func TestScenarios_Oracle(t *testing.T) {
 	})
 }
 
-// unlimited is an engine without limits.
+// unlimited is an engine that skips the commands that set limits, because the oracle has none.
 type unlimited struct{ *Direct }
 
 func (unlimited) Skips(d *datadriven.TestData) bool {
 	return d.HasArg("depth") || d.HasArg("reads") || d.HasArg("contextual")
 }
 
-// askOracle uses the walk only for errors in the question and for the names of
-// missing context.
+// askOracle answers q with the oracle. It uses package graph only to validate the question and to
+// name the missing context of a conditional answer.
 func askOracle(g *graph.Graph, v store.View, q *graph.Question) (graph.Answer, error) {
 	if _, err := g.Resolve(v, q); err != nil {
 		return graph.Answer{}, err

@@ -19,8 +19,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestScenarios_Reasons compares the reason of each check of a scenario with the file
-// beside it, NAME.reasons. -rewrite updates these files.
+// TestScenarios_Reasons explains every check of each scenario and compares the explanations with
+// the file NAME.reasons next to the scenario. The flag -rewrite updates these files.
 func TestScenarios_Reasons(t *testing.T) {
 	for _, path := range files(t) {
 		t.Run(name(path), func(t *testing.T) {
@@ -49,7 +49,8 @@ func TestScenarios_Reasons(t *testing.T) {
 	}
 }
 
-// compareFile compares text with a file, or rewrites it. Without text there is no file.
+// compareFile compares text with the file at path, or updates the file if -rewrite is set. If text
+// is empty, the file must not exist.
 func compareFile(t *testing.T, path, text string) {
 	t.Helper()
 	if flag.Lookup("rewrite").Value.String() == "true" {
@@ -71,17 +72,20 @@ func compareFile(t *testing.T, path, text string) {
 	}
 }
 
-// pauses counts how often questions pause, which is every few hundred reads.
+// pauses measures the work of a question. It counts how often the evaluation offers to pause, which
+// happens every few hundred reads.
 type pauses int
 
 func (p *pauses) Pause(ctx context.Context) error   { *p++; return ctx.Err() }
 func (p *pauses) Acquire(ctx context.Context) error { *p++; return ctx.Err() }
 
-// A denial is explained with the subject's expired tuples. There can be many of them, and each
-// question about one can be expensive.
+// To explain a denial, Explain tests whether an expired tuple of the subject would have allowed
+// access. That work must be bounded, because there can be many such tuples and each test can be slow.
 func TestReason_ManyExpiredTuplesCostLittle(t *testing.T) {
 	d := NewDirect()
-	if _, _, err := d.Schema("use expiration\ndefinition user {}\ndefinition team { relation member: user | user with expiration }\ndefinition doc { relation viewer: team#member }", false); err != nil {
+	const source = "use expiration\ndefinition user {}\n" +
+		"definition team { relation member: user | user with expiration }\ndefinition doc { relation viewer: team#member }"
+	if _, _, err := d.Schema(source, false); err != nil {
 		t.Fatal(err)
 	}
 	var updates []store.Update
@@ -116,7 +120,8 @@ func TestReason_ManyExpiredTuplesCostLittle(t *testing.T) {
 	if _, err := d.Check("", q); err != nil {
 		t.Fatal(err)
 	}
-	if withReason > 20*plain { // without a limit, 300 times
-		t.Errorf("%d pauses with a reason, %d without", withReason, plain)
+	// Without a bound, the explanation would cost about 300 times as much as the check.
+	if withReason > 20*plain {
+		t.Errorf("got %d pauses with a reason, want at most 20 times the %d without", withReason, plain)
 	}
 }

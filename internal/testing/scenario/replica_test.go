@@ -11,8 +11,8 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 )
 
-// TestScenarios_Replicas runs every file over gRPC and repeats each check in a complete copy
-// and in one for the first permission that the file asks about.
+// TestScenarios_Replicas runs every scenario over gRPC and repeats each check on two replicas. One
+// holds all tuples, and the other only those needed for the first permission that the scenario checks.
 func TestScenarios_Replicas(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a node for each scenario; the short run does that for the native API only")
@@ -59,7 +59,7 @@ func (a *replicatedAPI) open(c replica.Config) {
 	}
 }
 
-// Check compares the answers of server and copies.
+// Check asks the server and every replica, and returns an error if their answers differ.
 func (a *replicatedAPI) Check(at string, q graph.Question) (graph.Answer, error) {
 	answer, err := a.api.Check(at, q)
 	if err != nil {
@@ -70,7 +70,8 @@ func (a *replicatedAPI) Check(at string, q graph.Question) (graph.Answer, error)
 		a.open(replica.Config{Permissions: []string{q.Object.Type + "#" + q.Permission}})
 	}
 	request := client.CheckRequest{Object: q.Object, Permission: q.Permission, Subject: q.Subjects[0], Context: q.Context, Contextual: q.Contextual}
-	if request.Consistency = client.Latest(); at != "" {
+	request.Consistency = client.Latest()
+	if at != "" {
 		request.Consistency = client.Exactly(at)
 	}
 	remote, err := a.client.Check(a.ctx, request)
@@ -78,13 +79,15 @@ func (a *replicatedAPI) Check(at string, q graph.Question) (graph.Answer, error)
 		return answer, err
 	}
 	if remote.Time.Nanosecond() != 0 {
-		return answer, nil // just before an expiry: the clock of a copy does not stand still
+		// The scenario has stopped the server's clock just before an expiry. A replica's clock keeps
+		// running, so its answer may differ.
+		return answer, nil
 	}
 	request.Consistency = client.Exactly(remote.Token)
 	for i, r := range a.replicas {
 		local, err := r.Check(a.ctx, request)
 		for ; err == nil && local.Time.Sub(remote.Time).Abs() > time.Minute; local, err = r.Check(a.ctx, request) {
-			// the copy does not know yet that the scenario has changed the server's clock
+			// Ask again until the replica has learned that the scenario changed the server's clock.
 		}
 		if err != nil || local.Decision != remote.Decision || !slices.Equal(local.Missing, remote.Missing) {
 			//nolint:errorlint // err may be nil

@@ -1,35 +1,38 @@
-// Package scenario runs the files of testdata/scenarios, each of which shows
-// one behaviour: a prose header, then commands with what comes out of them. The
-// same file runs on several engines; the decisions must be equal.
+// Package scenario runs the files in testdata/scenarios. Each file demonstrates one behaviour, with
+// a description followed by commands and their expected output. Every file runs on several engines,
+// which must all reach the same decisions.
 //
-// Commands take their arguments on the first line and their input below it:
+// A command has its arguments on the first line and its input on the following lines:
 //
-//	schema [unchecked]   write a schema; unchecked = even if stored tuples do not fit
-//	create write delete replace
-//	                     tuples, one on a line; "write" updates what is there (touch),
-//	                     "replace" also deletes the other tuples of its object and
-//	                     relation. Lines "if-match FILTER", "if-absent FILTER" and
-//	                     "if-unchanged OBJECT#RELATION since=N" are preconditions
-//	time INSTANT         set the clock; it begins at 2030-01-01T00:00:00Z
+//	schema [unchecked]   Write a schema. With "unchecked", write it even if stored
+//	                     tuples do not fit it.
+//	create, write, delete, replace
+//	                     Change tuples, one on each line. "write" creates or updates a
+//	                     tuple. "replace" also deletes the other tuples with the same
+//	                     object and relation. The lines "if-match FILTER", "if-absent
+//	                     FILTER" and "if-unchanged OBJECT#RELATION since=N" add
+//	                     preconditions.
+//	time INSTANT         Set the clock, which starts at 2030-01-01T00:00:00Z.
 //	check [at=N] [depth=N] [reads=N]
-//	                     questions, one on a line: OBJECT#PERMISSION@SUBJECT,
-//	                     further subjects of the set, and a context {...};
-//	                     lines "contextual TUPLE" add facts to all of them
-//	read [at=N]          the stored tuples that a filter selects
+//	                     Answer one question on each line, written as
+//	                     OBJECT#PERMISSION@SUBJECT [SUBJECT...] [{CONTEXT}]. A line
+//	                     "contextual TUPLE" adds a tuple to all later questions.
+//	read [at=N]          List the stored tuples that match a filter.
 //	objects [at=N] [prefix=P]
-//	                     the objects that a subject reaches:
-//	                     TYPE#PERMISSION@SUBJECT, a context {...}
+//	                     List the objects on which a subject has a permission:
+//	                     TYPE#PERMISSION@SUBJECT [{CONTEXT}].
 //	subjects [at=N] [prefix=P]
-//	                     who reaches an object: OBJECT#PERMISSION@TYPE[#RELATION]
-//	explain [at=N]       why a question is answered as it is
+//	                     List the subjects that have a permission on an object:
+//	                     OBJECT#PERMISSION@TYPE[#RELATION].
+//	explain [at=N]       Explain the answer to a question.
 //	expand [at=N] [depth=N]
-//	                     the tree behind OBJECT#PERMISSION, as far as it goes
-//	changes from=N       what a watch from a revision tells, with a filter below it
-//	                     of the tuples that this one selects
-//	diff                 what writing a schema would change
+//	                     Print the tree of usersets behind OBJECT#PERMISSION.
+//	changes from=N       List the changes after a revision. The input is an optional
+//	                     filter.
+//	diff                 Describe what writing a schema would change.
 //
-// Successful schema and tuple writes count the revisions from 1; N is such a
-// number.
+// Successful writes of schemas and tuples are numbered from 1. The arguments at, from and since
+// refer to these numbers.
 package scenario
 
 import (
@@ -49,8 +52,9 @@ import (
 // Begin is the initial time of every scenario.
 var Begin = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Engine executes the commands. Writes return the position at which they took
-// effect; reads take such a position, "" = latest.
+// An Engine executes the commands of a scenario. Each write returns a position, which is an opaque
+// string such as a revision or a consistency token. Reads take a position as their argument at,
+// where "" means the latest state.
 type Engine interface {
 	SetTime(now int64)
 	Schema(source string, unchecked bool) (at string, warnings []string, err error)
@@ -65,10 +69,11 @@ type Engine interface {
 	Diff(source string) (text string, err error)
 }
 
-// Run is one file on one engine.
+// A Run executes the commands of one file on one engine.
 type Run struct {
-	Engine    Engine
-	positions []string // of the revisions, from 1
+	Engine Engine
+	// positions[n-1] is the position that the n-th successful write returned.
+	positions []string
 }
 
 // Command runs one command and returns its output.
@@ -117,7 +122,8 @@ func (r *Run) command(d *datadriven.TestData) (string, error) {
 	return "", fmt.Errorf("no such command: %s", d.Cmd)
 }
 
-// revision assigns a number to the position that a write has returned.
+// revision records the position of a successful write and returns the line "revision N" for it. If
+// the write failed with err, it returns "".
 func (r *Run) revision(at string, err error) string {
 	if err != nil {
 		return ""
@@ -134,7 +140,8 @@ func (r *Run) position(number string) (string, error) {
 	return r.positions[n-1], nil
 }
 
-// at returns the position that the argument at=N names.
+// at returns the position of the write that the command's argument at=N refers to, or "" if the
+// command has no such argument.
 func (r *Run) at(d *datadriven.TestData) (string, error) {
 	for _, a := range d.CmdArgs {
 		if a.Key == "at" {
@@ -156,7 +163,8 @@ func (r *Run) write(op store.Op, input string) (string, error) {
 			if err != nil {
 				return "", err
 			}
-			pre, since = append(pre, p), append(since, at)
+			pre = append(pre, p)
+			since = append(since, at)
 			continue
 		}
 		t, err := tuple.ParseTuple(line)
@@ -182,7 +190,8 @@ func (r *Run) precondition(word, rest string) (p store.Precondition, since strin
 		row, number, _ := strings.Cut(rest, " since=")
 		object, relation, _ := strings.Cut(row, "#")
 		p.Kind, p.Relation = store.PreRowUnchanged, relation
-		if p.Object, err = tuple.ParseObject(object); err != nil {
+		p.Object, err = tuple.ParseObject(object)
+		if err != nil {
 			return p, "", err
 		}
 		since, err = r.position(number)

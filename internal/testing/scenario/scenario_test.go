@@ -22,8 +22,8 @@ func files(t *testing.T) []string {
 
 func name(path string) string { return strings.TrimSuffix(filepath.Base(path), ".txt") }
 
-// TestScenarios runs every file with the graph only. -rewrite updates the expected
-// outputs.
+// TestScenarios runs every scenario directly on packages graph and store. The flag -rewrite updates
+// the expected outputs.
 func TestScenarios(t *testing.T) {
 	for _, path := range files(t) {
 		t.Run(name(path), func(t *testing.T) {
@@ -68,7 +68,7 @@ func rerun(t *testing.T, engine func(t *testing.T) Engine) {
 	}
 }
 
-// TestScenarios_BeginWithProse: the header explains the scenario.
+// TestScenarios_BeginWithProse checks that every scenario begins with a description.
 func TestScenarios_BeginWithProse(t *testing.T) {
 	for _, path := range files(t) {
 		data, err := os.ReadFile(path)

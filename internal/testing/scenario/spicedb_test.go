@@ -38,8 +38,9 @@ func TestScenarios_SpiceDBAPI(t *testing.T) {
 	})
 }
 
-// spiceAPI uses the native API only for what authzed.api.v1 cannot express: contextual tuples, numbers
-// that no double has, replacements, conditions on revisions, and texts.
+// spiceAPI is an Engine that uses SpiceDB's API. It falls back to the native API for features that
+// SpiceDB's API lacks: contextual tuples, integers too large for a double, replacing writes,
+// preconditions on revisions, and commands that return text.
 type spiceAPI struct {
 	*api
 	client *authzed.Client
@@ -120,7 +121,8 @@ func (a *spiceAPI) Schema(source string, _ bool) (at string, warnings []string, 
 	if err != nil {
 		return "", nil, err
 	}
-	parsed, _ := schema.Parse(source) // the protocol has no warnings
+	// SpiceDB's API returns no warnings, so compute them here.
+	parsed, _ := schema.Parse(source)
 	found, _ := schema.Validate(parsed)
 	return r.GetWrittenAt().GetToken(), slices.Repeat([]string{"warning: of the parser"}, len(found)), nil
 }
@@ -157,7 +159,8 @@ func (a *spiceAPI) Check(at string, q graph.Question) (graph.Answer, error) {
 		return a.api.Check(at, q)
 	}
 	r, err := a.client.CheckPermission(a.ctx, &v1.CheckPermissionRequest{
-		Consistency: spiceConsistency(at), Resource: spiceObject(q.Object), Permission: q.Permission, Subject: spiceSubject(q.Subjects[0]), Context: spiceContext(contextText(q.Context)),
+		Consistency: spiceConsistency(at), Resource: spiceObject(q.Object), Permission: q.Permission,
+		Subject: spiceSubject(q.Subjects[0]), Context: spiceContext(contextText(q.Context)),
 	})
 	decision := map[v1.CheckPermissionResponse_Permissionship]graph.Decision{2: graph.Allowed, 3: graph.Conditional}[r.GetPermissionship()]
 	return graph.Answer{Decision: decision, Missing: r.GetPartialCaveatInfo().GetMissingRequiredContext()}, err
@@ -179,8 +182,9 @@ func spiceListed(id string, info *v1.PartialCaveatInfo, unconditional graph.Deci
 	return graph.Listed{ID: id, Decision: unconditional}
 }
 
-// listResult applies a prefix. A list that has ended with an error is right if the native one has an
-// undecidable result.
+// listResult converts the result of a SpiceDB list call to what a scenario expects. It keeps only the
+// wildcard and the IDs with the prefix. SpiceDB's API fails the whole list if one entry fails, so
+// after an error listResult returns the native list, provided that an entry failed there too.
 func listResult(out []graph.Listed, err error, prefix string, native func() ([]graph.Listed, error)) ([]graph.Listed, error) {
 	if err == nil {
 		return slices.DeleteFunc(out, func(l graph.Listed) bool { return l.ID != tuple.Wildcard && !strings.HasPrefix(l.ID, prefix) }), nil
@@ -197,7 +201,8 @@ func (a *spiceAPI) Objects(at string, q graph.ObjectsQuestion) (out []graph.List
 		return native()
 	}
 	stream, err := a.client.LookupResources(a.ctx, &v1.LookupResourcesRequest{
-		Consistency: spiceConsistency(at), ResourceObjectType: q.Type, Permission: q.Permission, Subject: spiceSubject(q.Subjects[0]), Context: spiceContext(contextText(q.Context)),
+		Consistency: spiceConsistency(at), ResourceObjectType: q.Type, Permission: q.Permission,
+		Subject: spiceSubject(q.Subjects[0]), Context: spiceContext(contextText(q.Context)),
 	})
 	err = each(stream, err, func(r *v1.LookupResourcesResponse) bool {
 		out = append(out, spiceListed(r.GetResourceObjectId(), r.GetPartialCaveatInfo(), graph.Allowed))
@@ -228,7 +233,7 @@ func (a *spiceAPI) Subjects(at string, q graph.SubjectsQuestion) (out []graph.Li
 	return listResult(out, err, q.Prefix, native)
 }
 
-// Changes watches until it receives the token of the latest view.
+// Changes watches from the token from until it has caught up with the latest revision.
 func (a *spiceAPI) Changes(from string, f tuple.Filter) (lines []string, err error) {
 	latest, err := a.client.ReadSchema(a.ctx, &v1.ReadSchemaRequest{})
 	if err != nil {

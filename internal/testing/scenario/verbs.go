@@ -12,8 +12,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// objects prints, for each line TYPE#PERMISSION@SUBJECT [SUBJECT...] [{CONTEXT}],
-// the list of objects.
+// objects runs the command "objects". For each input line TYPE#PERMISSION@SUBJECT [SUBJECT...]
+// [{CONTEXT}], it lists the objects on which the subjects have the permission.
 func (r *Run) objects(d *datadriven.TestData) (string, error) {
 	return r.each(d, func(at, line string, given []tuple.Tuple) (string, error) {
 		typ, rest, _ := strings.Cut(line, "#")
@@ -28,8 +28,8 @@ func (r *Run) objects(d *datadriven.TestData) (string, error) {
 	})
 }
 
-// subjects prints, for each line OBJECT#PERMISSION@TYPE[#RELATION] [{CONTEXT}], the
-// list of subjects.
+// subjects runs the command "subjects". For each input line OBJECT#PERMISSION@TYPE[#RELATION]
+// [{CONTEXT}], it lists the subjects of that type that have the permission.
 func (r *Run) subjects(d *datadriven.TestData) (string, error) {
 	return r.each(d, func(at, line string, given []tuple.Tuple) (string, error) {
 		row, kind, ok := strings.Cut(line, "@")
@@ -49,7 +49,7 @@ func (r *Run) subjects(d *datadriven.TestData) (string, error) {
 	})
 }
 
-// explain prints the explanation of each question.
+// explain runs the command "explain", which explains the answer to each question in the input.
 func (r *Run) explain(d *datadriven.TestData) (string, error) {
 	return r.each(d, func(at, line string, given []tuple.Tuple) (string, error) {
 		q, err := parseQuestion(line)
@@ -61,12 +61,14 @@ func (r *Run) explain(d *datadriven.TestData) (string, error) {
 	})
 }
 
-// expand prints the tree of each OBJECT#PERMISSION [{CONTEXT}].
+// expand runs the command "expand". For each input line OBJECT#PERMISSION [{CONTEXT}], it prints
+// the tree of usersets.
 func (r *Run) expand(d *datadriven.TestData) (string, error) {
 	depth := -1
 	if text := argument(d, "depth"); text != "" {
 		var err error
-		if depth, err = strconv.Atoi(text); err != nil {
+		depth, err = strconv.Atoi(text)
+		if err != nil {
 			return "", err
 		}
 	}
@@ -80,15 +82,17 @@ func (r *Run) expand(d *datadriven.TestData) (string, error) {
 	})
 }
 
-// changes prints the output of a watch after revision from=N.
+// changes runs the command "changes", which lists the changes after the write from=N.
 func (r *Run) changes(d *datadriven.TestData) (string, error) {
 	from, err := r.position(argument(d, "from"))
 	if err != nil {
 		return "", err
 	}
-	var f tuple.Filter // zero = all
+	// The zero filter matches all tuples.
+	var f tuple.Filter
 	if d.Input != "" {
-		if f, err = tuple.ParseFilter(d.Input); err != nil {
+		f, err = tuple.ParseFilter(d.Input)
+		if err != nil {
 			return "", err
 		}
 	}
@@ -99,8 +103,8 @@ func (r *Run) changes(d *datadriven.TestData) (string, error) {
 	return strings.Join(append(lines, ""), "\n"), nil
 }
 
-// each runs a command for each input line. Lines "contextual TUPLE" add contextual
-// tuples to all later lines.
+// each calls f for each input line of a command and concatenates the results. A line "contextual
+// TUPLE" is not passed to f. Instead, it adds a tuple to the argument given of all later calls.
 func (r *Run) each(d *datadriven.TestData, f func(at, line string, given []tuple.Tuple) (string, error)) (string, error) {
 	at, err := r.at(d)
 	if err != nil {

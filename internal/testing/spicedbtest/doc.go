@@ -1,3 +1,3 @@
-// Package spicedbtest drives a whole node with SpiceDB's clients: the Go client in "make test",
-// and zed in "make integration ONLY=zed".
+// Package spicedbtest tests a complete node with SpiceDB's own clients. "make test" runs the tests
+// that use the Go client, and "make integration ONLY=zed" runs those that use the zed command.
 package spicedbtest

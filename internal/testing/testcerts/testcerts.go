@@ -16,16 +16,16 @@ import (
 	"time"
 )
 
-// An Authority signs certificates of a test.
+// An Authority is a certificate authority that exists for one test.
 type Authority struct {
 	t    *testing.T
 	dir  string
-	File string // its certificate
+	File string // path of the authority's certificate, in PEM format
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// New makes one with files in a directory of its own.
+// New creates an authority that keeps its files in a temporary directory of the test.
 func New(t *testing.T) *Authority {
 	t.Helper()
 	a := &Authority{t: t, dir: t.TempDir()}
@@ -36,14 +36,16 @@ func New(t *testing.T) *Authority {
 	}
 	der := a.sign(template, nil)
 	var err error
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
+	a.cert, err = x509.ParseCertificate(der)
+	if err != nil {
 		t.Fatal(err)
 	}
 	a.File = a.write("ca.pem", "CERTIFICATE", der)
 	return a
 }
 
-// sign makes a key, which becomes a's if a has none, and a certificate for it.
+// sign generates a key and returns a certificate for it in DER format. The first call creates the
+// authority's own self-signed certificate and keeps the key. Later calls store the key in *into.
 func (a *Authority) sign(template *x509.Certificate, into **ecdsa.PrivateKey) []byte {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -52,7 +54,8 @@ func (a *Authority) sign(template *x509.Certificate, into **ecdsa.PrivateKey) []
 	}
 	parent, signer := a.cert, a.key
 	if parent == nil {
-		parent, signer, a.key = template, key, key
+		parent, signer = template, key
+		a.key = key
 	} else {
 		*into = key
 	}
@@ -63,7 +66,8 @@ func (a *Authority) sign(template *x509.Certificate, into **ecdsa.PrivateKey) []
 	return der
 }
 
-// Issue writes a certificate for loopback and a name, and its key.
+// Issue creates a certificate that is valid for name, localhost and the loopback addresses, for both
+// servers and clients. It returns the paths of the certificate and of its private key.
 func (a *Authority) Issue(name string, serial int64) (certFile, keyFile string) {
 	a.t.Helper()
 	template := &x509.Certificate{

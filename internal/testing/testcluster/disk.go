@@ -21,8 +21,8 @@ type disk struct {
 
 func newDisk() *disk { return &disk{raft.NewInmemStore(), &snapshots{}, &identity{}} }
 
-// mount returns the disk for a new run of the node. Earlier runs can no longer
-// change the identity.
+// mount returns the disk for a node that is starting. From then on, earlier instances of the node
+// can no longer save its identity, as if their processes had ended.
 func (d *disk) mount() *cluster.Disk {
 	d.identity.mu.Lock()
 	defer d.identity.mu.Unlock()
@@ -30,13 +30,15 @@ func (d *disk) mount() *cluster.Disk {
 	return &cluster.Disk{Log: d.raft, Stable: d.raft, Snapshots: d.snapshots, Identity: identityOf{d.identity, d.identity.run}}
 }
 
+// identity stores a node's identity file in memory. The field run counts the node's starts.
 type identity struct {
 	mu   sync.Mutex
 	text []byte // guarded by mu
 	run  int    // guarded by mu
 }
 
-// identityOf is the identity as seen by one run.
+// identityOf gives one instance of a node access to its identity. Save fails once the node has been
+// started again.
 type identityOf struct {
 	*identity
 	run int
@@ -58,10 +60,10 @@ func (i identityOf) Save(text []byte) error {
 	return nil
 }
 
-// snapshots stores the newest complete snapshot.
+// snapshots is a raft.SnapshotStore that keeps only the newest complete snapshot, in memory.
 type snapshots struct {
 	mu     sync.Mutex
-	meta   *raft.SnapshotMeta // guarded by mu; nil = none
+	meta   *raft.SnapshotMeta // guarded by mu; nil until the first snapshot
 	state  []byte             // guarded by mu
 	serial int                // guarded by mu
 }
@@ -107,7 +109,8 @@ func (k *sink) Close() error {
 	k.of.mu.Lock()
 	defer k.of.mu.Unlock()
 	k.meta.Size = int64(k.Len())
-	k.of.meta, k.of.state = &k.meta, k.Bytes()
+	k.of.meta = &k.meta
+	k.of.state = k.Bytes()
 	return nil
 }
 

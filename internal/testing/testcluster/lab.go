@@ -1,7 +1,6 @@
-// Package testcluster runs the nodes of a cluster in memory in one process, so that
-// tests of higher layers can use virtual time (testing/synctest) and partition
-// nodes. The tests of package cluster have their own version with access to
-// internals.
+// Package testcluster runs all nodes of a cluster in one process, with their disks and network in
+// memory. Tests of the packages above package cluster use it to run in virtual time
+// (testing/synctest) and to partition nodes.
 package testcluster
 
 import (
@@ -18,17 +17,19 @@ import (
 // errNoLink is returned when a node cannot reach another one.
 var errNoLink = errors.New("no link")
 
-// commitTimeout is longer than the default, which makes idle time cheap to simulate.
+// commitTimeout is longer than Raft's default, so that an idle cluster sends fewer messages and
+// virtual time passes faster.
 const commitTimeout = 25 * time.Millisecond
 
-// A Lab is a network of nodes. Safe for concurrent use.
+// A Lab is an in-memory network of nodes. It is safe for concurrent use.
 type Lab struct {
+	// mu guards the fields below. The keys of all maps are node IDs.
 	mu         sync.Mutex
-	services   map[string]*cluster.Service     // running nodes by ID, like all maps here
-	transports map[string]*raft.InmemTransport // running nodes
-	disks      map[string]*disk                // all nodes that were ever started
-	cuts       map[string]bool                 // partitioned nodes
-	changed    chan struct{}                   // closed and replaced when links change
+	services   map[string]*cluster.Service     // the services of the running nodes
+	transports map[string]*raft.InmemTransport // the Raft transports of the running nodes
+	disks      map[string]*disk                // the disks of all nodes that were ever started
+	cuts       map[string]bool                 // true for nodes that are disconnected
+	changed    chan struct{}                   // closed and replaced whenever a link changes
 }
 
 // New returns a lab without nodes.
@@ -39,8 +40,9 @@ func New() *Lab {
 	}
 }
 
-// Start starts a node with its previous disk, if any. c.Join names nodes by ID. The
-// caller must close the node and then call Remove.
+// Start starts a node. If a node with the same ID has run before, the new node gets its disk. In
+// the lab, a node's address is its ID, so c.Join lists IDs. The caller must close the node and then
+// call Remove.
 func (l *Lab) Start(c cluster.Config) (*cluster.Node, error) {
 	id := c.NodeID
 	_, wire := raft.NewInmemTransport(raft.ServerAddress(id))
@@ -52,9 +54,12 @@ func (l *Lab) Start(c cluster.Config) (*cluster.Node, error) {
 	c.Disk = l.disks[id].mount()
 	l.connectLocked()
 	l.mu.Unlock()
-	c.ClientAddr, c.AdvertiseAddr, c.CommitTimeout, c.MinFreeDisk = id, id, commitTimeout, -1
-	p := &peers{l, id}
-	c.Transport, c.Peers, c.Discovery = wire, p, p
+	c.ClientAddr, c.AdvertiseAddr = id, id
+	c.CommitTimeout = commitTimeout
+	c.MinFreeDisk = -1
+	c.Transport = wire
+	p := &peers{lab: l, self: id}
+	c.Peers, c.Discovery = p, p
 	return cluster.Start(c)
 }
 
@@ -67,8 +72,10 @@ func (l *Lab) Remove(id string) {
 	l.connectLocked()
 }
 
-// Cut disconnects a node from the network, Reconnect reverses that.
-func (l *Lab) Cut(id string)       { l.link(id, true) }
+// Cut disconnects a node from all other nodes.
+func (l *Lab) Cut(id string) { l.link(id, true) }
+
+// Reconnect connects a node to the other nodes again after Cut.
 func (l *Lab) Reconnect(id string) { l.link(id, false) }
 
 func (l *Lab) link(id string, cut bool) {
@@ -78,7 +85,8 @@ func (l *Lab) link(id string, cut bool) {
 	l.connectLocked()
 }
 
-// connectLocked updates Raft's links according to cuts.
+// connectLocked connects or disconnects each pair of Raft transports according to l.cuts, and wakes
+// the calls that wait on l.changed.
 func (l *Lab) connectLocked() {
 	for a, w := range l.transports {
 		for b, v := range l.transports {
@@ -95,8 +103,8 @@ func (l *Lab) connectLocked() {
 	l.changed = make(chan struct{})
 }
 
-// reach returns the service of a node as seen from another one, and a channel that
-// is closed when links change.
+// reach returns the service of the node to, or errNoLink if the node from cannot reach it. It also
+// returns a channel that is closed when any link changes.
 func (l *Lab) reach(from, to string) (*cluster.Service, chan struct{}, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -107,7 +115,7 @@ func (l *Lab) reach(from, to string) (*cluster.Service, chan struct{}, error) {
 	return s, l.changed, nil
 }
 
-// serve sets the service at id; nil removes it.
+// serve makes s the service of the node id. If s is nil, the node stops serving.
 func (l *Lab) serve(id string, s *cluster.Service) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/audit"
 )
 
-// peers connects one node to the others.
+// peers connects one node to the other nodes of a Lab. It replaces gRPC with direct function calls.
 type peers struct {
 	lab  *Lab
 	self string
@@ -31,13 +31,14 @@ func (p *peers) Discover(ctx context.Context, id string) ([]cluster.NodeInfo, er
 	return []cluster.NodeInfo{s}, nil
 }
 
-// peer is another node.
+// peer is the cluster.Peer through which the node from calls the node to.
 type peer struct {
 	lab      *Lab
 	from, to string
 }
 
-// call calls f at the other node. The answer is lost if the link breaks.
+// call runs f on the service of the node p.to and returns the result. If the link breaks or that
+// node restarts before f returns, call returns errNoLink although f may take effect.
 func call[T any](ctx context.Context, p *peer, f func(context.Context, *cluster.Service) (T, error)) (T, error) {
 	var zero T
 	s, changed, err := p.lab.reach(p.from, p.to)
@@ -52,7 +53,8 @@ func call[T any](ctx context.Context, p *peer, f func(context.Context, *cluster.
 	go func() {
 		v, err := f(ctx, s)
 		if err != nil {
-			err = cluster.FailureOf(err).Err() // as after transmission
+			// Convert the error as sending it over the network would.
+			err = cluster.FailureOf(err).Err()
 		}
 		answers <- answer{v, err}
 	}()
@@ -64,7 +66,8 @@ func call[T any](ctx context.Context, p *peer, f func(context.Context, *cluster.
 			return zero, context.Cause(ctx)
 		case <-changed:
 			var now *cluster.Service
-			if now, changed, err = p.lab.reach(p.from, p.to); err != nil || now != s {
+			now, changed, err = p.lab.reach(p.from, p.to)
+			if err != nil || now != s {
 				return zero, errNoLink
 			}
 		}
@@ -125,7 +128,7 @@ func (p *peer) Propose(ctx context.Context) (cluster.Proposals, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &stream{ctx, p, s, make(chan func() []cluster.Result, 64)}, nil
+	return &stream{ctx: ctx, peer: p, to: s, sent: make(chan func() []cluster.Result, 64)}, nil
 }
 
 // stream is a stream of commands to another node.
@@ -133,7 +136,9 @@ type stream struct {
 	ctx  context.Context
 	peer *peer
 	to   *cluster.Service
-	sent chan func() []cluster.Result // nil = the commands were lost
+	// sent receives, for each call of Send, a function that waits for the results. It receives nil if
+	// the commands were lost.
+	sent chan func() []cluster.Result
 }
 
 func (s *stream) Send(g cluster.Group) error {

@@ -14,7 +14,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
-// Virtual connects the servers and clients of the test that InVirtualTime runs. It is nil at other times.
+// Virtual is the in-memory network of the test that InVirtualTime is running. Outside such a test,
+// it is nil.
 var Virtual *Network
 
 // InVirtualTime runs f in a bubble of synctest, so that timeouts take no time and do not depend
@@ -40,11 +41,12 @@ func Listen(t testing.TB) net.Listener {
 
 // A Network connects clients to servers in memory.
 type Network struct {
-	mu      sync.Mutex
-	servers []*bufconn.Listener // guarded by mu; by port-1
+	mu sync.Mutex
+	// servers[i] is the listener with port i+1. It is guarded by mu.
+	servers []*bufconn.Listener
 }
 
-// Listen returns a listener with an address of its own.
+// Listen returns a new listener with a unique address.
 func (n *Network) Listen() net.Listener {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -60,7 +62,7 @@ type listener struct {
 
 func (l listener) Addr() net.Addr { return l.addr }
 
-// Dial is a parameter of grpc.WithContextDialer.
+// Dial connects to the listener with the address addr. Pass it to grpc.WithContextDialer.
 func (n *Network) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	var port int
 	if _, err := fmt.Sscanf(addr, "127.0.0.1:%d", &port); err != nil {

@@ -1,4 +1,5 @@
-// Package testserver runs a node in the test's process with any number of servers.
+// Package testserver runs a single node inside a test's process and serves its native API on any
+// number of addresses.
 package testserver
 
 import (
@@ -37,11 +38,13 @@ func (n *Node) WriteSchema(schema string) {
 
 // Config configures a server. The zero value accepts all callers.
 type Config struct {
-	Keys      func(key string) (name string, ok bool) // nil = no authentication
-	Heartbeat time.Duration                           // of watches
+	// Keys returns the name of the caller who owns an API key. If it is nil, no key is required.
+	Keys func(key string) (name string, ok bool)
+	// Heartbeat is the interval at which an idle watch sends a token.
+	Heartbeat time.Duration
 }
 
-// A Server is a front door of a node with its own address.
+// A Server serves the native API of a Node on one address.
 type Server struct {
 	Addr string
 
@@ -56,7 +59,7 @@ func (n *Node) Serve(c Config) *Server {
 	return n.ServeOn("127.0.0.1:0", c)
 }
 
-// ServeOn is like Serve, at a given address.
+// ServeOn starts a server that listens on addr. It stops when the test ends.
 func (n *Node) ServeOn(addr string, c Config) *Server {
 	n.t.Helper()
 	listener, err := net.Listen("tcp", addr)

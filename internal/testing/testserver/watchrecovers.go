@@ -15,12 +15,12 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// DialFunc is a parameter of grpc.WithContextDialer.
+// DialFunc is the type of the function that grpc.WithContextDialer takes.
 type DialFunc func(context.Context, string) (net.Conn, error)
 
-// WatchRecovers tests a client behind a load balancer that drops connections
-// silently. watch must connect with dial and watch changes until ctx ends. It must
-// detect the silent connection and start a new watch within 15 seconds.
+// WatchRecovers tests that a client recovers when a load balancer drops its connection silently.
+// The function watch must connect with dial and watch changes until ctx ends. The test fails unless
+// the client notices the dead connection and starts a new watch within 15 seconds.
 func WatchRecovers(t *testing.T, watch func(ctx context.Context, dial DialFunc)) {
 	synctest.Test(t, func(t *testing.T) {
 		s, n := &watched{begun: make(chan time.Time)}, &network{Listener: bufconn.Listen(64 << 10), silent: make(chan struct{})}
@@ -41,17 +41,18 @@ func WatchRecovers(t *testing.T, watch func(ctx context.Context, dial DialFunc))
 		silent := time.Now()
 		select {
 		case again := <-s.begun:
-			if took := again.Sub(silent); took > 15*time.Second+100*time.Millisecond { // plus the time to connect
-				t.Errorf("it watches again after %v", took)
+			// Allow a little time for the new connection.
+			if took := again.Sub(silent); took > 15*time.Second+100*time.Millisecond {
+				t.Errorf("got a new watch after %v, want one within 15s", took)
 			}
 		case <-time.After(10 * time.Minute):
-			t.Error("it hangs")
+			t.Error("got no new watch after 10 minutes, want one within 15s")
 		}
 	})
 }
 
-// watched signals the start of each watch and sends a token every 5 seconds, as
-// servers do.
+// watched is a fake TupleService. It reports the start of each watch on begun, and then sends a
+// token every five seconds, like a real server.
 type watched struct {
 	pb.UnimplementedTupleServiceServer
 	begun chan time.Time
@@ -71,9 +72,9 @@ func (w *watched) Watch(_ *pb.WatchRequest, stream grpc.ServerStreamingServer[pb
 	}
 }
 
-// network connects clients to one server in memory.
+// network connects clients to one server in memory, and can drop their connections silently.
 type network struct {
-	*bufconn.Listener // the server's
+	*bufconn.Listener
 
 	mu     sync.Mutex // guards the fields below
 	silent chan struct{}
