@@ -18,8 +18,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/descriptors"
 )
 
-// listenAdmin opens the listener. It is nil if it is switched off, or if it is optional
-// and another process, such as a second node on this machine, has the port.
+// listenAdmin opens the admin listener. It returns a nil listener and no error if AdminAddr is
+// empty, or if AdminOptional is set and the address cannot be used, for example because a second
+// node on this machine has the port.
 func (c *TelemetryConfig) listenAdmin(log *slog.Logger) (net.Listener, error) {
 	if c.AdminAddr == "" {
 		return nil, nil
@@ -36,26 +37,26 @@ func (c *TelemetryConfig) listenAdmin(log *slog.Logger) (net.Listener, error) {
 	return nil, err
 }
 
-// serveAdmin starts to serve metrics, probes and profiles over plain HTTP. ready returns why the node is
-// not ready, "" = it is.
-func serveAdmin(listener net.Listener, metrics prometheus.Gatherer, ready func() string, log *slog.Logger) *http.Server {
+// serveAdmin starts serving metrics, probes and profiles over plain HTTP. notReady returns the
+// reason why the node is not ready, or "" if it is ready.
+func serveAdmin(listener net.Listener, metrics prometheus.Gatherer, notReady func() string, log *slog.Logger) *http.Server {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelError), MaxRequestsInFlight: 4, Timeout: time.Minute,
 	}))
 	mux.HandleFunc("GET /healthz", serveLiveness)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if why := ready(); why != "" {
+		if why := notReady(); why != "" {
 			http.Error(w, why, http.StatusServiceUnavailable)
 			return
 		}
 		fmt.Fprintln(w, "ok")
 	})
-	mux.HandleFunc("/debug/pprof/", local(pprof.Index))
-	mux.HandleFunc("/debug/pprof/cmdline", local(pprof.Cmdline))
-	mux.HandleFunc("/debug/pprof/profile", local(pprof.Profile))
-	mux.HandleFunc("/debug/pprof/symbol", local(pprof.Symbol))
-	mux.HandleFunc("/debug/pprof/trace", local(pprof.Trace))
+	mux.HandleFunc("/debug/pprof/", loopbackOnly(pprof.Index))
+	mux.HandleFunc("/debug/pprof/cmdline", loopbackOnly(pprof.Cmdline))
+	mux.HandleFunc("/debug/pprof/profile", loopbackOnly(pprof.Profile))
+	mux.HandleFunc("/debug/pprof/symbol", loopbackOnly(pprof.Symbol))
+	mux.HandleFunc("/debug/pprof/trace", loopbackOnly(pprof.Trace))
 	server := &http.Server{
 		Handler: mux, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
 		MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
@@ -68,10 +69,10 @@ func serveAdmin(listener net.Listener, metrics prometheus.Gatherer, ready func()
 	return server
 }
 
-// serveLiveness answers as long as the process does.
+// serveLiveness answers the liveness probe. It always succeeds.
 func serveLiveness(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
 
-// closeAdmin ends server; open requests have a second to finish.
+// closeAdmin shuts down the admin server. Open requests have one second to finish.
 func closeAdmin(server *http.Server) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -80,13 +81,13 @@ func closeAdmin(server *http.Server) {
 	}
 }
 
-// local returns a handler that only this machine can use: profiles take CPU time and reveal how the
-// program works.
+// loopbackOnly wraps h so that only clients on this machine can use it. It protects the profiles,
+// which take CPU time and reveal how the program works.
 //
-// It also refuses foreign names in the Host header: a web page could make its own name resolve to
-// loopback and read the response in a browser on this machine (DNS rebinding). Metrics and probes accept
-// any Host.
-func local(h http.HandlerFunc) http.HandlerFunc {
+// The handler also requires the Host header to name a loopback address. Otherwise a web page could
+// make its own name resolve to loopback and read the response in a browser on this machine (DNS
+// rebinding).
+func loopbackOnly(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		from, _, err := net.SplitHostPort(r.RemoteAddr)
 		asked := (&url.URL{Host: r.Host}).Hostname() // without port and brackets

@@ -23,7 +23,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
 
-// get asks a server's admin listener.
+// get sends a GET request to the server's admin listener and returns the status and the body.
 func (s *Server) get(t *testing.T, path string) (int, string) {
 	t.Helper()
 	reply, err := http.Get("http://" + s.AdminAddr() + path)
@@ -169,7 +169,7 @@ func (l adminLog) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// The reason is visible without the log of the node.
+// The readiness probe says why a node is not ready, so that operators need not read its log.
 func TestAdmin_ReadinessSaysWhyANodeCannotJoin(t *testing.T) {
 	l := adminLog{slog.DiscardHandler, make(chan string, 1)}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -192,19 +192,22 @@ func TestAdmin_ReadinessSaysWhyANodeCannotJoin(t *testing.T) {
 	defer tick.Stop()
 	text := ""
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); <-tick.C {
-		if _, text = s.get(t, "/readyz"); strings.Contains(text, "connection refused") {
+		_, text = s.get(t, "/readyz")
+		if strings.Contains(text, "connection refused") {
 			return
 		}
 	}
 	t.Error(text)
 }
 
-// Prometheus and the probes of Kubernetes ask by names and addresses of the node.
+// Metrics and probes must accept any Host header, because Prometheus and Kubernetes use the node's
+// names and addresses.
 func TestAdmin_OnlyProfilesDependOnTheHost(t *testing.T) {
 	s := open(t, Config{})
 	for path, want := range map[string]int{
 		"/metrics": 200, "/healthz": 200, "/readyz": 200,
-		"/debug/pprof/": 403, "/debug/pprof/heap": 403, "/debug/pprof/cmdline": 403, "/debug/pprof/profile": 403, "/debug/pprof/symbol": 403, "/debug/pprof/trace": 403,
+		"/debug/pprof/": 403, "/debug/pprof/heap": 403, "/debug/pprof/cmdline": 403,
+		"/debug/pprof/profile": 403, "/debug/pprof/symbol": 403, "/debug/pprof/trace": 403,
 	} {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+s.AdminAddr()+path, nil)
 		if err != nil {
@@ -222,14 +225,14 @@ func TestAdmin_OnlyProfilesDependOnTheHost(t *testing.T) {
 	}
 }
 
-// A collector takes traces and keeps their bytes.
+// A collector is an OTLP endpoint that keeps the raw bytes of the traces that it receives.
 type traceCollector struct {
 	mu    sync.Mutex
 	bytes []byte
 }
 
 func (c *traceCollector) take(_ any, stream grpc.ServerStream) error {
-	var m emptypb.Empty // keeps what it does not know
+	var m emptypb.Empty // keeps the whole request as unknown fields
 	if err := stream.RecvMsg(&m); err != nil {
 		return err
 	}
@@ -267,7 +270,7 @@ func TestServer_SendsTracesAtTheLatestWhenItStops(t *testing.T) {
 }
 
 func TestAdmin_ProfilesAreForThisMachine(t *testing.T) {
-	h := local(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "profile") })
+	h := loopbackOnly(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "profile") })
 	for _, c := range []struct {
 		from, host string
 		want       int

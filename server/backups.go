@@ -20,27 +20,32 @@ import (
 // BackupConfig configures scheduled backups. One node at a time makes them, so all nodes should have
 // the same configuration.
 type BackupConfig struct {
-	// To is the directory or s3://BUCKET/PREFIX for the archives. "" = no scheduled backups.
+	// To is the directory or s3://BUCKET/PREFIX in which archives are stored. If it is empty, the
+	// node makes no scheduled backups.
 	To string
 
-	// Every is the time between two backups. Default one day: each midnight UTC.
+	// Every is the time between two backups, at least one minute. The default is one day, which
+	// means a backup at each midnight UTC.
 	Every time.Duration
 
-	// Keep is the number of archives of this cluster to keep. Default 7, negative = all.
+	// Keep is the number of this cluster's archives to keep. The default is 7. A negative value
+	// keeps all archives.
 	Keep int
 
-	// EncryptTo are the age recipients of the archives. nil = they are not encrypted.
+	// EncryptTo lists the public keys (recipients of the age file format) for which archives are
+	// encrypted. If it is empty, archives are not encrypted.
 	EncryptTo []string
 
-	// BootstrapEmpty lets new nodes create an empty cluster although To holds archives, which are
-	// then those of other clusters, or cannot be listed.
+	// BootstrapEmpty lets new nodes create an empty cluster even if To already holds archives or
+	// cannot be listed. By default they refuse, because existing archives suggest that a cluster
+	// has lost its disks and should be restored.
 	BootstrapEmpty bool
 }
 
 // minBackupPeriod is the shortest time between two backups.
 const minBackupPeriod = time.Minute
 
-// validate refuses what cannot work.
+// validate returns an error if a field is invalid or is set without To.
 func (c *BackupConfig) validate() error {
 	if c.To == "" {
 		if len(c.EncryptTo) > 0 {
@@ -63,8 +68,9 @@ func (c *BackupConfig) validate() error {
 	return nil
 }
 
-// probe returns why a directory cannot take archives. A node starts nevertheless: it must serve while
-// a shared directory is not there.
+// probe returns an error if To is a directory in which the node cannot create files. It does not
+// test S3 buckets. The error does not prevent a start, because the node must serve even while a
+// shared directory is unavailable.
 func (c *BackupConfig) probe() error {
 	if c.To == "" || backup.IsS3(c.To) {
 		return nil
@@ -77,12 +83,19 @@ func (c *BackupConfig) probe() error {
 }
 
 const (
-	backupPace    = 5 * time.Second // how often a node checks whether a backup is due
-	backupStagger = 2               // times the pace: the head start of each preferable node
-	backupGrace   = 6               // times the pace: how long the node that makes a backup may be silent
+	// backupPace is how often a node checks whether a backup is due.
+	backupPace = 5 * time.Second
+	// backupStagger is how long a node waits for each node that ranks before it (see startDelay),
+	// in multiples of the pace.
+	backupStagger = 2
+	// backupGrace is how much longer a node waits before it takes over a running backup from a node
+	// that does not answer, in multiples of the pace.
+	backupGrace = 6
 )
 
-// backups makes scheduled backups when it is this node's turn.
+// backups makes scheduled backups when it is this node's turn. The nodes coordinate through the
+// backup record, a replicated backup.State. A node claims a backup by swapping the record
+// atomically, and swaps it again to store the result.
 type backups struct {
 	config  BackupConfig
 	version string
@@ -103,11 +116,12 @@ func (b *backups) run(ctx context.Context) {
 	}
 	tick := time.NewTicker(b.pace)
 	defer tick.Stop()
-	var since time.Time // when this node first saw that a backup is due; zero = none is
+	// since is when this node first saw that a backup is due. It is zero while no backup is due.
+	var since time.Time
 	for {
 		old := b.node.BackupRecord()
 		state := backup.ParseState(old)
-		isDue := state.IsDue(b.node.Now(), b.config.Every, func(id string) bool { return b.answers(ctx, id) })
+		isDue := state.IsDue(b.node.Now(), b.config.Every, func(id string) bool { return b.isReachablePeer(ctx, id) })
 		if !isDue {
 			since = time.Time{}
 		} else if since.IsZero() {
@@ -125,29 +139,33 @@ func (b *backups) run(ctx context.Context) {
 	}
 }
 
-// release notes that this node, which has just started, does not make the backup that it made when it
-// stopped. Otherwise, the others would wait for it if it now runs without --backup-to.
+// release runs when the node starts. If the node was making a backup when it stopped, release marks
+// that backup as failed. Otherwise the other nodes would keep waiting for the backup if this node
+// now runs without --backup-to.
 func (b *backups) release(ctx context.Context) {
 	claim := b.node.BackupRecord()
 	s := backup.ParseState(claim)
 	if s.Outcome == backup.Running && s.Node == b.node.Status().NodeID {
 		s.Outcome, s.Ended = backup.Failed, time.Time{}
-		b.note(ctx, claim, s.Append())
+		b.recordResult(ctx, claim, s.Encode())
 	}
 }
 
-// answers reports whether another node may be making a backup.
-func (b *backups) answers(ctx context.Context, id string) bool {
+// isReachablePeer reports whether id names another node that answers. Only such a node can still
+// be working on the backup that it has claimed.
+func (b *backups) isReachablePeer(ctx context.Context, id string) bool {
 	nodes, err := b.node.Nodes(ctx, false)
 	if err != nil || id == b.node.Status().NodeID {
-		return false // a node that makes a backup does not ask
+		// This node does not call isReachablePeer during a backup, so its own claim is stale.
+		return false
 	}
 	i := slices.IndexFunc(nodes, func(n cluster.NodeStatus) bool { return n.ID == id })
 	return i >= 0 && nodes[i].Problem == ""
 }
 
-// startDelay returns how long this node lets others begin first: nonvoters are
-// preferable to voters, and these to the leader. The node whose last backup failed comes last.
+// startDelay returns how long this node waits before it starts a due backup, so that better suited
+// nodes can claim the backup first. Nonvoters rank first, then followers, then the leader. The
+// node whose last backup did not succeed ranks last.
 func (b *backups) startDelay(s *backup.State) time.Duration {
 	status := b.node.Status()
 	rank := func(m cluster.Member) int {
@@ -170,10 +188,11 @@ func (b *backups) startDelay(s *backup.State) time.Duration {
 	return wait
 }
 
-// make makes a backup, unless another node has begun one since the record was old.
+// make claims a backup, saves it and records the result. old is the encoded backup record and s is
+// its parsed form. If another node has changed the record in the meantime, make does nothing.
 func (b *backups) make(ctx context.Context, old []byte, s backup.State) {
 	s.Begin(b.node.Now().UTC().Truncate(b.config.Every), b.node.Status().NodeID)
-	claim := s.Append()
+	claim := s.Encode()
 	if isClaimed, err := b.node.SwapBackupRecord(ctx, old, claim); !isClaimed || err != nil {
 		if err != nil && ctx.Err() == nil {
 			b.log.Warn("begin a scheduled backup", "err", err)
@@ -183,7 +202,8 @@ func (b *backups) make(ctx context.Context, old []byte, s backup.State) {
 	start := time.Now()
 	err := b.save(ctx, &s)
 	if ctx.Err() != nil {
-		return // the node stops, and another takes over
+		// This node is stopping. Another node will take over.
+		return
 	}
 	s.Ended, s.Outcome, s.Error = b.node.Now().UTC(), backup.Succeeded, ""
 	if err != nil {
@@ -192,10 +212,10 @@ func (b *backups) make(ctx context.Context, old []byte, s backup.State) {
 	} else {
 		b.log.Info("made a scheduled backup", "archive", s.Archive, "bytes", s.Size, "took", time.Since(start).Round(time.Millisecond))
 	}
-	b.note(ctx, claim, s.Append())
+	b.recordResult(ctx, claim, s.Encode())
 }
 
-// save makes an archive and deletes old ones.
+// save writes an archive, describes it in s, and deletes old archives.
 func (b *backups) save(ctx context.Context, s *backup.State) error {
 	recipients, err := backup.ParseRecipients(b.config.EncryptTo)
 	if err != nil {
@@ -223,15 +243,16 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	if len(deleted) > 0 {
 		b.log.Info("deleted old backups", "names", deleted)
 	}
-	if err != nil { // not a failed backup, which would be repeated
+	// A failure to prune must not fail the backup, because the backup would then be repeated.
+	if err != nil {
 		b.log.Error("some old backups are damaged or cannot be deleted", "err", err)
 	}
 	return nil
 }
 
-// note records the result. It retries while there is no leader, and stops if another node has taken
-// over.
-func (b *backups) note(ctx context.Context, claim, result []byte) {
+// recordResult replaces claim with result in the backup record. It retries after errors, for example
+// while there is no leader, and gives up if another node has taken over the backup.
+func (b *backups) recordResult(ctx context.Context, claim, result []byte) {
 	for ctx.Err() == nil {
 		done, err := b.node.SwapBackupRecord(ctx, claim, result)
 		if done || err == nil {

@@ -19,12 +19,13 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A backedUp cluster has the voters n1 and n2 and the nonvoter n3, which make backups.
+// A backedUp is a cluster with scheduled backups. It has the voters n1 and n2 and the nonvoter n3.
 type backedUp struct {
 	t     *testing.T
 	lab   *testcluster.Lab
 	nodes map[string]*cluster.Node
-	ends  map[string]func() // of nodes
+	// ends holds the function that stops each node.
+	ends map[string]func()
 }
 
 func inBackedUpCluster(t *testing.T, c BackupConfig, f func(t *testing.T, w *backedUp)) {
@@ -145,9 +146,9 @@ func TestBackups_AnotherNodeTakesOver(t *testing.T) {
 	dir := t.TempDir()
 	inBackedUpCluster(t, BackupConfig{To: dir, Every: 24 * time.Hour, Keep: 2}, func(t *testing.T, w *backedUp) {
 		w.eventually("there is a backup", func() bool { return w.state("n1").Outcome == backup.Succeeded })
-		// As if n3 was making the next one.
+		// Change the record as if n3 were making the next backup.
 		claim := backup.State{Due: w.nodes["n1"].Now(), Node: "n3", Outcome: backup.Running}
-		if ok, err := w.nodes["n1"].SwapBackupRecord(t.Context(), w.nodes["n1"].BackupRecord(), claim.Append()); !ok || err != nil {
+		if ok, err := w.nodes["n1"].SwapBackupRecord(t.Context(), w.nodes["n1"].BackupRecord(), claim.Encode()); !ok || err != nil {
 			t.Fatal(ok, err)
 		}
 		w.lab.Cut("n3")
@@ -162,7 +163,7 @@ func TestBackups_AnotherNodeTakesOverFromOneThatRestarts(t *testing.T) {
 		w.eventually("there is a backup", func() bool { return w.state("n1").Outcome == backup.Succeeded })
 		w.ends["n3"]()
 		claim := backup.State{Due: w.nodes["n1"].Now(), Node: "n3", Outcome: backup.Running}
-		if ok, err := w.nodes["n1"].SwapBackupRecord(t.Context(), w.nodes["n1"].BackupRecord(), claim.Append()); !ok || err != nil {
+		if ok, err := w.nodes["n1"].SwapBackupRecord(t.Context(), w.nodes["n1"].BackupRecord(), claim.Encode()); !ok || err != nil {
 			t.Fatal(ok, err)
 		}
 		w.start(BackupConfig{}, cluster.Config{NodeID: "n3", Join: []string{"n1", "n2"}, Nonvoter: true})
@@ -174,7 +175,7 @@ func TestBackups_AnotherNodeTakesOverFromOneThatRestarts(t *testing.T) {
 func TestBackups_OfOthersSurviveAStart(t *testing.T) {
 	inBackedUpCluster(t, BackupConfig{}, func(t *testing.T, w *backedUp) {
 		claim := backup.State{Due: w.nodes["n1"].Now(), Node: "n1", Outcome: backup.Running}
-		if ok, err := w.nodes["n1"].SwapBackupRecord(t.Context(), w.nodes["n1"].BackupRecord(), claim.Append()); !ok || err != nil {
+		if ok, err := w.nodes["n1"].SwapBackupRecord(t.Context(), w.nodes["n1"].BackupRecord(), claim.Encode()); !ok || err != nil {
 			t.Fatal(ok, err)
 		}
 		w.start(BackupConfig{}, cluster.Config{NodeID: "n4", Join: []string{"n1", "n2"}, Nonvoter: true})

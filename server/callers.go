@@ -18,14 +18,16 @@ import (
 // callers authenticates clients and finds their rights.
 type callers struct {
 	table  *reloader[callerTable]
-	tokens *idTokens // nil = ID tokens are not accepted
+	tokens *idTokens // nil if ID tokens are not accepted
 }
 
-// openCallers loads what a configuration says about clients; nil = they need no key.
+// openCallers loads the keys file of c. It returns nil if there is no keys file, in which case
+// clients need no key.
 func openCallers(log *slog.Logger, c *Config) (*callers, error) {
 	if c.KeysFile == "" {
 		if c.TLSClientCA != "" {
-			log.Warn(`clients with a certificate may do everything, for example delete every tenant; --keys-file can restrict them with lines such as "cert:NAME may=check"`)
+			log.Warn(`clients with a certificate may do everything, for example delete every tenant; ` +
+				`--keys-file can restrict them with lines such as "cert:NAME may=check"`)
 		}
 		return nil, nil
 	}
@@ -33,7 +35,7 @@ func openCallers(log *slog.Logger, c *Config) (*callers, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &callers{table, newIDTokens(log, c.OIDC)}, nil
+	return &callers{table: table, tokens: newIDTokens(log, c.OIDC)}, nil
 }
 
 // reload reads the keys file again, if there is one, and passes each change to record.
@@ -44,7 +46,8 @@ func (c *callers) reload(isPeriodic bool, record func(change string)) {
 	before, hadFailed := c.table.current(), c.table.failed.Load()
 	c.table.check(isPeriodic)
 	if c.table.failed.Load() && !hadFailed {
-		record("cannot be loaded completely") // not the error, which may quote a key
+		// The error itself is not recorded, because it may quote a key.
+		record("cannot be loaded completely")
 	}
 	if after := c.table.current(); after != before {
 		for _, change := range after.changesSince(before) {
@@ -53,8 +56,8 @@ func (c *callers) reload(isPeriodic bool, record func(change string)) {
 	}
 }
 
-// clients returns find; nil = clients need no key.
-func (c *callers) clients() guard.Authenticator {
+// authenticator returns the function that authenticates clients, or nil if clients need no key.
+func (c *callers) authenticator() guard.Authenticator {
 	if c == nil {
 		return nil
 	}
@@ -70,15 +73,18 @@ var (
 		Fix: `IAM tokens are for the IAM's API; for all others, "pemba key create" creates a key`}
 )
 
-// find is the server's guard.Authenticator.
+// find implements guard.Authenticator. It identifies the caller by the bearer token, which is a key
+// or an ID token. Without a token, it uses the name of the client certificate.
 func (c *callers) find(ctx context.Context, token, certificate string) (guard.Caller, error) {
 	table := c.table.current()
 	client, ok := guard.Caller{}, false
 	switch {
 	case token != "":
-		if client, ok = table.verify(token); !ok {
+		client, ok = table.verify(token)
+		if !ok {
 			var err error
-			if client, err = c.ofToken(ctx, table, token); err != nil {
+			client, err = c.findByIDToken(ctx, table, token)
+			if err != nil {
 				return client, err
 			}
 		}
@@ -86,7 +92,8 @@ func (c *callers) find(ctx context.Context, token, certificate string) (guard.Ca
 		return client, guard.ErrNoKey
 	default:
 		client = guard.Caller{Name: certificate, Credential: guard.CredentialCertificate}
-		if client.Rights, ok = table.certificates[certificate]; !ok {
+		client.Rights, ok = table.certificates[certificate]
+		if !ok {
 			return client, unlistedCallerError("the certificate", certificate, "cert:"+escapeName(certificate))
 		}
 	}
@@ -96,9 +103,10 @@ func (c *callers) find(ctx context.Context, token, certificate string) (guard.Ca
 	return client, nil
 }
 
-// ofToken returns the client with an ID token. IAM tokens, which begin with "t1.", are none: JSON
-// in base64 begins with "ey".
-func (c *callers) ofToken(ctx context.Context, table *callerTable, token string) (guard.Caller, error) {
+// findByIDToken verifies an ID token and returns its caller, with the rights of the first matching
+// line of the keys file. An ID token begins with "ey", the base64 encoding of the start of a JSON
+// object. An IAM token begins with "t1." and is refused with an error that explains the mix-up.
+func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token string) (guard.Caller, error) {
 	switch {
 	case strings.HasPrefix(token, "t1."):
 		return guard.Caller{}, errIAMToken
@@ -122,7 +130,8 @@ func (c *callers) ofToken(ctx context.Context, table *callerTable, token string)
 			break
 		}
 	}
-	// A line for the client itself, such as oidc:azp=ci, accepts that client.
+	// A token that was issued to an unlisted OAuth client is still accepted if the matching line
+	// names that client, as oidc:azp=ci does.
 	if err := claims.CheckClient(c.tokens.clients); err != nil && line.name != claims.ClientClaim() {
 		refused := invalidIDToken(errors.Unwrap(err))
 		refused.Fix = "get one for an accepted client, or add this client to the server's --oidc-clients"
@@ -140,10 +149,10 @@ func (c *callers) ofToken(ctx context.Context, table *callerTable, token string)
 	return client, nil
 }
 
-// maxSubject is the length of a subject in OpenID Connect Core 1.0, section 2.
+// maxSubject is the maximum length of an ID token's subject (OpenID Connect Core 1.0, section 2).
 const maxSubject = 255
 
-// hasClaim reports whether a claim is a text, or has it in a list.
+// hasClaim reports whether claim equals value or is a list that contains value.
 func hasClaim(claim any, value string) bool {
 	if list, ok := claim.([]any); ok {
 		return slices.Contains(list, any(value))

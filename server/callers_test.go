@@ -26,7 +26,8 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// whoami returns who a caller is, or the reason of the error as its name.
+// whoami calls WhoAmI and returns the response. If the call fails, the name in the result is the
+// error's reason.
 func (c client) whoami(token string) *pembav1.WhoAmIResponse {
 	me, err := pembav1.NewCallerServiceClient(c.conn).WhoAmI(c.as(token), &pembav1.WhoAmIRequest{})
 	if err != nil {
@@ -67,7 +68,8 @@ func TestCallers_WithCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := authz.AllScopes.Names()
-	var expires *timestamppb.Timestamp // of the last certificate
+	// expires is the expiry of the certificate that was issued last.
+	var expires *timestamppb.Timestamp
 	with := func(keysFile, name string) client {
 		t.Helper()
 		shown, err := tls.LoadX509KeyPair(ca.Issue(name, 3))
@@ -83,7 +85,8 @@ func TestCallers_WithCertificates(t *testing.T) {
 	with(writeFile(t, line), "billing").expect("a certificate without a line of this kind", "", &pembav1.WhoAmIResponse{Name: "NO_KEY"})
 	file := writeFile(t, line, "cert:billing may=check tenants=billing")
 	c = with(file, "billing")
-	c.expect("a certificate with a line", "", &pembav1.WhoAmIResponse{Name: "billing", Credential: "certificate", Scopes: []string{"check"}, Tenants: []string{"billing"}, ExpireTime: expires})
+	c.expect("a certificate with a line", "",
+		&pembav1.WhoAmIResponse{Name: "billing", Credential: "certificate", Scopes: []string{"check"}, Tenants: []string{"billing"}, ExpireTime: expires})
 	c.expect("a certificate and a key", app, &pembav1.WhoAmIResponse{Name: "app", Credential: "key", Scopes: []string{"write"}})
 	c.expect("a certificate and a wrong key", "pk1_x", &pembav1.WhoAmIResponse{Name: "WRONG_KEY"})
 	with(file, "search").expect("another certificate", "", &pembav1.WhoAmIResponse{Name: "UNLISTED_CALLER"})
@@ -106,7 +109,8 @@ func TestCallers_WithIDTokens(t *testing.T) {
 	claims := func(more map[string]any) map[string]any {
 		all := map[string]any{"sub": "ann", "aud": "pemba", "exp": tokenEnd.Unix()}
 		for name, value := range more {
-			if all[name] = value; value == nil {
+			all[name] = value
+			if value == nil {
 				delete(all, name)
 			}
 		}
@@ -129,7 +133,8 @@ func TestCallers_WithIDTokens(t *testing.T) {
 	} {
 		given := claims(platform)
 		for name, value := range change {
-			if given[name] = value; value == nil {
+			given[name] = value
+			if value == nil {
 				delete(given, name)
 			}
 		}

@@ -14,19 +14,27 @@ import (
 
 // A callerLine is a valid line of a keys file.
 type callerLine struct {
-	kind   string            // guard.CredentialKey, CredentialCertificate or CredentialIDToken
-	name   string            // of the key, the certificate or the claim
-	value  string            // of the claim
-	hash   [sha256.Size]byte // of the key
-	rights *authz.Rights     // nil = everything; only keys can have that
+	// kind is guard.CredentialKey, guard.CredentialCertificate or guard.CredentialIDToken.
+	kind string
+	// name is the name of the key, the certificate or the claim, depending on kind.
+	name string
+	// value is the value that the claim must have. Only lines for ID tokens have one.
+	value string
+	// hash is the SHA-256 hash of the key. Only lines for keys have one.
+	hash [sha256.Size]byte
+	// rights limits what the caller may do. It is nil for a key without restrictions.
+	rights *authz.Rights
 
-	// isRefused marks a line for ID tokens that refuses those that match it. See restrictedBy.
+	// isRefused marks a line that refuses the ID tokens that match it. Such lines exist only while
+	// the keys file is broken (see restrictedBy).
 	isRefused bool
 
-	lastUse *atomic.Int64 // of the key, as Unix time; 0 = not since the node started
+	// lastUse is when a client last sent the key, in Unix seconds. It is 0 if the key has not been
+	// used since the node started.
+	lastUse *atomic.Int64
 }
 
-// A callerID says whom a line is for.
+// A callerID identifies the caller that a line applies to. Keys are identified by their hash alone.
 type callerID struct {
 	kind, name, value string
 	hash              [sha256.Size]byte
@@ -39,8 +47,8 @@ func (l *callerLine) id() callerID {
 	return callerID{kind: l.kind, name: l.name, value: l.value}
 }
 
-// label returns the first word of the line. Since keys may share a name, theirs is followed by the
-// first digits of the hash.
+// label returns the line's name for metrics and the audit trail, which is its first word. Several
+// keys may have the same name, so a key's label also has the first digits of its hash.
 func (l *callerLine) label() string {
 	switch l.kind {
 	case guard.CredentialKey:
@@ -51,18 +59,23 @@ func (l *callerLine) label() string {
 	return "oidc:" + escapeName(l.name+"="+l.value)
 }
 
-// A callerTable is what a keys file says. It does not change.
+// A callerTable is the parsed content of a keys file. It is immutable, except for the times at
+// which keys were last used.
 type callerTable struct {
-	lines []callerLine // in the order of the file
+	// lines are in the order of the file.
+	lines []callerLine
 
-	// Indexes of lines.
+	// The remaining fields index the lines by their kind.
 	keyTable
-	certificates map[string]*authz.Rights // by name
-	claims       []callerLine             // the first that matches counts
+	// certificates maps the name of a certificate to its rights.
+	certificates map[string]*authz.Rights
+	// claims holds the lines for ID tokens in file order. The first matching line applies.
+	claims []callerLine
 }
 
-// newCallerTable indexes lines. Those that previous has, too, keep their last use, and their Rights
-// if these are equal: the streams of their callers stay open, and their limits are not reset.
+// newCallerTable builds a table from lines. previous is the table being replaced, and may be nil.
+// A line that is in both tables keeps its time of last use. If its rights are unchanged, it also
+// keeps its *authz.Rights, so that its callers' streams stay open and their limits are not reset.
 func newCallerTable(lines []callerLine, previous *callerTable) *callerTable {
 	t := &callerTable{lines: lines, certificates: map[string]*authz.Rights{}}
 	before := previous.byID()
@@ -70,13 +83,15 @@ func newCallerTable(lines []callerLine, previous *callerTable) *callerTable {
 		l := &lines[i]
 		l.lastUse = new(atomic.Int64)
 		if old := before[l.id()]; old != nil {
-			if l.lastUse = old.lastUse; formatRights(old.rights) == formatRights(l.rights) {
+			l.lastUse = old.lastUse
+			if formatRights(old.rights) == formatRights(l.rights) {
 				l.rights = old.rights
 			}
 		}
 		switch l.kind {
 		case guard.CredentialKey:
-			t.hashes, t.lastUse = append(t.hashes, words(l.hash)), append(t.lastUse, l.lastUse)
+			t.hashes = append(t.hashes, words(l.hash))
+			t.lastUse = append(t.lastUse, l.lastUse)
 			t.clients = append(t.clients, guard.Caller{Name: l.name, Credential: l.kind, Rights: l.rights})
 		case guard.CredentialCertificate:
 			t.certificates[l.name] = l.rights
@@ -101,14 +116,16 @@ func (t *callerTable) byID() map[callerID]*callerLine {
 	return lines
 }
 
-// restrictedBy returns the lines that are in effect when t is followed by a broken file with these valid
-// lines: a caller keeps only the rights that both give.
+// restrictedBy returns the lines that apply after the keys file has changed and now contains an
+// error. t is the table in effect, and valid holds the lines of the new file that could be parsed.
+// A caller keeps only the rights that both t and valid give it.
 //
-// For ID tokens the first matching line counts, so dropping a line could hand its tokens to a later one
-// that allows more. Such a line stays and refuses them. So does a line that now precedes another one
-// and allows less.
+// ID tokens need extra care, because the first matching line applies. Dropping a line could hand its
+// tokens to a later line that allows more, so the line stays and is marked as refused. A line of
+// valid that now precedes an existing line and allows less is added as refused, too.
 func (t *callerTable) restrictedBy(valid []callerLine) []callerLine {
-	positions := map[callerID][]int{} // in valid; duplicates all apply
+	// positions maps each caller to its indexes in valid. If it has several lines, all of them apply.
+	positions := map[callerID][]int{}
 	for i := range valid {
 		positions[valid[i].id()] = append(positions[valid[i].id()], i)
 	}
@@ -116,7 +133,8 @@ func (t *callerTable) restrictedBy(valid []callerLine) []callerLine {
 	added := map[callerID]bool{}
 	add := func(l callerLine) {
 		if !added[l.id()] && (!l.isRefused || l.kind == guard.CredentialIDToken) {
-			lines, added[l.id()] = append(lines, l), true
+			lines = append(lines, l)
+			added[l.id()] = true
 		}
 	}
 	for _, l := range t.lines {
@@ -140,7 +158,8 @@ func (t *callerTable) restrictedBy(valid []callerLine) []callerLine {
 	return lines
 }
 
-// intersectRights returns the rights that a and b both give; ok is false if there are none.
+// intersectRights returns the rights that both a and b give, and false if there are none. Nil rights
+// allow everything.
 func intersectRights(a, b *authz.Rights) (both *authz.Rights, ok bool) {
 	if a == nil {
 		return b, true
@@ -153,7 +172,8 @@ func intersectRights(a, b *authz.Rights) (both *authz.Rights, ok bool) {
 		both.Expires = b.Expires
 	}
 	for _, pattern := range slices.Concat(a.Tenants, b.Tenants) {
-		if a.Reaches(pattern) && b.Reaches(pattern) && !slices.Contains(both.Tenants, pattern) { // "shop*" reaches "shop-*"
+		// Reaches also compares patterns: "shop*" reaches "shop-*", so the narrower pattern is kept.
+		if a.Reaches(pattern) && b.Reaches(pattern) && !slices.Contains(both.Tenants, pattern) {
 			both.Tenants = append(both.Tenants, pattern)
 		}
 	}
@@ -169,6 +189,7 @@ func includesRights(a, b *authz.Rights) bool {
 	return ok && formatRights(both) == formatRights(b)
 }
 
+// lowerLimit returns the stricter of two limits. A nil limit is unlimited.
 func lowerLimit(a, b *authz.Limit) *authz.Limit {
 	if a == nil || b != nil && b.PerSecond() < a.PerSecond() {
 		return b
@@ -176,7 +197,7 @@ func lowerLimit(a, b *authz.Limit) *authz.Limit {
 	return a
 }
 
-// formatRights returns rights as the words of a line.
+// formatRights formats rights in the syntax of the keys file, such as "may=check tenants=shop".
 func formatRights(r *authz.Rights) string {
 	if r == nil {
 		return "no restrictions"
@@ -200,8 +221,8 @@ func formatRights(r *authz.Rights) string {
 	return text
 }
 
-// summary describes a table for the audit trail. Its digest shows whether the lines have changed while
-// the node was down, and whether nodes have the same.
+// summary describes the table for the audit trail. It includes a digest of the lines, which shows
+// whether the file changed while the node was down and whether all nodes have the same file.
 func (t *callerTable) summary() string {
 	digest := sha256.New()
 	for _, l := range t.lines {
@@ -210,8 +231,9 @@ func (t *callerTable) summary() string {
 	return fmt.Sprintf("loaded, lines: %d, digest: %x", len(t.byID()), digest.Sum(nil)[:8])
 }
 
-// changesSince describes for the audit trail how t differs from an earlier table. The last entry is the
-// summary; it is the only one if lines have moved.
+// changesSince describes for the audit trail how t differs from old, with one entry for each removed,
+// added or changed line. If the tables differ at all, even only in order, the last entry is t's
+// summary.
 func (t *callerTable) changesSince(old *callerTable) (changes []string) {
 	before, after := old.byID(), t.byID()
 	for _, l := range old.lines {

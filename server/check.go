@@ -1,7 +1,8 @@
 package server
 
-// Check returns why a node with this configuration would not start or could not make scheduled
-// backups, as far as that can be known without opening its data and ports. It reads the files that c names.
+// Check validates c and reads the files that it names, without opening the data directory or any
+// port. It returns an error if it finds that a node with this configuration would not start or could
+// not make scheduled backups.
 func Check(c Config) error {
 	s := newServer(c)
 	defer s.jobs.stop()
@@ -17,13 +18,13 @@ func Check(c Config) error {
 	if err := s.load(); err != nil {
 		return err
 	}
-	with := &s.config.Cluster
-	if with.RaftAddr == "" {
+	clusterConfig := &s.config.Cluster
+	if clusterConfig.RaftAddr == "" {
 		return nil
 	}
-	if _, err := with.joinAuthorities(); err != nil || with.TLSCert == "" {
+	if _, err := clusterConfig.joinAuthorities(); err != nil || clusterConfig.TLSCert == "" {
 		return err
 	}
-	_, err := loadNodeTLS(s.log, with)
+	_, err := loadNodeTLS(s.log, clusterConfig)
 	return err
 }

@@ -30,7 +30,7 @@ import (
 	iampb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// A client has connected to a server.
+// A client is a test's connection to a server.
 type client struct {
 	t    *testing.T
 	conn *grpc.ClientConn
@@ -49,7 +49,7 @@ func dial(t *testing.T, s *Server, options ...grpc.DialOption) client {
 	return client{t, conn}
 }
 
-// as returns a context with a bearer token, "" = none.
+// as returns a context that sends a bearer token, unless the token is empty.
 func (c client) as(token string) context.Context {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 2*time.Minute)
 	c.t.Cleanup(cancel)
@@ -59,7 +59,7 @@ func (c client) as(token string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 }
 
-// ask sends an empty request and returns why it failed, the zero value = it did not.
+// ask sends an empty request and returns why it failed, or the zero value if it succeeded.
 func (c client) ask(token, method string) *errdetails.ErrorInfo {
 	c.t.Helper()
 	if _, err := c.send(token, method, &emptypb.Empty{}); err != nil {
@@ -91,7 +91,8 @@ func (c client) sendIn(ctx context.Context, method string, request proto.Message
 	return string(reply.ProtoReflect().GetUnknown()), err
 }
 
-// everyField has what requests need, and each method takes the fields that it knows.
+// everyField has a plausible value for the common fields of requests. Each method's request takes
+// the fields that it knows.
 const everyField = `{
 	"tenant": "TENANT", "new_tenant": "TENANT", "name": "TENANT", "start": {"tenant": "TENANT"}, "source": "backup", "schema": "definition user {}",
 	"object": {"type": "doc", "id": "a"}, "permission": "viewer", "subject": {"type": "user", "id": "ann"}, "type": "doc", "subject_type": "user",
@@ -100,7 +101,7 @@ const everyField = `{
 	"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, "relation": "viewer", "subject": {"type": "user", "id": "ann"}}}]
 }`
 
-// plausibleRequest returns a request for a method, SERVICE/METHOD, with those of everyField that it has.
+// plausibleRequest returns a request for a method, named as SERVICE/METHOD, filled in from everyField.
 func plausibleRequest(t *testing.T, method, tenant string) proto.Message {
 	t.Helper()
 	d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(method, "/", ".")))
@@ -143,8 +144,8 @@ func infoOf(err error) *errdetails.ErrorInfo {
 	return &errdetails.ErrorInfo{Reason: status.Code(err).String()}
 }
 
-// await sends empty requests until they fail with a reason: servers read their keys file every two
-// seconds.
+// await sends empty requests until they fail with the given reason. It has to wait because a server
+// reads its keys file only every two seconds.
 func (c client) await(reason, token, method string) {
 	c.t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -158,7 +159,7 @@ func (c client) await(reason, token, method string) {
 	}
 }
 
-// methods returns the methods that a server lists, but for those whose callers show IAM tokens.
+// methods returns the methods that the server lists, except those that authenticate with IAM tokens.
 func (c client) methods(token string) []string {
 	c.t.Helper()
 	stream, err := reflectionpb.NewServerReflectionClient(c.conn).ServerReflectionInfo(c.as(token))
@@ -191,7 +192,7 @@ func (c client) methods(token string) []string {
 	return all
 }
 
-// keys are keys by name, and the lines of their file.
+// keys holds the keys of a test by name, and their lines in the keys file.
 type keys struct {
 	file  string
 	of    map[string]string
@@ -200,14 +201,15 @@ type keys struct {
 
 func (k *keys) add(t *testing.T, name string, restrictions ...string) {
 	t.Helper()
-	key, line, err := NewKey(name) // which refuses a time that has passed
+	// NewKey refuses an expiry in the past, so it does not get the restrictions.
+	key, line, err := NewKey(name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	k.of[name], k.lines = key, append(k.lines, strings.Join(append([]string{line}, restrictions...), " "))
 }
 
-// write writes the file, but for the lines of a name.
+// write writes the keys file, leaving out the lines of the given name.
 func (k *keys) write(t *testing.T, without string) {
 	t.Helper()
 	lines := slices.DeleteFunc(slices.Clone(k.lines), func(l string) bool { return strings.HasPrefix(l, without+" ") })

@@ -17,38 +17,42 @@ import (
 
 // ClusterConfig configures a member of a cluster. The zero value is for a single node.
 type ClusterConfig struct {
-	// RaftAddr is the address of the node port, HOST:PORT, for other nodes. "" = a single node.
+	// RaftAddr is the HOST:PORT of the node port, on which this node listens for other nodes. If it
+	// is empty, the node runs alone.
 	RaftAddr string
 
-	// AdvertiseAddr is the address of the node port as other nodes see it, HOST:PORT. Default
+	// AdvertiseAddr is the HOST:PORT at which other nodes reach the node port. The default is
 	// RaftAddr.
 	AdvertiseAddr string
 
-	// Join are client addresses, HOST:PORT, of nodes that may know the cluster.
+	// Join lists the client addresses (HOST:PORT) of other nodes. A new node asks them for the
+	// cluster to join.
 	Join []string
 
-	// JoinCA is the file of the authorities to trust at those addresses. Default the system's and
-	// those of TLSCA.
+	// JoinCA is a PEM file with the certificate authorities to trust at the Join addresses. By
+	// default, the node trusts the system's authorities and those in TLSCA.
 	JoinCA string
 
-	// BootstrapExpect is the number of new nodes that form a cluster, once all addresses in Join
-	// answer and none belongs to a cluster. Default 0: join a cluster, or without Join form one
-	// with this node.
+	// BootstrapExpect is the number of new nodes that form a new cluster together. They do so once
+	// all Join addresses answer and none of them belongs to a cluster. With the default of 0, the
+	// node joins an existing cluster, or forms a cluster by itself if Join is empty.
 	BootstrapExpect int
 
 	// Nonvoter makes the node a member without a vote.
 	Nonvoter bool
 
-	// ElectionTimeout is how long a leader may be silent before the others replace it, from 200 ms
-	// to 10 s. A leader whose port refuses connections is replaced sooner. Default 1 s.
+	// ElectionTimeout is how long a leader may be silent before the other nodes replace it. A leader
+	// whose port refuses connections is replaced sooner. The value must be between 200 ms and 10 s.
+	// The default is 1 s.
 	ElectionTimeout time.Duration
 
-	// TLSCert, TLSKey and TLSCA are files for TLS between nodes: the certificate of this node, its
-	// private key, and the authorities of the other nodes' certificates. They are reloaded when
-	// they change. "" = plaintext.
+	// TLSCert, TLSKey and TLSCA are the PEM files for TLS between nodes. They hold this node's
+	// certificate, its private key, and the authorities that sign the other nodes' certificates.
+	// The files are reloaded when they change. If all three are empty, nodes use plaintext.
 	TLSCert, TLSKey, TLSCA string
 
-	// Names are the names to accept in other nodes' certificates.
+	// Names lists the names that other nodes may have. A node's certificate must contain one of them
+	// as its common name or as a DNS name. Names is required together with TLSCert.
 	Names []string
 
 	// Insecure allows plaintext between nodes, although any process that reaches RaftAddr can
@@ -57,12 +61,15 @@ type ClusterConfig struct {
 }
 
 const (
-	minElectionTimeout = 200 * time.Millisecond // a leader steps down after half of it, and syncs can take that long
-	maxElectionTimeout = 10 * time.Second       // by then, followers are too stale to answer
+	// minElectionTimeout leaves time for a slow disk sync: a leader steps down after half the timeout.
+	minElectionTimeout = 200 * time.Millisecond
+	// maxElectionTimeout is the time after which followers are too stale to answer requests.
+	maxElectionTimeout = 10 * time.Second
 )
 
-// validate refuses contradictions, and a node port without TLS that Insecure does not allow. guarded
-// means that clients must authenticate: then the node port needs TLS on loopback, too.
+// validate returns an error if the fields contradict each other, or if the node port needs TLS and
+// has none. Unless Insecure is set, the port needs TLS if it is not on loopback or if clients must
+// authenticate (requiresAuth).
 func (c *ClusterConfig) validate(requiresAuth bool) error {
 	tlsFlags := 0
 	for _, s := range []string{c.TLSCert, c.TLSKey, c.TLSCA, strings.Join(c.Names, "")} {
@@ -97,7 +104,8 @@ func (c *ClusterConfig) validate(requiresAuth bool) error {
 
 // validateAddresses refuses invalid addresses, and returns the host of --raft-addr.
 func (c *ClusterConfig) validateAddresses() (host string, err error) {
-	if host, _, err = net.SplitHostPort(c.RaftAddr); err != nil {
+	host, _, err = net.SplitHostPort(c.RaftAddr)
+	if err != nil {
 		return "", fmt.Errorf("--raft-addr %q: expected HOST:PORT, for example 127.0.0.1:7070", c.RaftAddr)
 	}
 	if seen, _, err := net.SplitHostPort(c.AdvertiseAddr); c.AdvertiseAddr != "" && (err != nil || seen == "") {
@@ -114,7 +122,8 @@ func (c *ClusterConfig) validateAddresses() (host string, err error) {
 	return host, nil
 }
 
-// validateBootstrap refuses what cannot form one cluster.
+// validateBootstrap returns an error if BootstrapExpect and Join would form no cluster, or could form
+// more than one.
 func (c *ClusterConfig) validateBootstrap() error {
 	maxJoin := 2*c.BootstrapExpect - 1
 	switch {
@@ -129,38 +138,46 @@ func (c *ClusterConfig) validateBootstrap() error {
 	case c.BootstrapExpect > 1 && len(c.Join) == 0:
 		return fmt.Errorf("--bootstrap-expect %d requires --join with the client addresses of these nodes", c.BootstrapExpect)
 	case len(c.Join) > maxJoin:
-		return fmt.Errorf("--join has %d addresses; with --bootstrap-expect %d, the limit is %d, because otherwise two clusters could form", len(c.Join), c.BootstrapExpect, maxJoin)
+		return fmt.Errorf("--join has %d addresses; with --bootstrap-expect %d, the limit is %d, because otherwise two clusters could form",
+			len(c.Join), c.BootstrapExpect, maxJoin)
 	}
 	return nil
 }
 
-// join completes the configuration of a member of a cluster. addr is its client address.
-func (s *Server) join(c *cluster.Config, addr string) error {
-	with := &s.config.Cluster
-	if with.RaftAddr == "" {
+// configureCluster fills in the fields of c that only a member of a cluster needs. addr is the
+// address on which this node listens for clients. For a single node, it does nothing.
+func (s *Server) configureCluster(c *cluster.Config, addr string) error {
+	config := &s.config.Cluster
+	if config.RaftAddr == "" {
 		return nil
 	}
-	c.RaftAddr, c.AdvertiseAddr, c.InsecureNodes = with.RaftAddr, with.AdvertiseAddr, with.Insecure
-	c.Join, c.BootstrapExpect, c.Nonvoter = with.Join, with.BootstrapExpect, with.Nonvoter
-	c.HeartbeatTimeout = with.ElectionTimeout // Raft's other timeouts follow it
-	c.ClientAddr = with.reachable(addr)
-	c.Peers, c.Discovery = node.New(s.log), node.NewDiscovery(s.discoveryTLS())
-	if _, err := with.joinAuthorities(); err != nil {
+	c.RaftAddr = config.RaftAddr
+	c.AdvertiseAddr = config.AdvertiseAddr
+	c.InsecureNodes = config.Insecure
+	c.Join = config.Join
+	c.BootstrapExpect = config.BootstrapExpect
+	c.Nonvoter = config.Nonvoter
+	c.HeartbeatTimeout = config.ElectionTimeout // Raft's other timeouts are derived from this one.
+	c.ClientAddr = config.reachable(addr)
+	c.Peers = node.New(s.log)
+	c.Discovery = node.NewDiscovery(s.discoveryTLS())
+	if _, err := config.joinAuthorities(); err != nil {
 		return err
 	}
-	if with.TLSCert == "" {
+	if config.TLSCert == "" {
 		return nil
 	}
 	var err error
-	if s.nodeTLS, err = loadNodeTLS(s.log, with); err != nil {
+	s.nodeTLS, err = loadNodeTLS(s.log, config)
+	if err != nil {
 		return err
 	}
 	c.NodeTLS = nodeTLSConfig(s.nodeTLS)
 	return nil
 }
 
-// reachable returns a client address that other machines can use: if it has no host, that of the node
-// port.
+// reachable returns clientAddr in a form that other machines can use. If its host is empty or
+// unspecified, such as 0.0.0.0, the host of AdvertiseAddr replaces it.
 func (c *ClusterConfig) reachable(clientAddr string) string {
 	host, port, err := net.SplitHostPort(clientAddr)
 	if ip := net.ParseIP(host); err != nil || host != "" && (ip == nil || !ip.IsUnspecified()) {
@@ -172,8 +189,8 @@ func (c *ClusterConfig) reachable(clientAddr string) string {
 	return clientAddr
 }
 
-// discoveryTLS returns the configuration for connections to other nodes' client ports; nil = plaintext,
-// like this node's own client port.
+// discoveryTLS returns the TLS configuration for connections to other nodes' client ports. If this
+// node's own client port uses plaintext, it assumes that theirs do too and returns nil.
 func (s *Server) discoveryTLS() *node.DiscoveryTLS {
 	if s.tls == nil {
 		return nil
@@ -184,8 +201,8 @@ func (s *Server) discoveryTLS() *node.DiscoveryTLS {
 	}
 }
 
-// joinAuthorities reads the authorities of other nodes' client ports; nil = the
-// system's.
+// joinAuthorities reads the certificate authorities to trust at other nodes' client ports. A nil
+// pool stands for the system's authorities.
 func (c *ClusterConfig) joinAuthorities() (*x509.CertPool, error) {
 	file := cmp.Or(c.JoinCA, c.TLSCA)
 	if file == "" {
@@ -199,8 +216,8 @@ func (c *ClusterConfig) joinAuthorities() (*x509.CertPool, error) {
 	if err != nil || c.JoinCA != "" {
 		return pool, err
 	}
-	if system, err := x509.SystemCertPool(); err == nil {
-		pool = system
+	if systemPool, err := x509.SystemCertPool(); err == nil {
+		pool = systemPool
 		pool.AppendCertsFromPEM(pem)
 	}
 	return pool, nil

@@ -10,7 +10,8 @@ func TestClusterConfig_RefusesContradictions(t *testing.T) {
 	const others = "127.0.0.1:2"
 	for _, c := range []struct {
 		config ClusterConfig
-		want   string // in the error, "" = none
+		// want is part of the expected error, or empty if no error is expected.
+		want string
 	}{
 		{ClusterConfig{}, ""},
 		{ClusterConfig{Join: []string{others}}, "--raft-addr"},

@@ -24,107 +24,114 @@ type Config struct {
 	// belongs to one node permanently.
 	DataDir string
 
-	// NodeID is the ID of the node. It cannot change for a data directory. Default "n1".
+	// NodeID identifies the node within its cluster. It cannot change once the data directory
+	// exists. The default is "n1".
 	NodeID string
 
-	// Addr is the address for clients, HOST:PORT. Port 0 selects a free port.
-	// Default "127.0.0.1:0".
+	// Addr is the HOST:PORT on which the node listens for clients. Port 0 selects a free port. The
+	// default is "127.0.0.1:0".
 	Addr string
 
-	// TLSCert and TLSKey are the files of the server's certificate, with its chain, and of its
-	// private key. They are reloaded when they change. "" = plaintext.
+	// TLSCert and TLSKey are the PEM files with the server's certificate chain and its private key.
+	// They are reloaded when they change. If both are empty, clients connect in plaintext.
 	TLSCert, TLSKey string
 
-	// TLSClientCA is the file of the authorities that sign clients' certificates. It is reloaded
-	// when it changes. "" = clients need no certificate.
+	// TLSClientCA is a PEM file with the authorities that sign client certificates. It is reloaded
+	// when it changes. If it is empty, clients need no certificate.
 	TLSClientCA string
 
-	// KeysFile is the file with the hashes of clients' keys, one line of NewKey for each. It also
-	// says what clients with certificates and ID tokens may do. It is reloaded when it changes.
-	// "" = clients need no key.
+	// KeysFile is the file that lists the hashes of client keys, in lines made by [NewKey]. It also
+	// says what clients with certificates and ID tokens may do. It is reloaded when it changes. If
+	// KeysFile is empty, clients need no key.
 	KeysFile string
 
 	// OIDC lets clients send ID tokens in place of keys.
 	OIDC OIDCConfig
 
-	// PublicURL is the address under which clients reach the cluster, such as https://pemba.example.com
-	// for a proxy. "" = each node's own address.
+	// PublicURL is the URL at which clients reach the cluster, for example https://pemba.example.com
+	// behind a proxy. By default, each node uses its own address.
 	PublicURL string
 
-	// OpenFGAListLimit is the maximum number of results of OpenFGA's ListObjects and ListUsers. 0 = 1,000.
+	// OpenFGAListLimit is the maximum number of results of OpenFGA's ListObjects and ListUsers. The
+	// default is 1,000.
 	OpenFGAListLimit int
 
 	// AllowOrigins are the origins of web applications that may send requests from browsers,
-	// such as https://app.example.com. nil = none.
+	// such as https://app.example.com. By default, no other origin is allowed.
 	AllowOrigins []string
 
-	// Insecure allows plaintext on an Addr that is not loopback. Open allows clients without a
-	// key or certificate there.
-	Insecure, Open bool
+	// Insecure allows plaintext even if Addr is not a loopback address.
+	Insecure bool
+
+	// Open allows clients without a key or certificate even if Addr is not a loopback address.
+	Open bool
 
 	// MemoryLimit is the maximum memory of the process, in bytes. Before a node reaches it, the
-	// cluster refuses new data. Default 90 % of the memory of the container or machine, at most
-	// GOMEMLIMIT.
+	// cluster refuses new data. The default is 90 % of the memory of the container or machine, but
+	// at most GOMEMLIMIT.
 	MemoryLimit int64
 
-	// CacheSize is the memory for cached decisions, in bytes. Default 64 MiB, at most 1/16 of
-	// MemoryLimit; negative = no cache.
+	// CacheSize is the memory for cached decisions, in bytes. The default is 64 MiB or 1/16 of
+	// MemoryLimit, whichever is less. A negative value disables the cache.
 	CacheSize int64
 
-	// SchemaCacheSize is the memory for compiled schemas, in bytes. Default 256 MiB, at most an eighth of MemoryLimit.
+	// SchemaCacheSize is the memory for compiled schemas, in bytes. The default is 256 MiB or 1/8 of
+	// MemoryLimit, whichever is less.
 	SchemaCacheSize int64
 
-	// MinReplicaVersion is the oldest version of pemba, such as v1.2.3, that a replica may have.
-	// "" = any version.
+	// MinReplicaVersion is the oldest version of pemba, such as v1.2.3, that a client-side replica
+	// (package client/replica) may run. By default, all versions are accepted.
 	MinReplicaVersion string
 
-	// MaxDepth is the maximum number of steps from object to object in a check or list, the same
-	// on all nodes. Default 50, at most 500.
+	// MaxDepth is the maximum number of steps from object to object in a check or list. It must be
+	// the same on all nodes. The default is 50, and the maximum is 500.
 	MaxDepth int
 
-	// HistoryRetention is how long old revisions stay readable. Default 1 h, negative = always.
+	// HistoryRetention is how long old revisions stay readable. The default is one hour. A negative
+	// value keeps them forever.
 	HistoryRetention time.Duration
 
-	// MaxStaleness is how long after its last contact with a leader the node answers questions
-	// with consistency any or at least, from 2 s to 24 h. Responses from data older than 10 s say
-	// how old it is. The IAM layer and watches never use older data. Default 10 s.
+	// MaxStaleness is how long after its last contact with a leader the node still answers requests
+	// with the consistency modes "any" and "at least". The value must be between 2 s and 24 h, and
+	// the default is 10 s. A response from data older than 10 s states the data's age. The IAM layer
+	// and watches never use data older than 10 s.
 	MaxStaleness time.Duration
 
-	// ForeignTokens says what happens to a request with consistency at least whose token is of a
-	// lost write or of another cluster: "error", or "latest" to read the newest data instead.
-	// Default "error".
+	// ForeignTokens decides how to answer an "at least" request whose consistency token comes from
+	// another cluster or from a write that was lost. With "error", the default, the request fails.
+	// With "latest", it reads the newest data.
 	ForeignTokens string
 
-	// AuditKeep is how long records of the audit trail are kept. Default 90 days.
+	// AuditKeep is how long records of the audit trail are kept. The default is 90 days.
 	AuditKeep time.Duration
 
 	// AuditSize bounds the audit trail in the data directory, in bytes. The oldest records
-	// are deleted first. Default 4 GiB.
+	// are deleted first. The default is 4 GiB.
 	AuditSize int64
 
-	// ShutdownTimeout is the time for open requests to finish when the server closes. Default
-	// 10 s, negative = none.
+	// ShutdownTimeout is how long open requests may take to finish when the server closes. The
+	// default is 10 s. With a negative value, they are canceled at once.
 	ShutdownTimeout time.Duration
 
-	// Load is a validation file: if the default tenant has no schema yet, the node writes the
-	// file's schema and tuples before it is ready. "" = none.
+	// Load optionally names a validation file, which holds a schema and tuples. If the default
+	// tenant has no schema yet, the node writes them to that tenant before it becomes ready.
 	Load string
 
-	// Playground adds a page to the console with which every client can replace the default
-	// tenant. It needs a loopback address. nil = none.
+	// Playground, if not nil, adds a page to the web console on which every client can replace the
+	// default tenant's schema and tuples. Addr must then be a loopback address.
 	Playground *Playground
 
-	// Testing accepts every bearer key, and gives each its own empty tenant. Callers without a key may
-	// do everything. It excludes KeysFile, TLSClientCA and a cluster.
+	// Testing makes the node accept every bearer key and give each key its own empty tenant. Callers
+	// without a key may do everything. It cannot be combined with KeysFile, TLSClientCA or Cluster.
 	Testing bool
 
-	// Version is the version of the program.
+	// Version is the version of the program, which the node reports to clients and in metrics.
 	Version string
 
-	// Log is for operators. Default slog.Default().
+	// Log receives the messages for operators. The default is slog.Default().
 	Log *slog.Logger
 
-	// LogSlow is the duration from which requests are logged. 0 = none are.
+	// LogSlow makes the node log requests that take at least this long. The default of 0 logs none.
 	LogSlow time.Duration
 
 	DecisionLog DecisionLogConfig
@@ -134,13 +141,15 @@ type Config struct {
 	IAM         IAMConfig
 	Telemetry   TelemetryConfig
 
-	newGuard func(guard.Config) *guard.Server // for tests; default guard.New
+	// newGuard lets tests replace guard.New.
+	newGuard func(guard.Config) *guard.Server
 }
 
 // A Playground is a page of the console on which people edit and test validation files.
 type Playground = console.Playground
 
-// A PlaygroundFile is a validation file: its Name, which people see, and its Text.
+// A PlaygroundFile is a validation file that a Playground offers. Its Name is shown to users, and
+// its Text is the content of the file.
 type PlaygroundFile = console.File
 
 // NewPlayground returns a Playground that offers files and shows the first one. It fails if a
@@ -159,7 +168,8 @@ func (c Config) withDefaults() Config {
 	c.MaxStaleness = cmp.Or(c.MaxStaleness, authz.DefaultMaxStaleness)
 	c.ForeignTokens = cmp.Or(c.ForeignTokens, "error")
 	c.ShutdownTimeout = cmp.Or(c.ShutdownTimeout, 10*time.Second)
-	c.Backup.Every, c.Backup.Keep = cmp.Or(c.Backup.Every, 24*time.Hour), cmp.Or(c.Backup.Keep, 7)
+	c.Backup.Every = cmp.Or(c.Backup.Every, 24*time.Hour)
+	c.Backup.Keep = cmp.Or(c.Backup.Keep, 7)
 	if c.newGuard == nil {
 		c.newGuard = guard.New
 	}
@@ -171,7 +181,8 @@ func (c Config) withDefaults() Config {
 
 const nodeIDChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
 
-// minMemoryLimit is the smallest MemoryLimit, in bytes. One node with a lower limit by mistake would stop the writes of all.
+// minMemoryLimit is the smallest valid MemoryLimit, in bytes. It catches a forgotten unit, because
+// a single node with a tiny limit would stop writes in the whole cluster.
 const minMemoryLimit = 1 << 20
 
 // validate refuses an invalid configuration before anything is opened.
@@ -242,8 +253,8 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// validateAccess refuses contradictions, and plaintext or access without authentication that the
-// configuration does not allow explicitly. host is that of Addr.
+// validateAccess checks the settings for TLS and authentication. They must not contradict each other.
+// Unless host, the host of Addr, is loopback, plaintext and anonymous access must be allowed explicitly.
 func (c *Config) validateAccess(host string) error {
 	switch {
 	case (c.TLSCert == "") != (c.TLSKey == ""):
@@ -265,7 +276,8 @@ func (c *Config) validateAccess(host string) error {
 	case c.TLSCert == "" && !c.Insecure:
 		return fmt.Errorf("--listen %s: TLS is required on non-loopback addresses; use --tls-cert and --tls-key, or --insecure to allow plaintext", c.Addr)
 	case !c.authenticates() && !c.Open:
-		return fmt.Errorf("--listen %s: authentication is required on non-loopback addresses; use --keys-file or --tls-client-ca, or --open to let everybody read and write", c.Addr)
+		return fmt.Errorf("--listen %s: authentication is required on non-loopback addresses; "+
+			"use --keys-file or --tls-client-ca, or --open to let everybody read and write", c.Addr)
 	}
 	return nil
 }
@@ -273,7 +285,8 @@ func (c *Config) validateAccess(host string) error {
 // authenticates reports whether clients need a key or a certificate.
 func (c *Config) authenticates() bool { return c.KeysFile != "" || c.TLSClientCA != "" }
 
-// CheckNodeID returns an error if no node can have this ID.
+// CheckNodeID returns an error unless id is a valid node ID, which consists of 1 to 64 ASCII letters,
+// digits, '-', '_' and '.'.
 func CheckNodeID(id string) error {
 	if id == "" || len(id) > 64 || strings.Trim(id, nodeIDChars) != "" {
 		return fmt.Errorf("--node-id %q: use 1 to 64 letters, digits, '-', '_' and '.'", id)

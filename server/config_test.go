@@ -43,7 +43,8 @@ func TestConfig_RequiresAuthenticationUnlessDisabled(t *testing.T) {
 	for _, c := range []struct {
 		host string
 		c    Config
-		want string // part of the error, "" = fine
+		// want is part of the expected error, or empty if no error is expected.
+		want string
 	}{
 		{"127.0.0.1", Config{}, ""},
 		{"0.0.0.0", Config{}, "TLS is required on non-loopback addresses"},
@@ -68,18 +69,19 @@ func TestConfig_RequiresAuthenticationUnlessDisabled(t *testing.T) {
 	}
 }
 
-// The node port accepts any write from any process that reaches it, so where clients must
-// authenticate, other processes of the machine may not reach it either.
+// The node port accepts any write from any process that reaches it. So if clients must
+// authenticate, the node port needs TLS even on loopback.
 func TestConfig_PlaintextNodePortDoesNotBypassAuthentication(t *testing.T) {
 	const port = "127.0.0.1:1"
 	tls := ClusterConfig{RaftAddr: port, TLSCert: "c", TLSKey: "k", TLSCA: "a", Names: []string{"n"}}
 	keys := Config{KeysFile: "k"}
 	certificates := Config{TLSCert: "c", TLSKey: "k", TLSClientCA: "a"}
 	for _, c := range []struct {
-		name      string
-		access    Config
-		masterKey string // file
-		keyText   string // of a master key
+		name   string
+		access Config
+		// masterKey is the name of a master key file, and keyText is the master key itself.
+		masterKey string
+		keyText   string
 		node      ClusterConfig
 		refused   bool
 	}{

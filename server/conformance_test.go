@@ -87,7 +87,7 @@ func openConformance(t *testing.T, setLimits func(*guard.Config)) *conformanceNo
 	return n
 }
 
-// registerTrialAPI adds a front door that has nothing but its rules, and its own codes for errors.
+// registerTrialAPI adds a minimal API that declares only its rules and has its own error codes.
 func registerTrialAPI(to *guard.Server) {
 	echo := func(_ any, stream grpc.ServerStream) error {
 		if err := stream.RecvMsg(&emptypb.Empty{}); err != nil {
@@ -114,7 +114,8 @@ func registerTrialAPI(to *guard.Server) {
 
 func defaultLimits(*guard.Config) {}
 
-// takeRefusal reports whether the audit trail has got a refusal that no earlier such call has taken.
+// takeRefusal reports whether the audit trail has received a matching refusal, and consumes it so that
+// each refusal is reported once.
 func (n *conformanceNode) takeRefusal(m guard.Method, reason string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -123,10 +124,12 @@ func (n *conformanceNode) takeRefusal(m guard.Method, reason string) bool {
 	return n.refused[key] > 0
 }
 
-// methods returns all that is registered. A gRPC method with a route occurs again, as that route.
+// methods returns every registered method and route. A gRPC method that also has an HTTP route
+// appears twice.
 func (n *conformanceNode) methods() (all []guard.Method) {
 	for _, m := range n.guard.Methods() {
-		if all = append(all, m); m.Route != "" {
+		all = append(all, m)
+		if m.Route != "" {
 			m.IsRoute = true
 			all = append(all, m)
 		}
@@ -153,7 +156,7 @@ func (n *conformanceNode) call(m guard.Method, key, tenant string) (text string,
 	if response.StatusCode < http.StatusBadRequest {
 		return "", false
 	}
-	body, _ := io.ReadAll(response.Body) // as much as there is
+	body, _ := io.ReadAll(response.Body) // A partial body is good enough.
 	return string(body), true
 }
 
@@ -181,7 +184,8 @@ func (n *conformanceNode) callRoute(m guard.Method, key, tenant string) *http.Re
 
 var wildcards = regexp.MustCompile(`\{[^}$]*\}`)
 
-// routeOf returns an HTTP request. That for a gRPC method has its message in the body and the path.
+// routeOf returns the HTTP request for a route. If the route belongs to a gRPC method, the body and
+// the path carry the request message.
 func routeOf(t *testing.T, m guard.Method, tenant string) (method, path, body string) {
 	method, path, ok := strings.Cut(cmp.Or(m.Route, m.Name), " ")
 	if !ok {
@@ -200,7 +204,7 @@ func routeOf(t *testing.T, m guard.Method, tenant string) (method, path, body st
 	return method, path, body
 }
 
-// requestFor returns a message with the tenant where the rule says that it is.
+// requestFor returns a request message that has the tenant in the field that the method's rule names.
 func requestFor(t *testing.T, m guard.Method, tenant string) proto.Message {
 	request := plausibleRequest(t, m.Name, tenant)
 	if example, ok := examples[m.Name]; ok {
@@ -250,7 +254,7 @@ func (n *conformanceNode) eventually(what string, ok func() bool) {
 	}
 }
 
-// used returns what all pools hold of a limit.
+// used returns the usage of a limit, summed over all pools.
 func (n *conformanceNode) used(limit string) (sum int) {
 	for _, u := range n.guard.Usage() {
 		if u.Limit == limit {
@@ -264,8 +268,10 @@ func TestConformance_CredentialsScopesAndRates(t *testing.T) {
 	n := openConformance(t, defaultLimits)
 	n.revoke("revoked")
 	n.createTenant("mine")
-	items := slices.Repeat([]*pb.BatchCheckItem{{Object: &pb.Object{Type: "doc", Id: "a"}, Permission: "viewer", Subject: &pb.Subject{Type: "user", Id: "ann"}}}, 1000)
-	batch := &pb.BatchCheckRequest{Tenant: "mine", Items: items} // the requests of a quarter of an hour
+	items := slices.Repeat([]*pb.BatchCheckItem{{Object: &pb.Object{Type: "doc", Id: "a"}, Permission: "viewer", Subject: &pb.Subject{Type: "user", Id: "ann"}}},
+		1000)
+	// The batch uses up a quarter of an hour of the key's rate limit.
+	batch := &pb.BatchCheckRequest{Tenant: "mine", Items: items}
 	if _, err := n.send(n.keys.of["slow"], pb.PermissionService_BatchCheck_FullMethodName, batch); err != nil {
 		t.Fatal(err)
 	}
@@ -294,7 +300,8 @@ func TestConformance_CredentialsScopesAndRates(t *testing.T) {
 func TestConformance_RulesStayAsReleased(t *testing.T) {
 	rules := map[string]string{}
 	for _, m := range openConformance(t, defaultLimits).guard.Methods() {
-		if rules[m.Name] = strings.Join(m.Scopes.Names(), ","); m.Auth != guard.AuthKey {
+		rules[m.Name] = strings.Join(m.Scopes.Names(), ",")
+		if m.Auth != guard.AuthKey {
 			rules[m.Name] = "no-key"
 		}
 	}
@@ -361,7 +368,8 @@ func (n *conformanceNode) changes() (records []*pb.AuditRecord) {
 
 func TestConformance_ChangesNameTheirCaller(t *testing.T) {
 	n := openConformance(t, defaultLimits)
-	methods := map[string]guard.Method{} // by the tenant that only they get
+	// methods maps the name of a tenant to the only method that is called with it.
+	methods := map[string]guard.Method{}
 	for i, m := range n.methods() {
 		if tenant := fmt.Sprint("t", i); m.Tenant != "" {
 			methods[tenant] = m
@@ -378,13 +386,15 @@ func TestConformance_ChangesNameTheirCaller(t *testing.T) {
 		records = n.changes()
 		return slices.ContainsFunc(records, func(r *pb.AuditRecord) bool { return r.GetTenant() == "last" })
 	})
-	changed := map[string]bool{} // by route or name
+	// changed holds the route or name of each method that has an audit record.
+	changed := map[string]bool{}
 	for _, r := range records {
 		m, ok := methods[r.GetTenant()]
 		if !ok || r.GetCaller() == "other" {
 			continue
 		}
-		if changed[routeOrName(m)] = true; r.GetCaller() != "admin" || r.GetAddress() != "127.0.0.1" {
+		changed[routeOrName(m)] = true
+		if r.GetCaller() != "admin" || r.GetAddress() != "127.0.0.1" {
 			t.Errorf("%s does not name its caller: %v", m.Name, r)
 		}
 		if m.Kind == guard.KindCheck || m.Scopes&(authz.ScopeWrite|authz.ScopeSchema|authz.ScopeTenant|authz.ScopeCluster) == 0 {
@@ -424,7 +434,8 @@ func (n *conformanceNode) openSilent(m guard.Method, key string) (wait func()) {
 		receive = func() error {
 			defer body.Close()
 			text, err := io.ReadAll(body)
-			if _, last, ok := strings.Cut(string(text), `{"error":`); ok { // of a gateway
+			// A gateway reports the error of a stream as the last JSON object.
+			if _, last, ok := strings.Cut(string(text), `{"error":`); ok {
 				return errors.New(last)
 			}
 			return err

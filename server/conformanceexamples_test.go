@@ -12,7 +12,9 @@ var examples = map[string]string{
 	"authzed.api.v1.SchemaService/WriteSchema":                   `{"schema": "definition user {}\ndefinition doc { relation viewer: user | user:*; }"}`,
 	"authzed.api.v1.WatchService/Watch":                          `{"optionalUpdateKinds": ["WATCH_KIND_INCLUDE_CHECKPOINTS"]}`,
 
-	"authzen.v1.AuthZenService/Evaluations": `{"evaluations": [{"subject": {"type": "user", "id": "ann"}, "action": {"name": "viewer"}, "resource": {"type": "doc", "id": "a"}}]}`,
+	"authzen.v1.AuthZenService/Evaluations": `{"evaluations": [{"subject": {"type": "user", "id": ` +
+		`"ann"}, "action": {"name": "viewer"}, "resource": {"type": "doc", "id": "a"}}]}`,
 }
 
-const spiceTuple = `{"resource": {"objectType": "doc", "objectId": "b"}, "relation": "viewer", "subject": {"object": {"objectType": "user", "objectId": "ann"}}}`
+const spiceTuple = `{"resource": {"objectType": "doc", "objectId": "b"}, "relation": ` +
+	`"viewer", "subject": {"object": {"objectType": "user", "objectId": "ann"}}}`

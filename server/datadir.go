@@ -11,12 +11,13 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// nodeFiles are the files that a data directory may have without node.json: those of an interrupted start,
-// and those at the root of a disk. Package cluster decides whether a node can start with them.
+// nodeFiles are the names that a data directory may contain before node.json exists. An interrupted
+// first start leaves them behind, or the file system creates them (lost+found). Package cluster
+// decides whether a node can start with them.
 var nodeFiles = []string{"LOCK", "node.json.tmp", "raft.db", "snapshots", "restore.tmp", "lost+found"}
 
-// checkDataDir refuses a directory with other files, because it was probably named by mistake,
-// and a data directory of another format.
+// checkDataDir returns an error if dir holds data of an unsupported format, or holds unrelated files,
+// which suggests that it was named by mistake. A directory that does not exist is fine.
 func checkDataDir(dir string) error {
 	if dir == "" {
 		return errors.New("--data-dir is empty; use for example /var/lib/pemba")
@@ -43,7 +44,7 @@ func checkDataDir(dir string) error {
 	return nil
 }
 
-// openError says why the node of a data directory does not start.
+// openError wraps an error from opening the node, adding the flag or the advice that helps to fix it.
 func (c *Config) openError(err error) error {
 	var socket *net.OpError
 	switch {

@@ -11,7 +11,8 @@ import (
 func TestCheckDataDir_RefusesForeignFiles(t *testing.T) {
 	for _, c := range []struct {
 		files string
-		want  string // in the error, "" = none
+		// want is part of the expected error, or empty if no error is expected.
+		want string
 	}{
 		{"", ""},
 		{"lost+found", ""},

@@ -15,16 +15,19 @@ import (
 
 // DecisionLogConfig configures the decision log, which has one line of JSON for each check or list.
 type DecisionLogConfig struct {
-	// File is the name of the log, "-" = standard output. "" = there is none.
+	// File is the path of the log, or "-" for standard output. If it is empty, decisions are not logged.
 	File string
 
-	// Size bounds File and its predecessor File+".1" together, in bytes. Default 1 GiB.
+	// Size limits the combined size of File and the rotated file File+".1", in bytes. The default is
+	// 1 GiB, and the minimum is 64 KiB.
 	Size int64
 
-	// Sample is the share of lines to record by decision, such as "allowed=0.01,denied=1". "" = all.
+	// Sample gives the fraction of lines to record for each decision, such as "allowed=0.01,denied=1".
+	// By default, all lines are recorded.
 	Sample string
 
-	// Context also records context and contextual tuples, which may be secret.
+	// Context adds each request's caveat context and contextual tuples to its line. They may
+	// contain secrets.
 	Context bool
 }
 
@@ -38,7 +41,7 @@ func (c *DecisionLogConfig) validate() error {
 	return nil
 }
 
-// open returns nil if there is no log. c is valid.
+// open opens the decision log, or returns nil if none is configured. c must have passed validate.
 func (c *DecisionLogConfig) open(log *slog.Logger) (*decisionlog.Log, error) {
 	config := decisionlog.Config{Context: c.Context, OnError: func(err error) {
 		log.Warn("the decision log cannot be written, so its lines are dropped", "err", err)
@@ -57,7 +60,7 @@ func (c *DecisionLogConfig) open(log *slog.Logger) (*decisionlog.Log, error) {
 	return l, nil
 }
 
-// originOf is the function for authz.Options.Origin.
+// originOf returns the caller's name and the trace ID of a request, for the decision log.
 func originOf(ctx context.Context) (caller, traceID string) {
 	return guard.AuditCaller(ctx).Name, telemetry.TraceID(ctx)
 }

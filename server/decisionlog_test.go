@@ -54,7 +54,8 @@ func TestDecisionLog_CoversEveryFrontDoor(t *testing.T) {
 	post("/pemba.v1.TupleService/Write", `{"updates":[{"operation":"OPERATION_TOUCH","tuple":{"object":`+doc+`,"relation":"view","subject":`+ann+`}}]}`)
 	post(native+"Check", `{`+view+`,"context_json":"{\"pin\":\"secret\"}"}`, allowed+" true")
 	post(native+"Check", `{`+view+`,"tenant":"none"}`, "none doc:a view user:ann error UNKNOWN_TENANT")
-	post(native+"BatchCheck", `{"items":[{`+view+`},{`+strings.Replace(view, "view", "edit", 1)+`}]}`, allowed, "default doc:a edit user:ann error UNKNOWN_RELATION")
+	post(native+"BatchCheck", `{"items":[{`+view+`},{`+strings.Replace(view, "view", "edit", 1)+`}]}`,
+		allowed, "default doc:a edit user:ann error UNKNOWN_RELATION")
 	post(native+"ListPermissions", `{"object":`+doc+`,"subject":`+ann+`}`, "default permissions doc:a user:ann 1")
 	post(native+"Explain", `{"check":{`+view+`}}`)
 	if got := post(native+"Explain", `{"check":{`+view+`},"decision_time":"2020-01-01T00:00:00Z"}`); got["code"] != "invalid_argument" {
@@ -65,7 +66,8 @@ func TestDecisionLog_CoversEveryFrontDoor(t *testing.T) {
 	post("/v1/permissions/check", `{`+spice+`}`, allowed)
 	post("/v1/permissions/check", `{`+spice+`,"withTracing":true}`, allowed)
 	post("/v1/permissions/checkbulk", `{"items":[{`+spice+`},{`+spice+`}]}`, allowed, allowed)
-	post("/v1/permissions/resources", `{"resourceObjectType":"doc","permission":"view","subject":{"object":{"objectType":"user","objectId":"ann"}}}`, "default objects view user:ann 1")
+	post("/v1/permissions/resources", `{"resourceObjectType":"doc","permission":"view","subject":{"object":{"objectType":"user","objectId":"ann"}}}`,
+		"default objects view user:ann 1")
 
 	const zen = `"resource":` + doc + `,"action":{"name":"view"},"subject":` + ann
 	post("/access/v1/evaluation", `{`+zen+`}`, allowed)
@@ -77,8 +79,10 @@ func TestDecisionLog_CoversEveryFrontDoor(t *testing.T) {
 		"metadata":{"relations":{"view":{"directly_related_user_types":[{"type":"user"}]}}}}]}`
 	older := fmt.Sprint(post("/stores/"+store+"/authorization-models", model)["authorization_model_id"])
 	newest := fmt.Sprint(post("/stores/"+store+"/authorization-models", strings.ReplaceAll(model, "view", "read"))["authorization_model_id"])
-	post("/stores/"+store+"/check", `{"tuple_key":{"object":"doc:a","relation":"view","user":"user:*"},"authorization_model_id":"`+older+`"}`, store+" "+older+" doc:a view user:* denied")
-	post("/stores/"+store+"/batch-check", `{"checks":[{"correlation_id":"1","tuple_key":{"object":"doc:a","relation":"read","user":"user:ann"}}],"authorization_model_id":"`+newest+`"}`,
+	post("/stores/"+store+"/check", `{"tuple_key":{"object":"doc:a","relation":"view","user":"user:*"},"authorization_model_id":"`+older+`"}`,
+		store+" "+older+" doc:a view user:* denied")
+	post("/stores/"+store+"/batch-check",
+		`{"checks":[{"correlation_id":"1","tuple_key":{"object":"doc:a","relation":"read","user":"user:ann"}}],"authorization_model_id":"`+newest+`"}`,
 		store+" doc:a read user:ann denied")
 
 	const access, folder = "/pemba.iam.v1.AccessService/", `"resource_path":[{"kind":"resource-manager.folder","id":"f"}]`

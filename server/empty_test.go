@@ -35,7 +35,7 @@ func TestJSON_RefusesEmptyAndIgnoredInput(t *testing.T) {
 	}
 }
 
-// A later client may send a field that narrows a request.
+// A newer client may send a field that narrows a request, so the server must not ignore unknown fields.
 func TestGRPC_RefusesUnknownFields(t *testing.T) {
 	c := dial(t, open(t, Config{}))
 	object, filter := &pb.Object{Type: "doc", Id: "a"}, &pb.TupleFilter{Type: "doc"}

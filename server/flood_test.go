@@ -25,13 +25,13 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// An attacker is a gRPC client that never opens its flow-control window, so it takes no response.
+// An attacker is a gRPC client that never opens its flow-control window, so it accepts no response.
 type attacker struct {
 	n     *conformanceNode
 	conn  net.Conn
-	next  uint32       // stream ID
-	open  []uint32     // streams since the last reset
-	ended atomic.Int64 // of these, by the server
+	next  uint32       // the next stream ID
+	open  []uint32     // the streams opened since the last reset
+	ended atomic.Int64 // the number of streams in open that the server has ended
 	pong  chan struct{}
 }
 
@@ -108,7 +108,7 @@ func completeAttack(t *testing.T, request proto.Message, compress bool) attack {
 	return attack{message(1, compressed.Len(), compressed.Bytes()), true}
 }
 
-// flood makes calls, and returns when the server has ended each of them or counts it.
+// flood makes calls, and returns when the server has either ended each call or counted it against a limit.
 func (a *attacker) flood(method, token string, calls int, how attack) {
 	a.n.t.Helper()
 	var frames []byte

@@ -17,7 +17,7 @@ import (
 )
 
 // OIDCConfig names the OpenID Connect issuer whose ID tokens clients may send in place of keys.
-// With the zero value, there is none. Config.KeysFile says what a token allows.
+// With the zero value, ID tokens are not accepted. Config.KeysFile says what a token allows.
 type OIDCConfig struct {
 	// Issuer is the URL of the issuer. It may have a private address.
 	Issuer string
@@ -25,7 +25,8 @@ type OIDCConfig struct {
 	// Audience must be one of the token's audiences.
 	Audience string
 
-	// Clients are the IDs of the clients to which tokens may have been issued, besides Audience.
+	// Clients lists the OAuth client IDs to which a token may have been issued. Audience is always
+	// accepted as a client ID.
 	Clients []string
 }
 
@@ -60,41 +61,51 @@ func (c *OIDCConfig) validate(keysFile string) error {
 	return nil
 }
 
-// idTokens verifies ID tokens. Because that takes many times as long as a check, a valid token is not
-// verified again for verifyAfter.
+// idTokens verifies ID tokens. Verification takes much longer than a permission check, so valid
+// tokens are cached. The whole cache is discarded when it is full or older than verifyAfter.
 type idTokens struct {
 	config   OIDCConfig
-	clients  []string // accepted ones, with the audience
+	clients  []string // accepted client IDs, including the audience
 	verifier *oidc.Verifier
 	log      *slog.Logger
 
-	mu     sync.RWMutex
-	valid  map[string]*oidc.Claims // guarded by mu; verified tokens
-	size   int                     // guarded by mu; bytes of the tokens in valid
-	since  time.Time               // guarded by mu; when valid was empty
-	warned time.Time               // guarded by mu; when the log last said that tokens cannot be verified
+	// mu guards the fields below.
+	mu sync.RWMutex
+	// valid maps each verified token to its claims.
+	valid map[string]*oidc.Claims
+	// size is the total length of the tokens in valid, in bytes.
+	size int
+	// since is when valid was last emptied.
+	since time.Time
+	// warned is when the last warning about an unavailable issuer was logged.
+	warned time.Time
 }
 
 const (
 	verifyAfter         = time.Minute
-	maxCachedTokens     = 4096        // tokens
-	maxCachedTokenBytes = 16 << 20    // bytes of these
-	warnInterval        = time.Minute // between log lines about tokens that cannot be verified: anybody can send some
+	maxCachedTokens     = 4096
+	maxCachedTokenBytes = 16 << 20
+
+	// warnInterval is the minimum time between warnings that tokens cannot be verified. Without it,
+	// anybody could flood the log by sending tokens while the issuer is down.
+	warnInterval = time.Minute
 )
 
-// newIDTokens returns nil if there is no issuer.
+// newIDTokens returns a verifier for the issuer of c, or nil if c has no issuer.
 func newIDTokens(log *slog.Logger, c OIDCConfig) *idTokens {
 	if c.Issuer == "" {
 		return nil
 	}
-	config := oidc.Config{AnyAddress: true, ClientAsSubject: true} // operators choose this issuer
+	// The operator chose this issuer, so it may have a private address.
+	config := oidc.Config{AnyAddress: true, ClientAsSubject: true}
 	if u, err := url.Parse(c.Issuer); err == nil && u.Scheme == "http" {
-		config.AllowHosts = []string{u.Hostname()} // this machine
+		// OIDCConfig.validate accepts plain HTTP only for a loopback address.
+		config.AllowHosts = []string{u.Hostname()}
 	}
 	return &idTokens{config: c, clients: append([]string{c.Audience}, c.Clients...), verifier: oidc.New(config), log: log}
 }
 
-// verify returns the claims of a valid token. Do not change them.
+// verify verifies token and returns its claims. The claims are shared and must not be modified.
 func (t *idTokens) verify(ctx context.Context, token string) (*oidc.Claims, error) {
 	now := time.Now()
 	t.mu.RLock()
@@ -105,7 +116,8 @@ func (t *idTokens) verify(ctx context.Context, token string) (*oidc.Claims, erro
 	}
 	claims, err := t.verifier.Verify(ctx, t.config.Issuer, []string{t.config.Audience}, token)
 	if rejected := (*oidc.Error)(nil); errors.As(err, &rejected) {
-		if !rejected.IsSigned { // anybody can have sent it
+		// Anybody can send an unsigned token, so the error gives no details.
+		if !rejected.IsSigned {
 			return nil, invalidIDToken(errors.New("the issuer has not signed it"))
 		}
 		return nil, invalidIDToken(rejected.Err)
@@ -120,7 +132,9 @@ func (t *idTokens) verify(ctx context.Context, token string) (*oidc.Claims, erro
 		return nil, &authz.Error{Reason: apierr.IssuerUnavailable, Message: "the keys of the OpenID issuer are not available", Fix: "try again later", Err: err}
 	}
 	if now.Sub(t.since) >= verifyAfter || len(t.valid) >= maxCachedTokens || t.size >= maxCachedTokenBytes {
-		t.valid, t.size, t.since = map[string]*oidc.Claims{}, 0, now
+		t.valid = map[string]*oidc.Claims{}
+		t.size = 0
+		t.since = now
 	}
 	t.valid[token] = claims
 	t.size += len(token)

@@ -124,7 +124,8 @@ func TestIDTokens_CanHave1000Groups(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if reply.Body.Close(); reply.StatusCode != http.StatusOK {
+	reply.Body.Close()
+	if reply.StatusCode != http.StatusOK {
 		t.Errorf("HTTP: %s", reply.Status)
 	}
 	if _, err := healthpb.NewHealthClient(c.conn).Check(c.as(token), &healthpb.HealthCheckRequest{}); status.Code(err) != codes.InvalidArgument {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// jobs run in the background until they are stopped.
+// jobs is a group of background goroutines that are stopped together.
 type jobs struct {
 	running context.Context // ends when stop begins
 	cancel  context.CancelFunc
@@ -19,12 +19,12 @@ func newJobs() *jobs {
 	return j
 }
 
-// start runs do, which returns soon after its context has ended.
+// start runs do in a new goroutine. do must return soon after its context ends.
 func (j *jobs) start(do func(context.Context)) {
 	j.all.Go(func() { do(j.running) })
 }
 
-// every calls do every so often.
+// every calls do once per period until the jobs are stopped.
 func (j *jobs) every(period time.Duration, do func()) {
 	j.start(func(ctx context.Context) {
 		tick := time.NewTicker(period)

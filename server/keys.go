@@ -17,25 +17,30 @@ import (
 
 const (
 	keyPrefix = "pk1_"
-	keyBytes  = 32  // of randomness in a key
-	maxKeyLen = 256 // a longer text is no key
-	maxKeys   = 1024
+	keyBytes  = 32   // random bytes in a key made by NewKey
+	maxKeyLen = 256  // maximum length of any key, in bytes
+	maxKeys   = 1024 // maximum number of lines in a keys file
 )
 
-// NewKey makes a key for the client called name, and the line of a keys file for it.
-// restrictions are words of that line, such as "may=check"; without any, the client may do
-// everything.
+// NewKey generates a random key for the client called name. It returns the key, which the client
+// sends as its bearer token, and the line to add to Config.KeysFile, which holds only the key's hash.
+//
+// Each restriction is a word of the keys file, such as "may=check" or "tenants=shop". Without
+// restrictions, the client may do everything. NewKey fails if the name or a restriction is invalid.
 func NewKey(name string, restrictions ...string) (key, line string, err error) {
 	var random [keyBytes]byte
 	rand.Read(random[:]) // never fails
 	key = keyPrefix + base64.RawURLEncoding.EncodeToString(random[:])
-	if line, err = KeyLine(name, key, restrictions...); err != nil {
+	line, err = KeyLine(name, key, restrictions...)
+	if err != nil {
 		return "", "", err
 	}
 	return key, line, nil
 }
 
-// KeyLine returns the line of a keys file for a key that clients already have. See NewKey.
+// KeyLine returns the line to add to Config.KeysFile for an existing key, which must consist of 1 to
+// 256 printable ASCII characters. Each restriction is a word of the keys file, such as "may=check".
+// KeyLine fails if an argument is invalid or if an "expires=" restriction lies in the past.
 func KeyLine(name, key string, restrictions ...string) (string, error) {
 	if err := checkKeyName(name); err != nil {
 		return "", err
@@ -58,7 +63,7 @@ func keyLine(name, key string) string {
 	return name + " " + hex.EncodeToString(sum[:])
 }
 
-// keyName is what a key may be called.
+// keyName matches the valid names of keys.
 var keyName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
 
 func checkKeyName(name string) error {
@@ -68,14 +73,15 @@ func checkKeyName(name string) error {
 	return nil
 }
 
-// keyTable holds the hashes of keys and whose they are. Those of NewKey have 256 random bits,
-// so they need no slow hash.
+// A keyTable maps the SHA-256 hashes of keys to their callers. Its three slices are parallel. Keys
+// made by NewKey have 256 random bits, so they need no slow password hash.
 type keyTable struct {
 	hashes  [][4]uint64
-	clients []guard.Caller  // of hashes; a client may have several keys
-	lastUse []*atomic.Int64 // of hashes, as Unix time
+	clients []guard.Caller
+	lastUse []*atomic.Int64 // Unix seconds
 }
 
+// words splits a hash into four 64-bit words, which are fast to compare.
 func words(sum [sha256.Size]byte) (w [4]uint64) {
 	for i := range w {
 		w[i] = binary.LittleEndian.Uint64(sum[8*i:])
@@ -83,25 +89,28 @@ func words(sum [sha256.Size]byte) (w [4]uint64) {
 	return w
 }
 
-// verify returns the client that has this key, and notes the use. It compares all hashes without
-// branches, so that its duration says nothing about other keys.
+// verify returns the client that has this key and records the time of use. It compares the key's hash
+// with all hashes and without branches, so that its duration reveals nothing about other keys.
 func (t *keyTable) verify(key string) (guard.Caller, bool) {
 	if len(key) > maxKeyLen {
 		return guard.Caller{}, false
 	}
 	var text [maxKeyLen]byte // keeps the conversion off the heap
 	asked := words(sha256.Sum256(text[:copy(text[:], key)]))
-	found := uint64(0) // index of the equal one, plus 1
+	// found becomes the index of the matching hash plus 1, and stays 0 if no hash matches.
+	found := uint64(0)
 	for i := range t.hashes {
 		h := &t.hashes[i]
 		differ := h[0] ^ asked[0] | h[1] ^ asked[1] | h[2] ^ asked[2] | h[3] ^ asked[3]
+		// equal is 1 if differ is 0, and 0 otherwise. So -equal has either all bits set or none.
 		equal := (differ|-differ)>>63 ^ 1
 		found |= -equal & uint64(i+1)
 	}
 	if found == 0 {
 		return guard.Caller{}, false
 	}
-	if now, last := time.Now().Unix(), t.lastUse[found-1]; last.Load() != now { // processors rarely write to the same cache line
+	// Storing at most once per second keeps processors from competing for the cache line.
+	if now, last := time.Now().Unix(), t.lastUse[found-1]; last.Load() != now {
 		last.Store(now)
 	}
 	return t.clients[found-1], true

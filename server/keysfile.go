@@ -16,13 +16,14 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// A keysFile reads a keys file each time it changes. "#" begins a comment. The lines are:
+// A keysFile parses the file named by Config.KeysFile. "#" begins a comment. A line has one of three
+// forms, for a key, a client certificate and an ID token:
 //
 //	NAME HASH [RESTRICTION...]
 //	cert:NAME RESTRICTION...
 //	oidc:CLAIM=VALUE RESTRICTION...
 //
-// In NAME and CLAIM=VALUE, escapeName replaces what would end the word.
+// In the last two forms, "%", space and "#" are percent-encoded (see escapeName).
 type keysFile struct {
 	name        string
 	hasClientCA bool // clients can have certificates
@@ -50,8 +51,9 @@ func loadKeys(log *slog.Logger, c *Config) (*reloader[callerTable], error) {
 	return loaded, nil
 }
 
-// parse parses a file. previous is the table in effect, nil at the start. If the file is broken, parse
-// returns its first error with what is left of previous: removals take effect, and no caller gains a right.
+// parse parses the content of the file. previous is the table in effect, or nil when the node starts.
+// If the file has errors, parse returns the first error together with a reduced copy of previous, in
+// which revocations have taken effect but no caller has gained a right.
 func (f *keysFile) parse(data []byte, previous *callerTable) (*callerTable, error) {
 	lines, err := f.validLines(string(data))
 	switch {
@@ -77,7 +79,8 @@ func (f *keysFile) validLines(text string) (lines []callerLine, first error) {
 			if seen[l.id()] {
 				err = duplicateError(&l)
 			}
-			lines, seen[l.id()] = append(lines, l), true
+			lines = append(lines, l)
+			seen[l.id()] = true
 		}
 		if err != nil {
 			first = cmp.Or(first, fmt.Errorf("%s:%d: %w", f.name, i+1, err))
@@ -103,7 +106,8 @@ func duplicateError(l *callerLine) error {
 	return fmt.Errorf("duplicate %s", l.label())
 }
 
-// parseLine parses the words of a line. An unknown word is an error, because it might be a restriction.
+// parseLine parses the words of a line. An unknown word is an error, because it might be a misspelled
+// restriction, and ignoring it would allow too much.
 func (f *keysFile) parseLine(fields []string) (callerLine, error) {
 	kind, who, hasKind := strings.Cut(fields[0], ":")
 	isKey := !hasKind
@@ -172,8 +176,8 @@ func (f *keysFile) parseClaim(text string, r *authz.Rights) (callerLine, error) 
 	return callerLine{kind: guard.CredentialIDToken, name: claim, value: value, rights: r}, nil
 }
 
-// parseRights reads restrictions, each as NAME=VALUE. Without any, it returns nil: everything is
-// allowed. What they do not mention is not restricted.
+// parseRights parses restrictions of the form NAME=VALUE. Anything that they do not mention is
+// unrestricted. Without any restrictions, it returns nil, which allows everything.
 func parseRights(restrictions []string) (*authz.Rights, error) {
 	if len(restrictions) == 0 {
 		return nil, nil
@@ -181,7 +185,8 @@ func parseRights(restrictions []string) (*authz.Rights, error) {
 	r, seen := &authz.Rights{Scopes: authz.AllScopes}, map[string]bool{}
 	for _, word := range restrictions {
 		name, value, hasValue := strings.Cut(word, "=")
-		if !hasValue { // not quoted, because it could be a key
+		// The error does not quote the word, because it could be a key.
+		if !hasValue {
 			return nil, errors.New("a word has no \"=\"; " + knownRestrictions)
 		}
 		if seen[name] {
@@ -216,7 +221,8 @@ func parseRestriction(r *authz.Rights, name, value string) (err error) {
 			r.Tenants = append(r.Tenants, pattern)
 		}
 	case "expires":
-		if r.Expires, err = time.Parse(time.DateOnly, value); err != nil {
+		r.Expires, err = time.Parse(time.DateOnly, value)
+		if err != nil {
 			r.Expires, err = time.Parse(time.RFC3339, value)
 		}
 		if err != nil {

@@ -62,14 +62,15 @@ func TestKeysFile_ABrokenLineIsNamed(t *testing.T) {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}
 	}
-	for text, want := range map[string]string{"cert:a may=all": "keys:1: cert: requires --tls-client-ca", "oidc:a=b may=all": "keys:1: oidc: requires --oidc-issuer"} {
+	for text, want := range map[string]string{"cert:a may=all": "keys:1: cert: requires --tls-client-ca",
+		"oidc:a=b may=all": "keys:1: oidc: requires --oidc-issuer"} {
 		if _, err := (&keysFile{name: "keys"}).parse([]byte(text), nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}
 	}
 }
 
-// Groups of a company and old certificates have such names.
+// Company groups and old certificates often have names that need escaping.
 func TestKeysFile_NamesCanHaveSpaces(t *testing.T) {
 	const certificate, group = "Billing Service #1 (100%)", "Platform Team"
 	text := fmt.Sprintf("cert:%s may=check\noidc:groups=%s may=read", escapeName(certificate), escapeName(group))
@@ -104,7 +105,7 @@ func TestKeysFile_KeepsOtherUsesOfPercent(t *testing.T) {
 	}
 }
 
-// The file may be read while it is written. The beginning of a line allows more than the line.
+// The file may be read while it is being written. A truncated line allows more than the whole line.
 func TestKeysFile_HalfALineGivesNoRights(t *testing.T) {
 	line := keyLine("app", "k")
 	file := writeFile(t, line+" may=check")
@@ -164,8 +165,8 @@ func TestParseRights(t *testing.T) {
 	}
 }
 
-// Streams end when the rights of their callers are others than before, and limits would be
-// unused again. Lines that have not changed must not cause that.
+// A reload must keep the *authz.Rights of unchanged lines. New Rights would end their callers' streams
+// and reset their limits.
 func TestKeysFile_LinesKeepTheirRightsUntilTheyChange(t *testing.T) {
 	f := &keysFile{name: "keys", hasClientCA: true}
 	var table *callerTable

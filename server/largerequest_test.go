@@ -10,7 +10,8 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A small part of a request can become a large object. The request is refused before that.
+// A few bytes of a request can decode to a large object. The server must refuse such a request before
+// it decodes it.
 func TestServer_RefusesRequestsOfVeryManyObjects(t *testing.T) {
 	const n, want = 300_000, "more than 200000 objects"
 	s := open(t, Config{})
@@ -21,8 +22,8 @@ func TestServer_RefusesRequestsOfVeryManyObjects(t *testing.T) {
 	}
 	body := `{"items":[{}` + strings.Repeat(",{}", n) + "]}"
 	for _, header := range []http.Header{
-		{"Content-Type": {"application/json"}},                                  // the direct way
-		{"Content-Type": {"application/json"}, "Connect-Timeout-Ms": {"60000"}}, // that of vanguard
+		{"Content-Type": {"application/json"}},                                  // handled directly
+		{"Content-Type": {"application/json"}, "Connect-Timeout-Ms": {"60000"}}, // handled by the vanguard transcoder
 		{"Content-Type": {"application/x-protobuf"}},                            // not a type of any protocol, so it counts as JSON
 	} {
 		r, err := http.NewRequestWithContext(t.Context(), "POST", "http://"+s.Addr()+pembav1.PermissionService_BatchCheck_FullMethodName, strings.NewReader(body))

@@ -15,7 +15,7 @@ import (
 
 var question = &pembav1.CheckRequest{Object: &pembav1.Object{Type: "doc", Id: "a"}, Permission: "view", Subject: &pembav1.Subject{Type: "user", Id: "ann"}}
 
-// checks returns how many checks per second some clients get answered that always wait for 64.
+// checks returns the checks per second that several clients achieve with 64 requests in flight each.
 func checks(b *testing.B, addr, key string) float64 {
 	b.Helper()
 	var clients []*flood
@@ -63,7 +63,8 @@ func limitedServer(b *testing.B, greedy int) (addr string, keys map[string]strin
 	}
 	defer conn.Close()
 	ctx := metadata.AppendToOutgoingContext(b.Context(), "authorization", "Bearer "+keys["plain"])
-	if _, err := pembav1.NewSchemaServiceClient(conn).WriteSchema(ctx, &pembav1.WriteSchemaRequest{Schema: "definition user {}\ndefinition doc { relation view: user }"}); err != nil {
+	if _, err := pembav1.NewSchemaServiceClient(conn).WriteSchema(ctx,
+		&pembav1.WriteSchemaRequest{Schema: "definition user {}\ndefinition doc { relation view: user }"}); err != nil {
 		b.Fatal(err)
 	}
 	return s.Addr(), keys
@@ -82,8 +83,8 @@ func compare(b *testing.B, one, other func() float64) {
 	b.ReportMetric(ratios[len(ratios)/2], "ratio")
 }
 
-// BenchmarkLimits_Check is the throughput of checks with scopes and limits, to that with a plain
-// key. Run it with -benchtime 20x.
+// BenchmarkLimits_Check measures the throughput of checks with a key that has scopes and limits,
+// relative to the throughput with a plain key. Run it with -benchtime 20x.
 func BenchmarkLimits_Check(b *testing.B) {
 	addr, keys := limitedServer(b, 1)
 	with := func(key string) func() float64 {
@@ -93,11 +94,11 @@ func BenchmarkLimits_Check(b *testing.B) {
 	compare(b, with("plain"), with("scoped"))
 }
 
-// BenchmarkLimits_GreedyCaller is the throughput of other callers while a key sends ten times its
-// limit, to that while it sends exactly its limit. The clients cost little, so this is the capacity
-// that the server has left for others. A refused call costs about as much as a check: the ratio
-// falls with the limit, and 50,000 calls per second are all that two processors can answer. Run it
-// with -benchtime 15x on an idle machine.
+// BenchmarkLimits_GreedyCaller measures the throughput of other callers while one key sends ten times
+// its limit, relative to their throughput while the key sends exactly its limit. The clients cost
+// little, so the ratio shows the capacity that the server has left. A refused call costs about as
+// much as a check, so a higher limit lowers the ratio. Two processors can answer about 50,000 calls
+// per second. Run it with -benchtime 15x on an idle machine.
 func BenchmarkLimits_GreedyCaller(b *testing.B) {
 	for _, limit := range []int{200, 1000, 5000} {
 		b.Run(fmt.Sprint("limit=", limit), func(b *testing.B) {
@@ -154,7 +155,8 @@ func BenchmarkLimits_Watches(b *testing.B) {
 			written := &pembav1.Tuple{Object: &pembav1.Object{Type: "doc"}, Relation: "view", Subject: question.Subject}
 			for n := 0; b.Loop(); n++ {
 				written.Object.Id = fmt.Sprint(n)
-				_, err := pembav1.NewTupleServiceClient(conn).Write(ctx, &pembav1.WriteRequest{Updates: []*pembav1.Update{{Operation: pembav1.Update_OPERATION_TOUCH, Tuple: written}}})
+				_, err := pembav1.NewTupleServiceClient(conn).Write(ctx,
+					&pembav1.WriteRequest{Updates: []*pembav1.Update{{Operation: pembav1.Update_OPERATION_TOUCH, Tuple: written}}})
 				if err == nil {
 					_, err = pembav1.NewPermissionServiceClient(conn).Check(ctx, question)
 				}

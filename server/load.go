@@ -12,15 +12,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A policy is what Config.Load names: a valid schema, and tuples that it allows.
+// A policy holds the validated schema and tuples of the file that Config.Load names.
 type policy struct {
 	file   string
 	schema string
 	tuples []tuple.Tuple
 }
 
-// readPolicy reads and checks a validation file. Its errors name the lines. Only warnings of
-// the schema are logged.
+// readPolicy reads and checks a validation file. It logs the schema's warnings. Errors in the file's
+// content include their line numbers.
 func readPolicy(log *slog.Logger, file string) (*policy, error) {
 	data, err := system.ReadFile(file)
 	if err != nil {
@@ -40,7 +40,7 @@ func readPolicy(log *slog.Logger, file string) (*policy, error) {
 	if len(tuples) > store.MaxUpdates {
 		return nil, fmt.Errorf("%s: %d tuples; at most %d can be loaded at the start: use \"pemba import\"", file, len(tuples), store.MaxUpdates)
 	}
-	return &policy{file, f.Schema.Text, tuples}, nil
+	return &policy{file: file, schema: f.Schema.Text, tuples: tuples}, nil
 }
 
 // loadPolicy writes the policy if the default tenant has no schema yet. Later calls do nothing.

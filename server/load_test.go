@@ -89,7 +89,8 @@ func TestLoad_AnInvalidFileStopsTheStart(t *testing.T) {
 			t.Errorf("%s: %v, want %s", c.wrong, err, c.want)
 		}
 	}
-	if _, err := Open(t.Context(), Config{DataDir: dir, Log: discard, Load: "absent.yaml"}); err == nil || !strings.Contains(err.Error(), "--load: read absent.yaml") {
+	if _, err := Open(t.Context(), Config{DataDir: dir, Log: discard, Load: "absent.yaml"}); err == nil ||
+		!strings.Contains(err.Error(), "--load: read absent.yaml") {
 		t.Errorf("absent: %v", err)
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {

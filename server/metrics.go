@@ -17,21 +17,26 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// measured is what the metrics describe. It is read for each scrape; nothing is stored here.
+// measured refers to the parts of a running node that the metrics describe. Each scrape reads their
+// counters directly.
 type measured struct {
-	version   string // the program's
-	meter     *telemetry.Meter
-	guard     *guard.Server
-	service   *authz.Service
-	checker   *check.Checker
-	store     *store.Store
-	iamLayer  *iamLayer
-	tls       *reloader[tlsServer] // of the client port, nil = plaintext
-	nodeTLS   *reloader[nodeTLS]   // of the node port, nil = plaintext
-	callers   *callers             // nil = no keys file
-	backups   func() []byte        // see cluster.Node.BackupRecord
-	joining   func() error         // see cluster.Node.JoinError
-	decisions *decisionlog.Log     // nil = none
+	version  string
+	meter    *telemetry.Meter
+	guard    *guard.Server
+	service  *authz.Service
+	checker  *check.Checker
+	store    *store.Store
+	iamLayer *iamLayer
+	// backups returns the encoded state of scheduled backups, or nil if there has been none.
+	backups func() []byte
+	// joining returns the reason why the node has not joined its cluster yet.
+	joining func() error
+
+	// Each of the following fields is nil if its feature is not configured.
+	tls       *reloader[tlsServer]
+	nodeTLS   *reloader[nodeTLS]
+	callers   *callers
+	decisions *decisionlog.Log
 }
 
 // collect reads all counters.
@@ -68,10 +73,10 @@ func (m *measured) collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// metricWriter writes metrics.
+// A metricWriter turns counters into Prometheus metrics and sends them to the channel of one scrape.
 type metricWriter struct{ out chan<- prometheus.Metric }
 
-// labels are the names and values of labels, in turn.
+// send sends one sample. labels holds alternating label names and values.
 func (e metricWriter) send(kind prometheus.ValueType, name, help string, value float64, labels ...string) {
 	names, values := unzip(labels)
 	e.out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, names, nil), kind, value, values...)
@@ -85,9 +90,11 @@ func (e metricWriter) counter(name, help string, value uint64, labels ...string)
 	e.send(prometheus.CounterValue, name, help, float64(value), labels...)
 }
 
+// unzip splits a list of alternating label names and values.
 func unzip(labels []string) (names, values []string) {
 	for i := 0; i < len(labels); i += 2 {
-		names, values = append(names, labels[i]), append(values, labels[i+1])
+		names = append(names, labels[i])
+		values = append(values, labels[i+1])
 	}
 	return names, values
 }
@@ -103,19 +110,19 @@ func (e metricWriter) requests(methods []telemetry.MethodStats) {
 					"service", service, "method", method, "code", codes.Code(code).String())
 			}
 		}
-		up := make(map[float64]uint64, len(bounds))
+		cumulative := make(map[float64]uint64, len(bounds))
 		sum := uint64(0)
 		for i, bound := range bounds {
 			sum += m.Latency.Counts[i]
-			up[bound] = sum
+			cumulative[bound] = sum
 		}
 		desc := prometheus.NewDesc("pemba_request_duration_seconds",
 			"Duration of requests in the server; for streams, until they end.", []string{"service", "method"}, nil)
-		e.out <- prometheus.MustNewConstHistogram(desc, m.Latency.Count(), m.Latency.Sum, up, service, method)
+		e.out <- prometheus.MustNewConstHistogram(desc, m.Latency.Count(), m.Latency.Sum, cumulative, service, method)
 	}
 }
 
-// streamKinds are the labels of pemba_streams, by limit.
+// streamKinds maps the name of a stream limit to the "kind" label of the metric pemba_streams.
 var streamKinds = map[string]string{guard.LimitReads: "read", guard.LimitStreams: "lasting"}
 
 func (e metricWriter) limits(g *guard.Server) {
@@ -177,9 +184,11 @@ func (e metricWriter) node(service *authz.Service, version string) {
 	e.gauge("pemba_raft_term", "Raft term.", float64(s.Term))
 	e.gauge("pemba_raft_commit_index", "Highest log index known to be committed.", float64(s.CommitIndex))
 	e.gauge("pemba_raft_last_log_index", "Highest index in the log.", float64(s.LastLogIndex))
-	e.gauge("pemba_raft_lag_entries", "Committed log entries that the node has not applied yet; a few of them carry no write.", float64(s.CommitIndex-min(s.Applied, s.CommitIndex)))
+	e.gauge("pemba_raft_lag_entries", "Committed log entries that the node has not applied yet; a few of them carry no write.",
+		float64(s.CommitIndex-min(s.Applied, s.CommitIndex)))
 	e.gauge("pemba_raft_last_contact_seconds", "Time since the last contact with the leader; on the leader, with a majority.", s.LastContact.Seconds())
-	e.gauge("pemba_clock_off_seconds", "How far the node's clock is ahead of the cluster's time (negative: behind); 0 if within the tolerance.", s.ClockOff.Seconds())
+	e.gauge("pemba_clock_off_seconds", "How far the node's clock is ahead of the cluster's time (negative: behind); 0 if within the tolerance.",
+		s.ClockOff.Seconds())
 	e.gauge("pemba_raft_snapshot_index", "Log index of the newest snapshot; 0 = none.", float64(s.SnapshotIndex))
 	e.gauge("pemba_raft_log_bytes", "Size of the log since the newest snapshot.", float64(s.LogBytes))
 	if s.DiskFree >= 0 {
@@ -203,7 +212,8 @@ func (e metricWriter) store(s store.Stats) {
 	e.gauge("pemba_store_tenants", "Tenants.", float64(s.Tenants))
 	e.gauge("pemba_store_tuples", "Tuples at the newest revision.", float64(s.Tuples))
 	e.gauge("pemba_store_tuple_versions", "Versions of tuples in memory.", float64(s.Versions))
-	e.gauge("pemba_store_fullest_tenant_ratio", "Tuple versions of the fullest tenant as a share of its limit; from 1 on it accepts only writes that delete tuples.",
+	e.gauge("pemba_store_fullest_tenant_ratio",
+		"Tuple versions of the fullest tenant as a share of its limit; from 1 on it accepts only writes that delete tuples.",
 		s.Fullest.Share, "tenant", s.Fullest.Tenant)
 	e.gauge("pemba_store_objects", "Interned objects and subjects.", float64(s.Objects))
 	e.gauge("pemba_store_record_versions", "Versions of records in memory.", float64(s.Records))
@@ -236,7 +246,8 @@ func (e metricWriter) certificates(port string, expires, authorityExpires time.T
 }
 
 func (e metricWriter) keys(t *callerTable) {
-	seen := map[string]bool{} // an equal series would fail the scrape
+	// Two lines can have the same label, and a duplicate series would fail the scrape.
+	seen := map[string]bool{}
 	for _, l := range t.lines {
 		key := strings.ToValidUTF8(l.label(), "?")
 		if l.isRefused || seen[key] {
@@ -253,7 +264,7 @@ func (e metricWriter) keys(t *callerTable) {
 	}
 }
 
-// backups are about those that any node has made on schedule.
+// backups sends the metrics of the cluster's scheduled backups, whichever node made them.
 func (e metricWriter) backups(s backup.State) {
 	e.gauge("pemba_backup_failed", "1 if the last scheduled backup of the cluster failed, also while it is repeated.", boolValue(s.IsFailing()))
 	if s.Archive != "" {
@@ -264,7 +275,8 @@ func (e metricWriter) backups(s backup.State) {
 
 func (e metricWriter) credentials(all []iam.CredentialCount, byKey bool) {
 	const created, createdHelp = "pemba_iam_tokens_created_total", "Requests for IAM tokens, by credential and gRPC code."
-	const used, usedHelp = "pemba_iam_authentications_total", "Authenticated requests and refused ones, by credential and gRPC code; an IAM token counts as the credential that it was created with."
+	const used, usedHelp = "pemba_iam_authentications_total",
+		"Authenticated requests and refused ones, by credential and gRPC code; an IAM token counts as the credential that it was created with."
 	for _, c := range all {
 		labels := []string{"credential", c.Credential, "code", guard.GRPCCode(c.Code).String()}
 		if byKey {

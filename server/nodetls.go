@@ -13,14 +13,15 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// nodeTLS has the certificate of a node, the authorities of other nodes' certificates, and the names that
-// these may have.
+// nodeTLS is the loaded configuration for TLS between nodes. It holds this node's certificate, and
+// the authorities and names that it accepts in the certificates of other nodes.
 type nodeTLS struct {
 	pair  tls.Certificate
 	roots *x509.CertPool
 	names []string
 
-	authorityExpires time.Time // see authorityExpiry
+	// authorityExpires is the earliest expiry of a certificate in roots or in the chain of pair.
+	authorityExpires time.Time
 }
 
 // loadNodeTLS reads the files of c, and warns of a certificate that other nodes would refuse.
@@ -31,13 +32,15 @@ func loadNodeTLS(log *slog.Logger, c *ClusterConfig) (*reloader[nodeTLS], error)
 			if previous == nil {
 				return nil, pairErr
 			}
-			pair = previous.pair // the removal of an authority must still take effect
+			// Keep the previous certificate and go on, so that removing an authority still takes effect.
+			pair = previous.pair
 		}
 		roots, err := system.ParseAuthorities(contents[2], c.TLSCA)
 		if err != nil {
-			return nil, err // a node always needs an authority, so this is no removal
+			// A node always needs an authority, so a file without one is a mistake, not a revocation.
+			return nil, err
 		}
-		n := &nodeTLS{pair, roots, c.Names, authorityExpiry(&pair, contents[2])}
+		n := &nodeTLS{pair: pair, roots: roots, names: c.Names, authorityExpires: authorityExpiry(&pair, contents[2])}
 		if err := n.verifyOwn(); err != nil {
 			log.Warn("nodes with the same --node-tls-ca and --node-names would refuse this node", "certificate", c.TLSCert, "err", err)
 		}
@@ -45,8 +48,9 @@ func loadNodeTLS(log *slog.Logger, c *ClusterConfig) (*reloader[nodeTLS], error)
 	}, c.TLSCert, c.TLSKey, c.TLSCA)
 }
 
-// nodeTLSConfig returns the configurations for both sides of node connections, which follow f. Each side
-// requires a certificate and checks its name against the list of nodes, not against the address.
+// nodeTLSConfig returns the client and server configurations for connections between nodes. Each
+// handshake uses the files that f loaded last. Both sides require a certificate and check its name
+// against the list of node names, not against the peer's address.
 func nodeTLSConfig(f *reloader[nodeTLS]) *cluster.NodeTLS {
 	return &cluster.NodeTLS{
 		Server: &tls.Config{
@@ -55,7 +59,9 @@ func nodeTLSConfig(f *reloader[nodeTLS]) *cluster.NodeTLS {
 			VerifyConnection: func(s tls.ConnectionState) error { return f.current().verify(s, x509.ExtKeyUsageClientAuth) },
 		},
 		Client: &tls.Config{
-			MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, // VerifyConnection verifies
+			MinVersion: tls.VersionTLS13,
+			// VerifyConnection replaces the standard verification.
+			InsecureSkipVerify:   true,
 			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &f.current().pair, nil },
 			VerifyConnection:     func(s tls.ConnectionState) error { return f.current().verify(s, x509.ExtKeyUsageServerAuth) },
 		},
@@ -73,7 +79,7 @@ func (n *nodeTLS) verify(s tls.ConnectionState, usage x509.ExtKeyUsage) error {
 	return nil
 }
 
-// verifyOwn checks the node's own certificate for both sides.
+// verifyOwn checks that this node would accept its own certificate, both as a server's and as a client's.
 func (n *nodeTLS) verifyOwn() error {
 	certificates, err := chainOf(&n.pair)
 	if err != nil {
@@ -85,8 +91,8 @@ func (n *nodeTLS) verifyOwn() error {
 	return n.check(certificates, x509.ExtKeyUsageClientAuth)
 }
 
-// check returns nil if the first certificate, with the others as its chain, is of
-// one of the authorities, is meant for usage and names one of the nodes.
+// check verifies that certificates, a leaf followed by its chain, lead to a trusted authority and
+// allow usage, and that the leaf has one of the accepted node names.
 func (n *nodeTLS) check(certificates []*x509.Certificate, usage x509.ExtKeyUsage) error {
 	if err := verifyChain(certificates, n.roots, usage); err != nil {
 		return err
@@ -100,20 +106,21 @@ func (n *nodeTLS) check(certificates []*x509.Certificate, usage x509.ExtKeyUsage
 	return fmt.Errorf("it contains the names %q and %q, but none of --node-names", leaf.Subject.CommonName, leaf.DNSNames)
 }
 
-// chainOf returns a certificate, followed by its chain.
+// chainOf parses the certificates of pair and returns the leaf followed by its chain.
 func chainOf(pair *tls.Certificate) ([]*x509.Certificate, error) {
 	certificates := make([]*x509.Certificate, len(pair.Certificate))
 	for i, der := range pair.Certificate {
 		var err error
-		if certificates[i], err = x509.ParseCertificate(der); err != nil {
+		certificates[i], err = x509.ParseCertificate(der)
+		if err != nil {
 			return nil, err
 		}
 	}
 	return certificates, nil
 }
 
-// verifyChain returns nil if the first certificate, with the others as its chain, is of one of the
-// authorities and is meant for usage.
+// verifyChain verifies that certificates, a leaf followed by its chain, lead to one of roots and
+// allow usage.
 func verifyChain(certificates []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) error {
 	chain := x509.NewCertPool()
 	for _, c := range certificates[1:] {

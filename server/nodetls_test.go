@@ -9,14 +9,14 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
 
-// TestNodeTLS_WarnsOfACertificateThatPeersWouldRefuse: peers have the same
-// authorities and names.
+// A node warns if peers with the same authorities and names would refuse its certificate.
 func TestNodeTLS_WarnsOfACertificateThatPeersWouldRefuse(t *testing.T) {
 	ca, other := testcerts.New(t), testcerts.New(t)
 	cert, key := ca.Issue("n1", 2)
 	for _, c := range []struct {
 		ca, names string
-		want      string // in the log, "" = nothing there
+		// want is part of the expected log, or empty if nothing should be logged.
+		want string
 	}{
 		{ca.File, "n1", ""},
 		{ca.File, "n2", "none of --node-names"},

@@ -63,7 +63,8 @@ func TestPlayground_ChecksAndLoadsEachFile(t *testing.T) {
 		{strings.Replace(policyFile, "viewer: user", "viewer: robot", 1), map[string]any{"isSchemaValid": false, "held": list{},
 			"mistakes": list{map[string]any{"line": 4., "column": 20., "text": `"robot": unknown type`, "reason": ""}}}},
 		{"schemaFile: /etc/hostname\n", map[string]any{"isSchemaValid": false, "held": list{},
-			"mistakes": list{map[string]any{"line": 1., "column": 0., "text": "schemaFile works only in files; write the schema itself, with the key schema", "reason": ""}}}},
+			"mistakes": list{map[string]any{"line": 1., "column": 0.,
+				"text": "schemaFile works only in files; write the schema itself, with the key schema", "reason": ""}}}},
 	} {
 		status, got := s.play(t, c.text)
 		if diff := cmp.Diff(c.want, got); status != http.StatusOK || diff != "" {
@@ -79,7 +80,8 @@ func TestPlayground_ChecksAndLoadsEachFile(t *testing.T) {
 	if status, got := s.play(t, policyFile+strings.Repeat("#", 1<<20)); status != http.StatusRequestEntityTooLarge || got["reason"] != "TOO_LONG" {
 		t.Errorf("%d, %v", status, got)
 	}
-	if status, got := s.play(t, policyFile+strings.Repeat("  doc:readme#viewer@user:ann\n", 10_000)); status != http.StatusOK || !strings.Contains(cmp.Diff(nil, got["mistakes"]), "at most 10000 tuples") {
+	if status, got := s.play(t, policyFile+strings.Repeat("  doc:readme#viewer@user:ann\n", 10_000)); status != http.StatusOK ||
+		!strings.Contains(cmp.Diff(nil, got["mistakes"]), "at most 10000 tuples") {
 		t.Errorf("%d, %v", status, got)
 	}
 }

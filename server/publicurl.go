@@ -11,8 +11,8 @@ import (
 
 var defaultPorts = map[string]string{"http": "80", "https": "443"}
 
-// parsePublicURL returns Config.PublicURL as browsers write it: the host in lower case and without
-// a default port. The path has no final slash. "" = nil.
+// parsePublicURL parses Config.PublicURL and normalizes it as browsers do: the host is in lower case
+// and a default port is omitted. It also removes a final slash. It returns nil if text is empty.
 func parsePublicURL(text string) (*url.URL, error) {
 	if text == "" {
 		return nil, nil
@@ -29,13 +29,13 @@ func parsePublicURL(text string) (*url.URL, error) {
 	return &url.URL{Scheme: u.Scheme, Host: strings.ToLower(host), Path: strings.TrimRight(u.Path, "/")}, nil
 }
 
-// publicURL returns the parsed PublicURL of a valid configuration, nil = none.
+// publicURL returns the parsed PublicURL, or nil if none is set. c must have passed validate.
 func (c *Config) publicURL() *url.URL {
 	u, _ := parsePublicURL(c.PublicURL)
 	return u
 }
 
-// publicAddr returns the HOST:PORT of PublicURL, "" = there is none.
+// publicAddr returns the HOST:PORT of Config.PublicURL, or "" if none is set.
 func (s *Server) publicAddr() string {
 	if u := s.config.publicURL(); u != nil {
 		return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPorts[u.Scheme]))

@@ -13,8 +13,8 @@ import (
 )
 
 // A flood sends the same unary gRPC call again and again over one connection, and counts the
-// answers. Its frames are ready-made, so it costs far less than the server: clients usually run on
-// other machines.
+// answers. It stands in for clients on other machines, so it sends prebuilt frames and uses far less
+// CPU time than the server.
 type flood struct {
 	conn     net.Conn
 	call     []byte // the frames of a call, without a stream ID
@@ -37,7 +37,7 @@ func frame(kind, flags byte, payload []byte) []byte {
 
 const http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-// headersFrame begins a gRPC call with a bearer token, "" = none.
+// headersFrame returns the frame that begins a gRPC call. It has a bearer token unless that is empty.
 func headersFrame(path, token string, more ...[2]string) []byte {
 	if token != "" {
 		more = append(more, [2]string{"authorization", "Bearer " + token})
@@ -47,7 +47,8 @@ func headersFrame(path, token string, more ...[2]string) []byte {
 		{"content-type", "application/grpc"}, {"te", "trailers"}}, more...) {
 		block = append(block, 0) // a literal without indexing (RFC 7541, sections 6.2.2 and 5.1)
 		for _, text := range h {
-			if block = append(block, byte(min(len(text), 127))); len(text) >= 127 {
+			block = append(block, byte(min(len(text), 127)))
+			if len(text) >= 127 {
 				block = binary.AppendUvarint(block, uint64(len(text)-127))
 			}
 			block = append(block, text...)

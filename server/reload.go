@@ -12,11 +12,11 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// reloadInterval is how often such files are looked at.
+// reloadInterval is how often the keys file and the TLS files are checked for changes.
 const reloadInterval = 2 * time.Second
 
-// Reload makes the server read its keys file and certificates now, instead of within seconds. It
-// does not wait for that.
+// Reload asks the server to read its keys file and certificates now, instead of at the next periodic
+// check, which happens every two seconds. It returns without waiting for the result.
 func (s *Server) Reload() {
 	select {
 	case s.reloads <- struct{}{}:
@@ -34,10 +34,12 @@ func (s *Server) watchFiles(record func(change string)) (stop func()) {
 	if s.callers != nil {
 		record(s.callers.table.current().summary())
 	}
-	reload(false) // opening the data may have taken long
+	// The files may have changed while the node was opening its data, which can take long.
+	reload(false)
 	j := newJobs()
 	j.start(func(ctx context.Context) {
-		timer := time.NewTimer(reloadInterval) // a late tick of a ticker would shorten the wait for half-written files
+		// A ticker could fire twice in quick succession and so shorten the wait for half-written files.
+		timer := time.NewTimer(reloadInterval)
 		defer timer.Stop()
 		for {
 			select {
@@ -55,25 +57,32 @@ func (s *Server) watchFiles(record func(change string)) (stop func()) {
 	return j.stop
 }
 
-// A reloader holds what some files say, and reads them again when they change. One goroutine
-// reloads; any number can use the content.
+// A reloader holds a value that is parsed from files, and parses them again when they change. Only
+// one goroutine may call check. Any number of goroutines may call current.
 type reloader[T any] struct {
-	files []string // "" = left out; its content is nil
+	// files are the paths to read. An empty path stands for an optional file, and its content is nil.
+	files []string
 
-	// parse may return a value with an error: the part of the change that must take effect anyway,
-	// because it revokes something. Without a value, the previous one stays in use.
+	// parse builds the value from the contents of the files. It may return both a value and an
+	// error, if part of a broken change must take effect because it revokes something. If it
+	// returns no value, the previous value stays in use.
 	parse func(contents [][]byte, previous *T) (*T, error)
 
-	log     *slog.Logger
-	seen    [][]byte // what was parsed last
-	invalid error    // of seen
-	part    [][]byte // read by the last periodic check, and perhaps half-written; nil = it was not
-	logged  string   // the last error, "" = there is none
-	failed  atomic.Bool
-	value   atomic.Pointer[T]
+	log *slog.Logger
+	// seen holds the contents that were parsed last, and parseErr is the error that parse returned.
+	seen     [][]byte
+	parseErr error
+	// partial holds the contents that the last periodic check skipped because they looked half-written.
+	// It is nil if that check skipped nothing.
+	part [][]byte
+	// logged is the text of the last reported error, or "" if the last check succeeded.
+	logged string
+	// failed is true while the files cannot be loaded completely.
+	failed atomic.Bool
+	value  atomic.Pointer[T]
 }
 
-// newReloader reads the files for the first time. Then any error counts.
+// newReloader reads and parses the files for the first time. Unlike a reload, it fails on any error.
 func newReloader[T any](log *slog.Logger, parse func([][]byte, *T) (*T, error), files ...string) (*reloader[T], error) {
 	f := &reloader[T]{files: files, parse: parse, log: log}
 	contents, err := f.read()
@@ -89,12 +98,12 @@ func newReloader[T any](log *slog.Logger, parse func([][]byte, *T) (*T, error), 
 	return f, nil
 }
 
-// current returns what the files say.
+// current returns the value that was loaded last.
 func (f *reloader[T]) current() *T { return f.value.Load() }
 
-// check reads the files again, if f is not nil. It compares contents, not times, so that it sees
-// what has changed however that was done. Files that may be half-written count only if two periodic
-// checks in a row find the same.
+// check reads the files and parses them if their contents have changed. It ignores modification
+// times, which can be misleading. Files that look half-written are parsed only after two periodic
+// checks in a row have found the same contents. check does nothing if f is nil.
 func (f *reloader[T]) check(isPeriodic bool) {
 	if f == nil {
 		return
@@ -113,18 +122,20 @@ func (f *reloader[T]) check(isPeriodic bool) {
 		return
 	default:
 		var value *T
-		if value, f.invalid = f.parse(contents, f.current()); value != nil {
+		value, f.parseErr = f.parse(contents, f.current())
+		if value != nil {
 			f.value.Store(value)
 		}
-		if f.seen = contents; f.invalid == nil {
+		f.seen = contents
+		if f.parseErr == nil {
 			f.log.Info("files were reloaded", "files", f.files)
 		}
 	}
 	f.part = nil
-	f.report(f.invalid)
+	f.report(f.parseErr)
 }
 
-// report logs an error once, and sets failed.
+// report updates f.failed and logs err, unless the previous check logged the same error.
 func (f *reloader[T]) report(err error) {
 	text := ""
 	if err != nil {
@@ -144,7 +155,8 @@ func (f *reloader[T]) read() ([][]byte, error) {
 			continue
 		}
 		if info, err := os.Stat(name); err == nil && info.Mode()&os.ModeNamedPipe != 0 && f.seen != nil {
-			contents[i] = f.seen[i] // a pipe, as in --keys-file <(command), can be read only once
+			// A pipe, as in --keys-file <(command), can be read only once.
+			contents[i] = f.seen[i]
 			continue
 		}
 		data, err := system.ReadFile(name)
@@ -156,8 +168,8 @@ func (f *reloader[T]) read() ([][]byte, error) {
 	return contents, nil
 }
 
-// isComplete reports whether each file ends with a newline. Otherwise it may be half-written, which
-// is not always an error: without its restrictions, a key may do everything.
+// isComplete reports whether every file ends with a newline. A file that does not may be half-written.
+// Parsing it would be dangerous, because a key whose restrictions are cut off may do everything.
 func isComplete(contents [][]byte) bool {
 	return !slices.ContainsFunc(contents, func(data []byte) bool { return data != nil && !bytes.HasSuffix(data, []byte("\n")) })
 }

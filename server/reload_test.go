@@ -37,7 +37,8 @@ func TestReload_ABrokenKeysFileOnlyTakesRightsAway(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		before, after []string
-		want          map[string]string // by caller; others are refused
+		// want has an entry for each caller that is accepted. All other callers must be refused.
+		want map[string]string
 	}{
 		"a removed key":         {[]string{app, ops}, []string{ops, typo}, map[string]string{"ops": "no restrictions"}},
 		"a removed certificate": {[]string{billing, ops}, []string{ops, "x"}, map[string]string{"ops": "no restrictions"}},
@@ -50,7 +51,8 @@ func TestReload_ABrokenKeysFileOnlyTakesRightsAway(t *testing.T) {
 		"more rights":           {[]string{app + " may=check rate=5"}, []string{app, typo}, map[string]string{"app": "may=check rate=5"}},
 		"other tenants":         {[]string{app + " tenants=a"}, []string{app + " tenants=b", typo}, nil},
 		"other rights": {
-			[]string{app + " may=check,read tenants=shop-*,a,_iam rate=5 expires=2200-01-01"}, []string{app + " may=check,write tenants=shop-eu*,a* rate=9 reads=7 expires=2100-01-01", typo},
+			[]string{app + " may=check,read tenants=shop-*,a,_iam rate=5 expires=2200-01-01"},
+			[]string{app + " may=check,write tenants=shop-eu*,a* rate=9 reads=7 expires=2100-01-01", typo},
 			map[string]string{"app": "may=check tenants=a,shop-eu* expires=2100-01-01T00:00:00Z rate=5 reads=7"},
 		},
 		"a broken claim":   {[]string{intern, staff}, []string{"oidc:groups=intern may=chek", staff}, map[string]string{"staff": "may=all"}},
@@ -139,11 +141,13 @@ func TestReload_WaitsForHalfWrittenFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, isPeriodic := range []bool{false, false, true, false} {
-			if table.check(isPeriodic); table.current() != before {
+			table.check(isPeriodic)
+			if table.current() != before {
 				t.Fatalf("%q was loaded", half)
 			}
 		}
-		if table.check(true); table.current() == before {
+		table.check(true)
+		if table.current() == before {
 			t.Errorf("%q is never loaded", half)
 		}
 	}
@@ -185,7 +189,7 @@ func TestReload_RemovesAuthoritiesBesideABrokenCertificate(t *testing.T) {
 	}
 	client.check(true)
 	node.check(true)
-	if client.current().refusesNodes() == nil || node.current().verifyOwn() == nil || !client.failed.Load() || !node.failed.Load() {
+	if client.current().checkAcceptsOwnCertificate() == nil || node.current().verifyOwn() == nil || !client.failed.Load() || !node.failed.Load() {
 		t.Error("the removed authority is still trusted, or the failure is not reported")
 	}
 	replaceFile(t, ca.File, "# none")
@@ -228,13 +232,15 @@ func TestReload_IsAuditedAndMeasured(t *testing.T) {
 	const failed = `pemba_reload_failed{files="keys"}`
 	series := func(name, key string) string { return fmt.Sprintf("pemba_key_%s_timestamp_seconds{key=%q}", name, key) }
 	m := s.metrics(t)
-	if unused, ok := m[series("last_use", appLabel)]; !ok || unused != 0 || m[series("last_use", opsLabel)] < float64(start) || m[series("expiry", appLabel)] != 4102444800 || m[failed] != 0 {
+	if unused, ok := m[series("last_use", appLabel)]; !ok || unused != 0 || m[series("last_use", opsLabel)] < float64(start) ||
+		m[series("expiry", appLabel)] != 4102444800 || m[failed] != 0 {
 		t.Errorf("metrics: %v", m)
 	}
 
 	replaceFile(t, file, app+" may=read", ops, keyLine("new", "app2")+" rate=5")
 	s.Reload()
-	expect("changed "+appLabel+" (may=check expires=2100-01-01T00:00:00Z) to "+appLabel+" (may=read)", "added "+keyLine("new", "app2")[:12]+" (may=all rate=5)", "loaded, lines: 3")
+	expect("changed "+appLabel+" (may=check expires=2100-01-01T00:00:00Z) to "+appLabel+" (may=read)",
+		"added "+keyLine("new", "app2")[:12]+" (may=all rate=5)", "loaded, lines: 3")
 	c.whoami("app")
 	replaceFile(t, file, app+" may=read", ops, "new key=pk1_secret")
 	s.Reload()

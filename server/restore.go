@@ -14,17 +14,19 @@ import (
 )
 
 // RestoreConfig makes new nodes restore a backup instead of bootstrapping an empty cluster. It has no
-// effect on a node that belongs to a cluster or finds one to join. All nodes can have the same.
+// effect on a node that belongs to a cluster or finds one to join. All nodes can use the same values.
 type RestoreConfig struct {
-	// From is an archive, or a directory or s3://BUCKET/PREFIX with the archives of one cluster, of
-	// which the newest is used. "" = none.
+	// From is the location of an archive. It can also be a directory or s3://BUCKET/PREFIX that holds
+	// the archives of one cluster, in which case the newest is used. If From is empty, nothing is
+	// restored.
 	From string
 
-	// Node is the ID of the node that restores; the others join it. It is required with
-	// ClusterConfig.Join. Default this node.
+	// Node is the ID of the one node that restores the backup. The other nodes then join it. Node is
+	// required if ClusterConfig.Join is set, and defaults to this node otherwise.
 	Node string
 
-	// Identity is the file with the age identity of an encrypted archive. It is read only for a restore.
+	// Identity is the file with the private key (an age identity) that decrypts an encrypted archive.
+	// It is read only when a restore takes place.
 	Identity string
 }
 
@@ -58,8 +60,9 @@ func (c *Config) restores() bool {
 	return c.Restore.From != "" && cmp.Or(c.Restore.Node, c.NodeID) == c.NodeID
 }
 
-// checkBootstrap returns the function for cluster.Config.CheckBootstrap. If there are archives, an
-// empty cluster most likely means that all disks were lost, and it would look healthy.
+// checkBootstrap returns a function that decides whether this node may create an empty cluster. The
+// function returns an error if a restore is configured, or if the backup location holds archives. In
+// that case a cluster has probably lost all its disks, and an empty one would wrongly look healthy.
 func (c *Config) checkBootstrap() func(context.Context) error {
 	open := sync.OnceValues(func() (backup.Storage, error) { return backup.OpenStorage(c.Backup.To, backup.Options{}) })
 	return func(ctx context.Context) error {
@@ -91,7 +94,8 @@ func (s *Server) restore(ctx context.Context) (err error) {
 	c := &s.config
 	var o backup.Options
 	if c.Restore.Identity != "" {
-		if o.Identities, err = backup.ReadIdentities(c.Restore.Identity); err != nil {
+		o.Identities, err = backup.ReadIdentities(c.Restore.Identity)
+		if err != nil {
 			return fmt.Errorf("--restore-identity: %w", err)
 		}
 	}
@@ -111,7 +115,8 @@ func (s *Server) restore(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("--restore-from: %w", err)
 	}
-	debug.FreeOSMemory() // the node loads the data again
+	// Free the restored data now, because the node is about to load it again.
+	debug.FreeOSMemory()
 	s.log.Warn("restored a backup as a new cluster; revoke again what was revoked after its time",
 		"archive", location, "as_of", archive.Manifest.Time, "old_cluster", archive.Manifest.Cluster, "cluster", restored.ClusterID)
 	return nil

@@ -1,5 +1,6 @@
-// Package server assembles a node: it opens the data directory, serves clients and other
-// nodes, and shuts down in order. "pemba serve" is this package behind flags.
+// Package server runs a pemba node inside a Go program. [Open] opens the data directory and starts
+// serving clients and other nodes, and [Server.Close] shuts the node down. The command "pemba serve"
+// is a thin wrapper that fills in a [Config] from its flags.
 package server
 
 import (
@@ -29,47 +30,63 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/descriptors"
 )
 
-// ErrFailed ends a server whose node cannot continue, for example because its disk failed. End
-// the process, too: a write that hangs may still land, and the data directory stays locked.
+// ErrFailed is wrapped by the error of Open or Close if the node cannot continue, for example because
+// its disk failed. The program should then exit, because a hanging write may still reach the disk
+// and the data directory stays locked.
 var ErrFailed = errors.New("the node stops because it cannot continue")
 
-// ErrNotReady is the error of Open if its context ended while the node waited for others.
+// ErrNotReady is wrapped by the error of Open if its context ends before the node is ready, for
+// example while the node waits for other nodes.
 var ErrNotReady = errors.New("the node has not become ready")
 
 // A Server is a running node. Its methods may be called from any goroutine.
 type Server struct {
-	config Config // with defaults
+	// config has its defaults filled in.
+	config Config
 	log    *slog.Logger
 
-	// What config names, loaded.
-	tls       *reloader[tlsServer]  // of clients; nil = plaintext
-	callers   *callers              // who clients are and what they may do; nil = they need no key
-	nodeTLS   *reloader[nodeTLS]    // nil = plaintext
-	master    *credential.MasterKey // nil = no IAM layer
+	// The following fields are loaded from the files that config names. Each is nil if its file is
+	// not configured.
+	tls       *reloader[tlsServer]
+	callers   *callers
+	nodeTLS   *reloader[nodeTLS]
+	master    *credential.MasterKey
 	oldMaster *credential.MasterKey
-	policy    *policy          // to write before the node is ready; nil = none
-	decisions *decisionlog.Log // nil = none
+	policy    *policy
+	decisions *decisionlog.Log
 
-	jobs    *jobs         // they end after the node
-	reloads chan struct{} // capacity 1; see Reload
+	// jobs are the background goroutines that are stopped after the node has closed.
+	jobs *jobs
+	// reloads holds at most one pending request from Reload.
+	reloads chan struct{}
 
-	addr      string        // of clients; this and adminAddr are set before ready is closed
-	adminAddr string        // "" = nowhere
-	ready     chan struct{} // closed when Open may return
-	stop      context.CancelCauseFunc
-	done      chan struct{} // closed when run has returned
-	err       error         // of run; set before done is closed
+	// addr and adminAddr are the addresses of the client and admin listeners. They are set before
+	// ready is closed.
+	addr      string
+	adminAddr string
+	// ready is closed when Open may return.
+	ready chan struct{}
+	// stop cancels the context of run.
+	stop context.CancelCauseFunc
+	// done is closed after run has returned and err has been set to its result.
+	done chan struct{}
+	err  error
 }
 
-// Open starts a node and returns when it is ready; a node of a cluster has then found the
-// others and caught up. ctx bounds only the start. The caller closes the server.
+// Open starts a node and waits until it is ready. A member of a cluster is ready when it has found
+// the other nodes and caught up with them, so open the nodes of one cluster concurrently.
+//
+// ctx limits only the start. If it ends first, Open returns an error, which wraps [ErrNotReady] if the
+// node was waiting for other nodes. The caller must close the returned server.
 func Open(ctx context.Context, c Config) (*Server, error) {
 	s := newServer(c)
 	running, stop := context.WithCancelCause(context.Background())
 	s.stop = stop
 	go func() {
 		defer close(s.done)
-		if s.err = s.run(running, false); errors.Is(s.err, cluster.ErrRestoreDue) {
+		s.err = s.run(running, false)
+		if errors.Is(s.err, cluster.ErrRestoreDue) {
+			// The node has found no cluster to join, so it starts again from a backup.
 			s.jobs = newJobs()
 			s.err = s.run(running, true)
 		}
@@ -92,10 +109,10 @@ func newServer(c Config) *Server {
 	return &Server{config: c, log: c.Log, jobs: newJobs(), reloads: make(chan struct{}, 1), ready: make(chan struct{}), done: make(chan struct{})}
 }
 
-// Addr is the address, HOST:PORT, at which the server answers clients.
+// Addr returns the HOST:PORT on which the server listens for clients.
 func (s *Server) Addr() string { return s.addr }
 
-// ConsoleURL is the address of the web console.
+// ConsoleURL returns the URL of the web console. It is based on Config.PublicURL if that is set.
 func (s *Server) ConsoleURL() string {
 	if u := s.config.publicURL(); u != nil {
 		return u.String() + console.Path
@@ -104,29 +121,31 @@ func (s *Server) ConsoleURL() string {
 	if s.config.TLSCert != "" {
 		scheme = "https://"
 	}
-	host, port, _ := net.SplitHostPort(s.addr) // of a listener
+	host, port, _ := net.SplitHostPort(s.addr) // A listener's address is always valid.
 	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {
 		host = "localhost"
 	}
 	return scheme + net.JoinHostPort(host, port) + console.Path
 }
 
-// AdminAddr is the address of metrics and probes, "" = they are not served.
+// AdminAddr returns the HOST:PORT on which metrics and probes are served, or "" if they are not served.
 func (s *Server) AdminAddr() string { return s.adminAddr }
 
-// Done is closed when the server has ended, by Close or because it cannot continue.
+// Done returns a channel that is closed when the server has stopped, either because of Close or
+// because it cannot continue. Close then returns the reason.
 func (s *Server) Done() <-chan struct{} { return s.done }
 
-// Close lets requests finish for Config.ShutdownTimeout, and stops the node. If the server has
-// ended before, it returns why: ErrFailed if the node has failed.
+// Close stops the server and waits for it. Open requests get Config.ShutdownTimeout to finish. If the
+// server has already stopped by itself, Close returns the reason, which wraps [ErrFailed] if the node
+// has failed. Close may be called more than once.
 func (s *Server) Close() error {
 	s.stop(nil)
 	<-s.done
 	return s.err
 }
 
-// run is the life of a server: it returns nil after ctx has ended, or why the server cannot continue.
-// With restore, it first creates the data directory from a backup.
+// run opens everything, serves until ctx ends, and closes everything again. It returns nil after a
+// normal shutdown. If restore is set, it first creates the data directory from a backup.
 func (s *Server) run(ctx context.Context, restore bool) (err error) {
 	if err := s.config.validate(); err != nil {
 		return err
@@ -146,24 +165,27 @@ func (s *Server) run(ctx context.Context, restore bool) (err error) {
 		return err
 	}
 	defer m.close()
-	if restore { // now, so that liveness probes are answered
+	// The restore comes after openMonitor, so that liveness probes are answered while it runs.
+	if restore {
 		if err := s.restore(ctx); ctx.Err() != nil {
 			return nil
 		} else if err != nil {
 			return err
 		}
 	}
-	// A second server started by mistake fails at once.
+	// Take the client port first, so that a second server started by mistake fails before it opens the data.
 	listener, err := s.listen()
 	if err != nil {
 		return err
 	}
-	if s.decisions, err = s.config.DecisionLog.open(s.log); err != nil {
+	s.decisions, err = s.config.DecisionLog.open(s.log)
+	if err != nil {
 		listener.Close()
 		return err
 	}
 	defer func() {
-		if errors.Is(err, ErrFailed) { // its disk may hang
+		// After a failure the disk may hang, and closing the decision log would hang with it.
+		if errors.Is(err, ErrFailed) {
 			return
 		}
 		if err := s.decisions.Close(); err != nil {
@@ -176,6 +198,7 @@ func (s *Server) run(ctx context.Context, restore bool) (err error) {
 		return err
 	}
 	if s.config.Cluster.RaftAddr == "" {
+		// openNode has closed the listener of a single node. serve listens again.
 		listener = nil
 	}
 	return s.serve(ctx, node, m, listener)
@@ -184,18 +207,22 @@ func (s *Server) run(ctx context.Context, restore bool) (err error) {
 // load reads the files that the configuration names.
 func (s *Server) load() (err error) {
 	c := &s.config
-	if s.master, s.oldMaster, err = c.IAM.loadKeys(); err != nil {
+	s.master, s.oldMaster, err = c.IAM.loadKeys()
+	if err != nil {
 		return err
 	}
 	if c.TLSCert != "" {
-		if s.tls, err = loadTLS(s.log, c.TLSCert, c.TLSKey, c.TLSClientCA); err != nil {
+		s.tls, err = loadTLS(s.log, c.TLSCert, c.TLSKey, c.TLSClientCA)
+		if err != nil {
 			return err
 		}
-		if err := s.tls.current().refusesNodes(); err != nil && len(c.Cluster.Join) > 0 {
-			s.log.Warn("nodes with the same --tls-client-ca refuse this node when it joins; add the authority of --tls-cert to that file", "certificate", c.TLSCert, "err", err)
+		if err := s.tls.current().checkAcceptsOwnCertificate(); err != nil && len(c.Cluster.Join) > 0 {
+			s.log.Warn("nodes with the same --tls-client-ca refuse this node when it joins; add the authority of --tls-cert to that file",
+				"certificate", c.TLSCert, "err", err)
 		}
 	}
-	if s.callers, err = openCallers(s.log, c); err != nil {
+	s.callers, err = openCallers(s.log, c)
+	if err != nil {
 		return err
 	}
 	if c.Load != "" {
@@ -212,8 +239,9 @@ func (s *Server) listen() (net.Listener, error) {
 	return descriptors.Limit(listener, descriptors.Clients, s.log), nil
 }
 
-// openNode opens the data directory. For a single node, it closes listener and returns when
-// the node is ready: no other node looks for it, and clients get a clear error until then.
+// openNode opens the data directory and starts the node. A member of a cluster keeps listener, because
+// other nodes must be able to find it. For a single node, openNode closes listener and waits until the
+// node is ready, so that clients are refused at once instead of hanging in the meantime.
 func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor) (*cluster.Node, error) {
 	o := &s.config
 	c := cluster.Config{
@@ -222,7 +250,7 @@ func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor
 		Version: o.Version, MaxDepth: o.MaxDepth, RoleCatalogue: catalogue.Number, Logger: s.log,
 		CheckBootstrap: o.checkBootstrap(), Restores: o.restores(), OnSync: m.observeSync,
 	}
-	if err := s.join(&c, listener.Addr().String()); err != nil {
+	if err := s.configureCluster(&c, listener.Addr().String()); err != nil {
 		return nil, err
 	}
 	start := cluster.Start
@@ -237,7 +265,8 @@ func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor
 	return node, nil
 }
 
-// startNode is start, but returns as soon as ctx ends. A node that is opened later is closed.
+// startNode calls start(c) and returns its result, or returns early if ctx ends. If start succeeds
+// after that, the node is closed.
 func startNode(ctx context.Context, c cluster.Config, start func(cluster.Config) (*cluster.Node, error)) (*cluster.Node, error) {
 	type result struct {
 		node *cluster.Node
@@ -262,9 +291,10 @@ func startNode(ctx context.Context, c cluster.Config, start func(cluster.Config)
 	}
 }
 
-// serve serves node until ctx ends (nil), the node fails or the listener
-// breaks. It closes the node, unless that has failed: then the process must end
-// at once. A nil listener is made once the node is ready.
+// serve builds the services on top of node and serves them until ctx ends, the node fails or the
+// listener breaks. It returns nil in the first case. If listener is nil, serve opens one itself.
+//
+// serve closes the node, unless the node has failed, because closing a failed node could hang.
 func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, listener net.Listener) (err error) {
 	c := &s.config
 	defer func() {
@@ -282,21 +312,24 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		return fmt.Errorf("create the cache: %w", err)
 	}
 	defer checker.Close()
-	// Clients repeat a write whose connection closes, so it must get its answer before that.
+	// Clients repeat a write if its connection closes without an answer. So the server stops its own
+	// retries of writes halfway through the shutdown timeout, which leaves time to answer.
 	retries, endRetries := context.WithCancel(context.WithoutCancel(ctx))
 	defer endRetries()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(c.ShutdownTimeout/2, endRetries) })()
 	service := authz.New(node, checker, authz.Options{
-		StartSpan: m.part(node), SchemaCache: c.SchemaCacheSize, Limits: graph.Limits{Depth: c.MaxDepth},
+		StartSpan: m.spanStarter(node), SchemaCache: c.SchemaCacheSize, Limits: graph.Limits{Depth: c.MaxDepth},
 		Caller: guard.SchedulingCaller, MaxStaleness: c.MaxStaleness, ReportAge: guard.ReportAge,
 		MinReplicaVersion: c.MinReplicaVersion, ForeignTokensLatest: c.ForeignTokens == "latest",
 		DecisionLog: s.decisions, Origin: originOf, Retries: retries,
 	})
-	if listener == nil { // the node is alone and ready; its first client finds the policy
+	// A single node loads the policy before it listens, so that even its first client sees the policy.
+	if listener == nil {
 		if err := s.loadPolicy(ctx, service); err != nil && ctx.Err() == nil {
 			return err
 		}
-		if listener, err = s.listen(); err != nil {
+		listener, err = s.listen()
+		if err != nil {
 			return err
 		}
 	}
@@ -304,7 +337,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	s.addr = listener.Addr().String()
 	iamLayer := s.openIAM(node, service)
 	guardConfig := guard.Config{
-		Log: s.log, TLS: tlsConfig(s.tls), ClientCAs: clientCAs(s.tls), Authenticator: s.callers.clients(), Meter: m.meter, Tracer: m.tracer,
+		Log: s.log, TLS: tlsConfig(s.tls), ClientCAs: clientCAs(s.tls), Authenticator: s.callers.authenticator(), Meter: m.meter, Tracer: m.tracer,
 		Refused: node.Refused, AllowOrigins: c.AllowOrigins, PublicURL: c.publicURL(), LogSlow: c.LogSlow, MaxTokenBytes: c.OIDC.maxTokenBytes(),
 	}.WithMemory(c.MemoryLimit)
 	if c.Testing {
@@ -312,7 +345,8 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	}
 	guardConfig.MaxConnections = min(guardConfig.MaxConnections, descriptors.MaxClients())
 	guardServer := c.newGuard(guardConfig)
-	guardServer.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(guardServer.ServeHealth), Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
+	guardServer.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(guardServer.ServeHealth),
+		Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
 	native.Register(guardServer, native.Config{Service: service, Version: c.Version, BackupRecord: node.BackupRecord})
 	spicedb.Register(guardServer, spicedb.Config{Service: service, Version: c.Version})
 	openfga.Register(guardServer, openfga.Config{Service: service, ListLimit: c.OpenFGAListLimit})
@@ -323,11 +357,13 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	}
 	iamLayer.register(guardServer, s.publicAddr())
 	m.measured.Store(&measured{
-		version: c.Version, meter: m.meter, guard: guardServer, service: service, checker: checker, store: node.Store(), iamLayer: iamLayer, tls: s.tls, nodeTLS: s.nodeTLS, callers: s.callers,
+		version: c.Version, meter: m.meter, guard: guardServer, service: service, checker: checker,
+		store: node.Store(), iamLayer: iamLayer, tls: s.tls, nodeTLS: s.nodeTLS, callers: s.callers,
 		backups: node.BackupRecord, joining: node.JoinError, decisions: s.decisions,
 	})
 	s.jobs.every(healthInterval, updateHealth(service, guardServer))
-	scheduled := newJobs() // backups, which need the node
+	// Scheduled backups use the node, so unlike s.jobs they must stop before the node closes.
+	scheduled := newJobs()
 	defer func() {
 		if errors.Is(err, ErrFailed) {
 			return
@@ -335,7 +371,8 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		if err != nil {
 			ended, cancel := context.WithCancel(ctx)
 			cancel()
-			_ = guardServer.Shutdown(ended) // cuts the connections
+			// With a canceled context, Shutdown closes all connections at once.
+			_ = guardServer.Shutdown(ended)
 		}
 		iamLayer.jobs.stop()
 		scheduled.stop()
@@ -350,9 +387,9 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	})
 }
 
-// acceptRequests accepts requests until ctx ends (nil), the node fails or the listener breaks. It calls start
-// when the node has caught up, before the server is ready. At the end, requests may finish, except on
-// a node that has failed: a late write may still land.
+// acceptRequests serves requests until ctx ends, the node fails or the listener breaks. When the node
+// has caught up, it calls start and then marks the server as ready. After ctx ends, it lets open
+// requests finish and returns nil. If the node fails, it returns without waiting for them.
 func (s *Server) acceptRequests(ctx context.Context, guardServer *guard.Server, node *cluster.Node, listener net.Listener, start func() error) error {
 	served := make(chan error, 1)
 	go func() { served <- guardServer.Serve(listener) }()
@@ -372,7 +409,7 @@ func (s *Server) acceptRequests(ctx context.Context, guardServer *guard.Server, 
 	case err := <-served:
 		return fmt.Errorf("serve on %s: %w", s.addr, err)
 	}
-	// Not ctx, which has ended: open requests may finish.
+	// ctx has ended, so open requests need a context of their own to finish.
 	drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.config.ShutdownTimeout)
 	defer cancel()
 	drained := make(chan error, 1)

@@ -24,7 +24,7 @@ import (
 
 var discard = harness.Discard
 
-// open starts a server, with metrics, that ends with the test.
+// open starts a server with metrics and closes it when the test ends.
 func open(t *testing.T, c Config) *Server {
 	t.Helper()
 	c.DataDir, c.Log, c.Telemetry.AdminAddr = t.TempDir(), discard, "127.0.0.1:0"
@@ -56,7 +56,7 @@ func TestServer_ReportsAnAddressInUseBeforeOpeningData(t *testing.T) {
 	}
 }
 
-// hanging is a log whose writes wait until it is closed, once it is told to.
+// hanging is a log destination whose writes can be made to block.
 type hanging struct {
 	raft.LogStore
 	hang chan struct{} // closed to make it hang
@@ -73,7 +73,7 @@ func (h *hanging) StoreLogs(logs []*raft.Log) error {
 	}
 }
 
-// After the disk has failed neither requests nor the node are waited for.
+// After the disk has failed, the server stops without waiting for requests or for the node.
 func TestServer_EndsAtOnceWhenTheNodeFails(t *testing.T) {
 	t.Parallel()
 	mem := raft.NewInmemStore()
@@ -107,7 +107,7 @@ func TestServer_EndsAtOnceWhenTheNodeFails(t *testing.T) {
 	}
 }
 
-// A program may open a node again after each end of one.
+// A program can open a node again, however the previous server ended.
 func TestServer_UnlocksTheDataDir(t *testing.T) {
 	c := Config{DataDir: t.TempDir(), Log: discard}
 	for range 2 {
@@ -131,7 +131,7 @@ func TestServer_UnlocksTheDataDir(t *testing.T) {
 	}
 }
 
-// A node that waits for others ends with the context of Open, and can be opened again.
+// A node that waits for other nodes stops when the context of Open ends, and can be opened again.
 func TestOpen_EndsWithItsContext(t *testing.T) {
 	c := Config{DataDir: t.TempDir(), Addr: freeport.Addr(), Log: discard}
 	c.Cluster = ClusterConfig{RaftAddr: "127.0.0.1:0", Join: []string{"127.0.0.1:1", "127.0.0.1:2"}, BootstrapExpect: 2}
@@ -145,7 +145,7 @@ func TestOpen_EndsWithItsContext(t *testing.T) {
 				return
 			}
 			defer conn.Close()
-			// It answers as soon as it waits.
+			// The node answers while it waits.
 			if _, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{}, grpc.WaitForReady(true)); err != nil {
 				t.Error(err)
 			}

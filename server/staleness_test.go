@@ -26,12 +26,13 @@ func TestMaxStaleness_HasLimits(t *testing.T) {
 	}
 }
 
-// Of two nodes one is lost. After ten seconds, the other one still answers and says how old
-// its data is, over gRPC and HTTP. A stream of checks cannot say it and refuses.
+// One of two nodes is lost. After ten seconds, the other node still answers over gRPC and HTTP and
+// states the age of its data. A stream of checks has no way to state the age, so it fails.
 func TestMaxStaleness_AnswersCarryTheirAge(t *testing.T) {
 	t.Parallel() // it waits for ten seconds
 	first := open(t, Config{Load: writePolicy(t, policyFile), MaxStaleness: time.Hour, Cluster: ClusterConfig{RaftAddr: "127.0.0.1:0"}})
-	other, err := Open(t.Context(), Config{DataDir: t.TempDir(), Log: discard, NodeID: "n2", Cluster: ClusterConfig{RaftAddr: "127.0.0.1:0", Join: []string{first.Addr()}}})
+	other, err := Open(t.Context(),
+		Config{DataDir: t.TempDir(), Log: discard, NodeID: "n2", Cluster: ClusterConfig{RaftAddr: "127.0.0.1:0", Join: []string{first.Addr()}}})
 	if err != nil {
 		t.Fatal(err)
 	}

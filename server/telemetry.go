@@ -19,14 +19,16 @@ import (
 
 // TelemetryConfig configures metrics, probes and traces.
 type TelemetryConfig struct {
-	// AdminAddr is the address, HOST:PORT, for /metrics, /healthz, /readyz and, only from this
-	// machine, /debug/pprof/ over plain HTTP. "" = they are not served.
+	// AdminAddr is the HOST:PORT on which /metrics, /healthz, /readyz and /debug/pprof/ are served
+	// over plain HTTP. The profiles are available only from this machine. If AdminAddr is empty,
+	// none of these are served.
 	AdminAddr string
 
 	// AdminOptional lets the node start without AdminAddr if another process uses it.
 	AdminOptional bool
 
-	// OTLPEndpoint is the OTLP/gRPC endpoint for traces, http://HOST:PORT or https. "" = no traces.
+	// OTLPEndpoint is the OTLP/gRPC endpoint that receives traces, as http://HOST:PORT or
+	// https://HOST:PORT. If it is empty, tracing is off.
 	OTLPEndpoint string
 
 	// TraceRatio is the share of requests to trace, from 0 to 1, in addition to those that callers
@@ -46,22 +48,32 @@ func (c *TelemetryConfig) validate() error {
 	return nil
 }
 
-// A monitor has the metrics, probes and traces of a node.
+// A monitor provides the metrics, probes and traces of a node.
 type monitor struct {
-	meter    *telemetry.Meter            // nil = there are no readers
-	syncs    prometheus.Histogram        // of the Raft log
-	tracer   *telemetry.Tracer           // nil = off
-	flush    func(context.Context) error // of traces; nil = off
-	admin    *http.Server                // nil = off
-	log      *slog.Logger
-	measured atomic.Pointer[measured] // nil = the node is starting
-	serving  context.Context          // ends when the node begins to stop
+	log *slog.Logger
+	// syncs measures the disk syncs of the Raft log.
+	syncs prometheus.Histogram
+
+	// admin serves metrics and probes, and meter measures requests. Both are nil if there is no
+	// admin listener.
+	admin *http.Server
+	meter *telemetry.Meter
+
+	// tracer creates spans, and flush sends the remaining ones. Both are nil if tracing is off.
+	tracer *telemetry.Tracer
+	flush  func(context.Context) error
+
+	// measured is nil until the node has started.
+	measured atomic.Pointer[measured]
+	// serving ends when the node begins to stop.
+	serving context.Context
 }
 
 // openMonitor starts the admin listener and traces; the caller closes the monitor. When ctx ends, probes
 // report that the node is stopping.
 func (s *Server) openMonitor(ctx context.Context) (*monitor, error) {
-	c, m := &s.config.Telemetry, &monitor{log: s.log, serving: ctx}
+	c := &s.config.Telemetry
+	m := &monitor{log: s.log, serving: ctx}
 	m.syncs = prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name: "pemba_disk_sync_duration_seconds", Help: "Time to write and sync log entries, the term or the vote.",
 		Buckets: prometheus.ExponentialBuckets(0.000125, 2, 17), // up to 8 s
@@ -94,17 +106,18 @@ func (s *Server) openMonitor(ctx context.Context) (*monitor, error) {
 // observeSync records the duration of a disk sync.
 func (m *monitor) observeSync(d time.Duration) { m.syncs.Observe(d.Seconds()) }
 
-// Describe names no metrics: which there are depends on the configuration.
+// Describe implements prometheus.Collector. It describes no metrics, because the set of metrics
+// depends on the configuration.
 func (m *monitor) Describe(chan<- *prometheus.Desc) {}
 
-// Collect reads the counters, once the node has started.
+// Collect implements prometheus.Collector. It sends nothing until the node has started.
 func (m *monitor) Collect(out chan<- prometheus.Metric) {
 	if node := m.measured.Load(); node != nil {
 		node.collect(out)
 	}
 }
 
-// notReady returns why the node is not ready, "" = it is.
+// notReady returns the reason why the node is not ready, or "" if it is ready.
 func (m *monitor) notReady() string {
 	node := m.measured.Load()
 	switch {
@@ -123,8 +136,9 @@ func (m *monitor) notReady() string {
 	return ""
 }
 
-// part traces the parts of requests below the front door.
-func (m *monitor) part(node *cluster.Node) authz.StartSpan {
+// spanStarter returns the function with which the authz service starts a child span for one step of
+// a request. It returns nil if tracing is off.
+func (m *monitor) spanStarter(node *cluster.Node) authz.StartSpan {
 	if m.tracer == nil {
 		return nil
 	}
@@ -133,7 +147,8 @@ func (m *monitor) part(node *cluster.Node) authz.StartSpan {
 			return ctx, func(error) {}
 		}
 		if name == "propose" && node.Status().State != "Leader" {
-			name = "forward" // to the leader, with the answer
+			// A follower forwards the write to the leader and waits for the answer.
+			name = "forward"
 		}
 		ctx, span := m.tracer.Part(ctx, name)
 		return ctx, func(err error) {
@@ -148,8 +163,9 @@ func (m *monitor) part(node *cluster.Node) authz.StartSpan {
 // healthInterval is how often a server's health is updated.
 const healthInterval = 100 * time.Millisecond
 
-// updateHealth returns a function that updates the gRPC health of a server. During a shutdown, the server
-// does that itself.
+// updateHealth sets the gRPC health status of guardServer from the state of service, and returns a
+// function to call periodically to keep it current. During a shutdown, guardServer updates the status
+// itself.
 func updateHealth(service *authz.Service, guardServer *guard.Server) func() {
 	was := service.Serving()
 	guardServer.SetReady(was)

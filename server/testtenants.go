@@ -12,13 +12,15 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// testTenants gives each bearer key its own tenant: see Config.Testing.
+// testTenants implements Config.Testing. It accepts every bearer key and gives each its own tenant.
 type testTenants struct {
 	service *authz.Service
-	clients sync.Map // guard.Caller by the name of its tenant, once that exists
+	// clients maps the name of each tenant that has been created to its guard.Caller.
+	clients sync.Map
 }
 
-// find is the server's guard.Authenticator.
+// find implements guard.Authenticator. It creates a key's tenant when it first sees the key. A caller
+// without a key is unrestricted.
 func (t *testTenants) find(ctx context.Context, key, _ string) (guard.Caller, error) {
 	if key == "" {
 		return guard.Caller{}, nil

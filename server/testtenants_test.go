@@ -18,7 +18,7 @@ func post(t *testing.T, s *Server, key, path, body string) (int, string) {
 		return 0, err.Error()
 	}
 	defer response.Body.Close()
-	text, _ := io.ReadAll(response.Body) // as much as there is
+	text, _ := io.ReadAll(response.Body) // A partial body is good enough.
 	return response.StatusCode, string(text)
 }
 

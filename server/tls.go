@@ -13,23 +13,26 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// A tlsServer is the TLS side of a port: certificate, key and, if clients must
-// have certificates, the authorities for these.
+// A tlsServer is the loaded TLS configuration of the client port.
 type tlsServer struct {
-	config           *tls.Config // used for handshakes until the files change; keeps session tickets
-	expires          time.Time   // of the certificate
-	authorityExpires time.Time   // see authorityExpiry
+	// config is used for all handshakes until the files change, which keeps session tickets valid.
+	config *tls.Config
+	// expires is when the server's certificate expires.
+	expires time.Time
+	// authorityExpires is the earliest expiry of a client authority or of a certificate in the chain.
+	authorityExpires time.Time
 }
 
-// loadTLS reads a certificate with its chain and key, and ca, the authorities
-// of clients, "" = clients need no certificate.
+// loadTLS loads the server's certificate chain from the file cert and its private key from the file
+// key. If ca is not empty, clients must present a certificate signed by an authority in that file.
 func loadTLS(log *slog.Logger, cert, key, ca string) (*reloader[tlsServer], error) {
 	return newReloader(log, func(contents [][]byte, previous *tlsServer) (*tlsServer, error) {
 		pair, pairErr := system.ParseCertificate(contents[0], contents[1], cert, key)
 		switch {
 		case pairErr != nil && previous == nil:
 			return nil, pairErr
-		case pairErr != nil: // the removal of an authority must still take effect
+		case pairErr != nil:
+			// Keep the previous certificate and go on, so that removing an authority still takes effect.
 			pair = previous.config.Certificates[0]
 		case time.Now().After(pair.Leaf.NotAfter):
 			log.Warn("the certificate has expired, so clients will reject this node", "certificate", cert, "expired", pair.Leaf.NotAfter)
@@ -40,11 +43,13 @@ func loadTLS(log *slog.Logger, cert, key, ca string) (*reloader[tlsServer], erro
 			config.ClientAuth = tls.RequireAndVerifyClientCert
 			config.ClientCAs, caErr = parseAuthorities(contents[2], ca)
 		}
-		return &tlsServer{config, pair.Leaf.NotAfter, authorityExpiry(&pair, contents[2])}, errors.Join(pairErr, caErr)
+		loaded := &tlsServer{config: config, expires: pair.Leaf.NotAfter, authorityExpires: authorityExpiry(&pair, contents[2])}
+		return loaded, errors.Join(pairErr, caErr)
 	}, cert, key, ca)
 }
 
-// parseAuthorities returns an empty pool with its error: a file without certificates trusts none.
+// parseAuthorities parses a PEM file of certificate authorities. If that fails, it returns an empty
+// pool along with the error, so that no client is trusted.
 func parseAuthorities(data []byte, file string) (*x509.CertPool, error) {
 	pool, err := system.ParseAuthorities(data, file)
 	if err != nil {
@@ -53,8 +58,8 @@ func parseAuthorities(data []byte, file string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// authorityExpiry returns when the first of the authorities in a PEM file or in the chain of pair
-// expires; zero = there are none.
+// authorityExpiry returns the earliest expiry among the PEM certificates in authorities and the
+// chain of pair, not counting its leaf. It returns the zero time if there are no such certificates.
 func authorityExpiry(pair *tls.Certificate, authorities []byte) (first time.Time) {
 	all := slices.Clone(pair.Certificate[1:])
 	for block, rest := pem.Decode(authorities); block != nil; block, rest = pem.Decode(rest) {
@@ -68,9 +73,10 @@ func authorityExpiry(pair *tls.Certificate, authorities []byte) (first time.Time
 	return first
 }
 
-// refusesNodes returns why a port with this configuration refuses a node with the same one, which asks
-// it for its cluster before it joins; nil = it does not.
-func (s *tlsServer) refusesNodes() error {
+// checkAcceptsOwnCertificate returns an error if the port would refuse its own certificate as a client
+// certificate. That matters in a cluster, because a joining node presents this certificate to the
+// client ports of the other nodes.
+func (s *tlsServer) checkAcceptsOwnCertificate() error {
 	if s.config.ClientCAs == nil {
 		return nil
 	}
@@ -81,7 +87,8 @@ func (s *tlsServer) refusesNodes() error {
 	return verifyChain(certificates, s.config.ClientCAs, x509.ExtKeyUsageClientAuth)
 }
 
-// tlsConfig returns a configuration that follows the files; nil = plaintext.
+// tlsConfig returns a configuration whose handshakes use the files that f loaded last. It returns
+// nil, meaning plaintext, if f is nil.
 func tlsConfig(f *reloader[tlsServer]) *tls.Config {
 	if f == nil {
 		return nil
@@ -92,8 +99,8 @@ func tlsConfig(f *reloader[tlsServer]) *tls.Config {
 	}
 }
 
-// clientCAs returns a function that returns the current authorities of clients' certificates; nil =
-// clients need no certificate.
+// clientCAs returns a function that returns the current authorities for client certificates. It
+// returns nil if clients need no certificate.
 func clientCAs(f *reloader[tlsServer]) func() *x509.CertPool {
 	if f == nil || f.current().config.ClientCAs == nil {
 		return nil

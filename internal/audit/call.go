@@ -2,24 +2,26 @@ package audit
 
 import "context"
 
-// Call is what a front door knows about a call that the server may refuse.
+// A Call holds the details that an API handler knows about a call, for the audit record in case the
+// server refuses the call.
 type Call struct {
-	Caller string // "" = the name of the server key or certificate
+	// Caller names the caller. If it is empty, the name of the server key or certificate is recorded.
+	Caller string
 	Tenant string
-	// Event describes the call in the front door's format. Refused calls that are equal,
-	// events included, are counted and not stored one by one, so it should not contain
-	// anything unique, such as a request ID or a time.
+	// Event describes the call in a format of the API's choosing. Refused calls are merged into one
+	// record only if their events are equal, so Event should not contain anything unique, such as a
+	// request ID or a time.
 	Event []byte
 }
 
 type callKey struct{}
 
-// WithCall returns a context in which Describe works.
+// WithCall returns a context that holds an empty Call, which Describe fills in and CallOf returns.
 func WithCall(ctx context.Context) context.Context {
 	return context.WithValue(ctx, callKey{}, &Call{})
 }
 
-// CallOf returns what Describe has said.
+// CallOf returns the Call that was passed to Describe, or the zero value if there was none.
 func CallOf(ctx context.Context) Call {
 	if c, ok := ctx.Value(callKey{}).(*Call); ok {
 		return *c
@@ -27,10 +29,10 @@ func CallOf(ctx context.Context) Call {
 	return Call{}
 }
 
-// Describe says for the trail what the current call is about. If the call ends with
-// UNAUTHENTICATED or PERMISSION_DENIED, the record of the refusal contains it; otherwise it
-// is forgotten. Call it at most once, in the goroutine of the request. Questions, such as
-// AccessService, are not described.
+// Describe attaches c to the current call, whose context must come from WithCall. If the call ends
+// with UNAUTHENTICATED or PERMISSION_DENIED, the audit record of the refusal contains c. Otherwise c
+// is discarded. Call Describe at most once, in the goroutine of the request. APIs that only check
+// permissions, such as the IAM's AccessService, do not call it.
 func Describe(ctx context.Context, c Call) {
 	if at, ok := ctx.Value(callKey{}).(*Call); ok {
 		*at = c

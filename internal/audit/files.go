@@ -14,10 +14,13 @@ import (
 	"time"
 )
 
-// The files of a log are lines of JSON. "zstdcat *.zst | cat - *.jsonl" prints them.
+// Each segment of a log is a file with one JSON object per line. The name gives the range of
+// revisions (AFTER, UNTIL] that the segment covers. "zstdcat *.zst | cat - *.jsonl" prints a whole log.
 const (
-	openSuffix   = ".jsonl"     // after the revision before the first one
-	sealedSuffix = ".jsonl.zst" // after that and the last revision
+	// openSuffix ends the name of the segment that is being written, AFTER.jsonl.
+	openSuffix = ".jsonl"
+	// sealedSuffix ends the name of a finished, compressed segment, AFTER-UNTIL.jsonl.zst.
+	sealedSuffix = ".jsonl.zst"
 )
 
 func (l *log) openName(s *segment) string {
@@ -28,7 +31,7 @@ func (l *log) sealedName(s *segment) string {
 	return filepath.Join(l.dir, fmt.Sprintf("%020d-%020d%s", s.after, s.until, sealedSuffix))
 }
 
-// openLog reads the directory, which it creates unless o.ReadOnly is set.
+// openLog opens the log in dir. It creates the directory unless o.ReadOnly is set.
 func openLog(dir string, o Options) (*log, error) {
 	l := &log{dir: dir, Options: o, wake: make(chan struct{}, 1), full: make(chan struct{}, 1)}
 	l.saved = sync.NewCond(&l.mu)
@@ -43,6 +46,7 @@ func openLog(dir string, o Options) (*log, error) {
 	return l, nil
 }
 
+// load lists the sealed segments and reads the open segment, or starts an empty one if there is none.
 func (l *log) load() error {
 	entries, err := os.ReadDir(l.dir)
 	if err != nil {
@@ -57,7 +61,8 @@ func (l *log) load() error {
 			if err != nil {
 				return err
 			}
-			s.size, s.last = info.Size(), info.ModTime()
+			s.size = info.Size()
+			s.last = info.ModTime()
 			l.segments = append(l.segments, s)
 		} else if n, _ := fmt.Sscanf(name, "%d"+openSuffix, &s.after); n == 1 && strings.HasSuffix(name, openSuffix) {
 			open = s
@@ -70,7 +75,8 @@ func (l *log) load() error {
 	if open != nil && open.after >= l.last.at {
 		return l.loadOpen(open)
 	}
-	if open != nil && !l.ReadOnly { // it was sealed just before a crash
+	// A crash happened after the segment was sealed but before its open file was removed.
+	if open != nil && !l.ReadOnly {
 		if err := os.Remove(l.openName(open)); err != nil {
 			return err
 		}
@@ -79,14 +85,15 @@ func (l *log) load() error {
 	return nil
 }
 
-// loadOpen reads the newest segment, up to the first damage: what follows was not synced
-// and is appended again.
+// loadOpen reads the open segment and truncates it at the first damaged line. Everything from there on
+// was never synced, so replaying the Raft log appends it again.
 func (l *log) loadOpen(s *segment) error {
 	data, err := os.ReadFile(l.openName(s))
 	if err != nil {
 		return err
 	}
-	l.last, s.until = position{s.after, lastIndex}, s.after
+	l.last = position{s.after, lastIndex}
+	s.until = s.after
 	valid := 0
 	for rest := data; ; {
 		line, after, ended := bytes.Cut(rest, []byte{'\n'})
@@ -94,10 +101,13 @@ func (l *log) loadOpen(s *segment) error {
 		if !ended || err != nil || !json.Valid(line) || isRecord && !p.isAfter(l.last) {
 			break
 		}
-		l.last, s.until, rest = p, p.at, after
+		l.last = p
+		s.until = p.at
+		rest = after
 		valid += len(line) + 1
 	}
-	s.data, s.written = data[:valid:valid], valid
+	s.data = data[:valid:valid]
+	s.written = valid
 	s.first, s.last = firstTime(s.data), lastTime(s.data)
 	l.segments = append(l.segments, s)
 	switch {
@@ -113,9 +123,9 @@ func (l *log) loadOpen(s *segment) error {
 	return l.file.Truncate(int64(valid))
 }
 
-// dropIncomplete removes the newest revision unless the log says that it is complete: a crash may
-// have cut it. It is newer than the newest snapshot, so it is appended again, or fetched if another
-// snapshot replaces it.
+// dropIncomplete removes the records of the newest revision unless the log marks that revision as
+// complete, because a crash may have lost some of them. The revision is newer than the newest Raft
+// snapshot, so its records return when the Raft log is replayed, or are fetched by Trail.Fill.
 func (l *log) dropIncomplete() error {
 	s := l.newest()
 	if len(s.data) == 0 || l.last.index == lastIndex {
@@ -123,7 +133,9 @@ func (l *log) dropIncomplete() error {
 	}
 	l.last = position{l.last.at - 1, lastIndex}
 	kept := offsetAfter(s.data, l.last.at)
-	s.data, s.written, s.until = s.data[:kept:kept], kept, l.last.at
+	s.data = s.data[:kept:kept]
+	s.written = kept
+	s.until = l.last.at
 	s.first, s.last = firstTime(s.data), lastTime(s.data)
 	if kept > 0 {
 		return l.file.Truncate(int64(kept))
@@ -133,7 +145,7 @@ func (l *log) dropIncomplete() error {
 	return os.Remove(l.openName(s))
 }
 
-// firstTime returns the time of the first record.
+// firstTime returns the time of the first record in lines, or the zero time if there is none.
 func firstTime(lines []byte) time.Time {
 	for line := range bytes.Lines(lines) {
 		if _, isRecord, _ := positionOf(line); isRecord {
@@ -143,14 +155,14 @@ func firstTime(lines []byte) time.Time {
 	return time.Time{}
 }
 
-// timeOf returns the time in a line, which must be one of a record.
+// timeOf returns the time of the record in line.
 func timeOf(line []byte) time.Time {
 	var r struct{ Time time.Time }
 	_ = json.Unmarshal(line, &r) // the line was written by appendLine or appendChange
 	return r.Time
 }
 
-// lastTime returns the time of the last record.
+// lastTime returns the time of the last record in lines, or the zero time if there is none.
 func lastTime(lines []byte) time.Time {
 	for len(lines) > 0 {
 		start := bytes.LastIndexByte(lines[:len(lines)-1], '\n') + 1

@@ -5,8 +5,9 @@ import (
 	"errors"
 )
 
-// Fill fetches the changes that this node lacks from other members. It lacks some after it was
-// restored from a snapshot, or while its disk was full. It returns an error if a member that may have them does not answer: then call it again.
+// Fill fetches the changes that this node's trail lacks from the other members of the cluster. Changes
+// are missing after the node has installed a Raft snapshot, or after its disk was full. If a member
+// that may have them does not answer, Fill returns an error and should be called again later.
 func (t *Trail) Fill(ctx context.Context, members []Reader) error {
 	answered, complete := len(members) == 0, true
 	for _, gap := range t.changes.gaps() {
@@ -17,7 +18,8 @@ func (t *Trail) Fill(ctx context.Context, members []Reader) error {
 				complete = false
 				break
 			}
-			// A trail may begin at any revision. Behind its beginning, a gap stays one.
+			// If no member has the records, the gap stays, except at the very beginning. A trail may begin
+			// at any revision, so an empty segment covers the revisions before it.
 			if part.Lines != nil || gap.After == 0 {
 				if err := t.changes.insert(part); err != nil {
 					return err
@@ -35,9 +37,9 @@ func (t *Trail) Fill(ctx context.Context, members []Reader) error {
 	return nil
 }
 
-// fetch returns the records at the beginning of a gap. If no member has them, it returns a part
-// without lines up to the next records that a member has. silent is the number of members that
-// do not answer.
+// fetch asks the members for the records at the beginning of gap. If no member has them, it returns a
+// Part with nil Lines that extends to the first revision that some member has. unreachable is the
+// number of members that were asked and did not answer.
 func fetch(ctx context.Context, gap Part, members []Reader) (p Part, unreachable int) {
 	absent := gap
 	for _, read := range members {
@@ -45,10 +47,12 @@ func fetch(ctx context.Context, gap Part, members []Reader) (p Part, unreachable
 		switch {
 		case err != nil:
 			unreachable++
-		case p.After == p.Until: // nothing
+		case p.After == p.Until:
+			// This member has no later records.
 		case p.After == gap.After:
 			p.Until = min(p.Until, gap.Until)
-			p.Lines = append([]byte{}, p.Lines[:offsetAfter(p.Lines, p.Until)]...) // not nil
+			// Lines must not be nil even if it is empty, because nil means that no member has the range.
+			p.Lines = append([]byte{}, p.Lines[:offsetAfter(p.Lines, p.Until)]...)
 			return p, unreachable
 		default:
 			absent.Until = min(absent.Until, p.After)

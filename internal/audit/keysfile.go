@@ -2,8 +2,8 @@ package audit
 
 import "strings"
 
-// KeysChanged records a change of this node's keys file. Like refused calls, such records are only on
-// this node, but they are never merged.
+// KeysChanged records a change to this node's keys file. The record goes to the log of refused calls,
+// which is local to this node. Unlike refused calls, equal changes are never merged into one record.
 func (t *Trail) KeysChanged(change string) {
 	if t == nil {
 		return

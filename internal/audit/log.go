@@ -14,40 +14,60 @@ import (
 )
 
 const (
-	segmentBytes = 8 << 20        // size of a segment before it is compressed
-	segmentAge   = 24 * time.Hour // also ends a segment
-	maxUnsaved   = 4              // segments in memory; then appending waits for the disk
-	saveInterval = time.Second    // between writes to the newest segment's file: under load, it is compressed first
+	// A segment is finished when it reaches segmentBytes, before compression, or when its first
+	// record is older than segmentAge.
+	segmentBytes = 8 << 20
+	segmentAge   = 24 * time.Hour
+	// maxUnsaved limits the segments in memory. At the limit, append waits for the disk.
+	maxUnsaved = 4
+	// saveInterval is the time between writes to the newest segment's file. Under load, a segment
+	// fills up sooner than that and is written only once, in compressed form.
+	saveInterval = time.Second
 )
 
-// A log is a series of lines, ordered by position, in the files of a directory. A file holds
-// a segment. All segments but the newest are compressed and durable. The newest is also in
-// memory, and durable up to the last sync: what a crash takes of it is appended again.
+// A log stores lines, ordered by position, in a directory with one file per segment. All segments but
+// the newest are sealed, which means compressed and durable. The newest segment is also kept in
+// memory, and is durable only up to the last sync.
 type log struct {
 	dir string
 	Options
 
-	saving sync.Mutex // held while files are written or deleted
-	file   *os.File   // guarded by saving; of the newest segment; nil = not created
+	// saving is held while files are written or deleted.
+	saving sync.Mutex
+	// file is the newest segment's file, or nil if it has not been created yet. Guarded by saving.
+	file *os.File
 
-	mu       sync.Mutex
-	saved    *sync.Cond // on mu; after each save, and when revisions are complete
-	segments []*segment // guarded by mu; ascending and disjoint; the last one is being written
-	last     position   // guarded by mu; what is not after it is not appended
-	failing  bool       // guarded by mu; the last save failed
+	// mu guards segments, last and failing.
+	mu sync.Mutex
+	// saved is broadcast after each save, and whenever revisions are marked complete. It uses mu.
+	saved *sync.Cond
+	// segments are in ascending order and do not overlap. New lines go to the last one.
+	segments []*segment
+	// last is the newest position that the log has seen. append ignores lines at or before it, so
+	// replaying the Raft log is harmless.
+	last position
+	// failing is true if the last save failed.
+	failing bool
 
-	wake chan struct{} // capacity 1; there is something to save
-	full chan struct{} // capacity 1; a segment is full and must be saved at once
+	// wake tells run that there is something to save, and full tells it to save without delay because
+	// a segment is finished. Both have a capacity of 1.
+	wake chan struct{}
+	full chan struct{}
 }
 
-// A segment holds all records of the revisions in (after, until]. It is immutable without
-// data.
+// A segment holds all records of the revisions in (after, until]. A sealed segment has nil data and is
+// immutable.
 type segment struct {
 	after, until uint64
-	first, last  time.Time // of the records; first is not known without data
-	data         []byte    // lines, append-only; nil = only in the file
-	written      int       // guarded by log.saving; bytes of data that are in the file
-	size         int64     // of the compressed file
+	// first and last are the times of the first and the last record. first is zero once the segment
+	// is sealed.
+	first, last time.Time
+	// data holds the lines until the segment is sealed. It is only appended to.
+	data []byte
+	// written is the number of bytes of data that are in the file. Guarded by log.saving.
+	written int
+	// size is the size of the compressed file, in bytes.
+	size int64
 }
 
 func (s *segment) isOld(now time.Time) bool {
@@ -56,8 +76,9 @@ func (s *segment) isOld(now time.Time) bool {
 
 func (l *log) newest() *segment { return l.segments[len(l.segments)-1] }
 
-// append adds a line, unless it is there already. It waits if the disk is slow. While the
-// disk fails and the memory is full, lines are dropped, which leaves a gap.
+// append adds line at position p, unless the log has already passed p. at is the time of the record.
+// If too many segments are unsaved, append waits for the disk. If the disk is failing, it drops the
+// line instead, which leaves a gap.
 func (l *log) append(p position, at time.Time, line []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,26 +86,32 @@ func (l *log) append(p position, at time.Time, line []byte) {
 		return
 	}
 	s := l.newest()
-	isNext := p.at > l.last.at // a revision is in one segment
+	// A new segment can begin only with a new revision, because a revision never spans segments.
+	isNext := p.at > l.last.at
+	// isGap is true if lines were dropped since the newest segment was last extended.
 	isGap := s.until < l.last.at
 	if isGap || isNext && len(s.data) > 0 && (len(s.data)+len(line) > segmentBytes || s.isOld(at)) {
-		if !isNext || !l.hasRoom() {
+		if !isNext || !l.waitForRoom() {
 			l.last = p
 			return
 		}
 		s = l.begin(l.last.at)
-		s.data = make([]byte, 0, segmentBytes+segmentBytes/8) // it will be needed if writers are busy
+		// A busy log will fill this segment too, so allocate all of it at once.
+		s.data = make([]byte, 0, segmentBytes+segmentBytes/8)
 	}
 	if s.first.IsZero() {
 		s.first = at
 	}
-	s.data, s.last, s.until, l.last = append(s.data, line...), at, p.at, p
+	s.data = append(s.data, line...)
+	s.last = at
+	s.until = p.at
+	l.last = p
 	notify(l.wake)
 }
 
-// hasRoom waits until there may be another segment in memory. It returns false if the disk
-// fails.
-func (l *log) hasRoom() bool {
+// waitForRoom waits until another segment fits into memory. It returns false if there is no room and
+// the disk is failing. l.mu must be held.
+func (l *log) waitForRoom() bool {
 	for {
 		unsaved := 0
 		for _, s := range l.segments {
@@ -101,7 +128,8 @@ func (l *log) hasRoom() bool {
 	}
 }
 
-// begin begins a segment after a revision.
+// begin starts a segment for the revisions that follow after, and returns it. It reuses the newest
+// segment if that is still empty. l.mu must be held.
 func (l *log) begin(after uint64) *segment {
 	if s := l.newest(); len(s.data) == 0 && s.after == s.until && s.after > 0 {
 		s.after, s.until = after, after
@@ -113,7 +141,7 @@ func (l *log) begin(after uint64) *segment {
 	return l.newest()
 }
 
-// notify sends to a channel with capacity 1, unless it is full.
+// notify sends a signal on c, unless a signal is already pending.
 func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -121,7 +149,7 @@ func notify(c chan struct{}) {
 	}
 }
 
-// complete says that the log has all records up to a revision.
+// complete notes that all records up to and including the revision until have been passed to append.
 func (l *log) complete(until uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -136,7 +164,8 @@ func (l *log) complete(until uint64) {
 	l.saved.Broadcast()
 }
 
-// await waits until everything up to a revision that the store has is in the log, or missing.
+// await waits until all revisions up to until have been appended or skipped, or until ctx ends. The
+// store must already have applied that revision.
 func (l *log) await(ctx context.Context, until uint64) error {
 	defer context.AfterFunc(ctx, func() {
 		l.mu.Lock()
@@ -151,15 +180,15 @@ func (l *log) await(ctx context.Context, until uint64) error {
 	return ctx.Err()
 }
 
-// skip says that the log continues after a revision and lacks what it has not up to there.
-// It reports whether that leaves a gap.
+// skip advances the log to the revision until without adding records. It reports whether that leaves
+// a gap, which is the case unless the log had already reached the revision.
 func (l *log) skip(until uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if until <= l.last.at {
 		return false
 	}
-	if l.hasRoom() {
+	if l.waitForRoom() {
 		l.begin(until)
 	}
 	l.last = position{until, lastIndex}
@@ -167,14 +196,16 @@ func (l *log) skip(until uint64) bool {
 	return true
 }
 
-// run saves what is appended, and deletes what is old, until stop is closed.
+// run saves new lines and deletes expired segments until stop is closed. now holds the cluster's time
+// in Unix nanoseconds, or 0 while that is unknown.
 func (l *log) run(stop <-chan struct{}, now *atomic.Int64) {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 	for {
 		select {
 		case <-l.wake:
-			select { // for more, to write less often
+			// Wait for more lines, so that the file is written less often.
+			select {
 			case <-time.After(saveInterval):
 			case <-l.full:
 			case <-stop:
@@ -199,7 +230,7 @@ func (l *log) run(stop <-chan struct{}, now *atomic.Int64) {
 	}
 }
 
-// save writes what was appended before the call; with sync, durably.
+// save writes all lines that were appended before the call. If sync is set, it also makes them durable.
 func (l *log) save(sync bool) error {
 	l.saving.Lock()
 	defer l.saving.Unlock()
@@ -211,7 +242,8 @@ func (l *log) save(sync bool) error {
 	return err
 }
 
-// write writes full segments compressed, and the newest one as it is.
+// write seals all finished segments and then writes the newest segment uncompressed. l.saving must
+// be held.
 func (l *log) write(sync bool) error {
 	for {
 		l.mu.Lock()
@@ -233,9 +265,10 @@ func (l *log) write(sync bool) error {
 	}
 }
 
-// untilLine returns a line that says up to which revision the log is complete.
+// untilLine returns the marker line that says that the log is complete up to the revision rev.
 func untilLine(rev uint64) []byte { return fmt.Appendf(nil, "%s%d}\n", untilStart, rev) }
 
+// writeNewest writes the part of data that is not yet in the file of the open segment s.
 func (l *log) writeNewest(s *segment, data []byte, sync bool) (err error) {
 	if l.file == nil && len(data) > 0 {
 		if l.file, err = os.OpenFile(l.openName(s), os.O_CREATE|os.O_WRONLY, 0o600); err != nil {
@@ -278,7 +311,7 @@ func (l *log) seal(s *segment) error {
 	return nil
 }
 
-// store writes a segment as a compressed file and returns it without its data.
+// store writes s as a compressed file and returns the sealed segment that describes the file.
 func (l *log) store(s *segment) (*segment, error) {
 	text := Compress(s.data)
 	packed := &segment{after: s.after, until: s.until, last: s.last, size: int64(len(text))}
@@ -288,7 +321,7 @@ func (l *log) store(s *segment) (*segment, error) {
 	return packed, system.WriteFileAtomic(l.sealedName(packed), text, packed.last)
 }
 
-// insert fills a gap, or a part of one.
+// insert adds p as a sealed segment. p must lie within a gap.
 func (l *log) insert(p Part) error {
 	l.saving.Lock()
 	defer l.saving.Unlock()
@@ -303,7 +336,7 @@ func (l *log) insert(p Part) error {
 	return nil
 }
 
-// expire deletes the oldest segments when they are too old, or too large in sum.
+// expire deletes the oldest segments while they are older than l.Keep or the log is larger than l.Size.
 func (l *log) expire(now time.Time) {
 	l.saving.Lock()
 	defer l.saving.Unlock()
@@ -318,7 +351,8 @@ func (l *log) expire(now time.Time) {
 	var old []*segment
 	for s := l.segments[0]; s.data == nil && (size > l.Size || now.Sub(s.last) > l.Keep); s = l.segments[0] {
 		size -= s.size
-		old, l.segments = append(old, s), l.segments[1:]
+		old = append(old, s)
+		l.segments = l.segments[1:]
 	}
 	l.mu.Unlock()
 	for _, s := range old {
@@ -328,15 +362,17 @@ func (l *log) expire(now time.Time) {
 	}
 }
 
-// A Part is a piece of a log: all records of the revisions in (After, Until], or of refused
-// calls in that time. After and Until are equal if there are no more records.
+// A Part is a piece of a log. It holds all records whose positions are in (After, Until]. Positions
+// are revisions in the log of changes, and Unix nanoseconds in the log of refused calls. If After
+// equals Until, there are no more records.
 type Part struct {
 	After, Until uint64
 	Lines        []byte // oldest first
 }
 
-// part returns the next records after a revision, or with newest those up to a revision that
-// come last. The part does not begin, or end, at the revision if there is a gap.
+// part returns records from one segment. Normally these are the first records after the revision at.
+// If newest is set, they are the last records up to and including at. If at lies in a gap, the
+// returned range does not touch at.
 func (l *log) part(at uint64, newest bool) (p Part, err error) {
 	s, data := l.find(at, newest)
 	if s == nil {
@@ -361,8 +397,8 @@ func (l *log) part(at uint64, newest bool) (p Part, err error) {
 	return p, nil
 }
 
-// find returns a copy of the segment for part, nil if there is none. It leaves out a revision
-// that is still being appended.
+// find returns a copy of the segment that part should read, or nil if there is none. The copy's range
+// excludes a revision that is still being appended. data is nil if the segment is sealed.
 func (l *log) find(at uint64, newest bool) (found *segment, data []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -385,9 +421,11 @@ func (l *log) find(at uint64, newest bool) (found *segment, data []byte) {
 	return found, found.data
 }
 
-// offsetAfter returns where the first line after a revision begins.
+// offsetAfter returns the offset of the first line whose revision is greater than at, or len(lines)
+// if there is no such line. It uses binary search.
 func offsetAfter(lines []byte, at uint64) int {
-	from, to := 0, len(lines) // lines before from are not after at, those from to on are
+	// All lines before from have revisions up to at. All lines from to onward have greater revisions.
+	from, to := 0, len(lines)
 	for from < to {
 		mid := from + bytes.LastIndexByte(lines[from:(from+to)/2], '\n') + 1
 		if p, _, _ := positionOf(lines[mid:]); p.at > at {
@@ -399,7 +437,7 @@ func offsetAfter(lines []byte, at uint64) int {
 	return from
 }
 
-// before returns a revision before all records at or after a time.
+// before returns a revision such that all records with a time of t or later come after it.
 func (l *log) before(t time.Time) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -12,11 +12,13 @@ import (
 	"time"
 )
 
-// maxClockSkew is how far the refused calls of another node may be in this node's future.
+// maxClockSkew is how far another node's clock may be ahead of this node's. A search for that node's
+// newest records starts this far in the future.
 const maxClockSkew = time.Hour
 
-// readNewest is Read for Query.NewestFirst. Its bookmark has the positions of the newest records
-// that are not read yet.
+// readNewest returns a page of records in descending order of time. It merges one reverseCursor for
+// the changes with one for each node's refused calls. In this direction, the bookmark holds the
+// position of each log's newest unread record.
 func (t *Trail) readNewest(ctx context.Context, q Query, from bookmark, others map[string]Reader) (*Page, error) {
 	cursors := []*reverseCursor{t.newestChanges(&q, from), t.newestRefused(&q, from, t.node, t.RefusedPart)}
 	for node, read := range others {
@@ -30,7 +32,8 @@ func (t *Trail) readNewest(ctx context.Context, q Query, from bookmark, others m
 	page, changes := &Page{}, cursors[0]
 	for read, size := 0, 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize && cmp.Or(changes.err, ctx.Err()) == nil; read++ {
 		c := latest(cursors)
-		if page.End = c == nil; page.End {
+		page.End = c == nil
+		if page.End {
 			break
 		}
 		if q.selects(c.head) {
@@ -49,11 +52,13 @@ func (t *Trail) readNewest(ctx context.Context, q Query, from bookmark, others m
 		from.Refused[c.node] = c.unread.at
 	}
 	slices.Sort(page.Missing)
-	from.NewestFirst, from.Revision, from.Index = true, changes.unread.at, changes.unread.index
+	from.NewestFirst = true
+	from.Revision, from.Index = changes.unread.at, changes.unread.index
 	page.Next = from.String()
 	return page, nil
 }
 
+// latest returns the cursor whose head is newest, or nil if all cursors are at their end.
 func latest(cursors []*reverseCursor) *reverseCursor {
 	var last *reverseCursor
 	for _, c := range cursors {
@@ -64,29 +69,41 @@ func latest(cursors []*reverseCursor) *reverseCursor {
 	return last
 }
 
-// A reverseCursor reads one log from its end.
+// A reverseCursor reads one log from its newest record to its oldest.
 type reverseCursor struct {
-	node      string    // that refused the calls; "" = changes
-	read      Reader    // returns the last part up to a position, or an empty range if there is none
-	since     time.Time // older changes are not wanted
+	// node is the node whose refused calls are read. It is empty for the log of changes.
+	node string
+	// read returns the last part up to a position, or an empty range if there is none.
+	read Reader
+	// since makes the cursor stop at the first older record.
+	since time.Time
+	// isFilling reports whether gaps may still be filled from other members.
 	isFilling func() bool
 
-	unread position // of head, or after the last record that is not read; zero = at the end
-	at     uint64   // the next part ends at this position
-	begun  bool     // a part was read, so there is a gap if the next one ends elsewhere
-	lines  []byte   // what is left of the current part
-	head   *Record  // nil = at the end
-	size   int      // of the head's line, in bytes
-	err    error
+	// unread is an upper bound for the positions of the records not yet consumed, including head. It
+	// is zero when the cursor has reached the end.
+	unread position
+	// at is the position at which the next part should end.
+	at uint64
+	// begun is true once a part has been read. From then on, a part that ends before at reveals a gap.
+	begun bool
+	// lines is the unread remainder of the current part.
+	lines []byte
+	// head is the current record, or nil at the end. size is the length of its line in bytes.
+	head *Record
+	size int
+	err  error
 }
 
+// newestChanges returns a reverse cursor over the log of changes.
 func (t *Trail) newestChanges(q *Query, from bookmark) *reverseCursor {
 	c := &reverseCursor{since: q.Since, isFilling: t.missing.Load, unread: position{math.MaxUint64, lastIndex}}
 	c.read = func(_ context.Context, at uint64) (Part, error) { return t.changes.part(at, true) }
 	if q.From != "" {
 		c.unread = position{from.Revision, from.Index}
 	} else if !q.Until.IsZero() {
-		if p, err := t.changes.part(t.changes.before(q.Until), false); err == nil && p.Until > 0 { // skips newer segments
+		// Skip the segments that are entirely newer than q.Until.
+		if p, err := t.changes.part(t.changes.before(q.Until), false); err == nil && p.Until > 0 {
 			c.unread.at = p.Until
 		}
 	}
@@ -94,6 +111,7 @@ func (t *Trail) newestChanges(q *Query, from bookmark) *reverseCursor {
 	return c
 }
 
+// newestRefused returns a reverse cursor over the refused calls of node, which read reads forwards.
 func (t *Trail) newestRefused(q *Query, from bookmark, node string, read Reader) *reverseCursor {
 	at, ok := from.Refused[node]
 	if !ok {
@@ -110,9 +128,9 @@ func (t *Trail) newestRefused(q *Query, from bookmark, node string, read Reader)
 	return &reverseCursor{node: node, read: backwards(read, floor), unread: position{at, lastIndex}, at: at}
 }
 
-// backwards makes a Reader of last parts from one that reads forwards, as other nodes do. It reads
-// a range that ends at the position, and bisects it until its records are few. It returns nothing
-// up to floor.
+// backwards turns a Reader that reads forwards, as other nodes do, into one that returns the last part
+// up to a position. It tries a range that ends at the position. While the range holds too many
+// records, it retries with half of the unread remainder. It never returns records at or before floor.
 func backwards(read Reader, floor uint64) Reader {
 	span := uint64(math.MaxInt64)
 	return func(ctx context.Context, until uint64) (Part, error) {
@@ -130,15 +148,17 @@ func backwards(read Reader, floor uint64) Reader {
 	}
 }
 
-// readRange returns the lines after one position and up to another. If they are many, it stops at
-// an earlier position.
+// readRange returns the lines at the positions in (at, until]. It stops early once it has collected
+// maxRefusedPart bytes, in which case reached is less than until.
 func readRange(ctx context.Context, read Reader, at, until uint64) (lines []byte, reached uint64, err error) {
 	for at < until && len(lines) < maxRefusedPart {
 		p, err := read(ctx, at)
-		if err = cmp.Or(err, ctx.Err()); err != nil || p.Until <= at {
+		err = cmp.Or(err, ctx.Err())
+		if err != nil || p.Until <= at {
 			return lines, until, err
 		}
-		lines, at = append(lines, p.Lines[:offsetAfter(p.Lines, until)]...), p.Until
+		lines = append(lines, p.Lines[:offsetAfter(p.Lines, until)]...)
+		at = p.Until
 	}
 	return lines, at, nil
 }
@@ -154,7 +174,8 @@ func (c *reverseCursor) next(ctx context.Context) {
 	default:
 		c.unread.index--
 	}
-	for c.head = nil; c.head == nil && c.err == nil; {
+	c.head = nil
+	for c.head == nil && c.err == nil {
 		if len(c.lines) == 0 {
 			if !c.load(ctx) {
 				return
@@ -178,15 +199,19 @@ func (c *reverseCursor) next(ctx context.Context) {
 			c.unread = position{}
 			return
 		} else {
-			c.head, c.size, c.unread = &r, len(line), p
+			c.head = &r
+			c.size = len(line)
+			c.unread = p
 		}
 	}
 }
 
-// load reads the next older part, and sets head if there is a gap after it.
+// load reads the next older part. If there is a gap between that part and the previous one, it sets
+// head to a Gap record. It returns false at the end of the log or after an error.
 func (c *reverseCursor) load(ctx context.Context) bool {
 	p, err := c.read(ctx, c.at)
-	if c.err = err; err != nil {
+	c.err = err
+	if err != nil {
 		return false
 	}
 	if p.After == p.Until {
@@ -194,13 +219,16 @@ func (c *reverseCursor) load(ctx context.Context) bool {
 		return false
 	}
 	if c.begun && p.Until < c.at {
-		c.unread = position{c.at + 1, -1} // a cursor that starts here finds the gap again
+		// A later page that starts at this position finds the gap again.
+		c.unread = position{at: c.at + 1, index: -1}
 		if c.isFilling() {
 			c.err = ErrFilling
 			return false
 		}
 		c.head = &Record{ID: idOf("gap", position{c.at, 0}), Kind: Gap, After: p.Until, Revision: c.at, Time: lastTime(p.Lines)}
 	}
-	c.at, c.begun, c.lines = p.After, true, p.Lines
+	c.at = p.After
+	c.begun = true
+	c.lines = p.Lines
 	return true
 }

@@ -23,7 +23,7 @@ func TestRead_NewestFirstIsTheReverse(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(t, trail, 6, 7, 8)
-	// The other node has more refused calls than a part holds, within a millisecond.
+	// Within one millisecond, the other node refuses more calls than fit into a Part.
 	for i := range 600 {
 		now.Store(15e8 + int64(i)*1000)
 		other.Refused(Refusal{Call: Call{Caller: fmt.Sprint(i % 10)}, Reason: fmt.Sprint("other", i), Message: strings.Repeat("x", maxMessage)})
@@ -36,7 +36,8 @@ func TestRead_NewestFirstIsTheReverse(t *testing.T) {
 		return !strings.HasPrefix(r.Reason, "other") || strings.HasSuffix(r.Reason, "99")
 	}
 	for _, q := range []Query{
-		{}, {Limit: 250}, {Limit: 1, Match: isRare}, {Limit: 2, Since: time.Unix(2, 0)}, {Limit: 1, Since: time.Unix(2, 0), Until: time.Unix(8, 0)}, {Until: time.Unix(2, 0)},
+		{}, {Limit: 250}, {Limit: 1, Match: isRare}, {Limit: 2, Since: time.Unix(2, 0)},
+		{Limit: 1, Since: time.Unix(2, 0), Until: time.Unix(8, 0)}, {Until: time.Unix(2, 0)},
 	} {
 		want := strings.Fields(strings.ReplaceAll(read(t, trail, q, others), "gap ", "gap"))
 		slices.Reverse(want)

@@ -18,50 +18,64 @@ import (
 
 // Query selects records. The zero value selects all, oldest first.
 type Query struct {
-	Since, Until time.Time // records at or after Since and before Until; zero = no limit
-	From         string    // Page.Next of an earlier page, from any node; "" = from the beginning
-	NewestFirst  bool
+	// Since and Until select the records with Since <= Time < Until. A zero time sets no limit.
+	Since, Until time.Time
+	// From continues an earlier query. It is the Page.Next that any node returned.
+	From        string
+	NewestFirst bool
 
+	// Tenant, Caller, Object and Match are filters, which apply only if they are set. Object has
+	// the form TYPE:ID and must be the object or the subject of a changed tuple.
 	Tenant string
 	Caller string
-	Object string             // TYPE:ID, the object or the subject of a changed tuple
-	Match  func(*Record) bool // nil = all
+	Object string
+	Match  func(*Record) bool
 
-	Limit int // records in a page; default and maximum 1,000
+	// Limit is the maximum number of records in a page. The default and the maximum are 1,000.
+	Limit int
 }
 
 const (
+	// maxPage limits the records that a page returns.
 	maxPage = 1000
-	maxRead = 50_000  // records that are read for a page
-	maxSize = 1 << 20 // bytes of a page, as lines; the last record may exceed it
+	// maxRead limits the records that are examined for one page, including those filtered out.
+	maxRead = 50_000
+	// maxSize limits the JSON size of a page, in bytes. The last record may exceed it.
+	maxSize = 1 << 20
 
-	maxRefusedPart = 256 << 10 // bytes; a record of a refused call has at most 100 KB
+	// maxRefusedPart limits a Part of refused calls, in bytes. It must exceed the size of one such
+	// record, which is at most 100 KB.
+	maxRefusedPart = 256 << 10
 )
 
-// Page is a part of the answer to a Query.
+// A Page is one batch of the results of a Query.
 type Page struct {
-	Records []Record // may be fewer than Query.Limit, or none, although more follow
-	Next    string   // where the next page begins
-	End     bool     // there are no more now
-	Missing []string // IDs of the members whose refused calls are not included, because they do not answer
+	// Records may be fewer than Query.Limit, or even empty, although more records follow.
+	Records []Record
+	// Next is the Query.From for the next page.
+	Next string
+	// End is true if there are no more records at the moment.
+	End bool
+	// Missing lists the IDs of the members that did not answer. Their refused calls are left out.
+	Missing []string
 }
 
 // ErrFilling says that this node is still fetching older records from other members.
 var ErrFilling = errors.New("this node is fetching records of the audit trail from other members")
 
-// ErrPosition is returned for a Query.From that is none.
+// ErrPosition is returned if Query.From is malformed or belongs to a query in the opposite order.
 var ErrPosition = errors.New("not a position in the audit trail")
 
 // A Reader reads a part of a node's log: the records that follow a position.
 type Reader func(ctx context.Context, at uint64) (Part, error)
 
-// ChangesPart is the Reader of this node's changes. Positions are revisions.
+// ChangesPart returns the next part of this node's log of changes after the revision at. It is a Reader.
 func (t *Trail) ChangesPart(_ context.Context, at uint64) (Part, error) {
 	return t.changes.part(at, false)
 }
 
-// RefusedPart is the Reader of the calls that this node has refused. Positions are times. It
-// returns up to 256 KiB.
+// RefusedPart returns up to 256 KiB of the calls that this node refused after the time at, which is in
+// Unix nanoseconds. It is a Reader.
 func (t *Trail) RefusedPart(_ context.Context, at uint64) (Part, error) {
 	p, err := t.refused.part(at, false)
 	if err == nil && len(p.Lines) > maxRefusedPart {
@@ -72,8 +86,9 @@ func (t *Trail) RefusedPart(_ context.Context, at uint64) (Part, error) {
 	return p, err
 }
 
-// Read returns a page of records: the changes, and the refused calls of this node and of the
-// others, by node ID. Records are ordered by time as far as clocks agree.
+// Read returns a page of records. It merges the changes with the refused calls of this node and of the
+// other nodes, whose Readers others holds by node ID. Records are ordered by time, to the extent that
+// the nodes' clocks agree.
 func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*Page, error) {
 	if q.Limit <= 0 || q.Limit > maxPage {
 		q.Limit = maxPage
@@ -105,7 +120,8 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 	for read, size := 0, 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize && ctx.Err() == nil; read++ {
 		c := earliest(cursors)
 		if c == nil {
-			page.End = cursors[0].err == nil // otherwise the next page returns the error
+			// If reading the changes failed, this is not the end. The next page returns the error.
+			page.End = cursors[0].err == nil
 			break
 		}
 		if q.selects(c.head) {
@@ -121,7 +137,7 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 	return page, nil
 }
 
-// finish sets the page's position and the nodes that did not answer.
+// finish sets page.Next and page.Missing. cursors[0] must be the cursor of the changes.
 func (page *Page) finish(from bookmark, cursors []*cursor) {
 	for _, c := range cursors[1:] {
 		if c.err != nil {
@@ -134,6 +150,7 @@ func (page *Page) finish(from bookmark, cursors []*cursor) {
 	page.Next = from.String()
 }
 
+// earliest returns the cursor whose head is oldest, or nil if all cursors are at their end.
 func earliest(cursors []*cursor) *cursor {
 	var first *cursor
 	for _, c := range cursors {
@@ -146,7 +163,8 @@ func earliest(cursors []*cursor) *cursor {
 
 func (q *Query) selects(r *Record) bool {
 	switch {
-	case r.Kind == Gap: // it may contain what is wanted
+	case r.Kind == Gap:
+		// The missing records might match the query, so a gap is always reported.
 		return true
 	case r.Time.Before(q.Since) || !q.Until.IsZero() && !r.Time.Before(q.Until):
 		return false
@@ -163,7 +181,7 @@ func (r *Record) isAbout(object string) bool {
 	return slices.ContainsFunc(slices.Concat(r.Written, r.Deleted), func(text string) bool { return IsAbout(text, object) })
 }
 
-// IsAbout reports whether a tuple of a record has this object or subject, which is TYPE:ID.
+// IsAbout reports whether object, given as TYPE:ID, is the object or the subject of the tuple in text.
 func IsAbout(text, object string) bool {
 	if !strings.Contains(text, object) { // faster than parsing
 		return false
@@ -172,12 +190,15 @@ func IsAbout(text, object string) bool {
 	return err == nil && (t.Object.String() == object || t.Subject.Object().String() == object)
 }
 
-// bookmark is how far a reader has come.
+// A bookmark records how far a query has read each log. Page.Next is its encoded form.
 type bookmark struct {
-	Revision uint64            `json:"v"`
-	Index    int               `json:"i"`
-	Refused  map[string]uint64 `json:"r"`          // by node
-	Since    time.Time         `json:"s,omitzero"` // for nodes that are not in Refused
+	// Revision and Index are the position in the log of changes.
+	Revision uint64 `json:"v"`
+	Index    int    `json:"i"`
+	// Refused maps a node's ID to the position in its log of refused calls.
+	Refused map[string]uint64 `json:"r"`
+	// Since is where to start in the log of a node that is not in Refused yet.
+	Since time.Time `json:"s,omitzero"`
 
 	NewestFirst bool `json:"n,omitempty"`
 }
@@ -205,20 +226,28 @@ func parseBookmark(s string) (bookmark, error) {
 	return b, nil
 }
 
-// A cursor reads one log.
+// A cursor reads one log from its oldest record to its newest.
 type cursor struct {
-	node      string // that refused the calls; "" = changes
-	read      Reader
-	end       func(*Record) bool // the record and all behind it are not wanted
+	// node is the node whose refused calls are read. It is empty for the log of changes.
+	node string
+	read Reader
+	// end reports whether the cursor should stop before a record.
+	end func(*Record) bool
+	// isFilling reports whether gaps may still be filled from other members.
 	isFilling func() bool
 
-	at    uint64   // the next part begins after this revision
-	known bool     // everything before at was read, so there is a gap if the next part is elsewhere
-	done  position // the last one that was read
-	lines []byte   // what is left of the current part
-	head  *Record  // nil = at the end
-	size  int      // of the head's line, in bytes
-	err   error
+	// at is the position after which the next part should begin.
+	at uint64
+	// known is true if the log has been read up to at. A part that begins later then reveals a gap.
+	known bool
+	// done is the position of the last record that was consumed.
+	done position
+	// lines is the unread remainder of the current part.
+	lines []byte
+	// head is the current record, or nil at the end. size is the length of its line in bytes.
+	head *Record
+	size int
+	err  error
 }
 
 func newCursor(q *Query, node string, read Reader) *cursor {
@@ -228,18 +257,21 @@ func newCursor(q *Query, node string, read Reader) *cursor {
 	}
 }
 
-// startAt makes c read what follows a revision.
+// startAt positions c after the revision at.
 func (c *cursor) startAt(at uint64) { c.at, c.done = at, position{at, lastIndex} }
 
-// resume makes c continue at the position that it had reached.
+// resume positions c after done, the last record that an earlier page consumed.
 func (c *cursor) resume(done position) {
-	c.at, c.done, c.known = done.at, done, done.at > 0 // else nothing was read
+	c.at, c.done = done.at, done
+	// A position of 0 means that the earlier pages read nothing.
+	c.known = done.at > 0
 	if done.index != lastIndex && done.at > 0 {
-		c.at-- // the revision of done is read again
+		// The earlier page may have ended within this revision, so read the revision again.
+		c.at--
 	}
 }
 
-// skipTo moves done to a revision, never backwards.
+// skipTo advances done to the end of the revision at, unless done is already later.
 func (c *cursor) skipTo(at uint64) {
 	if p := (position{at, lastIndex}); p.isAfter(c.done) {
 		c.done = p
@@ -268,7 +300,7 @@ func refusedCursor(q *Query, from bookmark, node string, read Reader) *cursor {
 	return c
 }
 
-// next sets head to the next record, and done to the position of the last head.
+// next consumes head and replaces it with the following record, or with nil at the end.
 func (c *cursor) next(ctx context.Context) {
 	switch {
 	case c.head == nil:
@@ -277,7 +309,8 @@ func (c *cursor) next(ctx context.Context) {
 	default:
 		c.skipTo(c.head.Revision)
 	}
-	for c.head = nil; c.head == nil && c.err == nil; {
+	c.head = nil
+	for c.head == nil && c.err == nil {
 		if len(c.lines) == 0 {
 			if !c.load(ctx) {
 				return
@@ -304,11 +337,13 @@ func (c *cursor) next(ctx context.Context) {
 	}
 }
 
-// load reads the next part, and sets head if there is a gap before it.
+// load reads the next part. If there is a gap before that part, it sets head to a Gap record. It returns
+// false at the end of the log or after an error.
 func (c *cursor) load(ctx context.Context) bool {
 	c.skipTo(c.at)
 	p, err := c.read(ctx, c.at)
-	if c.err = err; err != nil || p.After == p.Until {
+	c.err = err
+	if err != nil || p.After == p.Until {
 		return false
 	}
 	gap := Record{Kind: Gap, After: c.at, Revision: p.After, Time: firstTime(p.Lines)}
@@ -320,6 +355,8 @@ func (c *cursor) load(ctx context.Context) bool {
 		gap.ID = idOf("gap", position{gap.Revision, 0})
 		c.head = &gap
 	}
-	c.at, c.known, c.lines = p.Until, true, p.Lines
+	c.at = p.Until
+	c.known = true
+	c.lines = p.Lines
 	return true
 }

@@ -16,8 +16,10 @@ type member struct {
 	dir     string
 	trail   *Trail
 	applied uint64
-	synced  uint64 // by the last snapshot
-	size    int64  // of the newest segment's file at that time
+	// synced is the revision of the last snapshot, and size is the size that the newest segment's file
+	// had at that time.
+	synced uint64
+	size   int64
 }
 
 func (m *member) apply(until uint64) {
@@ -35,7 +37,7 @@ func (m *member) snapshot() {
 	m.synced, m.size = m.applied, m.openFile()
 }
 
-// openFile returns the size of the newest segment's file, 0 = there is none.
+// openFile returns the size of the newest segment's file, or 0 if there is no such file.
 func (m *member) openFile() (size int64) {
 	files, err := filepath.Glob(filepath.Join(m.dir, "changes", "*"+openSuffix))
 	for _, f := range files {

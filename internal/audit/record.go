@@ -19,56 +19,88 @@ import (
 type Kind string
 
 const (
-	Write        Kind = "write"         // tuples, named records or the schema of a tenant
-	CreateTenant Kind = "create_tenant" // also the first tenant of a new cluster, and a restored one when it is complete
-	DeleteTenant Kind = "delete_tenant" // with all its data
-	Recover      Kind = "recover"       // the cluster was recovered from one node; later writes may be lost
-	Refused      Kind = "refused"       // calls without valid credentials or without the right to call
-	KeysFile     Kind = "keys_file"     // a node loaded its keys file; Node and Message say which, and what has changed
-	Gap          Kind = "gap"           // revisions whose records no member has
-	Replica      Kind = "copy"          // a replica started to load a tenant; the fields are those of refused calls
-	Export       Kind = "export"        // a client started to export a tenant; likewise
-	Backup       Kind = "backup"        // a backup of the cluster was started; likewise
-	Credential   Kind = "credential"    // a caller got a token or an ephemeral key of another account; likewise
+	// Write is a change to the tuples, named records or schema of a tenant.
+	Write Kind = "write"
+	// CreateTenant is the creation of a tenant. That includes the first tenant of a new cluster, and
+	// a tenant whose restore has completed.
+	CreateTenant Kind = "create_tenant"
+	// DeleteTenant is the deletion of a tenant with all its data.
+	DeleteTenant Kind = "delete_tenant"
+	// Recover is the recovery of the cluster from one node, which may have lost the latest writes.
+	Recover Kind = "recover"
+	// Refused stands for calls that lacked valid credentials or rights, or exceeded a limit.
+	Refused Kind = "refused"
+	// KeysFile means that Record.Node loaded its keys file. Record.Message says what changed.
+	KeysFile Kind = "keys_file"
+	// Gap stands for a range of revisions whose records no member has.
+	Gap Kind = "gap"
+
+	// The remaining kinds are successful calls that change nothing but expose data. Their records
+	// have the same fields as those of refused calls.
+
+	// Replica means that a client-side replica started to load a tenant.
+	Replica Kind = "copy"
+	// Export means that a client started to export a tenant.
+	Export Kind = "export"
+	// Backup means that a backup of the cluster was started.
+	Backup Kind = "backup"
+	// Credential means that a caller obtained a token or an ephemeral key of another account.
+	Credential Kind = "credential"
 )
 
 // Record is an entry of the trail. Its JSON form is what the files contain.
 type Record struct {
 	// ID is unique in the cluster, and the same on all nodes.
-	ID   string    `json:"id"`
-	Kind Kind      `json:"kind"`
-	Time time.Time `json:"time"` // of a change, the cluster's time, which never decreases
+	ID   string `json:"id"`
+	Kind Kind   `json:"kind"`
+	// Time is the cluster's time for a change, so it never decreases from one change to the next.
+	// For a call, it is the time of the node that handled the call.
+	Time time.Time `json:"time"`
 
-	Revision  uint64 `json:"revision,omitempty"` // of a change; of a gap, the last one
-	Tenant    string `json:"tenant,omitempty"`
-	Caller    string `json:"caller,omitempty"`
-	Address   string `json:"address,omitempty"` // of the client
+	// Revision is the revision of a change, or the last revision of a gap.
+	Revision uint64 `json:"revision,omitempty"`
+	Tenant   string `json:"tenant,omitempty"`
+	Caller   string `json:"caller,omitempty"`
+	// Address is the client's network address.
+	Address   string `json:"address,omitempty"`
 	RequestID string `json:"request_id,omitempty"`
 
-	Deleted []string `json:"deleted,omitempty"` // tuples that were deleted or replaced, as they were, in the form of tuple.ParseTuple; see limitContexts
-	Written []string `json:"written,omitempty"` // tuples that were created or replace one of Deleted
-	Records []string `json:"records,omitempty"` // keys of named records that were written or deleted
-	Schema  string   `json:"schema,omitempty"`  // text of the new schema
+	// Deleted holds the old form of the tuples that were deleted or replaced, in the syntax of
+	// tuple.ParseTuple. Very large caveat contexts are replaced with tuple.OmittedContext.
+	Deleted []string `json:"deleted,omitempty"`
+	// Written holds the tuples that were created, and the new form of those that were replaced.
+	Written []string `json:"written,omitempty"`
+	// Records holds the keys of the store's named records that were written or deleted.
+	Records []string `json:"records,omitempty"`
+	// Schema is the text of the new schema, if the write changed it.
+	Schema string `json:"schema,omitempty"`
 
-	// Consistency tokens of the tenant before and after the revision of a write. They are not stored:
-	// package authz sets them while they are valid.
+	// TokenBefore and TokenAfter are the tenant's consistency tokens before and after a write. They
+	// are not stored. Package authz fills them in for as long as the revisions are readable.
 	TokenBefore string `json:"token_before,omitempty"`
 	TokenAfter  string `json:"token_after,omitempty"`
 
-	// Event is what the package that made the change, or refused the call, says about
-	// it in its own format.
+	// Event holds details from the package that made the change or refused the call, in that
+	// package's own format.
 	Event []byte `json:"event,omitempty"`
 
-	// Of refused calls:
-	Incarnation uint64 `json:"incarnation,omitempty"` // of Tenant at that time; 0 = there was none, or it is unknown
+	// The fields from Incarnation to Last describe calls, not changes.
 
-	Node    string    `json:"node,omitempty"`   // that refused them
-	Method  string    `json:"method,omitempty"` // SERVICE/METHOD, or the pattern of an HTTP path
-	Code    string    `json:"code,omitempty"`   // UNAUTHENTICATED, PERMISSION_DENIED or RESOURCE_EXHAUSTED
-	Reason  string    `json:"reason,omitempty"`
-	Message string    `json:"message,omitempty"` // of the first call
-	Count   int       `json:"count,omitempty"`   // of equal calls
-	Last    time.Time `json:"last,omitzero"`     // time of the last one, if there are several
+	// Incarnation tells Tenant apart from other tenants that had the same name at other times. It is
+	// 0 if the tenant did not exist or its incarnation is unknown.
+	Incarnation uint64 `json:"incarnation,omitempty"`
+
+	// Node is the ID of the node that handled the call.
+	Node   string `json:"node,omitempty"`
+	Method string `json:"method,omitempty"` // SERVICE/METHOD, or the pattern of an HTTP path
+	Code   string `json:"code,omitempty"`   // UNAUTHENTICATED, PERMISSION_DENIED or RESOURCE_EXHAUSTED
+	Reason string `json:"reason,omitempty"`
+	// Message is the error message of the first of the merged calls.
+	Message string `json:"message,omitempty"`
+	// Count is the number of equal calls that this record stands for.
+	Count int `json:"count,omitempty"`
+	// Last is the time of the last call, if the record counts repetitions.
+	Last time.Time `json:"last,omitzero"`
 
 	// After is the last revision before a gap.
 	After uint64 `json:"after,omitempty"`
@@ -77,36 +109,39 @@ type Record struct {
 // ClusterIncarnation returns the incarnation of the cluster in which a change was made.
 func (r *Record) ClusterIncarnation() uint64 {
 	number, _, _ := strings.Cut(r.ID, "-")
-	n, _ := strconv.ParseUint(number, 10, 64) // 0 if the record is no change
+	n, _ := strconv.ParseUint(number, 10, 64) // Only the ID of a change begins with the incarnation.
 	return n
 }
 
-// position orders the records of a log: by revision, and by command within one. Refused
-// calls have their time in nanoseconds instead of a revision.
+// A position orders the records of a log. For a change, at is its revision and index numbers its
+// command within that revision. For a refused call, at is a time in Unix nanoseconds.
 type position struct {
 	at    uint64
 	index int
 }
 
-const lastIndex = 1 << 30 // behind all records of a revision
+// lastIndex is greater than the index of any record, so it marks the end of a revision.
+const lastIndex = 1 << 30
 
 func (p position) isAfter(q position) bool {
 	return p.at > q.at || p.at == q.at && p.index > q.index
 }
 
-// idOf makes a record's ID, which ends with its position. prefix makes it unique.
+// idOf returns the record ID PREFIX-AT-INDEX. The prefix makes the ID unique within the cluster.
 func idOf(prefix string, p position) string {
 	return prefix + "-" + strconv.FormatUint(p.at, 10) + "-" + strconv.Itoa(p.index)
 }
 
-// A line of a log begins with the record's ID, so that its position can be read without
-// decoding it. Lines without a record say up to which revision the log is complete.
+// The line of a record begins with lineStart and the record's ID, so that its position can be read
+// without decoding the JSON. A line that begins with untilStart holds no record. It marks the revision
+// up to which the log is complete.
 const (
 	lineStart  = `{"id":"`
 	untilStart = `{"until":`
 )
 
-// positionOf returns the position of the first of some lines, and whether it holds a record.
+// positionOf returns the position of a line, and whether the line holds a record or only a marker.
+// Any further lines in the argument are ignored.
 func positionOf(line []byte) (p position, isRecord bool, err error) {
 	if rest, ok := bytes.CutPrefix(line, []byte(untilStart)); ok {
 		number, _, _ := bytes.Cut(rest, []byte{'}'})
@@ -140,8 +175,8 @@ func appendLine(dst []byte, r *Record) []byte {
 	return append(append(dst, text...), '\n')
 }
 
-// appendChange appends the line of a command's effect, or nothing if that changes no data.
-// It writes the JSON of a Record, faster than encoding/json.
+// appendChange appends the line that records a command's effect, or nothing if the command changed no
+// data. It writes the JSON form of a Record by hand, because encoding/json is too slow for this path.
 func appendChange(dst []byte, e *store.Effect) []byte {
 	kind, c := kindOf(e), e.Command
 	if kind == "" {
@@ -189,11 +224,12 @@ func kindOf(e *store.Effect) Kind {
 	return ""
 }
 
-// maxDeletedContexts limits the contexts of a record's deleted tuples, in bytes of its line. The size of a
-// command does not: it names only their keys.
+// maxDeletedContexts limits the total size of the caveat contexts in a record's deleted tuples, in
+// bytes of JSON. The limit on commands does not bound them, because a deletion names only tuple keys.
 const maxDeletedContexts = 4 << 20
 
-// limitContexts returns tuples, or a copy with tuple.OmittedContext if their contexts are too large.
+// limitContexts returns tuples unchanged if their contexts fit into maxDeletedContexts. Otherwise it
+// returns a copy in which long contexts are replaced with tuple.OmittedContext.
 func limitContexts(tuples []tuple.Tuple) []tuple.Tuple {
 	var text []byte
 	size := 0
@@ -215,7 +251,8 @@ func limitContexts(tuples []tuple.Tuple) []tuple.Tuple {
 	return tuples
 }
 
-// appendTuples appends a list of tuples, sorted if their order may differ between nodes.
+// appendTuples appends tuples as a JSON array, after name, which includes the opening bracket. If sorted
+// is set, it first sorts tuples in place, for lists whose order could differ between nodes.
 func appendTuples(dst []byte, name string, tuples []tuple.Tuple, sorted bool) []byte {
 	if len(tuples) == 0 {
 		return dst
@@ -237,8 +274,9 @@ func appendTuples(dst []byte, name string, tuples []tuple.Tuple, sorted bool) []
 	return dst
 }
 
-// appendRecords appends the keys of records. Values may be secret, except the text of a
-// schema. Reserved tenants have no such text: their schema is generated.
+// appendRecords appends the keys of the named records that a command updates. It omits their values,
+// which may be secret, except for the text of a schema. The schema of a reserved tenant is omitted
+// too, because it is generated.
 func appendRecords(dst []byte, records []store.RecordUpdate, isReserved bool) []byte {
 	if len(records) == 0 {
 		return dst
@@ -256,13 +294,14 @@ func appendRecords(dst []byte, records []store.RecordUpdate, isReserved bool) []
 	return dst
 }
 
+// appendText appends s as a JSON string.
 func appendText(dst []byte, s string) []byte {
 	dst = append(dst, '"')
 	start := len(dst)
 	return append(escapeFrom(append(dst, s...), start), '"')
 }
 
-// escapeFrom escapes what b has from start on, for a JSON string.
+// escapeFrom escapes b[start:] for use inside a JSON string and returns the updated slice.
 func escapeFrom(b []byte, start int) []byte {
 	plain := true
 	for _, c := range b[start:] {

@@ -8,28 +8,40 @@ import (
 )
 
 const (
-	mergeWindow = time.Minute // equal refusals within this time become one record
-	maxRefusals = 1000        // different ones of anonymous callers within this time; the others are one record
-	maxNamed    = 10_000      // the same for callers with a name
-	maxOfClient = 250         // those of one name, or without a name of one address; its others are one record
+	// mergeWindow is the period within which repetitions of a refusal are merged into one record.
+	mergeWindow = time.Minute
+
+	// The following constants limit the distinct refusals that are recorded per mergeWindow. Refusals
+	// beyond a limit are only counted, in a summary record.
+
+	// maxAnonymous is the limit for all anonymous callers together.
+	maxAnonymous = 1000
+	// maxNamed is the limit for all authenticated callers together.
+	maxNamed = 10_000
+	// maxPerSender is the limit for one sender.
+	maxPerSender = 250
 )
 
 // Anonymous is the caller of requests without valid credentials.
 const Anonymous = "anonymous"
 
-// Refusal is a refused call, or another call that is recorded like one.
+// A Refusal describes a refused call. Calls that are audited although they succeed, such as exports,
+// use this type too, with another Kind.
 type Refusal struct {
 	Call
-	Kind        Kind   // "" = Refused
-	Incarnation uint64 // of Tenant; 0 = there is none
+	// Kind is the kind of the record. The default is Refused.
+	Kind Kind
+	// Incarnation is the incarnation of the call's tenant, or 0 if that tenant does not exist.
+	Incarnation uint64
 	Address     string
 	Method      string // SERVICE/METHOD, or the pattern of an HTTP path
 	Code        string // UNAUTHENTICATED, PERMISSION_DENIED or RESOURCE_EXHAUSTED
 	Reason      string
-	Message     string // may differ between equal refusals
+	// Message is the error message. Refusals that differ only in their messages are merged.
+	Message string
 }
 
-// refusalKey tells refusals apart.
+// A refusalKey holds the fields that must be equal for two refusals to be merged.
 type refusalKey struct {
 	kind                                                 Kind
 	incarnation                                          uint64
@@ -37,10 +49,14 @@ type refusalKey struct {
 }
 
 func (c *Refusal) key() refusalKey {
-	return refusalKey{c.Kind, c.Incarnation, c.Caller, c.Tenant, string(c.Event), c.Address, c.Method, c.Code, c.Reason}
+	return refusalKey{
+		kind: c.Kind, incarnation: c.Incarnation, caller: c.Caller, tenant: c.Tenant, event: string(c.Event),
+		address: c.Address, method: c.Method, code: c.Code, reason: c.Reason,
+	}
 }
 
-// A sender has a limit of different refusals: a caller with a name, or the address of anonymous ones.
+// A sender identifies the source of refused calls for the per-sender limit. An authenticated caller
+// is identified by its name, and an anonymous caller by its address.
 type sender struct{ name, address string }
 
 func (c *Refusal) sender() sender {
@@ -50,18 +66,26 @@ func (c *Refusal) sender() sender {
 	return sender{name: c.Caller}
 }
 
-// refusals counts refused calls. The first of its kind is recorded at once, and the number of
-// those that follow within a minute at its end.
+// refusals records refused calls and merges repetitions. The first occurrence of a refusal is recorded
+// at once. Repetitions are counted, and get a single record when the current mergeWindow ends.
 type refusals struct {
 	node string
 	log  *log
 
-	mu               sync.Mutex
-	since            map[refusalKey]*Record // guarded by mu; those that follow a recorded one
-	of               map[sender]int         // guarded by mu; number of refused calls in since
-	named, anonymous int                    // guarded by mu; the same for all senders with and without a name
-	anonymousBytes   int64                  // guarded by mu; bytes of anonymous refusals that count against maxAnonymousBytes
-	last             uint64                 // guarded by mu; position of the last record
+	// mu guards the fields below.
+	mu sync.Mutex
+	// repeats has an entry for each refusal that was recorded in the current window. The entry counts
+	// the repetitions.
+	since map[refusalKey]*Record
+	// bySender counts the distinct refusals of each sender in the current window.
+	of map[sender]int
+	// named and anonymous count the distinct refusals of all authenticated and all anonymous callers
+	// in the current window.
+	named, anonymous int
+	// anonymousBytes estimates how much of maxAnonymousBytes has been used. It decays over time.
+	anonymousBytes int64
+	// last is the position of the last record that was written.
+	last uint64
 }
 
 const (
@@ -85,13 +109,15 @@ func (r *refusals) add(c *Refusal) {
 	now := r.log.Now().UTC()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// Other kinds are of callers with rights, whom refused calls must not hide.
-	if c.Kind = cmp.Or(c.Kind, Refused); c.Kind == Refused && r.since[c.key()] == nil {
+	c.Kind = cmp.Or(c.Kind, Refused)
+	// The limits do not apply to other kinds, so that a flood of refusals cannot hide an export.
+	if c.Kind == Refused && r.since[c.key()] == nil {
 		c = r.limit(c)
 	}
 	key := c.key()
 	if repeated := r.since[key]; repeated != nil {
-		if repeated.Count++; repeated.Count == 1 {
+		repeated.Count++
+		if repeated.Count == 1 {
 			repeated.Time = now
 		}
 		repeated.Last = now
@@ -106,36 +132,39 @@ func (r *refusals) add(c *Refusal) {
 	r.since[key] = &record
 }
 
-// limit counts a new refusal and returns it, or above a limit the one that counts all others.
-// Anonymous callers have their own limits, so they cannot hide callers with a name. r.mu is held.
+// limit counts a new distinct refusal against the limits. It returns c if c is within them, and
+// otherwise a summary refusal to count in its place. Anonymous callers have separate limits, so they
+// cannot hide the refusals of authenticated callers. r.mu must be held.
 func (r *refusals) limit(c *Refusal) *Refusal {
 	from := c.sender()
 	others := &Refusal{Kind: Refused, Code: c.Code, Reason: summaryReason, Message: "more calls than can be recorded one by one"}
 	switch {
-	case from.name != "" && r.named >= maxNamed, from.name == "" && (r.anonymous >= maxRefusals || r.anonymousBytes >= r.maxAnonymousBytes()):
+	case from.name != "" && r.named >= maxNamed, from.name == "" && (r.anonymous >= maxAnonymous || r.anonymousBytes >= r.maxAnonymousBytes()):
 		return others
-	case r.of[from] >= maxOfClient:
+	case r.of[from] >= maxPerSender:
 		others.Caller, others.Address = from.name, from.address
 		return others
 	case from.name != "":
 		r.named++
 	default:
 		r.anonymous++
-		r.anonymousBytes += int64(2 * (recordBytes + len(c.Event) + len(c.Message))) // with the record of its repetitions
+		// Count two records: this one, and the one for its repetitions.
+		r.anonymousBytes += int64(2 * (recordBytes + len(c.Event) + len(c.Message)))
 	}
 	r.of[from]++
 	return c
 }
 
-// recordBytes estimates a line without its event and message.
+// recordBytes is the estimated size of a record's line, not counting its event and message.
 const recordBytes = 300
 
-// maxAnonymousBytes is a quarter of the log. Anonymous callers may write that much at once, and as much again in
-// the time for which records are kept, so they cannot make the log delete the records of others.
+// maxAnonymousBytes returns the space that anonymous callers may use in a burst, which is a quarter of
+// the log. The allowance refills once per retention period. Anonymous callers therefore cannot fill the
+// log and push out the records of other callers.
 func (r *refusals) maxAnonymousBytes() int64 { return r.log.Size / 4 }
 
-// write appends a record. Its position is the time of writing, or later, since positions
-// are unique and ascend.
+// write appends record to the log. Its position is the current time, increased if necessary so that
+// positions strictly ascend. r.mu must be held.
 func (r *refusals) write(record Record) {
 	r.last = max(r.last+1, uint64(r.log.Now().UnixNano()))
 	p := position{at: r.last}
@@ -144,7 +173,7 @@ func (r *refusals) write(record Record) {
 	r.log.complete(p.at)
 }
 
-// flush records how many refusals have followed the recorded ones.
+// flush ends the current mergeWindow. It records the repetitions that were counted and resets the limits.
 func (r *refusals) flush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -153,7 +182,10 @@ func (r *refusals) flush() {
 			r.write(*repeated)
 		}
 	}
-	r.since, r.of, r.named, r.anonymous = map[refusalKey]*Record{}, map[sender]int{}, 0, 0
+	r.since = map[refusalKey]*Record{}
+	r.of = map[sender]int{}
+	r.named, r.anonymous = 0, 0
+	// Refill this window's share of the allowance for anonymous callers.
 	r.anonymousBytes = max(r.anonymousBytes-r.maxAnonymousBytes()/max(int64(r.log.Keep/mergeWindow), 1), 0)
 }
 

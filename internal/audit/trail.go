@@ -1,5 +1,5 @@
-// Package audit keeps the audit trail of a node: what the cluster has changed, and which
-// calls the node has refused. See DESIGN.md.
+// Package audit keeps a node's audit trail, which records the changes that the cluster has made and
+// the calls that the node has refused. See DESIGN.md.
 package audit
 
 import (
@@ -16,10 +16,15 @@ import (
 
 // Options configures a Trail. Zero fields mean defaults.
 type Options struct {
-	Node     string        // its ID
-	Keep     time.Duration // how long records are kept; 90 days
-	Size     int64         // bytes of all files; the oldest records are deleted first; 4 GiB
-	ReadOnly bool          // the node is not running
+	// Node is the ID of the node.
+	Node string
+	// Keep is how long records are kept. The default is 90 days.
+	Keep time.Duration
+	// Size limits the total size of the files, in bytes. The oldest records are deleted first. The
+	// default is 4 GiB.
+	Size int64
+	// ReadOnly opens the trail of a stopped node without changing any file.
+	ReadOnly bool
 	Now      func() time.Time
 	Log      *slog.Logger
 }
@@ -45,20 +50,28 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Trail is the audit trail of one node. Changes come from the commands that the state
-// machine has accepted, so all nodes have the same. Refused calls are only on the node that
-// refused them. All methods may be called from any goroutine. A nil Trail records nothing.
+// A Trail is the audit trail of one node. Changes come from the commands that the replicated state
+// machine has accepted, so all nodes have the same records of them. A refused call is recorded only
+// on the node that refused it.
+//
+// A Trail is safe for concurrent use, except where a method says otherwise. Refused, KeysChanged,
+// Applied, Restored and Sync do nothing on a nil Trail.
 type Trail struct {
 	node     string
 	changes  *log
 	refused  *log
 	refusals refusals
-	applied  uint64 // see AppliedAtOpen
+	// applied is the result of AppliedAtOpen.
+	applied uint64
 
-	line     []byte        // used by Changed only
-	now      atomic.Int64  // the cluster's time, Unix nanoseconds; 0 = not known yet
-	missing  atomic.Bool   // changes are missing that other members may have
-	gapFound chan struct{} // capacity 1; see Lacking
+	// line is a buffer that Changed reuses.
+	line []byte
+	// now is the cluster's time in Unix nanoseconds, or 0 while that is unknown.
+	now atomic.Int64
+	// missing is true from the discovery of a gap until Fill has had an answer from another member.
+	missing atomic.Bool
+	// gapFound is the channel that GapFound returns. Its capacity is 1.
+	gapFound chan struct{}
 
 	stop chan struct{}
 	done sync.WaitGroup
@@ -68,7 +81,7 @@ type Trail struct {
 func Open(dir string, o Options) (*Trail, error) {
 	o = o.withDefaults()
 	t := &Trail{node: o.Node, gapFound: make(chan struct{}, 1), stop: make(chan struct{})}
-	// Refused calls must not displace changes, no matter how many there are.
+	// The two logs have separate size limits, so that refused calls can never displace changes.
 	ofChanges, ofRefused := o, o
 	ofRefused.Size = o.Size / 8
 	ofChanges.Size -= ofRefused.Size
@@ -86,7 +99,8 @@ func Open(dir string, o Options) (*Trail, error) {
 		}
 	}
 	t.refusals = refusals{node: o.Node, log: t.refused, last: t.refused.last.at, since: map[refusalKey]*Record{}, of: map[sender]int{}}
-	t.refused.complete(t.refusals.last) // a crash may have come before the log said so
+	// A crash may have lost the marker that completes the last record.
+	t.refused.complete(t.refusals.last)
 	if len(t.changes.gaps()) > 0 && !o.ReadOnly {
 		t.reportGap()
 	}
@@ -111,8 +125,8 @@ func (t *Trail) Close() error {
 	return nil
 }
 
-// Changed records what a command has changed. It is for store.Store.OnEffect: only one goroutine
-// may call it at a time.
+// Changed records the effect of a command. It is the callback for store.Store.OnEffect. Calls must
+// not be concurrent.
 func (t *Trail) Changed(e *store.Effect) {
 	t.line = appendChange(t.line[:0], e)
 	if len(t.line) > 0 {
@@ -123,9 +137,9 @@ func (t *Trail) Changed(e *store.Effect) {
 	}
 }
 
-// Applied says that all commands up to a revision have been passed to Changed, and what the
-// cluster's time is, in Unix nanoseconds. It decides which records are too old: the node's clock
-// may be wrong, and must not delete the trail.
+// Applied tells the trail that all commands up to revision have been passed to Changed. now is the
+// cluster's time in Unix nanoseconds. The trail uses it instead of the local clock to expire records,
+// so that a wrong clock cannot delete them.
 func (t *Trail) Applied(revision uint64, now int64) {
 	if t != nil {
 		t.changes.complete(revision)
@@ -133,8 +147,8 @@ func (t *Trail) Applied(revision uint64, now int64) {
 	}
 }
 
-// AppliedAtOpen returns the newest revision that the files showed to be applied when the trail was
-// opened. After a crash, the revisions of the last second may be missing. It is 0 for a nil Trail.
+// AppliedAtOpen returns the newest revision that was in the trail's files when they were opened. After
+// a crash, that can be about a second behind what the node had applied. It returns 0 for a nil Trail.
 func (t *Trail) AppliedAtOpen() uint64 {
 	if t == nil {
 		return 0
@@ -142,8 +156,8 @@ func (t *Trail) AppliedAtOpen() uint64 {
 	return t.applied
 }
 
-// Restored says that the state was replaced by a snapshot at a revision. The changes up to
-// there are missing unless the trail has them.
+// Restored tells the trail that the node's state was replaced with a Raft snapshot taken at revision.
+// Any earlier changes that the trail has not seen become a gap.
 func (t *Trail) Restored(revision uint64) {
 	if t != nil && t.changes.skip(revision) {
 		t.reportGap()
@@ -155,8 +169,7 @@ func (t *Trail) reportGap() {
 	notify(t.gapFound)
 }
 
-// Gaps returns the number of places where changes are missing. Fill closes those that another
-// member can fill. A nil Trail has none.
+// Gaps returns the number of ranges of revisions whose changes are missing. It returns 0 for a nil Trail.
 func (t *Trail) Gaps() int {
 	if t == nil {
 		return 0
@@ -164,11 +177,11 @@ func (t *Trail) Gaps() int {
 	return len(t.changes.gaps())
 }
 
-// GapFound receives a value whenever Fill should be called.
+// GapFound returns a channel that receives a value when a gap is found. The receiver should call Fill.
 func (t *Trail) GapFound() <-chan struct{} { return t.gapFound }
 
-// Sync makes all changes durable that were recorded before the call. Raft's log must not be
-// compacted before, since it is what missing changes are recorded from after a crash.
+// Sync makes all changes that were recorded before the call durable. It must be called before the
+// Raft log is compacted, because unsynced changes are rebuilt from that log after a crash.
 func (t *Trail) Sync() error {
 	if t == nil {
 		return nil

@@ -35,7 +35,7 @@ func closed(t *testing.T, trail *Trail) {
 	}
 }
 
-// write records one command at a revision, at the time of as many seconds.
+// write records one command at each revision. Its time is the revision, taken as Unix seconds.
 func write(t *testing.T, trail *Trail, revisions ...uint64) {
 	t.Helper()
 	for _, rev := range revisions {
@@ -71,7 +71,8 @@ func read(t *testing.T, trail *Trail, q Query, others map[string]Reader) string 
 				out = append(out, fmt.Sprint(r.Revision))
 			}
 		}
-		if q.From = page.Next; page.End {
+		q.From = page.Next
+		if page.End {
 			return strings.Join(out, " ")
 		}
 	}
@@ -145,14 +146,14 @@ func TestTrail_SurvivesACrash(t *testing.T) {
 	}
 	trail = open(t, dir, Options{})
 	defer closed(t, trail)
-	write(t, trail, 2, 3, 4) // Raft's log, again
+	write(t, trail, 2, 3, 4) // The Raft log is replayed.
 	if got := read(t, trail, Query{}, nil); got != "1 2 3 4" {
 		t.Error(got)
 	}
 }
 
-// A crash may cut a revision with several commands. If a snapshot then skips it, all of them are
-// fetched.
+// A crash may lose some of the commands of a revision. If a snapshot then skips that revision, all of
+// its commands are fetched from another member.
 func TestTrail_FetchesAllOfARevisionThatACrashHasCut(t *testing.T) {
 	whole, dir := open(t, t.TempDir(), Options{}), t.TempDir()
 	defer closed(t, whole)
@@ -176,7 +177,7 @@ func TestTrail_FetchesAllOfARevisionThatACrashHasCut(t *testing.T) {
 	}
 }
 
-// The JSON that is written by hand is what encoding/json writes.
+// The hand-written JSON encoder produces the same output as encoding/json.
 func TestRecord_IsJSON(t *testing.T) {
 	old, err := tuple.ParseTuple(`doc:"1"#viewer@user:ännchen[ip:{"a":"\\<"}][expiration:2030-01-01T00:00:00Z]`)
 	if err != nil {
@@ -195,7 +196,8 @@ func TestRecord_IsJSON(t *testing.T) {
 	}
 	want := Record{
 		ID: "1-7-2", Kind: Write, Time: time.Unix(0, 1e18+1).UTC(), Revision: 7, Tenant: "default", Caller: "o\"ps", Address: "::1", RequestID: "x",
-		Deleted: []string{old.String(), old.String()}, Written: []string{old.String()}, Records: []string{"secret", "schema"}, Schema: "type a\n", Event: []byte("{}"),
+		Deleted: []string{old.String(), old.String()}, Written: []string{old.String()},
+		Records: []string{"secret", "schema"}, Schema: "type a\n", Event: []byte("{}"),
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
@@ -287,7 +289,7 @@ func TestTrail_DeletesTheOldestSegments(t *testing.T) {
 func TestTrail_CountsRepeatedRefusals(t *testing.T) {
 	trail := open(t, t.TempDir(), Options{})
 	defer closed(t, trail)
-	for i := range 3 * maxRefusals {
+	for i := range 3 * maxAnonymous {
 		trail.Refused(Refusal{Reason: "SAME"})
 		trail.Refused(Refusal{Reason: "OTHER", Address: fmt.Sprint(i)})
 	}
@@ -303,11 +305,12 @@ func TestTrail_CountsRepeatedRefusals(t *testing.T) {
 			records++
 			counts[r.Reason] += r.Count
 		}
-		if q.From = page.Next; page.End {
+		q.From = page.Next
+		if page.End {
 			break
 		}
 	}
-	if records > maxRefusals+5 || counts["SAME"] != 3*maxRefusals || counts["OTHER"]+counts["OTHERS"] != 3*maxRefusals {
+	if records > maxAnonymous+5 || counts["SAME"] != 3*maxAnonymous || counts["OTHER"]+counts["OTHERS"] != 3*maxAnonymous {
 		t.Errorf("%d records: %v", records, counts)
 	}
 }
@@ -316,11 +319,11 @@ func TestTrail_CountsRepeatedRefusals(t *testing.T) {
 func TestTrail_AClientCannotHideRefusedCallsOfOthers(t *testing.T) {
 	trail := open(t, t.TempDir(), Options{})
 	defer closed(t, trail)
-	for i := range 2 * maxRefusals {
+	for i := range 2 * maxAnonymous {
 		trail.Refused(Refusal{Call: Call{Event: fmt.Append(nil, i)}, Address: "192.0.2.1", Code: "UNAUTHENTICATED", Reason: "INVALID_TOKEN"})
 	}
 	trail.Refused(Refusal{Address: "192.0.2.2", Code: "PERMISSION_DENIED", Reason: "NOT_REGISTRAR"})
-	want := strings.Repeat("INVALID_TOKEN×1 ", maxOfClient) + "OTHERS×1 NOT_REGISTRAR×1"
+	want := strings.Repeat("INVALID_TOKEN×1 ", maxPerSender) + "OTHERS×1 NOT_REGISTRAR×1"
 	if got := read(t, trail, Query{}, nil); got != want {
 		t.Error(got)
 	}
@@ -329,7 +332,7 @@ func TestTrail_AClientCannotHideRefusedCallsOfOthers(t *testing.T) {
 func TestTrail_OthersCannotHideTheRefusalOfANamedCaller(t *testing.T) {
 	for _, other := range []string{Anonymous, "mallory"} {
 		trail := open(t, t.TempDir(), Options{})
-		for i := range 2 * maxRefusals {
+		for i := range 2 * maxAnonymous {
 			trail.Refused(Refusal{Call: Call{Caller: other, Event: fmt.Append(nil, i)}, Address: fmt.Sprint("192.0.2.", i%7), Reason: "FLOOD"})
 		}
 		trail.Refused(Refusal{Call: Call{Caller: "billing"}, Address: "192.0.2.1", Reason: "MISSING_SCOPE"}) // behind the same proxy
@@ -345,7 +348,7 @@ func TestTrail_AnonymousCallersCannotFillTheLog(t *testing.T) {
 	trail := open(t, t.TempDir(), Options{Size: size})
 	defer closed(t, trail)
 	for minute := range 30 {
-		for i := range maxRefusals {
+		for i := range maxAnonymous {
 			trail.Refused(Refusal{Call: Call{Event: fmt.Append(nil, minute)}, Address: fmt.Sprint(i), Reason: "FLOOD"})
 		}
 		trail.refusals.flush()
@@ -366,11 +369,11 @@ func TestTrail_AnonymousCallersCannotFillTheLog(t *testing.T) {
 	}
 }
 
-// A client that has made many refused calls can still not copy a tenant without its name in the trail.
+// A client cannot hide that it replicates a tenant by first exhausting the limit on refused calls.
 func TestTrail_AClientCannotHideItsReplicas(t *testing.T) {
 	trail := open(t, t.TempDir(), Options{})
 	defer closed(t, trail)
-	for i := range 2 * maxRefusals {
+	for i := range 2 * maxAnonymous {
 		trail.Refused(Refusal{Call: Call{Event: fmt.Append(nil, i)}, Address: fmt.Sprint("192.0.2.", i%10), Code: "PERMISSION_DENIED"})
 	}
 	trail.Refused(Refusal{Kind: Replica, Call: Call{Caller: "eve", Tenant: "shop"}, Address: "192.0.2.1"})

@@ -12,9 +12,12 @@ import (
 // ErrGap says that the trail lacks the records of some revisions.
 var ErrGap = errors.New("the audit trail does not have them")
 
-// Writes returns the writes of a tenant at the revisions in (after, next], oldest first, where next is
-// greater than after and at most until. until must have been applied. If the revisions that follow after are
-// missing, the error is ErrGap, or ErrFilling while other members may still supply them.
+// Writes returns the next batch of a tenant's writes after the revision after, oldest first. The batch
+// covers the revisions in (after, next], where after < next <= until. The store must already have
+// applied the revision until.
+//
+// If the revisions that directly follow after are missing, Writes returns ErrGap, or ErrFilling while
+// other members may still supply them.
 func (t *Trail) Writes(ctx context.Context, tenant string, after, until uint64) (records []Record, next uint64, err error) {
 	if err := t.changes.await(ctx, until); err != nil {
 		return nil, 0, err
@@ -28,7 +31,9 @@ func (t *Trail) Writes(ctx context.Context, tenant string, after, until uint64) 
 	case isMissing:
 		return nil, 0, ErrGap
 	}
-	if !hasRecord(p.Lines) { // Fill covers the revisions before the beginning of the trail with such a part
+	// Fill covers the revisions before the beginning of the trail with an empty segment. Such a segment
+	// does not prove that nothing was written.
+	if !hasRecord(p.Lines) {
 		if hasStarted, err := t.changes.hasRecordUpTo(after); err != nil || !hasStarted {
 			return nil, 0, cmp.Or(err, ErrGap)
 		}

@@ -12,10 +12,14 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Written finds the changes that wrote tuples as an incarnation of a tenant has them at a revision. It
-// searches the changes back to since, until it has found all, or shouldContinue returns false, or records are
-// missing. A tuple whose record is nil was written before that time, or at an unknown one if since is zero.
-func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool) (found []*Record, since time.Time, err error) {
+// Written finds the change that last wrote each of tuples, at or before revision, in the given
+// incarnation of tenant. found is parallel to tuples.
+//
+// The search goes from newer to older changes. It stops when it has found all tuples, reaches a gap or
+// the beginning of the trail, or shouldContinue returns false. since is the time back to which it has
+// searched. If found[i] is nil, tuples[i] was written before since, or at an unknown time if since is zero.
+func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple,
+	shouldContinue func() bool) (found []*Record, since time.Time, err error) {
 	if err := t.changes.await(ctx, revision); err != nil {
 		return nil, since, err
 	}
@@ -47,9 +51,8 @@ func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revisio
 	return found, since, nil
 }
 
-// lastWrite returns the last record that has written a tuple, nil if there is none. It decodes only
-// lines that contain the tuple's text. Before its incarnation, a restored tenant had another name, and
-// its name may have been that of a deleted tenant.
+// lastWrite returns the last record in lines that wrote the tuple with the given text, or nil if there
+// is none. To save time, it decodes only the lines that contain the text.
 func lastWrite(lines []byte, tenant string, incarnation uint64, text string) (*Record, error) {
 	quoted := appendText(nil, text)
 	if !bytes.Contains(lines, quoted) { // faster than LastIndex
@@ -60,11 +63,14 @@ func lastWrite(lines []byte, tenant string, incarnation uint64, text string) (*R
 		if at < 0 {
 			return nil, nil
 		}
-		start, end := bytes.LastIndexByte(lines[:at], '\n')+1, at+bytes.IndexByte(lines[at:], '\n')
+		start := bytes.LastIndexByte(lines[:at], '\n') + 1
+		end := at + bytes.IndexByte(lines[at:], '\n')
 		r := &Record{}
 		if err := json.Unmarshal(lines[start:end], r); err != nil {
 			return nil, fmt.Errorf("read the audit trail: %w", err)
 		}
+		// A tenant's incarnation is the revision that created it. Earlier records belong to the tenant only
+		// if they come from its restore, under a temporary name. The plain name was then another tenant's.
 		name := tenant
 		if r.Revision < incarnation {
 			name = store.RestoringPrefix + tenant

@@ -11,7 +11,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-const day = 24 * 3600 // revisions; a segment has at most a day
+// day is the number of revisions in a day, at one per second. A segment spans at most a day.
+const day = 24 * 3600
 
 // change records a command that deletes and writes tuples.
 func change(t *testing.T, trail *Trail, revision uint64, tenant, caller string, deleted, written []tuple.Tuple) {
@@ -74,7 +75,8 @@ func TestWritten_IsTheLastWriteBeforeTheRevision(t *testing.T) {
 			t.Errorf("got %s, want %s", c.got, c.want)
 		}
 	}
-	trail.Restored(7 * day) // what is before may have been written again in the gap
+	// A tuple that was written before the gap may have been written again within it.
+	trail.Restored(7 * day)
 	if got, want := find(7*day, 100, b), "? since ?"; got != want {
 		t.Errorf("right after a gap: got %s, want %s", got, want)
 	}

@@ -6,11 +6,11 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// maxSegment bounds the memory for reading a segment. One revision can exceed segmentBytes; the
-// proposer keeps it below this limit.
+// maxSegment limits the decompressed size of a segment, in bytes. A segment can exceed segmentBytes,
+// because a revision is never split. Package cluster keeps each revision's records below this limit.
 const maxSegment = 1 << 30
 
-// Compress compresses lines for a file or another node.
+// Compress compresses lines with zstd, for storing them or sending them to another node.
 func Compress(lines []byte) []byte {
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 	if err != nil {

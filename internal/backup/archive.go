@@ -18,9 +18,10 @@ import (
 type Options struct {
 	// Identities decrypt archives; see ReadIdentities.
 	Identities []age.Identity
-	// Endpoint is the URL of an S3 server. "" = AWS_ENDPOINT_URL, or else that of AWS.
+	// Endpoint is the URL of the S3 server. The default comes from AWS_ENDPOINT_URL_S3 or
+	// AWS_ENDPOINT_URL. If neither is set, AWS itself is used.
 	Endpoint string
-	// Timeout is how long an S3 server may be silent. Default one minute.
+	// Timeout is how long the S3 server may be silent before a request fails. The default is one minute.
 	Timeout time.Duration
 }
 
@@ -38,12 +39,13 @@ func ReadIdentities(file string) ([]age.Identity, error) {
 	return ids, nil
 }
 
-// ParseRecipients reads age recipients, such as age1..., for NewWriter.
+// ParseRecipients parses age recipients, the public keys ("age1...") for which NewWriter encrypts.
 func ParseRecipients(texts []string) ([]age.Recipient, error) {
 	var out []age.Recipient
 	for _, text := range texts {
 		r, err := age.ParseRecipients(strings.NewReader(text))
-		if strings.Contains(strings.ToUpper(text), "AGE-SECRET-KEY-") { // not quoted, because errors are logged
+		// The error must not quote a secret key, because errors are logged.
+		if strings.Contains(strings.ToUpper(text), "AGE-SECRET-KEY-") {
 			return nil, errors.New("this is an age identity, which is secret and decrypts the archives: use its recipient, age1..., which \"age-keygen -y FILE\" prints")
 		}
 		if err != nil {
@@ -54,7 +56,7 @@ func ParseRecipients(texts []string) ([]age.Recipient, error) {
 	return out, nil
 }
 
-// An Archive is an undamaged archive in a file or bucket.
+// An Archive is a backup, in a file or bucket, whose checksum has been verified.
 type Archive struct {
 	Manifest Manifest
 	storage  Storage
@@ -62,9 +64,9 @@ type Archive struct {
 	options  Options
 }
 
-// Open opens the archive at location, a file or s3://BUCKET/NAME, and verifies all of it. If it
-// is damaged, the error is ErrDamaged. It refuses archives of another format or a higher feature
-// level. ctx also applies to later reads.
+// Open opens the archive at location, which is a file or s3://BUCKET/NAME, and reads all of it to verify
+// its checksum. If the archive is damaged, the error wraps ErrDamaged. Open also refuses an archive that
+// has another format or needs a higher feature level than this version supports.
 func Open(ctx context.Context, location string, o Options) (*Archive, error) {
 	dir, name := Split(location)
 	storage, err := OpenStorage(dir, o)
@@ -79,7 +81,7 @@ func Open(ctx context.Context, location string, o Options) (*Archive, error) {
 	return a, err
 }
 
-// openIn opens and verifies an archive in a place.
+// openIn opens and verifies the archive with the given name in a Storage.
 func openIn(ctx context.Context, p Storage, name string, o Options) (*Archive, error) {
 	a := &Archive{storage: p, name: name, options: o}
 	r, err := a.read(ctx)
@@ -94,9 +96,9 @@ func openIn(ctx context.Context, p Storage, name string, o Options) (*Archive, e
 	return a, nil
 }
 
-// Snapshot reads the snapshot, for store.Restore. It verifies the archive again, because it may
-// have changed since Open, so use the data only if the last error is io.EOF. It returns
-// ErrEncrypted if an identity is missing.
+// Snapshot returns a reader for the store snapshot in the archive. The reader verifies the archive
+// again, because it may have changed since Open. Use the data only if reading ends with io.EOF.
+// The error wraps ErrEncrypted if the archive is encrypted and Options has no identity.
 func (a *Archive) Snapshot(ctx context.Context) (io.ReadCloser, error) {
 	r, err := a.read(ctx)
 	if err != nil {
@@ -148,7 +150,7 @@ func (a *Archive) read(ctx context.Context) (*file, error) {
 		in.Close()
 		return nil, a.wrapError(err)
 	}
-	return &file{r, in}, nil
+	return &file{Reader: r, Closer: in}, nil
 }
 
 func (a *Archive) wrapError(err error) error {

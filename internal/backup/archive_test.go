@@ -31,7 +31,8 @@ func example(t testing.TB) (*store.Store, Manifest) {
 			}
 		}
 	}
-	return s, Manifest{Cluster: "c1", Incarnation: 1, Revision: 2, Time: time.Unix(1e9, 0).UTC(), Level: store.FeatureLevel, Version: "v1", Tuples: map[string]int64{"shop": 0}}
+	return s, Manifest{Cluster: "c1", Incarnation: 1, Revision: 2, Time: time.Unix(1e9, 0).UTC(),
+		Level: store.FeatureLevel, Version: "v1", Tuples: map[string]int64{"shop": 0}}
 }
 
 // archived returns an archive of the example.
@@ -120,7 +121,7 @@ func TestArchive_EncryptedNeedsAnIdentity(t *testing.T) {
 	}
 }
 
-// Every flipped bit, every truncation and anything added is refused before the archive is open.
+// Open refuses an archive with any flipped bit, any truncation or any appended data.
 func TestArchive_RefusesEveryChange(t *testing.T) {
 	id := identity(t)
 	for name, data := range map[string][]byte{"plain": archived(t), "encrypted": archived(t, id.Recipient())} {

@@ -19,11 +19,12 @@ import (
 )
 
 const (
-	// partSize is the size of an upload's parts, one of which is in memory. S3 allows 10,000.
+	// partSize is the size of each part of an upload. One part at a time is held in memory. S3 allows
+	// 10,000 parts per object.
 	partSize = 32 << 20
-	// s3Attempts is how often a request is sent that fails without a clear reason.
+	// s3Attempts is the number of times that a request is sent if it keeps failing with a transient error.
 	s3Attempts = 3
-	// metadataTimeout is for the services of clouds that give credentials to their machines.
+	// metadataTimeout limits requests to a cloud's instance metadata service, which supplies credentials.
 	metadataTimeout = 5 * time.Second
 )
 
@@ -31,7 +32,7 @@ const (
 type bucket struct {
 	core    minio.Core
 	name    string
-	prefix  string // "" or ends with "/"
+	prefix  string // empty, or ending with "/"
 	timeout time.Duration
 }
 
@@ -67,8 +68,8 @@ func openBucket(location string, o Options) (*bucket, error) {
 	return b, nil
 }
 
-// transport returns a transport that gives up when nothing moves on a connection for the timeout.
-// An upload may take as long as it needs.
+// transport returns an HTTP transport that fails if a connection makes no progress for b.timeout.
+// It does not limit the total time of a request, because large uploads take long.
 func (b *bucket) transport() *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	dial := net.Dialer{Timeout: b.timeout}
@@ -76,7 +77,7 @@ func (b *bucket) transport() *http.Transport {
 		c, err := dial.DialContext(ctx, network, addr)
 		return &timedConn{c, b.timeout}, err
 	}
-	t.DisableCompression = true // archives are compressed
+	t.DisableCompression = true // Archives are already compressed.
 	return t
 }
 
@@ -102,7 +103,8 @@ func (c *timedConn) Write(p []byte) (int, error) {
 
 func (b *bucket) Path(name string) string { return s3Scheme + b.name + "/" + b.prefix + name }
 
-// wrapError says what has failed where.
+// wrapError adds the operation and the object's location to err, and explains timeouts and missing
+// credentials.
 func (b *bucket) wrapError(verb, name string, err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		err = fmt.Errorf("the server did not respond for %v", b.timeout)
@@ -116,14 +118,14 @@ func (b *bucket) wrapError(verb, name string, err error) error {
 	return fmt.Errorf("%s %s: %w", verb, b.Path(name), err)
 }
 
-// Create uploads an object in parts. It appears when the upload is completed.
+// Create uploads an object in parts. The object becomes visible only when the upload is complete.
 func (b *bucket) Create(ctx context.Context, name string, write func(io.Writer) error) error {
 	out, in := io.Pipe()
 	written := make(chan error, 1)
 	go func() {
 		err := write(in)
 		if err != nil {
-			// The library takes a plain io.ErrUnexpectedEOF for the end of the object.
+			// Wrap the error, because minio-go treats a bare io.ErrUnexpectedEOF as the end of the object.
 			_ = in.CloseWithError(fmt.Errorf("create the archive: %w", err))
 		} else {
 			in.Close()
@@ -156,7 +158,7 @@ func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	return &object{body, b}, nil
 }
 
-// object is an object that is being read.
+// An object is the body of a download. It replaces timeout errors with a clearer message.
 type object struct {
 	io.ReadCloser
 	bucket *bucket
@@ -179,7 +181,7 @@ func (b *bucket) List(ctx context.Context) ([]File, error) {
 			return nil, b.wrapError("list", "", o.Err)
 		}
 		if name := strings.TrimPrefix(o.Key, b.prefix); name != "" && !strings.HasSuffix(name, "/") {
-			out = append(out, File{name, o.Size})
+			out = append(out, File{Name: name, Size: o.Size})
 		}
 	}
 	return out, nil

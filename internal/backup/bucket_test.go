@@ -41,7 +41,7 @@ func s3(t *testing.T, fault func(w http.ResponseWriter, r *http.Request) bool) (
 	return b, server.URL
 }
 
-// long is an archive of two parts.
+// long writes an archive that is large enough to be uploaded in two parts.
 func long(t testing.TB) []byte {
 	t.Helper()
 	var out bytes.Buffer
@@ -92,15 +92,16 @@ func TestBucket_HoldsArchives(t *testing.T) {
 	if left := objects(t, b); len(left) != 1 || left[0].Name != "other" {
 		t.Errorf("left: %v", left)
 	}
-	for _, missing := range []string{"a.backup", ""} { // as for the prefix in place of an archive
+	// The empty name stands for a location that names the prefix instead of an archive.
+	for _, missing := range []string{"a.backup", ""} {
 		if _, err := b.Open(t.Context(), missing); err == nil || !strings.Contains(err.Error(), "pemba backup list") {
 			t.Errorf("open %q: %v", missing, err)
 		}
 	}
 }
 
-// An upload whose source fails leaves nothing, also if the source fails with an error that
-// readers use for a short end.
+// An upload whose source fails leaves no object behind, even if the error is io.ErrUnexpectedEOF,
+// which the S3 library takes for the end of the data.
 func TestBucket_FailedSourceLeavesNoObject(t *testing.T) {
 	b, _ := s3(t, nil)
 	data := long(t)
@@ -141,7 +142,7 @@ func TestBucket_FailingServer(t *testing.T) {
 	}
 }
 
-// A server that accepts a request and never answers.
+// Requests time out if the server accepts them and never answers.
 func TestBucket_HangingServer(t *testing.T) {
 	ended := make(chan struct{})
 	t.Cleanup(func() { close(ended) })
@@ -174,7 +175,7 @@ func TestBucket_HangingServer(t *testing.T) {
 	}
 }
 
-// A server that confirms an upload and keeps less of it.
+// Save notices if the server confirms an upload but stores only part of it.
 func TestBucket_ServerLosesTheLastPart(t *testing.T) {
 	b, _ := s3(t, func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodPost && r.URL.Query().Has("uploadId") {
@@ -198,7 +199,7 @@ func TestBucket_ServerLosesTheLastPart(t *testing.T) {
 	}
 }
 
-// "pemba config check" and the start of a node find such a mistake in this way.
+// "pemba config check" and a starting node rely on OpenStorage to find such a mistake.
 func TestOpenStorage_RefusesABucketThatCannotExist(t *testing.T) {
 	for _, location := range []string{"s3://", "s3:///pemba", "s3://backups?region=x"} {
 		if _, err := OpenStorage(location, Options{}); err == nil || !strings.Contains(err.Error(), location) {

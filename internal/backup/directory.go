@@ -14,13 +14,16 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// directory is a Storage in the file system. Its files belong to their owner only, because they
-// contain the cluster's secret.
+// A directory is a Storage in the file system. Its files are readable only by their owner, because
+// archives contain the cluster's secret.
 type directory string
 
 const (
-	tempMarker     = ".unfinished"  // contained in the names of files that are being written
-	abandonedAfter = 24 * time.Hour // since the last change of an unfinished archive: its process has crashed
+	// tempMarker is part of the name of each file that is still being written.
+	tempMarker = ".unfinished"
+	// abandonedAfter is how long an unfinished file must be unchanged before its writer is assumed to
+	// have crashed.
+	abandonedAfter = 24 * time.Hour
 )
 
 func (d directory) Path(name string) string { return filepath.Join(string(d), name) }
@@ -41,10 +44,12 @@ func (d directory) Create(ctx context.Context, name string, write func(io.Writer
 	if err := write(f); err != nil {
 		return err
 	}
-	if err := errors.Join(context.Cause(ctx), f.Sync()); err != nil { // now, so that little time passes between Lstat and the rename
+	// Sync first, so that little time passes between the Lstat below and the rename.
+	if err := errors.Join(context.Cause(ctx), f.Sync()); err != nil {
 		return err
 	}
-	// A hard link could not replace a file that appears now, but some shared file systems have none.
+	// A file that appears between Lstat and the rename is overwritten. A hard link would avoid that
+	// race, but some shared file systems do not support hard links.
 	if _, err := os.Lstat(d.Path(name)); !errors.Is(err, os.ErrNotExist) {
 		return cmp.Or(err, errors.New("the file exists and is not overwritten"))
 	}
@@ -54,9 +59,9 @@ func (d directory) Create(ctx context.Context, name string, write func(io.Writer
 	return system.SyncDir(string(d))
 }
 
-// removeAbandoned removes what crashed processes have left. Otherwise, it would fill the disk in time.
+// removeAbandoned removes the unfinished files of crashed processes, which would eventually fill the disk.
 func (d directory) removeAbandoned() {
-	entries, _ := os.ReadDir(string(d)) // Create returns the error
+	entries, _ := os.ReadDir(string(d)) // Create reports an unusable directory.
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), "."+namePrefix) || !strings.Contains(e.Name(), tempMarker) {
 			continue
@@ -79,6 +84,7 @@ func (d directory) Open(ctx context.Context, name string) (io.ReadCloser, error)
 	return &openFile{f, ctx}, nil
 }
 
+// An openFile is a file whose reads fail once ctx has ended.
 type openFile struct {
 	*os.File
 	ctx context.Context
@@ -103,12 +109,12 @@ func (d directory) List(context.Context) ([]File, error) {
 		}
 		info, err := e.Info()
 		if errors.Is(err, os.ErrNotExist) {
-			continue // removed since
+			continue // The file was removed after ReadDir.
 		}
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, File{e.Name(), info.Size()})
+		out = append(out, File{Name: e.Name(), Size: info.Size()})
 	}
 	return out, nil
 }

@@ -10,26 +10,32 @@ import (
 
 // A Manifest describes an archive. Its JSON form is the archive's second line.
 type Manifest struct {
-	Cluster     string    `json:"cluster"` // ID
-	Incarnation uint64    `json:"incarnation"`
-	Revision    uint64    `json:"revision"` // of all the data
-	Time        time.Time `json:"time"`     // the cluster's time when the backup began; UTC, in whole seconds
-	Level       int       `json:"level"`    // feature level that a node needs to read the archive
-	Version     string    `json:"version"`  // of the node that wrote it
+	// Cluster and Incarnation identify the cluster. The incarnation grows with each recovery.
+	Cluster     string `json:"cluster"`
+	Incarnation uint64 `json:"incarnation"`
+	// Revision is the revision at which all data was captured.
+	Revision uint64 `json:"revision"`
+	// Time is the cluster's time when the backup began, in UTC and whole seconds.
+	Time time.Time `json:"time"`
+	// Level is the feature level that a node needs to read the archive.
+	Level int `json:"level"`
+	// Version is the version of pemba that wrote the archive.
+	Version string `json:"version"`
 
-	// MasterKey is the fingerprint of the key that seals the IAM layer's secrets; "" = it has none.
+	// MasterKey is the fingerprint of the key that encrypts the IAM layer's secrets. It is empty if
+	// the cluster has no such key.
 	MasterKey string `json:"master_key,omitempty"`
 
 	// Encrypted means that the snapshot can be read only with an age identity.
 	Encrypted bool `json:"encrypted,omitempty"`
 
-	// Tuples is the number of tuples by tenant, expired ones included. It is nil if the archive
-	// is encrypted and was opened without an identity: names of tenants can be confidential.
+	// Tuples maps each tenant to its number of tuples, including expired ones. Tenant names can be
+	// confidential, so Tuples is nil if the archive is encrypted and was opened without an identity.
 	Tuples map[string]int64 `json:"tuples,omitempty"`
 }
 
-// isSameArchive reports whether m and other describe the same archive. Only one of them may know
-// the tenants.
+// isSameArchive reports whether m and other describe the same archive. Tuples is compared only if
+// both manifests have it, because the unencrypted manifest of an encrypted archive omits it.
 func (m *Manifest) isSameArchive(other *Manifest) bool {
 	a, b := *m, *other
 	tenants := a.Tuples == nil || b.Tuples == nil || maps.Equal(a.Tuples, b.Tuples)
@@ -49,5 +55,5 @@ func (m *Manifest) Name() string {
 	return fmt.Sprintf("%s%s-%020d%s", prefixOf(m.Cluster), m.Time.UTC().Format(nameTime), m.Revision, nameSuffix)
 }
 
-// prefixOf begins the names of a cluster's archives, and of no other's.
+// prefixOf returns the prefix that the names of one cluster's archives have in common.
 func prefixOf(cluster string) string { return namePrefix + cluster + "-" }

@@ -11,9 +11,11 @@ import (
 	"strings"
 )
 
-// Newest returns the location of the archive to restore. location is that archive, or a place
-// that holds the archives of one cluster. It never falls back to an older archive, which would
-// bring back revoked access unnoticed: one whose manifest cannot be read is an error.
+// Newest returns the location of the archive to restore. If location names an archive, Newest returns
+// it unchanged. Otherwise location must be a directory or bucket with the archives of one cluster.
+//
+// If any archive's manifest cannot be read, Newest fails. Falling back to an older archive would
+// silently bring back access that has been revoked.
 func Newest(ctx context.Context, location string, o Options) (string, error) {
 	isArchive := strings.HasSuffix(location, nameSuffix)
 	if !IsS3(location) {
@@ -26,7 +28,8 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 	if isArchive {
 		return location, nil
 	}
-	o.Identities = nil // older archives may have other recipients
+	// Do not decrypt, because older archives may be encrypted for other recipients.
+	o.Identities = nil
 	p, err := OpenStorage(location, o)
 	if err != nil {
 		return "", err
@@ -39,7 +42,8 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 	slices.SortStableFunc(entries, func(a, b Entry) int {
 		return cmp.Or(cmp.Compare(a.Manifest.Incarnation, b.Manifest.Incarnation), cmp.Compare(a.Manifest.Revision, b.Manifest.Revision))
 	})
-	newest := map[string]string{} // by cluster
+	// newest maps a cluster's ID to the location of its newest archive.
+	newest := map[string]string{}
 	for _, e := range entries {
 		switch {
 		case e.Err == nil:
@@ -55,10 +59,11 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 	case 1:
 		return choices[0], nil
 	}
-	return "", fmt.Errorf("%s holds archives of %d clusters, so name the one to restore; the newest of each are %s", location, len(choices), strings.Join(choices, ", "))
+	return "", fmt.Errorf("%s holds archives of %d clusters, so name the one to restore; the newest of each are %s",
+		location, len(choices), strings.Join(choices, ", "))
 }
 
-// Any returns the location of an archive in a place, damaged or not; "" = there is none.
+// Any returns the location of some archive in p, even a damaged one, or "" if p holds no archive.
 func Any(ctx context.Context, p Storage) (string, error) {
 	files, err := p.List(ctx)
 	if err != nil {

@@ -7,10 +7,12 @@ import (
 	"strings"
 )
 
-// Prune deletes the oldest archives of a cluster, so that keep complete ones are left. newest has
-// just been verified; only older ones are deleted. Each archive that counts is verified again, and a
-// file that is not the archive that its name says is neither counted nor deleted. Prune returns the
-// deleted names. The error also names the files that did not count.
+// Prune deletes a cluster's oldest archives until keep undamaged archives are left, and returns the
+// deleted names. newest describes an archive that the caller has just verified. It counts as kept, and
+// only older archives are considered.
+//
+// An archive counts as kept only after Prune has verified it. A file whose manifest is unreadable or does
+// not match its name is neither counted nor deleted. The error names the files that had such problems.
 func Prune(ctx context.Context, p Storage, newest *Manifest, keep int) (deleted []string, err error) {
 	files, err := p.List(ctx)
 	if err != nil {

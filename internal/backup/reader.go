@@ -30,16 +30,18 @@ func corruptionError(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrDamaged, fmt.Errorf(format, args...))
 }
 
-// A Reader reads an archive from a stream; see Open for one that can be read twice. What is read
-// from it is the snapshot. Read returns io.EOF only if the checksum of the whole archive is
-// right. Until then, do not use anything that it has returned.
+// A Reader reads an archive from a stream in a single pass. Its Read method returns the store snapshot
+// that the archive contains. Read returns io.EOF only if the checksum of the whole archive is correct,
+// so do not act on the data before then.
 type Reader struct {
 	Manifest Manifest
 	sealed   *checksumReader
-	body     *bufio.Reader // nil = encrypted, and there is no identity
+	// body yields the decrypted snapshot. It is nil if the archive is encrypted and there is no identity.
+	body *bufio.Reader
 }
 
-// NewReader reads the manifest. Without an identity, an encrypted archive can only be verified.
+// NewReader reads the manifest from r and returns a Reader for the rest. Without an identity, an
+// encrypted archive can be verified but not read.
 func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
 	a := &Reader{sealed: &checksumReader{in: bufio.NewReaderSize(r, 128<<10), sum: sha256.New()}}
 	if err := checkMagic(a.sealed.in); err != nil {
@@ -74,7 +76,7 @@ func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
 
 // checkMagic returns an error unless in begins like an archive of the current format.
 func checkMagic(in *bufio.Reader) error {
-	// A later format may have a longer number.
+	// Peek further than the current first line, because a later format may have a longer version number.
 	head, err := in.Peek(len(magic) + 8)
 	found, isArchive := store.ParseFormatLine(head, magicStart)
 	switch {
@@ -109,12 +111,13 @@ func (a *Reader) readHead(in *bufio.Reader) error {
 	return nil
 }
 
-// readManifest reads a line and decodes it.
+// readManifest reads one line and decodes it as a Manifest. It also returns the raw line.
 func readManifest(in *bufio.Reader) (m Manifest, line []byte, err error) {
 	for more := true; more; {
 		part, err := in.ReadSlice('\n')
 		line = append(line, part...)
-		if more = errors.Is(err, bufio.ErrBufferFull); err != nil && !more {
+		more = errors.Is(err, bufio.ErrBufferFull)
+		if err != nil && !more {
 			return m, nil, err
 		}
 		if len(line) > maxManifest {
@@ -127,7 +130,8 @@ func readManifest(in *bufio.Reader) (m Manifest, line []byte, err error) {
 	return m, line, nil
 }
 
-// explain returns why reading has failed with err: a wrong checksum, or else err.
+// explain finds the cause of the read error err. It reads the rest of the archive, and if that fails,
+// for example with a wrong checksum, returns that error instead.
 func (a *Reader) explain(err error) error {
 	if _, sealErr := io.Copy(io.Discard, a.sealed); sealErr != nil {
 		return sealErr
@@ -165,27 +169,30 @@ func (a *Reader) Verify() error {
 	return err
 }
 
-// checksumReader reads an archive without its last line. Instead of io.EOF, it returns an error if
-// that line is missing or its checksum is wrong.
+// A checksumReader yields an archive without its last line, which holds the checksum. If that line is
+// missing or the checksum is wrong, Read returns an error instead of io.EOF.
 type checksumReader struct {
 	in  *bufio.Reader
 	sum hash.Hash
-	err error // of the last Read, once it has failed
+	// err is the error that ended reading. All later reads return it.
+	err error
 }
 
 func (s *checksumReader) Read(p []byte) (int, error) {
 	if s.err != nil || len(p) == 0 {
 		return 0, s.err
 	}
+	// Always hold back trailerSize bytes, because they may turn out to be the last line.
 	limit := min(len(p), s.in.Size()-trailerSize)
 	seen, err := s.in.Peek(limit + trailerSize)
 	if n := len(seen) - trailerSize; n > 0 {
 		copy(p, seen[:n])
 		s.sum.Write(seen[:n])
-		_, _ = s.in.Discard(n) // it is in the buffer
+		_, _ = s.in.Discard(n) // This cannot fail, because the bytes are buffered.
 		return n, nil
 	}
-	switch s.err = err; {
+	s.err = err
+	switch {
 	case err != io.EOF:
 	case !bytes.HasPrefix(seen, []byte(trailer)) || len(seen) < trailerSize:
 		s.err = corruptionError("it is incomplete")

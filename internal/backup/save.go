@@ -9,11 +9,11 @@ import (
 	"strings"
 )
 
-// Save creates an archive of what write writes, and verifies it by reading it back. If that
-// fails, it removes the archive. It returns the archive's size in bytes.
+// Save creates the archive name in p with the output of write, and verifies it by reading it back. If
+// the verification fails, it removes the archive. It returns the archive's size in bytes.
 func Save(ctx context.Context, p Storage, name string, write func(io.Writer) error) (int64, error) {
 	var size int64
-	err := p.Create(ctx, name, func(w io.Writer) error { return write(&countingWriter{ctx, w, &size}) })
+	err := p.Create(ctx, name, func(w io.Writer) error { return write(&countingWriter{ctx: ctx, Writer: w, n: &size}) })
 	if err != nil {
 		return 0, err
 	}
@@ -24,7 +24,7 @@ func Save(ctx context.Context, p Storage, name string, write func(io.Writer) err
 	return size, nil
 }
 
-// countingWriter counts what is written until ctx ends.
+// A countingWriter adds the number of bytes written to *n. Its writes fail once ctx has ended.
 type countingWriter struct {
 	ctx context.Context
 	io.Writer
@@ -40,14 +40,15 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// An Entry is an archive in a list. Only its manifest has been verified.
+// An Entry describes an archive that List has found. Only its manifest has been verified.
 type Entry struct {
 	File
 	Manifest Manifest
-	Err      error // why the manifest cannot be read
+	// Err is set if the manifest could not be read.
+	Err error
 }
 
-// List lists the archives in a place, whose names end with ".backup", from old to new.
+// List returns an entry for each file in p whose name ends with ".backup", oldest first.
 func List(ctx context.Context, p Storage, o Options) ([]Entry, error) {
 	files, err := p.List(ctx)
 	if err != nil {

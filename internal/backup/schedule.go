@@ -5,33 +5,36 @@ import (
 	"time"
 )
 
-// Outcome of a scheduled backup.
+// An Outcome says whether a scheduled backup is still running, has succeeded or has failed.
 type Outcome string
 
-// Outcomes.
+// These are the outcomes of a scheduled backup.
 const (
 	Running   Outcome = "running"
 	Succeeded Outcome = "succeeded"
 	Failed    Outcome = "failed"
 )
 
-// A State is what all nodes of a cluster know about its scheduled backups. Times are the cluster's.
+// A State is the replicated state of a cluster's scheduled backups. All times are in the cluster's time.
 type State struct {
-	Due     time.Time `json:"due,omitzero"` // when the newest backup was due
-	Node    string    `json:"node,omitempty"`
-	Outcome Outcome   `json:"outcome,omitempty"` // "" = there was none yet
-	Ended   time.Time `json:"ended,omitzero"`
-	Error   string    `json:"error,omitempty"` // of the last backup that has ended; "" = it succeeded
+	// Due is when the latest backup was due, and Node is the ID of the node that took it on.
+	Due  time.Time `json:"due,omitzero"`
+	Node string    `json:"node,omitempty"`
+	// Outcome is the outcome of the latest backup. It is empty before the first backup.
+	Outcome Outcome `json:"outcome,omitempty"`
+	// Ended is when the last finished backup ended. Error is its error, or empty if it succeeded.
+	Ended time.Time `json:"ended,omitzero"`
+	Error string    `json:"error,omitempty"`
 
-	// Of the newest archive that was verified:
-
-	Archive string    `json:"archive,omitempty"` // location, as the node sees it
-	Time    time.Time `json:"time,omitzero"`     // of its data
-	Size    int64     `json:"size,omitempty"`    // bytes
+	// Archive is the location of the newest verified archive, as seen by the node that wrote it.
+	// Time is when its data was captured, and Size is its size in bytes.
+	Archive string    `json:"archive,omitempty"`
+	Time    time.Time `json:"time,omitzero"`
+	Size    int64     `json:"size,omitempty"`
 }
 
-// ParseState decodes a state. nil is the zero value, and so is a state that cannot be decoded: then
-// a backup is due.
+// ParseState decodes a State from JSON. If text is empty or invalid, it returns the zero State, in
+// which a backup is due.
 func ParseState(text []byte) State {
 	var s State
 	if json.Unmarshal(text, &s) != nil {
@@ -40,8 +43,8 @@ func ParseState(text []byte) State {
 	return s
 }
 
-// Append encodes s.
-func (s *State) Append() []byte {
+// Encode returns the JSON encoding of s, which ParseState decodes.
+func (s *State) Encode() []byte {
 	text, err := json.Marshal(s)
 	if err != nil {
 		panic(err) // cannot happen with strings, numbers and the cluster's time
@@ -49,21 +52,25 @@ func (s *State) Append() []byte {
 	return text
 }
 
-// Begin notes that a node begins the backup that was due at a time.
+// Begin marks the backup that was scheduled for the time due as running on node.
 func (s *State) Begin(due time.Time, node string) { s.Due, s.Node, s.Outcome = due, node, Running }
 
-// IsFailing reports whether the last backup that has ended failed. It stays true while the backup is
-// repeated, which can take minutes: otherwise, alerts would end each time.
+// IsFailing reports whether the last finished backup failed. It stays true while the backup is
+// retried, so that an alert does not clear during each attempt.
 func (s *State) IsFailing() bool { return s.Error != "" }
 
 const (
-	retryAfter = 5 * time.Minute // pause after a failed backup
-	maxRunning = time.Hour       // a backup may take this long, or two periods, before another node makes it
+	// retryAfter is the pause before a failed backup is retried.
+	retryAfter = 5 * time.Minute
+	// maxRunning is how long after its due time a backup may still run before another node takes over.
+	// If two backup periods are longer than that, they apply instead.
+	maxRunning = time.Hour
 )
 
-// IsDue reports whether a backup should begin now, if there is one for each period. Periods are
-// counted from midnight UTC if a day is a multiple of them. answers reports whether a node may be
-// working on a backup.
+// IsDue reports whether a backup should begin at the time now. One backup is due per period of length
+// every. If every divides a day, the periods are aligned with midnight UTC. A backup is also due to
+// retry a failed one, or to replace a running one that takes too long or whose node is gone. answers
+// reports whether a node is still reachable.
 func (s *State) IsDue(now time.Time, every time.Duration, answers func(node string) bool) bool {
 	switch {
 	case s.Outcome == Running:

@@ -9,28 +9,33 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Where package iam keeps the fingerprint of the master key.
+// These constants name the tenant and the record in which package iam keeps the fingerprint of the
+// master key.
 const (
 	iamTenant       = "_iam"
 	masterKeyRecord = "master"
 )
 
-// A Source is what an archive is made of: a store at one revision. It keeps the captured memory
-// until it is dropped.
+// A Source is the content of a store at one revision, ready to be written as an archive. The captured
+// data stays in memory for as long as the Source is referenced.
 type Source struct {
 	Manifest Manifest
 	capture  *store.Capture
 }
 
-// NewSource returns the source of an archive. The caller sets Time, Level and Version of m.
+// NewSource returns a Source for the data in c. The caller sets m.Time, m.Level and m.Version, and
+// NewSource fills in the rest of the manifest.
 func NewSource(c *store.Capture, m Manifest) *Source {
 	m.Cluster, m.Incarnation = c.Cluster()
-	m.Revision, m.Tuples, m.MasterKey = c.Revision(), c.Tuples(), string(c.Record(iamTenant, masterKeyRecord))
+	m.Revision = c.Revision()
+	m.Tuples = c.Tuples()
+	m.MasterKey = string(c.Record(iamTenant, masterKeyRecord))
 	c.Yield = new(throttle.Throttle).Yield
-	return &Source{m, c}
+	return &Source{Manifest: m, capture: c}
 }
 
-// Write writes an archive. The store may continue to change.
+// Write writes an archive to w, encrypted for the recipients if there are any. The store may change
+// in the meantime without affecting the archive.
 func (s *Source) Write(w io.Writer, to ...age.Recipient) error {
 	a, err := NewWriter(w, s.Manifest, to...)
 	if err != nil {
@@ -42,8 +47,8 @@ func (s *Source) Write(w io.Writer, to ...age.Recipient) error {
 	return a.Close()
 }
 
-// Copy writes the archive that r reads, which may have any recipients, as a new one. It returns an error
-// if r is damaged.
+// Copy writes the content of r to w as a new archive, encrypted for the recipients if there are any.
+// It returns an error if r is damaged.
 func Copy(w io.Writer, r *Reader, to ...age.Recipient) error {
 	a, err := NewWriter(w, r.Manifest, to...)
 	if err != nil {

@@ -10,20 +10,20 @@ import (
 
 // A Storage holds archives: a directory, or the objects with a prefix in an S3 bucket.
 type Storage interface {
-	// Create makes a file of what write writes. The file appears under its name when it is complete
-	// and durable, and not at all after an error. A directory refuses to replace a file.
+	// Create creates a file with the output of write. The file appears under its name only once it is
+	// complete and durable, and never if Create fails. A directory refuses to replace an existing file.
 	Create(ctx context.Context, name string, write func(io.Writer) error) error
 	// Open opens a file for reading. Reads fail when ctx ends.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
-	// List lists the files by name.
+	// List returns the files, sorted by name.
 	List(ctx context.Context) ([]File, error)
 	// Remove deletes a file.
 	Remove(ctx context.Context, name string) error
-	// Path returns the location of a file, as Open takes it.
+	// Path returns the full location of a file, which the package's Open function accepts.
 	Path(name string) string
 }
 
-// A File is something in a place, not necessarily an archive.
+// A File is an entry of a Storage. It is not necessarily an archive.
 type File struct {
 	Name string
 	Size int64 // in bytes
@@ -31,10 +31,10 @@ type File struct {
 
 const s3Scheme = "s3://"
 
-// IsS3 reports whether location is a bucket or in one.
+// IsS3 reports whether location has the s3:// scheme.
 func IsS3(location string) bool { return strings.HasPrefix(location, s3Scheme) }
 
-// Split splits the location of a file into its place and its name.
+// Split splits the location of a file into the location of its Storage and its name.
 func Split(location string) (storage, name string) {
 	if !IsS3(location) {
 		return filepath.Dir(location), filepath.Base(location)
@@ -45,7 +45,8 @@ func Split(location string) (storage, name string) {
 	return location, ""
 }
 
-// OpenStorage returns the place at location: a directory or s3://BUCKET/PREFIX.
+// OpenStorage returns the Storage at location, which is a directory or s3://BUCKET/PREFIX. It does not
+// check that the location exists.
 func OpenStorage(location string, o Options) (Storage, error) {
 	if IsS3(location) {
 		return openBucket(location, o)

@@ -11,36 +11,37 @@ import (
 	"filippo.io/age"
 )
 
-// Format of an archive:
+// An archive has the following parts:
 //
 //	pemba backup 2
-//	MANIFEST              JSON in one line
-//	SHA-256               of both lines, in hexadecimal
-//	BODY                  the manifest again, in one line, and a snapshot as of store.Capture
-//	pemba end SHA-256     of everything before this line
+//	MANIFEST              one line of JSON
+//	SHA-256               the hexadecimal checksum of the two lines above
+//	BODY                  the manifest line again, followed by the snapshot that store.Capture writes
+//	pemba end SHA-256     the checksum of everything before this line
 //
-// If the archive is encrypted, its body is an age file, and the first manifest does not name
-// the tenants.
+// In an encrypted archive, the body is an age file, and the first manifest omits the tenants.
 const (
 	magicStart  = "pemba backup "
 	format      = 2
 	trailer     = "pemba end "
 	hexSize     = 2 * sha256.Size
 	trailerSize = len(trailer) + hexSize + 1
-	maxManifest = 256 << 20 // bytes; 100 for each of 2.5 million tenants
+	// maxManifest limits the manifest, in bytes. It allows 100 bytes for each of 2.5 million tenants.
+	maxManifest = 256 << 20
 )
 
 // magic is the first line of an archive.
 var magic = fmt.Sprintf("%s%d\n", magicStart, format)
 
-// A Writer writes an archive. What is written to it is the snapshot.
+// A Writer wraps the store snapshot that is written to it in an archive.
 type Writer struct {
 	out  *checksumWriter
 	body io.WriteCloser
 }
 
-// NewWriter begins an archive in w and writes the manifest, of which it sets Encrypted. With
-// recipients, only their identities can read the body. The caller closes the writer, not w.
+// NewWriter writes the start of an archive, including the manifest m, to w. If there are recipients,
+// it encrypts the body for them and sets Encrypted in the manifest. The caller must close the Writer,
+// which does not close w.
 func NewWriter(w io.Writer, m Manifest, to ...age.Recipient) (*Writer, error) {
 	out := &checksumWriter{w, sha256.New()}
 	m.Encrypted = len(to) > 0
@@ -74,7 +75,7 @@ func NewWriter(w io.Writer, m Manifest, to ...age.Recipient) (*Writer, error) {
 // Write writes the next part of the snapshot.
 func (a *Writer) Write(p []byte) (int, error) { return a.body.Write(p) }
 
-// Close ends the archive. One that was not closed is refused by readers.
+// Close writes the final checksum. Readers refuse an archive that lacks it.
 func (a *Writer) Close() error {
 	if err := a.body.Close(); err != nil {
 		return err

@@ -9,15 +9,20 @@ import (
 	"strings"
 )
 
-// A Position is the content of a consistency token: a revision of a tenant in one
-// incarnation of a cluster. The text of a token is opaque to clients: a version
-// prefix, then base64url of these fields and a checksum against accidental changes.
-// Tokens are not secret and grant nothing.
+// A Position is the content of a consistency token. It identifies a revision of one tenant in one
+// cluster.
+//
+// Clients treat the text of a token as opaque. It consists of a version prefix and the base64url
+// encoding of these fields with a checksum, which detects accidental changes. Tokens are not secret
+// and grant nothing.
 type Position struct {
-	Cluster     [16]byte // digest of the cluster's UUID
-	Incarnation uint64   // of the cluster
-	Tenant      uint64   // incarnation of the tenant
-	Revision    uint64
+	// Cluster is a digest of the cluster's UUID.
+	Cluster [16]byte
+	// Incarnation is the cluster's incarnation, which changes when the cluster is recovered.
+	Incarnation uint64
+	// Tenant is the tenant's incarnation, which tells it apart from earlier tenants of the same name.
+	Tenant   uint64
+	Revision uint64
 }
 
 const (
@@ -42,7 +47,7 @@ func (p Position) String() string {
 	return prefix + base64.RawURLEncoding.EncodeToString(raw)
 }
 
-// Parse is the inverse of String. It refuses every other text.
+// Parse parses a token. It accepts only the exact text that Position.String produces.
 func Parse(s string) (Position, error) {
 	var p Position
 	if len(s) > maxLen || !strings.HasPrefix(s, prefix) {
@@ -62,7 +67,8 @@ func Parse(s string) (Position, error) {
 		if n <= 0 {
 			return Position{}, errMalformed
 		}
-		*field, body = v, body[n:]
+		*field = v
+		body = body[n:]
 	}
 	if len(body) > 0 || p.String() != s {
 		return Position{}, errMalformed

@@ -11,17 +11,20 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Request is what the lines of one request have in common. Empty fields are omitted.
+// A Request holds the fields that all lines of one request share. Empty fields are omitted from the log.
 type Request struct {
 	Time                                               int64 // Unix nanoseconds
 	Caller, Tenant, Model, Token, Consistency, TraceID string
 }
 
-// An Entry is a question with its outcome. Empty fields are omitted.
+// An Entry is one check or list with its outcome. It becomes one line, in which empty fields are omitted.
 type Entry struct {
-	List       string   // what is listed; "" = it is a check
-	Type       string   // of the results of a list
-	Path       []string // of a question to the IAM, in place of Object: the resource and its ancestors
+	// List says what a list request returns, such as "objects". It is empty for a check.
+	List string
+	// Type is the type of a list's results.
+	Type string
+	// Path replaces Object in a check of the IAM layer. It holds the resource, then its ancestors.
+	Path       []string
 	Object     tuple.Object
 	Permission string
 	Subject    tuple.Subject
@@ -29,25 +32,31 @@ type Entry struct {
 	Contextual []tuple.Tuple
 
 	Outcome Outcome
-	Error   string // the reason
+	// Error is the error's reason if the outcome is Failed.
+	Error string
+	// Missing names the missing context parameters if the outcome is Conditional.
 	Missing []string
-	Count   int // results of a list
-	Reads   int
+	// Count is the number of results if the outcome is Listed.
+	Count int
+	// Reads is the number of tuple reads that the evaluation took.
+	Reads int
 }
 
-// A Batch adds the lines of one request to a Log. Not safe for concurrent use.
+// A Batch collects the lines of one request and adds them to a Log. It is not safe for concurrent use.
 type Batch struct {
-	log    *Log
-	prefix []byte // of each line
-	data   []byte // whole lines
+	log *Log
+	// prefix holds the encoded Request, with which each line begins.
+	prefix []byte
+	// data holds the complete lines that have not been passed to the Log yet.
+	data []byte
 }
 
-// flushBytes is how much a Batch collects before it takes the lock of the Log.
+// flushBytes is the number of bytes that a Batch collects before it takes the Log's lock to pass them on.
 const flushBytes = 32 << 10
 
 var batches = sync.Pool{New: func() any { return new(Batch) }}
 
-// Begin returns a Batch, which the caller must end.
+// Begin returns a Batch for the lines of the request r. The caller must call End.
 func (l *Log) Begin(r *Request) *Batch {
 	b := batches.Get().(*Batch)
 	p := appendTime(b.prefix[:0], time.Unix(0, r.Time))
@@ -56,11 +65,12 @@ func (l *Log) Begin(r *Request) *Batch {
 	p = appendField(p, `,"model":"`, r.Model)
 	p = appendField(p, `,"token":"`, r.Token)
 	p = appendField(p, `,"consistency":"`, r.Consistency)
-	b.log, b.prefix = l, appendField(p, `,"trace_id":"`, r.TraceID)
+	b.log = l
+	b.prefix = appendField(p, `,"trace_id":"`, r.TraceID)
 	return b
 }
 
-// Add adds a line that Log.Samples has selected.
+// Add adds a line for e. It does not sample, so the caller should ask Log.Samples first.
 func (b *Batch) Add(e *Entry) {
 	d := append(b.data, b.prefix...)
 	if e.List != "" {
@@ -87,7 +97,8 @@ func (b *Batch) Add(e *Entry) {
 	if len(e.Path) == 0 {
 		d = strconv.AppendInt(append(d, `,"reads":`...), int64(e.Reads), 10)
 	}
-	if b.data = append(d, "}\n"...); len(b.data) >= flushBytes {
+	b.data = append(d, "}\n"...)
+	if len(b.data) >= flushBytes {
 		b.log.put(b.data)
 		b.data = b.data[:0]
 	}
@@ -98,7 +109,9 @@ func (b *Batch) End() {
 	if len(b.data) > 0 {
 		b.log.put(b.data)
 	}
-	if b.log, b.data = nil, b.data[:0]; cap(b.data) <= 2*flushBytes {
+	b.log = nil
+	b.data = b.data[:0]
+	if cap(b.data) <= 2*flushBytes {
 		batches.Put(b)
 	}
 }
@@ -106,18 +119,20 @@ func (b *Batch) End() {
 // lineStart begins every line.
 const lineStart = `{"time":"`
 
+// appendTime appends the beginning of a line, up to and including its "time" field.
 func appendTime(d []byte, t time.Time) []byte {
 	return append(t.UTC().AppendFormat(append(d, lineStart...), time.RFC3339Nano), '"')
 }
 
-// appendContext appends the context and the contextual tuples if they take at most limit bytes, and
-// otherwise a field that says that they were left out. It also leaves out a context that is too long
-// for the native API, because no command could send that line again.
+// appendContext appends the context and the contextual tuples of e. If they need more than limit
+// bytes, it appends "context_omitted" instead. It does the same if the context is too long for the
+// native API, because such a line could not be replayed.
 func appendContext(d []byte, e *Entry, limit int) []byte {
 	start, fits := len(d), limit > 0
 	if fits && len(e.Context) > 0 {
 		text, err := marshalContext(e.Context)
-		d, fits = append(append(d, `,"context":`...), text...), err == nil && len(text) <= tuple.MaxContextLen
+		d = append(append(d, `,"context":`...), text...)
+		fits = err == nil && len(text) <= tuple.MaxContextLen
 	}
 	separator := `,"contextual":["`
 	for i := 0; i < len(e.Contextual) && fits && len(d)-start <= limit; i++ {
@@ -133,7 +148,7 @@ func appendContext(d []byte, e *Entry, limit int) []byte {
 	return d
 }
 
-// marshalContext is json.Marshal without the escapes for HTML, which take six bytes each.
+// marshalContext encodes context as JSON without escaping HTML characters, which would take six bytes each.
 func marshalContext(context map[string]any) ([]byte, error) {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
@@ -153,6 +168,8 @@ func appendSubject(d []byte, key string, s *tuple.Subject) []byte {
 	return append(d, '"')
 }
 
+// appendField appends a string field, unless value is empty. key is the text before the value,
+// including the comma and the opening quote.
 func appendField(d []byte, key, value string) []byte {
 	if value == "" {
 		return d
@@ -172,12 +189,13 @@ func appendList(d []byte, key string, values []string) []byte {
 	return d
 }
 
-// appendName truncates names that are too long to be valid, so that they stay invalid.
+// appendName appends name with JSON escapes. It truncates an overlong name to one byte more than the
+// maximum length, so that the name is still invalid when the line is replayed.
 func appendName(d []byte, name string) []byte {
 	return appendEscaped(d, name[:min(len(name), tuple.MaxIDLen+1)])
 }
 
-// isPlain has the bytes that stand for themselves in a JSON string.
+// isPlain is true for each byte that needs no escaping in a JSON string.
 var isPlain = func() (plain [256]bool) {
 	for c := ' '; c < utf8.RuneSelf; c++ {
 		plain[c] = c != '"' && c != '\\'

@@ -9,15 +9,15 @@ import (
 	"strings"
 )
 
-// The default and the minimum of the size of a log on disk, in bytes.
+// DefaultSize and MinSize are the default and the minimum for the size argument of Open, in bytes.
 const (
 	DefaultSize = 1 << 30
 	MinSize     = 64 << 10
 )
 
-// Open returns a Log that appends to a file with mode 0600. At half of size, the file replaces
-// name+".1" and a new one begins. A new one also begins if another program renames or removes the
-// file. A pipe or a device is used as it is. The caller closes the Log.
+// Open returns a Log that appends to the file name, with mode 0600. When the file reaches half of size
+// bytes, it is renamed to name+".1" and a new file begins. A new file also begins if another program
+// renames or removes the current one. A pipe or a device is never rotated. The caller must close the Log.
 func Open(name string, size int64, c Config) (*Log, error) {
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
 		f, err := os.OpenFile(name, os.O_RDWR, 0) // O_WRONLY would wait for the reader of a pipe
@@ -29,7 +29,8 @@ func Open(name string, size int64, c Config) (*Log, error) {
 	r := &rotatingFile{name: name, limit: size / 2}
 	err := r.open()
 	if err == nil {
-		r.name, err = filepath.EvalSymlinks(name) // rotation must not move a link
+		// Resolve symbolic links, so that rotation renames the file and not the link.
+		r.name, err = filepath.EvalSymlinks(name)
 	}
 	if err != nil {
 		r.close()
@@ -38,12 +39,15 @@ func Open(name string, size int64, c Config) (*Log, error) {
 	return start(r, c, int(min(maxContextBytes, size/4)), r.close), nil
 }
 
-// A rotatingFile starts a new file between two lines.
+// A rotatingFile is a log file that is rotated when it is full, but never in the middle of a line.
 type rotatingFile struct {
-	name  string
-	limit int64    // of one file, in bytes
-	file  *os.File // nil = the next write opens it
-	isCut bool     // the file ends within a line
+	name string
+	// limit is the maximum size of one file, in bytes.
+	limit int64
+	// file is nil if the next write must open the file.
+	file *os.File
+	// isCut is true if a failed write has left the last line incomplete.
+	isCut bool
 }
 
 func (r *rotatingFile) open() (err error) {
@@ -63,8 +67,9 @@ func (r *rotatingFile) close() {
 	}
 }
 
-// removeCutLine removes a last line that a crash or a full disk has cut. It would be an invalid line
-// in the middle of the file. Other text is kept.
+// removeCutLine removes an incomplete last line, which a crash or a full disk can leave behind and
+// which would make the log invalid once more lines follow. If the text does not look like the start of
+// a log line, it is kept and ended with a newline.
 func removeCutLine(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
@@ -84,7 +89,7 @@ func removeCutLine(f *os.File) error {
 	return err
 }
 
-// Write takes text that ends with a newline.
+// Write writes lines, which must end with a newline, and rotates the file as needed.
 func (r *rotatingFile) Write(lines []byte) (written int, err error) {
 	for written < len(lines) && err == nil {
 		var n int
@@ -108,7 +113,8 @@ func (r *rotatingFile) writeOrRotate(lines []byte) (int, error) {
 			return 0, err
 		}
 	}
-	info, err := r.file.Stat() // another program may have truncated it
+	// Ask for the size each time, because another program may have truncated the file.
+	info, err := r.file.Stat()
 	if err != nil {
 		return 0, err
 	}
@@ -118,6 +124,7 @@ func (r *rotatingFile) writeOrRotate(lines []byte) (int, error) {
 	}
 	room := min(max(r.limit-info.Size(), 0), int64(len(lines)))
 	end := bytes.LastIndexByte(lines[:room], '\n') + 1
+	// No whole line fits. Write one anyway if it completes a cut line or if the file is empty.
 	if end == 0 && (r.isCut || info.Size() == 0) {
 		end = bytes.IndexByte(lines, '\n') + 1
 	}

@@ -18,35 +18,50 @@ type Kind uint8
 
 // The kinds of lines.
 const (
-	KindCheck     Kind = iota
-	KindList           // its question has types and relations, but no IDs
-	KindIAM            // a question to the IAM, which is not parsed
-	KindMalformed      // a check that failed, and whose question cannot be parsed
-	KindDropped        // says how many lines were dropped
+	// KindCheck is a permission check.
+	KindCheck Kind = iota
+	// KindList is a list request. Its Line has the types and relations of the request, but no IDs.
+	KindList
+	// KindIAM is a request to the IAM layer. Its object and subject are not parsed.
+	KindIAM
+	// KindMalformed is a failed check whose request cannot be parsed.
+	KindMalformed
+	// KindDropped is a notice of how many lines the log has dropped.
+	KindDropped
 )
 
-// A Line is a parsed line. One that is only a question has no more than Object, Permission and Subject.
+// A Line is a parsed line of a decision log. If the line is a bare question, such as
+// "doc:readme view user:ann", only Object, Permission and Subject come from it.
 type Line struct {
-	Number int // in its file, from 1
+	// Number is the line's number in its file, starting at 1.
+	Number int
 	Kind   Kind
 
-	Time           time.Time // at which expiries were evaluated
+	// Time is the time at which the request evaluated the expiry of tuples.
+	Time           time.Time
 	Caller, Tenant string
-	Model          string // ID of an OpenFGA model that was not the newest
-	Token          string
-	Consistency    string
+	// Model is the ID of the OpenFGA model that the request used, unless that was the newest model.
+	Model       string
+	Token       string
+	Consistency string
 
-	Object           tuple.Object
-	Permission       string
-	Subject          tuple.Subject
-	Context          string // a JSON object, "" = none
-	Contextual       []tuple.Tuple
-	IsContextOmitted bool // the question had context or contextual tuples, which were not recorded
+	Object     tuple.Object
+	Permission string
+	Subject    tuple.Subject
+	// Context is the caveat context as a JSON object, or empty if there was none.
+	Context    string
+	Contextual []tuple.Tuple
+	// IsContextOmitted is true if the request had a context or contextual tuples that were not recorded.
+	IsContextOmitted bool
 
-	Decision string  // allowed, denied, conditional or error
-	Error    string  // the reason of an error
-	Share    float64 // of such lines that were recorded, above 0 and up to 1
-	Dropped  uint64  // of KindDropped
+	// Decision is "allowed", "denied", "conditional" or "error".
+	Decision string
+	// Error is the error's reason if the decision is "error".
+	Error string
+	// Share is the sampling rate for lines with this decision. It is above 0 and at most 1.
+	Share float64
+	// Dropped is the number of dropped lines that a KindDropped line reports.
+	Dropped uint64
 }
 
 // fields are the fields of a line that Parse uses.
@@ -62,7 +77,8 @@ type fields struct {
 	Dropped                                   uint64
 }
 
-// Parse parses a line of a decision log, or a question as ParseQuestion does. It ignores unknown fields.
+// Parse parses either a JSON line of a decision log, ignoring unknown fields, or a bare question such
+// as "doc:readme view user:ann".
 func Parse(text string) (Line, error) {
 	if !strings.HasPrefix(text, "{") {
 		q, err := ParseQuestion(text)
@@ -97,6 +113,7 @@ func Parse(text string) (Line, error) {
 	return l, nil
 }
 
+// setQuestion parses the object, subject, context and contextual tuples of a check from f into l.
 func (l *Line) setQuestion(f *fields) (err error) {
 	if f.Object == "" || f.Permission == "" || f.Subject == "" {
 		return errors.New(`a check needs the fields "object", "permission" and "subject"`)
@@ -107,7 +124,8 @@ func (l *Line) setQuestion(f *fields) (err error) {
 	if l.Subject, err = tuple.ParseSubject(f.Subject); err != nil {
 		return err
 	}
-	if l.Context = string(f.Context); l.Context != "" {
+	l.Context = string(f.Context)
+	if l.Context != "" {
 		if _, err := tuple.DecodeContext(f.Context); err != nil {
 			return err
 		}

@@ -10,10 +10,12 @@ import (
 )
 
 const (
-	bufferBytes     = 8 << 20
-	maxContextBytes = 256 << 10 // of one line
+	bufferBytes = 8 << 20
+	// maxContextBytes limits the context and the contextual tuples of one line.
+	maxContextBytes = 256 << 10
 
-	// After a write of less than largeWrite, lines collect for writeInterval, which saves system calls.
+	// After writing fewer than largeWrite bytes, the Log lets lines collect for writeInterval, which
+	// saves system calls.
 	largeWrite    = 256 << 10
 	writeInterval = 10 * time.Millisecond
 
@@ -22,39 +24,51 @@ const (
 
 // Config configures a Log.
 type Config struct {
-	Sample  *Sample // nil = record everything
-	Context bool    // record context and contextual tuples
+	// Sample gives the fraction of lines to record for each outcome. If it is nil, all are recorded.
+	Sample *Sample
+	// Context adds each request's caveat context and contextual tuples to its line.
+	Context bool
 
-	// OnError is called when writes begin to fail. nil = nothing is called.
+	// OnError, if not nil, is called with the first error of each series of failing writes.
 	OnError func(error)
 }
 
-// A Log writes lines in the background. Adding one never waits for the writer: lines that do not fit
-// into the buffer or cannot be written are dropped. Safe for concurrent use.
+// A Log writes lines in a background goroutine. Adding a line never waits for a write. Lines that do
+// not fit into the buffer or cannot be written are dropped. A Log is safe for concurrent use.
 type Log struct {
-	config     Config
-	outcomes   [numOutcomes]string // see Sample.fields
-	maxContext int                 // bytes; 0 = context is left out
+	config Config
+	// outcomes holds the encoded "decision" and "share" fields for each outcome.
+	outcomes [numOutcomes]string
+	// maxContext limits the context of a line, in bytes. If it is 0, contexts are omitted.
+	maxContext int
 
-	mu       sync.Mutex
-	buffer   []byte // guarded by mu; whole lines; run reads those at its start without mu, and only run removes any
-	isClosed bool   // guarded by mu
+	// mu guards buffer and isClosed.
+	mu sync.Mutex
+	// buffer holds the complete lines that wait to be written. Other goroutines only append to it, so
+	// run can write its beginning without holding mu.
+	buffer   []byte
+	isClosed bool
 
 	dropped atomic.Uint64
-	wake    chan struct{} // capacity 1; there is something to write
+	// wake tells run that there is something to write. Its capacity is 1.
+	wake    chan struct{}
 	closing chan struct{}
 	done    chan struct{} // closed when run has returned
 
-	// Of run.
-	to       io.Writer
-	rest     []byte // of a line that was written in part
-	reported uint64 // dropped lines that the log has mentioned
-	err      error  // of the last write
+	// The remaining fields belong to the goroutine of run.
+	to io.Writer
+	// rest is the unwritten end of a line that a failed write has cut.
+	rest []byte
+	// reported is the number of dropped lines that "dropped" lines have already reported.
+	reported uint64
+	// err is the result of the last write.
+	err error
 }
 
 // New returns a Log that writes whole lines to w, from one goroutine. The caller closes it.
 func New(w io.Writer, c Config) *Log { return start(w, c, maxContextBytes, func() {}) }
 
+// start creates a Log and starts its goroutine, which calls atEnd after its last write.
 func start(w io.Writer, c Config, maxContext int, atEnd func()) *Log {
 	l := &Log{
 		config: c, to: w, buffer: make([]byte, 0, bufferBytes),
@@ -74,7 +88,7 @@ func start(w io.Writer, c Config, maxContext int, atEnd func()) *Log {
 	return l
 }
 
-// Dropped returns the number of lines that were dropped; 0 for a nil Log.
+// Dropped returns the number of lines that were dropped. It returns 0 for a nil Log.
 func (l *Log) Dropped() uint64 {
 	if l == nil {
 		return 0
@@ -82,8 +96,8 @@ func (l *Log) Dropped() uint64 {
 	return l.dropped.Load()
 }
 
-// Close writes the remaining lines, and drops later ones. If that takes more than 5 s, it returns an
-// error and leaves the write running. It does nothing for a nil Log.
+// Close writes the buffered lines and stops the Log, which drops any lines added later. If writing
+// takes more than 5 s, Close returns an error without waiting further. It does nothing for a nil Log.
 func (l *Log) Close() error {
 	if l == nil {
 		return nil
@@ -146,15 +160,16 @@ func (l *Log) run() {
 	}
 }
 
-// flush writes the buffer, and then how many lines were dropped. It returns the size of what it has
-// removed from the buffer.
+// flush writes the buffered lines. If lines were dropped since the last report, it then writes a line
+// with their number. It returns the number of bytes that it removed from the buffer.
 func (l *Log) flush() int {
 	l.mu.Lock()
 	lines := l.buffer
 	l.mu.Unlock()
 	lost := l.write(lines)
 	l.mu.Lock()
-	if l.buffer = l.buffer[:copy(l.buffer, l.buffer[len(lines):])]; len(l.buffer) > 0 {
+	l.buffer = l.buffer[:copy(l.buffer, l.buffer[len(lines):])]
+	if len(l.buffer) > 0 {
 		l.signal()
 	}
 	l.mu.Unlock()
@@ -166,10 +181,12 @@ func (l *Log) flush() int {
 	return len(lines)
 }
 
-// write returns the number of lines that it has not begun to write. The next call completes a line
-// that a failed write has cut, so only the last line of a log can be incomplete.
+// write writes lines and returns the number of lines that were lost to an error. A line that was
+// written in part is not lost, because the next call completes it first. So only the last line of a
+// log can be incomplete.
 func (l *Log) write(lines []byte) (lost uint64) {
-	if l.rest = l.rest[l.writeBytes(l.rest):]; len(l.rest) > 0 {
+	l.rest = l.rest[l.writeBytes(l.rest):]
+	if len(l.rest) > 0 {
 		return countLines(lines)
 	}
 	n := l.writeBytes(lines)

@@ -45,14 +45,16 @@ func written(t *testing.T, c Config, entries ...*Entry) string {
 	return out.String()
 }
 
-// readAll returns the checks of a log, which must be valid, and the number of lines that it calls dropped.
+// readAll parses a log, which must be valid. It returns the checks and the number of lines that the log
+// reports as dropped.
 func readAll(t *testing.T, text string) (checks []Line, dropped uint64) {
 	t.Helper()
 	for l, err := range Read(strings.NewReader(text), "log", func(w string) { t.Error(w) }) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if dropped += l.Dropped; l.Kind == KindCheck {
+		dropped += l.Dropped
+		if l.Kind == KindCheck {
 			checks = append(checks, l)
 		}
 	}
@@ -167,10 +169,11 @@ func TestLog_DropsLinesWhileAPipeIsBlocked(t *testing.T) {
 	}
 }
 
-// disk takes a limited number of bytes.
+// A disk is a writer that accepts only a limited number of bytes.
 type disk struct {
 	bytes.Buffer
-	free chan int // for each write
+	// free supplies the number of bytes that each write may store.
+	free chan int
 }
 
 func (d *disk) Write(data []byte) (int, error) {

@@ -13,11 +13,11 @@ import (
 // MaxLine is the maximum length of a line, in bytes.
 const MaxLine = 1 << 20
 
-// Read yields the lines of r as Parse returns them, without blank lines and comments ("//"). An
-// error ends them, and begins with name and the number of the line.
+// Read parses and yields the lines of r. It skips blank lines and comments, which begin with "//". It
+// stops at the first error, which it prefixes with name and the line number.
 //
-// A last line without a newline is skipped, and warn gets a message, unless it is complete JSON:
-// the log may still be written, and user:bobby may have become user:bob.
+// A last line without a newline may be truncated, so that user:bobby reads as user:bob. Unless that
+// line is complete JSON, Read skips it and passes a message to warn.
 func Read(r io.Reader, name string, warn func(string)) iter.Seq2[Line, error] {
 	return func(yield func(Line, error) bool) {
 		in := bufio.NewReaderSize(r, MaxLine)
@@ -26,7 +26,8 @@ func Read(r io.Reader, name string, warn func(string)) iter.Seq2[Line, error] {
 			if errors.Is(err, bufio.ErrBufferFull) {
 				err = errors.New("the line is longer than 1 MiB")
 			}
-			if isLast = err == io.EOF; err != nil && !isLast { //nolint:errorlint // only a bare io.EOF is the regular end
+			isLast = err == io.EOF //nolint:errorlint // only a bare io.EOF is the regular end
+			if err != nil && !isLast {
 				yield(Line{}, fmt.Errorf("%s:%d: %w", name, number, err))
 				return
 			}

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// Outcome is how a question has ended.
+// An Outcome is the result of a check or list request.
 type Outcome uint8
 
-// The outcomes. Those before Listed are the outcomes of checks.
+// A check has one of the first four outcomes. Listed is the outcome of a successful list request.
 const (
 	Allowed Outcome = iota
 	Denied
@@ -25,11 +25,11 @@ var outcomeNames = [numOutcomes]string{"allowed", "denied", "conditional", "erro
 
 func (o Outcome) String() string { return outcomeNames[o] }
 
-// A Sample has the share of lines that is recorded, by outcome.
+// A Sample gives, for each outcome, the fraction of lines to record, from 0 to 1.
 type Sample [numOutcomes]float64
 
-// ParseSample parses a text such as "allowed=0.01,denied=1". Other outcomes have the share 1. It
-// returns nil for "".
+// ParseSample parses a text such as "allowed=0.01,denied=1". Outcomes that the text does not mention
+// are always recorded. For an empty text it returns nil, which records everything.
 func ParseSample(text string) (*Sample, error) {
 	if text == "" {
 		return nil, nil
@@ -56,12 +56,12 @@ func ParseSample(text string) (*Sample, error) {
 	return &s, nil
 }
 
-// Samples decides at random whether a question with this outcome is recorded. A nil Log records nothing.
+// Samples decides at random whether to record a request with the outcome o. It returns false for a nil Log.
 func (l *Log) Samples(o Outcome) bool { return l != nil && l.config.Sample.selects(o) }
 
 func (s *Sample) selects(o Outcome) bool { return s == nil || s[o] == 1 || rand.Float64() < s[o] }
 
-// fields returns the fields of a line that depend only on its outcome.
+// fields returns the JSON fields "decision" and "share" for a line with the outcome o.
 func (s *Sample) fields(o Outcome) (text string) {
 	if o != Listed {
 		text = `,"decision":"` + o.String() + `"`

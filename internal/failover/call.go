@@ -10,47 +10,53 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// Pauses between rounds of attempts.
+// minBackoff and maxBackoff bound the pause between two rounds of attempts.
 const minBackoff, maxBackoff = 20 * time.Millisecond, time.Second
 
 // A Policy says for how long a Call continues. With the zero value, it continues until its context
 // ends.
 type Policy struct {
 	// Timeout ends the call if it makes no progress for this long. It does not interrupt an attempt.
-	// 0 = no limit.
+	// If it is 0, there is no limit.
 	Timeout time.Duration
 
-	// SplitTimeout says that all attempts together must fit into Timeout, so that each takes at most
-	// Call.AttemptTimeout. Otherwise each attempt of a Stream may take its IdleTimeout.
+	// SplitTimeout makes all attempts share Timeout, so that each attempt waits at most
+	// Call.AttemptTimeout for its first response. Otherwise each attempt of a Stream may wait for the
+	// stream's full IdleTimeout.
 	SplitTimeout bool
 
 	// FailFast tries each server only once, until the call makes progress.
 	FailFast bool
 
-	// Endless is for streams without an end, such as watches: Timeout starts again with each round.
+	// Endless marks a stream that never completes, such as a watch. Timeout then restarts with each round.
 	Endless bool
 
-	// WaitForRateLimit continues while the caller is over its rate limit, unless FailFast applies.
+	// WaitForRateLimit retries requests that exceed the caller's rate limit, unless FailFast applies.
 	WaitForRateLimit bool
 }
 
-// A Call chooses the servers for the attempts of one request or stream: each server once in a round,
-// with growing pauses between the rounds. One goroutine uses it.
+// A Call chooses the servers for the attempts of one request or stream. It works in rounds. Each round
+// tries every server once, and the pauses between rounds grow. A Call is not safe for concurrent use.
 type Call struct {
-	pool       *Pool
-	policy     Policy
-	first      int           // index of the server to try first
-	tried      serverSet     // in this round
-	leaderless serverSet     // those of them that did not reach a leader
-	backoff    time.Duration // before the next round
-	deadline   time.Time     // of Policy.Timeout, zero = none
-	stopped    bool
+	pool   *Pool
+	policy Policy
+	// first is the index of the server to try first.
+	first int
+	// tried holds the servers tried in this round, and leaderless those of them that had no leader.
+	tried      serverSet
+	leaderless serverSet
+	// backoff is the longest pause before the next round.
+	backoff time.Duration
+	// deadline is when Policy.Timeout expires. It is zero if there is no timeout.
+	deadline time.Time
+	stopped  bool
 
-	best   error // the most informative error since the last progress
+	// best is the most informative error since the call last made progress. bestBy is its server.
+	best   error
 	bestBy *Server
 }
 
-// NewCall returns a Call that prefers the server with the index first.
+// NewCall returns a Call that prefers p.Servers[first].
 func (p *Pool) NewCall(first int, policy Policy) Call {
 	c := Call{pool: p, policy: policy, first: first, backoff: minBackoff}
 	c.restartTimeout()
@@ -63,10 +69,12 @@ func (c *Call) restartTimeout() {
 	}
 }
 
-// Run calls attempt with one server after another, until it succeeds, fails with an error that is not
-// temporary, or the call ends. attempt returns the server that has answered, which is another one
-// after a hedge. If several attempts failed, Run returns the most informative error. The server is the
-// one that the result is from, nil = ctx had ended before.
+// Run calls attempt with one server after another, until an attempt succeeds or fails with a permanent
+// error, or until the Policy or ctx ends the call. attempt returns the server that answered. That can
+// differ from its argument if attempt hedged, that is, sent the request to a second server as well.
+//
+// Run returns the server that produced the result, or nil if ctx had already ended. If all attempts
+// failed with temporary errors, it returns the most informative of them.
 func (c *Call) Run(ctx context.Context, attempt func(*Server) (*Server, error)) (*Server, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, status.FromContextError(err).Err()
@@ -89,9 +97,11 @@ func (c *Call) Run(ctx context.Context, attempt func(*Server) (*Server, error)) 
 	}
 }
 
-// record notes a temporary error.
+// record handles a temporary error from s. It keeps the error if it is the most informative so far, and
+// marks s as down if s is at fault.
 func (c *Call) record(ctx context.Context, s *Server, err error) {
-	ended := ctx.Err() != nil // then a timeout says nothing about s
+	// Once ctx has ended, a timeout says nothing about the server.
+	ended := ctx.Err() != nil
 	if c.best == nil || errorRank(err) >= errorRank(c.best) && !(ended && isCutOff(err)) {
 		c.best, c.bestBy = err, s
 	}
@@ -103,7 +113,7 @@ func (c *Call) record(ctx context.Context, s *Server, err error) {
 	}
 }
 
-// wait returns when the next attempt may begin, and false if there is none.
+// wait blocks until the next attempt may begin. It returns false if there should be no further attempt.
 func (c *Call) wait(ctx context.Context) bool {
 	limited := !c.deadline.IsZero() && !c.policy.Endless
 	switch {
@@ -113,7 +123,8 @@ func (c *Call) wait(ctx context.Context) bool {
 		return true
 	case c.policy.FailFast:
 		return false
-	case limited && c.policy.SplitTimeout && time.Until(c.deadline) < 2*c.backoff: // an attempt needs time, too
+	case limited && c.policy.SplitTimeout && time.Until(c.deadline) < 2*c.backoff:
+		// The pause would leave too little time for another attempt.
 		return false
 	}
 	timer := time.NewTimer(c.backoff/2 + rand.N(c.backoff/2+1))
@@ -125,15 +136,17 @@ func (c *Call) wait(ctx context.Context) bool {
 	case <-c.pool.closed.Done():
 		return false
 	}
-	c.tried, c.leaderless, c.backoff = 0, 0, min(2*c.backoff, maxBackoff)
+	c.tried, c.leaderless = 0, 0
+	c.backoff = min(2*c.backoff, maxBackoff)
 	if c.policy.Endless {
 		c.restartTimeout()
 	}
 	return true
 }
 
-// avoidLeaderless makes later calls avoid the servers that did not reach a leader, after another
-// one did. While there is no leader at all, no server is better than the others.
+// avoidLeaderless marks the servers that had no leader in this round as down. Run calls it only after
+// another server has succeeded, because while the whole cluster has no leader, no server is better
+// than the others.
 func (c *Call) avoidLeaderless() {
 	for _, s := range c.pool.Servers {
 		if c.leaderless.has(s) {
@@ -142,26 +155,30 @@ func (c *Call) avoidLeaderless() {
 	}
 }
 
-// Next returns the best server that this round has not tried, nil = none is left.
+// Next returns the best server that this round has not tried, or nil if it has tried them all.
 func (c *Call) Next() *Server { return c.pool.pick(c.first, c.tried) }
 
-// MarkTried counts an attempt that Run did not make, such as a hedge.
+// MarkTried records that s was tried in this round outside of Run, for example by a hedged request.
 func (c *Call) MarkTried(s *Server) { c.tried.add(s) }
 
-// Stop makes the current attempt the last one, because the request is not safe to repeat.
+// Stop makes the current attempt the last one. Call it when the request is not safe to repeat.
 func (c *Call) Stop() { c.stopped = true }
 
-// Progressed restarts the timeout and the round, after s has done a part of the work.
+// Progressed tells the call that s has done part of the work. It restarts the timeout and begins a new
+// round in which s counts as tried. FailFast no longer applies afterwards.
 func (c *Call) Progressed(s *Server) {
 	c.policy.FailFast = false
-	c.first, c.tried, c.backoff, c.best = s.Index, 0, minBackoff, nil
+	c.first = s.Index
+	c.tried = 0
+	c.backoff = minBackoff
+	c.best = nil
 	c.tried.add(s)
 	c.restartTimeout()
 }
 
-// AttemptTimeout returns how long the current attempt on s may take. s may hang, so it leaves half of
-// the remaining time if the call can still try another server that is as healthy. The call needs a
-// Timeout, or ctx a deadline.
+// AttemptTimeout returns how long the current attempt on s may take. If the call could still try
+// another server that is at least as healthy, the attempt gets half of the remaining time, in case s
+// hangs. Otherwise it gets all of it. Either Policy.Timeout or a deadline on ctx must be set.
 func (c *Call) AttemptTimeout(ctx context.Context, s *Server) time.Duration {
 	deadline := c.deadline
 	if d, ok := ctx.Deadline(); ok && (deadline.IsZero() || d.Before(deadline)) {

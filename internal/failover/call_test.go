@@ -35,10 +35,11 @@ func TestCall_ChoosesServersAndTheError(t *testing.T) {
 		local     = fmt.Errorf("write the output: %w", context.Canceled)
 	)
 	for _, c := range []struct {
-		name    string
-		policy  Policy
-		results []error // of the attempts
-		servers string  // that get them
+		name   string
+		policy Policy
+		// results holds the result of each attempt, and servers names the servers that should be tried.
+		results []error
+		servers string
 		want    error
 		by      string
 	}{
@@ -54,7 +55,8 @@ func TestCall_ChoosesServersAndTheError(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			call, servers := threeServers().NewCall(1, c.policy), ""
 			by, err := call.Run(t.Context(), func(s *Server) (*Server, error) {
-				if servers += s.Addr; len(servers) > len(c.results) {
+				servers += s.Addr
+				if len(servers) > len(c.results) {
 					return s, nil
 				}
 				return s, c.results[len(servers)-1]

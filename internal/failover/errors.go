@@ -10,7 +10,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// Status returns the gRPC status in err with its own message, nil = there is none.
+// Status returns the gRPC status that err wraps, or nil if there is none. Unlike status.FromError, it
+// keeps the status's original message.
 func Status(err error) *status.Status {
 	var s interface{ GRPCStatus() *status.Status }
 	if !errors.As(err, &s) {
@@ -19,7 +20,7 @@ func Status(err error) *status.Status {
 	return s.GRPCStatus()
 }
 
-// Reason returns the reason that a server gives for err, "" = none.
+// Reason returns the machine-readable reason that a server attached to err, or "" if there is none.
 func Reason(err error) apierr.Reason {
 	for _, d := range Status(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
@@ -35,7 +36,8 @@ func IsTemporary(err error) bool {
 		return true
 	}
 	switch Status(err).Code() {
-	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled: // of the attempt, not of the call
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
+		// A timeout or cancellation may concern only this attempt. Call checks its own context separately.
 		return true
 	case codes.Unknown:
 		return Reason(err) == apierr.UnknownOutcome
@@ -48,7 +50,8 @@ func IsTemporary(err error) bool {
 	return false
 }
 
-// IsServerFailure reports whether err is about one server, so that others are a better choice.
+// IsServerFailure reports whether err indicates a problem with the one server that was asked, so that
+// other servers are a better choice.
 func IsServerFailure(err error) bool {
 	if Status(err).Code() != codes.Unavailable {
 		return isCutOff(err)
@@ -57,6 +60,7 @@ func IsServerFailure(err error) bool {
 	return reason != apierr.NoLeader && reason != apierr.SchemaBusy && reason != apierr.DiskFull
 }
 
+// isCutOff reports whether err is a timeout or a cancellation.
 func isCutOff(err error) bool {
 	code := Status(err).Code()
 	return code == codes.DeadlineExceeded || code == codes.Canceled
@@ -69,7 +73,8 @@ func IsRateLimit(err error) bool {
 }
 
 // MayHaveApplied reports whether a request that was sent and failed with err may have taken effect.
-// A server that gives a reason for UNAVAILABLE has not started it.
+// UNAVAILABLE with a reason comes from a server that did not start the request, unless the reason
+// itself says that the outcome is unknown.
 func MayHaveApplied(err error) bool {
 	if isRefusedByProxy(err) {
 		return false
@@ -84,14 +89,15 @@ func MayHaveApplied(err error) bool {
 	return IsReset(err)
 }
 
-// IsConclusive reports whether err is the result of a write even if an earlier attempt may have taken
-// effect: the server has looked up the request ID, and then tried the write.
+// IsConclusive reports whether err is the final result of a retried write, even if an earlier attempt
+// had an unknown outcome. A server returns these errors only after it has looked up the request ID and
+// found that no earlier attempt took effect.
 func IsConclusive(err error) bool {
 	return Status(err).Code() == codes.AlreadyExists || Reason(err) == apierr.PreconditionFailed
 }
 
-// errorRank orders errors by how much they say: a server's refusal with a reason, then a timeout, then
-// a server that cannot be reached.
+// errorRank returns a higher number for a more informative error. A server's refusal with a reason
+// ranks highest, then a timeout, and then any other error, such as a failed connection.
 func errorRank(err error) int {
 	switch {
 	case Reason(err) != "":

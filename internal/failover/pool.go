@@ -16,41 +16,51 @@ import (
 	"github.com/pemba-authz/pemba/proto/codec"
 )
 
-// MaxServers is the maximum size of a Pool: the bits of a serverSet.
+// MaxServers is the maximum number of servers in a Pool. It equals the number of bits in a serverSet.
 const MaxServers = 64
 
 const (
-	maxResponseBytes = 16 << 20 // of one message
+	// maxResponseBytes limits the size of one response message.
+	maxResponseBytes = 16 << 20
 	connectTimeout   = 20 * time.Second
-	maxReconnectWait = time.Second      // a server that restarts is found soon
-	keepaliveTime    = 11 * time.Second // without traffic, before a ping; servers refuse pings more often than every 10 s
-	keepaliveTimeout = 4 * time.Second  // without an answer to a ping, before the connection is closed
+	// maxReconnectWait is short, so that a restarted server is found soon.
+	maxReconnectWait = time.Second
+	// keepaliveTime is how long a connection may be idle before it is pinged. Servers refuse pings that
+	// come more often than every 10 s.
+	keepaliveTime = 11 * time.Second
+	// keepaliveTimeout is how long a ping may go unanswered before the connection is closed.
+	keepaliveTimeout = 4 * time.Second
 )
 
 // Config configures a Pool.
 type Config struct {
-	Addrs       []string          // 1 to MaxServers, HOST:PORT
-	DialOptions []grpc.DialOption // with the transport credentials; they override this package's
+	// Addrs lists the HOST:PORT of 1 to MaxServers servers.
+	Addrs []string
+	// DialOptions must include the transport credentials. They override this package's options.
+	DialOptions []grpc.DialOption
 
-	// Monitor is for programs that keep running. The Pool connects to all servers at once, watches
-	// their health and prefers healthy ones. Otherwise it connects when a call needs a server, and
-	// tries the servers in their order.
+	// Monitor makes the Pool connect to all servers at once, watch their health and prefer healthy
+	// ones. It suits long-running programs. Without it, the Pool connects only when a call needs a
+	// server, and tries the servers in order.
 	Monitor bool
 }
 
 // A Pool has one connection to each server. It is safe for concurrent use.
 type Pool struct {
-	Servers []*Server // in the order of Config.Addrs
+	// Servers has one element for each of Config.Addrs, in the same order.
+	Servers []*Server
 
 	monitor bool
 	closed  context.Context // ends when Close begins
 	close   context.CancelFunc
 
-	mu    sync.Mutex     // held while loops grows, and while closed ends
-	loops sync.WaitGroup // goroutines that watch and probe servers
+	// mu keeps MarkDown from adding a goroutine to loops after Close has begun to wait for them.
+	mu sync.Mutex
+	// loops tracks the goroutines that watch and probe servers.
+	loops sync.WaitGroup
 }
 
-// serverSet has the bit Server.Index of each member.
+// A serverSet is a bit set of servers, indexed by Server.Index.
 type serverSet uint64
 
 func (set serverSet) has(s *Server) bool { return set&(1<<s.Index) != 0 }
@@ -82,7 +92,7 @@ func Open(config Config) (*Pool, error) {
 	return p, nil
 }
 
-// Dial returns a single connection with the settings of those in a Pool.
+// Dial returns a single connection that has the same settings as the connections of a Pool.
 func Dial(addr string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return dial("passthrough", addr, options)
 }
@@ -114,11 +124,11 @@ func (p *Pool) Close() {
 // Context returns a context that ends when Close begins.
 func (p *Pool) Context() context.Context { return p.closed }
 
-// Pick returns the best server, starting at the index first: a healthy one, else one that is
-// connecting, else any.
+// Pick returns the best server. It prefers a healthy server to one that is connecting, and that to one
+// that is down. Among equally good servers it takes the first, counting from the index first.
 func (p *Pool) Pick(first int) *Server { return p.pick(first, 0) }
 
-// pick is Pick among the servers that are not in skip. nil = none is left.
+// pick returns the best server that is not in skip, or nil if skip contains all servers.
 func (p *Pool) pick(first int, skip serverSet) (best *Server) {
 	bestRank := -1
 	for i := range p.Servers {
@@ -149,18 +159,19 @@ func (p *Pool) MarkDown(s *Server) {
 	}
 }
 
-// MaxSlowReads is how many reads in a row a server must answer too late before it counts as down.
+// MaxSlowReads is the number of consecutive slow reads after which a server is marked as down.
 const MaxSlowReads = 3
 
-// RecordSlow counts a read that s answered too late.
+// RecordSlow counts a read that s answered too late, and marks s as down after MaxSlowReads in a row.
 func (p *Pool) RecordSlow(s *Server) {
 	if s.slow.Add(1) >= MaxSlowReads {
 		p.MarkDown(s)
 	}
 }
 
-// RecordRead counts a read with the context ctx that s has answered or not. The deadline counts
-// because it may be earlier than a hedge.
+// RecordRead records whether s answered a read whose context is ctx. An answer resets the count of slow
+// reads. A missed deadline counts as a slow read, because with short deadlines a slow server would
+// otherwise go unnoticed.
 func (p *Pool) RecordRead(ctx context.Context, s *Server, answered bool) {
 	switch {
 	case !answered && ctx.Err() == context.DeadlineExceeded:

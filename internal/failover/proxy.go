@@ -6,7 +6,8 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// gRPC reports what a proxy does only in the text of an error.
+// httpStatusText precedes the HTTP status in gRPC's error for a response that came from a proxy. gRPC
+// exposes that status only in the text of the error.
 const httpStatusText = "unexpected HTTP status code received from server: "
 
 // IsReset reports whether a stream ended without a status, although its connection may be intact. Proxies
@@ -25,7 +26,8 @@ func isRefusedByProxy(err error) bool {
 	return hasTransportText(err, httpStatusText+"400", httpStatusText+"413")
 }
 
-// ProxyFix returns what to change if err looks like the work of a proxy, otherwise "".
+// ProxyFix returns advice on the proxy's configuration if err looks as if a proxy caused it. Otherwise
+// it returns "".
 func ProxyFix(err error) string {
 	const backend = `that it uses HTTP/2 to the nodes for gRPC (nginx: grpc_pass; HAProxy: "alpn h2" or "proto h2" on the server line)`
 	switch {
@@ -41,7 +43,8 @@ func ProxyFix(err error) string {
 	return ""
 }
 
-// hasTransportText reports whether err is not from a node and contains one of texts.
+// hasTransportText reports whether the message of err contains one of texts and comes from the transport.
+// An error with a reason comes from a node instead.
 func hasTransportText(err error, texts ...string) bool {
 	for _, text := range texts {
 		if strings.Contains(Status(err).Message(), text) {

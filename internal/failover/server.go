@@ -13,21 +13,27 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A Server is the connection to one address, and what its Pool knows about it.
+// A Server holds the connection to one address and the health that its Pool has observed.
 type Server struct {
-	Addr  string
-	Index int // in Pool.Servers
+	Addr string
+	// Index is the server's position in Pool.Servers.
+	Index int
 	Conn  *grpc.ClientConn
 
-	ready atomic.Bool  // the connection is up
-	down  atomic.Bool  // it did not answer; probe resets this
-	slow  atomic.Int32 // how many reads in a row it answered later than a hedge, or not before the deadline
+	// ready is true while the connection is established.
+	ready atomic.Bool
+	// down is set by Pool.MarkDown, and cleared when a health probe succeeds.
+	down atomic.Bool
+	// slow counts the consecutive reads that missed their deadline or lost to a hedged request.
+	slow atomic.Int32
 
-	pause       time.Duration // before the next probe; only probe uses it
-	recoveredAt time.Time     // when the last probe succeeded; only probe uses it
+	// pause is the time until the next probe, and recoveredAt is when a probe last succeeded. Only
+	// the goroutine of probe uses them.
+	pause       time.Duration
+	recoveredAt time.Time
 }
 
-// Ranks of servers, in ascending order.
+// These ranks order servers from worst to best.
 const (
 	failing = iota
 	connecting
@@ -71,11 +77,12 @@ const (
 	minProbeInterval = 50 * time.Millisecond
 	maxProbeInterval = 5 * time.Second
 	probeTimeout     = time.Second
-	stableAfter      = 10 * time.Second // a server that fails again earlier is probed less often
+	// stableAfter is how long a server must stay up before the pause between probes is reset.
+	stableAfter = 10 * time.Second
 )
 
-// probe checks the server's health until it is healthy or ctx ends. If probes succeed but
-// calls fail, the pauses become longer.
+// probe checks the server's health, with growing pauses, until a check succeeds or ctx ends. If the
+// server is marked as down again soon after a success, the pauses continue to grow.
 func (s *Server) probe(ctx context.Context) {
 	if s.pause == 0 || time.Since(s.recoveredAt) > stableAfter {
 		s.pause = minProbeInterval

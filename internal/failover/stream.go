@@ -12,10 +12,11 @@ import (
 )
 
 var (
-	// ErrStop, from Stream.Open or Stream.Handle, ends the stream without an error.
+	// ErrStop can be returned by Stream.Open or Stream.Handle to end the stream without an error.
 	ErrStop = errors.New("stop the stream")
 
-	// ErrComplete, from Stream.Handle, is like ErrStop, and says that this was the last message.
+	// ErrComplete can be returned by Stream.Handle after the last message. It ends the stream without an
+	// error, and waits for the server to close it, so that the server does not see a cancellation.
 	ErrComplete = errors.New("the stream is complete")
 
 	// ErrStreamEnded is the error of an attempt in which the server ended an endless stream.
@@ -35,14 +36,17 @@ type Stream[R any] struct {
 	// IdleTimeout is the maximum time between two messages, after which another server is tried.
 	IdleTimeout time.Duration
 
-	// OnError is told why an attempt failed, and whether it had received a message. It may be nil.
+	// OnError, if not nil, is called after each failed attempt. received says whether that attempt
+	// delivered at least one message.
 	OnError func(s *Server, err error, received bool)
 }
 
-// Run receives messages until the stream is complete or c ends. Each message is progress. The results
-// are those of Call.Run.
+// Run receives messages until the stream is complete or c gives up. Each message counts as progress
+// of c. Run returns the server that produced the result and, if the stream failed, the most informative
+// error.
 func (st *Stream[R]) Run(ctx context.Context, c *Call) (*Server, error) {
-	extended := false // since the last message
+	// extended is true if the timeout has been restarted since the last message.
+	extended := false
 	return c.Run(ctx, func(s *Server) (*Server, error) {
 		received, err := st.attempt(ctx, c, s)
 		c.pool.RecordRead(ctx, s, received)
@@ -54,14 +58,15 @@ func (st *Stream[R]) Run(ctx context.Context, c *Call) (*Server, error) {
 			c.Progressed(s)
 			extended = false
 		case err == errNoResponse && !c.policy.SplitTimeout && !extended && c.Next() != nil: //nolint:errorlint // a wrapped timeout belongs to another call
-			c.restartTimeout() // the first server that hangs has used all of it; the others get as much
+			// The first hanging server has used up the whole timeout. Give the other servers as much, once.
+			c.restartTimeout()
 			extended = true
 		}
 		return s, err
 	})
 }
 
-// attempt receives messages from s, and reports whether there was one.
+// attempt opens the stream on s and handles its messages. It reports whether any message arrived.
 func (st *Stream[R]) attempt(ctx context.Context, c *Call, s *Server) (received bool, err error) {
 	w := NewWatchdog(ctx)
 	defer w.Close()
@@ -83,12 +88,14 @@ func (st *Stream[R]) attempt(ctx context.Context, c *Call, s *Server) (received 
 			return received, w.Explain(err)
 		}
 		w.Pause()
-		received, err = true, st.Handle(message)
+		received = true
+		err = st.Handle(message)
 		w.Start(st.IdleTimeout)
 	}
 	switch err { //nolint:errorlint // the callback returns these errors unwrapped
 	case ErrComplete:
-		_, _ = stream.Recv() // the end of the stream, so that the server does not see it canceled
+		// Read the end of the stream, so that the server does not see a cancellation.
+		_, _ = stream.Recv()
 		return received, nil
 	case ErrStop:
 		return received, nil
@@ -96,7 +103,7 @@ func (st *Stream[R]) attempt(ctx context.Context, c *Call, s *Server) (received 
 	return received, w.Explain(err)
 }
 
-// A Watchdog cancels a stream whose server does not respond. One goroutine uses it.
+// A Watchdog cancels a stream whose server does not respond in time. It is not safe for concurrent use.
 type Watchdog struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -115,7 +122,7 @@ func NewWatchdog(ctx context.Context) *Watchdog {
 // Context returns the context for the stream.
 func (w *Watchdog) Context() context.Context { return w.ctx }
 
-// Start cancels the stream after timeout, unless Start or Pause is called before.
+// Start arms the Watchdog to cancel the stream after timeout. Another Start or a Pause disarms that timer.
 func (w *Watchdog) Start(timeout time.Duration) { w.timer.Reset(timeout) }
 
 // Pause stops waiting for a response.
@@ -127,7 +134,8 @@ func (w *Watchdog) Close() {
 	w.cancel(nil)
 }
 
-// Explain returns the error of the stream: a timeout if the Watchdog has canceled it, otherwise err.
+// Explain returns a timeout error if err is a gRPC error caused by the Watchdog's cancellation.
+// Otherwise it returns err.
 func (w *Watchdog) Explain(err error) error {
 	if errors.Is(context.Cause(w.ctx), errNoResponse) && Status(err) != nil {
 		return errNoResponse

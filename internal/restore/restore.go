@@ -17,13 +17,14 @@ func CreateDataDir(ctx context.Context, a *backup.Archive, dataDir, nodeID strin
 	return cluster.Restore(cluster.Config{DataDir: dataDir, NodeID: nodeID, Logger: log}, loader(ctx, a))
 }
 
-// Check returns why CreateDataDir would refuse an archive. It loads all data into memory and writes
-// nothing.
+// Check returns an error if CreateDataDir would refuse the archive. It loads all data into memory but
+// writes nothing to disk.
 func Check(ctx context.Context, a *backup.Archive) error {
 	return cluster.CheckRestore(loader(ctx, a))
 }
 
-// loader returns the function that loads an archive for package cluster.
+// loader returns a cluster.Loader that restores the archive into a store. If the archive has IAM data,
+// the loader also returns a command that tells the IAM layer that it was restored.
 func loader(ctx context.Context, a *backup.Archive) cluster.Loader {
 	return func(s *store.Store, id string) ([]store.Command, error) {
 		if err := a.Restore(ctx, s); err != nil {

@@ -172,7 +172,7 @@ func TestReadAuditTrail_HasPagesWithTheNewestFirst(t *testing.T) {
 
 func TestStatus_HasTheLastBackup(t *testing.T) {
 	state := backup.State{Archive: "a", Time: time.Unix(1e9, 0), Size: 7, Error: "the disk is full"}
-	f, _ := serverWith(t, t.TempDir(), guard.Config{}, func(c *Config) { c.BackupRecord = state.Append }, authz.Options{})
+	f, _ := serverWith(t, t.TempDir(), guard.Config{}, func(c *Config) { c.BackupRecord = state.Encode }, authz.Options{})
 	reply, err := f.cluster.Status(deadline(t), &pembav1.StatusRequest{})
 	if got := reply.GetBackup(); err != nil || !got.GetTime().AsTime().Equal(state.Time) || got.GetSizeBytes() != 7 || got.GetError() != state.Error {
 		t.Errorf("got %v, %v", got, err)
