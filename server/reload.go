@@ -74,7 +74,7 @@ type reloader[T any] struct {
 	parseErr error
 	// partial holds the contents that the last periodic check skipped because they looked half-written.
 	// It is nil if that check skipped nothing.
-	part [][]byte
+	partial [][]byte
 	// logged is the text of the last reported error, or "" if the last check succeeded.
 	logged string
 	// failed is true while the files cannot be loaded completely.
@@ -111,14 +111,14 @@ func (f *reloader[T]) check(isPeriodic bool) {
 	contents, err := f.read()
 	switch {
 	case err != nil:
-		f.part = nil
+		f.partial = nil
 		f.report(err)
 		return
 	case equalContents(contents, f.seen):
 	case !isComplete(contents) && !isPeriodic:
 		return
-	case !isComplete(contents) && !equalContents(contents, f.part):
-		f.part = contents
+	case !isComplete(contents) && !equalContents(contents, f.partial):
+		f.partial = contents
 		return
 	default:
 		var value *T
@@ -131,7 +131,7 @@ func (f *reloader[T]) check(isPeriodic bool) {
 			f.log.Info("files were reloaded", "files", f.files)
 		}
 	}
-	f.part = nil
+	f.partial = nil
 	f.report(f.parseErr)
 }
 

@@ -19,8 +19,12 @@ import (
 	"github.com/pemba-authz/pemba/server"
 )
 
-// Client starts a node with the schema and the tuples of a validation file, and returns a client
-// of it. Both end with the test. Each call starts a node of its own, so tests can run in parallel.
+// Client starts a node and returns a client that is connected to it. file is the path of a validation
+// file, whose schema and tuples are loaded into the node's default tenant. If the node cannot start,
+// Client fails the test.
+//
+// The client and the node are closed when the test ends. Each call starts its own node, so tests can
+// run in parallel.
 func Client(t testing.TB, file string) *client.Client {
 	t.Helper()
 	c, stop, err := start(file)
@@ -31,8 +35,9 @@ func Client(t testing.TB, file string) *client.Client {
 	return c
 }
 
-// Start is like Client for code without a testing.TB, such as examples and TestMain. stop ends
-// client and node. Start panics if the node cannot start.
+// Start starts a node with the schema and tuples of a validation file, and returns a client that is
+// connected to it. It is for code without a testing.TB, such as examples and TestMain. Call stop to
+// close both and delete the node's data. Start panics if the node cannot start.
 func Start(file string) (c *client.Client, stop func()) {
 	c, stop, err := start(file)
 	if err != nil {
@@ -50,7 +55,8 @@ func start(file string) (c *client.Client, stop func(), err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("pembatest: %w", errors.Join(err, os.RemoveAll(dir)))
 	}
-	c, err = client.Dial(client.Config{Addrs: []string{node.Addr()}, Timeout: time.Minute}) // tests often run on busy machines
+	// The timeout is long because tests often run on busy machines.
+	c, err = client.Dial(client.Config{Addrs: []string{node.Addr()}, Timeout: time.Minute})
 	if err != nil {
 		return nil, nil, fmt.Errorf("pembatest: %w", errors.Join(err, node.Close(), os.RemoveAll(dir)))
 	}

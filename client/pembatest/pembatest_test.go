@@ -26,7 +26,8 @@ func ExampleStart() {
 }
 
 func TestClient_StartsANodeForEachTest(t *testing.T) {
-	for range 2 { // the second node does not have the write
+	// The second node must not see the write to the first.
+	for range 2 {
 		t.Run("", func(t *testing.T) {
 			t.Parallel()
 			c := pembatest.Client(t, policy)

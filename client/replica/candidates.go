@@ -9,7 +9,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ListCandidates returns the candidates for a question, as Client.ListCandidates does.
+// ListCandidates returns the IDs and subjects through which q.Subject may have a permission, for use
+// as a filter in a database query. It answers from the local copy if it can, and otherwise calls
+// [client.Client.ListCandidates], which describes the request and the result.
 func (r *Replica) ListCandidates(ctx context.Context, q client.CandidatesRequest) (client.Candidates, error) {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	d, at, why := r.routeList(q.Tenant, q.Consistency, q.Type, q.Permission, "", nil)
@@ -35,7 +37,7 @@ func (r *Replica) ListCandidates(ctx context.Context, q client.CandidatesRequest
 	return r.client.ListCandidates(ctx, q)
 }
 
-// candidates answers from the copy. Errors are left to the cluster.
+// candidates answers q from the local copy. After any error, ok is false and the caller asks the cluster.
 func (d *dataset) candidates(ctx context.Context, q *client.CandidatesRequest, at authz.Consistency) (found client.Candidates, ok bool) {
 	question, contextual, ok := questionOf(tuple.Object{}, q.Permission, q.Subject, q.Context, q.Contextual)
 	if !ok {

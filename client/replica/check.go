@@ -11,15 +11,16 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Limits of requests, which are those of the servers. Larger ones are asked remotely and refused
-// there.
+// These limits equal those of the servers. A larger request is sent to the cluster, so that the caller
+// gets the server's error.
 const (
 	maxContext    = 64 << 10 // bytes
 	maxContextual = 100
 	maxQuestions  = 1000
 )
 
-// Check reports whether a subject has a permission on an object, as Client.Check does.
+// Check decides whether a subject has a permission on an object. It answers from the local copy if it
+// can, and otherwise calls [client.Client.Check], which describes the request and the answer.
 func (r *Replica) Check(ctx context.Context, q client.CheckRequest) (client.Answer, error) {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	d, at, why := r.route(q.Tenant, q.Consistency)
@@ -48,14 +49,15 @@ func (r *Replica) Check(ctx context.Context, q client.CheckRequest) (client.Answ
 	return r.client.Check(ctx, q)
 }
 
-// Allowed reports whether a subject has a permission on an object, as Client.Allowed does.
+// Allowed reports whether s has the permission on o in the Replica's tenant. It returns false if the
+// check fails, or if the decision depends on a caveat context.
 func (r *Replica) Allowed(ctx context.Context, o tuple.Object, permission string, s tuple.Subject) (bool, error) {
 	a, err := r.Check(ctx, client.CheckRequest{Object: o, Permission: permission, Subject: s})
 	return err == nil && a.Allowed(), err
 }
 
-// check answers a question from the copy. ok is false if there is no answer. The cluster is
-// asked then, so errors are always those of a server.
+// check answers q from the local copy. After any error, ok is false and the caller asks the cluster, so
+// that the errors that users see always come from a server.
 func (d *dataset) check(ctx context.Context, q *client.CheckRequest, at authz.Consistency) (answer client.Answer, ok bool) {
 	question, contextual, ok := questionOf(q.Object, q.Permission, q.Subject, q.Context, q.Contextual)
 	if !ok {
@@ -70,10 +72,11 @@ func (d *dataset) check(ctx context.Context, q *client.CheckRequest, at authz.Co
 	}, true
 }
 
-// decisions translates decisions. The zero value is not one.
+// decisions maps the decisions of package authz to those of package client.
 var decisions = [...]client.Decision{authz.Denied: client.Denied, authz.Conditional: client.Conditional, authz.Allowed: client.Allowed}
 
-// BatchCheck answers several questions at one revision, as Client.BatchCheck does.
+// BatchCheck answers several checks at one revision. If the local copy cannot answer all of them, the
+// whole batch goes to [client.Client.BatchCheck], which describes the request and the answer.
 func (r *Replica) BatchCheck(ctx context.Context, q client.BatchRequest) (client.BatchAnswer, error) {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	d, at, why := r.route(q.Tenant, q.Consistency)
@@ -104,13 +107,15 @@ func (r *Replica) BatchCheck(ctx context.Context, q client.BatchRequest) (client
 	return r.client.BatchCheck(ctx, q)
 }
 
-// batch is check for several questions. One without an answer leaves all to the cluster.
+// batch answers all checks of q from the local copy. If any of them fails, ok is false and the caller
+// sends the whole batch to the cluster.
 func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, at authz.Consistency) (answer client.BatchAnswer, ok bool) {
 	if len(q.Questions) == 0 || len(q.Questions) > maxQuestions {
 		return answer, false
 	}
 	request := authz.BatchRequest{Tenant: d.tenant, Questions: make([]authz.Question, len(q.Questions)), Consistency: at}
 	for i, question := range q.Questions {
+		// The contextual tuples belong to the whole batch, so convert them only once.
 		var contextual []tuple.Tuple
 		if i == 0 {
 			contextual = q.Contextual
@@ -137,8 +142,10 @@ func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, at authz.Co
 	return answer, true
 }
 
-// questionOf translates a question as a server does. ok is false if a server would refuse it.
-func questionOf(o tuple.Object, permission string, s tuple.Subject, context map[string]any, tuples []tuple.Tuple) (q authz.Question, contextual []tuple.Tuple, ok bool) {
+// questionOf converts the arguments of a check to the form in which a server would evaluate them. ok is
+// false if a server would refuse them.
+func questionOf(o tuple.Object, permission string, s tuple.Subject, context map[string]any,
+	tuples []tuple.Tuple) (q authz.Question, contextual []tuple.Tuple, ok bool) {
 	q = authz.Question{Object: o, Permission: permission, Subject: withoutEllipsis(s)}
 	if len(context) > 0 {
 		if q.Context, ok = contextOf(context); !ok {
@@ -152,7 +159,7 @@ func questionOf(o tuple.Object, permission string, s tuple.Subject, context map[
 	return q, nil, true
 }
 
-// withoutEllipsis removes the relation that means none.
+// withoutEllipsis clears the relation "...", which is another way to write a subject without a relation.
 func withoutEllipsis(s tuple.Subject) tuple.Subject {
 	if s.Relation == tuple.Plain {
 		s.Relation = ""
@@ -160,7 +167,8 @@ func withoutEllipsis(s tuple.Subject) tuple.Subject {
 	return s
 }
 
-// contextOf converts values of any Go type to those that a server gets.
+// contextOf passes a caveat context through JSON, so that its values have the types that a server
+// would see. It returns false if the context is invalid or too large.
 func contextOf(context map[string]any) (map[string]any, bool) {
 	text, err := json.Marshal(context)
 	if err != nil || len(text) > maxContext {
@@ -170,6 +178,8 @@ func contextOf(context map[string]any) (map[string]any, bool) {
 	return values, err == nil
 }
 
+// contextualOf validates contextual tuples and returns them in canonical form. It returns false if a
+// server would refuse them.
 func contextualOf(tuples []tuple.Tuple) ([]tuple.Tuple, bool) {
 	if len(tuples) > maxContextual {
 		return nil, false

@@ -42,7 +42,8 @@ func TestCheck_AsksTheClusterForTheRest(t *testing.T) {
 	r := w.open(Config{Permissions: []string{"document#view"}})
 	for _, tc := range []struct {
 		question client.CheckRequest
-		want     Reason // "" = none
+		// want is the reason for asking the cluster, or empty if the copy should answer.
+		want Reason
 	}{
 		{ask(t, "document:a#view@user:ann", client.Any()), ""},
 		{ask(t, "document:a#view@user:ann", client.Latest()), "latest"},
@@ -91,7 +92,8 @@ func TestStatus_CountsQuestionsToAnOldCopy(t *testing.T) {
 	w := newWorld(t, "document:a#viewer@user:ann")
 	r := w.open(Config{})
 	old := r.data.Load()
-	if err := r.Close(); err != nil { // so that nothing updates the copy
+	// Close the replica, so that nothing updates the copy.
+	if err := r.Close(); err != nil {
 		t.Fatal(err)
 	}
 	old.fresh.Store(&freshness{pingSentAt: time.Now().Add(-2 * time.Hour)})
@@ -103,7 +105,8 @@ func TestStatus_CountsQuestionsToAnOldCopy(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if _, err := r.BatchCheck(within(t), client.BatchRequest{Questions: []client.Question{{Object: q.Object, Permission: "view", Subject: q.Subject}}}); err != nil {
+	if _, err := r.BatchCheck(within(t),
+		client.BatchRequest{Questions: []client.Question{{Object: q.Object, Permission: "view", Subject: q.Subject}}}); err != nil {
 		t.Error(err)
 	}
 	texts(r.ListObjects(within(t), client.ListObjectsRequest{Type: "document", Permission: "view", Subject: q.Subject}))

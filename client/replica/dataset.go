@@ -13,41 +13,54 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A dataset is one copy of a tenant. It is an authz.Source, so the same code as in a server
-// evaluates consistency levels, tokens and questions.
+// A dataset is one local copy of a tenant. It implements authz.Source, so the code that evaluates
+// consistency modes, tokens and checks is the same as in a server.
 type dataset struct {
 	tenant string
 	store  *store.Store
 	reader *authz.Reader
 
-	fresh   atomic.Pointer[freshness]
-	token   atomic.Pointer[string]
-	applied atomic.Pointer[chan struct{}] // closed when the store's revision increases
+	// fresh is nil until the server has answered a first ping.
+	fresh atomic.Pointer[freshness]
+	// token is the newest consistency token that the server has sent.
+	token atomic.Pointer[string]
+	// applied is closed and replaced whenever the store's revision increases.
+	applied atomic.Pointer[chan struct{}]
 
-	// Only the follower uses these.
-	marks           []revisionTime // ascending; where the horizon can be raised to
-	memoryCheckedAt time.Time      // when the memory was last measured
-	refused         error          // there is no schema, or this program cannot compile it
+	// The remaining fields belong to the follower's goroutine.
+
+	// marks records the store's revision at intervals, oldest first. It determines which old
+	// revisions can be discarded.
+	marks           []revisionTime
+	memoryCheckedAt time.Time
+	// refused is set if the tenant has no schema, or if this program cannot compile the schema.
+	refused error
 }
 
-// freshness says how current a dataset is: it contains everything that was committed before asked
-// minus age. The server's time was now, in Unix nanoseconds, at some moment between asked and told.
+// A freshness is the result of the latest ping, and says how current a dataset is.
 type freshness struct {
+	// pingSentAt and receivedAt are the local times at which the ping was sent and answered.
 	pingSentAt, receivedAt time.Time
-	age                    time.Duration
-	now                    int64
+	// age is how stale the server's own data may have been. The dataset contains everything that was
+	// committed more than age before pingSentAt.
+	age time.Duration
+	// now is the server's time in Unix nanoseconds, read between pingSentAt and receivedAt.
+	now int64
 }
 
-// A revisionTime is a revision at a time.
+// A revisionTime records the revision that a dataset had at a certain time.
 type revisionTime struct {
 	at  time.Time
 	rev uint64
 }
 
 const (
-	retention    = time.Minute     // how far back views are readable
-	markInterval = 5 * time.Second // between two marks, and two measurements of the memory
-	tokenWait    = 20 * time.Millisecond
+	// retention is how long old revisions stay readable.
+	retention = time.Minute
+	// markInterval is the time between two entries of dataset.marks, and between two memory checks.
+	markInterval = 5 * time.Second
+	// tokenWait is how long a request waits for its token's revision before it goes to the cluster.
+	tokenWait = 20 * time.Millisecond
 )
 
 var errBehind = errors.New("the replica does not have the revision yet")
@@ -55,8 +68,11 @@ var errBehind = errors.New("the replica does not have the revision yet")
 func newDataset(tenant string, from *store.Store, checker *check.Checker, maxStaleness time.Duration, log *decisionlog.Log) *dataset {
 	d := &dataset{tenant: tenant, store: from, marks: []revisionTime{{time.Now(), from.Revision()}}}
 	d.reader = authz.NewReader(d, checker, authz.Options{
-		MaxStaleness: maxStaleness, Now: d.now, SchemaCache: 1, // byte; the two newest schemas are kept regardless
-		ReportAge:   func(context.Context, time.Duration) bool { return true }, // the program has set the limit
+		MaxStaleness: maxStaleness, Now: d.now,
+		// With a cache of one byte, the reader keeps only the two newest schemas.
+		SchemaCache: 1,
+		// The program chose MaxStaleness itself, so it need not be told the age of the data.
+		ReportAge:   func(context.Context, time.Duration) bool { return true },
 		DecisionLog: log, Origin: func(context.Context) (caller, traceID string) { return "replica", "" },
 	})
 	d.applied.Store(new(make(chan struct{})))
@@ -64,15 +80,16 @@ func newDataset(tenant string, from *store.Store, checker *check.Checker, maxSta
 	return d
 }
 
-// since returns the time since t by the monotonic or the wall clock, the longer of both: one
-// stops while a virtual machine is suspended, the other may be set back.
+// since returns the time elapsed since t, by the monotonic clock or by the wall clock, whichever is
+// longer. The monotonic clock stops while a virtual machine is suspended, and the wall clock can be
+// set back.
 func since(t time.Time) time.Duration {
 	now := time.Now()
 	return max(now.Sub(t), time.Duration(now.UnixNano()-t.UnixNano()))
 }
 
-// now returns the server's time in Unix nanoseconds. It may be late, at most by the age of the
-// data, but never early: a ban that expires must not end before.
+// now estimates the server's current time in Unix nanoseconds. The estimate can lag by up to the age
+// of the data, but is never ahead, because a tuple that bans a user must not expire early.
 func (d *dataset) now() int64 {
 	f := d.fresh.Load()
 	return f.now + int64(time.Since(f.receivedAt))
@@ -93,7 +110,7 @@ func (d *dataset) LastContact() time.Duration {
 	return f.age + since(f.pingSentAt)
 }
 
-// Wait implements authz.Source. It waits only briefly: the cluster may have the revision.
+// Wait implements authz.Source. It gives up after tokenWait, because asking the cluster is then faster.
 func (d *dataset) Wait(ctx context.Context, rev uint64) error {
 	if d.store.Revision() >= rev {
 		return nil
@@ -118,7 +135,7 @@ func (d *dataset) Wait(ctx context.Context, rev uint64) error {
 // CheckAhead implements authz.Source.
 func (d *dataset) CheckAhead(context.Context, uint64) error { return nil }
 
-// ReadIndex implements authz.Source. Only the cluster knows the latest revision.
+// ReadIndex implements authz.Source. It always fails, because only the cluster knows the latest revision.
 func (d *dataset) ReadIndex(context.Context) (uint64, error) { return 0, errBehind }
 
 // apply applies the changes of a revision. It ignores revisions that the copy already has.
@@ -136,13 +153,14 @@ func (d *dataset) apply(rev uint64, entry []byte) error {
 	}
 	for i, out := range d.store.Apply(rev, entry) {
 		if out.Code != store.OK {
-			return &appliedError{rev, i, out}
+			return &appliedError{rev: rev, command: i, out: out}
 		}
 	}
 	return nil
 }
 
-// horizon returns the revision to which apply raises the horizon, 0 = not now.
+// horizon notes that the dataset is reaching the revision rev. It returns the new oldest revision that
+// must stay readable, or 0 if that revision has not changed.
 func (d *dataset) horizon(rev uint64) (to uint64) {
 	now := time.Now()
 	if now.Sub(d.marks[len(d.marks)-1].at) < markInterval {
@@ -156,7 +174,7 @@ func (d *dataset) horizon(rev uint64) (to uint64) {
 	return to
 }
 
-// notify wakes the questions that wait for a revision.
+// notify wakes the requests that are blocked in Wait.
 func (d *dataset) notify() {
 	close(*d.applied.Swap(new(make(chan struct{}))))
 }

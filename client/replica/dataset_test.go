@@ -26,12 +26,13 @@ func TestApply_IgnoresTheAge(t *testing.T) {
 	}
 }
 
-// A ping may take long to reach the server. A ban that expires must not end before.
+// A ping may take long to reach the server. That delay must not make a ban expire early.
 func TestNow_IsNeverEarly(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	r := w.open(Config{})
-	f := follower{replica: &Replica{config: r.config, changed: make(chan struct{})}, data: newDataset(defaultTenant, r.data.Load().store, r.checker, time.Minute, nil)}
+	f := follower{replica: &Replica{config: r.config, changed: make(chan struct{})},
+		data: newDataset(defaultTenant, r.data.Load().store, r.checker, time.Minute, nil)}
 	server := time.Now()
 	if err := f.handle(&client.ReplicateMessage{Asked: server.Add(-time.Second), Time: server}); err != nil {
 		t.Fatal(err)
@@ -41,7 +42,8 @@ func TestNow_IsNeverEarly(t *testing.T) {
 	}
 }
 
-// detached returns a replica whose copy changes only by f, after revision rev.
+// detached returns a replica whose copy is at the revision rev and is changed only through the
+// returned follower.
 func (w *world) detached() (r *Replica, f follower, rev uint64) {
 	w.t.Helper()
 	r = w.open(Config{})
@@ -62,7 +64,8 @@ func TestApply_RaisesTheHorizon(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tc := range []struct {
-		age  time.Duration // of the mark at rev+1
+		// age is the age of the mark for the revision rev+1.
+		age  time.Duration
 		want uint64
 	}{{retention - 20*time.Second, rev}, {retention, rev + 1}} {
 		f.data.marks = []revisionTime{{time.Now().Add(-2 * retention), rev}, {time.Now().Add(-tc.age), rev + 1}}
@@ -94,8 +97,8 @@ func TestHandle_PublishesOnlyACurrentCopy(t *testing.T) {
 	}
 }
 
-// The cluster is asked while a schema is in force that this version of pemba does not understand, and
-// the program can see why.
+// While the tenant has a schema that this version of pemba cannot compile, requests go to the cluster,
+// and Status says why.
 func TestCheck_WithALaterSchemaLanguage(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, "document:a#viewer@user:ann")

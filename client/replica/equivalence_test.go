@@ -72,7 +72,7 @@ type comparison struct {
 	tokens   []string
 }
 
-// compare makes the same requests of the client and of each replica.
+// compare sends the same requests to the client and to each replica, and compares the results.
 func (c *comparison) compare() {
 	q := c.request()
 	batch := client.BatchRequest{Tenant: q.Tenant, Contextual: q.Contextual, Consistency: q.Consistency}
@@ -82,7 +82,8 @@ func (c *comparison) compare() {
 	}
 	objects := client.ListObjectsRequest{Tenant: q.Tenant, Type: q.Object.Type, Permission: q.Permission, Subject: q.Subject,
 		Context: q.Context, Contextual: q.Contextual, Consistency: q.Consistency}
-	subjects := client.ListSubjectsRequest{Tenant: q.Tenant, Object: q.Object, Permission: q.Permission, SubjectType: q.Subject.Type, SubjectRelation: q.Subject.Relation,
+	subjects := client.ListSubjectsRequest{Tenant: q.Tenant, Object: q.Object, Permission: q.Permission,
+		SubjectType: q.Subject.Type, SubjectRelation: q.Subject.Relation,
 		Context: q.Context, Contextual: q.Contextual, Consistency: q.Consistency}
 	answers := func(from interface {
 		client.Checker
@@ -132,16 +133,19 @@ func (c *comparison) object() tuple.Object {
 
 func (c *comparison) subject() tuple.Subject {
 	if c.rand.IntN(3) == 0 {
-		return tuple.Subject{Type: c.one(1, "group", "folder", "user"), ID: c.one(2, "eng", "all", "*", "", "new"), Relation: c.one(1, "member", "...", "viewer", "\xff")}
+		return tuple.Subject{Type: c.one(1, "group", "folder", "user"), ID: c.one(2, "eng", "all", "*", "", "new"),
+			Relation: c.one(1, "member", "...", "viewer", "\xff")}
 	}
 	return tuple.Subject{
-		Type: c.one(1, "user", "group", "document", "", "nothing"), ID: c.one(4, "ann", "bob", "eve", "new", "*", "", "a b", "\xff"), Relation: c.one(2, "", "...", "member"),
+		Type: c.one(1, "user", "group", "document", "", "nothing"),
+		ID:   c.one(4, "ann", "bob", "eve", "new", "*", "", "a b", "\xff"), Relation: c.one(2, "", "...", "member"),
 	}
 }
 
-// values are what a program may give as a parameter of a caveat.
+// values are Go values that a program might pass as the parameter of a caveat.
 var values = []any{
-	17, 18, int64(18), uint8(18), 18.0, 18.5, float32(18), json.Number("18"), json.Number("1e2"), "18", nil, true, []int{18}, []byte("18"), math.NaN(), make(chan int),
+	17, 18, int64(18), uint8(18), 18.0, 18.5, float32(18), json.Number("18"), json.Number("1e2"),
+	"18", nil, true, []int{18}, []byte("18"), math.NaN(), make(chan int),
 	time.Unix(18, 0), struct{ Age int }{18}, uint64(math.MaxUint64), json.RawMessage("18"), json.RawMessage("{"), new(18), "\xff", strings.Repeat("x", maxContext),
 }
 

@@ -15,8 +15,10 @@ import (
 )
 
 const (
-	minBackoff, maxBackoff = 100 * time.Millisecond, time.Minute // between two attempts to copy
-	bytesPerTuple          = 80                                  // estimate, to refuse a copy before it is loaded
+	// minBackoff and maxBackoff bound the pause between two attempts to copy the tenant.
+	minBackoff, maxBackoff = 100 * time.Millisecond, time.Minute
+	// bytesPerTuple estimates the memory of a tuple, to refuse an oversized tenant before loading it.
+	bytesPerTuple = 80
 )
 
 var (
@@ -26,7 +28,7 @@ var (
 	errStale       = errors.New("the replica is older than Config.MaxStaleness")
 )
 
-// appliedError says that the local store has refused a change.
+// An appliedError means that the local store refused a change that the server had sent.
 type appliedError struct {
 	rev     uint64
 	command int
@@ -37,7 +39,8 @@ func (e *appliedError) Error() string {
 	return fmt.Sprintf("apply command %d of revision %d: outcome %d: %s", e.command, e.rev, e.out.Code, e.out.Detail)
 }
 
-// run copies the tenant until ctx ends, again after each failure.
+// run maintains the local copy until ctx ends. After a failure, it discards the copy, pauses, and
+// starts again.
 func (r *Replica) run(ctx context.Context) {
 	pause := minBackoff
 	for {
@@ -69,14 +72,19 @@ func (r *Replica) run(ctx context.Context) {
 	}
 }
 
-// A follower receives one copy and its changes. One goroutine uses it.
+// A follower consumes one replication stream, which is a snapshot followed by changes. It is not safe
+// for concurrent use.
 type follower struct {
-	replica  *Replica
-	loader   *snapshotLoader // a snapshot that is being received; nil = none
-	data     *dataset        // nil = the snapshot is incomplete
+	replica *Replica
+	// loader is not nil while a snapshot is being received.
+	loader *snapshotLoader
+	// data is nil until the snapshot is complete.
+	data *dataset
+	// wasReady is true once the follower has published a dataset for answering requests.
 	wasReady bool
 }
 
+// follow handles the messages of a replication stream until the stream fails or ctx ends.
 func (f *follower) follow(ctx context.Context) error {
 	c := f.replica.config
 	for part, err := range f.replica.client.Replicate(ctx, client.ReplicateRequest{
@@ -92,7 +100,8 @@ func (f *follower) follow(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// handle processes a message.
+// handle processes one message of the stream. It loads snapshot data or applies changes, updates the
+// dataset's freshness, and publishes the dataset once it is recent enough.
 func (f *follower) handle(part *client.ReplicateMessage) error {
 	if part.First {
 		if err := f.begin(part.Tuples); err != nil {
@@ -106,7 +115,8 @@ func (f *follower) handle(part *client.ReplicateMessage) error {
 	}
 	d := f.data
 	if d == nil {
-		return nil // the server is busy
+		// The server is busy and has not begun to send the snapshot.
+		return nil
 	}
 	if err := f.apply(part); err != nil {
 		return err
@@ -132,7 +142,8 @@ func (f *follower) handle(part *client.ReplicateMessage) error {
 	case d.refused != nil:
 		f.replica.set(nil, d.refused, true)
 	case !isUsed && d.LastContact() > f.replica.config.MaxStaleness:
-		f.replica.interrupted(errStale) // the snapshot took long; the next ping is answered faster
+		// The snapshot took so long that its data is stale. The next ping will be answered faster.
+		f.replica.interrupted(errStale)
 	case !isUsed, !part.Asked.IsZero() && f.replica.lastError() != nil:
 		f.wasReady = true
 		f.replica.set(d, nil, false)
@@ -140,8 +151,9 @@ func (f *follower) handle(part *client.ReplicateMessage) error {
 	return nil
 }
 
-// begin deletes the old copy and starts to load another one. It must not answer any more: its
-// schema or its data is no longer valid.
+// begin discards the old copy and prepares to load a snapshot with the given number of tuples. The old
+// copy must stop answering at once, because a server sends a new snapshot only if the old copy's schema
+// or data is no longer valid.
 func (f *follower) begin(tuples int64) error {
 	f.close()
 	f.replica.set(nil, f.replica.lastError(), false)
@@ -152,7 +164,7 @@ func (f *follower) begin(tuples int64) error {
 	return nil
 }
 
-// interrupted sets why the copy may become too old. The next answer to a ping resets it.
+// interrupted records why the copy is not being updated. The next answer to a ping clears the error.
 func (r *Replica) interrupted(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -161,14 +173,16 @@ func (r *Replica) interrupted(err error) {
 	}
 }
 
-// lastError returns why there is no copy, or why it is not updated; nil = neither is known.
+// lastError returns the reason why there is no copy or why it is not being updated, or nil if there is
+// no known problem.
 func (r *Replica) lastError() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.err
 }
 
-// load passes on a part of the snapshot. After the last one, f.data is set.
+// load passes a piece of the snapshot to the loader. After the last piece, which carries a token, it
+// sets f.data.
 func (f *follower) load(part *client.ReplicateMessage) error {
 	if _, err := f.loader.to.Write(part.Snapshot); err != nil {
 		return loadError(err)
@@ -177,7 +191,8 @@ func (f *follower) load(part *client.ReplicateMessage) error {
 		return nil
 	}
 	loaded, err := f.loader.end()
-	if f.loader = nil; err != nil {
+	f.loader = nil
+	if err != nil {
 		return loadError(err)
 	}
 	f.data = newDataset(f.replica.config.Tenant, loaded, f.replica.checker, f.replica.config.MaxStaleness, f.replica.log)
@@ -191,8 +206,9 @@ func loadError(err error) error {
 	return fmt.Errorf("read the snapshot: %w", err)
 }
 
-// apply applies the changes of a message. If this version of pemba does not understand the schema, the
-// cluster is asked until it changes.
+// apply applies the changes in a message and compiles the schema if it has changed. If this version of
+// pemba cannot compile the schema, apply sets f.data.refused, and requests go to the cluster until the
+// schema changes again.
 func (f *follower) apply(part *client.ReplicateMessage) error {
 	for _, r := range part.Revisions {
 		if err := f.data.apply(r.Revision, r.Entry); err != nil {
@@ -200,14 +216,16 @@ func (f *follower) apply(part *client.ReplicateMessage) error {
 		}
 	}
 	err := f.data.reader.Refresh(context.Background(), f.replica.config.Tenant)
-	f.data.refused = cmp.Or(errors.Unwrap(err), err) // servers hide the cause from clients
+	// The outer error hides its cause, as a server's would. The program should see the cause.
+	f.data.refused = cmp.Or(errors.Unwrap(err), err)
 	if len(part.Revisions) > 0 {
 		f.data.notify()
 	}
 	return nil
 }
 
-// checkMemory returns errTooLarge if the copy has become too large.
+// checkMemory returns errTooLarge if the copy exceeds Config.MaxBytes. It measures at most once per
+// markInterval.
 func (f *follower) checkMemory() error {
 	limit := f.replica.config.MaxBytes
 	if limit == 0 || time.Since(f.data.memoryCheckedAt) < markInterval {
@@ -220,7 +238,7 @@ func (f *follower) checkMemory() error {
 	return nil
 }
 
-// close frees what f has received.
+// close stops any snapshot that is being loaded and releases the dataset.
 func (f *follower) close() {
 	if f.loader != nil {
 		f.loader.to.CloseWithError(errClosed)
@@ -230,7 +248,8 @@ func (f *follower) close() {
 	f.data = nil
 }
 
-// snapshotLoader is a snapshot that is loaded while it is received.
+// A snapshotLoader restores a snapshot into a new store, in the background, while the snapshot's bytes
+// are written to the pipe.
 type snapshotLoader struct {
 	to     *io.PipeWriter
 	store  *store.Store
@@ -242,13 +261,14 @@ func newSnapshotLoader(maxBytes int64) *snapshotLoader {
 	l := &snapshotLoader{to: to, store: store.New(store.Options{MaxRestored: maxBytes}), result: make(chan error, 1)}
 	go func() {
 		err := l.store.Restore(from)
-		from.CloseWithError(err) // nil = io.ErrClosedPipe
+		// If err is nil, further writes fail with io.ErrClosedPipe.
+		from.CloseWithError(err)
 		l.result <- err
 	}()
 	return l
 }
 
-// end waits until everything has been loaded.
+// end closes the pipe, waits for the restore to finish, and returns the store.
 func (l *snapshotLoader) end() (*store.Store, error) {
 	l.to.Close()
 	return l.store, <-l.result

@@ -67,7 +67,8 @@ func TestHistory_RemoteAnswersAreRepeatedLocally(t *testing.T) {
 				continue // the copy is newer
 			}
 			for j, result := range want.Results {
-				if repeated[i]++; got.Results[j].Err != nil || decisions[got.Results[j].Decision] != result.Decision || !slices.Equal(got.Results[j].Missing, result.Missing) {
+				repeated[i]++
+				if got.Results[j].Err != nil || decisions[got.Results[j].Decision] != result.Decision || !slices.Equal(got.Results[j].Missing, result.Missing) {
 					t.Fatalf("%v at %s, %v: server %+v, copy %d %+v", q.Questions[j], want.Token, want.Time, result, i, got.Results[j])
 				}
 			}
@@ -125,7 +126,8 @@ func repeat(t *testing.T, r *Replica, q client.BatchRequest, response client.Bat
 	}
 }
 
-const objects = 6 // of each type
+// objects is the number of objects of each type.
+const objects = 6
 
 func randomQuestion(r *rand.Rand) client.Question {
 	q := client.Question{
@@ -141,7 +143,7 @@ func randomQuestion(r *rand.Rand) client.Question {
 	return q
 }
 
-// schemas are what writeRandomly changes between. With the last one, documents depend on invoices.
+// schemas are the schemas that writeRandomly switches between. In the last one, documents depend on invoices.
 var schemas = func() []string {
 	all := strings.Replace(docs, "relation parent: folder\n", "relation parent: folder\n  relation bill: invoice\n", 1)
 	return []string{
@@ -157,7 +159,8 @@ func (w *world) writeRandomly(ctx context.Context, writes *atomic.Int64) error {
 		folder#viewer@user folder#viewer@group folder#bill@invoice group#member@user group#member@group invoice#payer@user`)
 	for ctx.Err() == nil {
 		if writes.Add(1)%40 == 0 {
-			if _, err := pb.NewSchemaServiceClient(w.Conn()).WriteSchema(ctx, &pb.WriteSchemaRequest{Schema: schemas[r.IntN(len(schemas))]}); err != nil && ctx.Err() == nil {
+			if _, err := pb.NewSchemaServiceClient(w.Conn()).WriteSchema(ctx, &pb.WriteSchemaRequest{Schema: schemas[r.IntN(len(schemas))]}); err != nil &&
+				ctx.Err() == nil {
 				return err
 			}
 			continue

@@ -11,8 +11,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
-// TestHistory_CatchesBug injects a lost change in 10,000 into the server. The comparison of
-// answers must detect it, and so must the number of tuples in a running replica.
+// TestHistory_CatchesBug makes the server lose one change in 10,000. Comparing answers must detect
+// that, and so must the tuple count that a running replica checks.
 func TestHistory_CatchesBug(t *testing.T) {
 	if os.Getenv("PEMBA_SIM") == "" {
 		t.Skip("takes minutes; set PEMBA_SIM")

@@ -40,7 +40,8 @@ func await(t *testing.T, what string, f func() bool) {
 
 func TestReplica_CopiesOnlyWhatItsPermissionsNeed(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "document:a#viewer@user:ann", "document:a#folder@folder:f", "folder:f#viewer@user:bob", "invoice:i#payer@user:ann", "invoice:j#payer@user:ann")
+	w := newWorld(t, "document:a#viewer@user:ann", "document:a#folder@folder:f",
+		"folder:f#viewer@user:bob", "invoice:i#payer@user:ann", "invoice:j#payer@user:ann")
 	r := w.open(Config{Permissions: []string{"folder#view"}})
 	if s := r.Status(); s.Tuples != 1 {
 		t.Errorf("%d tuples, want those of folders and groups: %+v", s.Tuples, s)
@@ -105,7 +106,7 @@ func TestReplica_ReportsWhyThereIsNoCopy(t *testing.T) {
 	}
 }
 
-// Neither Wait nor Status leaves it open why no server answers.
+// If no server answers, both Wait and Status say why.
 func TestReplica_ReportsWhyItIsNotUpdated(t *testing.T) {
 	t.Parallel()
 	node := testserver.Open(t)
@@ -147,7 +148,8 @@ func TestReplica_DeletesTheCopyWithItsTenant(t *testing.T) {
 		}
 	}
 	create()
-	if _, err := w.Write(within(t), client.WriteRequest{Tenant: "shop", Updates: []client.Update{{Op: client.Touch, Tuple: parse(t, "document:a#viewer@user:ann")}}}); err != nil {
+	if _, err := w.Write(within(t),
+		client.WriteRequest{Tenant: "shop", Updates: []client.Update{{Op: client.Touch, Tuple: parse(t, "document:a#viewer@user:ann")}}}); err != nil {
 		t.Fatal(err)
 	}
 	r := w.open(Config{Tenant: "shop"})
@@ -155,7 +157,8 @@ func TestReplica_DeletesTheCopyWithItsTenant(t *testing.T) {
 	if a, err := r.Check(within(t), request); err != nil || !a.Allowed() {
 		t.Fatalf("%v, %v", a.Decision, err)
 	}
-	batch, err := r.BatchCheck(within(t), client.BatchRequest{Questions: []client.Question{{Object: request.Object, Permission: "view", Subject: request.Subject}}})
+	batch, err := r.BatchCheck(within(t),
+		client.BatchRequest{Questions: []client.Question{{Object: request.Object, Permission: "view", Subject: request.Subject}}})
 	if err != nil || batch.Results[0].Decision != client.Allowed {
 		t.Fatalf("%+v, %v", batch, err)
 	}
@@ -177,7 +180,7 @@ func TestReplica_DeletesTheCopyWithItsTenant(t *testing.T) {
 	if _, err := tenants.DeleteTenant(within(t), &pb.DeleteTenantRequest{Name: "shop"}); err != nil {
 		t.Fatal(err)
 	}
-	// Its age does not end it: MaxStaleness is an hour.
+	// MaxStaleness is an hour, so the copy is not discarded because of its age.
 	await(t, "the copy is deleted", func() bool { return !r.Status().Ready })
 	create()
 	await(t, "the new tenant is copied", func() bool {
@@ -203,7 +206,7 @@ func TestReplica_DeletesTheCopyWithItsKey(t *testing.T) {
 	if err := os.WriteFile(file, []byte(line("admin", "pk1_admin")+limited), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// Its age does not end it: MaxStaleness is an hour.
+	// MaxStaleness is an hour, so the copy is not discarded because of its age.
 	await(t, "the copy is deleted", func() bool { return !r.Status().Ready && codeOf(r.Status().Err) == codes.PermissionDenied })
 	if a, err := r.Check(within(t), ask(t, "document:a#view@user:ann", client.Any())); err != nil || !a.Allowed() {
 		t.Errorf("without the scope watch: %v, %v", a.Decision, err)
@@ -271,7 +274,7 @@ func TestReplica_MeasuresItsMemory(t *testing.T) {
 	}
 }
 
-// A change that was lost is found by the number of tuples.
+// Comparing the number of tuples detects a lost change.
 func TestReplica_FindsLostChanges(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, "document:a#viewer@user:ann", "document:b#viewer@user:ann")
@@ -288,7 +291,8 @@ func TestReplica_FindsLostChanges(t *testing.T) {
 
 func TestLists_AgreeWithTheCluster(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "document:a#viewer@user:ann", "document:b#viewer@user:ann[adult]", "document:c#viewer@user:*", "document:c#banned@user:bob", "document:d#viewer@user:eve")
+	w := newWorld(t, "document:a#viewer@user:ann", "document:b#viewer@user:ann[adult]",
+		"document:c#viewer@user:*", "document:c#banned@user:bob", "document:d#viewer@user:eve")
 	r := w.open(Config{Permissions: []string{"document#view"}})
 	objects := client.ListObjectsRequest{Type: "document", Permission: "view", Subject: parse(t, "x:y#z@user:ann").Subject}
 	subjects := client.ListSubjectsRequest{Object: parse(t, "document:c#z@user:ann").Object, Permission: "view", SubjectType: "user"}
@@ -327,7 +331,8 @@ func TestBatchCheck_AgreesWithTheCluster(t *testing.T) {
 	r := w.open(Config{})
 	request := client.BatchRequest{Contextual: []tuple.Tuple{parse(t, "document:c#viewer@user:ann")}}
 	for _, id := range []string{"a", "b", "c", "d"} {
-		request.Questions = append(request.Questions, client.Question{Object: tuple.Object{Type: "document", ID: id}, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}})
+		request.Questions = append(request.Questions,
+			client.Question{Object: tuple.Object{Type: "document", ID: id}, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}})
 	}
 	for _, want := range []uint64{1, 1} { // the second request has an invalid question, which only the server answers
 		got, err := r.BatchCheck(within(t), request)

@@ -10,13 +10,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxListed is the number of results of a local list. They are collected before the caller gets
-// the first one, so that the cluster can still be asked after an error.
+// maxListed limits the results of a list that is answered locally. All results are collected before the
+// first is yielded, so that the request can still go to the cluster after an error.
 const maxListed = 100_000
 
-// ListObjects lists the objects on which a subject has a permission, as Client.ListObjects does.
-// Lists with a Cursor or a Page are asked remotely. The copy finds all results before the first one
-// is yielded, so set Limit if you need only a few.
+// ListObjects lists the objects on which a subject has a permission. It answers from the local copy if
+// it can, and otherwise calls [client.Client.ListObjects], which describes the request and the results.
+//
+// A local list collects all results before it yields the first, so set q.Limit if you need only a few.
+// Lists with a Cursor or a Page, and lists of more than 100,000 results, always go to the cluster.
 func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) iter.Seq2[client.Listed, error] {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	return r.list(func() ([]client.Listed, reason) {
@@ -32,7 +34,7 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 			})
 		})
 	}, func() (remote iter.Seq2[client.Listed, error], err error) {
-		q := q // the list may be iterated again
+		q := q // Copy q, because the list may be iterated again.
 		if q.Cursor == "" {
 			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
 				first := q
@@ -44,8 +46,11 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 	})
 }
 
-// ListSubjects lists the subjects that have a permission on an object, as Client.ListSubjects
-// does. Lists with a Cursor or a Page are asked remotely. Set Limit as for ListObjects.
+// ListSubjects lists the subjects that have a permission on an object. It answers from the local copy if
+// it can, and otherwise calls [client.Client.ListSubjects], which describes the request and the results.
+//
+// A local list collects all results before it yields the first, so set q.Limit if you need only a few.
+// Lists with a Cursor or a Page, and lists of more than 100,000 results, always go to the cluster.
 func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest) iter.Seq2[client.Listed, error] {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	return r.list(func() ([]client.Listed, reason) {
@@ -61,7 +66,7 @@ func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest
 			})
 		})
 	}, func() (remote iter.Seq2[client.Listed, error], err error) {
-		q := q // the list may be iterated again
+		q := q // Copy q, because the list may be iterated again.
 		if q.Cursor == "" {
 			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
 				first := q
@@ -73,7 +78,7 @@ func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest
 	})
 }
 
-// firstError returns the error with which a list begins, if any.
+// firstError returns the error of the first element of list, or nil if list is empty.
 func firstError(list iter.Seq2[client.Listed, error]) error {
 	for _, err := range list {
 		return err
@@ -81,8 +86,12 @@ func firstError(list iter.Seq2[client.Listed, error]) error {
 	return nil
 }
 
-func (r *Replica) routeList(tenant string, asked client.Consistency, typ, permission, cursor string, page *client.Page) (d *dataset, at authz.Consistency, why reason) {
-	switch d, at, why = r.route(tenant, asked); {
+// routeList decides whether the local copy can answer a list request. In addition to the conditions of
+// route, the request must not be paged, and its permission must be replicated.
+func (r *Replica) routeList(tenant string, asked client.Consistency, typ, permission,
+	cursor string, page *client.Page) (d *dataset, at authz.Consistency, why reason) {
+	d, at, why = r.route(tenant, asked)
+	switch {
 	case why != local:
 	case cursor != "" || page != nil:
 		why = paged
@@ -92,8 +101,10 @@ func (r *Replica) routeList(tenant string, asked client.Consistency, typ, permis
 	return d, at, why
 }
 
-// list yields the results of the copy, if it has all of them, and otherwise those of the cluster.
-func (r *Replica) list(fromReplica func() ([]client.Listed, reason), fromCluster func() (iter.Seq2[client.Listed, error], error)) iter.Seq2[client.Listed, error] {
+// list returns an iterator that yields the results of fromReplica if that succeeds, and otherwise the
+// results of fromCluster.
+func (r *Replica) list(fromReplica func() ([]client.Listed, reason),
+	fromCluster func() (iter.Seq2[client.Listed, error], error)) iter.Seq2[client.Listed, error] {
 	return func(yield func(client.Listed, error) bool) {
 		results, why := fromReplica()
 		if why == local {
@@ -119,7 +130,8 @@ func (r *Replica) list(fromReplica func() ([]client.Listed, reason), fromCluster
 	}
 }
 
-// collect returns all results of a list, or why the cluster must be asked.
+// collect reads a whole list from the local copy. The results are usable only if why is local. Any other
+// value is the reason for asking the cluster instead.
 func collect(ctx context.Context, open func() (*authz.List, error)) (results []client.Listed, why reason) {
 	l, err := open()
 	if err != nil {

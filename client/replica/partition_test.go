@@ -74,8 +74,8 @@ func (g *gate) forward(from, to net.Conn) {
 	}
 }
 
-// TestCheck_NeverUsesARevokedPermissionTooLong: while messages are held back, and when they
-// arrive late, the copy answers with data that is at most MaxStaleness old.
+// While messages are held back, and when they arrive late, no answer is based on data older than
+// MaxStaleness.
 func TestCheck_NeverUsesARevokedPermissionTooLong(t *testing.T) {
 	t.Parallel()
 	const maxStaleness = 400 * time.Millisecond
@@ -98,7 +98,8 @@ func TestCheck_NeverUsesARevokedPermissionTooLong(t *testing.T) {
 			if err == nil && a.Allowed() && asked > maxStaleness {
 				t.Fatalf("allowed %v after the revocation", asked)
 			}
-			if isDenied = err == nil && !a.Allowed(); isDenied && !isStale {
+			isDenied = err == nil && !a.Allowed()
+			if isDenied && !isStale {
 				t.Fatal("denied while the revocation is held back")
 			}
 			if !isStale && asked > 2*maxStaleness {

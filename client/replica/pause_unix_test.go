@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// serve reads questions, one a line, and prints each decision and how many were local.
+// serve reads one check per line, and prints each decision with the number of local answers so far.
 func serve(addr string) error {
 	c, err := client.Dial(client.Config{Addrs: []string{addr}, Timeout: 50 * time.Millisecond})
 	if err != nil {
@@ -53,7 +53,7 @@ func serve(addr string) error {
 }
 
 // A service is stopped for longer than MaxStaleness, and cannot reach the server when it resumes.
-// Its first answer must not be from before.
+// Its first answer must not be based on the data from before the pause.
 func TestCheck_AfterAPauseOfTheService(t *testing.T) {
 	if testing.Short() {
 		t.Skip("stops and continues a real process")

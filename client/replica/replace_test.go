@@ -32,7 +32,7 @@ func TestCheck_WhileTheCopyIsReplaced(t *testing.T) {
 	w.schema(schema(0))
 	r := w.open(Config{Permissions: []string{"document#view"}, MaxStaleness: 400 * time.Millisecond}) // its age is measured often
 	var revoked [replacements]atomic.Pointer[string]
-	var n atomic.Int64 // of revocations
+	var n atomic.Int64 // counts revocations
 	var askers sync.WaitGroup
 	stop := make(chan struct{})
 	for range 4 {

@@ -4,8 +4,8 @@
 //	...
 //	answer, err := r.Check(ctx, client.CheckRequest{Object: document, Permission: "view", Subject: user})
 //
-// A Replica has the same read methods as a *client.Client and gives the same answers, in a few
-// microseconds. If it cannot answer with the same guarantees, it asks the cluster.
+// A [Replica] has the same check and list methods as a [client.Client] and gives the same answers, in a
+// few microseconds. If it cannot answer with the same guarantees, it asks the cluster.
 // See docs/guides/replica.md.
 package replica
 
@@ -29,36 +29,41 @@ import (
 
 // Config configures a Replica. Zero fields have their defaults.
 type Config struct {
-	// Tenant is the tenant to copy, and of questions that name none. Default: the tenant of the Client.
+	// Tenant is the tenant to copy. It is also the tenant of requests that name none. The default
+	// is the tenant of the Client.
 	Tenant string
 
-	// Permissions are the permissions or relations that the Replica answers, each as
-	// TYPE#PERMISSION. It copies only the tuples that they depend on. Default: all.
+	// Permissions lists the permissions or relations that the Replica answers locally, each as
+	// TYPE#PERMISSION. The Replica copies only the tuples that these depend on. By default, it
+	// copies all tuples and answers all permissions.
 	Permissions []string
 
-	// MaxStaleness is the maximum age of the data in any answer, local or remote, unless the
-	// question selects its revision with Exactly or a cursor. When the copy is older, the Replica
-	// asks the cluster for the latest revision. Default 10 s.
+	// MaxStaleness is the maximum age of the data in any answer, local or remote. It does not apply
+	// to requests that select a revision with client.Exactly or with a cursor. While the copy is
+	// older, the Replica asks the cluster for answers at the latest revision. The default is 10 s.
 	MaxStaleness time.Duration
 
-	// MaxRemote is the maximum number of questions that wait for the cluster. More fail with
-	// UNAVAILABLE, because the cluster may not be able to answer everything that its replicas
-	// have answered. Default 100.
+	// MaxRemote limits the requests that wait for the cluster at the same time. Further requests fail
+	// with client.ReasonTooManyRemote. This protects the cluster, which may be unable to take over
+	// the full load of its replicas. The default is 100.
 	MaxRemote int
 
-	// MaxBytes is the maximum memory of the copy. If it needs more, the Replica deletes it and
-	// asks the cluster. 0 = no limit.
+	// MaxBytes limits the memory of the copy. If the copy needs more, the Replica discards it and
+	// sends all requests to the cluster. By default, there is no limit.
 	MaxBytes int64
 
-	// DecisionLog gets one line of JSON for each check and list that the copy answers, as "pemba serve
-	// --decision-log" writes them. Servers never see these. One goroutine writes whole lines; if it is
-	// too slow, lines are dropped. See docs/guides/decisions.md. nil = no log.
+	// DecisionLog, if not nil, receives one line of JSON for each check and list that is answered
+	// locally, in the format of "pemba serve --decision-log". These requests appear in no server's
+	// log. A single goroutine writes whole lines, and lines are dropped if the writer is too slow.
+	// See docs/guides/decisions.md.
 	DecisionLog io.Writer
 
-	// DecisionSample is the share of lines to record, such as "allowed=0.01,denied=1". Default: all.
+	// DecisionSample gives the fraction of lines to record for each decision, such as
+	// "allowed=0.01,denied=1". By default, all lines are recorded.
 	DecisionSample string
 
-	// DecisionContext also records context and contextual tuples, which may be secret.
+	// DecisionContext adds each request's caveat context and contextual tuples to its line. They may
+	// contain secrets.
 	DecisionContext bool
 }
 
@@ -66,7 +71,7 @@ const (
 	defaultMaxStaleness = 10 * time.Second
 	defaultMaxRemote    = 100
 	defaultTenant       = "default"
-	cacheBytes          = 8 << 20 // of cached answers
+	cacheBytes          = 8 << 20 // memory for cached answers
 )
 
 func (c Config) withDefaults() (Config, error) {
@@ -83,32 +88,43 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// A Replica answers checks and lists of one tenant. It is safe for concurrent use.
+// A Replica answers the checks and lists of one tenant from a copy in memory, which it keeps up to
+// date in the background. It is safe for concurrent use.
 type Replica struct {
 	client  *client.Client
 	config  Config
 	checker *check.Checker
-	log     *decisionlog.Log    // nil = none
-	covered map[permission]bool // nil = all
-	data    atomic.Pointer[dataset]
-	remote  chan struct{} // holds one element for each question that waits for the cluster
-	counts  counts
+	// log is nil if there is no decision log.
+	log *decisionlog.Log
+	// covered is the set of Config.Permissions. It is nil if all permissions are replicated.
+	covered map[permission]bool
+	// data is the copy that answers requests, or nil if there is none.
+	data atomic.Pointer[dataset]
+	// remote is a semaphore with one element for each request that waits for the cluster.
+	remote chan struct{}
+	counts counts
 
 	stop context.CancelFunc
-	done chan struct{} // closed when the copy has ended
+	done chan struct{} // closed when run has returned
 
-	mu      sync.Mutex
-	err     error         // guarded by mu; why there is no copy, or why it is not updated
-	isFinal bool          // guarded by mu; the next attempts will probably fail, too
-	changed chan struct{} // guarded by mu; closed when one of data, err and isFinal changes
+	// mu guards the fields below.
+	mu sync.Mutex
+	// err is the reason why there is no copy or why it is not being updated.
+	err error
+	// isFinal is true if further attempts will probably fail with err, too.
+	isFinal bool
+	// changed is closed and replaced on each call of set.
+	changed chan struct{}
 }
 
 // permission is a permission or relation of a type.
 type permission struct{ typ, name string }
 
-// Open starts to copy a tenant and returns immediately. Until the copy is complete, the Replica
-// asks the cluster; see Wait. The key of c needs the scopes read and watch. Close the Replica
-// before c. ctx only limits the time of this call.
+// Open starts copying a tenant in the background and returns at once. Until the copy is complete, the
+// Replica sends all requests to the cluster. Use [Replica.Wait] to wait for the copy.
+//
+// The key of c needs the scopes "read" and "watch". Open fails if config is invalid. The context does
+// not limit the life of the Replica. The caller must close the Replica before it closes c.
 func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) {
 	config, err := config.withDefaults()
 	if err != nil {
@@ -147,8 +163,9 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 	return r, nil
 }
 
-// Close deletes the copy. The cluster answers later questions. Close waits up to 5 s for the rest
-// of Config.DecisionLog, and returns an error if it was not written.
+// Close stops replication and frees the copy. The Replica can still be used afterwards, but sends all
+// requests to the cluster. Close waits up to 5 s for the remaining lines of Config.DecisionLog, and
+// returns an error if they could not be written.
 func (r *Replica) Close() error {
 	r.stop()
 	<-r.done
@@ -156,9 +173,9 @@ func (r *Replica) Close() error {
 	return r.log.Close()
 }
 
-// Wait returns when the copy is complete. It fails when ctx ends, and immediately if the copy
-// cannot succeed until something changes, for example because a permission does not exist or the
-// key lacks a scope. The Replica keeps trying.
+// Wait blocks until the copy is complete or ctx ends. It returns an error at once if copying cannot
+// succeed without some change, for example because a permission does not exist or the key lacks a
+// scope. The Replica keeps trying in the background even then.
 func (r *Replica) Wait(ctx context.Context) error {
 	for {
 		r.mu.Lock()
@@ -178,7 +195,8 @@ func (r *Replica) Wait(ctx context.Context) error {
 	}
 }
 
-// set publishes a copy, or deletes it. err is the reason.
+// set makes d the copy that answers requests, and wakes the callers of Wait. If d is nil, there is no
+// usable copy, and err and isFinal describe why.
 func (r *Replica) set(d *dataset, err error, isFinal bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -190,18 +208,28 @@ func (r *Replica) set(d *dataset, err error, isFinal bool) {
 
 // Status describes a Replica.
 type Status struct {
-	Ready  bool          // questions are answered locally
-	Token  string        // consistency token of the copy
-	Age    time.Duration // maximum age of the copy
+	// Ready is true if there is a copy and it is recent enough to answer requests.
+	Ready bool
+	// Token is the consistency token of the copy's revision.
+	Token string
+	// Age is an upper bound on how far the copy is behind the cluster.
+	Age time.Duration
+	// Tuples is the number of tuples in the copy, and Bytes is the memory that it uses.
 	Tuples int64
-	Bytes  int64 // memory of the copy
-	Err    error // why there is no copy, or why it is not updated
+	Bytes  int64
+	// Err is the reason why there is no copy or why it is not being updated.
+	Err error
 
-	Local  uint64            // answers from the copy
-	Remote map[Reason]uint64 // questions that the cluster was asked, by reason
-	Lost   uint64            // copies that were deleted because their number of tuples was wrong
+	// Local counts the requests that were answered from the copy.
+	Local uint64
+	// Remote counts the requests that the copy could not answer, for each reason.
+	Remote map[Reason]uint64
+	// Lost counts the copies that were discarded because their number of tuples differed from the
+	// server's.
+	Lost uint64
 
-	DroppedLines uint64 // of Config.DecisionLog
+	// DroppedLines counts the lines that could not be written to Config.DecisionLog.
+	DroppedLines uint64
 }
 
 // Status returns the current status, for metrics and logs.
@@ -215,13 +243,16 @@ func (r *Replica) Status() Status {
 	s.Err = r.lastError()
 	if d := r.data.Load(); d != nil {
 		stats := d.store.Stats()
-		s.Age, s.Tuples, s.Bytes, s.Token = d.LastContact(), stats.Tuples, stats.Memory.Total(), *d.token.Load()
+		s.Age = d.LastContact()
+		s.Tuples = stats.Tuples
+		s.Bytes = stats.Memory.Total()
+		s.Token = *d.token.Load()
 		s.Ready = s.Age <= r.config.MaxStaleness
 	}
 	return s
 }
 
-// version returns the version of pemba in this program, "" if it is not known.
+// version returns the version of the pemba module that this program was built with, or "" if it is unknown.
 func version() string {
 	const module = "github.com/pemba-authz/pemba"
 	info, ok := debug.ReadBuildInfo()

@@ -57,7 +57,7 @@ func newWorld(t testing.TB, tuples ...string) *world {
 	return newWorldWith(t, server.Config{}, "", tuples...)
 }
 
-// newWorldWith starts a server with a configuration, whose client has a key ("" = none).
+// newWorldWith starts a server with the given configuration. Its client sends the key unless that is empty.
 func newWorldWith(t testing.TB, c server.Config, key string, tuples ...string) *world {
 	t.Helper()
 	c.DataDir, c.Log = filepath.Join(t.TempDir(), "data"), slog.New(slog.DiscardHandler)
@@ -97,7 +97,7 @@ func (w *world) dial(c client.Config) *client.Client {
 	return dialed
 }
 
-// open returns a complete replica. By default, it answers however slow the machine is.
+// open returns a replica whose copy is complete. Its default MaxStaleness is long enough for any machine.
 func (w *world) open(c Config) *Replica {
 	w.t.Helper()
 	c.MaxStaleness = cmp.Or(c.MaxStaleness, time.Hour)
@@ -115,8 +115,8 @@ func (w *world) open(c Config) *Replica {
 // within returns a context for the calls of a test. It ends before the cleanup functions run.
 func within(t testing.TB) context.Context { return harness.Within(t, 2*time.Minute) }
 
-// awaitToken returns when a replica has the changes up to a write. A question with its token is
-// answered either way.
+// awaitToken waits until a replica has applied the write with the given token. Simply asking with the
+// token would not show that, because the cluster could answer.
 func awaitToken(t *testing.T, r *Replica, token string) {
 	t.Helper()
 	await(t, "the copy has the write", func() bool { return r.Status().Token == token })
@@ -142,7 +142,7 @@ func (w *world) write(op client.Op, tuples ...string) string {
 // parse parses a tuple, and stops the test if the text is invalid.
 var parse = harness.Tuple
 
-// ask makes a question of one that is written as a tuple.
+// ask returns the check request for a question written in tuple syntax.
 func ask(t testing.TB, text string, at client.Consistency) client.CheckRequest {
 	t.Helper()
 	q := parse(t, text)

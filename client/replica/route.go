@@ -12,18 +12,18 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/stripe"
 )
 
-// Reason is why a question was asked remotely:
+// A Reason says why a request was sent to the cluster instead of being answered locally:
 //
-//	not ready     there is no usable copy; see Status.Err
-//	stale         the copy is older than Config.MaxStaleness
-//	other tenant  the question is about another one than Config.Tenant
-//	permission    the permission is not in Config.Permissions
-//	latest        only the cluster knows the latest revision
-//	page          only the cluster issues cursors, and very long lists take too much memory
-//	error         the local answer was an error, such as a token that is not readable here; the cluster returns its own
+//	not ready     There is no usable copy. See Status.Err.
+//	stale         The copy is older than Config.MaxStaleness.
+//	other tenant  The request is about a tenant other than Config.Tenant.
+//	permission    The permission is not in Config.Permissions.
+//	latest        The request needs the latest revision, which only the cluster knows.
+//	page          The list is paged, or is too long to collect in memory.
+//	error         The local evaluation failed, for example because the copy lacks a token's revision.
 type Reason string
 
-// reason is the index of a Reason.
+// A reason is the result of routing a request. It is either local or an index into reasons.
 type reason int
 
 const (
@@ -49,7 +49,7 @@ type counts struct {
 	lost   atomic.Uint64
 }
 
-// A counter has parts on several cache lines, so that processors do not wait for each other.
+// A counter is spread over several cache lines, so that processors can increment it without contention.
 type counter [8]struct {
 	n atomic.Uint64
 	_ [120]byte
@@ -64,26 +64,30 @@ func (c *counter) sum() (n uint64) {
 	return n
 }
 
-// route decides who answers a question. d is the copy if why is local.
+// route decides whether the local copy can answer a request with the given tenant and consistency. If
+// so, why is local, d is the copy, and at is the consistency in the form of package authz.
 func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, at authz.Consistency, why reason) {
 	tenant, effective := r.client.Effective(tenant, asked)
 	if tenant != r.config.Tenant && (tenant != "" || r.config.Tenant != defaultTenant) {
 		return nil, at, otherTenant
 	}
-	switch at.Token = effective.Token(); {
+	at.Token = effective.Token()
+	switch {
 	case effective == client.Latest():
 		return nil, at, latest
 	case isExact(effective):
 		at.Mode = authz.Exactly
-	case at.Token != "", effective == client.AtLeast(""): // without a token, it is an error
+	case at.Token != "", effective == client.AtLeast(""):
+		// AtLeast without a token keeps its mode, so that it fails instead of reading any revision.
 		at.Mode = authz.AtLeast
 	}
-	switch d = r.data.Load(); {
+	d = r.data.Load()
+	switch {
 	case d == nil:
 		return nil, at, notReady
 	case at.Mode != authz.Any && d.LastContact() > r.config.MaxStaleness:
-		// A server would still answer from exactly this revision. But a copy that is cut off does not
-		// learn that its tenant was deleted or its key revoked.
+		// A server would still answer a request for an exact revision. A disconnected copy must not,
+		// because it would not learn that its tenant was deleted or its key revoked.
 		return nil, at, isStale
 	}
 	return d, at, local
@@ -92,20 +96,23 @@ func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, at
 // isExact reports whether c selects exactly one revision.
 func isExact(c client.Consistency) bool { return c == client.Exactly(c.Token()) }
 
-// remoteConsistency returns the consistency with which the cluster is asked, so that its answer is
-// not older than MaxStaleness either: servers have their own bound, which may be longer.
-// ask sends the question with the consistency that was asked for.
+// remoteConsistency returns the consistency for a request that goes to the cluster. It strengthens the
+// requested consistency so that the answer is no older than Config.MaxStaleness, because the server's
+// own limit may be longer. ask must send the request with its original consistency. It is called only
+// to validate the request's token.
 func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked client.Consistency, ask func() error) (client.Consistency, error) {
 	if asked == client.Latest() || isExact(asked) {
 		return asked, nil
 	}
 	if d, at, why := r.route(tenant, asked); why == local {
-		if token, err := d.reader.Token(ctx, d.tenant, at); err == nil { // the copy is recent enough, and has the token's revision
+		// If the copy is recent and has the requested revision, the copy's own revision is new enough.
+		if token, err := d.reader.Token(ctx, d.tenant, at); err == nil {
 			return client.AtLeast(token), nil
 		}
 	}
 	if asked == client.AtLeast(asked.Token()) {
-		return client.Latest(), ask() // Latest includes every valid token, but would hide that one is invalid
+		// Latest satisfies every valid token but would hide an invalid one, so let the server check it.
+		return client.Latest(), ask()
 	}
 	return client.Latest(), nil
 }
@@ -115,10 +122,12 @@ func (r *Replica) covers(typ, name string) bool {
 	return r.covered == nil || r.covered[permission{typ, name}]
 }
 
-// acquireRemote counts a question for the cluster. The caller receives from r.remote after the answer.
+// acquireRemote counts a request that goes to the cluster and takes a slot in r.remote for it. It fails
+// if all slots are taken. The caller frees the slot by receiving from r.remote.
 func (r *Replica) acquireRemote(why reason) error {
 	if d := r.data.Load(); why == undecided && d != nil && d.LastContact() > r.config.MaxStaleness {
-		why = isStale // that was the error
+		// The local evaluation failed because the copy is stale.
+		why = isStale
 	}
 	r.counts.remote[why].Add(1)
 	select {

@@ -22,7 +22,7 @@ import (
 
 // A row is a document in an application's table.
 type row struct {
-	day        int // many rows have the same
+	day        int // shared by many rows
 	id, folder string
 }
 
@@ -132,7 +132,8 @@ func TestSearch_UsesOneView(t *testing.T) {
 	q := searchIn(table, "ann", client.Latest())
 	read, calls := q.Rows, 0
 	q.Rows = func(ctx context.Context, query client.RowQuery[row]) ([]row, error) {
-		if calls++; calls == 2 {
+		calls++
+		if calls == 2 {
 			w.touch("document:d7#banned@user:ann")
 		}
 		return read(ctx, query)
@@ -186,7 +187,8 @@ func TestSearch_NoNodeReturnsARevokedRow(t *testing.T) {
 			change, want = w.remove, table[7:9]
 		}
 		token := change("document:d7#banned@user:ann")
-		if page, err := client.Search(within(t), searchers[i%len(searchers)], searchIn(table, "ann", client.AtLeast(token))); err != nil || !slices.Equal(page.Rows, want) {
+		if page, err := client.Search(within(t), searchers[i%len(searchers)], searchIn(table, "ann", client.AtLeast(token))); err != nil ||
+			!slices.Equal(page.Rows, want) {
 			t.Errorf("step %d: %+v, %v; want %v", i, page, err, want)
 		}
 	}

@@ -15,14 +15,15 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// MaxBody is the longest body that Read reads itself, in bytes.
+// MaxBody is the size limit, in bytes, for the body of a request that does not state its body's hash.
+// Read must hold such a body in memory to hash it.
 const MaxBody = 4 << 20
 
-// ErrBody says that the body of a request is not the one that its client has signed or
-// announced. Compare with errors.Is.
+// ErrBody is wrapped by the error from reading a request body that does not match its signature,
+// its announced length or one of its checksums. Test for it with errors.Is.
 var ErrBody = errors.New("the body is not the one that was signed")
 
-// Values of X-Amz-Content-Sha256 that are not a hash.
+// These are the values that the header X-Amz-Content-Sha256 can have instead of a hash.
 const (
 	unsigned            = "UNSIGNED-PAYLOAD"
 	unsignedChunks      = "STREAMING-UNSIGNED-PAYLOAD-TRAILER"
@@ -30,7 +31,7 @@ const (
 	signedChunksTrailer = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER"
 )
 
-// payloadHash returns what the canonical request says about the body.
+// payloadHash returns the last line of the canonical request, which is the body's hash or a placeholder.
 func payloadHash(r *http.Request, s *signatureFields, service string) (string, error) {
 	switch {
 	case s.body != "":
@@ -41,7 +42,8 @@ func payloadHash(r *http.Request, s *signatureFields, service string) (string, e
 	return hashBody(r)
 }
 
-// hashBody reads the body, and replaces it with a copy.
+// hashBody reads r.Body and returns its SHA-256 hash in hexadecimal. It replaces r.Body with a copy, so
+// that the handler can still read it.
 func hashBody(r *http.Request) (string, error) {
 	if r.Body == nil {
 		return hashOf(""), nil
@@ -60,14 +62,14 @@ func hashBody(r *http.Request) (string, error) {
 	return hashOf(string(data)), nil
 }
 
-// replaceBody makes r.Body return the decoded content and verify it. payload is the value of
-// X-Amz-Content-Sha256, "" = none.
+// replaceBody wraps r.Body so that it decodes and verifies the content while it is read. payload is the
+// value of X-Amz-Content-Sha256, or "" if the request has none.
 func replaceBody(r *http.Request, payload string, signature *iamv1.Signature, access ChunkVerifier) error {
 	checksums, err := headerChecksums(r)
 	if err != nil {
 		return err
 	}
-	body := &checkedBody{Reader: r.Body, checksums: checksums, left: r.ContentLength}
+	body := &checkedBody{Reader: r.Body, checksums: checksums, remaining: r.ContentLength}
 	if r.Body == nil {
 		body.Reader = http.NoBody
 	}
@@ -87,8 +89,8 @@ func replaceBody(r *http.Request, payload string, signature *iamv1.Signature, ac
 	case len(checksums) == 0:
 		return nil
 	}
-	length := body.left
-	// Neither handlers nor net/http read a body whose length is 0.
+	length := body.remaining
+	// Neither handlers nor net/http read an empty body, so verify it now.
 	if length == 0 {
 		if _, err := body.Read(nil); err != io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
 			return err
@@ -101,14 +103,16 @@ func replaceBody(r *http.Request, payload string, signature *iamv1.Signature, ac
 	return nil
 }
 
-// otherEncodings returns the content encodings except aws-chunked, and whether that is among them.
+// otherEncodings returns the request's content encodings other than aws-chunked, and whether aws-chunked
+// was among them.
 func otherEncodings(h http.Header) (others []string, isChunked bool) {
 	all := strings.FieldsFunc(strings.Join(h.Values("Content-Encoding"), ","), func(c rune) bool { return c == ',' || c == ' ' || c == '\t' })
 	others = slices.DeleteFunc(all, func(name string) bool { return strings.EqualFold(name, "aws-chunked") })
 	return others, len(others) < len(all)
 }
 
-// describeContent changes the headers of an encoded body to those of its content.
+// describeContent rewrites the length and encoding headers of r, so that they describe the decoded
+// content. A negative length is unknown.
 func describeContent(r *http.Request, length int64, encodings []string) {
 	r.ContentLength = length
 	r.Header.Del("Content-Length")
@@ -121,20 +125,23 @@ func describeContent(r *http.Request, length int64, encodings []string) {
 	}
 }
 
-// checkedBody returns ErrBody instead of the end of a body with another length or checksum.
+// A checkedBody verifies a body while it is read. If the length or a checksum is wrong, the last Read
+// returns an error that wraps ErrBody.
 type checkedBody struct {
 	io.Reader
 	checksums []*checksum
-	left      int64 // bytes to read; negative = unknown
-	err       error // of all further reads
+	// remaining is the number of bytes still expected. It is negative if the length is unknown.
+	remaining int64
+	// err is the error that ended reading. All later reads return it.
+	err error
 }
 
 func (b *checkedBody) Read(p []byte) (n int, err error) {
 	if b.err != nil {
 		return 0, b.err
 	}
-	if b.left >= 0 {
-		p = p[:min(int64(len(p)), b.left)]
+	if b.remaining >= 0 {
+		p = p[:min(int64(len(p)), b.remaining)]
 	}
 	if len(p) > 0 {
 		n, err = b.Reader.Read(p)
@@ -142,8 +149,9 @@ func (b *checkedBody) Read(p []byte) (n int, err error) {
 	for _, c := range b.checksums {
 		c.sum.Write(p[:n])
 	}
-	b.left -= int64(n)
-	if b.left == 0 && err == nil { // callers that know the length need not read up to io.EOF
+	b.remaining -= int64(n)
+	// Verify as soon as the last byte is read, because a caller that knows the length may not read again.
+	if b.remaining == 0 && err == nil {
 		if _, err = io.ReadFull(b.Reader, make([]byte, 1)); err == nil {
 			err = fmt.Errorf("%w: it is longer than announced", ErrBody)
 		}
@@ -151,15 +159,16 @@ func (b *checkedBody) Read(p []byte) (n int, err error) {
 	if err == io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
 		err = b.verify()
 	}
-	if b.err = err; err != nil && err != io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
+	b.err = err
+	if err != nil && err != io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
 		n = 0
 	}
 	return n, err
 }
 
-// verify returns io.EOF if what has been read is the whole content.
+// verify checks the length and the checksums at the end of the body. It returns io.EOF if they are correct.
 func (b *checkedBody) verify() error {
-	if b.left > 0 {
+	if b.remaining > 0 {
 		return fmt.Errorf("%w: it is shorter than announced", ErrBody)
 	}
 	for _, c := range b.checksums {
@@ -170,6 +179,6 @@ func (b *checkedBody) verify() error {
 	return io.EOF
 }
 
-// Close leaves the body to net/http, which closes it after the handler. If a body that net/http does
-// not recognize were closed before its end, the rest would be served as the next request.
+// Close does nothing, because net/http closes the original body after the handler returns. Closing that
+// body early through this wrapper could make net/http parse its unread rest as the next request.
 func (b *checkedBody) Close() error { return nil }

@@ -13,13 +13,15 @@ import (
 	"strings"
 )
 
-// s3 is the service that encodes paths once and leaves the bodies of presigned requests
-// unsigned. All others encode paths twice.
+// s3 is the service name of S3, whose signatures follow two special rules. Paths are percent-encoded
+// once instead of twice, and the body of a presigned request is not signed.
 const s3 = "s3"
 
-// canonicalRequests returns the texts of which the client has signed the hash of one. See "Create
-// a signed AWS API request" in the AWS documentation of IAM. They differ if a signed header
-// contains a tab: most clients sign it as a space, but the AWS SDK for Go keeps it.
+// canonicalRequests returns the canonical request, the text whose hash the client has signed. See
+// "Create a signed AWS API request" in the AWS IAM documentation.
+//
+// There are two variants, which differ only if a signed header contains a tab. Most clients sign the
+// tab as a space (texts[0]), but the AWS SDK for Go keeps it (texts[1]).
 func canonicalRequests(r *http.Request, query url.Values, s *signatureFields, service string) (texts [2]string, err error) {
 	if err := s.checkSignedHeaders(r.Header); err != nil {
 		return texts, err
@@ -60,7 +62,7 @@ func canonicalPath(u *url.URL, service string) (string, error) {
 	return cmp.Or(strings.Join(parts, "/"), "/"), nil
 }
 
-// escape encodes all bytes but letters, digits, '-', '_', '.' and '~'.
+// escape percent-encodes all bytes except letters, digits, '-', '_', '.' and '~'.
 func escape(text string) string { return strings.ReplaceAll(url.QueryEscape(text), "+", "%20") }
 
 // canonicalQuery returns the parameters sorted by name and value, without the signature.
@@ -84,8 +86,8 @@ func canonicalQuery(query url.Values) string {
 	return out.String()
 }
 
-// canonicalHeader returns the value of a signed header, with one space for each run of spaces. Go's
-// server keeps some headers in fields of the request.
+// canonicalHeader returns the value of a signed header, with each run of the characters in spaces
+// collapsed to one space. It also handles the headers that net/http moves to fields of the request.
 func canonicalHeader(r *http.Request, name, spaces string) (string, error) {
 	switch name {
 	case "host":

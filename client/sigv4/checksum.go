@@ -19,7 +19,7 @@ const checksumPrefix = "x-amz-checksum-"
 
 var nvmeTable = sync.OnceValue(func() *crc64.Table { return crc64.MakeTable(0x9a6c9329ac4bc9b5) })
 
-// algorithms are the supported checksums, by the name of their header or trailer.
+// algorithms maps the name of each supported checksum header or trailer to its hash function.
 var algorithms = map[string]func() hash.Hash{
 	"content-md5":                md5.New,
 	checksumPrefix + "md5":       md5.New,
@@ -33,7 +33,8 @@ var algorithms = map[string]func() hash.Hash{
 
 // A checksum is computed while a body is read, and compared at its end.
 type checksum struct {
-	name   string // of the header or trailer
+	// name is the header or trailer that carries the expected value.
+	name   string
 	sum    hash.Hash
 	encode func([]byte) string
 	want   string
@@ -47,9 +48,9 @@ func newChecksum(name, want string) (*checksum, error) {
 	return &checksum{name: name, sum: newHash(), encode: base64.StdEncoding.EncodeToString, want: want}, nil
 }
 
-// headerChecksums returns the checksums of the body that the headers contain.
+// headerChecksums returns a checksum for each header of r that states a checksum of the body.
 func headerChecksums(r *http.Request) ([]*checksum, error) {
-	// The checksum of CompleteMultipartUpload is that of the whole object.
+	// In CompleteMultipartUpload, the checksum covers the whole object and not the request's body.
 	isCompletion := r.Method == http.MethodPost && r.URL.Query().Has("uploadId")
 	var all []*checksum
 	for name, values := range r.Header {

@@ -23,11 +23,14 @@ import (
 const (
 	decodedLength = "X-Amz-Decoded-Content-Length"
 
-	maxChunks  = 1000 // in one call of VerifyChunks
-	maxTrailer = 1024 // bytes after the last chunk
+	// maxChunks limits the chunks in one call of VerifyChunks.
+	maxChunks = 1000
+	// maxTrailer limits the data after the last chunk, in bytes.
+	maxTrailer = 1024
 )
 
-// A ChunkVerifier verifies the signatures of chunks. iamv1.AccessServiceClient is one.
+// A ChunkVerifier verifies the signatures of the chunks of an upload. iamv1.AccessServiceClient
+// implements it.
 type ChunkVerifier interface {
 	VerifyChunks(context.Context, *iamv1.VerifyChunksRequest, ...grpc.CallOption) (*iamv1.VerifyChunksResponse, error)
 }
@@ -41,17 +44,22 @@ type ChunkVerifier interface {
 //
 // It must not be read after an error.
 type chunkReader struct {
-	from    *bufio.Reader
-	left    int64     // bytes of the current chunk
-	trailer *checksum // gets the value that it wants from the trailer; nil = there is none
+	from *bufio.Reader
+	// remaining is the number of unread bytes in the current chunk.
+	remaining int64
+	// trailer is the checksum whose expected value follows the last chunk, or nil if there is none.
+	trailer *checksum
 
-	// These are nil if chunks are not signed.
-	sum        hash.Hash                  // of the current chunk
-	unverified *iamv1.VerifyChunksRequest // the current chunk is the last
+	// The remaining fields are nil if the chunks are not signed.
+
+	// sum hashes the current chunk.
+	sum hash.Hash
+	// unverified collects the chunks whose signatures are not verified yet, ending with the current one.
+	unverified *iamv1.VerifyChunksRequest
 	verify     func(*iamv1.VerifyChunksRequest) error
 }
 
-// decodeChunks makes b read the content of the aws-chunked body of r.
+// decodeChunks inserts a chunkReader below b, so that b yields the decoded content of r's aws-chunked body.
 func (b *checkedBody) decodeChunks(r *http.Request, payload string, signature *iamv1.Signature, access ChunkVerifier) (err error) {
 	c := &chunkReader{from: bufio.NewReader(b.Reader)}
 	if payload != unsignedChunks {
@@ -74,34 +82,37 @@ func (b *checkedBody) decodeChunks(r *http.Request, payload string, signature *i
 		}
 		b.checksums = append(b.checksums, c.trailer)
 	}
-	b.Reader, b.left = c, -1
-	if values := r.Header.Values(decodedLength); len(values) > 0 { // boto3 omits it for streams
+	b.Reader = c
+	b.remaining = -1
+	// The decoded length is optional, because boto3 omits it for streams.
+	if values := r.Header.Values(decodedLength); len(values) > 0 {
 		n, err := strconv.ParseUint(strings.Join(values, ","), 10, 63)
 		if err != nil {
 			return errors.New(decodedLength + " must be a number of bytes")
 		}
-		b.left = int64(n)
+		b.remaining = int64(n)
 	}
 	return nil
 }
 
 func (c *chunkReader) Read(p []byte) (int, error) {
-	if c.left == 0 {
+	if c.remaining == 0 {
 		if err := c.beginChunk(); err != nil {
 			return 0, err
 		}
-		if c.left == 0 {
+		if c.remaining == 0 {
 			return 0, c.finish()
 		}
 	}
-	n, err := c.from.Read(p[:min(int64(len(p)), c.left)])
+	n, err := c.from.Read(p[:min(int64(len(p)), c.remaining)])
 	if err != nil {
 		return 0, readError(err)
 	}
 	if c.sum != nil {
 		c.sum.Write(p[:n])
 	}
-	if c.left -= int64(n); c.left > 0 {
+	c.remaining -= int64(n)
+	if c.remaining > 0 {
 		return n, nil
 	}
 	if rest, err := c.readLine(); err != nil {
@@ -123,13 +134,15 @@ func (c *chunkReader) beginChunk() error {
 	if err != nil || isSigned != (c.sum != nil) || isSigned && !isDigest(signature) {
 		return malformed("a chunk has an invalid size or signature")
 	}
-	if c.left = int64(n); isSigned {
+	c.remaining = int64(n)
+	if isSigned {
 		c.unverified.Chunks = append(c.unverified.Chunks, &iamv1.SignedChunk{Signature: signature})
 	}
 	return nil
 }
 
-// endChunk completes a signed chunk. It leaves room for the last chunk and the trailer.
+// endChunk records the hash of a signed chunk. It verifies the collected chunks when their number
+// nears maxChunks, leaving room for the final empty chunk and the trailer.
 func (c *chunkReader) endChunk() error {
 	if c.sum == nil {
 		return nil
@@ -143,6 +156,7 @@ func (c *chunkReader) endChunk() error {
 	return c.verifyChunks()
 }
 
+// verifyChunks has the signatures of the collected chunks verified, and starts a new collection.
 func (c *chunkReader) verifyChunks() error {
 	done := c.unverified
 	if len(done.GetChunks()) == 0 {
@@ -183,19 +197,22 @@ func (c *chunkReader) finish() error {
 	return io.EOF
 }
 
-// readTrailer takes the checksum and its signature from lines, and returns the others.
+// readTrailer consumes the checksum line and, if chunks are signed, the signature line. It returns the
+// remaining lines.
 func (c *chunkReader) readTrailer(lines []string) ([]string, error) {
 	take := func(want string) string {
 		if len(lines) == 0 {
 			return ""
 		}
 		name, value, _ := strings.Cut(lines[0], ":")
-		if lines = lines[1:]; !strings.EqualFold(name, want) {
+		lines = lines[1:]
+		if !strings.EqualFold(name, want) {
 			return ""
 		}
 		return strings.TrimSpace(value)
 	}
-	if c.trailer.want = take(c.trailer.name); c.trailer.want == "" {
+	c.trailer.want = take(c.trailer.name)
+	if c.trailer.want == "" {
 		return nil, malformed("the trailer " + c.trailer.name + " is missing")
 	}
 	if c.sum != nil {
@@ -203,7 +220,8 @@ func (c *chunkReader) readTrailer(lines []string) ([]string, error) {
 		if !isDigest(signature) {
 			return nil, malformed("the trailer has no signature")
 		}
-		c.unverified.Chunks = append(c.unverified.Chunks, &iamv1.SignedChunk{Sha256: hashOf(c.trailer.name + ":" + c.trailer.want + "\n"), Signature: signature, Trailer: true})
+		c.unverified.Chunks = append(c.unverified.Chunks,
+			&iamv1.SignedChunk{Sha256: hashOf(c.trailer.name + ":" + c.trailer.want + "\n"), Signature: signature, Trailer: true})
 	}
 	return lines, nil
 }
@@ -220,8 +238,8 @@ func (c *chunkReader) readLine() (string, error) {
 	return text, nil
 }
 
-// readError never returns io.EOF or io.ErrUnexpectedEOF: callers of io.ReadFull take both for
-// the end of the content.
+// readError replaces io.EOF and io.ErrUnexpectedEOF with an ErrBody error. A handler that uses
+// io.ReadFull could otherwise mistake a truncated upload for the end of the content.
 func readError(err error) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF { //nolint:errorlint // io.ReadFull returns these errors unwrapped
 		return malformed("it ends before the last chunk")

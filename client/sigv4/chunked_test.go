@@ -29,7 +29,7 @@ func upload(headers, body string) string {
 		len(body)+strings.Count(body, "\n"), strings.Join(slices.Sorted(maps.Keys(signed)), ";"), 0, headers, body)
 }
 
-// contentOf returns what a handler reads that stops at the announced length.
+// contentOf reads the body as a handler does that stops at the announced length.
 func contentOf(t *testing.T, text string) (string, error) {
 	t.Helper()
 	r := received(t, text)

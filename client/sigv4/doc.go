@@ -1,7 +1,7 @@
-// Package sigv4 reads the AWS Signature Version 4 of HTTP requests. Services with an API
-// that AWS SDKs and tools can call, such as one compatible with S3, use it to authenticate
-// callers by their access keys. The package computes what a caller must have signed.
-// pemba has the secret keys and verifies the signature:
+// Package sigv4 reads the AWS Signature Version 4 of HTTP requests. It is for services that AWS SDKs
+// and tools call, such as an S3-compatible store, and lets them authenticate callers by access key.
+// The package computes the text that a caller must have signed. The secret keys stay in pemba, which
+// verifies the signature:
 //
 //	signature, err := sigv4.ReadWith(r, access)
 //	if err != nil {
@@ -19,10 +19,12 @@
 // -crc32c, -crc64nvme, -md5, -sha1, -sha256 and -sha512 as a header or a trailer.
 //
 // If you refuse an upload without reading its body, set the response header "Connection: close".
-// Otherwise, net/http waits for the body before it answers, and AWS SDKs wait for the answer, for
-// about a second, before they send the body. Set it also if r.ContentLength is 0 before you call
-// Read: net/http then sends no "100 Continue", and older versions of boto3 and the AWS CLI stall
-// on the next request of that connection.
+// Otherwise the answer is delayed by about a second, because net/http waits for the body while AWS
+// SDKs wait for the answer.
+//
+// Also set that header if r.ContentLength is 0 before you call [Read]. For such a request, net/http
+// sends no "100 Continue", which makes older versions of boto3 and the AWS CLI stall on the
+// connection's next request.
 //
 // Other checksums and streaming encodings, browser uploads with a signed form and Signature
 // Version 4A are refused.

@@ -26,23 +26,27 @@ const (
 // Authorization header nor in its URL.
 var ErrNotSigned = errors.New("the request is not signed with AWS Signature Version 4")
 
-// Read returns the signature of a request that a server has received, with all that pemba
-// needs to verify it. It does not verify the signature.
+// Read extracts the signature from a request that a server has received, together with everything that
+// pemba needs to verify it. Read does not verify the signature itself. It returns [ErrNotSigned] if the
+// request has no signature, and another error if the signature is malformed.
 //
-// Call it before anything changes the request, such as http.StripPrefix. A proxy before the
-// server must pass on the host and the path as it receives them.
+// Call Read before anything, such as http.StripPrefix, changes the request. A proxy in front of the
+// server must pass on the host and the path unchanged.
 //
-// Read replaces r.Body with the content of the upload. It decodes the encoding aws-chunked,
-// and then changes r.ContentLength and the headers to describe the content. Reading the new
-// body fails with ErrBody before its end if the content differs from its signature, length or
-// checksums. So use a body only after you have read it to the end. If the client sent no hash
-// of the body, which S3 clients always do, Read reads the whole body first, up to MaxBody.
+// Read replaces r.Body with a reader that verifies the content. If the content differs from its
+// signature, length or checksums, that reader fails with [ErrBody] instead of reaching the end. So use
+// the content only after you have read all of it. If the body has the encoding aws-chunked, Read
+// decodes it and updates r.ContentLength and the headers to match.
 //
-// Read refuses uploads with signed chunks; ReadWith accepts them.
+// S3 clients state the hash of the body in a header. For other clients, Read reads the whole body to
+// hash it, and fails if it is longer than [MaxBody].
+//
+// Read refuses uploads with signed chunks. Use [ReadWith] to accept them.
 func Read(r *http.Request) (*iamv1.Signature, error) { return ReadWith(r, nil) }
 
-// ReadWith is Read for all supported uploads. While a body with signed chunks is read, it calls
-// access.VerifyChunks with the context of r, after every 1,000 chunks and at the end.
+// ReadWith extracts the signature from a request and replaces its body, as described at [Read], and also
+// accepts uploads with signed chunks. Reading such a body calls access.VerifyChunks with the context of
+// r, about once per 1,000 chunks and again at the end.
 func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -85,7 +89,8 @@ func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 	return out, nil
 }
 
-// checkLengths refuses what pemba does not accept as a signature, so that it does not reach pemba.
+// checkLengths returns an error if a field of s is missing, too long or has invalid characters. pemba
+// would refuse such a signature anyway.
 func checkLengths(s *iamv1.Signature) error {
 	if !isDigest(s.GetSignature()) {
 		return errors.New("the signature must have 64 hexadecimal digits")
@@ -108,15 +113,17 @@ func isDigest(text string) bool {
 	return err == nil && len(sum) == sha256.Size
 }
 
-// signatureFields is what a request says about its signature.
+// signatureFields holds the parts of a signature, as the request's headers or URL give them.
 type signatureFields struct {
 	credential string
-	headers    []string // names of the signed headers
+	headers    []string // the names of the signed headers
 	signature  string
 	date       string
 	token      string
-	body       string // hash of the body, "" = not given
-	expiresIn  int64  // of a presigned URL, in seconds; 0 = the signature is in the header
+	// body is the value of X-Amz-Content-Sha256, or empty if the request has none.
+	body string
+	// expiresIn is the lifetime of a presigned URL in seconds, or 0 if the signature is in a header.
+	expiresIn int64
 }
 
 func parseSignature(r *http.Request, query url.Values) (*signatureFields, error) {
@@ -175,7 +182,7 @@ func parseURLSignature(h http.Header, query url.Values) (*signatureFields, error
 	return s, r.err
 }
 
-// reader reads values that a request must not repeat. err is the first error.
+// A reader reads headers or query parameters that may occur at most once. It keeps the first error in err.
 type reader struct{ err error }
 
 func (r *reader) optional(from url.Values, name string) string {
@@ -204,8 +211,8 @@ func singleValue(values []string, name string) (string, error) {
 	return "", fmt.Errorf("the request has %d values of %s", len(values), name)
 }
 
-// checkSignedHeaders refuses signatures that leave out a header which changes what AWS-compatible
-// services do.
+// checkSignedHeaders returns an error unless the signature covers Host and all X-Amz- headers, which
+// affect what the service does. The names of the signed headers must also be sorted and unique.
 func (s *signatureFields) checkSignedHeaders(h http.Header) error {
 	if !slices.IsSorted(s.headers) || len(slices.Compact(slices.Clone(s.headers))) != len(s.headers) {
 		return errors.New("the names of the signed headers must be sorted and different")
@@ -214,7 +221,8 @@ func (s *signatureFields) checkSignedHeaders(h http.Header) error {
 		return errors.New("the signature must cover the header host")
 	}
 	for name := range h {
-		if name = strings.ToLower(name); strings.HasPrefix(name, "x-amz-") && !slices.Contains(s.headers, name) {
+		name = strings.ToLower(name)
+		if strings.HasPrefix(name, "x-amz-") && !slices.Contains(s.headers, name) {
 			return fmt.Errorf("the signature must cover the header %s", name)
 		}
 	}

@@ -87,7 +87,8 @@ Host: examplebucket.s3.amazonaws.com
 Host: iam.amazonaws.com
 Content-Type: application/x-www-form-urlencoded; charset=utf-8
 X-Amz-Date: 20150830T123600Z
-Authorization: AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/iam/aws4_request, SignedHeaders=content-type;host;x-amz-date, Signature=5d672d79c15b13162d9279b0855cfba6789a8edb4c82c400e06b5924a6f2b5d7
+Authorization: AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/iam/aws4_request, SignedHeaders=content-type;host;x-amz-date,
+	Signature=5d672d79c15b13162d9279b0855cfba6789a8edb4c82c400e06b5924a6f2b5d7
 
 `
 )
@@ -159,7 +160,8 @@ func TestRead_Refuses(t *testing.T) {
 		{"sorted", getObject, "=host;range;", "=range;host;"},
 		{"lacks", getObject, "Range: ", "Other: "},
 		{"signed chunks", getObject, "sha256: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855", "sha256: STREAMING-AWS4-HMAC-SHA256-PAYLOAD"},
-		{"is not supported", getObject, "sha256: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855", "sha256: STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD"},
+		{"is not supported", getObject, "sha256: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
+			"sha256: STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD"},
 		{"is not supported", getObject, "sha256: e3b0", "sha256: "},
 		{"aws-chunked needs", putObject, "Date: ", "Content-Encoding: gzip, AWS-Chunked\nDate: "},
 		{"aws-chunked needs", presigned, "Host: ", "Content-Encoding: aws-chunked\nHost: "},
@@ -193,7 +195,8 @@ func TestRead_ASignedBodyIsChecked(t *testing.T) {
 		return data[:n], err
 	}
 	toEnd := func(r *http.Request) ([]byte, error) { return io.ReadAll(r.Body) }
-	chunked := strings.NewReplacer("Content-Length: 21", "Transfer-Encoding: chunked", "Welcome to Amazon S3.", "15\nWelcome to Amazon S3.\n0\n\n").Replace(putObject)
+	chunked := strings.NewReplacer("Content-Length: 21", "Transfer-Encoding: chunked",
+		"Welcome to Amazon S3.", "15\nWelcome to Amazon S3.\n0\n\n").Replace(putObject)
 	for name, c := range map[string]struct {
 		text string
 		by   func(r *http.Request) ([]byte, error)
@@ -208,7 +211,7 @@ func TestRead_ASignedBodyIsChecked(t *testing.T) {
 	}
 }
 
-// Clients of other services than S3 do not send the hash of the body.
+// Clients of services other than S3 do not send the hash of the body.
 func TestRead_HashesABodyWithoutHash(t *testing.T) {
 	r := received(t, listUsers)
 	if !isGenuine(t, r) {
@@ -238,7 +241,7 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// Paths of other services than S3 are encoded twice.
+// For services other than S3, paths are encoded twice.
 func TestCanonicalPath(t *testing.T) {
 	for _, c := range [][3]string{
 		{"/", "/", "/"},

@@ -76,9 +76,9 @@ type refusals struct {
 	mu sync.Mutex
 	// repeats has an entry for each refusal that was recorded in the current window. The entry counts
 	// the repetitions.
-	since map[refusalKey]*Record
+	repeats map[refusalKey]*Record
 	// bySender counts the distinct refusals of each sender in the current window.
-	of map[sender]int
+	bySender map[sender]int
 	// named and anonymous count the distinct refusals of all authenticated and all anonymous callers
 	// in the current window.
 	named, anonymous int
@@ -111,11 +111,11 @@ func (r *refusals) add(c *Refusal) {
 	defer r.mu.Unlock()
 	c.Kind = cmp.Or(c.Kind, Refused)
 	// The limits do not apply to other kinds, so that a flood of refusals cannot hide an export.
-	if c.Kind == Refused && r.since[c.key()] == nil {
+	if c.Kind == Refused && r.repeats[c.key()] == nil {
 		c = r.limit(c)
 	}
 	key := c.key()
-	if repeated := r.since[key]; repeated != nil {
+	if repeated := r.repeats[key]; repeated != nil {
 		repeated.Count++
 		if repeated.Count == 1 {
 			repeated.Time = now
@@ -129,7 +129,7 @@ func (r *refusals) add(c *Refusal) {
 	}
 	r.write(record)
 	record.Count = 0
-	r.since[key] = &record
+	r.repeats[key] = &record
 }
 
 // limit counts a new distinct refusal against the limits. It returns c if c is within them, and
@@ -141,7 +141,7 @@ func (r *refusals) limit(c *Refusal) *Refusal {
 	switch {
 	case from.name != "" && r.named >= maxNamed, from.name == "" && (r.anonymous >= maxAnonymous || r.anonymousBytes >= r.maxAnonymousBytes()):
 		return others
-	case r.of[from] >= maxPerSender:
+	case r.bySender[from] >= maxPerSender:
 		others.Caller, others.Address = from.name, from.address
 		return others
 	case from.name != "":
@@ -151,7 +151,7 @@ func (r *refusals) limit(c *Refusal) *Refusal {
 		// Count two records: this one, and the one for its repetitions.
 		r.anonymousBytes += int64(2 * (recordBytes + len(c.Event) + len(c.Message)))
 	}
-	r.of[from]++
+	r.bySender[from]++
 	return c
 }
 
@@ -177,13 +177,13 @@ func (r *refusals) write(record Record) {
 func (r *refusals) flush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, repeated := range r.since {
+	for _, repeated := range r.repeats {
 		if repeated.Count > 0 {
 			r.write(*repeated)
 		}
 	}
-	r.since = map[refusalKey]*Record{}
-	r.of = map[sender]int{}
+	r.repeats = map[refusalKey]*Record{}
+	r.bySender = map[sender]int{}
 	r.named, r.anonymous = 0, 0
 	// Refill this window's share of the allowance for anonymous callers.
 	r.anonymousBytes = max(r.anonymousBytes-r.maxAnonymousBytes()/max(int64(r.log.Keep/mergeWindow), 1), 0)

@@ -98,7 +98,7 @@ func Open(dir string, o Options) (*Trail, error) {
 			return nil, fmt.Errorf("open the audit trail: %w", err)
 		}
 	}
-	t.refusals = refusals{node: o.Node, log: t.refused, last: t.refused.last.at, since: map[refusalKey]*Record{}, of: map[sender]int{}}
+	t.refusals = refusals{node: o.Node, log: t.refused, last: t.refused.last.at, repeats: map[refusalKey]*Record{}, bySender: map[sender]int{}}
 	// A crash may have lost the marker that completes the last record.
 	t.refused.complete(t.refusals.last)
 	if len(t.changes.gaps()) > 0 && !o.ReadOnly {

@@ -246,7 +246,7 @@ func TestTrail_FetchesWhatASnapshotSkips(t *testing.T) {
 	if n := fresh.Gaps(); n != 0 {
 		t.Errorf("%d gaps", n)
 	}
-	fresh.Restored(9) // and no member has revisions 8 and 9
+	fresh.Restored(9) // No member has revisions 8 and 9
 	write(t, fresh, 10)
 	if err := fresh.Fill(t.Context(), []Reader{old.ChangesPart}); err != nil {
 		t.Error(err)

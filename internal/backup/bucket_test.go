@@ -41,7 +41,7 @@ func s3(t *testing.T, fault func(w http.ResponseWriter, r *http.Request) bool) (
 	return b, server.URL
 }
 
-// long writes an archive that is large enough to be uploaded in two parts.
+// long returns an archive that is large enough to be uploaded in two parts.
 func long(t testing.TB) []byte {
 	t.Helper()
 	var out bytes.Buffer
@@ -199,7 +199,7 @@ func TestBucket_ServerLosesTheLastPart(t *testing.T) {
 	}
 }
 
-// "pemba config check" and a starting node rely on OpenStorage to find such a mistake.
+// "pemba config check" and a starting node rely on OpenStorage to detect an invalid bucket name.
 func TestOpenStorage_RefusesABucketThatCannotExist(t *testing.T) {
 	for _, location := range []string{"s3://", "s3:///pemba", "s3://backups?region=x"} {
 		if _, err := OpenStorage(location, Options{}); err == nil || !strings.Contains(err.Error(), location) {

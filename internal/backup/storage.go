@@ -26,7 +26,7 @@ type Storage interface {
 // A File is an entry of a Storage. It is not necessarily an archive.
 type File struct {
 	Name string
-	Size int64 // in bytes
+	Size int64 // bytes
 }
 
 const s3Scheme = "s3://"

@@ -255,7 +255,7 @@ func TestRotatingFile_BeginsAgainAfterItIsMoved(t *testing.T) {
 		func() error { return nil },
 		func() error { return os.Remove(name) },
 		func() error { return os.Rename(name, name+".old") },
-		func() error { return errors.Join(os.Rename(name, name+".old"), os.WriteFile(name, nil, 0o644)) }, // as logrotate does
+		func() error { return errors.Join(os.Rename(name, name+".old"), os.WriteFile(name, nil, 0o644)) }, // imitates logrotate
 	} {
 		if err := move(); err != nil {
 			t.Fatal(err)
