@@ -73,10 +73,10 @@ func TestConsole_IsServedWithoutAKeyAndWithItsPolicy(t *testing.T) {
 	for path, media := range map[string]string{"/console": "text/html", "/console/main.js": "text/javascript", "/console/style.css": "text/css"} {
 		reply, _ := get(t, addr, "", path)
 		if reply.StatusCode != http.StatusOK || !strings.HasPrefix(reply.Header.Get("Content-Type"), media) {
-			t.Errorf("%s: %s, %s", path, reply.Status, reply.Header.Get("Content-Type"))
+			t.Errorf("%s: got %s, %s, want 200 and %s", path, reply.Status, reply.Header.Get("Content-Type"), media)
 		}
 		if got := reply.Header.Get("Content-Security-Policy"); !strings.HasPrefix(got, "default-src 'none'") || strings.Contains(got, "unsafe") {
-			t.Errorf("%s: policy %q", path, got)
+			t.Errorf("got %s: policy %q, want default-src 'none' and nothing unsafe", path, got)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func TestConsole_IsServedWithoutAKeyAndWithItsPolicy(t *testing.T) {
 // resolves to loopback could use the server as if it were the console.
 func TestConsole_RefusesForeignHosts(t *testing.T) {
 	if reply, _ := get(t, serve(t, false), "attacker.example", Path); reply.StatusCode != http.StatusForbidden {
-		t.Errorf("got %s", reply.Status)
+		t.Errorf("got %s, want 403", reply.Status)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestBundle_IsSmallAndHasNoInlineCode(t *testing.T) {
 		}
 	}
 	if size == 0 || size > maxBytes {
-		t.Errorf("the compressed files have %d bytes", size)
+		t.Errorf("the compressed files have %d bytes, want 1 to %d", size, maxBytes)
 	}
 }
 
@@ -113,13 +113,13 @@ func TestBundle_IsCompressedAndSentOnce(t *testing.T) {
 	for accept, isCompressed := range map[string]bool{"": true, "identity": false, "gzip;q=0": false} {
 		reply, body := send(t, url+"main.js", "Accept-Encoding", accept)
 		if reply.Uncompressed != isCompressed || body != want {
-			t.Errorf("Accept-Encoding %q: compressed = %v, %d bytes", accept, reply.Uncompressed, len(body))
+			t.Errorf("Accept-Encoding %q: compressed = %v, %d bytes, want %v and %d bytes", accept, reply.Uncompressed, len(body), isCompressed, len(want))
 		}
 		if again, _ := send(t, url+"main.js", "If-None-Match", reply.Header.Get("ETag")); again.StatusCode != http.StatusNotModified {
-			t.Errorf("the second request: %s", again.Status)
+			t.Errorf("the second request: got %s, want 304", again.Status)
 		}
 	}
 	if reply, _ := send(t, url+"absent.js", "Accept-Encoding", ""); reply.StatusCode != http.StatusNotFound {
-		t.Errorf("an unknown file: %s", reply.Status)
+		t.Errorf("an unknown file: got %s, want 404", reply.Status)
 	}
 }

@@ -70,7 +70,7 @@ func TestAuthorize_DecidesForSubjectTokenAndNobody(t *testing.T) {
 		c.ask(r)
 		got := must(s.access.Authorize(s.service, r))(t)
 		if got.GetDecision() != c.want || got.GetToken() == "" || got.GetGrant() != nil {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: got %v, want %v with a token and without a grant", name, got, c.want)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func TestAuthorize_RefusesAnInvalidIdentity(t *testing.T) {
 		r.Permission, r.ResourcePath = "viewer", []*pb.Resource{s.folder()}
 		got, err := s.access.Authorize(s.service, r)
 		if status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%s: %v, %v", name, got, err)
+			t.Errorf("%s: got %v, %v, want InvalidArgument", name, got, err)
 		}
 	}
 }
@@ -190,7 +190,7 @@ func TestBulkAuthorize_AnswersActionsAndMatrix(t *testing.T) {
 				}
 			}
 			if !slices.Equal(index, want) || got.GetAllowed() || got.GetToken() == "" {
-				t.Errorf("%v: %v", filter, got)
+				t.Errorf("%v: got %v, want a denial with a token and the indexes %v", filter, got, want)
 			}
 		}
 	}
@@ -230,7 +230,7 @@ func TestBulkAuthorize_RefusesTooManyAndNone(t *testing.T) {
 	} {
 		r.Identity = &pb.BulkAuthorizeRequest_Subject{Subject: who}
 		if got, err := s.access.BulkAuthorize(s.service, r); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%s: %v, %v", name, got, err)
+			t.Errorf("%s: got %v, %v, want InvalidArgument", name, got, err)
 		}
 	}
 }

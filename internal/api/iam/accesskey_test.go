@@ -27,16 +27,16 @@ func TestAccessKeys_Lifecycle(t *testing.T) {
 	}
 	op := must(keys.Update(s.ctx, &awscompatibility.UpdateAccessKeyRequest{AccessKeyId: key.GetId(), Description: "second", UpdateMask: mask("description")}))(t)
 	if got := response[*awscompatibility.AccessKey](t, op); got.GetDescription() != "second" || got.GetKeyId() != key.GetKeyId() {
-		t.Errorf("updated to %v", got)
+		t.Errorf("updated to %v, want the description second", got)
 	}
 	if got := must(keys.Get(s.ctx, &awscompatibility.GetAccessKeyRequest{AccessKeyId: key.GetId()}))(t); got.GetDescription() != "second" {
-		t.Errorf("read %v", got)
+		t.Errorf("read %v, want the description second", got)
 	}
 	if got := must(keys.List(s.ctx, &awscompatibility.ListAccessKeysRequest{ServiceAccountId: id}))(t); len(got.GetAccessKeys()) != 1 {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want 1 key", got)
 	}
 	if got := must(keys.ListOperations(s.ctx, &awscompatibility.ListAccessKeyOperationsRequest{AccessKeyId: key.GetId()}))(t); len(got.GetOperations()) != 2 {
-		t.Errorf("operations %v", got)
+		t.Errorf("operations %v, want 2 operations", got)
 	}
 	op = must(keys.Delete(s.ctx, &awscompatibility.DeleteAccessKeyRequest{AccessKeyId: key.GetId()}))(t)
 	response[*emptypb.Empty](t, op)
@@ -49,7 +49,7 @@ func TestCreateEphemeral_ChecksItsFields(t *testing.T) {
 	keys := awscompatibility.NewTemporaryAccessKeyServiceClient(s.conn)
 	made := must(keys.CreateEphemeral(s.ctx, &awscompatibility.CreateEphemeralAccessKeyRequest{SessionName: "x", Duration: durationpb.New(15 * time.Minute)}))(t)
 	if left := time.Until(made.GetExpiresAt().AsTime()); left < 14*time.Minute || left > 15*time.Minute {
-		t.Errorf("expires in %s", left)
+		t.Errorf("expires in %s, want 15m", left)
 	}
 	for _, r := range []*awscompatibility.CreateEphemeralAccessKeyRequest{
 		{}, {SessionName: "a b"}, {SessionName: "x", Policy: "{}"}, {SessionName: "x", Duration: durationpb.New(15*time.Minute - 1)},
@@ -76,7 +76,7 @@ func TestAccessService_AcceptsSignatures(t *testing.T) {
 	g := signedNow(made.GetAccessKeyId(), made.GetSecret(), made.GetSessionToken())
 	who := must(w.access.Authenticate(w.service, &pb.AuthenticateRequest{Signature: g}))(t).GetCaller()
 	if who.GetSubject().GetId() != w.AccountID || who.GetSessionName() != "backup" || who.GetExpiresAt() != made.GetExpiresAt().GetSeconds() {
-		t.Errorf("the caller is %v", who)
+		t.Errorf("the caller is %v, want the owner in the session backup", who)
 	}
 	path := []*pb.Resource{w.folder()}
 	one := must(w.access.Authorize(w.service,
@@ -85,7 +85,7 @@ func TestAccessService_AcceptsSignatures(t *testing.T) {
 		Identity: &pb.BulkAuthorizeRequest_Signature{Signature: g}, Actions: []*pb.Action{{Permission: "compute.instances.get", ResourcePath: path}},
 	}))(t)
 	if one.GetDecision() != allowed || !many.GetAllowed() {
-		t.Errorf("got %v and %v", one, many)
+		t.Errorf("got %v and %v, want both allowed", one, many)
 	}
 	g.Region = "other"
 	failed(t, errorOf(w.access.Authenticate(w.service, &pb.AuthenticateRequest{Signature: g})), "Unauthenticated SIGNATURE_MISMATCH")
@@ -107,7 +107,7 @@ func TestAccessService_ChecksTheFieldsOfSignatures(t *testing.T) {
 		change(g)
 		_, err := w.access.Authenticate(w.service, &pb.AuthenticateRequest{Signature: g})
 		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "signature."+field) {
-			t.Errorf("%s: %v", field, err)
+			t.Errorf("%s: got %v, want InvalidArgument for that field", field, err)
 		}
 	}
 	failed(t, errorOf(w.access.Authenticate(w.service, &pb.AuthenticateRequest{Signature: signedNow("YCAJE", "", ""), IamToken: "t"})),

@@ -45,12 +45,12 @@ func TestServiceAccounts_Lifecycle(t *testing.T) {
 	op = must(s.accounts.Suspend(s.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: made.GetId(), Reason: "idle"}))(t)
 	response[*iamv1.SuspendServiceAccountResponse](t, op)
 	if got := get().GetStatus(); got != iamv1.ServiceAccount_SUSPENDED {
-		t.Errorf("suspended: status is %v", got)
+		t.Errorf("suspended: status is %v, want SUSPENDED", got)
 	}
 	op = must(s.accounts.Reactivate(s.ctx, &iamv1.ReactivateServiceAccountRequest{ServiceAccountId: made.GetId()}))(t)
 	response[*iamv1.ReactivateServiceAccountResponse](t, op)
 	if got := get().GetStatus(); got != iamv1.ServiceAccount_ACTIVE {
-		t.Errorf("reactivated: status is %v", got)
+		t.Errorf("reactivated: status is %v, want ACTIVE", got)
 	}
 
 	ops := must(s.accounts.ListOperations(s.ctx, &iamv1.ListServiceAccountOperationsRequest{ServiceAccountId: made.GetId()}))(t)
@@ -68,7 +68,7 @@ func TestServiceAccounts_UpdateWithoutMaskIsOfEverything(t *testing.T) {
 	id, _ := s.account(t, "robot")
 	op := must(s.accounts.Update(s.ctx, &iamv1.UpdateServiceAccountRequest{ServiceAccountId: id, Name: "robot", Description: "new"}))(t)
 	if got := response[*iamv1.ServiceAccount](t, op); got.GetDescription() != "new" || len(got.GetLabels()) != 0 {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the description new and no labels", got)
 	}
 }
 
@@ -90,11 +90,11 @@ func TestServiceAccounts_ListByPagesAndByName(t *testing.T) {
 		}
 	}
 	if got := strings.Join(names, " "); got != "a b c default" {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want a b c default", got)
 	}
 	one := must(s.accounts.List(s.ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID, Filter: `name="b"`}))(t)
 	if len(one.GetServiceAccounts()) != 1 || one.GetServiceAccounts()[0].GetName() != "b" {
-		t.Errorf("by name: got %v", one)
+		t.Errorf("by name: got %v, want only the account b", one)
 	}
 }
 

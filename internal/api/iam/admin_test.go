@@ -38,7 +38,7 @@ func TestAdmin_AnswersNobodyWithoutAToken(t *testing.T) {
 		}
 		err := s.conn.Invoke(deadline(t), name, &emptypb.Empty{}, &emptypb.Empty{})
 		if code := status.Code(err); code != codes.Unauthenticated && code != codes.InvalidArgument {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want Unauthenticated or InvalidArgument", name, err)
 		}
 	}
 	// A server API key is not accepted in place of an IAM token.
@@ -94,7 +94,7 @@ func TestAdmin_CustomRoleLifecycle(t *testing.T) {
 	}
 	shipped := must(s.admin.ListRoles(s.ctx, &pb.ListRolesRequest{Shipped: true, PageSize: 1000}))(t).GetRoles()
 	if len(shipped) < 600 {
-		t.Errorf("%d roles", len(shipped))
+		t.Errorf("got %d roles, want at least 600", len(shipped))
 	}
 	must(s.admin.DeleteRole(s.ctx, &pb.DeleteRoleRequest{RoleId: responseOf.GetId()}))(t)
 	_, err = s.admin.GetRole(s.ctx, &pb.GetRoleRequest{RoleId: responseOf.GetId()})
@@ -232,7 +232,7 @@ func TestAdmin_CatalogueComesBackAsItWas(t *testing.T) {
 	must(s.admin.SetCatalogue(s.ctx, &pb.SetCatalogueRequest{Source: was}))(t)
 	is := must(s.admin.GetCatalogue(s.ctx, &pb.GetCatalogueRequest{}))(t).GetSource()
 	if len(was) == 0 || string(was) != string(is) {
-		t.Errorf("%d bytes, then %d", len(was), len(is))
+		t.Errorf("got %d bytes, then %d, want the same non-empty catalogue", len(was), len(is))
 	}
 	_, err := s.admin.SetCatalogue(s.ctx, &pb.SetCatalogueRequest{Source: []byte("nonsense")})
 	if status.Code(err) != codes.InvalidArgument {

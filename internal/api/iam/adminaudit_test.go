@@ -66,7 +66,7 @@ func TestListAuditEvents_HasTheVendorsForm(t *testing.T) {
 	id := response[*iamv1.ServiceAccount](t, op).GetId()
 	all := w.auditEvents(t, w.ctx, accountResource(id))
 	if len(all) != 1 {
-		t.Fatalf("%d events", len(all))
+		t.Fatalf("got %d events, want 1", len(all))
 	}
 	got := all[0]
 	for _, varies := range []struct{ in, field string }{
@@ -119,7 +119,7 @@ func TestListAuditEvents_NamesTheSubjectOfARevokedToken(t *testing.T) {
 	who, _ := e["authentication"].(map[string]any)
 	if e["event_type"] != "yandex.cloud.audit.resourcemanager.GetFolder" || e["event_status"] != "ERROR" ||
 		who["authenticated"] != false || who["subject_id"] != w.robot || !strings.Contains(fmt.Sprint(e["error"]), "TOKEN_REVOKED") {
-		t.Errorf("%v", e)
+		t.Errorf("got %v, want an unauthenticated event of the robot with TOKEN_REVOKED", e)
 	}
 }
 
@@ -133,7 +133,7 @@ func TestListAuditEvents_OfAnotherOrganizationAreRefused(t *testing.T) {
 	})
 	for _, e := range w.auditEvents(t, there.ctx, nil) {
 		if text := fmt.Sprint(e["resource_metadata"]); strings.Contains(text, w.OrganizationID) {
-			t.Errorf("%v", e)
+			t.Errorf("got %v, want an event that does not name the organization", e)
 		}
 	}
 }
@@ -162,7 +162,7 @@ func TestAuditTrail_HasEscalations(t *testing.T) {
 	e := all[len(all)-1]
 	if text := fmt.Sprint(e["error"], e["details"]); e["event_type"] != "yandex.cloud.audit.iam.RegisterResource" ||
 		!strings.Contains(text, "TOKEN_REVOKED") || !strings.Contains(text, "on_behalf_of:map[subject_id:"+w.robot) {
-		t.Errorf("%v", e)
+		t.Errorf("got %v, want TOKEN_REVOKED on behalf of the robot", e)
 	}
 }
 
@@ -229,7 +229,7 @@ func TestTokenHandler_RecordsRefusedLogins(t *testing.T) {
 		e := page.Events[len(page.Events)-1]
 		isThere := e.Path[0] == core.Resource{Kind: core.FederationKind, ID: w.federation}
 		if e.Type() != "yandex.cloud.audit.iam.credential.CreateRefreshTokenForSubject" || e.Record.Reason != reason || isThere != (reason == "INVALID_ID_TOKEN") {
-			t.Errorf("%s: %+v %+v", reason, e, e.Record)
+			t.Errorf("%s: got %+v %+v, want a refused login with that reason", reason, e, e.Record)
 		}
 	}
 }

@@ -79,7 +79,7 @@ func TestListCallerPermissions_AgreesWithAuthorize(t *testing.T) {
 		}
 	}
 	if len(all) < 50 {
-		t.Errorf("the owner has only %v", all)
+		t.Errorf("the owner has only %v, want at least 50 permissions", all)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestDirectory_ShowsNothingOfOtherOrganizations(t *testing.T) {
 	}
 	for _, on := range []*pb.Resource{folder, organization, resource(core.FolderKind, "missing")} {
 		if got := must(w.admin.ListCallerPermissions(admin, &pb.ListCallerPermissionsRequest{Resource: on}))(t); proto.Size(got) > 0 {
-			t.Errorf("%v: %v", on, got)
+			t.Errorf("%v: got %v, want an empty response", on, got)
 		}
 	}
 	wantDenied(t, errorOf(w.admin.ListGrants(admin, &pb.ListGrantsRequest{Resource: folder})), "resource-manager.folders.listAccessBindings", folder)

@@ -28,28 +28,28 @@ func TestAPIKeys_Lifecycle(t *testing.T) {
 	made := must(keys.Create(s.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: id, Description: "first", ExpiresAt: until}))(t)
 	key := made.GetApiKey()
 	if key.GetServiceAccountId() != id || key.GetDescription() != "first" || key.GetCreatedAt() == nil || !key.GetExpiresAt().AsTime().Equal(until.AsTime()) {
-		t.Errorf("made %v", key)
+		t.Errorf("made %v, want the fields of the request", key)
 	}
 	// Secret scanners recognize API keys by this pattern.
 	if !regexp.MustCompile(`^AQVN[A-Za-z0-9_-]{35,38}$`).MatchString(made.GetSecret()) {
-		t.Errorf("secret %s", made.GetSecret())
+		t.Errorf("secret %s, want AQVN and 35 to 38 more characters", made.GetSecret())
 	}
 	op := must(keys.Update(s.ctx, &iamv1.UpdateApiKeyRequest{
 		ApiKeyId: key.GetId(), Description: "second", UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"description", "expires_at"}},
 	}))(t)
 	if got := response[*iamv1.ApiKey](t, op); got.GetDescription() != "second" || got.GetExpiresAt() != nil ||
 		meta[*iamv1.UpdateApiKeyMetadata](t, op).GetApiKeyId() != key.GetId() {
-		t.Errorf("updated to %v", got)
+		t.Errorf("updated to %v, want the description second", got)
 	}
 	if got := must(keys.Get(s.ctx, &iamv1.GetApiKeyRequest{ApiKeyId: key.GetId()}))(t); got.GetMaskedSecret() != key.GetMaskedSecret() ||
 		got.GetDescription() != "second" {
-		t.Errorf("read %v", got)
+		t.Errorf("read %v, want the description second", got)
 	}
 	if got := must(keys.List(s.ctx, &iamv1.ListApiKeysRequest{ServiceAccountId: id}))(t); len(got.GetApiKeys()) != 1 {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want 1 key", got)
 	}
 	if got := must(keys.ListOperations(s.ctx, &iamv1.ListApiKeyOperationsRequest{ApiKeyId: key.GetId()}))(t); len(got.GetOperations()) != 2 {
-		t.Errorf("operations %v", got)
+		t.Errorf("operations %v, want 2 operations", got)
 	}
 	op = must(keys.Delete(s.ctx, &iamv1.DeleteApiKeyRequest{ApiKeyId: key.GetId()}))(t)
 	response[*emptypb.Empty](t, op)
@@ -74,24 +74,24 @@ func TestAccess_AcceptsAPIKeys(t *testing.T) {
 	secret := made.GetSecret()
 	caller := must(s.access.Authenticate(s.service, &pb.AuthenticateRequest{ApiKey: secret, Consistency: latestView()}))(t).GetCaller()
 	if caller.GetSubject().GetId() != s.AccountID || caller.GetKeyId() != made.GetApiKey().GetId() {
-		t.Errorf("caller %v", caller)
+		t.Errorf("caller %v, want the owner and the ID of the key", caller)
 	}
 	path := []*pb.Resource{s.folder()}
 	ask := &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_ApiKey{ApiKey: secret}, Permission: "logging.records.write", ResourcePath: path, Explain: true}
 	if got := must(s.access.Authorize(s.service, ask))(t); got.GetDecision() != allowed || got.GetMissingScope() != nil || got.GetGrant() == nil {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want allowed with a grant", got)
 	}
 	ask.Permission = "logging.records.read"
 	if got := must(s.access.Authorize(s.service, ask))(t); got.GetDecision() != denied ||
 		!slices.Equal(got.GetMissingScope().GetAnyOf(), []string{"pemba.services"}) {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the missing scope pemba.services", got)
 	}
 	got := must(s.access.BulkAuthorize(s.service, &pb.BulkAuthorizeRequest{
 		Identity: &pb.BulkAuthorizeRequest_ApiKey{ApiKey: secret}, Explain: true,
 		Matrix: &pb.Matrix{Permissions: []string{"logging.records.write", "viewer"}, ResourcePaths: []*pb.ResourcePath{{Path: path}}},
 	}))(t).GetResults()
 	if len(got) != 2 || got[0].GetDecision() != allowed || got[1].GetDecision() != denied || got[1].GetMissingScope() == nil {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want allowed, then denied with a missing scope", got)
 	}
 	for want, r := range map[string]*pb.AuthenticateRequest{
 		"InvalidArgument INVALID_FIELD": {ApiKey: secret, IamToken: "t1.x.y"}, "Unauthenticated INVALID_API_KEY": {ApiKey: "AQVN"},
@@ -143,7 +143,7 @@ func TestEscalation_ByAPIKeys(t *testing.T) {
 	for _, scheme := range []string{"Api-Key ", "Bearer "} {
 		ctx := metadata.AppendToOutgoingContext(deadline(t), "authorization", scheme+mine.GetSecret())
 		if err := create("")(ctx); status.Code(err) != codes.Unauthenticated || !strings.Contains(err.Error(), "IAM token") {
-			t.Errorf("%s: %v", scheme, err)
+			t.Errorf("%s: got %v, want Unauthenticated with a hint about IAM tokens", scheme, err)
 		}
 	}
 }

@@ -87,14 +87,14 @@ func TestBindings_OfEveryKindAreListedSetAndUpdated(t *testing.T) {
 		}
 		if k.answer == withDeltas {
 			if got := response[*access.AccessBindingsOperationResult](t, op); len(got.GetEffectiveDeltas()) != 1 {
-				t.Errorf("%s: set: got %v", k.kind, got)
+				t.Errorf("%s: set: got %v, want 1 effective delta", k.kind, got)
 			}
 		} else {
 			response[*emptypb.Empty](t, op)
 		}
 		must(c.update(s.ctx, id, added("editor", "serviceAccount", other)))(t)
 		if got := must(c.list(s.ctx, id))(t); len(got.GetAccessBindings()) != 2 {
-			t.Errorf("%s: listed %v", k.kind, got)
+			t.Errorf("got %s: listed %v, want 2 bindings", k.kind, got)
 		}
 	}
 }
@@ -109,15 +109,15 @@ func TestBindings_UpdateTellsWhatHadAnEffect(t *testing.T) {
 	}}
 	op := must(s.folders.UpdateAccessBindings(s.ctx, r))(t)
 	if got := response[*access.AccessBindingsOperationResult](t, op); len(got.GetEffectiveDeltas()) != 2 {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want 2 effective deltas", got)
 	}
 	if got := meta[*access.UpdateAccessBindingsMetadata](t, op).GetResourceId(); got != s.FolderID {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want %q", got, s.FolderID)
 	}
 	op = must(s.folders.SetAccessBindings(s.ctx, &access.SetAccessBindingsRequest{ResourceId: s.FolderID}))(t)
 	got := response[*access.AccessBindingsOperationResult](t, op).GetEffectiveDeltas()
 	if len(got) != 2 || got[0].GetAction() != access.AccessBindingAction_REMOVE {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want 2 deltas, the first a removal", got)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestBindings_OfOrganizationsAreAnsweredWithEmpty(t *testing.T) {
 	}
 	response[*emptypb.Empty](t, must(s.orgs.UpdateAccessBindings(s.ctx, r))(t))
 	if got := must(s.orgs.ListAccessBindings(s.ctx, &access.ListAccessBindingsRequest{ResourceId: s.OrganizationID}))(t); len(got.GetAccessBindings()) != 2 {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want 2 bindings", got)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestBindings_OfAccountsAndClouds(t *testing.T) {
 	must(s.accounts.UpdateAccessBindings(s.ctx, &access.UpdateAccessBindingsRequest{ResourceId: s.AccountID, AccessBindingDeltas: deltas}))(t)
 	must(s.clouds.UpdateAccessBindings(s.ctx, &access.UpdateAccessBindingsRequest{ResourceId: s.CloudID, AccessBindingDeltas: deltas}))(t)
 	if got := must(s.accounts.ListAccessBindings(s.ctx, &access.ListAccessBindingsRequest{ResourceId: s.AccountID}))(t); len(got.GetAccessBindings()) != 1 {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want 1 binding", got)
 	}
 	// The service for accounts must not accept the ID of a folder.
 	_, err := s.accounts.SetAccessBindings(s.ctx, &access.SetAccessBindingsRequest{ResourceId: s.FolderID})
@@ -165,13 +165,13 @@ func TestBindings_Refusals(t *testing.T) {
 		binding("resource-manager.clouds.owner", "serviceAccount", robot),
 	} {
 		if got := codeOf(update(s.ctx, b)); got != "InvalidArgument" && got != "NotFound" && got != "FailedPrecondition" {
-			t.Errorf("%v: got %s", b, got)
+			t.Errorf("%v: got %s, want InvalidArgument, NotFound or FailedPrecondition", b, got)
 		}
 	}
 	_, err := s.clouds.SetAccessBindings(s.ctx, &access.SetAccessBindingsRequest{ResourceId: s.CloudID})
 	// A cloud must keep at least one owner.
 	if got := codeOf(err); got != "FailedPrecondition" {
-		t.Errorf("the last owner: got %v", err)
+		t.Errorf("the last owner: got %v, want FailedPrecondition", err)
 	}
 }
 
@@ -179,11 +179,11 @@ func TestRoles_AreShown(t *testing.T) {
 	s := open(t)
 	_, ctx := s.account(t, "robot")
 	if got := must(s.roles.Get(ctx, &iamv1.GetRoleRequest{RoleId: "viewer"}))(t); got.GetId() != "viewer" || got.GetDescription() == "" {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the role viewer with a description", got)
 	}
 	_, err := s.roles.Get(ctx, &iamv1.GetRoleRequest{RoleId: "no.such.role"})
 	if got := codeOf(err); got != "NotFound" {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want NotFound", err)
 	}
 	n, page := 0, &iamv1.ListRolesRequest{PageSize: 300}
 	for {
@@ -195,7 +195,7 @@ func TestRoles_AreShown(t *testing.T) {
 		}
 	}
 	if n < 600 {
-		t.Errorf("%d roles are listed", n)
+		t.Errorf("%d roles are listed, want at least 600", n)
 	}
 }
 
@@ -206,6 +206,6 @@ func TestAnalyzer_ListsTheBindingsOfASubject(t *testing.T) {
 	got := must(s.analyzer.ListSubjectAccessBindings(s.ctx, &iamv1.ListSubjectAccessBindingsRequest{SubjectId: robot, OrganizationId: s.OrganizationID}))(t)
 	if b := got.GetSubjectAccessBindings(); len(b) != 1 || b[0].GetRoleId() != "viewer" || b[0].GetSubjectId() != robot ||
 		b[0].GetResource().GetId() != s.FolderID || b[0].GetResource().GetType() != core.FolderKind {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the binding on the folder", got)
 	}
 }

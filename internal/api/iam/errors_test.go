@@ -53,7 +53,7 @@ func TestErrors_HaveTheirCodes(t *testing.T) {
 	}
 	for err, code := range map[error]codes.Code{context.DeadlineExceeded: codes.DeadlineExceeded, context.Canceled: codes.Canceled} {
 		if st, _ := failing(err); st.Code() != code {
-			t.Errorf("%v: got %v", err, st.Code())
+			t.Errorf("%v: got %v, want %v", err, st.Code(), code)
 		}
 	}
 }
@@ -64,15 +64,15 @@ func TestErrors_CarryDetails(t *testing.T) {
 		Metadata: map[string]string{"resource": "r"},
 	})
 	if got := detail[*errdetails.RequestInfo](st).GetRequestId(); got != "request-1" {
-		t.Errorf("the request is %q", got)
+		t.Errorf("the request is %q, want request-1", got)
 	}
 	info := detail[*errdetails.ErrorInfo](st)
 	if info.GetReason() != "INVALID_FIELD" || info.GetDomain() != domain || info.GetMetadata()["resource"] != "r" ||
 		len(info.GetMetadata()["value"]) != guard.MaxQuoted {
-		t.Errorf("got %v", info)
+		t.Errorf("got %v, want the reason and a truncated value", info)
 	}
 	if v := detail[*errdetails.BadRequest](st).GetFieldViolations(); len(v) != 1 || v[0].GetField() != "name" {
-		t.Errorf("got %v", v)
+		t.Errorf("got %v, want one violation of the field name", v)
 	}
 	if st, _ := failing(&authz.Error{Reason: "TOO_BUSY", Message: "m"}); detail[*errdetails.RetryInfo](st) == nil {
 		t.Errorf("got %v, want when to try again", st)
@@ -98,13 +98,13 @@ func TestErrors_KeepTheirCauseForTraces(t *testing.T) {
 	ic := &interceptor{log: discard}
 	var e *authz.Error
 	if err := ic.statusError("/s/M", "r", &authz.Error{Reason: "RESOURCE_NOT_FOUND"}); !errors.As(err, &e) || e.Reason != "RESOURCE_NOT_FOUND" {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error that wraps RESOURCE_NOT_FOUND", err)
 	}
 }
 
 func TestErrors_UnimplementedSaysWhy(t *testing.T) {
 	st, _ := failing(unimplemented("no such thing"))
 	if st.Code() != codes.Unimplemented || st.Message() != "no such thing" || detail[*errdetails.RequestInfo](st) == nil {
-		t.Errorf("got %v", st)
+		t.Errorf("got %v, want Unimplemented with its message and a request ID", st)
 	}
 }

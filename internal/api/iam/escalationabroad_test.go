@@ -57,10 +57,10 @@ func TestEscalation_AcrossOrganizations(t *testing.T) {
 		clouds+"create", resource(core.OrganizationKind, there.organization))
 	refused(t, errorOf(w.admin.GetRole(w.ctx, &pb.GetRoleRequest{RoleId: there.role})), "NotFound RESOURCE_NOT_FOUND")
 	if got := must(w.orgs.List(w.ctx, &orgv1.ListOrganizationsRequest{}))(t).GetOrganizations(); len(got) != 1 {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want 1 organization", got)
 	}
 	if got := must(w.clouds.List(w.ctx, &resv1.ListCloudsRequest{}))(t).GetClouds(); len(got) != 1 {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want 1 cloud", got)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestEscalation_ByRegisteringResources(t *testing.T) {
 		resource("compute.instance", strings.Repeat("i", 1000)), resource("", "x"), resource("compute.instance/x", "y"),
 	} {
 		if code := codeOf(errorOf(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: r, Parent: w.folder()}))); code != "InvalidArgument" {
-			t.Errorf("%v: %s", r, code)
+			t.Errorf("%v: got %s, want InvalidArgument", r, code)
 		}
 	}
 	vm3 := resource("compute.instance", "vm3")
@@ -129,14 +129,14 @@ func TestEscalation_ByIDs(t *testing.T) {
 		{"system", "group:organization:" + w.OrganizationID + ":users:users"}, {"system", w.robot},
 	} {
 		if code := codeOf(errorOf(w.bind(w.ctx, w.folder(), plusBinding("viewer", s[0], s[1])))); code != "InvalidArgument" {
-			t.Errorf("subject %q: %s", s, code)
+			t.Errorf("subject %q: got %s, want InvalidArgument", s, code)
 		}
 	}
 	for _, role := range []string{"", "parent", "user", "account", "r.viewer", "c.x0", "viewer ", "Viewer",
 		"viewer#member", "*", "compute.instances.get", "member", long,
 		"organization_manager.organizations.owner", "resource_manager.clouds.owner"} {
 		if code := codeOf(errorOf(w.bind(w.ctx, w.folder(), plusBinding(role, "serviceAccount", w.robot)))); code != "InvalidArgument" {
-			t.Errorf("role %q: %s", role, code)
+			t.Errorf("role %q: got %s, want InvalidArgument", role, code)
 		}
 	}
 	for _, on := range []*pb.Resource{
@@ -145,7 +145,7 @@ func TestEscalation_ByIDs(t *testing.T) {
 		resource(core.FolderKind, long), resource("iam.expiry", "deletions"),
 	} {
 		if code := codeOf(errorOf(w.bind(w.ctx, on, plusBinding("viewer", "serviceAccount", w.robot)))); code != "InvalidArgument" && code != "NotFound" {
-			t.Errorf("resource %v: %s", on, code)
+			t.Errorf("resource %v: got %s, want InvalidArgument or NotFound", on, code)
 		}
 	}
 	ask := func(who *pb.Subject, permission string, path ...*pb.Resource) (*pb.AuthorizeResponse, error) {
@@ -158,21 +158,21 @@ func TestEscalation_ByIDs(t *testing.T) {
 	}
 	for _, permission := range []string{"parent", "user", "r.viewer", "r.admin", "c.x0", "", "account", "compute_instances.get", long} {
 		if got, err := ask(robot, permission, w.folder()); err == nil {
-			t.Errorf("permission %q: %v", permission, got)
+			t.Errorf("permission %q: got %v, want an error", permission, got)
 		}
 	}
 	for _, who := range []*pb.Subject{{Type: "system", Id: "allAuthenticatedUsers"}, {Type: "group", Id: "g"}, {Type: "serviceAccount", Id: "*"},
 		{Type: "serviceAccount", Id: w.robot + "#x"}, {Type: "userAccount", Id: w.robot},
 		{Type: "iam.serviceAccount", Id: w.robot}, {Type: "serviceAccount", Id: long}} {
 		if got, err := ask(who, "viewer", w.folder()); err == nil {
-			t.Errorf("subject %v: %v", who, got)
+			t.Errorf("subject %v: got %v, want an error", who, got)
 		}
 	}
 	for _, r := range []*pb.Resource{
 		resource(core.FolderKind, w.FolderID+"#parent"), resource(core.FolderKind, w.FolderID+" "), resource("a/b", "c"), resource(core.FolderKind, "*"),
 	} {
 		if got, err := ask(robot, "viewer", r); err == nil && got.GetDecision() != denied {
-			t.Errorf("resource %v: %v", r, got)
+			t.Errorf("resource %v: got %v, want an error or a denial", r, got)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func TestEscalation_ByPageTokens(t *testing.T) {
 		forged := []byte(token)
 		forged[i] = "AB"[map[bool]int{true: 1}[forged[i] == 'A']]
 		if string(forged) != token && codeOf(next(string(forged))) != "InvalidArgument" {
-			t.Errorf("letter %d may be another: %v", i, next(string(forged)))
+			t.Errorf("letter %d may be another: got %v, want InvalidArgument", i, next(string(forged)))
 		}
 	}
 	other := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "other"}))(t)).GetId()

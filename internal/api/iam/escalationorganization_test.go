@@ -58,7 +58,7 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 	// Conversely, an operator has no role in the other organization.
 	wantDenied(t, errorOf(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: there.folder})), folders+"get", resource(core.FolderKind, there.folder))
 	if got := must(w.orgs.List(there.ctx, &orgv1.ListOrganizationsRequest{}))(t).GetOrganizations(); len(got) != 1 || got[0].GetId() != there.organization {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want only the caller's organization", got)
 	}
 }
 

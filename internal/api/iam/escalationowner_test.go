@@ -67,7 +67,7 @@ func TestEscalation_LeavesAnOwner(t *testing.T) {
 	}
 	for name, way := range ways {
 		if err := way(); codeOf(err) != "FailedPrecondition" {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want FailedPrecondition", name, err)
 		}
 	}
 	rival, _ := w.accountWith(t, "rival")
@@ -136,14 +136,14 @@ func TestEscalation_RacingRevocationsOfTheLastTwoOwners(t *testing.T) {
 	}
 	for code := range lost {
 		if code != "OK" && code != "PermissionDenied" && code != "FailedPrecondition" {
-			t.Errorf("%v", lost)
+			t.Errorf("got %v, want OK, PermissionDenied or FailedPrecondition", lost)
 		}
 	}
 	t.Log(lost)
 }
 
-// If one of the last two owners suspends the other while losing their own role to the other, one of
-// the calls must fail.
+// The last two owners act at the same time: one revokes the other's role, and the other suspends the
+// first. Exactly one of the two calls must fail.
 func TestEscalation_RacingSuspensionAndRevocation(t *testing.T) {
 	w := openStage(t, false)
 	one, oneContext := w.accountWith(t, "one", roleGrant{core.CloudOwner, w.cloud()})
@@ -160,7 +160,7 @@ func TestEscalation_RacingSuspensionAndRevocation(t *testing.T) {
 		})
 		wg.Wait()
 		if (revoked == nil) == (suspended == nil) {
-			t.Fatalf("revoked: %v, suspended: %v", revoked, suspended)
+			t.Fatalf("revoking returned %v and suspending %v, want exactly one error", revoked, suspended)
 		}
 		if revoked == nil {
 			must(w.bind(oneContext, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", two)))(t)
@@ -194,14 +194,14 @@ func TestEscalation_StrictlyNobodyGrantsMoreThanTheyHold(t *testing.T) {
 	} {
 		err := errorOf(w.bind(iamAdmin, w.folder(), plusBinding(role, "serviceAccount", id)))
 		if grants != (err == nil) || err != nil && codeOf(err) != "PermissionDenied" {
-			t.Errorf("%s: %v", role, err)
+			t.Errorf("%s: got %v, want allowed = %v", role, err, grants)
 		}
 		if err := errorOf(w.bind(admin, w.folder(), plusBinding(role, "serviceAccount", id))); err != nil {
 			t.Errorf("%s: an admin: %v", role, err)
 		}
 	}
 	if code := codeOf(w.join(keeper, group, w.robot)); code != "PermissionDenied" {
-		t.Errorf("into a group that has more: %s", code)
+		t.Errorf("into a group that has more: got %s, want PermissionDenied", code)
 	}
 	if err := w.join(w.ctx, group, w.robot); err != nil {
 		t.Error(err)

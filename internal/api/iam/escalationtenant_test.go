@@ -141,7 +141,7 @@ func TestEscalation_IntoTheReservedTenant(t *testing.T) {
 		}
 		// An IAM token is not accepted in place of an API key.
 		if got := w.askTenant(t, w.ctx, m, tenantCalls[name], core.Tenant); !strings.Contains(got, "Unauthenticated") {
-			t.Errorf("%s with an owner's token: %s", name, got)
+			t.Errorf("%s with an owner's token: got %s, want Unauthenticated", name, got)
 		}
 	}
 	for name, text := range tenantCalls {
@@ -149,7 +149,7 @@ func TestEscalation_IntoTheReservedTenant(t *testing.T) {
 		m := methods[method]
 		for _, tenant := range []string{core.Tenant, "_other"} {
 			if got := w.askTenant(t, w.service, m, text, tenant); !strings.Contains(got, reserved) {
-				t.Errorf("%s of %s: %s", name, tenant, got)
+				t.Errorf("%s of %s: got %s, want %s", name, tenant, got, reserved)
 			}
 		}
 		if method == "TupleService/Watch" || method == "TupleService/Replicate" {
@@ -157,7 +157,7 @@ func TestEscalation_IntoTheReservedTenant(t *testing.T) {
 			continue
 		}
 		if got := w.askTenant(t, w.service, m, text, "default"); strings.Contains(got, reserved) {
-			t.Errorf("%s of another tenant: %s", name, got)
+			t.Errorf("%s of another tenant: got %s, want anything but %s", name, got, reserved)
 		}
 	}
 	listed := must(pembav1.NewTenantServiceClient(w.conn).ListTenants(w.service, &pembav1.ListTenantsRequest{}))(t)

@@ -153,7 +153,7 @@ func TestEscalation_ByTokens(t *testing.T) {
 		forged := []byte(token)
 		forged[i] = "AB"[map[bool]int{true: 1}[forged[i] == 'A']]
 		if err := w.whoami(w.as(t, string(forged))); codeOf(err) != "Unauthenticated" {
-			t.Errorf("letter %d: %v", i, err)
+			t.Errorf("letter %d: got %v, want Unauthenticated", i, err)
 		}
 	}
 	// Sign tokens with a key that the server does not know, once with the key's ID and once without.
@@ -168,7 +168,7 @@ func TestEscalation_ByTokens(t *testing.T) {
 	refused(t, w.whoami(w.as(t, other.token(t, other.key))), "Unauthenticated INVALID_TOKEN")
 	for _, none := range []string{"t1.", "t1..", serviceKey, strings.Repeat("t", 5000), "", "null"} {
 		if code := codeOf(w.whoami(w.as(t, none))); code != "Unauthenticated" {
-			t.Errorf("%.10q: %s", none, code)
+			t.Errorf("%.10q: got %s, want Unauthenticated", none, code)
 		}
 	}
 	must(w.tokens.Revoke(deadline(t), &iamv1.RevokeIamTokenRequest{IamToken: token}))(t)
@@ -224,7 +224,7 @@ func TestEscalation_ByFormerlyValidTokens(t *testing.T) {
 				return
 			}
 			if err := w.exchange(t, must(key.Assertion(time.Now().Add(time.Duration(w.ahead.Load())), audience))(t)); codeOf(err) != "Unauthenticated" {
-				t.Errorf("a new token: %v", err)
+				t.Errorf("a new token: got %v, want Unauthenticated", err)
 			}
 		})
 	}

@@ -38,14 +38,14 @@ func TestFederations_Lifecycle(t *testing.T) {
 	op := must(s.federations().Update(s.ctx,
 		&samlv1.UpdateFederationRequest{FederationId: made.GetId(), SsoUrl: "https://other.example.com", UpdateMask: mask("sso_url")}))(t)
 	if f := response[*samlv1.Federation](t, op); f.GetSsoUrl() != "https://other.example.com" || f.GetIssuer() != "urn:idp" || f.GetName() != "staff" {
-		t.Errorf("updated to %v", f)
+		t.Errorf("updated to %v, want only the SSO URL changed", f)
 	}
 	if all := must(s.federations().List(s.ctx,
 		&samlv1.ListFederationsRequest{OrganizationId: s.OrganizationID, Filter: `name="staff"`}))(t); len(all.GetFederations()) != 1 {
-		t.Errorf("listed %v", all)
+		t.Errorf("listed %v, want 1 federation", all)
 	}
 	if ops := must(s.federations().ListOperations(s.ctx, &samlv1.ListFederationOperationsRequest{FederationId: made.GetId()}))(t); len(ops.GetOperations()) != 2 {
-		t.Errorf("listed %v", ops)
+		t.Errorf("listed %v, want 2 operations", ops)
 	}
 	response[*emptypb.Empty](t, must(s.federations().Delete(s.ctx, &samlv1.DeleteFederationRequest{FederationId: made.GetId()}))(t))
 	_, err := s.federations().Get(s.ctx, &samlv1.GetFederationRequest{FederationId: made.GetId()})
@@ -76,7 +76,7 @@ func TestFederations_HaveUsers(t *testing.T) {
 	}
 	listed := must(s.federations().ListUserAccounts(s.ctx, &samlv1.ListFederatedUserAccountsRequest{FederationId: id, Filter: `name_id="ann"`}))(t)
 	if len(listed.GetUserAccounts()) != 1 || listed.GetUserAccounts()[0].GetId() != ann.GetId() {
-		t.Errorf("listed %v", listed)
+		t.Errorf("listed %v, want only ann", listed)
 	}
 	_, err := s.federations().ListUserAccounts(s.ctx, &samlv1.ListFederatedUserAccountsRequest{FederationId: id, Filter: `name="ann"`})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
@@ -88,7 +88,7 @@ func TestFederations_HaveUsers(t *testing.T) {
 	gone := response[*samlv1.DeleteFederatedUserAccountsResponse](t,
 		must(s.federations().DeleteUserAccounts(s.ctx, &samlv1.DeleteFederatedUserAccountsRequest{FederationId: id, SubjectIds: append(ids, "none")}))(t))
 	if len(gone.GetDeletedSubjects()) != 1 || len(gone.GetNonExistingSubjects()) != 1 {
-		t.Errorf("got %v", gone)
+		t.Errorf("got %v, want 1 deleted and 1 missing subject", gone)
 	}
 }
 

@@ -34,16 +34,16 @@ func TestGroups_Lifecycle(t *testing.T) {
 	id := s.group(t, "Ops.Team")
 	op := must(s.groups.Update(s.ctx, &orgv1.UpdateGroupRequest{GroupId: id, Description: "on call", UpdateMask: mask("description")}))(t)
 	if got := response[*orgv1.Group](t, op); got.GetDescription() != "on call" || got.GetName() != "Ops.Team" || got.GetOrganizationId() != s.OrganizationID {
-		t.Errorf("updated to %v", got)
+		t.Errorf("updated to %v, want the new description", got)
 	}
 	if got := must(s.groups.Get(s.ctx, &orgv1.GetGroupRequest{GroupId: id}))(t); got.GetDescription() != "on call" {
-		t.Errorf("read %v", got)
+		t.Errorf("read %v, want the new description", got)
 	}
 	if got := must(s.groups.List(s.ctx, &orgv1.ListGroupsRequest{OrganizationId: s.OrganizationID, Filter: `name="Ops.Team"`}))(t); len(got.GetGroups()) != 1 {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want 1 group", got)
 	}
 	if got := must(s.groups.ListOperations(s.ctx, &orgv1.ListGroupOperationsRequest{GroupId: id}))(t); len(got.GetOperations()) != 2 {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want 2 operations", got)
 	}
 	op = must(s.groups.Delete(s.ctx, &orgv1.DeleteGroupRequest{GroupId: id}))(t)
 	response[*emptypb.Empty](t, op)
@@ -72,16 +72,16 @@ func TestGroups_MembersAreUsersAndAccountsByTheirIDs(t *testing.T) {
 	}
 	add(orgv1.MemberDelta_ADD, user, robot)
 	if got := types(); len(got) != 2 || got[user] != "userAccount" || got[robot] != "serviceAccount" {
-		t.Errorf("the members are %v", got)
+		t.Errorf("the members are %v, want the user and the robot", got)
 	}
 	add(orgv1.MemberDelta_REMOVE, user)
 	if got := types(); len(got) != 1 || got[robot] == "" {
-		t.Errorf("after one left, the members are %v", got)
+		t.Errorf("after one left, the members are %v, want only the robot", got)
 	}
 	_, err := s.groups.UpdateMembers(s.ctx,
 		&orgv1.UpdateGroupMembersRequest{GroupId: id, MemberDeltas: []*orgv1.MemberDelta{{Action: orgv1.MemberDelta_ADD, SubjectId: "nobody"}}})
 	if got := codeOf(err); got != "NotFound" && got != "FailedPrecondition" && got != "InvalidArgument" {
-		t.Errorf("nobody was added: %v", err)
+		t.Errorf("nobody was added: got %v, want NotFound, FailedPrecondition or InvalidArgument", err)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestGroups_HaveBindingsOfTheirOwn(t *testing.T) {
 		ResourceId: id, AccessBindingDeltas: []*access.AccessBindingDelta{added("viewer", "userAccount", user)},
 	}))(t)
 	if got := response[*access.AccessBindingsOperationResult](t, op); len(got.GetEffectiveDeltas()) != 1 {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want 1 effective delta", got)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestUsers_AreShownToWhoeverHasAuthenticated(t *testing.T) {
 		must(s.logins.GetByLogin(ctx, &iamv1.GetUserAccountByLoginRequest{Login: "ann"}))(t),
 	} {
 		if p := got.GetYandexPassportUserAccount(); got.GetId() != id || p.GetLogin() != "ann" || p.GetDefaultEmail() != "ann@example.com" {
-			t.Errorf("got %v", got)
+			t.Errorf("got %v, want ann with her email address", got)
 		}
 	}
 	_, err := s.logins.GetByLogin(ctx, &iamv1.GetUserAccountByLoginRequest{Login: "nobody"})
@@ -144,11 +144,11 @@ func TestUsers_AreListedAndRemoved(t *testing.T) {
 	id := s.user(t, "ann")
 	got := must(s.members.ListMembers(s.ctx, &orgv1.ListMembersRequest{OrganizationId: s.OrganizationID}))(t)
 	if u := got.GetUsers(); len(u) != 1 || u[0].GetSubjectClaims().GetSub() != id || u[0].GetSubjectClaims().GetEmail() != "ann@example.com" {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want only ann", got)
 	}
 	op := must(s.members.DeleteMembership(s.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: s.OrganizationID, SubjectId: id}))(t)
 	if got := response[*orgv1.DeleteMembershipResponse](t, op); got.GetSubjectId() != id || got.GetOrganizationId() != s.OrganizationID {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the IDs of the user and the organization", got)
 	}
 	_, err := s.users.Get(s.ctx, &iamv1.GetUserAccountRequest{UserAccountId: id})
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")

@@ -237,7 +237,7 @@ func unpacked[A proto.Message](t *testing.T, op *operation.Operation, packed int
 	}
 	is, ok := m.(A)
 	if !ok || !op.GetDone() || op.GetId() == "" || op.GetCreatedAt() == nil || op.GetDescription() == "" || op.GetCreatedBy() == "" {
-		t.Fatalf("got %T of %v", m, op)
+		t.Fatalf("got %T of %v, want the expected type in a finished operation with all its fields", m, op)
 	}
 	return is
 }

@@ -68,7 +68,7 @@ func TestDoor_HealthKnowsTheServices(t *testing.T) {
 	for _, service := range []string{"yandex.cloud.iam.v1.IamTokenService", "yandex.cloud.compute.v1.InstanceService"} {
 		got := must(healthpb.NewHealthClient(s.conn).Check(deadline(t), &healthpb.HealthCheckRequest{Service: service}))(t)
 		if got.GetStatus() != healthpb.HealthCheckResponse_SERVING {
-			t.Errorf("%s: %v", service, got)
+			t.Errorf("%s: got %v, want SERVING", service, got)
 		}
 	}
 }
@@ -83,14 +83,14 @@ func TestDoor_AnswersSayWhichRequestAndView(t *testing.T) {
 	}
 	headers, err := get(s.AccountID, "x-request-id", "mine-1")
 	if err != nil || first(headers, "x-request-id") != "mine-1" || first(headers, "pemba-consistency-token") == "" {
-		t.Errorf("got %v, %v", headers, err)
+		t.Errorf("got %v, %v, want the request ID mine-1 and a consistency token", headers, err)
 	}
 	headers, err = get("nobody", "x-request-id", "mine-2")
 	if first(headers, "x-request-id") != "mine-2" || first(headers, "pemba-consistency-token") == "" {
-		t.Errorf("got %v with %v", headers, err)
+		t.Errorf("got %v with %v, want the request ID mine-2 and a consistency token", headers, err)
 	}
 	if got := detail[*errdetails.RequestInfo](status.Convert(err)).GetRequestId(); got != "mine-2" {
-		t.Errorf("the error names the request %q", got)
+		t.Errorf("the error names the request %q, want mine-2", got)
 	}
 }
 
@@ -101,13 +101,13 @@ func TestDoor_ChangesTellTheirView(t *testing.T) {
 	after := "at-least " + first(headers, "pemba-consistency-token")
 	ctx := metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", after)
 	if got := must(s.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID}))(t); len(got.GetServiceAccounts()) != 2 {
-		t.Errorf("%s: listed %v", after, got)
+		t.Errorf("got %s: listed %v, want 2 accounts", after, got)
 	}
 	must(s.accounts.List(metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", "any"), &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID}))(t)
 	_, err := s.accounts.List(metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", "at-least nonsense"),
 		&iamv1.ListServiceAccountsRequest{FolderId: s.FolderID})
 	if codeOf(err) != "InvalidArgument" {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want InvalidArgument", err)
 	}
 	_, err = s.accounts.List(metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", "sometimes"), &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
@@ -119,7 +119,7 @@ func TestDoor_RetriesWithAKeyChangeOnce(t *testing.T) {
 	r := &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: "robot", Labels: map[string]string{"a": "1", "b": "2", "c": "3"}}
 	one, two := must(s.accounts.Create(ctx, r))(t), must(s.accounts.Create(ctx, r))(t)
 	if one.GetId() != two.GetId() || response[*iamv1.ServiceAccount](t, two).GetName() != "robot" {
-		t.Errorf("got %v, then %v", one, two)
+		t.Errorf("got %v, then %v, want the same operation", one, two)
 	}
 	_, err := s.accounts.Create(ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: "other"})
 	refused(t, err, "InvalidArgument IDEMPOTENCY_KEY_REUSED")
@@ -136,7 +136,7 @@ func TestDoor_WireLimitsAreToldByField(t *testing.T) {
 	_, err := s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: "robot", Description: strings.Repeat("d", 257)})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
 	if v := detail[*errdetails.BadRequest](status.Convert(err)).GetFieldViolations(); len(v) != 1 || v[0].GetField() != "description" {
-		t.Errorf("got %v", v)
+		t.Errorf("got %v, want one violation of the field description", v)
 	}
 }
 
@@ -149,7 +149,7 @@ func TestOperations_AreFoundAndDone(t *testing.T) {
 	}
 	_, err := s.ops.Cancel(s.ctx, &operation.CancelOperationRequest{OperationId: op.GetId()})
 	if codeOf(err) != "FailedPrecondition" {
-		t.Errorf("cancel: got %v", err)
+		t.Errorf("cancel: got %v, want FailedPrecondition", err)
 	}
 	_, err = s.ops.Get(s.ctx, &operation.GetOperationRequest{OperationId: "none"})
 	refused(t, err, "NotFound OPERATION_NOT_FOUND")
@@ -169,7 +169,7 @@ func TestEndpoints_AreTheHostOfTheRequest(t *testing.T) {
 		defer conn.Close()
 		got, err := endpoint.NewApiEndpointServiceClient(conn).Get(deadline(t), &endpoint.GetApiEndpointRequest{ApiEndpointId: "iam"})
 		if got.GetAddress() != want || (err != nil) != (want == "") {
-			t.Errorf("%s: %v, %v", host, got, err)
+			t.Errorf("%s: got %v, %v, want %q", host, got, err, want)
 		}
 	}
 }
@@ -182,7 +182,7 @@ func TestEndpoints_AreThePublicAddress(t *testing.T) {
 	seen := map[string]bool{}
 	for _, e := range got.GetEndpoints() {
 		if e.GetAddress() != publicAddress || seen[e.GetId()] {
-			t.Errorf("got %v", e)
+			t.Errorf("got %v, want a new ID with the public address", e)
 		}
 		seen[e.GetId()] = true
 	}
@@ -192,7 +192,7 @@ func TestEndpoints_AreThePublicAddress(t *testing.T) {
 		}
 	}
 	if e := must(s.endpoints.Get(ctx, &endpoint.GetApiEndpointRequest{ApiEndpointId: "iam"}))(t); e.GetAddress() != publicAddress || e.GetId() != "iam" {
-		t.Errorf("got %v", e)
+		t.Errorf("got %v, want iam at the public address", e)
 	}
 	_, err := s.endpoints.Get(ctx, &endpoint.GetApiEndpointRequest{ApiEndpointId: "teleport"})
 	refused(t, err, "NotFound ENDPOINT_NOT_FOUND")
@@ -202,6 +202,6 @@ func TestDoor_UnimplementedMethodsSayWhy(t *testing.T) {
 	ic := &interceptor{log: discard}
 	_, err := ic.serve(context.Background(), "/s/M", &unsupported("not here", "M")[0], nil)
 	if status.Convert(err).Message() != "not here" {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want the message 'not here'", err)
 	}
 }

@@ -53,7 +53,7 @@ func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 					got := struct{ Code string }{"ok"}
 					var value any
 					if json.Unmarshal(body, &got) != nil || json.Unmarshal(body, &value) != nil {
-						t.Fatalf("%s: %s", path, body)
+						t.Fatalf("%s: got %s, want valid JSON", path, body)
 					}
 					if want := status.Code(w.call(t, ctx, path, m)); !strings.EqualFold(strings.ReplaceAll(got.Code, "_", ""), want.String()) {
 						t.Errorf("%s: %s, but gRPC answers %v", path, body, want)
@@ -75,10 +75,10 @@ func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 	question := `{"subject": {"type": "serviceAccount", "id": "` + w.AccountID + `"}, "permission": "compute.instances.get",
 		"resourcePath": [{"kind": "resource-manager.folder", "id": "` + w.FolderID + `"}]}`
 	if code, body := post(pb.AccessService_Authorize_FullMethodName, question, md); code != http.StatusOK || !strings.Contains(string(body), "DECISION_ALLOWED") {
-		t.Errorf("%d %s", code, body)
+		t.Errorf("got %d %s, want 200 and DECISION_ALLOWED", code, body)
 	}
 	if code, body := post(pb.AccessService_Authorize_FullMethodName, `{"permision": "x"}`, md); code != http.StatusBadRequest ||
 		!strings.Contains(string(body), "permision") {
-		t.Errorf("%d %s", code, body)
+		t.Errorf("got %d %s, want an error that names the misspelled field", code, body)
 	}
 }

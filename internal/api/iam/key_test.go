@@ -13,20 +13,20 @@ func TestKeys_Lifecycle(t *testing.T) {
 	made := must(s.keys.Create(s.ctx, &iamv1.CreateKeyRequest{ServiceAccountId: id, Description: "first"}))(t)
 	key := made.GetKey()
 	if key.GetServiceAccountId() != id || key.GetKeyAlgorithm() != iamv1.Key_RSA_2048 || key.GetDescription() != "first" || key.GetCreatedAt() == nil {
-		t.Errorf("made %v", key)
+		t.Errorf("made %v, want an RSA_2048 key with the fields of the request", key)
 	}
 	// The new key can be exchanged for a token.
 	s.token(t, keyFile(key.GetId(), id, made.GetPrivateKey()))
 
 	op := must(s.keys.Update(s.ctx, &iamv1.UpdateKeyRequest{KeyId: key.GetId(), Description: "second"}))(t)
 	if got := response[*iamv1.Key](t, op); got.GetDescription() != "second" || meta[*iamv1.UpdateKeyMetadata](t, op).GetKeyId() != key.GetId() {
-		t.Errorf("updated to %v", got)
+		t.Errorf("updated to %v, want the description second", got)
 	}
 	if got := must(s.keys.Get(s.ctx, &iamv1.GetKeyRequest{KeyId: key.GetId()}))(t); got.GetPublicKey() != key.GetPublicKey() || got.GetDescription() != "second" {
-		t.Errorf("read %v", got)
+		t.Errorf("read %v, want the description second", got)
 	}
 	if got := must(s.keys.List(s.ctx, &iamv1.ListKeysRequest{ServiceAccountId: id}))(t); len(got.GetKeys()) != 1 {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want 1 key", got)
 	}
 	if got := must(s.keys.ListOperations(s.ctx, &iamv1.ListKeyOperationsRequest{KeyId: key.GetId()}))(t); len(got.GetOperations()) == 0 {
 		t.Error("no operations are listed")
@@ -41,10 +41,10 @@ func TestKeys_WithoutAccountAreTheCallersOwn(t *testing.T) {
 	s := open(t)
 	got := must(s.keys.List(s.ctx, &iamv1.ListKeysRequest{}))(t)
 	if len(got.GetKeys()) != 1 || got.GetKeys()[0].GetId() != s.KeyID {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want only the owner's key", got)
 	}
 	if made := must(s.keys.Create(s.ctx, &iamv1.CreateKeyRequest{}))(t); made.GetKey().GetServiceAccountId() != s.AccountID {
-		t.Errorf("made %v", made.GetKey())
+		t.Errorf("made %v, want a key of the caller", made.GetKey())
 	}
 }
 

@@ -18,7 +18,7 @@ func with(pairs ...string) incoming {
 
 func TestMetadata_RequestIDIsTheClientsIfItIsOne(t *testing.T) {
 	if in := with("x-request-id", "abc-1"); in.call.RequestID != "abc-1" {
-		t.Errorf("got %q", in.call.RequestID)
+		t.Errorf("got %q, want abc-1", in.call.RequestID)
 	}
 	for _, id := range []string{"", "two words", strings.Repeat("x", 129), "tab\t"} {
 		if in := with("x-request-id", id); in.call.RequestID == id || len(in.call.RequestID) < 20 {
@@ -29,17 +29,17 @@ func TestMetadata_RequestIDIsTheClientsIfItIsOne(t *testing.T) {
 
 func TestMetadata_Bearer(t *testing.T) {
 	if in := with("authorization", "bearer t1.x"); in.call.Token != "t1.x" || in.err != nil {
-		t.Errorf("got %q, %v", in.call.Token, in.err)
+		t.Errorf("got %q, %v, want t1.x", in.call.Token, in.err)
 	}
 	if in := with(); in.call.Token != "" || in.err != nil {
-		t.Errorf("without authorization: got %q, %v", in.call.Token, in.err)
+		t.Errorf("without authorization: got %q, %v, want no token and no error", in.call.Token, in.err)
 	}
 	for _, pairs := range [][]string{
 		{"authorization", "Basic abc"}, {"authorization", "Bearer "}, {"authorization", "t1.x"},
 		{"authorization", "Bearer a", "authorization", "Bearer b"}, {"authorization", "Api-Key AQVN"},
 	} {
 		if in := with(pairs...); !in.unauthenticated() || in.call.Token != "" {
-			t.Errorf("%q: got %q, %v", pairs, in.call.Token, in.err)
+			t.Errorf("%q: got %q, %v, want no token and an authentication error", pairs, in.call.Token, in.err)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func TestMetadata_Consistency(t *testing.T) {
 		"any": {Mode: authz.Any}, "at-least abc": {Mode: authz.AtLeast, Token: "abc"},
 	} {
 		if in := with("pemba-consistency", text); in.err != nil || !in.call.Stale || in.call.Consistency != want {
-			t.Errorf("%s: got %+v", text, in)
+			t.Errorf("%s: got %+v, want %+v", text, in, want)
 		}
 	}
 	for _, pairs := range [][]string{nil, {"pemba-consistency", "latest"}} {
@@ -66,7 +66,7 @@ func TestMetadata_Consistency(t *testing.T) {
 
 func TestMetadata_IdempotencyKey(t *testing.T) {
 	if in := with("idempotency-key", "d9f1"); in.err != nil || in.call.Idempotency != "d9f1" {
-		t.Errorf("got %+v", in)
+		t.Errorf("got %+v, want the key d9f1", in)
 	}
 	for _, key := range []string{"two words", strings.Repeat("x", 129)} {
 		if in := with("idempotency-key", key); guard.DomainError(in.err).Field != idempotencyHeader {

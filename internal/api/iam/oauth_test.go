@@ -82,7 +82,7 @@ func (w *tokenSite) postBody(t *testing.T, body io.Reader) (status int, reply ma
 		t.Fatalf("%s: %v", data, err)
 	}
 	if r.Header.Get("Cache-Control") != "no-store" || r.Header.Get("Content-Type") != "application/json" {
-		t.Errorf("headers %v", r.Header)
+		t.Errorf("headers %v, want no-store and application/json", r.Header)
 	}
 	return r.StatusCode, reply
 }
@@ -165,7 +165,7 @@ func TestToken_RefusesBadInput(t *testing.T) {
 		status, reply := w.post(t, c.body)
 		description, _ := reply["error_description"].(string)
 		if status != http.StatusBadRequest || reply["error"] != c.code || !strings.Contains(description, c.description) {
-			t.Errorf("%s: %d %v", what, status, reply)
+			t.Errorf("%s: got %d %v, want 400, %s and %q", what, status, reply, c.code, c.description)
 		}
 	}
 	// This body is sent without a Content-Length.
@@ -185,7 +185,7 @@ func TestToken_LogsLittle(t *testing.T) {
 	r := httptest.NewRequestWithContext(t.Context(), "POST", "/oauth/token", strings.NewReader(w.exchange(url.Values{"subject_token": {token}}).Encode()))
 	h.ServeHTTP(httptest.NewRecorder(), r)
 	if !strings.Contains(log.String(), "has no key") || log.Len() > 4<<10 {
-		t.Errorf("%d bytes: %.200s", log.Len(), &log)
+		t.Errorf("%d bytes: got %.200s, want the reason in at most 4 KiB", log.Len(), &log)
 	}
 }
 
@@ -251,7 +251,7 @@ func TestRefuseToken_WritesOAuthErrors(t *testing.T) {
 		refuseToken(w, c.err)
 		var got oauthError
 		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || w.Code != c.status || got.Code != c.code || strings.Contains(got.Description, "secret") {
-			t.Errorf("%v: %d %+v, %v", c.err, w.Code, got, err)
+			t.Errorf("%v: got %d %+v, %v, want %d %s without the cause", c.err, w.Code, got, err, c.status, c.code)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func TestParameters_HaveNoSecrets(t *testing.T) {
 	} {
 		before := proto.Clone(r)
 		if data := shown(r); data == nil || strings.Contains(string(data), "hidden") {
-			t.Errorf("%s: %q", name, data)
+			t.Errorf("%s: got %q, want the request without its secret", name, data)
 		}
 		if !proto.Equal(r, before) {
 			t.Errorf("%s: the request has changed", name)
@@ -36,12 +36,12 @@ func TestParameters_ShowTheRequest(t *testing.T) {
 	r := &iamv1.CreateServiceAccountRequest{FolderId: "f", Name: "robot", Labels: map[string]string{"a": "b"}}
 	got := parametersIn(shown(r)).AsMap()
 	if got["folder_id"] != "f" || got["name"] != "robot" || got["labels"].(map[string]any)["a"] != "b" {
-		t.Errorf("%v", got)
+		t.Errorf("got %v, want the fields of the request", got)
 	}
 	r.Labels["long"] = strings.Repeat("x", maxParameters)
 	got = parametersIn(shown(r)).AsMap()
 	if len(got) != 2 {
-		t.Errorf("%v", got)
+		t.Errorf("got %v, want 2 fields", got)
 	}
 	r.Description = strings.Repeat("x", maxParameters)
 	if shown(r) != nil {

@@ -57,7 +57,7 @@ func wantOverLimit(t *testing.T, err error, want *quota.QuotaFailure_Violation) 
 	t.Helper()
 	st := status.Convert(err)
 	if st.Code() != codes.ResourceExhausted || detail[*errdetails.RetryInfo](st) != nil {
-		t.Errorf("%v with details %v", err, st.Details())
+		t.Errorf("got %v with details %v, want ResourceExhausted without a retry delay", err, st.Details())
 	}
 	if diff := cmp.Diff([]*quota.QuotaFailure_Violation{want}, detail[*quota.QuotaFailure](st).GetViolations(), protocmp.Transform()); diff != "" {
 		t.Error("-want +got", diff)

@@ -219,11 +219,11 @@ func TestREST_EveryMethodGetsItsRequest(t *testing.T) {
 		}
 		answer := newMessage(t, m.Output())
 		if err := protojson.Unmarshal(body, answer); code != http.StatusOK || err != nil || !proto.Equal(answer, reply) {
-			t.Errorf("%s: got %d %s, %v", m.FullName(), code, body, err)
+			t.Errorf("%s: got %d %s, %v, want 200 and %v", m.FullName(), code, body, err, reply)
 		}
 	}
 	if len(got) < 120 {
-		t.Errorf("only %d methods have a path", len(got))
+		t.Errorf("only %d methods have a path, want at least 120", len(got))
 	}
 }
 
@@ -317,7 +317,7 @@ func TestREST_AnswersLikeGRPC(t *testing.T) {
 		}
 	}
 	if succeeded < 70 {
-		t.Errorf("only %d calls succeeded", succeeded)
+		t.Errorf("only %d calls succeeded, want at least 70", succeeded)
 	}
 }
 

@@ -60,7 +60,7 @@ func TestRestriction_WhoMayAssignRoles(t *testing.T) {
 		for _, on := range everything {
 			err := errorOf(w.bind(ctx, on, plusBinding("viewer", "userAccount", ann)))
 			if may := slices.Contains(c.may, on); may != (err == nil) || err != nil && codeOf(err) != "PermissionDenied" {
-				t.Errorf("%s of a %s on %s: %v", c.role, c.on.GetKind(), on.GetKind(), err)
+				t.Errorf("%s of a %s on %s: got %v, want allowed = %v", c.role, c.on.GetKind(), on.GetKind(), err, may)
 			}
 		}
 	}
@@ -176,7 +176,7 @@ func TestRestriction_ChangesTakeEffectAtOnce(t *testing.T) {
 		} {
 			ask.Consistency = at
 			if got := must(w.access.Authorize(w.service, ask))(t); got.GetDecision() != want {
-				t.Fatalf("round %d at %v: %v", i, at, got)
+				t.Fatalf("round %d at %v: got %v, want %v", i, at, got, want)
 			}
 		}
 	}
@@ -231,7 +231,7 @@ func TestRestriction_DeletionWaits(t *testing.T) {
 	id := folder("later")
 	op := must(w.folders.Delete(w.ctx, &resv1.DeleteFolderRequest{FolderId: id}))(t)
 	if got := status(id); got != resv1.Folder_PENDING_DELETION || op.GetDone() {
-		t.Errorf("%v, %v", got, op)
+		t.Errorf("got %v, %v, want PENDING_DELETION and an unfinished operation", got, op)
 	}
 	refused(t, errorOf(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: id, Name: "in-it"})), "FailedPrecondition BEING_DELETED")
 	refused(t, errorOf(w.admin.RegisterResource(w.ctx,

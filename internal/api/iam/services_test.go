@@ -157,13 +157,13 @@ func TestOperation_WaitingHasNoResponse(t *testing.T) {
 	op.Done = false
 	got, err := protoOperation(op)
 	if err != nil || got.GetDone() || got.GetResult() != nil || got.GetMetadata() == nil {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("got %v, %v, want an unfinished operation with metadata", got, err)
 	}
 }
 
 func TestOperation_OfOursIsAnsweredWithEmpty(t *testing.T) {
 	got, err := protoOperation(fullOperation("RegisterResource"))
 	if _, ok := got.GetResult().(*operation.Operation_Response); err != nil || !ok || got.GetMetadata() != nil {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("got %v, %v, want a response without metadata", got, err)
 	}
 }

@@ -77,7 +77,7 @@ func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 				},
 			} {
 				if err := upload(content, withTrailer, change); !errors.Is(err, sigv4.ErrBody) {
-					t.Errorf("changed %s, trailer %v: %v", name, withTrailer, err)
+					t.Errorf("changed %s, trailer %v: got %v, want ErrBody", name, withTrailer, err)
 				}
 			}
 		}

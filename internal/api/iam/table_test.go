@@ -42,14 +42,14 @@ func (w *stage) rows(t *testing.T, rows []tableRow) {
 					case i == 0 && codeOf(err) != "PermissionDenied":
 						t.Errorf("%s: %v, want a refusal", role, err)
 					case i == 1 && err != nil:
-						t.Errorf("%s: %v", role, err)
+						t.Errorf("%s: got %v, want success", role, err)
 					}
 				}
 			}
 			n++
 			_, ctx := w.accountWith(t, fmt.Sprintf("row-%d", n))
 			if err := r.call(ctx); codeOf(err) != "PermissionDenied" {
-				t.Errorf("without any role: %v", err)
+				t.Errorf("without any role: got %v, want PermissionDenied", err)
 			}
 		})
 	}
@@ -166,7 +166,7 @@ func TestTable_ViewingAndAccounts(t *testing.T) {
 		_, ctx := w.accountWith(t, name(), roleGrant{role, accountResource(id)})
 		_, err := w.accounts.Delete(ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: id})
 		if may := role == "editor" || role == "iam.serviceAccounts.admin"; may != (err == nil) {
-			t.Errorf("delete as %s: %v", role, err)
+			t.Errorf("delete as %s: got %v, want allowed = %v", role, err, may)
 		} else if !may {
 			wantDenied(t, err, accounts+"delete", accountResource(id))
 		}
@@ -287,7 +287,7 @@ func TestTable_Compute(t *testing.T) {
 		for _, role := range strings.Fields("compute.viewer compute.operator compute.editor compute.admin") {
 			for permission := range strings.FieldsSeq(permissions) {
 				if want, got := strings.Contains(" "+roles+" ", " "+role+" "), w.holds(t, role, permission); got != want {
-					t.Errorf("%s has %s: %v", role, permission, got)
+					t.Errorf("%s has %s: got %v, want %v", role, permission, got, want)
 				}
 			}
 		}

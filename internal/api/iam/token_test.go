@@ -14,7 +14,7 @@ func TestTokens_OfAccountsAreImpersonation(t *testing.T) {
 	got := must(s.tokens.CreateForServiceAccount(s.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: id}))(t)
 	life := time.Until(got.GetExpiresAt().AsTime())
 	if life <= 0 || life > 12*time.Hour || !strings.HasPrefix(got.GetIamToken(), "t1.") {
-		t.Errorf("got a token %.3s... for %v", got.GetIamToken(), life)
+		t.Errorf("got a token %.3s... for %v, want a t1. token for at most 12h", got.GetIamToken(), life)
 	}
 	if keys := must(s.keys.List(s.as(t, got.GetIamToken()), &iamv1.ListKeysRequest{}))(t); len(keys.GetKeys()) != 0 {
 		t.Errorf("the token is the owner's: %v", keys)
@@ -28,7 +28,7 @@ func TestTokens_RevokedOnesAreRefused(t *testing.T) {
 	must(s.keys.List(ctx, &iamv1.ListKeysRequest{}))(t)
 	got := must(s.tokens.Revoke(ctx, &iamv1.RevokeIamTokenRequest{IamToken: token}))(t)
 	if got.GetSubjectId() != s.AccountID {
-		t.Errorf("revoked a token of %q", got.GetSubjectId())
+		t.Errorf("revoked a token of %q, want %q", got.GetSubjectId(), s.AccountID)
 	}
 	_, err := s.keys.List(ctx, &iamv1.ListKeysRequest{})
 	refused(t, err, "Unauthenticated TOKEN_REVOKED")

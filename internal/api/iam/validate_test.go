@@ -145,7 +145,7 @@ func TestUpdated_WithoutMaskIsEverything(t *testing.T) {
 func TestFilter_TakesNamesOnly(t *testing.T) {
 	for filter, want := range map[string]string{"": "", `name="robot"`: "robot", ` name = 'robot' `: "robot"} {
 		if got, err := nameIn(filter); got != want || err != nil {
-			t.Errorf("%s: got %q, %v", filter, got, err)
+			t.Errorf("%s: got %q, %v, want %q", filter, got, err, want)
 		}
 	}
 	for _, filter := range []string{"robot", "name=robot", `name!="robot"`, `id="robot"`, `name="a" AND name="b"`, `name=""`, `name="a'`} {
@@ -165,7 +165,7 @@ func TestSpan_ReadsWhatDefinitionsWrite(t *testing.T) {
 		{"<5", 5, false}, {">0", 0, false}, {">0", 1, true}, {">=2", 2, true}, {"5", 5, true}, {"5", 6, false},
 	} {
 		if got := countSpan(c.text).has(c.n); got != c.want {
-			t.Errorf("%d in %s: got %v", c.n, c.text, got)
+			t.Errorf("%d in %s: got %v, want %v", c.n, c.text, got, c.want)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func TestWorkloadFederations_Lifecycle(t *testing.T) {
 		t.Errorf("updated (-want +got):\n%s", diff)
 	}
 	if got := must(federations.List(s.ctx, &oidcv1.ListFederationsRequest{FolderId: s.FolderID}))(t); len(got.GetFederations()) != 1 {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want 1 federation", got)
 	}
 
 	robot, _ := s.account(t, "robot")
@@ -53,7 +53,7 @@ func TestWorkloadFederations_Lifecycle(t *testing.T) {
 		t.Errorf("read (-want +got):\n%s", diff)
 	}
 	if got := must(credentials.List(s.ctx, &workloadv1.ListFederatedCredentialsRequest{ServiceAccountId: robot}))(t); len(got.GetFederatedCredentials()) != 1 {
-		t.Errorf("listed %v", got)
+		t.Errorf("listed %v, want 1 credential", got)
 	}
 	_, err := credentials.Create(s.ctx, link)
 	refused(t, err, "AlreadyExists RESOURCE_EXISTS")

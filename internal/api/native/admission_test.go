@@ -46,12 +46,12 @@ func TestAdmission_RequiresAValidKey(t *testing.T) {
 		}
 		_, err := pembav1.NewPermissionServiceClient(conn).Check(ctx, &pembav1.CheckRequest{})
 		if got := failureOf(err); got != want {
-			t.Errorf("%q: got %+v", value, got)
+			t.Errorf("%q: got %+v, want %+v", value, got, want)
 		}
 	}
 	twice := withKey(withKey(deadline(t), "Bearer right"), "Bearer right")
 	if _, err := pembav1.NewPermissionServiceClient(conn).Check(twice, &pembav1.CheckRequest{}); failureOf(err).Reason != "NO_KEY" {
-		t.Errorf("two keys: %v", err)
+		t.Errorf("two keys: got %v, want NO_KEY", err)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestAdmission_AppliesToEveryMethod(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := stream.RecvMsg(&pembav1.Error{}); status.Code(err) != codes.Unauthenticated {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: got %v, want Unauthenticated", name, err)
 			}
 		}
 	}
@@ -140,11 +140,11 @@ func TestAdmission_EveryStreamEndsWithItsKey(t *testing.T) {
 	keys.revoked.Store(true)
 	for name, stream := range open {
 		if err := stream.RecvMsg(&pembav1.Error{}); reason(err) != "WRONG_KEY" {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want WRONG_KEY", name, err)
 		}
 	}
 	if len(open) < 10 {
-		t.Errorf("only %d streams", len(open))
+		t.Errorf("only %d streams, want at least 10", len(open))
 	}
 }
 
@@ -204,7 +204,7 @@ func TestAdmission_ActiveStreamsEndWithTheirKey(t *testing.T) {
 			err = receive()
 		}
 		if status.Code(err) != codes.Unauthenticated || reason(err) != "WRONG_KEY" {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want WRONG_KEY", name, err)
 		}
 	}
 }

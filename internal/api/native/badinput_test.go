@@ -153,7 +153,7 @@ func TestBadInput_TokenOutsideTheReadableRevisions(t *testing.T) {
 		{"past the horizon", check(further, exactly(old)), failure{codes.OutOfRange, "TOKEN_TOO_OLD", "consistency.exactly", true}},
 	})
 	if got := further.ask(t, "doc:readme#view@user:ann", atLeast(old)); got.GetDecision() != allowed {
-		t.Errorf("at least an old token: %v", got)
+		t.Errorf("at least an old token: got %v, want allowed", got)
 	}
 }
 

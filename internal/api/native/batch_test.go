@@ -69,7 +69,7 @@ func TestBatchCheck_AllocatesNothingForAQuestion(t *testing.T) {
 	few := allocations.PerRun(100, 0, f.batchHandler(t, "BatchCheck", testBatch(8)))
 	many := allocations.PerRun(100, few+8, f.batchHandler(t, "BatchCheck", testBatch(128)))
 	if many > few+8 {
-		t.Errorf("%v allocations for 8 questions, %v for 128", few, many)
+		t.Errorf("got %v allocations for 8 questions, %v for 128, want at most 8 more", few, many)
 	}
 }
 

@@ -14,7 +14,7 @@ func TestConsistency_EachLevelSeesTheWriteItPromises(t *testing.T) {
 	const question, fact = "doc:readme#view@user:ann", "doc:readme#viewer@user:ann"
 	written := f.touch(t, fact)
 	if got := f.ask(t, question, atLeast(written)); got.GetDecision() != allowed {
-		t.Errorf("at least the write: %v", got)
+		t.Errorf("at least the write: got %v, want allowed", got)
 	}
 	removed := f.remove(t, fact)
 	for name, c := range map[string]struct {
@@ -42,7 +42,7 @@ func TestConsistency_TokenOfAnAnswerRepeatsIt(t *testing.T) {
 	f.remove(t, "doc:readme#viewer@user:ann")
 	again := f.ask(t, question, exactly(first.GetToken()))
 	if again.GetDecision() != first.GetDecision() || again.GetToken() != first.GetToken() {
-		t.Errorf("got %v, then %v", first, again)
+		t.Errorf("got %v, then %v, want the same decision and token", first, again)
 	}
 }
 
@@ -52,7 +52,7 @@ func TestConsistency_ReadAndSchemaFollowTheToken(t *testing.T) {
 	f.remove(t, "doc:readme#viewer@user:ann")
 	tuples, token, err := f.read(t, "doc", exactly(written))
 	if err != nil || token != written {
-		t.Fatalf("got token %q, %v", token, err)
+		t.Fatalf("got token %q, %v, want %q", token, err, written)
 	}
 	if diff := cmp.Diff([]string{"doc:readme#viewer@user:ann"}, tuples); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -65,7 +65,7 @@ func TestConsistency_ReadAndSchemaFollowTheToken(t *testing.T) {
 	for want, at := range map[string]*pembav1.Consistency{testSchema: exactly(written), longer: atLeast(changed.GetToken())} {
 		got, err := f.schemas.ReadSchema(deadline(t), &pembav1.ReadSchemaRequest{Consistency: at})
 		if err != nil || got.GetSchema() != want {
-			t.Errorf("at %v: got %v, %v", at, got, err)
+			t.Errorf("at %v: got %v, %v, want %q", at, got, err, want)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func TestConsistency_TokensStayWithinTheirLimit(t *testing.T) {
 	f := openWith(t)
 	for range 50 {
 		if token := f.touch(t, "doc:readme#viewer@user:ann"); len(token) > maxTokenBytes || strings.ContainsAny(token, " #@\n") {
-			t.Fatalf("token %q", token)
+			t.Fatalf("token %q, want a short token without separators", token)
 		}
 	}
 }

@@ -80,7 +80,7 @@ func TestCompleteId_FindsBothSidesOfTuples(t *testing.T) {
 	}
 	for field, r := range map[string]*pembav1.CompleteIdRequest{"type": {Type: "robot"}, "limit": {Limit: maxCompletions + 1}} {
 		if _, err := f.tuples.CompleteId(deadline(t), r); failureOf(err).Field != field {
-			t.Errorf("%v: %v", r, err)
+			t.Errorf("%v: got %v, want an error about %s", r, err, field)
 		}
 	}
 }
@@ -101,10 +101,10 @@ func TestValidateSchema_HasPositionsAsFields(t *testing.T) {
 		positions = append(positions, fmt.Sprint(e.GetLine(), e.GetColumn(), " ", e.GetWord()))
 	}
 	if !slices.Equal(positions, []string{"2 13 robot", "3 16 c"}) || wrong.GetFormatted() == "" || len(wrong.GetTypes()) > 0 {
-		t.Errorf("got %v", wrong)
+		t.Errorf("got %v, want two errors, the formatted text and no types", wrong)
 	}
 	if got := validate("definition {"); len(got.GetErrors()) != 1 || got.GetFormatted() != "" {
-		t.Errorf("with a syntax error: %v", got)
+		t.Errorf("with a syntax error: got %v, want 1 error and no formatted text", got)
 	}
 	name := strings.Repeat("u", 60)
 	large := "use partial\ndefinition " + name + " {}\npartial p {\n"
@@ -116,7 +116,7 @@ func TestValidateSchema_HasPositionsAsFields(t *testing.T) {
 		large += fmt.Sprintf("definition d%d { ...p }\n", i)
 	}
 	if got := validate(large); len(got.GetErrors())+len(got.GetTypes()) > 0 {
-		t.Errorf("with large partials: %v, %d types", got.GetErrors(), len(got.GetTypes()))
+		t.Errorf("with large partials: got %v, %d types, want no errors and no types", got.GetErrors(), len(got.GetTypes()))
 	}
 	valid := validate(testSchema)
 	doc := valid.GetTypes()[2].GetRelations()
@@ -127,7 +127,7 @@ func TestValidateSchema_HasPositionsAsFields(t *testing.T) {
 		t.Error(diff)
 	}
 	if doc[3].GetExpression() != "(viewer + owner) - banned" || !slices.Equal(valid.GetCaveats(), []string{"adult"}) {
-		t.Errorf("got %v", valid)
+		t.Errorf("got %v, want the types and caveats of the test schema", valid)
 	}
 }
 
@@ -166,7 +166,7 @@ func TestReadAuditTrail_HasPagesWithTheNewestFirst(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if _, err := read(&pembav1.ReadAuditTrailRequest{NewestFirst: true, Follow: true}); failureOf(err).Field != "follow" {
-		t.Errorf("with follow: %v", err)
+		t.Errorf("with follow: got %v, want an error about follow", err)
 	}
 }
 
@@ -175,6 +175,6 @@ func TestStatus_HasTheLastBackup(t *testing.T) {
 	f, _ := serverWith(t, t.TempDir(), guard.Config{}, func(c *Config) { c.BackupRecord = state.Encode }, authz.Options{})
 	reply, err := f.cluster.Status(deadline(t), &pembav1.StatusRequest{})
 	if got := reply.GetBackup(); err != nil || !got.GetTime().AsTime().Equal(state.Time) || got.GetSizeBytes() != 7 || got.GetError() != state.Error {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("got %v, %v, want the backup %+v", got, err, state)
 	}
 }

@@ -31,12 +31,12 @@ func TestStatus_CarriesTheDetails(t *testing.T) {
 	}
 	if info.GetReason() != "NO_LEADER" || info.GetDomain() != "pemba.v1" || info.GetMetadata()["node"] != "n1" ||
 		info.GetMetadata()["fix"] != "try again" || len(info.GetMetadata()["value"]) != guard.MaxQuoted {
-		t.Errorf("got ErrorInfo %v", info)
+		t.Errorf("got ErrorInfo %v, want the fix and a truncated value", info)
 	}
 	if v := bad.GetFieldViolations(); len(v) != 1 || v[0].GetField() != "consistency" || v[0].GetDescription() != "no leader: try again" {
-		t.Errorf("got BadRequest %v", bad)
+		t.Errorf("got BadRequest %v, want one violation of the field consistency", bad)
 	}
 	if retry.GetRetryDelay().AsDuration() <= 0 {
-		t.Errorf("got RetryInfo %v", retry)
+		t.Errorf("got RetryInfo %v, want a positive delay", retry)
 	}
 }

@@ -37,14 +37,14 @@ definition doc { relation viewer: user | user with loops }`
 func TestCheapOnly_RefusesExpensiveQuestions(t *testing.T) {
 	f := withExpensive(t, guard.SchedulingCaller)
 	if got := f.ask(t, expensive, nil); got.GetDecision() != allowed {
-		t.Fatalf("without the header: %v", got)
+		t.Fatalf("without the header: got %v, want allowed", got)
 	}
 	ctx := metadata.AppendToOutgoingContext(deadline(t), "pemba-cheap-only", "1")
 	if got, err := f.permissions.Check(ctx, checkRequest(t, cheap)); err != nil || got.GetDecision() != allowed {
-		t.Errorf("a cheap one: %v, %v", got, err)
+		t.Errorf("a cheap one: got %v, %v, want allowed", got, err)
 	}
 	if _, err := f.permissions.Check(ctx, checkRequest(t, expensive)); failureOf(err) != (failure{codes.FailedPrecondition, "EXPENSIVE", "", true}) {
-		t.Errorf("an expensive one: %v", err)
+		t.Errorf("an expensive one: got %v, want EXPENSIVE", err)
 	}
 	var items []*pembav1.BatchCheckItem
 	for _, q := range []string{cheap, expensive, cheap} {
@@ -57,7 +57,7 @@ func TestCheapOnly_RefusesExpensiveQuestions(t *testing.T) {
 	}
 	for i, want := range []string{"", "EXPENSIVE", ""} {
 		if got := batch.GetResults()[i]; got.GetError().GetReason() != want || want == "" && got.GetDecision() != allowed {
-			t.Errorf("item %d: %v", i, got)
+			t.Errorf("item %d: got %v, want the error reason %q", i, got, want)
 		}
 	}
 	stream, err := f.permissions.StreamCheck(ctx)
@@ -68,7 +68,7 @@ func TestCheapOnly_RefusesExpensiveQuestions(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := stream.Recv(); err != nil || got.GetError().GetReason() != "EXPENSIVE" {
-		t.Errorf("on a stream: %v, %v", got, err)
+		t.Errorf("on a stream: got %v, %v, want EXPENSIVE", got, err)
 	}
 }
 
@@ -107,10 +107,10 @@ func TestStreamCheck_AnswersBehindExpensiveQuestions(t *testing.T) {
 	}
 	for range last {
 		if got, err := stream.Recv(); err != nil || got.GetCheck().GetDecision() != allowed {
-			t.Errorf("an expensive question: %v, %v", got, err)
+			t.Errorf("an expensive question: got %v, %v, want allowed", got, err)
 		}
 	}
 	if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
-		t.Errorf("at the end: %v", err)
+		t.Errorf("at the end: got %v, want EOF", err)
 	}
 }

@@ -32,7 +32,7 @@ definition doc { relation viewer: user with expiration | user:* with expiration 
 		}
 	}
 	if !errors.Is(err, io.EOF) || last.GetDeleted() != 3 || !last.GetComplete() {
-		t.Fatalf("%v, %v", last, err)
+		t.Fatalf("got %v, %v, want a complete deletion of 3 tuples", last, err)
 	}
 	left, _, err := f.read(t, "doc", latest())
 	if diff := cmp.Diff([]string{"doc:b#viewer@user:*[expiration:2100-01-01T00:00:00Z]"}, left); diff != "" || err != nil {

@@ -345,7 +345,7 @@ func TestJSON_EveryMethodAnswersLikeGRPC(t *testing.T) {
 		t.Errorf("%d methods are served, but others are described: %v", served, paths)
 	}
 	if served != len(jsonRequests) || succeeded < 15 {
-		t.Errorf("%d methods are served, and %d calls succeeded", served, succeeded)
+		t.Errorf("%d methods are served, and %d calls succeeded, want %d and at least 15", served, succeeded, len(jsonRequests))
 	}
 }
 
@@ -410,7 +410,7 @@ func TestJSON_RefusesBadInput(t *testing.T) {
 			t.Errorf("%s %s %s: got %d %s, %v, want %d with %s", c.method, c.path, c.body, reply.StatusCode, body, err, c.status, c.want)
 		}
 		if allow := reply.Header.Get("Allow"); (allow == "POST") != (c.status == http.StatusMethodNotAllowed) {
-			t.Errorf("%s %s: allows %q", c.method, c.path, allow)
+			t.Errorf("got %s %s: allows %q, want POST exactly with status 405", c.method, c.path, allow)
 		}
 	}
 }

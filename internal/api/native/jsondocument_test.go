@@ -29,7 +29,7 @@ func getDocument(t *testing.T, url, path, request string, into proto.Message) {
 	t.Helper()
 	reply, body := jsonMethod{path: path, request: request}.post(t, url, "application/json")
 	if err := protojson.Unmarshal(body, into); err != nil || reply.StatusCode != http.StatusOK {
-		t.Fatalf("%s %s: status %d, %v", path, request, reply.StatusCode, err)
+		t.Fatalf("got %s %s: status %d, %v, want 200", path, request, reply.StatusCode, err)
 	}
 }
 
@@ -49,13 +49,14 @@ func TestJSON_AListIsOneDocument(t *testing.T) {
 			}
 		}
 		if len(seen) != 600 {
-			t.Errorf("limit %d: the pages have %d objects", limit, len(seen))
+			t.Errorf("limit %d: the pages have %d objects, want 600", limit, len(seen))
 		}
 	}
 	var export pembav1.ExportResponse
 	getDocument(t, url, pembav1.TupleService_Export_FullMethodName, "", &export)
 	if len(export.Tuples) != 600 || export.Schema == "" || export.Cursor != "" {
-		t.Errorf("the export has %d tuples, the schema %q and the cursor %q", len(export.Tuples), export.Schema, export.Cursor)
+		t.Errorf("the export has %d tuples, the schema %q and the cursor %q, want 600 tuples, a schema and no cursor",
+			len(export.Tuples), export.Schema, export.Cursor)
 	}
 }
 
@@ -67,7 +68,7 @@ func TestJSON_ALargeListIsAnErrorOrLines(t *testing.T) {
 	for range 5 {
 		if reply, body := read.post(t, url, "*/*"); reply.StatusCode != http.StatusBadRequest || !json.Valid(body) ||
 			!bytes.Contains(body, []byte("RESPONSE_TOO_LARGE")) {
-			t.Fatalf("status %d: %.300s", reply.StatusCode, body)
+			t.Fatalf("status %d: got %.300s, want RESPONSE_TOO_LARGE", reply.StatusCode, body)
 		}
 	}
 	export := jsonMethod{path: pembav1.TupleService_Export_FullMethodName, request: "{}"}
@@ -75,7 +76,7 @@ func TestJSON_ALargeListIsAnErrorOrLines(t *testing.T) {
 		t.Errorf("Export has no pages, but its error is %.300s", body)
 	}
 	if _, body := read.post(t, url, jsonLines); bytes.Count(body, []byte(`"anna"`)) != 3002 {
-		t.Errorf("the lines have %d tuples", bytes.Count(body, []byte(`"anna"`)))
+		t.Errorf("the lines have %d tuples, want 3002", bytes.Count(body, []byte(`"anna"`)))
 	}
 }
 
@@ -88,7 +89,7 @@ func TestJSONStream_AFailureIsNeverAShortList(t *testing.T) {
 	s.Flush()
 	if err := s.writeEnd([]byte(`{"error": {"code": "unavailable"}}`)); err != nil || w.Code != http.StatusServiceUnavailable ||
 		w.Body.String() != `{"code":"unavailable"}`+"\n" {
-		t.Errorf("status %d: %s, %v", w.Code, w.Body, err)
+		t.Errorf("status %d: got %s, %v, want the error unavailable", w.Code, w.Body, err)
 	}
 }
 

@@ -32,7 +32,7 @@ func TestTrees_OmitLargeContexts(t *testing.T) {
 	}
 	why, err := f.permissions.Explain(deadline(t), &pembav1.ExplainRequest{Check: checkRequest(t, "group:0#member@user:ann"), Sufficient: true})
 	if err != nil || why.GetAnswer().GetDecision() != pembav1.Decision_DECISION_ALLOWED || why.GetSufficient() != nil {
-		t.Fatalf("%v, %d sufficient tuples, %v", why.GetAnswer(), len(why.GetSufficient().GetTuples()), err)
+		t.Fatalf("got %v, %d sufficient tuples, %v, want allowed without sufficient tuples", why.GetAnswer(), len(why.GetSufficient().GetTuples()), err)
 	}
 	for name, m := range map[string]interface {
 		proto.Message

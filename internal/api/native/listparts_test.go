@@ -77,7 +77,7 @@ func TestListObjects_ResultsDoNotLeakIntoLaterMessages(t *testing.T) {
 		for _, o := range reply.GetObjects() {
 			i, _ := strconv.Atoi(o.GetId())
 			if got := fmt.Sprint(o.GetDecision(), o.GetMissingContext(), o.GetError() != nil); got != kinds[i%3].want {
-				t.Fatalf("%s is listed as %s", texts[i], got)
+				t.Fatalf("%s is listed as %s, want %s", texts[i], got, kinds[i%3].want)
 			}
 			count++
 		}
@@ -88,11 +88,11 @@ func TestListObjects_CountIsOneMessage(t *testing.T) {
 	f := openWith(t, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann", "doc:c#banned@user:ann", "doc:c#viewer@user:ann")
 	got, last := f.listParts(t, &pembav1.ListObjectsRequest{CountOnly: true})
 	if !slices.Equal(got, []int{0}) || last.GetCount() != 2 || last.GetToken() == "" || last.GetCursor() != "" {
-		t.Errorf("messages of %v, last %v", got, last)
+		t.Errorf("messages of %v, last %v, want one message with the count 2 and no results", got, last)
 	}
 	_, part := f.listParts(t, &pembav1.ListObjectsRequest{CountOnly: true, Limit: 1})
 	if part.GetCount() != 1 || part.GetCursor() == "" {
-		t.Errorf("a part: %v", part)
+		t.Errorf("a part: got %v, want the count 1 and a cursor", part)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestListSubjects_CountReportsExceptions(t *testing.T) {
 	}
 	reply, err := stream.Recv()
 	if err != nil || reply.GetCount() != 3 || reply.GetExceptedCount() != 1 || len(reply.GetSubjects()) != 0 {
-		t.Errorf("%v, %v", reply, err)
+		t.Errorf("got %v, %v, want the count 3, 1 exception and no subjects", reply, err)
 	}
 }
 

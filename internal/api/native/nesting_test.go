@@ -51,18 +51,18 @@ func TestTrees_StayWithinTheNestingLimit(t *testing.T) {
 		cut = cut.GetChildren()[0]
 	}
 	if cut.GetKind() != pembav1.ExpandNode_KIND_CUT || cut.GetText() == "" {
-		t.Errorf("the tree ends with %v", cut)
+		t.Errorf("the tree ends with %v, want KIND_CUT with a text", cut)
 	}
 	skipped := why.GetWhy()
 	for len(skipped.GetChildren()) > 0 {
 		skipped = skipped.GetChildren()[0]
 	}
 	if skipped.GetKind() != pembav1.ExplainStep_KIND_SKIPPED || skipped.GetNote() == "" {
-		t.Errorf("the explanation ends with %v", skipped)
+		t.Errorf("the explanation ends with %v, want KIND_SKIPPED with a note", skipped)
 	}
 	for name, m := range map[string]proto.Message{"expand": tree, "explain": why} {
 		if n := nesting(m.ProtoReflect()); n < 90 || n > 100 {
-			t.Errorf("%s: %d levels", name, n)
+			t.Errorf("%s: got %d levels, want 90 to 100", name, n)
 		}
 		if raw, err := proto.Marshal(m); err != nil {
 			t.Error(err)
@@ -93,9 +93,9 @@ func TestExplain_ReportsMissingContextAndCaveatErrors(t *testing.T) {
 		return nil
 	}
 	if c := use(""); !cmp.Equal(c.GetMissingContext(), []string{"age"}) || c.GetError() != "" {
-		t.Errorf("without context: %v", c)
+		t.Errorf("without context: got %v, want age as the missing context", c)
 	}
 	if c := use(`{"age":"old"}`); c.GetError() == "" || len(c.GetMissingContext()) > 0 {
-		t.Errorf("with a wrong one: %v", c)
+		t.Errorf("with a wrong one: got %v, want an error", c)
 	}
 }

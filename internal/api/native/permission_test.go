@@ -72,10 +72,10 @@ func TestCheck_ContextualTuplesCountForOneQuestion(t *testing.T) {
 	request := checkRequest(t, "doc:readme#view@user:ann")
 	request.ContextualTuples = []*pembav1.Tuple{parse(t, "doc:readme#owner@user:ann")}
 	if got, err := f.permissions.Check(deadline(t), request); err != nil || got.GetDecision() != allowed {
-		t.Errorf("with the tuple: got %v, %v", got, err)
+		t.Errorf("with the tuple: got %v, %v, want allowed", got, err)
 	}
 	if got := f.ask(t, "doc:readme#view@user:ann", nil); got.GetDecision() != denied {
-		t.Errorf("without it: got %v", got)
+		t.Errorf("without it: got %v, want denied", got)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestBatchCheck_AnswersInOrderAtOneView(t *testing.T) {
 	}
 	failed := reply.GetResults()[2].GetError()
 	if failed.GetField() != "items[2].permission" || codes.Code(failed.GetCode()) != codes.InvalidArgument || failed.GetValue() != "nothing" {
-		t.Errorf("got error %v", failed)
+		t.Errorf("got error %v, want InvalidArgument for items[2].permission", failed)
 	}
 	if reply.GetToken() == "" || reply.GetDecisionTime() == nil {
 		t.Errorf("token or time is missing: %v", reply)
@@ -120,10 +120,10 @@ func TestEcho_RepliesAsManyBytesAsCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	if echo.GetDecision() != pembav1.Decision_DECISION_UNSPECIFIED {
-		t.Errorf("echo decides: %v", echo)
+		t.Errorf("echo decides: got %v, want no decision", echo)
 	}
 	// The sizes may differ by a few bytes, which depend on the revision and the current time.
 	if a, b := proto.Size(check), proto.Size(echo); a-b > 8 || b-a > 8 {
-		t.Errorf("check replies %d bytes, echo %d", a, b)
+		t.Errorf("check replies %d bytes, echo %d, want a difference of at most 8", a, b)
 	}
 }

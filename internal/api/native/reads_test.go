@@ -74,7 +74,7 @@ func TestRead_StalledClientReleasesItsSlot(t *testing.T) {
 	// after it has read the messages that were already sent.
 	<-awaitFreeSlot(f)
 	if err := drain(stalled); reason(err) != "SLOW_READER" {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want SLOW_READER", err)
 	}
 }
 

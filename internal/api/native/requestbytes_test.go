@@ -95,7 +95,7 @@ func TestLargeRequests_AreRefusedAboveTheByteLimit(t *testing.T) {
 	refused := func(what string, err error) {
 		t.Helper()
 		if got := failureOf(err); got.Code != codes.ResourceExhausted || got.Reason != "TOO_MANY_BYTES" || !got.Fix || retryOf(err) == 0 {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got %v, want TOO_MANY_BYTES with a fix and a retry delay", what, err)
 		}
 	}
 	giveChanges := changes.take(t, conn, "a.Changes", limit)
@@ -109,7 +109,7 @@ func TestLargeRequests_AreRefusedAboveTheByteLimit(t *testing.T) {
 	_, err = f.permissions.BatchCheck(deadline(t), largeBatch(t, 10<<10))
 	refused("a large batch", err)
 	if got := f.ask(t, "doc:a#view@user:ann", nil); got.GetDecision() != pembav1.Decision_DECISION_ALLOWED {
-		t.Errorf("a small question: %v", got)
+		t.Errorf("a small question: got %v, want allowed", got)
 	}
 	giveChanges()
 	giveQuestions()

@@ -91,7 +91,7 @@ func TestRights_RequestsAboveTheLimit(t *testing.T) {
 		return reply
 	}
 	if reply := ask(); reply.GetCheck() == nil {
-		t.Errorf("within the limit: %v", reply)
+		t.Errorf("within the limit: got %v, want an answer", reply)
 	}
 	batch := &pembav1.BatchCheckRequest{}
 	// These checks use up five minutes of the rate limit.
@@ -104,18 +104,18 @@ func TestRights_RequestsAboveTheLimit(t *testing.T) {
 	}
 	_, err := f.permissions.Check(deadline(t), checkRequest(t, "doc:a#view@user:anna"))
 	if got := failureOf(err); got != (failure{codes.ResourceExhausted, "RATE_LIMIT", "", true}) || retryOf(err) < time.Minute || retryOf(err) > 5*time.Minute {
-		t.Errorf("after a batch: %+v, retry after %v", got, retryOf(err))
+		t.Errorf("after a batch: got %+v, retry after %v, want RATE_LIMIT and 1m to 5m", got, retryOf(err))
 	}
 	if e := ask().GetError(); e.GetReason() != "RATE_LIMIT" || e.GetRetry().AsDuration() < time.Minute {
-		t.Errorf("in a stream: %v", e)
+		t.Errorf("in a stream: got %v, want RATE_LIMIT and a delay of at least 1m", e)
 	}
 	reply, err := http.Post("http://"+f.conn.Target()+"/pemba.v1.PermissionService/Check", "application/json", strings.NewReader("refused unread"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer reply.Body.Close()
-	if splitNanos := reply.Header.Get("Retry-After"); reply.StatusCode != http.StatusTooManyRequests || len(splitNanos) < 2 {
-		t.Errorf("over HTTP: status %d, Retry-After %q", reply.StatusCode, splitNanos)
+	if retryAfter := reply.Header.Get("Retry-After"); reply.StatusCode != http.StatusTooManyRequests || len(retryAfter) < 2 {
+		t.Errorf("over HTTP: status %d, Retry-After %q, want 429 and at least 10 seconds", reply.StatusCode, retryAfter)
 	}
 }
 

@@ -17,14 +17,14 @@ func TestSchema_ReadsBackAsWritten(t *testing.T) {
 	f := openWith(t)
 	got, err := f.schemas.ReadSchema(deadline(t), &pembav1.ReadSchemaRequest{Consistency: latest()})
 	if err != nil || got.GetSchema() != testSchema || got.GetToken() == "" {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("got %v, %v, want the test schema and a token", got, err)
 	}
 }
 
 func TestSchema_DescribesItsTypes(t *testing.T) {
 	f := open(t)
 	if _, err := f.schemas.DescribeSchema(deadline(t), &pembav1.DescribeSchemaRequest{}); failureOf(err).Reason != "NO_SCHEMA" {
-		t.Errorf("without a schema: %v", err)
+		t.Errorf("without a schema: got %v, want NO_SCHEMA", err)
 	}
 	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: "definition user {}\n" +
 		"definition doc {\n  relation viewer: user | user:* | doc#view\n  permission view = viewer\n}"}); err != nil {
@@ -55,7 +55,7 @@ func TestSchema_UnchangedSinceGuardsTheReplacement(t *testing.T) {
 	}
 	replace.Schema += "\ndefinition other {}\n"
 	if _, err := f.schemas.WriteSchema(deadline(t), replace); failureOf(err).Code != codes.FailedPrecondition {
-		t.Errorf("changed meanwhile: %v", err)
+		t.Errorf("changed meanwhile: got %v, want FailedPrecondition", err)
 	}
 }
 
@@ -69,7 +69,7 @@ definition folder {
 }
 `})
 	if err != nil || len(reply.GetWarnings()) == 0 || reply.GetWarnings()[0].GetLine() == 0 {
-		t.Errorf("got %v, %v", reply, err)
+		t.Errorf("got %v, %v, want a warning with a line number", reply, err)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestStatus_DescribesTheNode(t *testing.T) {
 	}
 	if got.GetState() != pembav1.NodeState_NODE_STATE_LEADER || !got.GetReady() || got.GetLeaderId() != got.GetNodeId() ||
 		got.GetClusterId() == "" || got.GetAppliedRevision() == 0 || got.GetVersion() != "test" || len(got.GetMembers()) != 1 {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the status of a running single-node cluster", got)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestDiffSchema_HasImpactOnRequest(t *testing.T) {
 	r := &pembav1.DiffSchemaRequest{Schema: "definition user {}\ndefinition doc {\n relation viewer: user\n}", Consistency: latest()}
 	got, err := f.schemas.DiffSchema(deadline(t), r)
 	if err != nil || got.GetImpact() != nil {
-		t.Errorf("without impact: %v, %v", got.GetImpact(), err)
+		t.Errorf("without impact: got %v, %v, want none", got.GetImpact(), err)
 	}
 	r.Impact, r.ImpactTime = true, durationpb.New(maxImpactTime)
 	got, err = f.schemas.DiffSchema(deadline(t), r)
@@ -110,7 +110,7 @@ func TestDiffSchema_HasImpactOnRequest(t *testing.T) {
 	for _, d := range []time.Duration{-time.Second, 0, 31 * time.Second} {
 		r.ImpactTime = durationpb.New(d)
 		if _, err := f.schemas.DiffSchema(deadline(t), r); failureOf(err).Code != codes.InvalidArgument {
-			t.Errorf("%v: %v", d, err)
+			t.Errorf("%v: got %v, want InvalidArgument", d, err)
 		}
 	}
 }

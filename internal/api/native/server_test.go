@@ -51,7 +51,7 @@ func TestServer_HealthFollowsReadiness(t *testing.T) {
 		for _, name := range services {
 			reply, err := health.Check(deadline(t), &healthpb.HealthCheckRequest{Service: name})
 			if err != nil || reply.GetStatus() != step.want {
-				t.Errorf("ready %v: health of %q is %v, %v", step.ready, name, reply.GetStatus(), err)
+				t.Errorf("ready %v: health of %q is %v, %v, want %v", step.ready, name, reply.GetStatus(), err, step.want)
 			}
 		}
 	}
@@ -66,7 +66,7 @@ func TestServer_ShutdownNotifiesAndEndsHealthWatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	if first, err := watch.Recv(); err != nil || first.GetStatus() != healthpb.HealthCheckResponse_SERVING {
-		t.Fatalf("got %v, %v", first, err)
+		t.Fatalf("got %v, %v, want SERVING", first, err)
 	}
 	if err := s.Shutdown(deadline(t)); err != nil {
 		t.Errorf("shut down beside an open watch: %v", err)
@@ -78,7 +78,7 @@ func TestServer_ShutdownNotifiesAndEndsHealthWatches(t *testing.T) {
 		t.Errorf("the watch outlived the server: %v", err)
 	}
 	if _, err := pembav1.NewBenchServiceClient(conn).Echo(deadline(t), &pembav1.CheckRequest{}); status.Code(err) != codes.Unavailable {
-		t.Errorf("a request after shutdown: %v", err)
+		t.Errorf("a request after shutdown: got %v, want Unavailable", err)
 	}
 }
 
@@ -137,7 +137,7 @@ func TestServer_OversizeMessageNamesBothSizes(t *testing.T) {
 	request := &pembav1.CheckRequest{ContextJson: strings.Repeat("x", 17<<20)}
 	_, err := pembav1.NewPermissionServiceClient(conn).Check(deadline(t), request)
 	if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "16777216") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ResourceExhausted with the limit", err)
 	}
 }
 
@@ -146,6 +146,6 @@ func TestServer_HandlerPanicReachesTheClientAsInternal(t *testing.T) {
 	conn := start(t, newServer(guard.Config{Log: discard}, Config{}))
 	reply, err := pembav1.NewPermissionServiceClient(conn).Check(deadline(t), checkRequest(t, "doc:readme#view@user:ann"))
 	if status.Code(err) != codes.Internal || reply.GetDecision() != pembav1.Decision_DECISION_UNSPECIFIED {
-		t.Errorf("got %v, %v", reply, err)
+		t.Errorf("got %v, %v, want Internal and no decision", reply, err)
 	}
 }

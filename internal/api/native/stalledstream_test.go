@@ -31,13 +31,13 @@ func TestStreamCheck_StalledClientReleasesItsSlot(t *testing.T) {
 		runtime.Gosched()
 	}
 	if n := used(s, guard.LimitStreams); n != 0 {
-		t.Errorf("%d slots are taken", n)
+		t.Errorf("%d slots are taken, want 0", n)
 	}
 	for err = nil; err == nil; {
 		_, err = stalled.Recv()
 	}
 	if reason(err) != "SLOW_READER" {
-		t.Errorf("cut off with %v", err)
+		t.Errorf("cut off with %v, want SLOW_READER", err)
 	}
 }
 
@@ -59,10 +59,10 @@ func TestShutdown_DoesNotWaitForIdleClients(t *testing.T) {
 		t.Errorf("shutdown: %v", err)
 	}
 	if _, err := silent.Recv(); reason(err) != "SHUTTING_DOWN" {
-		t.Errorf("the import ends with %v", err)
+		t.Errorf("the import ends with %v, want SHUTTING_DOWN", err)
 	}
 	if _, err := silentCopy.Recv(); reason(err) != "SHUTTING_DOWN" {
-		t.Errorf("the copy ends with %v", err)
+		t.Errorf("the copy ends with %v, want SHUTTING_DOWN", err)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestImport_PanicWhileReceivingEndsThatImportOnly(t *testing.T) {
 	received := make(chan error, 1)
 	go func() { received <- receiveBatches(t.Context(), &brokenImport{}, run) }()
 	if more, err := run.Next(deadline(t)); more || err != nil {
-		t.Errorf("next: %v, %v", more, err)
+		t.Errorf("next: got %v, %v, want false and no error", more, err)
 	}
 	if err := <-received; err == nil {
 		t.Error("the import ended well")

@@ -81,12 +81,12 @@ func TestStreamCheck_AnswersEachQuestionByItsID(t *testing.T) {
 			got = b.GetResults()[1].GetDecision()
 		}
 		if seen[reply.GetId()] || got != want || reply.GetError() != nil {
-			t.Fatalf("answer %d: %v", reply.GetId(), reply)
+			t.Fatalf("answer %d: got %v, want %v exactly once", reply.GetId(), reply, want)
 		}
 		seen[reply.GetId()] = true
 	}
 	if len(seen) != n {
-		t.Errorf("%d answers", len(seen))
+		t.Errorf("got %d answers, want %d", len(seen), n)
 	}
 }
 
@@ -186,17 +186,17 @@ func TestShutdown_EndsLongStreams(t *testing.T) {
 	}
 	_, err = checks.Recv()
 	if reason(err) != "SHUTTING_DOWN" {
-		t.Errorf("checks: %v", err)
+		t.Errorf("checks: got %v, want SHUTTING_DOWN", err)
 	}
 	_, err = imports.Recv()
 	if reason(err) != "SHUTTING_DOWN" {
-		t.Errorf("import: %v", err)
+		t.Errorf("import: got %v, want SHUTTING_DOWN", err)
 	}
 	for err = nil; err == nil; {
 		_, err = watch.Recv()
 	}
 	if reason(err) != "SHUTTING_DOWN" || metadataOf(err)["token"] != first.GetToken() {
-		t.Errorf("watch: %v", err)
+		t.Errorf("watch: got %v, want SHUTTING_DOWN with the last token", err)
 	}
 }
 
@@ -246,10 +246,10 @@ func TestImport_ReportsEachDurableBatchImmediately(t *testing.T) {
 		last = reply
 	}
 	if !last.GetComplete() || last.GetDurableSequence() != 5 {
-		t.Errorf("got %v", last)
+		t.Errorf("got %v, want a complete import of 5 batches", last)
 	}
 	if got := f.ask(t, "doc:4#view@user:ann", exactly(last.GetToken())); got.GetDecision() != pembav1.Decision_DECISION_ALLOWED {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want allowed", got)
 	}
 }
 
@@ -329,18 +329,18 @@ func TestListObjects_OverGRPC(t *testing.T) {
 	}
 	all, last := list(&pembav1.ListObjectsRequest{})
 	if len(all) != 1501 || all["cond"] != pembav1.Decision_DECISION_CONDITIONAL || last.GetCount() != 1501 || last.GetCursor() != "" || last.GetToken() == "" {
-		t.Errorf("%d listed, last %v", len(all), last)
+		t.Errorf("got %d listed, last %v, want 1501 objects, a token and no cursor", len(all), last)
 	}
 	if some, _ := list(&pembav1.ListObjectsRequest{IdPrefix: "00"}); len(some) != 100 {
-		t.Errorf("%d by prefix", len(some))
+		t.Errorf("got %d by prefix, want 100", len(some))
 	}
 	if none, last := list(&pembav1.ListObjectsRequest{CountOnly: true}); len(none) != 0 || last.GetCount() != 1501 || last.GetConditionalCount() != 1 {
-		t.Errorf("count %v", last)
+		t.Errorf("count %v, want 1501 with 1 conditional, and no objects", last)
 	}
 	page, last := list(&pembav1.ListObjectsRequest{Limit: 700})
 	rest, _ := list(&pembav1.ListObjectsRequest{Cursor: last.GetCursor()})
 	if len(page) != 700 || len(rest) != 801 {
-		t.Errorf("pages of %d and %d", len(page), len(rest))
+		t.Errorf("pages of %d and %d, want 700 and 801", len(page), len(rest))
 	}
 }
 
@@ -359,22 +359,22 @@ func TestExplain_OverGRPC(t *testing.T) {
 	allowed := explain("doc:a#view@user:ann", "")
 	if allowed.GetAnswer().GetDecision() != pembav1.Decision_DECISION_ALLOWED || !strings.Contains(allowed.GetText(), "group:g#member") ||
 		allowed.GetWhy().GetOutcome() != pembav1.ExplainStep_OUTCOME_ALLOWED || allowed.GetWhy().GetKind() != pembav1.ExplainStep_KIND_PERMISSION {
-		t.Errorf("got %v", allowed)
+		t.Errorf("got %v, want an allowed permission", allowed)
 	}
 	if denied := explain("doc:a#view@user:bob", ""); denied.GetAnswer().GetDecision() != pembav1.Decision_DECISION_DENIED {
-		t.Errorf("got %v", denied)
+		t.Errorf("got %v, want denied", denied)
 	}
 	if open := explain("doc:b#view@user:eve", ""); open.GetAnswer().GetDecision() != pembav1.Decision_DECISION_CONDITIONAL ||
 		!cmp.Equal(open.GetAnswer().GetMissingContext(), []string{"age"}) {
-		t.Errorf("got %v", open)
+		t.Errorf("got %v, want age as the missing context", open)
 	}
 	failed := explain("doc:b#view@user:eve", `{"age": "old"}`)
 	if failed.GetAnswer().GetDecision() != pembav1.Decision_DECISION_UNSPECIFIED || failed.GetError().GetReason() != "INVALID_CONTEXT" {
-		t.Errorf("got %v", failed)
+		t.Errorf("got %v, want INVALID_CONTEXT and no decision", failed)
 	}
 	tree, err := f.permissions.Expand(deadline(t), &pembav1.ExpandRequest{Object: &pembav1.Object{Type: "doc", Id: "a"}, Permission: "view", Depth: -1})
 	if err != nil || tree.GetTree().GetKind() != pembav1.ExpandNode_KIND_PERMISSION || !strings.Contains(tree.GetText(), "user:ann") {
-		t.Errorf("%v, %v", tree, err)
+		t.Errorf("got %v, %v, want the tree of a permission with user:ann", tree, err)
 	}
 }
 
@@ -386,17 +386,17 @@ func TestKinds_HaveTheSameNumbersOnTheWire(t *testing.T) {
 	}
 	for n, name := range pembav1.ExpandNode_Kind_name {
 		if n > 0 && authz.TreeKind(n).String() != lower("KIND_", name) {
-			t.Errorf("%s is %s", name, authz.TreeKind(n))
+			t.Errorf("%s is %s, want the same name", name, authz.TreeKind(n))
 		}
 	}
 	for n, name := range pembav1.ExplainStep_Kind_name {
 		if n > 0 && authz.StepKind(n).String() != lower("KIND_", name) {
-			t.Errorf("%s is %s", name, authz.StepKind(n))
+			t.Errorf("%s is %s, want the same name", name, authz.StepKind(n))
 		}
 	}
 	for n, name := range pembav1.ExplainStep_Outcome_name {
 		if n > 0 && authz.Outcome(n).String() != lower("OUTCOME_", name) {
-			t.Errorf("%s is %s", name, authz.Outcome(n))
+			t.Errorf("%s is %s, want the same name", name, authz.Outcome(n))
 		}
 	}
 	words := map[authz.ChangeKind]string{
@@ -404,7 +404,7 @@ func TestKinds_HaveTheSameNumbersOnTheWire(t *testing.T) {
 	}
 	for n, name := range pembav1.SchemaChange_Kind_name {
 		if n > 0 && words[authz.ChangeKind(n-1)] != lower("KIND_", name) {
-			t.Errorf("%s is %s", name, authz.ChangeKind(n-1))
+			t.Errorf("%s is %s, want the same name", name, authz.ChangeKind(n-1))
 		}
 	}
 }
@@ -455,7 +455,7 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 	for ; err != nil; err = follow(watch) {
 		// The last message may still arrive just as the server gives up, so either token is correct.
 		if told := metadataOf(err)["token"]; reason(err) != "SLOW_READER" || told != token && told != before {
-			t.Fatalf("cut off with %v at %s, last seen %s", err, told, token)
+			t.Fatalf("cut off with %v at %s, last seen %s, want SLOW_READER at the last or the previous token", err, told, token)
 		}
 		watch, err = f.tuples.Watch(ctx, &pembav1.WatchRequest{From: token})
 		if err != nil {
@@ -463,7 +463,7 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 		}
 	}
 	if seen != rounds*each {
-		t.Errorf("%d changes seen", seen)
+		t.Errorf("got %d changes seen, want %d", seen, rounds*each)
 	}
 }
 

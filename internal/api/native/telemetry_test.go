@@ -65,7 +65,7 @@ func TestMeter_CountsUnauthenticatedCallsAndPanics(t *testing.T) {
 	_, _ = client.Check(withKey(deadline(t), "Bearer right"), checkRequest(t, "doc:a#view@user:b"))
 	m := meter.Stats()[0]
 	if m.Codes[codes.Unauthenticated] != 1 || m.Codes[codes.Internal] != 1 || m.InFlight != 0 {
-		t.Errorf("got %+v", m)
+		t.Errorf("got %+v, want 1 Unauthenticated, 1 Internal and none in flight", m)
 	}
 }
 
@@ -103,10 +103,10 @@ func TestTracer_SpansOfAWriteAndOfChecks(t *testing.T) {
 		t.Error(diff)
 	}
 	if steps := spans.Attribute("check", "pemba.steps"); steps == "" || steps == "0" {
-		t.Errorf("the check's span says %q steps", steps)
+		t.Errorf("the check's span says %q steps, want at least 1", steps)
 	}
 	if decision := spans.Attribute("check", "pemba.decision"); decision != "allowed" {
-		t.Errorf("the check's span says %q", decision)
+		t.Errorf("the check's span says %q, want allowed", decision)
 	}
 }
 
@@ -120,6 +120,6 @@ func TestTracer_RecordsTheReasonWithoutTheMessage(t *testing.T) {
 	}
 	if spans.Failure(name) != "NO_SCHEMA" || spans.Failure("check") != "NO_SCHEMA" ||
 		spans.Attribute(name, "rpc.grpc.status_code") != fmt.Sprint(int(codes.FailedPrecondition)) {
-		t.Errorf("got %q, %q, %q", spans.Failure(name), spans.Failure("check"), spans.Attribute(name, "rpc.grpc.status_code"))
+		t.Errorf("got %q, %q, %q, want NO_SCHEMA and FailedPrecondition", spans.Failure(name), spans.Failure("check"), spans.Attribute(name, "rpc.grpc.status_code"))
 	}
 }

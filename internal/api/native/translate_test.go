@@ -69,7 +69,7 @@ func TestTuple_NamesTheInvalidField(t *testing.T) {
 			continue
 		}
 		if e.Code() != apierr.CodeInvalidArgument || e.Field != field || e.Fix == "" {
-			t.Errorf("%s: got code %v, field %q, fix %q", field, e.Code(), e.Field, e.Fix)
+			t.Errorf("%s: got code %v, field %q, fix %q, want InvalidArgument for that field, with a fix", field, e.Code(), e.Field, e.Fix)
 		}
 	}
 }

@@ -77,10 +77,10 @@ func TestWrite_IsAllOrNothing(t *testing.T) {
 		Updates: updates(t, pembav1.Update_OPERATION_CREATE, "doc:b#viewer@user:ann", "doc:a#viewer@user:ann"),
 	})
 	if got := failureOf(err); got.Code != codes.AlreadyExists || got.Field != "updates[1].tuple" {
-		t.Errorf("got %+v", got)
+		t.Errorf("got %+v, want AlreadyExists for updates[1].tuple", got)
 	}
 	if tuples, _, err := f.read(t, "doc:b", latest()); err != nil || len(tuples) != 0 {
-		t.Errorf("the refused write left %v, %v", tuples, err)
+		t.Errorf("the refused write left %v, %v, want no tuples", tuples, err)
 	}
 }
 
@@ -111,14 +111,14 @@ func TestRead_StreamsInBatchesWithOneToken(t *testing.T) {
 		}
 	}
 	if tuples != n || messages != 3 {
-		t.Errorf("got %d tuples in %d messages", tuples, messages)
+		t.Errorf("got %d tuples in %d messages, want %d in 3", tuples, messages, n)
 	}
 }
 
 func TestRead_NothingSelectedStillGivesTheToken(t *testing.T) {
 	f := openWith(t)
 	if tuples, token, err := f.read(t, "doc", latest()); err != nil || len(tuples) != 0 || token == "" {
-		t.Errorf("got %v, token %q, %v", tuples, token, err)
+		t.Errorf("got %v, token %q, %v, want no tuples and a token", tuples, token, err)
 	}
 }
 
@@ -136,7 +136,7 @@ func TestRead_OmitsExpiredTuples(t *testing.T) {
 	}
 	tuples, _, err := f.read(t, "doc", atLeast(written.GetToken()))
 	if err != nil || len(tuples) != 1 {
-		t.Errorf("got %v, %v", tuples, err)
+		t.Errorf("got %v, %v, want 1 tuple", tuples, err)
 	}
 }
 

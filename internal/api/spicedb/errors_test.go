@@ -65,7 +65,7 @@ func TestWrite_WithUnknownOutcomeIsNotRepeatable(t *testing.T) {
 	_, err := f.WriteRelationships(context.WithoutCancel(f.ctx), &v1.WriteRelationshipsRequest{Updates: touches(viewers(1, 1))})
 	wantError(t, err, codes.DeadlineExceeded, "UNSPECIFIED")
 	if !strings.Contains(status.Convert(err).Message(), "unknown") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want a message about the unknown outcome", err)
 	}
 }
 

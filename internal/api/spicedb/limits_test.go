@@ -92,13 +92,13 @@ func TestLimits_OfRequests(t *testing.T) {
 	items := checksOf(tuples[1:])
 	for i, p := range harness.Must(f.CheckBulkPermissions(f.ctx, &v1.CheckBulkPermissionsRequest{Items: items, WithTracing: true})).GetPairs() {
 		if p.GetItem().GetDebugTrace().GetCheck().GetResult() != v1.CheckDebugTrace_PERMISSIONSHIP_HAS_PERMISSION || !proto.Equal(p.GetRequest(), items[i]) {
-			t.Fatalf("item %d: %v", i, p)
+			t.Fatalf("item %d: got %v, want its request and an allowed trace", i, p)
 		}
 		items[i].Permission = "unknown"
 	}
 	last := harness.Must(f.CheckBulkPermissions(f.ctx, &v1.CheckBulkPermissionsRequest{Items: items})).GetPairs()[len(items)-1]
 	if last.GetError().GetCode() != int32(codes.FailedPrecondition) {
-		t.Errorf("got %v", last)
+		t.Errorf("got %v, want FailedPrecondition", last)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestHTTP_NeverIgnoresAPartOfAChange(t *testing.T) {
 		"/v1/relationships/importbulk": relationship + `{"relationships": [`,
 	} {
 		if code, got := f.post(path, body); code != http.StatusBadRequest {
-			t.Errorf("%s: got %d, %s", path, code, got)
+			t.Errorf("%s: got %d, %s, want 400", path, code, got)
 		}
 	}
 	if _, got := f.post("/v1/relationships/read", `{"relationshipFilter": {"resourceType": "doc"}, "unknown": 1}`); strings.Count(got, `"objectId":"a"`) != 1 ||
@@ -165,7 +165,7 @@ func TestHTTP_NeverIgnoresAPartOfAChange(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 	if code, got := f.post("/v1/nothing", "{}"); code != http.StatusNotFound || !strings.Contains(got, `"code":5`) {
-		t.Errorf("got %d, %s", code, got)
+		t.Errorf("got %d, %s, want 404 with code 5", code, got)
 	}
 }
 
@@ -187,7 +187,7 @@ func TestLimits_OfTracesAndTrees(t *testing.T) {
 			levels++
 		}
 		if levels != 40 {
-			t.Errorf("the trace for %s has %d levels", user, levels)
+			t.Errorf("the trace for %s has %d levels, want 40", user, levels)
 		}
 	}
 	expand := func(id string) (*v1.ExpandPermissionTreeResponse, error) {
@@ -222,14 +222,14 @@ func TestLimits_OfLargeStreams(t *testing.T) {
 		harness.Must(0, upload.Send(r))
 	}
 	if n := harness.Must(upload.CloseAndRecv()).GetNumLoaded(); n != 6000 {
-		t.Errorf("%d were loaded", n)
+		t.Errorf("%d were loaded, want 6000", n)
 	}
 	exported := 0
 	for _, page := range harness.Must(readAll(f.ExportBulkRelationships(f.ctx, &v1.ExportBulkRelationshipsRequest{OptionalLimit: 100_000}))) {
 		exported += len(page.GetRelationships())
 	}
 	if _, text := f.post("/v1/relationships/exportbulk", `{"optionalLimit": 100}`); exported != 6000 || strings.Count(text, `"relation"`) != 6000 {
-		t.Errorf("%d were exported, and %d over HTTP", exported, strings.Count(text, `"relation"`))
+		t.Errorf("%d were exported, and %d over HTTP, want 6000", exported, strings.Count(text, `"relation"`))
 	}
 
 	// After a client disconnects in the middle of a stream, the server must release all its resources.
@@ -258,7 +258,7 @@ func TestImport_SaysHowManyAreDurable(t *testing.T) {
 	harness.Must(0, upload.Send(r))
 	_, err := upload.CloseAndRecv()
 	if infoOf(err).GetMetadata()["durable"] != "10000" || !strings.Contains(err.Error(), "relationships[10001]: the first 10000 tuples are durable") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error at relationships[10001] after 10000 durable tuples", err)
 	}
 }
 
@@ -283,11 +283,11 @@ func TestWatch_SplitsLargeRevisions(t *testing.T) {
 			want = written
 		}
 		if !proto.Equal(r.GetChangesThrough(), want) {
-			t.Errorf("with %d updates left, the token is %v", left, r.GetChangesThrough())
+			t.Errorf("with %d updates left, the token is %v, want %v", left, r.GetChangesThrough(), want)
 		}
 	}
 	if messages < 2 {
-		t.Errorf("%d messages", messages)
+		t.Errorf("got %d messages, want at least 2", messages)
 	}
 }
 

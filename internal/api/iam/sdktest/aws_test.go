@@ -120,7 +120,7 @@ func TestAWS_SignsInTheHeader(t *testing.T) {
 		object, err := s.client(key, nil).GetObject(t.Context(), &s3.GetObjectInput{Bucket: aws.String("b"), Key: aws.String("a b/ü+(1)//x.txt")})
 		must(t, err)
 		if data, err := io.ReadAll(object.Body); err != nil || string(data) != robot.Id {
-			t.Errorf("%s: the caller is %q, %v", name, data, err)
+			t.Errorf("%s: the caller is %q, %v, want %q", name, data, err, robot.Id)
 		}
 		put := func(change changing) error {
 			_, err := s.client(key, change).PutObject(t.Context(), &s3.PutObjectInput{
@@ -138,14 +138,14 @@ func TestAWS_SignsInTheHeader(t *testing.T) {
 			"time":   func(r *http.Request) { changeTime(r, time.Second) },
 		} {
 			if err := put(change); err == nil || reasonOf(s.refusal) != "SIGNATURE_MISMATCH" {
-				t.Errorf("%s: changed %s: %v, %q", name, what, err, reasonOf(s.refusal))
+				t.Errorf("%s: changed %s: got %v, %q, want SIGNATURE_MISMATCH", name, what, err, reasonOf(s.refusal))
 			}
 		}
 		if err := put(func(r *http.Request) { r.Body = io.NopCloser(bytes.NewReader([]byte("jello"))) }); err == nil || !errors.Is(s.refusal, sigv4.ErrBody) {
-			t.Errorf("%s: changed body: %v, %q", name, err, reasonOf(s.refusal))
+			t.Errorf("%s: changed body: got %v, %q, want ErrBody", name, err, reasonOf(s.refusal))
 		}
 		if err := put(func(r *http.Request) { changeTime(r, -16*time.Minute) }); err == nil || reasonOf(s.refusal) != "SIGNATURE_EXPIRED" {
-			t.Errorf("%s: old signature: %v, %q", name, err, reasonOf(s.refusal))
+			t.Errorf("%s: old signature: got %v, %q, want SIGNATURE_EXPIRED", name, err, reasonOf(s.refusal))
 		}
 	}
 }
@@ -183,7 +183,7 @@ func TestAWS_PresignsURLs(t *testing.T) {
 			}
 		}
 		if got := s.get(t, http.MethodDelete, signed.URL); got != "SIGNATURE_MISMATCH" {
-			t.Errorf("%s: another method: %s", name, got)
+			t.Errorf("%s: another method: got %s, want SIGNATURE_MISMATCH", name, got)
 		}
 	}
 }
@@ -219,7 +219,7 @@ func TestAWS_KeysEndWhenTheyAreDeleted(t *testing.T) {
 	_, err = op.Wait(t.Context())
 	must(t, err)
 	if err := read(); err == nil || reasonOf(s.refusal) != "SIGNATURE_MISMATCH" {
-		t.Errorf("%v, %q", err, reasonOf(s.refusal))
+		t.Errorf("got %v, %q, want SIGNATURE_MISMATCH", err, reasonOf(s.refusal))
 	}
 	_, err = keys.Get(t.Context(), &awscompatibility.GetAccessKeyRequest{AccessKeyId: made.AccessKey.Id})
 	wantCode(t, err, codes.NotFound)

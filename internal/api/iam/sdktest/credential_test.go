@@ -92,7 +92,7 @@ func liveAndDie(t *testing.T, create func(*testing.T) ([]use, func())) {
 	remove()
 	for i, use := range uses {
 		if err := use(); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("use %d after the deletion: %v", i, err)
+			t.Errorf("use %d after the deletion: got %v, want Unauthenticated", i, err)
 		}
 	}
 }
@@ -193,7 +193,7 @@ func (o *office) refreshToken(t *testing.T) ([]use, func()) {
 		found, err := o.listRefreshTokens(t.Context(), &iam.ListRefreshTokensRequest{SubjectId: o.bob})
 		must(t, err)
 		if len(found.RefreshTokens) != 1 {
-			t.Fatalf("refresh tokens: %v", found)
+			t.Fatalf("refresh tokens: got %v, want 1", found)
 		}
 		o.revokeRefreshToken(t, &iam.RevokeRefreshTokenRequest{Filter: &iam.RevokeRefreshTokenRequest_RefreshTokenId{RefreshTokenId: found.RefreshTokens[0].Id}})
 	}

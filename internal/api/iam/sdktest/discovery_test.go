@@ -60,7 +60,7 @@ func (c *cloud) discovered(t *testing.T) string {
 	var got struct{ Address string }
 	must(t, json.NewDecoder(reply.Body).Decode(&got))
 	if cache := reply.Header.Get("Cache-Control"); cache != "no-store" {
-		t.Errorf("Cache-Control is %q", cache)
+		t.Errorf("Cache-Control is %q, want no-store", cache)
 	}
 	return got.Address
 }
@@ -69,7 +69,7 @@ func (c *cloud) discovered(t *testing.T) string {
 func TestDiscovery_LeadsToTheNameInTheCertificate(t *testing.T) {
 	c := startTLS(t)
 	if got := c.discovered(t); got != c.addr {
-		t.Errorf("asked at %s, sent to %s", c.addr, got)
+		t.Errorf("asked at %s, sent to %s, want the same address", c.addr, got)
 	}
 	creds, err := credentials.ServiceAccountKeyFile(c.keyFile)
 	must(t, err)
@@ -97,12 +97,12 @@ func TestDiscovery_LeadsToTheNameInTheCertificate(t *testing.T) {
 	must(t, err)
 	users := append(added.UserAccounts, listed.UserAccounts...)
 	if len(users) != 2 || users[0].GetSamlUserAccount().GetNameId() != name || users[1].GetSamlUserAccount().GetNameId() != name {
-		t.Errorf("added and listed: %v", users)
+		t.Errorf("added and listed: got %v, want the user %s twice", users, name)
 	}
 }
 
 func TestDiscovery_PrefersThePublicURL(t *testing.T) {
 	if got := startTLS(t, "--public-url", "https://pemba.example.com").discovered(t); got != "pemba.example.com:443" {
-		t.Errorf("sent to %s", got)
+		t.Errorf("sent to %s, want pemba.example.com:443", got)
 	}
 }

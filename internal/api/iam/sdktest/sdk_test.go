@@ -45,7 +45,7 @@ func account(t *testing.T, sdk *ycsdk.SDK, folder, name string) *iam.ServiceAcco
 	a, err := op.Wait(t.Context())
 	must(t, err)
 	if a.Name != name || a.FolderId != folder || op.Metadata().ServiceAccountId != a.Id {
-		t.Fatalf("created %v, metadata %v", a, op.Metadata())
+		t.Fatalf("created %v, metadata %v, want the account %s in %s", a, op.Metadata(), name, folder)
 	}
 	return a
 }
@@ -83,7 +83,7 @@ func TestSDK_KeyIsExchangedForToken(t *testing.T) {
 	got, err := iamsdk.NewServiceAccountClient(c.owner(t)).Get(t.Context(), &iam.GetServiceAccountRequest{ServiceAccountId: c.ServiceAccountID})
 	must(t, err)
 	if got.Id != c.ServiceAccountID || got.FolderId != c.FolderID {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the owner's account", got)
 	}
 }
 
@@ -108,12 +108,12 @@ func TestSDK_FoldersAndAccounts(t *testing.T) {
 	changed, err := update.Wait(ctx)
 	must(t, err)
 	if changed.Description != "tidies up" || changed.Name != "robot" {
-		t.Errorf("updated: %v", changed)
+		t.Errorf("updated: got %v, want the new description and the old name", changed)
 	}
 	list, err := client.List(ctx, &iam.ListServiceAccountsRequest{FolderId: f.Id, Filter: `name="robot"`})
 	must(t, err)
 	if len(list.ServiceAccounts) != 1 || list.ServiceAccounts[0].Id != a.Id {
-		t.Errorf("listed %v", list)
+		t.Errorf("listed %v, want only the new account", list)
 	}
 	remove, err := client.Delete(ctx, &iam.DeleteServiceAccountRequest{ServiceAccountId: a.Id})
 	must(t, err)
@@ -164,7 +164,7 @@ func TestSDK_BindingsDecideWhatAnAccountMay(t *testing.T) {
 	var result access.AccessBindingsOperationResult
 	must(t, op.GetResponse().UnmarshalTo(&result))
 	if len(result.EffectiveDeltas) != 1 {
-		t.Errorf("effective deltas: %v", &result)
+		t.Errorf("effective deltas: got %v, want 1", &result)
 	}
 	_, err = accounts.List(ctx, list)
 	must(t, err)
@@ -176,7 +176,7 @@ func TestSDK_BindingsDecideWhatAnAccountMay(t *testing.T) {
 	bindings, err := f.ListAccessBindings(ctx, &access.ListAccessBindingsRequest{ResourceId: c.FolderID})
 	must(t, err)
 	if len(bindings.AccessBindings) != 1 || bindings.AccessBindings[0].RoleId != "auditor" {
-		t.Errorf("bindings after set: %v", bindings)
+		t.Errorf("bindings after set: got %v, want only auditor", bindings)
 	}
 	_, err = f.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{ResourceId: c.FolderID})
 	must(t, err)
@@ -225,7 +225,7 @@ func TestSDK_APIKeysLiveAndDie(t *testing.T) {
 	scopes, err := keys.ListScopes(ctx, &iam.ListApiKeyScopesRequest{})
 	must(t, err)
 	if !slices.Contains(scopes.Scopes, "yc.postbox.send") {
-		t.Errorf("scopes %v", scopes.Scopes)
+		t.Errorf("scopes %v, want yc.postbox.send among them", scopes.Scopes)
 	}
 	made, err := keys.Create(ctx, &iam.CreateApiKeyRequest{ServiceAccountId: robot.Id, Scopes: []string{"yc.postbox.send"}})
 	must(t, err)
@@ -237,10 +237,10 @@ func TestSDK_APIKeysLiveAndDie(t *testing.T) {
 		return first
 	}
 	if got := may("postbox.messages.send"); got != "allowed" {
-		t.Errorf("in scope: %s", got)
+		t.Errorf("in scope: got %s, want allowed", got)
 	}
 	if got := may("monitoring.metrics.write"); got != "denied" {
-		t.Errorf("out of scope: %s", got)
+		t.Errorf("out of scope: got %s, want denied", got)
 	}
 	update, err := keys.Update(ctx, &iam.UpdateApiKeyRequest{
 		ApiKeyId: made.ApiKey.Id, Scopes: []string{"yc.monitoring.manage"}, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"scopes"}},
@@ -249,14 +249,14 @@ func TestSDK_APIKeysLiveAndDie(t *testing.T) {
 	changed, err := update.Wait(ctx)
 	must(t, err)
 	if got := may("monitoring.metrics.write"); got != "allowed" || len(changed.Scopes) != 1 {
-		t.Errorf("after the update to %v: %s", changed, got)
+		t.Errorf("after the update to %v: got %s, want allowed", changed, got)
 	}
 	remove, err := keys.Delete(ctx, &iam.DeleteApiKeyRequest{ApiKeyId: made.ApiKey.Id})
 	must(t, err)
 	_, err = remove.Wait(ctx)
 	must(t, err)
 	if got := may("monitoring.metrics.write"); !strings.Contains(got, "API key is unknown or has been deleted") {
-		t.Errorf("after the deletion: %s", got)
+		t.Errorf("after the deletion: got %s, want an error about a deleted key", got)
 	}
 }
 
@@ -267,7 +267,7 @@ func TestSDK_OperationsAreKept(t *testing.T) {
 	list, err := iamsdk.NewServiceAccountClient(sdk).ListOperations(ctx, &iam.ListServiceAccountOperationsRequest{ServiceAccountId: a.Id})
 	must(t, err)
 	if len(list.Operations) != 1 || !list.Operations[0].Done {
-		t.Fatalf("operations of a new account: %v", list)
+		t.Fatalf("operations of a new account: got %v, want 1 finished operation", list)
 	}
 	got, err := operation.NewOperationServiceClient(conn(t, sdk, "yandex.cloud.operation.OperationService.Get")).
 		Get(ctx, &operation.GetOperationRequest{OperationId: list.Operations[0].Id})
@@ -275,7 +275,7 @@ func TestSDK_OperationsAreKept(t *testing.T) {
 	var made iam.ServiceAccount
 	must(t, got.GetResponse().UnmarshalTo(&made))
 	if made.Id != a.Id || got.CreatedBy != c.ServiceAccountID {
-		t.Errorf("operation %v", got)
+		t.Errorf("operation %v, want the owner's creation of the account", got)
 	}
 }
 

@@ -189,7 +189,7 @@ func TestText_LimitsItsWork(t *testing.T) {
 		source += fmt.Sprintf("\ndefinition t%d { relation p: t%d; permission a = p->a & p->a }", i, i+1)
 	}
 	if _, err := Text(modelOf(t, source)); !strings.Contains(fmt.Sprint(err), "steps") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want the error about too many steps", err)
 	}
 }
 
