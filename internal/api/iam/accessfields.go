@@ -117,8 +117,6 @@ func pathOf(field string, path []*pb.Resource) ([]core.Resource, error) {
 // consistencyOf converts the consistency of a request. A request without one gets authz.Any.
 func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
 	switch level := c.GetLevel().(type) {
-	case nil, *pembav1.Consistency_Any:
-		return authz.Consistency{Mode: authz.Any}, nil
 	case *pembav1.Consistency_Latest:
 		return authz.Consistency{Mode: authz.Latest}, nil
 	case *pembav1.Consistency_AtLeast:
@@ -126,7 +124,12 @@ func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
 	case *pembav1.Consistency_Exactly:
 		return withToken(authz.Exactly, "consistency.exactly", level.Exactly)
 	}
-	return authz.Consistency{}, invalid("consistency", "unknown level", "use any, at_least, exactly or latest")
+	if len(c.ProtoReflect().GetUnknown()) > 0 {
+		// The client asks for a mode that this version does not know. Falling back to the weakest
+		// mode could return staler data than the client accepts.
+		return authz.Consistency{}, invalid("consistency", "unknown level", "use any, at_least, exactly or latest")
+	}
+	return authz.Consistency{Mode: authz.Any}, nil
 }
 
 func withToken(level authz.ConsistencyMode, field, token string) (authz.Consistency, error) {
