@@ -26,7 +26,11 @@ type hashMarkers struct {
 	markers map[string]*hashMarker // keyed by marker; guarded by mu
 }
 
+// A hashMarker is one request for a hash of this node's state.
 type hashMarker struct {
+	// once ensures that only the first write of the marker sets hash. A proposal that was retried
+	// can be in the log twice, and all members must hash at the same revision.
+	once sync.Once
 	done chan struct{} // closed after hash is set
 	hash StateHash
 }
@@ -38,11 +42,15 @@ const (
 	hashMarkerTimeout = time.Minute
 )
 
-// Mark makes this node hash its state when it applies the write of marker.
+// Mark makes this node hash its state when it applies the write of marker. Repeating the call
+// has no effect.
 func (s *Service) Mark(_ context.Context, marker string) error {
 	m := &s.node.hashMarkers
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.markers[marker] != nil {
+		return nil
+	}
 	if len(m.markers) >= maxHashMarkers {
 		return notProposed(ErrOverloaded)
 	}
@@ -90,7 +98,7 @@ func (m *hashMarkers) observe(e *raft.Log, s *store.Store) {
 	if m.waiting.Load() == 0 {
 		return
 	}
-	entry, err := store.DecodeEntry(e.Data)
+	entry, err := s.DecodeEntry(e.Data)
 	if err != nil {
 		return // cannot happen: the entry has been applied
 	}
@@ -101,6 +109,7 @@ func (m *hashMarkers) observe(e *raft.Log, s *store.Store) {
 	}
 }
 
+// hashAt hashes s for marker, unless this node does not wait for the marker or has already hashed.
 func (m *hashMarkers) hashAt(marker string, s *store.Store) {
 	m.mu.Lock()
 	k := m.markers[marker]
@@ -108,8 +117,10 @@ func (m *hashMarkers) hashAt(marker string, s *store.Store) {
 	if k == nil {
 		return
 	}
-	k.hash.Revision, k.hash.Sum = s.Hash()
-	close(k.done)
+	k.once.Do(func() {
+		k.hash.Revision, k.hash.Sum = s.Hash()
+		close(k.done)
+	})
 }
 
 // hasher is a member that can hash its state: a Peer or this node's Service.
