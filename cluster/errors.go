@@ -50,9 +50,9 @@ var (
 	ErrForeignDir = errors.New("the data directory belongs to another node")
 )
 
-// CorruptError says that a file of the data directory is damaged, or was written by a later
-// version (store.ErrNewerVersion). The node does not start, so that acknowledged writes are never lost
-// silently.
+// CorruptError says that a file of the data directory is damaged, or was written by another
+// version (see store.IsOtherVersion). The node does not start, so that acknowledged writes are never
+// lost silently.
 type CorruptError struct {
 	File string
 	Err  error
@@ -60,8 +60,12 @@ type CorruptError struct {
 }
 
 func (e *CorruptError) Error() string {
-	if errors.Is(e.Err, store.ErrNewerVersion) {
+	switch {
+	case errors.Is(e.Err, store.ErrNewerVersion):
 		return fmt.Sprintf("%s: %v; start the node with that version", e.File, e.Err)
+	case errors.Is(e.Err, store.ErrOlderVersion):
+		// The error already says how to move the data.
+		return fmt.Sprintf("%s: %v", e.File, e.Err)
 	}
 	return fmt.Sprintf("%s is corrupt: %v; %s", e.File, e.Err, e.Fix)
 }

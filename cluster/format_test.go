@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
@@ -78,6 +79,27 @@ func TestDataDir_OfAnotherFormatIsRefusedUntouched(t *testing.T) {
 		}
 		if diff := cmp.Diff(before, describeFiles(t, cfg.DataDir)); diff != "" {
 			t.Errorf("format %d: the directory has changed (-before +after):\n%s", format, diff)
+		}
+	}
+}
+
+// An operator who edits the format in node.json must get the same advice, and not a panic.
+func TestOpen_RefusesALogOfAnEarlierFormat(t *testing.T) {
+	cfg, path, _, _ := dirWithoutSnapshot(t)
+	b := must(openBolt(path))
+	entry := store.Entry{Commands: []store.Command{write(9)}}
+	data := entry.Append(nil)
+	// The first byte of an entry is its format version.
+	data[0]--
+	e := &raft.Log{Index: must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: checksumOf(raft.LogCommand, data)}
+	if err := errors.Join(b.StoreLogs([]*raft.Log{e}), b.SetUint64([]byte("CurrentTerm"), 9), b.Close()); err != nil {
+		t.Fatal(err)
+	}
+	_, openErr := Open(t.Context(), cfg)
+	_, recoverErr := Recover(cfg)
+	for call, err := range map[string]error{"Open": openErr, "Recover": recoverErr} {
+		if !errors.Is(err, store.ErrOlderVersion) || strings.Contains(err.Error(), "corrupt") {
+			t.Errorf("%s returned %v, want an error that blames the version", call, err)
 		}
 	}
 }

@@ -102,9 +102,9 @@ func (s *scanner) entries(first, last uint64) error {
 		}
 	}
 	s.term = max(s.term, term)
-	// Refuse a log from a newer version now, because Apply would panic on it. Checking the last
+	// Refuse a log from another version now, because Apply would panic on it. Checking the last
 	// command is enough, because the feature level of commands never falls.
-	if _, err := s.store.DecodeEntry(lastCommand); errors.Is(err, store.ErrNewerVersion) {
+	if _, err := s.store.DecodeEntry(lastCommand); store.IsOtherVersion(err) {
 		return err
 	}
 	return nil

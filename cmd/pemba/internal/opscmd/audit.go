@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/audit"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -130,6 +131,9 @@ func (t *auditOptions) handle(reply *pb.ReadAuditTrailResponse) error {
 // readDir prints the audit trail in the data directory of a stopped node.
 func (t *auditOptions) readDir(ctx context.Context) error {
 	if _, err := t.checkFilter(); err != nil {
+		return err
+	}
+	if err := cluster.CheckFormat(t.dir); err != nil {
 		return err
 	}
 	dir := filepath.Join(t.dir, "audit")
