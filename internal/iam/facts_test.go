@@ -110,11 +110,9 @@ func TestFacts_ResourceKinds(t *testing.T) {
 			r = federated
 		case WorkloadFederationKind:
 			r = federation
+		case FederationKind:
+			r.ID = s.newFederation(Federation{}).ID
 		default:
-			if row.kind == FederationKind {
-				s.registerUnchecked(r, row.below)
-				break
-			}
 			as := map[string]RunsAs{"compute.instanceGroup": {AccountID: robot.ID}, "k8s.cluster": {AccountID: robot.ID, NodeAccountID: robot.ID}}
 			s.done(s.Register(t.Context(), s.owner, r, row.below, as[row.kind]))
 		}

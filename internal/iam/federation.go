@@ -64,15 +64,14 @@ func (f *Federation) nameID(name string) string {
 	}, name)
 }
 
-// federationAt returns a federation, or nil if it does not exist. A record that is not a JSON
-// object counts as missing.
+// federationAt returns a federation, or nil if it does not exist.
 func federationAt(v *authz.ReservedView, id string) (*Federation, error) {
-	if data, _ := v.Record(federationKey(id)); len(data) == 0 || data[0] != '{' {
-		return nil, nil
-	}
 	var f Federation
-	_, err := load(v, federationKey(id), &f)
-	return &f, err
+	found, err := load(v, federationKey(id), &f)
+	if !found {
+		return nil, err
+	}
+	return &f, nil
 }
 
 // federationRecord returns a federation, or nil if it does not exist. It makes the commit fail

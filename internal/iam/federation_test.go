@@ -23,6 +23,20 @@ func (s *testIAM) newFederatedUser(f *Federation, name string) Subject {
 	return s.done(s.AddFederationUsers(s.t.Context(), s.owner, f.ID, []string{name})).Users[0].Subject()
 }
 
+// A damaged record must not pass for a federation that has been deleted.
+func TestFederation_WithADamagedRecordIsAnError(t *testing.T) {
+	s := newTestIAM(t)
+	id := s.newFederation(Federation{}).ID
+	c := s.systemChange(t.Context(), s.now())
+	c.putBytes(federationKey(id), []byte("not JSON"))
+	if _, err := s.tenant.Commit(t.Context(), maintenanceCaller, c.write); err != nil {
+		t.Fatal(err)
+	}
+	if f, err := federationAt(s.now(), id); err == nil {
+		t.Errorf("got %v and no error, want an error", f)
+	}
+}
+
 func TestFederation_IsDeletedWithItsUsers(t *testing.T) {
 	s := newTestIAM(t)
 	f := s.newFederation(Federation{SAML: SAMLSettings{Issuer: "i", URL: "u", Binding: 1}})

@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/graph"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -150,7 +149,7 @@ func writeStatus(to io.Writer, r *pb.StatusResponse) error {
 	for _, n := range r.GetNodes() {
 		text := nodeText(n)
 		if differ && n.GetProblem() == "" {
-			text += fmt.Sprintf(", --max-depth %d", depthOf(n))
+			text += fmt.Sprintf(", --max-depth %d", n.GetMaxDepth())
 		}
 		if v := n.GetVersion(); v != "" && v != r.GetVersion() {
 			text += ", pemba " + v
@@ -173,11 +172,8 @@ func revisionText(r *pb.StatusResponse) string {
 // depthsDiffer reports whether the nodes have different depth limits.
 func depthsDiffer(nodes []*pb.NodeStatus) bool {
 	reported := slices.DeleteFunc(slices.Clone(nodes), func(n *pb.NodeStatus) bool { return n.GetProblem() != "" })
-	return slices.ContainsFunc(reported, func(n *pb.NodeStatus) bool { return depthOf(n) != depthOf(reported[0]) })
+	return slices.ContainsFunc(reported, func(n *pb.NodeStatus) bool { return n.GetMaxDepth() != reported[0].GetMaxDepth() })
 }
-
-// depthOf returns a node's depth limit. A node that reports 0 has the default limit.
-func depthOf(n *pb.NodeStatus) int { return cmp.Or(int(n.GetMaxDepth()), graph.DefaultDepth) }
 
 // contactText formats the time since the last contact with a leader. A node that has had none reports
 // the maximum duration.

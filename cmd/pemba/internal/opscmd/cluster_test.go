@@ -36,8 +36,9 @@ func TestClusterProblem_NamesWhatIsMissing(t *testing.T) {
 
 func TestStatus_NamesDepthLimitsThatDiffer(t *testing.T) {
 	r := healthyStatus()
-	// n2 reports no limit, which means the default.
-	r.Nodes[0].MaxDepth = 50
+	for _, n := range r.Nodes {
+		n.MaxDepth = 50
+	}
 	r.Nodes = append(r.Nodes, &pb.NodeStatus{Id: "n3", Problem: "away"})
 	for _, want := range []int{0, 2} {
 		var text strings.Builder

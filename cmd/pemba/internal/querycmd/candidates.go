@@ -42,9 +42,6 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *
 		},
 		Handle: func(r *pb.ListObjectsResponse) error {
 			last = r
-			for _, o := range r.GetObjects() {
-				found = append(found, candidateJSON{Object: request.Type + ":" + o.GetId()})
-			}
 			for _, c := range r.GetCandidates() {
 				name := tuple.Subject{Type: c.GetSubject().GetType(), ID: c.GetSubject().GetId(), Relation: c.GetSubject().GetRelation()}.String()
 				if c.GetRelation() == "" {
@@ -59,7 +56,7 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *
 	if err := f.Run(ctx, s); err != nil {
 		return err
 	}
-	if last.GetTooManyCandidates() || last.GetCursor() != "" {
+	if last.GetTooManyCandidates() {
 		return fmt.Errorf("too many candidates: there are more than %d; "+
 			"raise --limit, name more relations with --through, or check the rows without a filter", request.Limit)
 	}
