@@ -15,7 +15,8 @@ TOOLS    := bin/tools
 MODULES  := $(shell find * -mindepth 1 -name go.mod -not -path 'bin/*' -not -path 'tools/*' -not -path '*/node_modules/*' -exec dirname {} \;)
 SIM      := Oracle|History|Crash|Sim
 RACY     := ./store ./graph ./check ./cluster ./internal/authz ./internal/api/native ./internal/api/guard ./client
-# Tests without goroutines that take long under the race detector.
+# NOT_RACY matches tests that "make race" skips, because they start no goroutines and are slow
+# under the race detector.
 NOT_RACY := Rows_OfAnySize|Store_AgreesWithModel|SharedUnionsStaySmall|DepthAgreesWithCheck|Roles_AgreeWith|StepsAreBounded|CountSkippedVersions|BytesPerTuple|RevisionsOfAnySize|AreTheSameEverywhere|OrderDependsOnlyOnTheView|PagesAddUp|AgreeWithTheModel|AgreesWithTheScan|AgreeWithTheTuples|ReplaceRefuses
 
 # Each combination of build flags compiles all dependencies again. So every target uses the same
@@ -32,10 +33,11 @@ help: ## List the main targets
 build: ## Build bin/pemba (static)
 	$(GO) build -ldflags '-s -w' -o bin/pemba ./cmd/pemba
 
-# These are the same in every clone of a commit, also in a shallow one. Sources without git have the time 0 and no commit.
+# These values are the same in every clone of a commit, even a shallow one. Outside a git
+# repository, the time is 0 and the commit is empty.
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 COMMIT    ?= $(shell git describe --always --abbrev=40 --exclude '*' --dirty=+ 2>/dev/null)
-# The commit's tag, or else a prerelease of the chart's version.
+# VERSION defaults to the commit's tag. Without a tag, it is a prerelease of the Helm chart's version.
 VERSION   ?= $(shell git describe --tags --exact-match --match 'v*' 2>/dev/null || echo $$(sed -n 's/^appVersion: //p' deploy/helm/pemba/Chart.yaml)-dev.$(SOURCE_DATE_EPOCH))
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
@@ -67,7 +69,7 @@ test: ## Run the short tests, which need only Go
 .PHONY: ci
 ci: lint test-all integration race ## Run the linters, all tests, the integration tests and the race detector; .ci/run installs what they need
 
-# test-all adds what -short leaves out: further seeds, large sizes, and tests that kill processes.
+# test-all also runs what -short leaves out: more seeds, larger sizes, and tests that kill processes.
 .PHONY: test-all
 test-all:
 	$(GO) $(GOTEST) ./...
@@ -169,7 +171,8 @@ console: $(CONSOLE)/web/node_modules ## Build the web console into internal/api/
 	$(NPM) run generate
 	$(NPM) run build
 
-# screenshots saves an image of every page of the console in bin/screenshots, and renews those of the README.
+# screenshots saves an image of every page of the console in bin/screenshots, and updates the images
+# in the README.
 .PHONY: screenshots
 screenshots:
 	SCREENSHOTS=$(CURDIR)/bin/screenshots $(MAKE) integration ONLY=browser
@@ -235,7 +238,7 @@ VERSUS   := --setting $(SETTING) --openfga-binary $(TOOLS)/openfga
 bin/peers:
 	$(GO) -C bench/peers build -o ../../$@ .
 
-# The machine's PostgreSQL, or else one from conda-forge.
+# postgres installs PostgreSQL from conda-forge, unless the machine already has it.
 .PHONY: postgres
 postgres:
 	@command -v pg_ctl >/dev/null || ls /usr/lib/postgresql/*/bin/pg_ctl >/dev/null 2>&1 || test -x $(TOOLS)/postgres/bin/pg_ctl || \
@@ -328,7 +331,7 @@ $(TOOLS)/fga:
 $(TOOLS)/openfga:
 	GOBIN=$(CURDIR)/$(TOOLS) $(GO) install github.com/openfga/openfga/cmd/openfga@v1.22.1
 
-# The lock files have the versions and hashes of the npm packages.
+# The lock files pin the versions and hashes of the npm packages.
 $(CONSOLE)/web/node_modules examples/sharing/node_modules: %/node_modules: %/package.json %/package-lock.json
 	npm ci --prefix $(@D) --ignore-scripts --no-audit --no-fund
 	touch $@

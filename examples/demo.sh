@@ -1,5 +1,6 @@
 #!/bin/sh
-# Shows pemba at work, in a minute: start, load, ask, crash, restart, measure. Usage: examples/demo.sh [path of the pemba binary]
+# A one-minute demonstration: starts a node, loads tuples, checks permissions, kills and restarts
+# the node, and measures its speed. Usage: examples/demo.sh [path of the pemba binary]
 set -eu
 exec 2>&1
 
@@ -19,10 +20,10 @@ trap 'exit 130' INT TERM
 step() { printf '\n== %s\n' "$*"; }
 run() {
 	printf '$ pemba %s\n' "$*"
-	"$pemba" "$@" || [ $? -eq 1 ] # 1 is an answer: no
+	"$pemba" "$@" || [ $? -eq 1 ] # exit status 1 means "denied", which is not a failure
 }
 
-# start NAME ADDRESS: starts the node and waits until it is ready.
+# start ADDRESS starts the node and waits until it is ready.
 start() {
 	rm -f "$work/addr"
 	"$pemba" serve --data-dir "$work/data" --listen "$1" --addr-file "$work/addr" --log-level warn &
@@ -58,7 +59,7 @@ seq 1 1000000 | sed 's/.*/group:crash#member@user:w&/' |
 	"$pemba" tuple write - --batch 1 --print --timeout 30s >"$work/acknowledged" &
 client=$!
 written() { wc -l <"$work/acknowledged" | tr -d ' '; }
-# await N: waits until the client has N writes acknowledged.
+# await N waits until N writes of the client have been acknowledged.
 await() {
 	while [ "$(written)" -lt "$1" ]; do
 		kill -0 "$client" 2>/dev/null || { echo "the client ended after $(written) acknowledged writes"; exit 1; }

@@ -18,7 +18,7 @@ trap 'exit 130' INT TERM
 step() { printf '\n== %s\n' "$*"; }
 run() {
 	printf '$ pemba iam %s\n' "$*"
-	"$pemba" iam "$@" || [ $? -eq 1 ] # 1 is an answer: no
+	"$pemba" iam "$@" || [ $? -eq 1 ] # exit status 1 means "denied", which is not a failure
 }
 refused() {
 	printf '$ pemba iam %s\n' "$*"

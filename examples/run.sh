@@ -20,7 +20,7 @@ ready=$(mktemp -d)
 	[ "$addr" = 127.0.0.1:50051 ] || flag=" --addr $addr"
 	for command in check why; do
 		printf '\n$ %s\n' "$pemba $command$flag document:welcome view user:ann"
-		"$pemba" $command --addr "$addr" document:welcome view user:ann || true # the data may have been changed
+		"$pemba" $command --addr "$addr" document:welcome view user:ann || true # the user may have changed the data
 	done
 	cat <<TRY
 

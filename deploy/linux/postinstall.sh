@@ -1,7 +1,8 @@
 #!/bin/sh
-# Starts and restarts nothing: a new node needs its configuration first, and a cluster restarts one node at a time.
+# This script does not start or restart the service. A new node must be configured first, and the
+# nodes of a cluster must be restarted one at a time.
 set -e
-# The data directory is not part of the package, so that removal keeps it.
+# The data directory is not part of the package, so that removing the package keeps the data.
 [ -d /var/lib/pemba ] || install -d -m 0700 -o pemba -g pemba /var/lib/pemba
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload || true

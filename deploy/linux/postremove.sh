@@ -1,5 +1,5 @@
 #!/bin/sh
-# The data and the user that owns it stay.
+# Removing the package keeps the data directory and the user that owns it.
 set -e
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload || true

@@ -1,6 +1,6 @@
 #!/bin/sh
 set -e
-# For a removal, dpkg passes "remove" and rpm 0. An upgrade leaves the node running.
+# When the package is removed, dpkg passes "remove" and rpm passes 0. An upgrade leaves the node running.
 case $1 in
 remove | 0)
 	if [ -d /run/systemd/system ]; then

@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
-# Runs a node from the image of the release and from the last stage of the Dockerfile, as its user on a read-only file system.
+# Tests two images: the one in the release, and one built from the last stage of the Dockerfile.
+# Each runs a node as the image's user, on a read-only file system.
 . deploy/test/lib.sh
 buildah() { command buildah --root "$WORK/storage" --runroot "$WORK/run" --storage-driver vfs "$@"; }
 
-# config IMAGE prints how the image starts.
+# config IMAGE prints the image's runtime configuration, without its labels.
 config() { buildah inspect --type image "$1" | python3 -c 'import json, sys; c = json.load(sys.stdin)["OCIv1"]["config"]; c.pop("Labels", 0); print(json.dumps(c, sort_keys=True))'; }
 
-# What the first stage leaves. That stage needs an image from a registry.
+# Create the output of the Dockerfile's first stage by hand, because that stage needs an image from
+# a registry.
 install -D "$(command -v pemba)" "$WORK/stage/out/usr/bin/pemba"
 install -D -m 0644 {,"$WORK/stage/out"}/etc/ssl/certs/ca-certificates.crt
 install -d -m 1777 "$WORK/stage/out/tmp"

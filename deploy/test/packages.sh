@@ -5,14 +5,14 @@
 # inside COMMAND... runs a command in the chroot.
 inside() { chroot "$root" /usr/bin/env PATH=/usr/sbin:/usr/bin "$@"; }
 
-# serve starts the unit's command as the unit's user.
+# serve starts the command of the systemd unit, as the user that the unit names.
 serve() {
 	chroot --userspec pemba:pemba "$root" $(sed -n 's/^ExecStart=//p' "$root/usr/lib/systemd/system/pemba.service") "$@" >>"$WORK/node.log" 2>&1 &
 }
 
 deb_install() { cp "$1" "$root/tmp/pemba.deb" && inside dpkg --install /tmp/pemba.deb; }
 deb_remove() { inside dpkg --purge pemba; }
-# Debian's rpm does not know Debian's packages.
+# Skip the dependency check, because rpm cannot see the packages that dpkg has installed.
 rpm_install() { rpm --root "$root" --upgrade --nodeps "$1"; }
 rpm_remove() { rpm --root "$root" --erase pemba; }
 

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# "make integration ONLY=deploy": builds releases for this machine with the program $1, and tests them. PARTS selects tests.
+# Builds releases for this machine with the release tool $1, and tests them. PARTS selects the
+# tests. "make integration ONLY=deploy" runs this script.
 set -euo pipefail
 tool=$(realpath "$1")
 cd "$(dirname "$0")/../.."
@@ -17,7 +18,7 @@ release v0.0.2 "$DIST"
 tar -xzf "$DIST/pemba_0.0.2_linux_$ARCH.tar.gz" -C "$work" --strip-components 1
 PATH=$work:$PATH
 
-# Each test gets an empty directory, and its own network, mounts and processes, which end with it.
+# isolated runs a test in an empty directory and in its own network, mount and process namespaces.
 isolated() {
 	WORK=$(mktemp -d -p "$work") unshare --net --mount --pid --kill-child --mount-proc sh -c 'ip link set lo up && "$@"' sh "$@"
 }

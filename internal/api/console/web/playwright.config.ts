@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 
 const chromium = execFileSync("sh", ["-c", 'command -v "${CHROMIUM:-chromium}"'], { encoding: "utf8" }).trim();
 
-// Only a test that fails reaches the timeouts.
+// The timeouts are generous, because only a failing test waits for them.
 export default defineConfig({
   testDir: "tests",
   workers: 2,

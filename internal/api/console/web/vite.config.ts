@@ -1,6 +1,6 @@
 import { defineConfig } from "vite";
 
-// The node that "npm run dev" asks.
+// "npm run dev" forwards API requests to this node.
 const node = { target: `http://${process.env.PEMBA_ADDR ?? "127.0.0.1:50051"}`, changeOrigin: false };
 
 export default defineConfig(({ command }) => ({
@@ -9,15 +9,15 @@ export default defineConfig(({ command }) => ({
   build: {
     outDir: "../static",
     emptyOutDir: true,
-    target: ["chrome123", "firefox120", "safari17.5"], // the first with light-dark()
+    target: ["chrome123", "firefox120", "safari17.5"], // the first versions that support light-dark()
     license: { fileName: "licenses.txt" },
     modulePreload: false,
     cssCodeSplit: false,
     assetsInlineLimit: 0, // the content policy refuses data: URLs
     reportCompressedSize: false,
-    chunkSizeWarningLimit: Infinity, // console_test.go has the limit
+    chunkSizeWarningLimit: Infinity, // console_test.go enforces the size limit
     rolldownOptions: {
-      // One script: during an upgrade, two requests may reach nodes of different versions.
+      // Build a single script, because during an upgrade two requests may reach nodes of different versions.
       output: {
         codeSplitting: false,
         entryFileNames: "main.js",

@@ -1,4 +1,4 @@
-// A node with an IAM, beside the npm package oidc-provider.
+// Starts a node with an IAM, and an identity provider from the npm package oidc-provider.
 
 import type { Page } from "@playwright/test";
 import { once } from "node:events";
@@ -10,7 +10,7 @@ import { join } from "node:path";
 import Provider from "oidc-provider";
 import { expect, pemba, serveIn, startProxy } from "./harness";
 
-/** Breaks a page that takes it for HTML. */
+/** A string that would break a page that rendered it as HTML. */
 export const markup = `<img src=x onerror=alert(1)>"'&amp;`;
 
 const organization = (issuer: string) => `
@@ -60,15 +60,20 @@ organizations:
 
 export type Cloud = Awaited<ReturnType<typeof startCloud>>;
 
-/** Starts the organization acme, with 10,000 users. The console is under a path, and its client at the provider has a secret. */
+/**
+ * Starts a node with the organization acme and 10,000 users. The console is served under a path prefix, and its OAuth
+ * client has a secret.
+ */
 export async function startCloud(parent: string) {
   const dir = mkdtempSync(join(parent, "iam-"));
   const file = (name: string, text: string) => (writeFileSync(join(dir, name), text, { mode: 0o600 }), join(dir, name));
   const listener = createServer().listen(0, "127.0.0.1");
   await once(listener, "listening");
-  const host = `localhost:${(listener.address() as AddressInfo).port}`; // another site than the console
+  // Use localhost, so that the browser treats the provider as a different site than the console.
+  const host = `localhost:${(listener.address() as AddressInfo).port}`;
   const [keys, key, owner] = ["keys", "key", "owner.json"].map((name) => join(dir, name));
-  pemba(["key", "create", "admin", "--keys-file", keys, "--out", key]); // the pages never get it
+  // The server requires this key, but the pages are never given it.
+  pemba(["key", "create", "admin", "--keys-file", keys, "--out", key]);
   const master = file("master.key", pemba(["iam", "master-key"]));
   const server = await serveIn(dir, "--keys-file", keys, "--iam-master-key-file", master, "--iam-allow-issuer", host);
   const proxy = await startProxy(server);
@@ -90,7 +95,7 @@ export async function startCloud(parent: string) {
     claims: { email: ["email", "email_verified"] },
     cookies: { keys: ["test"] },
     ttl: { AccessToken: 3600, Grant: 3600, IdToken: 3600, Interaction: 3600, Session: 3600 },
-    features: { devInteractions: { enabled: false } }, // they load fonts from elsewhere
+    features: { devInteractions: { enabled: false } }, // the built-in forms load fonts from another host
     findAccount: (_: unknown, sub: string) => ({
       accountId: sub,
       claims: () => ({ sub, email: `${sub}@example.com`, email_verified: true }),
@@ -109,7 +114,7 @@ export async function startCloud(parent: string) {
   });
 
   const link = `${proxy.url}#/iam?federation=${federation}`;
-  /** Goes to the provider, and answers its form; "" refuses. */
+  /** Goes to the identity provider and fills in its form. If login is "", it refuses the sign-in. */
   async function visitProvider(page: Page, login: string) {
     await page.getByRole("button", { name: "Sign in with your identity provider" }).click();
     await page.getByLabel("Login", { exact: true }).fill(login);

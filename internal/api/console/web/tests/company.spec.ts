@@ -192,7 +192,7 @@ test("preview a schema change", async ({ page, visit, company }) => {
 
   await replace(page, "Schema", " - banned", "");
   await expect(page.locator(".change")).toContainText("Wider document#view");
-  // The first comparison gets no time.
+  // Give the first comparison no time, so that it is incomplete.
   await page.route(
     "**/DiffSchema",
     (route) => route.continue({ postData: { ...route.request().postDataJSON(), impactTime: "0.000000001s" } }),

@@ -95,7 +95,7 @@ const rights = {
 
 export type Company = Server & { keys: Record<keyof typeof rights, string>; keysFile: string };
 
-/** Adds the company, on a node that requires keys. Its tests share it, and undo what they change. */
+/** Adds a fixture with the company's data, on a node that requires API keys. Tests share the node and must undo their changes. */
 export const test = base.extend<{ visit: (fragment: string, key?: keyof typeof rights) => Promise<unknown> }, { company: Company }>({
   company: [
     async ({ dir }, use) => {

@@ -1,4 +1,4 @@
-// What all browser tests share: real servers, and checks of every page.
+// Helpers for all browser tests. They start real servers and run the checks that apply to every page.
 
 import { test as base, expect, type Page } from "@playwright/test";
 import axe from "axe-core";
@@ -21,7 +21,7 @@ export const pemba = (args: string[], input?: string) => execFileSync(binary, ar
 
 /** A running node. */
 export interface Server {
-  /** Of the console. */
+  /** The URL of the console. */
   url: string;
   addr: string;
   /** Runs a command against the node. */
@@ -52,7 +52,7 @@ export async function start(...args: string[]): Promise<Server> {
 export const serveIn = (dir: string, ...flags: string[]) =>
   start("serve", "--data-dir", mkdtempSync(join(dir, "data-")), "--listen", "127.0.0.1:0", "--admin-addr", "off", ...flags);
 
-/** Serves a node under a path. The URL is that of its console. */
+/** Starts a proxy that serves a node under a path prefix. The returned URL leads to the console through the proxy. */
 export async function startProxy({ addr }: Server) {
   const proxy = createServer((from, to) => {
     if (!from.url!.startsWith("/authz/")) return void to.writeHead(404).end();
@@ -120,7 +120,7 @@ export async function review(page: Page, name: string) {
     await page.emulateMedia({ colorScheme });
     const options: axe.RunOptions = { resultTypes: ["violations"], ...(colorScheme === "dark" && { runOnly: ["color-contrast"] }) };
     const violations = await page.evaluate(async (options) => {
-      // Further rows of a table are like the first ones, and take seconds.
+      // Skip the later rows of tables, which resemble the first ones and take seconds to check.
       const { violations } = await (window as unknown as { axe: typeof axe }).axe.run({ exclude: "tr:nth-child(n+9)" }, options);
       return violations.flatMap((v) => v.nodes.map((n) => `${v.id}: ${n.html}\n${n.failureSummary}`));
     }, options);
@@ -144,7 +144,8 @@ export async function downloaded(page: Page, button: string) {
 export async function replace(page: Page, editor: string, old: string, text: string) {
   const field = page.getByRole("textbox", { name: editor, exact: true });
   await field.press("ControlOrMeta+a");
-  await field.press("ControlOrMeta+c"); // the page has only the visible lines
+  // Read the text through the clipboard, because the DOM contains only the visible lines.
+  await field.press("ControlOrMeta+c");
   const before = await page.evaluate(() => navigator.clipboard.readText());
   expect(before).toContain(old);
   await page.keyboard.insertText(before.replace(old, () => text));

@@ -192,7 +192,7 @@ test("an owner sees why somebody has access, and manages users, groups and quota
   await press(page, "Add");
   await expect(page.getByText("Added new@example.org")).toBeVisible();
   await review(page, "iam-users");
-  await page.getByLabel("Filter users").fill("new@"); // on the last page
+  await page.getByLabel("Filter users").fill("new@"); // this user is on the last page of the list
   await press(page, "Remove new@example.org");
   await press(dialog(page), "Remove");
   await expect(page.getByText("Nothing matches the filter")).toBeVisible();
@@ -270,7 +270,7 @@ test("the admin of one folder grants roles there, once, also if the server fails
   await press(page, "Grant");
   await press(dialog(page), "Sign in again");
   await review(page, "iam-sign-in-again");
-  await press(page, "Sign in with your identity provider"); // it still knows her
+  await press(page, "Sign in with your identity provider"); // she is still signed in at the provider
   await expect(page.getByRole("dialog", { name: "Grant roles" }).getByRole("listitem")).toHaveText(["paul@example.com", "storage.viewer"]);
 
   // The server makes the change, but its response is lost.

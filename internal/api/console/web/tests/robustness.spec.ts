@@ -1,4 +1,4 @@
-// A new node, hostile names, a path prefix, and a server that is down.
+// Tests with an empty node, hostile names, a path prefix, and a server that is down.
 
 import { execFileSync } from "node:child_process";
 import { quote } from "../src/tuples/quote";
@@ -88,7 +88,7 @@ test("pages say what is wrong, and keep what was typed", async ({ page, serve })
 test("an ID in a copied command is one word", () => {
   for (const id of ["a';id;'", "a\\';id;\\'", '$(id)`id`!!"\\']) {
     expect(execFileSync("sh", ["-c", `printf %s ${quote(id)}`], { encoding: "utf8" })).toBe(id);
-    // The only forms that sh, fish and PowerShell end at the same place.
+    // These are the only forms of quoting that sh, fish and PowerShell all end at the same place.
     expect(quote(id)).toMatch(/^('[^'\\]*'|"'"|\\\\)+$/);
   }
 });

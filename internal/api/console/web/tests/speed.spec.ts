@@ -21,7 +21,8 @@ test("first content", async ({ page, visit }) => {
     audit: "td",
     cluster: "td",
   })) {
-    await page.evaluate((fragment) => history.replaceState(null, "", `#/${fragment}`), fragment); // the page does not notice
+    // Change the URL without triggering a navigation.
+    await page.evaluate((fragment) => history.replaceState(null, "", `#/${fragment}`), fragment);
     await page.reload({ waitUntil: "commit" });
     const time = await page.waitForFunction((selector) => document.querySelector(selector) && performance.now(), selector);
     console.log(`${Math.round(Number(await time.jsonValue()))} ms`.padStart(9), fragment);

@@ -1,4 +1,4 @@
-// The clients of pemba.v1.
+// Clients for the services of pemba.v1, the native API.
 
 import { createClient, type Interceptor } from "@connectrpc/connect";
 import { AuditService } from "../gen/pemba/v1/audit_service_pb";
@@ -11,10 +11,10 @@ import { TupleService } from "../gen/pemba/v1/tuple_service_pb";
 import { Stored } from "../ui/stored";
 import { queries, transport } from "./transport";
 
-/** The key for the server. It stays in this tab. */
+/** The API key that is sent to the server. Only this browser tab stores it. */
 export const key = new Stored<string>("key");
 
-/** Requests wait until the playground has replaced the data. */
+/** Every request waits for this promise, which resolves when the playground has finished replacing the data. */
 export const playground = { loading: Promise.resolve() };
 
 const wait: Interceptor = (next) => (request) => playground.loading.then(() => next(request));
@@ -30,10 +30,10 @@ export const api = {
   tuples: createClient(TupleService, engine),
 };
 
-/** The consistency of what pages show: nobody should be told about access that has been revoked. */
+/** The consistency of all reads. Pages read the latest data, so that they never show access that has been revoked. */
 export const latest = { level: { case: "latest", value: {} } } as const;
 
 export const exactly = (token: string) => ({ level: { case: "exactly", value: token } }) as const;
 
-/** Reads again what the page shows, after a change. */
+/** Reloads the data that the page shows. Call it after a change. */
 export const refresh = () => void queries.invalidateQueries({ queryKey: ["engine"] });

@@ -1,4 +1,4 @@
-// Who uses the console, in which tenant, and hooks that read from that tenant.
+// The current caller and tenant, and hooks that read from that tenant.
 
 import { useInfiniteQuery, useQuery, type UseQueryOptions } from "@tanstack/react-query";
 import { createContext, useContext, useEffect, useMemo, useState, type ReactNode } from "react";
@@ -9,11 +9,11 @@ import { api, latest } from "./engine";
 export type Scope = "check" | "read" | "write" | "schema" | "audit" | "cluster";
 type Params = Record<string, string | undefined>;
 
-/** Returns what the server says about a key; without one, about that of this tab. */
+/** Asks the server who owns an API key and which tenants it can use. The default is the key that this tab stores. */
 export async function identify(key?: string) {
   const options = key ? { headers: { Authorization: `Bearer ${key}` } } : {};
   const [caller, files] = await Promise.all([api.caller.whoAmI({}, options), loadFiles()]);
-  // Without a leader, there is no list. The page Cluster must work then.
+  // Listing tenants fails while there is no leader. Ignore the error, because the Cluster page must still work.
   const list = caller.scopes.includes("read")
     ? await api.tenants.listTenants({ pageSize: 1000 }, options).catch(() => undefined)
     : undefined;
@@ -34,17 +34,18 @@ function useSessionValue() {
     queryFn: async () => (await api.schemas.describeSchema({ tenant, consistency: latest })).types,
     enabled: canRead,
   });
-  useEffect(() => void (canRead && refetch({ cancelRefetch: false })), [pathname]); // somebody may have changed the schema
+  // Reload the schema on every navigation, because somebody may have changed it.
+  useEffect(() => void (canRead && refetch({ cancelRefetch: false })), [pathname]);
   return useMemo(
     () => ({
       identity: { data: identity.data, error: identity.error, refetch: identity.refetch },
       isPlayground,
       tenant,
       schema: { data, error, refetch },
-      /** The types of the schema; none until it has been read. */
+      /** The object types of the schema. The array is empty until the schema has been read. */
       types: data ?? [],
       can: (scope: Scope) => caller?.scopes.includes(scope) ?? false,
-      /** Returns the link to a page. It names the tenant, so that it shows the same to everybody. */
+      /** Returns the URL of a page. The URL includes the tenant, so that it can be shared. */
       href(page: string, params: Params = {}) {
         const all = Object.entries({ tenant: tenant === "default" ? "" : tenant, ...params });
         const query = new URLSearchParams(all.filter((entry): entry is [string, string] => Boolean(entry[1]))).toString();
@@ -61,7 +62,7 @@ export const SessionProvider = ({ children }: { children: ReactNode }) => <Conte
 
 export const useSession = () => useContext(Context)!;
 
-/** Returns some parameters of the link, "" if it lacks them, and a function that replaces all of them. */
+/** Returns the named URL parameters, and a function that navigates to new values. A missing parameter is "". */
 export function useQuestion<Name extends string>(page: string, ...names: Name[]) {
   const [params] = useSearchParams();
   const { href } = useSession();
@@ -70,16 +71,16 @@ export function useQuestion<Name extends string>(page: string, ...names: Name[])
   return [question, (next: Partial<Record<Name, string>>) => void navigate(href(page, next))] as const;
 }
 
-/** What a request needs: its tenant, and the options of the call. */
+/** A function that sends a request to a tenant with the given call options. */
 type Read<T, More extends unknown[] = []> = (tenant: string, options: { signal: AbortSignal }, ...more: More) => Promise<T>;
 
-/** Reads from the tenant. The key contains all other values that read depends on. */
+/** Calls read for the current tenant and caches the result. The key must contain every other value that read depends on. */
 export function useRead<T>(key: unknown[], read: Read<T>, options?: Omit<UseQueryOptions<T>, "queryKey" | "queryFn">) {
   const { tenant } = useSession();
   return useQuery({ queryKey: ["engine", tenant, ...key], queryFn: ({ signal }) => read(tenant, { signal }), ...options });
 }
 
-/** Like useRead for a list. It returns one page at a time. The last one has no cursor for the next. */
+/** Reads a list from the current tenant, one page at a time. The list ends with a page whose next field is empty. */
 export function usePages<P extends { next?: unknown }>(key: unknown[], read: Read<P, [cursor: P["next"] | undefined]>) {
   const { tenant } = useSession();
   const queryKey = ["engine", tenant, ...key];

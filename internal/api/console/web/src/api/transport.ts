@@ -8,7 +8,7 @@ import { ErrorInfoSchema } from "../gen/google/rpc/error_details_pb";
 /** The URL of the server, with a slash at the end. A proxy may serve it under a path. */
 export const serverURL = new URL("..", location.href);
 
-/** The responses that pages show. A failed request is repeated only on request. */
+/** The cache of the responses that pages show. A failed request is not retried automatically. */
 export const queries = new QueryClient({
   defaultOptions: {
     queries: { retry: false, networkMode: "always", refetchOnWindowFocus: false, refetchOnReconnect: false, gcTime: 0 },
@@ -16,13 +16,13 @@ export const queries = new QueryClient({
   },
 });
 
-/** Like fetch, but without cookies of other sites or caching, and a network failure is a ConnectError. */
+/** Calls fetch without caching and without sending cookies to other sites. It throws a ConnectError if the network fails. */
 export const send: typeof fetch = (input, init) =>
   fetch(input, { ...init, cache: "no-store" }).catch((error) => {
     throw init?.signal?.aborted ? error : new ConnectError("Check that it runs and that you can reach it.", Code.Unavailable);
   });
 
-/** Returns a transport that sends what credential returns as a bearer token, unless that is empty. */
+/** Returns a transport that sends the result of credential() as a bearer token, unless that result is empty. */
 export function transport(credential: () => string, ...interceptors: Interceptor[]) {
   const authorize: Interceptor = (next) => (request) => {
     const token = credential();
@@ -39,7 +39,7 @@ export async function collect<T>(stream: AsyncIterable<T>): Promise<T[]> {
   return messages;
 }
 
-/** Returns the fields of an error. The reasons are those of pemba.v1.Error; "" = unknown. */
+/** Returns the details of an error. Its reason is a reason of pemba.v1.Error, or "" if the server sent none. */
 export function failureOf(error: unknown) {
   const e = ConnectError.from(error);
   const [info] = e.findDetails(ErrorInfoSchema);

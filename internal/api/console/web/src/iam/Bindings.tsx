@@ -1,4 +1,4 @@
-// Access bindings: those of a resource, those of a subject, and granting and revoking them.
+// Components that list, grant and revoke the access bindings of a resource or a subject.
 
 import { useQuery } from "@tanstack/react-query";
 import { Plus, ShieldOff } from "lucide-react";
@@ -26,7 +26,7 @@ interface Binding {
 
 const bindingKey = (b: Binding) => `${b.on.id} ${b.roleId} ${subjectKey(b.subject)}`;
 
-/** Sends a delta, so that the changes of others stay. */
+/** Adds or removes access bindings. It sends only the difference, so that it does not overwrite concurrent changes. */
 function change(action: Action, on: Resource, subjects: Subject[], roleIds: string[], once: Once) {
   const accessBindingDeltas = subjects.flatMap(({ type, id }) =>
     roleIds.map((roleId) => ({ action, accessBinding: { roleId, subject: { type, id } } })),
@@ -36,7 +36,7 @@ function change(action: Action, on: Resource, subjects: Subject[], roleIds: stri
 
 const mayGrantOn = async (on: Resource) => isAllowed(on, `${await prefixOf(on.kind)}.updateAccessBindings`);
 
-/** The own and the inherited access bindings of the page's resource. */
+/** Lists the access bindings of the page's resource, including the inherited ones. */
 export function ResourceBindings() {
   const { resource, may } = usePlace();
   const form = useFormDialog("grant", emptyGrant);
@@ -87,7 +87,7 @@ export function ResourceBindings() {
   );
 }
 
-/** The roles of a subject in the whole organization or, if the caller may not list these, those that apply to a resource. */
+/** Lists a subject's roles in the whole organization. If the caller may not see those, it lists the roles that apply to fallback. */
 export function SubjectBindings({ subject, fallback }: { subject: Subject; fallback: Named }) {
   const { organization } = usePlace();
   const seesAll = useQuery({

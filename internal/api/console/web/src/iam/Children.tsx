@@ -1,4 +1,4 @@
-// What a resource contains.
+// Lists of the resources that another resource contains.
 
 import { useQuery } from "@tanstack/react-query";
 import { Box, Plus } from "lucide-react";

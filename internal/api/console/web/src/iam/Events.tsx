@@ -132,7 +132,7 @@ function Summary({ event }: { event: AuditEvent }) {
   );
 }
 
-/** The nearest resource of the event that has a page. */
+/** Links to the event's resource, or to its nearest ancestor that has a page. */
 function Target({ event }: { event: AuditEvent }) {
   const path = event.resourceMetadata?.path ?? [];
   const r = path.findLast((r) => kinds.has(r.resourceType) || !/^(iam|organization-manager)\./.test(r.resourceType));

@@ -1,4 +1,4 @@
-// The pages of the IAM, under /iam. They need an IAM token, and no key of the server.
+// The pages of the IAM, under /iam. They authenticate with an IAM token instead of an API key.
 
 import { Code } from "@connectrpc/connect";
 import { useQuery } from "@tanstack/react-query";
@@ -23,7 +23,10 @@ import { Tree } from "./Tree";
 
 export { SignedIn as IamTools } from "./SignIn";
 
-/** Reports whether the server has an IAM; undefined = not known yet. After an error it is true: the pages show errors. */
+/**
+ * Reports whether the server has an IAM, or returns undefined while loading. After an error it returns true, so that
+ * the pages can show the error.
+ */
 function useHasIam() {
   const isServed = (error: unknown) => failureOf(error).code !== Code.Unimplemented;
   return useQuery({ queryKey: ["has IAM"], queryFn: () => admin.getIdentityProvider({}).then(() => true, isServed), staleTime: Infinity })
@@ -51,7 +54,8 @@ export function IamNavigation() {
 
 export function IamPages() {
   const current = session.use();
-  const [error, setError] = useState<unknown>(); // of the last sign-in at a provider
+  // The error of the last sign-in at an identity provider.
+  const [error, setError] = useState<unknown>();
   useEffect(() => setError(undefined), [current?.token]);
   if (useHasIam() === false) {
     return (
@@ -72,7 +76,7 @@ export function IamPages() {
   );
 }
 
-// An expired session keeps its page, so that nothing that was typed is lost.
+// The page stays mounted when the session expires, so that nothing that was typed is lost.
 function SignedInPages({ expiresAt, error }: { expiresAt: number; error: unknown }) {
   const [isAsking, setAsking] = useState(false);
   const [secret, setSecret] = useState<Secret>();

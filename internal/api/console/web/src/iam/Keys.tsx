@@ -20,14 +20,14 @@ interface Key {
   description: string;
   createdAt: string;
   lastUsedAt?: string;
-  keyAlgorithm?: string; // of authorized keys
+  keyAlgorithm?: string; // only authorized keys have this field
   publicKey?: string;
-  scopes?: string[]; // of API keys
+  scopes?: string[]; // only API keys have this field
   expiresAt?: string;
-  keyId?: string; // of static access keys
+  keyId?: string; // only static access keys have this field
 }
 
-/** What is shown once: texts by their labels, or a file. */
+/** The secret of a new key, which is shown only once. It consists of labelled texts or of a file to download. */
 export interface Secret {
   title: string;
   texts: Record<string, string>;
@@ -45,7 +45,7 @@ interface KeyKind {
   title: string;
   description: string;
   api: string;
-  /** The field of its lists, and the middle of its permissions. */
+  /** The name of this kind of key in list responses and in permissions, as in iam.apiKeys.list. */
   name: "keys" | "apiKeys" | "accessKeys";
   columns: Column<Key>[];
   request: (values: typeof emptyKey) => object;
@@ -106,7 +106,7 @@ const keyKinds: KeyKind[] = [
   },
 ];
 
-// Whole days make a repeated request equal to the first one, as its idempotency key requires.
+// Round to whole days, so that a retried request is identical to the first one, as its idempotency key requires.
 const day = 86_400_000;
 const startOfDay = (days: number) => new Date((Math.floor(Date.now() / day) + days) * day).toISOString();
 

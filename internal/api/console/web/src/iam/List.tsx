@@ -12,11 +12,11 @@ import { pageSize, useWrite, type Once, type Pages } from "./api";
 
 interface Props<T> {
   label: string;
-  /** Identifies the list among those with this label. */
+  /** Values that distinguish this list from other lists with the same label in the cache. */
   of: unknown[];
   pages: Pages<T>;
   rowKey: (row: T) => string;
-  /** What the filter searches besides the key. */
+  /** Returns the text of a row that the filter searches in addition to the row's key. */
   text: (row: T) => string;
   columns: (Column<T> | false)[];
   empty: ReactNode;
@@ -24,7 +24,7 @@ interface Props<T> {
 
 const step = 50;
 
-/** A table of a list of the API, with a filter. It reads as many pages as it needs, so the filter misses nothing. */
+/** Shows a list from the API as a table with a filter. It loads further pages as needed, so that the filter misses no row. */
 export function List<T>({ label, of, pages, rowKey, text, columns, empty }: Props<T>) {
   const query = useInfiniteQuery({
     queryKey: ["iam", "list", label, ...of],
@@ -60,7 +60,7 @@ export function List<T>({ label, of, pages, rowKey, text, columns, empty }: Prop
   );
 }
 
-/** Shows a time of the REST API. */
+/** Shows a timestamp in the format of the REST API. */
 export const When = ({ value, absent }: { value?: string; absent?: string }) => (
   <Time value={value ? timestampFromDate(new Date(value)) : undefined} absent={absent} />
 );
@@ -69,14 +69,14 @@ interface ConfirmProps {
   title: string;
   /** The verb on the button. */
   action: string;
-  /** The toast. */
+  /** The message that is shown after the change has succeeded. */
   done: string;
   write: (once: Once) => Promise<unknown>;
   onDone?: () => void;
   children: ReactNode;
 }
 
-/** Asks before a change that takes access away. */
+/** Asks for confirmation before a change that takes access away. */
 export function Confirm({ write, done, onDone, onClose, ...dialog }: ConfirmProps & { onClose: () => void }) {
   const change = useWrite(
     (_: void, once) => write(once),
@@ -85,7 +85,7 @@ export function Confirm({ write, done, onDone, onClose, ...dialog }: ConfirmProp
   return <FormDialog {...dialog} danger onClose={onClose} mutation={change} onSubmit={change.run} />;
 }
 
-/** A button in a row that removes it after a question. label names the row for screen readers. */
+/** A button that removes a row after confirmation. The label names the row for screen readers. */
 export function RemoveButton({ label, ...confirm }: ConfirmProps & { label: string }) {
   const [isOpen, setOpen] = useState(false);
   return (

@@ -12,7 +12,7 @@ import { RoleButton } from "./roles";
 import { session } from "./session";
 import { SubjectLink, subjectOf } from "./subject";
 
-/** Where the caller has access, and through which roles. */
+/** Shows where the caller has access, and through which roles. */
 export function Overview() {
   const { name, subjectId } = session.use()!;
   const query = useQuery(reach);

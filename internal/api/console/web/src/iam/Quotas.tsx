@@ -31,7 +31,10 @@ const titles: Record<string, string> = {
 };
 const titleOf = (q: Quota) => titles[q.quotaId] ?? q.quotaId;
 
-/** Operators own the first organization. No permission says so, but only they may list registrars. */
+/**
+ * Reports whether the caller owns the first organization. No permission expresses that, so this tries to list the
+ * registrars, which only such an owner may do.
+ */
 async function isOperator() {
   const { grants } = await queries.fetchQuery(reach);
   if (!grants.some((g) => g.roleId === "organization-manager.organizations.owner")) return false;

@@ -60,7 +60,7 @@ export function SignInForms({ onDone }: { onDone?: () => void }) {
   );
 }
 
-// Anybody can send a link with the ID of their own federation, so the form names the provider and waits for a click.
+// Anybody can send a link to their own federation. So this form shows the provider's name and waits for a click before redirecting.
 function ProviderForm() {
   const { pathname, search } = useLocation();
   const linked = new URLSearchParams(search).get("federation");
@@ -109,7 +109,7 @@ export function Callback({ onError }: { onError: (error: unknown) => void }) {
   return <Loading label="Signing in" />;
 }
 
-/** Who is signed in, for the bar above the page. */
+/** Shows the signed-in user in the bar above the page. */
 export function SignedIn() {
   const current = session.use();
   return (

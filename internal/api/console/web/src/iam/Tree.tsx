@@ -7,12 +7,12 @@ import { number, visible } from "../ui/text";
 import { childrenOf, reach, reachedIn } from "./reach";
 import { CLOUD, FOLDER, iconOf, nounOf, ORGANIZATION, pageOf, type Named } from "./resource";
 
-/** The IDs on the path of the last page about a resource. The tree opens them. */
+/** The IDs of the most recently shown resource and its ancestors. The tree expands these nodes. */
 export const currentPath = new Stored<string[]>("draft-iam-path");
 
 const maxBranches = 30;
 
-/** The organizations, clouds and folders where the caller has access. The page shows errors, so the tree does not. */
+/** Shows the organizations, clouds and folders where the caller has access. It leaves it to the page to show errors. */
 export function Tree() {
   const { data } = useQuery(reach);
   return data && <Branches rows={reachedIn(data, ORGANIZATION)} rest="/iam" />;

@@ -193,7 +193,8 @@ export function Members() {
   const pages: Pages<Subject> = async (page) => {
     const [rows, next] = await restPages<{ subjectType: string; subjectId: string }>(`${apiOf(resource)}:listMembers`, "members")(page);
     const members = rows.map((m) => ({ type: m.subjectType, id: m.subjectId }));
-    return [await withNames(members, organization), next]; // the filter needs them
+    // Look up the names now, because the filter searches them.
+    return [await withNames(members, organization), next];
   };
   const remove = (s: Subject) => (
     <RemoveButton

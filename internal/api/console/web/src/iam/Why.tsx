@@ -22,7 +22,8 @@ export function Why() {
   const asked = { subject: parseSubject(parameters.get("subject") ?? ""), permission: parameters.get("permission") ?? "" };
   const [draft, setDraft] = useDraft(`iam-why/${resource.id}/${JSON.stringify(asked)}`, asked);
   const part = draft.permission.trim().toLowerCase();
-  const permissions = useQuery(oneRole("admin")).data?.permissions ?? []; // nearly all
+  // The role admin has nearly all permissions, so it serves as the list of permissions.
+  const permissions = useQuery(oneRole("admin")).data?.permissions ?? [];
   const answer = useQuery({
     queryKey: ["iam", "why", resource.id, asked],
     enabled: !!asked.subject,

@@ -11,12 +11,12 @@ import { session, token } from "./session";
 
 export const admin = createClient(AdminService, transport(token));
 
-/** The options of a call that changes something. */
+/** The options of a call that changes something. They carry its idempotency key. */
 export interface Once {
   headers: { "Idempotency-Key": string };
 }
 
-/** Calls the vendor's REST API. Its errors are those of admin. */
+/** Calls the Yandex Cloud REST API. It throws a ConnectError on failure, as the gRPC clients do. */
 export async function rest<T>(method: string, path: string, body?: object, once?: Once): Promise<T> {
   const headers = { Authorization: `Bearer ${token()}`, "Content-Type": "application/json", ...once?.headers };
   const response = await send(new URL(path, serverURL), { method, headers, body: body && JSON.stringify(body) });
@@ -26,13 +26,13 @@ export async function rest<T>(method: string, path: string, body?: object, once?
   throw new ConnectError(reply.message, reply.code);
 }
 
-/** Rows of a list, and the token of the next page; "" = there is none. */
+/** One page of a list, and the token of the next page. On the last page the token is "". */
 export type Rows<T> = [rows: T[], next: string];
 export type Pages<T> = (page: { pageSize: bigint; pageToken: string }) => Promise<Rows<T>>;
 
 export const pageSize = 1000n;
 
-/** Returns the pages of a list of the REST API, whose rows are in a field. */
+/** Returns a function that reads the pages of a REST list. The rows are in the named field of each response. */
 export function restPages<T>(path: string, field: string, parameters: Record<string, string> = {}): Pages<T> {
   return async ({ pageSize, pageToken }) => {
     const query = new URLSearchParams({ ...parameters, pageSize: String(pageSize), pageToken });
@@ -68,7 +68,8 @@ export function useWrite<I, R>(write: (input: I, once: Once) => Promise<R>, done
     },
     onError(error) {
       if (failureOf(error).code !== Code.AlreadyExists) return;
-      attempt.current.input = ""; // perhaps by the last attempt, such as a key whose secret is lost
+      // The previous attempt may have created it, for example a key whose secret was lost. Use a new idempotency key next time.
+      attempt.current.input = "";
       void queries.invalidateQueries({ queryKey: ["iam"] });
     },
     onSuccess(result) {

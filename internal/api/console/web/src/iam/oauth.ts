@@ -7,7 +7,7 @@ import { toast } from "../ui/Toast";
 import { admin, rest } from "./api";
 import { session, setSession } from "./session";
 
-/** The sign-in that this tab has begun. A federation "" stands for user accounts. */
+/** The sign-in that this tab has begun. The federation is "" for a sign-in with a user account. */
 const pending = new Stored<{ federation: string; state: string; verifier: string; returnTo: string }>("iam-sign-in");
 
 /** The federation of the last sign-in in this browser. */
@@ -27,7 +27,7 @@ const base64url = (bytes: Uint8Array) =>
 const random = () => base64url(crypto.getRandomValues(new Uint8Array(32)));
 const refusal = (message: string) => new ConnectError(message, Code.FailedPrecondition);
 
-/** Leaves for the identity provider. returnTo is a page of the console. */
+/** Redirects to the identity provider. returnTo is the page of the console to show after the sign-in. */
 export async function beginSignIn(federation: string, returnTo: string) {
   if (!isSecureContext) throw refusal("Browsers allow this sign-in only over HTTPS. Open the console with HTTPS, or paste a token.");
   const { authorizationEndpoint, clientId, scopes } = (await admin.getIdentityProvider({ federationId: federation, consoleSignIn: true }))
@@ -51,7 +51,7 @@ export async function beginSignIn(federation: string, returnTo: string) {
   location.assign(url);
 }
 
-/** Handles the response that has arrived at a callback. It returns the page at which the sign-in began, and its error. */
+/** Handles the identity provider's response. It returns the page at which the sign-in began, and an error if the sign-in failed. */
 export async function finishSignIn(callback: string, response: URLSearchParams): Promise<{ returnTo: string; error?: unknown }> {
   const began = pending.get();
   if (!began || response.get("state") !== began.state) {

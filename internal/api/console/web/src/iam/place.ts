@@ -14,9 +14,9 @@ export interface Place {
   /** The resource and its parents, up to the organization. */
   path: Named[];
   organization: Named;
-  /** Absent if the caller may not read it, or the resource is of another service. */
+  /** The resource's details. They are absent if the caller may not read them, or if the resource belongs to another service. */
   about?: About;
-  /** Reports whether the caller has a permission here. One that begins with a dot is of the resource's kind. */
+  /** Reports whether the caller has a permission on the resource. A name like ".get" gets the prefix of the resource's kind. */
   may(permission: string): boolean;
 }
 
@@ -28,7 +28,8 @@ export async function loadPlace(resource: Resource): Promise<Place> {
   const prefixes = ["iam.", "resource-manager.", "organization-manager.", "audit-trails.events.", `${prefix}.`];
   const [reached, { resourcePath }, ...granted] = await Promise.all([
     queries.fetchQuery(reach),
-    admin.why({ resource: only(resource), permission: "resource-manager.folders.get" }), // has the path if the caller has any role on it
+    // The response contains the resource's ancestors if the caller has any role on the resource.
+    admin.why({ resource: only(resource), permission: "resource-manager.folders.get" }),
     ...prefixes.map((p) => permissionsOn(resource, p)),
   ]);
   const permissions = new Set(granted.flat());

@@ -8,14 +8,17 @@ import { CLOUD, FOLDER, isAllowed, isSame, kinds, named, ORGANIZATION, type Abou
 export interface Reach {
   /** The access bindings of the caller and their groups. */
   grants: NamedGrant[];
-  /** By kind and ID: the resources of these, their parents, and the organizations and clouds that the caller may view. */
+  /**
+   * Maps "kind/ID" to a resource and its ancestors. It covers the resources in grants, their ancestors, and the
+   * organizations and clouds that the caller may view.
+   */
   paths: Map<string, Named[]>;
 }
 
 const keyOf = (r: Resource) => `${r.kind}/${r.id}`;
 const byName = (a: Named, b: Named) => a.name.localeCompare(b.name);
 
-/** Returns a resource and its parents, with names, if the caller reaches it. */
+/** Returns a resource and its ancestors with their names, or undefined if the resource is not in reached. */
 export const knownPath = (reached: Reach, r: Resource) => reached.paths.get(keyOf(r));
 
 export const reach = {
@@ -39,13 +42,16 @@ export const reach = {
   },
 };
 
-/** Returns the resources of a kind that the caller reaches in a parent, by name. */
+/** Returns the resources of a kind in reached, sorted by name. If a parent is given, it returns only that parent's children. */
 export function reachedIn(reached: Reach, kind: string, parent?: Resource) {
   const paths = [...reached.paths.values()].filter(([r, above]) => r.kind === kind && (!parent || (above && isSame(above, parent))));
   return paths.map(([r]) => r).sort(byName);
 }
 
-/** Returns the clouds of an organization or the folders of a cloud: all if the caller may list them, else those that they reach. */
+/**
+ * Returns the clouds of an organization or the folders of a cloud. If the caller may not list them, it returns only
+ * those where the caller has access.
+ */
 export async function childrenOf(parent: Resource): Promise<(Named & Partial<About>)[]> {
   const [kind, field] = parent.kind === ORGANIZATION ? [CLOUD, "clouds"] : [FOLDER, "folders"];
   const { api, parent: parentField } = kinds.get(kind)!;

@@ -14,7 +14,7 @@ export interface Resource {
   id: string;
 }
 
-/** A resource with its name; "" = unknown, or it has none. */
+/** A resource with its name. The name is "" if the resource has none or if it is not known. */
 export type Named = Resource & { name: string };
 
 export const named = ({ resource, name }: NamedResource): Named => ({ kind: resource!.kind, id: resource!.id, name });
@@ -27,7 +27,10 @@ export const FOLDER = "resource-manager.folder";
 export const ACCOUNT = "iam.serviceAccount";
 export const GROUP = "organization-manager.group";
 
-/** The kinds with pages of their own. api is their collection in the REST API, and parent its field for the parent's ID. */
+/**
+ * The kinds of resources that have their own pages. api is the path of the kind's REST collection, and parent is the
+ * name of the field that holds the parent's ID.
+ */
 export const kinds = new Map<string, { noun: string; icon: LucideIcon; api: string; parent: string }>([
   [ORGANIZATION, { noun: "organization", icon: Building2, api: "organization-manager/v1/organizations", parent: "" }],
   [CLOUD, { noun: "cloud", icon: Cloud, api: "resource-manager/v1/clouds", parent: "organizationId" }],
@@ -53,12 +56,12 @@ export interface About {
   expiresAt?: string;
 }
 
-/** Options for the catalogue, which rarely changes. */
+/** Returns query options for the catalogue of roles and permissions, which is cached for longer because it rarely changes. */
 export const catalogue = (...key: string[]) => ({ queryKey: ["iam", "catalogue", ...key], staleTime: 60_000, gcTime: 600_000 });
 
 export const allKinds = { ...catalogue("kinds"), queryFn: async () => (await admin.listKinds({})).kinds };
 
-/** Returns how the permissions on a kind of resource begin, such as "iam.serviceAccounts". */
+/** Returns the prefix of the permissions for a kind of resource, such as "iam.serviceAccounts". */
 export async function prefixOf(kind: string) {
   const prefix = kinds.has(kind) ? kind + "s" : (await queries.fetchQuery(allKinds)).find((k) => k.id === kind)?.permissionPrefix;
   if (!prefix) throw new ConnectError(`There are no resources of the kind ${kind}.`, Code.NotFound);
@@ -71,15 +74,18 @@ export const permissionsOn = (resource: Resource, prefix: string) =>
     admin.listCallerPermissions({ resource: only(resource), prefix, ...page }).then((r) => [r.permissions, r.nextPageToken]),
   );
 
-/** Pages ask before they make a call that may be refused, because every refusal is an event in the audit trail. */
+/**
+ * Reports whether the caller has a permission. Pages ask this before a call that may be refused, because every refusal
+ * is recorded in the audit trail.
+ */
 export const isAllowed = async (resource: Resource, permission: string) => (await permissionsOn(resource, permission)).includes(permission);
 
-/** Returns the name of a resource; "" = it has none, or the caller may not know it. */
+/** Returns the name of a resource, or "" if it has none or the caller may not read it. */
 export async function nameOf(r: Resource) {
   return kinds.has(r.kind) && (await isAllowed(r, `${r.kind}s.get`)) ? (await rest<About>("GET", apiOf(r))).name : "";
 }
 
-/** A link to the page of a resource. It looks up a name that is not given. */
+/** A link to the page of a resource. If no name is given, the link looks it up. */
 export function ResourceLink({ to, tab }: { to: Resource & { name?: string }; tab?: string }) {
   const found = useQuery({ queryKey: ["iam", "name", to.kind, to.id], queryFn: () => nameOf(to), enabled: to.name === undefined });
   const Icon = iconOf(to.kind);

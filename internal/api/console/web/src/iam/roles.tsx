@@ -1,4 +1,4 @@
-// Roles: what they contain, and how they are chosen.
+// Components that show the contents of roles and let the user choose roles.
 
 import { Code } from "@connectrpc/connect";
 import { useQuery } from "@tanstack/react-query";
@@ -108,7 +108,10 @@ function RoleDetails({ id, onShow }: { id: string; onShow: (id: string) => void 
 const maxRoles = 40;
 const primitive = ["auditor", "viewer", "editor", "admin"];
 
-/** Returns the roles that match all words: an exact match first, then the primitive and the custom ones, then matches of the name. */
+/**
+ * Returns the roles that match all words of text. An exact match comes first, then primitive and custom roles, then
+ * roles whose name matches.
+ */
 function searchRoles(roles: Role[], text: string) {
   const query = text.trim().toLowerCase();
   const words = query.split(/\s+/);
@@ -123,11 +126,11 @@ function searchRoles(roles: Role[], text: string) {
 
 interface BrowserProps {
   roles: Role[];
-  /** The IDs of the chosen roles; absent = the list is only for reading. */
+  /** The IDs of the chosen roles, and a function that changes them. Without this property, the list is read-only. */
   choice?: { value: string[]; onChange: (ids: string[]) => void };
 }
 
-/** A list of roles beside the details of one. */
+/** Shows a list of roles next to the details of one of them. */
 export function RoleBrowser({ roles, choice }: BrowserProps) {
   const [text, setText] = useState("");
   const [shown, setShown] = useState(choice ? choice.value.at(-1) : primitive[0]);
@@ -135,12 +138,13 @@ export function RoleBrowser({ roles, choice }: BrowserProps) {
   const chosen = choice?.value ?? (shown ? [shown] : []);
   const toggle = (id: string) => choice?.onChange(chosen.includes(id) ? chosen.filter((other) => other !== id) : [...chosen, id]);
   function select(keys: Aria.Selection) {
-    if (keys === "all") return; // nobody means to grant all roles
+    // Ignore "select all", because nobody intends to grant every role.
+    if (keys === "all") return;
     const id = [...keys].map(String).find((key) => !chosen.includes(key)) ?? chosen.find((key) => !keys.has(key));
     if (id) (setShown(id), toggle(id));
   }
   return (
-    // Enter in a search field must not grant what has been chosen so far.
+    // Pressing Enter in a search field must not submit the form, which would grant the roles chosen so far.
     <div className="stack tight" onKeyDownCapture={(e) => e.key === "Enter" && e.target instanceof HTMLInputElement && e.preventDefault()}>
       <TextField label="Roles" hideLabel={!choice} placeholder={`Search ${count(roles.length, "role")}`} value={text} onChange={setText} />
       {choice && <Chips label="Chosen roles" {...choice} text={(id) => visible(roles.find((r) => r.id === id)?.name || id)} />}

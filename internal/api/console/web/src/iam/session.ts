@@ -9,7 +9,7 @@ export interface Session {
   expiresAt: number;
   subjectId: string;
   name: string;
-  /** The token came from elsewhere, so signing out does not revoke it. */
+  /** Whether the user pasted the token. Signing out does not revoke such a token, because it may be in use elsewhere. */
   isPasted: boolean;
 }
 

@@ -17,9 +17,9 @@ import { ACCOUNT, GROUP, isAllowed, nameOf, only, pageOf, type Resource } from "
 export interface Subject {
   type: string;
   id: string;
-  /** Absent = not looked up yet. */
+  /** The name is absent until it has been looked up. */
   name?: string;
-  /** The folder of a service account or the federation of a user, in which the name is unique. */
+  /** The folder of a service account, or the federation of a user. Names are unique only within this parent. */
   parent?: string;
 }
 
@@ -58,7 +58,7 @@ export function labelOf({ type, id, name }: Subject) {
     : `All users of federation ${visible(id.split(":")[2] ?? id)}`;
 }
 
-/** Options for the name of a subject; "" = the caller may not know it. */
+/** Returns the query that looks up a subject's name. Its result is "" if the caller may not read the name. */
 function nameQuery(subject: Subject) {
   const { kind } = typeOf(subject);
   return {
@@ -74,7 +74,7 @@ function useNamed(subject: Subject): Subject {
 
 const maxLookups = 50;
 
-/** Adds the names of a few subjects one by one, and those of many from the list of users. */
+/** Returns the subjects with their names. It looks up a few subjects individually, and many in the organization's list of users. */
 export async function withNames(subjects: Subject[], organization: Resource): Promise<Subject[]> {
   if (subjects.length <= maxLookups) {
     return Promise.all(subjects.map(async (s) => ({ ...s, name: await queries.fetchQuery(nameQuery(s)).catch(() => "") })));
@@ -120,7 +120,10 @@ const listedUsers = (organization: Resource) =>
     },
   });
 
-/** Only callers who may grant roles can search. The others choose among the users and the subjects of bindings that they may list. */
+/**
+ * Finds subjects that match query. Only callers who may grant roles can search on the server. For other callers, it
+ * searches the users and access bindings that they may list.
+ */
 async function search({ may, organization, resource }: Place, query: string): Promise<Subject[]> {
   const organizationId = organization.id;
   if (may(".updateAccessBindings")) return (await admin.searchSubjects({ organizationId, query, pageSize: 20n })).subjects.map(subjectOf);
@@ -165,7 +168,7 @@ export function SubjectPicker({ label, value, onChange, noGroups }: PickerProps)
     (s) => !(noGroups && ["group", "system"].includes(s.type)) && !value.some((chosen) => subjectKey(chosen) === subjectKey(s)),
   );
   const add = (subjects: Subject[]) => (setText(""), onChange([...value, ...subjects]));
-  // After some text, Enter takes the only match, and does not submit the form without it.
+  // If the field contains text, Enter adds the only matching subject instead of submitting the form.
   function onKey(e: KeyboardEvent) {
     const field = e.target;
     if (e.key !== "Enter" || !text || !(field instanceof HTMLInputElement) || field.getAttribute("aria-activedescendant")) return;
@@ -192,7 +195,7 @@ export function SubjectPicker({ label, value, onChange, noGroups }: PickerProps)
   );
 }
 
-/** What has been chosen, each with a button that removes it. */
+/** Shows the chosen items, each with a button that removes it. */
 export function Chips<T>(props: {
   label: string;
   value: T[];

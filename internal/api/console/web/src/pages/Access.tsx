@@ -1,4 +1,4 @@
-// The page Access: who can do this, and what can somebody reach?
+// The Access page lists who has a permission on an object, and which objects a subject has access to.
 
 import { Users } from "lucide-react";
 import { refresh } from "../api/engine";
@@ -90,7 +90,7 @@ export function Access() {
   );
 }
 
-/** Groups have access as usersets. For "team", this shows "team#member" if no team itself has access. */
+/** Shows the list. Groups usually have access as usersets, so if no "team" has access itself, this lists "team#member" instead. */
 function Result({ listing }: { listing: Listing }) {
   const { types, schema, can } = useSession();
   const kinds = [listing.kind, ...(listing.object ? usersetsOf(types, listing.kind) : [])];

@@ -1,4 +1,4 @@
-// The page Ask: may this subject do this to that object, and why?
+// The Ask page checks whether a subject has a permission on an object, and explains the answer.
 
 import { create } from "@bufbuild/protobuf";
 import { FlaskConical, History, Link as LinkIcon, MessageCircleQuestion } from "lucide-react";
@@ -42,7 +42,7 @@ const checkOf = (q: Question) => ({
   contextJson: q.context,
 });
 
-/** The fields of a CheckRequest that a question gives. */
+/** The fields of a CheckRequest that come from the form. */
 export type Check = ReturnType<typeof checkOf>;
 
 export function Ask() {
@@ -56,13 +56,15 @@ export function Ask() {
     else ask(values);
   }
   function addContext(missing: string[]) {
-    const given = question.context.trim().slice(1, -1).trim(); // JSON.parse would round large numbers
+    // Edit the context as text, because JSON.parse would round large numbers.
+    const given = question.context.trim().slice(1, -1).trim();
     const text = `{${[given, ...missing.map((name) => `${JSON.stringify(name)}: ""`)].filter(Boolean).join(", ")}}`;
     flushSync(() => field("context").onChange(text));
     context.current!.open = true;
     const input = context.current!.querySelector("input")!;
     input.focus();
-    input.setSelectionRange(text.length - 2, text.length - 2); // between the last quotes
+    // Put the cursor between the last pair of quotes.
+    input.setSelectionRange(text.length - 2, text.length - 2);
   }
   return (
     <Page title="Ask" description="Can this subject do this, and why?">
@@ -132,7 +134,10 @@ function Start() {
   );
 }
 
-/** Returns up to three questions about stored tuples. It begins with the last type: schemas declare users and groups first. */
+/**
+ * Returns up to three example questions about stored tuples. It starts with the last type, because schemas usually
+ * declare users and groups first.
+ */
 async function examplesOf(tenant: string, types: ObjectType[]) {
   const questions = [];
   for (const { name } of types.filter((t) => t.relations.length).reverse()) {
@@ -173,7 +178,7 @@ function Answer({ question, addContext }: { question: Question; addContext: (mis
   );
 }
 
-/** Offers the members of a group to those who have asked about the group itself. */
+/** If the subject of a question is a group itself, suggests asking about the group's members instead. */
 export function UsersetHint({ subject, link }: { subject: string; link: (subject: string) => [string, Record<string, string>] }) {
   const { types, href } = useSession();
   const object = parseObject(subject);
@@ -207,7 +212,7 @@ function Banner({
   const isRelation = relationsOf(types, object.type).some((r) => r.name === question.permission && !r.permission);
   const { verbs, preposition } = wordsFor(question.permission, isRelation);
   const banner = useRef<HTMLElement>(null);
-  // Tab continues in the answer, unless somebody is typing the next question.
+  // Move the keyboard focus to the answer, unless the user is typing the next question.
   useEffect(() => {
     const active = document.activeElement as HTMLInputElement;
     if (!active.matches("input") || Object.values(question).includes(active.value.trim())) banner.current!.focus({ preventScroll: true });
@@ -247,11 +252,11 @@ function Banner({
   );
 }
 
-/** Names of permissions that can follow "can". The same list as in graph/impact/text.go. */
+/** Permission names that read well after "can". Keep this list equal to the one in graph/impact/text.go. */
 const commonVerbs = `access administer approve create delete destroy download edit erase export get inspect list manage move
   open publish read share start stop transfer update upload use view write`.split(/\s+/);
 
-/** Returns the words before a permission, for allowed, denied and conditional, and the one after it. */
+/** Returns the words that turn a permission into a sentence: the verbs for allowed, denied and conditional, and a preposition. */
 function wordsFor(permission: string, isRelation: boolean) {
   if (isRelation) return { verbs: ["is", "is not", "may be"], preposition: " of" };
   if (commonVerbs.includes(permission)) return { verbs: ["can", "cannot", "may be able to"], preposition: "" };
@@ -272,7 +277,7 @@ async function testOf(tenant: string, { subject, permission, object, context }: 
   ].join("\n");
 }
 
-/** Shows the pictures of an answer, and on request who wrote their tuples. */
+/** Draws the paths that explain an answer. On request, it also shows who wrote each tuple. */
 function Reason({ check, explained: e }: { check: Check; explained: ExplainResponse }) {
   const { can } = useSession();
   const [isWanted, setWanted] = useState(false);

@@ -1,4 +1,4 @@
-// The page Audit trail: who changed what, and which calls were refused.
+// The Audit trail page shows who changed what, and which calls were refused.
 
 import { timestampFromDate } from "@bufbuild/protobuf/wkt";
 import { api, refresh } from "../api/engine";
@@ -66,10 +66,11 @@ const kinds: Record<Kind, [Tone, string]> = {
 
 const timeOf = (text?: string) => (text ? timestampFromDate(new Date(text + "Z")) : undefined);
 
-/** Pages of the audit trail. With all, they are not limited to the tenant. */
+/** Shows the audit trail, one page at a time. If filter.all is set, it includes the records of all tenants. */
 export function AuditTable({ filter }: { filter: Partial<Record<"object" | "caller" | "since" | "until" | "all", string>> }) {
   const query = usePages<{ records: AuditRecord[]; missing: string[]; next: string }>(["audit", filter], async (tenant, options, from) => {
-    const object = filter.object ? (parseObject(filter.object) ?? { type: filter.object }) : undefined; // the server says what is wrong
+    // Send malformed input as a type, so that the server reports what is wrong with it.
+    const object = filter.object ? (parseObject(filter.object) ?? { type: filter.object }) : undefined;
     const request = {
       tenant: filter.all ? "" : tenant,
       object,
@@ -130,7 +131,8 @@ function EventBadge({ kind }: { kind: Kind }) {
 }
 
 function Details({ record: r }: { record: AuditRecord }) {
-  const isHere = r.tenant === useSession().tenant; // links lead into this tenant
+  // Links lead into the current tenant, so only its records get links.
+  const isHere = r.tenant === useSession().tenant;
   const more = [
     r.moreDeleted && `${count(r.moreDeleted, "more tuple")} deleted`,
     r.moreWritten && `${count(r.moreWritten, "more tuple")} written`,

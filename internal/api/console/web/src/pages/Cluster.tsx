@@ -1,4 +1,4 @@
-// The page Cluster: nodes, leader, lag, memory and the last backup. It only reads.
+// The Cluster page shows the nodes, the leader, replication lag, memory and the last backup. It changes nothing.
 
 import { Crown } from "lucide-react";
 import { api } from "../api/engine";

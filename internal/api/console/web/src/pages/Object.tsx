@@ -1,4 +1,4 @@
-// The page of an ID: its tuples, who has access to it, what it may do, and its changes.
+// The page of one object shows its tuples, who has access to it, what it has access to, and its changes.
 
 import { useEffect, useState } from "react";
 import { Link } from "react-router";
@@ -181,7 +181,7 @@ function May({ object, onChange, ...chosen }: Choice) {
   );
 }
 
-/** Shows the first objects of a list, and then how many it has. */
+/** Shows the first objects of a list and the total number of objects. */
 function Reach({ listing }: { listing: Listing }) {
   const { href } = useSession();
   const first = useRead(["reach", listing], (tenant, options) => list(tenant, listing, { limit: 3 }, options));
@@ -210,7 +210,7 @@ function Reach({ listing }: { listing: Listing }) {
 
 const maxChanges = 50;
 
-/** Shows what the history still has, for keys that may not read the audit trail. */
+/** Shows the object's changes that are still in the history. It serves API keys that may not read the audit trail. */
 function RecentChanges({ object }: { object: Named }) {
   const { types } = useSession();
   const query = useRead(["changes", object], async (tenant, options) => {

@@ -1,4 +1,4 @@
-// The smallest changes that lead to the opposite answer, and what else they change.
+// Shows the smallest changes that would reverse an answer, and their side effects.
 
 import { Check as CheckIcon, TriangleAlert } from "lucide-react";
 import { useState } from "react";
@@ -12,7 +12,8 @@ import { Loaded } from "../ui/states";
 import { visible } from "../ui/text";
 import type { Check } from "./Ask";
 
-const shown = 3; // without a click
+// The number of changes that are shown before the user asks for more.
+const shown = 3;
 
 export function Remedies({ check, token, isAllowed }: { check: Check; token: string; isAllowed: boolean }) {
   const { can } = useSession();

@@ -1,4 +1,4 @@
-// The page Tuples: a browser of what is stored.
+// The Tuples page lets the user browse the stored tuples.
 
 import { SearchX } from "lucide-react";
 import { refresh } from "../api/engine";
@@ -47,7 +47,10 @@ export function Tuples() {
   );
 }
 
-/** The server needs a type or a whole subject. Without them, there is a filter for each type that can match. */
+/**
+ * Converts the form to filters. The server requires a type or a complete subject, so without those this returns one
+ * filter for each type that can match.
+ */
 function filtersOf(types: ObjectType[], question: Record<"object" | "relation" | "subject", string>): Filter[] {
   const object = parseParts(question.object);
   const relation = question.relation || object.relation;

@@ -1,4 +1,4 @@
-// The page Playground: a validation file as schema, tuples and assertions side by side.
+// The Playground page edits a validation file, with its schema, tuples and assertions side by side.
 
 import { CircleCheck, Download, FileCode, ListChecks, Undo2 } from "lucide-react";
 import { useEffect, useMemo, useRef, useState } from "react";
@@ -27,9 +27,10 @@ const parts = [
   },
 ] as const;
 
-const maxShown = 20; // mistakes
+// The maximum number of mistakes that are listed.
+const maxShown = 20;
 
-/** A mark in one of the parts. */
+/** An editor mark, together with the index of the part of the file that it belongs to. */
 type Finding = Mark & { part: number; reason?: string; question?: Record<string, string> };
 
 function findingsOf({ file, result }: Outcome): Finding[] {
@@ -67,7 +68,7 @@ export function Play() {
   const [schema, tuples, assertions] = parts.map(({ key, ...part }, i) => (
     <Pane key={key} title={part.label} actions={i === 0 && <FormatButton onPress={validation.format} />}>
       <Editor
-        key={shown()} // another file has another history
+        key={shown()} // another file gets a new editor, with its own undo history
         ref={editors[i]}
         {...part}
         value={file[key]}

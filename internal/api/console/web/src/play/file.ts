@@ -8,20 +8,20 @@ import type { Change } from "../tuples/Change";
 import { keyOf, tupleText, yamlBlock } from "../tuples/names";
 import { Stored } from "../ui/stored";
 
-/** A validationfile.Sections. */
+/** The sections of a validation file. This mirrors the Go type validationfile.Sections. */
 export type File = Record<"name" | "head" | "schema" | "tuples" | "rest", string>;
 
-/** The result in playground.go. Its lines are those of the whole file. */
+/** The response that playground.go sends. Its line numbers refer to the whole file. */
 export interface Result {
   isSchemaValid: boolean;
   held: number[];
   mistakes: { line: number; column: number; text: string; reason: string; question?: Record<string, string> }[];
 }
 
-/** What became of a file. Without a result or an error, it has no schema. */
+/** The outcome of loading a file. If the file has no schema, there is neither a result nor an error. */
 export type Outcome = { file: File; result?: Result; error?: unknown };
 
-/** The files that the playground offers; none if the node has no playground. */
+/** The example files that the playground offers. The array is empty if the node has no playground. */
 export let files: File[] = [];
 
 async function json(response: Response) {
@@ -33,7 +33,7 @@ async function json(response: Response) {
 
 export const loadFiles = async () => (files = await json(await send("files.json")));
 
-/** Which file is shown, and the changed files by their original text. */
+/** The index of the file that is shown, and the user's edits. The edits are keyed by the original text of each file. */
 export const kept = new Stored<{ shown: number; changed: Record<string, File> }>("playground");
 
 export const shown = () => Math.min(kept.get()?.shown ?? 0, files.length - 1);
@@ -41,7 +41,7 @@ const idOf = (index: number) => join(files[index]).text;
 export const isChanged = () => Boolean(kept.get()?.changed[idOf(shown())]);
 export const current = () => kept.get()?.changed[idOf(shown())] ?? files[shown()];
 
-/** Returns the text of a file, and on which lines its schema, its tuples and the rest begin. */
+/** Returns the complete text of a file, and the line numbers at which its schema, its tuples and the rest begin. */
 export function join({ head, schema, tuples, rest }: File) {
   const parts = [head, yamlBlock("schema", schema) + "\n", yamlBlock("relationships", tuples) + "\n"];
   const lines = parts.map(

@@ -10,10 +10,13 @@ import { Select } from "../ui/fields";
 import { Empty } from "../ui/states";
 import { shorten } from "../ui/text";
 
-const maxTypes = 30; // the layout of more takes long, and nobody can read it
-const maxDetailed = 7; // with more types, only the chosen one shows its relations
+// The limit on types in a diagram. With more, the layout is slow and the result is unreadable.
+const maxTypes = 30;
+// With more types than this, only the selected type shows its relations.
+const maxDetailed = 7;
 const maxRows = 10;
-const [letter, row, head] = [7.3, 19, 30]; // the width of a letter, and heights
+// The width of a letter, the height of a row and the height of a box's heading, in pixels.
+const [letter, row, head] = [7.3, 19, 30];
 
 const targetsOf = (type: ObjectType) => type.relations.flatMap((r) => r.subjectKinds.map((k) => k.type));
 
@@ -28,7 +31,8 @@ export function Diagram({ types }: { types: ObjectType[] }) {
     () => arrange(near.slice(0, maxTypes), (t) => (focus ? t === focus : types.length <= maxDetailed), focus),
     [types, focus],
   );
-  const fitted = `clamp(${0.65 * width}px, min(100cqw, ${(100 * width) / height}cqh), ${1.1 * width}px)`; // as long as it stays legible
+  // Fit the diagram into its pane, but do not shrink it so far that it becomes illegible.
+  const fitted = `clamp(${0.65 * width}px, min(100cqw, ${(100 * width) / height}cqh), ${1.1 * width}px)`;
   const canvas = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => {
     const { x, y } = focus ? nodes[0] : { x: width / 2, y: 0 };
@@ -100,13 +104,13 @@ export function Diagram({ types }: { types: ObjectType[] }) {
 
 const widthOf = (texts: string[]) => Math.max(...texts.map((t) => Math.min(t.length, 28))) * letter;
 
-/** Returns the names of the relations of one type that accept another, as a few lines. */
+/** Returns the names of the relations of from that accept subjects of the type to, as a few lines of text. */
 function linesOf(from: ObjectType, to: ObjectType) {
   const names = from.relations.filter((r) => r.subjectKinds.some((k) => k.type === to.name)).map((r) => shorten(r.name, 28));
   return names.length > 3 ? [...names.slice(0, 2), `${names.length - 2} more`] : names;
 }
 
-/** Places the types. With a focus, only its own arrows appear. */
+/** Computes the layout of the diagram. If focus is given, only the arrows of that type are included. */
 function arrange(types: ObjectType[], isDetailed: (type: ObjectType) => boolean, focus?: ObjectType) {
   type Box = Point & { width: number; height: number };
   const graph = new graphlib.Graph().setGraph({ nodesep: 24, edgesep: 14, ranksep: 36, marginx: 12, marginy: 12 });

@@ -1,4 +1,4 @@
-// CodeMirror in a shadow root. There it uses constructed style sheets, which the content policy allows.
+// A CodeMirror editor in a shadow root. There it uses constructed style sheets, which the Content Security Policy allows.
 
 import { autocompletion, closeBrackets, closeBracketsKeymap } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
@@ -12,13 +12,13 @@ import { useEffect, useEffectEvent, useImperativeHandle, useRef, type Ref } from
 
 const { EditorView } = view;
 
-/** A place in a text. Lines and columns count from 1; column 0 is the whole line. */
+/** A position in a text. Lines and columns count from 1. Column 0 stands for the whole line. */
 export interface Position {
   line: number;
   column: number;
 }
 
-/** What an editor shows at a position. A hint is an assertion that holds. */
+/** A message that an editor shows at a position. The severity "hint" marks an assertion that holds. */
 export type Mark = Position & { severity: "error" | "warning" | "hint"; message: string };
 
 export interface EditorHandle {
@@ -29,9 +29,9 @@ interface Props {
   label: string;
   value: string;
   onChange: (value: string) => void;
-  /** Read once. */
+  /** The language is read only once, when the editor is created. */
   language: Extension;
-  /** They move with the text until there are new ones. */
+  /** The marks move along with edits until they are replaced. */
   marks: Mark[];
   placeholder?: string;
   onFormat?: () => void;
@@ -102,7 +102,7 @@ const highlighting = HighlightStyle.define([
   { tag: tags.comment, color: "var(--muted)", fontStyle: "italic" },
 ]);
 
-// CodeMirror's own marks are data: URLs, which the content policy refuses.
+// CodeMirror's default marks are data: URLs, which the Content Security Policy refuses.
 const mark = (severity: string, colour: string, sign: string) => ({
   [`.cm-lintRange-${severity}`]: {
     backgroundImage: "none",
@@ -147,7 +147,8 @@ const common = [
   highlightSelectionMatches(),
   history(),
   EditorState.tabSize.of(2),
-  indentUnit.compute(["doc"], (state) => (state.sliceDoc(0, 5000).includes("\n\t") ? "\t" : "  ")), // formatted schemas have tabs
+  // Indent with tabs if the text already does, as formatted schemas do.
+  indentUnit.compute(["doc"], (state) => (state.sliceDoc(0, 5000).includes("\n\t") ? "\t" : "  ")),
   indentOnInput(),
   bracketMatching(),
   closeBrackets(),

@@ -10,7 +10,7 @@ const subscribe = (listener: () => void) => (
   () => narrow.removeEventListener("change", listener)
 );
 
-/** The browser keeps the sizes under the name. */
+/** Shows the children as resizable panes. The browser remembers their sizes under the given name. */
 export function Panes({ name, vertical, children }: { name: string; vertical?: boolean; children: ReactNode[] }) {
   const isNarrow = useSyncExternalStore(subscribe, () => narrow.matches);
   const layout = new Stored<Layout>(`panes-${name}`, "localStorage");

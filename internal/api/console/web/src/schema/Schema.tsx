@@ -1,4 +1,4 @@
-// The page Schema: an editor that shows errors, a diagram, and what a new schema would change.
+// The Schema page has an editor that shows errors, a diagram, and a preview of what the edited schema would change.
 
 import { useMutation } from "@tanstack/react-query";
 import { Download, GitCompare, Undo2 } from "lucide-react";
@@ -140,7 +140,7 @@ function Workbench({ stored }: { stored: string }) {
   );
 }
 
-/** Compares a schema with the stored one; for some seconds, also who has access. */
+/** Compares a schema with the stored one. If seconds is positive, the server spends up to that long finding who gains and loses access. */
 const useDiff = (schema: string, seconds: number, enabled = true) =>
   useRead(
     ["diff", schema, seconds],
@@ -152,7 +152,8 @@ const useDiff = (schema: string, seconds: number, enabled = true) =>
     { enabled },
   );
 
-const [short, long] = [2, 30]; // seconds
+// The time limits of a quick and a thorough comparison, in seconds.
+const [short, long] = [2, 30];
 
 function Changes({ schema, isFirst }: { schema: string; isFirst: boolean }) {
   const [seconds, setSeconds] = useState(0);

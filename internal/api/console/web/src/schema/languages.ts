@@ -17,7 +17,7 @@ const declarations: Record<string, string> = {
 interface State {
   depth: number;
   inComment: boolean;
-  /** The keyword of the declaration, the token before, and whether there was a "=". */
+  /** The keyword that began the current declaration, such as "relation". */
   statement: string;
   previous: string;
   inExpression: boolean;
@@ -41,7 +41,8 @@ function schemaToken(stream: StringStream, state: State) {
   if (token === "}") state.depth = Math.max(state.depth - 1, 0);
   if (token === "=") state.inExpression = true;
   if (!isName) return "operator";
-  if (state.statement === "caveat" && state.depth > 0) return /^(in|true|false|null)$/.test(token) ? "keyword" : null; // CEL
+  // The body of a caveat is written in CEL.
+  if (state.statement === "caveat" && state.depth > 0) return /^(in|true|false|null)$/.test(token) ? "keyword" : null;
   if (Object.hasOwn(declarations, previous)) return declarations[previous];
   if (token === "with" || token === "and") return ((state.previous = "with"), "keyword");
   if (Object.hasOwn(declarations, token) && (state.depth === 0 || token === "relation" || token === "permission")) {
@@ -57,11 +58,14 @@ function schemaToken(stream: StringStream, state: State) {
 interface Member {
   name: string;
   keyword: string;
-  /** Of a relation: the types of its subjects. */
+  /** The subject types that a relation accepts. */
   types: string[];
 }
 
-/** Finds the declarations of a schema, also while it is not valid. With bare, names have no backquotes, as in tuples. */
+/**
+ * Finds the declarations in a schema, even if it is not valid. If bare is set, names are returned without backquotes,
+ * as tuples spell them.
+ */
 function outline(text: string, bare = false) {
   const spell = (name: string) => (bare ? name.replaceAll("`", "") : name);
   const code = text.replace(/\/\/.*|\/\*[^]*?\*\//g, (comment) => " ".repeat(comment.length));
@@ -104,7 +108,8 @@ function completeSchema(context: CompletionContext) {
   else if (/\brelation\b.*[:|]\s*$/.test(before)) options = words("type", ...types.map((t) => t.name));
   else if (/^\s*use\s+$/.test(before)) options = words("feature", "expiration", "openfga", "partial", "self", "typechecking");
   else if (!before.trim()) options = words("keyword", ...(before ? ["relation", "permission"] : ["definition", "caveat", "use"]));
-  return { from: word.from, options: options.filter((o) => o.label !== word.text) }; // after a whole word, Enter begins a line
+  // Do not offer a word that is already complete, so that Enter starts a new line.
+  return { from: word.from, options: options.filter((o) => o.label !== word.text) };
 }
 
 export const schemaLanguage = StreamLanguage.define<State>({
@@ -132,7 +137,10 @@ function tupleToken(stream: StringStream) {
   return null;
 }
 
-/** The language of tuples, or of the YAML that has assertions. Completions come from the current texts of a file. */
+/**
+ * Returns the editor language for tuples, or for the YAML of assertions. Completions come from the schema and tuples
+ * that file() returns.
+ */
 export function tupleLanguage(file: () => { schema: string; tuples: string }, isAssertions: boolean) {
   function autocomplete(context: CompletionContext) {
     const line = context.state.sliceDoc(context.state.doc.lineAt(context.pos).from, context.pos);

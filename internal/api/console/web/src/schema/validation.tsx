@@ -1,4 +1,4 @@
-// What the schema page and the playground learn about a text from the server.
+// Validation of texts by the server, shared by the Schema page and the playground.
 
 import { keepPreviousData, useMutation } from "@tanstack/react-query";
 import { WandSparkles } from "lucide-react";
@@ -17,7 +17,7 @@ const describe = (e: SchemaError) => visible((e.word && `"${e.word}": `) + e.mes
 
 const none: Mark[] = [];
 
-/** Validates a schema at each pause in typing. The types are those of its last valid version. */
+/** Validates a schema whenever typing pauses. The types that it returns come from the last valid version. */
 export function useValidation(text: string, setText: (text: string) => void) {
   const schema = useDebounced(text, 250);
   const query = useRead(
@@ -53,7 +53,7 @@ export const FormatButton = ({ onPress }: { onPress: () => void }) => (
   </Button>
 );
 
-/** An entry of a list of errors and warnings. Its button leads to the place. */
+/** Shows one error or warning, with a button that jumps to its position. */
 export function Problem({ mark, place, onPress, children }: { mark: Mark; place: string; onPress: () => void; children?: ReactNode }) {
   return (
     <li className={mark.severity === "error" ? "bad" : "warn"}>

@@ -24,11 +24,11 @@ interface Entry {
   path: string;
   title: string;
   page: ComponentType;
-  /** A key needs one of them. */
+  /** The API key must have at least one of these scopes. */
   scopes: Scope[];
-  /** The page is useless without a schema. */
+  /** Whether the page needs a schema. */
   schema?: boolean;
-  /** Its place in the navigation. */
+  /** The group and icon of the page's entry in the navigation. */
   nav?: [group: string, icon: LucideIcon];
 }
 

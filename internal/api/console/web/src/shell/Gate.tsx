@@ -1,4 +1,4 @@
-// What stands before the pages that use a key of the server: the key itself, its scopes, and the schema.
+// Guards for the pages that use an API key. They check that there is a key, that it has the right scopes, and that a schema exists.
 
 import { Code } from "@connectrpc/connect";
 import { useMutation } from "@tanstack/react-query";
@@ -16,7 +16,7 @@ import { Card, Page } from "../ui/layout";
 import { Alert, Empty, ErrorAlert, Loaded, SignInContext } from "../ui/states";
 import { sentence } from "../ui/text";
 
-/** Shows the page once the server has said who the caller is. A new key leaves the page as it is. */
+/** Shows the page once the server has identified the caller. Entering a new key does not reset the page. */
 export function Gate() {
   const { identity, tenant } = useSession();
   const [isAsking, setAsking] = useState(false);
@@ -83,7 +83,7 @@ export function KeyForm({ rejection, onDone }: { rejection?: unknown; onDone?: (
   );
 }
 
-/** Shows a page, or why it cannot be used. The key needs one of the scopes. */
+/** Shows a page, or explains why it cannot be used. The API key must have at least one of the scopes. */
 export function Requires({ title, scopes, schema, children }: { title: string; scopes: Scope[]; schema?: boolean; children: ReactNode }) {
   const session = useSession();
   if (!scopes.some(session.can)) {

@@ -9,10 +9,11 @@ import { ErrorState } from "../ui/states";
 import { Stored } from "../ui/stored";
 import { Toasts } from "../ui/Toast";
 
-/** The children are the page, and tools are what the bar above it offers. */
+/** Shows the children inside the frame. The tools appear in the bar above them. */
 export function Shell({ navigation, tools, children }: { navigation: ReactNode; tools: ReactNode; children: ReactNode }) {
   const { pathname, key } = useLocation();
-  const [menuAt, setMenuAt] = useState<string>(); // on narrow screens, the menu is open until the next navigation
+  // On narrow screens, the menu stays open until the next navigation.
+  const [menuAt, setMenuAt] = useState<string>();
   const main = useRef<HTMLElement>(null);
   const shown = useRef(pathname);
   useEffect(() => {
@@ -65,7 +66,8 @@ class Boundary extends Component<{ location: string; children: ReactNode }, { lo
   }
 }
 
-const theme = new Stored<"light" | "dark">("theme", "localStorage"); // undefined = that of the system
+// The theme that the user has chosen. If it is undefined, the system's theme applies.
+const theme = new Stored<"light" | "dark">("theme", "localStorage");
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
 
 function ThemeButton() {

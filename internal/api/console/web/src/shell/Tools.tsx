@@ -1,4 +1,4 @@
-// The bar above the pages that use a key of the server: search, tenant and caller.
+// The bar above the pages that use an API key. It has the search field, the choice of tenant and the caller's name.
 
 import { KeyRound, Search as SearchIcon } from "lucide-react";
 import { useState } from "react";
@@ -35,7 +35,8 @@ function Search() {
   const [text, setText] = useState("");
   async function open(name: string) {
     const parts = parseParts(name);
-    const hasType = name.includes(":") && types.some((t) => t.name === parts.type); // an ID may contain colons, too
+    // A colon does not prove that the name begins with a type, because IDs may contain colons too.
+    const hasType = name.includes(":") && types.some((t) => t.name === parts.type);
     const found = hasType ? parts : (await api.tuples.completeId({ tenant, idPrefix: name, limit: 1 })).objects[0];
     if (!found) return toast("No suggestion matches. Enter the whole ID as type:id.");
     document.querySelector("main")!.focus();

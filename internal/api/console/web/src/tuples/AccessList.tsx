@@ -18,7 +18,7 @@ import { count, Name, number, sentence, visible } from "../ui/text";
 import { nameOf, parseParts, type Named } from "./names";
 import { DecisionBadge, Id } from "./parts";
 
-/** A list has either an object or a subject. Its kind is the type of its rows, or type#relation for usersets. */
+/** Describes a list, which is either for an object or for a subject. kind is the type of the rows, or type#relation for usersets. */
 export type Listing = { permission: string; kind: string } & (
   { object: Named; subject?: undefined } | { subject: Named; object?: undefined }
 );
@@ -148,7 +148,7 @@ function RowDecision({ row }: { row: Row }) {
   );
 }
 
-/** Names the groups and objects between a subject and an object. */
+/** Shows the groups and objects through which a subject has access to an object. */
 function Through({ token, ...check }: { subject: Named; permission: string; object: Named; token: string }) {
   const { data, error } = useRead(["through", nameOf(check.subject), check.permission, nameOf(check.object), token], (tenant, options) => {
     const [subject, object] = [parseParts(nameOf(check.subject)), { type: check.object.type, id: check.object.id }];
@@ -199,7 +199,7 @@ function totalOf(listing: Listing, counted: Part["last"], hasWildcard: boolean) 
     .join(", ");
 }
 
-/** Downloads a list. Its names begin with a type, so no spreadsheet takes them for formulas. */
+/** Downloads a list. Every name begins with a type, so a spreadsheet cannot mistake it for a formula. */
 function save(listing: Listing, rows: Row[]) {
   const lines = rows.map((r) =>
     [nameOf(r), r.error ? "error" : Decision[r.decision].toLowerCase(), r.missingContext.join(" ")]

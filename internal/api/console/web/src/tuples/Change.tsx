@@ -43,10 +43,10 @@ export const ChangeCommands = ({ change }: { change: Change }) => (
   </div>
 );
 
-// After these errors, a write may have happened.
+// After an error with one of these codes, the write may still have been applied.
 const uncertain = [Code.Unknown, Code.Unavailable, Code.DeadlineExceeded, Code.Internal];
 
-/** Returns the stored tuple with the key of a tuple, if there is one. */
+/** Returns the stored tuple with the same object, relation and subject as tuple, if there is one. */
 async function readStored(tenant: string, tuple: Tuple, token: string, options: { signal: AbortSignal }) {
   const { type, id, relation } = tuple.subject!;
   const filter = { type: tuple.object!.type, id: tuple.object!.id, relation: tuple.relation, subject: { type, id, relation } };
@@ -54,7 +54,7 @@ async function readStored(tenant: string, tuple: Tuple, token: string, options: 
   return parts.flatMap((p) => p.tuples).filter((t) => keyOf(t) === keyOf(tuple));
 }
 
-/** Shows what a change would do, and makes it on request. In the playground, it changes the file. */
+/** Previews the effect of a change and applies it after confirmation. In the playground, it edits the validation file instead. */
 export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Change; onClose: () => void; onDone?: () => void }) {
   const { tenant, isPlayground } = useSession();
   const updates = [
@@ -67,7 +67,8 @@ export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Ch
     const stored = await Promise.all(added.map((t) => readStored(tenant, t, p.token, options)));
     return { ...p, replaced: stored.flat() };
   });
-  const attempt = useRef<MessageInitShape<typeof WriteRequestSchema>>(undefined); // repeated as long as its outcome is unknown
+  // The request is kept and sent again as long as its outcome is unknown.
+  const attempt = useRef<MessageInitShape<typeof WriteRequestSchema>>(undefined);
   const write = useMutation({
     async mutationFn() {
       if (isPlayground) return changeTuples(change);
@@ -136,7 +137,7 @@ interface Initial {
   subject?: string;
 }
 
-/** The button that adds a tuple, for keys that may. Its form keeps what was typed until the tuple is written. */
+/** A button that adds a tuple, shown if the API key may write. Its form keeps what was typed until the tuple is written. */
 export function AddTuple({ small, object = "", relation = "", subject = "" }: Initial & { small?: boolean }) {
   const { can, types } = useSession();
   const [step, setStep] = useState<"form" | Tuple>();

@@ -7,7 +7,7 @@ import { Name, number, visible } from "../ui/text";
 import { nameOf } from "./names";
 import { decisions, Id } from "./parts";
 
-/** Shows who gains and loses access. Only a complete comparison shows numbers, or says that nothing changes. */
+/** Shows who gains and loses access. It shows totals, or says that nothing changes, only if the comparison is complete. */
 export function Impact({ permissions, complete }: { permissions: PermissionImpact[]; complete: boolean }) {
   const changed = permissions.filter((p) => !p.complete || p.gainedCount || p.lostCount || p.uncertainCount);
   return (

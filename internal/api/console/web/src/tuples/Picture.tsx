@@ -1,4 +1,4 @@
-// A reason as a picture: the subject on the left, the object on the right, an arrow for each tuple.
+// Draws the reason for an answer, with the subject on the left, the object on the right and an arrow for each tuple.
 // It is HTML, so it wraps, runs from top to bottom on narrow screens, and can be read aloud.
 
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
@@ -12,7 +12,7 @@ import { Id, TupleKey } from "./parts";
 
 type Step = Reason_PathTuple;
 
-/** Shows one way in which a subject has access, or would have it. With audit, it says who wrote the tuples. */
+/** Shows one path through which a subject has access, or would have it. If audit is set, it also says who wrote the tuples. */
 export function Picture({ access, target, audit }: { access: Reason_Access; target: Named; audit?: { since?: Timestamp } }) {
   const steps = [...access.grantedBy, ...access.cancelledBy].flatMap((p) => p.tuples);
   const noted = [...new Map(steps.map((s) => [keyOf(s.tuple!), s]))].filter(([, step]) => notesOf(step, audit));
@@ -59,14 +59,14 @@ export function Picture({ access, target, audit }: { access: Reason_Access; targ
 
 const shapeOf = ({ tuple }: Step) => [tuple!.object!.type, tuple!.relation, tuple!.subject!.type, tuple!.subject!.relation].join(" ");
 
-/** Returns the index of the tuple at which a path leaves the subject's groups. Further tuples only pass access on. */
+/** Returns the index of the tuple that grants access. Earlier tuples are group memberships, and later ones only pass the access on. */
 function grantOf(steps: Step[]) {
   let grant = 0;
   for (let i = 1; i < steps.length && steps[i].tuple!.subject!.relation; i++) if (shapeOf(steps[i]) !== shapeOf(steps[i - 1])) grant = i;
   return grant;
 }
 
-/** A long path folds only the middle of repetitions, such as folders in folders. So the granting tuple always stays. */
+/** Shows a path. A long path collapses the middle of repeated steps, such as nested folders, so the granting tuple stays visible. */
 function Path({ steps }: { steps: Step[] }) {
   const [isOpen, setOpen] = useState(steps.length <= 5);
   const repeats = steps.map((s, i) => {
@@ -105,7 +105,7 @@ function Path({ steps }: { steps: Step[] }) {
   );
 }
 
-/** Says on what a tuple depends, and who wrote it. */
+/** Returns notes on a tuple's caveat and expiry, and on who wrote it. */
 function notesOf({ tuple, expired, caveat, written }: Step, audit?: { since?: Timestamp }) {
   const notes = [];
   if (tuple!.expires) notes.push(`${expired ? "expired" : "expires"} ${utc(tuple!.expires)}`);

@@ -25,12 +25,12 @@ interface Props {
   /** The table has the tuples of each filter, one after the other. */
   filters: Filter[];
   pageSize: number;
-  /** The column that has the same value in all rows. */
+  /** A column to leave out, because it has the same value in all rows. */
   omit?: "object" | "subject";
   empty: ReactNode;
 }
 
-/** Pages of stored tuples. Keys that may write can delete them. */
+/** Shows stored tuples, one page at a time. If the API key may write, the user can delete them. */
 export function TupleTable({ filters, pageSize, omit, empty }: Props) {
   const { can } = useSession();
   const [deleting, setDeleting] = useState<Tuple>();

@@ -12,7 +12,7 @@ import { nameOf, parseObject, parseParts, parseSubject, relationsOf, usersetsOf 
 
 const recent = (tenant: string) => new Stored<string[]>(`recent-${tenant}`, "localStorage");
 
-/** Makes empty fields offer these names. */
+/** Adds names to the five recently used ones, which empty fields suggest. */
 export const remember = (tenant: string, ...names: string[]) =>
   recent(tenant).set([...new Set([...names, ...(recent(tenant).get() ?? [])])].slice(0, 5));
 
@@ -63,7 +63,7 @@ export function IdField({ subject, partial, ...props }: IdProps) {
   return <ComboField placeholder="type:id" {...props} {...{ options, empty, validate }} onFocusChange={setFocused} />;
 }
 
-/** A field for one of some names. Once it has one of them, it offers all. */
+/** A field that suggests the options that match its text. If the text equals an option, it suggests all options. */
 export function NameField({ options, ...props }: FieldProps & { options: Option[]; onChoose?: (value: string) => void }) {
   const unique = options.filter((o, i) => options.findIndex((p) => p.value === o.value) === i);
   const text = props.value.trim();
@@ -71,7 +71,10 @@ export function NameField({ options, ...props }: FieldProps & { options: Option[
   return <ComboField {...props} options={matching.slice(0, 100)} />;
 }
 
-/** A field for a permission or a relation of a type; "" = of any type. With stored, it offers only what tuples can have. */
+/**
+ * A field for a permission or relation of a type, or of any type if type is "". If stored is set, it suggests only
+ * relations that can have tuples.
+ */
 export function RelationField({ type, stored, ...props }: FieldProps & { type: string; stored?: boolean }) {
   const options = relationsOf(useSession().types, type)
     .filter((r) => !stored || r.subjects.length)

@@ -1,4 +1,4 @@
-// Objects, subjects and tuples as text, and what a schema says about them.
+// Parsing and formatting of objects, subjects and tuples, and lookups in the schema.
 
 import { timestampDate } from "@bufbuild/protobuf/wkt";
 import type { ObjectType } from "../gen/pemba/v1/schema_service_pb";
@@ -42,10 +42,10 @@ export function tupleText(tuple: Tuple) {
   );
 }
 
-/** Returns the relations and permissions of a type; "" = of all types. */
+/** Returns the relations and permissions of a type, or of all types if type is "". */
 export const relationsOf = (types: ObjectType[], type: string) => types.filter((t) => !type || t.name === type).flatMap((t) => t.relations);
 
-/** Returns what people ask about a type: what is computed, or its relations if nothing is. */
+/** Returns the names of a type's permissions and computed relations. If it has none, it returns all its relations. */
 export function permissionsOf(types: ObjectType[], type: string) {
   const all = relationsOf(types, type);
   const computed = all.filter((r) => r.permission || r.expression);
@@ -60,7 +60,10 @@ export function usualPermissionOf(types: ObjectType[], type: string) {
 
 const kindsOf = (types: ObjectType[]) => relationsOf(types, "").flatMap((r) => r.subjectKinds);
 
-/** Returns the usersets that tuples may have as subjects, as type#relation; "" = of all types. */
+/**
+ * Returns the usersets that tuples may have as subjects, written as type#relation. If type is not "", only usersets of
+ * that type are included.
+ */
 export const usersetsOf = (types: ObjectType[], type = "") => [
   ...new Set(kindsOf(types).flatMap((k) => (k.relation && (!type || k.type === type) ? `${k.type}#${k.relation}` : []))),
 ];
@@ -72,6 +75,9 @@ export const subjectTypesOf = (types: ObjectType[]) =>
     .sort((a, b) => a.relations.length - b.relations.length)
     .map((t) => t.name);
 
-/** Returns a text as a key of a validation file. A number says how far it is indented if its own first line is, too. */
+/**
+ * Formats text as a YAML block scalar under the key name. If the text begins with a space, YAML needs an explicit
+ * indentation indicator.
+ */
 export const yamlBlock = (name: string, text: string) =>
   `${name}: |${/^\n* /.test(text) ? 2 : ""}-\n${text.trimEnd().replace(/(^|\n)(?=[^\n])/g, "$1  ")}\n`;

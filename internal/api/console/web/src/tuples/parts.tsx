@@ -13,7 +13,7 @@ import { Name, shorten, utc, visible } from "../ui/text";
 import { nameOf, type Named } from "./names";
 import { quote } from "./quote";
 
-/** Returns the class that gives a type its colour. The first eight types differ. */
+/** Returns the CSS class that gives a type its colour. The first eight types get different colours. */
 export function colourOf(types: ObjectType[], type: string) {
   const index = types.findIndex((t) => t.name === type);
   return index < 0 ? "neutral" : `type-${index % 8}`;
@@ -75,7 +75,7 @@ export const TupleKey = ({ tuple }: { tuple: Tuple }) => (
   </>
 );
 
-/** Shows a tuple in one line. With a change, it says whether the tuple comes or goes. */
+/** Shows a tuple on one line. If change is given, it marks the tuple as added or deleted. */
 export function TupleLine({ tuple, change }: { tuple: Tuple; change?: "add" | "delete" }) {
   return (
     <div className="tuple">
@@ -99,7 +99,7 @@ export function DecisionBadge({ decision }: { decision: Decision }) {
   return <Badge {...{ tone, icon }}>{word}</Badge>;
 }
 
-/** Shows a command of pemba for this server and tenant. */
+/** Shows a pemba command line for this server and tenant. */
 export function Command({ words }: { words: string[] }) {
   const { tenant } = useSession();
   const isTLS = serverURL.protocol === "https:";

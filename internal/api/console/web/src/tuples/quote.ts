@@ -1,6 +1,6 @@
 /**
- * Quotes a word for a shell. Backslashes stay outside the quotes and escape no quote: fish and PowerShell would end the
- * word elsewhere than sh, and run the rest of an ID.
+ * Quotes a word for sh, fish and PowerShell. Backslashes are kept outside the quotes and never escape a quote. Otherwise
+ * fish and PowerShell would end the word at a different place than sh, and run the rest of an ID as a command.
  */
 export const quote = (word: string) =>
   /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replace(/['\\]/g, (c) => (c === "'" ? `'"'"'` : `'\\\\'`))}'`;

@@ -14,7 +14,7 @@ type Props = Omit<ButtonProps, "children" | "className"> & {
 
 /** A button. One that has only an icon needs an aria-label. */
 export function Button({ variant, small, icon: Icon, children, isPending, ...props }: Props) {
-  // With isPending, React Aria leaves an announcement that refers to the button after its dialog has closed.
+  // Do not pass isPending to React Aria. It would leave a screen reader announcement that refers to the button after its dialog has closed.
   const pending = isPending && ({ "aria-disabled": true, type: "button", onPress: undefined } as const);
   return (
     <AriaButton {...props} {...pending} className={["button", variant, small && "small", !children && "icon"].filter(Boolean).join(" ")}>

@@ -35,7 +35,7 @@ type FormProps = Props & {
   danger?: boolean;
   isDisabled?: boolean;
   onSubmit: () => void;
-  /** What useMutation returns. After an error, the dialog stays open with what was typed. */
+  /** The result of useMutation. After an error, the dialog stays open and keeps what was typed. */
   mutation?: { isPending: boolean; error: unknown };
 };
 

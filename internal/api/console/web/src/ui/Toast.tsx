@@ -3,7 +3,7 @@ import { visible } from "./text";
 
 let show = (_: { text: string }) => {};
 
-/** Says for some seconds that something has been done. */
+/** Shows a confirmation message for a few seconds. */
 export const toast = (text: string) => show({ text });
 
 /** The place where toasts appear. */

@@ -16,11 +16,11 @@ export interface FieldProps {
   isRequired?: boolean;
   isDisabled?: boolean;
   autoFocus?: boolean;
-  /** Returns what is wrong with a value. The form shows it when it is submitted. */
+  /** Returns an error message if the value is invalid. The form shows the message when it is submitted. */
   validate?: (value: string) => string | undefined;
 }
 
-/** An entry of a list. Its label is its value unless it has one. */
+/** An entry in a list of options. The label defaults to the value. */
 export interface Option {
   value: string;
   label?: ReactNode;
@@ -52,7 +52,7 @@ const OptionText = ({ option }: { option: Option }) => (
   </>
 );
 
-/** A text field; with rows, one of several lines. */
+/** A text field. If rows is given, it has several lines. */
 export function TextField({ label, hideLabel, description, placeholder, rows, ...props }: FieldProps & { rows?: number; type?: string }) {
   return (
     <Aria.TextField {...props} className="field">
@@ -63,7 +63,7 @@ export function TextField({ label, hideLabel, description, placeholder, rows, ..
   );
 }
 
-/** A choice of one option. */
+/** A drop-down list from which the user chooses one option. */
 export function Select({ label, hideLabel, description, options, onChange, validate: _, ...props }: FieldProps & { options: Option[] }) {
   return (
     <Aria.Select {...props} onChange={(key) => key !== null && onChange(String(key))} className="field">
@@ -87,9 +87,9 @@ export function Select({ label, hideLabel, description, options, onChange, valid
 }
 
 type ComboProps = FieldProps & {
-  /** Completions of the value; the caller filters them. One that ends with ":" or "#" is only a beginning. */
+  /** The completions to offer, already filtered by the caller. After choosing one that ends with ":" or "#", the user continues typing. */
   options: Option[];
-  /** What the list says without options. */
+  /** The text that the list shows if there are no options. */
   empty?: string;
   onChoose?: (value: string) => void;
   onFocusChange?: (isFocused: boolean) => void;
@@ -116,7 +116,8 @@ export function ComboField({
     inputValue: props.value,
     selectedItem: null,
     stateReducer(state, { type, changes }) {
-      if (type === InputKeyDownEscape) return { ...state, isOpen: false, highlightedIndex: -1 }; // it keeps the text
+      // Escape closes the list but keeps the text.
+      if (type === InputKeyDownEscape) return { ...state, isOpen: false, highlightedIndex: -1 };
       const continues = (type === InputKeyDownEnter || type === ItemClick) && /[:#]$/.test(changes.selectedItem?.value ?? "");
       return continues ? { ...changes, isOpen: true } : changes;
     },
@@ -133,7 +134,8 @@ export function ComboField({
     ...input
   } = list.getInputProps({
     onKeyDown(e) {
-      if (e.key === "Escape" && list.isOpen) e.stopPropagation(); // a dialog stays open
+      // Escape closes only the list, not a surrounding dialog.
+      if (e.key === "Escape" && list.isOpen) e.stopPropagation();
       if (e.key !== "Enter" || options[list.highlightedIndex]) return;
       Object.assign(e.nativeEvent, { preventDownshiftDefault: true });
       list.closeMenu();

@@ -1,6 +1,6 @@
 import { useEffect, useState } from "react";
 
-/** Returns a value once it has not changed for some milliseconds. */
+/** Returns the most recent value that has stayed unchanged for delay milliseconds. */
 export function useDebounced<T>(value: T, delay: number): T {
   const [settled, setSettled] = useState(value);
   useEffect(() => {
@@ -10,7 +10,7 @@ export function useDebounced<T>(value: T, delay: number): T {
   return settled;
 }
 
-/** Returns the state of a form, which starts again when its initial values change, and the properties of a field by its name. */
+/** Returns the values of a form, and a function that returns the props of a named field. The form is reset when initial changes. */
 export function useFields<T extends Record<string, string>>(initial: T) {
   const origin = JSON.stringify(initial);
   const [state, setState] = useState({ origin, values: initial });

@@ -7,10 +7,10 @@ import { Button } from "./Button";
 import { visible } from "./text";
 
 interface PageProps {
-  /** For the browser's tab, and the heading unless there is one. */
+  /** The title of the browser tab. It is also the default heading. */
   title: string;
   heading?: ReactNode;
-  /** Above the heading, such as a breadcrumb. */
+  /** Content to show above the heading, such as a breadcrumb. */
   above?: ReactNode;
   description?: ReactNode;
   actions?: ReactNode;
@@ -82,7 +82,7 @@ export interface Column<T> {
   align?: "end" | "actions";
 }
 
-/** A table. On narrow screens, each row becomes a block. Without rows, it shows empty. */
+/** A table. On narrow screens, each row becomes a block. If there are no rows, it shows props.empty instead. */
 export function Table<T>(props: {
   label: string;
   rows: T[];
@@ -118,7 +118,7 @@ export function Table<T>(props: {
   );
 }
 
-/** Loads the next page of what useInfiniteQuery returns, if there is one. */
+/** Loads the next page of a useInfiniteQuery result, if there is one. */
 export function More({
   query,
   label = "Show more",

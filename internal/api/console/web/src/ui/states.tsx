@@ -27,7 +27,7 @@ export function Loading({ label = "Loading" }: { label?: string }) {
   );
 }
 
-/** Says in one sentence that there is nothing to show. The children name the next step. */
+/** Shows a title that says that there is nothing to show. The children suggest what to do next. */
 export function Empty({ icon: Icon = Inbox, title, children }: { icon?: LucideIcon; title: ReactNode; children?: ReactNode }) {
   return (
     <div className="empty">
@@ -51,7 +51,7 @@ export function Alert({ tone = "info", children }: { tone?: keyof typeof alertIc
   );
 }
 
-/** Opens the sign-in of the surrounding pages. Errors that say "unauthenticated" offer it. */
+/** Provides a function that opens the sign-in form. Errors with the code Unauthenticated offer to call it. */
 export const SignInContext = createContext<(() => void) | undefined>(undefined);
 
 const kinds: Partial<Record<Code, [LucideIcon, string]>> = {
@@ -64,10 +64,11 @@ const kinds: Partial<Record<Code, [LucideIcon, string]>> = {
 
 function kindOf(error: unknown): [LucideIcon, string] | undefined {
   const { code, reason } = failureOf(error);
-  return code === Code.Unavailable && reason ? [Unplug, "The server cannot do this now."] : kinds[code]; // it has answered
+  // If the error has a reason, the server has answered, so it is not down.
+  return code === Code.Unavailable && reason ? [Unplug, "The server cannot do this now."] : kinds[code];
 }
 
-// Another try does not change these errors.
+// Retrying does not help after an error with one of these codes.
 const final = [Code.InvalidArgument, Code.FailedPrecondition, Code.NotFound, Code.PermissionDenied, Code.Unauthenticated];
 
 function NextStep({ code, retry }: { code: Code; retry?: () => void }) {

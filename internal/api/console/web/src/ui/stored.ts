@@ -4,7 +4,8 @@ import { useMemo, useSyncExternalStore } from "react";
 
 const listeners = new Set<() => void>();
 const subscribe = (listener: () => void) => (listeners.add(listener), () => void listeners.delete(listener));
-const texts = new Map<string, string | null>(); // also those that did not fit into the storage
+// The current values as JSON, including those that did not fit into the browser's storage.
+const texts = new Map<string, string | null>();
 
 /** A JSON value in sessionStorage, which belongs to the tab, or in localStorage. */
 export class Stored<T> {
@@ -26,7 +27,8 @@ export class Stored<T> {
   set(value: T | undefined) {
     const text = value === undefined ? null : JSON.stringify(value);
     texts.set(this.name, text);
-    attempt(() => window[this.storage].removeItem("pemba-" + this.name)); // a full storage must not keep an older value
+    // Remove the old value first, so that it does not survive if the storage is too full for the new one.
+    attempt(() => window[this.storage].removeItem("pemba-" + this.name));
     if (text !== null) attempt(() => window[this.storage].setItem("pemba-" + this.name, text));
     listeners.forEach((listener) => listener());
   }
@@ -38,7 +40,7 @@ export class Stored<T> {
   }
 }
 
-// A storage may be full or forbidden, and its text may be of another version.
+// Runs action and ignores exceptions. The storage may be full or disabled, or hold data from another version of the console.
 function attempt<T>(action: () => T): T | undefined {
   try {
     return action();
@@ -47,7 +49,7 @@ function attempt<T>(action: () => T): T | undefined {
   }
 }
 
-/** Like useState, but the tab keeps the value under a name. Setting undefined returns to the initial value. */
+/** Works like useState, but stores the value in this tab under a name. Setting it to undefined restores the initial value. */
 export function useDraft<T>(name: string, initial: T): [T, (value: T | undefined) => void] {
   const draft = new Stored<T>("draft-" + name);
   return [draft.use() ?? initial, (value) => draft.set(value)];

@@ -2,7 +2,10 @@
 
 import { timestampDate, type Timestamp } from "@bufbuild/protobuf/wkt";
 
-/** Replaces characters that are invisible or change the direction of text by their code points: an ID must not look like another one. */
+/**
+ * Replaces invisible characters and those that change the text direction with their code points, so that one ID cannot
+ * pass for another.
+ */
 export const visible = (text: string) =>
   text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]|[^\P{Zs} ]/gu, (c) =>
     c === "\n" || c === "\t" ? c : `<U+${c.codePointAt(0)!.toString(16).toUpperCase().padStart(4, "0")}>`,
@@ -15,7 +18,7 @@ export function shorten(text: string, max = 48) {
   return letters.length <= max ? text : letters.slice(0, max - end - 1).join("") + "…" + letters.slice(-end).join("");
 }
 
-/** Turns a message of the server into a sentence. It changes no ID at its beginning. */
+/** Capitalizes a server message and adds a full stop. A message that begins with an ID is not capitalized. */
 export const sentence = (message: string) =>
   visible(message.replace(/^[a-z](?=[a-z]*,? )/, (c) => c.toUpperCase()).replace(/[^.!?]$/, "$&."));
 
@@ -29,7 +32,7 @@ export function bytes(n: number | bigint) {
   return `${(Number(n) / 1024 ** power).toLocaleString("en", { maximumFractionDigits: 1 })} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
 }
 
-/** Formats a time in UTC, so that it means the same in every ticket. */
+/** Formats a time in UTC, so that it is unambiguous when it is copied into a ticket. */
 export const utc = (time: Timestamp) => timestampDate(time).toISOString().slice(0, 19).replace("T", " ") + " UTC";
 
 /** Shows a time in UTC, and the local time as a tooltip. */
@@ -43,12 +46,12 @@ export function Time({ value, absent = "–" }: { value?: Timestamp; absent?: st
   );
 }
 
-/** Shows a name from elsewhere in a fixed-width font. */
+/** Shows an untrusted name in a fixed-width font. */
 export function Name({ children, max }: { children: string; max?: number }) {
   const text = visible(children);
   const short = shorten(text, max);
   return <code title={short === text ? undefined : text}>{short}</code>;
 }
 
-/** Shows several lines from elsewhere. */
+/** Shows several lines of untrusted text. */
 export const Lines = ({ children }: { children: string }) => <pre tabIndex={0}>{visible(children)}</pre>;
