@@ -131,7 +131,7 @@ integration-node: $(TOOLS)/nodetest/node_modules examples/sharing/node_modules
 
 integration-openfga: $(TOOLS)/fga $(TOOLS)/openfga $(TOOLS)/openfgatest/node_modules
 	FGA_BINARY=$(CURDIR)/$(TOOLS)/fga OPENFGA_BINARY=$(CURDIR)/$(TOOLS)/openfga NODE_MODULES=$(CURDIR)/$(TOOLS)/openfgatest/node_modules PEMBA_SEED=$(SEED) \
-		$(GO) $(EXTERNAL) -run 'CLI|NodePackages|Compare' ./internal/testing/openfgatest
+		$(GO) $(EXTERNAL) -run 'CLI|NodePackages|Compare' ./internal/api/openfga
 
 ZED ?= $(TOOLS)/zed
 
@@ -337,7 +337,7 @@ $(CONSOLE)/web/node_modules examples/sharing/node_modules: %/node_modules: %/pac
 	touch $@
 
 $(TOOLS)/nodetest/node_modules: internal/testing/nodetest/package.json internal/testing/nodetest/package-lock.json
-$(TOOLS)/openfgatest/node_modules: internal/testing/openfgatest/package.json internal/testing/openfgatest/package-lock.json
+$(TOOLS)/openfgatest/node_modules: internal/api/openfga/testdata/node/package.json internal/api/openfga/testdata/node/package-lock.json
 $(TOOLS)/signintest/node_modules: cmd/pemba/testdata/oidcprovider/package.json cmd/pemba/testdata/oidcprovider/package-lock.json
 $(TOOLS)/nodetest/node_modules $(TOOLS)/openfgatest/node_modules $(TOOLS)/signintest/node_modules:
 	mkdir -p $(@D) && cp $^ $(@D)

@@ -22,7 +22,7 @@ updates:
       - /examples/sharing
       - /internal/api/console/web
       - /internal/testing/nodetest
-      - /internal/testing/openfgatest
+      - /internal/api/openfga/testdata/node
     schedule:
       interval: weekly
     groups:

@@ -339,7 +339,7 @@ func TestConformance_Tenants(t *testing.T) {
 		case isRecorded, m.Scopes == authz.ScopeAudit: // the trail is filtered instead
 		case !failed:
 			t.Errorf("%s answers about a foreign tenant: %q", m.Name, theirs)
-		case m.Tenant == "store_id": // internal/testing/openfgatest has stores, and a request for each method
+		case m.Tenant == "store_id": // The tests of internal/api/openfga have stores, and a request for each method
 		case m.Route != "" && !strings.Contains(theirs, "implement"):
 			t.Errorf("%s fails before it looks for the tenant; add a request to examples: %q", m.Name, theirs)
 		}

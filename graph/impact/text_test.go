@@ -33,7 +33,7 @@ policy#edit: incomplete, for example
 no change: policy#share
 `
 	if diff := cmp.Diff(want, r.String()); diff != "" {
-		t.Error(diff)
+		t.Errorf("text (-want +got):\n%s", diff)
 	}
 	if got, want := r.Summary(), "warning: not all effects are known; it gives policy#view; it takes away policy#edit; it may change policy#view"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)

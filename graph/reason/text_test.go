@@ -54,7 +54,7 @@ func TestReason_NamesTheWritersOfItsTuples(t *testing.T) {
 	}
 	for i, line := range want {
 		if len(got) != 13 || !strings.HasPrefix(got[i], line) {
-			t.Errorf("line %d does not begin with %q in:\n%s", i+1, line, r)
+			t.Errorf("got this text, want 12 lines, of which line %d begins with %q:\n%s", i+1, line, r)
 		}
 	}
 }

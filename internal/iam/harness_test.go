@@ -256,7 +256,7 @@ func (s *testIAM) checkQuotaUsage() {
 	}
 	for key, n := range lacks {
 		if n != 0 {
-			s.t.Errorf("%s is too low by %d", key, n)
+			s.t.Errorf("%s: got a counter that is too low by %d, want the number of existing resources", key, n)
 		}
 	}
 }

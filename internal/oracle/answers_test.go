@@ -1,4 +1,4 @@
-package oracle
+package oracle_test
 
 import (
 	"context"
@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -15,42 +17,42 @@ import (
 // checkAt returns the complete answer of the walk.
 func checkAt(t testing.TB, w *world, rev uint64, q graph.Question) (graph.Answer, error) {
 	t.Helper()
-	v, err := w.store.View(tenant, rev)
+	v, err := w.Store.View(oracletest.Tenant, rev)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return w.graph.Check(context.Background(), v, &q)
+	return w.Graph.Check(context.Background(), v, &q)
 }
 
 func TestOracle_AnswerHoldsForItsTime(t *testing.T) {
 	timed := 0
-	worlds(t, 150, func(seed uint64) {
+	oracletest.ForEachSeed(t, 150, func(seed uint64) {
 		w := newWorld(t, seed, random.Everything)
-		for _, a := range w.history(4) {
-			first, err := checkAt(t, w, a.rev, a.question)
+		for _, a := range w.History(4) {
+			first, err := checkAt(t, w, a.Rev, a.Question)
 			if err != nil {
 				continue
 			}
-			now := a.question.Now
+			now := a.Question.Now
 			if now < first.Since || now >= first.Until {
-				t.Fatalf("seed %d: asked at %d, holds from %d until %d", seed, now, first.Since, first.Until)
+				t.Fatalf("seed %d: got an answer that holds from %d until %d, want one that holds at %d", seed, first.Since, first.Until, now)
 			}
-			for _, at := range []int64{first.Since, first.Until - 1, random.Time(w.rand), random.Time(w.rand)} {
+			for _, at := range []int64{first.Since, first.Until - 1, random.Time(w.Rand), random.Time(w.Rand)} {
 				if at < first.Since || at >= first.Until || at == math.MinInt64 || at == math.MaxInt64-1 {
 					continue
 				}
 				timed++
-				a.question.Now = at
-				if got := ask(t, w.graph, w.store, a.rev, a.question); got.Value != a.answer.Value {
-					c := testCase{w.schema, w.tuples[a.rev], a.question}
-					t.Fatalf("seed %d: %v at %d (holds from %d until %d), %v at %d\n%s",
-						seed, a.answer, now, first.Since, first.Until, got, at, c.scenario("?"))
+				a.Question.Now = at
+				if got := oracletest.Ask(t, w.Graph, w.Store, a.Rev, a.Question); got.Value != a.Answer.Value {
+					c := testCase{w.Schema, w.Tuples[a.Rev], a.Question}
+					t.Fatalf("seed %d: got %v at %d, want %v as at %d (it holds from %d until %d)\n%s",
+						seed, got, at, a.Answer, now, first.Since, first.Until, c.scenario("?"))
 				}
 			}
 		}
 	})
-	if timed < minCases(100) {
-		t.Errorf("only %d answers are bounded in time", timed)
+	if timed < oracletest.MinCases(100) {
+		t.Errorf("got %d answers that are bounded in time, want at least %d", timed, oracletest.MinCases(100))
 	}
 }
 
@@ -58,34 +60,34 @@ func TestOracle_AnswerHoldsForItsTime(t *testing.T) {
 // the same with it, and with all parameters no answer is conditional.
 func TestOracle_ContextOnlyDecides(t *testing.T) {
 	decided := 0
-	worlds(t, 150, func(seed uint64) {
+	oracletest.ForEachSeed(t, 150, func(seed uint64) {
 		w := newWorld(t, seed, random.Kinds{Negation: true, Traits: true})
 		full := map[string]any{}
-		for len(full) < parameters(w.schema) {
-			full = random.Context(w.rand, w.schema)
+		for len(full) < parameters(w.Schema) {
+			full = random.Context(w.Rand, w.Schema)
 		}
-		for _, a := range w.history(4) {
-			q := a.question
+		for _, a := range w.History(4) {
+			q := a.Question
 			q.Context = map[string]any{}
 			for name, value := range full {
 				q.Context[name] = value
 			}
-			for name, value := range a.question.Context {
+			for name, value := range a.Question.Context {
 				q.Context[name] = value
 			}
-			got := ask(t, w.graph, w.store, a.rev, q)
-			definite := a.answer.Value == Allowed || a.answer.Value == Denied
-			if got.Value == Conditional || definite && got.Value != a.answer.Value {
-				c := testCase{w.schema, w.tuples[a.rev], q}
-				t.Fatalf("seed %d: %v, with more context %v\n%s", seed, a.answer, got, c.scenario("?"))
+			got := oracletest.Ask(t, w.Graph, w.Store, a.Rev, q)
+			definite := a.Answer.Value == oracle.Allowed || a.Answer.Value == oracle.Denied
+			if got.Value == oracle.Conditional || definite && got.Value != a.Answer.Value {
+				c := testCase{w.Schema, w.Tuples[a.Rev], q}
+				t.Fatalf("seed %d: got %v with more context, want an answer that is consistent with %v\n%s", seed, got, a.Answer, c.scenario("?"))
 			}
-			if a.answer.Value == Conditional {
+			if a.Answer.Value == oracle.Conditional {
 				decided++
 			}
 		}
 	})
-	if decided < minCases(100) {
-		t.Errorf("only %d conditional answers were decided", decided)
+	if decided < oracletest.MinCases(100) {
+		t.Errorf("got %d conditional answers that were decided, want at least %d", decided, oracletest.MinCases(100))
 	}
 }
 
@@ -100,27 +102,27 @@ func parameters(s *schema.Schema) int {
 // TestOracle_LimitsOnlyFail: with lower limits, the answer is the same or an error.
 func TestOracle_LimitsOnlyFail(t *testing.T) {
 	failed := 0
-	worlds(t, 125, func(seed uint64) {
+	oracletest.ForEachSeed(t, 125, func(seed uint64) {
 		kinds := random.Everything
 		kinds.Dense = seed%2 == 0
 		w := newWorld(t, seed, kinds)
-		for _, a := range w.history(3) {
-			q := a.question
-			q.Limits.Depth = 1 + w.rand.IntN(4)
-			if w.rand.IntN(3) == 0 {
-				q.Limits.Reads = 1 + w.rand.IntN(20)
+		for _, a := range w.History(3) {
+			q := a.Question
+			q.Limits.Depth = 1 + w.Rand.IntN(4)
+			if w.Rand.IntN(3) == 0 {
+				q.Limits.Reads = 1 + w.Rand.IntN(20)
 			}
-			got := ask(t, w.graph, w.store, a.rev, q)
-			if got.Value == Failed && a.answer.Value != Failed {
+			got := oracletest.Ask(t, w.Graph, w.Store, a.Rev, q)
+			if got.Value == oracle.Failed && a.Answer.Value != oracle.Failed {
 				failed++
-			} else if got.Value != a.answer.Value {
-				c := testCase{w.schema, w.tuples[a.rev], q}
-				t.Fatalf("seed %d: %v, within %+v %v\n%s", seed, a.answer, q.Limits, got, c.scenario("?"))
+			} else if got.Value != a.Answer.Value {
+				c := testCase{w.Schema, w.Tuples[a.Rev], q}
+				t.Fatalf("seed %d: got %v within %+v, want %v or an error\n%s", seed, got, q.Limits, a.Answer, c.scenario("?"))
 			}
 		}
 	})
-	if failed < minCases(100) {
-		t.Errorf("only %d questions met a limit", failed)
+	if failed < oracletest.MinCases(100) {
+		t.Errorf("got %d questions that met a limit, want at least %d", failed, oracletest.MinCases(100))
 	}
 }
 
@@ -128,34 +130,34 @@ func TestOracle_LimitsOnlyFail(t *testing.T) {
 // as no shape in Depends has changed.
 func TestOracle_ChangedAnswerDependsOnAChangedShape(t *testing.T) {
 	changed := 0
-	worlds(t, 125, func(seed uint64) {
+	oracletest.ForEachSeed(t, 125, func(seed uint64) {
 		w := newWorld(t, seed, random.Everything)
-		as := w.history(3)
+		as := w.History(3)
 		for range 20 {
 			changed += w.compareChange(as)
 		}
 	})
-	if changed < minCases(100) {
-		t.Errorf("only %d answers changed", changed)
+	if changed < oracletest.MinCases(100) {
+		t.Errorf("got %d changed answers, want at least %d", changed, oracletest.MinCases(100))
 	}
 }
 
 // compareChange writes a tuple and returns the number of answers that it has
 // changed.
-func (w *world) compareChange(as []asked) int {
-	changed, before := 0, uint64(len(w.entries))
-	rev := w.write(1)
+func (w *world) compareChange(as []oracletest.Asked) int {
+	changed, before := 0, uint64(len(w.Entries))
+	rev := w.Write(1)
 	touched := w.changedShapes(before, rev)
 	for _, a := range as {
-		old := ask(w.t, w.graph, w.store, before, a.question)
-		now := ask(w.t, w.graph, w.store, rev, a.question)
+		old := oracletest.Ask(w.T, w.Graph, w.Store, before, a.Question)
+		now := oracletest.Ask(w.T, w.Graph, w.Store, rev, a.Question)
 		if old.Value == now.Value {
 			continue
 		}
 		changed++
-		if !w.dependsOn(rev, &a.question, touched) {
-			c := testCase{w.schema, w.tuples[rev], a.question}
-			w.t.Fatalf("seed %d: %v became %v by a change that Depends does not list\n%s", w.seed, old, now, c.scenario("?"))
+		if !w.dependsOn(rev, &a.Question, touched) {
+			c := testCase{w.Schema, w.Tuples[rev], a.Question}
+			w.T.Fatalf("seed %d: got %v after a change that Depends does not list, want %v as before\n%s", w.Seed, now, old, c.scenario("?"))
 		}
 	}
 	return changed
@@ -164,13 +166,13 @@ func (w *world) compareChange(as []asked) int {
 // changedShapes returns the shapes of all differences between two revisions.
 func (w *world) changedShapes(a, b uint64) map[store.ShapeID]bool {
 	count := map[tuple.Tuple]int{}
-	for _, t := range w.tuples[a] {
+	for _, t := range w.Tuples[a] {
 		count[t]++
 	}
-	for _, t := range w.tuples[b] {
+	for _, t := range w.Tuples[b] {
 		count[t]--
 	}
-	y, out := w.store.Symbols(), map[store.ShapeID]bool{}
+	y, out := w.Store.Symbols(), map[store.ShapeID]bool{}
 	for t, n := range count {
 		if n == 0 {
 			continue
@@ -186,15 +188,15 @@ func (w *world) changedShapes(a, b uint64) map[store.ShapeID]bool {
 }
 
 func (w *world) dependsOn(rev uint64, q *graph.Question, shapes map[store.ShapeID]bool) bool {
-	v, err := w.store.View(tenant, rev)
+	v, err := w.Store.View(oracletest.Tenant, rev)
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
-	r, err := w.graph.Resolve(v, q)
+	r, err := w.Graph.Resolve(v, q)
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
-	for _, id := range w.graph.Depends(&r) {
+	for _, id := range w.Graph.Depends(&r) {
 		if shapes[id] {
 			return true
 		}

@@ -1,4 +1,4 @@
-package oracle
+package oracle_test
 
 import (
 	"math/rand/v2"
@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
@@ -16,41 +18,41 @@ type coverage struct{ listed, through int }
 
 // compare verifies the candidates for each permission and each set of its type's tuplesets.
 func (n *coverage) compare(w *world) {
-	rev := uint64(2 + w.rand.IntN(len(w.entries)-1))
-	v, base := viewOf(w.t, w.store, rev), random.Question(w.rand, w.schema)
-	table := w.solve(rev, &base)
-	for _, d := range w.schema.Definitions {
+	rev := uint64(2 + w.Rand.IntN(len(w.Entries)-1))
+	v, base := oracletest.ViewOf(w.T, w.Store, rev), random.Question(w.Rand, w.Schema)
+	table := w.Solve(rev, &base)
+	for _, d := range w.Schema.Definitions {
 		for _, through := range columnSets(d) {
 			for _, rel := range d.Relations {
 				q := base
 				q.Object.Type, q.Permission = d.Name, rel.Name
-				c := testCase{w.schema, w.tuples[rev], q}
+				c := testCase{w.Schema, w.Tuples[rev], q}
 				found := map[graph.Candidate]bool{}
-				_, err := w.graph.ListCandidates(w.t.Context(), v, &graph.ObjectsQuestion{
+				_, err := w.Graph.ListCandidates(w.T.Context(), v, &graph.ObjectsQuestion{
 					Type: d.Name, Permission: rel.Name, Subjects: q.Subjects, Context: q.Context, Contextual: q.Contextual, Now: q.Now,
 				}, through, func(c graph.Candidate) bool {
 					if found[c] || c.Relation != "" && !slices.Contains(through, c.Relation) {
-						w.t.Fatalf("seed %d: %v is listed twice, or is not through %v", w.seed, c, through)
+						w.T.Fatalf("seed %d: got the candidate %v, want each one once and only through %v", w.Seed, c, through)
 					}
 					found[c] = true
 					return true
 				})
 				if err != nil {
-					w.t.Fatalf("seed %d: %v", w.seed, err)
+					w.T.Fatalf("seed %d: %v", w.Seed, err)
 				}
 				for _, o := range c.names(d.Name) {
 					q.Object = o
-					switch value := table[Atom{o, rel.Name}].Value(); {
-					case value == Denied:
+					switch value := table[oracle.Atom{o, rel.Name}].Value(); {
+					case value == oracle.Denied:
 					case found[graph.Candidate{Subject: tuple.Subject{Type: o.Type, ID: o.ID}}]:
 						n.listed++
 					case slices.ContainsFunc(c.tuples, func(t tuple.Tuple) bool {
 						return t.Object == o && found[graph.Candidate{Relation: t.Relation, Subject: t.Subject}]
 					}):
 						n.through++
-					case value != Failed || !c.isUndecided(w.graph, v, q):
+					case value != oracle.Failed || !c.isUndecided(w.Graph, v, q):
 						c.question = q
-						w.t.Fatalf("seed %d, through %v: %s is %v, but matches none of %v\n%s", w.seed, through, o, value, found, c.scenario("?"))
+						w.T.Fatalf("seed %d, through %v: got %v, want a candidate for %s, which is %v\n%s", w.Seed, through, found, o, value, c.scenario("?"))
 					}
 				}
 			}
@@ -89,7 +91,7 @@ func columnSets(d *schema.Definition) [][]string {
 
 func TestOracle_CandidatesCoverWhatIsNotDenied(t *testing.T) {
 	var n coverage
-	worlds(t, 200, func(seed uint64) {
+	oracletest.ForEachSeed(t, 200, func(seed uint64) {
 		var w *world
 		if seed%4 == 0 {
 			w = newWorldOf(t, seed, parse(t, wildcards(rand.New(rand.NewPCG(seed, 1)))))
@@ -99,12 +101,12 @@ func TestOracle_CandidatesCoverWhatIsNotDenied(t *testing.T) {
 			w = newWorld(t, seed, kinds)
 		}
 		for range 3 {
-			w.write(20 + w.rand.IntN(60))
+			w.Write(20 + w.Rand.IntN(60))
 			n.compare(w)
 		}
 	})
 	t.Logf("%+v", n)
-	if n.listed < minCases(1000) || n.through < minCases(200) {
-		t.Error("that is too little to prove anything")
+	if n.listed < oracletest.MinCases(1000) || n.through < oracletest.MinCases(200) {
+		t.Errorf("got the cases %+v, want at least %d and %d", n, oracletest.MinCases(1000), oracletest.MinCases(200))
 	}
 }

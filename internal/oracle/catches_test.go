@@ -1,4 +1,4 @@
-package oracle
+package oracle_test
 
 import (
 	"os"
@@ -17,6 +17,6 @@ func TestOracle_CatchesBug(t *testing.T) {
 	cmd.Env = append(os.Environ(), "PEMBA_FAULT=search-denies", "PEMBA_SIM=3m")
 	out, err := cmd.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "walk_test.go") {
-		t.Errorf("not caught: %v\n%s", err, out)
+		t.Errorf("got the result %v, want a failure in walk_test.go\n%s", err, out)
 	}
 }

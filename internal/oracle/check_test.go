@@ -1,4 +1,4 @@
-package oracle
+package oracle_test
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -32,27 +33,27 @@ func checkers(t *testing.T) map[string]*check.Checker {
 // and memory is reclaimed.
 func TestOracle_CacheChangesNothing(t *testing.T) {
 	caches := checkers(t)
-	worlds(t, 125, func(seed uint64) {
+	oracletest.ForEachSeed(t, 125, func(seed uint64) {
 		w := newWorld(t, seed, random.Everything)
-		as := w.history(3)
+		as := w.History(3)
 		floor := uint64(2)
 		for range 6 {
-			w.rand.Shuffle(len(as), func(i, j int) { as[i], as[j] = as[j], as[i] })
+			w.Rand.Shuffle(len(as), func(i, j int) { as[i], as[j] = as[j], as[i] })
 			for i := 0; i < len(as); i++ {
 				a := as[i]
-				w.compareCaches(caches, max(a.rev, floor), a.question)
-				a.question.Now = random.Time(w.rand)
-				if w.rand.IntN(3) == 0 {
-					a.question.Contextual = nil
+				w.compareCaches(caches, max(a.Rev, floor), a.Question)
+				a.Question.Now = random.Time(w.Rand)
+				if w.Rand.IntN(3) == 0 {
+					a.Question.Contextual = nil
 				}
-				rev := floor + w.rand.Uint64N(uint64(len(w.entries))-floor+1)
-				w.compareCaches(caches, rev, a.question)
+				rev := floor + w.Rand.Uint64N(uint64(len(w.Entries))-floor+1)
+				w.compareCaches(caches, rev, a.Question)
 			}
-			w.write(1 + w.rand.IntN(3))
-			if w.rand.IntN(3) == 0 {
-				floor += w.rand.Uint64N(uint64(len(w.entries)) - floor + 1)
-				w.tuples[uint64(len(w.entries)+1)] = w.tuples[uint64(len(w.entries))]
-				w.apply(store.Command{Kind: store.KindHorizon, Horizon: floor, Time: random.Begin})
+			w.Write(1 + w.Rand.IntN(3))
+			if w.Rand.IntN(3) == 0 {
+				floor += w.Rand.Uint64N(uint64(len(w.Entries)) - floor + 1)
+				w.Tuples[uint64(len(w.Entries)+1)] = w.Tuples[uint64(len(w.Entries))]
+				w.Apply(store.Command{Kind: store.KindHorizon, Horizon: floor, Time: random.Begin})
 			}
 		}
 	})
@@ -60,24 +61,24 @@ func TestOracle_CacheChangesNothing(t *testing.T) {
 		t.Logf("%s: %+v", name, c.Stats())
 	}
 	if s := caches["large"].Stats(); s.Hits < s.Walks/4 {
-		t.Errorf("the large cache is hardly used: %+v", s)
+		t.Errorf("the large cache: got %+v, want at least one hit for every four walks", s)
 	}
 }
 
 // compareCaches compares the answers of every cache, asked twice, with the walk.
 func (w *world) compareCaches(caches map[string]*check.Checker, rev uint64, q graph.Question) {
-	v, err := w.store.View(tenant, rev)
+	v, err := w.Store.View(oracletest.Tenant, rev)
 	if err != nil {
-		w.t.Fatalf("seed %d: %v", w.seed, err)
+		w.T.Fatalf("seed %d: %v", w.Seed, err)
 	}
-	want := newAnswer(w.graph.Check(context.Background(), v, &q))
+	want := oracletest.NewAnswer(w.Graph.Check(context.Background(), v, &q))
 	for name, c := range caches {
 		for _, turn := range []string{"first", "second"} {
-			got := newAnswer(c.Check(context.Background(), w.graph, v, &q))
+			got := oracletest.NewAnswer(c.Check(context.Background(), w.Graph, v, &q))
 			if diff := cmp.Diff(want, got); diff != "" {
-				k := testCase{w.schema, w.tuples[rev], q}
-				w.t.Fatalf("seed %d, revision %d, cache %s, asked for the %s time (-walk +cache):\n%s\n%s",
-					w.seed, rev, name, turn, diff, k.scenario("?"))
+				k := testCase{w.Schema, w.Tuples[rev], q}
+				w.T.Fatalf("seed %d, revision %d, cache %s, asked for the %s time (-want from the walk +got from the cache):\n%s\n%s",
+					w.Seed, rev, name, turn, diff, k.scenario("?"))
 			}
 			c.Wait() // until the first answer is in the cache
 		}

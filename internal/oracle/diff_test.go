@@ -1,20 +1,20 @@
-package oracle
+package oracle_test
 
 import (
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// rank orders values for comparisons: conditional and failed are equal and lie
-// between denied and allowed.
-var rank = [...]int{Denied: 0, Conditional: 1, Failed: 1, Allowed: 2}
+// kind names a relation or permission of a type, or the type itself if relation is empty.
+type kind struct{ typ, relation string }
 
 // claim is what Diff claims about a relation or permission.
 type claim struct{ gain, lose, named bool }
@@ -41,13 +41,13 @@ func claims(changes []schema.Change) map[kind]claim {
 }
 
 // broken describes how two values contradict a claim, or returns "".
-func (s claim) broken(old, new Value) string {
+func (s claim) broken(old, new oracle.Value) string {
 	switch {
 	case !s.named && old != new:
 		return "it is not named"
-	case !s.gain && rank[new] > rank[old]:
+	case !s.gain && oracletest.Rank[new] > oracletest.Rank[old]:
 		return "nobody should gain it"
-	case !s.lose && rank[new] < rank[old]:
+	case !s.lose && oracletest.Rank[new] < oracletest.Rank[old]:
 		return "nobody should lose it"
 	}
 	return ""
@@ -57,13 +57,13 @@ func (s claim) broken(old, new Value) string {
 // tuples that only one of the schemas allows.
 func TestDiff_ClaimsHold(t *testing.T) {
 	count := map[string]int{}
-	worlds(t, 600, func(seed uint64) {
+	oracletest.ForEachSeed(t, 600, func(seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		kinds := random.Everything
 		kinds.Dense = seed%4 == 0
 		kinds.NegativeCycles = seed%2 == 0
 		old := random.Schema(r, kinds)
-		new := mutant(r, old)
+		new := oracletest.Mutant(r, old)
 		if r.IntN(2) == 0 {
 			old, new = new, old
 		}
@@ -73,7 +73,7 @@ func TestDiff_ClaimsHold(t *testing.T) {
 		}
 		all := claims(changes)
 		for range 3 {
-			tuples := distinct(append(random.Tuples(r, old, 20, true), random.Tuples(r, new, 20, true)...))
+			tuples := oracletest.Distinct(append(random.Tuples(r, old, 20, true), random.Tuples(r, new, 20, true)...))
 			for range 3 {
 				q := random.Question(r, old)
 				if !defines(new, &q) {
@@ -92,39 +92,30 @@ func TestDiff_ClaimsHold(t *testing.T) {
 	})
 	t.Log(count)
 	for _, s := range []claim{{gain: true, named: true}, {lose: true, named: true}, {gain: true, lose: true, named: true}} {
-		if key := fmt.Sprintf("%+v differs=true", s); count[key] < minCases(200) {
-			t.Errorf("%d answers with %s", count[key], key)
+		if key := fmt.Sprintf("%+v differs=true", s); count[key] < oracletest.MinCases(200) {
+			t.Errorf("got %d answers with %s, want at least %d", count[key], key, oracletest.MinCases(200))
 		}
 	}
 }
 
 // answersOf solves both worlds and returns their common atoms.
-func answersOf(t *testing.T, old, new *schema.Schema, tuples []tuple.Tuple, q *graph.Question) map[Atom][2]Value {
+func answersOf(t *testing.T, old, new *schema.Schema, tuples []tuple.Tuple, q *graph.Question) map[oracle.Atom][2]oracle.Value {
 	t.Helper()
-	var tables [2]Table
+	var tables [2]oracle.Table
 	for i, s := range []*schema.Schema{old, new} {
-		w, err := NewWorld(s, tuples)
+		w, err := oracle.NewWorld(s, tuples)
 		if err != nil {
 			t.Fatal(err)
 		}
-		tables[i] = Solve(w, q)
+		tables[i] = oracle.Solve(w, q)
 	}
-	out := map[Atom][2]Value{}
+	out := map[oracle.Atom][2]oracle.Value{}
 	for a, b := range tables[0] {
 		if n, both := tables[1][a]; both {
-			out[a] = [2]Value{b.Value(), n.Value()}
+			out[a] = [2]oracle.Value{b.Value(), n.Value()}
 		}
 	}
 	return out
-}
-
-func distinct(tuples []tuple.Tuple) []tuple.Tuple {
-	seen := map[tuple.Key]bool{}
-	return slices.DeleteFunc(tuples, func(t tuple.Tuple) bool {
-		had := seen[t.Key()]
-		seen[t.Key()] = true
-		return had
-	})
 }
 
 // defines reports whether s defines everything that q names.
@@ -142,179 +133,4 @@ func defines(s *schema.Schema, q *graph.Question) bool {
 		}
 	}
 	return names[kind{q.Object.Type, ""}]
-}
-
-// mutant returns a copy of s with a few changes that is still valid.
-func mutant(r *rand.Rand, s *schema.Schema) *schema.Schema {
-	for range 1 + r.IntN(3) {
-		for {
-			next := mutate(r, s)
-			if _, err := schema.Validate(next); err == nil {
-				s = next
-				break
-			}
-		}
-	}
-	return s
-}
-
-func mutate(r *rand.Rand, s *schema.Schema) *schema.Schema {
-	i := r.IntN(len(s.Definitions))
-	d := s.Definitions[i]
-	if len(d.Relations) == 0 {
-		return s
-	}
-	j := r.IntN(len(d.Relations))
-	changed := *d.Relations[j]
-	switch n := r.IntN(100); {
-	case n < 14: // arrows may still lead to it
-		return withRelation(s, i, j, nil)
-	case n < 16:
-		return withDefinition(s, i, nil)
-	case n < 22:
-		return withMember(r, s, i)
-	case n < 30 && len(s.Caveats) > 0:
-		return withCaveat(r, s)
-	case n < 34: // convert between relation and permission
-		if changed.Rewrite == nil {
-			changed.Types, changed.Rewrite = nil, operand(r, d)
-		} else {
-			changed.Types, changed.Rewrite = restrictions(r, s), nil
-		}
-	case changed.Rewrite == nil:
-		changed.Types = mutateTypes(r, s, changed.Types)
-	default:
-		changed.Rewrite = mutateExpr(r, d, changed.Rewrite)
-	}
-	return withRelation(s, i, j, &changed)
-}
-
-// withMember adds a permission and refers to it from another one, sometimes in place
-// of an equal expression.
-func withMember(r *rand.Rand, s *schema.Schema, i int) *schema.Schema {
-	d := *s.Definitions[i]
-	d.Relations = slices.Clone(d.Relations)
-	part := &schema.Relation{Name: "part", Rewrite: operand(r, &d)}
-	j := r.IntN(len(d.Relations))
-	if user := *d.Relations[j]; user.Rewrite != nil {
-		if r.IntN(2) == 0 {
-			part.Rewrite, user.Rewrite = user.Rewrite, &schema.Ref{Name: "part"}
-		} else {
-			user.Rewrite = combined(r, user.Rewrite, &schema.Ref{Name: "part"})
-		}
-		d.Relations[j] = &user
-	}
-	d.Relations = append(d.Relations, part)
-	return withDefinition(s, i, &d)
-}
-
-func withCaveat(r *rand.Rand, s *schema.Schema) *schema.Schema {
-	n := *s
-	n.Caveats = slices.Clone(s.Caveats)
-	k := r.IntN(len(n.Caveats))
-	c := *n.Caveats[k]
-	c.Body = "!(" + c.Body + ")"
-	if r.IntN(2) == 0 {
-		c.Body = c.Body[1:]
-	}
-	n.Caveats[k] = &c
-	n.Order = nil
-	return &n
-}
-
-func restrictions(r *rand.Rand, s *schema.Schema) []schema.TypeRestriction {
-	var out []schema.TypeRestriction
-	for range 1 + r.IntN(2) {
-		d := s.Definitions[r.IntN(len(s.Definitions))]
-		t := schema.TypeRestriction{Type: d.Name}
-		switch n := r.IntN(10); {
-		case n < 4 && len(d.Relations) > 0:
-			t.Relation = d.Relations[r.IntN(len(d.Relations))].Name
-		case n < 5:
-			t.Wildcard = true
-		}
-		if len(s.Caveats) > 0 && r.IntN(5) == 0 {
-			t.Caveat = s.Caveats[r.IntN(len(s.Caveats))].Name
-		}
-		out = append(out, t)
-	}
-	return out
-}
-
-func mutateTypes(r *rand.Rand, s *schema.Schema, types []schema.TypeRestriction) []schema.TypeRestriction {
-	out := slices.Clone(types)
-	if len(out) > 1 && r.IntN(2) == 0 {
-		k := r.IntN(len(out))
-		out = slices.Delete(out, k, k+1)
-	}
-	if len(out) == len(types) || r.IntN(3) == 0 {
-		out = append(out, restrictions(r, s)...)
-	}
-	return out
-}
-
-// operand returns a random reference, arrow, nil or self.
-func operand(r *rand.Rand, d *schema.Definition) schema.Expr {
-	name := d.Relations[r.IntN(len(d.Relations))]
-	switch n := r.IntN(20); {
-	case n == 0:
-		return &schema.Nil{}
-	case n == 1:
-		return &schema.Self{}
-	case n < 8 && name.Rewrite == nil:
-		targets := []string{"view", "edit", "admin", "member", "viewer", "part"}
-		return &schema.Arrow{Tupleset: name.Name, Target: targets[r.IntN(len(targets))], All: r.IntN(3) == 0}
-	}
-	return &schema.Ref{Name: name.Name}
-}
-
-func combined(r *rand.Rand, a, b schema.Expr) schema.Expr {
-	switch r.IntN(4) {
-	case 0:
-		return &schema.Intersection{Children: []schema.Expr{a, b}}
-	case 1:
-		return &schema.Exclusion{Base: a, Minus: b}
-	case 2:
-		return &schema.Union{Children: []schema.Expr{b, a, b}}
-	}
-	return &schema.Union{Children: []schema.Expr{a, b}}
-}
-
-// mutateExpr changes one part of e.
-func mutateExpr(r *rand.Rand, d *schema.Definition, e schema.Expr) schema.Expr {
-	if r.IntN(3) > 0 {
-		switch e := e.(type) {
-		case *schema.Union:
-			return &schema.Union{Children: mutateChild(r, d, e.Children)}
-		case *schema.Intersection:
-			return &schema.Intersection{Children: mutateChild(r, d, e.Children)}
-		case *schema.Exclusion:
-			if r.IntN(2) == 0 {
-				return &schema.Exclusion{Base: e.Base, Minus: mutateExpr(r, d, e.Minus)}
-			}
-			return &schema.Exclusion{Base: mutateExpr(r, d, e.Base), Minus: e.Minus}
-		}
-	}
-	smaller := smallerExprs(e)
-	switch n := r.IntN(10); {
-	case n < 3 && len(smaller) > 0:
-		return smaller[r.IntN(len(smaller))]
-	case n < 4:
-		return operand(r, d)
-	case n < 5:
-		if x, ok := e.(*schema.Exclusion); ok {
-			if y, ok := x.Base.(*schema.Exclusion); ok { // rewrite a - b - c as a - (b + c)
-				return &schema.Exclusion{Base: y.Base, Minus: &schema.Union{Children: []schema.Expr{y.Minus, x.Minus}}}
-			}
-		}
-	}
-	return combined(r, e, operand(r, d))
-}
-
-func mutateChild(r *rand.Rand, d *schema.Definition, children []schema.Expr) []schema.Expr {
-	out := slices.Clone(children)
-	k := r.IntN(len(out))
-	out[k] = mutateExpr(r, d, out[k])
-	r.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
-	return out
 }

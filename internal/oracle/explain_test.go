@@ -1,4 +1,4 @@
-package oracle
+package oracle_test
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -24,39 +26,39 @@ type explained struct {
 }
 
 // explain returns the explanation of an answered question.
-func (w *world) explain(a asked) explained {
-	w.t.Helper()
-	v, err := w.store.View(tenant, a.rev)
+func (w *world) explain(a oracletest.Asked) explained {
+	w.T.Helper()
+	v, err := w.Store.View(oracletest.Tenant, a.Rev)
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
-	x := explained{world: w, rev: a.rev, question: a.question}
-	if x.explanation, err = w.graph.Explain(context.Background(), v, &a.question); x.explanation.Root == nil {
+	x := explained{world: w, rev: a.Rev, question: a.Question}
+	if x.explanation, err = w.Graph.Explain(context.Background(), v, &a.Question); x.explanation.Root == nil {
 		x.fail("%v", err)
 	}
-	got := answer{Value: Failed}
+	got := oracletest.Answer{Value: oracle.Failed}
 	if err == nil {
-		got.Value, got.Missing = [...]Value{Denied, Conditional, Allowed}[x.explanation.Decision], x.explanation.Missing
+		got.Value, got.Missing = [...]oracle.Value{oracle.Denied, oracle.Conditional, oracle.Allowed}[x.explanation.Decision], x.explanation.Missing
 	} else {
 		got.Err = err.Error()
 	}
-	if w.searchMode() == graph.SearchRandomly && strings.HasPrefix(a.answer.Err, "caveat ") && strings.HasPrefix(got.Err, "caveat ") {
-		a.answer.Err = got.Err // of several tuples whose caveats fail, either may be found first
+	if w.SearchMode() == graph.SearchRandomly && strings.HasPrefix(a.Answer.Err, "caveat ") && strings.HasPrefix(got.Err, "caveat ") {
+		a.Answer.Err = got.Err // of several tuples whose caveats fail, either may be found first
 	}
-	if diff := cmp.Diff(a.answer, got); diff != "" || x.explanation.Err != got.Err {
-		x.fail("explained (-check +explain), Err %q:\n%s", x.explanation.Err, diff)
+	if diff := cmp.Diff(a.Answer, got); diff != "" || x.explanation.Err != got.Err {
+		x.fail("explained (-want from Check +got from Explain), Err %q:\n%s", x.explanation.Err, diff)
 	}
 	return x
 }
 
 func (x *explained) fail(format string, args ...any) {
-	x.t.Helper()
-	c := testCase{x.schema, x.tuples[x.rev], x.question}
+	x.T.Helper()
+	c := testCase{x.Schema, x.Tuples[x.rev], x.question}
 	var b strings.Builder
 	if x.explanation != nil {
 		_ = x.explanation.WriteText(&b)
 	}
-	x.t.Fatalf("seed %d, revision %d: %s\n%s\n%s", x.seed, x.rev, fmt.Sprintf(format, args...), c.scenario("?"), b.String())
+	x.T.Fatalf("seed %d, revision %d: %s\n%s\n%s", x.Seed, x.rev, fmt.Sprintf(format, args...), c.scenario("?"), b.String())
 }
 
 // each calls f for all steps.
@@ -72,21 +74,21 @@ func (x *explained) each(f func(s *graph.Step)) {
 }
 
 // values maps outcomes to values.
-var values = map[graph.Outcome]Value{
-	graph.OutcomeDenied: Denied, graph.OutcomeConditional: Conditional,
-	graph.OutcomeFailed: Failed, graph.OutcomeAllowed: Allowed,
-	graph.OutcomeSkipped: Denied, // by the schema, or because the base is denied
+var values = map[graph.Outcome]oracle.Value{
+	graph.OutcomeDenied: oracle.Denied, graph.OutcomeConditional: oracle.Conditional,
+	graph.OutcomeFailed: oracle.Failed, graph.OutcomeAllowed: oracle.Allowed,
+	graph.OutcomeSkipped: oracle.Denied, // by the schema, or because the base is denied
 }
 
 // TestExplain_AgreesWithCheck compares the decision, and the outcome of every
 // relation and permission in the explanation.
 func TestExplain_AgreesWithCheck(t *testing.T) {
 	var kinds [graph.StepCycle + 1]int
-	worlds(t, 500, func(seed uint64) {
+	oracletest.ForEachSeed(t, 500, func(seed uint64) {
 		k := random.Everything
 		k.Dense, k.NegativeCycles = seed%3 == 0, seed%2 == 0
 		w := newWorld(t, seed, k)
-		for _, a := range w.history(4) {
+		for _, a := range w.History(4) {
 			x := w.explain(a)
 			x.each(func(s *graph.Step) {
 				kinds[s.Kind]++
@@ -98,8 +100,8 @@ func TestExplain_AgreesWithCheck(t *testing.T) {
 	})
 	for k := graph.StepRelation; k <= graph.StepCycle; k++ {
 		t.Logf("%v: %d", k, kinds[k])
-		if kinds[k] < minCases(20) {
-			t.Errorf("only %d steps of kind %v", kinds[k], k)
+		if kinds[k] < oracletest.MinCases(20) {
+			t.Errorf("got %d steps of kind %v, want at least %d", kinds[k], k, oracletest.MinCases(20))
 		}
 	}
 }
@@ -109,22 +111,22 @@ func TestExplain_AgreesWithCheck(t *testing.T) {
 func (x *explained) checkAtom(s *graph.Step, names bool) {
 	q := x.question
 	q.Object, q.Permission = s.Object, s.Relation
-	want := ask(x.t, x.graph, x.store, x.rev, q)
+	want := oracletest.Ask(x.T, x.Graph, x.Store, x.rev, q)
 	got := values[s.Outcome]
-	if got != want.Value || names && got == Conditional && !cmp.Equal(s.Missing, want.Missing) {
-		x.fail("%v %s#%s is %v %q, asked alone %v", s.Kind, s.Object, s.Relation, s.Outcome, s.Missing, want)
+	if got != want.Value || names && got == oracle.Conditional && !cmp.Equal(s.Missing, want.Missing) {
+		x.fail("%v %s#%s: got %v %q, want %v as when it is asked alone", s.Kind, s.Object, s.Relation, s.Outcome, s.Missing, want)
 	}
 }
 
 // TestExplain_StepsAddUp: the outcome of a step follows from those of its children.
 func TestExplain_StepsAddUp(t *testing.T) {
-	worlds(t, 400, func(seed uint64) {
+	oracletest.ForEachSeed(t, 400, func(seed uint64) {
 		w := newWorld(t, seed, random.Kinds{Negation: true, Traits: true, Dense: seed%3 == 0})
-		for _, a := range w.history(4) {
+		for _, a := range w.History(4) {
 			x := w.explain(a)
 			x.each(func(s *graph.Step) {
 				if want, ok := sum(s); ok && want != values[s.Outcome] {
-					x.fail("%v %s#%s %s is %v, its parts make %v", s.Kind, s.Object, s.Relation, s.Text, s.Outcome, want)
+					x.fail("%v %s#%s %s: got %v, want %v from its parts", s.Kind, s.Object, s.Relation, s.Text, s.Outcome, want)
 				}
 			})
 		}
@@ -133,8 +135,8 @@ func TestExplain_StepsAddUp(t *testing.T) {
 
 // sum returns the value that results from the children of s, if the explanation
 // shows all of them.
-func sum(s *graph.Step) (Value, bool) {
-	var of []Value
+func sum(s *graph.Step) (oracle.Value, bool) {
+	var of []oracle.Value
 	for _, c := range s.Children {
 		if c.Tuple == nil && c.Relation == "" && c.Text == "" {
 			return 0, false // some tuples are omitted
@@ -145,33 +147,33 @@ func sum(s *graph.Step) (Value, bool) {
 	case graph.StepSkipped, graph.StepCycle, graph.StepMember, graph.StepSelf:
 		return 0, false
 	case graph.StepTuple:
-		own := Allowed
+		own := oracle.Allowed
 		if s.Caveat != nil {
 			own = values[s.Caveat.Outcome]
 		}
 		if s.Expired || s.Note != "" {
-			own = Denied
+			own = oracle.Denied
 		}
 		return min(own, minValue(of)), true
 	case graph.StepIntersection:
 		return minValue(of), true
 	case graph.StepAll:
 		if len(of) == 0 {
-			return Denied, true
+			return oracle.Denied, true
 		}
 		return minValue(of), true
 	case graph.StepExclusion:
-		return min(of[0], not[of[1]]), true
+		return min(of[0], oracle.Not[of[1]]), true
 	}
-	out := Denied
+	out := oracle.Denied
 	for _, v := range of {
 		out = max(out, v)
 	}
 	return out, true
 }
 
-func minValue(of []Value) Value {
-	out := Allowed
+func minValue(of []oracle.Value) oracle.Value {
+	out := oracle.Allowed
 	for _, v := range of {
 		out = min(out, v)
 	}
@@ -181,29 +183,29 @@ func minValue(of []Value) Value {
 // TestExplain_PathIsEnough repeats the question with only the tuples of the reason's paths.
 func TestExplain_PathIsEnough(t *testing.T) {
 	paths, saved, cut := 0, 0, 0
-	worlds(t, 400, func(seed uint64) {
+	oracletest.ForEachSeed(t, 400, func(seed uint64) {
 		w := newWorld(t, seed, random.Kinds{Traits: true, Dense: seed%2 == 0})
-		for _, a := range w.history(4) {
-			if a.answer.Value != Allowed {
+		for _, a := range w.History(4) {
+			if a.Answer.Value != oracle.Allowed {
 				continue
 			}
 			x := w.explain(a)
 			shown := x.path()
-			if r := w.reason(a); r.Access[0].Truncated {
+			if r := w.Reason(a); r.Access[0].Truncated {
 				cut++
 			} else {
-				shown = stored(r.Access[0].Paths)
+				shown = oracletest.StoredTuples(r.Access[0].Paths)
 			}
-			if got := x.askWith(shown); got.Value != Allowed {
-				x.fail("with the tuples of the path it is %v", got)
+			if got := x.askWith(shown); got.Value != oracle.Allowed {
+				x.fail("got %v with only the tuples of the path, want allowed", got)
 			}
 			paths++
-			saved += len(w.tuples[a.rev]) - len(shown)
+			saved += len(w.Tuples[a.Rev]) - len(shown)
 		}
 	})
 	t.Logf("%d paths, %d tuples each not needed", paths, saved/max(1, paths))
-	if paths < minCases(500) || cut > paths/100 {
-		t.Errorf("only %d paths, %d are cut", paths, cut)
+	if paths < oracletest.MinCases(500) || cut > paths/100 {
+		t.Errorf("got %d paths of which %d are cut, want at least %d with at most 1 %% cut", paths, cut, oracletest.MinCases(500))
 	}
 }
 
@@ -213,7 +215,7 @@ func (x *explained) path() []tuple.Tuple {
 	var out []tuple.Tuple
 	x.each(func(s *graph.Step) {
 		if s.Outcome != graph.OutcomeAllowed {
-			x.fail("%v %s#%s on the path is %v", s.Kind, s.Object, s.Relation, s.Outcome)
+			x.fail("%v %s#%s on the path: got %v, want allowed", s.Kind, s.Object, s.Relation, s.Outcome)
 		}
 		if s.Kind == graph.StepTuple && !s.Contextual {
 			out = append(out, *s.Tuple)
@@ -224,7 +226,7 @@ func (x *explained) path() []tuple.Tuple {
 
 // askWith asks the question on a store with only these tuples, and the contextual
 // tuples that the explanation shows.
-func (x *explained) askWith(tuples []tuple.Tuple) answer {
+func (x *explained) askWith(tuples []tuple.Tuple) oracletest.Answer {
 	q := x.question
 	q.Contextual = nil
 	x.each(func(s *graph.Step) {
@@ -233,7 +235,7 @@ func (x *explained) askWith(tuples []tuple.Tuple) answer {
 		}
 	})
 	s := store.New(store.Options{})
-	write := store.Command{Kind: store.KindWrite, Tenant: tenant}
+	write := store.Command{Kind: store.KindWrite, Tenant: oracletest.Tenant}
 	seen := map[tuple.Tuple]bool{} // an arrow and a relation can use the same tuple
 	for _, tp := range tuples {
 		if !seen[tp] {
@@ -241,13 +243,13 @@ func (x *explained) askWith(tuples []tuple.Tuple) answer {
 			seen[tp] = true
 		}
 	}
-	e := store.Entry{Commands: []store.Command{{Kind: store.KindInit, ClusterID: "c", Tenant: tenant}, write}}
+	e := store.Entry{Commands: []store.Command{{Kind: store.KindInit, ClusterID: "c", Tenant: oracletest.Tenant}, write}}
 	for _, o := range s.Apply(1, e.Append(nil)) {
 		if err := o.Err(); err != nil {
 			x.fail("%v", err)
 		}
 	}
-	return ask(x.t, compile(x.t, x.schema, s), s, 1, q)
+	return oracletest.Ask(x.T, compile(x.T, x.Schema, s), s, 1, q)
 }
 
 // TestExplain_LimitsChangeNoOutcome explains with low limits: the answer is that of
@@ -259,18 +261,18 @@ func TestExplain_LimitsChangeNoOutcome(t *testing.T) {
 		k := random.Everything
 		k.Dense = seed%2 == 0
 		w := newWorld(t, seed, k)
-		w.graph.SetSearchMode(graph.SearchAlways) // so that repeated questions have equal costs
-		for _, a := range w.history(3) {
-			a.question.Limits.Depth = 1 + w.rand.IntN(4)
-			if w.rand.IntN(3) == 0 {
-				a.question.Limits.Reads = 1 + w.rand.IntN(300)
+		w.Graph.SetSearchMode(graph.SearchAlways) // so that repeated questions have equal costs
+		for _, a := range w.History(3) {
+			a.Question.Limits.Depth = 1 + w.Rand.IntN(4)
+			if w.Rand.IntN(3) == 0 {
+				a.Question.Limits.Reads = 1 + w.Rand.IntN(300)
 			}
-			a.answer = ask(t, w.graph, w.store, a.rev, a.question)
-			if strings.Contains(a.answer.Err, "the reads limit") {
+			a.Answer = oracletest.Ask(t, w.Graph, w.Store, a.Rev, a.Question)
+			if strings.Contains(a.Answer.Err, "the reads limit") {
 				continue // this error has no explanation
 			}
 			x := w.explain(a)
-			if strings.Contains(a.answer.Err, "limit of") {
+			if strings.Contains(a.Answer.Err, "limit of") {
 				failed++
 			}
 			x.each(func(s *graph.Step) {
@@ -281,8 +283,8 @@ func TestExplain_LimitsChangeNoOutcome(t *testing.T) {
 		}
 	}
 	explain(1798047489893550886) // Check exceeds the depth limit where the explanation does not
-	worlds(t, 300, explain)
-	if failed < minCases(50) || cut < minCases(50) {
-		t.Errorf("only %d questions met a limit, %d steps are omitted", failed, cut)
+	oracletest.ForEachSeed(t, 300, explain)
+	if failed < oracletest.MinCases(50) || cut < oracletest.MinCases(50) {
+		t.Errorf("got %d questions that met a limit and %d omitted steps, want at least %d of each", failed, cut, oracletest.MinCases(50))
 	}
 }

@@ -1,4 +1,4 @@
-package oracle
+package oracle_test
 
 import (
 	"cmp"
@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -49,13 +51,13 @@ func subjectsOf(q graph.Question) lister {
 }
 
 // listedAnswer converts a result to an answer.
-func listedAnswer(l graph.Listed) answer {
-	return newAnswer(graph.Answer{Decision: l.Decision, Missing: l.Missing}, l.Err)
+func listedAnswer(l graph.Listed) oracletest.Answer {
+	return oracletest.NewAnswer(graph.Answer{Decision: l.Decision, Missing: l.Missing}, l.Err)
 }
 
 // all returns a complete list by ID. Duplicates are an error.
-func (l lister) all(g *graph.Graph, v store.View) (map[string]answer, error) {
-	out := map[string]answer{}
+func (l lister) all(g *graph.Graph, v store.View) (map[string]oracletest.Answer, error) {
+	out := map[string]oracletest.Answer{}
 	var last uint64
 	var twice error
 	err := l(g, v, listPart{}, func(r graph.Listed) bool {
@@ -68,21 +70,11 @@ func (l lister) all(g *graph.Graph, v store.View) (map[string]answer, error) {
 	return out, cmp.Or(err, twice)
 }
 
-// viewOf returns a view or fails the test.
-func viewOf(t testing.TB, s *store.Store, rev uint64) store.View {
-	t.Helper()
-	v, err := s.View(tenant, rev)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return v
-}
-
 // names returns the objects of a type that the world or the question names, and one
 // unknown object.
 func (c testCase) names(typ string) []tuple.Object {
-	w := World{Tuples: c.tuples}
-	all := named(&c.question, append(w.visible(&c.question), c.question.Contextual...))
+	w := oracle.World{Tuples: c.tuples}
+	all := oracle.Named(&c.question, append(oracle.Visible(&w, &c.question), c.question.Contextual...))
 	all[tuple.Object{Type: typ, ID: "nobody-has-heard-of"}] = true
 	var out []tuple.Object
 	for o := range all {
@@ -96,14 +88,14 @@ func (c testCase) names(typ string) []tuple.Object {
 
 // wrongObjects describes how the list of objects contradicts the oracle or Check.
 func (c testCase) wrongObjects(g *graph.Graph, v store.View) string {
-	w, err := NewWorld(c.schema, c.tuples)
+	w, err := oracle.NewWorld(c.schema, c.tuples)
 	if err != nil {
 		return ""
 	}
-	return c.contradictsTable(Solve(w, &c.question), g, v)
+	return c.contradictsTable(oracle.Solve(w, &c.question), g, v)
 }
 
-func (c testCase) contradictsTable(table Table, g *graph.Graph, v store.View) string {
+func (c testCase) contradictsTable(table oracle.Table, g *graph.Graph, v store.View) string {
 	q := c.question
 	got, err := objectsOf(q).all(g, v)
 	if err != nil {
@@ -111,11 +103,11 @@ func (c testCase) contradictsTable(table Table, g *graph.Graph, v store.View) st
 	}
 	for _, o := range c.names(q.Object.Type) {
 		q.Object = o
-		want := newAnswer(g.Check(context.Background(), v, &q))
-		if oracle := table[Atom{o, q.Permission}].Value(); oracle != want.Value {
+		want := oracletest.NewAnswer(g.Check(context.Background(), v, &q))
+		if oracle := table[oracle.Atom{o, q.Permission}].Value(); oracle != want.Value {
 			return fmt.Sprintf("Check: oracle %v, walk %v", oracle, want.Value)
 		}
-		if why := differ(want, got[o.ID]); why != "" && !(want.Value == Failed && c.isUndecided(g, v, q)) {
+		if why := differ(want, got[o.ID]); why != "" && !(want.Value == oracle.Failed && c.isUndecided(g, v, q)) {
 			return fmt.Sprintf("%s: %s", why, o)
 		}
 		delete(got, o.ID)
@@ -152,8 +144,8 @@ func (c testCase) isUndecided(g *graph.Graph, v store.View, q graph.Question) bo
 		}
 		s.Definitions = append(s.Definitions, &next)
 	}
-	w, err := NewWorld(&s, c.tuples)
-	return err == nil && Solve(w, &q)[Atom{q.Object, q.Permission}].Value() == Denied
+	w, err := oracle.NewWorld(&s, c.tuples)
+	return err == nil && oracle.Solve(w, &q)[oracle.Atom{q.Object, q.Permission}].Value() == oracle.Denied
 }
 
 // grants returns e without exclusions and with .any() instead of .all().
@@ -179,7 +171,7 @@ func grants(e schema.Expr) schema.Expr {
 
 // differ compares two answers without the text of errors, because several errors may
 // be possible.
-func differ(want, got answer) string {
+func differ(want, got oracletest.Answer) string {
 	if want.Value != got.Value || !slices.Equal(want.Missing, got.Missing) {
 		return fmt.Sprintf("want %v, listed %v", want, got)
 	}
@@ -197,22 +189,22 @@ func (c testCase) wrongSubjects(g *graph.Graph, v store.View) string {
 	}
 	everyone, isCovered := got[tuple.Wildcard]
 	delete(got, tuple.Wildcard)
-	if isCovered && (kind.Relation != "" || everyone.Value == Denied) {
+	if isCovered && (kind.Relation != "" || everyone.Value == oracle.Denied) {
 		return fmt.Sprintf("wildcard with %v", everyone)
 	}
 	for _, o := range c.names(kind.Type) {
 		q.Subjects = []tuple.Subject{{Type: o.Type, ID: o.ID, Relation: kind.Relation}}
-		want := newAnswer(g.Check(context.Background(), v, &q))
+		want := oracletest.NewAnswer(g.Check(context.Background(), v, &q))
 		listed, isListed := got[o.ID]
 		switch {
 		case !isListed:
 			listed = everyone
-		case listed.Value == Denied && !isCovered:
+		case listed.Value == oracle.Denied && !isCovered:
 			return fmt.Sprintf("denied and no wildcard: %s", o)
 		}
 		delete(got, o.ID)
 		why := differ(want, listed)
-		if kind.Relation != "" && want.Value == Failed && c.isUndecided(g, v, q) {
+		if kind.Relation != "" && want.Value == oracle.Failed && c.isUndecided(g, v, q) {
 			continue // usersets have no wildcard to compare with
 		}
 		if why != "" {
@@ -238,13 +230,13 @@ func (wrong wrongList) alone(t testing.TB, c testCase) string {
 	if err != nil {
 		return ""
 	}
-	write := store.Command{Kind: store.KindWrite, Tenant: tenant}
+	write := store.Command{Kind: store.KindWrite, Tenant: oracletest.Tenant}
 	for _, tp := range c.tuples {
 		write.Updates = append(write.Updates, store.Update{Op: store.OpTouch, Tuple: tp})
 	}
-	e := store.Entry{Commands: []store.Command{{Kind: store.KindInit, ClusterID: "c", Tenant: tenant}, write}}
+	e := store.Entry{Commands: []store.Command{{Kind: store.KindInit, ClusterID: "c", Tenant: oracletest.Tenant}, write}}
 	s.Apply(1, e.Append(nil))
-	why := wrong(c, g, viewOf(t, s, 1))
+	why := wrong(c, g, oracletest.ViewOf(t, s, 1))
 	if strings.Contains(why, "not in the schema") || strings.Contains(why, "contextual tuple") {
 		return "" // the reduction removed what the question needs
 	}
@@ -270,34 +262,34 @@ func (wrong wrongList) reduced(t testing.TB, c testCase) string {
 }
 
 // lists counts results by kind of list.
-type lists struct{ objects, subjects [Allowed + 1]int }
+type lists struct{ objects, subjects [oracle.Allowed + 1]int }
 
 // compare compares lists with Check: the objects for each permission, and the
 // subjects of a random type on one object of each type.
 func (n *lists) compare(w *world) {
-	rev := uint64(2 + w.rand.IntN(len(w.entries)-1))
-	v, base := viewOf(w.t, w.store, rev), random.Question(w.rand, w.schema)
-	table := w.solve(rev, &base)
-	for _, d := range w.schema.Definitions {
+	rev := uint64(2 + w.Rand.IntN(len(w.Entries)-1))
+	v, base := oracletest.ViewOf(w.T, w.Store, rev), random.Question(w.Rand, w.Schema)
+	table := w.Solve(rev, &base)
+	for _, d := range w.Schema.Definitions {
 		for _, rel := range d.Relations {
 			q := base
 			q.Object.Type, q.Permission = d.Name, rel.Name
-			c := testCase{w.schema, w.tuples[rev], q}
-			if why := c.contradictsTable(table, w.graph, v); why != "" {
-				w.t.Fatalf("seed %d, revision %d, objects: %s\n%s", w.seed, rev, why, wrongList(testCase.wrongObjects).reduced(w.t, c))
+			c := testCase{w.Schema, w.Tuples[rev], q}
+			if why := c.contradictsTable(table, w.Graph, v); why != "" {
+				w.T.Fatalf("seed %d, revision %d, objects: %s\n%s", w.Seed, rev, why, wrongList(testCase.wrongObjects).reduced(w.T, c))
 			}
-			count(&n.objects, objectsOf(q), w.graph, v)
-			c.question.Object = pick(w.rand, append(random.Objects(d.Name), q.Object))
+			count(&n.objects, objectsOf(q), w.Graph, v)
+			c.question.Object = pick(w.Rand, append(random.Objects(d.Name), q.Object))
 			c.question.Subjects = []tuple.Subject{w.kind()}
-			if why := c.wrongSubjects(w.graph, v); why != "" {
-				w.t.Fatalf("seed %d, revision %d, subjects: %s\n%s", w.seed, rev, why, wrongList(testCase.wrongSubjects).reduced(w.t, c))
+			if why := c.wrongSubjects(w.Graph, v); why != "" {
+				w.T.Fatalf("seed %d, revision %d, subjects: %s\n%s", w.Seed, rev, why, wrongList(testCase.wrongSubjects).reduced(w.T, c))
 			}
-			count(&n.subjects, subjectsOf(c.question), w.graph, v)
+			count(&n.subjects, subjectsOf(c.question), w.Graph, v)
 		}
 	}
 }
 
-func count(n *[Allowed + 1]int, l lister, g *graph.Graph, v store.View) {
+func count(n *[oracle.Allowed + 1]int, l lister, g *graph.Graph, v store.View) {
 	all, _ := l.all(g, v)
 	for _, a := range all {
 		n[a.Value]++
@@ -308,8 +300,8 @@ func pick[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
 
 // kind returns a random type of subject, usually a plain one.
 func (w *world) kind() tuple.Subject {
-	s := random.Subject(w.rand, w.schema)
-	if w.rand.IntN(2) == 0 {
+	s := random.Subject(w.Rand, w.Schema)
+	if w.Rand.IntN(2) == 0 {
 		s = tuple.Subject{Type: "user"}
 	}
 	s.ID = "x"
@@ -318,18 +310,19 @@ func (w *world) kind() tuple.Subject {
 
 func TestOracle_ListsAgreeWithCheck(t *testing.T) {
 	var n lists
-	worlds(t, 400, func(seed uint64) {
+	oracletest.ForEachSeed(t, 400, func(seed uint64) {
 		kinds := random.Everything
 		kinds.Dense = seed%3 == 0
 		w := newWorld(t, seed, kinds)
 		for range 3 {
-			w.write(10 + w.rand.IntN(30))
+			w.Write(10 + w.Rand.IntN(30))
 			n.compare(w)
 		}
 	})
 	t.Logf("denied, conditional, error, allowed: %+v", n)
-	if n.objects[Failed] < minCases(100) || n.objects[Conditional] < minCases(200) || n.subjects[Failed] < minCases(100) || n.subjects[Conditional] < minCases(200) {
-		t.Error("that is too little to prove anything")
+	failed, conditional := min(n.objects[oracle.Failed], n.subjects[oracle.Failed]), min(n.objects[oracle.Conditional], n.subjects[oracle.Conditional])
+	if failed < oracletest.MinCases(100) || conditional < oracletest.MinCases(200) {
+		t.Errorf("got %d failed and %d conditional results, want at least %d and %d", failed, conditional, oracletest.MinCases(100), oracletest.MinCases(200))
 	}
 }
 
@@ -364,41 +357,41 @@ definition doc {
 
 func TestOracle_ListsAgreeWithWildcards(t *testing.T) {
 	var n lists
-	worlds(t, 400, func(seed uint64) {
+	oracletest.ForEachSeed(t, 400, func(seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		w := newWorldOf(t, seed, parse(t, wildcards(r)))
 		for range 2 {
-			w.write(80 + w.rand.IntN(200))
+			w.Write(80 + w.Rand.IntN(200))
 			w.writeWildcards()
 			n.compare(w)
 		}
 	})
 	t.Logf("denied, conditional, error, allowed: %+v", n)
-	if n.subjects[Denied] < minCases(50) {
-		t.Errorf("only %d exceptions from wildcards", n.subjects[Denied])
+	if n.subjects[oracle.Denied] < oracletest.MinCases(50) {
+		t.Errorf("got %d exceptions from wildcards, want at least %d", n.subjects[oracle.Denied], oracletest.MinCases(50))
 	}
 }
 
 // writeWildcards adds about one wildcard per document.
 func (w *world) writeWildcards() {
-	now := uint64(len(w.entries))
-	c := store.Command{Kind: store.KindWrite, Tenant: tenant, Time: random.Begin}
+	now := uint64(len(w.Entries))
+	c := store.Command{Kind: store.KindWrite, Tenant: oracletest.Tenant, Time: random.Begin}
 	for _, o := range random.Objects("doc") {
 		for _, relation := range []string{"a", "b", "c"} {
-			if w.rand.IntN(3) == 0 {
+			if w.Rand.IntN(3) == 0 {
 				c.Updates = append(c.Updates, store.Update{Op: store.OpTouch, Tuple: tuple.Tuple{
 					Object: o, Relation: relation, Subject: tuple.Subject{Type: "user", ID: tuple.Wildcard}}})
 			}
 		}
 	}
 	live := map[tuple.Key]tuple.Tuple{}
-	for _, t := range w.tuples[now] {
+	for _, t := range w.Tuples[now] {
 		live[t.Key()] = t
 	}
 	for _, u := range c.Updates {
 		live[u.Tuple.Key()] = u.Tuple
 	}
-	w.tuples[w.apply(c)] = slices.SortedFunc(maps.Values(live), func(a, b tuple.Tuple) int {
+	w.Tuples[w.Apply(c)] = slices.SortedFunc(maps.Values(live), func(a, b tuple.Tuple) int {
 		return cmp.Compare(a.Key().String(), b.Key().String())
 	})
 }
@@ -406,9 +399,9 @@ func (w *world) writeWildcards() {
 // newWorldOf is like newWorld, with a given schema.
 func newWorldOf(t testing.TB, seed uint64, s *schema.Schema) *world {
 	w := newWorld(t, seed, random.Kinds{})
-	w.schema, w.graph = s, compile(t, s, w.store)
+	w.Schema, w.Graph = s, compile(t, s, w.Store)
 	var err error
-	if w.caveats, err = NewWorld(s, nil); err != nil {
+	if w.Caveats, err = oracle.NewWorld(s, nil); err != nil {
 		t.Fatal(err)
 	}
 	return w

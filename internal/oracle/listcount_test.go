@@ -1,4 +1,4 @@
-package oracle
+package oracle_test
 
 import (
 	"math/rand/v2"
@@ -7,6 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -14,7 +16,7 @@ import (
 
 // countResult is a result of a list without its ID.
 type countResult struct {
-	Value    Value
+	Value    oracle.Value
 	Missing  []string
 	Position uint64
 }
@@ -24,7 +26,7 @@ func (l lister) results(t testing.TB, g *graph.Graph, v store.View, part listPar
 	t.Helper()
 	if err := l(g, v, part, func(r graph.Listed) bool {
 		if part.noIDs && r.ID != "" {
-			t.Errorf("%q has an id", r.ID)
+			t.Errorf("got the ID %q in a count, want none", r.ID)
 		}
 		all = append(all, countResult{listedAnswer(r).Value, r.Missing, r.Position})
 		return len(all) < limit
@@ -37,37 +39,37 @@ func (l lister) results(t testing.TB, g *graph.Graph, v store.View, part listPar
 // TestOracle_CountsAgreeWithLists: counting any part of a list gives the same
 // results as listing it.
 func TestOracle_CountsAgreeWithLists(t *testing.T) {
-	var counted [Allowed + 1]int
-	worlds(t, 100, func(seed uint64) {
+	var counted [oracle.Allowed + 1]int
+	oracletest.ForEachSeed(t, 100, func(seed uint64) {
 		var w *world
 		if seed%2 == 0 {
 			w = newWorldOf(t, seed, parse(t, wildcards(rand.New(rand.NewPCG(seed, 1)))))
 		} else {
 			w = newWorld(t, seed, random.Everything)
 		}
-		w.write(80 + w.rand.IntN(300))
+		w.Write(80 + w.Rand.IntN(300))
 		if seed%2 == 0 {
 			w.writeWildcards()
 		}
-		v := viewOf(t, w.store, uint64(len(w.entries)))
+		v := oracletest.ViewOf(t, w.Store, uint64(len(w.Entries)))
 		for range 80 {
-			q := random.Question(w.rand, w.schema)
-			d := pick(w.rand, w.schema.Definitions)
+			q := random.Question(w.Rand, w.Schema)
+			d := pick(w.Rand, w.Schema.Definitions)
 			if len(d.Relations) == 0 {
 				continue
 			}
-			q.Object, q.Permission = pick(w.rand, random.Objects(d.Name)), pick(w.rand, d.Relations).Name
+			q.Object, q.Permission = pick(w.Rand, random.Objects(d.Name)), pick(w.Rand, d.Relations).Name
 			list := objectsOf(q)
-			if w.rand.IntN(2) == 0 {
+			if w.Rand.IntN(2) == 0 {
 				q.Subjects = []tuple.Subject{w.kind()}
 				list = subjectsOf(q)
 			}
-			part := listPart{prefix: pick(w.rand, []string{"", "", "", "a", "b"}), skip: uint64(max(0, w.rand.IntN(8)-5))}
-			limit := pick(w.rand, []int{2, 1 << 20, 1 << 20, 1 << 20})
-			want := list.results(t, w.graph, v, part, limit)
+			part := listPart{prefix: pick(w.Rand, []string{"", "", "", "a", "b"}), skip: uint64(max(0, w.Rand.IntN(8)-5))}
+			limit := pick(w.Rand, []int{2, 1 << 20, 1 << 20, 1 << 20})
+			want := list.results(t, w.Graph, v, part, limit)
 			part.noIDs = true
-			if diff := cmp.Diff(want, list.results(t, w.graph, v, part, limit)); diff != "" {
-				t.Fatalf("seed %d, %+v, part %+v (-list +count):\n%s", seed, q, part, diff)
+			if diff := cmp.Diff(want, list.results(t, w.Graph, v, part, limit)); diff != "" {
+				t.Fatalf("seed %d, %+v, part %+v (-want from the list +got from the count):\n%s", seed, q, part, diff)
 			}
 			for _, r := range want {
 				counted[r.Value]++
@@ -76,8 +78,8 @@ func TestOracle_CountsAgreeWithLists(t *testing.T) {
 	})
 	t.Logf("denied, conditional, error, allowed: %v", counted)
 	for _, n := range counted {
-		if n < minCases(5) {
-			t.Error("that is too little to prove anything")
+		if n < oracletest.MinCases(5) {
+			t.Errorf("got %d cases of one kind, want at least %d", n, oracletest.MinCases(5))
 		}
 	}
 }

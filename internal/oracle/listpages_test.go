@@ -1,4 +1,4 @@
-package oracle
+package oracle_test
 
 import (
 	"bytes"
@@ -11,6 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -19,7 +21,7 @@ import (
 // page is a part of a list.
 type page struct {
 	ids     []string
-	answers []answer
+	answers []oracletest.Answer
 	last    uint64
 	more    bool
 }
@@ -46,25 +48,25 @@ func (l lister) page(t testing.TB, g *graph.Graph, v store.View, prefix string, 
 func (w *world) equivalentViews(rev uint64) []func() (*graph.Graph, store.View) {
 	other := store.New(store.Options{})
 	var file bytes.Buffer
-	if _, err := w.store.Capture().WriteTo(&file); err != nil {
-		w.t.Fatal(err)
+	if _, err := w.Store.Capture().WriteTo(&file); err != nil {
+		w.T.Fatal(err)
 	}
 	if err := other.Restore(&file); err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
-	restored, before := compile(w.t, w.schema, other), viewOf(w.t, w.store, rev)
-	w.tuples[uint64(len(w.entries)+1)] = w.tuples[uint64(len(w.entries))]
-	w.apply(store.Command{Kind: store.KindHorizon, Horizon: rev, Time: random.Begin})
+	restored, before := compile(w.T, w.Schema, other), oracletest.ViewOf(w.T, w.Store, rev)
+	w.Tuples[uint64(len(w.Entries)+1)] = w.Tuples[uint64(len(w.Entries))]
+	w.Apply(store.Command{Kind: store.KindHorizon, Horizon: rev, Time: random.Begin})
 	return []func() (*graph.Graph, store.View){
-		func() (*graph.Graph, store.View) { return w.graph, before },
-		func() (*graph.Graph, store.View) { return w.graph, viewOf(w.t, w.store, rev) },
-		func() (*graph.Graph, store.View) { return restored, viewOf(w.t, other, rev) },
+		func() (*graph.Graph, store.View) { return w.Graph, before },
+		func() (*graph.Graph, store.View) { return w.Graph, oracletest.ViewOf(w.T, w.Store, rev) },
+		func() (*graph.Graph, store.View) { return restored, oracletest.ViewOf(w.T, other, rev) },
 	}
 }
 
 func TestOracle_PagesOfAListMakeTheList(t *testing.T) {
 	paged, moved := 0, 0
-	worlds(t, 150, func(seed uint64) {
+	oracletest.ForEachSeed(t, 150, func(seed uint64) {
 		var w *world
 		if seed%2 == 0 {
 			w = newWorldOf(t, seed, parse(t, wildcards(rand.New(rand.NewPCG(seed, 1)))))
@@ -72,22 +74,22 @@ func TestOracle_PagesOfAListMakeTheList(t *testing.T) {
 			w = newWorld(t, seed, random.Everything)
 		}
 		for range 8 {
-			w.write(50 + w.rand.IntN(100))
+			w.Write(50 + w.Rand.IntN(100))
 		}
-		rev := uint64(len(w.entries) - w.rand.IntN(2))
+		rev := uint64(len(w.Entries) - w.Rand.IntN(2))
 		views := w.equivalentViews(rev)
 		_, was := views[0]()
 		if _, is := views[1](); is.Generation() != was.Generation() {
 			moved++
 		}
 		for range 20 {
-			q := random.Question(w.rand, w.schema)
-			d := pick(w.rand, w.schema.Definitions)
+			q := random.Question(w.Rand, w.Schema)
+			d := pick(w.Rand, w.Schema.Definitions)
 			if len(d.Relations) == 0 {
 				continue
 			}
-			q.Object, q.Permission = pick(w.rand, random.Objects(d.Name)), pick(w.rand, d.Relations).Name
-			if w.rand.IntN(2) == 0 {
+			q.Object, q.Permission = pick(w.Rand, random.Objects(d.Name)), pick(w.Rand, d.Relations).Name
+			if w.Rand.IntN(2) == 0 {
 				paged += w.comparePages(views, objectsOf(q))
 			} else {
 				q.Subjects = []tuple.Subject{w.kind()}
@@ -95,8 +97,8 @@ func TestOracle_PagesOfAListMakeTheList(t *testing.T) {
 			}
 		}
 	})
-	if paged < minCases(500) || moved < minCases(25) {
-		t.Errorf("only %d lists came in pages, %d stores were collected", paged, moved)
+	if paged < oracletest.MinCases(500) || moved < oracletest.MinCases(25) {
+		t.Errorf("got %d lists in pages and %d collected stores, want at least %d and %d", paged, moved, oracletest.MinCases(500), oracletest.MinCases(25))
 	}
 }
 
@@ -104,23 +106,23 @@ func TestOracle_PagesOfAListMakeTheList(t *testing.T) {
 // with the part that has a prefix. It returns 1 if there were several pages.
 func (w *world) comparePages(views []func() (*graph.Graph, store.View), l lister) int {
 	g, v := views[0]()
-	whole := l.page(w.t, g, v, "", 0, 1<<20)
+	whole := l.page(w.T, g, v, "", 0, 1<<20)
 	var got page
 	pages := 0
 	for more := true; more; pages++ {
-		g, v := pick(w.rand, views)()
-		p := l.page(w.t, g, v, "", got.last, 1+w.rand.IntN(3))
+		g, v := pick(w.Rand, views)()
+		p := l.page(w.T, g, v, "", got.last, 1+w.Rand.IntN(3))
 		got.ids, got.answers, got.last, more = append(got.ids, p.ids...), append(got.answers, p.answers...), p.last, p.more
 	}
-	prefix := pick(w.rand, []string{"a", "b", "[", "*", "no", "b:1"})
+	prefix := pick(w.Rand, []string{"a", "b", "[", "*", "no", "b:1"})
 	var part page
 	for i, id := range whole.ids {
 		if strings.HasPrefix(id, prefix) || id == tuple.Wildcard {
 			part.ids, part.answers = append(part.ids, id), append(part.answers, whole.answers[i])
 		}
 	}
-	g, v = pick(w.rand, views)()
-	filtered := l.page(w.t, g, v, prefix, 0, 1<<20)
+	g, v = pick(w.Rand, views)()
+	filtered := l.page(w.T, g, v, prefix, 0, 1<<20)
 	for what, pair := range map[string][2]page{"pages": {whole, got}, "prefix " + prefix: {part, filtered}} {
 		for i := range pair {
 			for j := range pair[i].answers {
@@ -128,10 +130,10 @@ func (w *world) comparePages(views []func() (*graph.Graph, store.View), l lister
 			}
 		}
 		if diff := cmp.Diff(pair[0].ids, pair[1].ids); diff != "" {
-			w.t.Fatalf("seed %d: %s (-whole +got):\n%s", w.seed, what, diff)
+			w.T.Fatalf("seed %d: %s (-want +got):\n%s", w.Seed, what, diff)
 		}
 		if diff := cmp.Diff(pair[0].answers, pair[1].answers); diff != "" {
-			w.t.Fatalf("seed %d: %s (-whole +got):\n%s", w.seed, what, diff)
+			w.T.Fatalf("seed %d: %s (-want +got):\n%s", w.Seed, what, diff)
 		}
 	}
 	return min(1, pages-1)
@@ -141,32 +143,32 @@ func (w *world) comparePages(views []func() (*graph.Graph, store.View), l lister
 // error, and everything that Check allows is listed.
 func TestOracle_ListsWithinLimits(t *testing.T) {
 	failed, slack := 0, 0
-	worlds(t, 400, func(seed uint64) {
+	oracletest.ForEachSeed(t, 400, func(seed uint64) {
 		kinds := random.Everything
 		kinds.Dense = seed%2 == 0
 		w := newWorld(t, seed, kinds)
-		w.graph.SetSearchMode(graph.SearchAlways) // so that repeated questions have equal costs
-		rev := w.write(20 + w.rand.IntN(40))
-		v := viewOf(t, w.store, rev)
+		w.Graph.SetSearchMode(graph.SearchAlways) // so that repeated questions have equal costs
+		rev := w.Write(20 + w.Rand.IntN(40))
+		v := oracletest.ViewOf(t, w.Store, rev)
 		for range 20 {
-			q := random.Question(w.rand, w.schema)
-			d := pick(w.rand, w.schema.Definitions)
+			q := random.Question(w.Rand, w.Schema)
+			d := pick(w.Rand, w.Schema.Definitions)
 			if len(d.Relations) == 0 {
 				continue
 			}
-			q.Object, q.Permission = pick(w.rand, random.Objects(d.Name)), pick(w.rand, d.Relations).Name
-			isObjects := w.rand.IntN(2) == 0
+			q.Object, q.Permission = pick(w.Rand, random.Objects(d.Name)), pick(w.Rand, d.Relations).Name
+			isObjects := w.Rand.IntN(2) == 0
 			list := objectsOf
 			if !isObjects {
 				list, q.Subjects = subjectsOf, []tuple.Subject{w.kind()}
 			}
-			free, _ := list(q).all(w.graph, v)
-			q.Limits.Depth = 1 + w.rand.IntN(3)
-			bounded, err := list(q).all(w.graph, v)
+			free, _ := list(q).all(w.Graph, v)
+			q.Limits.Depth = 1 + w.Rand.IntN(3)
+			bounded, err := list(q).all(w.Graph, v)
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
-			c := testCase{w.schema, w.tuples[rev], q}
+			c := testCase{w.Schema, w.Tuples[rev], q}
 			for _, o := range c.names(map[bool]string{true: q.Object.Type, false: q.Subjects[0].Type}[isObjects]) {
 				one := q
 				if isObjects {
@@ -174,28 +176,28 @@ func TestOracle_ListsWithinLimits(t *testing.T) {
 				} else {
 					one.Subjects = []tuple.Subject{{Type: o.Type, ID: o.ID, Relation: q.Subjects[0].Relation}}
 				}
-				want := newAnswer(w.graph.Check(context.Background(), v, &one))
+				want := oracletest.NewAnswer(w.Graph.Check(context.Background(), v, &one))
 				all, part := orWildcard(free, o.ID), orWildcard(bounded, o.ID)
 				switch {
-				case part.Value == Failed && all.Value != Failed:
+				case part.Value == oracle.Failed && all.Value != oracle.Failed:
 					failed++
 				case part.Value != all.Value:
-					t.Fatalf("seed %d: %s is %v, within %+v %v\n%s", seed, o, all, q.Limits, part, c.scenario("?"))
+					t.Fatalf("seed %d: %s: got %v within %+v, want %v\n%s", seed, o, part, q.Limits, all, c.scenario("?"))
 				}
-				if want.Value != part.Value && !(want.Value == Failed && part.Value == Denied) {
+				if want.Value != part.Value && !(want.Value == oracle.Failed && part.Value == oracle.Denied) {
 					slack++
 				}
 			}
 		}
 	})
 	t.Logf("%d failed, %d differ from Check", failed, slack)
-	if failed < minCases(100) || slack > failed/20 {
-		t.Errorf("%d failed, %d differ from Check", failed, slack)
+	if failed < oracletest.MinCases(100) || slack > failed/20 {
+		t.Errorf("got %d failures of which %d differ from Check, want at least %d of which at most 5 %% differ", failed, slack, oracletest.MinCases(100))
 	}
 }
 
 // orWildcard returns the answer for an ID, or that of "*".
-func orWildcard(list map[string]answer, id string) answer {
+func orWildcard(list map[string]oracletest.Answer, id string) oracletest.Answer {
 	if a, ok := list[id]; ok {
 		return a
 	}
@@ -206,24 +208,24 @@ func orWildcard(list map[string]answer, id string) answer {
 // complete or a correct prefix followed by an error.
 func TestOracle_ListReadsLimitIsAnError(t *testing.T) {
 	failed := 0
-	worlds(t, 200, func(seed uint64) {
+	oracletest.ForEachSeed(t, 200, func(seed uint64) {
 		w := newWorld(t, seed, random.Everything)
-		rev := w.write(20 + w.rand.IntN(40))
-		v := viewOf(t, w.store, rev)
-		for _, d := range w.schema.Definitions {
+		rev := w.Write(20 + w.Rand.IntN(40))
+		v := oracletest.ViewOf(t, w.Store, rev)
+		for _, d := range w.Schema.Definitions {
 			for _, rel := range d.Relations {
-				q := random.Question(w.rand, w.schema)
-				q.Object, q.Permission = pick(w.rand, random.Objects(d.Name)), rel.Name
+				q := random.Question(w.Rand, w.Schema)
+				q.Object, q.Permission = pick(w.Rand, random.Objects(d.Name)), rel.Name
 				list := objectsOf
-				if w.rand.IntN(2) == 0 {
+				if w.Rand.IntN(2) == 0 {
 					list, q.Subjects = subjectsOf, []tuple.Subject{w.kind()}
 				}
-				free, err := list(q).all(w.graph, v)
+				free, err := list(q).all(w.Graph, v)
 				if err != nil {
 					t.Fatal(err)
 				}
-				q.Limits.List = 1 + w.rand.IntN(20)
-				part, err := list(q).all(w.graph, v)
+				q.Limits.List = 1 + w.Rand.IntN(20)
+				part, err := list(q).all(w.Graph, v)
 				var limit *graph.LimitError
 				switch {
 				case errors.As(err, &limit):
@@ -231,17 +233,17 @@ func TestOracle_ListReadsLimitIsAnError(t *testing.T) {
 				case err != nil:
 					t.Fatal(err)
 				case len(part) != len(free):
-					t.Fatalf("seed %d: %d of %d without an error", seed, len(part), len(free))
+					t.Fatalf("seed %d: got %d results without an error, want %d", seed, len(part), len(free))
 				}
 				for id, a := range part {
 					if free[id].Value != a.Value {
-						t.Fatalf("seed %d: %s is %v, within the limit %v", seed, id, free[id], a)
+						t.Fatalf("seed %d: %s: got %v within the limit, want %v", seed, id, a, free[id])
 					}
 				}
 			}
 		}
 	})
-	if failed < minCases(100) {
-		t.Errorf("only %d lists met the limit", failed)
+	if failed < oracletest.MinCases(100) {
+		t.Errorf("got %d lists that met the limit, want at least %d", failed, oracletest.MinCases(100))
 	}
 }

@@ -6,20 +6,22 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 // small returns a world that can be evaluated by hand.
 func small(t *testing.T, tuples ...string) *World {
 	t.Helper()
-	w, err := NewWorld(parse(t, `
+	w, err := NewWorld(harness.Must(schema.Parse(`
 caveat open(open bool) { open }
 definition user {}
 definition doc {
 	relation viewer: user | user:* | user with open
 	relation rival: doc
 	permission view = viewer - rival->view
-}`), nil)
+}`)), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +45,7 @@ func TestObjects_AreThoseThatASubjectReaches(t *testing.T) {
 	got := Solve(w, &graph.Question{Subjects: about(user("ann"))}).Objects("doc", "view")
 	want := map[tuple.Object]Value{doc("a"): Allowed, doc("c"): Conditional, doc("x"): Failed}
 	if diff := cmp.Diff(want, got); diff != "" {
-		t.Error(diff)
+		t.Errorf("objects (-want +got):\n%s", diff)
 	}
 }
 
@@ -52,6 +54,6 @@ func TestSubjects_AreThoseThatReachAnObject(t *testing.T) {
 	got := Subjects(w, graph.Question{Object: doc("b"), Permission: "view"}, "user")
 	want := map[tuple.Subject]Value{user("bob"): Conditional, user("eve"): Allowed}
 	if diff := cmp.Diff(want, got); diff != "" {
-		t.Error(diff)
+		t.Errorf("subjects (-want +got):\n%s", diff)
 	}
 }

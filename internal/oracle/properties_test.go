@@ -1,4 +1,4 @@
-package oracle
+package oracle_test
 
 import (
 	"bytes"
@@ -8,42 +8,22 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// asked is a question with its answer at a revision.
-type asked struct {
-	rev      uint64
-	question graph.Question
-	answer   answer
-}
-
-// history writes n times and asks a few questions after each write.
-func (w *world) history(n int) []asked {
-	var out []asked
-	for range n {
-		rev := w.write(10 + w.rand.IntN(30))
-		base := random.Question(w.rand, w.schema)
-		table := w.solve(rev, &base)
-		for _, q := range questions(w.rand, table, base, 4) {
-			out = append(out, asked{rev, q, ask(w.t, w.graph, w.store, rev, q)})
-		}
-	}
-	return out
-}
-
 // same fails the test unless g and s give the same answers.
-func (w *world) same(what string, as []asked, g *graph.Graph, s *store.Store) {
-	w.t.Helper()
+func (w *world) same(what string, as []oracletest.Asked, g *graph.Graph, s *store.Store) {
+	w.T.Helper()
 	for _, a := range as {
-		got := ask(w.t, g, s, a.rev, a.question)
-		got.Err, a.answer.Err = "", "" // several errors are possible and the order may differ
-		if diff := cmp.Diff(a.answer, got); diff != "" {
-			c := testCase{w.schema, w.tuples[a.rev], a.question}
-			w.t.Fatalf("seed %d, revision %d: %s (-before +after):\n%s\n%s", w.seed, a.rev, what, diff, c.scenario("?"))
+		got := oracletest.Ask(w.T, g, s, a.Rev, a.Question)
+		got.Err, a.Answer.Err = "", "" // several errors are possible and the order may differ
+		if diff := cmp.Diff(a.Answer, got); diff != "" {
+			c := testCase{w.Schema, w.Tuples[a.Rev], a.Question}
+			w.T.Fatalf("seed %d, revision %d: %s (-want +got):\n%s\n%s", w.Seed, a.Rev, what, diff, c.scenario("?"))
 		}
 	}
 }
@@ -58,20 +38,20 @@ func compile(t testing.TB, schema *schema.Schema, s *store.Store) *graph.Graph {
 }
 
 func TestOracle_AnswerAtARevisionNeverChanges(t *testing.T) {
-	worlds(t, 100, func(seed uint64) {
+	oracletest.ForEachSeed(t, 100, func(seed uint64) {
 		w := newWorld(t, seed, random.Everything)
-		as := w.history(8)
-		w.same("asked again after all writes", as, w.graph, w.store)
+		as := w.History(8)
+		w.same("asked again after all writes", as, w.Graph, w.Store)
 	})
 }
 
 func TestOracle_ReplayIsSnapshotAndRest(t *testing.T) {
-	worlds(t, 100, func(seed uint64) {
+	oracletest.ForEachSeed(t, 100, func(seed uint64) {
 		w := newWorld(t, seed, random.Everything)
-		as := w.history(6)
-		cut := 1 + w.rand.IntN(len(w.entries))
+		as := w.History(6)
+		cut := 1 + w.Rand.IntN(len(w.Entries))
 		first, second := store.New(store.Options{}), store.New(store.Options{})
-		for i, e := range w.entries[:cut] {
+		for i, e := range w.Entries[:cut] {
 			first.Apply(uint64(i+1), e)
 		}
 		var file bytes.Buffer
@@ -81,15 +61,15 @@ func TestOracle_ReplayIsSnapshotAndRest(t *testing.T) {
 		if err := second.Restore(&file); err != nil {
 			t.Fatal(err)
 		}
-		for i, e := range w.entries[cut:] {
+		for i, e := range w.Entries[cut:] {
 			second.Apply(uint64(cut+i+1), e)
 		}
-		_, a := w.store.Hash()
+		_, a := w.Store.Hash()
 		_, b := second.Hash()
 		if a != b || second.Verify() != nil {
-			t.Fatalf("seed %d: the state differs after snapshot and rest (%v)", seed, second.Verify())
+			t.Fatalf("seed %d: got the hash %x and the error %v from the snapshot and the rest of the log, want the hash %x", seed, b, second.Verify(), a)
 		}
-		w.same("after snapshot and rest", as, compile(t, w.schema, second), second)
+		w.same("after snapshot and rest", as, compile(t, w.Schema, second), second)
 	})
 }
 
@@ -97,21 +77,21 @@ func TestOracle_ReplayIsSnapshotAndRest(t *testing.T) {
 // in random order.
 func (w *world) copyWith(f func(tuple.Tuple) tuple.Tuple) *store.Store {
 	s := store.New(store.Options{})
-	for i, entry := range w.entries {
+	for i, entry := range w.Entries {
 		e, err := store.DecodeEntry(entry)
 		if err != nil {
-			w.t.Fatal(err)
+			w.T.Fatal(err)
 		}
 		for j := range e.Commands {
 			us := e.Commands[j].Updates
 			for k := range us {
 				us[k].Tuple = f(us[k].Tuple)
 			}
-			w.rand.Shuffle(len(us), func(a, b int) { us[a], us[b] = us[b], us[a] })
+			w.Rand.Shuffle(len(us), func(a, b int) { us[a], us[b] = us[b], us[a] })
 		}
 		for _, o := range s.Apply(uint64(i+1), e.Append(nil)) {
 			if err := o.Err(); err != nil {
-				w.t.Fatal(err)
+				w.T.Fatal(err)
 			}
 		}
 	}
@@ -119,18 +99,18 @@ func (w *world) copyWith(f func(tuple.Tuple) tuple.Tuple) *store.Store {
 }
 
 func TestOracle_OrderOfWritesChangesNothing(t *testing.T) {
-	worlds(t, 100, func(seed uint64) {
+	oracletest.ForEachSeed(t, 100, func(seed uint64) {
 		w := newWorld(t, seed, random.Everything)
-		as := w.history(3)
+		as := w.History(3)
 		s := w.copyWith(func(tp tuple.Tuple) tuple.Tuple { return tp })
-		w.same("in another order", as, compile(t, w.schema, s), s)
+		w.same("in another order", as, compile(t, w.Schema, s), s)
 	})
 }
 
 func TestOracle_RenamingIdsChangesNothing(t *testing.T) {
-	worlds(t, 100, func(seed uint64) {
+	oracletest.ForEachSeed(t, 100, func(seed uint64) {
 		w := newWorld(t, seed, random.Everything)
-		as := w.history(3)
+		as := w.History(3)
 		rename := func(id string) string {
 			if id == tuple.Wildcard {
 				return id
@@ -142,7 +122,7 @@ func TestOracle_RenamingIdsChangesNothing(t *testing.T) {
 			return tp
 		}
 		for i := range as {
-			q := &as[i].question
+			q := &as[i].Question
 			q.Object.ID = rename(q.Object.ID)
 			q.Subjects, q.Contextual = slices.Clone(q.Subjects), slices.Clone(q.Contextual)
 			for j := range q.Subjects {
@@ -153,20 +133,20 @@ func TestOracle_RenamingIdsChangesNothing(t *testing.T) {
 			}
 		}
 		s := w.copyWith(all)
-		w.same("with other ids", as, compile(t, w.schema, s), s)
+		w.same("with other ids", as, compile(t, w.Schema, s), s)
 	})
 }
 
 func TestOracle_PrintedSchemaMeansTheSame(t *testing.T) {
-	worlds(t, 100, func(seed uint64) {
+	oracletest.ForEachSeed(t, 100, func(seed uint64) {
 		w := newWorld(t, seed, random.Everything)
-		as := w.history(3)
-		first := parse(t, schema.Print(w.schema))
+		as := w.History(3)
+		first := parse(t, schema.Print(w.Schema))
 		second := parse(t, schema.Print(first))
 		if diff := cmp.Diff(schema.Print(first), schema.Print(second)); diff != "" {
-			t.Fatalf("seed %d: printed again:\n%s", seed, diff)
+			t.Fatalf("seed %d: the schema when it is printed again (-want +got):\n%s", seed, diff)
 		}
-		w.same("by the parsed schema", as, compile(t, first, w.store), w.store)
+		w.same("by the parsed schema", as, compile(t, first, w.Store), w.Store)
 	})
 }
 
@@ -183,17 +163,17 @@ func parse(t testing.TB, text string) *schema.Schema {
 }
 
 func TestOracle_TuplesOnlyAddWithoutNegation(t *testing.T) {
-	worlds(t, 150, func(seed uint64) {
+	oracletest.ForEachSeed(t, 150, func(seed uint64) {
 		w := newWorld(t, seed, random.Kinds{})
-		as := w.history(3)
+		as := w.History(3)
 		for _, a := range as {
-			q := a.question
-			q.Contextual = append(slices.Clone(q.Contextual), random.Tuples(w.rand, w.schema, 3, false)...)
+			q := a.Question
+			q.Contextual = append(slices.Clone(q.Contextual), random.Tuples(w.Rand, w.Schema, 3, false)...)
 			slices.SortFunc(q.Contextual, func(a, b tuple.Tuple) int { return bytes.Compare([]byte(a.String()), []byte(b.String())) })
 			q.Contextual = slices.Compact(q.Contextual)
-			if got := ask(t, w.graph, w.store, a.rev, q); got.Value < a.answer.Value {
-				c := testCase{w.schema, w.tuples[a.rev], q}
-				t.Fatalf("seed %d: %v with fewer tuples, now %v\n%s", seed, a.answer, got, c.scenario("?"))
+			if got := oracletest.Ask(t, w.Graph, w.Store, a.Rev, q); got.Value < a.Answer.Value {
+				c := testCase{w.Schema, w.Tuples[a.Rev], q}
+				t.Fatalf("seed %d: got %v, want at least %v as with fewer tuples\n%s", seed, got, a.Answer, c.scenario("?"))
 			}
 		}
 	})

@@ -1,13 +1,13 @@
-package oracle
+package oracle_test
 
 import (
-	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -30,21 +30,21 @@ func (c testCase) fails(t testing.TB) string {
 	if err != nil {
 		return ""
 	}
-	w, err := NewWorld(c.schema, c.tuples)
+	w, err := oracle.NewWorld(c.schema, c.tuples)
 	if err != nil {
 		return ""
 	}
-	write := store.Command{Kind: store.KindWrite, Tenant: tenant}
+	write := store.Command{Kind: store.KindWrite, Tenant: oracletest.Tenant}
 	for _, tp := range c.tuples {
 		write.Updates = append(write.Updates, store.Update{Op: store.OpTouch, Tuple: tp})
 	}
-	e := store.Entry{Commands: []store.Command{{Kind: store.KindInit, ClusterID: "c", Tenant: tenant}, write}}
+	e := store.Entry{Commands: []store.Command{{Kind: store.KindInit, ClusterID: "c", Tenant: oracletest.Tenant}, write}}
 	s.Apply(1, e.Append(nil))
-	got := ask(t, g, s, 1, c.question)
+	got := oracletest.Ask(t, g, s, 1, c.question)
 	if strings.Contains(got.Err, "not in the schema") {
 		return "" // the reduction removed what the question needs
 	}
-	return disagreement(c.schema, Solve(w, &c.question), &c.question, got)
+	return disagreement(c.schema, oracle.Solve(w, &c.question), &c.question, got)
 }
 
 // reduce shrinks c while it fails and returns it as a scenario.
@@ -107,18 +107,18 @@ func (c testCase) steps() []testCase {
 func smallerSchemas(s *schema.Schema) []*schema.Schema {
 	var out []*schema.Schema
 	for i, d := range s.Definitions {
-		out = append(out, withDefinition(s, i, nil))
+		out = append(out, oracletest.WithDefinition(s, i, nil))
 		for j, r := range d.Relations {
-			out = append(out, withRelation(s, i, j, nil))
+			out = append(out, oracletest.WithRelation(s, i, j, nil))
 			for k := range r.Types {
 				n := *r
 				n.Types = slices.Delete(slices.Clone(r.Types), k, k+1)
-				out = append(out, withRelation(s, i, j, &n))
+				out = append(out, oracletest.WithRelation(s, i, j, &n))
 			}
-			for _, e := range smallerExprs(r.Rewrite) {
+			for _, e := range oracletest.SmallerExprs(r.Rewrite) {
 				n := *r
 				n.Rewrite = e
-				out = append(out, withRelation(s, i, j, &n))
+				out = append(out, oracletest.WithRelation(s, i, j, &n))
 			}
 		}
 	}
@@ -130,94 +130,7 @@ func smallerSchemas(s *schema.Schema) []*schema.Schema {
 	return out
 }
 
-func withDefinition(s *schema.Schema, i int, d *schema.Definition) *schema.Schema {
-	n := *s
-	n.Order = nil
-	n.Definitions = slices.Clone(s.Definitions)
-	if d == nil {
-		n.Definitions = slices.Delete(n.Definitions, i, i+1)
-	} else {
-		n.Definitions[i] = d
-	}
-	return &n
-}
-
-func withRelation(s *schema.Schema, i, j int, r *schema.Relation) *schema.Schema {
-	d := *s.Definitions[i]
-	d.Relations = slices.Clone(d.Relations)
-	if r == nil {
-		d.Relations = slices.Delete(d.Relations, j, j+1)
-	} else {
-		d.Relations[j] = r
-	}
-	return withDefinition(s, i, &d)
-}
-
-func smallerExprs(e schema.Expr) []schema.Expr {
-	switch e := e.(type) {
-	case *schema.Union:
-		return append(slices.Clone(e.Children), smallerChildren(e.Children, func(c []schema.Expr) schema.Expr { return &schema.Union{Children: c} })...)
-	case *schema.Intersection:
-		return append(slices.Clone(e.Children), smallerChildren(e.Children, func(c []schema.Expr) schema.Expr { return &schema.Intersection{Children: c} })...)
-	case *schema.Exclusion:
-		out := []schema.Expr{e.Base, e.Minus}
-		for _, b := range smallerExprs(e.Base) {
-			out = append(out, &schema.Exclusion{Base: b, Minus: e.Minus})
-		}
-		for _, m := range smallerExprs(e.Minus) {
-			out = append(out, &schema.Exclusion{Base: e.Base, Minus: m})
-		}
-		return out
-	case *schema.Arrow:
-		if e.All {
-			return []schema.Expr{&schema.Arrow{Tupleset: e.Tupleset, Target: e.Target}, &schema.Nil{}}
-		}
-		return []schema.Expr{&schema.Nil{}}
-	case *schema.Ref, *schema.Self:
-		return []schema.Expr{&schema.Nil{}}
-	}
-	return nil
-}
-
-func smallerChildren(children []schema.Expr, with func([]schema.Expr) schema.Expr) []schema.Expr {
-	var out []schema.Expr
-	for i, c := range children {
-		if len(children) > 2 {
-			out = append(out, with(slices.Delete(slices.Clone(children), i, i+1)))
-		}
-		for _, s := range smallerExprs(c) {
-			n := slices.Clone(children)
-			n[i] = s
-			out = append(out, with(n))
-		}
-	}
-	return out
-}
-
-// scenario returns c as a file for internal/testing/scenario. Its flag -rewrite adds the
-// expected output.
+// scenario returns c as a file for internal/testing/scenario.
 func (c testCase) scenario(why string) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "# %s\n\nschema\n%s----\n\nwrite\n", why, schema.Print(c.schema))
-	for _, t := range c.tuples {
-		fmt.Fprintln(&b, t)
-	}
-	q := c.question
-	fmt.Fprintf(&b, "----\n\ntime %s\n----\n\ncheck\n", tuple.FormatTime(q.Now))
-	for _, t := range q.Contextual {
-		fmt.Fprintf(&b, "contextual %s\n", t)
-	}
-	fmt.Fprintf(&b, "%s#%s@", q.Object, q.Permission)
-	for i, s := range q.Subjects {
-		if i > 0 {
-			b.WriteByte(' ')
-		}
-		b.WriteString(s.String())
-	}
-	if len(q.Context) > 0 {
-		data, _ := json.Marshal(q.Context)
-		fmt.Fprintf(&b, " %s", data)
-	}
-	b.WriteString("\n----\n")
-	return b.String()
+	return oracletest.Scenario(why, c.schema, c.tuples, c.question)
 }

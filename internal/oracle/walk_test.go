@@ -1,4 +1,4 @@
-package oracle
+package oracle_test
 
 import (
 	"context"
@@ -8,13 +8,15 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
 )
 
 // tally counts questions by the oracle's answer.
 type tally struct {
-	values    [Allowed + 1]int
+	values    [oracle.Allowed + 1]int
 	undecided int // answers that depend on their own negation
 }
 
@@ -26,53 +28,53 @@ func (c *tally) total() int {
 	return n
 }
 
-func (c *tally) share(v Value) float64 {
+func (c *tally) share(v oracle.Value) float64 {
 	return 100 * float64(c.values[v]) / float64(max(1, c.total()))
 }
 
 func (c *tally) String() string {
 	return fmt.Sprintf("%d questions: %.1f %% allowed, %.1f %% denied, %.1f %% conditional, %.1f %% error; %d undecided",
-		c.total(), c.share(Allowed), c.share(Denied), c.share(Conditional), c.share(Failed), c.undecided)
+		c.total(), c.share(oracle.Allowed), c.share(oracle.Denied), c.share(oracle.Conditional), c.share(oracle.Failed), c.undecided)
 }
 
 func TestOracle_WalkAgrees(t *testing.T) {
 	var count tally
-	worlds(t, 300, func(seed uint64) {
+	oracletest.ForEachSeed(t, 300, func(seed uint64) {
 		kinds := random.Everything
 		kinds.Dense = seed%3 == 0
 		w := newWorld(t, seed, kinds)
 		for range 4 {
-			w.write(10 + w.rand.IntN(30))
+			w.Write(10 + w.Rand.IntN(30))
 			for range 4 {
 				compareAll(w, &count)
 			}
 		}
 	})
 	t.Log(&count)
-	for v, minimum := range map[Value]float64{Allowed: 15, Denied: 15, Conditional: 5, Failed: 3} {
+	for v, minimum := range map[oracle.Value]float64{oracle.Allowed: 15, oracle.Denied: 15, oracle.Conditional: 5, oracle.Failed: 3} {
 		if count.share(v) < minimum || count.share(v) > 60 {
-			t.Errorf("%.1f %% of the questions are %v", count.share(v), v)
+			t.Errorf("got %v for %.1f %% of the questions, want between %.1f and 60 %%", v, count.share(v), minimum)
 		}
 	}
 }
 
 // compareAll compares walk and oracle for one subject at a random revision.
 func compareAll(w *world, count *tally) {
-	rev := uint64(2 + w.rand.IntN(len(w.entries)-1))
-	base := random.Question(w.rand, w.schema)
-	table := w.solve(rev, &base)
-	qs := questions(w.rand, table, base, 8)
+	rev := uint64(2 + w.Rand.IntN(len(w.Entries)-1))
+	base := random.Question(w.Rand, w.Schema)
+	table := w.Solve(rev, &base)
+	qs := oracletest.Questions(w.Rand, table, base, 8)
 	w.compareTogether(rev, qs)
 	for _, q := range qs {
-		got := ask(w.t, w.graph, w.store, rev, q)
-		want := table[Atom{q.Object, q.Permission}]
+		got := oracletest.Ask(w.T, w.Graph, w.Store, rev, q)
+		want := table[oracle.Atom{q.Object, q.Permission}]
 		count.values[want.Value()]++
 		if want.Low != want.High {
 			count.undecided++
 		}
-		if why := disagreement(w.schema, table, &q, got); why != "" {
-			c := testCase{w.schema, w.tuples[rev], q}
-			w.t.Fatalf("seed %d, revision %d: %s\nreduced:\n%s", w.seed, rev, why, reduce(w.t, c))
+		if why := disagreement(w.Schema, table, &q, got); why != "" {
+			c := testCase{w.Schema, w.Tuples[rev], q}
+			w.T.Fatalf("seed %d, revision %d: %s\nreduced:\n%s", w.Seed, rev, why, reduce(w.T, c))
 		}
 	}
 }
@@ -80,41 +82,41 @@ func compareAll(w *world, count *tally) {
 // compareTogether checks that questions in a batch have the same answers and costs
 // as single questions.
 func (w *world) compareTogether(rev uint64, qs []graph.Question) {
-	v, err := w.store.View(tenant, rev)
+	v, err := w.Store.View(oracletest.Tenant, rev)
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
-	w.graph.SetSearchMode(graph.SearchAlways) // so that repeated questions have equal costs
-	defer w.graph.SetSearchMode(w.searchMode())
+	w.Graph.SetSearchMode(graph.SearchAlways) // so that repeated questions have equal costs
+	defer w.Graph.SetSearchMode(w.SearchMode())
 	resolved, errs := make([]graph.Resolved, len(qs)), make([]error, len(qs))
-	w.graph.ResolveAll(v, qs, resolved, errs)
+	w.Graph.ResolveAll(v, qs, resolved, errs)
 	rs := make([]*graph.Resolved, len(qs))
 	for i := range rs {
-		if errs[i] == nil && w.rand.IntN(8) > 0 {
+		if errs[i] == nil && w.Rand.IntN(8) > 0 {
 			rs[i] = &resolved[i]
 		}
 	}
 	answers, failed := make([]graph.Answer, len(qs)), make([]error, len(qs))
-	w.graph.CheckAll(context.Background(), v, rs, answers, failed)
+	w.Graph.CheckAll(context.Background(), v, rs, answers, failed)
 	for i := range qs {
 		want, wantErr := graph.Answer{}, error(nil)
 		if rs[i] != nil {
-			want, wantErr = w.graph.Check(context.Background(), v, &qs[i])
+			want, wantErr = w.Graph.Check(context.Background(), v, &qs[i])
 		}
 		if !reflect.DeepEqual(answers[i], want) || fmt.Sprint(failed[i]) != fmt.Sprint(wantErr) {
-			w.t.Fatalf("seed %d, revision %d: %+v: %+v %v together, %+v %v alone", w.seed, rev, qs[i], answers[i], failed[i], want, wantErr)
+			w.T.Fatalf("seed %d, revision %d: %+v: %+v %v together, %+v %v alone", w.Seed, rev, qs[i], answers[i], failed[i], want, wantErr)
 		}
 	}
 }
 
 // disagreement describes how the walk's answer contradicts the oracle, or returns
 // "".
-func disagreement(s *schema.Schema, table Table, q *graph.Question, got answer) string {
-	want := table[Atom{q.Object, q.Permission}].Value()
+func disagreement(s *schema.Schema, table oracle.Table, q *graph.Question, got oracletest.Answer) string {
+	want := table[oracle.Atom{q.Object, q.Permission}].Value()
 	switch {
 	case got.Value != want:
 		return fmt.Sprintf("oracle: %v; walk: %v", want, got)
-	case want == Conditional:
+	case want == oracle.Conditional:
 		return wrongMissing(s, q, got.Missing)
 	}
 	return ""

@@ -87,6 +87,10 @@ var plan = []row{
 // testFloor is the floor of test helpers. The tests of every package may import them.
 const testFloor = 10
 
+// wholeNodeTests lists the packages whose external tests configure a whole node, because they test
+// keys, tenants and the audit trail through a foreign protocol.
+var wholeNodeTests = []string{"internal/api/openfga", "internal/api/authzen"}
+
 // wire lists the packages that may import gRPC and protobuf.
 var wire = []string{
 	"internal/api", "internal/failover", "internal/migrate", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "internal/testing",
@@ -190,7 +194,8 @@ func TestImports_KeepLibrariesAtHome(t *testing.T) {
 }
 
 // mayImport reports whether the file f, which the row from covers, may import the package in dir.
-// Tests may also import the packages on lower floors and the test helpers.
+// Tests may also import the packages on lower floors and the test helpers. The tests of the packages in
+// wholeNodeTests may also import package server and each other.
 func mayImport(f goFile, from row, dir string) bool {
 	if within(dir, []string{f.dir, from.dir}) || dir == "internal/system/faulty" || dir == "internal/apierr" {
 		return true
@@ -200,6 +205,9 @@ func mayImport(f goFile, from row, dir string) bool {
 		return false
 	}
 	if f.test && (to.floor < from.floor || to.floor == testFloor) {
+		return true
+	}
+	if f.test && slices.Contains(wholeNodeTests, f.dir) && (dir == "server" || slices.Contains(wholeNodeTests, dir)) {
 		return true
 	}
 	if slices.Contains(from.may, everything) && to.floor <= from.floor && !within(to.dir, []string{"cmd"}) {
@@ -246,6 +254,8 @@ func TestMayImport_AppliesTheTable(t *testing.T) {
 		{"server", "internal/api/native", false, true},
 		{"server", "bench", true, false},
 		{"internal/api/native", "server", true, false},
+		{"internal/api/openfga", "server", true, true},
+		{"internal/api/openfga", "server", false, false},
 		{"bench", "internal/oracle", false, true},
 		{"bench", "internal/testing/scenario", false, false},
 	} {

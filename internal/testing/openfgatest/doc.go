@@ -1,3 +1,3 @@
-// Package openfgatest tests the OpenFGA and AuthZEN APIs of a whole node. The tests with the build tag
-// "external" run other programs: see "make integration ONLY=openfga".
+// Package openfgatest has the helpers that the tests of internal/api/openfga and internal/api/authzen
+// share. It starts a whole node, and sends the same requests to it over gRPC and over HTTP.
 package openfgatest

@@ -1,6 +1,6 @@
 //go:build external
 
-package openfgatest
+package openfga_test
 
 import (
 	"cmp"
@@ -20,19 +20,21 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/openfgatest"
 	"github.com/pemba-authz/pemba/server"
 )
 
 // startOpenFGA starts the real server. Its lists must not end at their deadline on a busy machine.
-func startOpenFGA(t *testing.T) *endpoint {
+func startOpenFGA(t *testing.T) *openfgatest.Endpoint {
 	grpcAddr, httpAddr := freeport.Addr(), freeport.Addr()
 	cmd := exec.CommandContext(t.Context(), pathOf(t, "OPENFGA_BINARY"), "run", "--grpc-addr", grpcAddr, "--http-addr", httpAddr, "--log-level", "error",
 		"--playground-enabled=false", "--metrics-enabled=false", "--request-timeout", "1m", "--listObjects-deadline", "1m", "--listUsers-deadline", "1m")
-	must(t, cmd.Start())
+	harness.NoError(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
-	e := dial(t, grpcAddr, httpAddr)
-	_, err := e.api.ListStores(t.Context(), &fga.ListStoresRequest{}, grpc.WaitForReady(true))
-	must(t, err)
+	e := openfgatest.Dial(t, grpcAddr, httpAddr)
+	_, err := e.API.ListStores(t.Context(), &fga.ListStoresRequest{}, grpc.WaitForReady(true))
+	harness.NoError(t, err)
 	return e
 }
 
@@ -40,7 +42,7 @@ func startOpenFGA(t *testing.T) *endpoint {
 // models and give the same answers; where a list of OpenFGA contradicts its own checks, these count.
 // PEMBA_SEED repeats a run, and PEMBA_MODELS is the number of valid models.
 func TestCompare(t *testing.T) {
-	ours, _ := open(t, server.Config{})
+	ours, _ := openfgatest.Open(t, server.Config{})
 	theirs := startOpenFGA(t)
 	seed, _ := strconv.ParseUint(cmp.Or(os.Getenv("PEMBA_SEED"), fmt.Sprint(time.Now().Unix())), 10, 64)
 	models, _ := strconv.Atoi(cmp.Or(os.Getenv("PEMBA_MODELS"), "100"))
@@ -158,7 +160,7 @@ func (w *world) addTuples(object int, relation string) {
 
 // An installed world is a store of one server.
 type installed struct {
-	*endpoint
+	*openfgatest.Endpoint
 	store string
 	err   error // of the model
 }
@@ -167,25 +169,25 @@ func number(name string, n int) *structpb.Struct {
 	return &structpb.Struct{Fields: map[string]*structpb.Value{name: structpb.NewNumberValue(float64(n))}}
 }
 
-func (w *world) install(e *endpoint) installed {
-	ctx := e.t.Context()
-	store, err := e.api.CreateStore(ctx, &fga.CreateStoreRequest{Name: "random"})
-	must(e.t, err)
-	if _, err := e.api.WriteAuthorizationModel(ctx, modelOf(e.t, store.GetId(), w.text)); err != nil {
+func (w *world) install(e *openfgatest.Endpoint) installed {
+	ctx := e.T.Context()
+	store, err := e.API.CreateStore(ctx, &fga.CreateStoreRequest{Name: "random"})
+	harness.NoError(e.T, err)
+	if _, err := e.API.WriteAuthorizationModel(ctx, openfgatest.ModelOf(e.T, store.GetId(), w.text)); err != nil {
 		return installed{err: err}
 	}
 	var keys []*fga.TupleKey
 	for i, text := range w.tuples {
 		text, isConditional := strings.CutSuffix(text, " with small")
-		if keys = append(keys, keyFrom(text)); isConditional {
+		if keys = append(keys, openfgatest.KeyFrom(text)); isConditional {
 			keys[i].Condition = &fga.RelationshipCondition{Name: "small", Context: number("limit", i%3)}
 		}
 	}
 	for part := range slices.Chunk(keys, 100) {
-		_, err := e.api.Write(ctx, &fga.WriteRequest{StoreId: store.GetId(), Writes: &fga.WriteRequestWrites{TupleKeys: part}})
-		must(e.t, err)
+		_, err := e.API.Write(ctx, &fga.WriteRequest{StoreId: store.GetId(), Writes: &fga.WriteRequestWrites{TupleKeys: part}})
+		harness.NoError(e.T, err)
 	}
-	return installed{endpoint: e, store: store.GetId()}
+	return installed{Endpoint: e, store: store.GetId()}
 }
 
 type question struct {
@@ -232,23 +234,23 @@ func (w *world) questions() (all []question) {
 		text := fmt.Sprintf("%s#%s@%s with %v", object, relation, user, context.AsMap())
 		check := func(s installed, object, user string) string {
 			key := &fga.CheckRequestTupleKey{Object: object, Relation: relation, User: user}
-			r, err := s.api.Check(s.t.Context(), &fga.CheckRequest{StoreId: s.store, TupleKey: key, Context: context})
+			r, err := s.API.Check(s.T.Context(), &fga.CheckRequest{StoreId: s.store, TupleKey: key, Context: context})
 			return fmt.Sprint(r.GetAllowed(), err)
 		}
 		const allowed = "true <nil>"
 		all = append(all, question{kind: "checks", text: text, ask: func(s installed) string { return check(s, object, user) }})
 		all = append(all, question{kind: "expansions", text: text, ask: func(s installed) string {
-			r, err := s.api.Expand(s.t.Context(), &fga.ExpandRequest{StoreId: s.store, TupleKey: &fga.ExpandRequestTupleKey{Object: object, Relation: relation}})
+			r, err := s.API.Expand(s.T.Context(), &fga.ExpandRequest{StoreId: s.store, TupleKey: &fga.ExpandRequestTupleKey{Object: object, Relation: relation}})
 			return fmt.Sprint(describeNode(r.GetTree().GetRoot(), ""), err)
 		}})
 		all = append(all, question{kind: "lists of objects", text: text, ask: func(s installed) string {
-			r, err := s.api.ListObjects(s.t.Context(), &fga.ListObjectsRequest{StoreId: s.store, Type: typ, Relation: relation, User: user, Context: context})
+			r, err := s.API.ListObjects(s.T.Context(), &fga.ListObjectsRequest{StoreId: s.store, Type: typ, Relation: relation, User: user, Context: context})
 			return sorted(r.GetObjects(), err)
 		}, byChecks: func(s installed) string {
 			return sorted(slices.DeleteFunc(slices.Clone(w.objects), func(o string) bool { return !strings.HasPrefix(o, typ) || check(s, o, user) != allowed }), nil)
 		}})
 		all = append(all, question{kind: "lists of users", text: text, ask: func(s installed) string {
-			r, err := s.api.ListUsers(s.t.Context(), &fga.ListUsersRequest{
+			r, err := s.API.ListUsers(s.T.Context(), &fga.ListUsersRequest{
 				StoreId: s.store, Object: &fga.Object{Type: typ, Id: id}, Relation: relation, UserFilters: []*fga.UserTypeFilter{{Type: "user"}}, Context: context,
 			})
 			var users []string

@@ -1,4 +1,4 @@
-package openfgatest
+package openfga_test
 
 import (
 	"fmt"
@@ -10,22 +10,24 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/openfgatest"
 	"github.com/pemba-authz/pemba/server"
 )
 
 func TestContexts_HaveLimits(t *testing.T) {
-	e, _ := open(t, server.Config{})
-	store, _ := e.createStore(t.Context(), `type user
+	e, _ := openfgatest.Open(t, server.Config{})
+	store, _ := e.CreateStore(t.Context(), `type user
 type doc
   relations
     define viewer: [user with known]
 condition known(names: map<bool>, name: string) {
   names[name]
 }`)
-	key := keyFrom("doc:a#viewer@user:ann")
+	key := openfgatest.KeyFrom("doc:a#viewer@user:ann")
 	key.Condition = &fga.RelationshipCondition{Name: "known"}
-	_, err := e.api.Write(t.Context(), &fga.WriteRequest{StoreId: store, Writes: &fga.WriteRequestWrites{TupleKeys: []*fga.TupleKey{key}}})
-	must(t, err)
+	_, err := e.API.Write(t.Context(), &fga.WriteRequest{StoreId: store, Writes: &fga.WriteRequestWrites{TupleKeys: []*fga.TupleKey{key}}})
+	harness.NoError(t, err)
 
 	const question = `{"tuple_key": {"object": "doc:a", "relation": "viewer", "user": "user:ann"}, "context": {"names": {"a": true}, "name": "a", "other": %s}}`
 	for name, c := range map[string]struct{ value, want string }{
@@ -35,19 +37,19 @@ condition known(names: map<bool>, name: string) {
 		"many numbers":     {"[" + strings.Repeat("0,", 150_000) + "0]", "more than 104856 values"},
 		"many arrays":      {"[" + strings.Repeat("[[[[]]]],", 20_000) + "0]", "more than 52428 arrays"},
 	} {
-		r := e.send("POST", "/stores/"+store+"/check", fmt.Sprintf(question, c.value), nil)
-		if (r.message == "") != (c.want == "") || !strings.Contains(r.message, c.want) {
-			t.Errorf("%s: got %q, want %q", name, r.message, c.want)
+		r := e.Send("POST", "/stores/"+store+"/check", fmt.Sprintf(question, c.value), nil)
+		if (r.Message == "") != (c.want == "") || !strings.Contains(r.Message, c.want) {
+			t.Errorf("%s: got %q, want %q", name, r.Message, c.want)
 		}
 	}
 
 	// The error of the condition quotes the name, and some clients accept only 8 KiB of headers.
 	context, err := structpb.NewStruct(map[string]any{"names": map[string]any{}, "name": strings.Repeat("x", 60_000)})
-	must(t, err)
-	_, err = e.api.Check(t.Context(), &fga.CheckRequest{
+	harness.NoError(t, err)
+	_, err = e.API.Check(t.Context(), &fga.CheckRequest{
 		StoreId: store, TupleKey: &fga.CheckRequestTupleKey{Object: "doc:a", Relation: "viewer", User: "user:ann"}, Context: context,
 	})
 	if size := proto.Size(status.Convert(err).Proto()); err == nil || size > 4<<10 {
-		t.Errorf("an error of %d bytes: %.100v", size, err)
+		t.Errorf("got an error of %d bytes (%.100v), want an error of at most 4 KiB", size, err)
 	}
 }

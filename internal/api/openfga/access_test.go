@@ -1,4 +1,4 @@
-package openfgatest
+package openfga_test
 
 import (
 	"errors"
@@ -15,6 +15,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/openfgatest"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/server"
 )
@@ -59,10 +61,10 @@ func TestExamples_CoverEveryMethod(t *testing.T) {
 		covered[x.method] = true
 	}
 	for _, sibling := range []string{"Check", "Evaluation"} {
-		methods := methodOf(t, sibling).Parent().(protoreflect.ServiceDescriptor).Methods()
+		methods := openfgatest.MethodOf(t, sibling).Parent().(protoreflect.ServiceDescriptor).Methods()
 		for i := range methods.Len() {
 			if name := string(methods.Get(i).Name()); !covered[name] {
-				t.Errorf("%s has no example", name)
+				t.Errorf("got no example for %s, want one for each method", name)
 			}
 		}
 	}
@@ -79,13 +81,15 @@ func requestOf(method, fields, store, model string) string {
 }
 
 // fails reports whether a reply is the error with this gRPC code or HTTP status.
-func (r reply) fails(code, status int) bool { return int(r.code) == code || r.status == status }
+func fails(r openfgatest.Reply, code, status int) bool {
+	return int(r.Code) == code || r.Status == status
+}
 
 // awaitRecord waits until the audit trail has a record for which matches is true.
-func (e *endpoint) awaitRecord(what string, matches func(*pembav1.AuditRecord) bool) {
-	e.t.Helper()
+func awaitRecord(e *openfgatest.Endpoint, what string, matches func(*pembav1.AuditRecord) bool) {
+	e.T.Helper()
 	for timeout := time.After(time.Minute); ; {
-		stream, err := pembav1.NewAuditServiceClient(e.conn).ReadAuditTrail(as(e.t.Context(), "admin"), &pembav1.ReadAuditTrailRequest{})
+		stream, err := pembav1.NewAuditServiceClient(e.Conn).ReadAuditTrail(openfgatest.As(e.T.Context(), "admin"), &pembav1.ReadAuditTrailRequest{})
 		for err == nil {
 			var response *pembav1.ReadAuditTrailResponse
 			if response, err = stream.Recv(); slices.ContainsFunc(response.GetRecords(), matches) {
@@ -93,12 +97,12 @@ func (e *endpoint) awaitRecord(what string, matches func(*pembav1.AuditRecord) b
 			}
 		}
 		if !errors.Is(err, io.EOF) {
-			e.t.Fatal(err)
+			e.T.Fatal(err)
 		}
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-timeout:
-			e.t.Fatalf("the audit trail does not have %s", what)
+			e.T.Fatalf("got no matching record in the audit trail, want %s", what)
 		}
 	}
 }
@@ -109,26 +113,26 @@ func TestScopes_EachMethodNeedsItsOwn(t *testing.T) {
 		others := (authz.AllScopes &^ authz.ParseScope(scope)).Names()
 		keys = append(keys, fmt.Sprintf("only-%s may=%[1]s", scope), fmt.Sprintf("without-%s may=%s", scope, strings.Join(others, ",")))
 	}
-	for name, call := range protocols {
-		e, _ := open(t, server.Config{KeysFile: keysFile(t, keys...)})
-		store, model := e.createStore(as(t.Context(), "admin"), docsModel)
+	for name, call := range openfgatest.Protocols {
+		e, _ := openfgatest.Open(t, server.Config{KeysFile: openfgatest.KeysFile(t, keys...)})
+		store, model := e.CreateStore(openfgatest.As(t.Context(), "admin"), docsModel)
 		for _, x := range examples {
 			request := requestOf(x.method, x.fields, store, model)
-			if r := call(e, x.method, request, nil); !r.fails(1010, http.StatusUnauthorized) {
-				t.Errorf("%s %s without a key: %+v", name, x.method, r)
+			if r := call(e, x.method, request, nil); !fails(r, 1010, http.StatusUnauthorized) {
+				t.Errorf("%s %s without a key: got %+v, want the code 1010 or the status 401", name, x.method, r)
 			}
-			if r := call(e, x.method, request, bearer("without-"+x.scope)); !r.fails(1600, http.StatusForbidden) {
-				t.Errorf("%s %s without its scope: %+v", name, x.method, r)
+			if r := call(e, x.method, request, openfgatest.Bearer("without-"+x.scope)); !fails(r, 1600, http.StatusForbidden) {
+				t.Errorf("%s %s without its scope: got %+v, want the code 1600 or the status 403", name, x.method, r)
 			}
-			if r := call(e, x.method, request, bearer("only-"+x.scope)); r.message != "" {
-				t.Errorf("%s %s with its scope: %+v", name, x.method, r)
+			if r := call(e, x.method, request, openfgatest.Bearer("only-"+x.scope)); r.Message != "" {
+				t.Errorf("%s %s with its scope: got %+v, want success", name, x.method, r)
 			}
 		}
-		e.awaitRecord("a refusal", func(r *pembav1.AuditRecord) bool {
+		awaitRecord(e, "a refusal", func(r *pembav1.AuditRecord) bool {
 			return r.GetCaller() == "without-check" && r.GetRefused().GetReason() == "MISSING_SCOPE"
 		})
 		for _, caller := range []string{"only-write", "only-schema", "only-tenant"} {
-			e.awaitRecord("a change by "+caller, func(r *pembav1.AuditRecord) bool {
+			awaitRecord(e, "a change by "+caller, func(r *pembav1.AuditRecord) bool {
 				return r.GetCaller() == caller && r.GetAddress() == "127.0.0.1" && r.GetTenant() == store && r.GetRefused() == nil
 			})
 		}
@@ -136,51 +140,51 @@ func TestScopes_EachMethodNeedsItsOwn(t *testing.T) {
 }
 
 func TestTenants_AForeignStoreDoesNotExist(t *testing.T) {
-	for name, call := range protocols {
-		file, admin := keysFile(t, "admin may=all"), as(t.Context(), "admin")
-		e, node := open(t, server.Config{KeysFile: file})
-		mine, myModel := e.createStore(admin, docsModel)
-		theirs, theirModel := e.createStore(admin, docsModel)
-		writeKeys(t, file, "admin may=all", "team may=check,read,write,watch,schema,tenant tenants="+mine)
+	for name, call := range openfgatest.Protocols {
+		file, admin := openfgatest.KeysFile(t, "admin may=all"), openfgatest.As(t.Context(), "admin")
+		e, node := openfgatest.Open(t, server.Config{KeysFile: file})
+		mine, myModel := e.CreateStore(admin, docsModel)
+		theirs, theirModel := e.CreateStore(admin, docsModel)
+		openfgatest.WriteKeys(t, file, "admin may=all", "team may=check,read,write,watch,schema,tenant tenants="+mine)
 		node.Reload()
-		for call(e, "ListStores", "{}", bearer("team")).message != "" { // until the key is loaded
+		for call(e, "ListStores", "{}", openfgatest.Bearer("team")).Message != "" { // until the key is loaded
 		}
 		for _, x := range examples {
-			foreign := call(e, x.method, requestOf(x.method, x.fields, theirs, theirModel), bearer("team"))
+			foreign := call(e, x.method, requestOf(x.method, x.fields, theirs, theirModel), openfgatest.Bearer("team"))
 			switch x.method {
 			case "ListStores":
-				if strings.Contains(foreign.body, theirs) || !strings.Contains(foreign.body, mine) {
-					t.Errorf("%s ListStores: %s", name, foreign.body)
+				if strings.Contains(foreign.Body, theirs) || !strings.Contains(foreign.Body, mine) {
+					t.Errorf("%s ListStores: got %s, want %s without %s", name, foreign.Body, mine, theirs)
 				}
 			case "CreateStore":
-				if !foreign.fails(1600, http.StatusForbidden) {
-					t.Errorf("%s CreateStore: %+v", name, foreign)
+				if !fails(foreign, 1600, http.StatusForbidden) {
+					t.Errorf("%s CreateStore: got %+v, want the code 1600 or the status 403", name, foreign)
 				}
 			default:
-				absent := call(e, x.method, requestOf(x.method, x.fields, absentID, theirModel), bearer("team"))
-				if !foreign.fails(5002, http.StatusNotFound) || strings.ReplaceAll(foreign.message, theirs, absentID) != absent.message {
-					t.Errorf("%s %s: a foreign store gives %+v, an absent one %+v", name, x.method, foreign, absent)
+				absent := call(e, x.method, requestOf(x.method, x.fields, absentID, theirModel), openfgatest.Bearer("team"))
+				if !fails(foreign, 5002, http.StatusNotFound) || strings.ReplaceAll(foreign.Message, theirs, absentID) != absent.Message {
+					t.Errorf("%s %s with a foreign store: got %+v, want the same refusal as with an absent store, %+v", name, x.method, foreign, absent)
 				}
-				if r := call(e, x.method, requestOf(x.method, x.fields, mine, myModel), bearer("team")); r.message != "" {
-					t.Errorf("%s %s with its own store: %+v", name, x.method, r)
+				if r := call(e, x.method, requestOf(x.method, x.fields, mine, myModel), openfgatest.Bearer("team")); r.Message != "" {
+					t.Errorf("%s %s with its own store: got %+v, want success", name, x.method, r)
 				}
 			}
 		}
-		e.awaitRecord("the refusal", func(r *pembav1.AuditRecord) bool {
+		awaitRecord(e, "the refusal", func(r *pembav1.AuditRecord) bool {
 			return r.GetCaller() == "team" && r.GetRefused().GetReason() == "TENANT_OUT_OF_SCOPE"
 		})
-		models, err := e.api.ReadAuthorizationModels(admin, &fga.ReadAuthorizationModelsRequest{StoreId: theirs})
-		must(t, err)
-		tuples, err := e.api.Read(admin, &fga.ReadRequest{StoreId: theirs})
+		models, err := e.API.ReadAuthorizationModels(admin, &fga.ReadAuthorizationModelsRequest{StoreId: theirs})
+		harness.NoError(t, err)
+		tuples, err := e.API.Read(admin, &fga.ReadRequest{StoreId: theirs})
 		if err != nil || len(models.GetAuthorizationModels()) != 1 || len(tuples.GetTuples()) != 0 {
-			t.Errorf("%s: the foreign store has changed: %v, %v, %v", name, models, tuples, err)
+			t.Errorf("%s: got %v, %v, %v in the foreign store, want one model and no tuples, as before", name, models, tuples, err)
 		}
 	}
 }
 
 func TestRate_EachCheckOfABatchCounts(t *testing.T) {
-	e, _ := open(t, server.Config{KeysFile: keysFile(t, "admin may=all", "BatchCheck may=check rate=1", "Evaluations may=check rate=1")})
-	store, _ := e.createStore(as(t.Context(), "admin"), docsModel)
+	e, _ := openfgatest.Open(t, server.Config{KeysFile: openfgatest.KeysFile(t, "admin may=all", "BatchCheck may=check rate=1", "Evaluations may=check rate=1")})
+	store, _ := e.CreateStore(openfgatest.As(t.Context(), "admin"), docsModel)
 	var checks []string
 	for i := range 1000 { // the requests of a quarter of an hour
 		checks = append(checks, fmt.Sprintf(`{"correlation_id":"%d","tuple_key":%s}`, i, annKey))
@@ -190,23 +194,15 @@ func TestRate_EachCheckOfABatchCounts(t *testing.T) {
 		"Evaluations": annAccess + `,"evaluations":[{}` + strings.Repeat(",{}", 999) + `]`,
 	} {
 		request := requestOf(method, fields, store, "")
-		if r := e.overHTTP(method, request, bearer(method)); r.status != http.StatusOK {
-			t.Fatalf("%s: %+v", method, r)
+		if r := e.OverHTTP(method, request, openfgatest.Bearer(method)); r.Status != http.StatusOK {
+			t.Fatalf("%s: got %+v, want the status 200", method, r)
 		}
-		if r := e.overHTTP(method, request, bearer(method)); r.status != http.StatusTooManyRequests || r.name != "resource_exhausted" || len(r.header("Retry-After")) < 3 {
-			t.Errorf("%s over HTTP: %+v, Retry-After %s", method, r, r.header("Retry-After"))
+		r := e.OverHTTP(method, request, openfgatest.Bearer(method))
+		if r.Status != http.StatusTooManyRequests || r.Name != "resource_exhausted" || len(r.Header("Retry-After")) < 3 {
+			t.Errorf("%s over HTTP: got %+v with Retry-After %q, want the status 429 and at least 100 seconds", method, r, r.Header("Retry-After"))
 		}
-		if _, err := e.api.Check(as(t.Context(), method), &fga.CheckRequest{}); status.Code(err) != 8 {
-			t.Errorf("after %s over gRPC: %v", method, err)
-		}
-	}
-}
-
-func TestAuthZEN_HasNoMetadataWithoutAPublicURL(t *testing.T) {
-	e, _ := open(t, server.Config{})
-	for _, path := range []string{"", "/default", "/stores/default"} {
-		if r := e.send("GET", "/.well-known/authzen-configuration"+path, "", nil); r.status != http.StatusNotFound {
-			t.Errorf("%q: %+v", path, r)
+		if _, err := e.API.Check(openfgatest.As(t.Context(), method), &fga.CheckRequest{}); status.Code(err) != 8 {
+			t.Errorf("after %s over gRPC: got %v, want the code 8", method, err)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 //go:build external
 
-package openfgatest
+package openfga_test
 
 import (
 	"encoding/json"
@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/openfgatest"
 	"github.com/pemba-authz/pemba/server"
 )
 
@@ -27,12 +29,12 @@ func pathOf(t *testing.T, variable string) string {
 }
 
 func TestCLI(t *testing.T) {
-	e, _ := open(t, server.Config{KeysFile: keysFile(t, "admin may=all")})
+	e, _ := openfgatest.Open(t, server.Config{KeysFile: openfgatest.KeysFile(t, "admin may=all")})
 	home, store := t.TempDir(), ""
 	fga := func(want string, args ...string) []byte {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), pathOf(t, "FGA_BINARY"), args...)
-		cmd.Env = []string{"HOME=" + home, "FGA_API_URL=" + e.url, "FGA_API_TOKEN=" + keyOf("admin"), "FGA_STORE_ID=" + store}
+		cmd.Env = []string{"HOME=" + home, "FGA_API_URL=" + e.URL, "FGA_API_TOKEN=" + openfgatest.KeyOf("admin"), "FGA_STORE_ID=" + store}
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		out, err := cmd.Output()
@@ -44,16 +46,16 @@ func TestCLI(t *testing.T) {
 	importFile := func(file string) {
 		var imported struct{ Store struct{ ID string } }
 		store = ""
-		must(t, json.Unmarshal(fga("authorization_model_id", "store", "import", "--file", file), &imported))
+		harness.NoError(t, json.Unmarshal(fga("authorization_model_id", "store", "import", "--file", file), &imported))
 		store = imported.Store.ID
 	}
 	importFile("testdata/store.fga.yaml")
 	exported := filepath.Join(home, "exported.fga.yaml")
 	first := fga("name:Documents", "store", "export")
-	must(t, os.WriteFile(exported, first, 0o600))
+	harness.NoError(t, os.WriteFile(exported, first, 0o600))
 	importFile(exported)
 	if second := fga("expiring", "store", "export"); len(first) != len(second) { // the order of tuples may differ
-		t.Errorf("the export of an imported export differs:\n%s\n%s", first, second)
+		t.Errorf("after importing an export, got the export:\n%s\nwant:\n%s", second, first)
 	}
 	now := `{"now":"2030-01-01T00:00:00Z"}`
 	fga(store, "store", "list")
@@ -88,23 +90,23 @@ func TestNodePackages(t *testing.T) {
 	}))
 	defer tokens.Close()
 	authority := filepath.Join(t.TempDir(), "ca.pem")
-	must(t, os.WriteFile(authority, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: tokens.Certificate().Raw}), 0o600))
+	harness.NoError(t, os.WriteFile(authority, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: tokens.Certificate().Raw}), 0o600))
 
 	const audience = "https://pemba.example.com/"
-	keys := keysFile(t, "admin may=all")
+	keys := openfgatest.KeysFile(t, "admin may=all")
 	lines, err := os.ReadFile(keys)
-	must(t, err)
-	must(t, os.WriteFile(keys, append(lines, "oidc:azp=agent may=check\n"...), 0o600))
-	e, _ := open(t, server.Config{KeysFile: keys, OIDC: server.OIDCConfig{Issuer: issuer.URL, Audience: audience, Clients: []string{"agent"}}})
+	harness.NoError(t, err)
+	harness.NoError(t, os.WriteFile(keys, append(lines, "oidc:azp=agent may=check\n"...), 0o600))
+	e, _ := openfgatest.Open(t, server.Config{KeysFile: keys, OIDC: server.OIDCConfig{Issuer: issuer.URL, Audience: audience, Clients: []string{"agent"}}})
 
-	script, err := os.Open("test.js")
-	must(t, err)
+	script, err := os.Open("testdata/node/test.js")
+	harness.NoError(t, err)
 	defer script.Close()
 	// A script from standard input imports the packages of the working directory.
-	cmd := exec.CommandContext(t.Context(), "node", "--input-type=module", "-", keyOf("admin"))
+	cmd := exec.CommandContext(t.Context(), "node", "--input-type=module", "-", openfgatest.KeyOf("admin"))
 	cmd.Dir, cmd.Stdin = filepath.Dir(pathOf(t, "NODE_MODULES")), script
 	cmd.Env = []string{
-		"NODE_EXTRA_CA_CERTS=" + authority, "FGA_API_URL=" + e.url, "FGA_API_TOKEN_ISSUER=" + tokens.Listener.Addr().String(),
+		"NODE_EXTRA_CA_CERTS=" + authority, "FGA_API_URL=" + e.URL, "FGA_API_TOKEN_ISSUER=" + tokens.Listener.Addr().String(),
 		"FGA_API_AUDIENCE=" + audience, "FGA_CLIENT_ID=agent", "FGA_CLIENT_SECRET=secret",
 	}
 	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "ok\n" {

@@ -15,11 +15,12 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/server"
 )
 
-// TestGolden runs the files in testdata against two nodes: over HTTP and over gRPC. An error is shown as
+// RunGolden runs the files in dir against two nodes: over HTTP and over gRPC. An error is shown as
 // HTTP status, name, gRPC code and message. Everything else must be equal in both protocols. The commands:
 //
 //	METHOD       an RPC with its request in JSON; store_id is $STORE unless it is set
@@ -32,41 +33,41 @@ import (
 // The arguments: save=NAME keeps the new ID as $NAME; key=NAME selects a key; header=(NAME,VALUE) sends a
 // header; show=(NAMES) shows headers of the response. The last page token is $TOKEN. <<N TEXT>> is a list of
 // N times TEXT, in which %d counts from 0 and %e from 1. Run with -rewrite to update the files.
-func TestGolden(t *testing.T) {
-	datadriven.Walk(t, "testdata/golden", func(t *testing.T, path string) {
+func RunGolden(t *testing.T, dir string) {
+	datadriven.Walk(t, dir, func(t *testing.T, path string) {
 		config := server.Config{
 			OpenFGAListLimit: 4, PublicURL: "https://pemba.example.com/authz",
-			KeysFile: keysFile(t, "admin may=all", "checker may=check", "acme may=check tenants=acme"),
+			KeysFile: KeysFile(t, "admin may=all", "checker may=check", "acme may=check tenants=acme"),
 		}
-		overHTTP, _ := open(t, config)
-		overGRPC, _ := open(t, config)
-		runGolden(t, path, overHTTP, overGRPC)
+		overHTTP, _ := Open(t, config)
+		overGRPC, _ := Open(t, config)
+		runFile(t, path, overHTTP, overGRPC)
 	})
 }
 
-func runGolden(t *testing.T, path string, overHTTP, overGRPC *endpoint) {
-	a := &session{overHTTP, protocols["HTTP"], map[string]string{}}
-	b := &session{overGRPC, protocols["gRPC"], map[string]string{}}
+func runFile(t *testing.T, path string, overHTTP, overGRPC *Endpoint) {
+	a := &session{overHTTP, Protocols["HTTP"], map[string]string{}}
+	b := &session{overGRPC, Protocols["gRPC"], map[string]string{}}
 	datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 		var show []string
 		d.MaybeScanArgs(t, "show", &show)
 		var out strings.Builder
-		first, second := a.run(t, d), []reply(nil)
+		first, second := a.run(t, d), []Reply(nil)
 		if d.Cmd != "http" {
 			second = b.run(t, d)
 		}
 		for i, r := range first {
 			text, code := a.describe(r, show), ""
 			if second != nil {
-				if other := b.describe(second[i], show); other != text && r.status != 204 {
-					t.Errorf("%s: HTTP and gRPC differ:\n%s\n%s", d.Pos, text, other)
+				if other := b.describe(second[i], show); other != text && r.Status != 204 {
+					t.Errorf("%s: got over gRPC:\n%s\nwant the same as over HTTP:\n%s", d.Pos, other, text)
 				}
-				code = fmt.Sprintf(" (%d)", second[i].code)
+				code = fmt.Sprintf(" (%d)", second[i].Code)
 			}
-			if r.name != "" {
-				text = r.name + code + ": " + text
+			if r.Name != "" {
+				text = r.Name + code + ": " + text
 			}
-			fmt.Fprintln(&out, strings.TrimSpace(fmt.Sprint(r.status, " ", text)))
+			fmt.Fprintln(&out, strings.TrimSpace(fmt.Sprint(r.Status, " ", text)))
 		}
 		return out.String()
 	})
@@ -74,8 +75,8 @@ func runGolden(t *testing.T, path string, overHTTP, overGRPC *endpoint) {
 
 // A session runs commands in one protocol.
 type session struct {
-	*endpoint
-	call      protocol
+	*Endpoint
+	call      Protocol
 	variables map[string]string
 }
 
@@ -86,6 +87,15 @@ var (
 	newID      = regexp.MustCompile(`id":"(\w{26})"`)
 )
 
+// PageToken returns the token for the next page, or "" if the reply has none.
+func (r Reply) PageToken() string {
+	if match := pageToken.FindStringSubmatch(r.Body); match != nil {
+		return match[2]
+	}
+	return ""
+}
+
+// expand replaces the repetitions and the variables in text.
 func (s *session) expand(text string) string {
 	text = repetition.ReplaceAllStringFunc(text, func(match string) string {
 		parts := repetition.FindStringSubmatch(match)
@@ -99,11 +109,11 @@ func (s *session) expand(text string) string {
 	return os.Expand(text, func(name string) string { return s.variables[name] })
 }
 
-func (s *session) run(t *testing.T, d *datadriven.TestData) (replies []reply) {
+func (s *session) run(t *testing.T, d *datadriven.TestData) (replies []Reply) {
 	key, save, header := "admin", "", []string(nil)
 	d.MaybeScanArgs(t, "key", &key)
 	d.MaybeScanArgs(t, "save", &save)
-	headers := bearer(key)
+	headers := Bearer(key)
 	if key == "none" {
 		clear(headers)
 	}
@@ -116,25 +126,25 @@ func (s *session) run(t *testing.T, d *datadriven.TestData) (replies []reply) {
 		s.createTenant(t, d)
 	case "http":
 		path, body, _ := strings.Cut(input, "\n")
-		replies = append(replies, s.send(d.CmdArgs[0].Key, path, body, headers))
+		replies = append(replies, s.Send(d.CmdArgs[0].Key, path, body, headers))
 	default:
 		method, requests := requestsOf(t, d.Cmd, input)
 		for _, request := range requests {
 			var fields map[string]any
-			must(t, json.Unmarshal([]byte(request), &fields))
-			if fields["store_id"] == nil && methodOf(t, method).Input().Fields().ByName("store_id") != nil {
+			harness.NoError(t, json.Unmarshal([]byte(request), &fields))
+			if fields["store_id"] == nil && MethodOf(t, method).Input().Fields().ByName("store_id") != nil {
 				fields["store_id"] = s.variables["STORE"]
 			}
 			text, _ := json.Marshal(fields)
-			replies = append(replies, s.call(s.endpoint, method, string(text), headers))
+			replies = append(replies, s.call(s.Endpoint, method, string(text), headers))
 		}
 	}
 	for _, r := range replies {
-		if id := newID.FindStringSubmatch(r.body); save != "" && id != nil {
+		if id := newID.FindStringSubmatch(r.Body); save != "" && id != nil {
 			s.variables[save] = id[1]
 		}
-		if token := pageToken.FindStringSubmatch(r.body); token != nil {
-			s.variables["TOKEN"] = token[2]
+		if token := r.PageToken(); token != "" {
+			s.variables["TOKEN"] = token
 		}
 	}
 	return replies
@@ -145,17 +155,17 @@ func requestsOf(t *testing.T, command, input string) (method string, requests []
 	var keys []string
 	switch command {
 	case "model":
-		return "WriteAuthorizationModel", []string{protojson.Format(modelOf(t, "", input))}
+		return "WriteAuthorizationModel", []string{protojson.Format(ModelOf(t, "", input))}
 	case "check":
 		for line := range strings.Lines(input) {
 			key, more, _ := strings.Cut(strings.TrimSpace(line), " ")
-			requests = append(requests, fmt.Sprintf(`{%s"tuple_key":%s}`, strings.TrimPrefix(more+",", ","), protojson.Format(keyFrom(key))))
+			requests = append(requests, fmt.Sprintf(`{%s"tuple_key":%s}`, strings.TrimPrefix(more+",", ","), protojson.Format(KeyFrom(key))))
 		}
 		return "Check", requests
 	case "write":
 		for line := range strings.Lines(input) {
 			words := append(strings.SplitN(strings.TrimSpace(line), " ", 3), "", "")
-			key := protojson.Format(keyFrom(words[0]))
+			key := protojson.Format(KeyFrom(words[0]))
 			if words[1] != "" {
 				key = fmt.Sprintf(`{"condition":{"name":%q,"context":%s},%s`, words[1], cmp.Or(words[2], "{}"), key[1:])
 			}
@@ -167,37 +177,37 @@ func requestsOf(t *testing.T, command, input string) (method string, requests []
 }
 
 func (s *session) createTenant(t *testing.T, d *datadriven.TestData) {
-	ctx, request := as(t.Context(), "admin"), &pembav1.WriteRequest{}
+	ctx, request := As(t.Context(), "admin"), &pembav1.WriteRequest{}
 	d.ScanArgs(t, "tenant", &request.Tenant)
 	if request.Tenant != "default" {
-		_, err := pembav1.NewTenantServiceClient(s.conn).CreateTenant(ctx, &pembav1.CreateTenantRequest{Name: request.Tenant})
-		must(t, err)
+		_, err := pembav1.NewTenantServiceClient(s.Conn).CreateTenant(ctx, &pembav1.CreateTenantRequest{Name: request.Tenant})
+		harness.NoError(t, err)
 	}
 	schema, tuples, _ := strings.Cut(d.Input, "\ntuples\n")
-	_, err := pembav1.NewSchemaServiceClient(s.conn).WriteSchema(ctx, &pembav1.WriteSchemaRequest{Tenant: request.Tenant, Schema: schema})
-	must(t, err)
+	_, err := pembav1.NewSchemaServiceClient(s.Conn).WriteSchema(ctx, &pembav1.WriteSchemaRequest{Tenant: request.Tenant, Schema: schema})
+	harness.NoError(t, err)
 	for line := range strings.FieldsSeq(tuples) {
 		line, caveat, _ := strings.Cut(strings.TrimSuffix(line, "]"), "[")
-		k := keyFrom(line)
+		k := KeyFrom(line)
 		objectType, objectID, _ := strings.Cut(k.GetObject(), ":")
 		userType, userID, _ := strings.Cut(k.GetUser(), ":")
 		update := &pembav1.Update{}
-		must(t, protojson.Unmarshal(fmt.Appendf(nil, `{"operation":"OPERATION_TOUCH","tuple":{"object":{"type":%q,"id":%q},"relation":%q,"subject":{"type":%q,"id":%q}}}`,
-			objectType, objectID, k.GetRelation(), userType, userID), update))
+		const format = `{"operation":"OPERATION_TOUCH","tuple":{"object":{"type":%q,"id":%q},"relation":%q,"subject":{"type":%q,"id":%q}}}`
+		harness.NoError(t, protojson.Unmarshal(fmt.Appendf(nil, format, objectType, objectID, k.GetRelation(), userType, userID), update))
 		if caveat != "" {
 			update.Tuple.Caveat = &pembav1.Caveat{Name: caveat}
 		}
 		request.Updates = append(request.Updates, update)
 	}
-	_, err = pembav1.NewTupleServiceClient(s.conn).Write(ctx, request)
-	must(t, err)
+	_, err = pembav1.NewTupleServiceClient(s.Conn).Write(ctx, request)
+	harness.NoError(t, err)
 }
 
 // describe returns a reply without what differs from run to run.
-func (s *session) describe(r reply, headers []string) string {
-	text := r.body + r.message
+func (s *session) describe(r Reply, headers []string) string {
+	text := r.Body + r.Message
 	for _, name := range headers {
-		text += fmt.Sprintf("\n%s: %s", name, cmp.Or(r.header(name), "-"))
+		text += fmt.Sprintf("\n%s: %s", name, cmp.Or(r.Header(name), "-"))
 	}
 	text = timestamp.ReplaceAllString(text, `"$1":"TIME"`)
 	text = pageToken.ReplaceAllString(text, `"$1":"$$TOKEN"`)

@@ -1,10 +1,8 @@
-package openfgatest
+package openfga_test
 
 import (
 	"context"
 	"fmt"
-	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -19,6 +17,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/openfga"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/openfgatest"
+	"github.com/pemba-authz/pemba/internal/testing/testnode"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -52,24 +53,17 @@ func faultOf(ctx context.Context) string {
 }
 
 // openFaulty returns a function that serves one faultyNode with a default deadline.
-func openFaulty(t *testing.T) func(maxWait time.Duration) *endpoint {
-	log := slog.New(slog.DiscardHandler)
-	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Logger: log})
-	must(t, err)
-	t.Cleanup(func() { must(t, node.Close()) })
-	checker, err := check.New(check.Options{})
-	must(t, err)
-	t.Cleanup(checker.Close)
-	service := authz.New(faultyNode{node}, checker, authz.Options{})
-	return func(maxWait time.Duration) *endpoint {
-		g := guard.New(guard.Config{Log: log, MaxWait: maxWait})
+func openFaulty(t *testing.T) func(maxWait time.Duration) *openfgatest.Endpoint {
+	service := authz.New(faultyNode{testnode.Open(t, cluster.Config{})}, testnode.Checker(t, check.Options{}), authz.Options{})
+	return func(maxWait time.Duration) *openfgatest.Endpoint {
+		g := guard.New(guard.Config{Log: harness.Discard, MaxWait: maxWait})
 		openfga.Register(g, openfga.Config{Service: service})
 		authzen.Register(g, authzen.Config{Service: service})
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		listener := harness.Listen(t)
 		go func() { _ = g.Serve(listener) }()
-		t.Cleanup(func() { _ = g.Shutdown(t.Context()) }) // which has ended
-		return dial(t, listener.Addr().String(), listener.Addr().String())
+		// The context has ended by the time of the cleanup, so Shutdown does not wait.
+		t.Cleanup(func() { _ = g.Shutdown(t.Context()) })
+		return openfgatest.Dial(t, listener.Addr().String(), listener.Addr().String())
 	}
 }
 
@@ -78,7 +72,7 @@ func TestErrors_OfTheCluster(t *testing.T) {
 	serve := openFaulty(t)
 	patient, hasty := serve(time.Minute), serve(300*time.Millisecond)
 	for _, test := range []struct {
-		e                    *endpoint
+		e                    *openfgatest.Endpoint
 		fault, methods, want string
 	}{
 		{patient, "lost-outcome", "Write", "200  (0)"},
@@ -91,13 +85,13 @@ func TestErrors_OfTheCluster(t *testing.T) {
 			if !slices.Contains(strings.Fields(test.methods), x.method) {
 				continue
 			}
-			send := func(call protocol) reply {
-				store, model := patient.createStore(t.Context(), docsModel)
+			send := func(call openfgatest.Protocol) openfgatest.Reply {
+				store, model := patient.CreateStore(t.Context(), docsModel)
 				return call(test.e, x.method, requestOf(x.method, x.fields, store, model), map[string]string{"fault": test.fault})
 			}
-			a, b := send(protocols["HTTP"]), send(protocols["gRPC"])
-			if got := fmt.Sprintf("%d %s (%d)", a.status, a.name, b.code); got != test.want || (a.status == 429) != (a.header("Retry-After") != "") {
-				t.Errorf("%s with %s: got %s: %s; want %s", x.method, test.fault, got, a.message, test.want)
+			a, b := send(openfgatest.Protocols["HTTP"]), send(openfgatest.Protocols["gRPC"])
+			if got := fmt.Sprintf("%d %s (%d)", a.Status, a.Name, b.Code); got != test.want || (a.Status == 429) != (a.Header("Retry-After") != "") {
+				t.Errorf("%s with %s: got %s: %s; want %s", x.method, test.fault, got, a.Message, test.want)
 			}
 		}
 	}

@@ -1,0 +1,92 @@
+package reason_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
+	"github.com/pemba-authz/pemba/internal/testing/random"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func TestCompany(t *testing.T) {
+	if testing.Short() {
+		t.Skip("analyzes a company of realistic size")
+	}
+	c := oracletest.NewCompany(t)
+	t.Run("remedies", func(t *testing.T) { testRemedies(t, c) })
+	t.Run("remedies at the deadline", func(t *testing.T) { testRemediesAtTheDeadline(t, c) })
+}
+
+func testRemedies(t *testing.T, c *oracletest.Company) {
+	for question, want := range map[string][]string{
+		"file:f1#read@user:u1": {
+			"add file:f1#banned@user:u1: no other effect",
+			"delete file:f1#drive@drive:d: 9,995 users could no longer read file:f1",
+			"delete drive:d#active@user:u1: user:u1 could no longer read drive:d, read 39,999 files",
+			"delete team:t1#member@user:u1: user:u1 would no longer be member of team:all; user:u1 could no longer read drive:d, read 39,999 files",
+			"delete team:all#member@team:t1#member: warning: not all effects are known; it takes away team#member, drive#read, file#read",
+			"delete drive:d#reader@team:all#member: warning: not all effects are known; it takes away drive#read, file#read",
+		},
+		"file:menu#read@user:intern": {
+			"add file:menu#viewer@user:intern: no other effect",
+			"add file:menu#owner@user:intern: no other effect",
+			"add drive:canteen#reader@user:intern: user:intern could read drive:canteen",
+			"add team:root#member@user:intern: user:intern could read drive:canteen, erase drive:payroll",
+		},
+		"file:plan#read@user:ann": {
+			"add file:plan#banned@user:ann: no other effect",
+			"delete file:plan#viewer@team:a#member: no other effect",
+			"delete team:c#member@user:ann, delete team:b#member@user:ann: user:ann would no longer be member of team:a",
+		},
+	} {
+		asked, err := tuple.ParseTuple(question)
+		if err != nil {
+			t.Fatal(err)
+		}
+		q := &graph.Question{Object: asked.Object, Permission: asked.Relation, Subjects: []tuple.Subject{asked.Subject}, Now: random.Begin}
+		r, err := reason.Explain(t.Context(), c.Graph, c.View, q)
+		if err == nil {
+			err = r.FindRemedies(t.Context(), c.Graph, c.View, q)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for _, m := range r.Remedies {
+			got = append(got, m.String()+": "+m.Text())
+		}
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("%s, %d reads (-want +got):\n%s", question, r.TotalReads, diff)
+		}
+	}
+}
+
+// lateContext has no time left, but does not end.
+type lateContext struct{ context.Context }
+
+func (lateContext) Deadline() (time.Time, bool) { return time.Unix(1, 0), true }
+
+func testRemediesAtTheDeadline(t *testing.T, c *oracletest.Company) {
+	q := &graph.Question{
+		Object: tuple.Object{Type: "file", ID: "f1"}, Permission: "read", Subjects: []tuple.Subject{{Type: "user", ID: "u1"}}, Now: random.Begin,
+	}
+	r, err := reason.Explain(t.Context(), c.Graph, c.View, q)
+	if err == nil {
+		err = r.FindRemedies(lateContext{t.Context()}, c.Graph, c.View, q)
+	}
+	if err != nil || len(r.Remedies) == 0 {
+		t.Fatalf("got no remedies or the error %v, want remedies", err)
+	}
+	for _, m := range r.Remedies {
+		if m.String() == "delete file:f1#drive@drive:d" && !m.Impact.IsComplete() {
+			return
+		}
+	}
+	t.Errorf("got the remedies %v, want the effects on 9,995 users to be incomplete after the deadline", r.Remedies)
+}

@@ -1,0 +1,52 @@
+package reason_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/oracletest"
+	"github.com/pemba-authz/pemba/internal/testing/random"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// TestReason_MissesWouldAllow: a denial without a negation shows paths that would allow access if
+// their expired tuples and false caveats counted.
+func TestReason_MissesWouldAllow(t *testing.T) {
+	misses := 0
+	oracletest.ForEachSeed(t, 300, func(seed uint64) {
+		w := oracletest.NewWorld(t, seed, random.Kinds{Traits: true})
+		for _, a := range w.History(4) {
+			if a.Answer.Value != oracle.Denied {
+				continue
+			}
+			r := w.Reason(a)
+			for _, miss := range r.Access {
+				if len(miss.Missing) > 0 || miss.Truncated {
+					continue
+				}
+				misses++
+				if got := askAssuming(w, a, miss.Paths); got.Value == oracle.Denied {
+					scenario := oracletest.Scenario("?", w.Schema, w.Tuples[a.Rev], a.Question)
+					t.Fatalf("seed %d, revision %d: got a denial although the path counts, want access\n%s\n%s", seed, a.Rev, r, scenario)
+				}
+			}
+		}
+	})
+	if misses < oracletest.MinCases(50) {
+		t.Errorf("got %d misses, want at least %d", misses, oracletest.MinCases(50))
+	}
+}
+
+// askAssuming asks the question as if the tuples of some paths granted access.
+func askAssuming(w *oracletest.World, a oracletest.Asked, paths []reason.Path) oracletest.Answer {
+	q := a.Question
+	for _, t := range oracletest.StoredTuples(paths) {
+		if !slices.ContainsFunc(q.Contextual, func(c tuple.Tuple) bool { return c.Key() == t.Key() }) && !oracletest.HasOverride(q.Overrides, t.Key()) {
+			q.Overrides = append(q.Overrides, graph.Assume(t.Key()))
+		}
+	}
+	return oracletest.Ask(w.T, w.Graph, w.Store, a.Rev, q)
+}

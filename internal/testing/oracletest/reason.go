@@ -1,0 +1,35 @@
+package oracletest
+
+import (
+	"context"
+
+	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Reason returns the reason of an answered question.
+func (w *World) Reason(a Asked) *reason.Reason {
+	w.T.Helper()
+	v, err := w.Store.View(Tenant, a.Rev)
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	r, err := reason.Explain(context.Background(), w.Graph, v, &a.Question)
+	if r.Root == nil {
+		w.T.Fatalf("seed %d: %v", w.Seed, err)
+	}
+	return r
+}
+
+// StoredTuples returns the stored tuples of some paths.
+func StoredTuples(paths []reason.Path) []tuple.Tuple {
+	var out []tuple.Tuple
+	for _, p := range paths {
+		for _, s := range p {
+			if !s.Contextual {
+				out = append(out, *s.Tuple)
+			}
+		}
+	}
+	return out
+}

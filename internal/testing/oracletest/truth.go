@@ -1,0 +1,189 @@
+package oracletest
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/impact"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/testing/random"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Rank orders values for comparisons: conditional and failed are equal and lie
+// between denied and allowed.
+var Rank = [...]int{oracle.Denied: 0, oracle.Conditional: 1, oracle.Failed: 1, oracle.Allowed: 2}
+
+// An AccessKey identifies a question.
+type AccessKey struct {
+	Object     tuple.Object
+	Permission string
+	Subject    tuple.Subject
+}
+
+// unknown is an ID that no tuple has. It stands for the subjects that only a wildcard reaches.
+const unknown = "nobody-has-heard-of"
+
+// A Truth has the answers of the oracle before and after a change. It omits the questions that are
+// denied both times.
+type Truth struct {
+	// Worlds holds the schema and the tuples before and after the change.
+	Worlds [2]*oracle.World
+	// Answers holds the answers without a context, before and after the change.
+	Answers map[AccessKey][2]oracle.Value
+	// differs is true for the questions whose answers differ in a random context.
+	differs map[AccessKey]bool
+}
+
+// NewTruth solves all questions for the schemas and tuples before and after a change. The subjects
+// are the objects in the tuples, one unknown object of each type, and the given usersets.
+func NewTruth(t testing.TB, r *rand.Rand, schemas [2]*schema.Schema, tuples [2][]tuple.Tuple, now int64, usersets ...tuple.Subject) *Truth {
+	t.Helper()
+	out := &Truth{differs: map[AccessKey]bool{}}
+	subjects := map[tuple.Subject]bool{}
+	for side, s := range schemas {
+		var err error
+		if out.Worlds[side], err = oracle.NewWorld(s, tuples[side]); err != nil {
+			t.Fatal(err)
+		}
+		for _, d := range s.Definitions {
+			subjects[tuple.Subject{Type: d.Name, ID: unknown}] = true
+		}
+	}
+	for _, named := range slices.Concat(tuples[0], tuples[1]) {
+		for _, o := range []tuple.Object{named.Object, named.Subject.Object()} {
+			if o.ID != tuple.Wildcard {
+				subjects[tuple.Subject{Type: o.Type, ID: o.ID}] = true
+			}
+		}
+	}
+	for _, s := range usersets {
+		subjects[s] = true
+	}
+	solve := func(context map[string]any) map[AccessKey][2]oracle.Value {
+		all := map[AccessKey][2]oracle.Value{}
+		for s := range subjects {
+			for side, w := range out.Worlds {
+				if w.Schema.Definition(s.Type) == nil {
+					continue
+				}
+				for a, b := range oracle.Solve(w, &graph.Question{Object: s.Object(), Subjects: []tuple.Subject{s}, Context: context, Now: now}) {
+					if k := (AccessKey{a.Object, a.Relation, s}); a.Object.ID != unknown && a.Object.ID != tuple.Wildcard && b.Value() != oracle.Denied {
+						values := all[k]
+						values[side] = b.Value()
+						all[k] = values
+					}
+				}
+			}
+		}
+		return all
+	}
+	out.Answers = solve(nil)
+	if len(schemas[0].Caveats) > 0 {
+		for k, values := range solve(random.Context(r, schemas[0])) {
+			// A context with wrong types makes caveats fail that are decided without it.
+			out.differs[k] = values[0] != values[1] && values[0] != oracle.Failed && values[1] != oracle.Failed
+		}
+	}
+	return out
+}
+
+// Direction returns 1 if the change gives access, -1 if it takes access away, and 0 otherwise.
+func (w *Truth) Direction(k AccessKey) int {
+	return cmp.Compare(Rank[w.Answers[k][1]], Rank[w.Answers[k][0]])
+}
+
+// Contradiction describes how an impact is wrong, or returns "" if it is right. The impact must
+// cover the member also, even if that is not a permission. It must omit the questions for which
+// isLeftOut is true.
+func (w *Truth) Contradiction(got *impact.Result, also impact.Member, isLeftOut func(AccessKey) bool) string {
+	claimed, isCut := map[AccessKey]int{}, map[impact.Member]bool{}
+	for _, p := range got.Permissions {
+		isCut[p.Member] = !p.IsComplete
+		for i, all := range []impact.Accesses{p.Lost, p.Uncertain, p.Gained} {
+			objects, subjects := map[tuple.Object]bool{}, map[tuple.Subject]bool{}
+			for _, a := range all.Sample {
+				k := AccessKey{a.Object, p.Name, a.Subject}
+				if a.Subject.IsWildcard() {
+					k.Subject.ID = unknown
+				}
+				if _, isTwice := claimed[k]; isTwice || isLeftOut(k) || w.Direction(k) != i-1 || i == 1 && Rank[w.Answers[k][0]] != Rank[oracle.Conditional] {
+					return fmt.Sprintf("%v is in the impact with the direction %d, but has the answers %v", k, i-1, w.Answers[k])
+				}
+				claimed[k], objects[a.Object], subjects[a.Subject] = i-1, true, true
+			}
+			switch {
+			case !p.IsComplete && all.Count+all.Objects+all.Subjects > 0:
+				return fmt.Sprintf("%v is incomplete, but has a number", p.Member)
+			case p.IsComplete && len(all.Sample) < all.Count && len(all.Sample) == remedyExamples:
+				isCut[p.Member] = true // the others are not known
+			case p.IsComplete && (all.Count != len(all.Sample) || all.Objects != len(objects) || !all.HasWildcard && all.Subjects != len(subjects)):
+				return fmt.Sprintf("%v has wrong counts: %+v", p.Member, all)
+			}
+		}
+	}
+	for k := range w.Answers {
+		m := impact.Member{Type: k.Object.Type, Name: k.Permission}
+		if w.Direction(k) == 0 && !w.differs[k] || isCut[m] || isLeftOut(k) || m != also && !w.IsCompared(m) {
+			continue
+		}
+		others := k
+		others.Subject.ID = unknown
+		if _, isNamed := claimed[k]; !isNamed {
+			if direction, ok := claimed[others]; !ok || direction != w.Direction(k) || k.Subject.Relation != "" {
+				return fmt.Sprintf("%v has the answers %v, but is not in the impact", k, w.Answers[k])
+			}
+		}
+	}
+	return ""
+}
+
+// remedyExamples is the length of the samples of a remedy.
+const remedyExamples = 20
+
+// IsCompared reports whether an impact includes a relation or permission that changes.
+func (w *Truth) IsCompared(m impact.Member) bool {
+	if !isUsed(w.Worlds[0].Schema, m) && !isUsed(w.Worlds[1].Schema, m) {
+		return true
+	}
+	for _, side := range w.Worlds {
+		if d := side.Schema.Definition(m.Type); d != nil && d.Relation(m.Name) != nil {
+			if d.Relation(m.Name).Rewrite != nil || slices.Contains(d.Permissions(), m.Name) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isUsed reports whether another relation or permission names m.
+func isUsed(s *schema.Schema, m impact.Member) bool {
+	for _, d := range s.Definitions {
+		for _, r := range d.Relations {
+			var names []impact.Member
+			for _, t := range r.Types {
+				names = append(names, impact.Member{Type: t.Type, Name: t.Relation})
+			}
+			for todo := []schema.Expr{r.Rewrite}; len(todo) > 0 && r.Rewrite != nil; todo = append(todo[1:], schema.Children(todo[0])...) {
+				switch e := todo[0].(type) {
+				case *schema.Ref:
+					names = append(names, impact.Member{Type: d.Name, Name: e.Name})
+				case *schema.Arrow:
+					names = append(names, impact.Member{Type: d.Name, Name: e.Tupleset})
+					for _, t := range d.Relation(e.Tupleset).Types {
+						names = append(names, impact.Member{Type: t.Type, Name: e.Target})
+					}
+				}
+			}
+			if (impact.Member{Type: d.Name, Name: r.Name}) != m && slices.Contains(names, m) {
+				return true
+			}
+		}
+	}
+	return false
+}
