@@ -1,0 +1,68 @@
+package benchcmd
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+)
+
+func TestSelectChecks_SkipsWhatCannotBeSent(t *testing.T) {
+	for _, c := range []struct {
+		op     bench.Op
+		tenant string
+		// want has the numbers of the selected lines and the warnings, or the error.
+		want string
+	}{
+		{bench.Check, "", "[1 2 3] warning: skipped checks of other tenants: 1"},
+		{bench.Check, "shop", "[3 4] warning: skipped checks of other tenants: 2"},
+		{bench.Batch, "shop", "[4] warning: skipped checks of other tenants: 2\n" +
+			"warning: skipped checks with contextual tuples, which a batch cannot have for a single check: 1"},
+		{bench.ListObjects, "", "[1 3] warning: skipped checks of other tenants: 1\n" +
+			"warning: skipped checks that have failed, because a list that fails ends the run: 1"},
+		{bench.Check, "other", `log has checks of 2 tenants, such as "default", and none of "other"; choose one with --tenant`},
+	} {
+		var warnings strings.Builder
+		b := &benchRun{
+			env:     &cli.Env{IO: &cli.IO{Err: &warnings}, Tenant: c.tenant},
+			options: &benchOptions{ops: []string{string(c.op)}, questions: "log"},
+		}
+		lines, err := b.selectChecks([]decisionlog.Line{
+			{Number: 1, Tenant: "default"},
+			{Number: 2, Tenant: "default", Error: "UNKNOWN_TYPE"},
+			{Number: 3, Contextual: harness.Tuples(t, "doc:a#viewer@user:ann")},
+			{Number: 4, Tenant: "shop"},
+		})
+		var numbers []int
+		for _, line := range lines {
+			numbers = append(numbers, line.Number)
+		}
+		got := fmt.Sprint(numbers, " ", strings.TrimSpace(warnings.String()))
+		if err != nil {
+			got = err.Error()
+		}
+		if got != c.want {
+			t.Errorf("--op %s --tenant %q: got %q, want %q", c.op, c.tenant, got, c.want)
+		}
+	}
+}
+
+func TestRequireDecisions_FailsOnlyIfEveryCheckFailed(t *testing.T) {
+	failed, mixed := bench.Cost{Checks: 5, Errors: 5}, bench.Cost{Checks: 5, Errors: 4}
+	for _, c := range []struct {
+		costs     []bench.Cost
+		wantError bool
+	}{
+		{nil, false},
+		{[]bench.Cost{failed, mixed}, false},
+		{[]bench.Cost{failed, failed}, true},
+	} {
+		if err := requireDecisions([]bench.Series{{Costs: c.costs}}); (err != nil) != c.wantError {
+			t.Errorf("%+v: got the error %v, want an error: %t", c.costs, err, c.wantError)
+		}
+	}
+}
