@@ -209,7 +209,7 @@ func must[A any](answer A, err error) func(t *testing.T) A {
 	return func(t *testing.T) A {
 		t.Helper()
 		if err != nil {
-			t.Fatal(err, status.Convert(err).Details())
+			t.Fatalf("got the error %q with %v, want none", err, status.Convert(err).Details())
 		}
 		return answer
 	}
@@ -254,7 +254,7 @@ func refused(t *testing.T, err error, want string) {
 		t.Errorf("got %s (%v), want %s", got, err, want)
 	}
 	if detail[*errdetails.RequestInfo](st).GetRequestId() == "" {
-		t.Errorf("%v does not name its request", st)
+		t.Errorf("got %v, want an error with a request ID", st)
 	}
 }
 

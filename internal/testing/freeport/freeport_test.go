@@ -13,6 +13,6 @@ func TestTen_LeavesTheBlocksOfOtherProcesses(t *testing.T) {
 		defer other.Close()
 	}
 	if port := Ten(); port == next {
-		t.Errorf("port %d belongs to another process", port)
+		t.Errorf("got the port %d, want one that no other process has claimed", port)
 	}
 }

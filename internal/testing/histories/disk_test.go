@@ -49,16 +49,16 @@ func TestDisk_LosesPower(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(s.path(filepath.Join(n.disk(), "late")), nil, 0o600); err == nil {
-		t.Error("a broken disk can be written to")
+		t.Error("got no error from a write to a broken disk, want one")
 	}
 	if err := n.repairDisk(); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(s.path(filepath.Join(n.disk(), "kept"))); err != nil || string(text) != "kept" {
-		t.Errorf("what was synced is %q, %v", text, err)
+		t.Errorf("the synced file: got %q, %v, want %q", text, err, "kept")
 	}
 	if text, _ := os.ReadFile(s.path(filepath.Join(n.disk(), "lost"))); len(text) > 0 {
-		t.Errorf("what was not synced is %q", text)
+		t.Errorf("the file that was not synced: got %q, want nothing", text)
 	}
 	if err := n.fill(); err != nil {
 		t.Error(err)

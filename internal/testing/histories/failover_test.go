@@ -30,10 +30,10 @@ func TestHistory_Failover(t *testing.T) {
 			got := p.loseLeaders(t, c.signal, length)
 			t.Log(got)
 			if got.median() > c.median || got.longest() > c.longest {
-				t.Errorf("writes must resume within %v in the median and %v at worst", c.median, c.longest)
+				t.Errorf("got pauses of %v in the median and %v at worst, want at most %v and %v", got.median(), got.longest(), c.median, c.longest)
 			}
 			for _, f := range got.failed() {
-				t.Errorf("a read at any failed %s", f)
+				t.Errorf("got a read at any that failed %s, want none", f)
 			}
 		})
 	}

@@ -50,7 +50,7 @@ func (r *iamRun) execute(t *testing.T) {
 	allowed, denied, unsure := r.check()
 	t.Logf("seed %d: %d changes; %d allowed, %d denied, %d of which the oracle is not sure", r.seed, len(r.acks), allowed, denied, unsure)
 	if allowed < 100 || denied < 100 || unsure > (allowed+denied)/2 {
-		t.Error("that says too little")
+		t.Errorf("got %d allowed, %d denied and %d unsure answers, want at least 100 allowed, 100 denied and at most a third unsure", allowed, denied, unsure)
 	}
 	if len(r.history.violations) > 0 {
 		r.saveData()

@@ -92,5 +92,5 @@ func (p plan) catch(t *testing.T, b knownBug) {
 			t.Logf("seed %d: it may be something else: %s", p.seed, f)
 		}
 	}
-	t.Errorf("not caught within %v", b.timeout)
+	t.Errorf("got no matching finding within %v, want the bug to be caught", b.timeout)
 }

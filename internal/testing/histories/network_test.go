@@ -80,7 +80,7 @@ func TestNetwork_RejectRefusesConnections(t *testing.T) {
 		return err
 	})
 	if !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want %v", err, syscall.ECONNREFUSED)
 	}
 	if err := w.heal(); err != nil {
 		t.Fatal(err)

@@ -124,7 +124,7 @@ func TestHistory_RecoveryBesideMajority(t *testing.T) {
 	each(t, r.cluster.nodes[:1], r.recover)
 	each(t, r.cluster.nodes[:1], r.cluster.start)
 	if status := one.end(nodeTimeout); status != 3 {
-		t.Errorf("the recovered node ends with status %d", status)
+		t.Errorf("got the exit status %d from the recovered node, want 3", status)
 	}
 	r.awaitWrite(t, rest[0])
 	r.whileWorking(t, rest...)

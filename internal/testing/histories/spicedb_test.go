@@ -16,6 +16,7 @@ import (
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
 )
 
 // spiceDBRun is a cluster with clients of SpiceDB's API, which has no request IDs.
@@ -137,7 +138,7 @@ func (r *spiceDBRun) create(ctx context.Context, random *rand.Rand, id string) {
 			wasCutOff, earlier = wasCutOff || r.lives[i].Load() != life, append(earlier, err)
 		default:
 			// Even an unknown outcome is a failure, because a majority is always up and can resolve it.
-			r.t.Errorf("write %s: %v, after %v", id, err, earlier)
+			r.t.Errorf("write %s: got %v after %v, want success or an error that allows a retry", id, err, earlier)
 			return
 		}
 	}
@@ -155,7 +156,7 @@ func (r *spiceDBRun) compare(ctx context.Context, node int) error {
 		if reply, err = stream.Recv(); err == nil {
 			id := reply.GetRelationship().GetResource().GetObjectId()
 			if _, ok := r.written.Load(id); !ok {
-				r.t.Errorf("node %d has %s, which was not acknowledged", node+1, id)
+				r.t.Errorf("node %d: got %s, want only acknowledged writes", node+1, id)
 			}
 			found++
 		}
@@ -164,7 +165,7 @@ func (r *spiceDBRun) compare(ctx context.Context, node int) error {
 		return err
 	}
 	if found != r.count.Load() {
-		r.t.Errorf("node %d has %d of %d acknowledged writes", node+1, found, r.count.Load())
+		r.t.Errorf("node %d: got %d acknowledged writes, want %d", node+1, found, r.count.Load())
 	}
 	return nil
 }

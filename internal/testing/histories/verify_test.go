@@ -54,7 +54,7 @@ func validHistory() *verifier {
 
 func TestVerifier_AcceptsAValidHistory(t *testing.T) {
 	if found := validHistory().verify(); found != nil {
-		t.Error(found)
+		t.Errorf("got the findings %q, want none", found)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestVerifier_FindsWhatIsWrong(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("nothing found of kind %q but %q", c.kind, found)
+			t.Errorf("got the findings %q, want one of kind %q", found, c.kind)
 		})
 	}
 }
@@ -119,6 +119,6 @@ func TestVerifier_OneKindOfFindingDoesNotHideAnother(t *testing.T) {
 	v.history.violation("the state of n1 is another")
 	found := v.verify()
 	if len(found) != maxFindings+2 || found[len(found)-1] != "seen: the state of n1 is another" {
-		t.Errorf("found %q", found)
+		t.Errorf("got the findings %q, want %d, of which the last is about the state of n1", found, maxFindings+2)
 	}
 }

@@ -170,7 +170,7 @@ func (w *fixture) eventually(what string, ok func() bool) {
 		}
 		<-time.After(50 * time.Millisecond)
 	}
-	w.t.Fatalf("not within a minute: %s", what)
+	w.t.Fatalf("got a timeout after a minute, want: %s", what)
 }
 
 func (w *fixture) ready() {
@@ -275,7 +275,7 @@ func (w *fixture) done(op *iam.Operation, err error) *iam.Operation {
 		w.t.Fatal(err)
 	}
 	if !op.Done || op.Token == "" {
-		w.t.Fatalf("operation %+v", op)
+		w.t.Fatalf("got the operation %+v, want a finished one with a consistency token", op)
 	}
 	return op
 }

@@ -41,7 +41,7 @@ func TestMasterKey_IsReplacedNodeByNode(t *testing.T) {
 				for _, m := range w.nodes {
 					for _, r := range []*serviceAccount{early, &fresh} {
 						if got := w.ask(m, r, atLeast(seen)); got != "allowed" {
-							t.Errorf("%s: made on %s, asked on %s: %s", when, from.id, m.id, got)
+							t.Errorf("%s: made on %s, asked on %s: got %s, want allowed", when, from.id, m.id, got)
 						}
 					}
 				}
@@ -56,7 +56,7 @@ func TestMasterKey_IsReplacedNodeByNode(t *testing.T) {
 			works("after " + id)
 			for _, later := range ids[i+1:] {
 				if err := w.nodes[later].CheckMaster(w.requestContext()); err == nil {
-					t.Errorf("%s does not say that it could not start again", later)
+					t.Errorf("%s: got no error from CheckMaster, want one because the node could not start again", later)
 				}
 			}
 		}
@@ -105,7 +105,7 @@ func TestMasterKey_IsRetiredThroughAnyNode(t *testing.T) {
 		m := w.start(id, iam.Config{Master: credential.NewMasterKey()})
 		w.ready()
 		if err := m.CheckMaster(w.requestContext()); err == nil {
-			t.Fatal("it accepts another master key")
+			t.Fatal("got no error from CheckMaster, want one for another master key")
 		}
 		if err := m.AbandonMaster(w.requestContext(), w.master.Fingerprint()); err != nil {
 			t.Fatal(err)
@@ -118,10 +118,10 @@ func TestMasterKey_IsRetiredThroughAnyNode(t *testing.T) {
 		fresh.token, seen = w.token(m, old.keyID, old.subject.ID)
 		for _, m := range w.nodes {
 			if got := w.ask(m, old, atLeast(seen)); got != "INVALID_TOKEN" {
-				t.Errorf("%s: an old token: %s", m.id, got)
+				t.Errorf("%s: an old token: got %s, want INVALID_TOKEN", m.id, got)
 			}
 			if got := w.ask(m, &fresh, atLeast(seen)); got != "allowed" {
-				t.Errorf("%s: a new token: %s", m.id, got)
+				t.Errorf("%s: a new token: got %s, want allowed", m.id, got)
 			}
 		}
 	})

@@ -28,7 +28,7 @@ func TestToken_IsValidOnAllNodes(t *testing.T) {
 			for _, at := range ids {
 				for _, c := range []authz.Consistency{atLeast(r.seen), latest} {
 					if got := w.ask(w.nodes[at], r, c); got != "allowed" {
-						t.Errorf("a token of %s on %s, level %d: %s", from, at, c.Mode, got)
+						t.Errorf("a token of %s on %s, mode %d: got %s, want allowed", from, at, c.Mode, got)
 					}
 				}
 			}
@@ -103,14 +103,14 @@ func TestRevoked_IsRefusedByAPartitionedNodeWithinSeconds(t *testing.T) {
 		for what, revoke := range revocations {
 			seen[what], reported[what] = revoke(w, other, accounts[what])
 			if got := w.ask(cut, accounts[what], authz.Consistency{}); got != "allowed" {
-				t.Errorf("%s: %s before it could know", what, got)
+				t.Errorf("%s: got %s before the node could know, want allowed", what, got)
 			}
 		}
 		silent := func(when string) {
 			for what, r := range accounts {
 				for _, c := range []authz.Consistency{latest, atLeast(seen[what])} {
 					if got := w.ask(cut, r, c); got == "allowed" || got == reported[what] {
-						t.Errorf("%s, %s: level %d answers %s on a node that is cut off", what, when, c.Mode, got)
+						t.Errorf("%s, %s, mode %d: got %s from a node that is cut off, want it to give no answer", what, when, c.Mode, got)
 					}
 				}
 			}
@@ -119,7 +119,7 @@ func TestRevoked_IsRefusedByAPartitionedNodeWithinSeconds(t *testing.T) {
 		asked.Go(func() { silent("at once") })
 		w.eventually("refusals", func() bool { return w.ask(cut, accounts["token revoked"], authz.Consistency{}) == "STALE" })
 		if d := time.Since(since); d < 9*time.Second || d > 11*time.Second {
-			t.Errorf("it answers for %v", d)
+			t.Errorf("got answers for %v, want them for 9 to 11 seconds", d)
 		}
 		asked.Wait()
 		silent("when it refuses")
@@ -128,7 +128,7 @@ func TestRevoked_IsRefusedByAPartitionedNodeWithinSeconds(t *testing.T) {
 		for what, r := range accounts {
 			for _, c := range []authz.Consistency{latest, atLeast(seen[what]), {}} {
 				if got := w.ask(cut, r, c); got != reported[what] {
-					t.Errorf("%s: level %d answers %s after it is back", what, c.Mode, got)
+					t.Errorf("%s, mode %d: got %s after the node is back, want %s", what, c.Mode, got, reported[what])
 				}
 			}
 		}
@@ -171,7 +171,7 @@ func TestWatch_EndsOnANodeThatIsCutOff(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := watch.Next(w.requestContext(), time.Second); err != nil || len(r.Tuples) != 1 || r.Tuples[0].Tuple != doc {
-			t.Errorf("resumed on another node: %+v, %v", r, err)
+			t.Errorf("resumed on another node: got %+v, %v, want only %v", r, err, doc)
 		}
 		w.lab.Reconnect(cut.id)
 	})
@@ -185,7 +185,7 @@ func TestChange_IsInTheListsOfOtherNodes(t *testing.T) {
 			for _, at := range ids {
 				m := w.nodes[at]
 				if all, _, err := m.Folders(w.requestContext(), call, w.CloudID, "", iam.Page{}); err != nil || len(all) != i+2 {
-					t.Errorf("made on %s, listed on %s: %d folders, %v", from, at, len(all), err)
+					t.Errorf("made on %s, listed on %s: got %d folders, %v, want %d", from, at, len(all), err, i+2)
 				}
 				stale := *call
 				stale.Stale, stale.Consistency = true, atLeast(made.Token)
@@ -238,7 +238,7 @@ func TestLeader_LostAmongChanges(t *testing.T) {
 		w.ready()
 		w.agree()
 		if len(made) < 100 || failed == 0 {
-			t.Errorf("%d made, %d failed: nothing happened", len(made), failed)
+			t.Errorf("got %d successes and %d failures, want at least 100 and 1", len(made), failed)
 		}
 		for _, m := range w.nodes {
 			there := map[string]string{}
@@ -257,7 +257,7 @@ func TestLeader_LostAmongChanges(t *testing.T) {
 			}
 			for name, id := range made {
 				if there[name] != id {
-					t.Errorf("%s: account %s is %q, acknowledged as %q", m.id, name, there[name], id)
+					t.Errorf("%s: account %s: got the ID %q, want the acknowledged %q", m.id, name, there[name], id)
 				}
 			}
 		}
@@ -280,7 +280,7 @@ func TestJanitor_RunsOnTheLeaderAndResumesOnTheNext(t *testing.T) {
 			w.done(leader.CreateAccount(w.requestContext(), call, made.Resource.ID, iam.About{Name: name}, 0))
 			op, err := leader.DeleteFolder(w.requestContext(), call, made.Resource.ID, time.Now().Add(time.Minute).UnixNano())
 			if err != nil || op.Done {
-				t.Fatal(op, err)
+				t.Fatalf("got %+v, %v, want an unfinished operation", op, err)
 			}
 			return made.Resource.ID
 		}
@@ -288,7 +288,7 @@ func TestJanitor_RunsOnTheLeaderAndResumesOnTheNext(t *testing.T) {
 		follower.runMaintenance()
 		<-time.After(2 * time.Minute)
 		if w.isGone(leader, call, first) {
-			t.Fatal("a node that does not lead has done the janitor's work")
+			t.Fatal("got a finished deletion, want only the leader to do maintenance")
 		}
 		if _, err := leader.engine.TransferLeadership(w.requestContext(), follower.id); err != nil {
 			t.Fatal(err)
@@ -337,16 +337,16 @@ func TestRestart_FromASnapshotKeepsEverything(t *testing.T) {
 				t.Errorf("%s: %v", m.id, err)
 			}
 			if got := w.ask(m, kept, latest); got != "allowed" {
-				t.Errorf("%s: a token from before: %s", m.id, got)
+				t.Errorf("%s: an earlier token: got %s, want allowed", m.id, got)
 			}
 			if got := w.ask(m, r, latest); got != "TOKEN_REVOKED" {
-				t.Errorf("%s: a token that was revoked: %s", m.id, got)
+				t.Errorf("%s: a revoked token: got %s, want TOKEN_REVOKED", m.id, got)
 			}
 			if again, _ := w.token(m, r.keyID, r.subject.ID); again == r.token {
-				t.Errorf("%s: the same token", m.id)
+				t.Errorf("%s: got the revoked token again, want a new one", m.id)
 			}
 			if all, _, err := m.Folders(w.requestContext(), call, w.CloudID, "", iam.Page{}); err != nil || len(all) != 21 {
-				t.Errorf("%s: %d folders, %v", m.id, len(all), err)
+				t.Errorf("%s: got %d folders, %v, want 21", m.id, len(all), err)
 			}
 		}
 	})
@@ -368,14 +368,14 @@ func TestCustomRole_CountsOnAllNodes(t *testing.T) {
 		given := w.done(leader.UpdateBindings(w.requestContext(), call, w.folder(), deltas))
 		for _, c := range []authz.Consistency{latest, atLeast(given.Token)} {
 			if got := w.ask(follower, r, c); got != "allowed" {
-				t.Errorf("level %d: %s", c.Mode, got)
+				t.Errorf("mode %d: got %s, want allowed", c.Mode, got)
 			}
 		}
 		u := iam.RoleUpdate{ID: op.Resource.ID, Permissions: []string{"compute.instances.get"}, Fields: []string{iam.FieldPermissions}}
 		taken := w.done(leader.UpdateRole(w.requestContext(), call, u))
 		for _, c := range []authz.Consistency{latest, atLeast(taken.Token)} {
 			if got := w.ask(follower, r, c); got != "denied" {
-				t.Errorf("taken away, level %d: %s", c.Mode, got)
+				t.Errorf("after the revocation, mode %d: got %s, want denied", c.Mode, got)
 			}
 		}
 		w.eventually("any follows", func() bool { return w.ask(follower, r, authz.Consistency{}) == "denied" })

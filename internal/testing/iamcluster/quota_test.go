@@ -20,7 +20,7 @@ func (w *fixture) accounts(m *member) int64 {
 	w.t.Helper()
 	all, next, err := m.Accounts(w.requestContext(), w.owner(m), w.FolderID, "", iam.Page{Size: iam.MaxPage})
 	if err != nil || next != "" {
-		w.t.Fatal(err, next)
+		w.t.Fatalf("got the error %v and the page token %q, want a single page", err, next)
 	}
 	return int64(len(all))
 }
@@ -85,7 +85,8 @@ func TestQuota_LastUnitIsUsedOnceWhileTheLeaderIsKilled(t *testing.T) {
 					t.Fatal(err)
 				}
 				if n := w.accounts(m); created.Load() != 1 || n != before+1 || q.Usage != n || *q.Limit != n {
-					t.Errorf("leader lost after %v, %s: %d calls succeeded, %d accounts, %d before; usage %d of %d", delay, m.id, created.Load(), n, before, q.Usage, *q.Limit)
+					t.Errorf("leader lost after %v, %s: got %d successes, %d accounts and a usage of %d of %d, want 1 success and %d for the others",
+						delay, m.id, created.Load(), n, q.Usage, *q.Limit, before+1)
 				}
 			}
 		}

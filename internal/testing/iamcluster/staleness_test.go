@@ -34,7 +34,7 @@ func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
 			return "answered"
 		}
 		if got := asked(left, atLeast(token)); got != "answered" {
-			t.Fatal(got)
+			t.Fatalf("got %s, want answered", got)
 		}
 		for _, id := range ids {
 			w.lab.Cut(id)
@@ -52,16 +52,16 @@ func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
 		} {
 			<-time.After(time.Until(cut.Add(c.after)))
 			if got := asked(left, authz.Consistency{}); got != c.any || (left.age != 0) != c.reportsAge {
-				t.Errorf("after %v: %s, age %v", c.after, got, left.age)
+				t.Errorf("after %v: got %s with the age %v, want %s (with an age: %t)", c.after, got, left.age, c.any, c.reportsAge)
 			}
 			if off := left.age - c.after; c.reportsAge && (off < -time.Second || off > 2*time.Second) {
-				t.Errorf("after %v: its age is %v", c.after, left.age)
+				t.Errorf("got the age %v, want about %v", left.age, c.after)
 			}
 			if got := w.ask(left, r, authz.Consistency{}); got != c.iam {
-				t.Errorf("after %v the IAM answers %s", c.after, got)
+				t.Errorf("after %v: got %s from the IAM, want %s", c.after, got, c.iam)
 			}
 			if _, err := left.engine.Watch(w.requestContext(), authz.WatchRequest{}); (err == nil) != (c.iam == "allowed") || left.engine.Serving() != (err == nil) {
-				t.Errorf("after %v: watch: %v, serving: %v", c.after, err, left.engine.Serving())
+				t.Errorf("after %v: got the error %v from Watch and Serving() = %t, want the node to serve: %t", c.after, err, left.engine.Serving(), c.iam == "allowed")
 			}
 		}
 		// A restarted node does not know how old its data is.
@@ -70,7 +70,7 @@ func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
 		w.lab.Cut(left.id)
 		<-time.After(30 * time.Second)
 		if got := asked(left, authz.Consistency{}); got != "NOT_READY" && got != "STALE" {
-			t.Errorf("after a restart: %s", got)
+			t.Errorf("after a restart: got %s, want NOT_READY or STALE", got)
 		}
 		for _, id := range ids {
 			w.lab.Reconnect(id)

@@ -18,12 +18,12 @@ var small = Plan{
 func TestLoad_IsDeterministic(t *testing.T) {
 	a, b := New(small), New(small)
 	if a.Schema() != b.Schema() || !slices.Equal(slices.Collect(a.Tuples()), slices.Collect(b.Tuples())) {
-		t.Error("another population of the same plan")
+		t.Error("got two different populations from one plan, want equal ones")
 	}
 	other := small
 	other.Seed = 2
 	if slices.Equal(slices.Collect(a.Tuples()), slices.Collect(New(other).Tuples())) {
-		t.Error("the same population of another seed")
+		t.Error("got the same population from two seeds, want different ones")
 	}
 }
 
@@ -101,7 +101,7 @@ func TestLoad_HasQuestionsOfBothAnswers(t *testing.T) {
 		}
 	}
 	if allowed < questions/4 || allowed > questions*9/10 {
-		t.Errorf("%d of %d are allowed", allowed, questions)
+		t.Errorf("got %d allowed of %d questions, want between 25 and 90 %%", allowed, questions)
 	}
 }
 
@@ -113,7 +113,7 @@ func stored(t *testing.T, l *Load) (*graph.Graph, store.View) {
 		t.Fatal(err)
 	}
 	if warnings, err := schema.Validate(parsed); err != nil || len(warnings) > 0 {
-		t.Fatal(warnings, err)
+		t.Fatalf("got the warnings %v and the error %v, want neither", warnings, err)
 	}
 	g, err := graph.Compile(parsed, s.Symbols())
 	if err != nil {

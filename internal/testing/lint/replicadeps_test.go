@@ -23,6 +23,6 @@ func TestImports_ReplicasLinkNoServerCode(t *testing.T) {
 		}
 	}
 	if len(deps) < 100 {
-		t.Errorf("only %d dependencies", len(deps))
+		t.Errorf("got %d dependencies, want at least 100", len(deps))
 	}
 }

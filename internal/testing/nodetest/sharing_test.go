@@ -50,7 +50,7 @@ func TestSharingExamples(t *testing.T) {
 			// Another cluster at the same address would allow these requests if they came without the token.
 			node.Close()
 			if status, _ := s.ask(t, "ann", "GET", "/documents/plan"); status != 503 {
-				t.Errorf("without pemba: status %d", status)
+				t.Errorf("without pemba: got the status %d, want 503", status)
 			}
 			openSharing(t, node.Addr())
 			for _, path := range []string{"/documents/plan", "/documents"} {

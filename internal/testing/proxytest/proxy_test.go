@@ -75,7 +75,7 @@ func TestJSONWatch_IsNotBuffered(t *testing.T) {
 		s.mustRun(addr, "tuple", "delete", "doc:d#viewer@user:ann")
 		for !strings.Contains(lines.Text(), "OPERATION_DELETED") {
 			if !lines.Scan() {
-				t.Fatalf("the revocation did not arrive: %v", lines.Err())
+				t.Fatalf("got the end of the stream (%v), want the revocation", lines.Err())
 			}
 		}
 	})
@@ -94,7 +94,7 @@ func TestImport_ContinuesAtTheBodyLimit(t *testing.T) {
 		}
 		s.mustRun(addr, "import", s.writeFile("tuples", lines.String()))
 		if got := strings.Count(s.mustRun(addr, "tuple", "read", fmt.Sprint("doc#viewer@user:u", idBytes)), "#viewer@"); got != n {
-			t.Errorf("%d of %d tuples were imported", got, n)
+			t.Errorf("got %d imported tuples, want %d", got, n)
 		}
 	}
 }
@@ -146,14 +146,14 @@ func TestConsole_WorksUnderAPath(t *testing.T) {
 				page := s.request(root+prefix+path, "")
 				s.expect(page, http.StatusOK, "<title>pemba</title>")
 				if got := page.Request.URL.Path; got != prefix+"/console/" {
-					t.Errorf("%s leads to %s", prefix+path, got)
+					t.Errorf("%s: got the path %s, want %s/console/", prefix+path, got, prefix)
 				}
 			}
 			s.expect(s.request(root+prefix+"/console/main.js", ""), http.StatusOK, "Code generated")
 			// Resolve the API's path relative to the page, as the console's script does.
 			call, err := s.request(root+prefix+"/", "").Request.URL.Parse("../pemba.v1.SchemaService/ReadSchema")
 			if err != nil || !strings.HasPrefix(call.Path, prefix+"/pemba.v1.") {
-				t.Fatalf("the console at %s/ calls %v (%v)", prefix, call, err)
+				t.Fatalf("got a call of %v (%v) from the console, want a path that begins with %s/pemba.v1.", call, err, prefix)
 			}
 			s.expect(s.request(call.String(), "{}", "Origin", "https://example.com"), http.StatusOK, "viewer")
 			s.expect(s.request(call.String(), "{}", "Origin", "https://example.org"), http.StatusForbidden, "--public-url")

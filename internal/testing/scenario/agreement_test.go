@@ -33,7 +33,7 @@ func TestScenarios_VerbsAgree(t *testing.T) {
 		return d
 	})
 	if asked < 200 {
-		t.Errorf("only %d questions", asked)
+		t.Errorf("got %d questions, want at least 200", asked)
 	}
 }
 

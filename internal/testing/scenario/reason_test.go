@@ -33,7 +33,7 @@ func TestScenarios_Reasons(t *testing.T) {
 				case r.Root == nil:
 					reasons.WriteString("nothing to explain: " + explained.Error() + "\n\n")
 				case r.Decision != a.Decision || (explained == nil) != (err == nil):
-					t.Errorf("the reason is for %v, %v; the answer is %v, %v", r.Decision, explained, a.Decision, err)
+					t.Errorf("got a reason for %v, %v, want one for the answer %v, %v", r.Decision, explained, a.Decision, err)
 				default:
 					reasons.WriteString(r.String() + "\n")
 				}
@@ -68,7 +68,7 @@ func compareFile(t *testing.T, path, text string) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(string(want), text); diff != "" {
-		t.Errorf("%s (-file +now):\n%s", path, diff)
+		t.Errorf("%s (-want +got):\n%s", path, diff)
 	}
 }
 

@@ -34,7 +34,7 @@ func TestScenarios_Replicas(t *testing.T) {
 		return a
 	})
 	if local < 200 {
-		t.Errorf("only %d local answers", local)
+		t.Errorf("got %d local answers, want at least 200", local)
 	}
 }
 

@@ -77,7 +77,7 @@ func TestScenarios_BeginWithProse(t *testing.T) {
 		}
 		first, _, _ := strings.Cut(string(data), "\n")
 		if !strings.HasPrefix(first, "# ") || !strings.Contains(first, " ") || len(first) < 20 {
-			t.Errorf("%s begins with %q, not with a sentence", path, first)
+			t.Errorf("%s: got the first line %q, want a comment with a sentence", path, first)
 		}
 	}
 }

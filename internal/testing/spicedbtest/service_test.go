@@ -50,8 +50,9 @@ func TestService_StartsLocksAndPages(t *testing.T) {
 	conn := harness.Must(grpc.NewClient(node.Addr(), plaintext))
 	defer conn.Close()
 	for _, service := range []string{"", v1.PermissionsService_ServiceDesc.ServiceName, v1.SchemaService_ServiceDesc.ServiceName} {
-		if r, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{Service: service}); r.GetStatus() != healthpb.HealthCheckResponse_SERVING {
-			t.Errorf("health of %q without a key: %v, %v", service, r, err)
+		r, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{Service: service})
+		if r.GetStatus() != healthpb.HealthCheckResponse_SERVING {
+			t.Errorf("health of %q without a key: got %v, %v, want SERVING", service, r, err)
 		}
 	}
 
@@ -91,7 +92,7 @@ func TestService_StartsLocksAndPages(t *testing.T) {
 	}
 	for i := range instances {
 		if id := fmt.Sprint("i", i); seen[id] != 1 || len(seen) != instances {
-			t.Fatalf("the pages have %v", seen)
+			t.Fatalf("got %v in the pages, want each of %d instances once", seen, instances)
 		}
 	}
 }

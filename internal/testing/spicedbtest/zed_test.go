@@ -100,7 +100,7 @@ func TestZed(t *testing.T) {
 	z.run("permission expand view doc:child", "exclusion", "doc:plan->viewer", "group:eng->member")
 	z.run("permission lookup-subjects doc:open view user", "user:* - {\n\teve\n}")
 	if n := len(z.lines("permission lookup-resources doc view user:dan --show-cursor=false")); n != bulk+1 {
-		t.Errorf("dan can view %d documents", n)
+		t.Errorf("got %d documents that dan can view, want %d", n, bulk+1)
 	}
 
 	z.run("backup create first.zedbackup")
@@ -122,11 +122,11 @@ func TestZed(t *testing.T) {
 	defer func() { _ = watch.Wait() }()
 	defer func() { _ = watch.Process.Kill() }()
 	if _, log, err := z.try("relationship bulk-delete doc viewer user:dan"); err == nil || !strings.Contains(log, "could not delete doc, as more than 1000") {
-		t.Errorf("a deletion above the limit: %v, %s", err, log)
+		t.Errorf("a deletion above the limit: got %v, %s, want an error that names the limit", err, log)
 	}
 	z.run("relationship bulk-delete doc viewer user:dan --force")
 	if left := z.lines("relationship read doc"); len(left) != 6 {
-		t.Errorf("%d tuples are left", len(left))
+		t.Errorf("got %d remaining tuples, want 6", len(left))
 	}
 	z.run("relationship delete group:eng member user:ann")
 	harness.Must(0, os.WriteFile(filepath.Join(z.dir, "new.zed"), []byte(z.run("schema read")+"\ndefinition team {}"), 0o600))
