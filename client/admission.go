@@ -9,24 +9,25 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Checker answers the checks of Require and the interceptors: a *Client, or a
-// *replica.Replica.
+// A Checker answers the checks of [Require], [UnaryInterceptor] and [StreamInterceptor]. Both *Client
+// and *replica.Replica implement it.
 type Checker interface {
 	Check(ctx context.Context, r CheckRequest) (Answer, error)
 }
 
-// An admission is what Require and the interceptors decide about a request to an application.
+// An admission is the verdict of Require or an interceptor on a request to the protected application.
 type admission uint8
 
 const (
-	refused   admission = iota // the decision is denied or conditional
-	anonymous                  // the caller is unknown
-	invalid                    // the ID of the object or of the caller cannot exist
-	undecided                  // there is no decision
+	refused   admission = iota // The decision is denied or conditional.
+	anonymous                  // The caller is unknown.
+	invalid                    // The ID of the object or of the caller is malformed.
+	undecided                  // An error prevented a decision.
 	granted
 )
 
-// admit answers the check that a request needs. err is the error of the rule that made it.
+// admit runs the check r and classifies the result. r and err are the results of the application's
+// rule, so no check is sent if err is not nil.
 func admit(ctx context.Context, c Checker, r CheckRequest, err error) admission {
 	switch {
 	case isInvalidID(err):
@@ -56,7 +57,7 @@ func isInvalidID(err error) bool {
 	return errors.As(err, &e) && strings.HasSuffix(e.Field, ".id")
 }
 
-// logUndecided logs why there is no decision, unless the caller has left.
+// logUndecided logs the error that prevented a decision, unless the request was canceled.
 func logUndecided(ctx context.Context, err error, attrs ...any) {
 	if ctx.Err() != context.Canceled {
 		slog.ErrorContext(ctx, "access cannot be decided", append(attrs, "err", err)...)

@@ -12,48 +12,58 @@ import (
 )
 
 const (
-	maxBatchWait  = time.Millisecond // how long a batch collects checks
+	// maxBatchWait is the longest time for which a batch collects checks.
+	maxBatchWait  = time.Millisecond
 	maxBatchItems = 64
 )
 
-// A batcher sends concurrent checks in shared BatchCheck calls. A check is sent by
-// itself if no call of its key is in flight. Otherwise it joins a batch, which is sent
-// when these calls have ended, when it is full, or after maxBatchWait. In the last case
-// the calls are slow, and later checks do not wait for them.
+// A batcher merges concurrent checks into shared BatchCheck calls.
+//
+// A check is sent by itself if no call with the same batchKey is in flight. Otherwise it joins a batch.
+// The batch is sent as soon as the calls in flight have ended, it is full, or maxBatchWait has passed.
+// In the last case the earlier calls are evidently slow, so later checks no longer wait for them.
 type batcher struct {
 	client *Client
-	ctx    context.Context // of all batches; has the header cheapOnlyHeader
+	// ctx is the context of all batches. It carries cheapOnlyHeader, so that one expensive check
+	// cannot delay the others.
+	ctx context.Context
 
 	mu     sync.Mutex
 	queues map[batchKey]*batchQueue // guarded by mu
 }
 
-// A batchKey is what the checks of a batch have in common.
+// A batchKey holds the tenant and the consistency, which all checks of a batch must share.
 type batchKey struct {
 	tenant string
 	at     Consistency
 }
 
-// A batchQueue is the calls with one key that checks wait for. The batcher's mu guards it.
+// A batchQueue tracks the calls in flight for one batchKey, and the batch that waits for them. It is
+// guarded by batcher.mu.
 type batchQueue struct {
 	key      batchKey
 	inFlight int
-	open     *batch // collects checks; nil = none
+	// open is the batch that is collecting checks, or nil if there is none.
+	open *batch
 }
 
-// A batch is the checks of one BatchCheck call.
+// A batch is a group of checks that are sent in one BatchCheck call.
 type batch struct {
 	queue   *batchQueue
 	timer   *time.Timer
 	request *batchRequest
-	n       int // checks
+	n       int // the number of checks
 
-	done    chan struct{} // closed when the call has ended; then the fields below are set
-	answers []Answer      // by check; NoDecision = send the check by itself
-	err     error         // of the call
+	// done is closed when the call has ended and answers or err has been set.
+	done chan struct{}
+	// answers has one element for each check. A check with NoDecision must be sent again by itself.
+	answers []Answer
+	// err is the error of the call as a whole.
+	err error
 }
 
-// A batchRequest is the reusable message of a batch.
+// A batchRequest holds the request message of a batch and all its parts, so that they can be reused
+// without allocations.
 type batchRequest struct {
 	message pb.BatchCheckRequest
 	items   [maxBatchItems]*pb.BatchCheckItem // point into parts
@@ -68,7 +78,8 @@ var batchRequests = sync.Pool{New: func() any {
 	r := &batchRequest{}
 	for i := range r.parts {
 		p := &r.parts[i]
-		p.item.Object, p.item.Subject, r.items[i] = &p.object, &p.subject, &p.item
+		p.item.Object, p.item.Subject = &p.object, &p.subject
+		r.items[i] = &p.item
 	}
 	return r
 }}
@@ -78,8 +89,9 @@ func newBatcher(c *Client) *batcher {
 	return &batcher{client: c, ctx: ctx, queues: map[batchKey]*batchQueue{}}
 }
 
-// join adds a check to a batch and returns its index there. If the batch is nil, the
-// caller sends the check by itself and then calls ended.
+// join adds a check to the open batch for key, and returns the queue, the batch and the check's index in
+// the batch. If no call is in flight for key, the batch is nil. The caller must then send the check by
+// itself and afterwards call callEnded.
 func (b *batcher) join(key batchKey, r *CheckRequest, contextJSON string) (*batchQueue, *batch, int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -112,7 +124,7 @@ func (t *batch) add(r *CheckRequest, contextJSON string) int {
 	return i
 }
 
-// close returns the open batch, which is in flight from now on.
+// close removes the open batch from q, counts it as in flight, and returns it for sending.
 func (q *batchQueue) close() *batch {
 	t := q.open
 	q.open = nil
@@ -121,7 +133,8 @@ func (q *batchQueue) close() *batch {
 	return t
 }
 
-// expire sends t if it is still open, and starts a new queue with it.
+// expire sends t if it is still open after maxBatchWait. It moves t to a new queue, so that later checks
+// wait only for t and not for the slow calls before it.
 func (b *batcher) expire(t *batch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -159,19 +172,23 @@ func (b *batcher) next(queue *batchQueue) *batch {
 func (b *batcher) send(t *batch) {
 	for t != nil {
 		m := &t.request.message
-		m.Tenant, m.Consistency, m.Items = t.queue.key.tenant, t.queue.key.at.message(), t.request.items[:t.n]
+		m.Tenant = t.queue.key.tenant
+		m.Consistency = t.queue.key.at.message()
+		m.Items = t.request.items[:t.n]
 		reply, err := b.client.read(b.ctx, pb.PermissionService_BatchCheck_FullMethodName, m, new(pb.BatchCheckResponse))
 		batchRequests.Put(t.request)
-		if t.err = err; err == nil {
+		t.err = err
+		if err == nil {
 			t.setAnswers(reply.(*pb.BatchCheckResponse))
 		}
 		close(t.done)
-		runtime.Gosched() // so that the next checks of these callers join the open batch
+		// Let the callers that have just been answered run, so that their next checks join the open batch.
+		runtime.Gosched()
 		t = b.next(t.queue)
 	}
 }
 
-// setAnswers copies the answers from p and releases it.
+// setAnswers copies the answers from p into t and returns p to its pool.
 func (t *batch) setAnswers(p *pb.BatchCheckResponse) {
 	defer p.ReturnToVTPool()
 	t.answers = make([]Answer, t.n)

@@ -13,10 +13,9 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// BenchmarkPlainStub is a check with generated code that sends a key as gRPC
-// means it, BenchmarkClient the same with this package and three servers. Both
-// have the caller's deadline. Compare their allocations; those of the server are
-// counted, too.
+// BenchmarkPlainStub measures a check through the generated stub, with the key sent in gRPC's
+// standard way. BenchmarkClient measures the same check through this package, with three servers.
+// Compare their allocations, which include the server's.
 func BenchmarkPlainStub(b *testing.B) {
 	stub := plainStub(b)
 	b.ReportAllocs()

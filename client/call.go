@@ -22,8 +22,8 @@ func (c *Client) withTimeout(ctx context.Context) (context.Context, context.Canc
 	return context.WithTimeout(ctx, c.config.Timeout)
 }
 
-// read makes a call that may be repeated and sent to several servers at once, until one
-// answers or ctx ends. It returns the reply, which is out or another message of its type.
+// read makes a unary call that has no side effects, so it can be retried and hedged. It continues until
+// a server answers or ctx ends. The reply is out, or a new message of the same type if a hedge won.
 func (c *Client) read(ctx context.Context, method string, in, out proto.Message) (proto.Message, error) {
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
@@ -53,8 +53,8 @@ func (c *Client) callError(ctx context.Context, s *failover.Server, err error) e
 	return errorOf(s.Addr, err)
 }
 
-// finalError returns the error of a call whose last attempt ended with e. After a timeout, the
-// message includes the last server's error.
+// finalError returns the error of a call whose last attempt failed with e. If the Client was closed or
+// ctx has ended, the error says so. After a timeout, it keeps the last server's error in its message.
 func (c *Client) finalError(ctx context.Context, e *Error) error {
 	if c.pool.Context().Err() != nil {
 		return &Error{Code: codes.Canceled, Message: "the client is closed"}
@@ -71,9 +71,10 @@ func (c *Client) finalError(ctx context.Context, e *Error) error {
 	return e
 }
 
-// attempt calls s, and also another server if s is slow. It returns the first reply and
-// the server that sent it. It marks the other server as tried.
-func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.Server, method string, in, out proto.Message) (proto.Message, *failover.Server, error) {
+// attempt calls s. If s has not answered after Config.HedgeAfter, it also calls another server, which
+// then counts as tried. It returns the first reply and the server that sent it.
+func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.Server,
+	method string, in, out proto.Message) (proto.Message, *failover.Server, error) {
 	if len(c.pool.Servers) == 1 || c.config.HedgeAfter < 0 {
 		err := s.Conn.Invoke(c.withKey(ctx), method, in, out, staticMethod...)
 		c.pool.RecordRead(ctx, s, err == nil)
@@ -83,7 +84,7 @@ func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.S
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	h := c.newHedge()
-	h.start(hedgedRead{outer, s, call.Next(), method, in, out, out.ProtoReflect().Type(), cancel})
+	h.start(hedgedRead{ctx: outer, server: s, other: call.Next(), method: method, in: in, out: out, replyType: out.ProtoReflect().Type(), cancel: cancel})
 	err := s.Conn.Invoke(c.withKey(ctx), method, in, out, staticMethod...)
 	if h.end() {
 		c.hedges.Put(h)
@@ -93,9 +94,9 @@ func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.S
 	return h.result(err, call)
 }
 
-// runStream receives the messages of a stream, on any server. Only ctx ends the retries of an endless
-// stream, such as a watch; those of others end if no message arrives for its IdleTimeout. The error is
-// an *Error.
+// runStream receives the messages of a stream and resumes it on another server after a failure. An
+// endless stream, such as a watch, is retried until ctx ends. Any other stream fails once no message
+// has arrived for its IdleTimeout. The error is an *Error.
 func runStream[R any](ctx context.Context, c *Client, stream *failover.Stream[R], endless bool) error {
 	return runStreamWithPolicy(ctx, c, stream, failover.Policy{Endless: endless, WaitForRateLimit: endless})
 }

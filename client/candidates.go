@@ -12,31 +12,40 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A CandidatesRequest asks how a database can find the objects that a subject may access.
+// A CandidatesRequest asks for a filter with which a database can find the objects of a Type on which
+// a Subject may have a Permission. Tenant, Context, Contextual and Consistency have the same meaning as
+// in a [CheckRequest].
 type CandidatesRequest struct {
-	Tenant      string
-	Type        string
-	Permission  string
-	Subject     tuple.Subject
-	Through     []string // relations of the type that the application has as columns
+	Tenant     string
+	Type       string
+	Permission string
+	Subject    tuple.Subject
+	// Through lists the relations of Type that the application also stores as columns, such as
+	// "folder". Candidates are expressed through these relations where possible.
+	Through     []string
 	Context     map[string]any
 	Contextual  []tuple.Tuple
 	Consistency Consistency
-	Limit       int // above this number, there are too many; default 10,000, at most 100,000
+	// Limit is the number of candidates above which the result is TooMany. The default is 10,000, and
+	// the maximum is 100,000.
+	Limit int
 }
 
-// Candidates are a filter for a database. Every object for which a check is not denied is in
-// IDs, or has one of the Subjects in that relation. Other objects may match, too, so each row
-// must still be checked. Search does that.
+// Candidates describe a filter for a database query. Every object that the subject may access either
+// has its ID in IDs, or has one of the Subjects in the corresponding relation. Other objects may match
+// too, so each row must still be checked. [Search] does that.
 type Candidates struct {
-	IDs      []string
-	Subjects map[string][]tuple.Subject // by relation
-	TooMany  bool                       // there are more than the limit; IDs and Subjects are empty
-	Token    string                     // consistency token of the view
+	IDs []string
+	// Subjects maps each relation of CandidatesRequest.Through to the subjects to look for in it.
+	Subjects map[string][]tuple.Subject
+	// TooMany is true if the candidates exceed the limit. IDs and Subjects are then empty.
+	TooMany bool
+	// Token is the consistency token of the revision that was read.
+	Token string
 }
 
-// SubjectIDs returns the IDs of the subjects of a relation, for a column that refers to one
-// type. The slice is never nil, which some database drivers would send as NULL.
+// SubjectIDs returns the IDs of c.Subjects[relation], for comparing with a column that refers to a single
+// type. It never returns nil, because some database drivers would send a nil slice as NULL.
 func (c *Candidates) SubjectIDs(relation string) []string {
 	ids := make([]string, len(c.Subjects[relation]))
 	for i, s := range c.Subjects[relation] {
@@ -45,7 +54,8 @@ func (c *Candidates) SubjectIDs(relation string) []string {
 	return ids
 }
 
-// ListCandidates returns the candidates for a question. An error is an *Error.
+// ListCandidates returns a filter that matches at least the objects on which r.Subject has r.Permission.
+// Most programs should use [Search], which also checks the matching rows. An error is an *Error.
 func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found Candidates, err error) {
 	contextJSON, err := contextText("context_json", r.Context)
 	if err != nil {
@@ -57,12 +67,15 @@ func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found
 	}
 	stream := &failover.Stream[pb.ListObjectsResponse]{IdleTimeout: c.config.Timeout}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
-		found = Candidates{IDs: []string{}, Subjects: map[string][]tuple.Subject{}} // another server starts again
+		// This stream cannot be resumed, so each attempt starts from the beginning.
+		found = Candidates{IDs: []string{}, Subjects: map[string][]tuple.Subject{}}
 		return pb.NewPermissionServiceClient(conn).ListObjects(ctx, request)
 	}
 	stream.Handle = func(m *pb.ListObjectsResponse) error {
-		// Without Through, the answer is a list of objects. Its last cursor says that there are more.
-		found.Token, found.TooMany = m.GetToken(), m.GetTooManyCandidates() || m.GetCursor() != ""
+		found.Token = m.GetToken()
+		// Without Through, the server sends a plain list of objects. A cursor in its last message means
+		// that the limit has cut the list short.
+		found.TooMany = m.GetTooManyCandidates() || m.GetCursor() != ""
 		for _, o := range m.GetObjects() {
 			found.IDs = append(found.IDs, o.GetId())
 		}

@@ -16,9 +16,11 @@ func TestListCandidates_AcceptsAListOfObjects(t *testing.T) {
 	c := dial(t, Config{Addrs: []string{node.Serve(testserver.Config{}).Addr}})
 	token := touch(t, c, "doc:a#owner@user:ann", "doc:b#viewer@user:ann[adult]")
 	for _, through := range [][]string{nil, {"owner"}} {
-		r := CandidatesRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}, Through: through, Consistency: AtLeast(token), Limit: 2}
+		r := CandidatesRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"},
+			Through: through, Consistency: AtLeast(token), Limit: 2}
 		found, err := c.ListCandidates(within(t, time.Minute), r)
-		if slices.Sort(found.IDs); err != nil || found.TooMany || !slices.Equal(found.IDs, []string{"a", "b"}) {
+		slices.Sort(found.IDs)
+		if err != nil || found.TooMany || !slices.Equal(found.IDs, []string{"a", "b"}) {
 			t.Errorf("through %v: %+v, %v", through, found, err)
 		}
 		r.Limit = 1

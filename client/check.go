@@ -10,29 +10,40 @@ import (
 
 // A CheckRequest asks whether Subject has Permission on Object.
 type CheckRequest struct {
-	Tenant      string // "" = Config.Tenant
-	Object      tuple.Object
-	Permission  string // or relation
-	Subject     tuple.Subject
-	Context     map[string]any // values of caveat parameters
-	Contextual  []tuple.Tuple  // treated as if they were stored
+	// Tenant is the tenant to ask. The default is Config.Tenant.
+	Tenant string
+	Object tuple.Object
+	// Permission is the name of a permission or a relation of the object's type.
+	Permission string
+	Subject    tuple.Subject
+	// Context supplies values for the parameters of caveats. It must be encodable as JSON.
+	Context map[string]any
+	// Contextual holds tuples that this request treats as if they were stored.
+	Contextual []tuple.Tuple
+	// Consistency says how recent the data must be. The zero value accepts any revision, unless
+	// Config.ReadYourWrites is set.
 	Consistency Consistency
 }
 
 // An Answer is the result of a check.
 type Answer struct {
 	Decision Decision
-	Missing  []string  // with Conditional: the missing caveat parameters
-	Steps    int       // evaluation steps on the server
-	Reads    int       // tuples that were read
-	Token    string    // consistency token of the view
-	Time     time.Time // time at which expiration was evaluated
+	// Missing names the caveat parameters that the request lacked, if Decision is Conditional.
+	Missing []string
+	// Steps and Reads measure the cost of the check, in evaluation steps and in tuples read.
+	Steps int
+	Reads int
+	// Token is the consistency token of the revision at which the check was answered.
+	Token string
+	// Time is the time against which the expiry of tuples was evaluated.
+	Time time.Time
 }
 
-// Allowed reports whether access is allowed. Conditional means it is not.
+// Allowed reports whether the decision is Allowed. It returns false for Conditional.
 func (a Answer) Allowed() bool { return a.Decision == Allowed }
 
-// A checkMessage is a CheckRequest with its parts in one allocation.
+// A checkMessage holds a request message together with its object and subject, so that they take a single
+// allocation.
 type checkMessage struct {
 	request pb.CheckRequest
 	object  pb.Object
@@ -52,8 +63,8 @@ func (c *Client) checkMessage(r *CheckRequest, at Consistency) (*pb.CheckRequest
 	return &m.request, err
 }
 
-// Check reports whether a subject has a permission on an object. An error means that there is
-// no decision, neither "denied" nor "allowed".
+// Check decides whether a subject has a permission on an object. An error is an *Error and means that
+// there is no decision. A denial is not an error.
 func (c *Client) Check(ctx context.Context, r CheckRequest) (Answer, error) {
 	tenant := c.tenant(r.Tenant)
 	at := c.consistency(tenant, r.Consistency)
@@ -64,7 +75,7 @@ func (c *Client) Check(ctx context.Context, r CheckRequest) (Answer, error) {
 	return answer, err
 }
 
-// checkAt is Check with a fixed consistency.
+// checkAt sends the check r with the consistency at, merged with concurrent checks if possible.
 func (c *Client) checkAt(ctx context.Context, r *CheckRequest, at Consistency) (Answer, error) {
 	context, err := contextText("context_json", r.Context)
 	if err != nil {
@@ -76,8 +87,8 @@ func (c *Client) checkAt(ctx context.Context, r *CheckRequest, at Consistency) (
 	return c.checkUnbatched(ctx, r, at)
 }
 
-// Allowed reports whether a subject has a permission on an object, without context. It
-// returns false if the decision is conditional.
+// Allowed reports whether s has the permission on o in the Client's tenant. It returns false if the check
+// fails, or if the decision depends on a caveat context. Use [Client.Check] to supply a context.
 func (c *Client) Allowed(ctx context.Context, o tuple.Object, permission string, s tuple.Subject) (bool, error) {
 	a, err := c.Check(ctx, CheckRequest{Object: o, Permission: permission, Subject: s})
 	return err == nil && a.Allowed(), err
@@ -92,7 +103,7 @@ func answerFrom(p *pb.CheckResponse) (Answer, error) {
 	return a, a.Decision.check()
 }
 
-// check returns an error if there is no decision, or an unknown one of a later version.
+// check returns an error if d is NoDecision, which also stands for a decision that only a newer server knows.
 func (d Decision) check() error {
 	if d == NoDecision {
 		return newError(ReasonNoDecision, "the server's response has a decision that this client does not know", "")
@@ -100,8 +111,9 @@ func (d Decision) check() error {
 	return nil
 }
 
-// withWriteToken calls read with the requested consistency, or with at least this Client's
-// newest write.
+// withWriteToken calls read with the effective consistency. With Config.ReadYourWrites, that can be the
+// token of this Client's newest write. If the cluster refuses that token, withWriteToken calls read
+// again with Latest.
 func (c *Client) withWriteToken(tenant string, asked Consistency, read func(Consistency) error) error {
 	tenant = c.tenant(tenant)
 	at := c.consistency(tenant, asked)
@@ -112,9 +124,9 @@ func (c *Client) withWriteToken(tenant string, asked Consistency, read func(Cons
 	return err
 }
 
-// dropsWriteToken removes the token of at if err says that the cluster no longer accepts it, because
-// the cluster was restored or the tenant was deleted and created again. The caller then reads
-// the latest view instead.
+// dropsWriteToken reports whether err says that the cluster no longer accepts the token in at, and if
+// so forgets the token. That happens after the cluster was restored, or the tenant was deleted and
+// created again. The caller should then read the latest revision instead.
 func (c *Client) dropsWriteToken(tenant string, at Consistency, err error) bool {
 	switch reasonOf(err) {
 	case ReasonForeignToken, ReasonOldIncarnation, ReasonOtherTenant, ReasonTokenAhead:
@@ -124,7 +136,7 @@ func (c *Client) dropsWriteToken(tenant string, at Consistency, err error) bool 
 	return false
 }
 
-// A Question is one check of a batch.
+// A Question is one check of a batch. Its fields have the same meaning as in a [CheckRequest].
 type Question struct {
 	Object     tuple.Object
 	Permission string
@@ -132,34 +144,41 @@ type Question struct {
 	Context    map[string]any
 }
 
-// A BatchRequest contains up to 1,000 checks, which are answered at one view and time.
+// A BatchRequest contains up to 1,000 checks, which are all answered at the same revision and time.
+// Tenant, Contextual and Consistency apply to all of them, and have the same meaning as in a [CheckRequest].
 type BatchRequest struct {
 	Tenant      string
 	Questions   []Question
-	Contextual  []tuple.Tuple // for all questions
+	Contextual  []tuple.Tuple
 	Consistency Consistency
 }
 
-// A BatchAnswer contains one result for each question, in the same order.
+// A BatchAnswer contains one result for each question, in the same order. Token identifies the revision
+// that was read, and Time is the time against which the expiry of tuples was evaluated.
 type BatchAnswer struct {
 	Results []BatchResult
 	Token   string
 	Time    time.Time
 }
 
-// A BatchResult is the decision on one question, or an error.
+// A BatchResult is the decision on one question of a batch, or the error that prevented a decision.
 type BatchResult struct {
-	Decision Decision // NoDecision if and only if Err is set
-	Missing  []string
-	Steps    int
-	Reads    int
-	Err      error // an *Error
+	// Decision is NoDecision if and only if Err is set.
+	Decision Decision
+	// Missing names the caveat parameters that the question lacked, if Decision is Conditional.
+	Missing []string
+	// Steps and Reads measure the cost of the check, in evaluation steps and in tuples read.
+	Steps int
+	Reads int
+	// Err is nil or an *Error.
+	Err error
 }
 
-// Allowed reports whether access is allowed. Conditional means it is not.
+// Allowed reports whether the decision is Allowed. It returns false for Conditional and after an error.
 func (r BatchResult) Allowed() bool { return r.Err == nil && r.Decision == Allowed }
 
-// BatchCheck answers several questions. If one fails, only its result has an error.
+// BatchCheck answers several checks at one revision. If a single check fails, only its BatchResult has
+// an error. BatchCheck itself returns an *Error if the request fails as a whole.
 func (c *Client) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
 	var answer BatchAnswer
 	err := c.withWriteToken(r.Tenant, r.Consistency, func(at Consistency) error {

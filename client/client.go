@@ -13,16 +13,21 @@ import (
 	"github.com/pemba-authz/pemba/internal/failover"
 )
 
-// A Client is a client of one cluster. It is safe for concurrent use.
+// A Client sends requests to one pemba cluster, and fails over between its servers. It is safe for
+// concurrent use.
 type Client struct {
-	config         Config
-	pool           *failover.Pool
-	metadata       metadata.MD // the key; nil = none
-	merging        bool        // concurrent checks share calls
-	batcher        *batcher
-	start          atomic.Uint32 // index of the preferred server
-	hedgesInFlight atomic.Int32  // hedges in flight
-	hedges         sync.Pool     // of *hedge
+	config Config
+	pool   *failover.Pool
+	// metadata holds the authorization header, or is nil if there is no key.
+	metadata metadata.MD
+	// merging is true if concurrent checks share calls, which batcher arranges.
+	merging bool
+	batcher *batcher
+	// start is the index of the server to try first.
+	start atomic.Uint32
+	// hedges is a pool of unused *hedge values, and hedgesInFlight counts the running second attempts.
+	hedges         sync.Pool
+	hedgesInFlight atomic.Int32
 	tokens         tokens
 }
 
@@ -54,8 +59,8 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// tenant returns the tenant that a request names. The default tenant is always "", so that reads
-// find the token of a write that names it in the other way.
+// tenant returns the tenant to send for a request that names the given one, which may be empty. The
+// default tenant is always returned as "", so that its write tokens are stored under a single name.
 func (c *Client) tenant(named string) string {
 	if named == "" {
 		named = c.config.Tenant
@@ -66,7 +71,8 @@ func (c *Client) tenant(named string) string {
 	return named
 }
 
-// withKey adds the key to ctx. It replaces a token that an application forwards to other services.
+// withKey adds the Client's key to the outgoing metadata of ctx. It replaces any authorization header
+// that is already there, such as a token that the application forwards to other services.
 func (c *Client) withKey(ctx context.Context) context.Context {
 	if c.metadata == nil {
 		return ctx
@@ -89,10 +95,11 @@ func (c *Client) first() int {
 // isConnected reports whether a healthy server is connected.
 func (c *Client) isConnected() bool { return c.pool.Pick(int(c.start.Load())).IsHealthy() }
 
-// Conn returns a connection for generated stubs, for methods that this package lacks. Each
-// call goes to a healthy server and is not retried.
+// Conn returns a connection for generated gRPC stubs, to call methods that this package does not wrap.
+// Each call carries the Client's key and goes to the healthiest server. Calls are not retried.
 func (c *Client) Conn() grpc.ClientConnInterface { return anyServer{c} }
 
+// anyServer is a grpc.ClientConnInterface that sends each call to the best available server.
 type anyServer struct{ client *Client }
 
 func (a anyServer) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {

@@ -16,33 +16,32 @@ import (
 
 // Config configures a Client. Zero fields have their defaults.
 type Config struct {
-	// Addrs are the addresses of 1 to 64 servers of one cluster, HOST:PORT. With several,
-	// calls fail over. The Client prefers one server, chosen at random, while it is
-	// healthy. Required.
+	// Addrs lists the HOST:PORT of 1 to 64 servers of one cluster. It is required. The Client picks
+	// one server at random and prefers it while it is healthy. Calls fail over to the others.
 	Addrs []string
 
-	// Key is the client's key, as "pemba key create" prints it. "" = no key.
+	// Key is the client's key, as printed by "pemba key create". It may be empty if the server needs none.
 	Key string
 
-	// TLS secures the connections. nil = plaintext.
+	// TLS configures TLS for all connections. If it is nil, connections use plaintext.
 	TLS *tls.Config
 
 	// Insecure allows sending the key in plaintext to a non-loopback address.
 	Insecure bool
 
-	// Tenant is the tenant of requests that do not name one. "" = "default".
+	// Tenant is the tenant of requests that do not name one. The default is the tenant "default".
 	Tenant string
 
 	// Timeout limits calls whose context has no deadline, and the time that a list waits for
-	// the next message before it asks another server. Default 5 s.
+	// the next message before it asks another server. The default is 5 s.
 	Timeout time.Duration
 
-	// HedgeAfter is the time after which a read is also sent to a second server. The first
-	// reply wins. Default 250 ms, negative = never.
+	// HedgeAfter is how long a read waits for an answer before it is also sent to a second server.
+	// The first reply wins. The default is 250 ms. A negative value disables hedging.
 	HedgeAfter time.Duration
 
-	// Spread distributes reads over all servers instead of preferring one. Consecutive
-	// reads with consistency any may then see older data than the one before.
+	// Spread distributes reads over all servers instead of preferring one. A read with the
+	// consistency [Any] may then see older data than the previous read did.
 	Spread bool
 
 	// InOrder suits short-lived programs such as command-line tools. The Client connects to a server
@@ -58,8 +57,8 @@ type Config struct {
 	// of this Client to the same tenant.
 	ReadYourWrites bool
 
-	// Merge says whether concurrent checks share calls, which is several times cheaper than
-	// a call for each.
+	// Merge says whether concurrent checks share calls, which is several times cheaper than one
+	// call per check. The default is [MergeAuto].
 	Merge Merging
 
 	// DialOptions are additional options of every connection, such as interceptors.

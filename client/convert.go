@@ -18,7 +18,9 @@ func subjectMessage(s tuple.Subject) *pb.Subject {
 
 func tupleMessage(t tuple.Tuple) *pb.Tuple {
 	p := &pb.Tuple{Object: objectMessage(t.Object), Relation: t.Relation, Subject: subjectMessage(t.Subject)}
-	if t.Caveat != "" || t.Context != "" { // the server refuses a context without a caveat, instead of granting unconditionally
+	// A context is sent even without a caveat name, so that the server refuses the tuple. Dropping the
+	// context would grant access unconditionally.
+	if t.Caveat != "" || t.Context != "" {
 		p.Caveat = &pb.Caveat{Name: t.Caveat, ContextJson: t.Context}
 	}
 	if t.Expires != 0 {
@@ -47,7 +49,7 @@ func tupleFrom(p *pb.Tuple) tuple.Tuple {
 		Context:  p.GetCaveat().GetContextJson(),
 	}
 	if e := p.GetExpires(); e != nil {
-		t.Expires, _ = tuple.ExpiryOf(e.AsTime()) // the server has checked it
+		t.Expires, _ = tuple.ExpiryOf(e.AsTime()) // The server has validated the expiry.
 	}
 	return t
 }
@@ -60,7 +62,7 @@ func filterMessage(f tuple.Filter) *pb.TupleFilter {
 	return p
 }
 
-// contextText encodes the values of caveat parameters as JSON.
+// contextText encodes the values of caveat parameters as JSON. field names the request's field in an error.
 func contextText(field string, context map[string]any) (string, error) {
 	if len(context) == 0 {
 		return "", nil
@@ -75,14 +77,19 @@ func contextText(field string, context map[string]any) (string, error) {
 // Decision is the result of a check.
 type Decision uint8
 
-// The decisions. The zero value is not a decision, so a missing one never means allowed.
+// These are the possible decisions. Only Allowed permits access.
 const (
+	// NoDecision is the zero value. It accompanies an error, and means neither denied nor allowed.
 	NoDecision Decision = iota
+	// Denied means that the subject does not have the permission.
 	Denied
-	Conditional // it depends on context that the request lacks
+	// Conditional means that the decision depends on caveat parameters that the request lacks.
+	Conditional
+	// Allowed means that the subject has the permission.
 	Allowed
 )
 
+// String returns the decision in lower case, such as "allowed".
 func (d Decision) String() string {
 	switch d {
 	case Denied:
@@ -95,7 +102,7 @@ func (d Decision) String() string {
 	return "no decision"
 }
 
-// decisionFrom translates a decision. Unknown ones are NoDecision.
+// decisionFrom converts a decision from the wire format. An unknown value becomes NoDecision.
 func decisionFrom(d pb.Decision) Decision {
 	switch d {
 	case pb.Decision_DECISION_DENIED:

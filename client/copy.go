@@ -14,8 +14,11 @@ import (
 )
 
 const (
-	maxPingInterval = time.Second     // maximum time between two pings
-	copyIdleTimeout = 4 * time.Second // maximum time between two messages; servers send one at least every second
+	// maxPingInterval is the maximum time between two pings.
+	maxPingInterval = time.Second
+	// replicateIdleTimeout is how long a replication stream waits for a message before it tries another
+	// server. Servers send a message at least once per second.
+	replicateIdleTimeout = 4 * time.Second
 )
 
 // A ReplicateRequest says which data Replicate streams.
@@ -79,9 +82,11 @@ type ReplicatedRevision struct {
 func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[ReplicateMessage, error] {
 	return func(yield func(ReplicateMessage, error) bool) {
 		start := &pb.ReplicateStart{Tenant: c.tenant(r.Tenant), Permissions: r.Permissions, Version: r.Version}
-		var asked *pinger // of the current stream
-		var entry []byte  // of an incomplete revision
-		f := &failover.Stream[pb.ReplicateResponse]{IdleTimeout: copyIdleTimeout}
+		// pings belongs to the current stream.
+		var pings *pinger
+		// entry collects a revision that is split over several messages.
+		var entry []byte
+		f := &failover.Stream[pb.ReplicateResponse]{IdleTimeout: replicateIdleTimeout}
 		if r.Interrupted != nil {
 			f.OnError = func(s *failover.Server, err error, _ bool) { r.Interrupted(errorOf(s.Addr, err)) }
 		}
@@ -90,10 +95,11 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 			if err != nil {
 				return nil, err
 			}
-			entry, asked = nil, &pinger{}
-			// An error of Send is io.EOF; the next Recv returns the reason.
-			_ = stream.Send(&pb.ReplicateRequest{Start: start, Ping: asked.next()})
-			go asked.send(ctx, stream, min(cmp.Or(r.MaxAge, 10*time.Second)/4, maxPingInterval))
+			entry = nil
+			pings = &pinger{}
+			// If Send fails, the next Recv returns the reason.
+			_ = stream.Send(&pb.ReplicateRequest{Start: start, Ping: pings.next()})
+			go pings.send(ctx, stream, min(cmp.Or(r.MaxAge, 10*time.Second)/4, maxPingInterval))
 			return stream, nil
 		}
 		f.Handle = func(m *pb.ReplicateResponse) error {
@@ -101,11 +107,15 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 			if s := m.GetSnapshot(); s != nil {
 				part.First, part.Snapshot = s.GetFirst(), s.GetData()
 				if s.GetFirst() {
-					part.Tuples, start.From, start.ObjectTypes = int64(s.GetTuples()), "", s.GetObjectTypes()
+					part.Tuples = int64(s.GetTuples())
+					// Until the new snapshot is complete, there is no token from which to resume.
+					start.From = ""
+					start.ObjectTypes = s.GetObjectTypes()
 				}
 			}
 			for _, r := range m.GetRevisions() {
-				if entry = append(entry, r.GetEntry()...); !r.GetIncomplete() {
+				entry = append(entry, r.GetEntry()...)
+				if !r.GetIncomplete() {
 					part.Revisions = append(part.Revisions, ReplicatedRevision{Revision: r.GetRevision(), Entry: entry})
 					entry = nil
 				}
@@ -113,7 +123,7 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 			if m.Tuples != nil {
 				part.Counted, part.Tuples = true, int64(m.GetTuples())
 			}
-			if at := asked.answered(m.GetPing()); !at.IsZero() {
+			if at := pings.answered(m.GetPing()); !at.IsZero() {
 				part.Asked, part.Age, part.Time = at, m.GetAge().AsDuration(), m.GetTime().AsTime()
 			}
 			if part.Token != "" {
@@ -130,15 +140,19 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 	}
 }
 
-// pinger measures the age of a copy. Messages may have waited in buffers, so only the answer to
-// a ping proves that the data was current after the ping was sent.
+// A pinger sends the pings that measure a replica's age, one at a time. An ordinary message may have
+// waited in a buffer for any time. Only the answer to a ping proves that the data was current at some
+// point after the ping was sent.
 type pinger struct {
-	mu     sync.Mutex
-	number uint64    // guarded by mu; of the last ping
-	sent   time.Time // guarded by mu; when it was sent, zero after its answer
+	// mu guards the fields below.
+	mu sync.Mutex
+	// number is the number of the last ping.
+	number uint64
+	// sent is when the last ping was sent. It is zero once that ping has been answered.
+	sent time.Time
 }
 
-// next returns the number of a new ping, 0 if the last one has no answer yet.
+// next returns the number for a new ping, or 0 if the last ping has not been answered yet.
 func (p *pinger) next() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -150,7 +164,8 @@ func (p *pinger) next() uint64 {
 	return p.number
 }
 
-// answered returns when ping n was sent, zero if it is not the one that waits for an answer.
+// answered marks ping n as answered and returns when it was sent. It returns the zero time if n is not
+// the outstanding ping.
 func (p *pinger) answered(n uint64) (sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
-// Without MaxAge, a copy does not flood the server with pings.
+// Replicate does not flood the server with pings if MaxAge is not set.
 func TestCopy_MeasuresItsAgeRarely(t *testing.T) {
 	node := testserver.Open(t)
 	node.WriteSchema(schema)

@@ -20,18 +20,27 @@ import (
 // between versions. A server of a later version can send a reason that has no constant here.
 type Reason string
 
-// An Error is an error from a server or from the connection to it. It never means
-// "denied". errors.Is recognizes context.DeadlineExceeded and context.Canceled.
+// An Error is a failure reported by a server, by the connection, or by the Client itself. It never stands
+// for a denied check. For a timeout or cancellation, errors.Is matches context.DeadlineExceeded or
+// context.Canceled.
 type Error struct {
-	Code    codes.Code
-	Reason  Reason        // empty if the error is from the connection rather than from pemba
-	Field   string        // path of the invalid field of the request, "" = none
-	Value   string        // the invalid value, truncated
-	Message string        // what is wrong
-	Fix     string        // what to do about it, "" = unknown
-	Addr    string        // the server that returned the error, or the last one tried
-	Retry   time.Duration // when to repeat the request, 0 = unknown
-	Token   string        // where to resume a watch that the server ended
+	// Code is the gRPC status code.
+	Code codes.Code
+	// Reason identifies the cause. It is empty if the error comes from the connection.
+	Reason Reason
+	// Field is the path of the request's invalid field, and Value is that field's value, possibly
+	// truncated. Both are empty if no single field is at fault.
+	Field string
+	Value string
+	// Message says what is wrong. Fix, if not empty, says what to do about it.
+	Message string
+	Fix     string
+	// Addr is the address of the server that returned the error, or of the last one that was tried.
+	Addr string
+	// Retry is how long to wait before repeating the request, or 0 if the server gave no advice.
+	Retry time.Duration
+	// Token is the consistency token from which to resume a watch that the server has ended.
+	Token string
 
 	// Cause is the gRPC error of the attempt that ended the call, with the details of its status.
 	// It is nil if the error is about one item of a batch or list, or comes from the Client itself.
@@ -45,6 +54,7 @@ func IsTemporary(err error) bool {
 	return errors.As(err, &e) && failover.IsTemporary(e.Cause)
 }
 
+// Error returns the message, together with the invalid field and the fix if they are known.
 func (e *Error) Error() string {
 	text := e.Message
 	if e.Field != "" && !strings.Contains(text, e.Field) {
@@ -59,10 +69,10 @@ func (e *Error) Error() string {
 	return text
 }
 
-// GRPCStatus makes status.Code and status.FromError work.
+// GRPCStatus returns e as a gRPC status, so that status.Code and status.FromError work on it.
 func (e *Error) GRPCStatus() *status.Status { return status.New(e.Code, e.Error()) }
 
-// Is makes errors.Is work for the errors of package context.
+// Is reports whether target is context.DeadlineExceeded or context.Canceled and e has the matching code.
 func (e *Error) Is(target error) bool {
 	switch target {
 	case context.DeadlineExceeded:
@@ -73,11 +83,11 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
-// errorOf translates an error of gRPC from a call to addr.
+// errorOf converts err, from a gRPC call to addr, into a new *Error.
 func errorOf(addr string, err error) *Error {
-	var own *Error
-	if errors.As(err, &own) {
-		copied := *own // the caller may modify the result
+	var existing *Error
+	if errors.As(err, &existing) {
+		copied := *existing // The caller may modify the result.
 		copied.Addr = cmp.Or(copied.Addr, addr)
 		return &copied
 	}

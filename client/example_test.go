@@ -17,7 +17,7 @@ import (
 )
 
 func ExampleClient_Check() {
-	c, stop := pembatest.Start("../examples/notes/policy.yaml") // in your service: client.Dial
+	c, stop := pembatest.Start("../examples/notes/policy.yaml") // A real service calls client.Dial.
 	defer stop()
 	answer, err := c.Check(context.Background(), client.CheckRequest{
 		Object:     tuple.Object{Type: "note", ID: "packing"},
@@ -96,7 +96,7 @@ func ExampleUnaryInterceptor() {
 			return client.CheckRequest{
 				Object:     tuple.Object{Type: "note", ID: request.(interface{ GetId() string }).GetId()},
 				Permission: permission,
-				Subject:    tuple.Subject{Type: "user", ID: strings.Join(user, "")}, // "" = unknown caller
+				Subject:    tuple.Subject{Type: "user", ID: strings.Join(user, "")}, // An empty ID means an unknown caller.
 			}, nil
 		}}
 	}
@@ -122,7 +122,7 @@ func ExampleRequire() {
 		return client.CheckRequest{
 			Object:     tuple.Object{Type: "note", ID: r.PathValue("id")},
 			Permission: "view",
-			Subject:    tuple.Subject{Type: "user", ID: r.Header.Get("X-User")}, // "" = unknown caller
+			Subject:    tuple.Subject{Type: "user", ID: r.Header.Get("X-User")}, // An empty ID means an unknown caller.
 		}, nil
 	}, show))
 

@@ -7,36 +7,45 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// An ExplainRequest asks why a check has its answer.
+// An ExplainRequest asks for the answer to a check and the reasons for it.
 type ExplainRequest struct {
-	Check    CheckRequest
-	Remedies bool // also search for remedies, which may take some hundred milliseconds
-	Audit    bool // also search the audit trail for who wrote the tuples of Reason, and when
+	Check CheckRequest
+	// Remedies also searches for changes that would reverse the decision. That can take several
+	// hundred milliseconds.
+	Remedies bool
+	// Audit also searches the audit trail for who wrote the tuples in Explanation.Reason, and when.
+	Audit bool
 }
 
 // An Explanation is the answer to a check with its reasons.
 type Explanation struct {
 	Answer
-	Err    error           // why there is no decision, an *Error; then Decision is NoDecision
-	Reason *pb.Reason      // in a few lines; Reason.Text is for people
-	Why    *pb.ExplainStep // complete: the path that allows access, or everything that was tried
-	Text   string          // Reason and Why for people
+	// Err is an *Error if the check itself failed. Decision is then NoDecision.
+	Err error
+	// Reason is a short summary of the cause. Reason.Text is its human-readable form.
+	Reason *pb.Reason
+	// Why is the complete evaluation tree. It shows the path that allows access, or everything that
+	// was tried.
+	Why *pb.ExplainStep
+	// Text is the human-readable form of Reason and Why.
+	Text string
 
-	// Remedies are the smallest changes that lead to the opposite decision. IsTruncated means that there
-	// may be others.
+	// Remedies are the smallest changes that would lead to the opposite decision. If IsTruncated is
+	// true, there may be more.
 	Remedies    []*pb.Remedy
 	IsTruncated bool
 
-	// AuditSince is how far back the audit trail was searched. Tuples of Reason that were not
-	// found there are older. Zero = unknown.
+	// AuditSince is how far back the audit trail was searched, or zero if that is unknown. Tuples
+	// in Reason that were not found in the trail were written earlier.
 	AuditSince time.Time
 
-	// The decision holds from Since until Until; a zero time is no bound.
+	// Since and Until bound the period in which the decision holds. A zero time means no bound.
 	Since, Until time.Time
 }
 
-// Explain answers a check and says why. It costs as much as a few checks. An error means that
-// there is nothing to explain.
+// Explain answers a check and says why. It costs about as much as a few checks. A check that fails is
+// explained too, with its error in Explanation.Err. Explain itself returns an *Error only if there is
+// nothing to explain, for example because the request is invalid.
 func (c *Client) Explain(ctx context.Context, r ExplainRequest) (Explanation, error) {
 	var e Explanation
 	err := c.withWriteToken(r.Check.Tenant, r.Check.Consistency, func(at Consistency) error {
@@ -44,7 +53,8 @@ func (c *Client) Explain(ctx context.Context, r ExplainRequest) (Explanation, er
 		if err != nil {
 			return err
 		}
-		reply, err := c.read(ctx, pb.PermissionService_Explain_FullMethodName, &pb.ExplainRequest{Check: check, Remedies: r.Remedies, Audit: r.Audit}, new(pb.ExplainResponse))
+		request := &pb.ExplainRequest{Check: check, Remedies: r.Remedies, Audit: r.Audit}
+		reply, err := c.read(ctx, pb.PermissionService_Explain_FullMethodName, request, new(pb.ExplainResponse))
 		if err != nil {
 			return err
 		}
@@ -66,8 +76,11 @@ func explanationFrom(p *pb.ExplainResponse) (Explanation, error) {
 		e.AuditSince = p.GetAuditSince().AsTime()
 	}
 	var err error
-	if e.Answer, err = answerFrom(p.GetAnswer()); p.GetError() != nil {
-		e.Err, err = itemError(p.GetError()), nil
+	e.Answer, err = answerFrom(p.GetAnswer())
+	if p.GetError() != nil {
+		// The check failed but its explanation did not, so the missing decision is no error of Explain.
+		e.Err = itemError(p.GetError())
+		err = nil
 	}
 	return e, err
 }

@@ -49,7 +49,8 @@ func TestExplain_ReturnsReasonAndTree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if w := audited.Reason.GetAccess()[0].GetGrantedBy()[0].GetTuples()[0].GetWritten(); w.GetCaller() != "anonymous" || w.GetRevision() == 0 || audited.AuditSince.IsZero() || audited.AuditSince.After(w.GetTime().AsTime()) {
+	if w := audited.Reason.GetAccess()[0].GetGrantedBy()[0].GetTuples()[0].GetWritten(); w.GetCaller() != "anonymous" ||
+		w.GetRevision() == 0 || audited.AuditSince.IsZero() || audited.AuditSince.After(w.GetTime().AsTime()) {
 		t.Errorf("written %v, searched since %v", w, audited.AuditSince)
 	}
 	if _, err := c.Explain(t.Context(), ExplainRequest{Check: ask(t, "dok:a#view@user:ann")}); reasonOf(err) != "UNKNOWN_TYPE" {

@@ -40,8 +40,8 @@ func await(t *testing.T, condition func() bool) {
 	}
 }
 
-// Readers and writers go on while one server after the other is killed and
-// comes back; no read fails, and each acknowledged write is there.
+// Readers and writers keep running while the servers are killed and restarted one after another. No
+// read fails, and no acknowledged write is lost.
 func TestClient_FailsOverUnderLoad(t *testing.T) {
 	node := testserver.Open(t)
 	node.WriteSchema(schema)
@@ -173,8 +173,8 @@ func TestCheck_LeavesAServerThatIsNotReady(t *testing.T) {
 	})
 }
 
-// A node that cannot reach the leader looks for one for seconds before it says so. Only the first
-// call waits for that if another node reaches the leader.
+// A node that cannot reach the leader takes seconds to report that. If another node does reach the
+// leader, only the first call suffers this delay.
 func TestClient_LeavesAServerThatCannotReachTheLeader(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		var w writes
@@ -242,8 +242,8 @@ func TestClient_SpreadAsksAllServers(t *testing.T) {
 	}
 }
 
-// The deadline cuts off the last attempt, whose error says nothing. The caller gets the reason of
-// the one before.
+// The deadline cuts off the last attempt with an uninformative error. The caller gets the reason from
+// the previous attempt.
 func TestCheck_KeepsTheReasonAtTheDeadline(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		refused := false
@@ -264,7 +264,7 @@ func TestCheck_KeepsTheReasonAtTheDeadline(t *testing.T) {
 	})
 }
 
-// Servers that hang cost a few reads, also if no hedge answers before the deadline.
+// Hanging servers delay only a few reads, even if the deadline is too short for a hedge to answer.
 func TestClient_LeavesServersThatHangPastTheDeadline(t *testing.T) {
 	check := func(c *Client, ctx context.Context) error {
 		_, err := c.Check(ctx, ask(t, "doc:a#view@user:ann"))

@@ -30,10 +30,10 @@ definition doc {
 }
 `
 
-// dial returns a client that ends with the test.
+// dial returns a client that is closed when the test ends.
 func dial(t testing.TB, c Config) *Client {
 	t.Helper()
-	c.Timeout = cmp.Or(c.Timeout, time.Minute) // on a busy machine, calls take long
+	c.Timeout = cmp.Or(c.Timeout, time.Minute) // Calls take long on a busy machine.
 	if testserver.Virtual != nil {
 		c.DialOptions = append(c.DialOptions, grpc.WithContextDialer(testserver.Virtual.Dial))
 	}
@@ -45,7 +45,7 @@ func dial(t testing.TB, c Config) *Client {
 	return client
 }
 
-// startAt lets calls begin at the server with an index.
+// startAt makes the client try the server with the given index first.
 func (c *Client) startAt(i int) *Client {
 	c.start.Store(uint32(i))
 	return c
@@ -70,14 +70,14 @@ func touch(t testing.TB, c *Client, texts ...string) string {
 	return result.Token
 }
 
-// ask makes a question of one that is written as a tuple.
+// ask returns the check request for a question written in tuple syntax.
 func ask(t testing.TB, text string) CheckRequest {
 	t.Helper()
 	p := parse(t, text)
 	return CheckRequest{Object: p.Object, Permission: p.Relation, Subject: p.Subject}
 }
 
-// A fake is a server whose answers are the test's; nil = unimplemented.
+// A fake is a server whose handlers the test supplies. A method with a nil handler is unimplemented.
 type fake struct {
 	pb.UnimplementedPermissionServiceServer
 	pb.UnimplementedTupleServiceServer
@@ -138,12 +138,12 @@ func (f *fake) server(t testing.TB) (string, *grpc.Server) {
 	return l.Addr().String(), s
 }
 
-// allow is a server's answer.
+// allow is a Check handler that allows everything.
 func allow(context.Context, *pb.CheckRequest) (*pb.CheckResponse, error) {
 	return &pb.CheckResponse{Decision: pb.Decision_DECISION_ALLOWED, Token: "t"}, nil
 }
 
-// refuse is an error as a server makes it.
+// refuse returns a gRPC error with a reason, in the form that a server sends.
 func refuse(code codes.Code, reason Reason, fix string) error {
 	st, _ := status.New(code, "it is so: "+fix).WithDetails(&errdetails.ErrorInfo{
 		Reason: string(reason), Domain: "pemba.v1", Metadata: map[string]string{"fix": fix},

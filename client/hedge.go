@@ -18,32 +18,40 @@ import (
 // that are slow because they are overloaded.
 const maxHedges = 16
 
-// A hedge sends a read to a second server if the first attempt takes longer than
-// Config.HedgeAfter. Hedges are reused.
+// A hedge sends a read to a second server if the first attempt takes longer than Config.HedgeAfter.
+// The first attempt runs in the caller's goroutine, between start and end. The second attempt runs in
+// the timer's goroutine. A hedge whose timer never fired is reused for another read.
 type hedge struct {
 	client *Client
-	timer  *time.Timer // runs run
+	timer  *time.Timer // calls run
 
+	// mu guards the fields below.
 	mu            sync.Mutex
 	call          hedgedRead
-	firstEnded    bool          // the first attempt has ended; guarded by mu
-	secondStarted bool          // the second attempt has started; guarded by mu
-	done          chan struct{} // closed when the second attempt has ended
-	cancel        func()        // cancels the second attempt
-	reply         proto.Message // of the second attempt; set before done is closed
-	err           error         // likewise
+	firstEnded    bool
+	secondStarted bool
+	// cancel cancels the second attempt.
+	cancel func()
+	// done is closed when the second attempt has ended and its results are in reply and err.
+	done  chan struct{}
+	reply proto.Message
+	err   error
 }
 
-// hedgedRead is the read that a hedge belongs to.
+// A hedgedRead describes the read that a hedge may repeat.
 type hedgedRead struct {
-	ctx       context.Context  // of the call; each attempt derives its own
-	server    *failover.Server // of the first attempt
-	other     *failover.Server // for the second attempt, nil = none
-	method    string
-	in        proto.Message
-	out       proto.Message            // reply of the first attempt
-	replyType protoreflect.MessageType // of out, to create the second attempt's reply
-	cancel    func()                   // cancels the first attempt
+	// ctx is the context of the whole call. Each attempt derives its own from it.
+	ctx context.Context
+	// server gets the first attempt and other the second. other is nil if no server is left to try.
+	server *failover.Server
+	other  *failover.Server
+	method string
+	in     proto.Message
+	// out receives the first attempt's reply. The second attempt creates its own from replyType.
+	out       proto.Message
+	replyType protoreflect.MessageType
+	// cancel cancels the first attempt.
+	cancel func()
 }
 
 // newHedge returns an unused hedge.
@@ -60,21 +68,22 @@ func (c *Client) newHedge() *hedge {
 // start starts the timer for the second attempt.
 func (h *hedge) start(call hedgedRead) {
 	h.mu.Lock()
-	h.call, h.firstEnded, h.secondStarted = call, false, false
+	h.call = call
+	h.firstEnded, h.secondStarted = false, false
 	h.mu.Unlock()
 	if call.other != nil {
 		h.timer.Reset(h.client.config.HedgeAfter)
 	}
 }
 
-// end ends the wait after the first attempt. It returns true if there was no second
-// attempt; then h can be reused. Otherwise, call settle.
+// end notes that the first attempt has ended, and stops the timer. It returns true if there is no second
+// attempt and h can be reused. Otherwise the caller must call result.
 func (h *hedge) end() bool {
 	stopped := h.call.other == nil || h.timer.Stop()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !stopped && !h.secondStarted {
-		// run has been started but not locked mu yet; it will see over.
+		// The timer has fired, but run has not locked mu yet. It will see firstEnded and do nothing.
 		h.firstEnded = true
 		return false
 	}
@@ -85,8 +94,8 @@ func (h *hedge) end() bool {
 	return !h.secondStarted
 }
 
-// run makes the second attempt. If too many are in flight, it waits again, unless the first
-// server is known to be down.
+// run makes the second attempt, and cancels the first attempt if the second succeeds. If too many hedges
+// are in flight, it restarts the timer instead, unless the first server is known to be down.
 func (h *hedge) run() {
 	c := h.client
 	h.mu.Lock()
@@ -101,7 +110,9 @@ func (h *hedge) run() {
 		return
 	}
 	ctx, cancel := context.WithCancel(h.call.ctx)
-	h.secondStarted, h.done, h.cancel = true, make(chan struct{}), cancel
+	h.secondStarted = true
+	h.done = make(chan struct{})
+	h.cancel = cancel
 	call := h.call
 	h.mu.Unlock()
 	defer c.hedgesInFlight.Add(-1)
@@ -120,19 +131,20 @@ func (h *hedge) run() {
 	h.mu.Lock()
 	h.reply, h.err = reply, err
 	close(h.done)
-	first := h.firstEnded
+	firstEnded := h.firstEnded
 	h.mu.Unlock()
-	if !first && err == nil {
+	if !firstEnded && err == nil {
 		call.cancel()
 	}
 }
 
-// cheapOnlyHeader is the header of reads that the server should answer only if they are cheap.
-// Otherwise it returns the reason EXPENSIVE.
+// cheapOnlyHeader asks the server to answer a read only if it is cheap. The server refuses an expensive
+// read with the reason EXPENSIVE.
 const cheapOnlyHeader = "pemba-cheap-only"
 
-// secondAttempt makes a second attempt at a read while s is slow. If the read is expensive, only s
-// works on it, unless s hangs.
+// secondAttempt calls ask to repeat a read that s is slow to answer. It first asks only for a cheap
+// answer, so that two servers do not both work on an expensive read. If the read is expensive and s
+// also fails a health check, it marks s as down and asks again without that restriction.
 func (c *Client) secondAttempt(ctx context.Context, s *failover.Server, ask func(context.Context) error) error {
 	err := ask(metadata.AppendToOutgoingContext(ctx, cheapOnlyHeader, "1"))
 	if !isExpensive(err) || s.CheckHealth(ctx) || ctx.Err() != nil {
@@ -164,7 +176,8 @@ func expensiveItem(reply proto.Message) error {
 	return nil
 }
 
-// result returns the result of the better attempt after the first one has ended with err.
+// result chooses between the two attempts, after the first has ended with err. The first attempt counts
+// if it succeeded or failed permanently. Otherwise result waits for the second attempt.
 func (h *hedge) result(err error, attempts *failover.Call) (proto.Message, *failover.Server, error) {
 	h.mu.Lock()
 	started, call := h.secondStarted, h.call
@@ -174,12 +187,14 @@ func (h *hedge) result(err error, attempts *failover.Call) (proto.Message, *fail
 	}
 	if err == nil || !failover.IsTemporary(err) {
 		h.cancel()
-		<-h.done // the caller may reuse the request now
+		// Wait for the second attempt to stop, because the caller may reuse the request message.
+		<-h.done
 		return call.out, call.server, err
 	}
 	<-h.done
 	if isExpensive(h.err) {
-		return call.out, call.server, err // the other server can still answer it in full
+		// Do not mark the other server as tried. It can still answer the read without the restriction.
+		return call.out, call.server, err
 	}
 	attempts.MarkTried(call.other)
 	if h.err != nil {
@@ -189,6 +204,7 @@ func (h *hedge) result(err error, attempts *failover.Call) (proto.Message, *fail
 		h.client.pool.RecordRead(call.ctx, call.server, false)
 		return h.reply, call.other, h.err
 	}
-	h.client.pool.RecordSlow(call.server) // the second server was faster although it started later
+	// The second server answered first although it was asked later.
+	h.client.pool.RecordSlow(call.server)
 	return h.reply, call.other, nil
 }

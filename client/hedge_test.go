@@ -14,12 +14,15 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// An expensiveRead is a read that takes two servers long: the first answers once the
-// second has said so.
+// An expensiveRead simulates an expensive read on two fake servers. The first server answers only
+// after the second has refused the read as expensive.
 type expensiveRead struct {
-	refused chan struct{} // by the second server, one element each time
-	first   error         // what the first one answers; nil = allowed
-	whole   bool          // the second one may be asked for the whole answer
+	// refused receives a value each time the second server refuses.
+	refused chan struct{}
+	// first is the error that the first server returns. If it is nil, that server allows access.
+	first error
+	// whole is true if the second server may be asked without the cheap-only header.
+	whole bool
 }
 
 func (e *expensiveRead) slowly(ctx context.Context) error {
@@ -31,7 +34,7 @@ func (e *expensiveRead) slowly(ctx context.Context) error {
 	}
 }
 
-// elsewhere is what the second server answers.
+// elsewhere returns the second server's answer.
 func (e *expensiveRead) elsewhere(t *testing.T, ctx context.Context) error {
 	if len(metadata.ValueFromIncomingContext(ctx, cheapOnlyHeader)) > 0 {
 		e.refused <- struct{}{}
@@ -43,7 +46,7 @@ func (e *expensiveRead) elsewhere(t *testing.T, ctx context.Context) error {
 	return nil
 }
 
-// servers starts both.
+// servers starts the two servers.
 func (e *expensiveRead) servers(t *testing.T) []string {
 	e.refused = make(chan struct{}, 1)
 	batch := &pb.BatchCheckResponse{Results: []*pb.BatchCheckResult{{Decision: pb.Decision_DECISION_ALLOWED}}}
@@ -75,7 +78,7 @@ func (e *expensiveRead) servers(t *testing.T) []string {
 	return []string{first.serve(t), second.serve(t)}
 }
 
-// expensively asks a question that is expensive in each way that this package has.
+// expensively makes an expensive read through each kind of call that this package has.
 func expensively(t *testing.T, e expensiveRead, calls int) {
 	for name, merge := range map[string]Merging{"alone": MergeNever, "merged": MergeAlways, "batch": MergeNever} {
 		t.Run(name, func(t *testing.T) {
@@ -107,8 +110,8 @@ func expensively(t *testing.T, e expensiveRead, calls int) {
 	}
 }
 
-// While one server works at an expensive question, no other one does, and the first
-// is not blamed for the time that it takes.
+// While one server works on an expensive read, no other server does, and the first server is not
+// marked as slow.
 func TestHedge_DoesNotRepeatExpensiveWork(t *testing.T) {
 	expensively(t, expensiveRead{}, 2*failover.MaxSlowReads)
 }
@@ -117,7 +120,7 @@ func TestHedge_AsksForTheWholeAnswerWhenTheFirstServerFails(t *testing.T) {
 	expensively(t, expensiveRead{first: refuse(codes.Unavailable, "SHUTTING_DOWN", ""), whole: true}, 1)
 }
 
-// unhealthy is a server whose health check hangs, as all of it does.
+// unhealthy is a server that hangs on every call, including its health check.
 type unhealthy struct {
 	healthpb.UnimplementedHealthServer
 }

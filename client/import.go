@@ -53,8 +53,9 @@ type ImportResult struct {
 	WriteResult
 }
 
-// Import touches tuples in atomic batches, one after the other. If a server fails, it continues on
-// another one, as long as some batch becomes durable within Config.Timeout.
+// Import writes tuples in a series of atomic batches, replacing the caveat and expiry of tuples that
+// already exist. If a server fails, it continues on another one, as long as some batch becomes durable
+// within Config.Timeout.
 //
 // Checks see each batch as soon as it is written, so a grant that comes before its ban gives access
 // for a while. Most programs should use package bulk, which finds a safe order and calls Import.
@@ -87,8 +88,8 @@ type importer struct {
 	// input is nil until a server has said where to begin.
 	input *readAhead
 
-	// window holds the batches that have been read and are not durable, oldest first. The first
-	// sent of them have been sent on the current stream.
+	// window holds the batches that have been read but are not durable yet, oldest first. The batches in
+	// window[:sent] have been sent on the current stream.
 	window []*pb.ImportBatch
 	sent   int
 

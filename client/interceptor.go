@@ -8,16 +8,17 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Rules are the checks that the methods of a gRPC server need, by full name, such as
-// "/notes.v1.NoteService/GetNote". Methods without a rule are refused.
+// Rules maps the full name of each method of a gRPC server, such as "/notes.v1.NoteService/GetNote", to
+// the rule that protects it. Calls of methods without a rule are refused.
 type Rules map[string]Rule
 
-// A Rule is the check that a gRPC method needs. The zero Rule refuses every call.
+// A Rule says which check a call of a gRPC method must pass. The zero Rule refuses every call.
 type Rule struct {
-	// Check returns the check that a request needs. If its Subject has no ID, the caller is
-	// unknown. If Check returns an error, there is no decision, unless it is package tuple's
-	// error about an ID. If the method receives a stream, request is nil, and the method must
-	// check each message itself.
+	// Check returns the check that a request must pass. To report an unauthenticated caller, return a
+	// Subject without an ID. An error fails the call with UNAVAILABLE, except that a
+	// *tuple.FieldError about an ID fails it with INVALID_ARGUMENT.
+	//
+	// For a client-streaming method, request is nil, and the method must check each message itself.
 	Check func(ctx context.Context, request any) (CheckRequest, error)
 
 	// NotFound refuses calls with NOT_FOUND instead of PERMISSION_DENIED, so that callers do
@@ -28,36 +29,41 @@ type Rule struct {
 	Public bool
 }
 
-// UnaryInterceptor protects the unary methods of a gRPC server. Refused calls end with
-// PERMISSION_DENIED, those of unknown callers with UNAUTHENTICATED, and those with an ID that
-// cannot exist (see tuple.ValidID) with INVALID_ARGUMENT. If there is no decision,
-// the call ends with UNAVAILABLE, and the error is logged with slog.
+// UnaryInterceptor returns an interceptor that lets a unary gRPC call proceed only if its rule allows it.
+// Otherwise the call ends with one of these codes:
+//
+//   - PERMISSION_DENIED if access is not allowed or the method has no rule (but see Rule.NotFound).
+//   - UNAUTHENTICATED if the caller is unknown.
+//   - INVALID_ARGUMENT if an ID is malformed (see [tuple.ValidID]).
+//   - UNAVAILABLE if an error prevents a decision. The error is logged with slog.
 func UnaryInterceptor(c Checker, rules Rules) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, method grpc.UnaryHandler) (any, error) {
-		if err := rules.allow(ctx, c, info.FullMethod, request); err != nil {
+		if err := rules.authorize(ctx, c, info.FullMethod, request); err != nil {
 			return nil, err
 		}
 		return method(ctx, request)
 	}
 }
 
-// StreamInterceptor protects the streaming methods of a gRPC server like UnaryInterceptor.
+// StreamInterceptor returns an interceptor that lets a streaming gRPC call proceed only if its rule allows
+// it. A server-streaming call is checked when its request arrives, and a client-streaming call before
+// any message. Refused calls end with the codes listed at [UnaryInterceptor].
 func StreamInterceptor(c Checker, rules Rules) grpc.StreamServerInterceptor {
 	return func(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, method grpc.StreamHandler) error {
 		if rule := rules[info.FullMethod]; rule.Check != nil && !info.IsClientStream {
 			// The generated code receives the only request before it calls the method.
-			return method(service, &checkedStream{stream, func(request any) error {
-				return rules.allow(stream.Context(), c, info.FullMethod, request)
+			return method(service, &checkedStream{ServerStream: stream, check: func(request any) error {
+				return rules.authorize(stream.Context(), c, info.FullMethod, request)
 			}})
 		}
-		if err := rules.allow(stream.Context(), c, info.FullMethod, nil); err != nil {
+		if err := rules.authorize(stream.Context(), c, info.FullMethod, nil); err != nil {
 			return err
 		}
 		return method(service, stream)
 	}
 }
 
-// A checkedStream returns a message only if check returns no error.
+// A checkedStream passes each received message to check, and fails the receive if check fails.
 type checkedStream struct {
 	grpc.ServerStream
 	check func(message any) error
@@ -70,8 +76,8 @@ func (s *checkedStream) RecvMsg(message any) error {
 	return s.check(message)
 }
 
-// allow returns nil if a caller may call a method, otherwise the status of the call.
-func (r Rules) allow(ctx context.Context, c Checker, method string, request any) error {
+// authorize returns nil if the rule for method allows the call, and otherwise a gRPC status error.
+func (r Rules) authorize(ctx context.Context, c Checker, method string, request any) error {
 	rule := r[method]
 	if rule.Public && rule.Check == nil {
 		return nil

@@ -53,7 +53,7 @@ func serveApplication(t *testing.T, c *client.Client, rules client.Rules) pb.Per
 
 func TestInterceptors_CallTheMethodOnlyIfAllowed(t *testing.T) {
 	c := pembatest.Client(t, "testdata/policy.yaml")
-	// The tenant of a request is the user here, except in a stream of requests.
+	// To keep the test short, the request's tenant field names the user, except in a stream of requests.
 	one := func(_ context.Context, request any) (client.CheckRequest, error) {
 		return question(request.(interface{ GetTenant() string }).GetTenant(), "view")
 	}
@@ -65,7 +65,8 @@ func TestInterceptors_CallTheMethodOnlyIfAllowed(t *testing.T) {
 			return question(user, "view")
 		}}
 	}
-	const check, list, duplex = pb.PermissionService_Check_FullMethodName, pb.PermissionService_ListObjects_FullMethodName, pb.PermissionService_StreamCheck_FullMethodName
+	const check, list, duplex = pb.PermissionService_Check_FullMethodName,
+		pb.PermissionService_ListObjects_FullMethodName, pb.PermissionService_StreamCheck_FullMethodName
 	for _, ask := range []struct {
 		name, user string
 		rules      client.Rules
@@ -80,8 +81,10 @@ func TestInterceptors_CallTheMethodOnlyIfAllowed(t *testing.T) {
 		{"no rule", "ann", nil, codes.PermissionDenied},
 		{"empty rule", "ann", client.Rules{check: {}, list: {}, duplex: {}}, codes.PermissionDenied},
 		{"public", "ben", client.Rules{check: {Public: true}, list: {Public: true}, duplex: {Public: true}}, codes.AlreadyExists},
-		{"public with a check", "ben", client.Rules{check: {Check: one, Public: true}, list: {Check: one, Public: true}, duplex: stream("ben")}, codes.PermissionDenied},
-		{"hidden", "ben", client.Rules{check: {Check: one, NotFound: true}, list: {Check: one, NotFound: true}, duplex: {Check: stream("ben").Check, NotFound: true}}, codes.NotFound},
+		{"public with a check", "ben", client.Rules{check: {Check: one, Public: true}, list: {Check: one, Public: true}, duplex: stream("ben")},
+			codes.PermissionDenied},
+		{"hidden", "ben", client.Rules{check: {Check: one, NotFound: true}, list: {Check: one, NotFound: true},
+			duplex: {Check: stream("ben").Check, NotFound: true}}, codes.NotFound},
 	} {
 		t.Run(ask.name, func(t *testing.T) {
 			app := serveApplication(t, c, ask.rules)

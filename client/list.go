@@ -12,54 +12,80 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Page describes the current position of a list. Each list needs its own.
+// A Page receives the position of a list while the list is iterated. Do not share a Page between lists.
 type Page struct {
-	Token  string    // consistency token of the view that is listed
-	Cursor string    // after the last received message; "" = the list is complete
-	Time   time.Time // time at which expiration was evaluated; zero for ReadTuples
+	// Token is the consistency token of the revision that is listed.
+	Token string
+	// Cursor continues the list after the last batch of results that the server has sent. It is empty
+	// if the list is complete. If you stop iterating early, it can skip results that you have not seen,
+	// so use Limit to end a page.
+	Cursor string
+	// Time is the time against which the expiry of tuples was evaluated. ReadTuples leaves it zero.
+	Time time.Time
 }
 
-// A ListObjectsRequest asks which objects of a type a subject can access.
+// A ListObjectsRequest asks for the objects of a Type on which a Subject has a Permission. Tenant,
+// Context, Contextual and Consistency have the same meaning as in a [CheckRequest].
 type ListObjectsRequest struct {
-	Tenant      string
-	Type        string
-	Permission  string
-	Subject     tuple.Subject
-	IDPrefix    string // of the IDs to list
+	Tenant     string
+	Type       string
+	Permission string
+	Subject    tuple.Subject
+	// IDPrefix restricts the list to the IDs that begin with it.
+	IDPrefix    string
 	Context     map[string]any
 	Contextual  []tuple.Tuple
 	Consistency Consistency
-	Limit       int    // maximum number of results; 0 = all
-	Cursor      string // of an earlier page of the same request; the list continues at its view, and Consistency is ignored
-	Page        *Page  // receives the position; may be nil
+	// Limit is the maximum number of results. If it is 0, there is no limit.
+	Limit int
+	// Cursor is the Page.Cursor of an earlier page of the same request. The list then continues at that
+	// page's revision, and Consistency is ignored.
+	Cursor string
+	// Page, if not nil, receives the position of the list.
+	Page *Page
 }
 
-// A ListSubjectsRequest asks which subjects of a type can access an object.
+// A ListSubjectsRequest asks for the subjects of a SubjectType that have a Permission on an Object.
+// Tenant, Context, Contextual and Consistency have the same meaning as in a [CheckRequest].
 type ListSubjectsRequest struct {
-	Tenant          string
-	Object          tuple.Object
-	Permission      string
-	SubjectType     string
-	SubjectRelation string // of usersets, such as member; "" = subjects without a relation
-	IDPrefix        string // of the IDs to list
-	Context         map[string]any
-	Contextual      []tuple.Tuple
-	Consistency     Consistency
-	Limit           int
-	Cursor          string
-	Page            *Page
+	Tenant      string
+	Object      tuple.Object
+	Permission  string
+	SubjectType string
+	// SubjectRelation, if set, lists sets of subjects instead of single subjects. For example, "member"
+	// finds group:eng#member.
+	SubjectRelation string
+	// IDPrefix restricts the list to the IDs that begin with it.
+	IDPrefix    string
+	Context     map[string]any
+	Contextual  []tuple.Tuple
+	Consistency Consistency
+	// Limit is the maximum number of results. If it is 0, there is no limit.
+	Limit int
+	// Cursor is the Page.Cursor of an earlier page of the same request. The list then continues at that
+	// page's revision, and Consistency is ignored.
+	Cursor string
+	// Page, if not nil, receives the position of the list.
+	Page *Page
 }
 
-// Listed is one result of a list.
+// A Listed is one result of a list. Being listed does not imply access, so test Decision.
 type Listed struct {
-	ID       string   // in a list of subjects also tuple.Wildcard: all subjects except those that are listed with another decision
-	Decision Decision // Allowed or Conditional; Denied for exceptions from a wildcard; NoDecision if and only if Err is set
-	Missing  []string // with Conditional: the missing caveat parameters
-	Err      error    // why there is no decision, an *Error
+	// ID is the ID of the object or subject. In a list of subjects it can be tuple.Wildcard, which
+	// stands for all subjects except those that are listed with a different decision.
+	ID string
+	// Decision is normally Allowed or Conditional. It is Denied for an exception to a wildcard, and
+	// NoDecision if and only if Err is set.
+	Decision Decision
+	// Missing names the caveat parameters that the request lacked, if Decision is Conditional.
+	Missing []string
+	// Err is an *Error if this one result could not be decided.
+	Err error
 }
 
-// ListObjects lists the IDs of objects, each once. An error ends the list and is an *Error.
-// If a server fails, the list resumes on another one at the same view.
+// ListObjects yields the objects on which a subject has a permission, each once. If a server fails, the
+// list resumes on another server at the same revision. An error is an *Error and ends the list, which is
+// then incomplete.
 func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq2[Listed, error] {
 	contextJSON, err := contextText("context_json", r.Context)
 	if err != nil {
@@ -79,12 +105,14 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 			for i, o := range m.GetObjects() {
 				out[i] = listedFrom(o.GetId(), o.GetDecision(), o.GetMissingContext(), o.GetError())
 			}
-			return out, Page{m.GetToken(), m.GetCursor(), m.GetDecisionTime().AsTime()}
+			return out, Page{Token: m.GetToken(), Cursor: m.GetCursor(), Time: m.GetDecisionTime().AsTime()}
 		},
 	})
 }
 
-// ListSubjects lists the IDs of subjects, each once. Errors are as for ListObjects.
+// ListSubjects yields the subjects that have a permission on an object, each once. If a server fails, the
+// list resumes on another server at the same revision. An error is an *Error and ends the list, which is
+// then incomplete.
 func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.Seq2[Listed, error] {
 	contextJSON, err := contextText("context_json", r.Context)
 	if err != nil {
@@ -105,22 +133,28 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 			for i, s := range m.GetSubjects() {
 				out[i] = listedFrom(s.GetId(), s.GetDecision(), s.GetMissingContext(), s.GetError())
 			}
-			return out, Page{m.GetToken(), m.GetCursor(), m.GetDecisionTime().AsTime()}
+			return out, Page{Token: m.GetToken(), Cursor: m.GetCursor(), Time: m.GetDecisionTime().AsTime()}
 		},
 	})
 }
 
-// A ReadRequest asks for stored tuples.
+// A ReadRequest asks for the stored tuples that match a Filter.
 type ReadRequest struct {
+	// Tenant is the tenant to read. The default is Config.Tenant.
 	Tenant      string
 	Filter      tuple.Filter
 	Consistency Consistency
-	Limit       int
-	Cursor      string
-	Page        *Page
+	// Limit is the maximum number of tuples. If it is 0, there is no limit.
+	Limit int
+	// Cursor is the Page.Cursor of an earlier page of the same request. The list then continues at that
+	// page's revision, and Consistency is ignored.
+	Cursor string
+	// Page, if not nil, receives the position of the list.
+	Page *Page
 }
 
-// ReadTuples lists the tuples that match a filter. Errors are as for ListObjects.
+// ReadTuples yields the stored tuples that match a filter. If a server fails, the list resumes on another
+// server at the same revision. An error is an *Error and ends the list, which is then incomplete.
 func (c *Client) ReadTuples(ctx context.Context, r ReadRequest) iter.Seq2[tuple.Tuple, error] {
 	return list(ctx, c, listStream[pb.ReadResponse, tuple.Tuple]{
 		tenant: r.Tenant, at: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
@@ -151,7 +185,7 @@ func listedFrom(id string, d pb.Decision, missing []string, err *pb.Error) Liste
 	return l
 }
 
-// errorSeq returns a list that consists of an error.
+// errorSeq returns a sequence that yields only err.
 func errorSeq[T any](err error) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
@@ -161,12 +195,15 @@ func errorSeq[T any](err error) iter.Seq2[T, error] {
 
 // A listPosition is where a list starts or resumes.
 type listPosition struct {
-	at     Consistency // unset with a cursor, which determines the view
+	// at is unset if there is a cursor, because the cursor determines the revision.
+	at     Consistency
 	cursor string
-	limit  uint32 // remaining results; 0 = all
+	// limit is the number of results still wanted, or 0 for all of them.
+	limit uint32
 }
 
-// A listStream is a list of results T that arrive in messages R.
+// A listStream describes a streaming list call whose messages of type R hold results of type T. open
+// starts the stream at a position, and read extracts the results and the new position from a message.
 type listStream[R, T any] struct {
 	tenant string
 	at     Consistency
@@ -179,6 +216,8 @@ type listStream[R, T any] struct {
 	waitForRateLimit bool
 }
 
+// list returns an iterator over the results of l. If the cluster refuses the token that
+// Config.ReadYourWrites has supplied, the iterator reads the latest revision instead.
 func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq2[T, error] {
 	if l.cursor != "" {
 		l.at = Any() // the cursor determines the view
@@ -196,11 +235,11 @@ func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq
 	}
 }
 
-// run yields the results until the list is complete or yield returns false. begun reports
-// whether there was a message.
+// run yields the results until the list is complete or yield returns false. started reports whether
+// any message arrived.
 func (l *listStream[R, T]) run(ctx context.Context, c *Client, at Consistency, yield func(T, error) bool) (started bool, err error) {
 	from := listPosition{at: at, cursor: l.cursor, limit: uint32(max(l.limit, 0))}
-	left := l.limit
+	remaining := l.limit
 	f := &failover.Stream[R]{IdleTimeout: c.config.Timeout}
 	f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		return l.open(ctx, conn, from)
@@ -216,9 +255,9 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, at Consistency, y
 				return failover.ErrStop
 			}
 		}
-		left -= len(results)
-		from = listPosition{cursor: page.Cursor, limit: uint32(max(left, 0))}
-		if page.Cursor == "" || l.limit > 0 && left <= 0 {
+		remaining -= len(results)
+		from = listPosition{cursor: page.Cursor, limit: uint32(max(remaining, 0))}
+		if page.Cursor == "" || l.limit > 0 && remaining <= 0 {
 			return failover.ErrComplete
 		}
 		return nil

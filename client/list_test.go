@@ -94,8 +94,8 @@ func TestListObjects_StopsWhenNoMoreAreWanted(t *testing.T) {
 	}
 }
 
-// partsOfRevision lists 10 objects in messages of two, and breaks off after the third,
-// in the way that the test says.
+// partsOfRevision serves a list of 10 objects, two per message. It breaks off after the third message,
+// in a way that the test chooses.
 func partsOfRevision(breaks func(grpc.ServerStreamingServer[pb.ListObjectsResponse]) error, asked *[]*pb.ListObjectsRequest) *fake {
 	return &fake{list: func(r *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 		*asked = append(*asked, r)
@@ -165,7 +165,8 @@ func (s lateStream) RecvMsg(m any) error {
 	return err
 }
 
-var lateStreams = grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
+var lateStreams = grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn,
+	method string, open grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, err := open(ctx, d, cc, method, o...)
 	return lateStream{s}, err
 })
@@ -203,7 +204,8 @@ func TestListObjects_GivesUpWhenNobodyAnswers(t *testing.T) {
 		c := dial(t, Config{Addrs: []string{f.serve(t), f.serve(t)}, Timeout: 200 * time.Millisecond})
 		n := 0
 		for _, err := range c.ListObjects(t.Context(), ListObjectsRequest{Type: "doc", Permission: "view", Subject: ann}) {
-			if n++; status.Code(err) != codes.Unavailable {
+			n++
+			if status.Code(err) != codes.Unavailable {
 				t.Errorf("got %v", err)
 			}
 		}

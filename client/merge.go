@@ -15,15 +15,15 @@ import (
 type Merging uint8
 
 const (
-	// MergeAuto merges unless there are DialOptions: those may be interceptors,
-	// credentials or statistics that are meant to see each check.
+	// MergeAuto merges checks unless Config.DialOptions is set. Such options may install interceptors,
+	// credentials or statistics handlers that expect to see each check.
 	MergeAuto Merging = iota
 
-	// MergeAlways merges in any case. Interceptors see BatchCheck calls.
+	// MergeAlways merges checks even if there are DialOptions. Interceptors then see BatchCheck calls.
 	MergeAlways
 
-	// MergeNever sends each check by itself, as behind a proxy that spreads calls
-	// over servers.
+	// MergeNever sends each check in its own call. That is useful behind a proxy that balances
+	// individual calls over servers.
 	MergeNever
 )
 
@@ -32,10 +32,12 @@ func (c *Config) merges() bool {
 	return c.Merge == MergeAlways || c.Merge == MergeAuto && len(c.DialOptions) == 0
 }
 
-const maxMergedText = 8 << 10 // bytes of the longest check that is merged
+// maxMergedText is the largest total size, in bytes, of the strings of a check that may be merged.
+const maxMergedText = 8 << 10
 
-// mergeable reports whether a check may share a call. Checks with metadata or
-// contextual tuples may not, nor those that could make the server refuse the call.
+// mergeable reports whether a check may share a call with others. It may not if it has its own gRPC
+// metadata or contextual tuples, which would apply to the whole call. It also may not if it is too large
+// or has invalid UTF-8, which could fail the whole call.
 func mergeable(ctx context.Context, r *CheckRequest, contextJSON string) bool {
 	if len(r.Contextual) > 0 || !utf8.ValidString(r.Tenant) {
 		return false
@@ -44,7 +46,8 @@ func mergeable(ctx context.Context, r *CheckRequest, contextJSON string) bool {
 	for _, s := range [...]string{
 		r.Object.Type, r.Object.ID, r.Permission, r.Subject.Type, r.Subject.ID, r.Subject.Relation, contextJSON,
 	} {
-		if size += len(s); size > maxMergedText || !utf8.ValidString(s) {
+		size += len(s)
+		if size > maxMergedText || !utf8.ValidString(s) {
 			return false
 		}
 	}
@@ -52,8 +55,9 @@ func mergeable(ctx context.Context, r *CheckRequest, contextJSON string) bool {
 	return !has && ctx.Err() == nil
 }
 
-// checkMerged sends a check together with others. A check that gets no decision is
-// sent again by itself: it may be expensive, or its error must not mention the others.
+// checkMerged sends a check in a batch with concurrent checks. If the batch yields no decision for the
+// check, checkMerged sends it again by itself. Batches refuse expensive checks, and the error of a
+// batch could be about another caller's check.
 func (c *Client) checkMerged(ctx context.Context, r *CheckRequest, at Consistency, contextJSON string) (Answer, error) {
 	started := time.Now()
 	queue, b, i := c.batcher.join(batchKey{c.tenant(r.Tenant), at}, r, contextJSON)

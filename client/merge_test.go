@@ -36,7 +36,7 @@ func counted(t *testing.T, config Config) (*Client, *atomic.Int64) {
 	return c, n
 }
 
-// questions are one of every kind that can go right or wrong.
+// questions returns one check of each kind, both valid and invalid.
 func questions(t testing.TB, token string) map[string]CheckRequest {
 	t.Helper()
 	foreign := testserver.Open(t)
@@ -93,7 +93,7 @@ func questions(t testing.TB, token string) map[string]CheckRequest {
 	}
 }
 
-// outcome is what a caller sees, but for what is never twice the same.
+// outcome returns the result that a caller sees, without the fields that differ from call to call.
 type outcome struct {
 	Answer Answer
 	Err    *Error
@@ -128,7 +128,7 @@ func TestMerge_AnswersAsEachCheckByItself(t *testing.T) {
 			t.Errorf("%s: %s", name, diff)
 		}
 	}
-	// All at once, again and again, so that frames hold some of each.
+	// Send all checks concurrently and repeatedly, so that batches contain a mix of them.
 	var workers sync.WaitGroup
 	for range 8 {
 		for name, r := range all {
@@ -148,7 +148,8 @@ func TestMerge_AnswersAsEachCheckByItself(t *testing.T) {
 }
 
 func TestMerge_ConcurrentChecksShareCalls(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) { // on a busy machine, the server answers slowly, and batches are sent half empty
+	// Use virtual time, because on a busy machine batches would time out and be sent half empty.
+	testserver.InVirtualTime(t, func(t *testing.T) {
 		c, batches := counted(t, Config{Addrs: []string{(&fake{check: allow, batch: allowAll}).serve(t)}})
 		const callers, calls = 64, 50
 		var workers sync.WaitGroup
@@ -243,7 +244,7 @@ func TestMerge_DoesNotWaitForASlowCall(t *testing.T) {
 	}
 }
 
-// A check without a decision in its batch is sent again by itself, which here is denied.
+// A check that gets no decision in its batch is sent again by itself. This fake denies such checks.
 func TestMerge_SendsChecksWithoutADecisionAgain(t *testing.T) {
 	corrupt := func(change func(*pb.BatchCheckResponse)) func(context.Context, *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {
 		return func(ctx context.Context, r *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {

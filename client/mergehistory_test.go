@@ -12,9 +12,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
-// A random history: callers write, check tuples that they have written and tuples that do not
-// exist, at every consistency, and cancel at random. Each gets the answer to its own question,
-// which includes its own writes.
+// Concurrent callers write, check and cancel at random, with every consistency. They check both tuples
+// that they have written and tuples that do not exist. Each caller must get the answer to its own check,
+// and that answer must reflect the caller's own writes.
 func TestMerge_RandomHistory(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

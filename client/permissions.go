@@ -7,7 +7,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A ListPermissionsRequest asks what a subject may do with an object.
+// A ListPermissionsRequest asks what a Subject may do with an Object. Its fields have the same meaning as
+// in a [CheckRequest].
 type ListPermissionsRequest struct {
 	Tenant      string
 	Object      tuple.Object
@@ -17,9 +18,9 @@ type ListPermissionsRequest struct {
 	Consistency Consistency
 }
 
-// ListPermissions returns the permissions that a subject has on an object, in the order of the
-// schema; their ID is the name. If the type of the object has no permissions, these are its
-// relations.
+// ListPermissions returns the permissions that a subject has on an object, in the order of the schema.
+// The ID of each result is the permission's name. If the object's type defines no permissions, its
+// relations are listed instead. An error is an *Error.
 func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) ([]Listed, error) {
 	contextJSON, err := contextText("context_json", r.Context)
 	if err != nil {

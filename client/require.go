@@ -5,19 +5,19 @@ import "net/http"
 // A Guard is an http.Handler that passes a request on only if a check allows it. Require
 // returns one. Set its fields before the first request.
 type Guard struct {
-	// Denied responds if the decision is denied or conditional. Default status 403.
-	// http.NotFoundHandler() does not tell callers which objects exist.
+	// Denied responds if the decision is denied or conditional. The default sends status 403. Use
+	// http.NotFoundHandler() to hide from callers which objects exist.
 	Denied http.Handler
 
-	// Unauthenticated responds to unknown callers. Default status 401.
+	// Unauthenticated responds to unknown callers. The default sends status 401.
 	Unauthenticated http.Handler
 
-	// Invalid responds if the ID of the object or of the subject cannot exist, such as one with
-	// a space; see tuple.ValidID. Default status 400.
+	// Invalid responds if the ID of the object or of the subject is malformed, for example because it
+	// contains a space (see [tuple.ValidID]). The default sends status 400.
 	Invalid http.Handler
 
-	// Unavailable responds if there is no decision. The error is logged with slog. Default
-	// status 503.
+	// Unavailable responds if an error prevents a decision. The error is logged with slog. The default
+	// sends status 503.
 	Unavailable http.Handler
 
 	checker Checker
@@ -25,13 +25,16 @@ type Guard struct {
 	next    http.Handler
 }
 
-// Require returns a handler that calls next only if access is allowed. rule returns the check
-// that a request needs. If its Subject has no ID, the caller is unknown. If rule returns an
-// error, there is no decision, unless it is package tuple's error about an ID; see Guard.Invalid.
+// Require returns a handler that calls next only if the check that rule returns for the request is
+// allowed. Other requests go to the handlers in the fields of [Guard].
+//
+// To report an unauthenticated caller, rule returns a Subject without an ID. If rule returns an error,
+// Guard.Unavailable responds, except that a *tuple.FieldError about an ID goes to Guard.Invalid.
 func Require(c Checker, rule func(*http.Request) (CheckRequest, error), next http.Handler) *Guard {
 	return &Guard{checker: c, rule: rule, next: next}
 }
 
+// ServeHTTP checks the request, and either passes it on or refuses it.
 func (g *Guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	check, err := g.rule(r)
 	respond, status := g.Unavailable, http.StatusServiceUnavailable

@@ -48,7 +48,8 @@ func TestRequire_CallsTheHandlerOnlyIfAllowed(t *testing.T) {
 		} {
 			r, w := httptest.NewRequest("GET", "/"+ask.permission, nil), httptest.NewRecorder()
 			r.Header.Set("X-User", ask.user)
-			if guard.ServeHTTP(w, r); w.Code != ask.want {
+			guard.ServeHTTP(w, r)
+			if w.Code != ask.want {
 				t.Errorf("%q, %s: status %d, want %d", ask.user, ask.permission, w.Code, ask.want)
 			}
 		}
@@ -60,14 +61,16 @@ func TestRequire_RefusesObjectsThatCannotExist(t *testing.T) {
 	for _, parses := range []bool{false, true} {
 		guard := client.Require(c, func(r *http.Request) (client.CheckRequest, error) {
 			check, err := question("ann", "view")
-			if check.Object.ID = r.URL.Path[1:]; parses {
+			check.Object.ID = r.URL.Path[1:]
+			if parses {
 				check.Object, err = tuple.ParseObject("doc:" + check.Object.ID)
 			}
 			return check, err
 		}, nil)
 		for _, id := range []string{"a%20b", "a%23b", "*", "", "%00", "%ff", "a%0Ab", strings.Repeat("a", tuple.MaxIDLen+1)} {
 			w := httptest.NewRecorder()
-			if guard.ServeHTTP(w, httptest.NewRequest("GET", "/"+id, nil)); w.Code != http.StatusBadRequest {
+			guard.ServeHTTP(w, httptest.NewRequest("GET", "/"+id, nil))
+			if w.Code != http.StatusBadRequest {
 				t.Errorf("%.20q, parsed %t: status %d", id, parses, w.Code)
 			}
 		}
@@ -82,7 +85,8 @@ func TestRequire_LetsTheApplicationRespond(t *testing.T) {
 	for user, want := range map[string]int{"": http.StatusSeeOther, "broken": http.StatusFound} {
 		r, w := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
 		r.Header.Set("X-User", user)
-		if guard.ServeHTTP(w, r); w.Code != want {
+		guard.ServeHTTP(w, r)
+		if w.Code != want {
 			t.Errorf("%q: status %d, want %d", user, w.Code, want)
 		}
 	}

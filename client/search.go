@@ -11,53 +11,64 @@ import (
 
 const (
 	defaultMaxChecks = 20_000
-	maxSearchBatch   = 1000 // the server's limit
+	// maxSearchBatch is the server's limit on the checks in a batch.
+	maxSearchBatch = 1000
 )
 
-// A Searcher answers the questions of Search. *Client and *replica.Replica are Searchers.
+// A Searcher answers the requests that [Search] makes. Both *Client and *replica.Replica implement it.
 type Searcher interface {
 	BatchCheck(context.Context, BatchRequest) (BatchAnswer, error)
 	ListCandidates(context.Context, CandidatesRequest) (Candidates, error)
 }
 
-// A SearchRequest asks for one page of the rows of a database on whose objects a subject has
-// a permission.
+// A SearchRequest asks for one page of the database rows that a subject may access. Each row stands for
+// one object. Tenant, Context, Contextual and Consistency have the same meaning as in a [CheckRequest].
 type SearchRequest[Row any] struct {
-	Tenant      string
-	Type        string // of the objects that the rows stand for
-	Permission  string
-	Subject     tuple.Subject
-	Through     []string // relations of the type that the rows have as columns
+	Tenant string
+	// Type is the type of the objects that the rows stand for.
+	Type       string
+	Permission string
+	Subject    tuple.Subject
+	// Through lists the relations of Type that the rows also store as columns, such as "folder".
+	Through     []string
 	Context     map[string]any
 	Contextual  []tuple.Tuple
 	Consistency Consistency
 
-	// Rows returns the next rows in the application's order. The order must be total: sort by
-	// the ID last. Fewer rows than the limit mean that there are no more. Required.
+	// Rows queries the database for the next rows. It is required. The rows must have a total order,
+	// so use the ID as the last sort key. Returning fewer rows than the limit signals the end.
 	Rows func(context.Context, RowQuery[Row]) ([]Row, error)
 
-	// ID returns the ID of a row's object. Required.
+	// ID returns the ID of the object that a row stands for. It is required.
 	ID func(Row) string
 
-	PageSize      int  // required
-	After         *Row // SearchPage.Next of the previous page; nil = first page
-	MaxChecks     int  // rows to check for one page; default 20,000
-	MaxCandidates int  // see CandidatesRequest.Limit
+	// PageSize is the number of rows in a full page. It is required.
+	PageSize int
+	// After is the SearchPage.Next of the previous page, or nil for the first page.
+	After *Row
+	// MaxChecks limits the rows that are checked for one page. The default is 20,000.
+	MaxChecks int
+	// MaxCandidates limits the size of RowQuery.Candidates. If there are more candidates, rows are
+	// read without a filter. The default is 10,000.
+	MaxCandidates int
 }
 
 // A RowQuery says which rows Search needs next.
 type RowQuery[Row any] struct {
-	After *Row // only rows that follow this one; nil = from the start
+	// After selects the rows that follow it. If it is nil, the query starts at the first row.
+	After *Row
+	// Limit is the maximum number of rows to return.
 	Limit int
 
-	// Candidates, if not nil, are a filter that all permitted rows match:
+	// Candidates, if not nil, is a filter that all permitted rows match. Add it to the query, as in
 	// WHERE folder_id = ANY(SubjectIDs("folder")) OR id = ANY(IDs).
 	Candidates *Candidates
 }
 
 // A SearchPage is the result of Search.
 type SearchPage[Row any] struct {
-	Rows []Row // all allowed, in order
+	// Rows holds the allowed rows, in order.
+	Rows []Row
 
 	// Next is the row after which the next page begins, nil if there is none. The next page may
 	// turn out to be empty.
@@ -67,23 +78,29 @@ type SearchPage[Row any] struct {
 	// be a row that the subject must not see. Encrypt its position before it goes to a browser.
 	Incomplete bool
 
-	Conditional int    // rows that were left out because context is missing
-	Token       string // consistency token of the page's view; "" if there was no row to check
+	// Conditional counts the rows that were left out because the request lacked caveat parameters.
+	Conditional int
+	// Token is the consistency token of the revision at which the rows were checked. It is empty if
+	// there were no rows to check.
+	Token string
 }
 
-// Search returns a page of the rows for which a check is allowed. It checks the first rows, and
-// if too few are allowed, it continues with the rows that match the candidates. Every row that it
-// returns was checked, all at one view. If a column differs from its tuple, a row may be missing.
+// Search returns one page of the database rows on which a subject has a permission.
 //
-// If a row up to the end of the page cannot be decided, Search fails. Errors of r.Rows and of s
-// are wrapped.
+// It first reads some rows without a filter and checks them. If too few are allowed, it fetches the
+// subject's [Candidates] and continues with the rows that match them. Every returned row has been
+// checked, and all at the same revision. An allowed row can be missed if one of its r.Through columns
+// disagrees with the stored tuple.
+//
+// Search fails if any row up to the end of the page cannot be decided. It wraps the errors of r.Rows and s.
 func Search[Row any](ctx context.Context, s Searcher, r SearchRequest[Row]) (SearchPage[Row], error) {
 	if r.Rows == nil || r.ID == nil || r.PageSize <= 0 || r.MaxChecks < 0 {
 		return SearchPage[Row]{}, errors.New("search: set Rows, ID and a positive PageSize; MaxChecks must not be negative")
 	}
 	page := SearchPage[Row]{Next: r.After}
 	var candidates *Candidates
-	budget, size := cmp.Or(r.MaxChecks, defaultMaxChecks), 2*min(r.PageSize, maxSearchBatch/2)
+	budget := cmp.Or(r.MaxChecks, defaultMaxChecks)
+	size := 2 * min(r.PageSize, maxSearchBatch/2)
 	for round := 0; len(page.Rows) < r.PageSize; round++ {
 		switch {
 		case budget == 0:
@@ -127,7 +144,8 @@ func Search[Row any](ctx context.Context, s Searcher, r SearchRequest[Row]) (Sea
 	return page, nil
 }
 
-// check adds the allowed rows to page until it is full, and returns how many rows it has used.
+// check checks rows and adds the allowed ones to page until the page is full. It returns the number of
+// rows that it has consumed.
 func (r *SearchRequest[Row]) check(ctx context.Context, s Searcher, rows []Row, page *SearchPage[Row]) (used int, err error) {
 	if len(rows) == 0 {
 		return 0, nil

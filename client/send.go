@@ -62,8 +62,8 @@ func (c *Client) query(ctx context.Context, method string, request, reply any) e
 	return c.send(ctx, &unaryCall{method: method, request: request, reply: reply, waitForRateLimit: true}, staticMethod...)
 }
 
-// change sends a change that has no request ID. The refusal of a later attempt says nothing about
-// an earlier one, so every error after an attempt that may have taken effect is an unknown outcome.
+// change sends a modifying request that has no request ID. Once an attempt may have taken effect, a
+// later attempt's error proves nothing, so change reports every such error as an unknown outcome.
 func (c *Client) change(ctx context.Context, method string, request, reply any) error {
 	call := &unaryCall{method: method, request: request, reply: reply, waitForRateLimit: true}
 	err := c.send(ctx, call, staticMethod...)

@@ -8,8 +8,12 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// Consistency says which view of the data a request reads. The zero value is Any or, with
-// Config.ReadYourWrites, at least this Client's newest write.
+// A Consistency says how recent the data of a read must be. Create one with [Any], [AtLeast], [Exactly]
+// or [Latest]. The zero value acts as Any. With Config.ReadYourWrites, it acts as AtLeast with the token
+// of this Client's newest write.
+//
+// A view is the state of a tenant at one revision. Writes and reads return a consistency token, which is
+// an opaque string that identifies their view.
 type Consistency struct {
 	level level
 	token string
@@ -28,11 +32,12 @@ const (
 // Any reads the server's current view without waiting. It may miss recent writes.
 func Any() Consistency { return Consistency{level: anyView} }
 
-// AtLeast reads a view that is at least as new as the one of the consistency token.
-func AtLeast(token string) Consistency { return Consistency{atLeast, token} }
+// AtLeast reads a view that is at least as new as the view that the consistency token identifies.
+func AtLeast(token string) Consistency { return Consistency{level: atLeast, token: token} }
 
-// Exactly reads the view of the consistency token.
-func Exactly(token string) Consistency { return Consistency{exactly, token} }
+// Exactly reads the view that the consistency token identifies. The read fails if that view is older
+// than the server's history retention.
+func Exactly(token string) Consistency { return Consistency{level: exactly, token: token} }
 
 // Latest reads a view that includes all writes that were acknowledged before the request.
 func Latest() Consistency { return Consistency{level: latest} }
@@ -61,7 +66,8 @@ func (c *Client) Effective(tenant string, asked Consistency) (string, Consistenc
 	return tenant, c.consistency(tenant, asked)
 }
 
-// consistency returns the consistency of a read.
+// consistency returns asked, or, if asked is unset and Config.ReadYourWrites applies, AtLeast with the
+// token of the tenant's newest write.
 func (c *Client) consistency(tenant string, asked Consistency) Consistency {
 	if asked.level == unset && c.config.ReadYourWrites {
 		if token := c.tokens.newest(tenant); token != "" {
@@ -77,10 +83,12 @@ type tokens struct {
 	byTenant map[string]writeToken // guarded by mu
 }
 
+// A writeToken is the consistency token of a write, with its parsed form.
 type writeToken struct {
-	text   string
-	at     consistencytoken.Position
-	parsed bool // at is set
+	text string
+	at   consistencytoken.Position
+	// parsed is true if text could be parsed into at.
+	parsed bool
 }
 
 func (t *tokens) newest(tenant string) string {
@@ -89,11 +97,11 @@ func (t *tokens) newest(tenant string) string {
 	return t.byTenant[tenant].text
 }
 
-// record stores token unless a newer one is known: replies may arrive in another order than
-// the writes took effect.
+// record stores token as the tenant's newest write, unless a newer token is already known. That can
+// happen because replies may arrive in a different order than the writes took effect.
 func (t *tokens) record(tenant, token string) {
 	at, err := consistencytoken.Parse(token)
-	next := writeToken{token, at, err == nil}
+	next := writeToken{text: token, at: at, parsed: err == nil}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if known, ok := t.byTenant[tenant]; ok && !known.isBefore(next) {

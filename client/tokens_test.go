@@ -17,7 +17,8 @@ import (
 func TestTokens_TheNewestWriteCountsHoweverWritesFinish(t *testing.T) {
 	c := open(t, Config{})
 	var inOrder []string
-	for i := range 300 { // past lengths of numbers
+	// Count far enough that the encoded revision grows by a byte.
+	for i := range 300 {
 		inOrder = append(inOrder, touch(t, c, fmt.Sprintf("doc:%d#viewer@user:ann", i)))
 	}
 	random := rand.New(rand.NewPCG(1, 2))

@@ -14,48 +14,60 @@ import (
 
 // A WatchRequest selects the changes to watch.
 type WatchRequest struct {
+	// Tenant is the tenant to watch. The default is Config.Tenant.
 	Tenant string
-	From   string       // consistency token: start after its revision; "" = now
-	Types  []string     // object types; empty = all
-	Filter tuple.Filter // zero = all tuples
+	// From is the consistency token after whose revision the watch starts. If it is empty, the watch
+	// starts now.
+	From string
+	// Types restricts the watch to tuples with these object types. If it is empty, all types are watched.
+	Types []string
+	// Filter restricts the watch to matching tuples. The zero value matches all tuples.
+	Filter tuple.Filter
 
-	// Heartbeats also yields revisions without changes, every few seconds, to keep a stored
-	// token recent.
+	// Heartbeats makes Watch also yield a Revision without changes every few seconds, so that the
+	// caller can keep its stored token recent.
 	Heartbeats bool
 }
 
 // A Revision contains all changes of one revision, at most one for each tuple.
 type Revision struct {
-	Token         string // WatchRequest.From to resume after this revision
-	Changes       []Change
-	SchemaChanged bool   // the schema changed at this revision
-	Metadata      string // see WriteRequest
+	// Token identifies the revision. Pass it as WatchRequest.From to resume after this revision.
+	Token   string
+	Changes []Change
+	// SchemaChanged reports whether the schema changed at this revision.
+	SchemaChanged bool
+	// Metadata is the WriteRequest.Metadata of the write, which is a JSON object or empty.
+	Metadata string
 }
 
 // A Change is a created, updated or deleted tuple.
 type Change struct {
 	Deleted bool
-	Tuple   tuple.Tuple // the new version, or the deleted one
+	// Tuple is the tuple after the change, or the tuple that was deleted.
+	Tuple tuple.Tuple
 }
 
 // watchIdleTimeout is how long a watch waits for a message before it tries another server. Servers
 // send one at least every five seconds.
 const watchIdleTimeout = 20 * time.Second
 
-// Watch yields complete revisions in order, without gaps, until ctx ends or the caller stops.
-// After a failure it resumes, on another server if necessary. It ends with an *Error if it
-// cannot resume: the token is too old or from another cluster, the tenant has been deleted,
-// or the key is invalid.
+// Watch yields complete revisions in order, without gaps, until ctx ends or the caller stops iterating.
+// After a failure it resumes, on another server if necessary. It ends with an *Error if it cannot
+// resume, for example because the token is too old or from another cluster, the tenant has been
+// deleted, or the key is invalid.
 func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, error] {
 	return func(yield func(Revision, error) bool) {
-		from, filter := r.From, (*pb.TupleFilter)(nil)
+		from := r.From
+		var filter *pb.TupleFilter
 		if r.Filter != (tuple.Filter{}) {
 			filter = filterMessage(r.Filter)
 		}
-		var part Revision // the received messages of the current revision
+		// part collects the current revision, which may span several messages. Only the last has a token.
+		var part Revision
 		f := &failover.Stream[pb.WatchResponse]{IdleTimeout: watchIdleTimeout}
 		f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.WatchResponse], error) {
-			part = Revision{} // the server sends an incomplete revision again
+			// A resumed stream sends an incomplete revision again from its beginning.
+			part = Revision{}
 			return pb.NewTupleServiceClient(conn).Watch(ctx, &pb.WatchRequest{Tenant: c.tenant(r.Tenant), From: from, ObjectTypes: r.Types, Filter: filter})
 		}
 		f.Handle = func(m *pb.WatchResponse) error {

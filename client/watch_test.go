@@ -80,7 +80,8 @@ func TestWatch_YieldsARevisionWhole(t *testing.T) {
 	var got []Revision
 	var last error
 	for r, err := range c.Watch(within(t, time.Minute), WatchRequest{}) {
-		if last = err; err == nil {
+		last = err
+		if err == nil {
 			got = append(got, r)
 		}
 	}
@@ -113,7 +114,8 @@ func TestWatch_LeavesAStaleServerAndEndsWithItsKey(t *testing.T) {
 	var got []Revision
 	var last error
 	for r, err := range c.Watch(within(t, time.Minute), WatchRequest{}) {
-		if last = err; err == nil {
+		last = err
+		if err == nil {
 			got = append(got, r)
 		}
 	}
@@ -139,7 +141,8 @@ func TestWatch_HeartbeatsAreOptional(t *testing.T) {
 		if err != nil || r.Token == "" || len(r.Changes) > 0 {
 			t.Fatalf("got %+v, %v", r, err)
 		}
-		if beats++; beats == 3 {
+		beats++
+		if beats == 3 {
 			break
 		}
 	}

@@ -11,15 +11,20 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Op is what an update does to a tuple.
+// An Op is the operation that an Update applies to its tuple.
 type Op uint8
 
-// The operations. The zero value is invalid.
+// These are the operations of an Update. The zero value is invalid.
 const (
-	Create  Op = iota + 1 // write the tuple; an error if it exists
-	Touch                 // write the tuple or replace its caveat and expiration
-	Delete                // delete the tuple; no error if it does not exist
-	Replace               // touch the tuple and delete all others with its object and relation that are not in the same write
+	// Create writes the tuple. The write fails if the tuple already exists.
+	Create Op = iota + 1
+	// Touch writes the tuple. If it already exists, Touch replaces its caveat and expiry.
+	Touch
+	// Delete deletes the tuple. It is not an error if the tuple does not exist.
+	Delete
+	// Replace touches the tuple, and deletes all other tuples with the same object and relation, except
+	// those that are in the same write.
+	Replace
 )
 
 // An Update changes one tuple.
@@ -42,34 +47,37 @@ func TuplesAbsent(f tuple.Filter) Precondition {
 	return Precondition{&pb.Precondition{Condition: &pb.Precondition_TuplesAbsent{TuplesAbsent: filterMessage(f)}}}
 }
 
-// RowUnchanged holds if no tuple with this object and relation has changed since the view
-// of a consistency token.
+// RowUnchanged holds if no tuple with this object and relation has changed after the consistency token since.
 func RowUnchanged(o tuple.Object, relation, since string) Precondition {
 	row := &pb.Precondition_RowUnchanged{Object: objectMessage(o), Relation: relation, Since: since}
 	return Precondition{&pb.Precondition{Condition: &pb.Precondition_RowUnchanged_{RowUnchanged: row}}}
 }
 
-// SchemaUnchanged holds if the schema has not changed since the view of a consistency token.
+// SchemaUnchanged holds if the schema has not changed after the consistency token since.
 func SchemaUnchanged(since string) Precondition {
 	return Precondition{&pb.Precondition{Condition: &pb.Precondition_SchemaUnchanged{SchemaUnchanged: since}}}
 }
 
-// UpdatesUnchanged holds if no tuple that the write updates has been written or deleted since the
-// view of a consistency token.
+// UpdatesUnchanged holds if none of the tuples that the write updates has been written or deleted after
+// the consistency token since.
 func UpdatesUnchanged(since string) Precondition {
 	return Precondition{&pb.Precondition{Condition: &pb.Precondition_UpdatesUnchanged{UpdatesUnchanged: since}}}
 }
 
 // A WriteRequest changes tuples atomically.
 type WriteRequest struct {
-	Tenant        string
-	Updates       []Update // up to 10,000, at most one for each object, relation and subject
+	// Tenant is the tenant to change. The default is Config.Tenant.
+	Tenant string
+	// Updates holds up to 10,000 updates. No two may have the same object, relation and subject.
+	Updates []Update
+	// Preconditions must all hold, or the write fails without changing anything.
 	Preconditions []Precondition
-	Metadata      string // a JSON object of up to 65,000 bytes that watches return with the changes; "" = none
+	// Metadata is an optional JSON object of up to 65,000 bytes. Watches return it with the changes.
+	Metadata string
 
-	// RequestID is a UUIDv7 that makes repeating the write safe: it takes effect once. "" =
-	// Write generates one. Set and store it yourself if another process may have to repeat
-	// the write.
+	// RequestID is a UUIDv7 that makes the write idempotent, so that it takes effect only once however
+	// often it is repeated. By default, Write generates one. Set and store it yourself if another
+	// process may have to repeat the write.
 	RequestID string
 
 	// WaitForRateLimit makes Write wait, until its timeout, while the caller is over its rate limit.
@@ -80,17 +88,23 @@ type WriteRequest struct {
 // A WriteResult says what a write did. Use the counts to notice, for example, that a revocation
 // found nothing to delete.
 type WriteResult struct {
-	Token     string // consistency token of the first view with the change
-	Created   int    // tuples that did not exist, or had expired
-	Changed   int    // tuples whose caveat, context or expiry was replaced
-	Deleted   int    // tuples that were deleted, also by Replace
-	Unchanged int    // updates without effect, such as the deletion of a tuple that does not exist
+	// Token is the consistency token of the first view that includes the change.
+	Token string
+	// Created counts the written tuples that did not exist or had expired.
+	Created int
+	// Changed counts the tuples whose caveat, context or expiry was replaced.
+	Changed int
+	// Deleted counts the deleted tuples, including those that Replace deleted.
+	Deleted int
+	// Unchanged counts the updates that had no effect, such as deleting a tuple that does not exist.
+	Unchanged int
 }
 
-// Write changes tuples. When it returns without an error, the change is durable. If a server
-// fails or the outcome is unknown, Write repeats the request with the same request ID until ctx
-// ends. After an error with ReasonUnknownOutcome, the change may or may not take effect.
-// After any other error it does not.
+// Write applies the updates of r atomically. When it returns without an error, the change is durable.
+//
+// If a server fails or the outcome is unknown, Write repeats the request with the same request ID until
+// ctx ends, or for Config.Timeout if ctx has no deadline. After an *Error with ReasonUnknownOutcome, the
+// change may or may not take effect. After any other error, it does not take effect.
 func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error) {
 	message, err := c.writeMessage(&r)
 	if err != nil {
@@ -108,7 +122,13 @@ func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error)
 	}
 	c.tokens.record(message.GetTenant(), reply.GetToken())
 	n := reply.GetCounts()
-	return WriteResult{reply.GetToken(), int(n.GetCreated()), int(n.GetChanged()), int(n.GetDeleted()), int(n.GetUnchanged())}, nil
+	return WriteResult{
+		Token:     reply.GetToken(),
+		Created:   int(n.GetCreated()),
+		Changed:   int(n.GetChanged()),
+		Deleted:   int(n.GetDeleted()),
+		Unchanged: int(n.GetUnchanged()),
+	}, nil
 }
 
 func (c *Client) writeMessage(r *WriteRequest) (*pb.WriteRequest, error) {

@@ -101,8 +101,7 @@ func TestWrite_CreateOfAnExistingTupleIsRefused(t *testing.T) {
 	}
 }
 
-// writes records the request ids of the writes to some fakes, and answers as
-// the test says.
+// writes records the request IDs of the writes that fake servers receive, and answers as the test directs.
 type writes struct {
 	mu  sync.Mutex
 	ids []string
@@ -118,7 +117,7 @@ func (w *writes) fake(answer func(ctx context.Context, n int) error) *fake {
 	}}
 }
 
-// same fails the test unless n writes came, under one id.
+// same fails the test unless exactly n writes arrived, all with the same request ID.
 func (w *writes) same(t *testing.T, n int) {
 	t.Helper()
 	if len(w.ids) != n {
@@ -155,7 +154,7 @@ func TestWrite_UnknownOutcomeIsSentAgainUnderTheSameID(t *testing.T) {
 	})
 }
 
-// A write succeeds if the leader hangs: the others have a new one after a while.
+// A write succeeds although the leader hangs, because the other nodes elect a new leader.
 func TestWrite_AServerThatHangsLeavesTimeForTheOthers(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		var w writes
@@ -239,8 +238,8 @@ func TestWrite_OutcomeIsKnownIfItWasNeverSent(t *testing.T) {
 func TestWrite_OutcomeStaysUnknownAfterARefusal(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		for reason, want := range map[Reason]Reason{
-			"PRECONDITION_FAILED": "PRECONDITION_FAILED", // the request id vouches for it
-			"NO_SCHEMA":           ReasonUnknownOutcome,  // said before the write is looked for
+			"PRECONDITION_FAILED": "PRECONDITION_FAILED", // The server has looked up the request ID first.
+			"NO_SCHEMA":           ReasonUnknownOutcome,  // The server reports this before it looks up the request ID.
 		} {
 			var w writes
 			f := w.fake(func(_ context.Context, n int) error {

@@ -13,7 +13,7 @@ import (
 
 func Example() {
 	ctx := context.Background()
-	c, stop := pembatest.Start("../../examples/notes/policy.yaml") // in production: client.Dial
+	c, stop := pembatest.Start("../../examples/notes/policy.yaml") // A real service calls client.Dial.
 	defer stop()
 	r, err := replica.Open(ctx, c, replica.Config{Permissions: []string{"note#view"}})
 	if err != nil {

@@ -153,7 +153,7 @@ func TestReplica_DeletesTheCopyWithItsTenant(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := w.open(Config{Tenant: "shop"})
-	request := ask(t, "document:a#view@user:ann", client.Any()) // in the tenant of the replica, though the client has another one
+	request := ask(t, "document:a#view@user:ann", client.Any()) // It goes to the tenant of the replica, not to that of the client.
 	if a, err := r.Check(within(t), request); err != nil || !a.Allowed() {
 		t.Fatalf("%v, %v", a.Decision, err)
 	}

@@ -88,7 +88,7 @@ func (w *world) schema(text string) {
 
 func (w *world) dial(c client.Config) *client.Client {
 	w.t.Helper()
-	c.Timeout = cmp.Or(c.Timeout, time.Minute) // on a busy machine, calls take long
+	c.Timeout = cmp.Or(c.Timeout, time.Minute) // Calls take long on a busy machine.
 	dialed, err := client.Dial(c)
 	if err != nil {
 		w.t.Fatal(err)
