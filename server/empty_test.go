@@ -49,7 +49,7 @@ func TestGRPC_RefusesUnknownFields(t *testing.T) {
 		pb.TenantService_CreateTenant_FullMethodName:  create,
 	} {
 		if _, err := c.send("", method, request); infoOf(err).GetReason() != "UNKNOWN_FIELD" {
-			t.Errorf("%s: %v", method, err)
+			t.Errorf("%s: got %v, want the reason UNKNOWN_FIELD", method, err)
 		}
 	}
 }

@@ -203,7 +203,7 @@ func TestBucket_ServerLosesTheLastPart(t *testing.T) {
 func TestOpenStorage_RefusesABucketThatCannotExist(t *testing.T) {
 	for _, location := range []string{"s3://", "s3:///pemba", "s3://backups?region=x"} {
 		if _, err := OpenStorage(location, Options{}); err == nil || !strings.Contains(err.Error(), location) {
-			t.Errorf("%s: %v", location, err)
+			t.Errorf("OpenStorage(%q): got %v, want an error that names the location", location, err)
 		}
 	}
 }
