@@ -38,10 +38,7 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// A recovery increases the incarnation, but may lower the revision.
-	slices.SortStableFunc(entries, func(a, b Entry) int {
-		return cmp.Or(cmp.Compare(a.Manifest.Incarnation, b.Manifest.Incarnation), cmp.Compare(a.Manifest.Revision, b.Manifest.Revision))
-	})
+	slices.SortStableFunc(entries, compareAge)
 	// newest maps a cluster's ID to the location of its newest archive.
 	newest := map[string]string{}
 	for _, e := range entries {
@@ -61,6 +58,44 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 	}
 	return "", fmt.Errorf("%s holds archives of %d clusters, so name the one to restore; the newest of each are %s",
 		location, len(choices), strings.Join(choices, ", "))
+}
+
+// compareAge orders the archives of one cluster from old to new. A recovery increases the incarnation,
+// but may lower the revision.
+func compareAge(a, b Entry) int {
+	return cmp.Or(cmp.Compare(a.Manifest.Incarnation, b.Manifest.Incarnation), cmp.Compare(a.Manifest.Revision, b.Manifest.Revision))
+}
+
+// NewestOfCluster returns the location of a cluster's newest archive in a directory or bucket, which
+// may also hold archives of other clusters. It returns "" if the cluster has no archive there. An
+// unreadable archive is an error, unless its name shows that it is older or belongs to another cluster.
+func NewestOfCluster(ctx context.Context, location, cluster string, o Options) (string, error) {
+	// Manifests can be read without an identity, and some archives may have other recipients.
+	o.Identities = nil
+	p, err := OpenStorage(location, o)
+	if err != nil {
+		return "", err
+	}
+	entries, err := List(ctx, p, o)
+	if err != nil {
+		return "", err
+	}
+	slices.SortStableFunc(entries, compareAge)
+	var newest, standardName string
+	for _, e := range entries {
+		if e.Err == nil && e.Manifest.Cluster == cluster {
+			newest = p.Path(e.Name)
+			standardName = e.Manifest.Name()
+		}
+	}
+	for _, e := range entries {
+		hasLaterName := strings.HasPrefix(e.Name, prefixOf(cluster)) && e.Name > standardName
+		hasCustomName := !strings.HasPrefix(e.Name, namePrefix) && !errors.Is(e.Err, errNotArchive)
+		if e.Err != nil && (hasLaterName || hasCustomName) {
+			return "", fmt.Errorf("%w; it may be the newest archive, so move it away and make a new one", e.Err)
+		}
+	}
+	return newest, nil
 }
 
 // Any returns the location of some archive in p, even a damaged one, or "" if p holds no archive.

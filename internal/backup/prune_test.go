@@ -98,3 +98,29 @@ func TestNewest_RefusesToGuess(t *testing.T) {
 	want(s.dir, "", "it may be the newest")
 	want(filepath.Join(s.dir, old), old, "")
 }
+
+func TestNewestOfCluster_DoesNotFallBackToAnOlderArchive(t *testing.T) {
+	s := archiveDir{t, t.TempDir()}
+	damaged := func(b []byte) []byte { return b[:40] }
+	// An older archive and the archives of another cluster do not matter, even if they are damaged.
+	s.put(manifestAt("c", 1), damaged)
+	s.put(manifestAt("d", 8), nil)
+	s.put(manifestAt("d", 9), damaged)
+	want := filepath.Join(s.dir, s.put(manifestAt("c", 2), nil))
+	if got, err := NewestOfCluster(t.Context(), s.dir, "c", Options{}); got != want || err != nil {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+	wantError := func(name string) {
+		t.Helper()
+		if got, err := NewestOfCluster(t.Context(), s.dir, "c", Options{}); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("got %q, %v; want an error about %s", got, err, name)
+		}
+	}
+	wantError(s.put(manifestAt("c", 3), emptied))
+	newest := s.put(manifestAt("c", 3), damaged)
+	wantError(newest)
+	if err := os.Rename(filepath.Join(s.dir, newest), filepath.Join(s.dir, "nightly.backup")); err != nil {
+		t.Fatal(err)
+	}
+	wantError("nightly.backup")
+}

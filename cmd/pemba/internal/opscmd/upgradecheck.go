@@ -188,19 +188,13 @@ func (u *upgradeCheck) loadLatest(ctx context.Context, cluster string) (path str
 	if err != nil {
 		return "", nil, 0, err
 	}
-	storage, err := backup.OpenStorage(u.backups, o)
+	path, err = backup.NewestOfCluster(ctx, u.backups, cluster, o)
 	if err != nil {
 		return "", nil, 0, err
 	}
-	all, err := backup.List(ctx, storage, o)
-	if err != nil {
-		return "", nil, 0, err
-	}
-	all = slices.DeleteFunc(all, func(e backup.Entry) bool { return e.Manifest.Cluster != cluster })
-	if len(all) == 0 {
+	if path == "" {
 		return "", nil, 0, fmt.Errorf("there is no archive of this cluster in %s; make one with \"pemba backup\"", u.backups)
 	}
-	path = storage.Path(all[len(all)-1].Name)
 	archive, err := u.Open(ctx, path)
 	if err != nil {
 		return "", nil, 0, err
