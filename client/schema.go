@@ -72,7 +72,8 @@ type Schema struct {
 
 // ReadSchema returns the schema of a tenant. It is an error if the tenant has no schema.
 func (c *Client) ReadSchema(ctx context.Context, r ReadSchemaRequest) (Schema, error) {
-	tenant, at := c.Effective(r.Tenant, r.Consistency)
+	tenant := c.tenant(r.Tenant)
+	at := c.consistency(tenant, r.Consistency)
 	reply := new(pb.ReadSchemaResponse)
 	read := func(at Consistency) error {
 		return c.query(ctx, pb.SchemaService_ReadSchema_FullMethodName, &pb.ReadSchemaRequest{Tenant: tenant, Consistency: at.message()}, reply)

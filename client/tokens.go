@@ -60,10 +60,10 @@ func (c Consistency) message() *pb.Consistency {
 
 // Effective returns the tenant and the consistency that the Client would send for a read with
 // these values. It replaces zero values according to Config.Tenant and Config.ReadYourWrites.
-// The tenant "default" is returned as "".
+// The returned tenant is never empty, so it names the same tenant in a later request.
 func (c *Client) Effective(tenant string, asked Consistency) (string, Consistency) {
 	tenant = c.tenant(tenant)
-	return tenant, c.consistency(tenant, asked)
+	return cmp.Or(tenant, "default"), c.consistency(tenant, asked)
 }
 
 // consistency returns asked, or, if asked is unset and Config.ReadYourWrites applies, AtLeast with the

@@ -18,7 +18,7 @@ func TestApply_IgnoresTheAge(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	r := w.open(Config{})
-	d := newDataset(defaultTenant, r.data.Load().store, r.checker, time.Second, nil)
+	d := newDataset("default", r.data.Load().store, r.checker, time.Second, nil)
 	d.fresh.Store(&freshness{pingSentAt: time.Now().Add(-time.Hour), now: time.Now().UnixNano()})
 	f := follower{replica: r, data: d}
 	if err := f.apply(&client.ReplicateMessage{}); err != nil || d.refused != nil {
@@ -32,7 +32,7 @@ func TestNow_IsNeverEarly(t *testing.T) {
 	w := newWorld(t)
 	r := w.open(Config{})
 	f := follower{replica: &Replica{config: r.config, changed: make(chan struct{})},
-		data: newDataset(defaultTenant, r.data.Load().store, r.checker, time.Minute, nil)}
+		data: newDataset("default", r.data.Load().store, r.checker, time.Minute, nil)}
 	server := time.Now()
 	if err := f.handle(&client.ReplicateMessage{Asked: server.Add(-time.Second), Time: server}); err != nil {
 		t.Fatal(err)
@@ -108,7 +108,7 @@ func TestCheck_WithALaterSchemaLanguage(t *testing.T) {
 		local  uint64
 		err    string
 	}{{"definition user {} later", 0, "later"}, {docs, 1, ""}} {
-		command := store.Command{Kind: store.KindWrite, Tenant: defaultTenant, Records: []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(tc.schema)}}}
+		command := store.Command{Kind: store.KindWrite, Tenant: "default", Records: []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(tc.schema)}}}
 		entry := (&store.Entry{Commands: []store.Command{command}}).Append(nil)
 		if err := f.handle(&client.ReplicateMessage{Revisions: []client.ReplicatedRevision{{Revision: rev + uint64(i) + 1, Entry: entry}}}); err != nil {
 			t.Fatal(err)
@@ -143,7 +143,7 @@ func TestApply_ForgetsOldSchemas(t *testing.T) {
 	var first int64
 	for i := range schemas {
 		text := fmt.Sprintf("%s%sdefinition version%d {}\n", docs, &types, i)
-		command := store.Command{Kind: store.KindWrite, Tenant: defaultTenant, Records: []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(text)}}}
+		command := store.Command{Kind: store.KindWrite, Tenant: "default", Records: []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(text)}}}
 		revision := client.ReplicatedRevision{Revision: rev + uint64(i) + 1, Entry: (&store.Entry{Commands: []store.Command{command}}).Append(nil)}
 		if err := f.handle(&client.ReplicateMessage{Revisions: []client.ReplicatedRevision{revision}}); err != nil {
 			t.Fatal(err)

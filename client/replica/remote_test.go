@@ -70,7 +70,7 @@ func TestReplica_BoundsTheAgeOfRemoteAnswers(t *testing.T) {
 		}
 	}
 	// A server that is behind the copy must not answer.
-	if at, _ := recent.remoteConsistency(within(t), defaultTenant, client.Any(), nil); at.Token() == "" {
+	if at, _ := recent.remoteConsistency(within(t), "default", client.Any(), nil); at.Token() == "" {
 		t.Errorf("with a recent copy, the cluster is asked at %v", at)
 	}
 }

@@ -70,7 +70,6 @@ type Config struct {
 const (
 	defaultMaxStaleness = 10 * time.Second
 	defaultMaxRemote    = 100
-	defaultTenant       = "default"
 	cacheBytes          = 8 << 20 // memory for cached answers
 )
 
@@ -134,8 +133,7 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 	if err != nil {
 		return nil, fmt.Errorf("open replica: DecisionSample: %w", err)
 	}
-	tenant, _ := c.Effective(config.Tenant, client.Any())
-	config.Tenant = cmp.Or(tenant, defaultTenant)
+	config.Tenant, _ = c.Effective(config.Tenant, client.Any())
 	checker, err := check.New(check.Options{MaxCost: cacheBytes})
 	if err != nil {
 		return nil, fmt.Errorf("open replica: %w", err)

@@ -68,7 +68,7 @@ func (c *counter) sum() (n uint64) {
 // so, why is local, d is the copy, and at is the consistency in the form of package authz.
 func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, at authz.Consistency, why reason) {
 	tenant, effective := r.client.Effective(tenant, asked)
-	if tenant != r.config.Tenant && (tenant != "" || r.config.Tenant != defaultTenant) {
+	if tenant != r.config.Tenant {
 		return nil, at, otherTenant
 	}
 	at.Token = effective.Token()
