@@ -36,8 +36,9 @@ type ImportRequest struct {
 
 	// Batches yields the tuples, except the first skip of them, which are already durable. Each
 	// batch is one atomic write of 1 to 10,000 tuples with different keys. Import calls Batches at
-	// most once, reads the sequence in another goroutine, and waits for it before it returns.
-	Batches func(skip uint64) iter.Seq2[[]tuple.Tuple, error]
+	// most once, reads the sequence in another goroutine, and waits for it before it returns. ctx
+	// ends when the import fails, so a sequence that waits for input must also wait for ctx.
+	Batches func(ctx context.Context, skip uint64) iter.Seq2[[]tuple.Tuple, error]
 
 	// Progress, if set, is called when a server says how many tuples are durable.
 	Progress func(ImportResult)
@@ -68,12 +69,15 @@ func (c *Client) Import(ctx context.Context, r ImportRequest) (ImportResult, err
 		return ImportResult{}, invalidField("import_id", errors.New("an import needs an ID, so that it can continue after a failure"))
 	}
 	r.Tenant = c.tenant(r.Tenant)
-	im := &importer{client: c, request: r}
+	inputCtx, stopInput := context.WithCancel(ctx)
+	im := &importer{client: c, request: r, inputCtx: inputCtx}
 	err := im.run(ctx)
+	stopInput()
 	if im.input != nil {
 		im.input.stop()
 	}
-	if IsTemporary(err) && len(im.window) > 0 {
+	// If a server refuses to resume the import, that says nothing about the batches of the broken stream.
+	if len(im.window) > 0 && (IsTemporary(err) || im.hasLostAnswers && errors.As(err, new(*Error))) {
 		err = unknownOutcome(err, "import", "resume it with the ID "+r.ID)
 	}
 	return im.result, err
@@ -87,6 +91,9 @@ type importer struct {
 
 	// input is nil until a server has said where to begin.
 	input *readAhead
+
+	// inputCtx is the context of request.Batches. It outlives the streams.
+	inputCtx context.Context
 
 	// window holds the batches that have been read but are not durable yet, oldest first. The batches in
 	// window[:sent] have been sent on the current stream.
@@ -104,6 +111,10 @@ type importer struct {
 
 	// hasSentEnd reports whether some server has been told that there are no more batches.
 	hasSentEnd bool
+
+	// hasLostAnswers reports whether a stream has broken with unanswered batches, and no server has
+	// said since then how many of them are durable.
+	hasLostAnswers bool
 }
 
 // An importFailure is an error of an attempt that is not a failure of the server or the connection.
@@ -158,7 +169,9 @@ func (im *importer) attempt(ctx context.Context, conn *grpc.ClientConn, timeout 
 	watchdog.Pause()
 	im.earlierStreams = im.result.WriteResult
 	im.sent = 0
-	return im.exchange(stream, watchdog)
+	err = im.exchange(stream, watchdog)
+	im.hasLostAnswers = im.sent > 0 && (failover.IsTemporary(err) || failover.MayHaveApplied(err))
+	return err
 }
 
 // start sends the first message of a stream and returns the server's answer.
@@ -182,7 +195,7 @@ func (im *importer) resumeAt(ctx context.Context, conn grpc.ClientConnInterface,
 	switch {
 	case im.input == nil:
 		im.result.Resumed = durable
-		im.input = startReadAhead(im.request.Batches(durable), durable)
+		im.input = startReadAhead(im.request.Batches(im.inputCtx, durable), durable)
 		im.acknowledge(first)
 		return nil
 	case durable == im.result.Durable || isInWindow:

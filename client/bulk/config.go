@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/pemba-authz/pemba/client"
@@ -20,7 +21,8 @@ type Config struct {
 	// updates are validated and ordered for this schema.
 	Schema string
 
-	// Preconditions must hold for each write of Plan.Write. Plan.Import refuses them.
+	// Preconditions must hold for each write of Plan.Write. Plan.Import refuses them. They cannot be
+	// combined with Schema, because they would not guard the write of the schema.
 	Preconditions []client.Precondition
 
 	// AllowUnsafe lets a plan write although it has Hazards. Until it has finished, subjects may
@@ -36,6 +38,9 @@ type Config struct {
 func (c Config) withDefaults() (Config, error) {
 	if c.BatchSize < 0 || c.BatchSize > MaxBatchSize {
 		return c, fmt.Errorf("the batch size %d is not between 1 and %d", c.BatchSize, MaxBatchSize)
+	}
+	if c.Schema != "" && len(c.Preconditions) > 0 {
+		return c, errors.New("preconditions cannot guard the write of a schema; write the schema separately")
 	}
 	c.BatchSize = cmp.Or(c.BatchSize, MaxBatchSize)
 	if c.Progress == nil {

@@ -37,7 +37,8 @@ var errNotImportable = errors.New("an import can only touch tuples, without prec
 // Import writes the plan like Write does, but it is faster and can be resumed: it sends several
 // batches ahead, and the cluster stores the progress. All updates must have the operation
 // client.Touch. If a tuple occurs twice, the later update wins. Import reads the Source in another
-// goroutine, which has ended when Import returns.
+// goroutine, and waits for that goroutine before it returns. So if the Source blocks, an error is
+// only returned when the Source yields again or ends.
 //
 // After an error, the Result describes the batches that were acknowledged, and they stay written. If
 // the server has refused a batch, the error is a *BatchError. If further batches may have been
@@ -65,7 +66,9 @@ func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) 
 	var sent sentBatches
 	imported, err := p.client.Import(ctx, client.ImportRequest{
 		Tenant: p.config.Tenant, ID: id, Resume: config.Resume, Restoring: config.Restoring,
-		Batches: func(skip uint64) iter.Seq2[[]tuple.Tuple, error] { return p.importBatches(ctx, skip, &sent) },
+		Batches: func(ctx context.Context, skip uint64) iter.Seq2[[]tuple.Tuple, error] {
+			return p.importBatches(ctx, skip, &sent)
+		},
 		Progress: func(r client.ImportResult) {
 			sent.forget(r.Durable)
 			p.config.Progress(Progress{Result: resultOf(r)})
@@ -73,7 +76,7 @@ func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) 
 	})
 	// The server writes the batches in their order, so it has refused the oldest unanswered one.
 	var refusal *client.Error
-	if batch := sent.oldest(); batch != nil && errors.As(err, &refusal) && !client.IsTemporary(err) {
+	if batch := sent.oldest(); batch != nil && errors.As(err, &refusal) && refusal.Reason != client.ReasonUnknownOutcome && !client.IsTemporary(err) {
 		err = &BatchError{Batch: batch, Err: err}
 	}
 	return resultOf(imported), err

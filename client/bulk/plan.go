@@ -150,14 +150,14 @@ func (p *Plan) askOrder(ctx context.Context, batch []Update) (client.Order, erro
 	return order, nil
 }
 
-// reread returns the updates in the order of the source. It fails with ErrSourceChanged at an update
-// of a kind that the plan does not know, or at the end if the updates are not those that were planned.
+// reread returns the updates in the order of the source. It fails with ErrSourceChanged at the end if
+// they are not those that were planned, so it need not validate them again.
 func (p *Plan) reread(ctx context.Context) Source {
 	return func(yield func(Update, error) bool) {
 		var seen fingerprint
-		for u, err := range p.source.checked(ctx) {
-			if err == nil && p.counts[kindOf(u)] == 0 {
-				err = ErrSourceChanged
+		for u, err := range p.source {
+			if err == nil {
+				err = ctx.Err()
 			}
 			if !yield(u, err) || err != nil {
 				return
@@ -179,13 +179,22 @@ func (p *Plan) ordered(ctx context.Context) Source {
 	switch {
 	case p.isUnordered:
 		return p.source.checked(ctx)
-	case p.steps == nil:
-		return p.reread(ctx)
+	case p.isAtomic:
+		// NewPlan has replaced the source by a copy of its updates.
+		return p.source
 	}
 	return func(yield func(Update, error) bool) {
 		for _, step := range p.usedSteps() {
-			for u, err := range p.reread(ctx).filter(func(u Update) bool { return p.steps[kindOf(u)] == step }) {
-				if !yield(u, err) || err != nil {
+			for u, err := range p.reread(ctx) {
+				stepOfUpdate, isPlanned := p.steps[kindOf(u)]
+				if err == nil && !isPlanned {
+					err = ErrSourceChanged
+				}
+				if err != nil {
+					yield(Update{}, err)
+					return
+				}
+				if stepOfUpdate == step && !yield(u, nil) {
 					return
 				}
 			}

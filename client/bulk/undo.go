@@ -81,6 +81,9 @@ func (c Change) Reversal() Update {
 // An Undo holds the changes between two consistency tokens in memory, and can revert them. It is not
 // safe for concurrent use.
 //
+// The changes include those that other clients have made between the two tokens, such as a ban that
+// was added during an import. UndoConfig.Filter and UndoConfig.Only narrow the selection.
+//
 // A write that changes nothing leaves no trace. If somebody revoked access by deleting a tuple that
 // a mistake had already deleted, the undo of that mistake restores the tuple. Review the Changes.
 type Undo struct {

@@ -11,6 +11,9 @@ import (
 // it takes effect once even if it must be sent again. Write waits while the caller is over its rate
 // limit. If the plan has no updates and no schema, Write does nothing.
 //
+// The server refuses a batch that has the same tuple twice, and earlier batches may be written by
+// then. If the Source may repeat a tuple, use Import.
+//
 // After an error, the Result describes the batches that were acknowledged, and they stay written.
 // The error of a batch is a *BatchError. If it wraps a *client.Error with ReasonUnknownOutcome,
 // that batch may have been written, too. Repeating the whole change is safe unless it has updates

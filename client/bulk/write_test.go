@@ -155,3 +155,12 @@ func TestUnorderedPlan_KeepsTheOrderOfItsSourceOnlyIfAllowed(t *testing.T) {
 	}
 	wantHistory(t, c, from, lines...)
 }
+
+// Otherwise the schema would be replaced although a precondition does not hold.
+func TestNewPlan_RefusesPreconditionsWithASchema(t *testing.T) {
+	c := openNode(t)
+	config := Config{Schema: testSchema, Preconditions: []client.Precondition{client.SchemaUnchanged(checkpoint(t, c))}}
+	if _, err := NewPlan(t.Context(), c, Touch(), config); err == nil {
+		t.Error("got a plan, want an error")
+	}
+}

@@ -1,0 +1,142 @@
+package client
+
+import (
+	"context"
+	"iter"
+	"sync"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+var errConnectionLost = status.Error(codes.Unavailable, "the connection is lost")
+
+// A faultyImport is an import stream that never tells the server about the end of the input, so the
+// cluster keeps the import's progress. If fail returns an error, it replaces the server's answer.
+type faultyImport struct {
+	grpc.ClientStream
+	fail func(*pb.ImportResponse) error
+}
+
+func (faultyImport) CloseSend() error { return nil }
+
+func (s faultyImport) RecvMsg(m any) error {
+	if err := s.ClientStream.RecvMsg(m); err != nil {
+		return err
+	}
+	return s.fail(m.(*pb.ImportResponse))
+}
+
+// openWithLostAnswer returns a client whose first import stream breaks instead of acknowledging the
+// second tuple. later replaces the following import streams.
+func openWithLostAnswer(t *testing.T, later func(grpc.ClientStream) grpc.ClientStream) *Client {
+	isFirst := true
+	intercept := func(
+		ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, o ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		stream, err := next(ctx, d, conn, method, o...)
+		if err != nil || method != pb.TupleService_Import_FullMethodName {
+			return stream, err
+		}
+		if !isFirst {
+			return later(stream), nil
+		}
+		isFirst = false
+		return faultyImport{stream, func(reply *pb.ImportResponse) error {
+			if reply.GetDurableSequence() == 2 {
+				return errConnectionLost
+			}
+			return nil
+		}}, nil
+	}
+	return open(t, Config{DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(intercept)}})
+}
+
+// importTwoBatches imports two batches of one tuple. It sends the second one when the first one is
+// durable, so that they have different revisions.
+func importTwoBatches(t *testing.T, c *Client) (ImportResult, error) {
+	ann, bob := parse(t, "doc:a#viewer@user:ann"), parse(t, "doc:a#viewer@user:bob")
+	firstIsDurable := make(chan struct{})
+	reportDurable := sync.OnceFunc(func() { close(firstIsDurable) })
+	batches := func(ctx context.Context, _ uint64) iter.Seq2[[]tuple.Tuple, error] {
+		return func(yield func([]tuple.Tuple, error) bool) {
+			if !yield([]tuple.Tuple{ann}, nil) {
+				return
+			}
+			select {
+			case <-firstIsDurable:
+				yield([]tuple.Tuple{bob}, nil)
+			case <-ctx.Done():
+			}
+		}
+	}
+	return c.Import(t.Context(), ImportRequest{ID: "test", Batches: batches, Progress: func(r ImportResult) {
+		if r.Durable > 0 {
+			reportDurable()
+		}
+	}})
+}
+
+// A startOnlyImport is an import stream that breaks after the answer to its start.
+type startOnlyImport struct {
+	grpc.ClientStream
+	hasAnswered bool
+}
+
+func (*startOnlyImport) CloseSend() error { return nil }
+
+func (s *startOnlyImport) RecvMsg(m any) error {
+	if s.hasAnswered {
+		return errConnectionLost
+	}
+	s.hasAnswered = true
+	return s.ClientStream.RecvMsg(m)
+}
+
+func TestImport_ReturnsATokenThatCoversABatchWhoseAnswerWasLost(t *testing.T) {
+	c := openWithLostAnswer(t, func(s grpc.ClientStream) grpc.ClientStream { return &startOnlyImport{ClientStream: s} })
+	result, err := importTwoBatches(t, c)
+	if err != nil || result.Durable != 2 {
+		t.Fatalf("got %+v, %v; want 2 durable tuples", result, err)
+	}
+	tuples := 0
+	for part, err := range c.Export(t.Context(), ExportRequest{Consistency: Exactly(result.Token)}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		tuples += len(part.Tuples)
+	}
+	if tuples != 2 {
+		t.Errorf("the view of the import's token has %d tuples, want 2", tuples)
+	}
+}
+
+func TestImport_ReportsAnUnknownOutcomeIfItCannotResume(t *testing.T) {
+	c := openWithLostAnswer(t, func(s grpc.ClientStream) grpc.ClientStream {
+		return faultyImport{s, func(*pb.ImportResponse) error { return status.Error(codes.Unauthenticated, "the key was revoked") }}
+	})
+	if result, err := importTwoBatches(t, c); reasonOf(err) != ReasonUnknownOutcome || result.Durable != 1 {
+		t.Errorf("got %+v, %v; want 1 durable tuple and an unknown outcome", result, err)
+	}
+}
+
+func TestImport_ReportsARefusalWhileItsInputWaits(t *testing.T) {
+	c := open(t, Config{})
+	refused := parse(t, "doc:a#unknown@user:ann")
+	_, err := c.Import(t.Context(), ImportRequest{ID: "test", Batches: func(ctx context.Context, _ uint64) iter.Seq2[[]tuple.Tuple, error] {
+		return func(yield func([]tuple.Tuple, error) bool) {
+			if yield([]tuple.Tuple{refused}, nil) {
+				<-ctx.Done()
+				yield(nil, ctx.Err())
+			}
+		}
+	}})
+	if got := reasonOf(err); got != ReasonNotInSchema {
+		t.Errorf("got %v with the reason %q, want %q", err, got, ReasonNotInSchema)
+	}
+}
