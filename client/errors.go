@@ -48,7 +48,8 @@ type Error struct {
 }
 
 // IsTemporary reports whether err is an *Error after which the same call may succeed later, for
-// example because no server was reachable or the cluster had no leader.
+// example because no server was reachable or the cluster had no leader. That includes errors with
+// ReasonUnknownOutcome, after which the failed call may have taken effect.
 func IsTemporary(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && failover.IsTemporary(e.Cause)

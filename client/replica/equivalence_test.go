@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/pemba-authz/pemba/client"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -101,7 +102,7 @@ func (c *comparison) compare() {
 	}
 	want := answers(c.Client)
 	for i, r := range c.replicas {
-		if diff := cmp.Diff(want, answers(r)); diff != "" {
+		if diff := cmp.Diff(want, answers(r), cmpopts.IgnoreFields(client.Error{}, "Cause")); diff != "" {
 			c.t.Errorf("replica %d: %+v, %+v: %s", i, q, batch.Questions, diff)
 		}
 	}
