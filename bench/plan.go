@@ -124,14 +124,14 @@ func (p *Plan) completeShape() error {
 	return p.completeRatio("share of allowed questions", &p.Allowed, 0.3, p.Workload != IAM)
 }
 
-// completeRatio validates a field that must be between 0 and 1, and sets it to standard if it is
-// zero. has says whether the field applies to the workload.
-func (p *Plan) completeRatio(name string, value *float64, standard float64, has bool) error {
+// completeRatio validates a field that must be between 0 and 1, and replaces zero with defaultValue.
+// If the field does not apply to the workload, it must be zero and stays zero.
+func (p *Plan) completeRatio(name string, value *float64, defaultValue float64, applies bool) error {
 	switch {
-	case *value == 0 && has:
-		*value = standard
+	case *value == 0 && applies:
+		*value = defaultValue
 	case *value == 0:
-	case !has:
+	case !applies:
 		return fmt.Errorf("the workload %s has no %s to choose", p.Workload, name)
 	case !(*value > 0 && *value < 1):
 		return fmt.Errorf("%s: %v is not between 0 and 1", name, *value)

@@ -39,7 +39,7 @@ func (c *Client) Export(ctx context.Context, r ExportRequest) iter.Seq2[ExportPa
 		tenant: r.Tenant, at: r.Consistency, waitForRateLimit: true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[pb.ExportResponse], error) {
 			return pb.NewTupleServiceClient(conn).Export(ctx, &pb.ExportRequest{
-				Tenant: c.tenant(r.Tenant), Filter: optionalFilterMessage(r.Filter), Consistency: from.at.message(), Cursor: from.cursor,
+				Tenant: c.tenant(r.Tenant), Filter: optionalFilterMessage(r.Filter), Consistency: from.consistency.message(), Cursor: from.cursor,
 			})
 		},
 		read: func(m *pb.ExportResponse) ([]ExportPart, Page) {

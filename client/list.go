@@ -97,7 +97,7 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 			return pb.NewPermissionServiceClient(conn).ListObjects(ctx, &pb.ListObjectsRequest{
 				Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: subjectMessage(r.Subject),
 				ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), IdPrefix: r.IDPrefix,
-				Consistency: from.at.message(), Limit: from.limit, Cursor: from.cursor,
+				Consistency: from.consistency.message(), Limit: from.limit, Cursor: from.cursor,
 			})
 		},
 		read: func(m *pb.ListObjectsResponse) ([]Listed, Page) {
@@ -125,7 +125,7 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 				Tenant: c.tenant(r.Tenant), Object: objectMessage(r.Object), Permission: r.Permission,
 				SubjectType: r.SubjectType, SubjectRelation: r.SubjectRelation, IdPrefix: r.IDPrefix,
 				ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual),
-				Consistency: from.at.message(), Limit: from.limit, Cursor: from.cursor,
+				Consistency: from.consistency.message(), Limit: from.limit, Cursor: from.cursor,
 			})
 		},
 		read: func(m *pb.ListSubjectsResponse) ([]Listed, Page) {
@@ -161,7 +161,7 @@ func (c *Client) ReadTuples(ctx context.Context, r ReadRequest) iter.Seq2[tuple.
 		open: func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
 			return pb.NewTupleServiceClient(conn).Read(ctx, &pb.ReadRequest{
 				Tenant: c.tenant(r.Tenant), Filter: filterMessage(r.Filter),
-				Consistency: from.at.message(), Limit: from.limit, Cursor: from.cursor,
+				Consistency: from.consistency.message(), Limit: from.limit, Cursor: from.cursor,
 			})
 		},
 		read: func(m *pb.ReadResponse) ([]tuple.Tuple, Page) {
@@ -195,9 +195,9 @@ func errorSeq[T any](err error) iter.Seq2[T, error] {
 
 // A listPosition is where a list starts or resumes.
 type listPosition struct {
-	// at is unset if there is a cursor, because the cursor determines the revision.
-	at     Consistency
-	cursor string
+	// consistency is unset if there is a cursor, because the cursor determines the revision.
+	consistency Consistency
+	cursor      string
 	// limit is the number of results still wanted, or 0 for all of them.
 	limit uint32
 }
@@ -238,7 +238,7 @@ func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq
 // run yields the results until the list is complete or yield returns false. started reports whether
 // any message arrived.
 func (l *listStream[R, T]) run(ctx context.Context, c *Client, at Consistency, yield func(T, error) bool) (started bool, err error) {
-	from := listPosition{at: at, cursor: l.cursor, limit: uint32(max(l.limit, 0))}
+	from := listPosition{consistency: at, cursor: l.cursor, limit: uint32(max(l.limit, 0))}
 	remaining := l.limit
 	f := &failover.Stream[R]{IdleTimeout: c.config.Timeout}
 	f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {

@@ -211,7 +211,8 @@ func (n *Node) fullestVoter() *voterMemory {
 	if err != nil {
 		return nil // cannot happen: only requests for hashes fail
 	}
-	reports, fullest := map[string]voterMemory{}, &voterMemory{}
+	reports := map[string]voterMemory{}
+	fullest := &voterMemory{}
 	for _, s := range nodes {
 		r := voterMemory{MemoryUse: s.Memory, id: s.ID, at: time.Now()}
 		if s.Problem != "" {

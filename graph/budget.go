@@ -65,8 +65,8 @@ func (w *walk) skip(n int) bool {
 	return w.chargeReads(0)
 }
 
-// checkLimits fails the question if it has exceeded its limit of reads, and otherwise lets others
-// run. It reports whether the walk may continue.
+// checkLimits fails the question if it has exceeded its limit of reads, and otherwise lets other
+// questions run. It reports whether the walk may continue.
 func (w *walk) checkLimits() bool {
 	switch reads := w.reads + w.skipped/skippedPerRead; {
 	case w.hasEnded():

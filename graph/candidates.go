@@ -35,7 +35,8 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 		return Cost{}, err
 	}
 	var cost Cost
-	seen, stopped := map[Candidate]bool{}, false
+	seen := map[Candidate]bool{}
+	stopped := false
 	add := func(relation string, s tuple.Subject) bool {
 		if c := (Candidate{Relation: relation, Subject: s}); !stopped && !seen[c] {
 			seen[c] = true

@@ -129,8 +129,11 @@ func (w *walk) checkCaveatTime() error {
 	return nil
 }
 
-// missingBits converts parameter names to bits of value.missing, and assigns bits to new names. All
-// names after the first 63 share the last bit.
+// sharedMissingBit is the last bit of value.missing. Each of the first 63 missing parameters has its
+// own bit, and all further parameters share this one.
+const sharedMissingBit = 63
+
+// missingBits converts parameter names to bits of value.missing, and assigns bits to new names.
 func (w *walk) missingBits(names []string) uint64 {
 	var bits uint64
 	for _, name := range names {
@@ -139,7 +142,7 @@ func (w *walk) missingBits(names []string) uint64 {
 			i = len(w.caveats.missing)
 			w.caveats.missing = append(w.caveats.missing, name)
 		}
-		bits |= 1 << min(i, 63)
+		bits |= 1 << min(i, sharedMissingBit)
 	}
 	return bits
 }
@@ -148,7 +151,7 @@ func (w *walk) missingBits(names []string) uint64 {
 func (w *walk) missing(bits uint64) []string {
 	var names []string
 	for i, name := range w.caveats.missing {
-		if bits&(1<<min(i, 63)) != 0 {
+		if bits&(1<<min(i, sharedMissingBit)) != 0 {
 			names = append(names, name)
 		}
 	}

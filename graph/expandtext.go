@@ -58,7 +58,7 @@ func (t *Tree) title() string {
 	name := t.Object.String() + "#" + t.Relation
 	switch t.Kind {
 	case TreeRelation, TreePermission:
-		return defined(name, t.Text, t.Kind == TreePermission)
+		return definitionText(name, t.Text, t.Kind == TreePermission)
 	case TreeSeen:
 		return name + " (elsewhere in this tree)"
 	case TreeDirect:

@@ -119,7 +119,7 @@ func (s *Step) title() string {
 	case s.Kind == StepTuple:
 		return s.Tuple.String()
 	case s.Kind == StepRelation, s.Kind == StepPermission:
-		return defined(name, s.Text, s.Kind == StepPermission)
+		return definitionText(name, s.Text, s.Kind == StepPermission)
 	case s.Kind == StepMember:
 		return name + " is the subject asked about"
 	case s.Relation != "":

@@ -123,8 +123,8 @@ type selection struct {
 	skip     uint64
 	noIDs    bool
 	progress *Progress
-	// only, if not 0, restricts the list to this object. The reverse search of a check uses it.
-	only store.ObjectID
+	// onlyObject, if not 0, restricts the list to this object. The reverse search of a check uses it.
+	onlyObject store.ObjectID
 	// index holds the edges that a list of objects follows. If it is nil, the list follows all edges
 	// that lead to the requested permission.
 	index *reverseIndex
@@ -168,12 +168,12 @@ func (l *list) end(deciders ...*decider) (Answer, error) {
 // canContinue reports whether neither an error nor the caller has ended the list.
 func (l *list) canContinue() bool { return !l.stopped && l.rows.err == nil }
 
-// candidate gives n the next position in the list, and reports whether the caller has asked for it, so
-// that it must be decided. The candidates and their order must not depend on Skip, or pages would not fit
-// together.
+// candidate gives n the next position in the list, and reports whether the caller has asked for n.
+// Only such candidates must be decided. The candidates and their order must not depend on Skip, or
+// pages would not fit together.
 func (l *list) candidate(n store.ObjectID) (id string, isRequested bool) {
-	if l.only != 0 {
-		return "", n == l.only
+	if l.onlyObject != 0 {
+		return "", n == l.onlyObject
 	}
 	l.flush()
 	l.position++

@@ -23,8 +23,8 @@ type resultBuffer struct {
 // emitAllowed adds n to the results as allowed. The result may wait in the buffer until the next flush.
 func (l *list) emitAllowed(n store.ObjectID) {
 	switch {
-	case l.only != 0:
-		if n == l.only {
+	case l.onlyObject != 0:
+		if n == l.onlyObject {
 			l.emit(Listed{Decision: Allowed})
 		}
 	case l.prefix != "" || !l.noIDs:

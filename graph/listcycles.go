@@ -120,7 +120,7 @@ func (l *objectList) fromCycles() {
 		body := l.g.programs[p].rewrites
 		for i := body.from; i < body.to; i++ {
 			if r := l.g.rewrites[i]; r.op == opAll && l.g.cyclic[i] {
-				l.fromTupleset(&reverseEdge{to: int32(number), guarded: true}, r.span)
+				l.fromTupleset(&reverseEdge{target: int32(number), guarded: true}, r.span)
 			}
 		}
 	}

@@ -18,18 +18,20 @@ const maxReusedEntries = 1 << 14
 // decide checks a program on object n, as if the object were depth steps away from the start of a check.
 // Each decision has the read limit of a single check, and its reads also count towards the list's limit.
 func (l *list) decide(d *decider, program int32, n store.ObjectID, depth int) (a Answer, err error) {
-	if n == l.only && program == l.r.Program {
-		// This list is the reverse search of a check, whose walk is already evaluating this very question.
+	if n == l.onlyObject && program == l.r.Program {
+		// This list is the reverse search of a check, and the check itself is already evaluating the
+		// same question. A Conditional result ends the search and leaves the decision to the check.
 		return Answer{Decision: Conditional}, nil
 	}
 	w := l.walkFor(d)
 	for {
 		w.nextDecision(depth)
 		err = w.answer(program, n, &a)
-		// Earlier decisions may have used up the bits for missing parameters, which would make a.Missing
-		// imprecise. In that case release resets the walk, and the decision is repeated.
-		sharesBits := d.warm && len(w.caveats.missing) > 63
-		l.release(d)
+		// Earlier decisions may have used up the bits for missing parameters. Several names then share
+		// one bit, which would make a.Missing imprecise. In that case finishDecision resets the walk,
+		// and the decision is repeated.
+		sharesBits := d.warm && len(w.caveats.missing) > sharedMissingBit
+		l.finishDecision(d)
 		if !sharesBits {
 			return a, err
 		}
@@ -46,8 +48,9 @@ func (l *list) walkFor(d *decider) *walk {
 	return d.walk
 }
 
-// release accounts for the reads of d's walk, and resets it if its memo must not be reused.
-func (l *list) release(d *decider) {
+// finishDecision adds the cost of d's last decision to the list, and resets d's walk if its memo
+// must not be reused.
+func (l *list) finishDecision(d *decider) {
 	w := d.walk
 	l.steps += w.steps
 	l.rows.skipped += w.skipped
@@ -57,7 +60,8 @@ func (l *list) release(d *decider) {
 		l.rows.err = l.rows.checkCaveatTime()
 	}
 	if w.err != nil && l.rows.err == nil {
-		// The list ends only if the cause was the context or the scheduler, and not a limit of this decision.
+		// A limit of this one decision does not end the list. An error from the context or the
+		// scheduler does, and pause returns such an error.
 		l.rows.err = l.rows.pause()
 	}
 	d.warm = w.isReusable()
@@ -75,10 +79,11 @@ func (w *walk) nextDecision(depth int) {
 	w.memo.decision++
 }
 
-// isReusable reports whether the next decision may reuse the memo of w. It may not after any error,
-// because an error belongs to one decision, or after the memo has grown too large.
+// isReusable reports whether the next decision may reuse the memo of w. The memo is not reusable
+// after an error, because an error belongs to one decision. It is also not reusable if it has grown
+// too large, or if the bits for missing parameters are used up.
 func (w *walk) isReusable() bool {
-	return w.err == nil && len(w.causes) == 0 && len(w.caveats.missing) <= 63 &&
+	return w.err == nil && len(w.causes) == 0 && len(w.caveats.missing) <= sharedMissingBit &&
 		len(w.memo.entries) < maxReusedEntries && len(w.caveats.values) < maxReusedEntries
 }
 

@@ -24,8 +24,8 @@ type reverseIndex struct {
 
 // reverseEdge leads to a program, over the tuples of a shape or on the same object.
 type reverseEdge struct {
-	// to is the number of the program in the reverseIndex.
-	to int32
+	// target is the number of the program in the reverseIndex.
+	target int32
 	// shape is an index into Graph.shapes, or -1 if the edge stays on the same object.
 	shape int32
 	// hop is set if the edge counts as a step towards the depth limit.
@@ -110,7 +110,7 @@ func (f *reverseIndexBuilder) number(p int32) int32 {
 // only if it is guarded every time.
 func (f *reverseIndexBuilder) add(from source, w reverseEdge) {
 	edges := f.edges(from, w.shape)
-	key := reverseEdgeKey{from, w.to, w.shape}
+	key := reverseEdgeKey{from, w.target, w.shape}
 	if at, ok := f.seen[key]; ok {
 		edges[at].guarded = edges[at].guarded && w.guarded
 		return
@@ -155,19 +155,19 @@ func (f *reverseIndexBuilder) rewrite(i, to int32, guarded bool) {
 	g, r := f.g, f.g.rewrites[i]
 	switch r.op {
 	case opSelf:
-		f.add(source{opProbe, r.from}, reverseEdge{to: to, shape: -1, guarded: guarded})
+		f.add(source{opProbe, r.from}, reverseEdge{target: to, shape: -1, guarded: guarded})
 	case opMember:
-		f.add(source{opMember, r.from}, reverseEdge{to: to, shape: -1, guarded: guarded})
+		f.add(source{opMember, r.from}, reverseEdge{target: to, shape: -1, guarded: guarded})
 	case opProbe:
 		for s := r.from; s < r.to; s++ {
-			f.add(source{opProbe, g.shapes[s].typ}, reverseEdge{to: to, shape: s, guarded: guarded})
+			f.add(source{opProbe, g.shapes[s].typ}, reverseEdge{target: to, shape: s, guarded: guarded})
 		}
 	case opMembers:
 		for s := r.from; s < r.to; s++ {
-			f.add(source{opCall, f.number(g.shapes[s].program)}, reverseEdge{to: to, shape: s, hop: true, guarded: guarded})
+			f.add(source{opCall, f.number(g.shapes[s].program)}, reverseEdge{target: to, shape: s, hop: true, guarded: guarded})
 		}
 	case opCall:
-		f.add(source{opCall, f.number(r.from)}, reverseEdge{to: to, shape: -1, guarded: guarded})
+		f.add(source{opCall, f.number(r.from)}, reverseEdge{target: to, shape: -1, guarded: guarded})
 	case opUnion:
 		for _, k := range g.children[r.from:r.to] {
 			f.rewrite(k, to, guarded)
@@ -186,7 +186,7 @@ func (f *reverseIndexBuilder) rewrite(i, to int32, guarded bool) {
 	case opArrow, opAll:
 		for _, h := range g.hops[r.from:r.to] {
 			if h.target >= 0 {
-				f.add(source{opCall, f.number(h.target)}, reverseEdge{to: to, shape: h.shape, hop: true, guarded: guarded || r.op == opAll})
+				f.add(source{opCall, f.number(h.target)}, reverseEdge{target: to, shape: h.shape, hop: true, guarded: guarded || r.op == opAll})
 			}
 		}
 	}

@@ -165,7 +165,7 @@ func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
 	from := origin{certain: true}
 	if s.Program >= 0 {
 		if n, ok := l.index.numbers[s.Program]; ok {
-			l.addState(&reverseEdge{to: n}, s.ID, from)
+			l.addState(&reverseEdge{target: n}, s.ID, from)
 		}
 		l.follow(l.index.usersets[s.Program], s.ID, from)
 		return
@@ -262,11 +262,11 @@ func (l *objectList) followTuple(w *reverseEdge, n store.ObjectID, v value, from
 // only if it was open and is now certain.
 func (l *objectList) addState(w *reverseEdge, n store.ObjectID, from origin) {
 	from.certain = from.certain && from.within(&l.r.limits)
-	if w.to == 0 && !l.index.hasEdges(0) {
+	if w.target == 0 && !l.index.hasEdges(0) {
 		l.addFinal(n, w.guarded, from.certain)
 		return
 	}
-	at := l.states.at(w.to, n)
+	at := l.states.at(w.target, n)
 	s := &l.states.all[at]
 	switch {
 	case s.mark == isNew && w.guarded:

@@ -105,8 +105,8 @@ const (
 
 // task is queued work of a subjectList: either a rewrite to follow on an object, or a subject to list.
 type task struct {
-	// at is the index of the state that the task belongs to, or -1 if there is none.
-	at int32
+	// state is the index of the state that the task belongs to, or -1 if there is none.
+	state int32
 	// rewrite is the rewrite to follow, or -1 if the object is a subject to list.
 	rewrite int32
 	object  store.ObjectID
@@ -147,7 +147,7 @@ func (l *subjectList) runTasks(c certainty) {
 		if !ok {
 			return
 		}
-		if t.at >= 0 && l.states.all[t.at].mark != uint8(c)+1 {
+		if t.state >= 0 && l.states.all[t.state].mark != uint8(c)+1 {
 			// A more certain path has already reached this state.
 			continue
 		}
@@ -185,7 +185,7 @@ func (l *subjectList) call(program int32, n store.ObjectID, c certainty, s steps
 	}
 	if at, isChanged := l.markState(program, n, c); isChanged {
 		l.steps++
-		l.todo[c].push(task{at: at, rewrite: body, object: n, steps: s})
+		l.todo[c].push(task{state: at, rewrite: body, object: n, steps: s})
 	}
 }
 
@@ -195,7 +195,7 @@ func (l *subjectList) addCandidate(n store.ObjectID, c certainty) {
 	switch {
 	case !l.canContinue() || l.listed.has(n):
 	case c != l.current:
-		l.todo[c].push(task{at: -1, rewrite: -1, object: n})
+		l.todo[c].push(task{state: -1, rewrite: -1, object: n})
 	default:
 		l.name(n, c)
 	}
@@ -254,7 +254,7 @@ func (l *subjectList) part(i int32, n store.ObjectID, c certainty, s steps) {
 // skipped.
 func (l *subjectList) guarded(i int32, n store.ObjectID, c certainty, s steps) {
 	if c == certain {
-		l.todo[possible].push(task{at: -1, rewrite: i, object: n, steps: s})
+		l.todo[possible].push(task{state: -1, rewrite: i, object: n, steps: s})
 		return
 	}
 	switch r := l.g.rewrites[i]; r.op {
@@ -263,7 +263,7 @@ func (l *subjectList) guarded(i int32, n store.ObjectID, c certainty, s steps) {
 	case opExclusion:
 		l.part(r.from, n, c, s)
 		if l.rows.reaches(r.to) && (l.g.cyclic[i] || l.hasUnnamed(r.from, n, s)) {
-			l.todo[negated].push(task{at: -1, rewrite: r.to, object: n, steps: s})
+			l.todo[negated].push(task{state: -1, rewrite: r.to, object: n, steps: s})
 		}
 	case opAll:
 		l.arrow(r.span, n, c, s)
@@ -361,7 +361,7 @@ func (l *subjectList) hasUnnamed(i int32, n store.ObjectID, s steps) bool {
 	w := l.walkFor(&l.unnamed)
 	w.nextDecision(int(s.depth))
 	v := w.eval(i, n)
-	l.release(&l.unnamed)
+	l.finishDecision(&l.unnamed)
 	return v.truth != denied
 }
 

@@ -91,9 +91,10 @@ func (m *memo) entry(program int32, n store.ObjectID) (at int32, isNew bool) {
 	return at, isNew
 }
 
-// lookup returns the value of an entry, or known = false if the entry must be evaluated. For an entry
-// in progress it returns the value so far. If a negation lies between such an entry and the caller,
-// the entry depends on its own negation, and lookup aborts the walk so that the solver can take over.
+// lookup returns the value of an entry. known is false if the entry must still be evaluated. For an
+// entry in progress it returns the value so far. If a negation lies between such an entry and the
+// caller, the entry depends on its own negation, and lookup aborts the walk so that the solver can
+// take over.
 func (w *walk) lookup(at int32) (v value, known bool) {
 	m := &w.memo
 	e := &m.entries[at]

@@ -84,7 +84,7 @@ func (s *reverseSearch) run(w *walk, turns Scheduler) {
 	}
 	// The check is denied unless the object is listed.
 	decision, isDecided := Denied, true
-	answer, err := w.g.listObjects(w.ctx, w.view, r, selection{only: s.object}, func(l Listed) bool {
+	answer, err := w.g.listObjects(w.ctx, w.view, r, selection{onlyObject: s.object}, func(l Listed) bool {
 		decision = l.Decision
 		isDecided = l.Err == nil && l.Decision == Allowed
 		return false

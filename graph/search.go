@@ -114,8 +114,8 @@ func (w *walk) canUseSearch() bool {
 		(w.shortcut.mode == SearchAlways || w.shortcut.mode == SearchRandomly && rand.Uint32()&1 == 0)
 }
 
-// search runs search number s from object n. It returns ok = false if the subjects are in too many
-// groups, and the caller must then walk instead.
+// search runs search number s from object n. ok is false if the subjects are in too many groups,
+// and the caller must then walk instead.
 func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 	if faulty.SearchDenies && rand.Uint32()%10_000 == 0 {
 		return value{truth: denied}, true
@@ -148,7 +148,7 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 }
 
 // searchObject looks for the subjects and their groups in the tuples of one object, and queues the
-// objects that its tuples lead to. It returns ok = false if the subjects are in too many groups.
+// objects that its tuples lead to. ok is false if the subjects are in too many groups.
 func (w *walk) searchObject(at visit) (out value, ok bool) {
 	s, out := &w.g.searches[at.search], value{truth: denied}
 	if isLocal(at.object) {

@@ -28,9 +28,9 @@ func oneLine(s string) string {
 	return strings.Join(strings.Fields(s), " ")
 }
 
-// defined returns "name: kinds of subjects" for a relation and "name = expression" for a
+// definitionText returns "name: kinds of subjects" for a relation and "name = expression" for a
 // permission.
-func defined(name, text string, isPermission bool) string {
+func definitionText(name, text string, isPermission bool) string {
 	switch {
 	case text == "":
 		return name
@@ -43,20 +43,20 @@ func defined(name, text string, isPermission bool) string {
 // Cut removes the nodes that are more than levels below t, and puts a TreeCut node in their place.
 func (t *Tree) Cut(levels int) { t.cut(levels, levels, t) }
 
-// cut keeps remaining levels below t and removes the rest. levels and around, the enclosing relation or
-// permission, are needed for the text of the TreeCut node.
-func (t *Tree) cut(levels, remaining int, around *Tree) {
+// cut keeps the given number of remaining levels below t and removes the rest. The text of the TreeCut
+// node mentions the total number of levels and the enclosing relation or permission.
+func (t *Tree) cut(levels, remaining int, enclosing *Tree) {
 	if t.Relation != "" {
-		around = t
+		enclosing = t
 	}
 	if remaining > 0 {
 		for _, c := range t.Children {
-			c.cut(levels, remaining-1, around)
+			c.cut(levels, remaining-1, enclosing)
 		}
 		return
 	}
 	if len(t.Children) > 0 {
-		text := fmt.Sprintf("omitted because it is more than %d levels deep; expand %s#%s separately", levels, around.Object, around.Relation)
+		text := fmt.Sprintf("omitted because it is more than %d levels deep; expand %s#%s separately", levels, enclosing.Object, enclosing.Relation)
 		t.Children = []*Tree{{Kind: TreeCut, Text: text}}
 	}
 }
@@ -64,20 +64,20 @@ func (t *Tree) cut(levels, remaining int, around *Tree) {
 // Cut removes the steps that are more than levels below s, and puts a StepSkipped step in their place.
 func (s *Step) Cut(levels int) { s.cut(levels, levels, s) }
 
-// cut keeps remaining levels below s and removes the rest. levels and around, the enclosing relation or
-// permission, are needed for the note of the StepSkipped step.
-func (s *Step) cut(levels, remaining int, around *Step) {
+// cut keeps the given number of remaining levels below s and removes the rest. The note of the
+// StepSkipped step mentions the total number of levels and the enclosing relation or permission.
+func (s *Step) cut(levels, remaining int, enclosing *Step) {
 	if s.Relation != "" {
-		around = s
+		enclosing = s
 	}
 	if remaining > 0 {
 		for _, c := range s.Children {
-			c.cut(levels, remaining-1, around)
+			c.cut(levels, remaining-1, enclosing)
 		}
 		return
 	}
 	if len(s.Children) > 0 {
-		note := fmt.Sprintf("omitted because it is more than %d levels deep; explain %s#%s separately", levels, around.Object, around.Relation)
+		note := fmt.Sprintf("omitted because it is more than %d levels deep; explain %s#%s separately", levels, enclosing.Object, enclosing.Relation)
 		s.Children = []*Step{{Kind: StepSkipped, Note: note}}
 	}
 }

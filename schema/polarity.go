@@ -108,7 +108,8 @@ func NewDependencies(s *Schema) *Dependencies {
 // a ban, so classify guesses that from their structure.
 func (d *Dependencies) classify(permissions map[vertex]Polarity) {
 	d.polarity = propagate(d.uses, permissions)
-	excluding, granting := map[vertex]Polarity{}, map[vertex][]dependency{}
+	excluding := map[vertex]Polarity{}
+	granting := map[vertex][]dependency{}
 	for n, uses := range d.uses {
 		for _, e := range uses {
 			if e.polarity&Denies != 0 {

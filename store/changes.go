@@ -50,8 +50,8 @@ type changeLog struct {
 // newestCreation is the latest creation in a change log.
 type newestCreation struct {
 	creation
-	// before is the revision of the previous creation, or 0 if there was none.
-	before uint64
+	// previousRevision is the revision of the previous creation, or 0 if there was none.
+	previousRevision uint64
 }
 
 // created records that revision rev is about to create the tuple version ref. Only the first call
@@ -63,7 +63,7 @@ func (l *changeLog) created(rev uint64, ref uint32) {
 	}
 	next := &newestCreation{creation: creation{rev: rev, first: ref}}
 	if n != nil {
-		next.before = n.rev
+		next.previousRevision = n.rev
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -110,7 +110,7 @@ func (g *generation) limit(rev uint64) (ref uint32, ok bool) {
 	switch {
 	case newest == nil || newest.rev <= rev:
 		return ref, true
-	case newest.before <= rev:
+	case newest.previousRevision <= rev:
 		return newest.first - 1, true
 	}
 	g.log.mu.RLock()

@@ -60,7 +60,7 @@ func (s *Store) SetCluster(clusterID string, secret []byte) {
 
 // restore implements Restore and RestoreTenant. If only is empty, it loads all tenants.
 func (s *Store) restore(r io.Reader, only string) error {
-	l := loader{syms: s.syms, only: only, maxBytes: s.opts.MaxRestored}
+	l := loader{syms: s.syms, onlyTenant: only, maxBytes: s.opts.MaxRestored}
 	if err := l.load(r); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
@@ -105,8 +105,8 @@ type loader struct {
 	gotTenants  uint64
 	// cur loads the tenant whose sections are being read. It is nil if that tenant is skipped.
 	cur *tenantLoader
-	// only is the name of the tenant to load besides SystemTenant. If it is empty, all are loaded.
-	only string
+	// onlyTenant is the name of the tenant to load besides SystemTenant. If it is empty, all are loaded.
+	onlyTenant string
 	// skipsTenant is set while the sections of an unwanted tenant are being read.
 	skipsTenant bool
 	// maxBytes limits the memory of one tenant. If it is 0, there is no limit.
@@ -337,7 +337,7 @@ func (l *loader) loadTenant(r *reader) error {
 		return err
 	}
 	l.gotTenants++
-	l.skipsTenant = l.only != "" && l.only != name && name != SystemTenant
+	l.skipsTenant = l.onlyTenant != "" && l.onlyTenant != name && name != SystemTenant
 	if l.skipsTenant {
 		return nil
 	}

@@ -203,13 +203,13 @@ func (u *Undo) record(d client.Difference) {
 	c.After = unlessExpired(d.New)
 }
 
-// maxClockError is more than this machine's clock can be ahead of the cluster's. Servers refuse the
-// request IDs of a client whose clock is a minute ahead.
-const maxClockError = 2 * time.Minute
+// clockSkewMargin is an upper bound for how far this machine's clock is ahead of the cluster's. The
+// bound holds because servers refuse the request IDs of a client whose clock is a minute ahead.
+const clockSkewMargin = 2 * time.Minute
 
 // unlessExpired returns t, or the zero Tuple if t has certainly expired.
 func unlessExpired(t tuple.Tuple) tuple.Tuple {
-	if t.Expires != 0 && time.Since(tuple.ExpiryTime(t.Expires)) > maxClockError {
+	if t.Expires != 0 && time.Since(tuple.ExpiryTime(t.Expires)) > clockSkewMargin {
 		return tuple.Tuple{}
 	}
 	return t

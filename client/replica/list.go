@@ -21,7 +21,7 @@ const maxListed = 100_000
 // Lists with a Cursor or a Page, and lists of more than 100,000 results, always go to the cluster.
 func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) iter.Seq2[client.Listed, error] {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
-	return r.list(func() ([]client.Listed, reason) {
+	fromReplica := func() ([]client.Listed, reason) {
 		d, at, why := r.routeList(q.Tenant, q.Consistency, q.Type, q.Permission, q.Cursor, q.Page)
 		question, contextual, ok := questionOf(tuple.Object{}, q.Permission, q.Subject, q.Context, q.Contextual)
 		if why != local || !ok {
@@ -33,17 +33,21 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 				Consistency: at, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
 			})
 		})
-	}, func() (remote iter.Seq2[client.Listed, error], err error) {
+	}
+	fromCluster := func() (remote iter.Seq2[client.Listed, error], err error) {
 		q := q // Copy q, because the list may be iterated again.
 		if q.Cursor == "" {
-			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
+			// A request for a single result is enough for the server to validate the token.
+			validateToken := func() error {
 				first := q
 				first.Limit, first.Page = 1, nil
 				return firstError(r.client.ListObjects(ctx, first))
-			})
+			}
+			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, validateToken)
 		}
 		return r.client.ListObjects(ctx, q), err
-	})
+	}
+	return r.list(fromReplica, fromCluster)
 }
 
 // ListSubjects lists the subjects that have a permission on an object. It answers from the local copy if
@@ -53,7 +57,7 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 // Lists with a Cursor or a Page, and lists of more than 100,000 results, always go to the cluster.
 func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest) iter.Seq2[client.Listed, error] {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
-	return r.list(func() ([]client.Listed, reason) {
+	fromReplica := func() ([]client.Listed, reason) {
 		d, at, why := r.routeList(q.Tenant, q.Consistency, q.Object.Type, q.Permission, q.Cursor, q.Page)
 		question, contextual, ok := questionOf(q.Object, q.Permission, tuple.Subject{}, q.Context, q.Contextual)
 		if why != local || !ok {
@@ -65,17 +69,21 @@ func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest
 				Context: question.Context, Contextual: contextual, Consistency: at, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
 			})
 		})
-	}, func() (remote iter.Seq2[client.Listed, error], err error) {
+	}
+	fromCluster := func() (remote iter.Seq2[client.Listed, error], err error) {
 		q := q // Copy q, because the list may be iterated again.
 		if q.Cursor == "" {
-			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
+			// A request for a single result is enough for the server to validate the token.
+			validateToken := func() error {
 				first := q
 				first.Limit, first.Page = 1, nil
 				return firstError(r.client.ListSubjects(ctx, first))
-			})
+			}
+			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, validateToken)
 		}
 		return r.client.ListSubjects(ctx, q), err
-	})
+	}
+	return r.list(fromReplica, fromCluster)
 }
 
 // firstError returns the error of the first element of list, or nil if list is empty.
@@ -120,6 +128,7 @@ func (r *Replica) list(fromReplica func() ([]client.Listed, reason),
 			yield(client.Listed{}, err)
 			return
 		}
+		// Release the slot that acquireRemote has taken.
 		defer func() { <-r.remote }()
 		remote, err := fromCluster()
 		if err != nil {

@@ -23,7 +23,8 @@ func CompareOverTime(ctx context.Context, v store.View, q Question) (*Result, er
 	if len(times) == 0 {
 		return Compare(ctx, v, &q)
 	}
-	end, seen := time.Now().Add(q.Time), accessSet{}
+	end := time.Now().Add(q.Time)
+	seen := accessSet{}
 	q.Counts = func(a Access) bool {
 		seen.add(a.Object, a.Permission, a.Subject)
 		if a.Direction() == 0 {
@@ -35,7 +36,8 @@ func CompareOverTime(ctx context.Context, v store.View, q Question) (*Result, er
 	if err != nil {
 		return result, err
 	}
-	permissions, random := map[Member]*Permission{}, rand.New(rand.NewPCG(0, 0))
+	random := rand.New(rand.NewPCG(0, 0))
+	permissions := map[Member]*Permission{}
 	for i, p := range result.Permissions {
 		permissions[p.Member] = &result.Permissions[i]
 	}

@@ -63,7 +63,7 @@ type cause struct {
 
 func newModel(ctx context.Context, v store.View, q *Question) (*model, error) {
 	m := &model{uses: map[Member][]edge{}, usedBy: map[Member][]edge{}, readers: map[Member][]reader{}, causes: map[Member][]cause{}}
-	known := map[any]bool{} // the edges and readers added so far
+	added := addedSet{edges: map[edge]bool{}, readers: map[relationReader]bool{}}
 	for i, g := range []*graph.Graph{q.Old, q.New} {
 		m.sides[i] = newSide(g)
 		if i == 1 && q.New == q.Old {
@@ -75,7 +75,7 @@ func newModel(ctx context.Context, v store.View, q *Question) (*model, error) {
 					return nil, err
 				}
 				at := Member{d.Name, r.Name}
-				m.addEdges(m.sides[i], at, m.sides[i].body(at), known)
+				m.addEdges(m.sides[i], at, m.sides[i].body(at), added)
 			}
 		}
 	}
@@ -106,18 +106,30 @@ func (s *side) body(m Member) schema.Expr {
 	}
 }
 
+// addedSet holds the edges and readers that addEdges has recorded, so that it records each only once.
+type addedSet struct {
+	edges   map[edge]bool
+	readers map[relationReader]bool
+}
+
+// relationReader is a reader together with the relation that it reads.
+type relationReader struct {
+	relation Member
+	reader   reader
+}
+
 // addEdges records the members that e uses and the relations that it reads. e is part of user's expression.
-func (m *model) addEdges(s *side, user Member, e schema.Expr, known map[any]bool) {
+func (m *model) addEdges(s *side, user Member, e schema.Expr, added addedSet) {
 	use := func(e edge) {
-		if !known[e] && s.relations[e.used] != nil {
-			known[e] = true
+		if !added.edges[e] && s.relations[e.used] != nil {
+			added.edges[e] = true
 			m.uses[user] = append(m.uses[user], e)
 			m.usedBy[e.used] = append(m.usedBy[e.used], e)
 		}
 	}
 	read := func(relation Member, r reader) {
-		if key := [2]any{relation, r}; !known[key] {
-			known[key] = true
+		if key := (relationReader{relation, r}); !added.readers[key] {
+			added.readers[key] = true
 			m.readers[relation] = append(m.readers[relation], r)
 		}
 	}
@@ -137,7 +149,7 @@ func (m *model) addEdges(s *side, user Member, e schema.Expr, known map[any]bool
 		}
 	default:
 		for _, c := range schema.Children(e) {
-			m.addEdges(s, user, c, known)
+			m.addEdges(s, user, c, added)
 		}
 	}
 }
@@ -179,7 +191,8 @@ func (m *model) isUsed(relation Member) bool {
 
 // targets returns the permissions to compare: those that a cause can reach.
 func (m *model) targets(q *Question) []Permission {
-	isReached, work := map[Member]bool{}, []Member(nil)
+	isReached := map[Member]bool{}
+	var work []Member
 	for member := range m.causes {
 		isReached[member] = true
 		work = append(work, member)
@@ -199,7 +212,12 @@ func (m *model) targets(q *Question) []Permission {
 			hasPermissions := slices.ContainsFunc(d.Relations, (*schema.Relation).IsPermission)
 			for _, r := range d.Relations {
 				at := Member{d.Name, r.Name}
-				if isReached[at] && (r.Rewrite != nil || !hasPermissions || !m.isUsed(at) || at == q.Relation) && (q.Old == q.New || mayChange(at)) {
+				if !isReached[at] {
+					continue
+				}
+				isComparable := r.Rewrite != nil || !hasPermissions || !m.isUsed(at) || at == q.Relation
+				if isComparable && (q.Old == q.New || mayChange(at)) {
+					// Clear the mark, so that a member of both schemas is returned only once.
 					isReached[at] = false
 					out = append(out, Permission{Member: at, IsRelation: !r.IsPermission()})
 				}

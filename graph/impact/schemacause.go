@@ -13,16 +13,18 @@ import (
 
 // changedMembers returns a function that reports whether the schema changes may affect a member.
 func changedMembers(changes []schema.Change) func(Member) bool {
-	isNamed, all := map[Member]bool{}, false
+	isNamed := map[Member]bool{}
+	// A truncated change does not list all its effects, so it may affect any member.
+	isTruncated := false
 	for _, c := range changes {
 		// A change without a name concerns the whole type.
 		isNamed[Member{c.Type, c.Name}] = true
 		for _, e := range c.Effects {
 			isNamed[Member{e.Type, e.Name}] = true
 		}
-		all = all || c.Truncated
+		isTruncated = isTruncated || c.Truncated
 	}
-	return func(m Member) bool { return all || isNamed[m] || isNamed[Member{Type: m.Type}] }
+	return func(m Member) bool { return isTruncated || isNamed[m] || isNamed[Member{Type: m.Type}] }
 }
 
 // addSchemaCauses adds the causes of a schema change. These are the tuples that the two schemas accept or
@@ -31,19 +33,21 @@ func (m *model) addSchemaCauses(ctx context.Context, v store.View, q *Question) 
 	if q.Old == q.New {
 		return nil
 	}
-	isChangedCaveat, tuples := map[string]bool{}, map[Member]int64{}
+	isChangedCaveat := map[string]bool{}
 	for _, c := range q.Changes {
 		if c.Decl == schema.DeclCaveat {
 			isChangedCaveat[c.Name] = true
 		}
 	}
+	tuples := map[Member]int64{}
 	for traits, n := range v.Shapes() {
 		shape := v.Symbols().Shape(traits.Shape)
 		tuples[Member{v.Symbols().Name(shape.Type), v.Symbols().Name(shape.Relation)}] += n
 	}
 	members := maps.Clone(m.sides[0].relations)
 	maps.Copy(members, m.sides[1].relations)
-	for _, at := range slices.SortedFunc(maps.Keys(members), func(a, b Member) int { return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name)) }) {
+	byName := func(a, b Member) int { return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name)) }
+	for _, at := range slices.SortedFunc(maps.Keys(members), byName) {
 		if err := pause(ctx, q.Scheduler); err != nil {
 			return err
 		}
@@ -55,7 +59,7 @@ func (m *model) addSchemaCauses(ctx context.Context, v store.View, q *Question) 
 				}]
 			})
 		}
-		d := &exprDiff{model: m, member: at, tuples: tuples, seen: map[any]bool{}}
+		d := &exprDiff{model: m, member: at, tuples: tuples, added: map[causeKey]bool{}, covered: map[sideMember]bool{}}
 		d.compare(m.sides[0].body(at), m.sides[1].body(at))
 	}
 	return nil
@@ -97,8 +101,19 @@ type exprDiff struct {
 	member Member
 	// tuples holds the approximate number of tuples of each relation.
 	tuples map[Member]int64
-	// seen holds the causes that have been added and the members that cover has entered.
-	seen map[any]bool
+	// added holds the causes that have been added.
+	added map[causeKey]bool
+	// covered holds the members whose expressions cover has entered.
+	covered map[sideMember]bool
+}
+
+// causeKey identifies a cause among the causes of one member.
+type causeKey struct{ relation, target string }
+
+// sideMember is a member in either the old or the new schema.
+type sideMember struct {
+	side   *side
+	member Member
 }
 
 // compare matches the operands of two expressions as far as it can, and covers those that differ.
@@ -130,28 +145,30 @@ func (d *exprDiff) compare(old, next schema.Expr) {
 	d.cover(d.sides[1], d.member, next)
 }
 
-// cover adds causes that include every object and subject that e might allow. e is part of the expression
-// of the member in.
-func (d *exprDiff) cover(s *side, in Member, e schema.Expr) {
+// cover adds causes that include every object and subject that e might allow. e is part of the
+// member's expression in the schema s.
+func (d *exprDiff) cover(s *side, member Member, e schema.Expr) {
 	switch e := e.(type) {
 	case *schema.Self:
 		d.add("", "")
 	case *schema.This:
-		d.add(in.Name, "")
+		d.add(member.Name, "")
 	case *schema.Arrow:
 		d.add(e.Tupleset, e.Target)
 	case *schema.Ref:
-		if to := (Member{in.Type, e.Name}); !d.seen[[2]any{s, to}] {
-			d.seen[[2]any{s, to}] = true
+		to := Member{member.Type, e.Name}
+		if key := (sideMember{s, to}); !d.covered[key] {
+			d.covered[key] = true
 			d.cover(s, to, s.body(to))
 		}
 	case *schema.Exclusion:
-		d.cover(s, in, e.Base)
+		d.cover(s, member, e.Base)
 	case *schema.Intersection:
-		d.cover(s, in, d.smallest(s, e.Children))
+		// An intersection allows no more than any of its operands, so covering one is enough.
+		d.cover(s, member, d.smallest(s, e.Children))
 	default:
 		for _, c := range schema.Children(e) {
-			d.cover(s, in, c)
+			d.cover(s, member, c)
 		}
 	}
 }
@@ -161,18 +178,24 @@ func (d *exprDiff) cover(s *side, in Member, e schema.Expr) {
 func (d *exprDiff) smallest(s *side, all []schema.Expr) schema.Expr {
 	best, fewest := all[0], int64(-1)
 	for _, e := range all {
-		if ref, ok := e.(*schema.Ref); ok {
-			if m := (Member{d.member.Type, ref.Name}); is[*schema.This](s.body(m)) && (fewest < 0 || d.tuples[m] < fewest) {
-				best, fewest = e, d.tuples[m]
-			}
+		ref, ok := e.(*schema.Ref)
+		if !ok {
+			continue
+		}
+		m := Member{d.member.Type, ref.Name}
+		isStored := is[*schema.This](s.body(m))
+		if isStored && (fewest < 0 || d.tuples[m] < fewest) {
+			best, fewest = e, d.tuples[m]
 		}
 	}
 	return best
 }
 
+// add records the tuples of a relation as a cause for d.member, unless that cause exists. target is
+// the right side of the arrow that reads the relation, or empty if there is no arrow.
 func (d *exprDiff) add(relation, target string) {
-	if key := [2]string{relation, target}; !d.seen[key] {
-		d.seen[key] = true
+	if key := (causeKey{relation, target}); !d.added[key] {
+		d.added[key] = true
 		d.causes[d.member] = append(d.causes[d.member], cause{reader: reader{member: d.member, target: target}, relation: relation})
 	}
 }

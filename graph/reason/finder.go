@@ -146,11 +146,11 @@ func (f *finder) original(s *graph.Step) *graph.Step {
 	return s
 }
 
-// find collects the near misses below s, which is denied. on is the name of the object that s belongs to, and
-// above holds the tuples that lead from the question's object to s.
-func (f *finder) find(s *graph.Step, on string, above []*graph.Step) {
+// find collects the near misses below s, which is denied. objectName names the object that s belongs
+// to. The slice above holds the tuples that lead from the question's object to s.
+func (f *finder) find(s *graph.Step, objectName string, above []*graph.Step) {
 	if s.Relation != "" {
-		on = s.Object.String()
+		objectName = s.Object.String()
 	}
 	switch s.Kind {
 	case graph.StepTuple:
@@ -165,16 +165,16 @@ func (f *finder) find(s *graph.Step, on string, above []*graph.Step) {
 			f.follow(&a, s, above)
 			f.excluded = append(f.excluded, a)
 		} else {
-			f.find(s.Children[0], on, above)
+			f.find(s.Children[0], objectName, above)
 		}
 		return
 	case graph.StepIntersection, graph.StepAll:
-		f.findSides(s, on, above)
+		f.findSides(s, objectName, above)
 	}
 	for _, c := range s.Children {
 		f.isPartial = f.isPartial || c.Kind == graph.StepSkipped && f.firstMention(c) == c && (c.Text == "" || c.Outcome == graph.OutcomeDenied)
 		if c.Outcome == graph.OutcomeDenied {
-			f.find(c, on, above)
+			f.find(c, objectName, above)
 		}
 	}
 }
@@ -252,7 +252,8 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 		}
 	}
 	var tuples []graph.Override
-	assumed, last := map[tuple.Key]*graph.Step{}, f
+	assumed := map[tuple.Key]*graph.Step{}
+	last := f
 	for range maxRounds {
 		before := len(tuples)
 		for _, s := range last.ignored {

@@ -83,9 +83,10 @@ type reverseCursor struct {
 	// unread is an upper bound for the positions of the records not yet consumed, including head. It
 	// is zero when the cursor has reached the end.
 	unread position
-	// at is the position at which the next part should end.
-	at uint64
-	// begun is true once a part has been read. From then on, a part that ends before at reveals a gap.
+	// nextEnd is the position at which the next part should end.
+	nextEnd uint64
+	// begun is true once a part has been read. From then on, a part that ends before nextEnd reveals
+	// a gap.
 	begun bool
 	// lines is the unread remainder of the current part.
 	lines []byte
@@ -107,7 +108,7 @@ func (t *Trail) newestChanges(q *Query, from bookmark) *reverseCursor {
 			c.unread.at = p.Until
 		}
 	}
-	c.at = c.unread.at
+	c.nextEnd = c.unread.at
 	return c
 }
 
@@ -125,7 +126,7 @@ func (t *Trail) newestRefused(q *Query, from bookmark, node string, read Reader)
 	if !q.Since.IsZero() {
 		floor = uint64(max(q.Since.UnixNano()-1, 0))
 	}
-	return &reverseCursor{node: node, read: backwards(read, floor), unread: position{at, lastIndex}, at: at}
+	return &reverseCursor{node: node, read: backwards(read, floor), unread: position{at, lastIndex}, nextEnd: at}
 }
 
 // backwards turns a Reader that reads forwards, as other nodes do, into one that returns the last part
@@ -209,7 +210,7 @@ func (c *reverseCursor) next(ctx context.Context) {
 // load reads the next older part. If there is a gap between that part and the previous one, it sets
 // head to a Gap record. It returns false at the end of the log or after an error.
 func (c *reverseCursor) load(ctx context.Context) bool {
-	p, err := c.read(ctx, c.at)
+	p, err := c.read(ctx, c.nextEnd)
 	c.err = err
 	if err != nil {
 		return false
@@ -218,16 +219,16 @@ func (c *reverseCursor) load(ctx context.Context) bool {
 		c.unread = position{}
 		return false
 	}
-	if c.begun && p.Until < c.at {
+	if c.begun && p.Until < c.nextEnd {
 		// A later page that starts at this position finds the gap again.
-		c.unread = position{at: c.at + 1, index: -1}
+		c.unread = position{at: c.nextEnd + 1, index: -1}
 		if c.isFilling() {
 			c.err = ErrFilling
 			return false
 		}
-		c.head = &Record{ID: idOf("gap", position{c.at, 0}), Kind: Gap, After: p.Until, Revision: c.at, Time: lastTime(p.Lines)}
+		c.head = &Record{ID: idOf("gap", position{c.nextEnd, 0}), Kind: Gap, After: p.Until, Revision: c.nextEnd, Time: lastTime(p.Lines)}
 	}
-	c.at = p.After
+	c.nextEnd = p.After
 	c.begun = true
 	c.lines = p.Lines
 	return true

@@ -236,9 +236,10 @@ type cursor struct {
 	// isFilling reports whether gaps may still be filled from other members.
 	isFilling func() bool
 
-	// at is the position after which the next part should begin.
-	at uint64
-	// known is true if the log has been read up to at. A part that begins later then reveals a gap.
+	// nextStart is the position after which the next part should begin.
+	nextStart uint64
+	// known is true if the log has been read up to nextStart. A part that begins later then reveals
+	// a gap.
 	known bool
 	// done is the position of the last record that was consumed.
 	done position
@@ -258,16 +259,16 @@ func newCursor(q *Query, node string, read Reader) *cursor {
 }
 
 // startAt positions c after the revision at.
-func (c *cursor) startAt(at uint64) { c.at, c.done = at, position{at, lastIndex} }
+func (c *cursor) startAt(at uint64) { c.nextStart, c.done = at, position{at, lastIndex} }
 
 // resume positions c after done, the last record that an earlier page consumed.
 func (c *cursor) resume(done position) {
-	c.at, c.done = done.at, done
+	c.nextStart, c.done = done.at, done
 	// A position of 0 means that the earlier pages read nothing.
 	c.known = done.at > 0
 	if done.index != lastIndex && done.at > 0 {
 		// The earlier page may have ended within this revision, so read the revision again.
-		c.at--
+		c.nextStart--
 	}
 }
 
@@ -340,13 +341,13 @@ func (c *cursor) next(ctx context.Context) {
 // load reads the next part. If there is a gap before that part, it sets head to a Gap record. It returns
 // false at the end of the log or after an error.
 func (c *cursor) load(ctx context.Context) bool {
-	c.skipTo(c.at)
-	p, err := c.read(ctx, c.at)
+	c.skipTo(c.nextStart)
+	p, err := c.read(ctx, c.nextStart)
 	c.err = err
 	if err != nil || p.After == p.Until {
 		return false
 	}
-	gap := Record{Kind: Gap, After: c.at, Revision: p.After, Time: firstTime(p.Lines)}
+	gap := Record{Kind: Gap, After: c.nextStart, Revision: p.After, Time: firstTime(p.Lines)}
 	if c.known && c.node == "" && gap.After < gap.Revision {
 		if c.isFilling() {
 			c.err = ErrFilling
@@ -355,7 +356,7 @@ func (c *cursor) load(ctx context.Context) bool {
 		gap.ID = idOf("gap", position{gap.Revision, 0})
 		c.head = &gap
 	}
-	c.at = p.Until
+	c.nextStart = p.Until
 	c.known = true
 	c.lines = p.Lines
 	return true

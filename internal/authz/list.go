@@ -68,8 +68,8 @@ type List struct {
 	walk  func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error)
 	// noIDs is set by Count, which does not need the IDs of the results.
 	noIDs bool
-	// at is the position after the last result that was yielded.
-	at uint64
+	// position is the position after the last result that was yielded.
+	position uint64
 	// done reports that there are no more results.
 	done bool
 	// progress is updated by walk while it runs.
@@ -180,7 +180,7 @@ func (s *Service) list(
 		origin.recordList(ctx, &entry, err)
 		return nil, err
 	}
-	l.at = at
+	l.position = at
 	return l, nil
 }
 
@@ -219,7 +219,7 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 			return false
 		}
 		remaining--
-		l.at = r.Position
+		l.position = r.Position
 		if r.Err != nil {
 			r.Err = questionError(r.Err)
 		}
@@ -255,7 +255,7 @@ func (l *List) Cursor() string {
 // one at the end of the list, where it leads to an empty page. The yield function of Each may call it.
 func (l *List) CursorAfter() string {
 	var position [binary.MaxVarintLen64]byte
-	return l.page.cursor(binary.AppendUvarint(position[:0], l.at))
+	return l.page.cursor(binary.AppendUvarint(position[:0], l.position))
 }
 
 // listError converts an error that ended a list.

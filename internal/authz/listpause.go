@@ -29,8 +29,8 @@ type listWalk struct {
 	key listKey
 	// caller identifies who requested the last page.
 	caller string
-	// at is the position of the last result that a page has taken.
-	at       uint64
+	// position is the position of the last result that a page has taken.
+	position uint64
 	task     *task
 	progress *graph.Progress
 	// charged is the number of reads that earlier pages have been charged for.
@@ -53,17 +53,17 @@ type listKey struct {
 	now                   int64
 }
 
-// walkPage calls take for each result after l.at, until take returns false.
+// walkPage calls take for each result after l.position, until take returns false.
 func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 	p, paused := l.page, &l.page.service.pausedWalks
-	if l.limit == 0 || l.noIDs || l.at+uint64(l.limit) < minPausePosition || p.query == [16]byte{} {
-		cost, err := l.walk(ctx, l.at, take)
+	if l.limit == 0 || l.noIDs || l.position+uint64(l.limit) < minPausePosition || p.query == [16]byte{} {
+		cost, err := l.walk(ctx, l.position, take)
 		spendReads(ctx, cost.Reads)
 		l.entry.Reads += cost.Reads
 		return err
 	}
 	key, pageTask := listKey{p.query, p.graph, p.view.Incarnation(), p.view.Revision(), p.now}, l.task
-	if w := paused.take(key, l.at); w != nil {
+	if w := paused.take(key, l.position); w != nil {
 		// The limits on reads and time apply to all pages of a walk together. A new walk skips some of
 		// that work, so it may succeed where the resumed walk fails.
 		if err := l.runWalk(ctx, w, take); err == nil || ctx.Err() != nil {
@@ -74,7 +74,7 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 	w := &listWalk{key: key, task: pageTask, progress: &l.progress}
 	w.resume, w.stop = iter.Pull(func(pause func(struct{}) bool) {
 		var cost graph.Cost
-		cost, w.err = l.walk(w, l.at, func(r Listed) bool {
+		cost, w.err = l.walk(w, l.position, func(r Listed) bool {
 			for !w.take(r) {
 				if !pause(struct{}{}) {
 					return false
@@ -93,7 +93,7 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	l.task = w.task
 	ctx, cancel := context.WithCancel(ctx)
 	w.Context = ctx
-	w.take = func(r Listed) bool { return r.Position <= l.at || take(r) }
+	w.take = func(r Listed) bool { return r.Position <= l.position || take(r) }
 	_, isPaused := w.resume()
 	spendReads(ctx, w.progress.Reads-w.charged)
 	l.entry.Reads += w.progress.Reads - w.charged
@@ -104,7 +104,7 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	if !isPaused {
 		return w.err
 	}
-	w.at, w.charged = l.at, w.progress.Reads
+	w.position, w.charged = l.position, w.progress.Reads
 	if callerOf := l.page.service.opts.Caller; callerOf != nil {
 		w.caller, _ = callerOf(ctx)
 	}
@@ -124,7 +124,7 @@ func (p *pausedWalks) take(key listKey, position uint64) (nearest *listWalk) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, w := range p.all {
-		if w.key == key && w.at <= position && (nearest == nil || w.at > nearest.at) {
+		if w.key == key && w.position <= position && (nearest == nil || w.position > nearest.position) {
 			nearest = w
 		}
 	}

@@ -54,8 +54,8 @@ type ReplicaStream struct {
 	lastPartAt time.Time
 	readTime   time.Duration
 
-	// at is the revision up to which all changes have been sent.
-	at uint64
+	// sentRevision is the revision up to which all changes have been sent.
+	sentRevision uint64
 	// counted is when the number of tuples was last sent.
 	counted time.Time
 	// ping is the newest ping that has no answer yet. pinged, whose capacity is 1, signals a new ping.
@@ -119,11 +119,11 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 	rs.caller, _ = s.scheduler.caller(ctx)
 	_, rs.clusterIncarnation = s.clusterIncarnation()
 	if r.From != "" {
-		if rs.at, err = s.since(ctx, name, r.From, "from"); err != nil {
+		if rs.sentRevision, err = s.since(ctx, name, r.From, "from"); err != nil {
 			return nil, err
 		}
 	}
-	v, err := s.node.Store().View(name, rs.at)
+	v, err := s.node.Store().View(name, rs.sentRevision)
 	if err != nil {
 		return nil, s.watchError(err)
 	}
@@ -207,7 +207,7 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 			return rs.nextOfSnapshot(ctx)
 		}
 		ping := rs.ping.Load()
-		changes, changed, err := rs.feed.next(rs.at)
+		changes, changed, err := rs.feed.next(rs.sentRevision)
 		// Check for a restore only now, so that neither the changes nor the ping can be from after one.
 		if _, current := rs.service.clusterIncarnation(); current != rs.clusterIncarnation {
 			return ReplicaPart{}, &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
@@ -222,14 +222,14 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 			if rs.needsSnapshot {
 				continue
 			}
-			rs.at = changes.until
+			rs.sentRevision = changes.until
 			if changes.Counted {
 				rs.counted = time.Now()
 			}
 			return ReplicaPart{Changes: changes}, nil
 		}
 		rs.complete.Store(time.Now().UnixNano())
-		if ping != nil && ping.revision <= rs.at {
+		if ping != nil && ping.revision <= rs.sentRevision {
 			rs.ping.CompareAndSwap(ping, nil)
 			part := ReplicaPart{Token: rs.token(), Ping: ping.number, Age: ping.age, Time: ping.time}
 			rs.count(&part)
@@ -252,7 +252,7 @@ func (rs *ReplicaStream) count(part *ReplicaPart) {
 	}
 	n, rev, err := rs.service.node.Store().CountTuples(rs.tenant, rs.incarnation, rs.types)
 	// If the store has moved on, a later message carries the number.
-	if err == nil && rev == rs.at {
+	if err == nil && rev == rs.sentRevision {
 		part.Counted, part.Tuples = true, n
 		rs.counted = time.Now()
 	}
@@ -276,7 +276,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 // token returns the token of the revision up to which everything has been sent.
 func (rs *ReplicaStream) token() string {
-	return rs.service.replicaToken(snapshotKey{cluster: rs.clusterIncarnation, incarnation: rs.incarnation}, rs.at)
+	return rs.service.replicaToken(snapshotKey{cluster: rs.clusterIncarnation, incarnation: rs.incarnation}, rs.sentRevision)
 }
 
 // replicaToken returns the token of revision at. It uses the cluster incarnation in key, not the

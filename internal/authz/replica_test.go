@@ -119,8 +119,8 @@ func TestReplica_AnswersPingsAfterTheChanges(t *testing.T) {
 		needed := w.node.Store().Revision()
 		c.Ping(n + 1)
 		c.next(t, func(p ReplicaPart) bool { return p.Ping == n+1 })
-		if c.at < needed {
-			t.Fatalf("ping %d was answered at revision %d, before %d", n+1, c.at, needed)
+		if c.sentRevision < needed {
+			t.Fatalf("ping %d was answered at revision %d, before %d", n+1, c.sentRevision, needed)
 		}
 	}
 }
@@ -245,7 +245,7 @@ func TestReplicaFeed_HasEveryRevisionOnce(t *testing.T) {
 	var want []uint64
 	read := func(r *reader, until uint64) {
 		t.Helper()
-		for r.at < until {
+		for r.sentRevision < until {
 			for _, x := range r.next(t, isChange).Changes.Revisions {
 				if len(x.Entry) > len(noChanges) {
 					r.revisions = append(r.revisions, x.Revision)

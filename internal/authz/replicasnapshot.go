@@ -386,7 +386,7 @@ func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error
 	}
 	rs.part++
 	if isLast {
-		rs.at = rs.snapshot.revision
+		rs.sentRevision = rs.snapshot.revision
 		part.Token, part.Counted, part.Tuples = rs.token(), rs.snapshot.isCounted, rs.snapshot.tuples
 		rs.endSnapshot()
 		rs.service.replicas.subscribe(rs)

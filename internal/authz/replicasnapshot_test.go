@@ -211,8 +211,8 @@ func TestReplica_EndsWithARestore(t *testing.T) {
 			}
 			return
 		}
-		if c.at > 1 {
-			t.Fatalf("the replica continues at revision %d", c.at)
+		if c.sentRevision > 1 {
+			t.Fatalf("the replica continues at revision %d", c.sentRevision)
 		}
 	}
 }

@@ -204,7 +204,7 @@ func TestReserved_WriteIsBoundToTheSchemaItWasDecidedAt(t *testing.T) {
 	l := newReservedTenant(t, w)
 	old := reservedView(t, l)
 	commit(t, l, ReservedWrite{
-		At: old, WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("editor")}}, Unbound: []Relation{{"thing", "r.viewer"}},
+		At: old, WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("editor")}}, RemovedRelations: []Relation{{"thing", "r.viewer"}},
 	})
 	_, err := l.Commit(t.Context(), ann, ReservedWrite{At: old, Updates: updates(t, Create, "thing:a#r.viewer@user:ann")})
 	if err == nil || reasonOf(t, err) != "REQUIREMENT_FAILED" {
@@ -221,7 +221,7 @@ func TestReserved_RelationGoesOnlyWhenNothingIsBound(t *testing.T) {
 	l := newReservedTenant(t, w)
 	drop := func() error {
 		_, err := l.Commit(t.Context(), ann, ReservedWrite{
-			At: reservedView(t, l), WriteSchema: true, Unbound: []Relation{{"thing", "r.viewer"}},
+			At: reservedView(t, l), WriteSchema: true, RemovedRelations: []Relation{{"thing", "r.viewer"}},
 			Records: []RecordUpdate{{Key: "roles", Value: []byte("editor")}},
 		})
 		return err

@@ -24,12 +24,12 @@ import (
 // Options configures a Service. The zero value of each field selects its default.
 type Options struct {
 	// MaxStaleness is how long a node keeps answering at Any and AtLeast after its last contact with a
-	// leader. The default is DefaultMaxStaleness. A longer time does not apply to reserved tenants and
-	// watches.
+	// leader. The default is DefaultMaxStaleness. Reserved tenants and watches never use data older
+	// than that default.
 	MaxStaleness time.Duration
-	// ReportAge tells the caller of a question how old the data behind the answer is, and reports
-	// whether it could. It is called only for data that is older than DefaultMaxStaleness. If it is
-	// nil, such questions are refused.
+	// ReportAge tells the caller of a question how old the data behind the answer is. It returns
+	// false if it cannot tell the caller. It is called only for data that is older than
+	// DefaultMaxStaleness. If it is nil, such questions are refused.
 	ReportAge func(ctx context.Context, age time.Duration) bool
 	// ForeignTokensLatest changes AtLeast for tokens of lost writes and of other clusters. Instead of
 	// failing, such requests are answered at Latest.
@@ -41,15 +41,15 @@ type Options struct {
 	SchemaCache int64
 	// Now is the node's clock, in Unix nanoseconds. The default is the system clock.
 	Now func() int64
-	// Caller identifies the caller of a question, for example by the name of an API key. cheapOnly
-	// makes the question fail instead of becoming expensive. Caller is called only for expensive
-	// questions. If it is nil, all questions have the same caller.
+	// Caller identifies the caller of a question, for example by the name of an API key. It is called
+	// only when a question becomes expensive. If it returns true for cheapOnly, the question fails at
+	// that point. If Caller is nil, all questions have the same caller.
 	Caller func(ctx context.Context) (name string, cheapOnly bool)
 	// MinReplicaVersion is the oldest version of pemba that a replica may have, such as v1.2.3. By
 	// default every version is accepted.
 	MinReplicaVersion string
-	// Retries, if set, stops the retries of a Retrying service when it ends. During a shutdown,
-	// callers then learn of an unknown outcome before their connections close.
+	// Retries, if set, is a context whose end stops the retries of the service that Retrying returns.
+	// During a shutdown, callers then learn of an unknown outcome before their connections close.
 	Retries context.Context
 	// StartSpan, if set, starts tracing spans.
 	StartSpan StartSpan

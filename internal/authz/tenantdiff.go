@@ -38,8 +38,8 @@ type TenantDiff struct {
 	page *page
 	// sides reads the old tenant and the new tenant.
 	sides [2]Reading
-	// at is the index of the side that is being read, or len(sides) at the end.
-	at int
+	// currentSide is the index of the side that is being read, or len(sides) at the end.
+	currentSide int
 }
 
 // DiffTenants compares the tuples of two tenants at the latest revision. It ignores expired tuples.
@@ -76,8 +76,8 @@ func asNewTenant(err error) error {
 
 // position encodes where the comparison continues, as the side and the last tuple read from it.
 func (d *TenantDiff) position() []byte {
-	position := []byte{byte(d.at)}
-	if side := &d.sides[d.at]; side.hasLast {
+	position := []byte{byte(d.currentSide)}
+	if side := &d.sides[d.currentSide]; side.hasLast {
 		position = append(position, side.last.String()...)
 	}
 	return position
@@ -88,7 +88,7 @@ func (d *TenantDiff) resume(position []byte) error {
 	if len(position) == 0 {
 		return nil
 	}
-	d.at = int(position[0])
+	d.currentSide = int(position[0])
 	if len(position) == 1 {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (d *TenantDiff) resume(position []byte) error {
 	if err != nil {
 		return internal(fmt.Errorf("cursor of a comparison: %w", err))
 	}
-	d.sides[d.at].last, d.sides[d.at].hasLast = t.Key(), true
+	d.sides[d.currentSide].last, d.sides[d.currentSide].hasLast = t.Key(), true
 	return nil
 }
 
@@ -104,16 +104,16 @@ func (d *TenantDiff) resume(position []byte) error {
 // comparison has ended when Cursor returns "".
 func (d *TenantDiff) Next(ctx context.Context) ([]Difference, error) {
 	var out []Difference
-	for read, size := 0, 0; d.at < len(d.sides); d.at++ {
-		side, other := &d.sides[d.at], &d.sides[1-d.at]
+	for read, size := 0, 0; d.currentSide < len(d.sides); d.currentSide++ {
+		side, other := &d.sides[d.currentSide], &d.sides[1-d.currentSide]
 		err := side.Each(ctx, func(t tuple.Tuple) bool {
 			read++
 			same, ok := other.stored(t.Key())
 			switch {
-			case ok && (same == t || d.at == 1):
+			case ok && (same == t || d.currentSide == 1):
 				// The tuples are equal, or the pass over the old tenant has already reported them.
 				return read < diffStep
-			case d.at == 1:
+			case d.currentSide == 1:
 				out = append(out, Difference{New: &t})
 			case ok:
 				out = append(out, Difference{&t, &same})
@@ -138,7 +138,7 @@ func (r *Reading) stored(k tuple.Key) (tuple.Tuple, bool) {
 
 // Cursor returns a cursor that continues after the last result of Next, or "" at the end.
 func (d *TenantDiff) Cursor() string {
-	if d.at == len(d.sides) {
+	if d.currentSide == len(d.sides) {
 		return ""
 	}
 	return d.page.cursor(d.position())

@@ -49,9 +49,10 @@ type Watch struct {
 	types              []string
 	filter             tuple.Filter
 	anyOf              []tuple.Filter
-	// at is the revision up to which all changes have been delivered.
-	at uint64
-	// ready holds revisions that have been read but not delivered. Once they are, at becomes next.
+	// deliveredRevision is the revision up to which all changes have been delivered.
+	deliveredRevision uint64
+	// ready holds revisions that have been read but not delivered. Once they are delivered,
+	// deliveredRevision is set to next.
 	ready []store.Revision
 	next  uint64
 
@@ -82,16 +83,16 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 		if err != nil {
 			return nil, err
 		}
-		w.at, w.incarnation = v.Revision(), v.Incarnation()
+		w.deliveredRevision, w.incarnation = v.Revision(), v.Incarnation()
 	} else {
-		if w.at, err = s.since(ctx, name, r.From, "from"); err != nil {
+		if w.deliveredRevision, err = s.since(ctx, name, r.From, "from"); err != nil {
 			return nil, err
 		}
 		p, _ := consistencytoken.Parse(r.From)
 		w.incarnation = p.Tenant
 	}
 	_, w.clusterIncarnation = s.clusterIncarnation()
-	w.next = w.at
+	w.next = w.deliveredRevision
 	if len(r.AnyOf) > 0 {
 		ev, err := s.Evaluator(ctx, name, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
 		if err != nil {
@@ -107,7 +108,7 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 }
 
 // Token returns the token up to which all changes have been delivered.
-func (w *Watch) Token() string { return w.service.tokenAt(w.incarnation, w.at) }
+func (w *Watch) Token() string { return w.service.tokenAt(w.incarnation, w.deliveredRevision) }
 
 // Next returns the next revision that has requested changes. If none arrives within timeout, it returns
 // a revision without changes. It fails with the reason STALE if the node's data is no longer fresh,
@@ -122,13 +123,13 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 		for len(w.ready) > 0 {
 			r := w.ready[0]
 			w.ready = w.ready[1:]
-			w.at = r.Revision
+			w.deliveredRevision = r.Revision
 			if r := w.requested(r); r.Schema || len(r.Tuples) > 0 {
 				r.Token = w.Token()
 				return r, nil
 			}
 		}
-		w.at = w.next
+		w.deliveredRevision = w.next
 		err := ctx.Err()
 		switch {
 		case err != nil:
@@ -148,13 +149,13 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 	}
 }
 
-// wait returns true when there may be changes after w.at, and false if ctx ends first. Writes to other
-// tenants do not wake it, but it advances w.at past their revisions.
+// wait returns true when there may be changes after w.deliveredRevision, and false if ctx ends first.
+// Writes to other tenants do not wake it, but it advances w.deliveredRevision past their revisions.
 func (w *Watch) wait(ctx context.Context) bool {
 	if w.signal == nil {
 		w.signal, w.signalFrom = w.service.node.Store().NextChange(w.tenant)
 	}
-	if w.at < w.signalFrom {
+	if w.deliveredRevision < w.signalFrom {
 		return true
 	}
 	select {
@@ -162,8 +163,8 @@ func (w *Watch) wait(ctx context.Context) bool {
 	case <-ctx.Done():
 	}
 	quiet, isDone := w.signal.Quiet()
-	w.at = max(w.at, quiet)
-	w.next = w.at
+	w.deliveredRevision = max(w.deliveredRevision, quiet)
+	w.next = w.deliveredRevision
 	if isDone {
 		w.signal = nil
 	}
@@ -187,8 +188,8 @@ func (w *Watch) read() error {
 	if _, current := s.clusterIncarnation(); current != w.clusterIncarnation {
 		return &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "read again and watch from the token of that response"}
 	}
-	upTo := min(s.node.Store().Revision(), w.at+watchStep)
-	ready, next, err := s.node.Store().Changes(w.tenant, w.incarnation, w.at, upTo, maxWatched)
+	upTo := min(s.node.Store().Revision(), w.deliveredRevision+watchStep)
+	ready, next, err := s.node.Store().Changes(w.tenant, w.incarnation, w.deliveredRevision, upTo, maxWatched)
 	if err != nil {
 		return s.watchError(err)
 	}

@@ -224,7 +224,7 @@ func (s *Service) switchAccount(ctx context.Context, call *Call, id string, susp
 			return err
 		}
 		a.Suspended = suspend
-		c.write.Reserved = suspend
+		c.write.UseMemoryReserve = suspend
 		c.putAccount(a)
 		c.op.Resource = a.resource()
 		c.op.Account = a

@@ -130,8 +130,8 @@ func (s *Service) DeleteRole(ctx context.Context, call *Call, id string) (*Opera
 		c.drop(roleKey(id))
 		c.put(customRolesKey, slices.DeleteFunc(ids, func(other string) bool { return other == id }))
 		c.write.WriteSchema = true
-		c.write.Reserved = true
-		c.write.Unbound = append(c.write.Unbound, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
+		c.write.UseMemoryReserve = true
+		c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
 		c.op.Resource = r.resource()
 		c.op.Parent = in
 		c.op.Above = []Resource{in}
@@ -259,7 +259,7 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 		}
 	}
 	r.Permissions = sorted
-	c.write.Reserved = len(added) == 0
+	c.write.UseMemoryReserve = len(added) == 0
 	return c.countGrants(len(sorted) - had)
 }
 

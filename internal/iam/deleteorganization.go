@@ -119,7 +119,7 @@ func (w *cascade) deleteRoles(in Resource) (gone bool, err error) {
 			continue
 		}
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: roleKey(id)})
-		c.write.Unbound = append(c.write.Unbound, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
+		c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
 		c.drop(roleKey(id))
 		c.releaseName(in, RoleKind, r.Name)
 		grants += len(r.Permissions)

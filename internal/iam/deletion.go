@@ -58,7 +58,7 @@ func (c *change) saveJob(d *deletion) {
 // given status. The time after is in Unix nanoseconds, and 0 selects the default delay. It
 // returns the new status of the resource and the time of the deletion.
 func (c *change) deleteLater(r Resource, status Status, after int64) (Status, int64, error) {
-	c.write.Reserved = true
+	c.write.UseMemoryReserve = true
 	switch now := c.view.Time; {
 	case after == 0:
 		after = now + int64(defaultDeleteDelay)
@@ -270,7 +270,7 @@ func (c *change) endJob(d *deletion, canceled bool) error {
 func (s *Service) systemChange(ctx context.Context, v *authz.ReservedView) *change {
 	return &change{
 		ctx: ctx, s: s, call: &Call{}, view: v, caller: &Caller{}, requiredTuples: map[tuple.Key]bool{},
-		write: authz.ReservedWrite{At: v, Reserved: true},
+		write: authz.ReservedWrite{At: v, UseMemoryReserve: true},
 	}
 }
 

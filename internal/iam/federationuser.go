@@ -198,7 +198,7 @@ func (s *Service) DeleteFederationUsers(ctx context.Context, call *Call, federat
 			if err := c.authorizeUserRemoval(f.OrganizationID, isOneOf(users)); err != nil {
 				return err
 			}
-			c.write.Reserved = true
+			c.write.UseMemoryReserve = true
 			w := newCascade(c)
 			for _, u := range users {
 				if err := w.deleteUser(u.ID); err != nil {
@@ -222,7 +222,7 @@ func (s *Service) SuspendFederationUsers(ctx context.Context, call *Call, federa
 			if err := c.authorizeUserRemoval(f.OrganizationID, isOneOf(users)); err != nil {
 				return err
 			}
-			c.write.Reserved = true
+			c.write.UseMemoryReserve = true
 			c.op.Reason = reason
 			for _, u := range users {
 				c.put(disabledKey(u.ID), disabled{Suspended: true})

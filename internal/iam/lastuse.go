@@ -96,7 +96,7 @@ func (s *Service) writeUses(ctx context.Context, used map[string]int64) error {
 		return err
 	}
 	c := s.systemChange(ctx, v)
-	c.write.Reserved = false
+	c.write.UseMemoryReserve = false
 	for id, ns := range used {
 		last, err := lastUse(v, id)
 		if err != nil {

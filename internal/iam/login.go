@@ -335,7 +335,7 @@ func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (
 	if _, err := c.activeOrganization(f.OrganizationID); err != nil {
 		return nil, err
 	}
-	c.write.Reserved = false
+	c.write.UseMemoryReserve = false
 	return c.createFederatedUser(f, name, verifiedEmail(claims))
 }
 

@@ -83,7 +83,7 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 		} else {
 			c.op.Organizations = scope.organizations
 		}
-		c.write.Reserved = true
+		c.write.UseMemoryReserve = true
 		c.op.SubjectIDs = []string{userID}
 		for _, l := range selected {
 			c.revokeLogin(l, &u, scope)

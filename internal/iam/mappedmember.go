@@ -194,10 +194,11 @@ func (w *cascade) removeMappedMembers(d *deletion) (gone bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	active, done := map[marker]bool{}, map[string]bool{}
+	active := map[marker]bool{}
 	for _, item := range mapping.activeItems() {
 		active[item.marker()] = true
 	}
+	done := map[string]bool{}
 	for _, m := range d.Markers {
 		if active[m] {
 			continue

@@ -103,7 +103,7 @@ func (c *change) updateMembers(id string, deltas []MemberDelta, last map[Subject
 	c.op.Resource = g.resource()
 	c.op.Group = g
 	if !adds {
-		c.write.Reserved = true
+		c.write.UseMemoryReserve = true
 		return nil
 	}
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: departuresKey(g.OrganizationID)})

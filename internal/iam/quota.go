@@ -307,10 +307,10 @@ func (c *change) overLimit(err error) error {
 	q := quotas[slices.IndexFunc(quotas, func(q quota) bool { return q.id == id })]
 	on := Resource{q.scope, scope}
 	return &Error{Reason: apierr.QuotaExceeded, Value: id,
-		Message:  fmt.Sprintf("%s has reached its quota %s: %d of %d are in use", on, id, e.Now, e.Limit),
+		Message:  fmt.Sprintf("%s has reached its quota %s: %d of %d are in use", on, id, e.Current, e.Limit),
 		Fix:      "delete something, or ask an operator for a higher limit",
 		Metadata: map[string]string{"resource": on.String()},
-		Err:      &LimitError{Name: id, Limit: e.Limit, Usage: e.Now, Required: e.Now + n.Add}}
+		Err:      &LimitError{Name: id, Limit: e.Limit, Usage: e.Current, Required: e.Current + n.Add}}
 }
 
 func checkQuotaLimit(limit *int64) error {

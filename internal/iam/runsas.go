@@ -72,7 +72,7 @@ func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, as
 		}
 		c.op.Resource = r
 		c.op.Parent = parent
-		c.write.Reserved = next == RunsAs{}
+		c.write.UseMemoryReserve = next == RunsAs{}
 		return c.runAs(kind, r, path, was, next)
 	})
 }

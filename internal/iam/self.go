@@ -101,21 +101,21 @@ func (s *Service) CallerPermissions(ctx context.Context, call *Call, on Resource
 	if err != nil {
 		return nil, "", err
 	}
-	roles, has := map[string]bool{}, map[string]bool{}
+	seenRoles, matchesPrefix := map[string]bool{}, map[string]bool{}
 	for b := range membershipOf(l.current, l.caller.identities()).effectiveBindings(l.current, path) {
-		if roles[b.RoleID] {
+		if seenRoles[b.RoleID] {
 			continue
 		}
-		roles[b.RoleID] = true
+		seenRoles[b.RoleID] = true
 		permissions, err := s.permissionsFrom(ctx, l.current, l.caller, b.BindingAt)
 		if err != nil {
 			return nil, "", err
 		}
 		for _, permission := range permissions {
-			has[permission] = strings.HasPrefix(permission, prefix)
+			matchesPrefix[permission] = strings.HasPrefix(permission, prefix)
 		}
 	}
-	all := slices.DeleteFunc(slices.Clone(c.Permissions()), func(permission string) bool { return !has[permission] })
+	all := slices.DeleteFunc(slices.Clone(c.Permissions()), func(permission string) bool { return !matchesPrefix[permission] })
 	slices.Sort(all)
 	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil

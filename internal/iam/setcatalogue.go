@@ -101,7 +101,7 @@ func (c *change) replaceCatalogue(now, next *catalogue.Catalogue, zipped []byte)
 	}
 	for _, r := range now.Roles() {
 		if _, stays := next.Role(r.ID); !stays {
-			c.write.Unbound = append(c.write.Unbound, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(r.ID)})
+			c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(r.ID)})
 		}
 	}
 	c.putBytes(catalogueKey, zipped)

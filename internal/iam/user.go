@@ -419,7 +419,7 @@ func (c *change) leaveOrganization(u *User, in Resource) error {
 	for _, l := range logins {
 		c.revokeLogin(l, u, loginScope{organizations: []string{in.ID}})
 	}
-	c.write.Reserved = true
+	c.write.UseMemoryReserve = true
 	c.put(userKey(u.ID), u)
 	c.remove(userTuple(in, who))
 	c.put(departuresKey(in.ID), c.op.ID)

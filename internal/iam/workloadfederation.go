@@ -207,7 +207,7 @@ func (s *Service) UpdateWorkloadFederation(ctx context.Context, call *Call, u Wo
 		if err := c.rename(Resource{FolderKind, f.FolderID}, WorkloadFederationKind, was.Name, f.Name, f.ID); err != nil {
 			return err
 		}
-		c.write.Reserved = f.Disabled && !was.Disabled
+		c.write.UseMemoryReserve = f.Disabled && !was.Disabled
 		c.put(workloadFederationKey(f.ID), f)
 		c.op.Resource = f.resource()
 		c.op.WorkloadFederation = f

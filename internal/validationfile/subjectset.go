@@ -58,9 +58,13 @@ func wildcardOf(s tuple.Subject) tuple.Subject {
 // add puts s into the set. If s is already there, e is merged in as another way to be a member.
 func (a subjectSet) add(s tuple.Subject, e entry) {
 	if old, ok := a[s]; ok {
-		isCaveated, except := old.isCaveated && e.isCaveated, old.except.intersect(e.except)
+		// Either way is enough. So the membership is caveated only if both ways are, and a wildcard
+		// keeps only the exceptions that both ways have.
+		isCaveated := old.isCaveated && e.isCaveated
+		except := old.except.intersect(e.except)
 		e = old.combine(e)
-		e.isCaveated, e.except = isCaveated, except
+		e.isCaveated = isCaveated
+		e.except = except
 	}
 	a[s] = e
 }
@@ -73,6 +77,7 @@ func union(sets ...subjectSet) subjectSet {
 			out.add(s, e)
 		}
 	}
+	// A subject that one of the sets names is no longer an exception to a wildcard.
 	for wildcard, w := range out {
 		if len(w.except) == 0 {
 			continue
@@ -111,9 +116,12 @@ func (a subjectSet) addCovered(named, wild subjectSet) {
 		exception, isException := w.except[s]
 		switch {
 		case !ok || s.IsWildcard():
+			// No wildcard covers s, or s is itself a wildcard.
 		case exception.isCaveated:
+			// The exception depends on a caveat, so the wildcard may still cover s.
 			a.add(s, e.combine(w).combine(exception))
 		case isException:
+			// The wildcard never covers s.
 		case w.isCaveated:
 			a.add(s, e.combine(w))
 		default:
@@ -138,9 +146,12 @@ func (a subjectSet) subtractNamed(b subjectSet) subjectSet {
 
 // subtract returns the subjects of a that are not in b.
 func (a subjectSet) subtract(b subjectSet) subjectSet {
-	out, spared := subjectSet{}, subjectSet{}
+	out := subjectSet{}
+	// spared holds the subjects that remain because they are exceptions to a wildcard of b.
+	spared := subjectSet{}
 	for s, e := range a.subtractNamed(b) {
 		if s.IsWildcard() {
+			// The subjects of this type that b names become exceptions to the wildcard.
 			named := maps.Clone(b)
 			maps.DeleteFunc(named, func(n tuple.Subject, _ entry) bool { return n == s || wildcardOf(n) != s })
 			e.except = union(e.except, named)
@@ -149,8 +160,11 @@ func (a subjectSet) subtract(b subjectSet) subjectSet {
 		exception, isException := w.except[s]
 		switch {
 		case !hasWildcard || isException && !exception.isCaveated:
+			// No wildcard of b covers s.
 			out[s] = e
 		case s.IsWildcard():
+			// Both sets have the wildcard. The exceptions to b's wildcard remain, unless they are
+			// exceptions in a too. The wildcard itself remains only if b's wildcard is caveated.
 			for named, exception := range w.except.subtractNamed(e.except) {
 				spared[named] = exception.combine(entry{isCaveated: e.isCaveated || w.isCaveated})
 			}
@@ -158,6 +172,7 @@ func (a subjectSet) subtract(b subjectSet) subjectSet {
 				out[s] = e.combine(w)
 			}
 		case isException || w.isCaveated:
+			// A caveat decides whether b's wildcard covers s.
 			out[s] = e.combine(caveat)
 		}
 	}

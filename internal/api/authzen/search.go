@@ -58,14 +58,14 @@ func limitOf(page *pb.PageRequest) uint32 { return min(cmp.Or(page.GetLimit(), m
 // next page only if more results follow. A result that could not be decided fails the search.
 func readPage(ctx context.Context, list *authz.List, request *pb.PageRequest, add func(id string)) (*pb.PageResponse, error) {
 	page, limit := &pb.PageResponse{}, limitOf(request)
-	var end string
+	var nextCursor string
 	var failure error
 	err := list.Each(ctx, func(r authz.Listed) bool {
 		switch {
 		case isDenial(r.Err), r.Err == nil && r.Decision != authz.Allowed:
 			return true
 		case page.Count == limit:
-			page.NextToken = end
+			page.NextToken = nextCursor
 			return false
 		case r.Err != nil:
 			failure = r.Err
@@ -74,7 +74,7 @@ func readPage(ctx context.Context, list *authz.List, request *pb.PageRequest, ad
 		add(r.ID)
 		page.Count++
 		if page.Count == limit {
-			end = list.CursorAfter()
+			nextCursor = list.CursorAfter()
 		}
 		return true
 	})
@@ -102,6 +102,7 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 		case result.Err != nil && !isDenial(result.Err):
 			return nil, result.Err
 		case result.Err != nil || result.Decision != authz.Allowed:
+			// The action is not allowed, so it is left out.
 		case out.Page.Count == limitOf(r.GetPage()):
 			out.Page.NextToken = out.Results[out.Page.Count-1].GetName()
 			return out, nil

@@ -111,13 +111,13 @@ type question struct {
 }
 
 func (p *Playground) serve(w http.ResponseWriter, r *http.Request) {
-	o, err := p.load(r.Context(), guard.Body(r.Context()))
+	response, err := p.load(r.Context(), guard.Body(r.Context()))
 	if err != nil {
 		guard.WriteError(w, asDomainError(err))
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(o) // fails only if the client is gone
+	_ = json.NewEncoder(w).Encode(response) // fails only if the client is gone
 }
 
 func asDomainError(err error) *authz.Error {
@@ -179,11 +179,11 @@ func (p *Playground) replace(ctx context.Context, schema string, r *validationfi
 
 func resultOf(r *validationfile.Result, assertions ...validationfile.Assertion) *result {
 	questions := questionsOf(assertions)
-	o := &result{IsSchemaValid: r.IsSchemaValid, Passed: append([]int{}, r.Passed...), Errors: []lineError{}}
+	response := &result{IsSchemaValid: r.IsSchemaValid, Passed: append([]int{}, r.Passed...), Errors: []lineError{}}
 	for _, m := range r.Errors {
-		o.Errors = append(o.Errors, lineError{Line: m.Line, Column: m.Column, Text: m.Text, Reason: m.Reason, Question: questions[m.Line]})
+		response.Errors = append(response.Errors, lineError{Line: m.Line, Column: m.Column, Text: m.Text, Reason: m.Reason, Question: questions[m.Line]})
 	}
-	return o
+	return response
 }
 
 // questionsOf maps the line number of each assertion to its check. The entry is nil if the assertion

@@ -83,6 +83,7 @@ func DomainError(err error) *authz.Error {
 	case e != nil && e.Code() != apierr.CodeInternal:
 		return e
 	case e != nil:
+		// An internal error gets the general message below, even if it wraps a context error.
 	case errors.Is(err, context.DeadlineExceeded):
 		return &authz.Error{Reason: apierr.DeadlineExceeded, Message: "the deadline passed"}
 	case errors.Is(err, context.Canceled):
@@ -160,7 +161,7 @@ func Shorten(e *authz.Error, limit int) *authz.Error {
 	return &out
 }
 
-// MaxQuoted is the most bytes of a request's value that an error quotes.
+// MaxQuoted limits how many bytes of a request's value an error quotes.
 const MaxQuoted = 128
 
 // Truncate returns s as valid UTF-8 of at most limit bytes. If s is too long, the result ends in "...".

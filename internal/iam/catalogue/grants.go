@@ -42,15 +42,16 @@ func (p *parser) grant(i int, words []string, r row) (err error) {
 	return err
 }
 
-// selectAll evaluates the selectors of a row. A selector that begins with "-" is an exclusion. has is
-// the set of selected permissions minus the excluded ones. excluded is nil if there is no exclusion.
-func (p *parser) selectAll(words []string, r row) (has, excluded bits, err error) {
-	has = newBits(len(p.verb.names))
+// selectAll evaluates the selectors of a row. A selector that begins with "-" is an exclusion.
+// granted is the set of selected permissions minus the excluded ones. excluded is nil if there is no
+// exclusion.
+func (p *parser) selectAll(words []string, r row) (granted, excluded bits, err error) {
+	granted = newBits(len(p.verb.names))
 	for _, w := range words {
 		if strings.HasPrefix(w, "-") {
 			continue
 		}
-		if !p.verb.selected(w, false, has.add) {
+		if !p.verb.selected(w, false, granted.add) {
 			return nil, nil, r.errorf("%.100q selects no permission; write SERVICE.RESOURCES.ACTION, where \"*\" may stand for the last words, or SERVICE@TIER", w)
 		}
 	}
@@ -67,9 +68,9 @@ func (p *parser) selectAll(words []string, r row) (has, excluded bits, err error
 		}
 	}
 	for v := range excluded.all() {
-		has.remove(v)
+		granted.remove(v)
 	}
-	return has, excluded, nil
+	return granted, excluded, nil
 }
 
 // grantByName derives the permissions of the role with index i from its ID. SERVICE.viewer gets the

@@ -91,10 +91,11 @@ func (p *planner) changeCredentials(ctx context.Context, n *Node) []*Step {
 	if n.Declared.Credentials == nil {
 		return nil
 	}
-	now, want := map[string]*Credential{}, map[string]bool{}
+	existing := map[string]*Credential{}
 	for _, c := range p.credentials(ctx, n) {
-		now[c.textIn(n)] = c
+		existing[c.textIn(n)] = c
 	}
+	want := map[string]bool{}
 	var steps []*Step
 	for _, m := range n.Declared.Credentials {
 		c := p.resolveCredential(ctx, n, m)
@@ -103,12 +104,12 @@ func (p *planner) changeCredentials(ctx context.Context, n *Node) []*Step {
 		}
 		if text := c.textIn(n); !want[text] {
 			want[text] = true
-			if now[text] == nil {
+			if existing[text] == nil {
 				steps = append(steps, &Step{Action: Link, Node: n, Credential: c})
 			}
 		}
 	}
-	for _, text := range sortedKeys(now) {
+	for _, text := range sortedKeys(existing) {
 		switch {
 		case want[text]:
 		case !p.Prune:
@@ -116,7 +117,7 @@ func (p *planner) changeCredentials(ctx context.Context, n *Node) []*Step {
 		case n.ID == p.Caller.ID:
 			p.keep("federated credential %s of %s: it runs this command", text, n)
 		default:
-			steps = append(steps, &Step{Action: Unlink, Node: n, Credential: now[text]})
+			steps = append(steps, &Step{Action: Unlink, Node: n, Credential: existing[text]})
 		}
 	}
 	return steps

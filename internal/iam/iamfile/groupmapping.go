@@ -180,10 +180,11 @@ func (w *exporter) addGroupMapping(ctx context.Context, to *yaml.Node, federatio
 	if m == nil {
 		return
 	}
-	byGroup, out := map[string][]string{}, mapping()
+	byGroup := map[string][]string{}
 	for _, item := range m.Items {
 		byGroup[item.Group.Name] = append(byGroup[item.Group.Name], item.External)
 	}
+	out := mapping()
 	for _, name := range sortedKeys(byGroup) {
 		add(out, name, list(byGroup[name]))
 	}

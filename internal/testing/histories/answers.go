@@ -29,19 +29,19 @@ func (v *verifier) wrongAnswers() []string {
 	if err != nil {
 		return []string{err.Error()}
 	}
-	asks := slices.DeleteFunc(slices.Clone(v.history.checks), func(a *checkResult) bool {
+	checks := slices.DeleteFunc(slices.Clone(v.history.checks), func(a *checkResult) bool {
 		return !inWorld(a.question.Object.Type)
 	})
-	slices.SortFunc(asks, func(a, b *checkResult) int { return cmp.Compare(a.rev, b.rev) })
+	slices.SortFunc(checks, func(a, b *checkResult) int { return cmp.Compare(a.rev, b.rev) })
 	var out []string
 	state := map[tuple.Key]tuple.Tuple{}
 	next := 0
-	for i, a := range asks {
+	for i, a := range checks {
 		for ; next < len(v.log) && v.log[next].rev <= a.rev; next++ {
 			applyWorld(state, v.log[next])
 		}
 		// If there are too many answers, skip all but maxCompared of them.
-		if len(asks) > maxCompared && i*maxCompared/len(asks) == (i+1)*maxCompared/len(asks) {
+		if len(checks) > maxCompared && i*maxCompared/len(checks) == (i+1)*maxCompared/len(checks) {
 			continue
 		}
 		world.Tuples = world.Tuples[:0]

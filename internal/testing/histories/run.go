@@ -384,10 +384,11 @@ func (r *run) summary(v *verifier) string {
 	for _, w := range h.writes {
 		outcomes[w.outcome]++
 	}
-	levels, replicas := map[level]int{}, 0
+	levels := map[level]int{}
 	for _, x := range h.reads {
 		levels[x.level]++
 	}
+	replicas := 0
 	for _, a := range h.checks {
 		levels[a.level]++
 		if a.stale > 0 {

@@ -66,19 +66,19 @@ func (s *entrySearch) find(r *relation, u *openfgav1.Userset) bool {
 // findInLeaf reports whether u, a part of r's rewrite that is not an operator, has an entry point. It
 // marks r as visited, and starts a visit to r's type unless one is in progress.
 func (s *entrySearch) findInLeaf(r *relation, u *openfgav1.Userset) bool {
-	if r.of.visit == 0 {
+	if r.owner.visit == 0 {
 		s.visits++
-		r.of.visit = s.visits
-		defer func() { r.of.visit = 0 }()
+		r.owner.visit = s.visits
+		defer func() { r.owner.visit = 0 }()
 	}
-	r.visit = r.of.visit
+	r.visit = r.owner.visit
 	r.hasEntry = false
 	switch u.GetUserset().(type) {
 	case *openfgav1.Userset_ComputedUserset:
-		return s.enter(r.of.relations[u.GetComputedUserset().GetRelation()])
+		return s.enter(r.owner.relations[u.GetComputedUserset().GetRelation()])
 	case *openfgav1.Userset_TupleToUserset:
 		tupleset, target := arrow(u)
-		for _, to := range r.of.relations[tupleset].subjects {
+		for _, to := range r.owner.relations[tupleset].subjects {
 			s.steps++
 			if next := to.of.relations[target]; next != nil && s.enter(next) {
 				return true
@@ -114,4 +114,4 @@ func (s *entrySearch) enter(r *relation) bool {
 }
 
 // isVisited reports whether the search has reached r during the current visit to r's type.
-func (r *relation) isVisited() bool { return r.visit != 0 && r.visit == r.of.visit }
+func (r *relation) isVisited() bool { return r.visit != 0 && r.visit == r.owner.visit }

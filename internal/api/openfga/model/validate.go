@@ -29,8 +29,8 @@ type objectType struct {
 // A relation is a relation of a model with resolved references.
 type relation struct {
 	name string
-	// of is the type that declares the relation.
-	of      *objectType
+	// owner is the type that declares the relation.
+	owner   *objectType
 	rewrite *openfgav1.Userset
 	// restrictions lists the subject types that the relation accepts, without duplicates.
 	restrictions []schema.TypeRestriction
@@ -67,7 +67,7 @@ func (r *relation) isDirect() bool {
 }
 
 func (r *relation) wrap(err error) error {
-	return fmt.Errorf("the definition of relation %s in object type %s is invalid: %w", schema.QuoteWord(r.name), schema.QuoteWord(r.of.name), err)
+	return fmt.Errorf("the definition of relation %s in object type %s is invalid: %w", schema.QuoteWord(r.name), schema.QuoteWord(r.owner.name), err)
 }
 
 type validator struct {
@@ -110,7 +110,7 @@ func validate(m *openfgav1.AuthorizationModel) ([]*objectType, error) {
 	// Each pass runs over all relations, and relies on the results of the passes before it.
 	for _, check := range []func(*relation) error{
 		func(r *relation) error {
-			return v.restrict(r, metadata[r.of].GetRelations()[r.name].GetDirectlyRelatedUserTypes())
+			return v.restrict(r, metadata[r.owner].GetRelations()[r.name].GetDirectlyRelatedUserTypes())
 		},
 		v.resolve, findCycle, search.check,
 	} {
@@ -136,7 +136,7 @@ func (v *validator) declare(d *openfgav1.TypeDefinition) (*objectType, error) {
 	}
 	v.types[t.name] = t
 	for _, name := range slices.Sorted(maps.Keys(d.GetRelations())) {
-		r := &relation{name: name, of: t, rewrite: d.GetRelations()[name]}
+		r := &relation{name: name, owner: t, rewrite: d.GetRelations()[name]}
 		if err := checkName(name, tuple.ValidName); err != nil {
 			return nil, r.wrap(err)
 		}
@@ -211,13 +211,13 @@ func (v *validator) resolvePart(r *relation, u *openfgav1.Userset, depth int) er
 		return nil
 	case *openfgav1.Userset_ComputedUserset:
 		name := u.GetComputedUserset().GetRelation()
-		if r.of.relations[name] == nil {
-			return undefined(r.of, name)
+		if r.owner.relations[name] == nil {
+			return undefined(r.owner, name)
 		}
-		r.references = append(r.references, r.of.relations[name])
+		r.references = append(r.references, r.owner.relations[name])
 		return nil
 	case *openfgav1.Userset_TupleToUserset:
-		return v.resolveArrow(r.of, u)
+		return v.resolveArrow(r.owner, u)
 	}
 	if len(operands(u)) == 0 {
 		return errors.New("invalid userset rewrite: it is empty")
