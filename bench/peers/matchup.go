@@ -168,7 +168,7 @@ func (c *comparison) startPostgres(ctx context.Context) (db *postgres.Server, pi
 	if err != nil {
 		return nil, 0, err
 	}
-	c.cleanups = append(c.cleanups, func() { os.RemoveAll(dir) })
+	c.cleanups = append(c.cleanups, func() { _ = os.RemoveAll(dir) })
 	db, err = postgres.Start(dir, strings.Fields(postgresSettings)...)
 	if err != nil {
 		return nil, 0, err

@@ -85,7 +85,7 @@ func TestProfile_IsFetchedOnce(t *testing.T) {
 	asked := 0
 	admin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked++
-		io.WriteString(w, r.URL.String())
+		_, _ = io.WriteString(w, r.URL.String())
 	}))
 	defer admin.Close()
 	p := &profile{admin: strings.TrimPrefix(admin.URL, "http://"), file: filepath.Join(t.TempDir(), "cpu")}

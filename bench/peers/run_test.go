@@ -36,7 +36,7 @@ func serve(t *testing.T, register func(*grpc.Server)) string {
 	}
 	server := grpc.NewServer(grpc.UnaryInterceptor(validUnary), grpc.StreamInterceptor(validStream))
 	register(server)
-	go server.Serve(listener)
+	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
 	return listener.Addr().String()
 }
@@ -61,11 +61,11 @@ func servePemba(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go server.Serve(listener)
+	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		server.Shutdown(ctx)
+		_ = server.Shutdown(ctx)
 	})
 	return listener.Addr().String()
 }

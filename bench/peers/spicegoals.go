@@ -55,7 +55,7 @@ func spiceLookups(ctx context.Context, c *comparison) ([]*system, error) {
 	}
 	server := grpc.NewServer()
 	v1.RegisterPermissionsServiceServer(server, bare)
-	go server.Serve(listener)
+	go func() { _ = server.Serve(listener) }()
 	conns, err := dial(listener.Addr().String(), "", 1)
 	c.cleanups = append(c.cleanups, server.Stop, func() { closeAll(conns) })
 	if err != nil {

@@ -38,7 +38,7 @@ func run(ctx context.Context, documents int) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	db, stopPostgres, err := startPostgres(ctx, dir)
 	if err != nil {
 		return err

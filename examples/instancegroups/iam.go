@@ -173,7 +173,7 @@ func (i *iamClient) tokenOf(ctx context.Context, key *iamkey.Key) (string, error
 	if err != nil {
 		return "", err
 	}
-	defer sdk.Shutdown(context.WithoutCancel(ctx))
+	defer func() { _ = sdk.Shutdown(context.WithoutCancel(ctx)) }()
 	token, err := sdk.CreateIAMToken(ctx)
 	if err != nil {
 		return "", err

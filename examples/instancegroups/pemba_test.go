@@ -23,7 +23,7 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	pemba = os.Getenv("PEMBA_BINARY")
 	if pemba == "" {
 		pemba = filepath.Join(dir, "pemba")

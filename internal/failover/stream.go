@@ -92,7 +92,8 @@ func (st *Stream[R]) attempt(ctx context.Context, c *Call, s *Server) (received 
 		err = st.Handle(message)
 		w.Start(st.IdleTimeout)
 	}
-	switch err { //nolint:errorlint // the callback returns these errors unwrapped
+	//nolint:errorlint // the callback returns these errors unwrapped
+	switch err {
 	case ErrComplete:
 		// Read the end of the stream, so that the server does not see a cancellation.
 		_, _ = stream.Recv()

@@ -54,7 +54,7 @@ func (s *storage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, reasonOf(err), http.StatusForbidden)
 		return
 	}
-	io.WriteString(w, caller)
+	_, _ = io.WriteString(w, caller)
 }
 
 func (s *storage) callerOf(r *http.Request) (string, error) {

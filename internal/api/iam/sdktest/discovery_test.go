@@ -75,7 +75,7 @@ func TestDiscovery_LeadsToTheNameInTheCertificate(t *testing.T) {
 	must(t, err)
 	sdk, err := ycsdk.Build(t.Context(), options.WithCredentials(creds), options.WithDiscoveryEndpoint(c.addr))
 	must(t, err)
-	defer sdk.Shutdown(context.Background())
+	defer func() { _ = sdk.Shutdown(context.Background()) }()
 	account(t, sdk, c.FolderID, "ci")
 	_, err = folders(t, sdk).Get(t.Context(), &resourcemanager.GetFolderRequest{FolderId: c.FolderID})
 	must(t, err)

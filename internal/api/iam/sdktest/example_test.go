@@ -37,7 +37,7 @@ func createRobot(ctx context.Context, addr, folder string) error {
 		return err
 	}
 	_, err = iamsdk.NewServiceAccountClient(sdk).Get(ctx, &iam.GetServiceAccountRequest{ServiceAccountId: account.Id})
-	sdk.Shutdown(ctx)
+	_ = sdk.Shutdown(ctx)
 	return err
 }
 

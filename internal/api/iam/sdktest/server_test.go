@@ -32,7 +32,7 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	pemba = os.Getenv("PEMBA_BINARY")
 	if pemba == "" {
 		pemba = filepath.Join(dir, "pemba")
@@ -77,7 +77,7 @@ func start(t *testing.T, flags ...string) *cloud {
 	ended := make(chan error, 1)
 	go func() { ended <- server.Wait() }()
 	t.Cleanup(func() {
-		server.Process.Signal(os.Interrupt)
+		_ = server.Process.Signal(os.Interrupt)
 		<-ended
 		if t.Failed() {
 			t.Logf("the server said:\n%s", log.String())

@@ -45,7 +45,7 @@ func (b *bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.Method == http.MethodPost { // begins or completes a multipart upload
-		io.WriteString(w, "<Result><UploadId>1</UploadId></Result>")
+		_, _ = io.WriteString(w, "<Result><UploadId>1</UploadId></Result>")
 		return
 	}
 	number, _ := strconv.Atoi(r.URL.Query().Get("partNumber"))
