@@ -16,7 +16,6 @@ import (
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
 )
 
 // spiceDBRun is a cluster with clients of SpiceDB's API, which has no request IDs.

@@ -226,7 +226,8 @@ func (e *Endpoint) Send(verb, path, body string, headers map[string]string) Repl
 	}
 	var failure struct {
 		Code, Message string
-		Error         struct{ Message string } // of a stream
+		// Error is set instead of Code and Message if a stream fails.
+		Error struct{ Message string }
 	}
 	if json.Unmarshal(text, &failure) != nil {
 		e.T.Fatalf("%s %s: got the status %d with %q, want an error in JSON", verb, path, r.Status, text)
