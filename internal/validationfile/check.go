@@ -31,8 +31,8 @@ func (f *File) Check() (tuples []tuple.Tuple, warnings Errors, err error) {
 // and an error for each invalid or duplicate tuple.
 func (f *File) CheckTuples(g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
 	lineOf := make(map[tuple.Key]int)
-	for _, at := range f.Tuples {
-		t, err := tuple.ParseTuple(at.Text)
+	for _, source := range f.Tuples {
+		t, err := tuple.ParseTuple(source.Text)
 		if err == nil {
 			err = g.CheckTuple(t)
 		}
@@ -40,10 +40,10 @@ func (f *File) CheckTuples(g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
 			err = fmt.Errorf("%s is a duplicate of line %d", t.Key(), line)
 		}
 		if err != nil {
-			errs = append(errs, &Error{Name: f.Name, Line: at.Line, Text: err.Error()})
+			errs = append(errs, &Error{Name: f.Name, Line: source.Line, Text: err.Error()})
 			continue
 		}
-		lineOf[t.Key()] = at.Line
+		lineOf[t.Key()] = source.Line
 		tuples = append(tuples, t)
 	}
 	return tuples, errs

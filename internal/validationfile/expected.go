@@ -27,21 +27,23 @@ var (
 	memberSyntaxHint = `an expected subject looks like "[user:ann] is <doc:readme#viewer>", with several relations as <a>/<b>`
 )
 
+// parseMember parses a line such as "[user:ann] is <doc:a#viewer>/<doc:a#owner>".
 func parseMember(text string) (member, error) {
 	m := memberForm.FindStringSubmatch(strings.TrimSpace(text))
 	if m == nil {
 		return member{}, errors.New(memberSyntaxHint)
 	}
+	// Split only before "<", because IDs may contain slashes.
 	via := strings.Split(m[2], "/<")
 	for i := range via[1:] {
 		via[i+1] = "<" + via[i+1]
 	}
 	slices.Sort(via)
-	return member{normalMember(m[1]), via}, nil
+	return member{text: normalizeMember(m[1]), via: via}, nil
 }
 
-// normalMember sorts the exceptions of a wildcard, so that subjects can be compared as text.
-func normalMember(text string) string {
+// normalizeMember sorts the exceptions of a wildcard, so that subjects can be compared as text.
+func normalizeMember(text string) string {
 	base, except, ok := strings.Cut(text, " - {")
 	if !ok {
 		return strings.TrimSpace(text)
@@ -63,11 +65,11 @@ func wildcardText(base string, except []string) string {
 }
 
 // expect compares the subjects that have a permission with the subjects that e lists.
-func (w *evaluator) expect(ctx context.Context, file string, e Expectation) (errs Errors) {
+func (ev *evaluator) expect(ctx context.Context, file string, e Expectation) (errs Errors) {
 	fail := func(line int, format string, args ...any) {
 		errs = append(errs, &Error{Name: file, Line: line, Text: e.Target.Text + ": " + fmt.Sprintf(format, args...)})
 	}
-	found, err := w.members(ctx, e.Target.Text)
+	found, err := ev.members(ctx, e.Target.Text)
 	if err != nil {
 		fail(e.Target.Line, "%v", err)
 		return errs
@@ -95,7 +97,7 @@ func (w *evaluator) expect(ctx context.Context, file string, e Expectation) (err
 
 // members finds the subjects that have the permission target, which is "object#permission". The
 // result maps member.text to member.via.
-func (w *evaluator) members(ctx context.Context, target string) (map[string][]string, error) {
+func (ev *evaluator) members(ctx context.Context, target string) (map[string][]string, error) {
 	object, permission, ok := strings.Cut(target, "#")
 	if !ok {
 		return nil, errors.New("expected object#permission, for example doc:readme#view")
@@ -104,17 +106,17 @@ func (w *evaluator) members(ctx context.Context, target string) (map[string][]st
 	if err != nil {
 		return nil, err
 	}
-	subjects, err := w.reach(ctx, row{o, permission})
+	subjects, err := ev.reach(ctx, row{o, permission})
 	if err != nil {
 		return nil, err
 	}
 	found := make(map[string][]string)
-	for s, m := range subjects {
+	for subject, e := range subjects {
 		var except []string
-		for s, m := range m.except {
-			except = append(except, m.text(s))
+		for excluded, exception := range e.except {
+			except = append(except, exception.subjectText(excluded))
 		}
-		found[wildcardText(m.text(s), except)] = m.via
+		found[wildcardText(e.subjectText(subject), except)] = e.via
 	}
 	return found, nil
 }

@@ -160,14 +160,14 @@ func (r *reach) expr(at row, e schema.Expr) subjectSet {
 		needsAll = true
 	case *schema.This:
 		for t := range r.evaluator.tuples(at.object, at.name) {
-			add(subjectSet{t.Subject: {via: via}}.through(t))
+			add(subjectSet{t.Subject: {via: via}}.reachedThrough(t))
 			if t.Subject.Relation != "" {
-				add(r.row(row{t.Subject.Object(), t.Subject.Relation}).through(t))
+				add(r.row(row{t.Subject.Object(), t.Subject.Relation}).reachedThrough(t))
 			}
 		}
 	case *schema.Arrow:
 		for t := range r.evaluator.tuples(at.object, e.Tupleset) {
-			add(r.row(row{t.Subject.Object(), e.Target}).through(t))
+			add(r.row(row{t.Subject.Object(), e.Target}).reachedThrough(t))
 		}
 		needsAll = e.All
 	}

@@ -29,9 +29,9 @@ type origin struct {
 	line     int
 }
 
-// NewSchema returns a schema whose source begins at line first of the named file.
-func NewSchema(name, source string, first int) Schema {
-	return Schema{source, []origin{{1, name, first}}}
+// NewSchema returns a schema whose source begins at line firstLine of the named file.
+func NewSchema(name, source string, firstLine int) Schema {
+	return Schema{Text: source, origins: []origin{{textLine: 1, name: name, line: firstLine}}}
 }
 
 // IsCombined reports whether ResolveImports has changed the text.
@@ -77,6 +77,7 @@ func (s Schema) Errors(err error) (errs Errors) {
 		return Errors{s.errorAt(1, 0, err.Error())}
 	}
 	for _, m := range list {
+		// Format the message without its position, which refers to s.Text.
 		bare := *m
 		bare.Line, bare.Col = 0, 0
 		errs = append(errs, s.errorAt(m.Line, m.Col, bare.Error()))
@@ -118,11 +119,11 @@ func (s *Schema) ResolveImports() error {
 	slices.Sort(r.flags)
 	var text strings.Builder
 	text.WriteString(strings.Join(r.flags, ""))
-	at := 1 + len(r.flags)
+	textLine := 1 + len(r.flags)
 	for _, f := range r.files {
-		s.origins = append(s.origins, origin{at, f.origins[0].name, f.origins[0].line})
+		s.origins = append(s.origins, origin{textLine: textLine, name: f.origins[0].name, line: f.origins[0].line})
 		text.WriteString(f.Text + "\n")
-		at += strings.Count(f.Text, "\n") + 1
+		textLine += strings.Count(f.Text, "\n") + 1
 	}
 	s.Text = text.String()
 	return nil
@@ -177,12 +178,14 @@ func (r *importResolver) add(s Schema) *Error {
 		}
 	}
 	r.isDone[name] = true
-	lines, source := strings.Split(rest, "\n"), strings.Split(s.Text, "\n")
+	// CutDirectives has blanked out the directives. Trim the spaces that they have left behind.
+	lines := strings.Split(rest, "\n")
+	source := strings.Split(s.Text, "\n")
 	for i := range lines {
 		if lines[i] != source[i] {
 			lines[i] = strings.TrimRight(lines[i], " \r")
 		}
 	}
-	r.files = append(r.files, Schema{strings.TrimSuffix(strings.Join(lines, "\n"), "\n"), s.origins})
+	r.files = append(r.files, Schema{Text: strings.TrimSuffix(strings.Join(lines, "\n"), "\n"), origins: s.origins})
 	return nil
 }

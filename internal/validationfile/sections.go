@@ -39,15 +39,17 @@ func Cut(name string, data []byte) (*Sections, error) {
 	lines := strings.SplitAfter(strings.ReplaceAll(string(data), "\r\n", "\n"), "\n")
 	// begin returns the index of a key's first line, including the comments and empty lines above it.
 	begin := func(key *yaml.Node) int {
-		at := key.Line - 1
-		for at > 0 && (strings.TrimSpace(lines[at-1]) == "" || lines[at-1][0] == '#') {
-			at--
+		first := key.Line - 1
+		for first > 0 && (strings.TrimSpace(lines[first-1]) == "" || lines[first-1][0] == '#') {
+			first--
 		}
-		return at
+		return first
 	}
+	// The content of a mapping alternates between keys and values.
 	keys := root.Content[0].Content
 	for i := 0; i < len(keys); i += 2 {
-		key, from, to := keys[i], begin(keys[i]), len(lines)
+		key := keys[i]
+		from, to := begin(key), len(lines)
 		if i+2 < len(keys) {
 			to = begin(keys[i+2])
 		}

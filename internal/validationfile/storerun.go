@@ -80,8 +80,8 @@ func (r *storeRun) load(all []located[storeTuple]) (*evaluator, error) {
 	}
 	var tuples []tuple.Tuple
 	seen := map[tuple.Key]located[storeTuple]{}
-	for _, at := range all {
-		t, err := at.value.tuple()
+	for _, source := range all {
+		t, err := source.value.parse()
 		if err == nil {
 			err = g.CheckTuple(t)
 		}
@@ -89,10 +89,10 @@ func (r *storeRun) load(all []located[storeTuple]) (*evaluator, error) {
 			err = fmt.Errorf("%s is a duplicate of %s:%d", t.Key(), first.value.file, first.line)
 		}
 		if err != nil {
-			r.Errors = append(r.Errors, &Error{Name: at.value.file, Line: at.line, Text: err.Error()})
+			r.Errors = append(r.Errors, &Error{Name: source.value.file, Line: source.line, Text: err.Error()})
 			continue
 		}
-		seen[t.Key()] = at
+		seen[t.Key()] = source
 		tuples = append(tuples, t)
 	}
 	if len(tuples) < len(all) {
@@ -119,7 +119,7 @@ func (r *storeRun) test(base *evaluator, shared []located[storeTuple], t *storeT
 	}
 	first := len(r.Errors)
 	for _, c := range t.Check {
-		r.report(c.line, "check", r.checks(c.value, c.line))
+		r.report(c.line, "check", r.runChecks(c.value, c.line))
 	}
 	for _, l := range t.ListObjects {
 		r.report(l.line, "list_objects", r.listObjects(l.value, l.line))
@@ -148,9 +148,9 @@ func (r *storeRun) report(line int, question string, err error) {
 	r.Errors = append(r.Errors, e)
 }
 
-// checks runs the assertions of c and records those that fail. It returns an error if c itself is
+// runChecks runs the assertions of c and records those that fail. It returns an error if c itself is
 // malformed.
-func (r *storeRun) checks(c checkTest, line int) error {
+func (r *storeRun) runChecks(c checkTest, line int) error {
 	if (c.User == "") == (len(c.Users) == 0) || (c.Object == "") == (len(c.Objects) == 0) {
 		return errors.New("use exactly one of user and users, and one of object and objects")
 	}
@@ -176,8 +176,10 @@ func (r *storeRun) checks(c checkTest, line int) error {
 	return nil
 }
 
+// check runs one assertion. It returns a *wrongAnswer if the decision is not the expected one.
 func (r *storeRun) check(object, relation, user string, values map[string]any, want located[bool]) error {
 	if want.line == 0 {
+		// The assertion has no value in the file.
 		return errors.New("expected true or false")
 	}
 	q, err := r.question(object, relation, user, values)
@@ -245,6 +247,8 @@ func contextValues(values map[string]any) (map[string]any, error) {
 	return tuple.DecodeContext([]byte(text))
 }
 
+// listObjects runs the assertions of l and records those that fail. It returns an error if l itself is
+// malformed.
 func (r *storeRun) listObjects(l objectsTest, line int) error {
 	values, err := contextValues(l.Context)
 	if err != nil {
@@ -255,12 +259,13 @@ func (r *storeRun) listObjects(l objectsTest, line int) error {
 		return err
 	}
 	for _, relation := range slices.Sorted(maps.Keys(l.Assertions)) {
-		want, got := l.Assertions[relation], &listCollector{prefix: l.Type + ":"}
+		want := l.Assertions[relation]
+		got := &listCollector{prefix: l.Type + ":"}
 		q := &graph.ObjectsQuestion{Type: l.Type, Permission: relation, Subjects: []tuple.Subject{subject}, Context: values, Now: r.evaluator.now}
 		_, err := r.evaluator.graph.ListObjects(r.ctx, r.evaluator.view, q, got.add)
 		err = cmp.Or(err, got.err)
 		if err == nil {
-			err = r.compare(got.all, want.value, func(object string) (*graph.Question, error) { return r.question(object, relation, l.User, values) })
+			err = r.compare(got.allowed, want.value, func(object string) (*graph.Question, error) { return r.question(object, relation, l.User, values) })
 		}
 		r.Lists++
 		r.report(cmp.Or(want.line, line), fmt.Sprintf("list_objects %s#%s@%s", l.Type, relation, l.User), err)
@@ -268,6 +273,8 @@ func (r *storeRun) listObjects(l objectsTest, line int) error {
 	return nil
 }
 
+// listUsers runs the assertions of l and records those that fail. It returns an error if l itself is
+// malformed.
 func (r *storeRun) listUsers(l usersTest, line int) error {
 	if len(l.UserFilter) != 1 {
 		return errors.New("user_filter must have exactly one type")
@@ -280,17 +287,19 @@ func (r *storeRun) listUsers(l usersTest, line int) error {
 	if err != nil {
 		return err
 	}
-	filter, suffix := l.UserFilter[0], ""
+	filter := l.UserFilter[0]
+	suffix := ""
 	if filter.Relation != "" {
 		suffix = "#" + filter.Relation
 	}
 	for _, relation := range slices.Sorted(maps.Keys(l.Assertions)) {
-		want, got := l.Assertions[relation], &listCollector{prefix: filter.Type + ":", suffix: suffix}
+		want := l.Assertions[relation]
+		got := &listCollector{prefix: filter.Type + ":", suffix: suffix}
 		q := &graph.SubjectsQuestion{Object: object, Permission: relation, Type: filter.Type, Relation: filter.Relation, Context: values, Now: r.evaluator.now}
 		_, err := r.evaluator.graph.ListSubjects(r.ctx, r.evaluator.view, q, got.add)
 		err = cmp.Or(err, got.err)
 		if err == nil {
-			err = r.compare(got.all, want.value.Users, func(user string) (*graph.Question, error) { return r.question(l.Object, relation, user, values) })
+			err = r.compare(got.allowed, want.value.Users, func(user string) (*graph.Question, error) { return r.question(l.Object, relation, user, values) })
 		}
 		r.Lists++
 		r.report(cmp.Or(want.line, line), fmt.Sprintf("list_users %s#%s@%s%s", l.Object, relation, filter.Type, suffix), err)
@@ -303,14 +312,14 @@ func (r *storeRun) listUsers(l usersTest, line int) error {
 type listCollector struct {
 	// prefix and suffix are put around each ID, to form an object or a subject.
 	prefix, suffix string
-	all            []string
+	allowed        []string
 	err            error
 }
 
 func (l *listCollector) add(result graph.Listed) bool {
 	allowed, err := isAllowed(result.Decision, result.Missing, result.Err)
 	if allowed {
-		l.all = append(l.all, l.prefix+result.ID+l.suffix)
+		l.allowed = append(l.allowed, l.prefix+result.ID+l.suffix)
 	}
 	l.err = err
 	return err == nil

@@ -25,15 +25,20 @@ type storeTuple struct {
 	file string
 }
 
-func (s storeTuple) tuple() (t tuple.Tuple, err error) {
-	t.Relation, t.Caveat = s.Relation, s.Condition.Name
-	if t.Object, err = tuple.ParseObject(s.Object); err != nil {
+// parse converts s to a tuple and validates it.
+func (s storeTuple) parse() (t tuple.Tuple, err error) {
+	t.Relation = s.Relation
+	t.Caveat = s.Condition.Name
+	t.Object, err = tuple.ParseObject(s.Object)
+	if err != nil {
 		return t, err
 	}
-	if t.Subject, err = tuple.ParseSubject(s.User); err != nil {
+	t.Subject, err = tuple.ParseSubject(s.User)
+	if err != nil {
 		return t, err
 	}
-	if t.Context, err = contextText(s.Condition.Context); err != nil {
+	t.Context, err = contextText(s.Condition.Context)
+	if err != nil {
 		return t, err
 	}
 	return t, t.Validate()
@@ -88,6 +93,7 @@ var tupleFormats = map[string]func(name string, data []byte) ([]located[storeTup
 	".yaml": parseTupleList, ".yml": parseTupleList, ".json": parseTupleList, ".jsonl": parseTupleLines, ".csv": parseTupleTable,
 }
 
+// parseTupleList reads a list of tuples in YAML or JSON.
 func parseTupleList(name string, data []byte) (tuples []located[storeTuple], err *Error) {
 	err = decodeStrictly(name, data, &tuples)
 	if err == nil && len(tuples) == 0 {
@@ -96,6 +102,7 @@ func parseTupleList(name string, data []byte) (tuples []located[storeTuple], err
 	return tuples, err
 }
 
+// parseTupleLines reads one tuple in JSON from each line.
 func parseTupleLines(name string, data []byte) (tuples []located[storeTuple], err *Error) {
 	for i, line := range bytes.Split(data, []byte("\n")) {
 		if len(bytes.TrimSpace(line)) == 0 {
@@ -149,7 +156,8 @@ func parseTupleTable(name string, data []byte) (tuples []located[storeTuple], _ 
 		line, _ := r.FieldPos(0)
 		t.Condition.Name = cell["condition_name"]
 		if cell["condition_context"] != "" {
-			if t.Condition.Context, err = tuple.DecodeContext([]byte(cell["condition_context"])); err != nil {
+			t.Condition.Context, err = tuple.DecodeContext([]byte(cell["condition_context"]))
+			if err != nil {
 				return nil, &Error{Name: name, Line: line, Text: err.Error()}
 			}
 		}

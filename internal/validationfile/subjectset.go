@@ -26,7 +26,8 @@ type entry struct {
 	except subjectSet
 }
 
-func (e entry) text(s tuple.Subject) string {
+// subjectText formats s as the section "validation" lists it. "[...]" marks a caveated subject.
+func (e entry) subjectText(s tuple.Subject) string {
 	if e.isCaveated {
 		return s.String() + "[...]"
 	}
@@ -180,9 +181,9 @@ func (a subjectSet) subtract(b subjectSet) subjectSet {
 	return out
 }
 
-// through returns the set as it is reached through the tuple t. If t has a caveat, all subjects
+// reachedThrough returns the set as it is reached through the tuple t. If t has a caveat, all subjects
 // become caveated.
-func (a subjectSet) through(t tuple.Tuple) subjectSet {
+func (a subjectSet) reachedThrough(t tuple.Tuple) subjectSet {
 	if t.Caveat == "" {
 		return a
 	}

@@ -67,6 +67,7 @@ func charts(report *bench.Report) []chart.Chart {
 		percentiles.Lines = append(percentiles.Lines, line)
 		rounds := s.Rounds
 		if report.Capacity != nil {
+			// For a capacity search, plot all of its steps and not only the best one.
 			rounds = nil
 			for _, step := range report.Capacity.Steps {
 				rounds = append(rounds, step.Result)
@@ -83,49 +84,55 @@ func charts(report *bench.Report) []chart.Chart {
 	return slices.Concat(overRate, []chart.Chart{percentiles}, overTime)
 }
 
-// rateChart plots the latency of each run against its rate. c is nil if there was no capacity search.
-func rateChart(runs []bench.Result, c *bench.Capacity) chart.Chart {
+// rateChart plots the latency of each run against its rate. capacity is nil if there was no capacity
+// search.
+func rateChart(runs []bench.Result, capacity *bench.Capacity) chart.Chart {
 	rate := func(r bench.Result) float64 { return cmp.Or(r.Offered, r.PerSecond) }
 	slices.SortStableFunc(runs, func(a, b bench.Result) int { return cmp.Compare(rate(a), rate(b)) })
-	lines := []chart.Line{{Name: "p50"}, {Name: "p99"}, {Name: "bound"}}
+	p50 := chart.Line{Name: "p50"}
+	p99 := chart.Line{Name: "p99"}
+	bound := chart.Line{Name: "bound"}
 	for i, r := range runs {
-		if c != nil && (r.Callers != c.Best.Callers || i+1 < len(runs) && runs[i+1].Offered == r.Offered) {
-			// A search may repeat a rate. Plot only the last run, with the number of callers that was best.
+		// A search may repeat a rate. Plot only the last run, with the number of callers that was best.
+		isRepeated := i+1 < len(runs) && runs[i+1].Offered == r.Offered
+		if capacity != nil && (r.Callers != capacity.Best.Callers || isRepeated) {
 			continue
 		}
-		lines[0].Points = append(lines[0].Points, [2]float64{rate(r), milliseconds(r.P50)})
-		lines[1].Points = append(lines[1].Points, [2]float64{rate(r), milliseconds(r.P99)})
+		p50.Points = append(p50.Points, [2]float64{rate(r), milliseconds(r.P50)})
+		p99.Points = append(p99.Points, [2]float64{rate(r), milliseconds(r.P99)})
 	}
-	if c != nil {
-		bound := milliseconds(c.P99.Microseconds())
-		lines[2].Points = [][2]float64{{0, bound}, {rate(runs[len(runs)-1]), bound}}
+	if capacity != nil {
+		limit := milliseconds(capacity.P99.Microseconds())
+		bound.Points = [][2]float64{{0, limit}, {rate(runs[len(runs)-1]), limit}}
 	}
 	return chart.Chart{
 		Title: "Latency against rate: " + string(runs[0].Op),
 		X:     chart.Axis{Label: "requests/s", IsLinear: true},
 		Y:     chart.Axis{Label: "ms"},
-		Lines: lines,
+		Lines: []chart.Line{p50, p99, bound},
 	}
 }
 
 // timeCharts plots throughput and latency over time, with the runs placed one after another. killedAt
 // is the time in seconds at which the leader was killed, or 0 if it was not.
 func timeCharts(name string, runs []bench.Result, killedAt float64) []chart.Chart {
-	answered, offered, slowest := chart.Line{Name: "answered"}, chart.Line{Name: "offered"}, chart.Line{Name: "slowest answer"}
+	answered := chart.Line{Name: "answered"}
+	offered := chart.Line{Name: "offered"}
+	slowest := chart.Line{Name: "slowest answer"}
 	start, peak := 0.0, 0.0
 	for _, r := range runs {
-		// Merge neighboring intervals, so that all runs together have at most 200 points.
+		// Merge neighboring intervals, so that all runs together have at most as many points as two runs.
 		for part := range slices.Chunk(r.Timeline, (len(runs)+1)/2) {
-			i := bench.Interval{End: part[len(part)-1].End}
+			merged := bench.Interval{End: part[len(part)-1].End}
 			for _, p := range part {
-				i.PerSecond += p.PerSecond / float64(len(part))
-				i.Max = max(i.Max, p.Max)
+				merged.PerSecond += p.PerSecond / float64(len(part))
+				merged.Max = max(merged.Max, p.Max)
 			}
-			answered.Points = append(answered.Points, [2]float64{start + i.End, i.PerSecond})
-			peak = max(peak, i.PerSecond)
-			slowest.Points = append(slowest.Points, [2]float64{start + i.End, float64(i.Max) / 1000})
+			answered.Points = append(answered.Points, [2]float64{start + merged.End, merged.PerSecond})
+			peak = max(peak, merged.PerSecond)
+			slowest.Points = append(slowest.Points, [2]float64{start + merged.End, float64(merged.Max) / 1000})
 			if r.Offered > 0 {
-				offered.Points = append(offered.Points, [2]float64{start + i.End, r.Offered})
+				offered.Points = append(offered.Points, [2]float64{start + merged.End, r.Offered})
 			}
 		}
 		start += r.Seconds

@@ -63,33 +63,34 @@ func printText(out io.Writer, report *bench.Report) error {
 // printSeries prints a table with one row for each series. A mixed series is followed by one row for
 // each of its operations.
 func printSeries(out io.Writer, all []bench.Series) error {
-	lists, ratios := false, false
+	hasLists, hasRatios := false, false
 	for _, s := range all {
 		for _, part := range append([]bench.Series{s}, s.Parts...) {
-			lists = lists || part.Rounds[0].First != nil
+			hasLists = hasLists || part.Rounds[0].First != nil
 		}
-		ratios = ratios || s.Against != ""
+		hasRatios = hasRatios || s.Against != ""
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	header := "operation\tcallers\trequests/s\titems/s\tp50\tp90\tp99\tp99.9\tmax\tallowed\t"
-	if lists {
+	if hasLists {
 		header += "first p50\tfirst p99\t"
 	}
-	if ratios {
+	if hasRatios {
 		header += "ratio\tp99 ratio\t"
 	}
 	fmt.Fprintln(w, header)
 	for i := range all {
-		printSeriesRow(w, &all[i], "", lists, ratios)
+		printSeriesRow(w, &all[i], "", hasLists, hasRatios)
 		for k := range all[i].Parts {
-			printSeriesRow(w, &all[i].Parts[k], "of it ", lists, ratios)
+			printSeriesRow(w, &all[i].Parts[k], "of it ", hasLists, hasRatios)
 		}
 	}
 	return w.Flush()
 }
 
-// printSeriesRow prints one row of the table. lists and ratios say which optional columns it has.
-func printSeriesRow(w io.Writer, s *bench.Series, prefix string, lists, ratios bool) {
+// printSeriesRow prints one row of the table. hasLists adds the columns for the time to the first
+// result of a list, and hasRatios adds those that compare the series with another one.
+func printSeriesRow(w io.Writer, s *bench.Series, prefix string, hasLists, hasRatios bool) {
 	allowed := ""
 	if s.AllowedShare > 0 {
 		allowed = fmt.Sprintf("%.0f %%", 100*s.AllowedShare)
@@ -97,15 +98,15 @@ func printSeriesRow(w io.Writer, s *bench.Series, prefix string, lists, ratios b
 	fmt.Fprintf(w, "%s%s\t%d\t%.0f\t%.0f\t%s\t%s\t%s\t%s\t%s\t%s\t", prefix, s.Op, s.Callers, s.PerSecond, s.ItemsPerSecond,
 		timeText(s.P50), timeText(s.P90), timeText(s.P99), timeText(s.P999), timeText(s.Max), allowed)
 	switch {
-	case lists && s.Rounds[0].First != nil:
+	case hasLists && s.Rounds[0].First != nil:
 		fmt.Fprintf(w, "%s\t%s\t", timeText(s.FirstP50), timeText(s.FirstP99))
-	case lists:
+	case hasLists:
 		fmt.Fprint(w, "\t\t")
 	}
 	switch {
-	case ratios && s.Against != "":
+	case hasRatios && s.Against != "":
 		fmt.Fprintf(w, "%.2f\t%.2f\t", s.Ratio, s.P99Ratio)
-	case ratios:
+	case hasRatios:
 		fmt.Fprint(w, "\t\t")
 	}
 	fmt.Fprintln(w)

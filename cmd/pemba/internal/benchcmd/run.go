@@ -46,18 +46,21 @@ type benchRun struct {
 	installed *bench.Installed
 }
 
+// runBench prepares the data and the servers, runs the measurements, and prints the report.
 func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	if err := o.validate(); err != nil {
 		return err
 	}
 	b := &benchRun{env: env, options: o, server: "given by address"}
-	if b.mix, err = bench.ParseMix(o.mix); err != nil {
+	b.mix, err = bench.ParseMix(o.mix)
+	if err != nil {
 		return fmt.Errorf("--mix: %w", err)
 	}
 	// Collect garbage rarely, so that the load generator's own collector does not distort the results.
 	gc.Tune(gc.MemoryLimit())
 	if !o.usesExistingData() {
-		if b.population, err = o.plan.Population(); err != nil {
+		b.population, err = o.plan.Population()
+		if err != nil {
 			return fmt.Errorf("plan the population: %w", err)
 		}
 	} else if b.uses(bench.Write) {
@@ -81,7 +84,8 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	}
 	report, err := b.measure(ctx)
 	var refused *cli.RemoteError
-	if b.population != nil && b.installed == nil && errors.As(err, &refused) && refused.Status.Code() != codes.Unavailable {
+	reliesOnEarlierLoad := b.population != nil && b.installed == nil
+	if reliesOnEarlierLoad && errors.As(err, &refused) && refused.Status.Code() != codes.Unavailable {
 		return &cli.HintError{Err: err, Hint: "the server needs the schema and tuples of the workload: add --load, or --spawn to measure a temporary server"}
 	}
 	if err != nil {
@@ -103,8 +107,8 @@ func (b *benchRun) dial() error {
 		return err
 	}
 	b.addrs = servers.Addrs
-	for i := range b.options.connections * len(b.addrs) {
-		i %= len(b.addrs)
+	for n := range b.options.connections * len(b.addrs) {
+		i := n % len(b.addrs)
 		conn, err := failover.Dial(b.addrs[i], servers.Options...)
 		if err != nil {
 			return err
@@ -115,6 +119,7 @@ func (b *benchRun) dial() error {
 		}
 		addrs := b.addrs[i : i+1]
 		if b.options.killLeader {
+			// Let the client fail over to the other nodes.
 			addrs = slices.Concat(b.addrs[i:], b.addrs[:i])
 		}
 		merging, err := client.Dial(client.Config{Addrs: addrs, Timeout: b.env.Timeout, Merge: client.MergeAlways, DialOptions: servers.Options})
@@ -186,7 +191,8 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	if o.loadOnly {
 		return report, nil
 	}
-	if load.Consistency, err = b.consistency(ctx, load.Questions); err != nil {
+	load.Consistency, err = b.consistency(ctx, load.Questions)
+	if err != nil {
 		return nil, err
 	}
 	showProgress(b.env.IO, &load)
@@ -231,7 +237,8 @@ func (b *benchRun) run(ctx context.Context, load bench.Load, report *bench.Repor
 // consistency returns the message for --consistency. With several nodes, it first waits until each
 // has the newest revision, so that no node is measured while it catches up.
 func (b *benchRun) consistency(ctx context.Context, questions *bench.Questions) (*pb.Consistency, error) {
-	level, token := b.options.consistency, ""
+	level := b.options.consistency
+	token := ""
 	// Probe the servers before a capacity search too, because the search would keep retrying a wrong
 	// address.
 	if level == "at-least" || len(b.addrs) > 1 || b.options.bound.P99 > 0 {

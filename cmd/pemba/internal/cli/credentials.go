@@ -32,10 +32,10 @@ func (o *CredentialFlags) addFlags(cmd *cobra.Command) {
 	f.StringVar(&o.KeyFile, "key-file", "", "`FILE` with the key")
 	MarkConnectionFlags(cmd, "key", "key-file")
 	o.AddTLSFlags(cmd)
-	before := cmd.PreRunE
+	previousPreRun := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		o.keyGiven = f.Changed("key")
-		if err := before(cmd, args); err != nil {
+		if err := previousPreRun(cmd, args); err != nil {
 			return err
 		}
 		if o.keyGiven && !f.Changed("key-file") {
@@ -49,7 +49,7 @@ func (o *CredentialFlags) addFlags(cmd *cobra.Command) {
 // AddTLSFlags adds the flags for TLS and --insecure, but not the flags for the key.
 func (o *CredentialFlags) AddTLSFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.BoolVar(&o.TLS.use, "tls", false, "use TLS and trust the system's certificate authorities")
+	f.BoolVar(&o.TLS.requested, "tls", false, "use TLS and trust the system's certificate authorities")
 	f.StringVar(&o.TLS.CA, "tls-ca", "", "use TLS and trust the certificate authorities in this `FILE`")
 	f.StringVar(&o.TLS.Cert, "tls-cert", "", "`FILE` with the client certificate")
 	f.StringVar(&o.TLS.Key, "tls-key", "", "`FILE` with the private key of the client certificate")
@@ -86,7 +86,8 @@ func (o *CredentialFlags) dialOptions(addrs []string) ([]grpc.DialOption, error)
 // loopback, unless --insecure allows it. secret names the kind of secret for the message.
 func (o *CredentialFlags) CheckTransport(secret string, addrs []string) error {
 	for _, addr := range addrs {
-		if host, _, _ := net.SplitHostPort(addr); !o.TLS.isEnabled() && !o.insecure && !system.IsLoopback(host) {
+		host, _, _ := net.SplitHostPort(addr)
+		if !o.TLS.isEnabled() && !o.insecure && !system.IsLoopback(host) {
 			return fmt.Errorf("refusing to send the %s to %s without TLS; use --tls or --tls-ca, or --insecure to send it in plaintext", secret, addr)
 		}
 	}
@@ -114,12 +115,12 @@ func (o *CredentialFlags) readKey() (string, error) {
 }
 
 // CheckKey returns key if it can be sent in a header. It refuses spaces and other characters that
-// are not printable ASCII, such as the newlines of a wrong file. The error names from as the source
-// of the key, and never contains the key.
-func CheckKey(from, key string) (string, error) {
+// are not printable ASCII, such as the newlines of a wrong file. source names the origin of the key in
+// the error, which never contains the key itself.
+func CheckKey(source, key string) (string, error) {
 	for _, c := range []byte(key) {
 		if c <= ' ' || c > '~' {
-			return "", fmt.Errorf("%s contains spaces or other characters that a key cannot have; \"pemba key create\" creates a valid key", from)
+			return "", fmt.Errorf("%s contains spaces or other characters that a key cannot have; \"pemba key create\" creates a valid key", source)
 		}
 	}
 	return key, nil
@@ -139,8 +140,8 @@ func (Bearer) RequireTransportSecurity() bool { return false }
 
 // TLSFlags holds the flags that configure TLS for a client.
 type TLSFlags struct {
-	// use enables TLS even if no file is given.
-	use bool
+	// requested is the value of --tls, which enables TLS even if no file is given.
+	requested bool
 
 	// CA names the file with the authorities to trust. If it is empty, the system's are trusted.
 	CA string
@@ -150,7 +151,7 @@ type TLSFlags struct {
 }
 
 // isEnabled reports whether connections use TLS.
-func (c TLSFlags) isEnabled() bool { return c.use || c.CA != "" || c.Cert != "" }
+func (c TLSFlags) isEnabled() bool { return c.requested || c.CA != "" || c.Cert != "" }
 
 // Config reads the files and returns the TLS configuration. It returns nil if TLS is not enabled.
 func (c TLSFlags) Config() (*tls.Config, error) {
@@ -166,7 +167,8 @@ func (c TLSFlags) Config() (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		if config.RootCAs, err = system.ParseAuthorities(pem, c.CA); err != nil {
+		config.RootCAs, err = system.ParseAuthorities(pem, c.CA)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -12,7 +12,7 @@ func TestCredentials_TheKeyIsNotSentInPlaintext(t *testing.T) {
 	}{
 		{"192.0.2.1:1", CredentialFlags{Key: "k"}, false},
 		{"192.0.2.1:1", CredentialFlags{Key: "k", insecure: true}, true},
-		{"192.0.2.1:1", CredentialFlags{Key: "k", TLS: TLSFlags{use: true}}, true},
+		{"192.0.2.1:1", CredentialFlags{Key: "k", TLS: TLSFlags{requested: true}}, true},
 		{"192.0.2.1:1", CredentialFlags{}, true},
 		{"localhost:1", CredentialFlags{Key: "k"}, true},
 		{"127.0.0.1:1", CredentialFlags{Key: "two words"}, false},

@@ -27,6 +27,7 @@ func FormatError(err error) string {
 		text = transportText(remote)
 	}
 	line := OneLine(remote.withDetails(text))
+	// Keep the context that callers have wrapped around the server's error.
 	if prefix, ok := strings.CutSuffix(err.Error(), remote.Error()); ok {
 		return prefix + line
 	}
@@ -134,6 +135,7 @@ func (e *RemoteError) locateInput(text, field string) (string, string) {
 		case !ok:
 			return index
 		case in.Line == 0 && strings.Contains(original, in.Text):
+			// The message already quotes this argument, so quoting it again would not tell the two apart.
 			return "another argument"
 		}
 		return in.location()
@@ -142,7 +144,9 @@ func (e *RemoteError) locateInput(text, field string) (string, string) {
 	if !ok {
 		return text, field
 	}
-	if in.Line > 0 || len(e.Updates) > 1 && !strings.Contains(original, in.Text) {
+	// An argument needs naming only if there are several and the message does not quote it.
+	isAmbiguous := len(e.Updates) > 1 && !strings.Contains(original, in.Text)
+	if in.Line > 0 || isAmbiguous {
 		text = in.location() + ": " + text
 	}
 	return text, ""
@@ -150,11 +154,11 @@ func (e *RemoteError) locateInput(text, field string) (string, string) {
 
 // inputAt returns the input that a path such as "updates[3]" refers to.
 func (e *RemoteError) inputAt(name string) (in Input, ok bool) {
-	at := updateIndex.FindStringSubmatch(name)
-	if at == nil {
+	match := updateIndex.FindStringSubmatch(name)
+	if match == nil {
 		return in, false
 	}
-	i, err := strconv.Atoi(at[1])
+	i, err := strconv.Atoi(match[1])
 	if err != nil || i >= len(e.Updates) {
 		return in, false
 	}

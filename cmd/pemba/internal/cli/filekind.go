@@ -30,6 +30,7 @@ const FileKindHelp = `Files named *.yaml or *.yml are validation files, and *.ze
 standard input for "-", are recognized by their first line that is not a comment.`
 
 var (
+	// schemaStart and yamlStart match the first line of a schema and of a YAML document.
 	schemaStart = regexp.MustCompile(`^(/\*|;|(definition|caveat|partial|use|import)(\s|/[/*]|$))`)
 	yamlStart   = regexp.MustCompile(`^([#%{]|---|["']?\w+["']?\s*:(\s|$))`)
 )
@@ -49,9 +50,11 @@ func DetectFileKind(name string, data *io.SectionReader) FileKind {
 		var t TupleJSON
 		switch line := strings.TrimSpace(strings.TrimPrefix(lines.Text(), "\ufeff")); {
 		case line == "" || strings.HasPrefix(line, "//"):
+			// Skip empty lines and comments.
 		case schemaStart.MatchString(line):
 			return SchemaFile
 		case json.Unmarshal([]byte(line), &t) == nil && t.Object+t.Relation+t.Subject != "":
+			// A tuple in JSON is valid YAML too, so it has to be recognized first.
 			return TupleFile
 		case yamlStart.MatchString(line):
 			return ValidationFile

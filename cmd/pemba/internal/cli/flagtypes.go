@@ -28,11 +28,11 @@ func (m *TimeFlag) Set(s string) error {
 		m.Time = time.Now().Add(-ago)
 		return nil
 	}
-	at, err := time.Parse(time.RFC3339, s)
+	parsed, err := time.Parse(time.RFC3339, s)
 	if err != nil {
 		return errors.New("expected a duration before now such as 2h, or a time such as 2026-05-04T12:00:00Z")
 	}
-	m.Time = at
+	m.Time = parsed
 	return nil
 }
 
@@ -77,6 +77,7 @@ func (b *ByteSize) Set(s string) error {
 		}
 	}
 	n, err := strconv.ParseFloat(number, 64)
+	// The condition is negated as a whole so that it also refuses NaN.
 	if err != nil || !(n >= 0 && n*unit < math.MaxInt64) {
 		return fmt.Errorf("%q is not a size; expected for example 64MiB", s)
 	}

@@ -24,6 +24,7 @@ type Servers struct {
 	// Options are the options for dialing, including the credentials.
 	Options []grpc.DialOption
 
+	// Timeout is the value of --timeout.
 	Timeout time.Duration
 
 	// OutcomeUnknown is set if an attempt at the latest unary request got no answer but may have
@@ -38,6 +39,7 @@ type Servers struct {
 	// tls is set if the connections use TLS.
 	tls bool
 
+	// age records whether an answer came from stale data.
 	age dataAge
 }
 
@@ -56,7 +58,8 @@ func (env *Env) Dial() (*Servers, error) {
 		s.Addrs = append(s.Addrs, addr)
 	}
 	var err error
-	if s.Options, err = env.dialOptions(s.Addrs); err != nil {
+	s.Options, err = env.dialOptions(s.Addrs)
+	if err != nil {
 		return nil, err
 	}
 	if env.Dialer != nil {
@@ -64,7 +67,8 @@ func (env *Env) Dial() (*Servers, error) {
 	}
 	s.Options = append(s.Options, grpc.WithStatsHandler(&s.age))
 	s.tls = env.TLS.isEnabled()
-	if s.pool, err = failover.Open(failover.Config{Addrs: s.Addrs, DialOptions: s.Options}); err != nil {
+	s.pool, err = failover.Open(failover.Config{Addrs: s.Addrs, DialOptions: s.Options})
+	if err != nil {
 		return nil, fmt.Errorf("--addr: %w", err)
 	}
 	return s, nil
@@ -90,9 +94,9 @@ func (s *Servers) NewCall(policy failover.Policy) *failover.Call {
 
 // Finish takes the results of a call. It makes the server that ended the call the current server, and
 // converts the error with WrapError.
-func (s *Servers) Finish(by *failover.Server, err error) error {
-	if by != nil {
-		s.current = by.Index
+func (s *Servers) Finish(server *failover.Server, err error) error {
+	if server != nil {
+		s.current = server.Index
 	}
 	return s.WrapError(err)
 }
@@ -117,6 +121,7 @@ func (s *Servers) RetryingRateLimited(ctx context.Context, attempt attemptFunc) 
 	return s.invoke(ctx, failover.Policy{WaitForRateLimit: true}, attempt)
 }
 
+// invoke runs attempt on the servers as policy directs, and sets OutcomeUnknown.
 func (s *Servers) invoke(ctx context.Context, policy failover.Policy, attempt attemptFunc) error {
 	s.OutcomeUnknown = false
 	call := s.NewCall(policy)
@@ -143,8 +148,8 @@ type peerRecorder struct {
 	peer peer.Peer
 }
 
-func (t *peerRecorder) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	return t.ClientConn.Invoke(ctx, method, args, reply, append(opts, grpc.Peer(&t.peer))...)
+func (r *peerRecorder) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	return r.ClientConn.Invoke(ctx, method, args, reply, append(opts, grpc.Peer(&r.peer))...)
 }
 
 // WrapUnknownOutcome takes the error of a failed write. If an attempt may have taken effect, it puts

@@ -23,7 +23,7 @@ var SourceFlagNames = []string{"from-key-file", "from-tls", "from-tls-ca", "from
 func (o *SourceFlags) Add(cmd *cobra.Command) {
 	f, c := cmd.Flags(), &o.credentials
 	f.StringVar(&c.KeyFile, "from-key-file", "", "`FILE` with the key of the source")
-	f.BoolVar(&c.TLS.use, "from-tls", false, "use TLS for the source and trust the system's certificate authorities")
+	f.BoolVar(&c.TLS.requested, "from-tls", false, "use TLS for the source and trust the system's certificate authorities")
 	f.StringVar(&c.TLS.CA, "from-tls-ca", "", "use TLS for the source and trust the certificate authorities in this `FILE`")
 	f.BoolVar(&c.insecure, "from-insecure", false, "allow sending the source's key without TLS to a non-loopback address")
 }
@@ -65,8 +65,8 @@ func (o *SourceFlags) HTTPClient(base string) (client *http.Client, key string, 
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
 		return nil, "", errors.New("the source must be a URL without a user and a query, for example http://openfga.example.com:8080")
 	}
-	o.credentials.TLS.use = u.Scheme == "https"
-	if !o.credentials.TLS.use && o.credentials.TLS.CA != "" {
+	o.credentials.TLS.requested = u.Scheme == "https"
+	if !o.credentials.TLS.requested && o.credentials.TLS.CA != "" {
 		return nil, "", errors.New("--from-tls-ca needs an https URL")
 	}
 	key, config, err := o.Credentials(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme)))

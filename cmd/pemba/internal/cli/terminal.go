@@ -49,6 +49,7 @@ func (t *Terminal) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	text := append(t.partialRune, p...)
+	// Hold back an incomplete character at the end, so that its bytes are not escaped as invalid.
 	end := len(text)
 	for i := max(end-utf8.UTFMax+1, 0); i < end; i++ {
 		if !utf8.FullRune(text[i:]) {

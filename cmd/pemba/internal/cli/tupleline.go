@@ -59,8 +59,8 @@ func tupleFromJSON(j TupleJSON) (tuple.Tuple, error) {
 	}
 	t := tuple.Tuple{Object: object, Relation: j.Relation, Subject: subject, Caveat: j.Caveat, Context: caveatContext}
 	if j.Expires != "" {
-		at, err := time.Parse(time.RFC3339Nano, j.Expires)
-		expires, ok := tuple.ExpiryOf(at)
+		parsed, err := time.Parse(time.RFC3339Nano, j.Expires)
+		expires, ok := tuple.ExpiryOf(parsed)
 		if err != nil || !ok {
 			return t, &tuple.FieldError{Field: "expires", Value: j.Expires, Hint: "an expiry looks like 2030-01-02T15:04:05Z and must be after 1970"}
 		}

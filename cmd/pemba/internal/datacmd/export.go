@@ -49,6 +49,8 @@ at the end and keeps its mode; links, pipes and devices are opened and written.`
 	return cmd
 }
 
+// runExport writes the export to standard output or to the file in --out. A regular file for the
+// schema is replaced only after all tuples have been written.
 func runExport(ctx context.Context, env *cli.Env, c *cli.Client, o *exportOptions) error {
 	consistency, err := o.Consistency()
 	if err != nil {

@@ -40,6 +40,7 @@ func (o *moveOptions) add(env *cli.Env, cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&o.follow, "follow", false, "after the copy, apply the changes of the source until interrupted")
 	o.Add(cmd)
 	fileArgs, runFile := cmd.Args, cmd.RunE
+	// Refuse the flags that do not apply to the chosen source.
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case !o.isSet():
@@ -98,6 +99,7 @@ func (o *moveOptions) moveStores(ctx context.Context, c *cli.Client, config migr
 		case lastErr == nil:
 			equal++
 		case errors.As(lastErr, new(cli.ExitStatus)):
+			// The move has succeeded, but the comparison has found differences.
 			differing++
 		case stores.Len() > 1:
 			printer.printStoreError(id, lastErr)

@@ -15,7 +15,7 @@ import (
 )
 
 func newTupleReadCommand(env *cli.Env) *cobra.Command {
-	p := &cli.PageFlags{}
+	flags := &cli.PageFlags{}
 	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "read [FILTER]",
 		Short: "Print tuples, one per line",
@@ -33,24 +33,24 @@ relation and subject, too; "*" means any: "repo:git@example.com:api#*@*".`,
   pemba tuple read 'doc@group:eng#member' --limit 100`,
 		Args: cli.MaxArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		return readTuples(ctx, env, s, args, p)
+		return readTuples(ctx, env, s, args, flags)
 	})
-	p.Add(cmd)
+	flags.Add(cmd)
 	return cmd
 }
 
 // readTuples prints the tuples that the filters in args select. Without a filter, it prints all tuples.
-func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, p *cli.PageFlags) error {
-	consistency, err := p.Message()
+func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, flags *cli.PageFlags) error {
+	consistency, err := flags.Message()
 	if err != nil {
 		return err
 	}
-	paged := p.Limit > 0 || p.Cursor != ""
+	paged := flags.Limit > 0 || flags.Cursor != ""
 	if paged && (len(args) == 0 || args[0] == "-") {
 		return errors.New("--limit and --cursor require exactly one FILTER; to print everything, use \"pemba tuple export\"")
 	}
 	if len(args) == 0 {
-		return readAllTuples(ctx, env, s, &p.ConsistencyFlags)
+		return readAllTuples(ctx, env, s, &flags.ConsistencyFlags)
 	}
 	out := bufio.NewWriter(env.Out)
 	filters, err := readFilters(ctx, env.IO, args)
@@ -58,18 +58,19 @@ func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 		return err
 	}
 	for _, f := range filters {
-		r := &filterRead{env: env, filter: f, consistency: consistency, limit: p.Limit, cursor: p.Cursor}
+		r := &filterRead{env: env, filter: f, consistency: consistency, limit: flags.Limit, cursor: flags.Cursor}
 		r.visit = func(tuples []tuple.Tuple) error { return printTuples(env.IO, out, tuples) }
 		if err := r.run(ctx, s); err != nil {
 			return err
 		}
+		// Read the following filters at the same revision.
 		consistency = cli.Exactly(r.token)
 	}
 	return nil
 }
 
-func readAllTuples(ctx context.Context, env *cli.Env, s *cli.Servers, at *cli.ConsistencyFlags) error {
-	consistency, err := at.Consistency()
+func readAllTuples(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli.ConsistencyFlags) error {
+	consistency, err := flags.Consistency()
 	if err != nil {
 		return err
 	}
@@ -117,12 +118,13 @@ type filterRead struct {
 	token string
 }
 
+// run reads the tuples and passes them to visit. If more tuples remain, it prints the cursor.
 func (r *filterRead) run(ctx context.Context, s *cli.Servers) error {
-	f := &cli.Stream[pb.TupleServiceClient, pb.ReadRequest, pb.ReadResponse]{
+	stream := &cli.Stream[pb.TupleServiceClient, pb.ReadRequest, pb.ReadResponse]{
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Read,
 		NextRequest: r.request, Handle: r.handle,
 	}
-	if err := f.Run(ctx, s); err != nil {
+	if err := stream.Run(ctx, s); err != nil {
 		return cli.WithCursor(err, r.token != "", r.cursor)
 	}
 	if r.cursor != "" {
@@ -145,6 +147,7 @@ func (r *filterRead) request() *pb.ReadRequest {
 	}
 }
 
+// handle records the position after one message of the stream, and visits its tuples.
 func (r *filterRead) handle(reply *pb.ReadResponse) error {
 	r.token = reply.GetToken()
 	r.cursor = reply.GetCursor()

@@ -35,7 +35,9 @@ type resultJSON struct {
 // printResult prints the counts of a change to standard error, and its token to standard output.
 func printResult(stdio *cli.IO, r bulk.Result) error {
 	if stdio.JSON {
-		return cli.PrintJSON(stdio.Out, resultJSON{r.Token, r.Written, r.Created, r.Changed, r.Deleted, r.Unchanged})
+		return cli.PrintJSON(stdio.Out, resultJSON{
+			Token: r.Token, Tuples: r.Written, Created: r.Created, Changed: r.Changed, Deleted: r.Deleted, Unchanged: r.Unchanged,
+		})
 	}
 	text := fmt.Sprintf("%d created, %d changed, %d deleted, %d unchanged", r.Created, r.Changed, r.Deleted, r.Unchanged)
 	// An import that was interrupted does not know what its earlier batches did.
@@ -61,15 +63,15 @@ func wrapBatchError(c *cli.Client, err error) error {
 
 // inputsOf returns the inputs that a batch was parsed from. An update without one is named by its tuple.
 func inputsOf(batch []bulk.Update) []cli.Input {
-	from := make([]cli.Input, len(batch))
+	inputs := make([]cli.Input, len(batch))
 	for i, u := range batch {
 		in, ok := u.Origin.(cli.Input)
 		if !ok {
 			in = cli.Input{Text: u.Tuple.String()}
 		}
-		from[i] = in
+		inputs[i] = in
 	}
-	return from
+	return inputs
 }
 
 // wrapWriteError converts an error of bulk.Plan.Write for the command line. It says how many tuples

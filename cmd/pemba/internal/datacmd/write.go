@@ -34,6 +34,7 @@ func (o *writeOptions) add(cmd *cobra.Command) {
 func (o *writeOptions) config(stdio *cli.IO) bulk.Config {
 	config := bulk.Config{BatchSize: o.batch, AllowUnsafe: true}
 	if o.op == client.Replace {
+		// A replacement must be one atomic write, so allow the largest batch.
 		config.BatchSize = bulk.MaxBatchSize
 	}
 	if o.unchangedSince != "" {
@@ -64,6 +65,7 @@ func writeTuples(ctx context.Context, env *cli.Env, c *cli.Client, args []string
 		}
 		return writePlan(ctx, env, c, plan, o)
 	}
+	// Planning reads the input more than once, so standard input has to be stored first.
 	var stdin inputs
 	if readsStdin {
 		data, release, err := env.OpenRereadable(ctx, "-")
@@ -85,6 +87,7 @@ func writeTuples(ctx context.Context, env *cli.Env, c *cli.Client, args []string
 	return writePlan(ctx, env, c, plan, o)
 }
 
+// writePlan writes the tuples of a plan and prints the result.
 func writePlan(ctx context.Context, env *cli.Env, c *cli.Client, plan *bulk.Plan, o writeOptions) error {
 	result, err := plan.Write(ctx)
 	if err != nil {
@@ -97,6 +100,7 @@ func writePlan(ctx context.Context, env *cli.Env, c *cli.Client, plan *bulk.Plan
 		fmt.Fprintf(env.Err, "note: %d tuples have already expired, so writing them is like deleting them\n", expired)
 	}
 	if o.print && !env.JSON {
+		// Standard output has the tuples instead of the token.
 		result.Token = ""
 	}
 	return printResult(env.IO, result)

@@ -122,10 +122,10 @@ func newAccountDeleteCommand(env *cli.Env) *cobra.Command {
 // newAccountChangeCommand returns a command that calls do for the service account in its argument,
 // and prints the operation.
 func newAccountChangeCommand(env *cli.Env, use, short string,
-	do func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error)) *cobra.Command {
+	change func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error)) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{Use: use, Short: short, Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			op, err := do(ctx, s, args[0])
+			op, err := change(ctx, s, args[0])
 			return printOperation(env.IO, op, err)
 		})
 }

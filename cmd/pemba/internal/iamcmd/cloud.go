@@ -79,7 +79,7 @@ func newCloudUpdateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newCloudDeleteCommand(env *cli.Env) *cobra.Command {
-	var when deletionFlags
+	var deletion deletionFlags
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "delete ID", Short: "Delete a cloud with everything in it",
 		Long: `Delete a cloud with everything in it: after one day, at the time in --after, or
@@ -87,7 +87,7 @@ immediately with --now. Until then it is read-only, and "pemba iam operation can
 cancels the deletion. Only its owners may do this.`,
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		after, err := when.after()
+		after, err := deletion.after()
 		if err != nil {
 			return err
 		}
@@ -95,6 +95,6 @@ cancels the deletion. Only its owners may do this.`,
 			&rmpb.DeleteCloudRequest{CloudId: args[0], DeleteAfter: after})
 		return printOperation(env.IO, op, err)
 	})
-	when.add(cmd)
+	deletion.add(cmd)
 	return cmd
 }

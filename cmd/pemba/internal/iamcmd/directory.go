@@ -23,8 +23,8 @@ func newWhoamiCommand(env *cli.Env) *cobra.Command {
 			return err
 		}
 		pairs := []string{"subject", subjectText(r.GetCaller().GetSubject()), "name", r.GetName()}
-		if by := r.GetCaller().GetImpersonator(); by != nil {
-			pairs = append(pairs, "impersonator", subjectText(by))
+		if impersonator := r.GetCaller().GetImpersonator(); impersonator != nil {
+			pairs = append(pairs, "impersonator", subjectText(impersonator))
 		}
 		for _, o := range r.GetOrganizations() {
 			pairs = append(pairs, "organization", o.GetResource().GetId()+" "+o.GetName())
@@ -49,12 +49,12 @@ and those that it inherits, nearest first.`,
 				return r.GetGrants(), r.GetNextPageToken(), err
 			}, namedGrantCells)
 		}
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
 		return printRows(env.IO, columns, func(token string) ([]*iamv1.NamedGrant, string, error) {
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListGrants, &iamv1.ListGrantsRequest{Resource: on, PageSize: pageSize, PageToken: token})
+			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListGrants, &iamv1.ListGrantsRequest{Resource: resource, PageSize: pageSize, PageToken: token})
 			return r.GetGrants(), r.GetNextPageToken(), err
 		}, namedGrantCells)
 	})
@@ -63,17 +63,17 @@ and those that it inherits, nearest first.`,
 // namedGrantCells returns the row of the table for an access binding. The path of its resource is
 // printed from the organization down.
 func namedGrantCells(g *iamv1.NamedGrant) []string {
-	var on *iamv1.Resource
+	var resource *iamv1.Resource
 	var names []string
 	for _, r := range slices.Backward(g.GetResourcePath()) {
-		on = r.GetResource()
-		names = append(names, cmp.Or(r.GetName(), on.GetId()))
+		resource = r.GetResource()
+		names = append(names, cmp.Or(r.GetName(), resource.GetId()))
 	}
 	role := g.GetRoleId()
 	if g.GetRoleName() != "" {
 		role += "(" + g.GetRoleName() + ")"
 	}
-	return []string{role, subjectText(g.GetSubject().GetSubject()), cmp.Or(g.GetSubject().GetName(), "-"), resourceText(on), strings.Join(names, "/")}
+	return []string{role, subjectText(g.GetSubject().GetSubject()), cmp.Or(g.GetSubject().GetName(), "-"), resourceText(resource), strings.Join(names, "/")}
 }
 
 func newPermissionsCommand(env *cli.Env) *cobra.Command {
@@ -84,25 +84,28 @@ func newPermissionsCommand(env *cli.Env) *cobra.Command {
 		Example: "  pemba iam permissions folder/b1g0123456789abcdefg --prefix compute.instances.",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
-		request := &iamv1.ListCallerPermissionsRequest{Resource: on, Prefix: prefix, PageSize: pageSize}
+		request := &iamv1.ListCallerPermissionsRequest{Resource: resource, Prefix: prefix, PageSize: pageSize}
 		all := &iamv1.ListCallerPermissionsResponse{}
-		for more := true; more; more = request.GetPageToken() != "" {
+		for {
 			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListCallerPermissions, request)
 			if err != nil {
 				return err
 			}
 			all.Permissions = append(all.Permissions, r.GetPermissions()...)
 			request.PageToken = r.GetNextPageToken()
+			if request.PageToken == "" {
+				break
+			}
 		}
 		switch {
 		case env.IO.JSON:
 			return cli.PrintMessage(env.IO.Out, all)
 		case len(all.GetPermissions()) == 0:
-			fmt.Fprintf(env.Err, "pemba: you have no such permissions on %s, or it does not exist\n", resourceText(on))
+			fmt.Fprintf(env.Err, "pemba: you have no such permissions on %s, or it does not exist\n", resourceText(resource))
 			return nil
 		}
 		_, err = fmt.Fprintln(env.IO.Out, strings.Join(all.GetPermissions(), "\n"))

@@ -28,9 +28,11 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 	if n.Kind != iamfile.Federation {
 		return nil, nil
 	}
+	// changes reports whether the step sets any of the fields. Creating a federation with an issuer sets
+	// all of them.
+	createsProvider := step.Action == iamfile.Create && n.Text("issuer") != ""
 	changes := func(fields ...string) bool {
-		return step.Action == iamfile.Create && n.Text("issuer") != "" ||
-			slices.ContainsFunc(step.Fields, func(field string) bool { return slices.Contains(fields, field) })
+		return createsProvider || slices.ContainsFunc(step.Fields, func(field string) bool { return slices.Contains(fields, field) })
 	}
 	if !changes("issuer", "client_ids", "name_claim", "groups_claim", "trust_email", "console_client_id", "console_client_secret") {
 		return nil, nil
@@ -40,10 +42,14 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 		TrustEmail: n.Bool("trust_email"), ConsoleClientId: n.Text("console_client_id"),
 	}}
 	hasSecret, isListed := n.Declared.Fields["console_client_secret"].(bool)
+	// A secret belongs to one client at one issuer. Without console_client_id, the console uses the first
+	// of client_ids.
+	changesClient := changes("issuer", "console_client_id") || (changes("client_ids") && n.Text("console_client_id") == "")
 	switch {
 	case isListed && !hasSecret:
+		// An empty secret removes the stored secret.
 		r.ConsoleClientSecret = new(string)
-	case isListed && (changes("issuer", "console_client_id", "console_client_secret") || changes("client_ids") && n.Text("console_client_id") == ""):
+	case isListed && (changesClient || changes("console_client_secret")):
 		// The name of the variable is derived from the federation. If a file could choose the name, its
 		// author could have any secret of a CI job sent to an issuer that they control.
 		name := "PEMBA_CONSOLE_CLIENT_SECRET_" + strings.ToUpper(strings.NewReplacer("/", "_", "-", "_").Replace(n.Path()))

@@ -105,17 +105,17 @@ func newGroupMemberCommand(env *cli.Env, verb, short string, action ompb.MemberD
 		Args:    cli.MinArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		r := &ompb.UpdateGroupMembersRequest{GroupId: args[0]}
-		var from []cli.Input
+		var inputs []cli.Input
 		for _, text := range args[1:] {
 			id, err := memberID(text)
 			if err != nil {
 				return err
 			}
-			from = append(from, cli.Input{Text: text})
+			inputs = append(inputs, cli.Input{Text: text})
 			r.MemberDeltas = append(r.MemberDeltas, &ompb.MemberDelta{Action: action, SubjectId: id})
 		}
 		op, err := callOperation(ctx, s, "changing the members", newGroups, ompb.GroupServiceClient.UpdateMembers, r)
-		return printOperation(env.IO, op, cli.WithInputs(err, from))
+		return printOperation(env.IO, op, cli.WithInputs(err, inputs))
 	})
 }
 

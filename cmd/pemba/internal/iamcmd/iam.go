@@ -92,9 +92,9 @@ func serverKeyCommand(env *cli.Env, cmd *cobra.Command, run cli.RunFunc) *cobra.
 	env.ClusterCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return explainMissingIAM(run(ctx, s, args))
 	})
-	before := cmd.PreRunE
+	previousPreRun := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		if err := before(cmd, args); err != nil {
+		if err := previousPreRun(cmd, args); err != nil {
 			return err
 		}
 		return refuseAccountKey(env.KeyFile)

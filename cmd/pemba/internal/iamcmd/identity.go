@@ -44,7 +44,7 @@ func (o *identityOptions) add(cmd *cobra.Command) {
 		}
 		return pflag.NormalizedName(name)
 	})
-	before := cmd.PreRunE
+	previousPreRun := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		o.keyFileGiven = f.Changed("iam-key-file")
 		o.tokenGiven = f.Changed("iam-token")
@@ -53,7 +53,7 @@ func (o *identityOptions) add(cmd *cobra.Command) {
 				return err
 			}
 		}
-		return before(cmd, args)
+		return previousPreRun(cmd, args)
 	}
 }
 

@@ -49,17 +49,18 @@ If the server requires keys, the command needs one: $PEMBA_KEY_FILE or $PEMBA_KE
 	cmd.Flags().StringVar(&file, "key-file", "", "new `FILE` for the key of the service account")
 	cmd.Flags().StringVar(&env.Key, "key", "", "`KEY` for the server; prefer the variable")
 	cli.FromEnv(cmd, "key")
-	before := cmd.PreRunE
+	previousPreRun := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		if !cmd.Flags().Changed("key") {
 			var err error
 			// Here the flag --key-file names the file to create, so the server's key file can come only from
 			// the variable.
-			if env.KeyFile, err = cli.LookupEnv(cli.EnvName("key-file")); err != nil {
+			env.KeyFile, err = cli.LookupEnv(cli.EnvName("key-file"))
+			if err != nil {
 				return err
 			}
 		}
-		return before(cmd, args)
+		return previousPreRun(cmd, args)
 	}
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return explainMissingIAM(runInit(ctx, env.IO, s, file, int(bits), r))
@@ -96,7 +97,8 @@ func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create fu
 	f := readIncompleteKeyFile(file)
 	if f == nil {
 		var err error
-		if f, err = newKeyFile(file, bits); err != nil {
+		f, err = newKeyFile(file, bits)
+		if err != nil {
 			return err
 		}
 	}
@@ -117,7 +119,8 @@ func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create fu
 // handleFailure returns the error to report after the request with the key has failed. It keeps the
 // key file if this attempt or an earlier one may have succeeded. Otherwise it removes the file.
 func (f *keyFile) handleFailure(s *cli.Servers, err error) error {
-	if failover.Reason(err) != apierr.AlreadyInitialized && (f.existed || s.OutcomeUnknown || errors.Is(err, context.Canceled)) {
+	mayHaveSucceeded := f.existed || s.OutcomeUnknown || errors.Is(err, context.Canceled)
+	if mayHaveSucceeded && failover.Reason(err) != apierr.AlreadyInitialized {
 		return &cli.HintError{Err: err, OnSignal: true,
 			Hint: fmt.Sprintf("the outcome is unknown; repeat the same command, which continues with the key in %s", f.name)}
 	}

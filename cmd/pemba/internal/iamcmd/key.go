@@ -43,8 +43,10 @@ func newKeyGetCommand(env *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := printFields(env.IO, k, "id", k.GetId(), "account", k.GetServiceAccountId(), "algorithm", k.GetKeyAlgorithm().String(),
-				"description", k.GetDescription(), "created", timeText(k.GetCreatedAt())); err != nil || env.JSON {
+			err = printFields(env.IO, k, "id", k.GetId(), "account", k.GetServiceAccountId(), "algorithm", k.GetKeyAlgorithm().String(),
+				"description", k.GetDescription(), "created", timeText(k.GetCreatedAt()))
+			// The JSON output already contains the public key.
+			if err != nil || env.JSON {
 				return err
 			}
 			_, err = fmt.Fprint(env.Out, k.GetPublicKey())

@@ -105,29 +105,35 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 	if err != nil {
 		return err
 	}
+
+	// Find the identity provider and its endpoints.
 	found, err := providerOf(ctx, s, &iamv1.GetIdentityProviderRequest{FederationId: o.federation})
 	if err != nil {
 		return err
 	}
-	p := found.GetIdentityProvider()
+	provider := found.GetIdentityProvider()
 	client := &http.Client{Timeout: issuerTimeout}
-	issuer, err := oidc.Discover(ctx, client, p.GetIssuer())
+	issuer, err := oidc.Discover(ctx, client, provider.GetIssuer())
 	if err != nil {
-		return fmt.Errorf("issuer %s: %w", p.GetIssuer(), err)
+		return fmt.Errorf("issuer %s: %w", provider.GetIssuer(), err)
 	}
 	endpoint := oauth2.Endpoint{AuthURL: issuer.AuthURL, TokenURL: issuer.TokenURL, DeviceAuthURL: issuer.DeviceAuthURL, AuthStyle: oauth2.AuthStyleInParams}
-	config := &oauth2.Config{ClientID: p.GetClientIds()[0], ClientSecret: o.clientSecret, Endpoint: endpoint, Scopes: o.scopesAt(issuer)}
-	wait, cancel := context.WithTimeoutCause(context.WithValue(ctx, oauth2.HTTPClient, client), signInTimeout, errSignInTimeout)
+	config := &oauth2.Config{ClientID: provider.GetClientIds()[0], ClientSecret: o.clientSecret, Endpoint: endpoint, Scopes: o.scopesAt(issuer)}
+
+	// Let the person sign in.
+	signInCtx, cancel := context.WithTimeoutCause(context.WithValue(ctx, oauth2.HTTPClient, client), signInTimeout, errSignInTimeout)
 	defer cancel()
 	var token *oauth2.Token
 	if o.device {
-		token, err = signInWithDevice(wait, env.IO, config)
+		token, err = signInWithDevice(signInCtx, env.IO, config)
 	} else {
-		token, err = signInWithBrowser(wait, env.IO, config, o.callbackPort)
+		token, err = signInWithBrowser(signInCtx, env.IO, config, o.callbackPort)
 	}
 	if err != nil {
-		return fmt.Errorf("sign in at %s: %w", p.GetIssuer(), err)
+		return fmt.Errorf("sign in at %s: %w", provider.GetIssuer(), err)
 	}
+
+	// Exchange the ID token for a refresh token, and store that token.
 	idToken, _ := token.Extra("id_token").(string)
 	form := url.Values{
 		"grant_type":         {"urn:ietf:params:oauth:grant-type:token-exchange"},
@@ -184,6 +190,7 @@ func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config
 			http.Error(w, "This address is only for the identity provider.", http.StatusBadRequest)
 			return
 		}
+		// Only the first answer counts.
 		select {
 		case answers <- r.URL.Query():
 		default:
@@ -193,10 +200,10 @@ func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: issuerTimeout}
 	go func() { _ = server.Serve(listener) }()
 	defer func() {
-		end, cancel := context.WithTimeout(context.Background(), time.Second)
+		shutdownCtx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		// Shutdown, unlike Close, lets the browser receive the final page.
-		_ = server.Shutdown(end)
+		_ = server.Shutdown(shutdownCtx)
 	}()
 	// The nonce makes the ID token unique. The server accepts each ID token for only one login.
 	nonce := oauth2.SetAuthURLParam("nonce", rand.Text())
@@ -228,6 +235,7 @@ func signInWithDevice(ctx context.Context, stdio *cli.IO, config *oauth2.Config)
 	}
 	fmt.Fprintf(stdio.Err, "Open %s on any device and enter the code %s\n", device.VerificationURI, device.UserCode)
 	token, err := config.DeviceAccessToken(ctx, device)
+	// If the code has expired, say so instead of reporting a timeout.
 	if err != nil && !device.Expiry.IsZero() && !time.Now().Before(device.Expiry) {
 		return nil, errors.New("the code expired before it was entered; try again")
 	}

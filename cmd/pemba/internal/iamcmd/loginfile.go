@@ -24,6 +24,7 @@ import (
 
 // A login is the content of the file that "pemba iam login" writes.
 type login struct {
+	// file is the name of the login file.
 	file string
 
 	// Servers lists the addresses to which the refresh token may be sent.
@@ -122,16 +123,18 @@ type tokenReply struct {
 
 // A tokenError is an error reply of /oauth/token.
 type tokenError struct {
-	addr, request string
-	Code          string `json:"error"`
-	Description   string `json:"error_description"`
+	// addr is the server that has refused the request, and requestID is the ID in its reply.
+	addr, requestID string
+
+	Code        string `json:"error"`
+	Description string `json:"error_description"`
 }
 
 func (e *tokenError) Error() string {
 	if e.Code == "invalid_grant" {
 		return e.Description + "; use \"pemba iam login\" again"
 	}
-	return fmt.Sprintf("%s refuses the login (request %s): %s", e.addr, e.request, e.Description)
+	return fmt.Sprintf("%s refuses the login (request %s): %s", e.addr, e.requestID, e.Description)
 }
 
 // requestToken posts the form to /oauth/token. It tries each server once, until one grants the request
@@ -154,13 +157,17 @@ func requestToken(ctx context.Context, env *cli.Env, s *cli.Servers, form url.Va
 		var reply *tokenReply
 		reply, err = postToken(ctx, client, scheme, s.Addr(), form)
 		var refused *tokenError
-		if err == nil || errors.As(err, &refused) && refused.Code != "temporarily_unavailable" {
+		isFinal := errors.As(err, &refused) && refused.Code != "temporarily_unavailable"
+		if err == nil || isFinal {
 			return reply, err
 		}
 		s.Advance()
 	}
 	return nil, err
 }
+
+// maxTokenReplyBytes limits how much of a reply of /oauth/token is read.
+const maxTokenReplyBytes = 1 << 20
 
 // postToken posts the form to /oauth/token of one server. A refusal is a *tokenError.
 func postToken(ctx context.Context, client *http.Client, scheme, addr string, form url.Values) (*tokenReply, error) {
@@ -175,14 +182,15 @@ func postToken(ctx context.Context, client *http.Client, scheme, addr string, fo
 		return nil, fmt.Errorf("%s: %w", addr, system.RootCause(err))
 	}
 	defer answer.Body.Close()
-	data, err := io.ReadAll(io.LimitReader(answer.Body, 1<<20))
+	data, err := io.ReadAll(io.LimitReader(answer.Body, maxTokenReplyBytes))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", addr, err)
 	}
-	reply, refusal := &tokenReply{}, &tokenError{addr: addr, request: answer.Header.Get("X-Request-Id")}
+	reply := &tokenReply{}
 	if answer.StatusCode == http.StatusOK && json.Unmarshal(data, reply) == nil && reply.AccessToken != "" {
 		return reply, nil
 	}
+	refusal := &tokenError{addr: addr, requestID: answer.Header.Get("X-Request-Id")}
 	if json.Unmarshal(data, refusal) == nil && refusal.Code != "" {
 		return nil, refusal
 	}

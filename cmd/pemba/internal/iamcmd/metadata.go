@@ -41,11 +41,11 @@ func (o *metadataFlags) addExpiry(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.expires, "expires-at", "", "expiry `TIME`, for example 2030-01-31T00:00:00Z, or \"never\"; then it can no longer authenticate")
 }
 
-// mask returns the update mask with the fields whose flags were given. more names further flags of the
-// command that are fields. It fails if none of the flags was given.
-func (o *metadataFlags) mask(more ...string) (*fieldmaskpb.FieldMask, error) {
+// mask returns the update mask with the fields whose flags were given. extraFlags names further flags
+// of the command that are fields. It fails if none of the flags was given.
+func (o *metadataFlags) mask(extraFlags ...string) (*fieldmaskpb.FieldMask, error) {
 	m := &fieldmaskpb.FieldMask{}
-	for _, name := range append([]string{"name", "title", "description", "labels", "expires-at"}, more...) {
+	for _, name := range append([]string{"name", "title", "description", "labels", "expires-at"}, extraFlags...) {
 		if f := o.cmd.Flags().Lookup(name); f != nil && f.Changed {
 			m.Paths = append(m.Paths, strings.ReplaceAll(name, "-", "_"))
 		}

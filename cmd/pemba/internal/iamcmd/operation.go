@@ -30,16 +30,16 @@ account, key or group, newest first.`,
 		Example: "  pemba iam operation list folder/b1g0123456789abcdefg",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
-		page, ok := operationPages[on.GetKind()]
+		page, ok := operationPages[resource.GetKind()]
 		if !ok {
-			return fmt.Errorf("operations can be listed for organizations, clouds, folders, accounts, keys and groups, not for %s", resourceText(on))
+			return fmt.Errorf("operations can be listed for organizations, clouds, folders, accounts, keys and groups, not for %s", resourceText(resource))
 		}
 		return printRows(env.IO, "ID CREATED WHAT STATE", func(token string) ([]*operationpb.Operation, string, error) {
-			return page(ctx, s, on.GetId(), token)
+			return page(ctx, s, resource.GetId(), token)
 		}, func(op *operationpb.Operation) []string {
 			return []string{op.GetId(), timeText(op.GetCreatedAt()), op.GetDescription(), operationState(op)}
 		})
@@ -105,9 +105,10 @@ func operationState(op *operationpb.Operation) string {
 // dueText returns ", starts at TIME" for a deletion that is scheduled for later, and "" for any other
 // operation.
 func dueText(op *operationpb.Operation) string {
-	var due interface{ GetDeleteAfter() *timestamppb.Timestamp }
+	type deletionMetadata interface{ GetDeleteAfter() *timestamppb.Timestamp }
+	var due deletionMetadata
 	if m, err := op.GetMetadata().UnmarshalNew(); err == nil {
-		due, _ = m.(interface{ GetDeleteAfter() *timestamppb.Timestamp })
+		due, _ = m.(deletionMetadata)
 	}
 	if due == nil || !due.GetDeleteAfter().AsTime().After(op.GetCreatedAt().AsTime()) {
 		return ""

@@ -136,6 +136,7 @@ func (o *providerFlags) request(stdio *cli.IO) (*iamv1.SetIdentityProviderReques
 		Issuer: o.issuer, ClientIds: o.clients, NameClaim: o.nameClaim, GroupsClaim: o.groupsClaim, TrustEmail: o.trustEmail, ConsoleClientId: o.consoleClient,
 	}}
 	if o.noSecret {
+		// An empty secret removes the stored secret, whereas nil keeps it.
 		r.ConsoleClientSecret = new(string)
 	}
 	if o.secretFile == "" {

@@ -42,11 +42,11 @@ func newResourceGetCommand(env *cli.Env) *cobra.Command {
 		Short: "Print the parent and the service account of a registered resource",
 		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
-		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetResource, &iamv1.GetResourceRequest{Resource: on})
+		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetResource, &iamv1.GetResourceRequest{Resource: resource})
 		if err != nil {
 			return err
 		}
@@ -69,16 +69,16 @@ have permission to use it, and it cannot be deleted while the resource uses it.
 		Example: "  pemba iam resource register compute.instanceGroup/web --in folder/b1g0123456789abcdefg --account aje0123456789abcdefg",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
-		in, err := parseResource(parent)
+		parentResource, err := parseResource(parent)
 		if err != nil {
 			return err
 		}
 		reply, err := callMutation(ctx, s, "registering the resource", newAdmin, iamv1.AdminServiceClient.RegisterResource,
-			&iamv1.RegisterResourceRequest{Resource: on, Parent: in, ServiceAccountId: account, NodeServiceAccountId: nodeAccount})
+			&iamv1.RegisterResourceRequest{Resource: resource, Parent: parentResource, ServiceAccountId: account, NodeServiceAccountId: nodeAccount})
 		return printChange(env.IO, reply, err)
 	})
 	cmd.Flags().StringVar(&parent, "in", "", "parent `RESOURCE`, for example folder/ID")
@@ -95,11 +95,11 @@ func newResourceUpdateCommand(env *cli.Env) *cobra.Command {
 		Example: "  pemba iam resource update compute.instanceGroup/web --account aje0123456789abcdefg",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
-		r.Resource = on
+		r.Resource = resource
 		for flag, field := range map[string]string{"account": iam.FieldAccount, "node-account": iam.FieldNodeAccount} {
 			if cmd.Flags().Changed(flag) {
 				r.Fields = append(r.Fields, field)
@@ -119,12 +119,12 @@ func newResourceUpdateCommand(env *cli.Env) *cobra.Command {
 func newResourceUnregisterCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{Use: "unregister RESOURCE", Short: "Remove a resource and the access bindings on it", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			on, err := parseResource(args[0])
+			resource, err := parseResource(args[0])
 			if err != nil {
 				return err
 			}
 			reply, err := callMutation(ctx, s, "unregistering the resource", newAdmin, iamv1.AdminServiceClient.UnregisterResource,
-				&iamv1.UnregisterResourceRequest{Resource: on})
+				&iamv1.UnregisterResourceRequest{Resource: resource})
 			return printChange(env.IO, reply, err)
 		})
 }

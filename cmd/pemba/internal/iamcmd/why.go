@@ -33,15 +33,15 @@ is the caller. The exit status is 1 if there is none.`,
 		Example: "  pemba iam why folder/b1g0123456789abcdefg compute.instances.start serviceAccount:aje0123456789abcdefg",
 		Args:    betweenArgs(2, 3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
-		who, err := optionalSubject(args[2:])
+		subject, err := optionalSubject(args[2:])
 		if err != nil {
 			return err
 		}
-		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.Why, &iamv1.WhyRequest{Resource: on, Permission: args[1], Subject: who})
+		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.Why, &iamv1.WhyRequest{Resource: resource, Permission: args[1], Subject: subject})
 		if err != nil {
 			return err
 		}
@@ -82,15 +82,15 @@ func newWhoCommand(env *cli.Env) *cobra.Command {
 		Example: "  pemba iam who folder/b1g0123456789abcdefg compute.instances.delete",
 		Args:    cli.ExactArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
 		return printRows(env.IO, "", func(token string) ([]*iamv1.Subject, string, error) {
 			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.Who,
-				&iamv1.WhoRequest{Resource: on, Permission: args[1], PageSize: pageSize, PageToken: token})
+				&iamv1.WhoRequest{Resource: resource, Permission: args[1], PageSize: pageSize, PageToken: token})
 			return r.GetSubjects(), r.GetNextPageToken(), err
-		}, func(who *iamv1.Subject) []string { return []string{subjectText(who)} })
+		}, func(subject *iamv1.Subject) []string { return []string{subjectText(subject)} })
 	})
 }
 
@@ -101,27 +101,27 @@ func newWhatCommand(env *cli.Env) *cobra.Command {
 the subject and the resource of the binding. Without SUBJECT, it is the caller.`,
 		Args: betweenArgs(1, 2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
-		who, err := optionalSubject(args[1:])
+		subject, err := optionalSubject(args[1:])
 		if err != nil {
 			return err
 		}
 		return printRows(env.IO, "ROLE TO ON", func(token string) ([]*iamv1.Grant, string, error) {
 			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.What,
-				&iamv1.WhatRequest{Resource: on, Subject: who, PageSize: pageSize, PageToken: token})
+				&iamv1.WhatRequest{Resource: resource, Subject: subject, PageSize: pageSize, PageToken: token})
 			return r.GetGrants(), r.GetNextPageToken(), err
 		}, grantCells)
 	})
 }
 
-// betweenArgs requires from minimum to limit arguments. Its error shows the command's synopsis.
-func betweenArgs(minimum, limit int) cobra.PositionalArgs {
+// betweenArgs requires from minimum to maximum arguments. Its error shows the command's synopsis.
+func betweenArgs(minimum, maximum int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < minimum || len(args) > limit {
-			return cli.UsageError(cmd, fmt.Sprintf("%s takes %d to %d arguments, got %d: %s", cmd.CommandPath(), minimum, limit, len(args), cli.Synopsis(cmd)))
+		if len(args) < minimum || len(args) > maximum {
+			return cli.UsageError(cmd, fmt.Sprintf("%s takes %d to %d arguments, got %d: %s", cmd.CommandPath(), minimum, maximum, len(args), cli.Synopsis(cmd)))
 		}
 		return nil
 	}

@@ -48,7 +48,8 @@ func clusterProblem(r *pb.StatusResponse, voters int) string {
 // awaitHealthy polls the status until the cluster is healthy or --timeout has passed. It returns the
 // last status, and the reason if the cluster is not healthy. It keeps polling while no server answers.
 func awaitHealthy(ctx context.Context, s *cli.Servers, request *pb.StatusRequest, voters int) (reply *pb.StatusResponse, why string, err error) {
-	for end := time.Now().Add(s.Timeout); ; {
+	end := time.Now().Add(s.Timeout)
+	for {
 		attempt, cancel := context.WithDeadline(ctx, end)
 		last, err := clusterStatus(attempt, s, request)
 		cancel()
@@ -56,12 +57,16 @@ func awaitHealthy(ctx context.Context, s *cli.Servers, request *pb.StatusRequest
 			reply = last
 			why = clusterProblem(last, voters)
 		}
+		isHealthy := err == nil && why == ""
+		isRefused := err != nil && !cli.IsUnreachable(err)
+		isLastAttempt := time.Until(end) < healthPollInterval
 		switch {
-		case err == nil && why == "" || err != nil && !cli.IsUnreachable(err):
+		case isHealthy || isRefused:
 			return reply, why, err
-		case time.Until(end) < healthPollInterval && reply != nil:
+		case isLastAttempt && reply != nil:
+			// An earlier status says more than the error of the last attempt.
 			return reply, why, nil
-		case time.Until(end) < healthPollInterval:
+		case isLastAttempt:
 			return nil, "", err
 		}
 		select {

@@ -26,43 +26,43 @@ const maxConfigBytes = 1 << 20
 // "FILE:LINE". Flags that have their default value are absent.
 type flagSources map[string]string
 
-func (o flagSources) has(flag string) bool { return o[flag] != "" }
+func (o flagSources) isSet(flag string) bool { return o[flag] != "" }
 
 // addConfig adds --config to a command that has flags of a node. Call it after adding all other flags.
 // The command line overrides environment variables, and these override the file. Before the command
-// runs, the source of each value is recorded in from.
-func addConfig(cmd *cobra.Command, from flagSources) {
+// runs, the source of each value is recorded in sources.
+func addConfig(cmd *cobra.Command, sources flagSources) {
 	var file string
 	cmd.Flags().StringVar(&file, "config", "", "read flags from this YAML `FILE`, for example \"data-dir: /var/lib/pemba\"; flags and variables override it")
 	cli.FromEnv(cmd, "config")
 	cli.StrictFlags(cmd.Flags())
-	before := cmd.PreRunE
+	previousPreRun := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		if err := before(cmd, args); err != nil {
+		if err := previousPreRun(cmd, args); err != nil {
 			return err
 		}
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			if f.Changed {
-				from[f.Name] = "--" + f.Name
+				sources[f.Name] = "--" + f.Name
 				return
 			}
-			// The call of before has already returned any error of the variable.
+			// previousPreRun has already returned any error of the variable.
 			name := cli.EnvName(f.Name)
 			if value, _ := cli.LookupEnv(name); value != "" {
-				from[f.Name] = "$" + name
+				sources[f.Name] = "$" + name
 			}
 		})
 		if file == "" {
 			return nil
 		}
-		return applyConfig(cmd.Flags(), from, file)
+		return applyConfig(cmd.Flags(), sources, file)
 	}
 }
 
 // applyConfig sets the flags in a configuration file, except those that already have a value from
 // another source. The whole file must be valid, including the settings that are overridden or that this
 // command does not have.
-func applyConfig(flags *pflag.FlagSet, from flagSources, file string) error {
+func applyConfig(flags *pflag.FlagSet, sources flagSources, file string) error {
 	data, err := system.ReadFile(file)
 	if err != nil {
 		return fmt.Errorf("--config: %w", err)
@@ -79,13 +79,13 @@ func applyConfig(flags *pflag.FlagSet, from flagSources, file string) error {
 			return err
 		}
 		f := flags.Lookup(s.name)
-		if f == nil || from.has(f.Name) {
+		if f == nil || sources.isSet(f.Name) {
 			continue
 		}
 		if err := s.set(flags); err != nil {
 			return err
 		}
-		from[f.Name] = s.location
+		sources[f.Name] = s.location
 	}
 	return nil
 }
@@ -99,6 +99,7 @@ type setting struct {
 	value    *yaml.Node
 }
 
+// yamlLine matches the prefix of an error of the YAML parser, and captures its line number.
 var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
 
 // parseConfig parses a configuration file, which is a YAML mapping. It does not check that the keys are
@@ -132,13 +133,14 @@ func parseConfig(file string, data []byte) ([]setting, error) {
 	}
 	var settings []setting
 	lines := map[string]int{}
+	// The content of a mapping alternates between keys and values.
 	for i := 0; i < len(top.Content); i += 2 {
 		key, value := top.Content[i], top.Content[i+1]
 		if first := lines[key.Value]; first > 0 {
 			return nil, fmt.Errorf("%s:%d: %s is already set in line %d", file, key.Line, key.Value, first)
 		}
 		lines[key.Value] = key.Line
-		settings = append(settings, setting{key.Value, fmt.Sprintf("%s:%d", file, key.Line), value})
+		settings = append(settings, setting{name: key.Value, location: fmt.Sprintf("%s:%d", file, key.Line), value: value})
 	}
 	return settings, nil
 }

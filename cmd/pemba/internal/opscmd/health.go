@@ -67,7 +67,8 @@ func healthURL(addr string, alive bool) (string, error) {
 	if err != nil || port == "" {
 		return "", fmt.Errorf("--admin-addr %q: expected HOST:PORT, for example %s", addr, defaultAdminAddr)
 	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+	ip := net.ParseIP(host)
+	if host == "" || (ip != nil && ip.IsUnspecified()) {
 		host = "localhost"
 	}
 	path := "/readyz"
@@ -76,6 +77,9 @@ func healthURL(addr string, alive bool) (string, error) {
 	}
 	return "http://" + net.JoinHostPort(host, port) + path, nil
 }
+
+// maxHealthBytes limits how much of the answer to a probe is printed.
+const maxHealthBytes = 1000
 
 // getHealth requests a probe. It returns the text of the answer, or the reason why there is none, and
 // whether the probe has succeeded.
@@ -95,6 +99,6 @@ func getHealth(ctx context.Context, url string) (text string, ok bool) {
 	}
 	defer reply.Body.Close()
 	// An error is ignored, because the status code is enough for the result.
-	body, _ := io.ReadAll(io.LimitReader(reply.Body, 1000))
+	body, _ := io.ReadAll(io.LimitReader(reply.Body, maxHealthBytes))
 	return cmp.Or(cli.OneLine(strings.TrimSpace(string(body))), reply.Status), reply.StatusCode == http.StatusOK
 }

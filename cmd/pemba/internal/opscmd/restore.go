@@ -76,6 +76,7 @@ func (r *restoreOptions) run(ctx context.Context, location string) error {
 func (r *restoreOptions) report(m *backup.Manifest, restored cluster.Restored) error {
 	tenants, tuples := 0, int64(0)
 	for name, n := range m.Tuples {
+		// Do not count the server's own tenants, whose names begin with an underscore.
 		if !strings.HasPrefix(name, "_") {
 			tenants++
 			tuples += n

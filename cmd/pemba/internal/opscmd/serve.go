@@ -58,7 +58,7 @@ SIGHUP, it reloads its keys file and certificates. It refuses to start with dama
   pemba serve --config /etc/pemba/pemba.yaml`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.complete(o.sources.has); err != nil {
+			if err := o.complete(o.sources.isSet); err != nil {
 				return err
 			}
 			return runServe(cmd.Context(), stdio, o)

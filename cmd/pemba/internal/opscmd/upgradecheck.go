@@ -28,9 +28,15 @@ type upgradeCheck struct {
 	// supported is the highest feature level that this program supports.
 	supported int
 
-	// lines holds the name and the result of each check.
-	lines  [][2]string
+	results []upgradeResult
+	// failed is set if any check has found a problem.
 	failed bool
+}
+
+// An upgradeResult is the outcome of one check, as the user reads it.
+type upgradeResult struct {
+	name string
+	text string
 }
 
 func newUpgradeCheckCommand(env *cli.Env) *cobra.Command {
@@ -77,30 +83,31 @@ func (u *upgradeCheck) run(ctx context.Context, s *cli.Servers, _ []string) erro
 	return u.print()
 }
 
-// report records the result of the check called what.
-func (u *upgradeCheck) report(what, format string, args ...any) {
-	u.lines = append(u.lines, [2]string{what, fmt.Sprintf(format, args...)})
+// report records the result of the named check.
+func (u *upgradeCheck) report(name, format string, args ...any) {
+	u.results = append(u.results, upgradeResult{name: name, text: fmt.Sprintf(format, args...)})
 }
 
 // fail records a result that would make the upgrade fail.
-func (u *upgradeCheck) fail(what, format string, args ...any) {
+func (u *upgradeCheck) fail(name, format string, args ...any) {
 	u.failed = true
-	u.report(what, "PROBLEM: "+format, args...)
+	u.report(name, "PROBLEM: "+format, args...)
 }
 
+// print prints the results. If a check has failed, it returns an error that sets the exit status to 1.
 func (u *upgradeCheck) print() error {
 	if u.env.JSON {
 		checks := map[string]string{}
-		for _, l := range u.lines {
-			checks[strings.ReplaceAll(l[0], " ", "_")] = l[1]
+		for _, r := range u.results {
+			checks[strings.ReplaceAll(r.name, " ", "_")] = r.text
 		}
 		if err := cli.PrintJSON(u.env.Out, map[string]any{"ok": !u.failed, "checks": checks}); err != nil {
 			return err
 		}
 	} else {
 		w := tabwriter.NewWriter(u.env.Out, 0, 0, 2, ' ', 0)
-		for _, l := range u.lines {
-			fmt.Fprintf(w, "%s\t%s\n", l[0], l[1])
+		for _, r := range u.results {
+			fmt.Fprintf(w, "%s\t%s\n", r.name, r.text)
 		}
 		if err := w.Flush(); err != nil {
 			return err
@@ -150,9 +157,9 @@ func (u *upgradeCheck) rollbackText(r *pb.StatusResponse) string {
 
 // checkConfig runs "pemba config check" on the file in --config.
 func (u *upgradeCheck) checkConfig(ctx context.Context) {
-	const what = "configuration"
+	const name = "configuration"
 	if u.config == "" {
-		u.report(what, "not checked: use --config, or \"pemba config check\" with a node's variables")
+		u.report(name, "not checked: use --config, or \"pemba config check\" with a node's variables")
 		return
 	}
 	cmd := newConfigCheckCommand(&cli.IO{Out: io.Discard, Err: u.env.Err})
@@ -161,25 +168,25 @@ func (u *upgradeCheck) checkConfig(ctx context.Context) {
 	cmd.SilenceUsage = true
 	cmd.SetArgs([]string{"--config", u.config})
 	if err := cmd.ExecuteContext(ctx); err != nil {
-		u.fail(what, "%s", cli.OneLine(err.Error()))
+		u.fail(name, "%s", cli.OneLine(err.Error()))
 		return
 	}
-	u.report(what, "%s is valid", u.config)
+	u.report(name, "%s is valid", u.config)
 }
 
 // checkArchive checks that this program can load the newest archive of the cluster in --backups.
 func (u *upgradeCheck) checkArchive(ctx context.Context, cluster string) {
-	const what = "archive"
+	const name = "archive"
 	if u.backups == "" {
-		u.report(what, "not checked: use --backups")
+		u.report(name, "not checked: use --backups")
 		return
 	}
 	path, m, schemas, err := u.loadLatest(ctx, cluster)
 	if err != nil {
-		u.fail(what, "%s", cli.OneLine(err.Error()))
+		u.fail(name, "%s", cli.OneLine(err.Error()))
 		return
 	}
-	u.report(what, "%s of %s is readable; all schemas compile (%d)", path, m.Time.UTC().Format(time.RFC3339), schemas)
+	u.report(name, "%s of %s is readable; all schemas compile (%d)", path, m.Time.UTC().Format(time.RFC3339), schemas)
 }
 
 // loadLatest loads the newest archive of a cluster and compiles its schemas.

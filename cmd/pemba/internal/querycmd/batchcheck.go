@@ -25,7 +25,7 @@ func checkLines(ctx context.Context, env *cli.Env, s *cli.Servers, o *checkOptio
 	if err != nil {
 		return err
 	}
-	b := &batchCheck{env: env, servers: s, at: consistency, contextual: contextual, allAllowed: true}
+	b := &batchCheck{env: env, servers: s, consistency: consistency, contextual: contextual, allAllowed: true}
 	for in, err := range cli.Lines(ctx, env.In) {
 		if err == nil {
 			err = b.add(ctx, in, o.context)
@@ -53,10 +53,10 @@ type batchCheck struct {
 	servers    *cli.Servers
 	contextual []*pb.Tuple
 
-	// The field at holds the consistency of the next batch. After the first batch, it names exactly
-	// the revision of that batch, and pinned is set.
-	at     *pb.Consistency
-	pinned bool
+	// consistency is the consistency of the next batch. After the first batch, it names exactly the
+	// revision of that batch, and pinned is set.
+	consistency *pb.Consistency
+	pinned      bool
 
 	// items holds the questions that have not been sent yet, and inputs holds their lines.
 	items  []*pb.BatchCheckItem
@@ -96,7 +96,7 @@ func (b *batchCheck) flush(ctx context.Context) error {
 	if len(b.items) == 0 {
 		return nil
 	}
-	request := &pb.BatchCheckRequest{Tenant: b.env.Tenant, Items: b.items, ContextualTuples: b.contextual, Consistency: b.at}
+	request := &pb.BatchCheckRequest{Tenant: b.env.Tenant, Items: b.items, ContextualTuples: b.contextual, Consistency: b.consistency}
 	reply, err := cli.Call(ctx, b.servers.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.BatchCheck, request)
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (b *batchCheck) flush(ctx context.Context) error {
 		b.allAllowed = b.allAllowed && r.GetDecision() == pb.Decision_DECISION_ALLOWED
 	}
 	if !b.pinned {
-		b.at = cli.Exactly(reply.GetToken())
+		b.consistency = cli.Exactly(reply.GetToken())
 		b.pinned = true
 	}
 	b.items = b.items[:0]

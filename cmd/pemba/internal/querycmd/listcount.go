@@ -35,15 +35,15 @@ func (c listCount) plus(part countResponse) listCount {
 // explain prints how many of the results are conditional, exceptions or undecided.
 func (c listCount) explain(w io.Writer) {
 	for _, part := range []struct {
-		n    int64
-		what string
+		n     int64
+		label string
 	}{
 		{c.Conditional, "conditional on missing context"},
 		{c.Excepted, "exceptions from the wildcard"},
 		{c.Undecided, "undecided"},
 	} {
 		if part.n > 0 {
-			fmt.Fprintf(w, "pemba: of these, %s: %d\n", part.what, part.n)
+			fmt.Fprintf(w, "pemba: of these, %s: %d\n", part.label, part.n)
 		}
 	}
 }

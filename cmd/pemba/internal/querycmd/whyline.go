@@ -40,11 +40,14 @@ func recordedCheck(ctx context.Context, stdio *cli.IO, text string) (decisionlog
 		return decisionlog.Line{}, errors.New(`expected one line of a decision log, such as {"time":...}`)
 	}
 	line, err := decisionlog.Parse(text)
+	if err != nil {
+		return line, err
+	}
+	failedEarly := line.Token == "" && line.Error != ""
 	switch {
-	case err != nil:
 	case line.Kind == decisionlog.KindIAM:
 		err = errors.New(`this is a question to the IAM; use "pemba iam why"`)
-	case line.Kind == decisionlog.KindMalformed || line.Token == "" && line.Error != "":
+	case line.Kind == decisionlog.KindMalformed || failedEarly:
 		err = fmt.Errorf("the request failed with %s before anything was decided", cli.OneLine(line.Error))
 	case line.Kind != decisionlog.KindCheck:
 		err = errors.New("the line is not about a check")
@@ -77,7 +80,8 @@ func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, 
 		return errors.New("--context and --contextual are only for lines whose context was left out")
 	case hasFlags:
 		check.ContextJson = flags.context
-		if check.ContextualTuples, err = flags.tuples(); err != nil {
+		check.ContextualTuples, err = flags.tuples()
+		if err != nil {
 			return err
 		}
 	case line.IsContextOmitted:

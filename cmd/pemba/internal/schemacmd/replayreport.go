@@ -27,6 +27,7 @@ type replayReport struct {
 	// left it out.
 	ContextOmitted int `json:"context_omitted"`
 
+	// Lists counts the recorded lists. Their results are not compared.
 	Lists int `json:"lists"`
 
 	// These fields count the lines that were not compared, by reason.
@@ -69,7 +70,10 @@ type replayGroup struct {
 // add records that the outcome of a question changes from before to after.
 func (r *replayReport) add(line *decisionlog.Line, before, after, reason string) {
 	isCheck := line.Kind == decisionlog.KindCheck
-	key := replayKey{line.Caller, line.Object.Type + "#" + line.Permission, before, after, reason, isCheck && line.IsContextOmitted}
+	key := replayKey{
+		Caller: line.Caller, Permission: line.Object.Type + "#" + line.Permission,
+		Before: before, After: after, Reason: reason, IsContextOmitted: isCheck && line.IsContextOmitted,
+	}
 	g := r.groups[key]
 	if g == nil {
 		g = &replayGroup{replayKey: key}
@@ -90,8 +94,14 @@ func (r *replayReport) add(line *decisionlog.Line, before, after, reason string)
 func (r *replayReport) sort() {
 	r.Differences = slices.AppendSeq([]*replayGroup{}, maps.Values(r.groups))
 	slices.SortFunc(r.Differences, func(a, b *replayGroup) int {
-		return cmp.Or(cmp.Compare(a.Caller, b.Caller), cmp.Compare(a.Permission, b.Permission), cmp.Compare(a.After, b.After),
-			cmp.Compare(a.Before, b.Before), cmp.Compare(a.Reason, b.Reason), cmp.Compare(fmt.Sprint(a.IsContextOmitted), fmt.Sprint(b.IsContextOmitted)))
+		return cmp.Or(
+			cmp.Compare(a.Caller, b.Caller),
+			cmp.Compare(a.Permission, b.Permission),
+			cmp.Compare(a.After, b.After),
+			cmp.Compare(a.Before, b.Before),
+			cmp.Compare(a.Reason, b.Reason),
+			cmp.Compare(fmt.Sprint(a.IsContextOmitted), fmt.Sprint(b.IsContextOmitted)),
+		)
 	})
 }
 
@@ -102,14 +112,14 @@ func (r *replayReport) String() string {
 	r.writeSection(&b, r.ContextOmitted, "check", "whose context was left out would change without it", func(g *replayGroup) bool { return g.IsContextOmitted })
 	r.writeSection(&b, r.Lists, "list", "would fail; results of lists are not compared", isList)
 	for _, skipped := range []struct {
-		n    int
-		what string
+		n      int
+		reason string
 	}{
 		{r.OtherTenants, "of other tenants"}, {r.OlderModels, "of older models"},
 		{r.Malformed, "with malformed questions"}, {int(r.Dropped), "that the log has dropped"},
 	} {
 		if skipped.n > 0 {
-			fmt.Fprintf(&b, "not compared: %s %s\n", countOf(skipped.n, "line"), skipped.what)
+			fmt.Fprintf(&b, "not compared: %s %s\n", countOf(skipped.n, "line"), skipped.reason)
 		}
 	}
 	if r.IsSampled {

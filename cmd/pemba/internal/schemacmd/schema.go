@@ -41,28 +41,28 @@ combined with the files that it imports.`,
 }
 
 func newSchemaReadCommand(env *cli.Env) *cobra.Command {
-	at := &cli.ConsistencyFlags{}
+	flags := &cli.ConsistencyFlags{}
 	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "read",
 		Short: "Print the tenant's schema as it was written",
 		Long: `Print the tenant's schema as it was written. With --at, print the schema at the revision
 of a consistency token, as long as this revision is readable.`,
 		Args: cli.ExactArgs(0),
-	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return readSchema(ctx, env, s, at) })
-	at.Add(cmd)
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return readSchema(ctx, env, s, flags) })
+	flags.Add(cmd)
 	return cmd
 }
 
 func newSchemaHistoryCommand(env *cli.Env) *cobra.Command {
-	at := &cli.ConsistencyFlags{}
+	flags := &cli.ConsistencyFlags{}
 	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "history",
 		Short: "List the tenant's schemas that are still readable",
 		Long: `List the tenant's schemas that are still readable, newest first, with their size and a
 consistency token. "pemba schema read --at TOKEN" prints one.`,
 		Args: cli.ExactArgs(0),
-	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return schemaHistory(ctx, env, s, at) })
-	at.Add(cmd)
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return schemaHistory(ctx, env, s, flags) })
+	flags.Add(cmd)
 	return cmd
 }
 
@@ -104,8 +104,8 @@ func writeSchemaFile(ctx context.Context, env *cli.Env, s *cli.Servers, args []s
 	return cli.WriteSchemaAndPrint(ctx, env, s, source)
 }
 
-func readSchema(ctx context.Context, env *cli.Env, s *cli.Servers, at *cli.ConsistencyFlags) error {
-	consistency, err := at.Consistency()
+func readSchema(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli.ConsistencyFlags) error {
+	consistency, err := flags.Consistency()
 	if err != nil {
 		return err
 	}
@@ -124,8 +124,8 @@ func readSchema(ctx context.Context, env *cli.Env, s *cli.Servers, at *cli.Consi
 	return cli.PrintText(env.Out, schema.Text)
 }
 
-func schemaHistory(ctx context.Context, env *cli.Env, s *cli.Servers, at *cli.ConsistencyFlags) error {
-	consistency, err := at.Message()
+func schemaHistory(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli.ConsistencyFlags) error {
+	consistency, err := flags.Message()
 	if err != nil {
 		return err
 	}

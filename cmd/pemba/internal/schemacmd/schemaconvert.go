@@ -44,7 +44,7 @@ input. A model that OpenFGA's rules refuse is an error.`,
 }
 
 // modelText converts an OpenFGA model to a valid schema. It is a validationfile.ModelReader.
-func modelText(name string, data []byte, first int) (string, *validationfile.Error) {
+func modelText(name string, data []byte, firstLine int) (string, *validationfile.Error) {
 	m, err := parseModel(name, data)
 	var text string
 	if err == nil {
@@ -54,7 +54,7 @@ func modelText(name string, data []byte, first int) (string, *validationfile.Err
 		err = validateModelText(text)
 	}
 	if err != nil {
-		return "", modelError(name, first, err)
+		return "", modelError(name, firstLine, err)
 	}
 	return text, nil
 }
@@ -124,16 +124,16 @@ func parseModules(name string, data []byte) (*openfgav1.AuthorizationModel, erro
 var modelPosition = regexp.MustCompile(`error at line=(\d+), column=(\d+): (.*)`)
 
 // modelError converts an error about a model to one with a position in the named file. The model begins
-// at line first of that file.
-func modelError(name string, first int, err error) *validationfile.Error {
+// at line firstLine of that file.
+func modelError(name string, firstLine int, err error) *validationfile.Error {
 	if e := new(validationfile.Error); errors.As(err, &e) {
 		return e
 	}
 	m := modelPosition.FindStringSubmatch(err.Error())
 	if m == nil {
-		return &validationfile.Error{Name: name, Line: first, Text: fmt.Sprint("invalid model: ", err)}
+		return &validationfile.Error{Name: name, Line: firstLine, Text: fmt.Sprint("invalid model: ", err)}
 	}
 	line, _ := strconv.Atoi(m[1])
 	column, _ := strconv.Atoi(m[2])
-	return &validationfile.Error{Name: name, Line: first + line, Column: column + 1, Text: m[3]}
+	return &validationfile.Error{Name: name, Line: firstLine + line, Column: column + 1, Text: m[3]}
 }

@@ -44,7 +44,9 @@ type schemaReplay struct {
 
 // run compares all questions of a file.
 func (r *schemaReplay) run(ctx context.Context, stdio *cli.IO, file string) error {
-	name, otherTenant := cli.InputName(file), ""
+	name := cli.InputName(file)
+	// otherTenant is an example of a tenant whose questions were skipped.
+	otherTenant := ""
 	for line, err := range stdio.Questions(ctx, file) {
 		switch {
 		case err != nil:
@@ -57,6 +59,7 @@ func (r *schemaReplay) run(ctx context.Context, stdio *cli.IO, file string) erro
 		case line.Kind == decisionlog.KindMalformed:
 			r.report.Malformed++
 		case line.Model != "":
+			// The question was asked about a specific OpenFGA model, and not about the current schema.
 			r.report.OlderModels++
 		case line.Kind == decisionlog.KindList:
 			r.addList(&line)

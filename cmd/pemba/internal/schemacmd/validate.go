@@ -84,16 +84,18 @@ type validator struct {
 	schema *schema.Schema
 }
 
+// validateFiles checks the named files in order and prints the result of each. If any file has a
+// mistake, it returns an error that sets the exit status to 1.
 func validateFiles(ctx context.Context, stdio *cli.IO, names []string) error {
 	files := &validator{stdio: stdio}
 	ok := true
 	for _, name := range names {
-		v, err := files.validate(ctx, name)
+		result, err := files.validate(ctx, name)
 		if err != nil {
 			return err
 		}
-		ok = ok && v.OK
-		if err := printValidationResult(stdio, v); err != nil {
+		ok = ok && result.OK
+		if err := printValidationResult(stdio, result); err != nil {
 			return err
 		}
 	}
@@ -103,21 +105,21 @@ func validateFiles(ctx context.Context, stdio *cli.IO, names []string) error {
 	return nil
 }
 
-func printValidationResult(stdio *cli.IO, v validationResult) error {
+func printValidationResult(stdio *cli.IO, result validationResult) error {
 	if stdio.JSON {
-		return cli.PrintJSON(stdio.Out, v)
+		return cli.PrintJSON(stdio.Out, result)
 	}
-	for _, w := range v.Warnings {
+	for _, w := range result.Warnings {
 		fmt.Fprintln(stdio.Err, w)
 	}
-	for i, m := range v.Errors {
+	for i, m := range result.Errors {
 		fmt.Fprintln(stdio.Out, m)
-		if len(v.Reasons) > 0 && v.Reasons[i] != "" {
-			fmt.Fprintln(stdio.Out, "  "+strings.ReplaceAll(strings.TrimSpace(v.Reasons[i]), "\n", "\n  "))
+		if len(result.Reasons) > 0 && result.Reasons[i] != "" {
+			fmt.Fprintln(stdio.Out, "  "+strings.ReplaceAll(strings.TrimSpace(result.Reasons[i]), "\n", "\n  "))
 		}
 	}
-	if v.OK {
-		fmt.Fprintf(stdio.Out, "%s: ok (%s)\n", v.File, v.summary)
+	if result.OK {
+		fmt.Fprintf(stdio.Out, "%s: ok (%s)\n", result.File, result.summary)
 	}
 	return nil
 }
@@ -139,6 +141,7 @@ func (c *validator) validate(ctx context.Context, name string) (validationResult
 	if err != nil {
 		return validationResult{}, err
 	}
+	// Every other kind of file has a schema, which applies to the tuple files that follow it.
 	c.schemaName = name
 	c.schema = nil
 	run := c.runTests
@@ -155,11 +158,11 @@ func (c *validator) validate(ctx context.Context, name string) (validationResult
 	case validationfile.IsStoreFile(name, text):
 		run = c.runStoreTests
 	}
-	v, err := run(ctx, name, text)
+	result, err := run(ctx, name, text)
 	if err != nil {
-		return v, fmt.Errorf("validate %s: %w", name, err)
+		return result, fmt.Errorf("validate %s: %w", name, err)
 	}
-	return v, nil
+	return result, nil
 }
 
 func (c *validator) validateSchema(name, text string) validationResult {
@@ -169,14 +172,14 @@ func (c *validator) validateSchema(name, text string) validationResult {
 	}
 	parsed, warnings, errs := source.Check()
 	c.schema = parsed
-	v := validationResult{File: name, OK: len(errs) == 0, summary: "schema"}
+	result := validationResult{File: name, OK: len(errs) == 0, summary: "schema"}
 	for _, e := range errs {
-		v.Errors = append(v.Errors, cli.OneLine(e.Error()))
+		result.Errors = append(result.Errors, cli.OneLine(e.Error()))
 	}
 	for _, w := range warnings {
-		v.Warnings = append(v.Warnings, cli.OneLine(w.Error()))
+		result.Warnings = append(result.Warnings, cli.OneLine(w.Error()))
 	}
-	return v
+	return result
 }
 
 // maxTupleErrors limits the errors for a file of tuples, which may repeat one mistake on every line.
@@ -185,48 +188,49 @@ const maxTupleErrors = 100
 var errTooManyErrors = errors.New("too many errors; the rest of the file was not checked")
 
 func (c *validator) validateTuples(ctx context.Context, name string, data *io.SectionReader) (validationResult, error) {
-	v := validationResult{File: name}
+	result := validationResult{File: name}
+	// Without a schema, every tuple that can be parsed is valid.
 	check := func(tuple.Tuple) error { return nil }
 	scope := "only the syntax was checked"
 	if c.schema != nil {
 		g, err := graph.Compile(c.schema, store.New(store.Options{}).Symbols())
 		if err != nil {
-			return v, fmt.Errorf("%s: %w", c.schemaName, err)
+			return result, fmt.Errorf("%s: %w", c.schemaName, err)
 		}
 		check = g.CheckTuple
 		scope = "allowed by the schema in " + c.schemaName
 	}
-	err := checkTupleLines(cli.FileLines(ctx, data, name), check, &v)
+	err := checkTupleLines(cli.FileLines(ctx, data, name), check, &result)
 	switch {
 	case ctx.Err() != nil:
-		return v, ctx.Err()
+		return result, ctx.Err()
 	case err != nil:
-		v.Errors = append(v.Errors, cli.OneLine(err.Error()))
-	case v.Tuples == 0:
-		v.Errors = append(v.Errors, name+": the file has no schema and no tuples")
+		result.Errors = append(result.Errors, cli.OneLine(err.Error()))
+	case result.Tuples == 0:
+		result.Errors = append(result.Errors, name+": the file has no schema and no tuples")
 	}
-	v.OK = len(v.Errors) == 0
-	v.summary = cli.TuplesText(v.Tuples) + ", " + scope
-	return v, nil
+	result.OK = len(result.Errors) == 0
+	result.summary = cli.TuplesText(result.Tuples) + ", " + scope
+	return result, nil
 }
 
-// checkTupleLines counts the lines in v, and adds an error to v for each line that cannot be parsed
+// checkTupleLines counts the lines in result, and adds an error to it for each line that cannot be parsed
 // or that check refuses. It returns an error if it could not check all lines.
-func checkTupleLines(lines iter.Seq2[cli.Input, error], check func(tuple.Tuple) error, v *validationResult) error {
+func checkTupleLines(lines iter.Seq2[cli.Input, error], check func(tuple.Tuple) error, result *validationResult) error {
 	for in, err := range lines {
 		if err != nil {
 			return err
 		}
-		v.Tuples++
+		result.Tuples++
 		t, err := cli.ParseTupleLine(in.Text)
 		if err == nil {
 			err = check(t)
 		}
 		switch {
-		case err != nil && len(v.Errors) == maxTupleErrors:
+		case err != nil && len(result.Errors) == maxTupleErrors:
 			return in.WrapError(errTooManyErrors)
 		case err != nil:
-			v.Errors = append(v.Errors, cli.OneLine(in.WrapError(err).Error()))
+			result.Errors = append(result.Errors, cli.OneLine(in.WrapError(err).Error()))
 		}
 	}
 	return nil
@@ -234,38 +238,38 @@ func checkTupleLines(lines iter.Seq2[cli.Input, error], check func(tuple.Tuple) 
 
 // runTests checks a validation file and runs its assertions.
 func (c *validator) runTests(ctx context.Context, name string, data []byte) (validationResult, error) {
-	v := validationResult{File: name}
+	result := validationResult{File: name}
 	f, err := validationfile.Parse(name, data)
 	var invalid *validationfile.Error
 	if errors.As(err, &invalid) {
-		v.Errors = []string{invalid.Error()}
-		return v, nil
+		result.Errors = []string{invalid.Error()}
+		return result, nil
 	}
 	if err != nil {
-		return v, err
+		return result, err
 	}
 	r, err := f.Validate(ctx)
 	if err != nil {
-		return v, err
+		return result, err
 	}
 	for _, m := range r.Errors {
-		v.Errors = append(v.Errors, cli.OneLine(m.Error()))
+		result.Errors = append(result.Errors, cli.OneLine(m.Error()))
 		if r.IsSchemaValid {
-			v.Reasons = append(v.Reasons, m.Reason)
+			result.Reasons = append(result.Reasons, m.Reason)
 		}
 	}
 	for _, w := range r.Warnings {
-		v.Warnings = append(v.Warnings, cli.OneLine(w.Error()))
+		result.Warnings = append(result.Warnings, cli.OneLine(w.Error()))
 	}
 	if r.IsSchemaValid {
-		v.Tuples = len(f.Tuples)
-		v.Assertions = len(f.Assertions)
-		v.Expected = len(f.Expected)
-		v.summary = fmt.Sprintf("%d tuples, %d assertions, %d expected relations", v.Tuples, v.Assertions, v.Expected)
+		result.Tuples = len(f.Tuples)
+		result.Assertions = len(f.Assertions)
+		result.Expected = len(f.Expected)
+		result.summary = fmt.Sprintf("%d tuples, %d assertions, %d expected relations", result.Tuples, result.Assertions, result.Expected)
 		c.schema, _, _ = f.Schema.Check()
 	}
-	v.OK = len(r.Errors) == 0
-	return v, nil
+	result.OK = len(r.Errors) == 0
+	return result, nil
 }
 
 // runStoreTests checks an OpenFGA store file and runs its tests.
@@ -275,11 +279,11 @@ func (c *validator) runStoreTests(ctx context.Context, name string, data []byte)
 		return validationResult{}, err
 	}
 	c.schema = r.Schema
-	v := validationResult{File: name, OK: len(r.Errors) == 0, Tuples: r.Tuples, Assertions: r.Checks + r.Lists}
-	v.summary = fmt.Sprintf("%d tuples, %d tests, %d checks, %d lists", r.Tuples, r.Tests, r.Checks, r.Lists)
+	result := validationResult{File: name, OK: len(r.Errors) == 0, Tuples: r.Tuples, Assertions: r.Checks + r.Lists}
+	result.summary = fmt.Sprintf("%d tuples, %d tests, %d checks, %d lists", r.Tuples, r.Tests, r.Checks, r.Lists)
 	for _, e := range r.Errors {
-		v.Errors = append(v.Errors, cli.OneLine(e.Error()))
-		v.Reasons = append(v.Reasons, e.Reason)
+		result.Errors = append(result.Errors, cli.OneLine(e.Error()))
+		result.Reasons = append(result.Reasons, e.Reason)
 	}
-	return v, nil
+	return result, nil
 }
