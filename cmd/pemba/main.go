@@ -53,8 +53,6 @@ func execute(ctx context.Context, env *cli.Env, args []string) int {
 	root.SetErr(stderr)
 	err := root.ExecuteContext(ctx)
 	var sig signalError
-	var hint *cli.HintError
-	errors.As(err, &hint)
 	if err != nil && !cli.IsAfterSignal(err) && errors.As(context.Cause(ctx), &sig) {
 		cli.PrintInterrupted(stderr, err)
 		return cli.ExitSignals + int(sig.Signal)
@@ -67,7 +65,8 @@ func execute(ctx context.Context, env *cli.Env, args []string) int {
 		return int(status)
 	}
 	fmt.Fprintln(stderr, "pemba: "+cli.FormatError(err))
-	if hint != nil {
+	var hint *cli.HintError
+	if errors.As(err, &hint) {
 		fmt.Fprintln(stderr, hint.Hint)
 	}
 	if errors.Is(err, server.ErrFailed) {

@@ -25,8 +25,10 @@ type evaluator struct {
 // newEvaluator writes the tuples to the empty store s. The graph g must have been compiled with the
 // symbols of s, and must allow the tuples.
 func newEvaluator(s *store.Store, g *graph.Graph, tuples []tuple.Tuple) (*evaluator, error) {
-	w := &evaluator{graph: g, now: time.Now().UnixNano()}
-	load := loader{store: s, now: w.now}
+	ev := &evaluator{graph: g, now: time.Now().UnixNano()}
+	load := loader{store: s, now: ev.now}
+	// A new store must be initialized before it accepts writes. This store never issues tokens, so its
+	// secret can be all zeros.
 	load.apply(store.Command{Kind: store.KindInit, Tenant: evaluatorTenant, ClusterID: uuid.NewString(), ClusterSecret: make([]byte, 32)})
 	for _, t := range tuples {
 		load.add(t)
@@ -36,30 +38,30 @@ func newEvaluator(s *store.Store, g *graph.Graph, tuples []tuple.Tuple) (*evalua
 		return nil, load.err
 	}
 	var err error
-	w.view, err = s.View(evaluatorTenant, 0)
-	return w, err
+	ev.view, err = s.View(evaluatorTenant, 0)
+	return ev, err
 }
 
 // check evaluates the question q with the given caveat context.
-func (w *evaluator) check(ctx context.Context, q tuple.Key, caveatContext map[string]any) (graph.Answer, error) {
+func (ev *evaluator) check(ctx context.Context, q tuple.Key, caveatContext map[string]any) (graph.Answer, error) {
 	if q.Subject.IsWildcard() {
 		return graph.Answer{}, errors.New("a wildcard cannot be the subject of a check")
 	}
-	return w.graph.Check(ctx, w.view, w.question(q, caveatContext))
+	return ev.graph.Check(ctx, ev.view, ev.question(q, caveatContext))
 }
 
-func (w *evaluator) question(q tuple.Key, caveatContext map[string]any) *graph.Question {
+func (ev *evaluator) question(q tuple.Key, caveatContext map[string]any) *graph.Question {
 	return &graph.Question{
 		Object: q.Object, Permission: q.Relation, Subjects: []tuple.Subject{q.Subject},
-		Context: caveatContext, Now: w.now,
+		Context: caveatContext, Now: ev.now,
 	}
 }
 
 // tuples yields the tuples of one relation of an object that have not expired.
-func (w *evaluator) tuples(o tuple.Object, relation string) func(yield func(tuple.Tuple) bool) {
+func (ev *evaluator) tuples(o tuple.Object, relation string) func(yield func(tuple.Tuple) bool) {
 	return func(yield func(tuple.Tuple) bool) {
-		for t := range w.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: relation}) {
-			if (t.Expires == 0 || t.Expires > w.now) && !yield(t) {
+		for t := range ev.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: relation}) {
+			if (t.Expires == 0 || t.Expires > ev.now) && !yield(t) {
 				return
 			}
 		}

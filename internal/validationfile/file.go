@@ -77,8 +77,8 @@ type Errors []*Error
 
 func (e Errors) Error() string {
 	texts := make([]string, len(e))
-	for i, one := range e {
-		texts[i] = one.Error()
+	for i, err := range e {
+		texts[i] = err.Error()
 	}
 	return strings.Join(texts, "; ")
 }
@@ -106,6 +106,7 @@ func parse(f *File, data []byte) (*File, error) {
 	var root yaml.Node
 	documents := yaml.NewDecoder(bytes.NewReader(data))
 	err := documents.Decode(&root)
+	// Read on to the end. Further documents are allowed only if they are empty.
 	for err == nil {
 		var next yaml.Node
 		err = documents.Decode(&next)
@@ -156,39 +157,39 @@ func pairs(n *yaml.Node) func(yield func(key, value *yaml.Node) bool) {
 func (f *File) parseSection(key, value *yaml.Node) error {
 	switch key.Value {
 	case "schema":
-		return f.schema(value)
+		return f.parseSchema(value)
 	case "schemaFile":
-		return f.schemaFile(value)
+		return f.parseSchemaFile(value)
 	case "relationships":
-		return f.relationships(value)
+		return f.parseRelationships(value)
 	case "assertions":
-		return f.assertions(value)
+		return f.parseAssertions(value)
 	case "validation":
-		return f.validation(value)
+		return f.parseValidation(value)
 	}
 	return f.errorAt(key, "unknown key %q; the keys are schema, schemaFile, relationships, assertions and validation", key.Value)
 }
 
-func (f *File) errorAt(at *yaml.Node, format string, args ...any) error {
-	return &Error{Name: f.Name, Line: at.Line, Text: fmt.Sprintf(format, args...)}
+func (f *File) errorAt(node *yaml.Node, format string, args ...any) error {
+	return &Error{Name: f.Name, Line: node.Line, Text: fmt.Sprintf(format, args...)}
 }
 
-// text stores the YAML scalar n in to, together with its first line. The text of a block scalar
-// begins on the line after its "|".
-func (f *File) text(n *yaml.Node, to *Part) error {
+// parseScalar stores the YAML scalar n in part, together with its first line. The text of a block
+// scalar begins on the line after its "|".
+func (f *File) parseScalar(n *yaml.Node, part *Part) error {
 	if n.Kind != yaml.ScalarNode {
 		return f.errorAt(n, "expected text here")
 	}
-	*to = Part{n.Value, n.Line}
+	*part = Part{n.Value, n.Line}
 	if n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 {
-		to.Line++
+		part.Line++
 	}
 	return nil
 }
 
-func (f *File) schema(n *yaml.Node) error {
+func (f *File) parseSchema(n *yaml.Node) error {
 	var text Part
-	if err := f.text(n, &text); err != nil {
+	if err := f.parseScalar(n, &text); err != nil {
 		return err
 	}
 	f.Schema = NewSchema(f.Name, text.Text, text.Line)
@@ -198,26 +199,26 @@ func (f *File) schema(n *yaml.Node) error {
 	return f.Schema.ResolveImports()
 }
 
-func (f *File) schemaFile(n *yaml.Node) error {
-	var at Part
-	if err := f.text(n, &at); err != nil {
+func (f *File) parseSchemaFile(n *yaml.Node) error {
+	var path Part
+	if err := f.parseScalar(n, &path); err != nil {
 		return err
 	}
 	if f.isText {
 		return f.errorAt(n, "schemaFile works only in files; write the schema itself, with the key schema")
 	}
-	name, data, err := readBeside(f.Name, at.Text)
+	name, data, err := readBeside(f.Name, path.Text)
 	if err != nil {
-		return f.errorAt(n, "read schemaFile %s: %v", at.Text, err)
+		return f.errorAt(n, "read schemaFile %s: %v", path.Text, err)
 	}
 	f.Schema = NewSchema(name, string(data), 1)
 	return f.Schema.ResolveImports()
 }
 
-// readBeside reads a file whose path is relative to the directory of the file from. The error does
+// readBeside reads a file whose path is relative to the directory of the file referrer. The error does
 // not contain the file's name, so that callers can report the path as the user wrote it.
-func readBeside(from, path string) (name string, data []byte, err error) {
-	name = filepath.Join(filepath.Dir(from), path)
+func readBeside(referrer, path string) (name string, data []byte, err error) {
+	name = filepath.Join(filepath.Dir(referrer), path)
 	data, err = os.ReadFile(name)
 	if e := new(os.PathError); errors.As(err, &e) {
 		err = e.Err
@@ -225,9 +226,9 @@ func readBeside(from, path string) (name string, data []byte, err error) {
 	return name, data, err
 }
 
-func (f *File) relationships(n *yaml.Node) error {
+func (f *File) parseRelationships(n *yaml.Node) error {
 	var block Part
-	if err := f.text(n, &block); err != nil {
+	if err := f.parseScalar(n, &block); err != nil {
 		return err
 	}
 	for i, text := range strings.Split(block.Text, "\n") {
@@ -239,7 +240,7 @@ func (f *File) relationships(n *yaml.Node) error {
 	return nil
 }
 
-func (f *File) assertions(n *yaml.Node) error {
+func (f *File) parseAssertions(n *yaml.Node) error {
 	kinds := []string{"assertTrue", "assertCaveated", "assertFalse"}
 	if n.Kind != yaml.MappingNode && n.Tag != "!!null" {
 		return f.errorAt(n, "assertions must be a mapping with the keys %s", strings.Join(kinds, ", "))
@@ -248,7 +249,7 @@ func (f *File) assertions(n *yaml.Node) error {
 		if !slices.Contains(kinds, key.Value) {
 			return f.errorAt(key, "unknown key %q in assertions; the keys are %s", key.Value, strings.Join(kinds, ", "))
 		}
-		lines, err := f.list(value)
+		lines, err := f.parseList(value)
 		if err != nil {
 			return err
 		}
@@ -259,12 +260,12 @@ func (f *File) assertions(n *yaml.Node) error {
 	return nil
 }
 
-func (f *File) validation(n *yaml.Node) error {
+func (f *File) parseValidation(n *yaml.Node) error {
 	if n.Kind != yaml.MappingNode && n.Tag != "!!null" {
 		return f.errorAt(n, `validation must be a mapping from object#permission to a list of "[subject] is <object#relation>"`)
 	}
 	for key, value := range pairs(n) {
-		subjects, err := f.list(value)
+		subjects, err := f.parseList(value)
 		if err != nil {
 			return err
 		}
@@ -273,8 +274,8 @@ func (f *File) validation(n *yaml.Node) error {
 	return nil
 }
 
-// list parses a list of strings. A null value counts as an empty list.
-func (f *File) list(n *yaml.Node) ([]Part, error) {
+// parseList parses a list of strings. A null value counts as an empty list.
+func (f *File) parseList(n *yaml.Node) ([]Part, error) {
 	if n.Tag == "!!null" {
 		return nil, nil
 	}
@@ -283,7 +284,7 @@ func (f *File) list(n *yaml.Node) ([]Part, error) {
 	}
 	out := make([]Part, len(n.Content))
 	for i, item := range n.Content {
-		if err := f.text(item, &out[i]); err != nil {
+		if err := f.parseScalar(item, &out[i]); err != nil {
 			return nil, err
 		}
 	}

@@ -38,7 +38,7 @@ type reach struct {
 	open []row
 
 	// index is the position of a row in open, counted from 1. It is 0 for a row that has yet to be
-	// computed, and done for a row whose set is final.
+	// computed, and finalIndex for a row whose set is final.
 	index map[row]int
 
 	// low is the smallest index of an open row on which the current row depends.
@@ -47,64 +47,65 @@ type reach struct {
 	// changes counts how often any set has changed.
 	changes int
 
+	// work is the total that spend has counted, and err is the reason why the search has stopped.
 	work int
 	err  error
 }
 
-// done is the value of reach.index for a row whose set is final.
-const done = -1
+// finalIndex is the value of reach.index for a row whose set is final.
+const finalIndex = -1
 
 // reach returns the subjects of a row. It fails if the schema has no such relation or permission.
-func (w *evaluator) reach(ctx context.Context, at row) (subjectSet, error) {
-	if w.relation(at) == nil {
-		return nil, fmt.Errorf("type %q has no relation or permission %q", at.object.Type, at.name)
+func (ev *evaluator) reach(ctx context.Context, target row) (subjectSet, error) {
+	if ev.relation(target) == nil {
+		return nil, fmt.Errorf("type %q has no relation or permission %q", target.object.Type, target.name)
 	}
-	r := &reach{ctx: ctx, evaluator: w, sets: map[row]subjectSet{}, index: map[row]int{}}
-	subjects := r.row(at)
+	r := &reach{ctx: ctx, evaluator: ev, sets: map[row]subjectSet{}, index: map[row]int{}}
+	subjects := r.visit(target)
 	return subjects, r.err
 }
 
 // relation returns the definition of a row's relation or permission, or nil if the schema has none.
-func (w *evaluator) relation(at row) *schema.Relation {
-	if d := w.graph.Schema().Definition(at.object.Type); d != nil {
-		return d.Relation(at.name)
+func (ev *evaluator) relation(target row) *schema.Relation {
+	if d := ev.graph.Schema().Definition(target.object.Type); d != nil {
+		return d.Relation(target.name)
 	}
 	return nil
 }
 
-// row returns the subjects of a row. Inside a cycle, the result may still be incomplete.
-func (r *reach) row(at row) subjectSet {
-	if i := r.index[at]; i != 0 {
-		if i != done {
+// visit returns the subjects of a row. Inside a cycle, the result may still be incomplete.
+func (r *reach) visit(current row) subjectSet {
+	if i := r.index[current]; i != 0 {
+		if i != finalIndex {
 			r.low = min(r.low, i)
 		}
-		return r.sets[at]
+		return r.sets[current]
 	}
-	rel := r.evaluator.relation(at)
+	rel := r.evaluator.relation(current)
 	if rel == nil || !r.spend(nil) {
 		return nil
 	}
-	outer := r.low
-	r.open = append(r.open, at)
+	outerLow := r.low
+	r.open = append(r.open, current)
 	i := len(r.open)
-	r.index[at] = i
+	r.index[current] = i
 	for {
-		before := r.changes
+		changesBefore := r.changes
 		r.low = i + 1
-		if set := r.expr(at, rel.Expr()); !maps.EqualFunc(set, r.sets[at], entry.equal) {
-			r.sets[at] = set
+		if set := r.expr(current, rel.Expr()); !maps.EqualFunc(set, r.sets[current], entry.equal) {
+			r.sets[current] = set
 			r.changes++
 		}
 		switch {
 		case r.low < i:
 			// The row belongs to a cycle that began at an earlier row, which will recompute it.
-			r.low = min(r.low, outer)
-			return r.sets[at]
-		case r.low > i || r.changes == before || r.err != nil:
+			r.low = min(r.low, outerLow)
+			return r.sets[current]
+		case r.low > i || r.changes == changesBefore || r.err != nil:
 			// The row is not in a cycle, or the sets of its cycle have stopped changing.
-			r.close(i-1, done)
-			r.low = outer
-			return r.sets[at]
+			r.close(i-1, finalIndex)
+			r.low = outerLow
+			return r.sets[current]
 		}
 		// The row begins a cycle whose sets have changed. Compute the cycle again.
 		r.close(i, 0)
@@ -113,8 +114,8 @@ func (r *reach) row(at row) subjectSet {
 
 // close removes all but the first n rows from open, and sets the index of the removed rows.
 func (r *reach) close(n, index int) {
-	for _, at := range r.open[n:] {
-		r.index[at] = index
+	for _, closed := range r.open[n:] {
+		r.index[closed] = index
 	}
 	r.open = r.open[:n]
 }
@@ -127,6 +128,7 @@ func (r *reach) spend(set subjectSet) bool {
 	}
 	switch {
 	case r.err != nil:
+		// Keep the first error.
 	case r.work > maxReachWork || len(r.open) > maxReachDepth:
 		r.err = errors.New("there are too many subjects or paths, or a cycle passes through an exclusion; use assertions instead")
 	default:
@@ -135,9 +137,9 @@ func (r *reach) spend(set subjectSet) bool {
 	return r.err == nil
 }
 
-// expr returns the subjects of the expression e, evaluated for the object of the row at.
-func (r *reach) expr(at row, e schema.Expr) subjectSet {
-	via := []string{"<" + at.object.String() + "#" + at.name + ">"}
+// expr returns the subjects of the expression e, evaluated for the object of the current row.
+func (r *reach) expr(current row, e schema.Expr) subjectSet {
+	via := []string{"<" + current.object.String() + "#" + current.name + ">"}
 	var operands []subjectSet
 	add := func(set subjectSet) {
 		if !r.spend(set) {
@@ -146,28 +148,29 @@ func (r *reach) expr(at row, e schema.Expr) subjectSet {
 		operands = append(operands, set)
 	}
 	for _, child := range schema.Children(e) {
-		add(r.expr(at, child))
+		add(r.expr(current, child))
 	}
+	// needsAll is set if a subject must be in all operands, and not just in one of them.
 	needsAll := false
 	switch e := e.(type) {
 	case *schema.Ref:
-		return r.row(row{at.object, e.Name})
+		return r.visit(row{current.object, e.Name})
 	case *schema.Self:
-		return subjectSet{{Type: at.object.Type, ID: at.object.ID}: {via: via}}
+		return subjectSet{{Type: current.object.Type, ID: current.object.ID}: {via: via}}
 	case *schema.Exclusion:
 		return operands[0].subtract(operands[1])
 	case *schema.Intersection:
 		needsAll = true
 	case *schema.This:
-		for t := range r.evaluator.tuples(at.object, at.name) {
+		for t := range r.evaluator.tuples(current.object, current.name) {
 			add(subjectSet{t.Subject: {via: via}}.reachedThrough(t))
 			if t.Subject.Relation != "" {
-				add(r.row(row{t.Subject.Object(), t.Subject.Relation}).reachedThrough(t))
+				add(r.visit(row{t.Subject.Object(), t.Subject.Relation}).reachedThrough(t))
 			}
 		}
 	case *schema.Arrow:
-		for t := range r.evaluator.tuples(at.object, e.Tupleset) {
-			add(r.row(row{t.Subject.Object(), e.Target}).reachedThrough(t))
+		for t := range r.evaluator.tuples(current.object, e.Tupleset) {
+			add(r.visit(row{t.Subject.Object(), e.Target}).reachedThrough(t))
 		}
 		needsAll = e.All
 	}

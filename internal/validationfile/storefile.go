@@ -66,7 +66,7 @@ type position struct {
 
 // UnmarshalYAML records the position of n and ignores its value.
 func (p *position) UnmarshalYAML(n *yaml.Node) error {
-	*p = position{n.Line, n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0}
+	*p = position{line: n.Line, isBlock: n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0}
 	return nil
 }
 
@@ -94,10 +94,11 @@ var (
 )
 
 // decodeStrictly decodes a file that has a single YAML or JSON document. It refuses unknown keys.
-func decodeStrictly(name string, data []byte, to any) *Error {
+func decodeStrictly(name string, data []byte, target any) *Error {
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	decoder.KnownFields(true)
-	err := decoder.Decode(to)
+	err := decoder.Decode(target)
+	// Read on to the end. Further documents are allowed only if they are empty.
 	for err == nil {
 		var next yaml.Node
 		err = decoder.Decode(&next)
@@ -116,8 +117,8 @@ func decodeStrictly(name string, data []byte, to any) *Error {
 }
 
 // A ModelReader converts an OpenFGA model to the text of a pemba schema. For the positions of errors,
-// it is told that data begins at line first of the named file.
-type ModelReader func(name string, data []byte, first int) (string, *Error)
+// it is told that data begins at line firstLine of the named file.
+type ModelReader func(name string, data []byte, firstLine int) (string, *Error)
 
 // schemaText converts the model of the store file, which may be inline or in another file.
 func (f *storeFile) schemaText(name string, read ModelReader) (string, *Error) {

@@ -46,25 +46,27 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 	}
 	r := &Result{IsSchemaValid: true}
 	r.Tuples, r.Errors = f.CheckTuples(g)
-	w, err := newEvaluator(s, g, r.Tuples)
+	ev, err := newEvaluator(s, g, r.Tuples)
 	if err != nil {
 		return nil, err
 	}
+
+	// Run the assertions and the expectations. lines collects the line of each.
 	var lines []int
 	for _, a := range f.Assertions {
-		errs := w.assert(ctx, f.Name, a)
+		errs := ev.assert(ctx, f.Name, a)
 		// A failed assertion needs no warning, because its reason already names unknown IDs.
 		if q, _, err := a.Question(); err == nil && errs == nil {
-			r.Warnings = append(r.Warnings, w.warnOfUnknownIDs(ctx, f.Name, a.Line, w.question(q, nil))...)
+			r.Warnings = append(r.Warnings, ev.warnOfUnknownIDs(ctx, f.Name, a.Line, ev.question(q, nil))...)
 		}
 		r.Errors = append(r.Errors, errs...)
 		lines = append(lines, a.Line)
 	}
 	for _, e := range f.Expected {
-		r.Errors = append(r.Errors, w.expect(ctx, f.Name, e)...)
+		r.Errors = append(r.Errors, ev.expect(ctx, f.Name, e)...)
 		object, _, _ := strings.Cut(e.Target.Text, "#")
 		if o, err := tuple.ParseObject(object); err == nil {
-			r.Warnings = append(r.Warnings, w.warnOfUnknownIDs(ctx, f.Name, e.Target.Line, &graph.Question{Object: o})...)
+			r.Warnings = append(r.Warnings, ev.warnOfUnknownIDs(ctx, f.Name, e.Target.Line, &graph.Question{Object: o})...)
 		}
 		for _, subject := range e.Subjects {
 			lines = append(lines, subject.Line)
@@ -91,8 +93,8 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 
 // warnOfUnknownIDs returns a warning for each ID in q that appears in no tuple. With a misspelled ID,
 // an assertFalse would pass without testing anything.
-func (w *evaluator) warnOfUnknownIDs(ctx context.Context, file string, line int, q *graph.Question) (warnings Errors) {
-	for _, u := range reason.FindUnknown(ctx, w.view, q) {
+func (ev *evaluator) warnOfUnknownIDs(ctx context.Context, file string, line int, q *graph.Question) (warnings Errors) {
+	for _, u := range reason.FindUnknown(ctx, ev.view, q) {
 		warnings = append(warnings, &Error{Name: file, Line: line, Text: "warning: " + u.String()})
 	}
 	return warnings
@@ -104,7 +106,7 @@ var expectedDecisions = map[string]graph.Decision{
 }
 
 // assert evaluates an assertion. It returns nil if the assertion holds.
-func (w *evaluator) assert(ctx context.Context, file string, a Assertion) Errors {
+func (ev *evaluator) assert(ctx context.Context, file string, a Assertion) Errors {
 	failure := func(format string, args ...any) Errors {
 		return Errors{{Name: file, Line: a.Line, Text: fmt.Sprintf("%s %s: ", a.Kind, a.Text) + fmt.Sprintf(format, args...)}}
 	}
@@ -112,7 +114,7 @@ func (w *evaluator) assert(ctx context.Context, file string, a Assertion) Errors
 	if err != nil {
 		return failure("%v", err)
 	}
-	answer, err := w.check(ctx, q, caveatContext)
+	answer, err := ev.check(ctx, q, caveatContext)
 	if err != nil {
 		return failure("%v", err)
 	}
@@ -122,7 +124,7 @@ func (w *evaluator) assert(ctx context.Context, file string, a Assertion) Errors
 			missing = " on " + strings.Join(answer.Missing, ", ")
 		}
 		failed := failure("%s%s, not %s", answer.Decision, missing, want)
-		if why, _ := reason.Explain(ctx, w.graph, w.view, w.question(q, caveatContext)); why.Root != nil {
+		if why, _ := reason.Explain(ctx, ev.graph, ev.view, ev.question(q, caveatContext)); why.Root != nil {
 			failed[0].Reason = why.String()
 		}
 		return failed
@@ -135,7 +137,8 @@ func (w *evaluator) assert(ctx context.Context, file string, a Assertion) Errors
 func (a Assertion) Question() (q tuple.Key, caveatContext map[string]any, err error) {
 	question, withContext, ok := strings.Cut(a.Text, " with ")
 	if ok {
-		if caveatContext, err = tuple.DecodeContext([]byte(withContext)); err != nil {
+		caveatContext, err = tuple.DecodeContext([]byte(withContext))
+		if err != nil {
 			return tuple.Key{}, nil, err
 		}
 	}

@@ -178,7 +178,11 @@ func (o *benchOptions) setDefaults(changed func(flag string) bool) {
 	// A capacity search needs long runs. An overload becomes visible only when the queue has grown
 	// enough to delay requests beyond the bound.
 	if !changed("duration") {
-		o.duration = max(o.duration, 20*min(o.bound.P99, 3*time.Second))
+		const (
+			runPerBound = 20
+			maxBound    = 3 * time.Second
+		)
+		o.duration = max(o.duration, runPerBound*min(o.bound.P99, maxBound))
 	}
 	if o.usesExistingData() && !changed("mix") {
 		o.mix = "check=96,list=4"
@@ -220,6 +224,8 @@ func (o *benchOptions) addFlags(cmd *cobra.Command) {
 	f.StringVar(&o.out, "out", "", "also write the report as JSON to this `FILE`")
 }
 
+// validate checks the values of the flags. Ranges of floating-point numbers are negated as a whole, so
+// that NaN is refused too.
 func (o *benchOptions) validate() error {
 	for _, op := range o.ops {
 		if !bench.Op(op).Valid() {

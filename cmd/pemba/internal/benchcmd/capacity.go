@@ -52,9 +52,12 @@ func conclusions(report *bench.Report) (lines []string) {
 	} else {
 		lines = append(lines, fmt.Sprintf("capacity: no rate held a p99 of %s", c.P99))
 	}
+	// The memory of a server is known only if this process has started it on the same machine.
+	sharesMachine := report.Installed != nil && report.Installed.MemoryAfter > 0
 	if c.Limit != "" {
 		lines = append(lines, "THE LOAD GENERATOR WAS THE LIMIT: "+c.Limit)
-	} else if cores := c.Best.Rounds[0].GeneratorCores; report.Installed != nil && report.Installed.MemoryAfter > 0 {
+	} else if sharesMachine {
+		cores := c.Best.Rounds[0].GeneratorCores
 		lines = append(lines, fmt.Sprintf("the load generator used %.1f of the %d processors that it shares with the servers", cores, report.Machine.CPUs))
 	}
 	return lines

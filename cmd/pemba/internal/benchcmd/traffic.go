@@ -91,7 +91,8 @@ func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, e
 		}
 	}
 	file := cli.InputName(b.options.questions)
-	tenant, tenants := cmp.Or(b.env.Tenant, "default"), map[string]bool{}
+	tenant := cmp.Or(b.env.Tenant, "default")
+	tenants := map[string]bool{}
 	for i := range lines {
 		tenants[lines[i].Tenant] = true
 	}
@@ -104,7 +105,8 @@ func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, e
 	case len(names) == 1 && names[0] != tenant:
 		b.warn(fmt.Sprintf("the checks of the tenant %q go to the tenant %q", names[0], tenant))
 	}
-	if b.uses(bench.Batch) || b.uses(bench.Stream) && b.options.batch > 1 {
+	sendsBatches := b.uses(bench.Batch) || (b.uses(bench.Stream) && b.options.batch > 1)
+	if sendsBatches {
 		drop("with contextual tuples, which a batch cannot have for a single check", func(l decisionlog.Line) bool { return len(l.Contextual) > 0 })
 	}
 	if b.uses(bench.ListObjects) || b.uses(bench.ListSubjects) {

@@ -29,7 +29,8 @@ func (f *ArchiveFlags) Read() (backup.Options, error) {
 		return f.options, nil
 	}
 	var err error
-	if f.options.Identities, err = backup.ReadIdentities(f.identity); err != nil {
+	f.options.Identities, err = backup.ReadIdentities(f.identity)
+	if err != nil {
 		err = fmt.Errorf("--identity: %w", err)
 	}
 	return f.options, err
@@ -47,6 +48,7 @@ func (f *ArchiveFlags) Open(ctx context.Context, location string) (*backup.Archi
 	case err != nil:
 		return nil, err
 	case a.Manifest.Encrypted && a.Manifest.Tuples == nil:
+		// The manifest has the numbers of tuples only if the archive could be decrypted.
 		return nil, errors.New("the archive is encrypted; use --identity with the age identity of one of its recipients")
 	}
 	return a, nil

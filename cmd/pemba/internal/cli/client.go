@@ -33,7 +33,9 @@ const (
 func (env *Env) NewClient(s *Servers, mode ClientMode) (*Client, error) {
 	c, err := client.Dial(client.Config{
 		Addrs: s.Addrs, DialOptions: s.Options, Timeout: s.Timeout, Tenant: env.Tenant,
-		InOrder: true, FailFast: mode == FailFast, HedgeAfter: -1,
+		InOrder: true, FailFast: mode == FailFast,
+		// A negative delay turns hedging off, so that a request goes to one server at a time.
+		HedgeAfter: -1,
 	})
 	if err != nil {
 		return nil, err

@@ -11,27 +11,27 @@ import (
 
 // ConsistencyFlags holds the flags that select the consistency of a request. The default is "any".
 type ConsistencyFlags struct {
-	atLeast, at string
-	latest      bool
+	atLeast, exactly string
+	latest           bool
 }
 
 // Add adds the flags to cmd.
 func (c *ConsistencyFlags) Add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&c.atLeast, "at-least", "", "read data at least as new as this consistency `TOKEN`")
-	f.StringVar(&c.at, "at", "", "read data at exactly the revision of this consistency `TOKEN`")
+	f.StringVar(&c.exactly, "at", "", "read data at exactly the revision of this consistency `TOKEN`")
 	f.BoolVar(&c.latest, "latest", false, "read data that includes every write acknowledged before")
 }
 
 // Message returns the selected consistency, or nil for "any". It fails if several flags were given.
 func (c *ConsistencyFlags) Message() (*pb.Consistency, error) {
 	switch {
-	case c.latest && (c.at != "" || c.atLeast != "") || c.at != "" && c.atLeast != "":
+	case c.latest && c.exactly != "", c.latest && c.atLeast != "", c.exactly != "" && c.atLeast != "":
 		return nil, errors.New("use only one of --at-least, --at and --latest")
 	case c.latest:
 		return Latest(), nil
-	case c.at != "":
-		return Exactly(c.at), nil
+	case c.exactly != "":
+		return Exactly(c.exactly), nil
 	case c.atLeast != "":
 		return &pb.Consistency{Level: &pb.Consistency_AtLeast{AtLeast: c.atLeast}}, nil
 	}
@@ -45,8 +45,8 @@ func (c *ConsistencyFlags) Consistency() (client.Consistency, error) {
 		return client.Consistency{}, err
 	case c.latest:
 		return client.Latest(), nil
-	case c.at != "":
-		return client.Exactly(c.at), nil
+	case c.exactly != "":
+		return client.Exactly(c.exactly), nil
 	case c.atLeast != "":
 		return client.AtLeast(c.atLeast), nil
 	}

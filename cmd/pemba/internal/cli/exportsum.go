@@ -46,16 +46,16 @@ type exportCheck struct {
 	line []byte
 }
 
-// tuple adds a line that is not a comment to the checksum of the current export.
-func (c *exportCheck) tuple(text string) {
+// addTuple adds a line that is not a comment to the checksum of the current export.
+func (c *exportCheck) addTuple(text string) {
 	if c.sum != nil {
 		c.line = append(append(c.line[:0], text...), '\n')
 		_, _ = c.sum.Write(c.line)
 	}
 }
 
-// comment handles a comment, which may begin or end an export.
-func (c *exportCheck) comment(text string, line int) error {
+// addComment handles a comment, which may begin or end an export.
+func (c *exportCheck) addComment(text string, line int) error {
 	switch {
 	case text == ExportBegin:
 		if err := c.finish(); err != nil {
@@ -65,7 +65,7 @@ func (c *exportCheck) comment(text string, line int) error {
 		c.begin = line
 	case c.sum != nil && strings.HasPrefix(text, exportEnd):
 		if text != c.sum.End() {
-			return c.errorf("the export was damaged or edited: its last line does not match its tuples")
+			return c.errorWithAdvice("the export was damaged or edited: its last line does not match its tuples")
 		}
 		c.sum = nil
 	}
@@ -77,9 +77,9 @@ func (c *exportCheck) finish() error {
 	if c.sum == nil {
 		return nil
 	}
-	return c.errorf("the export is truncated: its last line is missing")
+	return c.errorWithAdvice("the export is truncated: its last line is missing")
 }
 
-func (c *exportCheck) errorf(what string) error {
-	return fmt.Errorf("%s; export again or, if you edited it, delete line %d", what, c.begin)
+func (c *exportCheck) errorWithAdvice(problem string) error {
+	return fmt.Errorf("%s; export again or, if you edited it, delete line %d", problem, c.begin)
 }

@@ -41,6 +41,7 @@ func annotate(cmd *cobra.Command, flag, key string, values ...string) {
 // groupOf returns the title and the position of the group of f.
 func groupOf(f *pflag.Flag) (title string, position int) {
 	group := f.Annotations[groupAnnotation]
+	// Flags without a group come first.
 	if group == nil {
 		return "Flags", -1
 	}
@@ -73,6 +74,7 @@ func PrintUsage(cmd *cobra.Command) error {
 	return PrintText(cmd.OutOrStderr(), b.String())
 }
 
+// writeCommands lists the subcommands of cmd by group. A group without commands has no title.
 func writeCommands(b *strings.Builder, cmd *cobra.Command) {
 	rest := &cobra.Group{Title: "Commands:"}
 	if len(cmd.Groups()) > 0 {
@@ -89,9 +91,11 @@ func writeCommands(b *strings.Builder, cmd *cobra.Command) {
 	}
 }
 
+// writeFlags describes the flags of cmd by group. Of the connection flags, it lists only the names.
 func writeFlags(b *strings.Builder, cmd *cobra.Command) {
 	var titles, connection []string
-	groups, positions := map[string]*pflag.FlagSet{}, map[string]int{}
+	groups := map[string]*pflag.FlagSet{}
+	positions := map[string]int{}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		title, position := groupOf(f)
 		if title == connectionGroup {

@@ -110,33 +110,33 @@ func ReadLines(r io.Reader, file string, visit func(Input) bool) error {
 	n := 0
 	for scanner.Scan() {
 		n++
-		at := Input{Text: strings.Trim(scanner.Text(), " \t\r\v\f"), File: file, Line: n}
+		line := Input{Text: strings.Trim(scanner.Text(), " \t\r\v\f"), File: file, Line: n}
 		switch {
-		case at.Text == "":
+		case line.Text == "":
 			continue
-		case strings.HasPrefix(at.Text, "//"):
-			if err := export.comment(at.Text, n); err != nil {
-				return at.WrapError(err)
+		case strings.HasPrefix(line.Text, "//"):
+			if err := export.addComment(line.Text, n); err != nil {
+				return line.WrapError(err)
 			}
 			continue
 		case unfinished:
-			return at.WrapError(ErrNoFinalNewline)
+			return line.WrapError(ErrNoFinalNewline)
 		}
-		export.tuple(at.Text)
-		if !visit(at) {
+		export.addTuple(line.Text)
+		if !visit(line) {
 			return nil
 		}
 	}
 	err := scanner.Err()
-	at := Input{File: file, Line: n + 1}
+	position := Input{File: file, Line: n + 1}
 	switch {
 	case err == nil:
-		at.Line = n
-		return at.WrapError(export.finish())
+		position.Line = n
+		return position.WrapError(export.finish())
 	case errors.Is(err, bufio.ErrTooLong):
-		return fmt.Errorf("%s is too long: the limit is %s", at.location(), BytesText(MaxLine))
+		return fmt.Errorf("%s is too long: the limit is %s", position.location(), BytesText(MaxLine))
 	case file == "":
-		return fmt.Errorf("read standard input, line %d: %w", at.Line, err)
+		return fmt.Errorf("read standard input, line %d: %w", position.Line, err)
 	}
-	return fmt.Errorf("read %s: %w", at.location(), system.RootCause(err))
+	return fmt.Errorf("read %s: %w", position.location(), system.RootCause(err))
 }

@@ -9,7 +9,7 @@ import (
 // A Progress shows a count on a terminal during long work, by rewriting one line. The methods of a
 // nil *Progress do nothing.
 type Progress struct {
-	to   io.Writer
+	out  io.Writer
 	noun string
 
 	// start is when the work began, and last is when the line was last written.
@@ -32,7 +32,7 @@ func (stdio *IO) NewProgress(noun string) *Progress {
 		return nil
 	}
 	now := time.Now()
-	return &Progress{to: t.Raw, noun: noun, start: now, last: now}
+	return &Progress{out: t.Raw, noun: noun, start: now, last: now}
 }
 
 // Begin sets the initial count, such as that of a resumed import. It is left out of the rate.
@@ -62,5 +62,5 @@ func (p *Progress) write(count int64, end string) {
 	p.shown = true
 	elapsed := time.Since(p.start)
 	rate := float64(count-p.initialCount) / max(elapsed.Seconds(), 1e-3)
-	fmt.Fprintf(p.to, "\r%d %s, %.0f/s, %s\x1b[K%s", count, p.noun, rate, elapsed.Round(100*time.Millisecond), end)
+	fmt.Fprintf(p.out, "\r%d %s, %.0f/s, %s\x1b[K%s", count, p.noun, rate, elapsed.Round(100*time.Millisecond), end)
 }

@@ -11,7 +11,7 @@ import (
 func TestProgress_RewritesOneLine(t *testing.T) {
 	var out strings.Builder
 	synctest.Test(t, func(*testing.T) {
-		p := &Progress{to: &out, noun: "tuples", start: time.Now().Add(-2 * time.Second), initialCount: 10}
+		p := &Progress{out: &out, noun: "tuples", start: time.Now().Add(-2 * time.Second), initialCount: 10}
 		p.Show(30)
 		// This update comes too soon after the last one to be shown.
 		p.Show(40)

@@ -15,7 +15,8 @@ import (
 func (stdio *IO) Open(ctx context.Context, name string) (_ io.ReadCloser, err error) {
 	in := io.NopCloser(stdio.In)
 	if name != "-" {
-		if in, err = os.Open(name); err != nil {
+		in, err = os.Open(name)
+		if err != nil {
 			return nil, fmt.Errorf("read %s: %w", name, system.RootCause(err))
 		}
 	}

@@ -21,7 +21,8 @@ var SourceFlagNames = []string{"from-key-file", "from-tls", "from-tls-ca", "from
 
 // Add adds the flags to cmd.
 func (o *SourceFlags) Add(cmd *cobra.Command) {
-	f, c := cmd.Flags(), &o.credentials
+	f := cmd.Flags()
+	c := &o.credentials
 	f.StringVar(&c.KeyFile, "from-key-file", "", "`FILE` with the key of the source")
 	f.BoolVar(&c.TLS.requested, "from-tls", false, "use TLS for the source and trust the system's certificate authorities")
 	f.StringVar(&c.TLS.CA, "from-tls-ca", "", "use TLS for the source and trust the certificate authorities in this `FILE`")
@@ -40,7 +41,8 @@ func (o *SourceFlags) Credentials(addr string) (key string, config *tls.Config, 
 			return "", nil, fmt.Errorf("refusing to send the key to %s without TLS; "+
 				"use --from-tls, --from-tls-ca or an https URL, or --from-insecure to send it in plaintext", addr)
 		}
-		if key, err = c.readKey(); err != nil {
+		key, err = c.readKey()
+		if err != nil {
 			return "", nil, fmt.Errorf("key of the source: %w", err)
 		}
 	}
@@ -62,13 +64,14 @@ func (o *SourceFlags) Dial(env *Env, addr string) (*Servers, error) {
 // follow redirects.
 func (o *SourceFlags) HTTPClient(base string) (client *http.Client, key string, err error) {
 	u, err := url.Parse(base)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+	if err != nil || !isPlainHTTPURL(u) {
 		return nil, "", errors.New("the source must be a URL without a user and a query, for example http://openfga.example.com:8080")
 	}
 	o.credentials.TLS.requested = u.Scheme == "https"
 	if !o.credentials.TLS.requested && o.credentials.TLS.CA != "" {
 		return nil, "", errors.New("--from-tls-ca needs an https URL")
 	}
+	// If the URL has no port, its scheme serves as the name of the port.
 	key, config, err := o.Credentials(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme)))
 	// Limit the connections, because a command may read thousands of stores at the same time.
 	const maxConns = 16
@@ -76,4 +79,11 @@ func (o *SourceFlags) HTTPClient(base string) (client *http.Client, key string, 
 		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, MaxConnsPerHost: maxConns, MaxIdleConnsPerHost: maxConns},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, key, err
+}
+
+// isPlainHTTPURL reports whether u is an http or https URL with a host, and without a user, a query or
+// a fragment.
+func isPlainHTTPURL(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	return isHTTP && u.Hostname() != "" && u.User == nil && u.RawQuery == "" && u.Fragment == ""
 }

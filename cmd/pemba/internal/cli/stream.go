@@ -74,6 +74,7 @@ func (f *Stream[C, Q, R]) Run(ctx context.Context, s *Servers) error {
 		case f.Retry == RetryUntilReceived && received:
 			call.Stop()
 		case f.OnDisconnect == nil || !received || ctx.Err() != nil:
+			// There is nobody to tell, no stream had begun, or the user has interrupted the command.
 		case errors.Is(err, failover.ErrStreamEnded):
 			f.OnDisconnect(nil)
 		case failover.IsTemporary(err) || failover.IsRateLimit(err):
@@ -90,7 +91,9 @@ const WatchIdleTimeout = 30 * time.Second
 // ResumeFrom adds a hint to err that says how to resume from token. It returns err unchanged if token
 // is empty, or if the server has refused the request in a way that resuming would not fix.
 func ResumeFrom(token string, err error) error {
-	if code := CodeOf(err); token == "" || code != codes.OK && code != codes.Unauthenticated && !failover.IsTemporary(err) {
+	code := CodeOf(err)
+	isRefused := code != codes.OK && code != codes.Unauthenticated && !failover.IsTemporary(err)
+	if token == "" || isRefused {
 		return err
 	}
 	return &HintError{Err: err, Hint: "resume with --from " + token, OnSignal: true}

@@ -98,7 +98,8 @@ func (v *StrictValue) Set(text string) error {
 	case strings.HasPrefix(name, "--") && v.flags.Lookup(name[2:]) != nil:
 		return errNoValue
 	}
-	wasSet, before := v.isSet, v.String()
+	wasSet := v.isSet
+	previous := v.String()
 	v.isSet = true
 	if err := v.Value.Set(text); err != nil {
 		return err
@@ -109,7 +110,8 @@ func (v *StrictValue) Set(text string) error {
 		return errEmptyItem
 	case v.Type() == "stringToString":
 		return v.addLabels(text)
-	case wasSet && !isList && (v.Type() != "bool" || v.String() != before):
+	case wasSet && !isList && (v.Type() != "bool" || v.String() != previous):
+		// Only a boolean flag may be repeated, and only with the same value.
 		return errRepeated
 	}
 	return nil
@@ -171,11 +173,23 @@ func checkRequirements(cmd *cobra.Command) (err error) {
 			return
 		}
 		other, value := cmd.Flags().Lookup(m[1]), m[2]
-		if other == nil || value == "" && !isOn(other) || value != "" && other.Value.String() != value {
+		if !meetsRequirement(other, value) {
 			err = UsageError(cmd, strings.TrimSpace(fmt.Sprintf("--%s requires --%s %s", f.Name, m[1], value)))
 		}
 	})
 	return err
+}
+
+// meetsRequirement reports whether the flag f exists and has the given value. If value is empty, it is
+// enough that the flag is on.
+func meetsRequirement(f *pflag.Flag, value string) bool {
+	switch {
+	case f == nil:
+		return false
+	case value == "":
+		return isOn(f)
+	}
+	return f.Value.String() == value
 }
 
 // RefuseFlags returns an error if one of the named flags is on the command line. mode completes the

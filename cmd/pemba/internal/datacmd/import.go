@@ -89,6 +89,7 @@ type importInput struct {
 	tuples inputs
 }
 
+// importFile imports a schema, a validation file or a file of tuples, whichever the named file is.
 func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, o *importOptions, name string) error {
 	data, release, err := env.OpenRereadable(ctx, name)
 	if err != nil {
@@ -150,8 +151,8 @@ func readValidationFile(name string, data *io.SectionReader) (*importInput, erro
 		return nil, err
 	}
 	tuples := func(yield func(cli.Input, error) bool) {
-		for _, at := range file.Tuples {
-			if !yield(cli.Input{Text: at.Text, File: name, Line: at.Line}, nil) {
+		for _, part := range file.Tuples {
+			if !yield(cli.Input{Text: part.Text, File: name, Line: part.Line}, nil) {
 				return
 			}
 		}
@@ -191,6 +192,7 @@ func importTuples(ctx context.Context, env *cli.Env, c *cli.Client, cmd *cobra.C
 		return wrapBatchError(c, err)
 	}
 	warnOfHazards(env.IO, plan.Hazards()...)
+	// The default ID is the first 8 bytes of the digest, followed by the name of the file.
 	id := cmp.Or(o.id, fmt.Sprintf("%.8x-%s", in.digest, nameForID(in.name)))
 	progress = env.NewProgress("tuples")
 	result, err := plan.Import(ctx, bulk.ImportConfig{ID: id, Resume: o.resume})

@@ -48,9 +48,9 @@ func expandArgs(args []string, stdin inputs) inputs {
 
 // parseUpdates parses each input as a tuple, and yields an update with the operation op. The Origin of
 // an update is its cli.Input.
-func parseUpdates(from inputs, op client.Op) bulk.Source {
+func parseUpdates(source inputs, op client.Op) bulk.Source {
 	return func(yield func(bulk.Update, error) bool) {
-		for in, err := range from {
+		for in, err := range source {
 			if err != nil {
 				yield(bulk.Update{}, err)
 				return
@@ -75,8 +75,10 @@ func parseOptionalFilter(text string) (tuple.Filter, error) {
 // not repeat the key, because standard error often goes to a log.
 func givenFlags(cmd *cobra.Command, wanted func(name string) bool) (words []string) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if !wanted(f.Name) {
+			return
+		}
 		switch {
-		case !wanted(f.Name):
 		case f.Name == "key":
 			words = append(words, "--key", "KEY")
 		case f.Value.Type() != "bool":

@@ -18,11 +18,11 @@ type movePrinter struct {
 func (p *movePrinter) NewCounter(unit string) migrate.Counter { return p.stdio.NewProgress(unit) }
 
 func (p *movePrinter) Copied(tenant string, tuples uint64, isStore bool) {
-	what := "the schema"
+	definitions := "the schema"
 	if isStore {
-		what = "the models"
+		definitions = "the models"
 	}
-	fmt.Fprintf(p.stdio.Err, "copied %s and %s to tenant %s\n", what, cli.TuplesText(int(tuples)), tenant)
+	fmt.Fprintf(p.stdio.Err, "copied %s and %s to tenant %s\n", definitions, cli.TuplesText(int(tuples)), tenant)
 }
 
 func (p *movePrinter) Following() {
@@ -69,6 +69,7 @@ func (p *movePrinter) wrapError(err error) error {
 	case migrate.Comparing:
 		return &cli.HintError{Err: p.client.WrapError(err), OnSignal: true, Hint: "the copy is complete, but was not compared with the source"}
 	}
+	// The move has failed while it was following the source.
 	return cli.AfterSignal(&cli.HintError{
 		Err:  p.client.WrapWriteError(err, "it is unknown whether the last changes were written"),
 		Hint: "the tenant may lack changes of the source; to start again: " + deleteCommand,

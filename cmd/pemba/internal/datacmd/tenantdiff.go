@@ -50,14 +50,14 @@ the backup and deleted since. To revert a wrong change, prefer "pemba tuple undo
   pemba tenant diff shop-old shop --only added | pemba tuple delete - --tenant shop`,
 		Args: cli.ExactArgs(2),
 	}, d.run)
-	cmd.Flags().StringVar(&d.only, "only", "", "print only the tuples of one `KIND` of difference: deleted, changed or added")
+	cmd.Flags().StringVar(&d.onlyKind, "only", "", "print only the tuples of one `KIND` of difference: deleted, changed or added")
 	return cmd
 }
 
 // tenantDiff is "pemba tenant diff" with its flag and its position in the stream.
 type tenantDiff struct {
-	env  *cli.Env
-	only string
+	env      *cli.Env
+	onlyKind string
 
 	out      *bufio.Writer
 	hasBegun bool
@@ -65,11 +65,11 @@ type tenantDiff struct {
 }
 
 func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) error {
-	if _, err := parseChangeKind(d.only); err != nil {
+	if _, err := parseChangeKind(d.onlyKind); err != nil {
 		return err
 	}
 	d.out = bufio.NewWriter(d.env.Out)
-	f := &cli.Stream[pb.TenantServiceClient, pb.DiffTenantsRequest, pb.DiffTenantsResponse]{
+	stream := &cli.Stream[pb.TenantServiceClient, pb.DiffTenantsRequest, pb.DiffTenantsResponse]{
 		Client: pb.NewTenantServiceClient, Method: pb.TenantServiceClient.DiffTenants, Handle: d.handle,
 		NextRequest: func() *pb.DiffTenantsRequest {
 			if d.hasBegun && d.cursor == "" {
@@ -78,28 +78,28 @@ func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) err
 			return &pb.DiffTenantsRequest{Tenant: args[0], NewTenant: args[1], Cursor: d.cursor}
 		},
 	}
-	return f.Run(ctx, s)
+	return stream.Run(ctx, s)
 }
 
 func (d *tenantDiff) handle(reply *pb.DiffTenantsResponse) error {
 	d.hasBegun = true
 	d.cursor = reply.GetCursor()
 	var selected []tuple.Tuple
-	for _, x := range reply.GetDifferences() {
-		kind, shown := changedTuple, x.GetOld()
+	for _, difference := range reply.GetDifferences() {
+		kind, shown := changedTuple, difference.GetOld()
 		switch {
-		case x.GetNew() == nil:
+		case difference.GetNew() == nil:
 			kind = deletedTuple
-		case x.GetOld() == nil:
-			kind, shown = addedTuple, x.GetNew()
+		case difference.GetOld() == nil:
+			kind, shown = addedTuple, difference.GetNew()
 		}
-		if d.only == kind {
+		if d.onlyKind == kind {
 			selected = append(selected, cli.TupleFrom(shown))
 		}
-		if d.only != "" {
+		if d.onlyKind != "" {
 			continue
 		}
-		if err := d.print(kind, cli.TupleFrom(shown), cli.TupleFrom(x.GetNew())); err != nil {
+		if err := d.print(kind, cli.TupleFrom(shown), cli.TupleFrom(difference.GetNew())); err != nil {
 			return err
 		}
 	}

@@ -16,8 +16,8 @@ import (
 
 // tenantRestore is "pemba tenant restore" with its flags.
 type tenantRestore struct {
-	env *cli.Env
-	as  string
+	env     *cli.Env
+	newName string
 	cli.ArchiveFlags
 }
 
@@ -43,33 +43,33 @@ OpenFGA clients reach it only if the tenant's name is a ULID.`,
   pemba tenant diff shop-old shop`,
 		Args: cli.ExactArgs(1),
 	}, env.WithClient(cli.Retrying, r.run))
-	cmd.Flags().StringVar(&r.as, "as", "", "`NAME` of the restored tenant (default: the old one, which must not exist any more)")
+	cmd.Flags().StringVar(&r.newName, "as", "", "`NAME` of the restored tenant (default: the old one, which must not exist any more)")
 	r.Add(cmd)
 	return cmd
 }
 
 func (r *tenantRestore) run(ctx context.Context, c *cli.Client, args []string) error {
-	from := cmp.Or(r.env.Tenant, authz.DefaultTenant)
-	to := cmp.Or(r.as, from)
+	source := cmp.Or(r.env.Tenant, authz.DefaultTenant)
+	target := cmp.Or(r.newName, source)
 	archive, err := r.Open(ctx, args[0])
 	if err != nil {
 		return err
 	}
-	result, err := migrate.FromArchive(ctx, c.Client, archive, from, to, &movePrinter{stdio: r.env.IO, client: c})
+	result, err := migrate.FromArchive(ctx, c.Client, archive, source, target, &movePrinter{stdio: r.env.IO, client: c})
 	switch wrapped := c.WrapError(err); {
 	case errors.As(err, new(*migrate.StageError)):
-		return &cli.HintError{Err: wrapped, OnSignal: true, Hint: "repeat the command to continue, or give up with: " + deleteTenantCommand(to)}
-	case cli.CodeOf(wrapped) == codes.AlreadyExists && r.as == "":
+		return &cli.HintError{Err: wrapped, OnSignal: true, Hint: "repeat the command to continue, or give up with: " + deleteTenantCommand(target)}
+	case cli.CodeOf(wrapped) == codes.AlreadyExists && r.newName == "":
 		return &cli.HintError{Err: wrapped, Hint: "existing tenants do not change; restore it under a new name with --as"}
 	case err != nil:
 		return wrapped
 	}
 	if r.env.JSON {
-		return cli.PrintJSON(r.env.Out, map[string]any{"tenant": to, "tuples": result.Tuples, "token": result.Token})
+		return cli.PrintJSON(r.env.Out, map[string]any{"tenant": target, "tuples": result.Tuples, "token": result.Token})
 	}
-	fmt.Fprintf(r.env.Err, "restored %s of tenant %s as %s, as of %s\n", cli.TuplesText(result.Tuples), from, to, cli.ArchiveTime(&archive.Manifest))
-	if to != from {
-		fmt.Fprintf(r.env.Err, "see what has changed since: pemba tenant diff %s %s\n", cli.ShellWord(to), cli.ShellWord(from))
+	fmt.Fprintf(r.env.Err, "restored %s of tenant %s as %s, as of %s\n", cli.TuplesText(result.Tuples), source, target, cli.ArchiveTime(&archive.Manifest))
+	if target != source {
+		fmt.Fprintf(r.env.Err, "see what has changed since: pemba tenant diff %s %s\n", cli.ShellWord(target), cli.ShellWord(source))
 	}
 	return cli.PrintToken(r.env.IO, result.Token)
 }

@@ -37,7 +37,7 @@ there, nothing is written. The command needs the scopes read and write, and audi
 	}, env.WithClient(cli.Retrying, u.run))
 	f := cmd.Flags()
 	f.StringVar(&u.filter, "filter", "", "only tuples that match this `FILTER`")
-	f.StringVar(&u.only, "only", "", "only one `KIND` of change: deleted, changed or added")
+	f.StringVar(&u.onlyKind, "only", "", "only one `KIND` of change: deleted, changed or added")
 	f.BoolVar(&u.yes, "yes", false, "write without asking")
 	f.BoolVar(&u.dryRun, "dry-run", false, "print the whole plan, and write nothing")
 	f.IntVar(&u.batch, "batch", bulk.MaxBatchSize, "tuples per atomic write, 1 to 10,000")
@@ -46,14 +46,16 @@ there, nothing is written. The command needs the scopes read and write, and audi
 
 // undo is "pemba tuple undo" with its flags.
 type undo struct {
-	env          *cli.Env
-	filter, only string
-	yes, dryRun  bool
-	batch        int
+	env              *cli.Env
+	filter, onlyKind string
+	yes, dryRun      bool
+	batch            int
 }
 
+// run finds the changes between the two tokens in args, prints the plan, asks for confirmation, and
+// writes the reversals.
 func (u *undo) run(ctx context.Context, c *cli.Client, args []string) error {
-	only, err := parseChangeKind(u.only)
+	kind, err := parseChangeKind(u.onlyKind)
 	if err := errors.Join(err, checkBatch(u.batch)); err != nil {
 		return err
 	}
@@ -61,7 +63,7 @@ func (u *undo) run(ctx context.Context, c *cli.Client, args []string) error {
 	if err != nil {
 		return err
 	}
-	changes, err := bulk.NewUndo(ctx, c.Client, bulk.UndoConfig{From: args[0], To: args[1], Filter: filter, Only: only})
+	changes, err := bulk.NewUndo(ctx, c.Client, bulk.UndoConfig{From: args[0], To: args[1], Filter: filter, Only: kind})
 	if err != nil {
 		return c.WrapError(err)
 	}
@@ -119,11 +121,11 @@ const maxPlanLines = 10
 
 // printPlan prints the plan to standard error, or with --dry-run to standard output.
 func (u *undo) printPlan(changes *bulk.Undo) error {
-	to := u.env.Err
+	destination := u.env.Err
 	if u.dryRun {
-		to = u.env.Out
+		destination = u.env.Out
 	}
-	out := bufio.NewWriter(to)
+	out := bufio.NewWriter(destination)
 	counts := map[undoAction]int{}
 	isShortened := false
 	for c := range changes.Changes() {

@@ -95,6 +95,8 @@ func (w *watch) reportDisconnect(err error) {
 	fmt.Fprintf(w.env.Err, "pemba: the watch was interrupted and resumes%s\n", why)
 }
 
+// handle collects the changes in one message. A message with a token completes the revision, which is
+// then printed.
 func (w *watch) handle(reply *pb.WatchResponse) error {
 	w.changes = append(w.changes, reply.GetChanges()...)
 	w.schemaChanged = w.schemaChanged || reply.GetSchemaChanged()

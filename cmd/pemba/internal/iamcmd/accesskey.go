@@ -117,7 +117,7 @@ func newAccessKeyDeleteCommand(env *cli.Env) *cobra.Command {
 
 func newAccessKeyEphemeralCommand(env *cli.Env) *cobra.Command {
 	r := &awspb.CreateEphemeralAccessKeyRequest{}
-	var life time.Duration
+	var lifetime time.Duration
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "create-ephemeral", Short: "Create an ephemeral key and print it",
 		Long: `Create a key for up to 12 hours and print it in the format of ~/.aws/credentials. It ends
@@ -126,8 +126,8 @@ service account, which requires the permission iam.serviceAccounts.createToken o
 		Example: "  pemba iam access-key create-ephemeral --session backup --valid-for 1h",
 		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		if life != 0 {
-			r.Duration = durationpb.New(life)
+		if lifetime != 0 {
+			r.Duration = durationpb.New(lifetime)
 		}
 		created, err := cli.Call(ctx, s.Retrying, awspb.NewTemporaryAccessKeyServiceClient, awspb.TemporaryAccessKeyServiceClient.CreateEphemeral, r)
 		if err != nil {
@@ -138,6 +138,6 @@ service account, which requires the permission iam.serviceAccounts.createToken o
 	})
 	cmd.Flags().StringVar(&r.SubjectId, "for", "", "`ID` of the service account that gets the key (default: the caller)")
 	cmd.Flags().StringVar(&r.SessionName, "session", "pemba", "`NAME` of the session, which services can log")
-	cmd.Flags().DurationVar(&life, "valid-for", 0, "lifetime, at least 15m (default: that of the IAM token)")
+	cmd.Flags().DurationVar(&lifetime, "valid-for", 0, "lifetime, at least 15m (default: that of the IAM token)")
 	return cmd
 }

@@ -119,7 +119,7 @@ func newAccountDeleteCommand(env *cli.Env) *cobra.Command {
 		})
 }
 
-// newAccountChangeCommand returns a command that calls do for the service account in its argument,
+// newAccountChangeCommand returns a command that calls change for the service account in its argument,
 // and prints the operation.
 func newAccountChangeCommand(env *cli.Env, use, short string,
 	change func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error)) *cobra.Command {

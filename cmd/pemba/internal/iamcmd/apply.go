@@ -50,7 +50,8 @@ bindings and the last owners always stay.`,
 			return cli.UsageError(cmd, `with "-", standard input cannot answer the question; use --yes or --dry-run`)
 		}
 		var err error
-		if files, err = readDeclarations(env.IO, args); err != nil {
+		files, err = readDeclarations(env.IO, args)
+		if err != nil {
 			return err
 		}
 		return onServer(cmd, args)
@@ -87,6 +88,7 @@ func reportErrors(stdio *cli.IO, err error) error {
 	var missing iamfile.MissingPermissions
 	switch {
 	case errors.As(err, &mistakes):
+		// Each mistake names its position, so the list needs no heading.
 	case errors.As(err, &missing):
 		fmt.Fprintln(stdio.Err, "pemba: nothing was done, because you lack these permissions:")
 	default:
@@ -204,11 +206,11 @@ func applyChanges(ctx context.Context, stdio *cli.IO, f fileServer, plan *iamfil
 			err = f.applyStep(ctx, step)
 		}
 		if err != nil {
-			where := step.Lines()[0]
+			location := step.Lines()[0]
 			if d := step.Node.Declared; d != nil {
-				where = d.Position.String() + ": " + where
+				location = d.Position.String() + ": " + location
 			}
-			return &cli.HintError{Err: fmt.Errorf("%s: %w", where, err), OnSignal: true,
+			return &cli.HintError{Err: fmt.Errorf("%s: %w", location, err), OnSignal: true,
 				Hint: fmt.Sprintf("%d of %d changes were made; run the command again to make the others", done, changes)}
 		}
 		done += len(step.Lines())

@@ -12,7 +12,7 @@ import (
 )
 
 func newAuditCommand(env *cli.Env) *cobra.Command {
-	var on, by string
+	var resourceFlag, subjectFlag string
 	var newestFirst bool
 	var since cli.TimeFlag
 	cmd := authenticatedCommand(env, &cobra.Command{
@@ -24,16 +24,17 @@ have the permission audit-trails.events.list, for example with the role auditor.
 		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		request := &iamv1.ListAuditEventsRequest{PageSize: pageSize, Since: since.Proto(), NewestFirst: newestFirst}
-		if by != "" {
-			who, err := parseSubjectID(by)
+		if subjectFlag != "" {
+			subject, err := parseSubjectID(subjectFlag)
 			if err != nil {
 				return err
 			}
-			request.SubjectId = who.GetId()
+			request.SubjectId = subject.GetId()
 		}
-		if on != "" {
+		if resourceFlag != "" {
 			var err error
-			if request.Resource, err = parseResource(on); err != nil {
+			request.Resource, err = parseResource(resourceFlag)
+			if err != nil {
 				return err
 			}
 		}
@@ -51,8 +52,8 @@ have the permission audit-trails.events.list, for example with the role auditor.
 		}
 		return err
 	})
-	cmd.Flags().StringVar(&on, "on", "", "only events of this `RESOURCE` and everything below it")
-	cmd.Flags().StringVar(&by, "subject", "", "only calls of this `SUBJECT`, also as another account")
+	cmd.Flags().StringVar(&resourceFlag, "on", "", "only events of this `RESOURCE` and everything below it")
+	cmd.Flags().StringVar(&subjectFlag, "subject", "", "only calls of this `SUBJECT`, also as another account")
 	cmd.Flags().BoolVar(&newestFirst, "newest-first", false, "begin with the newest event")
 	cmd.Flags().Var(&since, "since", "only events at or after this `TIME`: 2h ago, or for example 2026-05-04T12:00:00Z")
 	return cmd
@@ -60,17 +61,17 @@ have the permission audit-trails.events.list, for example with the role auditor.
 
 // eventCells returns the row of the table for an audit event.
 func eventCells(e *iamv1.AuditEvent) []string {
-	by := "system"
-	if who := e.GetAuthentication(); who != nil {
-		by = strings.TrimSpace(who.GetSubjectId() + " " + who.GetSubjectName())
-		if by == "" {
-			by = "unknown"
+	caller := "system"
+	if auth := e.GetAuthentication(); auth != nil {
+		caller = strings.TrimSpace(auth.GetSubjectId() + " " + auth.GetSubjectName())
+		if caller == "" {
+			caller = "unknown"
 		}
 	}
-	on := ""
+	resource := ""
 	if path := e.GetResourceMetadata().GetPath(); len(path) > 0 {
 		last := path[len(path)-1]
-		on = last.GetResourceType() + "/" + last.GetResourceId()
+		resource = last.GetResourceType() + "/" + last.GetResourceId()
 	}
-	return []string{timeText(e.GetEventTime()), strings.TrimPrefix(e.GetEventType(), "yandex.cloud.audit."), e.GetEventStatus(), by, on}
+	return []string{timeText(e.GetEventTime()), strings.TrimPrefix(e.GetEventType(), "yandex.cloud.audit."), e.GetEventStatus(), caller, resource}
 }

@@ -60,20 +60,21 @@ status is 0 if allowed, 1 if denied, and 2 on an error, such as a revoked token.
 func (o *authorizeOptions) request(args []string) (*iamv1.AuthorizeRequest, error) {
 	r := &iamv1.AuthorizeRequest{Permission: args[1], Explain: o.explain}
 	var err error
-	if r.Consistency, err = o.Message(); err != nil {
+	r.Consistency, err = o.Message()
+	if err != nil {
 		return nil, err
 	}
 	for text := range strings.SplitSeq(args[0], ",") {
-		on, err := parseResource(text)
+		resource, err := parseResource(text)
 		if err != nil {
 			return nil, err
 		}
-		r.ResourcePath = append(r.ResourcePath, on)
+		r.ResourcePath = append(r.ResourcePath, resource)
 	}
 	switch {
 	case len(args) == 3 && o.token == "" && !o.anonymous:
-		who, err := parseSubjectID(args[2])
-		r.Identity = &iamv1.AuthorizeRequest_Subject{Subject: who}
+		subject, err := parseSubjectID(args[2])
+		r.Identity = &iamv1.AuthorizeRequest_Subject{Subject: subject}
 		return r, err
 	case len(args) == 2 && o.token != "" && !o.anonymous:
 		r.Identity = &iamv1.AuthorizeRequest_IamToken{IamToken: o.token}
@@ -98,6 +99,7 @@ func printAuthorized(stdio *cli.IO, r *iamv1.AuthorizeResponse) error {
 		_, err = fmt.Fprintln(stdio.Out, cli.DecisionName(r.GetDecision()))
 		switch {
 		case err != nil:
+			// The output has failed, so do not try to explain the decision.
 		case r.GetGrant() != nil:
 			err = printGrants(stdio, []*iamv1.Grant{r.GetGrant()})
 		case r.GetMissingScope() != nil:
@@ -124,8 +126,8 @@ func missingScopeText(m *iamv1.MissingScope) string {
 // path does not reach an organization, it adds that the last resource is unknown.
 func noGrantText(path []*iamv1.Resource) string {
 	var names []string
-	for _, on := range path {
-		names = append(names, resourceText(on))
+	for _, resource := range path {
+		names = append(names, resourceText(resource))
 	}
 	text := "no access binding on " + strings.Join(names, ", ") + " grants it"
 	if top := path[len(path)-1]; top.GetKind() != iam.OrganizationKind {
@@ -160,14 +162,14 @@ func jsonAuthorized(r *iamv1.AuthorizeResponse) authorizedJSON {
 	}
 	if g := r.GetGrant(); g != nil {
 		cells := grantCells(g)
-		j.Grant = &grantJSON{cells[0], cells[1], cells[2]}
+		j.Grant = &grantJSON{Role: cells[0], Subject: cells[1], Resource: cells[2]}
 	}
 	if m := r.GetMissingScope(); m != nil {
 		scopes := append([]string{}, m.GetAnyOf()...)
 		j.Scopes = &scopes
 	}
-	for _, on := range r.GetResourcePath() {
-		j.Path = append(j.Path, resourceText(on))
+	for _, resource := range r.GetResourcePath() {
+		j.Path = append(j.Path, resourceText(resource))
 	}
 	return j
 }

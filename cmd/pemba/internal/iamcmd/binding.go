@@ -31,13 +31,13 @@ shows them.`,
 		Example: "  pemba iam binding list folder/b1g0123456789abcdefg",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
 		return printRows(env.IO, "", func(token string) ([]*iamv1.AccessBinding, string, error) {
 			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListAccessBindings,
-				&iamv1.ListAccessBindingsRequest{Resource: on, PageSize: pageSize, PageToken: token})
+				&iamv1.ListAccessBindingsRequest{Resource: resource, PageSize: pageSize, PageToken: token})
 			return r.GetAccessBindings(), r.GetNextPageToken(), err
 		}, func(b *iamv1.AccessBinding) []string { return []string{b.GetRoleId(), subjectText(b.GetSubject())} })
 	})
@@ -51,31 +51,31 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 		Example: "  pemba iam binding " + verb + " folder/b1g0123456789abcdefg compute.editor serviceAccount:aje0123456789abcdefg",
 		Args:    cli.MinArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
-		r := &iamv1.UpdateAccessBindingsRequest{Resource: on}
-		var from []cli.Input
+		r := &iamv1.UpdateAccessBindingsRequest{Resource: resource}
+		var inputs []cli.Input
 		for _, text := range args[2:] {
-			from = append(from, cli.Input{Text: text})
-			who, err := parseSubjectID(text)
+			inputs = append(inputs, cli.Input{Text: text})
+			subject, err := parseSubjectID(text)
 			if err != nil {
 				return err
 			}
-			binding := &iamv1.AccessBinding{RoleId: args[1], Subject: who}
+			binding := &iamv1.AccessBinding{RoleId: args[1], Subject: subject}
 			r.AccessBindingDeltas = append(r.AccessBindingDeltas, &iamv1.AccessBindingDelta{Action: action, AccessBinding: binding})
 		}
 		reply, err := callMutation(ctx, s, "the change", newAdmin, iamv1.AdminServiceClient.UpdateAccessBindings, r)
 		if err != nil {
-			return cli.WithInputs(err, from)
+			return cli.WithInputs(err, inputs)
 		}
 		return printDeltas(env.IO, reply.GetEffectiveDeltas())
 	})
 }
 
 func newBindingSetCommand(env *cli.Env) *cobra.Command {
-	var empty bool
+	var allowEmpty bool
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "set RESOURCE FILE", Short: "Replace the access bindings of a resource with those in a file",
 		Long: `Atomically replace the access bindings of a resource with those in a file, one "ROLE
@@ -85,25 +85,25 @@ unless --empty is set.`,
 		Example: "  pemba iam binding set folder/b1g0123456789abcdefg bindings.txt",
 		Args:    cli.ExactArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
-		bindings, from, err := readBindings(env.IO, args[1])
+		bindings, inputs, err := readBindings(env.IO, args[1])
 		switch {
 		case err != nil:
 			return err
-		case len(bindings) == 0 && !empty:
-			return fmt.Errorf("the file has no access bindings, so this would revoke all of %s; use --empty to do that", resourceText(on))
+		case len(bindings) == 0 && !allowEmpty:
+			return fmt.Errorf("the file has no access bindings, so this would revoke all of %s; use --empty to do that", resourceText(resource))
 		}
 		reply, err := callMutation(ctx, s, "the change", newAdmin, iamv1.AdminServiceClient.SetAccessBindings,
-			&iamv1.SetAccessBindingsRequest{Resource: on, AccessBindings: bindings})
+			&iamv1.SetAccessBindingsRequest{Resource: resource, AccessBindings: bindings})
 		if err != nil {
-			return cli.WithInputs(err, from)
+			return cli.WithInputs(err, inputs)
 		}
 		return printDeltas(env.IO, reply.GetEffectiveDeltas())
 	})
-	cmd.Flags().BoolVar(&empty, "empty", false, "revoke all access bindings if the file has none")
+	cmd.Flags().BoolVar(&allowEmpty, "empty", false, "revoke all access bindings if the file has none")
 	return cmd
 }
 
@@ -118,7 +118,7 @@ func readBindings(stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Inp
 		file = ""
 	}
 	var out []*iamv1.AccessBinding
-	var from []cli.Input
+	var inputs []cli.Input
 	var invalid error
 	err = cli.ReadLines(bytes.NewReader(data), file, func(in cli.Input) bool {
 		words := strings.Fields(in.Text)
@@ -126,16 +126,16 @@ func readBindings(stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Inp
 			invalid = in.WrapError(fmt.Errorf("%q: expected ROLE SUBJECT, for example viewer userAccount:ID", in.Text))
 			return false
 		}
-		who, err := parseSubjectID(words[1])
+		subject, err := parseSubjectID(words[1])
 		if err != nil {
 			invalid = in.WrapError(err)
 			return false
 		}
-		out = append(out, &iamv1.AccessBinding{RoleId: words[0], Subject: who})
-		from = append(from, in)
+		out = append(out, &iamv1.AccessBinding{RoleId: words[0], Subject: subject})
+		inputs = append(inputs, in)
 		return true
 	})
-	return out, from, errors.Join(err, invalid)
+	return out, inputs, errors.Join(err, invalid)
 }
 
 func printDeltas(stdio *cli.IO, deltas []*iamv1.AccessBindingDelta) error {
@@ -147,11 +147,11 @@ func printDeltas(stdio *cli.IO, deltas []*iamv1.AccessBindingDelta) error {
 			}
 			continue
 		}
-		what := "granted"
+		action := "granted"
 		if d.GetAction() == iamv1.AccessBindingDelta_ACTION_REMOVE {
-			what = "revoked"
+			action = "revoked"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", what, d.GetAccessBinding().GetRoleId(), subjectText(d.GetAccessBinding().GetSubject()))
+		fmt.Fprintf(w, "%s\t%s\t%s\n", action, d.GetAccessBinding().GetRoleId(), subjectText(d.GetAccessBinding().GetSubject()))
 	}
 	return w.Flush()
 }

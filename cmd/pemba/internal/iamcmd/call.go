@@ -26,23 +26,23 @@ import (
 const pageSize = 1000
 
 // callMutation calls a method that changes the IAM. It attaches an idempotency key, so the request can
-// be retried safely. If the outcome remains unknown, the error says so and begins with what, which
+// be retried safely. If the outcome remains unknown, the error says so and begins with action, which
 // describes the change, such as "creating the role".
-func callMutation[C, Q, R any](ctx context.Context, s *cli.Servers, what string, client func(grpc.ClientConnInterface) C,
+func callMutation[C, Q, R any](ctx context.Context, s *cli.Servers, action string, client func(grpc.ClientConnInterface) C,
 	method func(C, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, "idempotency-key", uuid.NewString())
 	reply, err := cli.Call(ctx, s.Retrying, client, method, request)
 	if err != nil {
-		return nil, s.WrapUnknownOutcome(err, what+": the outcome is unknown; check the current state before you try again")
+		return nil, s.WrapUnknownOutcome(err, action+": the outcome is unknown; check the current state before you try again")
 	}
 	return reply, nil
 }
 
 // callOperation calls a method that changes the IAM and returns an operation. It retries in the same
 // way as callMutation. It also returns an error if the operation has failed.
-func callOperation[C, Q any](ctx context.Context, s *cli.Servers, what string, client func(grpc.ClientConnInterface) C,
+func callOperation[C, Q any](ctx context.Context, s *cli.Servers, action string, client func(grpc.ClientConnInterface) C,
 	method func(C, context.Context, *Q, ...grpc.CallOption) (*operationpb.Operation, error), request *Q) (*operationpb.Operation, error) {
-	op, err := callMutation(ctx, s, what, client, method, request)
+	op, err := callMutation(ctx, s, action, client, method, request)
 	if err != nil {
 		return nil, err
 	}
@@ -66,12 +66,15 @@ func printOperation(stdio *cli.IO, op *operationpb.Operation, err error) error {
 	return err
 }
 
-// idOf takes the results of callOperation. It unmarshals the resource that the operation has created
-// into m, and returns its ID.
-func idOf[M interface {
+// An identifiedMessage is the message of a resource that has an ID.
+type identifiedMessage interface {
 	proto.Message
 	GetId() string
-}](op *operationpb.Operation, err error, m M) (string, error) {
+}
+
+// createdID takes the results of callOperation. It unmarshals the resource that the operation has created
+// into m, and returns its ID.
+func createdID(op *operationpb.Operation, err error, m identifiedMessage) (string, error) {
 	if err != nil {
 		return "", err
 	}
@@ -83,11 +86,8 @@ func idOf[M interface {
 
 // printCreated takes the results of callOperation, and prints the ID of the created resource. With
 // --json, it prints the whole resource. m is an empty message of the resource's type.
-func printCreated[M interface {
-	proto.Message
-	GetId() string
-}](stdio *cli.IO, op *operationpb.Operation, err error, m M) error {
-	id, err := idOf(op, err, m)
+func printCreated(stdio *cli.IO, op *operationpb.Operation, err error, m identifiedMessage) error {
+	id, err := createdID(op, err, m)
 	if err != nil {
 		return err
 	}
@@ -199,17 +199,18 @@ func subjectText(s *iamv1.Subject) string { return s.GetType() + ":" + s.GetId()
 
 // requireFlags makes cmd fail unless each of the named flags has a value. It returns cmd.
 func requireFlags(cmd *cobra.Command, flags ...string) *cobra.Command {
-	before := cmd.PreRunE
+	previousPreRun := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range flags {
+			// An empty list prints as "[]".
 			if v := cmd.Flags().Lookup(name).Value.String(); v == "" || v == "[]" {
 				return cli.UsageError(cmd, "--"+name+" is missing")
 			}
 		}
-		if before == nil {
+		if previousPreRun == nil {
 			return nil
 		}
-		return before(cmd, args)
+		return previousPreRun(cmd, args)
 	}
 	return cmd
 }

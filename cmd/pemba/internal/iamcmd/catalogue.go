@@ -60,11 +60,11 @@ only in the cluster, lines with "+" only in this program.`,
 		if err != nil {
 			return err
 		}
-		now, err := catalogue.Parse(source)
+		current, err := catalogue.Parse(source)
 		if err != nil {
 			return err
 		}
-		for _, line := range now.Diff(catalogue.Shipped()) {
+		for _, line := range current.Diff(catalogue.Shipped()) {
 			fmt.Fprintln(env.Out, line)
 		}
 		return nil

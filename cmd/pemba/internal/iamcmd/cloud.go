@@ -87,7 +87,7 @@ immediately with --now. Until then it is read-only, and "pemba iam operation can
 cancels the deletion. Only its owners may do this.`,
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		after, err := deletion.after()
+		after, err := deletion.deleteAfter()
 		if err != nil {
 			return err
 		}

@@ -55,8 +55,8 @@ func newFederationGetCommand(env *cli.Env) *cobra.Command {
 
 // yesIfSet returns "yes" for a setting that is on. It returns "" for one that is off, so that
 // printFields leaves the setting out.
-func yesIfSet(on bool) string {
-	if on {
+func yesIfSet(enabled bool) string {
+	if enabled {
 		return "yes"
 	}
 	return ""
@@ -75,7 +75,7 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 			"--issuer https://sso.example.com/realms/acme --client-id pemba --name-claim email",
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		set, err := provider.request(env.IO)
+		setRequest, err := provider.request(env.IO)
 		if err != nil {
 			return err
 		}
@@ -89,11 +89,11 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 		r.SsoBinding = samlpb.BindingType_REDIRECT
 		created := &samlpb.Federation{}
 		op, err := callOperation(ctx, s, "creating the federation", newFederations, samlpb.FederationServiceClient.Create, r)
-		id, err := idOf(op, err, created)
+		id, err := createdID(op, err, created)
 		if err != nil {
 			return err
 		}
-		if _, err := setProvider(ctx, s, id, set); err != nil {
+		if _, err := setProvider(ctx, s, id, setRequest); err != nil {
 			return fmt.Errorf("federation %s was created, but its users cannot sign in yet; continue with \"pemba iam provider set\": %w", id, err)
 		}
 		return printCreatedID(env.IO, created, id)
@@ -202,8 +202,8 @@ func reactivateFederatedUsers(ctx context.Context, s *cli.Servers, id string, us
 		&samlpb.ReactivateFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
 }
 
-// newFederationUserCommand returns a command that calls do for the users in its arguments.
-func newFederationUserCommand(env *cli.Env, verb, short string, do federatedUserChange) *cobra.Command {
+// newFederationUserCommand returns a command that calls change for the users in its arguments.
+func newFederationUserCommand(env *cli.Env, verb, short string, change federatedUserChange) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{Use: verb + " FEDERATION USER...", Short: short, Args: cli.MinArgs(2)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			var users []string
@@ -214,7 +214,7 @@ func newFederationUserCommand(env *cli.Env, verb, short string, do federatedUser
 				}
 				users = append(users, id)
 			}
-			op, err := do(ctx, s, args[0], users)
+			op, err := change(ctx, s, args[0], users)
 			return printOperation(env.IO, op, err)
 		})
 }

@@ -40,6 +40,7 @@ func (f fileServer) applyStep(ctx context.Context, step *iamfile.Step) error {
 			err = f.setQuotas(ctx, n)
 		}
 	case iamfile.Update:
+		// Quotas have requests of their own.
 		fields := slices.DeleteFunc(slices.Clone(step.Fields), func(field string) bool { return field == "quotas" })
 		err = f.setQuotas(ctx, n)
 		if err == nil && len(fields) > 0 {
@@ -70,61 +71,65 @@ func (f fileServer) applyStep(ctx context.Context, step *iamfile.Step) error {
 
 // create creates the resource, user or role that n declares, and returns its ID.
 func (f fileServer) create(ctx context.Context, n *iamfile.Node) (string, error) {
-	what, in := "creating "+n.String(), n.Parent.ID
-	description, labels := n.Text("description"), n.Map("labels")
+	action := "creating " + n.String()
+	parentID := n.Parent.ID
+	description := n.Text("description")
+	labels := n.Map("labels")
 	switch n.Kind {
 	case iamfile.Cloud:
-		op, err := callOperation(ctx, f.Servers, what, newClouds, rmpb.CloudServiceClient.Create,
-			&rmpb.CreateCloudRequest{OrganizationId: in, Name: n.Name, Description: description, Labels: labels})
-		return idOf(op, err, &rmpb.Cloud{})
+		op, err := callOperation(ctx, f.Servers, action, newClouds, rmpb.CloudServiceClient.Create,
+			&rmpb.CreateCloudRequest{OrganizationId: parentID, Name: n.Name, Description: description, Labels: labels})
+		return createdID(op, err, &rmpb.Cloud{})
 	case iamfile.Folder:
-		op, err := callOperation(ctx, f.Servers, what, newFolders, rmpb.FolderServiceClient.Create,
-			&rmpb.CreateFolderRequest{CloudId: in, Name: n.Name, Description: description, Labels: labels})
-		return idOf(op, err, &rmpb.Folder{})
+		op, err := callOperation(ctx, f.Servers, action, newFolders, rmpb.FolderServiceClient.Create,
+			&rmpb.CreateFolderRequest{CloudId: parentID, Name: n.Name, Description: description, Labels: labels})
+		return createdID(op, err, &rmpb.Folder{})
 	case iamfile.Account:
 		expires, err := expiryOf(n)
 		if err != nil {
 			return "", err
 		}
-		op, err := callOperation(ctx, f.Servers, what, newAccounts, iampb.ServiceAccountServiceClient.Create,
-			&iampb.CreateServiceAccountRequest{FolderId: in, Name: n.Name, Description: description, Labels: labels, ExpiresAt: expires})
-		return idOf(op, err, &iampb.ServiceAccount{})
+		op, err := callOperation(ctx, f.Servers, action, newAccounts, iampb.ServiceAccountServiceClient.Create,
+			&iampb.CreateServiceAccountRequest{FolderId: parentID, Name: n.Name, Description: description, Labels: labels, ExpiresAt: expires})
+		return createdID(op, err, &iampb.ServiceAccount{})
 	case iamfile.WorkloadFederation:
-		op, err := callOperation(ctx, f.Servers, what, newWorkloadFederations, oidcpb.FederationServiceClient.Create, &oidcpb.CreateFederationRequest{
-			FolderId: in, Name: n.Name, Description: description, Labels: labels,
+		op, err := callOperation(ctx, f.Servers, action, newWorkloadFederations, oidcpb.FederationServiceClient.Create, &oidcpb.CreateFederationRequest{
+			FolderId: parentID, Name: n.Name, Description: description, Labels: labels,
 			Issuer: n.Text("issuer"), JwksUrl: n.Text("jwks_url"), Audiences: n.List("audiences"), Disabled: n.Bool("disabled"),
 		})
-		return idOf(op, err, &oidcpb.Federation{})
+		return createdID(op, err, &oidcpb.Federation{})
 	}
-	return f.createInOrganization(ctx, n, what)
+	return f.createInOrganization(ctx, n, action)
 }
 
 // createInOrganization handles the kinds that create leaves out: groups, roles, users and federations.
-func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, what string) (string, error) {
-	in, description, labels := n.Parent.ID, n.Text("description"), n.Map("labels")
+func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, action string) (string, error) {
+	parentID := n.Parent.ID
+	description := n.Text("description")
+	labels := n.Map("labels")
 	switch n.Kind {
 	case iamfile.Group:
-		op, err := callOperation(ctx, f.Servers, what, newGroups, ompb.GroupServiceClient.Create,
-			&ompb.CreateGroupRequest{OrganizationId: in, Name: n.Name, Description: description, Labels: labels})
-		return idOf(op, err, &ompb.Group{})
+		op, err := callOperation(ctx, f.Servers, action, newGroups, ompb.GroupServiceClient.Create,
+			&ompb.CreateGroupRequest{OrganizationId: parentID, Name: n.Name, Description: description, Labels: labels})
+		return createdID(op, err, &ompb.Group{})
 	case iamfile.Role:
-		r, err := callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.CreateRole,
-			&iamv1.CreateRoleRequest{OrganizationId: in, Name: n.Name, Description: description, Permissions: n.List("permissions")})
+		r, err := callMutation(ctx, f.Servers, action, newAdmin, iamv1.AdminServiceClient.CreateRole,
+			&iamv1.CreateRoleRequest{OrganizationId: parentID, Name: n.Name, Description: description, Permissions: n.List("permissions")})
 		return r.GetRole().GetId(), err
 	case iamfile.User:
-		r, err := callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.AddUser, &iamv1.AddUserRequest{OrganizationId: in, Login: n.Name})
+		r, err := callMutation(ctx, f.Servers, action, newAdmin, iamv1.AdminServiceClient.AddUser, &iamv1.AddUserRequest{OrganizationId: parentID, Login: n.Name})
 		return r.GetUser().GetId(), err
 	case iamfile.Federation:
-		op, err := callOperation(ctx, f.Servers, what, newFederations, samlpb.FederationServiceClient.Create, &samlpb.CreateFederationRequest{
-			OrganizationId: in, Name: n.Name, Description: description, Labels: labels,
+		op, err := callOperation(ctx, f.Servers, action, newFederations, samlpb.FederationServiceClient.Create, &samlpb.CreateFederationRequest{
+			OrganizationId: parentID, Name: n.Name, Description: description, Labels: labels,
 			AutoCreateAccountOnLogin: n.Bool("create_users"), CaseInsensitiveNameIds: n.Bool("ignore_case"), CookieMaxAge: loginAgeOf(n),
 			// The vendor's API requires SAML settings. They have no effect.
 			Issuer: cmp.Or(n.Text("issuer"), "none"), SsoUrl: cmp.Or(n.Text("issuer"), "none"), SsoBinding: samlpb.BindingType_REDIRECT,
 		})
-		return idOf(op, err, &samlpb.Federation{})
+		return createdID(op, err, &samlpb.Federation{})
 	case iamfile.FederatedUser:
-		op, err := callOperation(ctx, f.Servers, what, newFederations, samlpb.FederationServiceClient.AddUserAccounts,
-			&samlpb.AddFederatedUserAccountsRequest{FederationId: in, NameIds: []string{n.Name}})
+		op, err := callOperation(ctx, f.Servers, action, newFederations, samlpb.FederationServiceClient.AddUserAccounts,
+			&samlpb.AddFederatedUserAccountsRequest{FederationId: parentID, NameIds: []string{n.Name}})
 		if err != nil {
 			return "", err
 		}
@@ -158,12 +163,13 @@ func loginAgeOf(n *iamfile.Node) *durationpb.Duration {
 // setQuotas sets each declared quota of n whose limit differs from the one on the server.
 func (f fileServer) setQuotas(ctx context.Context, n *iamfile.Node) error {
 	want, _ := n.Declared.Fields["quotas"].(map[string]string)
-	now, _ := n.Current["quotas"].(map[string]string)
+	current, _ := n.Current["quotas"].(map[string]string)
 	for _, id := range slices.Sorted(maps.Keys(want)) {
-		if want[id] == cmp.Or(now[id], iamfile.NoLimit) {
+		if want[id] == cmp.Or(current[id], iamfile.NoLimit) {
 			continue
 		}
 		r := &iamv1.SetQuotaLimitRequest{Resource: resourceOfNode(n), QuotaId: id}
+		// iamfile.NoLimit is not a number. It leaves Limit nil, which removes the limit.
 		if limit, err := strconv.ParseInt(want[id], 10, 64); err == nil {
 			r.Limit = &limit
 		}
@@ -176,33 +182,35 @@ func (f fileServer) setQuotas(ctx context.Context, n *iamfile.Node) error {
 
 // update changes the given fields of n to their declared values.
 func (f fileServer) update(ctx context.Context, n *iamfile.Node, fields []string) error {
-	what, mask := "updating "+n.String(), &fieldmaskpb.FieldMask{Paths: fields}
-	description, labels := n.Text("description"), n.Map("labels")
+	action := "updating " + n.String()
+	mask := &fieldmaskpb.FieldMask{Paths: fields}
+	description := n.Text("description")
+	labels := n.Map("labels")
 	var err error
 	switch n.Kind {
 	case iamfile.Organization:
-		_, err = callOperation(ctx, f.Servers, what, newOrganizations, ompb.OrganizationServiceClient.Update,
+		_, err = callOperation(ctx, f.Servers, action, newOrganizations, ompb.OrganizationServiceClient.Update,
 			&ompb.UpdateOrganizationRequest{OrganizationId: n.ID, UpdateMask: mask, Title: n.Text("title"), Description: description, Labels: labels})
 	case iamfile.Cloud:
-		_, err = callOperation(ctx, f.Servers, what, newClouds, rmpb.CloudServiceClient.Update,
+		_, err = callOperation(ctx, f.Servers, action, newClouds, rmpb.CloudServiceClient.Update,
 			&rmpb.UpdateCloudRequest{CloudId: n.ID, UpdateMask: mask, Description: description, Labels: labels})
 	case iamfile.Folder:
-		_, err = callOperation(ctx, f.Servers, what, newFolders, rmpb.FolderServiceClient.Update,
+		_, err = callOperation(ctx, f.Servers, action, newFolders, rmpb.FolderServiceClient.Update,
 			&rmpb.UpdateFolderRequest{FolderId: n.ID, UpdateMask: mask, Description: description, Labels: labels})
 	case iamfile.Group:
-		_, err = callOperation(ctx, f.Servers, what, newGroups, ompb.GroupServiceClient.Update,
+		_, err = callOperation(ctx, f.Servers, action, newGroups, ompb.GroupServiceClient.Update,
 			&ompb.UpdateGroupRequest{GroupId: n.ID, UpdateMask: mask, Description: description, Labels: labels})
 	case iamfile.Role:
-		_, err = callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.UpdateRole,
+		_, err = callMutation(ctx, f.Servers, action, newAdmin, iamv1.AdminServiceClient.UpdateRole,
 			&iamv1.UpdateRoleRequest{RoleId: n.ID, Fields: fields, Description: description, Permissions: n.List("permissions")})
 	case iamfile.Account:
 		r := &iampb.UpdateServiceAccountRequest{ServiceAccountId: n.ID, UpdateMask: mask, Description: description, Labels: labels}
 		r.ExpiresAt, err = expiryOf(n)
 		if err == nil {
-			_, err = callOperation(ctx, f.Servers, what, newAccounts, iampb.ServiceAccountServiceClient.Update, r)
+			_, err = callOperation(ctx, f.Servers, action, newAccounts, iampb.ServiceAccountServiceClient.Update, r)
 		}
 	case iamfile.WorkloadFederation:
-		_, err = callOperation(ctx, f.Servers, what, newWorkloadFederations, oidcpb.FederationServiceClient.Update, &oidcpb.UpdateFederationRequest{
+		_, err = callOperation(ctx, f.Servers, action, newWorkloadFederations, oidcpb.FederationServiceClient.Update, &oidcpb.UpdateFederationRequest{
 			FederationId: n.ID, UpdateMask: mask, Description: description, Labels: labels,
 			JwksUrl: n.Text("jwks_url"), Audiences: n.List("audiences"), Disabled: n.Bool("disabled"),
 		})
@@ -237,42 +245,42 @@ func (f fileServer) updateFederation(ctx context.Context, n *iamfile.Node, field
 }
 
 func (f fileServer) delete(ctx context.Context, n *iamfile.Node) error {
-	what := "deleting " + n.String()
+	action := "deleting " + n.String()
 	var err error
 	switch n.Kind {
 	case iamfile.Cloud:
-		_, err = callOperation(ctx, f.Servers, what, newClouds, rmpb.CloudServiceClient.Delete, &rmpb.DeleteCloudRequest{CloudId: n.ID})
+		_, err = callOperation(ctx, f.Servers, action, newClouds, rmpb.CloudServiceClient.Delete, &rmpb.DeleteCloudRequest{CloudId: n.ID})
 	case iamfile.Folder:
-		_, err = callOperation(ctx, f.Servers, what, newFolders, rmpb.FolderServiceClient.Delete, &rmpb.DeleteFolderRequest{FolderId: n.ID})
+		_, err = callOperation(ctx, f.Servers, action, newFolders, rmpb.FolderServiceClient.Delete, &rmpb.DeleteFolderRequest{FolderId: n.ID})
 	case iamfile.Account:
-		_, err = callOperation(ctx, f.Servers, what, newAccounts, iampb.ServiceAccountServiceClient.Delete,
+		_, err = callOperation(ctx, f.Servers, action, newAccounts, iampb.ServiceAccountServiceClient.Delete,
 			&iampb.DeleteServiceAccountRequest{ServiceAccountId: n.ID})
 	case iamfile.WorkloadFederation:
-		_, err = callOperation(ctx, f.Servers, what, newWorkloadFederations, oidcpb.FederationServiceClient.Delete,
+		_, err = callOperation(ctx, f.Servers, action, newWorkloadFederations, oidcpb.FederationServiceClient.Delete,
 			&oidcpb.DeleteFederationRequest{FederationId: n.ID})
 	case iamfile.Group:
-		_, err = callOperation(ctx, f.Servers, what, newGroups, ompb.GroupServiceClient.Delete, &ompb.DeleteGroupRequest{GroupId: n.ID})
+		_, err = callOperation(ctx, f.Servers, action, newGroups, ompb.GroupServiceClient.Delete, &ompb.DeleteGroupRequest{GroupId: n.ID})
 	case iamfile.Federation:
-		_, err = callOperation(ctx, f.Servers, what, newFederations, samlpb.FederationServiceClient.Delete, &samlpb.DeleteFederationRequest{FederationId: n.ID})
+		_, err = callOperation(ctx, f.Servers, action, newFederations, samlpb.FederationServiceClient.Delete, &samlpb.DeleteFederationRequest{FederationId: n.ID})
 	case iamfile.FederatedUser:
-		_, err = callOperation(ctx, f.Servers, what, newFederations, samlpb.FederationServiceClient.DeleteUserAccounts,
+		_, err = callOperation(ctx, f.Servers, action, newFederations, samlpb.FederationServiceClient.DeleteUserAccounts,
 			&samlpb.DeleteFederatedUserAccountsRequest{FederationId: n.Parent.ID, SubjectIds: []string{n.ID}})
 	case iamfile.User:
-		_, err = callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.RemoveUser,
+		_, err = callMutation(ctx, f.Servers, action, newAdmin, iamv1.AdminServiceClient.RemoveUser,
 			&iamv1.RemoveUserRequest{OrganizationId: n.Parent.ID, UserId: n.ID})
 	case iamfile.Role:
-		_, err = callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.DeleteRole, &iamv1.DeleteRoleRequest{RoleId: n.ID})
+		_, err = callMutation(ctx, f.Servers, action, newAdmin, iamv1.AdminServiceClient.DeleteRole, &iamv1.DeleteRoleRequest{RoleId: n.ID})
 	}
 	return err
 }
 
 func (f fileServer) changeMembers(ctx context.Context, step *iamfile.Step) error {
 	r := &ompb.UpdateGroupMembersRequest{GroupId: step.Node.ID}
-	for _, who := range step.AddMembers {
-		r.MemberDeltas = append(r.MemberDeltas, &ompb.MemberDelta{Action: ompb.MemberDelta_ADD, SubjectId: who.ID()})
+	for _, member := range step.AddMembers {
+		r.MemberDeltas = append(r.MemberDeltas, &ompb.MemberDelta{Action: ompb.MemberDelta_ADD, SubjectId: member.ID()})
 	}
-	for _, who := range step.RemoveMembers {
-		r.MemberDeltas = append(r.MemberDeltas, &ompb.MemberDelta{Action: ompb.MemberDelta_REMOVE, SubjectId: who.ID()})
+	for _, member := range step.RemoveMembers {
+		r.MemberDeltas = append(r.MemberDeltas, &ompb.MemberDelta{Action: ompb.MemberDelta_REMOVE, SubjectId: member.ID()})
 	}
 	_, err := callOperation(ctx, f.Servers, "changing the members of "+step.Node.String(), newGroups, ompb.GroupServiceClient.UpdateMembers, r)
 	return cli.WithInputs(err, stepInput(step))

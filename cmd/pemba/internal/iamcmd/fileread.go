@@ -56,9 +56,9 @@ func allPages[R any](fetch func(token string) (page []R, next string, err error)
 	}
 }
 
-// nodes fetches all pages of a list, and converts each result with node. It leaves out the results for
+// fetchNodes fetches all pages of a list, and converts each result with node. It leaves out the results for
 // which node returns nil.
-func nodes[R any](fetch func(token string) (page []R, next string, err error), node func(R) *iamfile.Node) ([]*iamfile.Node, error) {
+func fetchNodes[R any](fetch func(token string) (page []R, next string, err error), node func(R) *iamfile.Node) ([]*iamfile.Node, error) {
 	all, err := allPages(fetch)
 	var out []*iamfile.Node
 	for _, r := range all {
@@ -85,7 +85,7 @@ func nodeOf(m resourceMessage) *iamfile.Node {
 func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Kind) ([]*iamfile.Node, error) {
 	switch k {
 	case iamfile.Organization:
-		return nodes(func(token string) ([]*ompb.Organization, string, error) {
+		return fetchNodes(func(token string) ([]*ompb.Organization, string, error) {
 			r, err := cli.Call(ctx, f.Once, newOrganizations, ompb.OrganizationServiceClient.List, &ompb.ListOrganizationsRequest{PageSize: pageSize, PageToken: token})
 			return r.GetOrganizations(), r.GetNextPageToken(), err
 		}, func(m *ompb.Organization) *iamfile.Node {
@@ -96,7 +96,7 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 	case iamfile.Cloud:
 		return f.clouds(ctx, n.ID)
 	case iamfile.Folder:
-		return nodes(func(token string) ([]*rmpb.Folder, string, error) {
+		return fetchNodes(func(token string) ([]*rmpb.Folder, string, error) {
 			r, err := cli.Call(ctx, f.Once, newFolders, rmpb.FolderServiceClient.List, &rmpb.ListFoldersRequest{CloudId: n.ID, PageSize: pageSize, PageToken: token})
 			return r.GetFolders(), r.GetNextPageToken(), err
 		}, func(m *rmpb.Folder) *iamfile.Node {
@@ -105,7 +105,7 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 			return out
 		})
 	case iamfile.Account:
-		return nodes(func(token string) ([]*iampb.ServiceAccount, string, error) {
+		return fetchNodes(func(token string) ([]*iampb.ServiceAccount, string, error) {
 			r, err := cli.Call(ctx, f.Once, newAccounts, iampb.ServiceAccountServiceClient.List,
 				&iampb.ListServiceAccountsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
 			return r.GetServiceAccounts(), r.GetNextPageToken(), err
@@ -115,7 +115,7 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 			return out
 		})
 	case iamfile.WorkloadFederation:
-		return nodes(func(token string) ([]*oidcpb.Federation, string, error) {
+		return fetchNodes(func(token string) ([]*oidcpb.Federation, string, error) {
 			r, err := cli.Call(ctx, f.Once, newWorkloadFederations, oidcpb.FederationServiceClient.List,
 				&oidcpb.ListFederationsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
 			return r.GetFederations(), r.GetNextPageToken(), err
@@ -136,12 +136,12 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.Kind) ([]*iamfile.Node, error) {
 	switch k {
 	case iamfile.Group:
-		return nodes(func(token string) ([]*ompb.Group, string, error) {
+		return fetchNodes(func(token string) ([]*ompb.Group, string, error) {
 			r, err := cli.Call(ctx, f.Once, newGroups, ompb.GroupServiceClient.List, &ompb.ListGroupsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetGroups(), r.GetNextPageToken(), err
 		}, func(m *ompb.Group) *iamfile.Node { return nodeOf(m) })
 	case iamfile.Role:
-		return nodes(func(token string) ([]*iamv1.Role, string, error) {
+		return fetchNodes(func(token string) ([]*iamv1.Role, string, error) {
 			r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListRoles,
 				&iamv1.ListRolesRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetRoles(), r.GetNextPageToken(), err
@@ -149,18 +149,19 @@ func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.
 			return &iamfile.Node{ID: m.GetId(), Name: m.GetName(), Current: iamfile.Fields{"description": m.GetDescription()}}
 		})
 	case iamfile.User:
-		return nodes(func(token string) ([]*iamv1.User, string, error) {
+		return fetchNodes(func(token string) ([]*iamv1.User, string, error) {
 			r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListUsers,
 				&iamv1.ListUsersRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetUsers(), r.GetNextPageToken(), err
 		}, func(m *iamv1.User) *iamfile.Node {
 			if m.GetType() != string(iam.UserAccount) {
+				// Federated users are children of their federation.
 				return nil
 			}
 			return &iamfile.Node{ID: m.GetId(), Name: m.GetLogin()}
 		})
 	case iamfile.Federation:
-		return nodes(func(token string) ([]*samlpb.Federation, string, error) {
+		return fetchNodes(func(token string) ([]*samlpb.Federation, string, error) {
 			r, err := cli.Call(ctx, f.Once, newFederations, samlpb.FederationServiceClient.List,
 				&samlpb.ListFederationsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetFederations(), r.GetNextPageToken(), err
@@ -172,7 +173,7 @@ func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.
 			return out
 		})
 	case iamfile.FederatedUser:
-		return nodes(func(token string) ([]*ompb.UserAccount, string, error) {
+		return fetchNodes(func(token string) ([]*ompb.UserAccount, string, error) {
 			r, err := cli.Call(ctx, f.Once, newFederations, samlpb.FederationServiceClient.ListUserAccounts,
 				&samlpb.ListFederatedUserAccountsRequest{FederationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetUserAccounts(), r.GetNextPageToken(), err
@@ -186,7 +187,7 @@ func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.
 // clouds reads the clouds of an organization. A cloud's message does not show a scheduled deletion, so
 // clouds looks for one among the cloud's operations.
 func (f fileServer) clouds(ctx context.Context, organization string) ([]*iamfile.Node, error) {
-	all, err := nodes(func(token string) ([]*rmpb.Cloud, string, error) {
+	all, err := fetchNodes(func(token string) ([]*rmpb.Cloud, string, error) {
 		r, err := cli.Call(ctx, f.Once, newClouds, rmpb.CloudServiceClient.List,
 			&rmpb.ListCloudsRequest{OrganizationId: organization, PageSize: pageSize, PageToken: token})
 		return r.GetClouds(), r.GetNextPageToken(), err
@@ -214,6 +215,7 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 	switch n.Kind {
 	case iamfile.Organization, iamfile.Cloud:
 		if n.Declared != nil && n.Declared.Fields["quotas"] == nil {
+			// The file declares no quotas, so there is no need to read them.
 			return nil
 		}
 		limits := map[string]string{}
@@ -280,10 +282,10 @@ func resourceOfNode(n *iamfile.Node) *iamv1.Resource {
 }
 
 // Bindings implements iamfile.Server.
-func (f fileServer) Bindings(ctx context.Context, on *iamfile.Node) ([]iam.Binding, error) {
+func (f fileServer) Bindings(ctx context.Context, node *iamfile.Node) ([]iam.Binding, error) {
 	all, err := allPages(func(token string) ([]*iamv1.AccessBinding, string, error) {
 		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListAccessBindings,
-			&iamv1.ListAccessBindingsRequest{Resource: resourceOfNode(on), PageSize: pageSize, PageToken: token})
+			&iamv1.ListAccessBindingsRequest{Resource: resourceOfNode(node), PageSize: pageSize, PageToken: token})
 		return r.GetAccessBindings(), r.GetNextPageToken(), err
 	})
 	var out []iam.Binding
@@ -294,7 +296,7 @@ func (f fileServer) Bindings(ctx context.Context, on *iamfile.Node) ([]iam.Bindi
 }
 
 // Allows implements iamfile.Server.
-func (f fileServer) Allows(ctx context.Context, name string, on *iamfile.Node) (bool, error) {
+func (f fileServer) Allows(ctx context.Context, name string, node *iamfile.Node) (bool, error) {
 	if name == iamfile.Operator {
 		// Only operators may list registrars, so this harmless request shows whether the caller is one.
 		_, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListRegistrars, &iamv1.ListRegistrarsRequest{})
@@ -303,6 +305,6 @@ func (f fileServer) Allows(ctx context.Context, name string, on *iamfile.Node) (
 		}
 		return err == nil, err
 	}
-	r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.Why, &iamv1.WhyRequest{Permission: name, Resource: resourceOfNode(on)})
+	r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.Why, &iamv1.WhyRequest{Permission: name, Resource: resourceOfNode(node)})
 	return r.GetAllowed(), err
 }

@@ -84,7 +84,7 @@ func newFolderUpdateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newFolderDeleteCommand(env *cli.Env) *cobra.Command {
-	var when deletionFlags
+	var deletion deletionFlags
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "delete ID", Short: "Delete a folder with everything in it",
 		Long: `Delete a folder with everything in it: after one day, at the time in --after, or
@@ -92,7 +92,7 @@ immediately with --now. Until then it is read-only, and "pemba iam operation can
 cancels the deletion.`,
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		after, err := when.after()
+		after, err := deletion.deleteAfter()
 		if err != nil {
 			return err
 		}
@@ -100,31 +100,31 @@ cancels the deletion.`,
 			&rmpb.DeleteFolderRequest{FolderId: args[0], DeleteAfter: after})
 		return printOperation(env.IO, op, err)
 	})
-	when.add(cmd)
+	deletion.add(cmd)
 	return cmd
 }
 
 // deletionFlags holds the flags that say when a folder, cloud or organization is deleted.
 type deletionFlags struct {
-	at  string
-	now bool
+	after string
+	now   bool
 }
 
 func (d *deletionFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&d.at, "after", "", "`TIME` of the deletion, for example 2030-01-31T00:00:00Z")
+	cmd.Flags().StringVar(&d.after, "after", "", "`TIME` of the deletion, for example 2030-01-31T00:00:00Z")
 	cmd.Flags().BoolVar(&d.now, "now", false, "delete it immediately")
 }
 
-// after returns the time of the deletion for the request, or nil for the server's default.
-func (d *deletionFlags) after() (*timestamppb.Timestamp, error) {
+// deleteAfter returns the time of the deletion for the request, or nil for the server's default.
+func (d *deletionFlags) deleteAfter() (*timestamppb.Timestamp, error) {
 	switch {
-	case d.now && d.at != "":
+	case d.now && d.after != "":
 		return nil, errors.New("use only one of --after and --now")
 	case d.now:
 		// Any time in the past means "immediately".
 		return &timestamppb.Timestamp{}, nil
-	case d.at == "":
+	case d.after == "":
 		return nil, nil
 	}
-	return parseTime("--after", d.at)
+	return parseTime("--after", d.after)
 }

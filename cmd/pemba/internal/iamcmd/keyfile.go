@@ -38,7 +38,7 @@ func newKeyFile(name string, bits int) (*keyFile, error) {
 	private, public, err := credential.GenerateKey(bits)
 	f := &keyFile{name: name, key: &credential.KeyFile{KeyAlgorithm: fmt.Sprint("RSA_", bits), PublicKey: public, PrivateKey: private}}
 	if err == nil {
-		err = json.NewEncoder(out).Encode(incompleteKeyFile{true, f.key.KeyAlgorithm, public, private})
+		err = json.NewEncoder(out).Encode(incompleteKeyFile{Incomplete: true, Algorithm: f.key.KeyAlgorithm, PublicKey: public, PrivateKey: private})
 	}
 	if err == nil {
 		err = out.Sync()
@@ -57,11 +57,12 @@ func newKeyFile(name string, bits int) (*keyFile, error) {
 // returns nil if the file is missing or is not an incomplete key file.
 func readIncompleteKeyFile(name string) *keyFile {
 	data, err := os.ReadFile(name)
-	var half incompleteKeyFile
-	if err != nil || json.Unmarshal(data, &half) != nil || !half.Incomplete {
+	var content incompleteKeyFile
+	if err != nil || json.Unmarshal(data, &content) != nil || !content.Incomplete {
 		return nil
 	}
-	return &keyFile{name: name, existed: true, key: &credential.KeyFile{KeyAlgorithm: half.Algorithm, PublicKey: half.PublicKey, PrivateKey: half.PrivateKey}}
+	key := &credential.KeyFile{KeyAlgorithm: content.Algorithm, PublicKey: content.PublicKey, PrivateKey: content.PrivateKey}
+	return &keyFile{name: name, existed: true, key: key}
 }
 
 // complete replaces the incomplete file with the final one, which has the IDs.

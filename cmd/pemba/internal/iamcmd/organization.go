@@ -97,7 +97,7 @@ func newOrganizationUpdateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newOrganizationDeleteCommand(env *cli.Env) *cobra.Command {
-	var when deletionFlags
+	var deletion deletionFlags
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "delete ID", Short: "Delete an organization with everything in it",
 		Long: `Delete an organization with everything in it, and the users who belong to no other one:
@@ -106,7 +106,7 @@ read-only, and "pemba iam operation cancel" cancels the deletion. Only operators
 owners of the first organization, may do this. The first organization stays.`,
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		after, err := when.after()
+		after, err := deletion.deleteAfter()
 		if err != nil {
 			return err
 		}
@@ -119,6 +119,6 @@ owners of the first organization, may do this. The first organization stays.`,
 			&operationpb.GetOperationRequest{OperationId: r.GetOperationId()})
 		return printOperation(env.IO, op, err)
 	})
-	when.add(cmd)
+	deletion.add(cmd)
 	return cmd
 }

@@ -27,12 +27,12 @@ func newQuotaListCommand(env *cli.Env) *cobra.Command {
 		Example: "  pemba iam quota list cloud/b1g0123456789abcdefg",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
 		return printRows(env.IO, "QUOTA USAGE LIMIT", func(string) ([]*quotapb.QuotaLimit, string, error) {
-			found, err := quotasOf(ctx, s, on)
+			found, err := quotasOf(ctx, s, resource)
 			if len(found) > 0 && cli.CodeOf(err) == codes.PermissionDenied {
 				fmt.Fprintf(env.Err, "pemba: the quotas of some services are omitted: %v\n", err)
 				err = nil
@@ -46,9 +46,9 @@ func newQuotaListCommand(env *cli.Env) *cobra.Command {
 
 // quotasOf returns the quotas of all services for a resource. If the caller may not read those of some
 // services, it returns the other quotas together with the first PermissionDenied error.
-func quotasOf(ctx context.Context, s *cli.Servers, on *iamv1.Resource) ([]*quotapb.QuotaLimit, error) {
+func quotasOf(ctx context.Context, s *cli.Servers, resource *iamv1.Resource) ([]*quotapb.QuotaLimit, error) {
 	services, err := cli.Call(ctx, s.Once, newQuotas, quotapb.QuotaLimitServiceClient.ListServices,
-		&quotapb.ListServicesRequest{ResourceType: on.GetKind(), PageSize: pageSize})
+		&quotapb.ListServicesRequest{ResourceType: resource.GetKind(), PageSize: pageSize})
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func quotasOf(ctx context.Context, s *cli.Servers, on *iamv1.Resource) ([]*quota
 	var denied error
 	for _, service := range services.GetServices() {
 		r, err := cli.Call(ctx, s.Once, newQuotas, quotapb.QuotaLimitServiceClient.List, &quotapb.ListQuotaLimitsRequest{
-			Resource: &quotapb.Resource{Type: on.GetKind(), Id: on.GetId()}, Service: service.GetId(), PageSize: pageSize,
+			Resource: &quotapb.Resource{Type: resource.GetKind(), Id: resource.GetId()}, Service: service.GetId(), PageSize: pageSize,
 		})
 		if cli.CodeOf(err) == codes.PermissionDenied {
 			denied = cmp.Or(denied, err)
@@ -85,11 +85,11 @@ created. Only operators, the owners of the first organization, may do this.`,
 		Example: "  pemba iam quota set cloud/b1g0123456789abcdefg iam.serviceAccounts.count 100",
 		Args:    cli.ExactArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		on, err := parseResource(args[0])
+		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
-		r := &iamv1.SetQuotaLimitRequest{Resource: on, QuotaId: args[1]}
+		r := &iamv1.SetQuotaLimitRequest{Resource: resource, QuotaId: args[1]}
 		if args[2] != "none" {
 			limit, err := strconv.ParseInt(args[2], 10, 64)
 			if err != nil {

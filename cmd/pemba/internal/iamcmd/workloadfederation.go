@@ -95,7 +95,8 @@ func newWorkloadFederationUpdateCommand(env *cli.Env) *cobra.Command {
 be allowed to act as every service account that is linked to it.`,
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) (err error) {
-		if r.UpdateMask, err = meta.mask("jwks-url", "audiences"); err != nil {
+		r.UpdateMask, err = meta.mask("jwks-url", "audiences")
+		if err != nil {
 			return err
 		}
 		r.FederationId = args[0]

@@ -24,7 +24,7 @@ import (
 
 // NewAuditCommand returns the command "pemba audit".
 func NewAuditCommand(env *cli.Env) *cobra.Command {
-	t := &auditOptions{env: env}
+	o := &auditOptions{env: env}
 	cmd := env.AddClientFlags(&cobra.Command{
 		Use:   "audit",
 		Short: "Print who has changed what, and which calls were refused",
@@ -46,34 +46,34 @@ lost. It contains all changes, and the calls that this node refused.`,
 		Args: cli.ExactArgs(0),
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if t.dir != "" {
+		if o.dir != "" {
 			if err := cli.RefuseFlags(cmd, "with --data-dir", append(cli.ConnectionFlags, "follow")...); err != nil {
 				return err
 			}
-			return t.readDir(cmd.Context())
+			return o.readDir(cmd.Context())
 		}
-		return env.WithServers(t.run)(cmd, args)
+		return env.WithServers(o.run)(cmd, args)
 	}
 	f := cmd.Flags()
-	f.Var(&t.since, "since", "only records at or after this `TIME`: 2h ago, or for example 2026-05-04T12:00:00Z")
-	f.Var(&t.until, "until", "only records before this `TIME`")
-	f.StringVar(&t.caller, "caller", "", "only records of this `CALLER`: the name of a key or certificate, or an IAM subject")
-	f.StringVar(&t.object, "object", "", "only changes of tuples with this object or subject, `TYPE:ID`")
-	f.StringVar(&t.tenant, "tenant", "", "only records of this tenant; _iam has the IAM data, _pemba the members (default: all)")
-	f.StringVar(&t.from, "from", "", "only records after this `TOKEN`")
-	f.BoolVar(&t.follow, "follow", false, "print new records as they are written, until Ctrl-C")
-	f.StringVar(&t.dir, "data-dir", "", "read the data `DIRECTORY` of a node that does not run, instead of asking a server")
+	f.Var(&o.since, "since", "only records at or after this `TIME`: 2h ago, or for example 2026-05-04T12:00:00Z")
+	f.Var(&o.until, "until", "only records before this `TIME`")
+	f.StringVar(&o.caller, "caller", "", "only records of this `CALLER`: the name of a key or certificate, or an IAM subject")
+	f.StringVar(&o.object, "object", "", "only changes of tuples with this object or subject, `TYPE:ID`")
+	f.StringVar(&o.tenant, "tenant", "", "only records of this tenant; _iam has the IAM data, _pemba the members (default: all)")
+	f.StringVar(&o.startToken, "from", "", "only records after this `TOKEN`")
+	f.BoolVar(&o.follow, "follow", false, "print new records as they are written, until Ctrl-C")
+	f.StringVar(&o.dir, "data-dir", "", "read the data `DIRECTORY` of a node that does not run, instead of asking a server")
 	return cmd
 }
 
 // auditOptions holds the flags of "pemba audit" and the state of its output.
 type auditOptions struct {
-	env            *cli.Env
-	since, until   cli.TimeFlag
-	caller, object string
-	tenant, from   string
-	follow         bool
-	dir            string
+	env                *cli.Env
+	since, until       cli.TimeFlag
+	caller, object     string
+	tenant, startToken string
+	follow             bool
+	dir                string
 
 	out *bufio.Writer
 	// missing lists the nodes that did not answer for the previous page, so that the warning about them
@@ -81,77 +81,79 @@ type auditOptions struct {
 	missing []string
 }
 
-// run streams the audit trail from a server. print advances t.from, so a broken stream resumes after
+// run streams the audit trail from a server. print advances startToken, so a broken stream resumes after
 // the last printed record.
-func (t *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) error {
-	object, err := t.checkFilter()
+func (o *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) error {
+	object, err := o.checkFilter()
 	if err != nil {
 		return err
 	}
-	t.out = bufio.NewWriter(t.env.Out)
-	f := &cli.Stream[pb.AuditServiceClient, pb.ReadAuditTrailRequest, pb.ReadAuditTrailResponse]{
-		Client: pb.NewAuditServiceClient, Method: pb.AuditServiceClient.ReadAuditTrail, Handle: t.handle, LargeMessages: true,
+	o.out = bufio.NewWriter(o.env.Out)
+	stream := &cli.Stream[pb.AuditServiceClient, pb.ReadAuditTrailRequest, pb.ReadAuditTrailResponse]{
+		Client: pb.NewAuditServiceClient, Method: pb.AuditServiceClient.ReadAuditTrail, Handle: o.handle, LargeMessages: true,
 		NextRequest: func() *pb.ReadAuditTrailRequest {
-			r := &pb.ReadAuditTrailRequest{Tenant: t.tenant, Caller: t.caller, From: t.from, Follow: t.follow, Since: t.since.Proto(), Until: t.until.Proto()}
-			if t.object != "" {
+			r := &pb.ReadAuditTrailRequest{
+				Tenant: o.tenant, Caller: o.caller, From: o.startToken, Follow: o.follow, Since: o.since.Proto(), Until: o.until.Proto(),
+			}
+			if o.object != "" {
 				r.Object = &pb.Object{Type: object.Type, Id: object.ID}
 			}
 			return r
 		},
 		IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout),
 	}
-	if t.follow {
-		f.Retry = cli.RetryForever
+	if o.follow {
+		stream.Retry = cli.RetryForever
 	}
-	if err := f.Run(ctx, s); err != nil {
-		return cli.ResumeFrom(t.from, err)
+	if err := stream.Run(ctx, s); err != nil {
+		return cli.ResumeFrom(o.startToken, err)
 	}
 	return nil
 }
 
 // checkFilter validates the flags that select records, and returns the object in --object.
-func (t *auditOptions) checkFilter() (tuple.Object, error) {
-	if !t.until.IsZero() && !t.until.After(t.since.Time) {
+func (o *auditOptions) checkFilter() (tuple.Object, error) {
+	if !o.until.IsZero() && !o.until.After(o.since.Time) {
 		return tuple.Object{}, errors.New("--until must be later than --since")
 	}
-	if t.object == "" {
+	if o.object == "" {
 		return tuple.Object{}, nil
 	}
-	return tuple.ParseObject(t.object)
+	return tuple.ParseObject(o.object)
 }
 
-func (t *auditOptions) handle(reply *pb.ReadAuditTrailResponse) error {
+func (o *auditOptions) handle(reply *pb.ReadAuditTrailResponse) error {
 	page := &audit.Page{Next: reply.GetToken(), Missing: reply.GetMissingNodes()}
 	for _, r := range reply.GetRecords() {
 		page.Records = append(page.Records, recordFrom(r))
 	}
-	return t.print(page)
+	return o.print(page)
 }
 
 // readDir prints the audit trail in the data directory of a stopped node.
-func (t *auditOptions) readDir(ctx context.Context) error {
-	if _, err := t.checkFilter(); err != nil {
+func (o *auditOptions) readDir(ctx context.Context) error {
+	if _, err := o.checkFilter(); err != nil {
 		return err
 	}
-	if err := cluster.CheckFormat(t.dir); err != nil {
+	if err := cluster.CheckFormat(o.dir); err != nil {
 		return err
 	}
-	dir := filepath.Join(t.dir, "audit")
+	dir := filepath.Join(o.dir, "audit")
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("--data-dir %s: there is no audit trail in it", t.dir)
+		return fmt.Errorf("--data-dir %s: there is no audit trail in it", o.dir)
 	}
 	trail, err := audit.Open(dir, audit.Options{ReadOnly: true})
 	if err != nil {
 		return err
 	}
-	t.out = bufio.NewWriter(t.env.Out)
-	q := audit.Query{Since: t.since.Time, Until: t.until.Time, Tenant: t.tenant, Caller: t.caller, Object: t.object, From: t.from}
+	o.out = bufio.NewWriter(o.env.Out)
+	q := audit.Query{Since: o.since.Time, Until: o.until.Time, Tenant: o.tenant, Caller: o.caller, Object: o.object, From: o.startToken}
 	for {
 		page, err := trail.Read(ctx, q, nil)
 		if err != nil {
 			return err
 		}
-		if err := t.print(page); err != nil || page.End {
+		if err := o.print(page); err != nil || page.End {
 			return err
 		}
 		q.From = page.Next
@@ -165,25 +167,25 @@ type recordJSON struct {
 	Token string `json:"token,omitempty"`
 }
 
-// print prints a page of records and advances t.from past it.
-func (t *auditOptions) print(p *audit.Page) error {
-	if !slices.Equal(p.Missing, t.missing) && len(p.Missing) > 0 {
-		fmt.Fprintf(t.env.Err, "pemba: no answer from %s, whose refused calls are missing\n", strings.Join(p.Missing, ", "))
+// print prints a page of records and advances startToken past it.
+func (o *auditOptions) print(p *audit.Page) error {
+	if !slices.Equal(p.Missing, o.missing) && len(p.Missing) > 0 {
+		fmt.Fprintf(o.env.Err, "pemba: no answer from %s, whose refused calls are missing\n", strings.Join(p.Missing, ", "))
 	}
-	t.missing = p.Missing
+	o.missing = p.Missing
 	for i := range p.Records {
 		r := recordJSON{Record: p.Records[i]}
 		if i == len(p.Records)-1 {
 			r.Token = p.Next
 		}
-		if !t.env.JSON {
-			_, _ = t.out.WriteString(recordText(&r.Record))
-		} else if err := cli.PrintJSON(t.out, r); err != nil {
+		if !o.env.JSON {
+			_, _ = o.out.WriteString(recordText(&r.Record))
+		} else if err := cli.PrintJSON(o.out, r); err != nil {
 			return err
 		}
 	}
-	t.from = p.Next
-	return t.out.Flush()
+	o.startToken = p.Next
+	return o.out.Flush()
 }
 
 // recordText formats a record as text. It escapes the fields that a caller of the server can choose, so

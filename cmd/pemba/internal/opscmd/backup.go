@@ -11,7 +11,9 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"filippo.io/age"
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/backup"
@@ -69,27 +71,17 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 	if err != nil {
 		return err
 	}
-	stream, in := io.Pipe()
+	stream, pipeWriter := io.Pipe()
 	received := make(chan error, 1)
 	go func() {
-		err := receiveBackup(ctx, s, in, b.env.NewProgress("MiB"))
+		err := receiveBackup(ctx, s, pipeWriter, b.env.NewProgress("MiB"))
 		// If err is nil, the reader sees io.EOF.
-		_ = in.CloseWithError(err)
+		_ = pipeWriter.CloseWithError(err)
 		received <- err
 	}()
-	archive, err := func() (*savedJSON, error) {
-		r, err := backup.NewReader(stream)
-		if err != nil {
-			return nil, err
-		}
-		if name == "" {
-			name = r.Manifest.Name()
-		}
-		size, err := backup.Save(ctx, storage, name, func(w io.Writer) error { return backup.Copy(w, r, recipients...) })
-		return &savedJSON{storage.Path(name), size, r.Manifest}, err
-	}()
+	archive, err := saveArchive(ctx, stream, storage, name, recipients)
 	_ = stream.CloseWithError(err)
-	if streamErr := <-received; cli.CodeOf(streamErr) != 0 {
+	if streamErr := <-received; cli.CodeOf(streamErr) != codes.OK {
 		// The server's error is the cause of err, and more useful.
 		return streamErr
 	}
@@ -101,6 +93,20 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 	}
 	_, err = fmt.Fprintln(b.env.Out, archive.Archive)
 	return err
+}
+
+// saveArchive stores the archive in stream, encrypted for the recipients if there are any. If name is
+// empty, the archive's manifest provides the name.
+func saveArchive(ctx context.Context, stream io.Reader, storage backup.Storage, name string, recipients []age.Recipient) (*savedJSON, error) {
+	r, err := backup.NewReader(stream)
+	if err != nil {
+		return nil, err
+	}
+	if name == "" {
+		name = r.Manifest.Name()
+	}
+	size, err := backup.Save(ctx, storage, name, func(w io.Writer) error { return backup.Copy(w, r, recipients...) })
+	return &savedJSON{Archive: storage.Path(name), Size: size, Manifest: r.Manifest}, err
 }
 
 // A savedJSON is an archive in the output of --json.
@@ -145,7 +151,7 @@ func (b *backupOptions) destination() (storage backup.Storage, name string, err 
 // receiveBackup asks a server for an archive and writes it to w.
 func receiveBackup(ctx context.Context, s *cli.Servers, w io.Writer, p *cli.Progress) error {
 	var count int64
-	f := &cli.Stream[pb.ClusterServiceClient, pb.BackupRequest, pb.BackupResponse]{
+	stream := &cli.Stream[pb.ClusterServiceClient, pb.BackupRequest, pb.BackupResponse]{
 		Client: pb.NewClusterServiceClient, Method: pb.ClusterServiceClient.Backup,
 		Handle: func(reply *pb.BackupResponse) error {
 			n, err := w.Write(reply.GetData())
@@ -155,10 +161,10 @@ func receiveBackup(ctx context.Context, s *cli.Servers, w io.Writer, p *cli.Prog
 		},
 	}
 	defer func() { p.Done(count >> 20) }()
-	f.NextRequest = func() *pb.BackupRequest { return &pb.BackupRequest{} }
+	stream.NextRequest = func() *pb.BackupRequest { return &pb.BackupRequest{} }
 	// Another server cannot continue an archive, because it would write one at another revision.
-	f.Retry = cli.RetryUntilReceived
-	return f.Run(ctx, s)
+	stream.Retry = cli.RetryUntilReceived
+	return stream.Run(ctx, s)
 }
 
 // archiveCommand makes cmd a command that reads the archives at the location in its argument, without
@@ -200,7 +206,8 @@ func listBackups(ctx context.Context, stdio *cli.IO, location string, o backup.O
 	}
 	if stdio.JSON {
 		for _, e := range entries {
-			if err := cli.PrintJSON(stdio.Out, entryJSON{savedJSON{storage.Path(e.Name), e.Size, e.Manifest}, errorText(e.Err)}); err != nil {
+			saved := savedJSON{Archive: storage.Path(e.Name), Size: e.Size, Manifest: e.Manifest}
+			if err := cli.PrintJSON(stdio.Out, entryJSON{savedJSON: saved, Error: errorText(e.Err)}); err != nil {
 				return err
 			}
 		}

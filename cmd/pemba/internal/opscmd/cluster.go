@@ -108,8 +108,8 @@ func printStatus(stdio *cli.IO, r *pb.StatusResponse) error {
 }
 
 // writeStatus writes the status of the cluster as a table.
-func writeStatus(to io.Writer, r *pb.StatusResponse) error {
-	w := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
+func writeStatus(out io.Writer, r *pb.StatusResponse) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	state := strings.ToLower(strings.TrimPrefix(r.GetState().String(), "NODE_STATE_"))
 	if !r.GetReady() {
 		state += ", not ready"
@@ -134,6 +134,7 @@ func writeStatus(to io.Writer, r *pb.StatusResponse) error {
 	fmt.Fprintf(w, "revision\t%s\n", revisionText(r))
 	fmt.Fprintf(w, "log\tindex %d, committed %d, snapshot %d, %s\n",
 		r.GetLastLogIndex(), r.GetCommitIndex(), r.GetSnapshotIndex(), cli.BytesText(r.GetLogBytes()))
+	// A negative number means that the free space is unknown.
 	if free := r.GetDiskFreeBytes(); free >= 0 {
 		fmt.Fprintf(w, "disk\t%s free\n", cli.BytesText(free))
 	}
@@ -145,6 +146,7 @@ func writeStatus(to io.Writer, r *pb.StatusResponse) error {
 			fmt.Fprintf(w, "member\t%s %s %s\n", m.GetId(), m.GetAddress(), suffrage(m.GetVoter()))
 		}
 	}
+	// Show the depth limit and the version of a node only if the nodes disagree about them.
 	differ := depthsDiffer(r.GetNodes())
 	for _, n := range r.GetNodes() {
 		text := nodeText(n)
@@ -178,7 +180,8 @@ func depthsDiffer(nodes []*pb.NodeStatus) bool {
 // contactText formats the time since the last contact with a leader. A node that has had none reports
 // the maximum duration.
 func contactText(since time.Duration) string {
-	if since > 100*365*24*time.Hour {
+	const century = 100 * 365 * 24 * time.Hour
+	if since > century {
 		return "no contact yet"
 	}
 	return fmt.Sprintf("last contact %s ago", since.Round(time.Millisecond))

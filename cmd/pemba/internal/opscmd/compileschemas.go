@@ -35,14 +35,17 @@ func (d loadedData) ReadIndex(context.Context) (uint64, error) { return d.store.
 
 // compileSchemas compiles the schema of every tenant and of the IAM, and returns their number.
 func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
+	// A negative cost turns off the cache of decisions, because nothing is checked here.
 	checker, err := check.New(check.Options{MaxCost: -1})
 	if err != nil {
 		return 0, err
 	}
 	defer checker.Close()
 	service := authz.New(loadedData{store: data}, checker, authz.Options{})
-	for after := ""; ; {
-		tenants := data.TenantsAfter(after, 100)
+	const pageSize = 100
+	after := ""
+	for {
+		tenants := data.TenantsAfter(after, pageSize)
 		if len(tenants) == 0 {
 			return n, nil
 		}
@@ -52,13 +55,14 @@ func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
 			if err != nil {
 				return n, err
 			}
-			if _, _, has := view.Record(store.SchemaRecord); !has {
+			if _, _, hasSchema := view.Record(store.SchemaRecord); !hasSchema {
 				continue
 			}
 			switch {
 			case t.Name == iam.Tenant:
 				err = iam.New(iam.Config{Service: service, Log: slog.New(slog.DiscardHandler)}).CompileSchema(ctx)
 			case strings.HasPrefix(t.Name, "_"):
+				// Skip the other tenants that belong to the server itself.
 				continue
 			default:
 				_, err = service.Evaluator(ctx, t.Name, authz.ModelSelector{}, authz.Consistency{})

@@ -118,6 +118,7 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	o.MemoryLimit = cmp.Or(int64(o.memory), int64(gc.MemoryLimit()))
 	o.MaxDepth = o.maxDepth.steps()
 	if isGiven("schema-cache-size") {
+		// Config uses 0 for the default, so the smallest cache has one byte.
 		o.SchemaCacheSize = max(int64(o.schemaCacheSize), 1)
 	}
 	if isGiven("cache-size") {
@@ -143,7 +144,8 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 // runServe runs a node until ctx ends or the node fails.
 func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
 	if o.Testing {
-		if o.DataDir, err = os.MkdirTemp("", "pemba-testing-*"); err != nil {
+		o.DataDir, err = os.MkdirTemp("", "pemba-testing-*")
+		if err != nil {
 			return fmt.Errorf("create a temporary directory: %w", err)
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(o.DataDir)) }()
@@ -156,6 +158,7 @@ func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
 	defer signal.Stop(hangups)
 	out := stdio.Out
 	if o.DecisionLog.File == "-" {
+		// Standard output belongs to the decision log.
 		out = stdio.Err
 		// The node must keep running if the program that reads the decision log exits.
 		signal.Ignore(syscall.SIGPIPE)

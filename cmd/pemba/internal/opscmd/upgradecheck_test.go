@@ -28,7 +28,7 @@ func TestUpgradeCheck_RefusesAnOlderProgram(t *testing.T) {
 		n := &pb.NodeStatus{Id: "n1", Ready: true, Level: level, Version: "v1"}
 		u.compareVersions(&pb.StatusResponse{Ready: true, LeaderId: "n1", Level: level, Nodes: []*pb.NodeStatus{n}})
 		if u.failed != wantFailed {
-			t.Errorf("a cluster of level %d: failed = %v, want %v; report: %v", level, u.failed, wantFailed, u.lines)
+			t.Errorf("a cluster of level %d: failed = %v, want %v; report: %v", level, u.failed, wantFailed, u.results)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *
 	request.Limit = cmp.Or(request.Limit, defaultCandidates)
 	var found []candidateJSON
 	var last *pb.ListObjectsResponse
-	f := &cli.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
+	stream := &cli.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
 		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects,
 		NextRequest: func() *pb.ListObjectsRequest {
 			// Candidates have no cursor, so a new stream starts from the beginning.
@@ -53,7 +53,7 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *
 			return nil
 		},
 	}
-	if err := f.Run(ctx, s); err != nil {
+	if err := stream.Run(ctx, s); err != nil {
 		return err
 	}
 	if last.GetTooManyCandidates() {

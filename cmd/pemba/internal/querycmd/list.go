@@ -94,11 +94,11 @@ func listObjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 	if len(o.through) > 0 {
 		return listCandidates(ctx, env, s, request())
 	}
-	f := &cli.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
+	stream := &cli.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
 		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects, NextRequest: request,
 		Handle: func(r *pb.ListObjectsResponse) error { return handlePart(l, r, r.GetObjects()) },
 	}
-	return l.end(f.Run(ctx, s))
+	return l.end(stream.Run(ctx, s))
 }
 
 func newListSubjectsCommand(env *cli.Env) *cobra.Command {
@@ -143,7 +143,7 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 	}
 	l.subjects = true
 	l.name = func(id string) string { return tuple.Subject{Type: typ, ID: id, Relation: relation}.String() }
-	f := &cli.Stream[pb.PermissionServiceClient, pb.ListSubjectsRequest, pb.ListSubjectsResponse]{
+	stream := &cli.Stream[pb.PermissionServiceClient, pb.ListSubjectsRequest, pb.ListSubjectsResponse]{
 		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListSubjects,
 		NextRequest: func() *pb.ListSubjectsRequest {
 			if !l.prepareNextStream() {
@@ -157,5 +157,5 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 		},
 		Handle: func(r *pb.ListSubjectsResponse) error { return handlePart(l, r, r.GetSubjects()) },
 	}
-	return l.end(f.Run(ctx, s))
+	return l.end(stream.Run(ctx, s))
 }

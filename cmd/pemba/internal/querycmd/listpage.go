@@ -188,7 +188,7 @@ func (l *list) jsonListed(name string, r listResult) listedJSON {
 		j = listedJSON{Subject: name}
 	}
 	if e := r.GetError(); e != nil {
-		j.Error = &errorJSON{e.GetReason(), e.GetMessage(), e.GetFix()}
+		j.Error = &errorJSON{Reason: e.GetReason(), Message: e.GetMessage(), Fix: e.GetFix()}
 		return j
 	}
 	j.Decision = cli.DecisionName(r.GetDecision())

@@ -114,7 +114,8 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	}
 	var replay *replayReport
 	if o.questions != "" {
-		if replay, err = replayQuestions(ctx, env, s, o.questions, source, reply); err != nil {
+		replay, err = replayQuestions(ctx, env, s, o.questions, source, reply)
+		if err != nil {
 			return err
 		}
 	}
@@ -150,6 +151,8 @@ func printDiffAndReplay(stdio *cli.IO, reply *pb.DiffSchemaResponse, replay *rep
 	return cli.PrintJSON(stdio.Out, fields)
 }
 
+// printDiff prints the changes of a schema, their impact on access, and the stored tuples that the new
+// schema does not allow.
 func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
 	if stdio.JSON {
 		return cli.PrintSparseMessage(stdio.Out, reply)
@@ -161,9 +164,11 @@ func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
 	}
 	switch impact := reply.GetImpact(); {
 	case impact == nil:
+		// The impact was not requested.
 	case impact.GetComplete():
 		text += "\n" + cmp.Or(impact.GetText(), "nobody gains or loses access\n")
 	default:
+		// An inconclusive comparison goes first, so that the reader does not miss it.
 		text = impact.GetText() + "\n" + text
 	}
 	if err := cli.PrintText(stdio.Out, text); err != nil {

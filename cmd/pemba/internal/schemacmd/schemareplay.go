@@ -59,7 +59,7 @@ func (r *schemaReplay) run(ctx context.Context, stdio *cli.IO, file string) erro
 		case line.Kind == decisionlog.KindMalformed:
 			r.report.Malformed++
 		case line.Model != "":
-			// The question was asked about a specific OpenFGA model, and not about the current schema.
+			// The question used an older OpenFGA model, which the new schema does not replace.
 			r.report.OlderModels++
 		case line.Kind == decisionlog.KindList:
 			r.addList(&line)
