@@ -54,7 +54,8 @@ and those that it inherits, nearest first.`,
 			return err
 		}
 		return printRows(env.IO, columns, func(token string) ([]*iamv1.NamedGrant, string, error) {
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListGrants, &iamv1.ListGrantsRequest{Resource: resource, PageSize: pageSize, PageToken: token})
+			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListGrants,
+				&iamv1.ListGrantsRequest{Resource: resource, PageSize: pageSize, PageToken: token})
 			return r.GetGrants(), r.GetNextPageToken(), err
 		}, namedGrantCells)
 	})

@@ -11,7 +11,6 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"filippo.io/age"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 
@@ -79,7 +78,8 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 		_ = pipeWriter.CloseWithError(err)
 		received <- err
 	}()
-	archive, err := saveArchive(ctx, stream, storage, name, recipients)
+	copyArchive := func(w io.Writer, r *backup.Reader) error { return backup.Copy(w, r, recipients...) }
+	archive, err := saveArchive(ctx, stream, storage, name, copyArchive)
 	_ = stream.CloseWithError(err)
 	if streamErr := <-received; cli.CodeOf(streamErr) != codes.OK {
 		// The server's error is the cause of err, and more useful.
@@ -95,9 +95,10 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 	return err
 }
 
-// saveArchive stores the archive in stream, encrypted for the recipients if there are any. If name is
-// empty, the archive's manifest provides the name.
-func saveArchive(ctx context.Context, stream io.Reader, storage backup.Storage, name string, recipients []age.Recipient) (*savedJSON, error) {
+// saveArchive reads an archive from stream and writes it to storage with copyArchive, which may encrypt
+// it. If name is empty, the archive's manifest provides the name.
+func saveArchive(ctx context.Context, stream io.Reader, storage backup.Storage, name string,
+	copyArchive func(io.Writer, *backup.Reader) error) (*savedJSON, error) {
 	r, err := backup.NewReader(stream)
 	if err != nil {
 		return nil, err
@@ -105,7 +106,7 @@ func saveArchive(ctx context.Context, stream io.Reader, storage backup.Storage, 
 	if name == "" {
 		name = r.Manifest.Name()
 	}
-	size, err := backup.Save(ctx, storage, name, func(w io.Writer) error { return backup.Copy(w, r, recipients...) })
+	size, err := backup.Save(ctx, storage, name, func(w io.Writer) error { return copyArchive(w, r) })
 	return &savedJSON{Archive: storage.Path(name), Size: size, Manifest: r.Manifest}, err
 }
 
