@@ -6,13 +6,13 @@ import (
 
 // organizationBindings grants view access to everybody and administration to a few.
 func (o *org) organizationBindings(e *emitter) {
-	all := e.organization()
-	e.add(all, "organizations_owner", e.user(0))
-	e.add(all, "auditor", e.members(0, 0))
-	e.add(all, "admin", o.anyUser(e))
-	e.add(all, "iam_auditor", o.anyUser(e))
-	e.add(all, "resource_manager_viewer", o.anyUser(e))
-	e.add(all, "compute_viewer", plain(e.account(0)))
+	organization := e.organization()
+	e.add(organization, "organizations_owner", e.user(0))
+	e.add(organization, "auditor", e.members(0, 0))
+	e.add(organization, "admin", o.anyUser(e))
+	e.add(organization, "iam_auditor", o.anyUser(e))
+	e.add(organization, "resource_manager_viewer", o.anyUser(e))
+	e.add(organization, "compute_viewer", asSubject(e.account(0)))
 }
 
 // cloudBindings grants roles on each cloud. Larger groups get weaker roles: a division may view the
@@ -64,14 +64,14 @@ func (o *org) serviceAccounts(e *emitter) {
 	for s := range o.accounts {
 		f := s % o.folders
 		account := e.account(s)
-		e.add(account, "folder", plain(e.folder(f)))
+		e.add(account, "folder", asSubject(e.folder(f)))
 		e.add(account, "iam_service_accounts_user", o.anyUser(e))
 		e.add(account, "iam_service_accounts_token_creator", o.anyUser(e))
 		if s < o.folders {
-			e.add(e.folder(f), "compute_editor", plain(account))
+			e.add(e.folder(f), "compute_editor", asSubject(account))
 			group := tuple.Object{Type: "instance_group", ID: e.id('n', f)}
-			e.add(group, "folder", plain(e.folder(f)))
-			e.add(group, "service_account", plain(account))
+			e.add(group, "folder", asSubject(e.folder(f)))
+			e.add(group, "service_account", asSubject(account))
 			e.add(group, "compute_operator", e.anyGroup(4))
 		}
 	}
@@ -84,7 +84,8 @@ func (o *org) fillInstances(e *emitter) int {
 	for ; e.remaining > 0; n++ {
 		instance := tuple.Object{Type: "instance", ID: e.id('i', n)}
 		f := e.IntN(o.folders)
-		e.add(instance, "folder", plain(e.folder(f)))
+		e.add(instance, "folder", asSubject(e.folder(f)))
+		// Of ten instances, two get an operator, one gets a squad as its admin, and two join an instance group.
 		switch e.IntN(10) {
 		case 0, 1:
 			e.add(instance, "compute_operator", o.anyUser(e))
@@ -92,7 +93,7 @@ func (o *org) fillInstances(e *emitter) int {
 			e.add(instance, "compute_admin", e.anyGroup(4))
 		case 3, 4:
 			group := tuple.Object{Type: "instance_group", ID: e.id('n', f)}
-			e.add(instance, "instance_group", plain(group))
+			e.add(instance, "instance_group", asSubject(group))
 		}
 	}
 	return n

@@ -55,7 +55,8 @@ func (c *singleCaller) run(ctx context.Context, p *schedule) error {
 			return nil
 		}
 		err := c.requests[i].do(ctx, due, c.tally[i])
-		for err != nil && c.load.Retry && ctx.Err() == nil && !refused(err) && failover.IsTemporary(err) {
+		// With Load.Retry, repeat a request that failed temporarily on the next connection.
+		for err != nil && c.load.Retry && ctx.Err() == nil && !isRefused(err) && failover.IsTemporary(err) {
 			c.tally[i].failed++
 			c.route.index++
 			pause(ctx, refusedPause)
@@ -63,9 +64,10 @@ func (c *singleCaller) run(ctx context.Context, p *schedule) error {
 		}
 		switch {
 		case err == nil:
+			// do has recorded the answer.
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case refused(err):
+		case isRefused(err):
 			c.tally[i].refused++
 			pause(ctx, refusedPause)
 		default:

@@ -57,6 +57,7 @@ func (b Bound) exceeded(r *Result) string {
 	case r.P99 > b.P99.Microseconds():
 		return "latency"
 	case r.Unsent*100 > r.Requests:
+		// More than 1 % of the requests were never sent.
 		return "rate"
 	}
 	return ""
@@ -132,10 +133,13 @@ func (s *rateSearch) next(minRate float64) (rate float64, ok bool) {
 	}
 	switch low := s.held[len(s.held)-1].Offered; {
 	case high == 0:
+		// No rate has failed yet, so keep doubling.
 		return 2 * low, 2*low <= MaxRate
 	case high > low*resolution:
+		// Bisect at the geometric mean.
 		return math.Sqrt(low * high), true
 	default:
+		// The rate is found, but must hold a second time.
 		return low, !s.isConfirmed
 	}
 }
@@ -153,6 +157,7 @@ func (c *Capacity) findLimit(ctx context.Context, load Load, failed *Step) error
 	case failed.Offered == 0:
 		c.Limit = "it cannot send at a higher rate"
 	case failed.Exceeded == "errors":
+		// Refusals and failures are the server's doing.
 	case busy > 0.8:
 		c.Limit = fmt.Sprintf("it used %.0f %% of its processors; run it on a larger machine, or on several", 100*busy)
 	case failed.late*100 > failed.Requests+failed.Unsent:

@@ -109,7 +109,7 @@ func caveatTuples(documents int) iter.Seq[tuple.Tuple] {
 				return
 			}
 			document := tuple.Object{Type: "document", ID: fmt.Sprint("d", i)}
-			if !yield(tuple.Tuple{Object: document, Relation: "folder", Subject: plain(folder)}) {
+			if !yield(tuple.Tuple{Object: document, Relation: "folder", Subject: asSubject(folder)}) {
 				return
 			}
 		}

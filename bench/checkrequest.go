@@ -127,8 +127,8 @@ func (t *stats) batch(questions []Question, due time.Time, results []*pb.BatchCh
 
 // statusOf converts an error within an answer to the status that a single request
 // would return.
-func statusOf(e *pb.Error, about Question) error {
-	return status.Errorf(codes.Code(e.GetCode()), "%s: %s", about, e.GetMessage())
+func statusOf(e *pb.Error, q Question) error {
+	return status.Errorf(codes.Code(e.GetCode()), "%s: %s", q, e.GetMessage())
 }
 
 func (r *batchRequest) String() string {

@@ -179,6 +179,7 @@ func (r *foreignWrite) do(ctx context.Context, due time.Time, t *stats) error {
 }
 
 func (r *foreignWrite) cleanUp(ctx context.Context) error {
+	// Repeat the last deletion too, because it may have failed.
 	for n := max(0, r.deleted-1); n < r.touched; n++ {
 		if err := r.client.Write(nil, r.tuples(n))(ctx); err != nil {
 			return err

@@ -42,10 +42,10 @@ definition document {
 // IDs have the form "c<company>-<letter><number>". The letter is u for a user, g for a group, f for
 // a folder and d for a document.
 type docs struct {
-	seed      uint64
-	allowed   float64
-	companies []company
-	all       uint64 // number of questions
+	seed          uint64
+	allowed       float64
+	companies     []company
+	questionCount uint64 // number of questions
 }
 
 // A company holds the sizes of one part of the docs workload.
@@ -53,13 +53,13 @@ type company struct {
 	users, folders int
 	groups         groupTree
 	documents      int
-	// last is the number of tuples of the last document, which the budget may cut short.
-	last int
-	// granted is the number of innermost groups that have access to anything. They come first.
-	granted int
-	// The outermost folder is shared with a large group. wide is the level of that group, and
+	// lastDocumentTuples is the number of tuples of the last document, which the budget may cut short.
+	lastDocumentTuples int
+	// grantedLeaves is the number of innermost groups that have access to anything. They come first.
+	grantedLeaves int
+	// The outermost folder is shared with a large group. wideLevel is the level of that group, and
 	// wideGroups is the number of groups on that level whose users all have access.
-	wide, wideGroups int
+	wideLevel, wideGroups int
 }
 
 const (
@@ -78,30 +78,35 @@ func newDocs(p Plan) *docs {
 		s.plan(i, budget, p)
 	}
 	first := s.companies[0]
-	s.all = uint64(len(s.companies)) * uint64(first.documents) * uint64(first.users) * uint64(len(docsPermissions))
+	s.questionCount = uint64(len(s.companies)) * uint64(first.documents) * uint64(first.users) * uint64(len(docsPermissions))
 	return s
 }
 
 // plan sizes the i-th company to exactly budget tuples.
 func (s *docs) plan(i, budget int, p Plan) {
 	c := &s.companies[i]
+	// The sizes grow with the budget, but have minimums so that small companies keep their shape.
 	c.users = max(50, budget*6/100)
 	c.folders = max(10, budget/50)
 	c.groups = newGroupTree(p.Depth, p.Width, c.users/10)
 	c.groups.widen(minLeaves)
-	c.granted = c.groups.leaves() * 3 / 4
-	for c.wide < c.groups.last() && c.groups.sizes[c.wide] < 9 {
-		c.wide++
+	c.grantedLeaves = c.groups.leaves() * 3 / 4
+
+	// Choose the groups that the outermost folder can be shared with. Take the first level with at
+	// least nine groups, and drop its last groups while they contain users without access. If no
+	// group remains, fall back to the innermost groups.
+	for c.wideLevel < c.groups.lastLevel() && c.groups.sizes[c.wideLevel] < 9 {
+		c.wideLevel++
 	}
-	c.wideGroups = c.groups.sizes[c.wide]
+	c.wideGroups = c.groups.sizes[c.wideLevel]
 	for c.wideGroups > 0 {
-		if _, to := c.groups.leavesBelow(c.wide, c.wideGroups-1); to <= c.granted {
+		if _, to := c.groups.leavesBelow(c.wideLevel, c.wideGroups-1); to <= c.grantedLeaves {
 			break
 		}
 		c.wideGroups--
 	}
 	if c.wideGroups == 0 {
-		c.wide, c.wideGroups = c.groups.last(), c.granted
+		c.wideLevel, c.wideGroups = c.groups.lastLevel(), c.grantedLeaves
 	}
 	s.planDocuments(i, budget)
 }
@@ -115,7 +120,7 @@ func (s *docs) planDocuments(i, budget int) {
 	for f := range c.folders {
 		budget -= len(s.folder(i, f))
 	}
-	c.documents, c.last = fillBudget(budget, func(d int) int { return len(s.allTuples(i, d)) })
+	c.documents, c.lastDocumentTuples = fillBudget(budget, func(d int) int { return len(s.uncutTuples(i, d)) })
 }
 
 func (s *docs) schema() (string, error) { return docsSchema, nil }
@@ -140,11 +145,12 @@ var noGrantee = grantee{n: -1}
 
 // add adds a tuple that gives w the relation, unless w is nobody or already has it.
 func (s *docs) add(p *objectTuples, c int, relation string, w grantee) {
-	switch {
-	case w.n < 0:
-	case w.group:
+	if w.n < 0 {
+		return
+	}
+	if w.group {
 		p.addNew(relation, userset(s.object(c, "group", 'g', w.n)))
-	default:
+	} else {
 		p.addNew(relation, s.user(c, w.n))
 	}
 }
@@ -157,17 +163,17 @@ func (c *company) user(n int, d *attributeRand) int {
 
 // grantedUser returns a random user from the groups that have access to something.
 func (c *company) grantedUser(d *attributeRand) grantee {
-	return grantee{n: c.user(d.intN(c.granted), d)}
+	return grantee{n: c.user(d.intN(c.grantedLeaves), d)}
 }
 
 // ungrantedUser returns a random user from the groups that have no access.
 func (c *company) ungrantedUser(d *attributeRand) int {
-	return c.user(c.granted+d.intN(c.groups.leaves()-c.granted), d)
+	return c.user(c.grantedLeaves+d.intN(c.groups.leaves()-c.grantedLeaves), d)
 }
 
 // team returns a random innermost group that has access to something.
 func (c *company) team(d *attributeRand) grantee {
-	return grantee{true, c.groups.starts[c.groups.last()] + d.intN(c.granted)}
+	return grantee{group: true, n: c.groups.starts[c.groups.lastLevel()] + d.intN(c.grantedLeaves)}
 }
 
 // group returns the tuples of group g of company c. Every user has a primary group on the last
@@ -175,18 +181,20 @@ func (c *company) team(d *attributeRand) grantee {
 func (s *docs) group(c, g int) []tuple.Tuple {
 	company := &s.companies[c]
 	p := objectTuples{object: s.object(c, "group", 'g', g)}
-	company.groups.below(g, func(g int) { p.add("member", userset(s.object(c, "group", 'g', g))) })
+	company.groups.eachSubgroup(g, func(g int) { p.add("member", userset(s.object(c, "group", 'g', g))) })
 	level, n := company.groups.locate(g)
-	if level < company.groups.last() {
+	if level < company.groups.lastLevel() {
 		return p.tuples
 	}
 	for u := n; u < company.users; u += company.groups.leaves() {
 		p.add("member", s.user(c, u))
 	}
+	// Add up to a quarter more members. They have access exactly if this group has, so that a second
+	// membership never gives access to a user who should have none.
 	d := newAttributeRand(s.seed, c, 'g', g)
 	for range len(p.tuples) / 4 {
 		u := company.ungrantedUser(&d)
-		if n < company.granted {
+		if n < company.grantedLeaves {
 			u = company.grantedUser(&d).n
 		}
 		p.addNew("member", s.user(c, u))
@@ -211,7 +219,7 @@ func (s *docs) folderGrants(c, f int) (owner, editor, viewer grantee) {
 	viewer = company.grantedUser(&d)
 	switch {
 	case parent(f) < 0:
-		viewer = grantee{true, company.groups.starts[company.wide] + d.intN(company.wideGroups)}
+		viewer = grantee{group: true, n: company.groups.starts[company.wideLevel] + d.intN(company.wideGroups)}
 	case d.oneIn(2):
 		viewer = company.team(&d)
 	}
@@ -221,7 +229,7 @@ func (s *docs) folderGrants(c, f int) (owner, editor, viewer grantee) {
 func (s *docs) folder(c, f int) []tuple.Tuple {
 	p := objectTuples{object: s.object(c, "folder", 'f', f)}
 	if above := parent(f); above >= 0 {
-		p.add("parent", plain(s.object(c, "folder", 'f', above)))
+		p.add("parent", asSubject(s.object(c, "folder", 'f', above)))
 	}
 	owner, editor, viewer := s.folderGrants(c, f)
 	s.add(&p, c, "owner", owner)
@@ -236,6 +244,7 @@ func (s *docs) documentGrants(c, n int) (folder int, owner grantee, editors, vie
 	d := newAttributeRand(s.seed, c, 'd', n)
 	folder = d.intN(company.folders)
 	owner = company.grantedUser(&d)
+	// sometimes returns the drawn grantee with probability 1/chance, and otherwise nobody.
 	sometimes := func(chance int, draw func(*attributeRand) grantee) grantee {
 		if w := draw(&d); d.oneIn(chance) {
 			return w
@@ -251,11 +260,11 @@ func (s *docs) documentGrants(c, n int) (folder int, owner grantee, editors, vie
 	return folder, owner, editors, viewers, banned
 }
 
-// allTuples returns all tuples of a document, ignoring the budget.
-func (s *docs) allTuples(c, n int) []tuple.Tuple {
+// uncutTuples returns all tuples of a document, ignoring the budget.
+func (s *docs) uncutTuples(c, n int) []tuple.Tuple {
 	p := objectTuples{object: s.object(c, "document", 'd', n)}
 	folder, owner, editors, viewers, banned := s.documentGrants(c, n)
-	p.add("folder", plain(s.object(c, "folder", 'f', folder)))
+	p.add("folder", asSubject(s.object(c, "folder", 'f', folder)))
 	s.add(&p, c, "owner", owner)
 	for i := range editors {
 		s.add(&p, c, "editor", editors[i])
@@ -271,9 +280,9 @@ func (s *docs) document(c, n int) []tuple.Tuple {
 	if n >= company.documents {
 		return nil
 	}
-	tuples := s.allTuples(c, n)
+	tuples := s.uncutTuples(c, n)
 	if n == company.documents-1 {
-		tuples = tuples[:company.last]
+		tuples = tuples[:company.lastDocumentTuples]
 	}
 	return tuples
 }

@@ -10,7 +10,7 @@ var docsPermissions = []struct {
 // denied after all, because they are banned or the budget has cut the document's tuples short.
 const bannedShare = 0.04
 
-func (s *docs) total() uint64 { return s.all }
+func (s *docs) total() uint64 { return s.questionCount }
 
 // question returns a question about a document and a user of the same company. The user either has
 // been granted access or comes from the groups that have no access at all.
@@ -19,6 +19,7 @@ func (s *docs) question(n uint64) Question {
 	c := d.intN(len(s.companies))
 	company := &s.companies[c]
 	document := d.intN(company.documents)
+	// Choose the permission according to its probability.
 	x := d.float()
 	permission := docsPermissions[0].name
 	for _, p := range docsPermissions {
@@ -41,14 +42,16 @@ func (s *docs) question(n uint64) Question {
 // on one of the folders above it. The subject may still be banned.
 func (s *docs) grantee(c, document int, permission string, d *attributeRand) grantee {
 	folder, owner, editors, viewers, _ := s.documentGrants(c, document)
+	// Only a folder's editors may share. Other permissions come from a folder half of the time.
 	if permission == "share" || d.oneIn(2) {
 		return s.folderGrantee(c, folder, permission == "view", d)
 	}
-	among := []grantee{owner, editors[0], editors[1]}
+	candidates := []grantee{owner, editors[0], editors[1]}
 	if permission == "view" {
-		among = append(among, viewers[0], viewers[1])
+		candidates = append(candidates, viewers[0], viewers[1])
 	}
-	if w := among[d.intN(len(among))]; w != noGrantee && document != s.companies[c].documents-1 {
+	// Avoid the grants of the last document, because the budget may have cut them.
+	if w := candidates[d.intN(len(candidates))]; w != noGrantee && document != s.companies[c].documents-1 {
 		return w
 	}
 	return s.folderGrantee(c, folder, permission == "view", d)
@@ -60,11 +63,11 @@ func (s *docs) folderGrantee(c, f int, view bool, d *attributeRand) grantee {
 		f = parent(f)
 	}
 	owner, editor, viewer := s.folderGrants(c, f)
-	among := []grantee{owner, editor, viewer}
+	candidates := []grantee{owner, editor, viewer}
 	if !view {
-		among = among[:2]
+		candidates = candidates[:2]
 	}
-	return among[d.intN(len(among))]
+	return candidates[d.intN(len(candidates))]
 }
 
 // member returns the number of the user w or, if w is a group, of a random member.
@@ -76,7 +79,7 @@ func (s *docs) member(c int, w grantee, d *attributeRand) int {
 	return company.user(company.groups.leafBelow(w.n, d), d)
 }
 
-func (s *docs) listed(q *Question, op Op) (int, func(int) string) {
+func (s *docs) listCandidates(q *Question, op Op) (int, func(int) string) {
 	company := &s.companies[q.part]
 	if op == ListObjects {
 		return company.documents, func(i int) string { return s.id(q.part, 'd', i) }

@@ -60,6 +60,7 @@ func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool
 	} else if len(others) == 0 {
 		share = 1
 	}
+	// Choose the largest number of questions that reaches the share without repeating any.
 	n := float64(drawQuestions)
 	if share > 0 {
 		n = min(n, float64(len(allowed))/share)
@@ -104,10 +105,12 @@ func (d Draw) candidates(ctx context.Context, random *rand.Rand) ([]Question, er
 			all = append(all, q)
 		}
 	}
+	// Listed subjects give questions that are likely to be allowed.
 	types, err := d.listSubjects(ctx, objects[:min(len(objects), drawLists)], add)
 	if err != nil {
 		return nil, err
 	}
+	// Random pairs give questions that are likely to be denied.
 	var subjects []tuple.Subject
 	for _, typ := range types {
 		ids, err := d.readIDs(ctx, &pb.TupleFilter{Subject: &pb.SubjectFilter{Type: typ}}, func(t *pb.Tuple) string { return t.GetSubject().GetId() })
@@ -136,6 +139,7 @@ func (d Draw) listSubjects(ctx context.Context, objects []string, add func(strin
 	if err != nil {
 		return nil, err
 	}
+	// Collect the types that the schema allows as single subjects.
 	var types, found []string
 	for _, t := range described.GetTypes() {
 		for _, r := range t.GetRelations() {

@@ -22,27 +22,29 @@ func newGroupTree(depth, width, limit int) groupTree {
 
 // widen adds groups to the last level until it has at least minimum groups.
 func (l *groupTree) widen(minimum int) {
-	more := max(0, minimum-l.sizes[l.last()])
-	l.sizes[l.last()] += more
-	l.groups += more
+	extra := max(0, minimum-l.sizes[l.lastLevel()])
+	l.sizes[l.lastLevel()] += extra
+	l.groups += extra
 }
 
-// last returns the innermost level, whose groups contain the users.
-func (l *groupTree) last() int { return len(l.sizes) - 1 }
+// lastLevel returns the innermost level, whose groups contain the users.
+func (l *groupTree) lastLevel() int { return len(l.sizes) - 1 }
 
 // leaves returns the number of groups on the last level.
-func (l *groupTree) leaves() int { return l.sizes[l.last()] }
+func (l *groupTree) leaves() int { return l.sizes[l.lastLevel()] }
 
 // locate returns the level of group g and its index there.
 func (l *groupTree) locate(g int) (level, n int) {
-	for level = l.last(); l.starts[level] > g; level-- {
+	level = l.lastLevel()
+	for l.starts[level] > g {
+		level--
 	}
 	return level, g - l.starts[level]
 }
 
-// inner returns the range of groups on the next level that the n-th group of level
+// childRange returns the range of groups on the next level that the n-th group of level
 // contains.
-func (l *groupTree) inner(level, n int) (from, to int) {
+func (l *groupTree) childRange(level, n int) (from, to int) {
 	above, below := l.sizes[level], l.sizes[level+1]
 	return (n*below + above - 1) / above, ((n+1)*below + above - 1) / above
 }
@@ -51,9 +53,9 @@ func (l *groupTree) inner(level, n int) (from, to int) {
 // level.
 func (l *groupTree) leavesBelow(level, n int) (from, to int) {
 	from, to = n, n+1
-	for ; level < l.last(); level++ {
-		from, _ = l.inner(level, from)
-		_, to = l.inner(level, to-1)
+	for ; level < l.lastLevel(); level++ {
+		from, _ = l.childRange(level, from)
+		_, to = l.childRange(level, to-1)
 	}
 	return from, to
 }
@@ -64,13 +66,13 @@ func (l *groupTree) leafBelow(g int, d *attributeRand) int {
 	return from + d.intN(to-from)
 }
 
-// below yields the groups that group g directly contains.
-func (l *groupTree) below(g int, yield func(g int)) {
+// eachSubgroup yields the groups that group g directly contains.
+func (l *groupTree) eachSubgroup(g int, yield func(g int)) {
 	level, n := l.locate(g)
-	if level == l.last() {
+	if level == l.lastLevel() {
 		return
 	}
-	from, to := l.inner(level, n)
+	from, to := l.childRange(level, n)
 	for i := from; i < to; i++ {
 		yield(l.starts[level+1] + i)
 	}

@@ -75,6 +75,7 @@ func (p *Population) send(ctx context.Context, conn grpc.ClientConnInterface, te
 
 type importStream = grpc.BidiStreamingClient[pb.ImportRequest, pb.ImportResponse]
 
+// sendAll sends the start message and then all tuples in batches. It does not wait for answers.
 func (p *Population) sendAll(stream importStream, tenant string) error {
 	start := &pb.ImportStart{Tenant: tenant}
 	if err := stream.Send(&pb.ImportRequest{Part: &pb.ImportRequest_Start{Start: start}}); err != nil {

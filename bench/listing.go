@@ -32,7 +32,7 @@ func (l *listing) begin(q Question, t *stats) int {
 	if slot < 0 {
 		return slot
 	}
-	count, id := l.population.shape.listed(&l.question, l.op)
+	count, id := l.population.shape.listCandidates(&l.question, l.op)
 	l.watched = make(map[string]int, t.sample.size)
 	for range t.sample.size {
 		l.watched[id(l.random.IntN(count))] = 0

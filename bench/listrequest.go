@@ -67,22 +67,22 @@ func (r *listRequest) read(ctx context.Context) error {
 	return readList(&r.list, stream, (*pb.ListSubjectsResponse).GetSubjects)
 }
 
-// listed is one result of ListObjects or ListSubjects.
-type listed interface {
+// listResult is one result of ListObjects or ListSubjects.
+type listResult interface {
 	GetId() string
 	GetDecision() pb.Decision
 	GetError() *pb.Error
 }
 
-// counted is a pointer to a response message of ListObjects or ListSubjects.
-type counted[M any] interface {
+// listResponse is a pointer to a response message of ListObjects or ListSubjects.
+type listResponse[M any] interface {
 	*M
 	GetCount() int64
 }
 
 // readList reads a whole list into l. Generated populations contain neither caveats nor wildcards, so
 // for them it is an error if any result is not "allowed".
-func readList[M any, P counted[M], R listed](l *listing, stream grpc.ServerStreamingClient[M], results func(*M) []R) error {
+func readList[M any, P listResponse[M], R listResult](l *listing, stream grpc.ServerStreamingClient[M], results func(*M) []R) error {
 	count := int64(0)
 	for {
 		message, err := stream.Recv()

@@ -78,6 +78,7 @@ type Load struct {
 }
 
 func (l *Load) validate() error {
+	canWrite := l.Op == Write || l.Op == Mixed && (l.Mix == nil || l.Mix.Has(Write))
 	switch {
 	case len(l.Conns)+len(l.Clients) == 0 || l.Callers < 1 || l.Duration <= 0 && l.Requests <= 0:
 		return errors.New("a load needs a connection, a caller, and a duration or a number of requests")
@@ -87,7 +88,7 @@ func (l *Load) validate() error {
 		return errors.New("a load of merged checks needs a client that merges")
 	case len(l.Clients) > 0 && !slices.Contains(clientOps, l.Op):
 		return fmt.Errorf("%s is an operation of pemba's native API only", l.Op)
-	case l.Questions.traffic != nil && (l.Op == Write || l.Op == Mixed && (l.Mix == nil || l.Mix.Has(Write))):
+	case l.Questions.traffic != nil && canWrite:
 		return errors.New("a load with questions about your own data does not write")
 	case l.Rate > 0 && l.arrivals() < 1:
 		return fmt.Errorf("%g requests/s: not one is due in %s", l.Rate, l.Duration)
@@ -118,26 +119,31 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 	if err := l.validate(); err != nil {
 		return Result{}, err
 	}
+
+	// Create the callers, which share one timeline and one table of costs.
 	callers := make([]runner, l.Callers)
-	line := new(timeline)
+	answerTimes := new(timeline)
 	costs := newCosts(l.Questions.traffic)
 	for i := range callers {
 		callers[i] = l.caller(i)
 		for _, t := range callers[i].allStats() {
-			t.timeline, t.costs = line, costs
+			t.timeline = answerTimes
+			t.costs = costs
 		}
 	}
 	defer cleanUp(ctx, callers)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
+	// Start the clock and run all callers. The first failure cancels the others.
 	cpu := usedCPU()
-	p := l.begin(ctx)
-	line.begin(p.start, l.Duration)
-	stop := l.supervise(ctx, line, cancel)
+	sched := l.begin(ctx)
+	answerTimes.begin(sched.start, l.Duration)
+	stop := l.supervise(ctx, answerTimes, cancel)
 	var wg sync.WaitGroup
 	for _, c := range callers {
 		wg.Go(func() {
-			if err := c.run(ctx, p); err != nil {
+			if err := c.run(ctx, sched); err != nil {
 				cancel(err)
 			}
 		})
@@ -148,11 +154,13 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 	if err := context.Cause(ctx); err != nil {
 		return Result{}, fmt.Errorf("run %s load: %w", l.Op, err)
 	}
+
+	// Merge the statistics of the callers.
 	allStats := make([][]*stats, len(callers))
 	for i, c := range callers {
 		allStats[i] = c.allStats()
 	}
-	r := l.summarize(p, allStats, line)
+	r := l.summarize(sched, allStats, answerTimes)
 	r.costs = costs
 	r.GeneratorCores = cpu.Seconds() / max(r.Seconds, 1e-6)
 	l.Questions.resumeAfter(&r)
@@ -163,7 +171,7 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 }
 
 // supervise reports progress, injects the fault and enforces the timeout, until stop is called.
-func (l *Load) supervise(ctx context.Context, line *timeline, fail func(error)) (stop func()) {
+func (l *Load) supervise(ctx context.Context, answerTimes *timeline, fail func(error)) (stop func()) {
 	var progress, fault, timeout <-chan time.Time
 	if l.OnProgress != nil {
 		progress = time.Tick(250 * time.Millisecond)
@@ -180,7 +188,7 @@ func (l *Load) supervise(ctx context.Context, line *timeline, fail func(error)) 
 		for {
 			select {
 			case <-progress:
-				l.OnProgress(line.answered.Load())
+				l.OnProgress(answerTimes.answered.Load())
 			case <-fault:
 				if err := l.Fault(ctx); err != nil {
 					fail(err)
@@ -232,7 +240,7 @@ func (l *Load) caller(i int) runner {
 	if l.Op.streams() {
 		return newStreamCaller(l, l.Conns[i%len(l.Conns)], source, newStats(l.Op, newSample(l.Op, share, random)))
 	}
-	c := &singleCaller{load: l, route: &route{l.Conns, i}, random: random, mix: Mix{{l.Op, 1}}}
+	c := &singleCaller{load: l, route: &route{conns: l.Conns, index: i}, random: random, mix: Mix{{Op: l.Op, Weight: 1}}}
 	if l.Op == Mixed {
 		c.mix = l.Mix
 		if c.mix == nil {
@@ -241,6 +249,7 @@ func (l *Load) caller(i int) runner {
 	}
 	c.total = c.mix.total()
 	for _, s := range c.mix {
+		// Each operation samples its part of the caller's answers, rounded up.
 		kept := int(float64(share)*s.Weight/c.total + 0.999)
 		c.tally = append(c.tally, newStats(s.Op, newSample(s.Op, kept, random)))
 		if len(l.Clients) > 0 {
@@ -256,5 +265,5 @@ func (l *Load) caller(i int) runner {
 
 func newRandom(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
 
-// refused reports whether the server lacked capacity for a request.
-func refused(err error) bool { return status.Code(err) == codes.ResourceExhausted }
+// isRefused reports whether the server lacked capacity for a request.
+func isRefused(err error) bool { return status.Code(err) == codes.ResourceExhausted }

@@ -30,10 +30,10 @@ func (r *mergedRequest) prepare() {
 	if q.detail != nil {
 		r.request.Contextual = q.detail.contextual
 	}
-	if at := r.load.Consistency; at.GetLatest() != nil {
+	if level := r.load.Consistency; level.GetLatest() != nil {
 		r.request.Consistency = client.Latest()
-	} else if at.GetAtLeast() != "" {
-		r.request.Consistency = client.AtLeast(at.GetAtLeast())
+	} else if level.GetAtLeast() != "" {
+		r.request.Consistency = client.AtLeast(level.GetAtLeast())
 	}
 }
 

@@ -32,24 +32,27 @@ type nested struct {
 	users     int // the number of users in each tree
 	groups    groupTree
 	documents int
-	// last is the number of tuples of the last document, which the budget may cut short.
-	last int
+	// lastDocumentTuples is the number of tuples of the last document, which the budget may cut short.
+	lastDocumentTuples int
 }
 
+// newNested sizes the workload. The trees take about half of the tuples, and documents take the rest.
 func newNested(p Plan) *nested {
 	s := &nested{seed: p.Seed, allowed: p.Allowed, users: max(20, min(p.Members, p.Tuples/5))}
 	s.groups = newGroupTree(p.Depth, p.Width, max(1, s.users/10))
 	s.trees = max(2, p.Tuples/2/s.users)
 	budget := p.Tuples
 	for t := range s.trees {
+		// A tree has one tuple for each user and for each group but the outermost, and one more for each
+		// second parent.
 		budget -= s.users + s.groups.groups - 1
 		for g := range s.groups.groups {
-			if s.second(t, g) >= 0 {
+			if s.sharedSubgroup(t, g) >= 0 {
 				budget--
 			}
 		}
 	}
-	s.documents, s.last = fillBudget(budget, func(n int) int { return len(s.allTuples(n)) })
+	s.documents, s.lastDocumentTuples = fillBudget(budget, func(n int) int { return len(s.uncutTuples(n)) })
 	return s
 }
 
@@ -63,15 +66,15 @@ func (s *nested) user(tree, n int) tuple.Subject {
 	return tuple.Subject{Type: "user", ID: id("t"+strconv.Itoa(tree), 'u', n)}
 }
 
-// second returns a group of the next level that has g as its second parent, or -1 if there is none.
-func (s *nested) second(tree, g int) int {
+// sharedSubgroup returns a group of the next level that has g as its second parent, or -1 if there is none.
+func (s *nested) sharedSubgroup(tree, g int) int {
 	d := newAttributeRand(s.seed, tree, 'g', g)
 	level, n := s.groups.locate(g)
-	if !d.oneIn(10) || level == s.groups.last() || s.groups.sizes[level+1] < 2 {
+	if !d.oneIn(10) || level == s.groups.lastLevel() || s.groups.sizes[level+1] < 2 {
 		return -1
 	}
 	i := d.intN(s.groups.sizes[level+1])
-	if from, to := s.groups.inner(level, n); i >= from && i < to {
+	if from, to := s.groups.childRange(level, n); i >= from && i < to {
 		return -1
 	}
 	return s.groups.starts[level+1] + i
@@ -79,12 +82,12 @@ func (s *nested) second(tree, g int) int {
 
 func (s *nested) group(tree, g int) []tuple.Tuple {
 	p := objectTuples{object: s.object(tree, "group", 'g', g)}
-	hold := func(g int) { p.add("member", userset(s.object(tree, "group", 'g', g))) }
-	s.groups.below(g, hold)
-	if second := s.second(tree, g); second >= 0 {
-		hold(second)
+	addSubgroup := func(g int) { p.add("member", userset(s.object(tree, "group", 'g', g))) }
+	s.groups.eachSubgroup(g, addSubgroup)
+	if second := s.sharedSubgroup(tree, g); second >= 0 {
+		addSubgroup(second)
 	}
-	if level, n := s.groups.locate(g); level == s.groups.last() {
+	if level, n := s.groups.locate(g); level == s.groups.lastLevel() {
 		for u := n; u < s.users; u += s.groups.leaves() {
 			p.add("member", s.user(tree, u))
 		}
@@ -107,8 +110,8 @@ func (s *nested) sharedWith(n int) (tree, group, user int) {
 	return tree, group, user
 }
 
-// allTuples returns all tuples of a document, ignoring the budget.
-func (s *nested) allTuples(n int) []tuple.Tuple {
+// uncutTuples returns all tuples of a document, ignoring the budget.
+func (s *nested) uncutTuples(n int) []tuple.Tuple {
 	tree, group, user := s.sharedWith(n)
 	p := objectTuples{object: s.object(tree, "document", 'd', n)}
 	p.add("viewer", userset(s.object(tree, "group", 'g', group)))
@@ -120,9 +123,9 @@ func (s *nested) allTuples(n int) []tuple.Tuple {
 
 // document returns the tuples of a document that fit into the budget.
 func (s *nested) document(n int) []tuple.Tuple {
-	tuples := s.allTuples(n)
+	tuples := s.uncutTuples(n)
 	if n == s.documents-1 {
-		tuples = tuples[:s.last]
+		tuples = tuples[:s.lastDocumentTuples]
 	}
 	return tuples
 }
@@ -148,6 +151,7 @@ func (s *nested) question(n uint64) Question {
 	if d.float() < s.allowed {
 		leaf := s.groups.leafBelow(group, &d)
 		leaves := s.groups.leaves()
+		// The users of a leaf are leaf, leaf+leaves, leaf+2*leaves and so on.
 		q.Subject = s.user(tree, leaf+leaves*d.intN((s.users-leaf+leaves-1)/leaves))
 	} else {
 		other := (tree + 1 + d.intN(s.trees-1)) % s.trees
@@ -156,9 +160,9 @@ func (s *nested) question(n uint64) Question {
 	return q
 }
 
-// listed does not restrict the objects to the question's tree, because documents are
+// listCandidates does not restrict the objects to the question's tree, because documents are
 // numbered across all trees.
-func (s *nested) listed(q *Question, op Op) (int, func(int) string) {
+func (s *nested) listCandidates(q *Question, op Op) (int, func(int) string) {
 	if op == ListObjects {
 		return s.documents, func(i int) string {
 			tree, _, _ := s.sharedWith(i)
@@ -172,8 +176,10 @@ func (s *nested) listed(q *Question, op Op) (int, func(int) string) {
 func (s *nested) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return cacheTuples(func(o tuple.Object) []tuple.Tuple {
 		tree, letter, n, ok := parseID(o.ID)
+		if !ok || tree >= s.trees {
+			return nil
+		}
 		switch {
-		case !ok || tree >= s.trees:
 		case letter == 'g' && n < s.groups.groups:
 			return s.group(tree, n)
 		case letter == 'd' && n < s.documents:

@@ -22,8 +22,8 @@ type org struct {
 	prefix string // "o<org>"
 
 	users, clouds, folders, accounts int
-	// groups is the number of instance groups. The number of user groups is fixed.
-	groups int
+	// instanceGroups is the number of instance groups. The number of user groups is fixed.
+	instanceGroups int
 	// instances is the number of instances that the rest of the budget allows.
 	instances int
 }
@@ -36,7 +36,7 @@ func planOrg(index, budget int) org {
 	o.clouds = max(2, share(6))
 	o.folders = max(6, share(60))
 	o.accounts = 2 * o.folders
-	o.groups = o.folders
+	o.instanceGroups = o.folders
 	return o
 }
 
@@ -80,7 +80,7 @@ func id(prefix string, letter byte, n int) string {
 // add yields a tuple, unless it was yielded before.
 func (e *emitter) add(object tuple.Object, relation string, subject tuple.Subject) {
 	t := tuple.Tuple{Object: object, Relation: relation, Subject: subject}
-	if _, again := e.seen[t.Key()]; again || e.remaining == 0 {
+	if _, isDuplicate := e.seen[t.Key()]; isDuplicate || e.remaining == 0 {
 		return
 	}
 	e.seen[t.Key()] = struct{}{}
@@ -115,7 +115,7 @@ func userset(group tuple.Object) tuple.Subject {
 	return tuple.Subject{Type: group.Type, ID: group.ID, Relation: "member"}
 }
 
-func plain(o tuple.Object) tuple.Subject { return tuple.Subject{Type: o.Type, ID: o.ID} }
+func asSubject(o tuple.Object) tuple.Subject { return tuple.Subject{Type: o.Type, ID: o.ID} }
 
 func (o *org) anyUser(e *emitter) tuple.Subject { return e.user(e.IntN(o.users)) }
 
@@ -126,10 +126,10 @@ func (e *emitter) anyGroup(level int) tuple.Subject {
 // hierarchy creates the clouds and folders.
 func (o *org) hierarchy(e *emitter) {
 	for c := range o.clouds {
-		e.add(e.cloud(c), "organization", plain(e.organization()))
+		e.add(e.cloud(c), "organization", asSubject(e.organization()))
 	}
 	for f := range o.folders {
-		e.add(e.folder(f), "cloud", plain(e.cloud(f%o.clouds)))
+		e.add(e.folder(f), "cloud", asSubject(e.cloud(f%o.clouds)))
 	}
 }
 
@@ -137,7 +137,7 @@ func (o *org) hierarchy(e *emitter) {
 func (o *org) userGroups(e *emitter) {
 	for level, size := range groupLevels {
 		for n := range size {
-			e.add(e.group(level, n), "organization", plain(e.organization()))
+			e.add(e.group(level, n), "organization", asSubject(e.organization()))
 			if level > 0 {
 				above := n * groupLevels[level-1] / size
 				e.add(e.group(level-1, above), "member", e.members(level, n))

@@ -6,27 +6,27 @@ import "math/bits"
 // network over an even number of bits, which is applied repeatedly until the result is below size.
 type permutation struct {
 	size, mask uint64
-	half       uint
+	halfBits   uint
 	keys       [4]uint64
 }
 
 func newPermutation(size, seed uint64) permutation {
 	half := uint(bits.Len64(size)+1) / 2
-	p := permutation{size: size, half: half, mask: 1<<half - 1}
+	p := permutation{size: size, halfBits: half, mask: 1<<half - 1}
 	for i := range p.keys {
 		p.keys[i] = mix(seed + uint64(i) + 1)
 	}
 	return p
 }
 
-// at returns the image of n, which must be less than p.size.
-func (p *permutation) at(n uint64) uint64 {
+// apply returns the image of n, which must be less than p.size.
+func (p *permutation) apply(n uint64) uint64 {
 	for {
-		left, right := n>>p.half, n&p.mask
+		left, right := n>>p.halfBits, n&p.mask
 		for _, k := range p.keys {
 			left, right = right, left^mix(right^k)&p.mask
 		}
-		n = left<<p.half | right
+		n = left<<p.halfBits | right
 		if n < p.size {
 			return n
 		}

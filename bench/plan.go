@@ -108,11 +108,11 @@ func (p *Plan) completeShape() error {
 		{"width", &p.Width, 1000, map[string]int{Docs: 3, Nested: 2}},
 		{"members", &p.Members, p.Tuples, map[string]int{Nested: 100_000}},
 	} {
-		standard, has := f.defaults[p.Workload]
+		defaultValue, applies := f.defaults[p.Workload]
 		switch {
 		case *f.value == 0:
-			*f.value = standard
-		case !has:
+			*f.value = defaultValue
+		case !applies:
 			return fmt.Errorf("the workload %s has no %s", p.Workload, f.name)
 		case *f.value < 0 || *f.value > f.limit:
 			return fmt.Errorf("%s: %d is not between 1 and %d", f.name, *f.value, f.limit)
@@ -131,6 +131,7 @@ func (p *Plan) completeRatio(name string, value *float64, defaultValue float64, 
 	case *value == 0 && applies:
 		*value = defaultValue
 	case *value == 0:
+		// The field does not apply and is unset.
 	case !applies:
 		return fmt.Errorf("the workload %s has no %s to choose", p.Workload, name)
 	case !(*value > 0 && *value < 1):

@@ -221,7 +221,7 @@ func TestPlan_AsksAboutWhatExists(t *testing.T) {
 			}
 			distinct[q] = true
 			for _, op := range []Op{ListObjects, ListSubjects} {
-				n, id := p.shape.listed(&q, op)
+				n, id := p.shape.listCandidates(&q, op)
 				listed := tuple.Object{Type: q.Object.Type, ID: id(n - 1)}
 				if op == ListSubjects {
 					listed = tuple.Object{Type: q.Subject.Type, ID: id(n - 1)}
@@ -287,9 +287,9 @@ func TestLevels_EveryGroupIsInOneAbove(t *testing.T) {
 		held := make([]int, l.groups)
 		for g := range l.groups {
 			empty := true
-			l.below(g, func(g int) { held[g]++; empty = false })
+			l.eachSubgroup(g, func(g int) { held[g]++; empty = false })
 			level, n := l.locate(g)
-			if l.starts[level]+n != g || empty != (level == l.last()) {
+			if l.starts[level]+n != g || empty != (level == l.lastLevel()) {
 				t.Errorf("%v: group %d is the %d of level %d", l.sizes, g, n, level)
 			}
 			d := newAttributeRand(1, g)

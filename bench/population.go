@@ -38,9 +38,9 @@ type shape interface {
 	// question returns the n-th question. n must be less than total.
 	question(n uint64) Question
 
-	// listed returns the number of possible results when op lists objects or subjects for q, and a
+	// listCandidates returns the number of possible results when op lists objects or subjects for q, and a
 	// function that returns the ID of the i-th.
-	listed(q *Question, op Op) (n int, id func(i int) string)
+	listCandidates(q *Question, op Op) (n int, id func(i int) string)
 
 	// tupleSource returns a function that looks up the tuples of any object in the given part. The
 	// tuples are in no particular order, and callers must not modify them.

@@ -64,7 +64,7 @@ func TestQuestions_ComeOnceEach(t *testing.T) {
 	order := newPermutation(10_007, 3)
 	seen := make([]bool, order.size)
 	for n := range order.size {
-		if at := order.at(n); seen[at] {
+		if at := order.apply(n); seen[at] {
 			t.Fatalf("%d comes twice", at)
 		} else {
 			seen[at] = true

@@ -71,7 +71,7 @@ var kinds = [...]struct {
 		[]string{"get", "create_instance", "set_access_bindings"}},
 	{"service_account", 's', func(o *org) int { return o.accounts },
 		[]string{"get", "use", "create_token"}},
-	{"instance_group", 'n', func(o *org) int { return o.groups },
+	{"instance_group", 'n', func(o *org) int { return o.instanceGroups },
 		[]string{"get", "start", "update"}},
 }
 

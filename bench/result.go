@@ -102,7 +102,7 @@ func (t *stats) result(callers int, took time.Duration) Result {
 
 // summarize merges the statistics of all callers into the result of a run. callers[i][k] holds the
 // statistics of caller i for the k-th operation of the mix.
-func (l *Load) summarize(p *schedule, callers [][]*stats, line *timeline) Result {
+func (l *Load) summarize(p *schedule, callers [][]*stats, answerTimes *timeline) Result {
 	took := time.Since(p.start)
 	if p.due != nil {
 		// Each request stands for an interval of 1/rate and is due at its start. Count the whole of the
@@ -121,10 +121,11 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, line *timeline) Result
 	unsent := p.unsent(all)
 	r := all.result(l.Callers, took)
 	r.answers = all.sample.answers()
-	r.Timeline = line.intervals(took)
+	r.Timeline = answerTimes.intervals(took)
 	r.late = p.late.Load()
 	r.asked = all.decided
-	if s := line.stall.Load(); s != nil && s.Seconds*1e6 > 10*float64(all.times.ValueAtQuantile(10)) {
+	// Report the stall only if it lasted over ten times as long as a fast request (the 10th percentile).
+	if s := answerTimes.stall.Load(); s != nil && s.Seconds*1e6 > 10*float64(all.times.ValueAtQuantile(10)) {
 		r.Stall = s
 	}
 	for _, part := range parts {

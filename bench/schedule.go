@@ -74,9 +74,9 @@ func (p *schedule) feed(ctx context.Context, n int64) {
 	sleep := newSleep()
 	wasFull := false
 	for i := range n {
-		at := p.load.dueTime(i)
+		dueNanos := p.load.dueTime(i)
 		for ctx.Err() == nil && !p.isDone() {
-			wait := time.Duration(at) - time.Since(p.start)
+			wait := time.Duration(dueNanos) - time.Since(p.start)
 			if wait <= 0 {
 				break
 			}
@@ -84,11 +84,11 @@ func (p *schedule) feed(ctx context.Context, n int64) {
 		}
 		// Once the queue has been full, any lateness is the fault of the callers and is not counted.
 		wasFull = wasFull || len(p.due) == cap(p.due)
-		if !wasFull && time.Since(p.start)-time.Duration(at) > p.load.lateAfter {
+		if !wasFull && time.Since(p.start)-time.Duration(dueNanos) > p.load.lateAfter {
 			p.late.Add(1)
 		}
 		select {
-		case p.due <- at:
+		case p.due <- dueNanos:
 		case <-p.end:
 			return
 		case <-ctx.Done():
@@ -107,13 +107,13 @@ func (p *schedule) next(ctx context.Context) (time.Time, bool) {
 		return time.Now(), true
 	}
 	select {
-	case at, ok := <-p.due:
+	case dueNanos, ok := <-p.due:
 		if !ok || p.isDone() {
 			return time.Time{}, false
 		}
 		p.started.Add(1)
-		p.lag.Store(int64(time.Since(p.start)) - at)
-		return p.start.Add(time.Duration(at)), true
+		p.lag.Store(int64(time.Since(p.start)) - dueNanos)
+		return p.start.Add(time.Duration(dueNanos)), true
 	case <-ctx.Done():
 		return time.Time{}, false
 	}
@@ -145,6 +145,6 @@ func (p *schedule) unsent(t *stats) int64 {
 // requests were not sent, or if the last request was late by more than 1 % of the run's length. One
 // unsent request is always tolerated, because the last one may miss the end by chance.
 func (p *schedule) behind(unsent int64) bool {
-	const allowed = 100
-	return unsent > max(1, p.load.arrivals()/allowed) || p.lag.Load() > p.load.dueTime(p.load.arrivals())/allowed
+	const onePercentDivisor = 100
+	return unsent > max(1, p.load.arrivals()/onePercentDivisor) || p.lag.Load() > p.load.dueTime(p.load.arrivals())/onePercentDivisor
 }

@@ -21,8 +21,8 @@ func preciseSleep() func(time.Duration) {
 	return func(d time.Duration) {
 		// Sleep at least 1 ns, because zero would disarm the timer. Sleep at most a second, so that a
 		// canceled run ends soon.
-		at := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(min(max(d, 1), time.Second)))}
-		if unix.TimerfdSettime(fd, 0, &at, nil) == nil {
+		spec := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(min(max(d, 1), time.Second)))}
+		if unix.TimerfdSettime(fd, 0, &spec, nil) == nil {
 			_, _ = timer.Read(make([]byte, 8))
 		}
 	}

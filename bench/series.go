@@ -146,7 +146,7 @@ func (s *Series) verify(p *Population) error {
 
 // summarize computes the medians of all rounds.
 func (s *Series) summarize() {
-	over := func(f func(*Result) float64) float64 {
+	medianOf := func(f func(*Result) float64) float64 {
 		values := make([]float64, len(s.Rounds))
 		for i := range s.Rounds {
 			values[i] = f(&s.Rounds[i])
@@ -156,17 +156,17 @@ func (s *Series) summarize() {
 	s.Op = s.Rounds[0].Op
 	s.Callers = s.Rounds[0].Callers
 	s.Costs = sumCosts(s.Rounds)
-	s.PerSecond = over(func(r *Result) float64 { return r.PerSecond })
-	s.ItemsPerSecond = over(func(r *Result) float64 { return r.ItemsPerSecond })
-	s.P50 = over(func(r *Result) float64 { return float64(r.P50) })
-	s.P90 = over(func(r *Result) float64 { return float64(r.P90) })
-	s.P99 = over(func(r *Result) float64 { return float64(r.P99) })
-	s.P999 = over(func(r *Result) float64 { return float64(r.P999) })
-	s.Max = over(func(r *Result) float64 { return float64(r.Max) })
-	s.AllowedShare = over(func(r *Result) float64 { return r.AllowedShare })
+	s.PerSecond = medianOf(func(r *Result) float64 { return r.PerSecond })
+	s.ItemsPerSecond = medianOf(func(r *Result) float64 { return r.ItemsPerSecond })
+	s.P50 = medianOf(func(r *Result) float64 { return float64(r.P50) })
+	s.P90 = medianOf(func(r *Result) float64 { return float64(r.P90) })
+	s.P99 = medianOf(func(r *Result) float64 { return float64(r.P99) })
+	s.P999 = medianOf(func(r *Result) float64 { return float64(r.P999) })
+	s.Max = medianOf(func(r *Result) float64 { return float64(r.Max) })
+	s.AllowedShare = medianOf(func(r *Result) float64 { return r.AllowedShare })
 	if s.Rounds[0].First != nil {
-		s.FirstP50 = over(func(r *Result) float64 { return float64(r.First.P50) })
-		s.FirstP99 = over(func(r *Result) float64 { return float64(r.First.P99) })
+		s.FirstP50 = medianOf(func(r *Result) float64 { return float64(r.First.P50) })
+		s.FirstP99 = medianOf(func(r *Result) float64 { return float64(r.First.P99) })
 	}
 	for i := range s.Rounds {
 		r := &s.Rounds[i]
@@ -188,11 +188,10 @@ func (s *Series) summarize() {
 // is in all, and otherwise the first series. Echoes and the first series need no baseline.
 func (s *Series) compare(all []Series) {
 	against := slices.IndexFunc(all, func(o Series) bool { return o.Rounds[0].Op == s.Op.Against() })
-	switch {
-	case against >= 0:
-	case s.Op.IsEcho() || all[0].Rounds[0].Op == s.Op:
-		return
-	default:
+	if against < 0 {
+		if s.Op.IsEcho() || all[0].Rounds[0].Op == s.Op {
+			return
+		}
 		against = 0
 	}
 	base := all[against].Rounds

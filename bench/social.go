@@ -44,8 +44,8 @@ type social struct {
 	followers      widths
 	members        widths
 	posts          int
-	// last is the number of tuples of the last post, which the budget may cut short.
-	last int
+	// lastPostTuples is the number of tuples of the last post, which the budget may cut short.
+	lastPostTuples int
 }
 
 const communities = 4
@@ -59,7 +59,7 @@ type widths struct {
 // newWidths distributes approximately the given number of members over groups. No group gets more
 // than limit.
 func newWidths(members, groups, limit int, skew float64) widths {
-	return widths{float64(members) * (1 - skew) / math.Pow(float64(groups), 1-skew), skew, limit}
+	return widths{scale: float64(members) * (1 - skew) / math.Pow(float64(groups), 1-skew), skew: skew, maxWidth: limit}
 }
 
 // size returns the size of the i-th group, at least 1.
@@ -68,6 +68,8 @@ func (w *widths) size(i int) int {
 	return max(1, min(n, w.maxWidth))
 }
 
+// newSocial sizes the network. About half of the tuples are followers and an eighth are members of
+// circles. What the circles and profiles leave of the budget goes to posts.
 func newSocial(p Plan) *social {
 	s := &social{seed: p.Seed, allowed: p.Allowed, skew: p.Skew}
 	s.users = max(15, p.Tuples/12/communities) * communities
@@ -77,14 +79,14 @@ func newSocial(p Plan) *social {
 	budget := p.Tuples
 	for i := range s.circles {
 		budget -= s.members.size(i)
-		if s.outer(i) >= 0 {
+		if s.outerCircle(i) >= 0 {
 			budget--
 		}
 	}
 	for i := range s.users {
-		budget -= 1 + s.followers.size(i) + s.blocked(i)
+		budget -= 1 + s.followers.size(i) + s.blockedCount(i)
 	}
-	s.posts, s.last = fillBudget(budget, func(n int) int { return len(s.allTuples(n)) })
+	s.posts, s.lastPostTuples = fillBudget(budget, func(n int) int { return len(s.uncutTuples(n)) })
 	return s
 }
 
@@ -110,18 +112,19 @@ func (s *social) audience(letter byte, n int) audience {
 	return audience{newPermutation(uint64(s.users/communities), d.next()), n % communities}
 }
 
-func (c *audience) at(i int) int { return int(c.order.at(uint64(i)))*communities + c.community }
+// user returns the number of the i-th user in the audience.
+func (c *audience) user(i int) int { return int(c.order.apply(uint64(i)))*communities + c.community }
 
 func (s *social) follower(profile, i int) int {
 	c := s.audience('r', profile)
-	return c.at(i)
+	return c.user(i)
 }
 
-// blocked returns the number of followers that a profile has blocked. They are its first followers.
-func (s *social) blocked(profile int) int { return min(s.followers.size(profile)/40, 10) }
+// blockedCount returns the number of followers that a profile has blocked. They are its first followers.
+func (s *social) blockedCount(profile int) int { return min(s.followers.size(profile)/40, 10) }
 
-// outer returns the larger circle that contains circle n, or -1 if there is none.
-func (s *social) outer(n int) int {
+// outerCircle returns the larger circle that contains circle n, or -1 if there is none.
+func (s *social) outerCircle(n int) int {
 	d := newAttributeRand(s.seed, 'o', n)
 	if n < communities || !d.oneIn(3) {
 		return -1
@@ -133,11 +136,12 @@ func (s *social) circle(n int) []tuple.Tuple {
 	p := objectTuples{object: s.object("circle", 'c', n)}
 	members := s.audience('c', n)
 	for i := range s.members.size(n) {
-		p.add("member", s.user(members.at(i)))
+		p.add("member", s.user(members.user(i)))
 	}
+	// Add the two circles for which outerCircle can return n.
 	inner := n/communities*2*communities + n%communities
 	for _, inner := range []int{inner, inner + communities} {
-		if inner > n && inner < s.circles && s.outer(inner) == n {
+		if inner > n && inner < s.circles && s.outerCircle(inner) == n {
 			p.add("member", userset(s.object("circle", 'c', inner)))
 		}
 	}
@@ -149,9 +153,9 @@ func (s *social) profile(n int) []tuple.Tuple {
 	p.add("owner", s.user(n))
 	followers := s.audience('r', n)
 	for i := range s.followers.size(n) {
-		u := s.user(followers.at(i))
+		u := s.user(followers.user(i))
 		p.add("follower", u)
-		if i < s.blocked(n) {
+		if i < s.blockedCount(n) {
 			p.add("blocked", u)
 		}
 	}
@@ -168,7 +172,7 @@ func (s *social) skewed(n int, d *attributeRand) int {
 func (s *social) postGrants(n int) (author int, tagged [2]int, audience int) {
 	d := newAttributeRand(s.seed, 'p', n)
 	author = s.skewed(s.users, &d)
-	blocked := s.blocked(author)
+	blocked := s.blockedCount(author)
 	follower := func() int { return s.follower(author, blocked+d.intN(s.followers.size(author)-blocked)) }
 	tagged = [2]int{follower(), -1}
 	if second := follower(); d.oneIn(2) {
@@ -181,11 +185,11 @@ func (s *social) postGrants(n int) (author int, tagged [2]int, audience int) {
 	return author, tagged, audience
 }
 
-// allTuples returns all tuples of a post, ignoring the budget.
-func (s *social) allTuples(n int) []tuple.Tuple {
+// uncutTuples returns all tuples of a post, ignoring the budget.
+func (s *social) uncutTuples(n int) []tuple.Tuple {
 	p := objectTuples{object: s.object("post", 'p', n)}
 	author, tagged, audience := s.postGrants(n)
-	p.add("author", plain(s.object("profile", 'r', author)))
+	p.add("author", asSubject(s.object("profile", 'r', author)))
 	for _, u := range tagged {
 		if u >= 0 {
 			p.addNew("tagged", s.user(u))
@@ -199,9 +203,9 @@ func (s *social) allTuples(n int) []tuple.Tuple {
 
 // post returns the tuples of a post that fit into the budget.
 func (s *social) post(n int) []tuple.Tuple {
-	tuples := s.allTuples(n)
+	tuples := s.uncutTuples(n)
 	if n == s.posts-1 {
-		tuples = tuples[:s.last]
+		tuples = tuples[:s.lastPostTuples]
 	}
 	return tuples
 }
@@ -213,8 +217,10 @@ func (s *social) tuples(yield func(tuple.Tuple) bool) {
 func (s *social) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return cacheTuples(func(o tuple.Object) []tuple.Tuple {
 		_, letter, n, ok := parseID(o.ID)
+		if !ok {
+			return nil
+		}
 		switch {
-		case !ok:
 		case letter == 'c' && n < s.circles:
 			return s.circle(n)
 		case letter == 'r' && n < s.users:

@@ -30,12 +30,12 @@ func (s *social) reader(post int, permission string, d *attributeRand) int {
 		return tagged[0]
 	case audience >= 0 && d.oneIn(2):
 		members := s.audience('c', audience)
-		return members.at(d.intN(s.members.size(audience)))
+		return members.user(d.intN(s.members.size(audience)))
 	}
 	return s.follower(author, d.intN(s.followers.size(author)))
 }
 
-func (s *social) listed(_ *Question, op Op) (int, func(int) string) {
+func (s *social) listCandidates(_ *Question, op Op) (int, func(int) string) {
 	if op == ListObjects {
 		return s.posts, func(i int) string { return id("n0", 'p', i) }
 	}

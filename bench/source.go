@@ -69,5 +69,5 @@ func (s *Source) Next() Question {
 	if s.traffic != nil {
 		return s.traffic.questions[index]
 	}
-	return s.population.shape.question(s.order.at(index))
+	return s.population.shape.question(s.order.apply(index))
 }

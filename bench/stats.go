@@ -65,6 +65,7 @@ func (t *stats) answered(due time.Time, n int) {
 	t.items += int64(n)
 }
 
+// decision counts the decision of one check. Echoes decide nothing and are not counted.
 func (t *stats) decision(d pb.Decision) {
 	if t.op.IsEcho() {
 		return
@@ -147,6 +148,7 @@ func newSample(op Op, n int, random *rand.Rand) sample {
 		s.maxGroups = 0
 	}
 	if op == ListObjects || op == ListSubjects {
+		// Spread the answers over about eight lists, but watch at most 64 IDs in each.
 		s.size = min(max(1, n/8), 64)
 		s.maxGroups = (n + s.size - 1) / s.size
 	}

@@ -128,7 +128,7 @@ func (c *streamCaller) receive(stream checkStream) error {
 		if !ok {
 			return fmt.Errorf("an answer to request %d, which is not in flight", answer.GetId())
 		}
-		if err := c.count(answer, due); refused(err) {
+		if err := c.count(answer, due); isRefused(err) {
 			c.tally.refused++
 		} else if err != nil {
 			return err

@@ -49,9 +49,11 @@ func (t *timeline) record(due time.Time, latency time.Duration) {
 	now := due.Sub(t.start) + latency
 	if i := int(now / t.interval); i < len(t.buckets) {
 		t.buckets[i].answered.Add(1)
-		raise(&t.buckets[i].maxLatency, latency.Microseconds())
+		storeMax(&t.buckets[i].maxLatency, latency.Microseconds())
 	}
-	previous := time.Duration(raise(&t.last, int64(now)))
+	// The stall that this answer ends began at the previous answer or when the request became due,
+	// whichever is later.
+	previous := time.Duration(storeMax(&t.last, int64(now)))
 	gap := min(latency, now-previous)
 	if longest := t.stall.Load(); gap >= minStall && (longest == nil || gap.Seconds() > longest.Seconds) {
 		t.stall.Store(&Stall{At: (now - gap).Seconds(), Seconds: gap.Seconds()})
@@ -63,13 +65,17 @@ func (t *timeline) intervals(took time.Duration) []Interval {
 	all := make([]Interval, min(int(took/t.interval), len(t.buckets)))
 	for i := range all {
 		b := &t.buckets[i]
-		all[i] = Interval{(time.Duration(i+1) * t.interval).Seconds(), float64(b.answered.Load()) / t.interval.Seconds(), b.maxLatency.Load()}
+		all[i] = Interval{
+			End:       (time.Duration(i+1) * t.interval).Seconds(),
+			PerSecond: float64(b.answered.Load()) / t.interval.Seconds(),
+			Max:       b.maxLatency.Load(),
+		}
 	}
 	return all
 }
 
-// raise sets a to v if v is greater, and returns the previous value.
-func raise(a *atomic.Int64, v int64) int64 {
+// storeMax sets a to v if v is greater, and returns the previous value.
+func storeMax(a *atomic.Int64, v int64) int64 {
 	for {
 		if old := a.Load(); v <= old || a.CompareAndSwap(old, v) {
 			return old

@@ -46,7 +46,7 @@ func (d *detail) recordWork(w *pb.Work) (isCached bool) {
 	if reads == 0 && w.GetSteps() == 0 {
 		reads = onlyCached
 	}
-	raise(&d.reads, reads)
+	storeMax(&d.reads, reads)
 	return reads == onlyCached
 }
 

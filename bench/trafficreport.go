@@ -44,13 +44,21 @@ func (r *Report) AddTraffic(ctx context.Context, load *Load) {
 		return
 	}
 	t.explainCached(ctx, load)
-	r.Traffic = &Traffic{Questions: len(t.questions), Distinct: t.distinct, Passes: float64(t.asked) / float64(len(t.questions)), Expensive: t.topExpensive()}
+	r.Traffic = &Traffic{
+		Questions: len(t.questions),
+		Distinct:  t.distinct,
+		Passes:    float64(t.asked) / float64(len(t.questions)),
+		Expensive: t.topExpensive(),
+	}
+
+	// Sum up the known reads of each permission.
 	type total struct{ questions, reads, maxReads int64 }
 	totals := map[string]total{}
 	for _, q := range t.questions {
 		name := t.permissions[q.detail.permission]
-		if sum, reads := totals[name], q.detail.reads.Load(); reads >= 0 {
-			totals[name] = total{sum.questions + 1, sum.reads + reads, max(sum.maxReads, reads)}
+		if reads := q.detail.reads.Load(); reads >= 0 {
+			sum := totals[name]
+			totals[name] = total{questions: sum.questions + 1, reads: sum.reads + reads, maxReads: max(sum.maxReads, reads)}
 		} else if reads == onlyCached {
 			r.Traffic.UnknownReads++
 		}
@@ -83,11 +91,13 @@ func (t *traffic) explainCached(ctx context.Context, load *Load) {
 	}
 }
 
+// topExpensive returns up to maxExpensive different questions with the most reads, in descending order.
 func (t *traffic) topExpensive() (all []Expensive) {
 	reads := func(q Question) int64 { return q.detail.reads.Load() }
 	var top []Question
 	for _, q := range t.questions {
-		if reads(q) <= 0 || len(top) == maxExpensive && reads(q) <= reads(top[maxExpensive-1]) || slices.Contains(top, q) {
+		isTooCheap := reads(q) <= 0 || len(top) == maxExpensive && reads(q) <= reads(top[maxExpensive-1])
+		if isTooCheap || slices.Contains(top, q) {
 			continue
 		}
 		top = append(top, q)

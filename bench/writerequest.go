@@ -72,12 +72,12 @@ func (r *writeRequest) write(op pb.Update_Operation, n int) *pb.WriteRequest {
 func (r *writeRequest) do(ctx context.Context, due time.Time, t *stats) error {
 	// Count the request before its outcome is known, because cleanUp must delete every tuple that may
 	// exist.
-	switch {
-	case r.isSent:
-	case r.message.Updates[0].Operation == pb.Update_OPERATION_DELETE:
-		r.deleted++
-	default:
-		r.touched++
+	if !r.isSent {
+		if r.message.Updates[0].Operation == pb.Update_OPERATION_DELETE {
+			r.deleted++
+		} else {
+			r.touched++
+		}
 	}
 	r.isSent = true
 	if _, err := r.client.Write(ctx, r.message); err != nil {
@@ -93,6 +93,7 @@ const cleanUpBatch = 1000
 // cleanUp deletes all remaining tuples.
 func (r *writeRequest) cleanUp(ctx context.Context) error {
 	var remaining []*pb.Update
+	// Repeat the last deletion too, because it may have failed.
 	for n := max(0, r.deleted-1); n < r.touched; n++ {
 		remaining = append(remaining, r.write(pb.Update_OPERATION_DELETE, n).Updates...)
 	}

@@ -44,6 +44,7 @@ func (a Axis) roundNumbers(low, high float64) []float64 {
 		if high > 0 {
 			step = math.Pow(10, math.Floor(math.Log10(high))) / 10
 		}
+		// Grow the step to 2, 5, 10 or 20 times its size, until at most seven steps reach high.
 		for _, factor := range []float64{2, 2.5, 2, 2} {
 			if high/step > 7 {
 				step *= factor

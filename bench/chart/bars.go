@@ -9,7 +9,13 @@ type Group struct {
 // Bars returns an SVG chart with groups of horizontal bars, on a logarithmic axis that starts at 1.
 // names labels the bars within each group.
 func Bars(title string, names []string, groups []Group) string {
-	const width, left, right, top, bar, gap = 760.0, 130.0, 60.0, 56.0, 15.0, 10.0
+	// All sizes are in pixels.
+	const (
+		width            = 760.0
+		left, right, top = 130.0, 60.0, 56.0 // margins
+		bar              = 15.0              // the height of a bar
+		gap              = 10.0              // the space between groups
+	)
 	values := []float64{1}
 	for _, g := range groups {
 		for _, v := range g.Values {
@@ -19,17 +25,23 @@ func Bars(title string, names []string, groups []Group) string {
 	step := bar*float64(len(names)) + gap
 	bottom := top + step*float64(len(groups))
 	b := begin(title, width, bottom+24)
+
+	// Draw the axis.
 	x, ticks := Axis{}.fit(values, left, width-right)
 	for _, t := range ticks {
 		b.grid(x(t.At), top-4, x(t.At), bottom)
 		b.text(x(t.At), bottom+14, "middle", t.Text)
 	}
+
+	// Draw the legend, allowing six pixels for each character.
 	legend := left
 	for i, name := range names {
 		b.bar(legend, 31, 11, 11, colors[i%len(colors)])
 		b.text(legend+16, 40, "start", name)
 		legend += 32 + 6*float64(len(name))
 	}
+
+	// Draw the bars, each with its value at its end.
 	for k, g := range groups {
 		y := top + step*float64(k)
 		b.text(left-8, y+(step-gap)/2+3, "end", g.Name)

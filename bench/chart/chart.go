@@ -42,6 +42,7 @@ type Line struct {
 }
 
 const (
+	// The size of a chart and its margins are in pixels.
 	width, height            = 560.0, 320.0
 	left, right, top, bottom = 60.0, 24.0, 48.0, 62.0
 	// maxMarkers is the largest number of points for which a line marks each with a circle.
@@ -65,6 +66,7 @@ func Percentiles() Axis {
 
 // SVG returns the drawing, or "" if there is no data.
 func (c Chart) SVG() string {
+	// Keep only the points that both axes can show.
 	var xs, ys []float64
 	lines := make([][][2]float64, len(c.Lines))
 	for i, l := range c.Lines {
@@ -80,6 +82,8 @@ func (c Chart) SVG() string {
 		return ""
 	}
 	b := begin(c.Title, width, height)
+
+	// Draw the axes.
 	x, xTicks := c.X.fit(xs, left, width-right)
 	y, yTicks := c.Y.fit(ys, height-bottom, top)
 	for _, t := range xTicks {
@@ -92,6 +96,8 @@ func (c Chart) SVG() string {
 	}
 	b.text(width-right, height-bottom+30, "end", c.X.Label)
 	b.text(12, top-10, "start", c.Y.Label)
+
+	// Draw each line and its entry in the legend, allowing six pixels for each character of its name.
 	legend := left
 	for i, points := range lines {
 		if len(points) == 0 {

@@ -46,6 +46,7 @@ func compare(before, after figures) []change {
 		c.before, c.hasBefore = before[name]
 		c.after, c.hasAfter = after[name]
 		c.worse = c.hasBefore && (!c.hasAfter || c.after > c.limit())
+		// The share of allowed answers must not fall either.
 		if strings.Contains(name, " allowed") {
 			c.worse = c.worse || c.hasBefore && c.before > c.after+0.0001
 		}
@@ -62,6 +63,7 @@ func (c *change) limit() float64 {
 			return c.before*(1+b.share) + b.amount
 		}
 	}
+	// A figure without an entry in bounds may grow by 2 %.
 	return c.before * 1.02
 }
 
@@ -70,8 +72,8 @@ func (c *change) limit() float64 {
 func printChanges(out io.Writer, ref string, changes []change) (worse int) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintf(w, "figure\t%s\tworking tree\tchange\tat most\t\t\n", ref)
-	cell := func(n float64, there bool) string {
-		if !there {
+	cell := func(n float64, exists bool) string {
+		if !exists {
 			return ""
 		}
 		if n >= 1000 {

@@ -66,11 +66,13 @@ func parse(out string) figures {
 			continue
 		}
 		name := strings.TrimPrefix(fields[0], "Benchmark")
+		// Drop the suffix with the number of processors.
 		if i := strings.LastIndexByte(name, '-'); i > 0 {
 			if _, err := strconv.Atoi(name[i+1:]); err == nil {
 				name = name[:i]
 			}
 		}
+		// The name and the number of iterations are followed by pairs of value and unit.
 		for i := 2; i+1 < len(fields); i += 2 {
 			n, err := strconv.ParseFloat(fields[i], 64)
 			if err == nil && fields[i+1] != "ns/op" {

@@ -35,46 +35,50 @@ type goal struct {
 // adapters maps each value of --adapter to its goals.
 var adapters = map[string][]goal{"spicedb": spiceGoals, "openfga": fgaGoals}
 
+// adapterAndNative compares the adapter with pemba's native API.
 func adapterAndNative(_ context.Context, c *comparison) ([]*system, error) {
 	return []*system{c.systems[1], c.systems[0]}, nil
 }
 
 // nativeGoal checks that pemba's native API is no slower than in the binary given by --before. It
 // starts fresh processes of both binaries, so that neither holds the data of the other goals.
-var nativeGoal = goal{name: "native Check", against: "--before", goal: 1, floor: 0.95, point: point{Op: bench.Check, Callers: 64},
-	systems: func(ctx context.Context, c *comparison) (systems []*system, err error) {
-		if c.before == "" {
-			return nil, nil
+var nativeGoal = goal{name: "native Check", against: "--before", goal: 1, floor: 0.95, point: point{Op: bench.Check, Callers: 64}, systems: nowAndBefore}
+
+// nowAndBefore starts the binaries of --spawn and --before and installs the current population in
+// both. It returns nil without --before.
+func nowAndBefore(ctx context.Context, c *comparison) (systems []*system, err error) {
+	if c.before == "" {
+		return nil, nil
+	}
+	if c.spawn == "" {
+		return nil, errors.New("--before needs --spawn")
+	}
+	for _, version := range []struct{ name, binary string }{{"now", c.spawn}, {"before", c.before}} {
+		process, err := spawn(ctx, version.binary)
+		if err != nil {
+			return nil, err
 		}
-		if c.spawn == "" {
-			return nil, errors.New("--before needs --spawn")
+		c.cleanups = append(c.cleanups, process.Close)
+		b, err := openPemba(process.Addr, "", c.connections, consistency(c.level))
+		if err != nil {
+			return nil, err
 		}
-		for i, binary := range []string{c.spawn, c.before} {
-			process, err := spawn(ctx, binary)
-			if err != nil {
-				return nil, err
-			}
-			c.cleanups = append(c.cleanups, process.Close)
-			b, err := openPemba(process.Addr, "", c.connections, consistency(c.level))
-			if err != nil {
-				return nil, err
-			}
-			c.cleanups = append(c.cleanups, b.close)
-			if _, err := b.install(ctx, c.current.population); err != nil {
-				return nil, err
-			}
-			systems = append(systems, &system{name: []string{"now", "before"}[i], backend: b})
+		c.cleanups = append(c.cleanups, b.close)
+		if _, err := b.install(ctx, c.current.population); err != nil {
+			return nil, err
 		}
-		return systems, nil
-	}}
+		systems = append(systems, &system{name: version.name, backend: b})
+	}
+	return systems, nil
+}
 
 // withClients wraps a backend and replaces its clients.
 type withClients struct {
 	backend
-	all []bench.Client
+	replacements []bench.Client
 }
 
-func (b withClients) clients() []bench.Client { return b.all }
+func (b withClients) clients() []bench.Client { return b.replacements }
 
 // measureGoals measures and prints the ratios of an adapter. It fails if any is below its floor.
 func (c *comparison) measureGoals(ctx context.Context, out io.Writer) error {

@@ -116,7 +116,7 @@ func (d *disagreement) compareLists(ctx context.Context, systems []*system, q be
 	for _, op := range []bench.Op{bench.ListObjects, bench.ListSubjects} {
 		var first []string
 		for i, s := range systems {
-			ids, err := list(ctx, s, op, q)
+			ids, err := sortedList(ctx, s, op, q)
 			if err != nil {
 				return fmt.Errorf("%s: %s about %s: %w", s.name, op, q, err)
 			}
@@ -131,8 +131,8 @@ func (d *disagreement) compareLists(ctx context.Context, systems []*system, q be
 	return nil
 }
 
-// list returns the IDs of a list, sorted.
-func list(ctx context.Context, s *system, op bench.Op, q bench.Question) ([]string, error) {
+// sortedList returns the IDs of a list, sorted.
+func sortedList(ctx context.Context, s *system, op bench.Op, q bench.Question) ([]string, error) {
 	client := s.backend.clients()[0]
 	call := client.ListObjects(q)
 	if op == bench.ListSubjects {

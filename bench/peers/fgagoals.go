@@ -16,6 +16,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// fgaGoals lists the performance targets of pemba's OpenFGA adapter. In the functions below,
+// c.systems[0] is pemba's native API and c.systems[1] is the adapter.
 var fgaGoals = []goal{
 	{name: "Check, 64 callers", against: "native", goal: 0.9, floor: 0.65, point: point{Op: bench.Check, Callers: 64}, systems: adapterAndNative},
 	{name: "BatchCheck of 50", against: "native", goal: 0.5, floor: 0.2, point: point{Op: bench.Batch, Callers: 16}, batch: 50, systems: adapterAndNative},
@@ -30,6 +32,7 @@ var fgaGoals = []goal{
 		systems: fgaGroupOwners},
 }
 
+// fgaOverHTTP compares checks through the adapter with native checks, both as JSON over HTTP.
 func fgaOverHTTP(_ context.Context, c *comparison) ([]*system, error) {
 	s := c.systems[1].backend.(*openFGA)
 	return []*system{c.overHTTP(c.systems[1], "/stores/"+s.store+"/check", func(q bench.Question) proto.Message {
@@ -64,7 +67,7 @@ func fgaTwoModels(ctx context.Context, c *comparison) ([]*system, error) {
 	for _, conn := range older.conns {
 		both = append(both, &alternatingClient{Client: newest.client(conn), other: older.client(conn)})
 	}
-	return []*system{{name: "two models", backend: withClients{all: both}}, {name: "one model", backend: newest}}, nil
+	return []*system{{name: "two models", backend: withClients{replacements: both}}, {name: "one model", backend: newest}}, nil
 }
 
 // An alternatingClient sends every second check with another client.
@@ -123,9 +126,9 @@ func fgaLists(ctx context.Context, c *comparison) ([]*system, error) {
 		unary = append(unary, fixedListClient{unaryListClient{adapter.client(adapter.conns[i])}})
 		streamed = append(streamed, fixedListClient{client})
 	}
-	systems := []*system{{name: "openfga", backend: withClients{all: unary}}, {name: "pemba", backend: withClients{all: streamed}}}
+	systems := []*system{{name: "openfga", backend: withClients{replacements: unary}}, {name: "pemba", backend: withClients{replacements: streamed}}}
 	for _, s := range systems {
-		if ids, err := list(ctx, s, bench.ListObjects, listQuestion); err != nil || !slices.Equal(ids, want) {
+		if ids, err := sortedList(ctx, s, bench.ListObjects, listQuestion); err != nil || !slices.Equal(ids, want) {
 			return nil, errors.Join(err, fmt.Errorf("%s lists %d objects: %s", s.name, len(ids), firstDifference(want, ids)))
 		}
 	}

@@ -22,7 +22,7 @@ type table struct {
 	Rows  [][]string // a name, then one cell per system
 }
 
-var pageTemplate = template.Must(template.New("report").Funcs(template.FuncMap{"count": count}).Parse(`<!DOCTYPE html>
+var pageTemplate = template.Must(template.New("report").Funcs(template.FuncMap{"count": formatCount}).Parse(`<!DOCTYPE html>
 <html lang="en"><head><meta charset="utf-8"><title>pemba beside its peers</title><style>
 body{font:15px/1.45 system-ui,sans-serif;max-width:1180px;margin:2em auto;padding:0 1em;color:#222}
 table{border-collapse:collapse;margin:.4em 0 1.4em}td,th{padding:.15em .9em;text-align:right;border-bottom:1px solid #ddd}
@@ -69,7 +69,7 @@ func (p *page) draw(c chart.Chart) {
 
 func (r *row) table(title string) table {
 	t := table{Title: title}
-	r.each(func(name string, cells []string) { t.Rows = append(t.Rows, append([]string{name}, cells...)) })
+	r.eachLine(func(name string, cells []string) { t.Rows = append(t.Rows, append([]string{name}, cells...)) })
 	return t
 }
 

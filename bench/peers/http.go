@@ -27,8 +27,8 @@ type httpClient struct {
 func (c *comparison) overHTTP(s *system, path string, request func(bench.Question) proto.Message) *system {
 	transport := &http.Transport{MaxIdleConnsPerHost: 1024}
 	c.cleanups = append(c.cleanups, transport.CloseIdleConnections)
-	client := &httpClient{s.backend.clients()[0], &http.Client{Transport: transport}, "http://" + c.pemba + path, request}
-	return &system{name: s.name + " over HTTP", backend: withClients{s.backend, []bench.Client{client}}}
+	client := &httpClient{Client: s.backend.clients()[0], http: &http.Client{Transport: transport}, url: "http://" + c.pemba + path, request: request}
+	return &system{name: s.name + " over HTTP", backend: withClients{backend: s.backend, replacements: []bench.Client{client}}}
 }
 
 // nativeJSON returns a system that uses pemba's native API over HTTP.

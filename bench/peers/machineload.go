@@ -52,7 +52,7 @@ func readCPUTimes(pids []int) cpuTimes {
 			return cpuTimes{}
 		}
 		u.all += time.Duration(ticks) * clockTick
-		if i != 3 && i != 4 {
+		if isIdle := i == 3 || i == 4; !isIdle {
 			u.busy += time.Duration(ticks) * clockTick
 		}
 	}

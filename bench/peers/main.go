@@ -163,8 +163,8 @@ func (c *comparison) measure(ctx context.Context) error {
 		fmt.Fprintln(c.log, "measured", r.point)
 	}
 	for _, s := range c.sweeps {
-		at := point{Op: bench.Check, Callers: c.callers[len(c.callers)-1]}
-		if err := s.run(ctx, c.plan, at, c.prepare); err != nil {
+		basePoint := point{Op: bench.Check, Callers: c.callers[len(c.callers)-1]}
+		if err := s.run(ctx, c.plan, basePoint, c.prepare); err != nil {
 			return err
 		}
 		c.report.Sweeps = append(c.report.Sweeps, s)
@@ -176,16 +176,16 @@ func (c *comparison) measure(ctx context.Context) error {
 // watchMachine measures other load on the machine until stop is called.
 func (c *comparison) watchMachine() (stop func()) {
 	pids := []int{os.Getpid()}
-	known := true
+	allPIDsKnown := true
 	for _, s := range c.systems {
 		pids = append(pids, s.pids...)
-		known = known && len(s.pids) > 0
+		allPIDsKnown = allPIDsKnown && len(s.pids) > 0
 	}
 	c.report.LoadBefore = loadAverages()
 	c.report.Others = -1
 	before := readCPUTimes(pids)
 	return func() {
-		if known {
+		if allPIDsKnown {
 			c.report.Others = readCPUTimes(pids).otherShareSince(before)
 		}
 	}
@@ -210,7 +210,7 @@ func (c *comparison) prepare(ctx context.Context, plan bench.Plan) (*meter, erro
 		fmt.Fprintf(c.log, "%s: %d tuples of %s in %.1f s\n", s.name, population.Size(), population.Plan().Workload, took.Seconds())
 		if c.report.Systems[s.name] == nil { // report only the first population
 			addresses := map[string]string{"pemba": c.pemba, "spicedb": c.spicedb, "openfga": c.openfga}
-			c.report.Systems[s.name] = &installation{c.programsOf(s), addresses[s.name], took.Seconds(), perSecond}
+			c.report.Systems[s.name] = &installation{Programs: c.programsOf(s), Address: addresses[s.name], Seconds: took.Seconds(), PerSecond: perSecond}
 		}
 	}
 	agreed, err := agree(ctx, c.systems, population, c.questions, c.lists, c.judged)
@@ -241,7 +241,7 @@ func (c *comparison) meter(p *bench.Population) *meter {
 		batch: c.batch, skew: c.zipf, verify: c.verify, order: c.order,
 	}
 	if c.profile != nil {
-		m.during = func(ctx context.Context, s *system, _ point) { c.profile.record(ctx, s, c.duration) }
+		m.duringRun = func(ctx context.Context, s *system, _ point) { c.profile.record(ctx, s, c.duration) }
 	}
 	return m
 }

@@ -66,12 +66,12 @@ func (r *report) markdownTable(b *strings.Builder) {
 	line("tuples/s", r.imported())
 	for i := range r.Rows {
 		title(r.Rows[i].point.String())
-		r.Rows[i].each(line)
+		r.Rows[i].eachLine(line)
 	}
 	for i := range r.Sweeps {
 		for k := range r.Sweeps[i].Rows {
 			title(r.Sweeps[i].title(k))
-			r.Sweeps[i].Rows[k].each(line)
+			r.Sweeps[i].Rows[k].eachLine(line)
 		}
 	}
 }

@@ -31,10 +31,10 @@ func TestMarkdown_HoldsSeveralRuns(t *testing.T) {
 }
 
 func TestReport_OmitsQuantilesOfTooFewRequests(t *testing.T) {
-	if got := duration(0) + count(0); got != "" {
+	if got := formatMicros(0) + formatCount(0); got != "" {
 		t.Errorf("an absent figure is shown as %q", got)
 	}
-	if got := duration(60e6); got != "a minute or more" {
+	if got := formatMicros(60e6); got != "a minute or more" {
 		t.Errorf("the most that a histogram holds is shown as %q", got)
 	}
 }

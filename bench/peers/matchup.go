@@ -20,7 +20,8 @@ import (
 const (
 	// These are the names of the two columns for pemba. The first uses the same OpenFGA client as
 	// OpenFGA itself.
-	sameClient, nativeClient = "pemba", "pemba, native API"
+	sameClient   = "pemba"
+	nativeClient = "pemba, native API"
 
 	matchupCallers = 16
 	// repeatedQuestions is the number of different questions in the rows that measure caches.
@@ -77,8 +78,9 @@ func (m *matchup) measure(ctx context.Context, o *options, s setting, workload s
 		}
 	}
 	systems = slices.DeleteFunc(systems, func(s *system) bool { return failed[s.name] != "" })
-	steps := []matchupRow{{questions: "unique"}, {questions: "repeating"}}
-	steps[0].Op, steps[1].Op = bench.Check, bench.Check
+	// Measure checks with unique and with repeating questions, and then the other operations.
+	checks := row{point: point{Op: bench.Check}}
+	steps := []matchupRow{{questions: "unique", row: checks}, {questions: "repeating", row: checks}}
 	for _, op := range s.otherOps {
 		steps = append(steps, matchupRow{row: row{point: point{Op: op}}})
 	}
@@ -138,13 +140,16 @@ func (m *matchup) start(ctx context.Context, c *comparison, p *bench.Population)
 		servers = append(servers, server)
 		systems = append(systems, &system{name: config.name, backend: server, pids: []int{pid, dbPID}, isOptional: true})
 	}
+
+	// Install the population through both APIs of pemba and through the first OpenFGA server. The
+	// other OpenFGA servers use its store.
 	line := "| " + p.Plan().Workload + " |"
 	for _, s := range systems[:3] {
 		took, err := s.backend.install(ctx, p)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", s.name, err)
 		}
-		line += " " + grouped(float64(p.Size())/took.Seconds()) + " |"
+		line += " " + formatThousands(float64(p.Size())/took.Seconds()) + " |"
 	}
 	m.imports = append(m.imports, line)
 	for _, s := range servers[1:] {
@@ -194,7 +199,7 @@ func (m *matchup) markdown(s setting) string {
 	fmt.Fprintf(&b, "%s, %s tuples, %d callers, %d rounds of %s in turns. The same OpenFGA client calls both servers, except in the column \"%s\".\n"+
 		"All servers gave the same answers, and a sample of those under load agrees with the reference. Repeating questions are %d that were asked before.\n"+
 		"A cell has requests per second, p99, and the processor time of server and database for a request. OpenFGA's best configuration is bold.\n\n",
-		m.versions, grouped(float64(s.peerTuples)), matchupCallers, s.rounds, s.duration, nativeClient, repeatedQuestions)
+		m.versions, formatThousands(float64(s.peerTuples)), matchupCallers, s.rounds, s.duration, nativeClient, repeatedQuestions)
 	fmt.Fprintf(&b, "| | %s |\n|---|%s\n", strings.Join(names, " | "), strings.Repeat("---:|", len(names)))
 	for _, r := range m.rows {
 		fmt.Fprintf(&b, "| %s: %s |", r.workload, strings.TrimSpace(string(r.Op)+" "+r.questions))
@@ -212,6 +217,7 @@ func (m *matchup) markdown(s setting) string {
 	return b.String()
 }
 
+// cell returns the table cell of one system, with its throughput, p99 and processor time.
 func (r *matchupRow) cell(name string) string {
 	f := r.Systems[name]
 	if r.Failed[name] != "" {
@@ -219,11 +225,11 @@ func (r *matchupRow) cell(name string) string {
 	} else if f == nil {
 		return "–"
 	}
-	rate := grouped(f.PerSecond)
+	rate := formatThousands(f.PerSecond)
 	if f == r.best() {
 		rate = "**" + rate + "**"
 	}
-	return strings.Join(slices.DeleteFunc([]string{rate, duration(f.P99), duration(f.CPU)}, func(s string) bool { return s == "" }), " / ")
+	return strings.Join(slices.DeleteFunc([]string{rate, formatMicros(f.P99), formatMicros(f.CPU)}, func(s string) bool { return s == "" }), " / ")
 }
 
 // chart returns the README's chart of checks per second, and a text alternative for it.
@@ -233,7 +239,7 @@ func (m *matchup) chart() (svg, text string) {
 		if r.Op == bench.Check {
 			g := chart.Group{Name: r.workload + ", " + r.questions, Values: []float64{r.Systems[sameClient].PerSecond, r.best().PerSecond}}
 			groups = append(groups, g)
-			text += fmt.Sprintf(" %s: %s and %s.", g.Name, grouped(g.Values[0]), grouped(g.Values[1]))
+			text += fmt.Sprintf(" %s: %s and %s.", g.Name, formatThousands(g.Values[0]), formatThousands(g.Values[1]))
 		}
 	}
 	names := []string{"pemba", "OpenFGA on PostgreSQL, best configuration"}
@@ -241,8 +247,8 @@ func (m *matchup) chart() (svg, text string) {
 	return svg, "Checks per second of pemba and OpenFGA." + text
 }
 
-// grouped formats a number with commas between the thousands.
-func grouped(v float64) string {
+// formatThousands formats a number with commas between the thousands.
+func formatThousands(v float64) string {
 	text := strconv.FormatFloat(v, 'f', 0, 64)
 	for i := len(text) - 3; i > 0; i -= 3 {
 		text = text[:i] + "," + text[i:]

@@ -39,6 +39,7 @@ func modelOf(s *schema.Schema) ([]*fga.TypeDefinition, error) {
 	return types, nil
 }
 
+// references converts the subject types of a relation, leaving out those with a caveat or an expiry.
 func references(restrictions []schema.TypeRestriction) []*fga.RelationReference {
 	var all []*fga.RelationReference
 	for _, t := range restrictions {
@@ -56,6 +57,7 @@ func references(restrictions []schema.TypeRestriction) []*fga.RelationReference 
 	return all
 }
 
+// usersetOf converts the expression of a permission to an OpenFGA rewrite.
 func usersetOf(e schema.Expr) (*fga.Userset, error) {
 	switch e := e.(type) {
 	case *schema.Ref:

@@ -15,6 +15,7 @@ import (
 
 // options are the command-line options.
 type options struct {
+	// These options select the servers and say how to reach them. The flags below describe them all.
 	pemba, pembaToken, pembaAdmin string
 	spawn, adapter, before        string
 	spicedb, token                string
@@ -23,9 +24,11 @@ type options struct {
 	replace                       bool
 	level                         string
 
+	// These options belong to the comparison of --setting.
 	setting, openfgaBinary string
 	publish                bool
 
+	// These options describe the data and the load.
 	plan        bench.Plan
 	ops         []operation
 	callers     []int
@@ -36,8 +39,10 @@ type options struct {
 	batch       int
 	zipf        float64
 
+	// These options say how many answers are compared between systems or with the reference.
 	questions, lists, judged, verify int
 
+	// These options describe the output.
 	note, json, markdown, html, cpuProfile string
 }
 

@@ -78,9 +78,9 @@ type pembaClient struct {
 	tuples      pb.TupleServiceClient
 }
 
-// allowed converts a decision. Workloads have no caveats, so a conditional decision
+// isAllowed converts a decision. Workloads have no caveats, so a conditional decision
 // is an error.
-func allowed(d pb.Decision) (bool, error) {
+func isAllowed(d pb.Decision) (bool, error) {
 	if d != pb.Decision_DECISION_ALLOWED && d != pb.Decision_DECISION_DENIED {
 		return false, fmt.Errorf("the decision is %s", d)
 	}
@@ -95,7 +95,7 @@ func (c *pembaClient) Check(q bench.Question) func(context.Context) (bool, error
 		if err != nil {
 			return false, err
 		}
-		return allowed(answer.GetDecision())
+		return isAllowed(answer.GetDecision())
 	}
 }
 
@@ -115,7 +115,7 @@ func (c *pembaClient) Batch(questions []bench.Question) func(context.Context) ([
 			if e := r.GetError(); e != nil {
 				return nil, status.Error(codes.Code(e.GetCode()), e.GetMessage())
 			}
-			one, err := allowed(r.GetDecision())
+			one, err := isAllowed(r.GetDecision())
 			if err != nil {
 				return nil, err
 			}

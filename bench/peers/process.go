@@ -13,10 +13,11 @@ const clockTick = 10 * time.Millisecond
 
 // A process holds what /proc reports about one process.
 type process struct {
-	parent int
-	used   time.Duration // processor time, including children that have ended
+	parent  int
+	cpuTime time.Duration // processor time, including children that have ended
 }
 
+// processOf reads /proc/<pid>/stat, whose format is described in proc(5).
 func processOf(pid int) (process, error) {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
@@ -39,7 +40,7 @@ func processOf(pid int) (process, error) {
 		if err != nil {
 			return p, err
 		}
-		p.used += time.Duration(ticks) * clockTick
+		p.cpuTime += time.Duration(ticks) * clockTick
 	}
 	return p, nil
 }
@@ -58,6 +59,7 @@ func processorTime(roots ...int) (time.Duration, error) {
 		}
 		counted[pid] = true
 	}
+	// Add the children of counted processes until a pass finds no new ones.
 	for more := true; more; {
 		more = false
 		for pid, p := range all {
@@ -68,7 +70,7 @@ func processorTime(roots ...int) (time.Duration, error) {
 		}
 	}
 	for pid := range counted {
-		used += all[pid].used
+		used += all[pid].cpuTime
 	}
 	return used, nil
 }

@@ -56,17 +56,18 @@ func redacted(args []string) string {
 		return ""
 	}
 	shown := []string{path.Base(args[0])}
-	secret := false // the next argument is a secret
+	nextIsSecret := false
 	for _, arg := range args[1:] {
-		name, value, joined := strings.Cut(arg, "=")
+		// An argument is a flag with a value ("--a=b"), a flag without one, or a value without a name.
+		name, value, hasValue := strings.Cut(arg, "=")
 		isFlag := strings.HasPrefix(arg, "-")
 		if !isFlag {
-			name, value, joined = "", arg, true
+			name, value, hasValue = "", arg, true
 		}
-		hidden := secret && !isFlag || isFlag && isSecret(name)
-		secret = isFlag && !joined && isSecret(name)
+		hidden := nextIsSecret && !isFlag || isFlag && isSecret(name)
+		nextIsSecret = isFlag && !hasValue && isSecret(name)
 		switch {
-		case !joined:
+		case !hasValue:
 			shown = append(shown, name)
 			continue
 		case hidden:

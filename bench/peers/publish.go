@@ -31,9 +31,18 @@ type setting struct {
 // settings maps the values of --setting to their settings. On two cores, "full" takes about half an
 // hour and "short" a quarter of that. "smoke" only shows that everything runs.
 var settings = map[string]setting{
-	"full":  {100_000, 1_000_000, []int{1e5, 1e6, 1e7, largestScale}, 3 * time.Second, 3, 100, []bench.Op{bench.ListObjects, bench.Write}},
-	"short": {20_000, 1_000_000, []int{1e5, 1e6, 1e7}, time.Second, 3, 16, nil},
-	"smoke": {2000, 2000, []int{2000, 20_000}, 200 * time.Millisecond, 1, 4, []bench.Op{bench.ListObjects, bench.Write}},
+	"full": {
+		peerTuples: 100_000, tuples: 1_000_000, sizes: []int{1e5, 1e6, 1e7, largestScale},
+		duration: 3 * time.Second, rounds: 3, agreed: 100, otherOps: []bench.Op{bench.ListObjects, bench.Write},
+	},
+	"short": {
+		peerTuples: 20_000, tuples: 1_000_000, sizes: []int{1e5, 1e6, 1e7},
+		duration: time.Second, rounds: 3, agreed: 16,
+	},
+	"smoke": {
+		peerTuples: 2000, tuples: 2000, sizes: []int{2000, 20_000},
+		duration: 200 * time.Millisecond, rounds: 1, agreed: 4, otherOps: []bench.Op{bench.ListObjects, bench.Write},
+	},
 }
 
 // commands returns the title and the flags of each measurement with "pemba bench".
@@ -51,8 +60,11 @@ func (s setting) commands() [][2]string {
 // These are the files that --publish changes, relative to the root of the repository, and the lines
 // that enclose the generated part of a file.
 const (
-	resultsPage, scalePage, readme = "bench/results/latest.md", "docs/scale.md", "README.md"
-	blockStart, blockEnd           = "<!-- make bench-results writes this part -->\n", "<!-- end of the generated part -->\n"
+	resultsPage = "bench/results/latest.md"
+	scalePage   = "docs/scale.md"
+	readme      = "README.md"
+	blockStart  = "<!-- make bench-results writes this part -->\n"
+	blockEnd    = "<!-- end of the generated part -->\n"
 )
 
 // pseudoVersion matches what precedes the commit in the version of a build without a tag.
@@ -102,6 +114,7 @@ func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 	return err
 }
 
+// measureAlone runs the commands of "pemba bench" and measures one node at each of the setting's sizes.
 func (r *results) measureAlone(ctx context.Context, binary string, log io.Writer) error {
 	for _, c := range r.setting.commands() {
 		args := fmt.Sprintf("bench --spawn --tuples %d %s", r.setting.tuples, c[1])
@@ -144,11 +157,12 @@ func (r *results) files() (map[string]string, error) {
 		files["docs/"+image] = c.SVG()
 		scale += fmt.Sprintf("\n![%s against the number of tuples, as in the table](%s)\n", c.Title, image)
 	}
+	// The scale page and the README are written by hand, so replace only their generated parts.
 	for name, block := range map[string]string{
 		scalePage: scale,
 		readme: fmt.Sprintf("![%s](docs/images/checks.svg)\n\n"+
 			"pemba and %s in the best of %d configurations: %s tuples, the same client, the same questions, equal answers.\n%s\n",
-			alt, r.matchup.versions, len(fgaConfigs), grouped(float64(r.setting.peerTuples)), origin),
+			alt, r.matchup.versions, len(fgaConfigs), formatThousands(float64(r.setting.peerTuples)), origin),
 	} {
 		text, err := os.ReadFile(name)
 		if err != nil {

@@ -60,17 +60,17 @@ var figureRows = []struct {
 	name string
 	text func(*figures) string
 }{
-	{"requests/s", func(f *figures) string { return count(f.PerSecond) }},
-	{"items/s", func(f *figures) string { return count(f.itemRate()) }},
-	{"requests", func(f *figures) string { return count(float64(f.Requests)) }},
-	{"first result p50", func(f *figures) string { return duration(f.FirstP50) }},
-	{"p50", func(f *figures) string { return duration(f.P50) }},
-	{"p95", func(f *figures) string { return duration(f.P95) }},
-	{"p99", func(f *figures) string { return duration(f.P99) }},
-	{"p99.9", func(f *figures) string { return duration(f.P999) }},
-	{"CPU a request", func(f *figures) string { return duration(f.CPU) }},
-	{"allowed", func(f *figures) string { return percent(f.Allowed) }},
-	{"refused", func(f *figures) string { return count(float64(f.Refused)) }},
+	{"requests/s", func(f *figures) string { return formatCount(f.PerSecond) }},
+	{"items/s", func(f *figures) string { return formatCount(f.itemRate()) }},
+	{"requests", func(f *figures) string { return formatCount(float64(f.Requests)) }},
+	{"first result p50", func(f *figures) string { return formatMicros(f.FirstP50) }},
+	{"p50", func(f *figures) string { return formatMicros(f.P50) }},
+	{"p95", func(f *figures) string { return formatMicros(f.P95) }},
+	{"p99", func(f *figures) string { return formatMicros(f.P99) }},
+	{"p99.9", func(f *figures) string { return formatMicros(f.P999) }},
+	{"CPU a request", func(f *figures) string { return formatMicros(f.CPU) }},
+	{"allowed", func(f *figures) string { return formatPercent(f.Allowed) }},
+	{"refused", func(f *figures) string { return formatCount(float64(f.Refused)) }},
 }
 
 // itemRate returns the items per second, or 0 if that would only repeat the requests per second.
@@ -81,7 +81,8 @@ func (f *figures) itemRate() float64 {
 	return f.Items
 }
 
-func count(n float64) string {
+// formatCount formats a count or a rate. Zero gives an empty cell.
+func formatCount(n float64) string {
 	if n == 0 {
 		return ""
 	}
@@ -91,8 +92,8 @@ func count(n float64) string {
 	return fmt.Sprintf("%.0f", n)
 }
 
-// duration formats microseconds.
-func duration(us float64) string {
+// formatMicros formats microseconds.
+func formatMicros(us float64) string {
 	switch {
 	case us == 0:
 		return ""
@@ -106,7 +107,7 @@ func duration(us float64) string {
 	return fmt.Sprintf("%.1f s", us/1e6)
 }
 
-func percent(share float64) string {
+func formatPercent(share float64) string {
 	if share == 0 {
 		return ""
 	}
@@ -138,12 +139,12 @@ func (r *report) print(out io.Writer) error {
 	line("tuples/s", r.imported())
 	for i := range r.Rows {
 		header(r.Rows[i].point.String())
-		r.Rows[i].each(line)
+		r.Rows[i].eachLine(line)
 	}
 	for i := range r.Sweeps {
 		for k := range r.Sweeps[i].Rows {
 			header(r.Sweeps[i].title(k))
-			r.Sweeps[i].Rows[k].each(line)
+			r.Sweeps[i].Rows[k].eachLine(line)
 		}
 	}
 	return w.Flush()
@@ -154,14 +155,14 @@ func (r *report) imported() []string {
 	cells := make([]string, len(systemNames))
 	for i, name := range systemNames {
 		if s := r.Systems[name]; s != nil {
-			cells[i] = count(s.PerSecond)
+			cells[i] = formatCount(s.PerSecond)
 		}
 	}
 	return cells
 }
 
-// each calls line for each figure with a value, and for each failed system.
-func (r *row) each(line func(name string, cells []string)) {
+// eachLine calls line for each figure with a value, and for each failed system.
+func (r *row) eachLine(line func(name string, cells []string)) {
 	for _, f := range figureRows {
 		if cells := r.cells(f.text); cells != nil {
 			line(f.name, cells)

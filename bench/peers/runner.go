@@ -16,9 +16,9 @@ type runner struct {
 	point  point
 	load   bench.Load
 	rounds []bench.Result
-	// used is the processor time that the server has used. It is valid only if timed is set.
-	used  time.Duration
-	timed bool
+	// cpuTime is the processor time that the server has used. It is valid only if hasCPUTime is set.
+	cpuTime    time.Duration
+	hasCPUTime bool
 	// behind says that the background writes did not reach their rate.
 	behind bool
 	// failed is the first error. No more rounds run after it.
@@ -37,24 +37,24 @@ func (r *runner) warm(ctx context.Context) {
 	_, r.failed = load.Run(ctx)
 }
 
-// run measures one round. The point's background writes and meter.during run at the same time.
+// run measures one round. The point's background writes and meter.duringRun run at the same time.
 func (r *runner) run(ctx context.Context) {
 	if r.failed != nil {
 		return
 	}
-	beside, cancel := context.WithCancel(ctx)
+	duringCtx, cancel := context.WithCancel(ctx)
 	written := make(chan error, 1)
 	go func() { written <- r.write(ctx) }()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if r.during != nil {
-			r.during(beside, r.system, r.point)
+		if r.duringRun != nil {
+			r.duringRun(duringCtx, r.system, r.point)
 		}
 	}()
-	before, timed := r.processor()
+	before, timed := r.readCPUTime()
 	result, err := r.load.Run(ctx)
-	after, _ := r.processor()
+	after, _ := r.readCPUTime()
 	cancel()
 	<-done
 	if writeErr := <-written; err == nil {
@@ -64,8 +64,8 @@ func (r *runner) run(ctx context.Context) {
 		r.failed = err
 		return
 	}
-	r.used += after - before
-	r.timed = timed
+	r.cpuTime += after - before
+	r.hasCPUTime = timed
 	r.rounds = append(r.rounds, result)
 }
 
@@ -85,9 +85,9 @@ func (r *runner) write(ctx context.Context) error {
 	return err
 }
 
-// processor returns the processor time that the system's processes have used so far, and whether that
+// readCPUTime returns the processor time that the system's processes have used so far, and whether that
 // time is known.
-func (r *runner) processor() (time.Duration, bool) {
+func (r *runner) readCPUTime() (time.Duration, bool) {
 	if len(r.system.pids) == 0 {
 		return 0, false
 	}
@@ -120,25 +120,26 @@ func (r *runner) figures(verified int) *figures {
 		PerSecond: s.PerSecond, Items: s.ItemsPerSecond, Allowed: s.AllowedShare, Refused: s.Refused,
 		Behind: r.behind, Verified: verified,
 	}
-	known := func(share float64) bool { return float64(requests)*(1-share) >= minTailRequests-1e-6 }
+	// The 1e-6 absorbs the rounding error of 1-share.
+	hasEnoughRequests := func(share float64) bool { return float64(requests)*(1-share) >= minTailRequests-1e-6 }
 	for _, q := range []struct {
 		share float64
-		to    *float64
+		field *float64
 	}{{0.5, &f.P50}, {0.95, &f.P95}, {0.99, &f.P99}, {0.999, &f.P999}} {
-		if known(q.share) {
-			*q.to = s.Quantile(q.share)
+		if hasEnoughRequests(q.share) {
+			*q.field = s.Quantile(q.share)
 		}
 	}
-	if known(0.5) {
+	if hasEnoughRequests(0.5) {
 		f.FirstP50 = s.FirstP50
 	}
 	for _, share := range chartQuantiles {
-		if known(share) {
+		if hasEnoughRequests(share) {
 			f.Distribution = append(f.Distribution, quantile{share, s.Quantile(share)})
 		}
 	}
-	if r.timed && requests > 0 {
-		f.CPU = float64(r.used.Microseconds()) / float64(requests)
+	if r.hasCPUTime && requests > 0 {
+		f.CPU = float64(r.cpuTime.Microseconds()) / float64(requests)
 	}
 	return f
 }

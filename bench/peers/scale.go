@@ -51,6 +51,8 @@ func measureScale(ctx context.Context, binary string, s setting, tuples int) (sc
 	if _, err := population.Install(ctx, load.Conns[0], ""); err != nil {
 		return p, err
 	}
+
+	// Restart the node and time it until it has answered one check.
 	memory := bench.ResidentMemory(node.Process().Pid)
 	node.Stop()
 	start := time.Now()
@@ -88,21 +90,28 @@ func extrapolate(points []scalePoint) []scalePoint {
 	logarithmic := math.Log(largestScale/b.tuples) / math.Log(b.tuples/a.tuples)
 	next := func(a, b, steps float64) float64 { return b + max(b-a, 0)*steps }
 	return append(points, scalePoint{
-		largestScale, next(a.p50, b.p50, logarithmic), next(a.p99, b.p99, logarithmic), next(a.memory, b.memory, linear), next(a.restart, b.restart, linear), true,
+		tuples:         largestScale,
+		p50:            next(a.p50, b.p50, logarithmic),
+		p99:            next(a.p99, b.p99, logarithmic),
+		memory:         next(a.memory, b.memory, linear),
+		restart:        next(a.restart, b.restart, linear),
+		isExtrapolated: true,
 	})
 }
 
 func scaleTable(points []scalePoint) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "One node with the workload `iam`. Latency is that of Check over gRPC at %s unique questions a second. Memory is the higher\n"+
-		"of two readings, after the import and after the restart. A restart follows an orderly stop and ends with the first decision.\n\n", grouped(scaleRate))
+		"of two readings, after the import and after the restart. A restart follows an orderly stop and ends with the first decision.\n\n",
+		formatThousands(scaleRate))
 	b.WriteString("| tuples | p50 | p99 | memory | restart | |\n|---:|---:|---:|---:|---:|---|\n")
 	for _, p := range points {
 		how := "measured"
 		if p.isExtrapolated {
 			how = "**extrapolated** from the two rows above"
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s MiB | %.1f s | %s |\n", grouped(p.tuples), duration(p.p50), duration(p.p99), grouped(p.memory), p.restart, how)
+		fmt.Fprintf(&b, "| %s | %s | %s | %s MiB | %.1f s | %s |\n",
+			formatThousands(p.tuples), formatMicros(p.p50), formatMicros(p.p99), formatThousands(p.memory), p.restart, how)
 	}
 	return b.String()
 }
@@ -113,13 +122,15 @@ func scaleCharts(points []scalePoint) []chart.Chart {
 	for _, p := range points {
 		x.Ticks = append(x.Ticks, chart.Tick{At: p.tuples, Text: chart.Short(p.tuples)})
 	}
+	// lines returns a line through the measured points, and a second line that continues it to the
+	// extrapolated point.
 	lines := func(name string, figure func(scalePoint) float64) []chart.Line {
 		both := []chart.Line{{Name: name}, {Name: name + " extrapolated"}}
 		for _, p := range points {
-			if at := [2]float64{p.tuples, figure(p)}; p.isExtrapolated {
-				both[1].Points = [][2]float64{both[0].Points[len(both[0].Points)-1], at}
+			if xy := [2]float64{p.tuples, figure(p)}; p.isExtrapolated {
+				both[1].Points = [][2]float64{both[0].Points[len(both[0].Points)-1], xy}
 			} else {
-				both[0].Points = append(both[0].Points, at)
+				both[0].Points = append(both[0].Points, xy)
 			}
 		}
 		return both

@@ -84,6 +84,7 @@ func (c *spiceClient) Batch(questions []bench.Question) func(context.Context) ([
 	}
 }
 
+// A spiceKey identifies a question of a batch by its content.
 type spiceKey struct{ typ, id, permission, subjectType, subject, relation string }
 
 func keyOf(i *v1.CheckBulkPermissionsRequestItem) spiceKey {
@@ -98,25 +99,25 @@ func matchPairs(items []*v1.CheckBulkPermissionsRequestItem, pairs []*v1.CheckBu
 		if e := p.GetError(); e != nil {
 			return nil, status.ErrorProto(e)
 		}
-		has, err := permitted(p.GetItem().GetPermissionship())
+		allowed, err := permitted(p.GetItem().GetPermissionship())
 		if err != nil {
 			return nil, err
 		}
-		answers[keyOf(p.GetRequest())] = has
+		answers[keyOf(p.GetRequest())] = allowed
 	}
 	all := make([]bool, len(items))
 	for i, item := range items {
-		has, ok := answers[keyOf(item)]
+		allowed, ok := answers[keyOf(item)]
 		if !ok {
 			return nil, fmt.Errorf("no answer to the question %d of a batch", i)
 		}
-		all[i] = has
+		all[i] = allowed
 	}
 	return all, nil
 }
 
-// found returns an error unless a result of a list is unconditionally allowed.
-func found(id string, p v1.LookupPermissionship) error {
+// requireAllowed returns an error unless a result of a list is unconditionally allowed.
+func requireAllowed(id string, p v1.LookupPermissionship) error {
 	if p != v1.LookupPermissionship_LOOKUP_PERMISSIONSHIP_HAS_PERMISSION {
 		return fmt.Errorf("%s is listed with %s", id, p)
 	}
@@ -134,7 +135,7 @@ func (c *spiceClient) ListObjects(q bench.Question) func(context.Context, func(s
 		}
 		return readStream(stream, func(m *v1.LookupResourcesResponse) error {
 			yield(m.GetResourceObjectId())
-			return found(m.GetResourceObjectId(), m.GetPermissionship())
+			return requireAllowed(m.GetResourceObjectId(), m.GetPermissionship())
 		})
 	}
 }
@@ -150,7 +151,7 @@ func (c *spiceClient) ListSubjects(q bench.Question) func(context.Context, func(
 		}
 		return readStream(stream, func(m *v1.LookupSubjectsResponse) error {
 			yield(m.GetSubject().GetSubjectObjectId())
-			return found(m.GetSubject().GetSubjectObjectId(), m.GetSubject().GetPermissionship())
+			return requireAllowed(m.GetSubject().GetSubjectObjectId(), m.GetSubject().GetPermissionship())
 		})
 	}
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// spiceGoals lists the performance targets of pemba's SpiceDB adapter. In the functions below,
+// c.systems[1] is the adapter.
 var spiceGoals = []goal{
 	{name: "Check, 64 callers", against: "native", goal: 0.9, floor: 0.65, point: point{Op: bench.Check, Callers: 64}, systems: adapterAndNative},
 	{name: "bulk check of 100", against: "native", goal: 0.4, floor: 0.15, point: point{Op: bench.Batch, Callers: 16}, batch: 100, systems: adapterAndNative},
@@ -26,6 +28,7 @@ var spiceGoals = []goal{
 		systems: spiceLookups, ownData: true},
 }
 
+// spiceOverHTTP compares checks through the adapter with native checks, both as JSON over HTTP.
 func spiceOverHTTP(_ context.Context, c *comparison) ([]*system, error) {
 	level := c.systems[1].backend.(*spiceDB).consistency()
 	return []*system{c.overHTTP(c.systems[1], "/v1/permissions/check", func(q bench.Question) proto.Message {
@@ -33,7 +36,11 @@ func spiceOverHTTP(_ context.Context, c *comparison) ([]*system, error) {
 	}), c.nativeJSON()}, nil
 }
 
-const lookupResults, lookupTenant = 100_000, "lookup"
+// The lookup goal lists lookupResults documents, which are kept in a tenant of their own.
+const (
+	lookupResults = 100_000
+	lookupTenant  = "lookup"
+)
 
 var lookupRequest = &v1.LookupResourcesRequest{ResourceObjectType: "doc", Permission: "view", Subject: spiceSubject(tuple.Subject{Type: "user", ID: "ann"})}
 
@@ -62,7 +69,7 @@ func spiceLookups(ctx context.Context, c *comparison) ([]*system, error) {
 		return nil, err
 	}
 	lookups := func(name string, conn *grpc.ClientConn) *system {
-		return &system{name: name, backend: withClients{all: []bench.Client{lookupClient{permissions: v1.NewPermissionsServiceClient(conn)}}}}
+		return &system{name: name, backend: withClients{replacements: []bench.Client{lookupClient{permissions: v1.NewPermissionsServiceClient(conn)}}}}
 	}
 	return []*system{lookups("spicedb", adapter.conns[0]), lookups("bare", conns[0])}, nil
 }
@@ -77,6 +84,7 @@ func recordLookup(ctx context.Context, conn *grpc.ClientConn) (*bareLookup, erro
 		return nil, err
 	}
 	client := v1.NewPermissionsServiceClient(conn)
+	// unlisted holds the IDs that have been written but that the lookup has not returned yet.
 	unlisted := map[string]bool{}
 	for len(unlisted) < lookupResults {
 		batch := make([]tuple.Tuple, importBatch)
@@ -97,7 +105,7 @@ func recordLookup(ctx context.Context, conn *grpc.ClientConn) (*bareLookup, erro
 	err = readStream(stream, func(m *v1.LookupResourcesResponse) error {
 		bare.messages = append(bare.messages, m)
 		delete(unlisted, m.GetResourceObjectId())
-		return found(m.GetResourceObjectId(), m.GetPermissionship())
+		return requireAllowed(m.GetResourceObjectId(), m.GetPermissionship())
 	})
 	if err == nil && (len(unlisted) > 0 || len(bare.messages) != lookupResults) {
 		err = fmt.Errorf("the list has %d results, and lacks %d", len(bare.messages), len(unlisted))

@@ -22,8 +22,8 @@ const (
 
 // load imports the tuples with the best API that the server supports.
 func (s *spiceDB) load(ctx context.Context, p *bench.Population) error {
-	for _, way := range []func(context.Context, *bench.Population) error{s.importBulk, s.importExperimental} {
-		if err := way(ctx, p); status.Code(err) != codes.Unimplemented {
+	for _, importTuples := range []func(context.Context, *bench.Population) error{s.importBulk, s.importExperimental} {
+		if err := importTuples(ctx, p); status.Code(err) != codes.Unimplemented {
 			return err
 		}
 	}

@@ -35,7 +35,12 @@ func parseSweep(text string) (sweep, error) {
 	s := sweep{Parameter: name}
 	for part := range strings.SplitSeq(list, ",") {
 		n, err := parseNumber(part)
-		if err != nil || n < 1 && name != "writes" {
+		minimum := 1
+		if name == "writes" {
+			// A rate of zero measures checks without background writes.
+			minimum = 0
+		}
+		if err != nil || n < minimum {
 			return s, fmt.Errorf("%q is not a number for %s", part, name)
 		}
 		s.values = append(s.values, n)
@@ -69,6 +74,7 @@ func (s *sweep) plan(base bench.Plan, value int) (bench.Plan, bool) {
 	case "tuples":
 		base.Tuples = value
 		base.Parts = 0
+		// A tree of groups cannot have more members than there are tuples, so use the default.
 		if base.Members > value {
 			base.Members = 0
 		}
@@ -99,7 +105,7 @@ func (s *sweep) pointAt(base point, value int) point {
 }
 
 // run measures each value of the sweep. It calls prepare whenever it needs another population.
-func (s *sweep) run(ctx context.Context, base bench.Plan, at point, prepare func(context.Context, bench.Plan) (*meter, error)) error {
+func (s *sweep) run(ctx context.Context, base bench.Plan, basePoint point, prepare func(context.Context, bench.Plan) (*meter, error)) error {
 	var m *meter
 	for _, value := range s.values {
 		plan, isNew := s.plan(base, value)
@@ -110,7 +116,7 @@ func (s *sweep) run(ctx context.Context, base bench.Plan, at point, prepare func
 				return fmt.Errorf("%s = %d: %w", s.Parameter, value, err)
 			}
 		}
-		r, err := m.measure(ctx, s.pointAt(at, value))
+		r, err := m.measure(ctx, s.pointAt(basePoint, value))
 		if err != nil {
 			return fmt.Errorf("%s = %d: %w", s.Parameter, value, err)
 		}

@@ -102,9 +102,10 @@ type meter struct {
 	repeat uint64
 	// verify is the number of answers to verify for each point and system.
 	verify int
-	order  uint64
-	// during, if not nil, runs concurrently with each measured run.
-	during func(ctx context.Context, s *system, p point)
+	// order is the seed for the order of the questions.
+	order uint64
+	// duringRun, if not nil, runs concurrently with each measured run.
+	duringRun func(ctx context.Context, s *system, p point)
 }
 
 // measure measures one point. After a warm-up, the systems take turns, in reverse order every other

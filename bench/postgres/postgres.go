@@ -21,6 +21,7 @@ type Server struct{ dir, bin string }
 // Start creates a database in dir and starts a server with settings such as "fsync=off". The caller
 // must call Stop.
 func Start(dir string, settings ...string) (*Server, error) {
+	// Debian does not put pg_ctl in the PATH.
 	ctl, err := exec.LookPath("pg_ctl")
 	if debian, _ := filepath.Glob("/usr/lib/postgresql/*/bin/pg_ctl"); err != nil && len(debian) > 0 {
 		ctl = debian[len(debian)-1]
@@ -52,6 +53,7 @@ func Start(dir string, settings ...string) (*Server, error) {
 // its programs under this ID.
 const unprivileged = 65534
 
+// run runs one of PostgreSQL's programs in the server's directory and returns its output.
 func (s *Server) run(program string, args ...string) (string, error) {
 	cmd := exec.Command(filepath.Join(s.bin, program), args...)
 	cmd.Dir = s.dir

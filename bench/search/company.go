@@ -30,7 +30,7 @@ definition document {
 // in which each has ten children: f contains f0 to f9, and so on down to f9999. Only the innermost
 // folders hold documents. The oldest tenth of the documents is below f0, and the rest are spread at
 // random over the other folders.
-var users = []struct{ sees, id, folder string }{
+var users = []struct{ visibleShare, id, folder string }{
 	{"20 documents", "guest", ""},
 	{"0.1 %", "member", "f123"},
 	{"1 %", "lead", "f12"},
@@ -48,12 +48,14 @@ func load(ctx context.Context, db *sql.DB, pemba *client.Client, documents int) 
 			Object: tuple.Object{Type: typ, ID: id}, Relation: relation, Subject: tuple.Subject{Type: subjectType, ID: subject},
 		}})
 	}
+	// Build the tree of folders. A folder's parent has the same name without the last digit.
 	for digits, n := 1, 10; digits <= 4; digits, n = digits+1, n*10 {
 		for i := range n {
 			name := fmt.Sprintf("f%0*d", digits, i)
 			add("folder", name, "parent", "folder", name[:digits])
 		}
 	}
+	// Put each document into an innermost folder. One in 200 bans a user, and the guest can view 20.
 	ids, folders := make([]string, documents), make([]string, documents)
 	for i := range documents {
 		leaf := 1000 + r.IntN(9000)
@@ -78,6 +80,7 @@ func load(ctx context.Context, db *sql.DB, pemba *client.Client, documents int) 
 			return fmt.Errorf("write tuples: %w", err)
 		}
 	}
+	// The table gets the same documents. A document's position serves as its creation time.
 	_, err := db.ExecContext(ctx, "CREATE TABLE documents AS SELECT * FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS t(id, folder_id, created)",
 		pq.Array(ids), pq.Array(folders))
 	if err == nil {

@@ -55,7 +55,7 @@ func run(ctx context.Context, documents int) error {
 	fmt.Println("| the user sees | list all | check all | `Search` | calls | checks | candidates |\n|---|---|---|---|---|---|---|")
 	for _, u := range users {
 		app := &application{db: db, Client: pemba, user: tuple.Subject{Type: "user", ID: u.id}}
-		fmt.Printf("| %s |", u.sees)
+		fmt.Printf("| %s |", u.visibleShare)
 		var want []row
 		for i, method := range []func(context.Context) ([]row, error){app.listAll, app.checkAll, app.search} {
 			got, elapsed, err := measure(ctx, method)
@@ -74,10 +74,12 @@ func run(ctx context.Context, documents int) error {
 	return nil
 }
 
-// measure calls method repeatedly and returns its page and its median time.
+// measure calls method repeatedly and returns its page and its median time. It makes at least minCalls
+// calls, and up to maxCalls if they fit into a second.
 func measure(ctx context.Context, method func(context.Context) ([]row, error)) (page []row, median time.Duration, err error) {
+	const minCalls, maxCalls = 3, 21
 	var times []time.Duration
-	for begin := time.Now(); err == nil && len(times) < 21 && (len(times) < 3 || time.Since(begin) < time.Second); {
+	for begin := time.Now(); err == nil && len(times) < maxCalls && (len(times) < minCalls || time.Since(begin) < time.Second); {
 		start := time.Now()
 		page, err = method(ctx)
 		times = append(times, time.Since(start))
@@ -133,6 +135,7 @@ func (a *application) search(ctx context.Context) ([]row, error) {
 	return page.Rows, err
 }
 
+// rows reads the next rows from the database, newest first, restricted to q's candidates if it has any.
 func (a *application) rows(ctx context.Context, q client.RowQuery[row]) (found []row, err error) {
 	query, args := "SELECT id, created FROM documents WHERE true", []any{q.Limit}
 	if c := q.Candidates; c != nil {
