@@ -31,9 +31,9 @@ type machine struct {
 // balancerRoles maps each kind of load balancer to the role that is needed to change its targets.
 var balancerRoles = map[string]string{"load-balancer": "load-balancer.editor", "alb": "alb.editor"}
 
-// allow returns an error unless the owner of token has permission in the folder. If the permission
+// authorize returns an error unless the owner of token has permission in the folder. If the permission
 // is missing, the error suggests granting role.
-func (c *cloud) allow(ctx context.Context, token, folderID, permission, role string) error {
+func (c *cloud) authorize(ctx context.Context, token, folderID, permission, role string) error {
 	err := c.iam.authorize(ctx, token, permission, folderResource(folderID))
 	if status.Code(err) == codes.PermissionDenied {
 		return status.Errorf(codes.PermissionDenied, "%s; grant it the role %s", status.Convert(err).Message(), role)
@@ -42,7 +42,7 @@ func (c *cloud) allow(ctx context.Context, token, folderID, permission, role str
 }
 
 func (c *cloud) createMachine(ctx context.Context, token, folderID, name string) (id string, err error) {
-	if err := c.allow(ctx, token, folderID, "compute.instances.create", "compute.editor"); err != nil {
+	if err := c.authorize(ctx, token, folderID, "compute.instances.create", "compute.editor"); err != nil {
 		return "", err
 	}
 	c.mu.Lock()
@@ -58,7 +58,7 @@ func (c *cloud) changeMachine(ctx context.Context, token, id, action string) err
 	if !ok {
 		return status.Errorf(codes.NotFound, "there is no machine %s", id)
 	}
-	if err := c.allow(ctx, token, m.folderID, "compute.instances."+action, "compute.editor"); err != nil {
+	if err := c.authorize(ctx, token, m.folderID, "compute.instances."+action, "compute.editor"); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -85,18 +85,18 @@ func (c *cloud) machine(id string) (machine, bool) {
 func (c *cloud) setTargets(ctx context.Context, token, balancer, folderID, name string, machines []string) error {
 	id := fmt.Sprintf("%s/%s/%s", balancer, folderID, name)
 	c.mu.Lock()
-	was, exists := c.targets[id]
+	current, exists := c.targets[id]
 	c.mu.Unlock()
 	action := "update"
 	switch {
-	case slices.Equal(was, machines):
+	case slices.Equal(current, machines):
 		return nil
 	case !exists:
 		action = "create"
 	case len(machines) == 0:
 		action = "delete"
 	}
-	if err := c.allow(ctx, token, folderID, balancer+".targetGroups."+action, balancerRoles[balancer]); err != nil {
+	if err := c.authorize(ctx, token, folderID, balancer+".targetGroups."+action, balancerRoles[balancer]); err != nil {
 		return err
 	}
 	c.mu.Lock()

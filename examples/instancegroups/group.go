@@ -45,7 +45,8 @@ func (g *group) machineIDs() []string {
 // another operation is in progress. After it succeeds, the caller must call end.
 func (g *group) begin(edit func(*instancegroup.InstanceGroup) error) error {
 	g.mu.Lock()
-	busy, next := g.busy, proto.CloneOf(g.current)
+	busy := g.busy
+	next := proto.CloneOf(g.current)
 	g.busy = true
 	g.mu.Unlock()
 	if busy {
@@ -173,11 +174,11 @@ func (g *group) setMachines(ids []string) {
 // group's targets from any other load balancer.
 func (g *group) balance(ctx context.Context, token string, spec *instancegroup.InstanceGroup, machines []string) error {
 	for balancer, wanted := range map[string]bool{"load-balancer": spec.GetLoadBalancerSpec() != nil, "alb": spec.GetApplicationLoadBalancerSpec() != nil} {
-		var behind []string
+		var targets []string
 		if wanted {
-			behind = machines
+			targets = machines
 		}
-		if err := g.cloud.setTargets(ctx, token, balancer, spec.GetFolderId(), spec.GetId(), behind); err != nil {
+		if err := g.cloud.setTargets(ctx, token, balancer, spec.GetFolderId(), spec.GetId(), targets); err != nil {
 			return err
 		}
 	}

@@ -114,9 +114,9 @@ func (i *iamClient) authorize(ctx context.Context, token, permission string, pat
 	case err != nil:
 		return err
 	case answer.GetDecision() != pembav1.Decision_DECISION_ALLOWED:
-		who := answer.GetCaller().GetSubject()
+		subject := answer.GetCaller().GetSubject()
 		return status.Errorf(codes.PermissionDenied, "%s:%s lacks the permission %s on %s/%s",
-			who.GetType(), who.GetId(), permission, path[0].GetKind(), path[0].GetId())
+			subject.GetType(), subject.GetId(), permission, path[0].GetKind(), path[0].GetId())
 	}
 	return nil
 }
@@ -147,11 +147,11 @@ func (i *iamClient) unregister(ctx context.Context, id string) error {
 
 // createKey creates a key with which a group can sign in as its service account.
 func (i *iamClient) createKey(ctx context.Context, groupID, accountID string) (*iamkey.Key, error) {
-	made, err := iamsdk.NewKeyClient(i.sdk).Create(ctx, &iam.CreateKeyRequest{ServiceAccountId: accountID, Description: "instance group " + groupID})
+	created, err := iamsdk.NewKeyClient(i.sdk).Create(ctx, &iam.CreateKeyRequest{ServiceAccountId: accountID, Description: "instance group " + groupID})
 	if err != nil {
 		return nil, err
 	}
-	return iamkey.New(made), nil
+	return iamkey.New(created), nil
 }
 
 // deleteKey deletes a key of a service account. It succeeds if the key does not exist.
@@ -196,6 +196,7 @@ func notSetUp(err error) error {
 	return status.Error(codes.Unavailable, "the instance group service is not set up: "+status.Convert(err).Message())
 }
 
+// infoOf returns the ErrorInfo in the details of a gRPC error, or nil if there is none.
 func infoOf(err error) *errdetails.ErrorInfo {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {

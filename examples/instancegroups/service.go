@@ -42,6 +42,7 @@ func newService(ctx context.Context, iam *iamClient) *service {
 	}
 }
 
+// pathOf returns the resource path of a group, which is the group followed by its folder.
 func pathOf(g *instancegroup.InstanceGroup) []*iamv1.Resource {
 	return []*iamv1.Resource{groupResource(g.GetId()), folderResource(g.GetFolderId())}
 }
@@ -120,12 +121,12 @@ func (s *service) Create(ctx context.Context, r *instancegroup.CreateInstanceGro
 		LoadBalancerSpec: r.GetLoadBalancerSpec(), ApplicationLoadBalancerSpec: r.GetApplicationLoadBalancerSpec(),
 		ServiceAccountId: r.GetServiceAccountId(), Status: instancegroup.InstanceGroup_STARTING,
 	}
-	if err := check(spec); err != nil {
+	if err := validateSpec(spec); err != nil {
 		return nil, err
 	}
 	if err := s.iam.register(ctx, spec.Id, spec.FolderId, spec.ServiceAccountId, token); err != nil {
 		// The registration may have succeeded in spite of the error, so undo it.
-		if isUnknown(err) {
+		if isOutcomeUnknown(err) {
 			_ = s.iam.unregister(context.WithoutCancel(ctx), spec.Id)
 		}
 		return nil, err
@@ -138,13 +139,13 @@ func (s *service) Create(ctx context.Context, r *instancegroup.CreateInstanceGro
 	return s.change(g, "Create instance group", metadata, func(*instancegroup.InstanceGroup) error { return nil })
 }
 
-// isUnknown reports whether a change that failed may have taken effect.
-func isUnknown(err error) bool {
+// isOutcomeUnknown reports whether a change that failed may have taken effect.
+func isOutcomeUnknown(err error) bool {
 	return slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown}, status.Code(err))
 }
 
-// check returns an error if g uses a setting that this example does not support.
-func check(g *instancegroup.InstanceGroup) error {
+// validateSpec returns an error if g uses a setting that this example does not support.
+func validateSpec(g *instancegroup.InstanceGroup) error {
 	scale := g.GetScalePolicy().GetFixedScale()
 	switch {
 	case scale == nil || scale.GetSize() < 1 || scale.GetSize() > maxSize:
@@ -168,7 +169,7 @@ func (s *service) Update(ctx context.Context, r *instancegroup.UpdateInstanceGro
 		if err := copyFields(spec, r); err != nil {
 			return err
 		}
-		if err := check(spec); err != nil || spec.GetServiceAccountId() == account {
+		if err := validateSpec(spec); err != nil || spec.GetServiceAccountId() == account {
 			return err
 		}
 		return s.iam.changeAccount(ctx, spec.GetId(), spec.GetServiceAccountId(), callerToken(ctx))
@@ -217,14 +218,14 @@ func (s *service) Delete(ctx context.Context, r *instancegroup.DeleteInstanceGro
 // setStatus authorizes action on a group, sets the group's status and starts an operation that
 // carries out the action.
 func (s *service) setStatus(
-	ctx context.Context, id, action string, metadata proto.Message, to instancegroup.InstanceGroup_Status,
+	ctx context.Context, id, action string, metadata proto.Message, newStatus instancegroup.InstanceGroup_Status,
 ) (*operation.Operation, error) {
 	g, err := s.group(ctx, id, action)
 	if err != nil {
 		return nil, err
 	}
 	return s.change(g, strings.ToUpper(action[:1])+action[1:]+" instance group", metadata, func(spec *instancegroup.InstanceGroup) error {
-		spec.Status = to
+		spec.Status = newStatus
 		return nil
 	})
 }

@@ -7,9 +7,9 @@ import (
 
 // The tests in package oracle_test use these internals.
 var (
-	Named   = named
-	Not     = not
-	Visible = (*World).visible
+	Named   = mentionedObjects
+	Not     = negation
+	Visible = (*World).visibleTuples
 )
 
 // SolveTrees evaluates the trees of expanded atoms with the rules of the oracle.
@@ -30,7 +30,7 @@ type expansion struct {
 func (x *expansion) solve() Table {
 	x.table = Table{}
 	for a := range x.trees {
-		x.table[a] = Bounds{Denied, x.view.admits(x.w.Schema, a)}
+		x.table[a] = Bounds{Denied, x.view.upperBound(x.w.Schema, a)}
 	}
 	for {
 		narrowed, changed := x.leastFixpoint(), false

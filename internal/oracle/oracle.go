@@ -24,8 +24,8 @@ func (v Value) String() string {
 	return [...]string{"denied", "conditional", "error", "allowed"}[v]
 }
 
-// not maps each value to its negation.
-var not = [...]Value{Denied: Allowed, Conditional: Conditional, Failed: Failed, Allowed: Denied}
+// negation maps each value to its negation.
+var negation = [...]Value{Denied: Allowed, Conditional: Conditional, Failed: Failed, Allowed: Denied}
 
 // Bounds is the range of values that a result may still have, from Low to High inclusive.
 type Bounds struct{ Low, High Value }
@@ -44,9 +44,9 @@ func intersect(a, b Bounds) Bounds { return Bounds{min(a.Low, b.Low), min(a.High
 
 // negate returns the smallest bounds that contain the negation of every value within b.
 func negate(b Bounds) Bounds {
-	out := exactly(not[b.Low])
+	out := exactly(negation[b.Low])
 	for v := b.Low; v <= b.High; v++ {
-		out = Bounds{min(out.Low, not[v]), max(out.High, not[v])}
+		out = Bounds{min(out.Low, negation[v]), max(out.High, negation[v])}
 	}
 	return out
 }
@@ -72,7 +72,7 @@ func Solve(w *World, q *graph.Question) Table {
 	s := newQuestionView(w, q)
 	s.table = Table{}
 	for _, a := range s.atoms {
-		s.table[a] = Bounds{Denied, s.admits(w.Schema, a)}
+		s.table[a] = Bounds{Denied, s.upperBound(w.Schema, a)}
 	}
 	for {
 		narrowed := s.leastFixpoint()
@@ -172,6 +172,7 @@ func (s *questionView) arrow(t Table, a Atom, e *schema.Arrow) Bounds {
 	for i, f := range s.facts[Atom{a.Object, e.Tupleset}] {
 		target := Atom{f.subject.Object(), e.Target}
 		some = union(some, intersect(exactly(f.value), t[target]))
+		// .all() of no objects is denied, so the intersection starts only with the first tuple.
 		if i == 0 {
 			all = exactly(Allowed)
 		}

@@ -43,7 +43,7 @@ type questionView struct {
 	// table is the result of the previous round of Solve.
 	table Table
 	// admitted is the set of relations from which the schema allows a path to one of the subjects.
-	// The method admits fills it.
+	// The method upperBound fills it.
 	admitted map[kind]bool
 }
 
@@ -62,8 +62,8 @@ func newQuestionView(w *World, q *graph.Question) *questionView {
 			s.relations[d.Name][r.Name] = r
 		}
 	}
-	tuples := w.visible(q)
-	for o := range named(q, tuples) {
+	tuples := w.visibleTuples(q)
+	for o := range mentionedObjects(q, tuples) {
 		for name := range s.relations[o.Type] {
 			s.atoms = append(s.atoms, Atom{o, name})
 		}
@@ -73,17 +73,23 @@ func newQuestionView(w *World, q *graph.Question) *questionView {
 		s.types[sub.Type] = s.types[sub.Type] || sub.Relation == ""
 	}
 	for _, t := range tuples {
-		if r := s.relations[t.Object.Type][t.Relation]; r != nil && allows(r, t) && (!w.Schema.IsOpenFGA() || w.fits(t)) {
-			a := Atom{t.Object, t.Relation}
-			s.facts[a] = append(s.facts[a], fact{t.Subject, w.caveatValue(q, t)})
+		r := s.relations[t.Object.Type][t.Relation]
+		if r == nil || !allows(r, t) {
+			continue
 		}
+		// An OpenFGA schema ignores a tuple with an invalid context. In other schemas, its caveat fails.
+		if w.Schema.IsOpenFGA() && !w.hasValidContext(t) {
+			continue
+		}
+		a := Atom{t.Object, t.Relation}
+		s.facts[a] = append(s.facts[a], fact{t.Subject, w.caveatValue(q, t)})
 	}
 	return s
 }
 
-// visible returns the stored and contextual tuples that have not expired at q.Now. A contextual
+// visibleTuples returns the stored and contextual tuples that have not expired at q.Now. A contextual
 // tuple replaces a stored tuple with the same key.
-func (w *World) visible(q *graph.Question) []tuple.Tuple {
+func (w *World) visibleTuples(q *graph.Question) []tuple.Tuple {
 	all := map[tuple.Key]tuple.Tuple{}
 	for _, t := range append(append([]tuple.Tuple(nil), w.Tuples...), q.Contextual...) {
 		all[t.Key()] = t
@@ -97,8 +103,8 @@ func (w *World) visible(q *graph.Question) []tuple.Tuple {
 	return out
 }
 
-// named returns the set of objects that q or the tuples mention.
-func named(q *graph.Question, tuples []tuple.Tuple) map[tuple.Object]bool {
+// mentionedObjects returns the set of objects that q or the tuples mention.
+func mentionedObjects(q *graph.Question, tuples []tuple.Tuple) map[tuple.Object]bool {
 	objects := map[tuple.Object]bool{q.Object: true}
 	for _, s := range q.Subjects {
 		objects[s.Object()] = true
@@ -121,8 +127,8 @@ func allows(r *schema.Relation, t tuple.Tuple) bool {
 	return false
 }
 
-// fits reports whether every value in t's stored context is valid for a parameter of t's caveat.
-func (w *World) fits(t tuple.Tuple) bool {
+// hasValidContext reports whether every value in t's stored context is valid for a parameter of t's caveat.
+func (w *World) hasValidContext(t tuple.Tuple) bool {
 	if t.Context == "" {
 		return true
 	}
@@ -142,7 +148,7 @@ func (w *World) caveatValue(q *graph.Question, t tuple.Tuple) Value {
 	}
 	args := map[string]any{}
 	maps.Copy(args, q.Context)
-	if !w.fits(t) {
+	if !w.hasValidContext(t) {
 		return Failed
 	}
 	stored, _ := tuple.DecodeContext([]byte(t.Context))
@@ -163,7 +169,7 @@ func (w *World) caveatValue(q *graph.Question, t tuple.Tuple) Value {
 // permission on q's object. It calls Solve once for each subject, and ignores usersets.
 func Subjects(w *World, q graph.Question, typ string) map[tuple.Subject]Value {
 	out := map[tuple.Subject]Value{}
-	for o := range named(&q, append(w.visible(&q), q.Contextual...)) {
+	for o := range mentionedObjects(&q, append(w.visibleTuples(&q), q.Contextual...)) {
 		if o.Type != typ || o.ID == tuple.Wildcard {
 			continue
 		}

@@ -11,10 +11,10 @@ import (
 // for the objects of the type themselves.
 type kind struct{ typ, relation string }
 
-// admits returns the initial upper bound of a. That is Denied if the schema allows no chain of
+// upperBound returns the initial upper bound of a. That is Denied if the schema allows no chain of
 // tuples from a to one of the question's subjects, and Allowed otherwise. The first call computes
 // s.admitted.
-func (s *questionView) admits(schema *schema.Schema, a Atom) Value {
+func (s *questionView) upperBound(schema *schema.Schema, a Atom) Value {
 	if s.admitted == nil {
 		s.admitted = map[kind]bool{}
 		for sub := range s.subjects {
@@ -24,7 +24,7 @@ func (s *questionView) admits(schema *schema.Schema, a Atom) Value {
 			changed = false
 			for _, d := range schema.Definitions {
 				for _, r := range d.Relations {
-					if k := (kind{d.Name, r.Name}); !s.admitted[k] && s.leads(d.Name, r, r.Rewrite) {
+					if k := (kind{d.Name, r.Name}); !s.admitted[k] && s.leadsToSubject(d.Name, r, r.Rewrite) {
 						s.admitted[k] = true
 						changed = true
 					}
@@ -38,10 +38,10 @@ func (s *questionView) admits(schema *schema.Schema, a Atom) Value {
 	return Denied
 }
 
-// leads reports whether the expression e, which is part of the relation r of type typ, refers to a
+// leadsToSubject reports whether the expression e, which is part of the relation r of type typ, refers to a
 // kind in s.admitted. If e is nil or "_this", it looks at the subject types of r.
-func (s *questionView) leads(typ string, r *schema.Relation, e schema.Expr) bool {
-	part := func(e schema.Expr) bool { return s.leads(typ, r, e) }
+func (s *questionView) leadsToSubject(typ string, r *schema.Relation, e schema.Expr) bool {
+	operandLeads := func(e schema.Expr) bool { return s.leadsToSubject(typ, r, e) }
 	switch e := e.(type) {
 	case *schema.Ref:
 		return s.admitted[kind{typ, e.Name}]
@@ -52,11 +52,11 @@ func (s *questionView) leads(typ string, r *schema.Relation, e schema.Expr) bool
 	case *schema.Self:
 		return s.admitted[kind{typ, ""}]
 	case *schema.Union:
-		return slices.ContainsFunc(e.Children, part)
+		return slices.ContainsFunc(e.Children, operandLeads)
 	case *schema.Intersection:
-		return slices.ContainsFunc(e.Children, part)
+		return slices.ContainsFunc(e.Children, operandLeads)
 	case *schema.Exclusion:
-		return part(e.Base)
+		return operandLeads(e.Base)
 	case *schema.Nil:
 		return false
 	}

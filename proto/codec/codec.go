@@ -96,28 +96,28 @@ func (Codec) Marshal(v any) (mem.BufferSlice, error) {
 		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
 	}
 	if m, _ := messageOf(v); m != nil {
-		b, pooled := buffer(m.SizeVT())
+		b, pooled := newBuffer(m.SizeVT())
 		if _, err := m.MarshalToSizedBufferVT(b); err != nil {
 			return nil, err
 		}
-		return finished(b, pooled), nil
+		return wrapBuffer(b, pooled), nil
 	}
 	m, ok := v.(proto.Message)
 	if !ok {
 		return nil, fmt.Errorf("encode: %T is not a protobuf message", v)
 	}
-	b, pooled := buffer(proto.Size(m))
+	b, pooled := newBuffer(proto.Size(m))
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b[:0], m)
 	if err != nil {
 		return nil, err
 	}
-	return finished(b, pooled), nil
+	return wrapBuffer(b, pooled), nil
 }
 
-// buffer returns a slice of size bytes. If the slice is from gRPC's buffer pool, pooled is the pointer
+// newBuffer returns a slice of size bytes. If the slice is from gRPC's buffer pool, pooled is the pointer
 // with which it goes back. Sizes from 32 KiB to 256 KiB bypass the pool, because the pool would clear
 // a 1 MiB buffer for them, which is slower than allocating.
-func buffer(size int) (b []byte, pooled *[]byte) {
+func newBuffer(size int) (b []byte, pooled *[]byte) {
 	if mem.IsBelowBufferPoolingThreshold(size) || size > 32<<10 && size <= 256<<10 {
 		return make([]byte, size), nil
 	}
@@ -125,8 +125,8 @@ func buffer(size int) (b []byte, pooled *[]byte) {
 	return *pooled, pooled
 }
 
-// finished wraps the results of buffer in a BufferSlice. Freeing it returns a pooled buffer to the pool.
-func finished(b []byte, pooled *[]byte) mem.BufferSlice {
+// wrapBuffer wraps the results of buffer in a BufferSlice. Freeing it returns a pooled buffer to the pool.
+func wrapBuffer(b []byte, pooled *[]byte) mem.BufferSlice {
 	if pooled == nil {
 		return mem.BufferSlice{mem.SliceBuffer(b)}
 	}
@@ -162,7 +162,7 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if !ok {
 		return fmt.Errorf("decode: %T is not a protobuf message", v)
 	}
-	b := joined(data)
+	b := joinBuffers(data)
 	defer b.Free()
 	return c.unmarshal(b.ReadOnlyData(), m)
 }
@@ -187,13 +187,13 @@ func allocateResults[R any](b []byte) []*R {
 	return list[:0]
 }
 
-// joined returns the bytes of data as one contiguous buffer. The caller must free the buffer.
-func joined(data mem.BufferSlice) mem.Buffer {
+// joinBuffers returns the bytes of data as one contiguous buffer. The caller must free the buffer.
+func joinBuffers(data mem.BufferSlice) mem.Buffer {
 	if len(data) == 1 {
 		data.Ref()
 		return data[0]
 	}
-	b, pooled := buffer(data.Len())
+	b, pooled := newBuffer(data.Len())
 	data.CopyTo(b)
-	return finished(b, pooled)[0]
+	return wrapBuffer(b, pooled)[0]
 }

@@ -23,10 +23,10 @@ type layoutField struct {
 type fieldKind uint8
 
 const (
-	// other is the kind of all remaining fields, and of field numbers that are not in use.
-	other fieldKind = iota
-	text
-	message
+	// otherField is the kind of all remaining fields, and of field numbers that are not in use.
+	otherField fieldKind = iota
+	stringField
+	messageField
 )
 
 // layoutOf returns the layout of the type of m. That type must not be recursive.
@@ -42,9 +42,9 @@ func newLayout(d protoreflect.MessageDescriptor) *layout {
 		field := &l.fields[f.Number()]
 		switch {
 		case f.Kind() == protoreflect.StringKind:
-			field.kind = text
+			field.kind = stringField
 		case f.Message() != nil:
-			field.kind = message
+			field.kind = messageField
 			field.message = newLayout(f.Message())
 		}
 	}
@@ -56,7 +56,8 @@ func newLayout(d protoreflect.MessageDescriptor) *layout {
 // has only valid UTF-8 in its strings.
 func (l *layout) isPlain(b []byte) bool {
 	for len(b) > 0 {
-		// Most tags take one byte, which is decoded inline.
+		// Most tags take one byte, which is decoded inline. Its low three bits are the wire type, and
+		// its high bit says that more bytes follow.
 		number, kind, n := protowire.Number(b[0]>>3), protowire.Type(b[0]&7), 1
 		if b[0] >= 0x80 || number == 0 {
 			number, kind, n = protowire.ConsumeTag(b)
@@ -68,7 +69,7 @@ func (l *layout) isPlain(b []byte) bool {
 			return false
 		}
 		f, rest := &l.fields[number], b[n:]
-		if f.kind == other {
+		if f.kind == otherField {
 			n = protowire.ConsumeFieldValue(number, kind, rest)
 			if n < 0 {
 				return false
@@ -90,7 +91,7 @@ func (l *layout) isPlain(b []byte) bool {
 			}
 			b = rest[n:]
 		}
-		if f.kind == text && !utf8.Valid(value) || f.kind == message && !f.message.isPlain(value) {
+		if f.kind == stringField && !utf8.Valid(value) || f.kind == messageField && !f.message.isPlain(value) {
 			return false
 		}
 	}

@@ -14,7 +14,7 @@ func HasMore(m proto.Message, data mem.BufferSlice, limit int) bool {
 	if data.Len() <= 2*limit {
 		return false
 	}
-	b := joined(data)
+	b := joinBuffers(data)
 	defer b.Free()
 	return remainingBudget(m.ProtoReflect().Descriptor(), b.ReadOnlyData(), limit, 0) < 0
 }

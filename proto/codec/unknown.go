@@ -25,6 +25,7 @@ func (c Codec) unmarshal(b []byte, m proto.Message) error {
 	if err := proto.Unmarshal(b, m); err != nil || !c.RefuseUnknown {
 		return err
 	}
+	// Only pemba's own APIs are strict. The other APIs are defined by other projects.
 	if d := m.ProtoReflect().Descriptor(); d.ParentFile().Package() == "pemba.v1" || d.ParentFile().Package() == "pemba.iam.v1" {
 		return findUnknown(b, d)
 	}
@@ -36,7 +37,8 @@ func (c Codec) unmarshal(b []byte, m proto.Message) error {
 func findUnknown(b []byte, d protoreflect.MessageDescriptor) error {
 	for fields := d.Fields(); len(b) > 0; {
 		number, kind, n := protowire.ConsumeTag(b)
-		f, value := fields.ByNumber(number), b[n:]
+		f := fields.ByNumber(number)
+		value := b[n:]
 		b = value[protowire.ConsumeFieldValue(number, kind, value):]
 		if f == nil {
 			return &UnknownFieldError{Message: d.FullName(), Number: number}

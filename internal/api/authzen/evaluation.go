@@ -65,7 +65,8 @@ func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb
 // withDefaults fills the missing parts of each item of r from the request's defaults. The completed
 // items must fit into maxRequestBytes, so that a large default cannot multiply the server's work.
 func withDefaults(r *pb.EvaluationsRequest) ([]*pb.EvaluationsItemRequest, error) {
-	items, size := r.GetEvaluations(), 0
+	items := r.GetEvaluations()
+	size := 0
 	if len(items) > maxItems {
 		return nil, openfga.TooMany("evaluations", len(items), maxItems)
 	}
@@ -101,6 +102,7 @@ func (s *server) evaluate(ctx context.Context, store string, items []*pb.Evaluat
 	if err != nil {
 		return nil, err
 	}
+	// The results belong, in order, to the items that have no response yet.
 	results := batch.Results
 	for i := range out {
 		if out[i] == nil {
@@ -132,6 +134,7 @@ func newResponse(a authz.Answer, err error) *pb.EvaluationResponse {
 	return &pb.EvaluationResponse{Decision: a.Decision == authz.Allowed}
 }
 
+// deniedWith returns a denial whose context has one field.
 func deniedWith(name string, value *structpb.Value) *pb.EvaluationResponse {
 	return &pb.EvaluationResponse{Context: &structpb.Struct{Fields: map[string]*structpb.Value{name: value}}}
 }

@@ -37,6 +37,7 @@ func newGateway(conn grpc.ClientConnInterface) http.Handler {
 	_ = pb.RegisterAuthZenServiceHandlerClient(context.Background(), mux, pb.NewAuthZenServiceClient(conn)) // never fails
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		returnRequestID(w, r)
+		// Route a copy of the request, so that the original keeps its path.
 		routed, url := *r, *r.URL
 		url.Path = generatedPath(url.Path)
 		url.RawPath = ""
@@ -51,6 +52,7 @@ func newGateway(conn grpc.ClientConnInterface) http.Handler {
 	})
 }
 
+// returnRequestID copies the client's request ID, if it has sent one, to the response.
 func returnRequestID(w http.ResponseWriter, r *http.Request) {
 	if id := r.Header.Get(requestIDHeader); id != "" {
 		w.Header().Set(requestIDHeader, id)

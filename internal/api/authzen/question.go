@@ -49,6 +49,7 @@ func questionOf(subject entity, action *pb.Action, resource entity, context *str
 	q.Object = tuple.Object{Type: resource.GetType(), ID: resource.GetId()}
 	q.Permission = action.GetName()
 	q.Subject = tuple.Subject{Type: subject.GetType(), ID: subject.GetId()}
+	// A wildcard asks about a subject that no tuple mentions.
 	if q.Subject.IsWildcard() {
 		q.Subject.ID = authz.UnnamedID
 	}
@@ -61,8 +62,10 @@ func questionOf(subject entity, action *pb.Action, resource entity, context *str
 	)
 }
 
-func addContext(q *authz.Question, field, prefix string, from *structpb.Struct) *authz.Error {
-	values, err := openfga.DecodeContext(field, from)
+// addContext adds properties to the caveat context of q, with prefix before each name. field is the
+// name of the properties in errors.
+func addContext(q *authz.Question, field, prefix string, properties *structpb.Struct) *authz.Error {
+	values, err := openfga.DecodeContext(field, properties)
 	if q.Context == nil && len(values) > 0 {
 		q.Context = make(map[string]any, len(values))
 	}
@@ -77,6 +80,10 @@ func addContext(q *authz.Question, field, prefix string, from *structpb.Struct) 
 // tuple can contain, or if the decision depends on its own negation.
 func isDenial(err error) bool {
 	e, ok := errors.AsType[*authz.Error](err)
-	return ok && (e.Reason == apierr.UnknownType || e.Reason == apierr.UnknownRelation || openfga.IsNegativeCycle(e) ||
-		e.Reason == apierr.InvalidField && (e.Field == "subject.id" || e.Field == "object.id"))
+	if !ok {
+		return false
+	}
+	isUndefined := e.Reason == apierr.UnknownType || e.Reason == apierr.UnknownRelation
+	isInvalidID := e.Reason == apierr.InvalidField && (e.Field == "subject.id" || e.Field == "object.id")
+	return isUndefined || isInvalidID || openfga.IsNegativeCycle(e)
 }

@@ -63,8 +63,10 @@ func readPage(ctx context.Context, list *authz.List, request *pb.PageRequest, ad
 	err := list.Each(ctx, func(r authz.Listed) bool {
 		switch {
 		case isDenial(r.Err), r.Err == nil && r.Decision != authz.Allowed:
+			// The result is not allowed, so it is left out.
 			return true
 		case page.Count == limit:
+			// The page is full, and this result shows that another page follows.
 			page.NextToken = nextCursor
 			return false
 		case r.Err != nil:

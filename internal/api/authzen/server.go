@@ -47,10 +47,10 @@ type server struct {
 }
 
 // Register adds the AuthZEN service and its HTTP routes to a server.
-func Register(to *guard.Server, c Config) {
+func Register(guarded *guard.Server, c Config) {
 	desc := &pb.AuthZenService_ServiceDesc
-	to.Register(guard.Service{Desc: desc, Impl: &server{Config: c}, Rules: rules, Status: openfga.Status, MaxRequestBytes: maxRequestBytes})
-	to.Gateway(guard.Gateway{
+	guarded.Register(guard.Service{Desc: desc, Impl: &server{Config: c}, Rules: rules, Status: openfga.Status, MaxRequestBytes: maxRequestBytes})
+	guarded.Gateway(guard.Gateway{
 		Services: []string{desc.ServiceName},
 		Patterns: map[string]guard.Auth{
 			accessPath: guard.AuthKey, "GET " + metadataPath: guard.AuthNone, "GET " + metadataPath + "/stores/{id}": guard.AuthNone,

@@ -18,11 +18,11 @@ const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 
 
 // Register adds the console to a server. The pages themselves are public, but the API calls that
 // they make need credentials.
-func Register(to *guard.Server) {
-	to.Handle(guard.Handler{Pattern: "GET " + Path, Rule: guard.PublicRoute, Handler: withSecurityHeaders(serveBundle)})
-	to.Handle(callback)
+func Register(server *guard.Server) {
+	server.Handle(guard.Handler{Pattern: "GET " + Path, Rule: guard.PublicRoute, Handler: withSecurityHeaders(serveBundle)})
+	server.Handle(callback)
 	for _, pattern := range []string{"GET /{$}", "GET /console"} {
-		to.Handle(guard.Handler{Pattern: pattern, Rule: guard.PublicRoute, Handler: http.HandlerFunc(redirect)})
+		server.Handle(guard.Handler{Pattern: pattern, Rule: guard.PublicRoute, Handler: http.HandlerFunc(redirect)})
 	}
 }
 

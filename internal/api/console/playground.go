@@ -70,9 +70,9 @@ func NewPlayground(files ...File) (*Playground, error) {
 
 // Register adds the playground to a server on which the console is registered. Users of the playground
 // can then replace the default tenant of service.
-func (p *Playground) Register(to *guard.Server, service *authz.Service) {
+func (p *Playground) Register(server *guard.Server, service *authz.Service) {
 	p.service = service
-	to.Handle(
+	server.Handle(
 		guard.Handler{Pattern: "GET " + playFilesURL, Rule: guard.PublicRoute, Handler: withSecurityHeaders(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
 			_, _ = w.Write(p.files) // fails only if the client is gone
@@ -120,6 +120,7 @@ func (p *Playground) serve(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(response) // fails only if the client is gone
 }
 
+// asDomainError converts an error of load to the error that the client gets.
 func asDomainError(err error) *authz.Error {
 	if e := (*authz.Error)(nil); errors.As(err, &e) {
 		return e
@@ -165,15 +166,17 @@ func (p *Playground) load(ctx context.Context, text []byte) (*result, error) {
 func (p *Playground) replace(ctx context.Context, schema string, r *validationfile.Result) error {
 	// A client that disconnects halfway must not leave the tenant empty.
 	ctx = context.WithoutCancel(ctx)
-	by := guard.AuditCaller(ctx)
-	err := p.service.DeleteTenant(ctx, by, authz.DefaultTenant)
-	if e := (*authz.Error)(nil); err != nil && (!errors.As(err, &e) || e.Code() != apierr.CodeNotFound) {
+	caller := guard.AuditCaller(ctx)
+	err := p.service.DeleteTenant(ctx, caller, authz.DefaultTenant)
+	e, isDomainError := errors.AsType[*authz.Error](err)
+	isNotFound := isDomainError && e.Code() == apierr.CodeNotFound
+	if err != nil && !isNotFound {
 		return err
 	}
-	if _, err := p.service.CreateTenant(ctx, by, authz.DefaultTenant); err != nil {
+	if _, err := p.service.CreateTenant(ctx, caller, authz.DefaultTenant); err != nil {
 		return err
 	}
-	_, err = p.service.LoadTenant(ctx, by, authz.DefaultTenant, schema, r.Tuples)
+	_, err = p.service.LoadTenant(ctx, caller, authz.DefaultTenant, schema, r.Tuples)
 	return err
 }
 

@@ -76,7 +76,7 @@ func (c *call) findShare() (*pool, callerID) {
 		return s.pools.clients, c.conn.idOf(c.caller.Credential, c.caller.Name)
 	case m.Auth == AuthFrontDoor && m.subject != nil:
 		if subject, group := m.subject(c); subject != "" {
-			return s.pools.clients, c.conn.idIn(group, "subject", subject)
+			return s.pools.clients, c.conn.idInGroup(group, "subject", subject)
 		}
 	case m.Auth == AuthLogin:
 		return s.pools.logins, c.conn.idOf("", "")

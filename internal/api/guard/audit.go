@@ -13,12 +13,14 @@ import (
 // caller was not allowed to make the call, record adds it to the audit trail. It ignores other errors.
 // A Check that answers "denied" has not failed.
 func (c *call) record(ctx context.Context, e *authz.Error) {
-	if e.Code() == apierr.CodeResourceExhausted || e.Reason == apierr.TooLong || e.Reason == apierr.TooMany || e == errArrivalTimeout {
+	isLimit := e.Code() == apierr.CodeResourceExhausted || e.Reason == apierr.TooLong || e.Reason == apierr.TooMany || e == errArrivalTimeout
+	if isLimit {
 		c.server.overLimit.add(c.callerName(), c.method.Name, e)
 	}
 	r := audit.Refusal{Call: audit.CallOf(ctx), Method: c.method.Name, Reason: string(e.Reason), Message: e.Message}
 	switch tenant := c.caller.Rights.ForeignTenant(e); {
 	case c.server.Refused == nil:
+		// The server has no audit trail.
 		return
 	case tenant != "":
 		// The caller was told that the tenant does not exist, but the audit trail gets the true reason.

@@ -151,9 +151,9 @@ func maxObjectsIn(maxBytes int) int {
 	return min(maxObjects, maxBytes/bytesPerObject)
 }
 
-// tooMany returns the error for a request with more than limit objects, arrays or values. what is
+// tooMany returns the error for a request with more than limit objects, arrays or values. noun is
 // one of these three words.
-func tooMany(what string, limit int) *authz.Error {
+func tooMany(noun string, limit int) *authz.Error {
 	return &authz.Error{Reason: apierr.TooMany,
-		Message: fmt.Sprintf("the request has more than %d %s", limit, what), Fix: "split it"}
+		Message: fmt.Sprintf("the request has more than %d %s", limit, noun), Fix: "split it"}
 }

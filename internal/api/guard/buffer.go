@@ -18,17 +18,17 @@ func BufferResponse(ctx context.Context, n int, fix string) *authz.Error {
 	c := callOf(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	bytes := c.pool.responseBytes
-	limit := min(maxBufferedResponse, bytes.max/4)
+	budget := c.pool.responseBytes
+	limit := min(maxBufferedResponse, budget.max/4)
 	if c.responseBytes+int64(n) > limit {
 		return &authz.Error{Reason: apierr.ResponseTooLarge, Message: fmt.Sprintf("the response has more than %d bytes", limit), Fix: fix}
 	}
 	// Require free room beyond the n bytes. The messages that fill a buffer count against the same
 	// share, so without room, the requests of one caller would wait for each other.
-	if err := bytes.acquire(c.id, int64(n)+limit); err != nil {
+	if err := budget.acquire(c.id, int64(n)+limit); err != nil {
 		return DomainError(err)
 	}
-	bytes.release(c.id, limit)
+	budget.release(c.id, limit)
 	c.responseBytes += int64(n)
 	return nil
 }

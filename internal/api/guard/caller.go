@@ -56,11 +56,11 @@ type cachedID struct {
 
 // idOf returns the ID of a caller on this connection, given the kind of its credential and its name.
 // A caller without a name is identified by its address.
-func (c *conn) idOf(kind, name string) callerID { return c.idIn("", kind, name) }
+func (c *conn) idOf(kind, name string) callerID { return c.idInGroup("", kind, name) }
 
-// idIn returns the ID of a caller on this connection that belongs to a group. It avoids interning if
+// idInGroup returns the ID of a caller on this connection that belongs to a group. It avoids interning if
 // the previous call on the connection had the same caller.
-func (c *conn) idIn(group, kind, name string) callerID {
+func (c *conn) idInGroup(group, kind, name string) callerID {
 	if last := c.lastCaller.Load(); last != nil && last.kind == kind && last.name == name && last.id.Value().group == group {
 		return last.id
 	}
@@ -109,6 +109,7 @@ func (c *call) callerName() string {
 func SchedulingCaller(ctx context.Context) (name string, isCheapOnly bool) {
 	switch c := callOf(ctx); {
 	case c == nil || c.pool == nil:
+		// The request has not been admitted by the guard, so it has no name.
 	case c.pool == c.server.pools.clients:
 		name = c.id.Value().name
 	default:

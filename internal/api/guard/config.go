@@ -99,6 +99,7 @@ type Config struct {
 
 // WithMemory returns a copy of c whose limits suit a process that may use limit bytes of memory.
 func (c Config) WithMemory(limit int64) Config {
+	// fit returns how many units of the given cost fit into limit, clamped to floor and ceiling.
 	fit := func(cost, floor, ceiling int64) int { return int(min(max(limit/cost, floor), ceiling)) }
 	c.MaxRequests = fit(memoryPerRequest, 2048, defaultRequests)
 	c.MaxStreams = fit(memoryPerStream, 256, defaultStreams)

@@ -160,12 +160,13 @@ type connTable struct {
 	isSweeping bool
 }
 
-var connections = resource{"connections", apierr.TooManyConnections, "connections"}
+var connectionResource = resource{"connections", apierr.TooManyConnections, "connections"}
 
+// newConnTable returns a table for limit connections, of which a quarter may be anonymous.
 func newConnTable(limit int, refusals *refusalLog) *connTable {
 	anonymous := max(limit/4, 2)
 	return &connTable{
-		clients: newLimiter(connections, ClientPool, limit-anonymous, clientShare), maxAnonymous: anonymous, refusals: refusals,
+		clients: newLimiter(connectionResource, ClientPool, limit-anonymous, clientShare), maxAnonymous: anonymous, refusals: refusals,
 		open: map[*conn]struct{}{}, anonymous: map[string][]*conn{},
 	}
 }
@@ -177,7 +178,7 @@ func (t *connTable) add(raw net.Conn) *conn {
 	if victim := t.insert(c); victim != nil {
 		victim.raw.Close()
 		t.remove(victim)
-		t.refusals.add(victim.address, "", &authz.Error{Reason: connections.reason,
+		t.refusals.add(victim.address, "", &authz.Error{Reason: connectionResource.reason,
 			Message: fmt.Sprintf("closed the oldest connection without credentials; this node's limit is %d, and half of that for one address", t.maxAnonymous)})
 	}
 	return c
@@ -297,5 +298,5 @@ func isClosed(c net.Conn) bool {
 func (t *connTable) usage() []Usage {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return []Usage{t.clients.usage(), {Pool: "anonymous", Limit: connections.name, Used: int64(t.nAnonymous), Max: int64(t.maxAnonymous)}}
+	return []Usage{t.clients.usage(), {Pool: "anonymous", Limit: connectionResource.name, Used: int64(t.nAnonymous), Max: int64(t.maxAnonymous)}}
 }

@@ -37,6 +37,7 @@ func (c *lazyDeadline) Err() error {
 // Value asks the timed context once that exists, so that context.Cause finds the timeout.
 func (c *lazyDeadline) Value(key any) any { return c.current().Value(key) }
 
+// current returns the context with the timer if the timer has started, and otherwise the parent.
 func (c *lazyDeadline) current() context.Context {
 	if timed := c.timed.Load(); timed != nil {
 		return *timed
@@ -44,6 +45,7 @@ func (c *lazyDeadline) current() context.Context {
 	return c.Context
 }
 
+// startTimer starts the timer, unless it has started already, and returns the context that has it.
 func (c *lazyDeadline) startTimer() context.Context {
 	if timed := c.timed.Load(); timed != nil {
 		return *timed

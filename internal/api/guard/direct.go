@@ -49,7 +49,7 @@ func asMessage(v any) proto.Message { return v.(proto.Message) }
 // callDirect calls a unary method on behalf of the HTTP request that ctx belongs to. Headers that
 // the method sets become headers of the HTTP response. The error is a gRPC status.
 func (s *Server) callDirect(ctx context.Context, m *method, request any) (proto.Message, error) {
-	headers := responseHeaders{m.path, callOf(ctx).http.Header()}
+	headers := responseHeaders{path: m.path, header: callOf(ctx).http.Header()}
 	c := s.newCall(grpc.NewContextWithServerTransportStream(ctx, headers), m, protocolDirect)
 	var response any
 	err := c.dispatch(func(ctx context.Context) (err error) {
@@ -66,6 +66,7 @@ func (s *Server) callDirect(ctx context.Context, m *method, request any) (proto.
 	return asMessage(response), nil
 }
 
+// NewStream starts the handler of a streaming method in a new goroutine, and returns a pipe to it.
 func (d directConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, path string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	m, x, err := d.forward(ctx, path)
 	if err != nil {
@@ -204,6 +205,7 @@ func (s *pipeServer) SendMsg(m any) error {
 	if err != nil {
 		return err
 	}
+	// The count of sends is odd while this one is in progress. That lets the watchdog detect a stall.
 	c.sends.Add(1)
 	defer c.sends.Add(1)
 	select {

@@ -65,6 +65,7 @@ func (c *call) endRPC(ctx context.Context, err error) error {
 	}
 	c.end(ctx, GRPCCode(e.Code()), e)
 	if isStatus {
+		// The handler has chosen the status itself.
 		return err
 	}
 	LogInternal(c.server.Log, err, "method", c.method.Name)

@@ -22,6 +22,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
+// An errorRow says how errors with one code are reported to clients.
 type errorRow struct {
 	code apierr.Code
 	http int

@@ -19,10 +19,12 @@ func (s *Server) limitAnonymousHeaders(ctx context.Context, call *tap.Info) (con
 	if m := s.methodAt(call.FullMethodName); m != nil && m.Auth == AuthKey {
 		return ctx, nil
 	}
+	// HTTP/2 counts this many bytes for each field, besides its name and value (RFC 9113, 6.5.2).
+	const fieldOverhead = 32
 	size := 0
 	for name, values := range call.Header {
 		for _, value := range values {
-			size += len(name) + len(value) + 32 // RFC 9113, 6.5.2
+			size += len(name) + len(value) + fieldOverhead
 		}
 	}
 	if size > maxHeaderBytes {

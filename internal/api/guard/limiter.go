@@ -65,14 +65,16 @@ func (l *limiter) weight(n int) int64 {
 	if n <= smallMessage {
 		return 0
 	}
-	return min(int64(n), l.max*l.eighths/16)
+	largestShare := l.max * l.eighths / 8
+	return min(int64(n), largestShare/2)
 }
 
 // shareLocked returns how much a caller may hold in total, given how much it holds now.
 func (l *limiter) shareLocked(id callerID, held int64) int64 {
 	if group := id.Value().group; group != "" {
 		heldByGroup := l.usedByGroup[group]
-		return l.fraction(l.fraction(l.max-(l.used-heldByGroup)) - (heldByGroup - held))
+		groupShare := l.fraction(l.max - (l.used - heldByGroup))
+		return l.fraction(groupShare - (heldByGroup - held))
 	}
 	return l.fraction(l.max - (l.used - held))
 }
@@ -90,6 +92,7 @@ func (l *limiter) addLocked(id callerID, held, n int64) {
 	}
 }
 
+// setCount sets an entry of counts, or deletes it if n is not positive.
 func setCount[K comparable](counts map[K]int64, key K, n int64) {
 	if n > 0 {
 		counts[key] = n

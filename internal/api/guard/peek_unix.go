@@ -21,6 +21,7 @@ func peek(c net.Conn, b []byte) (ok bool, err error) {
 	}
 	var n int
 	var recvErr error
+	// Read calls the function again whenever more data arrives, until it reports that it is done.
 	err = raw.Read(func(fd uintptr) (done bool) {
 		n, _, recvErr = syscall.Recvfrom(int(fd), b, syscall.MSG_PEEK)
 		if recvErr == syscall.EAGAIN {

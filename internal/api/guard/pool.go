@@ -24,7 +24,10 @@ type pools struct {
 
 // These constants say which fraction of the free resources one caller may hold, in eighths. An address
 // gets less than a caller with credentials, because addresses are easier to obtain.
-const clientShare, addressShare = 6, 1
+const (
+	clientShare  = 6
+	addressShare = 1
+)
 
 // These are values of Usage.Limit.
 const (
@@ -35,6 +38,8 @@ const (
 // ClientPool is the name of the pool of callers with credentials.
 const ClientPool = "clients"
 
+// newPools returns the pools for the limits in c. The pool of clients gets the full limits, and each
+// other pool an eighth of them.
 func newPools(c Config) pools {
 	small := c
 	small.MaxRequests /= 8

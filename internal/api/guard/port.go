@@ -28,18 +28,22 @@ type port struct {
 	credentials.TransportCredentials
 
 	// tls is nil if connections are plaintext.
-	tls      *tls.Config
-	conns    *connTable
-	http     chan net.Conn
+	tls   *tls.Config
+	conns *connTable
+	// http passes connections from ServerHandshake to Accept.
+	http chan net.Conn
+	// stopping is canceled when shutdown begins.
 	stopping context.Context
 
+	// wrongProtocol logs gRPC requests that arrive over HTTP/1.
 	wrongProtocol *refusalLog
 
 	// authorities returns the current authorities for clients' certificates. If it is nil, certificates are
 	// verified only during the handshake.
 	authorities func() *x509.CertPool
-	recheck     time.Duration
-	log         *slog.Logger
+	// recheck is the time between two verifications of a connection's certificate.
+	recheck time.Duration
+	log     *slog.Logger
 }
 
 func newPort(c Config, conns *connTable, stopping context.Context) *port {
@@ -101,6 +105,7 @@ func (p *port) handshake(c *conn) (isHTTP bool, err error) {
 			return state.NegotiatedProtocol != "h2", nil
 		}
 	}
+	// Without ALPN, the client's first bytes tell the protocol.
 	first := make([]byte, len(http2Method))
 	peeked, err := peek(c.Conn, first)
 	if !peeked {

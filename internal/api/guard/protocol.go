@@ -27,7 +27,8 @@ func (p *port) refuseGRPC(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		e, h := errGRPCOverHTTP1, w.Header()
+		e := errGRPCOverHTTP1
+		h := w.Header()
 		p.wrongProtocol.add(connOf(r.Context()).address, "", e)
 		// Unless the connection closes, net/http would wait for the end of a client's stream.
 		h.Set("Connection", "close")

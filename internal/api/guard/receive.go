@@ -49,7 +49,8 @@ func (c *call) receive(into any) (held int64, err error) {
 	if err := c.transport.ReadMessageHeader(c.frameHeader[:]); err != nil {
 		return 0, transportError(err)
 	}
-	isCompressed, size := c.frameHeader[0] != 0, int(min(binary.BigEndian.Uint32(c.frameHeader[1:]), math.MaxInt32))
+	isCompressed := c.frameHeader[0] != 0
+	size := int(min(binary.BigEndian.Uint32(c.frameHeader[1:]), math.MaxInt32))
 	held, err = c.holdRequest(size, c.method.IsStream)
 	if err != nil {
 		return 0, err
@@ -62,6 +63,8 @@ func (c *call) receive(into any) (held int64, err error) {
 	if !isCompressed {
 		return held, c.decode(data, into)
 	}
+
+	// Count a compressed message at its expanded size before it is expanded.
 	if c.transport.RecvCompress() != gzip.Name {
 		return held, malformed("the message is compressed, but the header grpc-encoding is not gzip")
 	}
@@ -134,16 +137,16 @@ func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 	case size > m.MaxRequestBytes:
 		return 0, tooLarge(size, m.MaxRequestBytes)
 	}
-	bytes := c.pool.requestBytes(c.method)
-	held = bytes.weight(size)
+	budget := c.pool.requestBytes(c.method)
+	held = budget.weight(size)
 	if held == 0 || c.protocol.isInner() { // the outer call holds the bytes of an inner one
 		return 0, nil
 	}
 	if mayWait {
 		// Meanwhile, flow control stops the client from sending more.
-		err = bytes.await(c, c.id, held, math.MaxInt64, c.method.maxStall)
+		err = budget.await(c, c.id, held, math.MaxInt64, c.method.maxStall)
 	} else {
-		err = bytes.acquire(c.id, held)
+		err = budget.acquire(c.id, held)
 	}
 	if err != nil {
 		return 0, err
@@ -151,7 +154,7 @@ func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hasEnded { // another goroutine of the handler was still receiving
-		bytes.release(c.id, held)
+		budget.release(c.id, held)
 		return 0, context.Canceled
 	}
 	c.requestBytes += held
@@ -188,11 +191,12 @@ func (c *call) decode(data mem.BufferSlice, into any) error {
 
 // noteTenant tells the log of slow requests which tenant a request is about.
 func (c *call) noteTenant(request any) {
-	switch {
-	case c.slow == nil:
-	case c.method.Tenant == CallerTenant:
+	if c.slow == nil {
+		return
+	}
+	if c.method.Tenant == CallerTenant {
 		c.slow.SetTenant(Tenant(c))
-	default:
+	} else {
 		c.slow.SetTenant(c.method.tenantOf(request))
 	}
 }

@@ -28,9 +28,9 @@ type refusalLog struct {
 	mu sync.Mutex
 	// last is when the last line was logged.
 	last time.Time
-	// requests counts the refusals since the last line, and from lists their first callers.
+	// requests counts the refusals since the last line, and callers lists the first few who were refused.
 	requests int
-	from     []string
+	callers  []string
 	// byReason counts all refusals since the server started.
 	byReason map[apierr.Reason]uint64
 }
@@ -45,14 +45,14 @@ func (r *refusalLog) add(caller, method string, err *authz.Error) {
 	defer r.mu.Unlock()
 	r.requests++
 	r.byReason[err.Reason]++
-	if len(r.from) < maxLoggedCallers && !slices.Contains(r.from, caller) {
-		r.from = append(r.from, caller)
+	if len(r.callers) < maxLoggedCallers && !slices.Contains(r.callers, caller) {
+		r.callers = append(r.callers, caller)
 	}
 	if now := time.Now(); now.Sub(r.last) >= refusalInterval {
-		r.log.Warn(r.message, "requests", r.requests, "from", r.from, "method", method, "reason", string(err.Reason), "err", err)
+		r.log.Warn(r.message, "requests", r.requests, "from", r.callers, "method", method, "reason", string(err.Reason), "err", err)
 		r.last = now
 		r.requests = 0
-		r.from = nil
+		r.callers = nil
 	}
 }
 

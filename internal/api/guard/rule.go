@@ -195,6 +195,7 @@ func (m *method) validate() (err error) {
 	case m.Kind == KindLongStream && !m.IsStream:
 		return errors.New("its rule has KindLongStream, but it is not a stream")
 	case m.Tenant == "", m.Tenant == CallerTenant && !m.IsRoute:
+		// The request has no tenant field to look up.
 	case !m.IsRoute:
 		m.tenantPath, err = findField(m.service+"."+m.shortName, m.Tenant)
 	case !strings.Contains(m.Name, "{"+m.Tenant+"}"):

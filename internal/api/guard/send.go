@@ -53,6 +53,7 @@ func (c *call) encode(response any) (*outgoing, error) {
 		return nil, err
 	}
 	size := data.Len()
+	// The bytes of an already encoded response are shared by many calls, so no call is charged for them.
 	if _, isShared := response.(codec.Encoded); isShared {
 		size = 0
 	}
@@ -70,6 +71,7 @@ func (c *call) encode(response any) (*outgoing, error) {
 	}
 	c.responseBytes += held
 	c.unsent++
+	// A unary call has only one response, whose outgoing is part of the call.
 	o := &c.response
 	if c.method.IsStream {
 		o = new(outgoing)
@@ -86,22 +88,23 @@ func (c *call) encode(response any) (*outgoing, error) {
 // acquireResponse counts a response of size bytes against the caller's share, and returns the amount that
 // it has counted. If the share is used up, a stream waits, a write proceeds, and other calls fail.
 func (c *call) acquireResponse(size int) (held int64, err error) {
-	bytes := c.pool.responseBytes
-	held = bytes.weight(size)
+	budget := c.pool.responseBytes
+	held = budget.weight(size)
 	switch {
 	case held == 0:
+		// Small responses are not counted.
 	case c.method.IsStream:
 		// A response that waits is already in memory, so the queue is limited, too.
-		err = bytes.await(c, c.id, held, bytes.max/2, c.method.maxStall)
-		if e := (*authz.Error)(nil); errors.As(err, &e) && e.Reason == bytes.reason {
+		err = budget.await(c, c.id, held, budget.max/2, c.method.maxStall)
+		if e := (*authz.Error)(nil); errors.As(err, &e) && e.Reason == budget.reason {
 			e.Reason = apierr.SlowReader
 			e.Fix = "read faster or request less"
 		}
 	case c.method.Kind == KindWrite:
 		// The change has happened, so the client must learn about it.
-		bytes.force(c.id, held)
+		budget.force(c.id, held)
 	default:
-		err = bytes.acquire(c.id, held)
+		err = budget.acquire(c.id, held)
 	}
 	return held, err
 }

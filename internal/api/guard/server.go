@@ -91,6 +91,8 @@ func New(c Config) *Server {
 	s.conns = newConnTable(c.MaxConnections, s.overLimit)
 	s.SlowLog = newSlowLog(c.Log, c.LogSlow)
 	s.port = newPort(c, s.conns, s.stopping)
+
+	// The gRPC server accepts all connections, and s.port hands the HTTP ones to the HTTP server.
 	options := []grpc.ServerOption{
 		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.StaticConnWindowSize(connWindow),
@@ -126,6 +128,9 @@ func New(c Config) *Server {
 			}
 		},
 	}
+
+	// Register what every server has: the allowed origins, the health service and the answer for
+	// unknown paths.
 	s.allowOrigins(c.AllowOrigins)
 	healthService := Service{Desc: &healthpb.Health_ServiceDesc, Impl: s.health, Rules: healthRules, Bare: true, MaxRequestBytes: 1 << 10}
 	s.grpc.RegisterService(s.wrapService(healthService), s.health)

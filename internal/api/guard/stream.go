@@ -185,6 +185,7 @@ func (c *call) abort(err *authz.Error) {
 	time.AfterFunc(abortGrace, func() {
 		c.mu.Lock()
 		hasEnded := c.hasEnded
+		// An odd count means that a send is in progress. An expired deadline interrupts it.
 		if !hasEnded && c.protocol != protocolGRPC && c.sends.Load()%2 == 1 {
 			_ = http.NewResponseController(c.http).SetWriteDeadline(time.Now()) // fails only if the client is gone
 		}

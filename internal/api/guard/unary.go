@@ -34,9 +34,12 @@ func (s *Server) enablePlainJSON(service string) error {
 // a method directly, because the way through vanguard and gRPC's transport takes a fifth longer.
 // It returns nil for all other requests, including those with a timeout, which only vanguard understands.
 func (s *Server) plainJSONMethod(r *http.Request) *method {
-	m, h := s.methodAt(r.URL.Path), r.Header
-	if m == nil || m.requestType == nil || r.Method != http.MethodPost || h.Get("Content-Type") != "application/json" ||
-		h.Get("Connect-Timeout-Ms") != "" || h.Get("Grpc-Timeout") != "" {
+	m := s.methodAt(r.URL.Path)
+	if m == nil || m.requestType == nil {
+		return nil
+	}
+	isJSONPost := r.Method == http.MethodPost && r.Header.Get("Content-Type") == "application/json"
+	if !isJSONPost || r.Header.Get("Connect-Timeout-Ms") != "" || r.Header.Get("Grpc-Timeout") != "" {
 		return nil
 	}
 	return m

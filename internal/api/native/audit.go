@@ -50,7 +50,7 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 		return stream.Send(protoAudit(page, r))
 	}
 	var missing []string
-	for sent := (time.Time{}); ; {
+	for lastSent := (time.Time{}); ; {
 		guard.SetResumeToken(ctx, query.From)
 		page, err := s.service.Audit(ctx, query)
 		if err != nil {
@@ -58,11 +58,13 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 		}
 		// An empty page is sent only as a heartbeat, as the last message, or to report that the set
 		// of missing nodes has changed.
-		if len(page.Records) > 0 || time.Since(sent) >= s.heartbeat || page.End && !r.GetFollow() || !slices.Equal(missing, page.Missing) {
+		isLast := page.End && !r.GetFollow()
+		isHeartbeatDue := time.Since(lastSent) >= s.heartbeat
+		if len(page.Records) > 0 || isHeartbeatDue || isLast || !slices.Equal(missing, page.Missing) {
 			if err := stream.Send(protoAudit(page, r)); err != nil {
 				return err
 			}
-			sent = time.Now()
+			lastSent = time.Now()
 			missing = page.Missing
 		}
 		query.From = page.Next
@@ -110,16 +112,17 @@ func auditQueryOf(r *pembav1.ReadAuditTrailRequest) (audit.Query, error) {
 		q.Object = o.String()
 	}
 	for _, f := range []struct {
-		name string
-		from *timestamppb.Timestamp
-		to   *time.Time
+		name      string
+		timestamp *timestamppb.Timestamp
+		target    *time.Time
 	}{{"since", r.GetSince(), &q.Since}, {"until", r.GetUntil(), &q.Until}} {
-		if f.from == nil {
+		if f.timestamp == nil {
 			continue
 		}
-		*f.to = f.from.AsTime()
-		if f.from.CheckValid() != nil || f.to.Year() < 1970 || f.to.Year() > 2261 {
-			return q, invalid(f.name, f.to.Format(time.RFC3339Nano), "a time between 1970 and 2261")
+		*f.target = f.timestamp.AsTime()
+		// Later times do not fit into Unix nanoseconds.
+		if f.timestamp.CheckValid() != nil || f.target.Year() < 1970 || f.target.Year() > 2261 {
+			return q, invalid(f.name, f.target.Format(time.RFC3339Nano), "a time between 1970 and 2261")
 		}
 	}
 	return q, nil
@@ -155,12 +158,17 @@ func selectTuples(all []string, r *pembav1.ReadAuditTrailRequest) (selected []st
 }
 
 var auditKinds = map[audit.Kind]pembav1.AuditRecord_Kind{
-	audit.KeysFile: pembav1.AuditRecord_KIND_KEYS_FILE,
-	audit.Write:    pembav1.AuditRecord_KIND_WRITE, audit.CreateTenant: pembav1.AuditRecord_KIND_CREATE_TENANT,
-	audit.DeleteTenant: pembav1.AuditRecord_KIND_DELETE_TENANT, audit.Recover: pembav1.AuditRecord_KIND_RECOVER,
-	audit.Refused: pembav1.AuditRecord_KIND_REFUSED, audit.Gap: pembav1.AuditRecord_KIND_GAP,
-	audit.Replica: pembav1.AuditRecord_KIND_REPLICATE, audit.Export: pembav1.AuditRecord_KIND_EXPORT,
-	audit.Backup: pembav1.AuditRecord_KIND_BACKUP, audit.Credential: pembav1.AuditRecord_KIND_CREDENTIAL,
+	audit.KeysFile:     pembav1.AuditRecord_KIND_KEYS_FILE,
+	audit.Write:        pembav1.AuditRecord_KIND_WRITE,
+	audit.CreateTenant: pembav1.AuditRecord_KIND_CREATE_TENANT,
+	audit.DeleteTenant: pembav1.AuditRecord_KIND_DELETE_TENANT,
+	audit.Recover:      pembav1.AuditRecord_KIND_RECOVER,
+	audit.Refused:      pembav1.AuditRecord_KIND_REFUSED,
+	audit.Gap:          pembav1.AuditRecord_KIND_GAP,
+	audit.Replica:      pembav1.AuditRecord_KIND_REPLICATE,
+	audit.Export:       pembav1.AuditRecord_KIND_EXPORT,
+	audit.Backup:       pembav1.AuditRecord_KIND_BACKUP,
+	audit.Credential:   pembav1.AuditRecord_KIND_CREDENTIAL,
 }
 
 func protoRecord(r *audit.Record) *pembav1.AuditRecord {

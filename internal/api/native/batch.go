@@ -56,7 +56,7 @@ func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheck
 		traceBatch(span, &answer, err)
 	}
 	if err != nil {
-		return nil, atConsistency(err, consistency)
+		return nil, withConsistencyField(err, consistency)
 	}
 	reply := &pembav1.BatchCheckResponse{Results: s.batchResults(answer.Results), Token: answer.Token, DecisionTime: &timestamppb.Timestamp{}}
 	reply.DecisionTime.Seconds, reply.DecisionTime.Nanos = splitNanos(answer.Time)
@@ -78,7 +78,7 @@ func (b *batchBuffer) translate(items []*pembav1.BatchCheckItem) error {
 		// The path is needed only for errors in the context, and building it allocates.
 		field := ""
 		if item.GetContextJson() != "" {
-			field = at("items", i) + ".context_json"
+			field = elementPath("items", i) + ".context_json"
 		}
 		question, err := questionOf(field, item)
 		if err != nil {
@@ -90,17 +90,18 @@ func (b *batchBuffer) translate(items []*pembav1.BatchCheckItem) error {
 }
 
 // batchResults converts the results of a batch to messages. The messages share one allocation.
-func (s *permissionServer) batchResults(from []authz.BatchResult) []*pembav1.BatchCheckResult {
+func (s *permissionServer) batchResults(answers []authz.BatchResult) []*pembav1.BatchCheckResult {
 	buffer := make([]struct {
 		result pembav1.BatchCheckResult
 		work   pembav1.Work
-	}, len(from))
-	results := make([]*pembav1.BatchCheckResult, len(from))
-	for i := range from {
-		source, r := &from[i], &buffer[i].result
+	}, len(answers))
+	results := make([]*pembav1.BatchCheckResult, len(answers))
+	for i := range answers {
+		source := &answers[i]
+		r := &buffer[i].result
 		results[i] = r
 		if source.Err != nil {
-			r.Error = s.itemError(at("items", i), source.Err)
+			r.Error = s.itemError(elementPath("items", i), source.Err)
 			continue
 		}
 		r.Decision = decisionOf(source.Decision)

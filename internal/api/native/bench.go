@@ -24,11 +24,14 @@ type benchServer struct {
 
 // newBenchServer returns a server whose replies are about as large as those of a typical check.
 func newBenchServer() *benchServer {
-	return &benchServer{reply: &pembav1.CheckResponse{
-		Work:         &pembav1.Work{Steps: 12, Reads: 8},
-		Token:        strings.Repeat("x", 40),
-		DecisionTime: timestamppb.New(time.Unix(1_700_000_000, 123_456_789)),
-	}, result: &pembav1.BatchCheckResult{Decision: pembav1.Decision_DECISION_ALLOWED, Work: &pembav1.Work{Steps: 12, Reads: 8}}}
+	return &benchServer{
+		reply: &pembav1.CheckResponse{
+			Work:         &pembav1.Work{Steps: 12, Reads: 8},
+			Token:        strings.Repeat("x", 40),
+			DecisionTime: timestamppb.New(time.Unix(1_700_000_000, 123_456_789)),
+		},
+		result: &pembav1.BatchCheckResult{Decision: pembav1.Decision_DECISION_ALLOWED, Work: &pembav1.Work{Steps: 12, Reads: 8}},
+	}
 }
 
 // Echo returns the prepared reply.

@@ -19,10 +19,14 @@ type callerServer struct {
 func (callerServer) WhoAmI(ctx context.Context, _ *pembav1.WhoAmIRequest) (*pembav1.WhoAmIResponse, error) {
 	c := guard.CallerOf(ctx)
 	out := &pembav1.WhoAmIResponse{Name: c.Name, Credential: c.Credential, Scopes: authz.AllScopes.Names()}
+	// A caller without Rights may do everything. A caller with Rights expires when its credential or
+	// its rights do, whichever is earlier.
 	expires := c.Expires
 	if r := c.Rights; r != nil {
-		out.Scopes, out.Tenants = r.Scopes.Names(), r.Tenants
-		out.RequestsPerSecond, out.ReadsPerSecond = uint32(r.Rate.PerSecond()), uint32(r.Reads.PerSecond())
+		out.Scopes = r.Scopes.Names()
+		out.Tenants = r.Tenants
+		out.RequestsPerSecond = uint32(r.Rate.PerSecond())
+		out.ReadsPerSecond = uint32(r.Reads.PerSecond())
 		if !r.Expires.IsZero() && (expires.IsZero() || r.Expires.Before(expires)) {
 			expires = r.Expires
 		}

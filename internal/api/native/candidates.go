@@ -22,7 +22,7 @@ func (s *permissionServer) listCandidates(
 	}
 	found, err := s.service.ListCandidates(stream.Context(), request, r.GetThrough())
 	if err != nil {
-		return atConsistency(err, request.Consistency)
+		return withConsistencyField(err, request.Consistency)
 	}
 	now := timestamppb.New(time.Unix(0, found.Time))
 	for sent := 0; ; {

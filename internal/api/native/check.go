@@ -21,7 +21,7 @@ func (s *permissionServer) Check(ctx context.Context, r *pembav1.CheckRequest) (
 		traceCheck(span, &answer, err)
 	}
 	if err != nil {
-		return nil, atConsistency(err, request.Consistency)
+		return nil, withConsistencyField(err, request.Consistency)
 	}
 	return newCheckResponse(&answer.Answer, answer.Token, answer.Time), nil
 }

@@ -34,6 +34,7 @@ type checkStream struct {
 	stream grpc.ServerStream
 	ctx    context.Context
 
+	// receiving and sending serialize the calls of RecvMsg and of SendMsg, as gRPC requires.
 	receiving sync.Mutex
 	sending   sync.Mutex
 	// waiting counts the stream's extra goroutines, up to maxWaiting.
@@ -102,9 +103,9 @@ func (c *checkStream) work(replace func()) (err error) {
 	// The timer runs only while a request is being answered.
 	timer.Stop()
 	for c.ctx.Err() == nil {
-		asked := new(pembav1.StreamCheckRequest)
+		request := new(pembav1.StreamCheckRequest)
 		c.receiving.Lock()
-		err := c.stream.RecvMsg(asked)
+		err := c.stream.RecvMsg(request)
 		c.receiving.Unlock()
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -112,11 +113,11 @@ func (c *checkStream) work(replace func()) (err error) {
 		if err != nil {
 			return err
 		}
-		if mayWait(asked) && c.answerAsync(asked) {
+		if mayWait(request) && c.answerAsync(request) {
 			continue
 		}
 		timer.Reset(maxInlineTime)
-		err = c.send(c.server.streamAnswer(c.ctx, asked))
+		err = c.send(c.server.streamAnswer(c.ctx, request))
 		if !timer.Stop() {
 			if release := <-replaced; release != nil {
 				release()
@@ -164,7 +165,7 @@ func (c *checkStream) reserve() (release func()) {
 
 // answerAsync answers a request in a new goroutine. If reserve allows no further goroutine, it does
 // nothing and returns false.
-func (c *checkStream) answerAsync(asked *pembav1.StreamCheckRequest) bool {
+func (c *checkStream) answerAsync(request *pembav1.StreamCheckRequest) bool {
 	release := c.reserve()
 	if release == nil {
 		return false
@@ -172,7 +173,7 @@ func (c *checkStream) answerAsync(asked *pembav1.StreamCheckRequest) bool {
 	c.workers.Go(func() {
 		defer release()
 		// Sending fails only if the stream is broken, which the workers notice when they receive.
-		_ = c.send(c.server.streamAnswer(c.ctx, asked))
+		_ = c.send(c.server.streamAnswer(c.ctx, request))
 	})
 	return true
 }
@@ -186,40 +187,40 @@ func (c *checkStream) send(reply *pembav1.StreamCheckResponse) error {
 
 // streamAnswer answers one request of a stream and records its metrics and its trace. An error or a
 // panic becomes an error response to that request and does not end the stream.
-func (s *permissionServer) streamAnswer(ctx context.Context, asked *pembav1.StreamCheckRequest) (reply *pembav1.StreamCheckResponse) {
-	measured, name := s.checks, "StreamCheck/Check"
-	if asked.GetBatch() != nil {
-		measured, name = s.batches, "StreamCheck/BatchCheck"
+func (s *permissionServer) streamAnswer(ctx context.Context, request *pembav1.StreamCheckRequest) (reply *pembav1.StreamCheckResponse) {
+	meter, name := s.checks, "StreamCheck/Check"
+	if request.GetBatch() != nil {
+		meter, name = s.batches, "StreamCheck/BatchCheck"
 	}
-	begun := measured.Begin()
+	measurement := meter.Begin()
 	ctx, span := s.tracer.Sample(ctx, pembav1.PermissionService_ServiceDesc.ServiceName, name)
 	ctx, slow := s.slow.Begin(ctx)
 	if slow != nil {
-		slow.SetTenant(cmp.Or(asked.GetBatch().GetTenant(), asked.GetCheck().GetTenant(), authz.DefaultTenant))
+		slow.SetTenant(cmp.Or(request.GetBatch().GetTenant(), request.GetCheck().GetTenant(), authz.DefaultTenant))
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			reply = s.streamError(asked.GetId(), guard.PanicError(p))
+			reply = s.streamError(request.GetId(), guard.PanicError(p))
 		}
 		slow.End(ctx, name, codes.Code(reply.GetError().GetCode()))
-		endItem(begun, span, reply.GetError())
+		endItem(measurement, span, reply.GetError())
 	}()
-	reply, err := s.streamDecide(ctx, asked)
+	reply, err := s.streamDecide(ctx, request)
 	if err != nil {
 		guard.RecordItem(ctx, err)
-		reply = s.streamError(asked.GetId(), cmp.Or(context.Cause(ctx), err))
+		reply = s.streamError(request.GetId(), cmp.Or(context.Cause(ctx), err))
 	}
 	return reply
 }
 
 // streamDecide admits one request of a stream under the caller's rights, and then runs its check or
 // batch.
-func (s *permissionServer) streamDecide(ctx context.Context, asked *pembav1.StreamCheckRequest) (*pembav1.StreamCheckResponse, error) {
+func (s *permissionServer) streamDecide(ctx context.Context, request *pembav1.StreamCheckRequest) (*pembav1.StreamCheckResponse, error) {
 	if err := authz.RightsOf(ctx).Admit(); err != nil {
 		return nil, err
 	}
-	reply := &pembav1.StreamCheckResponse{Id: asked.GetId()}
-	switch q := asked.GetQuestion().(type) {
+	reply := &pembav1.StreamCheckResponse{Id: request.GetId()}
+	switch q := request.GetQuestion().(type) {
 	case *pembav1.StreamCheckRequest_Check:
 		answer, err := s.Check(ctx, q.Check)
 		reply.Answer = &pembav1.StreamCheckResponse_Check{Check: answer}

@@ -33,7 +33,7 @@ func (s *tupleServer) CompleteId(ctx context.Context, r *pembav1.CompleteIdReque
 		Tenant: r.GetTenant(), Type: r.GetType(), Prefix: r.GetIdPrefix(), Limit: limit, Consistency: consistency,
 	})
 	if err != nil {
-		return nil, atConsistency(err, consistency)
+		return nil, withConsistencyField(err, consistency)
 	}
 	reply := &pembav1.CompleteIdResponse{More: c.HasMore, Truncated: c.IsTruncated, Token: c.Token}
 	for _, o := range c.Objects {

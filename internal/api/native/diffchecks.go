@@ -25,16 +25,18 @@ func (s *schemaServer) DiffChecks(ctx context.Context, r *pembav1.DiffChecksRequ
 	}
 	diff, err := s.service.DiffChecks(ctx, request)
 	if err != nil {
-		return nil, atConsistency(err, request.Consistency)
+		return nil, withConsistencyField(err, request.Consistency)
 	}
 	reply := &pembav1.DiffChecksResponse{Compared: uint32(diff.Compared), Token: diff.Token}
 	for _, d := range diff.Differences {
 		m := &pembav1.DiffChecksResponse_Difference{Index: uint32(d.Index), Before: decisionOf(d.Before.Decision), After: decisionOf(d.After.Decision)}
 		if d.Before.Err != nil {
-			m.Before, m.Reason = pembav1.Decision_DECISION_UNSPECIFIED, string(guard.DomainError(d.Before.Err).Reason)
+			m.Before = pembav1.Decision_DECISION_UNSPECIFIED
+			m.Reason = string(guard.DomainError(d.Before.Err).Reason)
 		}
 		if d.After.Err != nil {
-			m.After, m.Reason = pembav1.Decision_DECISION_UNSPECIFIED, string(guard.DomainError(d.After.Err).Reason)
+			m.After = pembav1.Decision_DECISION_UNSPECIFIED
+			m.Reason = string(guard.DomainError(d.After.Err).Reason)
 		}
 		reply.Differences = append(reply.Differences, m)
 	}
@@ -55,15 +57,15 @@ func diffChecksRequestOf(r *pembav1.DiffChecksRequest) (request authz.DiffChecks
 	request = authz.DiffChecksRequest{Tenant: r.GetTenant(), Source: r.GetSchema(), Time: diffChecksTime}
 	for i, c := range r.GetChecks() {
 		if c.GetItem() == nil {
-			return request, missing(at("checks", i)+".item", "set it to the question")
+			return request, missing(elementPath("checks", i)+".item", "set it to the question")
 		}
 		q, err := questionOf("item.context_json", c.GetItem())
 		if err != nil {
-			return request, withFieldPrefix(at("checks", i), err)
+			return request, withFieldPrefix(elementPath("checks", i), err)
 		}
 		contextual, err := contextualTuplesOf(c.GetContextualTuples())
 		if err != nil {
-			return request, withFieldPrefix(at("checks", i), err)
+			return request, withFieldPrefix(elementPath("checks", i), err)
 		}
 		request.Questions = append(request.Questions, q)
 		request.Contextual = append(request.Contextual, contextual)

@@ -42,7 +42,7 @@ func (s *permissionServer) Expand(ctx context.Context, r *pembav1.ExpandRequest)
 		return nil
 	})
 	if err != nil {
-		return nil, atConsistency(err, request.Consistency)
+		return nil, withConsistencyField(err, request.Consistency)
 	}
 	return reply, nil
 }
@@ -100,16 +100,16 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	if err != nil {
 		return nil, withFieldPrefix("check", err)
 	}
-	at, err := decisionTimeOf(r.GetDecisionTime(), request.Consistency)
+	decisionTime, err := decisionTimeOf(r.GetDecisionTime(), request.Consistency)
 	if err != nil {
 		return nil, err
 	}
 	request.Model.ID = r.GetModel()
 	e, err := s.service.Explain(ctx, authz.ExplainRequest{
-		CheckRequest: request, Remedies: r.GetRemedies(), Sufficient: r.GetSufficient(), Audit: r.GetAudit(), Time: at,
+		CheckRequest: request, Remedies: r.GetRemedies(), Sufficient: r.GetSufficient(), Audit: r.GetAudit(), Time: decisionTime,
 	})
 	if err != nil {
-		return nil, withFieldPrefix("check", atConsistency(err, request.Consistency))
+		return nil, withFieldPrefix("check", withConsistencyField(err, request.Consistency))
 	}
 	e.Why.Root.Cut(maxLevels)
 	var text strings.Builder
@@ -129,6 +129,7 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	if !e.AuditSince.IsZero() {
 		reply.AuditSince = timestamppb.New(e.AuditSince)
 	}
+	// If the check has failed, the reply has the explanation and the error, but no decision.
 	if e.Err != nil {
 		reply.Answer.Decision = pembav1.Decision_DECISION_UNSPECIFIED
 		reply.Error = s.itemError("check", e.Err)
@@ -140,6 +141,7 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 			reply.Sufficient.Tuples = append(reply.Sufficient.Tuples, protoTuple(t))
 		}
 	}
+	// The extreme values mean that the period in which the decision holds is open at that end.
 	if e.Since != math.MinInt64 {
 		reply.Since = timestamppb.New(time.Unix(0, e.Since))
 	}
@@ -204,6 +206,7 @@ func protoReason(e *authz.Explained) *pembav1.Reason {
 	return p
 }
 
+// protoPaths converts paths of tuples. It adds who wrote each stored tuple, if e has that information.
 func protoPaths(e *authz.Explained, paths []authz.Path) []*pembav1.Reason_Path {
 	out := make([]*pembav1.Reason_Path, len(paths))
 	for i, p := range paths {

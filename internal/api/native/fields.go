@@ -27,22 +27,24 @@ var fieldSuffixes = []struct{ domain, proto string }{
 func protoPath(field string) string {
 	for _, end := range fieldSuffixes {
 		before, ok := strings.CutSuffix(field, end.domain)
-		switch {
-		case !ok:
-		case end.domain[0] == ']':
-			if strings.HasPrefix(field, "contextual_tuples[") {
-				return before + end.proto
-			}
-		case before == "" || before[len(before)-1] == '.':
+		if !ok {
+			continue
+		}
+		// A suffix counts only if it is a whole element of the path.
+		applies := before == "" || before[len(before)-1] == '.'
+		if end.domain[0] == ']' {
+			applies = strings.HasPrefix(field, "contextual_tuples[")
+		}
+		if applies {
 			return before + end.proto
 		}
 	}
 	return field
 }
 
-// renamed returns a copy of err in whose field path the prefix from is replaced by to. It returns
+// withFieldRenamed returns a copy of err in whose field path the prefix from is replaced by to. It returns
 // err itself if err is not an *authz.Error or its field path does not start with from.
-func renamed(err error, from, to string) error {
+func withFieldRenamed(err error, from, to string) error {
 	var e *authz.Error
 	if !errors.As(err, &e) {
 		return err
@@ -68,10 +70,10 @@ func withFieldPrefix(field string, err error) error {
 	return &moved
 }
 
-// atConsistency rewrites an error about the consistency token so that it names the request field
+// withConsistencyField rewrites an error about the consistency token so that it names the request field
 // that carried the token: consistency.at_least or consistency.exactly. An out-of-range error without
 // a field also counts as such an error, because only the token can select an unreadable revision.
-func atConsistency(err error, c authz.Consistency) error {
+func withConsistencyField(err error, c authz.Consistency) error {
 	var field string
 	switch c.Mode {
 	case authz.AtLeast:
@@ -87,25 +89,25 @@ func atConsistency(err error, c authz.Consistency) error {
 		moved.Field, moved.Value = field, c.Token
 		return &moved
 	}
-	return renamed(err, "consistency.token", field)
+	return withFieldRenamed(err, "consistency.token", field)
 }
 
-// atPreconditions rewrites an error about the filter or the token of a precondition so that it names
+// withPreconditionField rewrites an error about the filter or the token of a precondition so that it names
 // the field that the client set, such as preconditions[0].tuples_match.
-func atPreconditions(err error, preconditions []*pembav1.Precondition) error {
+func withPreconditionField(err error, preconditions []*pembav1.Precondition) error {
 	for i, p := range preconditions {
-		field := at("preconditions", i)
+		field := elementPath("preconditions", i)
 		switch p.GetCondition().(type) {
 		case *pembav1.Precondition_TuplesMatch:
-			err = renamed(err, field+".filter", field+".tuples_match")
+			err = withFieldRenamed(err, field+".filter", field+".tuples_match")
 		case *pembav1.Precondition_TuplesAbsent:
-			err = renamed(err, field+".filter", field+".tuples_absent")
+			err = withFieldRenamed(err, field+".filter", field+".tuples_absent")
 		case *pembav1.Precondition_RowUnchanged_:
-			err = renamed(err, field+".since", field+".row_unchanged.since")
+			err = withFieldRenamed(err, field+".since", field+".row_unchanged.since")
 		case *pembav1.Precondition_SchemaUnchanged:
-			err = renamed(err, field+".since", field+".schema_unchanged")
+			err = withFieldRenamed(err, field+".since", field+".schema_unchanged")
 		case *pembav1.Precondition_UpdatesUnchanged:
-			err = renamed(err, field+".since", field+".updates_unchanged")
+			err = withFieldRenamed(err, field+".since", field+".updates_unchanged")
 		}
 	}
 	return err

@@ -58,9 +58,9 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 func protoImpact(r *authz.Impact) []*pembav1.PermissionImpact {
 	var out []*pembav1.PermissionImpact
 	for i, p := range r.Permissions {
-		one := authz.Impact{Permissions: r.Permissions[i : i+1]}
+		single := authz.Impact{Permissions: r.Permissions[i : i+1]}
 		out = append(out, &pembav1.PermissionImpact{
-			Type: p.Type, Permission: p.Name, Complete: p.IsComplete, Text: one.Summary(),
+			Type: p.Type, Permission: p.Name, Complete: p.IsComplete, Text: single.Summary(),
 			GainedCount: int64(p.Gained.Count), Gained: protoAccessChanges(p.Gained.Sample),
 			LostCount: int64(p.Lost.Count), Lost: protoAccessChanges(p.Lost.Sample),
 			UncertainCount: int64(p.Uncertain.Count), Uncertain: protoAccessChanges(p.Uncertain.Sample),

@@ -37,12 +37,12 @@ func (s *tupleServer) Import(stream importStream) error {
 	}
 	if err == nil {
 		err = run.Finish(ctx)
-		if err == nil {
-			return s.sendProgress(stream, run, true)
-		}
 	}
-	run.Abandon(ctx)
-	return err
+	if err != nil {
+		run.Abandon(ctx)
+		return err
+	}
+	return s.sendProgress(stream, run, true)
 }
 
 // startImport receives the first message of the stream and starts or resumes the import that the
@@ -127,7 +127,7 @@ func batchOf(r *pembav1.ImportRequest) ([]tuple.Tuple, error) {
 	}
 	tuples := make([]tuple.Tuple, len(r.GetBatch().GetTuples()))
 	for i, p := range r.GetBatch().GetTuples() {
-		t, err := tupleOf(at("batch.tuples", i), p)
+		t, err := tupleOf(elementPath("batch.tuples", i), p)
 		if err != nil {
 			return nil, err
 		}

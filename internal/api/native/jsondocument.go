@@ -58,6 +58,7 @@ func (d *jsonDocument) add(message []byte) (added int, err error) {
 			}
 			value = data
 		case value == nil, len(parts) > 0 && isDefault && stickyFields[f.FullName()]:
+			// The message has no new value for the field, so any earlier value stays.
 			continue
 		case len(parts) > 0:
 			// The new value replaces the previous one.
@@ -71,8 +72,8 @@ func (d *jsonDocument) add(message []byte) (added int, err error) {
 }
 
 // writeTo writes the document as one line.
-func (d *jsonDocument) writeTo(to io.Writer) error {
-	w := bufio.NewWriter(to) // keeps the first error
+func (d *jsonDocument) writeTo(out io.Writer) error {
+	w := bufio.NewWriter(out) // keeps the first error
 	separator := ""
 	_ = w.WriteByte('{')
 	for i, parts := range d.parts {

@@ -49,6 +49,7 @@ func serveJSONStream(next http.Handler, w http.ResponseWriter, r *http.Request, 
 	}
 	r = r.WithContext(ctx)
 	r.Header.Set("Content-Type", "application/connect+json")
+	// Wrap the request in a Connect frame, whose header has a byte of flags and the length.
 	head := binary.BigEndian.AppendUint32([]byte{0}, uint32(len(request)))
 	r.Body = io.NopCloser(io.MultiReader(bytes.NewReader(head), bytes.NewReader(request)))
 	next.ServeHTTP(s, r)
@@ -99,8 +100,8 @@ type jsonStream struct {
 	document *jsonDocument
 	// fix is the advice that the client gets if the document grows too large.
 	fix string
-	// rest buffers the start of a frame until the frame is complete.
-	rest bytes.Buffer
+	// pending buffers the start of a frame until the frame is complete.
+	pending bytes.Buffer
 	// begun is set once the HTTP status has been written.
 	begun bool
 	// refused is set once the document has grown too large and the error has been written.
@@ -118,22 +119,23 @@ func (s *jsonStream) WriteHeader(status int) {
 	}
 }
 
+// Write buffers b and converts each frame that is then complete.
 func (s *jsonStream) Write(b []byte) (int, error) {
 	if s.raw {
 		return s.ResponseWriter.Write(b)
 	}
-	s.rest.Write(b)
-	for s.rest.Len() >= frameHead {
-		head := s.rest.Bytes()[:frameHead]
+	s.pending.Write(b)
+	for s.pending.Len() >= frameHead {
+		head := s.pending.Bytes()[:frameHead]
 		n := frameHead + int(binary.BigEndian.Uint32(head[1:]))
-		if s.rest.Len() < n {
+		if s.pending.Len() < n {
 			break
 		}
 		write := s.writeMessage
 		if head[0]&endStreamFlag != 0 {
 			write = s.writeEnd
 		}
-		frame := s.rest.Next(n)
+		frame := s.pending.Next(n)
 		if !s.refused {
 			if err := write(frame[frameHead:]); err != nil {
 				return 0, err

@@ -82,24 +82,24 @@ func (p *listPart[R]) take() []*R {
 	return results
 }
 
-func (s *permissionServer) listedObject(to *pembav1.ListedObject, r authz.Listed) {
+func (s *permissionServer) fillObject(out *pembav1.ListedObject, r authz.Listed) {
 	if r.Err != nil {
-		*to = pembav1.ListedObject{Id: r.ID, Error: s.itemError("", r.Err)}
+		*out = pembav1.ListedObject{Id: r.ID, Error: s.itemError("", r.Err)}
 		return
 	}
-	to.Id = r.ID
-	to.Decision = decisionOf(r.Decision)
-	to.MissingContext = r.Missing
-	to.Error = nil
+	out.Id = r.ID
+	out.Decision = decisionOf(r.Decision)
+	out.MissingContext = r.Missing
+	out.Error = nil
 }
 
-func (s *permissionServer) listedSubject(to *pembav1.ListedSubject, r authz.Listed) {
+func (s *permissionServer) fillSubject(out *pembav1.ListedSubject, r authz.Listed) {
 	if r.Err != nil {
-		*to = pembav1.ListedSubject{Id: r.ID, Error: s.itemError("", r.Err)}
+		*out = pembav1.ListedSubject{Id: r.ID, Error: s.itemError("", r.Err)}
 		return
 	}
-	to.Id = r.ID
-	to.Decision = decisionOf(r.Decision)
-	to.MissingContext = r.Missing
-	to.Error = nil
+	out.Id = r.ID
+	out.Decision = decisionOf(r.Decision)
+	out.MissingContext = r.Missing
+	out.Error = nil
 }

@@ -23,10 +23,10 @@ func (s *permissionServer) ListObjects(r *pembav1.ListObjectsRequest, stream grp
 	ctx := stream.Context()
 	list, err := s.service.ListObjects(ctx, request)
 	if err != nil {
-		return atConsistency(err, request.Consistency)
+		return withConsistencyField(err, request.Consistency)
 	}
 	now := timestamppb.New(time.Unix(0, list.Time))
-	return sendList(stream.Context(), list, r.GetCountOnly(), s.listedObject, func(results []*pembav1.ListedObject, n authz.ListCount) error {
+	return sendList(stream.Context(), list, r.GetCountOnly(), s.fillObject, func(results []*pembav1.ListedObject, n authz.ListCount) error {
 		return guard.SendReleasingSlot(stream, &pembav1.ListObjectsResponse{
 			Objects: results, Cursor: list.Cursor(), Token: list.Token, DecisionTime: now,
 			Count: n.Results, ConditionalCount: n.Conditional, UndecidedCount: n.Undecided,
@@ -72,10 +72,10 @@ func (s *permissionServer) ListSubjects(r *pembav1.ListSubjectsRequest, stream g
 	ctx := stream.Context()
 	list, err := s.service.ListSubjects(ctx, request)
 	if err != nil {
-		return atConsistency(err, request.Consistency)
+		return withConsistencyField(err, request.Consistency)
 	}
 	now := timestamppb.New(time.Unix(0, list.Time))
-	return sendList(stream.Context(), list, r.GetCountOnly(), s.listedSubject, func(results []*pembav1.ListedSubject, n authz.ListCount) error {
+	return sendList(stream.Context(), list, r.GetCountOnly(), s.fillSubject, func(results []*pembav1.ListedSubject, n authz.ListCount) error {
 		return guard.SendReleasingSlot(stream, &pembav1.ListSubjectsResponse{
 			Subjects: results, Cursor: list.Cursor(), Token: list.Token, DecisionTime: now,
 			Count: n.Results, ConditionalCount: n.Conditional, UndecidedCount: n.Undecided, ExceptedCount: n.Excepted,

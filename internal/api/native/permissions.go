@@ -12,29 +12,31 @@ import (
 
 // ListPermissions checks the permissions of an object for one subject and returns the decisions.
 func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListPermissionsRequest) (*pembav1.ListPermissionsResponse, error) {
+	if r.GetObject() == nil {
+		return nil, missing("object", "set it to an object")
+	}
+	if r.GetSubject() == nil {
+		return nil, missing("subject", "set it to the subject to check")
+	}
 	request := authz.CheckRequest{Tenant: r.GetTenant()}
-	request.Object, request.Subject = objectOf(r.GetObject()), subjectOf(r.GetSubject())
+	request.Object = objectOf(r.GetObject())
+	request.Subject = subjectOf(r.GetSubject())
 	var err error
-	switch {
-	case r.GetObject() == nil:
-		err = missing("object", "set it to an object")
-	case r.GetSubject() == nil:
-		err = missing("subject", "set it to the subject to check")
-	default:
-		request.Context, err = contextOf("context_json", r.GetContextJson())
+	request.Context, err = contextOf("context_json", r.GetContextJson())
+	if err != nil {
+		return nil, err
 	}
-	if err == nil {
-		request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	if err != nil {
+		return nil, err
 	}
-	if err == nil {
-		request.Consistency, err = consistencyOf(r.GetConsistency())
-	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
 	a, err := s.service.ListPermissions(ctx, request)
 	if err != nil {
-		return nil, atConsistency(err, request.Consistency)
+		return nil, withConsistencyField(err, request.Consistency)
 	}
 	reply := &pembav1.ListPermissionsResponse{Token: a.Token, DecisionTime: timestamppb.New(time.Unix(0, a.Time))}
 	for i := range a.Permissions {

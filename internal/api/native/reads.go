@@ -49,7 +49,7 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 	ctx := stream.Context()
 	reading, err := s.service.Read(ctx, request)
 	if err != nil {
-		return atConsistency(err, request.Consistency)
+		return withConsistencyField(err, request.Consistency)
 	}
 	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
 		return guard.SendReleasingSlot(stream, &pembav1.ReadResponse{Tuples: tuples, Token: reading.Token, Cursor: cursor}, reading.ReleaseSlot)
@@ -59,7 +59,7 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 // Export streams a tenant's schema and tuples, all at the same revision. Only the first message has
 // the schema.
 func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreamingServer[pembav1.ExportResponse]) error {
-	filter, err := anyFilterOf("filter", r.GetFilter())
+	filter, err := optionalFilterOf("filter", r.GetFilter())
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 	request := authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Consistency: consistency, Cursor: cursor}
 	reading, err := s.service.Export(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
-		return atConsistency(err, consistency)
+		return withConsistencyField(err, consistency)
 	}
 	schema := reading.Schema
 	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
@@ -131,7 +131,7 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 
 // ReadChanges streams the changes between two tokens.
 func (s *tupleServer) ReadChanges(r *pembav1.ReadChangesRequest, stream grpc.ServerStreamingServer[pembav1.ReadChangesResponse]) error {
-	filter, err := anyFilterOf("filter", r.GetFilter())
+	filter, err := optionalFilterOf("filter", r.GetFilter())
 	if err != nil {
 		return err
 	}

@@ -41,12 +41,12 @@ func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.Replicat
 	if err != nil {
 		return err
 	}
-	c, err := s.service.OpenReplica(ctx, guard.AuditCaller(ctx), request)
+	replica, err := s.service.OpenReplica(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return err
 	}
-	defer c.Close()
-	c.Ping(first.GetPing())
+	defer replica.Close()
+	replica.Ping(first.GetPing())
 	// Receive pings until the stream ends.
 	go func() {
 		defer cancel()
@@ -55,11 +55,11 @@ func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.Replicat
 			if err != nil {
 				return
 			}
-			c.Ping(r.GetPing())
+			replica.Ping(r.GetPing())
 		}
 	}()
 	for {
-		part, err := c.Next(ctx)
+		part, err := replica.Next(ctx)
 		if err != nil {
 			return err
 		}
@@ -87,19 +87,21 @@ func replicaRequestOf(r *pembav1.ReplicateStart) (authz.ReplicaRequest, error) {
 	}
 	for i, p := range request.Permissions {
 		if typ, name, ok := strings.Cut(p, "#"); !ok || !tuple.ValidType(typ) || !tuple.ValidName(name) {
-			return request, invalid(at("start.permissions", i), p, "TYPE#PERMISSION, for example document#view")
+			return request, invalid(elementPath("start.permissions", i), p, "TYPE#PERMISSION, for example document#view")
 		}
 	}
 	for i, typ := range request.Types {
 		// Replicas with the same list of types share their encoded changes. Without this check, the
 		// single name "a b" could be mistaken for the list of the two types a and b.
 		if !tuple.ValidType(typ) {
-			return request, invalid(at("start.object_types", i), typ, "the types that the replica's first message had")
+			return request, invalid(elementPath("start.object_types", i), typ, "the types that the replica's first message had")
 		}
 	}
 	return request, nil
 }
 
+// sendReplicaPart sends one part of a replica's stream. A part with changes may take several messages.
+// Any other part takes one, which holds a piece of the snapshot, a count or the answer to a ping.
 func sendReplicaPart(send func(any) error, part *authz.ReplicaPart) error {
 	if part.Changes != nil {
 		messages, err := encodeChanges(part.Changes)

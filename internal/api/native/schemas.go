@@ -53,7 +53,7 @@ func (s *schemaServer) ReadSchema(ctx context.Context, r *pembav1.ReadSchemaRequ
 	}
 	source, token, err := s.service.ReadSchema(ctx, r.GetTenant(), consistency)
 	if err != nil {
-		return nil, atConsistency(err, consistency)
+		return nil, withConsistencyField(err, consistency)
 	}
 	return &pembav1.ReadSchemaResponse{Schema: source, Token: token}, nil
 }
@@ -66,7 +66,7 @@ func (s *schemaServer) DescribeSchema(ctx context.Context, r *pembav1.DescribeSc
 	}
 	types, token, err := s.service.Definitions(ctx, r.GetTenant(), consistency)
 	if err != nil {
-		return nil, atConsistency(err, consistency)
+		return nil, withConsistencyField(err, consistency)
 	}
 	return &pembav1.DescribeSchemaResponse{Types: protoTypes(types), Token: token}, nil
 }
@@ -124,7 +124,7 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 	}
 	d, err := s.service.DiffSchema(ctx, request)
 	if err != nil {
-		return nil, atConsistency(err, consistency)
+		return nil, withConsistencyField(err, consistency)
 	}
 	reply := &pembav1.DiffSchemaResponse{Warnings: protoWarnings(d.Warnings), Text: d.Text, Token: d.Token}
 	for _, c := range d.Changes {
@@ -147,7 +147,7 @@ func (s *schemaServer) SchemaHistory(ctx context.Context, r *pembav1.SchemaHisto
 	}
 	versions, token, err := s.service.SchemaHistory(ctx, r.GetTenant(), consistency)
 	if err != nil {
-		return nil, atConsistency(err, consistency)
+		return nil, withConsistencyField(err, consistency)
 	}
 	reply := &pembav1.SchemaHistoryResponse{Token: token}
 	for _, v := range versions {

@@ -17,11 +17,11 @@ import (
 const maxBareRequest = 256 << 10
 
 // Register adds the pemba.v1 services, their JSON endpoints and gRPC reflection to a server.
-func Register(to *guard.Server, c Config) {
-	b := base{service: c.Service, heartbeat: cmp.Or(c.Heartbeat, 5*time.Second), log: to.Log, tracer: to.Tracer, slow: to.SlowLog}
+func Register(server *guard.Server, c Config) {
+	b := base{service: c.Service, heartbeat: cmp.Or(c.Heartbeat, 5*time.Second), log: server.Log, tracer: server.Tracer, slow: server.SlowLog}
 	cluster := &clusterServer{base: b, version: c.Version, backupRecord: c.BackupRecord}
-	to.Register(
-		guard.Service{Desc: &pembav1.PermissionService_ServiceDesc, Impl: newPermissionServer(b, to.Meter), Rules: permissionRules, Status: statusOf},
+	server.Register(
+		guard.Service{Desc: &pembav1.PermissionService_ServiceDesc, Impl: newPermissionServer(b, server.Meter), Rules: permissionRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.TupleService_ServiceDesc, Impl: &tupleServer{base: b}, Rules: tupleRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.SchemaService_ServiceDesc, Impl: &schemaServer{base: b}, Rules: schemaRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.TenantService_ServiceDesc, Impl: &tenantServer{base: b}, Rules: tenantRules, Status: statusOf},
@@ -30,9 +30,9 @@ func Register(to *guard.Server, c Config) {
 		guard.Service{Desc: &pembav1.CallerService_ServiceDesc, Impl: callerServer{}, Rules: callerRules},
 		guard.Service{Desc: &pembav1.BenchService_ServiceDesc, Impl: newBenchServer(), Rules: benchRules, Bare: true, MaxRequestBytes: maxBareRequest},
 	)
-	to.Transcode(transcoding())
-	to.Handle(descriptionHandler)
-	reflection.Register(reflectionRegistrar{to})
+	server.Transcode(transcoding())
+	server.Handle(descriptionHandler)
+	reflection.Register(reflectionRegistrar{server})
 }
 
 // A reflectionRegistrar adapts a guard.Server to reflection.Register, so that the reflection

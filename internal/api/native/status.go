@@ -23,24 +23,27 @@ type clusterServer struct {
 func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*pembav1.StatusResponse, error) {
 	st := s.service.Status()
 	reply := &pembav1.StatusResponse{
-		NodeId:          st.NodeID,
-		State:           stateOf(st.State),
-		Ready:           st.Ready,
-		LeaderId:        st.Leader,
-		Term:            st.Term,
-		CommitIndex:     st.CommitIndex,
-		AppliedRevision: st.Applied,
-		LastLogIndex:    st.LastLogIndex,
-		HorizonRevision: st.Horizon,
-		ClusterId:       st.ClusterID,
-		Incarnation:     st.Incarnation,
-		LastContact:     durationpb.New(st.LastContact),
-		SnapshotIndex:   st.SnapshotIndex,
-		LogBytes:        st.LogBytes,
-		DiskFreeBytes:   st.DiskFree,
-		Version:         s.version,
-		MemoryUsedBytes: st.Memory.Used, MemoryLimitBytes: st.Memory.Limit,
-		Level: clampInt32(st.Level), LevelHeld: st.LevelHeld, Backup: s.backupStatus(),
+		NodeId:           st.NodeID,
+		State:            stateOf(st.State),
+		Ready:            st.Ready,
+		LeaderId:         st.Leader,
+		Term:             st.Term,
+		CommitIndex:      st.CommitIndex,
+		AppliedRevision:  st.Applied,
+		LastLogIndex:     st.LastLogIndex,
+		HorizonRevision:  st.Horizon,
+		ClusterId:        st.ClusterID,
+		Incarnation:      st.Incarnation,
+		LastContact:      durationpb.New(st.LastContact),
+		SnapshotIndex:    st.SnapshotIndex,
+		LogBytes:         st.LogBytes,
+		DiskFreeBytes:    st.DiskFree,
+		Version:          s.version,
+		MemoryUsedBytes:  st.Memory.Used,
+		MemoryLimitBytes: st.Memory.Limit,
+		Level:            clampInt32(st.Level),
+		LevelHeld:        st.LevelHeld,
+		Backup:           s.backupStatus(),
 	}
 	for _, m := range st.Members {
 		reply.Members = append(reply.Members, &pembav1.Member{Id: m.ID, Address: m.Addr, Voter: m.Voter})
@@ -72,6 +75,7 @@ func (s *clusterServer) backupStatus() *pembav1.BackupStatus {
 	return nil
 }
 
+// stateOf converts a state such as "leader" to its API value. An unknown state gets the value 0.
 func stateOf(state string) pembav1.NodeState {
 	return pembav1.NodeState(pembav1.NodeState_value["NODE_STATE_"+strings.ToUpper(state)])
 }

@@ -24,7 +24,7 @@ type tenantServer struct {
 func (s *tenantServer) CreateTenant(ctx context.Context, r *pembav1.CreateTenantRequest) (*pembav1.CreateTenantResponse, error) {
 	token, err := s.service.CreateTenant(ctx, guard.AuditCaller(ctx), r.GetName())
 	if err != nil {
-		return nil, renamed(err, "tenant", "name")
+		return nil, withFieldRenamed(err, "tenant", "name")
 	}
 	return &pembav1.CreateTenantResponse{Token: token}, nil
 }
@@ -59,7 +59,7 @@ func (s *tenantServer) ListTenants(ctx context.Context, r *pembav1.ListTenantsRe
 // DeleteTenant deletes a tenant and all its data.
 func (s *tenantServer) DeleteTenant(ctx context.Context, r *pembav1.DeleteTenantRequest) (*pembav1.DeleteTenantResponse, error) {
 	if err := s.service.DeleteTenant(ctx, guard.AuditCaller(ctx), r.GetName()); err != nil {
-		return nil, renamed(err, "tenant", "name")
+		return nil, withFieldRenamed(err, "tenant", "name")
 	}
 	return &pembav1.DeleteTenantResponse{}, nil
 }

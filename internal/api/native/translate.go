@@ -93,7 +93,7 @@ func contextualTuplesOf(ps []*pembav1.Tuple) ([]tuple.Tuple, error) {
 	}
 	ts := make([]tuple.Tuple, len(ps))
 	for i, p := range ps {
-		t, err := tupleOf(at(field, i), p)
+		t, err := tupleOf(elementPath(field, i), p)
 		if err != nil {
 			return nil, err
 		}
@@ -137,9 +137,9 @@ func filterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
 	return f, nil
 }
 
-// anyFilterOf converts and validates an optional filter. If p is nil, it returns the zero Filter,
+// optionalFilterOf converts and validates an optional filter. If p is nil, it returns the zero Filter,
 // which matches every tuple.
-func anyFilterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
+func optionalFilterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
 	if p == nil {
 		return tuple.Filter{}, nil
 	}
@@ -162,12 +162,12 @@ func protoTuple(t tuple.Tuple) *pembav1.Tuple {
 	return p
 }
 
-// at returns the path of element i of a repeated field, such as "items[3]".
-func at(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
+// elementPath returns the path of element i of a repeated field, such as "items[3]".
+func elementPath(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
 
-// validRow returns an error if o is not a valid object or relation is not a valid name. Together
+// validateRow returns an error if o is not a valid object or relation is not a valid name. Together
 // they identify a row: the tuples that share an object and a relation.
-func validRow(field string, o tuple.Object, relation string) error {
+func validateRow(field string, o tuple.Object, relation string) error {
 	if err := o.Validate("object"); err != nil {
 		return tupleFieldError(field, err)
 	}

@@ -22,7 +22,7 @@ func (s *tupleServer) Write(ctx context.Context, r *pembav1.WriteRequest) (*pemb
 	}
 	result, err := s.service.Write(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
-		return nil, atPreconditions(err, r.GetPreconditions())
+		return nil, withPreconditionField(err, r.GetPreconditions())
 	}
 	return &pembav1.WriteResponse{Token: result.Token, Counts: protoCounts(result.Counts)}, nil
 }
@@ -61,14 +61,14 @@ func writeRequestOf(r *pembav1.WriteRequest) (authz.WriteRequest, error) {
 	}
 	request.Updates = make([]authz.Update, len(r.GetUpdates()))
 	for i, p := range r.GetUpdates() {
-		update, err := updateOf(at("updates", i), p)
+		update, err := updateOf(elementPath("updates", i), p)
 		if err != nil {
 			return request, err
 		}
 		request.Updates[i] = update
 	}
 	for i, p := range r.GetPreconditions() {
-		precondition, err := preconditionOf(at("preconditions", i), p)
+		precondition, err := preconditionOf(elementPath("preconditions", i), p)
 		if err != nil {
 			return request, err
 		}
@@ -129,7 +129,7 @@ func rowUnchangedOf(field string, p *pembav1.Precondition_RowUnchanged) (authz.P
 		Object:   objectOf(p.GetObject()),
 		Relation: p.GetRelation(),
 	}
-	if err := validRow(field, precondition.Object, precondition.Relation); err != nil {
+	if err := validateRow(field, precondition.Object, precondition.Relation); err != nil {
 		return precondition, err
 	}
 	var err error

@@ -49,11 +49,11 @@ func watchRequestOf(r *pembav1.WatchRequest) (authz.WatchRequest, error) {
 	}
 	for i, typ := range request.Types {
 		if !tuple.ValidType(typ) {
-			return request, invalid(at("object_types", i), typ, "the name of a type")
+			return request, invalid(elementPath("object_types", i), typ, "the name of a type")
 		}
 	}
 	var err error
-	request.Filter, err = anyFilterOf("filter", r.GetFilter())
+	request.Filter, err = optionalFilterOf("filter", r.GetFilter())
 	return request, err
 }
 

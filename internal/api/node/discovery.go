@@ -66,11 +66,11 @@ func (d *Discovery) Discover(ctx context.Context, addr string) ([]cluster.NodeIn
 	if err != nil {
 		return nil, fmt.Errorf("identify %s: %w", addr, err)
 	}
-	secure, err := d.credentials()
+	creds, err := d.credentials()
 	if err != nil {
 		return nil, fmt.Errorf("identify %s: %w", addr, err)
 	}
-	found, err := discoverAll(ctx, ips, port, addr, secure)
+	found, err := discoverAll(ctx, ips, port, addr, creds)
 	if err != nil {
 		// Say "client port", because --join may name a node port by mistake.
 		return found, fmt.Errorf("ask client port %s: %w", addr, err)
@@ -81,11 +81,11 @@ func (d *Discovery) Discover(ctx context.Context, addr string) ([]cluster.NodeIn
 // discoverAll asks the nodes at all IP addresses of a name. If the name has both
 // IPv4 and IPv6 addresses, its nodes may listen on only one family, so it
 // returns no error if all addresses of one family answer.
-func discoverAll(ctx context.Context, ips []string, port, name string, secure credentials.TransportCredentials) ([]cluster.NodeInfo, error) {
+func discoverAll(ctx context.Context, ips []string, port, name string, creds credentials.TransportCredentials) ([]cluster.NodeInfo, error) {
 	infos, errs := make([]cluster.NodeInfo, len(ips)), make([]error, len(ips))
 	var wg sync.WaitGroup
 	for i, ip := range ips {
-		wg.Go(func() { infos[i], errs[i] = discoverAt(ctx, net.JoinHostPort(ip, port), name, secure) })
+		wg.Go(func() { infos[i], errs[i] = discoverAt(ctx, net.JoinHostPort(ip, port), name, creds) })
 	}
 	wg.Wait()
 	var found []cluster.NodeInfo
@@ -109,18 +109,18 @@ func discoverAll(ctx context.Context, ips []string, port, name string, secure cr
 }
 
 // discoverAt asks the node at one address. It verifies the certificate for name.
-func discoverAt(ctx context.Context, at, name string, secure credentials.TransportCredentials) (cluster.NodeInfo, error) {
-	c, err := grpc.NewClient("passthrough:///"+at, grpc.WithAuthority(name), grpc.WithTransportCredentials(secure.Clone()))
+func discoverAt(ctx context.Context, addr, name string, creds credentials.TransportCredentials) (cluster.NodeInfo, error) {
+	c, err := grpc.NewClient("passthrough:///"+addr, grpc.WithAuthority(name), grpc.WithTransportCredentials(creds.Clone()))
 	if err != nil {
 		return cluster.NodeInfo{}, err
 	}
 	defer c.Close()
 	reply, err := pembav1.NewClusterServiceClient(c).Discover(ctx, &pembav1.DiscoverRequest{})
 	if err != nil {
-		return cluster.NodeInfo{}, fmt.Errorf("%s: %s", at, reasonOf(status.Convert(err).Message()))
+		return cluster.NodeInfo{}, fmt.Errorf("%s: %s", addr, reasonOf(status.Convert(err).Message()))
 	}
 	if err := member.CheckProtocol(int(reply.GetProtocol())); err != nil {
-		return cluster.NodeInfo{}, fmt.Errorf("%s: %w", at, err)
+		return cluster.NodeInfo{}, fmt.Errorf("%s: %w", addr, err)
 	}
 	return nodeInfoIn(reply), nil
 }

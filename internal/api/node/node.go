@@ -46,10 +46,13 @@ type Peers struct {
 	log    *slog.Logger
 	server *grpc.Server
 
-	mu     sync.Mutex
-	dial   cluster.DialFunc            // guarded by mu; nil before Serve
-	conns  map[string]*grpc.ClientConn // guarded by mu; by address
-	closed bool                        // guarded by mu
+	// mu guards the fields below.
+	mu sync.Mutex
+	// dial is nil until Serve is called.
+	dial cluster.DialFunc
+	// conns maps the addresses of members to their connections.
+	conns  map[string]*grpc.ClientConn
+	closed bool
 }
 
 // New returns Peers for cluster.Config. If log is nil, it uses slog.Default().

@@ -45,6 +45,7 @@ func errorIn(err error) error {
 	return err
 }
 
+// discardResponse is the convert function of invoke for methods whose response is empty.
 func discardResponse[R any](R) struct{} { return struct{}{} }
 
 func (p *peer) ReadIndex(ctx context.Context, caller cluster.TermReport) (uint64, error) {
@@ -104,12 +105,12 @@ func (p *peer) Hash(ctx context.Context, marker string) (cluster.StateHash, erro
 // maxAuditBytes bounds the compressed records of the audit trail in one message, in bytes.
 const maxAuditBytes = 256 << 20
 
-func (p *peer) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, error) {
+func (p *peer) Audit(ctx context.Context, refused bool, position uint64) (audit.Part, error) {
 	read := func(c nodev1.NodeServiceClient, ctx context.Context, r *nodev1.ReadAuditRequest, _ ...grpc.CallOption) (*nodev1.ReadAuditResponse, error) {
 		return c.ReadAudit(ctx, r, grpc.MaxCallRecvMsgSize(maxAuditBytes))
 	}
 	unchanged := func(r *nodev1.ReadAuditResponse) *nodev1.ReadAuditResponse { return r }
-	reply, err := invoke(ctx, p, read, &nodev1.ReadAuditRequest{Refused: refused, Position: at}, unchanged)
+	reply, err := invoke(ctx, p, read, &nodev1.ReadAuditRequest{Refused: refused, Position: position}, unchanged)
 	if err != nil {
 		return audit.Part{}, err
 	}

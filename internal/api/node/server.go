@@ -37,7 +37,9 @@ func (s *server) Propose(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, 
 
 // submit receives groups of commands until the stream ends, and submits each to the service. For
 // each group, it sends a function that waits for the results to groups.
-func submit(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.ProposeResponse], to *cluster.Service, groups chan<- func() []cluster.Result) error {
+func submit(
+	stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.ProposeResponse], service *cluster.Service, groups chan<- func() []cluster.Result,
+) error {
 	for {
 		r, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -47,7 +49,7 @@ func submit(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.Propos
 			return err
 		}
 		select {
-		case groups <- to.Submit(stream.Context(), cluster.Group{Entry: r.GetEntry(), Reserved: r.GetReserved()}):
+		case groups <- service.Submit(stream.Context(), cluster.Group{Entry: r.GetEntry(), Reserved: r.GetReserved()}):
 		case <-stream.Context().Done():
 			return stream.Context().Err()
 		}

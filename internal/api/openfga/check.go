@@ -21,7 +21,7 @@ func (s *server) Check(ctx context.Context, r *fga.CheckRequest) (*fga.CheckResp
 	if e != nil {
 		return nil, e
 	}
-	model, consistency, err := target(r)
+	model, consistency, err := modelAndConsistencyOf(r)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func isAllowed(d authz.Decision, missing []string, err error) (bool, error) {
 // errors unchanged.
 func checkError(err error) error {
 	if e, ok := errors.AsType[*authz.Error](err); ok && strings.HasPrefix(e.Field, "contextual_tuples[") {
-		return withNumber(e, invalidTuple)
+		return withCode(e, invalidTuple)
 	}
 	return err
 }
@@ -88,6 +88,8 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 	if len(items) > maxItems {
 		return nil, TooMany("checks", len(items), maxItems)
 	}
+
+	// Convert the checks. An invalid one gets its error at once and is left out of the batch.
 	var (
 		byID       = make(map[string]*fga.BatchCheckSingleResult, len(items))
 		results    = make([]fga.BatchCheckSingleResult, len(items))
@@ -107,7 +109,7 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 			contextual = append(contextual, tuples)
 		}
 	}
-	model, consistency, err := target(r)
+	model, consistency, err := modelAndConsistencyOf(r)
 	if err != nil {
 		return nil, err
 	}
@@ -117,6 +119,8 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 	if err != nil {
 		return nil, err
 	}
+
+	// The answers belong, in order, to the checks that have no result yet.
 	answers := batch.Results
 	for i := range results {
 		if results[i].CheckResult != nil {
@@ -132,17 +136,20 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 	return &fga.BatchCheckResponse{Result: byID}, nil
 }
 
+// isCorrelationID reports whether id has 1 to 36 ASCII letters, digits, underscores and hyphens.
 func isCorrelationID(id string) bool {
 	return id != "" && len(id) <= 36 && !strings.ContainsFunc(id, func(c rune) bool {
 		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '_' && c != '-'
 	})
 }
 
+// newItemError converts the error of one check of a batch.
 func newItemError(err error) *fga.BatchCheckSingleResult_Error {
 	e := guard.DomainError(err)
 	out := &fga.CheckError{Message: messageOf(e)}
-	switch n := numberOf(e); {
+	switch n := codeOf(e); {
 	case n >= malformed && n < internalError:
+		// OpenFGA's codes for invalid input lie in this range.
 		out.Code = &fga.CheckError_InputError{InputError: fga.ErrorCode(n)}
 	case n == timeout:
 		out.Code = &fga.CheckError_InternalError{InternalError: fga.InternalErrorCode_deadline_exceeded}

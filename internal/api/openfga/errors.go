@@ -15,45 +15,45 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// A number is one of OpenFGA's numeric error codes. OpenFGA sends it in place of the standard gRPC
+// An errorCode is one of OpenFGA's numeric error codes. OpenFGA sends it in place of the standard gRPC
 // status code.
-type number int32
+type errorCode int32
 
 const (
-	exhausted        = number(codes.ResourceExhausted)
-	conflict         = number(codes.Aborted)
-	noKey            = number(fga.AuthErrorCode_bearer_token_missing)
-	wrongKey         = number(fga.AuthErrorCode_unauthenticated)
-	forbidden        = number(fga.AuthErrorCode_forbidden)
-	malformed        = number(fga.ErrorCode_validation_error)
-	unknownModel     = number(fga.ErrorCode_authorization_model_not_found)
-	tooComplex       = number(fga.ErrorCode_authorization_model_resolution_too_complex)
-	emptyWrite       = number(fga.ErrorCode_invalid_write_input)
-	duplicateTuple   = number(fga.ErrorCode_cannot_allow_duplicate_tuples_in_one_request)
-	invalidToken     = number(fga.ErrorCode_invalid_continuation_token)
-	writeFailed      = number(fga.ErrorCode_write_failed_due_to_invalid_input)
-	noModel          = number(fga.ErrorCode_latest_authorization_model_not_found)
-	unknownType      = number(fga.ErrorCode_type_not_found)
-	unknownRelation  = number(fga.ErrorCode_relation_not_found)
-	invalidTuple     = number(fga.ErrorCode_invalid_tuple)
-	invalidPageSize  = number(fga.ErrorCode_page_size_invalid)
-	tokenOfOtherType = number(fga.ErrorCode_query_string_type_continuation_token_mismatch)
-	overLimit        = number(fga.ErrorCode_exceeded_entity_limit)
-	invalidModel     = number(fga.ErrorCode_invalid_authorization_model)
-	canceled         = number(fga.ErrorCode_cancelled)
-	invalidStartTime = number(fga.ErrorCode_invalid_start_time)
-	internalError    = number(fga.InternalErrorCode_internal_error)
-	timeout          = number(fga.InternalErrorCode_deadline_exceeded)
-	unknownPath      = number(fga.NotFoundErrorCode_undefined_endpoint)
-	unknownStore     = number(fga.NotFoundErrorCode_store_id_not_found)
-	unimplemented    = number(fga.NotFoundErrorCode_unimplemented)
+	exhausted        = errorCode(codes.ResourceExhausted)
+	conflict         = errorCode(codes.Aborted)
+	noKey            = errorCode(fga.AuthErrorCode_bearer_token_missing)
+	wrongKey         = errorCode(fga.AuthErrorCode_unauthenticated)
+	forbidden        = errorCode(fga.AuthErrorCode_forbidden)
+	malformed        = errorCode(fga.ErrorCode_validation_error)
+	unknownModel     = errorCode(fga.ErrorCode_authorization_model_not_found)
+	tooComplex       = errorCode(fga.ErrorCode_authorization_model_resolution_too_complex)
+	emptyWrite       = errorCode(fga.ErrorCode_invalid_write_input)
+	duplicateTuple   = errorCode(fga.ErrorCode_cannot_allow_duplicate_tuples_in_one_request)
+	invalidToken     = errorCode(fga.ErrorCode_invalid_continuation_token)
+	writeFailed      = errorCode(fga.ErrorCode_write_failed_due_to_invalid_input)
+	noModel          = errorCode(fga.ErrorCode_latest_authorization_model_not_found)
+	unknownType      = errorCode(fga.ErrorCode_type_not_found)
+	unknownRelation  = errorCode(fga.ErrorCode_relation_not_found)
+	invalidTuple     = errorCode(fga.ErrorCode_invalid_tuple)
+	invalidPageSize  = errorCode(fga.ErrorCode_page_size_invalid)
+	tokenOfOtherType = errorCode(fga.ErrorCode_query_string_type_continuation_token_mismatch)
+	overLimit        = errorCode(fga.ErrorCode_exceeded_entity_limit)
+	invalidModel     = errorCode(fga.ErrorCode_invalid_authorization_model)
+	canceled         = errorCode(fga.ErrorCode_cancelled)
+	invalidStartTime = errorCode(fga.ErrorCode_invalid_start_time)
+	internalError    = errorCode(fga.InternalErrorCode_internal_error)
+	timeout          = errorCode(fga.InternalErrorCode_deadline_exceeded)
+	unknownPath      = errorCode(fga.NotFoundErrorCode_undefined_endpoint)
+	unknownStore     = errorCode(fga.NotFoundErrorCode_store_id_not_found)
+	unimplemented    = errorCode(fga.NotFoundErrorCode_unimplemented)
 )
 
 // byReason and byCode map pemba's errors to OpenFGA's codes. byReason takes precedence, and an error
 // that is in neither map becomes internalError. OpenFGA's SDKs retry after HTTP status 429 or 5xx. A
 // write with an unknown outcome must not be retried, so it maps to conflict (409).
 var (
-	byReason = map[apierr.Reason]number{
+	byReason = map[apierr.Reason]errorCode{
 		apierr.NoKey:           noKey,
 		apierr.CaveatFailed:    malformed,
 		apierr.UnknownModel:    unknownModel,
@@ -78,7 +78,7 @@ var (
 		apierr.ModelsFull:      overLimit,
 		apierr.InvalidSchema:   invalidModel,
 	}
-	byCode = map[apierr.Code]number{
+	byCode = map[apierr.Code]errorCode{
 		apierr.CodeUnauthenticated:   wrongKey,
 		apierr.CodePermissionDenied:  forbidden,
 		apierr.CodeInvalidArgument:   malformed,
@@ -91,9 +91,9 @@ var (
 	}
 )
 
-// numberOf returns the OpenFGA code of e. A code that was set with withNumber overrides the tables.
-func numberOf(e *authz.Error) number {
-	if n, ok := e.Err.(number); ok { //nolint:errorlint // only the number of e itself counts
+// codeOf returns the OpenFGA code of e. A code that was set with withCode overrides the tables.
+func codeOf(e *authz.Error) errorCode {
+	if n, ok := e.Err.(errorCode); ok { //nolint:errorlint // only the code of e itself counts
 		return n
 	}
 	if n, ok := byReason[e.Reason]; ok {
@@ -105,16 +105,16 @@ func numberOf(e *authz.Error) number {
 	return cmp.Or(byCode[e.Code()], internalError)
 }
 
-// withNumber returns a copy of e that is reported with the OpenFGA code n. It is for errors whose code
+// withCode returns a copy of e that is reported with the OpenFGA code n. It is for errors whose code
 // in OpenFGA depends on the method. The audit trail and the metrics still see pemba's own reason.
-func withNumber(e *authz.Error, n number) *authz.Error {
-	numbered := *e
-	numbered.Err = n
-	return &numbered
+func withCode(e *authz.Error, n errorCode) *authz.Error {
+	coded := *e
+	coded.Err = n
+	return &coded
 }
 
 // Error returns the name of the code, as it appears in HTTP responses.
-func (n number) Error() string {
+func (n errorCode) Error() string {
 	switch n {
 	case exhausted:
 		return fga.InternalErrorCode_resource_exhausted.String()
@@ -127,7 +127,7 @@ func (n number) Error() string {
 
 // standardCode returns the standard gRPC code that has the same HTTP status as n. OpenFGA groups its
 // codes in ranges, and each range has one status.
-func (n number) standardCode() codes.Code {
+func (n errorCode) standardCode() codes.Code {
 	switch {
 	case n < noKey:
 		return codes.Code(n)
@@ -162,6 +162,7 @@ func messageOf(e *authz.Error) string {
 	case apierr.UnknownOutcome:
 		return e.Message + ": read to find out whether it has taken effect"
 	case apierr.NotInSchema, apierr.InvalidField:
+		// If the error is about an element of a list, such as "writes[3]", name it in the message.
 		if item, _, ok := strings.Cut(e.Field, "]"); ok && !strings.HasPrefix(e.Message, item) {
 			return item + "]: " + e.Error()
 		}
@@ -180,15 +181,15 @@ func describeKey(key string) string {
 // same as in pemba's native API.
 func Status(e *authz.Error) error {
 	st := guard.NewStatus(guard.Shorten(e, MaxErrorText), guard.Domain).Proto()
-	st.Code = int32(numberOf(e))
+	st.Code = int32(codeOf(e))
 	st.Message = messageOf(e)
 	return status.ErrorProto(st)
 }
 
 // HTTPStatus returns the HTTP status that OpenFGA would send for e.
-func HTTPStatus(e *authz.Error) int { return numberOf(e).httpStatus() }
+func HTTPStatus(e *authz.Error) int { return codeOf(e).httpStatus() }
 
-func (n number) httpStatus() int { return guard.HTTPStatus(n.standardCode()) }
+func (n errorCode) httpStatus() int { return guard.HTTPStatus(n.standardCode()) }
 
 // IsNegativeCycle reports whether err says that a decision depends on its own negation. OpenFGA answers
 // such a check with false instead of an error.

@@ -30,14 +30,16 @@ func (s *server) Expand(ctx context.Context, r *fga.ExpandRequest) (*fga.ExpandR
 	if e != nil {
 		return nil, e
 	}
-	p, err := s.evaluator(ctx, r)
+	evaluator, err := s.evaluator(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	out := &fga.ExpandResponse{Tree: &fga.UsersetTree{}}
-	err = p.Expand(ctx, q, func(x *authz.Expansion) error {
+	err = evaluator.Expand(ctx, q, func(x *authz.Expansion) error {
 		root := expansion{object: q.Object.String(), name: q.Object.String() + "#" + q.Permission}
-		out.Tree.Root = root.node(p.Schema().Definition(q.Object.Type).Relation(q.Permission).Rewrite, x.Tree.Children[0])
+		rewrite := evaluator.Schema().Definition(q.Object.Type).Relation(q.Permission).Rewrite
+		// The root of x.Tree is the relation itself, and its first child is the expanded rewrite.
+		out.Tree.Root = root.node(rewrite, x.Tree.Children[0])
 		return nil
 	})
 	return out, listError(err)
@@ -71,6 +73,7 @@ func (x expansion) node(e schema.Expr, tree *authz.Tree) *fga.UsersetTree_Node {
 	return out
 }
 
+// leaf converts an expression that has no operands: a reference, an arrow or the relation's own tuples.
 func (x expansion) leaf(e schema.Expr, tree *authz.Tree) *fga.UsersetTree_Leaf {
 	switch e := e.(type) {
 	case *schema.Ref:

@@ -32,6 +32,7 @@ func NewMux(options ...runtime.ServeMuxOption) *runtime.ServeMux {
 	)...)
 }
 
+// writeSuccessStatus writes the HTTP status of the methods for which OpenFGA does not answer with 200.
 func writeSuccessStatus(_ context.Context, w http.ResponseWriter, response proto.Message) error {
 	switch response.(type) {
 	case *fga.CreateStoreResponse, *fga.WriteAuthorizationModelResponse:
@@ -48,10 +49,10 @@ const maxGatewayMessage = 512
 
 // fromStatus returns the OpenFGA code and the message for a status error. An error from a method
 // already has an OpenFGA code. An error from the gateway itself has a standard code, which is converted.
-func fromStatus(err error) (number, string) {
+func fromStatus(err error) (errorCode, string) {
 	st := status.Convert(err)
-	n := number(st.Code())
-	if n >= noKey || n == exhausted || n == conflict {
+	n := errorCode(st.Code())
+	if isOpenFGACode := n >= noKey || n == exhausted || n == conflict; isOpenFGACode {
 		return n, st.Message()
 	}
 	switch st.Code() {
@@ -75,10 +76,10 @@ func fromStatus(err error) (number, string) {
 // before they reach the gateway.
 func WriteError(w http.ResponseWriter, _ *http.Request, e *authz.Error) {
 	guard.SetError(w, e)
-	writeError(w, numberOf(e), messageOf(e))
+	writeError(w, codeOf(e), messageOf(e))
 }
 
-func writeError(w http.ResponseWriter, n number, message string) {
+func writeError(w http.ResponseWriter, n errorCode, message string) {
 	if n.httpStatus() == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}

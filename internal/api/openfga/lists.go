@@ -49,7 +49,8 @@ func (s *server) StreamedListObjects(r *fga.StreamedListObjectsRequest, stream f
 		ids = ids[:0]
 		return nil
 	}
-	err = eachAllowed(ctx, list, 0, func(id string) error {
+	const noLimit = 0
+	err = eachAllowed(ctx, list, noLimit, func(id string) error {
 		ids = append(ids, id)
 		if len(ids) < streamBatch {
 			return nil
@@ -95,7 +96,7 @@ func (s *server) listObjects(ctx context.Context, r objectsMessage) (*authz.List
 	}
 	var err error
 	q.Tenant = r.GetStoreId()
-	q.Model, q.Consistency, err = target(r)
+	q.Model, q.Consistency, err = modelAndConsistencyOf(r)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +113,7 @@ func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.L
 	}
 	var err error
 	q.Tenant = r.GetStoreId()
-	q.Model, q.Consistency, err = target(r)
+	q.Model, q.Consistency, err = modelAndConsistencyOf(r)
 	if err != nil {
 		return nil, err
 	}
@@ -192,10 +193,11 @@ func listError(err error) error {
 	case !ok:
 		return err
 	case e.Reason == apierr.UnknownType:
-		return withNumber(e, unknownType)
+		return withCode(e, unknownType)
 	case e.Reason == apierr.UnknownRelation:
-		return withNumber(e, unknownRelation)
+		return withCode(e, unknownRelation)
 	case strings.Contains(e.Field, "].caveat"):
+		// An error in the condition of a contextual tuple keeps its general code.
 		return e
 	}
 	return checkError(e)

@@ -102,12 +102,12 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 		return nil, e
 	}
 	// Models never change, so any revision that contains the model is fresh enough.
-	p, err := s.service.Evaluator(ctx, r.GetStoreId(), selectModel(r.GetAuthorizationModelId()), authz.Consistency{Mode: authz.Any})
+	evaluator, err := s.service.Evaluator(ctx, r.GetStoreId(), selectModel(r.GetAuthorizationModelId()), authz.Consistency{Mode: authz.Any})
 	if err != nil {
 		return nil, err
 	}
 	for i, a := range r.GetAssertions() {
-		if e := checkAssertion(&p, a); e != nil {
+		if e := checkAssertion(&evaluator, a); e != nil {
 			return nil, inItem(e, "assertions", i)
 		}
 	}
@@ -115,10 +115,10 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 	if err != nil {
 		return nil, fmt.Errorf("encode assertions: %w", err)
 	}
-	return &fga.WriteAssertionsResponse{}, s.service.WriteAssertions(ctx, guard.AuditCaller(ctx), r.GetStoreId(), p.Model, data)
+	return &fga.WriteAssertionsResponse{}, s.service.WriteAssertions(ctx, guard.AuditCaller(ctx), r.GetStoreId(), evaluator.Model, data)
 }
 
-func checkAssertion(p *authz.Evaluator, a *fga.Assertion) *authz.Error {
+func checkAssertion(evaluator *authz.Evaluator, a *fga.Assertion) *authz.Error {
 	q, e := questionOf(a.GetTupleKey(), a.GetContext())
 	if e != nil {
 		return e
@@ -127,7 +127,7 @@ func checkAssertion(p *authz.Evaluator, a *fga.Assertion) *authz.Error {
 	if e != nil {
 		return e
 	}
-	if err := p.Validate(&q, contextual); err != nil {
+	if err := evaluator.Validate(&q, contextual); err != nil {
 		return guard.DomainError(err)
 	}
 	return nil

@@ -76,13 +76,13 @@ type server struct {
 }
 
 // Register adds the OpenFGA service and its HTTP routes to a server.
-func Register(to *guard.Server, c Config) {
+func Register(guarded *guard.Server, c Config) {
 	desc := fga.OpenFGAService_ServiceDesc
 	// OpenFGA declares UpdateStore, but does not implement it either.
 	desc.Methods = slices.DeleteFunc(slices.Clone(desc.Methods), func(m grpc.MethodDesc) bool { return m.MethodName == "UpdateStore" })
 	impl := &server{service: c.Service.Retrying(), listLimit: cmp.Or(c.ListLimit, DefaultListLimit)}
-	to.Register(guard.Service{Desc: &desc, Impl: impl, Rules: rules, Status: Status, MaxRequestBytes: maxRequestBytes})
-	to.Gateway(guard.Gateway{
+	guarded.Register(guard.Service{Desc: &desc, Impl: impl, Rules: rules, Status: Status, MaxRequestBytes: maxRequestBytes})
+	guarded.Gateway(guard.Gateway{
 		Services: []string{desc.ServiceName}, Patterns: map[string]guard.Auth{"/stores": guard.AuthKey, "/stores/": guard.AuthKey},
 		Refuse: WriteError, MaxRequestBytes: maxRequestBytes,
 		Handler: func(conn grpc.ClientConnInterface) http.Handler {
@@ -103,9 +103,9 @@ type modelRequest interface {
 	GetConsistency() fga.ConsistencyPreference
 }
 
-// target validates the store and model IDs of r, and returns the model and the consistency that r
+// modelAndConsistencyOf validates the store and model IDs of r, and returns the model and the consistency that r
 // asks for.
-func target(r modelRequest) (authz.ModelSelector, authz.Consistency, error) {
+func modelAndConsistencyOf(r modelRequest) (authz.ModelSelector, authz.Consistency, error) {
 	if err := checkIDs(r.GetStoreId(), r.GetAuthorizationModelId()); err != nil {
 		return authz.ModelSelector{}, authz.Consistency{}, err
 	}
@@ -123,7 +123,7 @@ func setModelHeader(ctx context.Context, id string) { setHeader(ctx, ModelHeader
 
 // evaluator returns an evaluator for the model and the consistency that r asks for.
 func (s *server) evaluator(ctx context.Context, r modelRequest) (authz.Evaluator, error) {
-	model, consistency, err := target(r)
+	model, consistency, err := modelAndConsistencyOf(r)
 	if err != nil {
 		return authz.Evaluator{}, err
 	}

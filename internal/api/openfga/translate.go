@@ -32,9 +32,11 @@ func splitUser(text string) (tuple.Subject, bool) {
 	object, relation, isUserset := strings.Cut(text, "#")
 	o := splitObject(object)
 	s := tuple.Subject{Type: o.Type, ID: o.ID, Relation: relation}
-	return s, o.Type != "" && o.ID != "" && (!isUserset || relation != "" && relation != tuple.Plain && !s.IsWildcard())
+	hasValidRelation := !isUserset || relation != "" && relation != tuple.Plain && !s.IsWildcard()
+	return s, o.Type != "" && o.ID != "" && hasValidRelation
 }
 
+// isLonger reports whether text has more than limit characters. It counts them only if it must.
 func isLonger(text string, limit int) bool {
 	return len(text) > limit && utf8.RuneCountInString(text) > limit
 }
@@ -96,6 +98,7 @@ func questionOf(key keyMessage, context *structpb.Struct) (q authz.Question, err
 	return q, err
 }
 
+// tupleOf converts and validates a tuple with its condition.
 func tupleOf(key *fga.TupleKey) (t tuple.Tuple, err *authz.Error) {
 	t.Relation = key.GetRelation()
 	t.Caveat = key.GetCondition().GetName()
@@ -115,11 +118,11 @@ func tupleOf(key *fga.TupleKey) (t tuple.Tuple, err *authz.Error) {
 	if err != nil || values == nil {
 		return t, err
 	}
-	text, failure := json.Marshal(values)
-	if failure == nil {
-		t.Context, failure = tuple.CanonicalContext(text)
+	text, encodeErr := json.Marshal(values)
+	if encodeErr == nil {
+		t.Context, encodeErr = tuple.CanonicalContext(text)
 	}
-	if failure != nil {
+	if encodeErr != nil {
 		return t, invalid(field, string(text), fmt.Sprintf("a stored context can have at most %d bytes", tuple.MaxContextLen))
 	}
 	return t, nil
@@ -135,8 +138,9 @@ func contextualOf(keys []*fga.TupleKey) (tuples []tuple.Tuple, err *authz.Error)
 	for i, key := range keys {
 		t, err := tupleOf(key)
 		if err != nil {
+			// An error in the condition keeps its general code.
 			if !strings.HasPrefix(err.Field, "condition") {
-				err = withNumber(err, invalidTuple)
+				err = withCode(err, invalidTuple)
 			}
 			return nil, inItem(err, field, i)
 		}

@@ -37,7 +37,7 @@ func writeOf(r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {
 	case r.GetDeletes() != nil && len(deletes) == 0:
 		return w, Missing("deletes.tuple_keys")
 	case n == 0:
-		return w, withNumber(Missing("writes or deletes"), emptyWrite)
+		return w, withCode(Missing("writes or deletes"), emptyWrite)
 	case n > maxItems:
 		return w, TooMany("the write", n, maxItems)
 	}
@@ -71,6 +71,7 @@ func writeOf(r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {
 	return w, nil
 }
 
+// isIgnored parses the option on_duplicate or on_missing, and reports whether it is "ignore".
 func isIgnored(field, option string) (bool, *authz.Error) {
 	if option != "" && option != "error" && option != "ignore" {
 		return false, invalid(field, option, `use "error" or "ignore"`)
@@ -115,7 +116,9 @@ func filterOf(key *fga.ReadRequestTupleKey) (tuple.Filter, *authz.Error) {
 		return tuple.Filter{}, nil
 	}
 	o := splitObject(key.GetObject())
-	if o.Type == "" || o.Type == key.GetObject() || o.ID == "" && key.GetUser() == "" {
+	// Without a colon, the type is the whole text.
+	hasType := o.Type != "" && o.Type != key.GetObject()
+	if !hasType || o.ID == "" && key.GetUser() == "" {
 		return tuple.Filter{}, invalid("tuple_key.object", key.GetObject(), "use type:id, or type: together with a user; omit tuple_key to read all tuples")
 	}
 	user, ok := splitUser(key.GetUser())
@@ -123,6 +126,7 @@ func filterOf(key *fga.ReadRequestTupleKey) (tuple.Filter, *authz.Error) {
 		return tuple.Filter{}, invalid("tuple_key.user", key.GetUser(), userFix)
 	}
 	filter := tuple.Key{Object: o, Relation: key.GetRelation(), Subject: user}.Filter()
+	// Without a user ID, the filter matches usersets as well as plain users.
 	if user.ID == "" {
 		filter.SubjectRelation = ""
 	}
@@ -136,7 +140,7 @@ func (s *server) ReadChanges(ctx context.Context, r *fga.ReadChangesRequest) (*f
 	}
 	// Unlike the other requests, this message declares no maximum page size for validate to enforce.
 	if r.GetPageSize().GetValue() > maxPageSize {
-		return nil, withNumber(invalid("page_size", fmt.Sprint(r.GetPageSize().GetValue()), fmt.Sprintf("use at most %d", maxPageSize)), invalidPageSize)
+		return nil, withCode(invalid("page_size", fmt.Sprint(r.GetPageSize().GetValue()), fmt.Sprintf("use at most %d", maxPageSize)), invalidPageSize)
 	}
 	q := authz.StoreChanges{Store: r.GetStoreId(), Type: r.GetType(), Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize())}
 	if r.GetStartTime() != nil {

@@ -42,6 +42,7 @@ type violation interface {
 func validate(r interface{ Validate() error }) *authz.Error {
 	var path []string
 	var last violation
+	// The violations form a chain from the outermost message to the field at fault.
 	for v, ok := r.Validate().(violation); ok; v, ok = v.Cause().(violation) {
 		path = append(path, v.Field())
 		last = v
@@ -53,10 +54,11 @@ func validate(r interface{ Validate() error }) *authz.Error {
 	e := &authz.Error{Reason: apierr.InvalidField, Field: field, Message: field + ": " + last.Reason()}
 	switch {
 	case field == "ContinuationToken":
-		return withNumber(e, invalidToken)
+		return withCode(e, invalidToken)
 	case field == "PageSize":
-		return withNumber(e, invalidPageSize)
+		return withCode(e, invalidPageSize)
 	case strings.Contains(last.Reason(), "no more than"):
+		// The generated validators use these words for a list or a map with too many elements.
 		e.Reason = apierr.TooMany
 	}
 	return e

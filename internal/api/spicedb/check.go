@@ -38,13 +38,14 @@ var permissionships = [...]v1.CheckPermissionResponse_Permissionship{
 	authz.Allowed:     v1.CheckPermissionResponse_PERMISSIONSHIP_HAS_PERMISSION,
 }
 
-// target returns the tenant and the consistency of a request that has no cursor.
-func (b *base) target(ctx context.Context, c *v1.Consistency) (string, authz.Consistency, error) {
+// tenantAndConsistency returns the tenant and the consistency of a request that has no cursor.
+func (b *base) tenantAndConsistency(ctx context.Context, c *v1.Consistency) (string, authz.Consistency, error) {
 	tenant := b.begin(ctx)
 	consistency, err := consistencyOf(c)
 	return tenant, consistency, err
 }
 
+// wantsTrace reports whether the client asks for a debug trace, in the request or in a header.
 func wantsTrace(ctx context.Context, withTracing bool) bool {
 	return withTracing || hasHeader(ctx, requestTraceHeader) || hasHeader(ctx, gatewayPrefix+requestTraceHeader)
 }
@@ -54,7 +55,7 @@ func (s *permissionServer) CheckPermission(ctx context.Context, r *v1.CheckPermi
 	if err != nil {
 		return nil, err
 	}
-	tenant, consistency, err := s.target(ctx, r.GetConsistency())
+	tenant, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
@@ -90,6 +91,7 @@ func newCheckResponse(a *authz.Answer, token string) *v1.CheckPermissionResponse
 		Permissionship:    permissionships[a.Decision],
 		PartialCaveatInfo: partialInfo(a.Decision, a.Missing),
 	}
+	// Until is math.MaxInt64 if the decision does not expire.
 	if a.Until != math.MaxInt64 {
 		reply.OptionalExpiresAt = timestamppb.New(tuple.ExpiryTime(a.Until))
 	}
@@ -100,6 +102,8 @@ func (s *permissionServer) CheckBulkPermissions(ctx context.Context, r *v1.Check
 	return s.checkBulk(ctx, r, wantsTrace(ctx, r.GetWithTracing()))
 }
 
+// checkBulk answers the checks of r at one revision. A check that fails gets its own error, but an
+// invalid context fails the whole request.
 func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermissionsRequest, withTraces bool) (*v1.CheckBulkPermissionsResponse, error) {
 	items := r.GetItems()
 	if len(items) > maxChecks {
@@ -111,11 +115,11 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 		questions[i], err = questionOf(item)
 		if err != nil {
 			e := *guard.DomainError(err)
-			e.Field = at("items", i)
+			e.Field = elementPath("items", i)
 			return nil, &e
 		}
 	}
-	tenant, consistency, err := s.target(ctx, r.GetConsistency())
+	tenant, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}

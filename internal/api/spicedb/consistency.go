@@ -22,7 +22,7 @@ func consistencyOf(c *v1.Consistency) (authz.Consistency, error) {
 		}
 		return authz.Consistency{Mode: authz.AtLeast, Token: c.AtLeastAsFresh.GetToken()}, nil
 	case *v1.Consistency_AtExactSnapshot:
-		token, err := ownToken(c.AtExactSnapshot)
+		token, err := pembaToken(c.AtExactSnapshot)
 		return authz.Consistency{Mode: authz.Exactly, Token: token}, err
 	}
 	return authz.Consistency{}, nil
@@ -38,9 +38,9 @@ func startOf(c *v1.Consistency, cursor *v1.Cursor) (authz.Consistency, string, e
 	return consistency, "", err
 }
 
-// ownToken returns the text of a token that must identify a revision of this cluster. It returns an
+// pembaToken returns the text of a token that must identify a revision of this cluster. It returns an
 // error for a token that SpiceDB issued, which a client may still hold after migrating to pemba.
-func ownToken(t *v1.ZedToken) (string, error) {
+func pembaToken(t *v1.ZedToken) (string, error) {
 	if isSpiceDBToken(t.GetToken()) {
 		return "", &authz.Error{Reason: apierr.ForeignToken, Message: "the token was issued by SpiceDB, whose revisions pemba does not have",
 			Fix: "use a token from pemba; those from SpiceDB work only with at_least_as_fresh"}

@@ -67,7 +67,7 @@ func jsonOf(s *structpb.Struct) string {
 func storedContextOf(field string, i int, t tuple.Tuple, s *structpb.Struct) (string, error) {
 	text := jsonOf(s)
 	if len(text) > tuple.MaxContextLen {
-		return "", &authz.Error{Reason: apierr.TooLong, Field: at(field, i), Err: contextTooLong,
+		return "", &authz.Error{Reason: apierr.TooLong, Field: elementPath(field, i), Err: contextTooLong,
 			Message: fmt.Sprintf("the caveat's context has %d bytes", len(text)), Fix: fmt.Sprintf("the limit is %d", tuple.MaxContextLen),
 			Metadata: map[string]string{
 				"relationship": t.Key().String(), "context_size": strconv.Itoa(len(text)), "max_allowed_size": strconv.Itoa(tuple.MaxContextLen),
@@ -75,7 +75,7 @@ func storedContextOf(field string, i int, t tuple.Tuple, s *structpb.Struct) (st
 	}
 	text, err := tuple.CanonicalContext([]byte(text))
 	if err != nil {
-		return "", invalidValue(at(field, i), err)
+		return "", invalidValue(elementPath(field, i), err)
 	}
 	return text, nil
 }
@@ -93,6 +93,7 @@ func protoStruct(text string) *structpb.Struct {
 	return protoValue(object).GetStructValue()
 }
 
+// protoValue converts decoded JSON, in which numbers have the type json.Number, to a Value.
 func protoValue(v any) *structpb.Value {
 	switch v := v.(type) {
 	case map[string]any:
@@ -111,7 +112,8 @@ func protoValue(v any) *structpb.Value {
 		// A Struct stores numbers as doubles. An integer that would lose precision is sent as a string,
 		// which caveats accept too.
 		f, err := v.Float64()
-		if isInteger := !strings.ContainsAny(string(v), ".eE"); err != nil || isInteger && strconv.FormatFloat(f, 'f', -1, 64) != string(v) {
+		isInteger := !strings.ContainsAny(string(v), ".eE")
+		if err != nil || isInteger && strconv.FormatFloat(f, 'f', -1, 64) != string(v) {
 			return structpb.NewStringValue(string(v))
 		}
 		return structpb.NewNumberValue(f)

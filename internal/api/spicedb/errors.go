@@ -22,8 +22,9 @@ import (
 // of the v1.ErrorReason values.
 const errorDomain = "authzed.com"
 
-// A row is an entry of the error table: the gRPC code and the reason that SpiceDB's clients expect.
-type row struct {
+// An errorRow is an entry of the error table: the gRPC code and the reason that SpiceDB's clients
+// expect. The reason 0 is ERROR_REASON_UNSPECIFIED.
+type errorRow struct {
 	code   codes.Code
 	reason v1.ErrorReason
 }
@@ -32,7 +33,7 @@ type row struct {
 //
 // SpiceDB's clients retry after UNKNOWN, UNAVAILABLE, ABORTED, INTERNAL and RESOURCE_EXHAUSTED, even for
 // writes. An error may therefore have one of these codes only if nothing was written.
-var errorTable = tableOf(map[row][]apierr.Reason{
+var errorTable = tableOf(map[errorRow][]apierr.Reason{
 	{codes.InvalidArgument, 0}: {
 		apierr.MissingField, apierr.InvalidField, apierr.TooMany, apierr.TooLong, apierr.MessageTooLarge,
 		apierr.TooLarge, apierr.InvalidWrite, apierr.BroadFilter, apierr.MalformedRequest, apierr.UnknownField,
@@ -83,23 +84,24 @@ var errorTable = tableOf(map[row][]apierr.Reason{
 // These rows are for cases that SpiceDB distinguishes, although pemba has no separate reason for
 // them. They are chosen by refine, or by a handler that calls withRow.
 var (
-	invalidFilter        = row{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_INVALID_FILTER}
-	emptyPrecondition    = row{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_EMPTY_PRECONDITION}
-	wildcardNotAllowed   = row{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_WILDCARD_NOT_ALLOWED}
-	permissionUpdated    = row{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_CANNOT_UPDATE_PERMISSION}
-	schemaSyntax         = row{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_SCHEMA_PARSE_ERROR}
-	tooManyUpdates       = row{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TOO_MANY_UPDATES_IN_REQUEST}
-	tooManyPreconditions = row{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TOO_MANY_PRECONDITIONS_IN_REQUEST}
-	tooManyChecks        = row{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TOO_MANY_CHECKS_IN_REQUEST}
-	contextTooLong       = row{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_MAX_RELATIONSHIP_CONTEXT_SIZE}
-	metadataTooLong      = row{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TRANSACTION_METADATA_TOO_LARGE}
-	unknownCaveat        = row{codes.FailedPrecondition, v1.ErrorReason_ERROR_REASON_UNKNOWN_CAVEAT}
-	noSchemaToRead       = row{codes.NotFound, 0}
-	tooManyFilters       = row{codes.InvalidArgument, 0}
+	invalidFilter        = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_INVALID_FILTER}
+	emptyPrecondition    = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_EMPTY_PRECONDITION}
+	wildcardNotAllowed   = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_WILDCARD_NOT_ALLOWED}
+	permissionUpdated    = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_CANNOT_UPDATE_PERMISSION}
+	schemaSyntax         = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_SCHEMA_PARSE_ERROR}
+	tooManyUpdates       = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TOO_MANY_UPDATES_IN_REQUEST}
+	tooManyPreconditions = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TOO_MANY_PRECONDITIONS_IN_REQUEST}
+	tooManyChecks        = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TOO_MANY_CHECKS_IN_REQUEST}
+	contextTooLong       = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_MAX_RELATIONSHIP_CONTEXT_SIZE}
+	metadataTooLong      = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TRANSACTION_METADATA_TOO_LARGE}
+	unknownCaveat        = errorRow{codes.FailedPrecondition, v1.ErrorReason_ERROR_REASON_UNKNOWN_CAVEAT}
+	noSchemaToRead       = errorRow{codes.NotFound, 0}
+	tooManyFilters       = errorRow{codes.InvalidArgument, 0}
 )
 
-func tableOf(rows map[row][]apierr.Reason) map[apierr.Reason]row {
-	table := map[apierr.Reason]row{}
+// tableOf inverts rows, so that a reason leads to its row.
+func tableOf(rows map[errorRow][]apierr.Reason) map[apierr.Reason]errorRow {
+	table := map[apierr.Reason]errorRow{}
 	for r, reasons := range rows {
 		for _, reason := range reasons {
 			table[reason] = r
@@ -109,11 +111,11 @@ func tableOf(rows map[row][]apierr.Reason) map[apierr.Reason]row {
 }
 
 // rowOf returns the SpiceDB code and reason for one of pemba's error reasons.
-func rowOf(reason apierr.Reason) row {
+func rowOf(reason apierr.Reason) errorRow {
 	if r, ok := errorTable[reason]; ok {
 		return r
 	}
-	return row{code: guard.GRPCCode(reason.Code())}
+	return errorRow{code: guard.GRPCCode(reason.Code())}
 }
 
 // statusOf converts e to the gRPC status error that SpiceDB would return. pemba's own reason is kept in
@@ -122,6 +124,7 @@ func statusOf(e *authz.Error) error {
 	out := authz.Error{Reason: e.Reason, Message: e.Message, Fix: e.Fix, Retry: e.Retry, Metadata: map[string]string{"pemba_reason": string(e.Reason)}}
 	maps.Copy(out.Metadata, e.Metadata)
 	r := refine(e, out.Metadata)
+	// If the error is about an element of a list, such as "updates[3]", name it in the message.
 	if item, _, isItem := strings.Cut(e.Field, "]"); isItem && e.Reason != apierr.PreconditionFailed {
 		out.Message = item + "]: " + e.Message
 	}
@@ -129,6 +132,7 @@ func statusOf(e *authz.Error) error {
 	case e.Reason == apierr.UnknownOutcome:
 		out.Fix = "read the relationships to find out, or repeat it with TOUCH"
 	case r.code != guard.GRPCCode(e.Code()):
+		// pemba's retry delay belongs to pemba's code. A negative value leaves the delay out.
 		out.Retry = -1
 	}
 	return guard.NewForeignStatus(guard.Shorten(&out, maxErrorText), r.code, r.reason.String(), errorDomain).Err()
@@ -139,7 +143,7 @@ const maxErrorText = 1200
 
 // refine returns the most specific SpiceDB code and reason for e. It also adds to metadata the entries
 // that SpiceDB's clients expect with that reason.
-func refine(e *authz.Error, metadata map[string]string) row {
+func refine(e *authz.Error, metadata map[string]string) errorRow {
 	switch {
 	case e.Field == "cursor" && e.Code() == apierr.CodeInvalidArgument:
 		return rowOf(apierr.MalformedCursor)
@@ -147,7 +151,7 @@ func refine(e *authz.Error, metadata map[string]string) row {
 		metadata["maximum_allowed_metadata_byte_size"] = strconv.Itoa(authz.MaxMetadataBytes)
 		return metadataTooLong
 	}
-	if chosen, ok := errors.AsType[row](e.Err); ok {
+	if chosen, ok := errors.AsType[errorRow](e.Err); ok {
 		return chosen
 	}
 	if unknown, ok := errors.AsType[*schema.UnknownError](e.Err); ok {
@@ -200,7 +204,7 @@ var (
 
 // refineUnknown returns the row for an unknown type or relation, and adds the name to metadata. For a
 // relation, ofType is the type in which it was looked up.
-func refineUnknown(reason apierr.Reason, name, ofType string, metadata map[string]string) row {
+func refineUnknown(reason apierr.Reason, name, ofType string, metadata map[string]string) errorRow {
 	switch {
 	case reason == apierr.UnknownType && typeName.MatchString(name):
 		metadata["definition_name"] = name
@@ -214,7 +218,7 @@ func refineUnknown(reason apierr.Reason, name, ofType string, metadata map[strin
 
 // refineNotAllowed returns the row for a tuple that the schema does not allow, and adds the offending
 // name to metadata.
-func refineNotAllowed(e *schema.NotAllowedError, metadata map[string]string) row {
+func refineNotAllowed(e *schema.NotAllowedError, metadata map[string]string) errorRow {
 	switch e.Kind {
 	case schema.UnknownType:
 		return refineUnknown(apierr.UnknownType, e.Value, "", metadata)
@@ -234,10 +238,10 @@ func refineNotAllowed(e *schema.NotAllowedError, metadata map[string]string) row
 }
 
 // Error implements error, so that withRow can store a row as the cause of an *authz.Error.
-func (r row) Error() string { return r.reason.String() }
+func (r errorRow) Error() string { return r.reason.String() }
 
 // withRow returns a copy of e that is reported with the code and reason in r, overriding errorTable.
-func withRow(e *authz.Error, r row) *authz.Error {
+func withRow(e *authz.Error, r errorRow) *authz.Error {
 	out := *e
 	out.Err = r
 	return &out
@@ -268,11 +272,11 @@ func invalidValue(field string, err error) error {
 	return out
 }
 
-// tooMany returns the error for a request that has n elements where limit are allowed. what names one
+// tooMany returns the error for a request that has n elements where limit are allowed. noun names one
 // element: "update", "precondition", "check" or "filter".
-func tooMany(r row, what string, n, limit int) error {
-	e := &authz.Error{Reason: apierr.TooMany, Message: fmt.Sprintf("the request has %d %ss", n, what), Fix: fmt.Sprintf("send at most %d at a time", limit),
-		Metadata: map[string]string{what + "_count": strconv.Itoa(n), "maximum_" + what + "s_allowed": strconv.Itoa(limit)}}
+func tooMany(r errorRow, noun string, n, limit int) error {
+	e := &authz.Error{Reason: apierr.TooMany, Message: fmt.Sprintf("the request has %d %ss", n, noun), Fix: fmt.Sprintf("send at most %d at a time", limit),
+		Metadata: map[string]string{noun + "_count": strconv.Itoa(n), "maximum_" + noun + "s_allowed": strconv.Itoa(limit)}}
 	return withRow(e, r)
 }
 

@@ -49,6 +49,7 @@ func usersetOf(t *authz.Tree) tuple.Subject {
 	return tuple.Subject{Type: t.Object.Type, ID: t.Object.ID, Relation: t.Relation}
 }
 
+// index adds t and its descendants to x.expanded if they expand a relation or a permission.
 func (x *expander) index(t *authz.Tree) {
 	if t.Kind == authz.TreeRelation || t.Kind == authz.TreePermission {
 		x.expanded[usersetOf(t)] = t
@@ -99,6 +100,7 @@ func (x *expander) part(t, owner *authz.Tree, level int) *v1.PermissionRelations
 	return x.add(owner, level, &v1.PermissionRelationshipTree{TreeType: &v1.PermissionRelationshipTree_Leaf{Leaf: leaf}})
 }
 
+// operation returns a node that combines the children of t with op.
 func (x *expander) operation(op v1.AlgebraicSubjectSet_Operation, t, owner *authz.Tree, level int) *v1.PermissionRelationshipTree {
 	set := &v1.AlgebraicSubjectSet{Operation: op}
 	node := x.add(owner, level, &v1.PermissionRelationshipTree{TreeType: &v1.PermissionRelationshipTree_Intermediate{Intermediate: set}})

@@ -17,19 +17,20 @@ type experimentalServer struct {
 	schemas     *schemaServer
 }
 
-// forward converts request into the message as, calls method with it, and converts the result into
-// reply. Each pair of messages must have the same wire format.
-func forward[Request, Reply proto.Message](request proto.Message, as Request, method func(Request) (Reply, error), reply proto.Message) error {
-	if err := recode(request, as); err != nil {
+// forward converts request into the message stable, calls method with that message, and converts the
+// result into reply. Each pair of messages must have the same wire format.
+func forward[Request, Reply proto.Message](request proto.Message, stable Request, method func(Request) (Reply, error), reply proto.Message) error {
+	if err := recode(request, stable); err != nil {
 		return err
 	}
-	answer, err := method(as)
+	answer, err := method(stable)
 	if err != nil {
 		return err
 	}
 	return recode(answer, reply)
 }
 
+// recode copies a message into one of another type by encoding and decoding it.
 func recode(from, to proto.Message) error {
 	encoded, err := proto.Marshal(from)
 	if err != nil {

@@ -21,14 +21,14 @@ import (
 )
 
 // registerHTTP adds the HTTP routes of the named gRPC services, which must already be registered.
-func registerHTTP(to *guard.Server, services []string) {
+func registerHTTP(server *guard.Server, services []string) {
 	// isStream records for each route whether its response is a stream.
 	isStream := map[string]bool{}
-	to.Gateway(guard.Gateway{
+	server.Gateway(guard.Gateway{
 		Services: services, Patterns: map[string]guard.Auth{"/v1/": guard.AuthKey}, Handler: newGateway,
 		Refuse: func(w http.ResponseWriter, r *http.Request, e *authz.Error) { refuse(w, e, isStream[r.Pattern]) },
 	})
-	for _, m := range to.Methods() {
+	for _, m := range server.Methods() {
 		isStream[m.Route] = m.IsStream && !m.ClientStreams
 	}
 }

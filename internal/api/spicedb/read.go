@@ -27,16 +27,16 @@ func (s *permissionServer) ReadRelationships(r *v1.ReadRelationshipsRequest, str
 	if err != nil {
 		return err
 	}
-	var failed error
+	var sendErr error
 	reply := &v1.ReadRelationshipsResponse{ReadAt: &v1.ZedToken{Token: reading.Token}, AfterResultCursor: &v1.Cursor{}}
 	release := reading.ReleaseSlot
 	err = reading.Each(ctx, func(t tuple.Tuple) bool {
 		reply.Relationship = protoTuple(t)
 		reply.AfterResultCursor.Token = reading.CursorAfter()
-		failed = guard.SendReleasingSlot(stream, reply, release)
-		return failed == nil
+		sendErr = guard.SendReleasingSlot(stream, reply, release)
+		return sendErr == nil
 	})
-	return cmp.Or(failed, err)
+	return cmp.Or(sendErr, err)
 }
 
 // An exportMessage is the request of ExportBulkRelationships or of its experimental version.
@@ -69,12 +69,12 @@ func (s *permissionServer) export(r exportMessage, stream grpc.ServerStream, res
 		return err
 	}
 	var (
-		page   []*v1.Relationship
-		bytes  int
-		failed error
+		page    []*v1.Relationship
+		bytes   int
+		sendErr error
 	)
 	send := func() {
-		failed = guard.SendReleasingSlot(stream, response(page, &v1.Cursor{Token: reading.CursorAfter()}), reading.ReleaseSlot)
+		sendErr = guard.SendReleasingSlot(stream, response(page, &v1.Cursor{Token: reading.CursorAfter()}), reading.ReleaseSlot)
 		page, bytes = page[:0], 0
 	}
 	limit := cmp.Or(int(r.GetOptionalLimit()), defaultPage)
@@ -84,17 +84,19 @@ func (s *permissionServer) export(r exportMessage, stream grpc.ServerStream, res
 		if len(page) == limit || bytes >= batchBytes {
 			send()
 		}
-		return failed == nil
+		return sendErr == nil
 	})
 	if err == nil && len(page) > 0 {
 		send()
 	}
-	return cmp.Or(failed, err)
+	return cmp.Or(sendErr, err)
 }
 
+// openExport converts r and starts to read the tuples that it selects.
 func (s *permissionServer) openExport(r exportMessage, stream grpc.ServerStream) (reading *authz.Reading, err error) {
 	ctx := stream.Context()
 	method, _ := grpc.Method(ctx)
+	// gRPC's method name starts with a slash, which the request leaves out.
 	request := authz.ReadRequest{Tenant: s.begin(ctx), Method: method[1:]}
 	if f := r.GetOptionalRelationshipFilter(); f != nil {
 		request.Filter, err = filterOf("optional_relationship_filter", f)

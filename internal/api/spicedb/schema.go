@@ -54,17 +54,17 @@ func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaReq
 	if err := filters.validate(); err != nil {
 		return nil, err
 	}
-	tenant, consistency, err := s.target(ctx, r.GetConsistency())
+	tenant, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.service.Evaluator(ctx, tenant, authz.ModelSelector{}, consistency)
+	evaluator, err := s.service.Evaluator(ctx, tenant, authz.ModelSelector{}, consistency)
 	if err != nil {
 		return nil, schemaNotFound(err)
 	}
-	reply := &v1.ReflectSchemaResponse{ReadAt: &v1.ZedToken{Token: p.Token}}
+	reply := &v1.ReflectSchemaResponse{ReadAt: &v1.ZedToken{Token: evaluator.Token}}
 	bytes := 0
-	for _, d := range p.Schema().Definitions {
+	for _, d := range evaluator.Schema().Definitions {
 		if selected := filters.ofDefinition(d.Name); len(filters) == 0 || len(selected) > 0 {
 			definition := reflectDefinition(d, selected)
 			reply.Definitions = append(reply.Definitions, definition)
@@ -75,7 +75,7 @@ func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaReq
 			}
 		}
 	}
-	for _, c := range p.Schema().Caveats {
+	for _, c := range evaluator.Schema().Caveats {
 		if len(filters) == 0 || filters.selects(c.Name, (*v1.ReflectionSchemaFilter).GetOptionalCaveatNameFilter) {
 			reply.Caveats = append(reply.Caveats, reflectCaveat(c))
 		}
@@ -99,8 +99,10 @@ func (fs schemaFilters) validate() error {
 		hasDefinition := f.GetOptionalDefinitionNameFilter() != ""
 		hasRelation := f.GetOptionalRelationNameFilter() != ""
 		hasPermission := f.GetOptionalPermissionNameFilter() != ""
-		if hasDefinition && f.GetOptionalCaveatNameFilter() != "" || hasRelation && hasPermission || !hasDefinition && (hasRelation || hasPermission) {
-			return invalid(at("optional_filters", i), "the filter combines names that do not belong together",
+		hasCaveat := f.GetOptionalCaveatNameFilter() != ""
+		lacksDefinition := !hasDefinition && (hasRelation || hasPermission)
+		if hasDefinition && hasCaveat || hasRelation && hasPermission || lacksDefinition {
+			return invalid(elementPath("optional_filters", i), "the filter combines names that do not belong together",
 				"name a caveat, or a definition and at most a relation or a permission")
 		}
 	}

@@ -30,8 +30,8 @@ type Config struct {
 }
 
 // Register adds authzed.api.v1 and its HTTP routes to a server.
-func Register(to *guard.Server, c Config) {
-	b := base{service: c.Service.Retrying(), version: versionOf(c.Version), log: to.Log}
+func Register(server *guard.Server, c Config) {
+	b := base{service: c.Service.Retrying(), version: versionOf(c.Version), log: server.Log}
 	permissions, schemas := &permissionServer{base: b}, &schemaServer{base: b}
 	services := []guard.Service{
 		{Desc: &v1.PermissionsService_ServiceDesc, Impl: permissions, Rules: permissionRules},
@@ -42,10 +42,10 @@ func Register(to *guard.Server, c Config) {
 	var names []string
 	for _, s := range services {
 		s.Status = statusOf
-		to.Register(s)
+		server.Register(s)
 		names = append(names, s.Desc.ServiceName)
 	}
-	registerHTTP(to, names)
+	registerHTTP(server, names)
 }
 
 func rule(kind guard.Kind, scopes authz.Scopes) guard.Rule {

@@ -21,15 +21,15 @@ func (s *permissionServer) traceBatch(ctx context.Context, r authz.BatchRequest,
 	// overhead is the size of a result in a bulk response, without its trace.
 	const overhead = 32
 	traces := make([]*v1.DebugInformation, len(r.Questions))
-	answer, err := s.service.TraceBatch(ctx, r, func(from authz.Trace) {
-		i := from.Index
-		t := tracer{schema: from.Schema, subject: protoSubject(r.Questions[i].Subject), bytesLeft: maxBytes/(len(traces)-i) - overhead}
-		traces[i] = &v1.DebugInformation{Check: t.trace(from.Root, 1)}
-		if from.Answer.Until != math.MaxInt64 {
-			traces[i].Check.OptionalExpiresAt = timestamppb.New(tuple.ExpiryTime(from.Answer.Until))
+	answer, err := s.service.TraceBatch(ctx, r, func(traced authz.Trace) {
+		i := traced.Index
+		t := tracer{schema: traced.Schema, subject: protoSubject(r.Questions[i].Subject), bytesLeft: maxBytes/(len(traces)-i) - overhead}
+		traces[i] = &v1.DebugInformation{Check: t.trace(traced.Root, 1)}
+		if traced.Answer.Until != math.MaxInt64 {
+			traces[i].Check.OptionalExpiresAt = timestamppb.New(tuple.ExpiryTime(traced.Answer.Until))
 		}
-		if len(from.Source) <= t.bytesLeft {
-			traces[i].SchemaUsed = from.Source
+		if len(traced.Source) <= t.bytesLeft {
+			traces[i].SchemaUsed = traced.Source
 		}
 		maxBytes -= proto.Size(traces[i]) + overhead
 	})
@@ -63,15 +63,16 @@ func (t *tracer) trace(s *authz.Step, level int) *v1.CheckDebugTrace {
 	out.CaveatEvaluationInfo = caveatInfo(s, t.bytesLeft)
 	const nesting = 12 // bytes for the tags and lengths that embed the step in its parent
 	t.bytesLeft -= proto.Size(out) + nesting
-	below := subproblems(nil, s)
-	if len(below) == 0 && s.Kind != authz.StepSkipped && s.Kind != authz.StepCycle {
+	children := subproblems(nil, s)
+	if len(children) == 0 && s.Kind != authz.StepSkipped && s.Kind != authz.StepCycle {
 		// Leave the list of subproblems unset. The zed tool then shows the subject below an allowed step.
 		return out
 	}
 	problems := &v1.CheckDebugTrace_SubProblems{}
 	out.Resolution = &v1.CheckDebugTrace_SubProblems_{SubProblems: problems}
-	for _, step := range below {
-		if level == maxLevels || t.bytesLeft < proto.Size(t.subject)+len(step.Object.Type)+len(step.Object.ID)+maxStepBytes {
+	for _, step := range children {
+		neededBytes := proto.Size(t.subject) + len(step.Object.Type) + len(step.Object.ID) + maxStepBytes
+		if level == maxLevels || t.bytesLeft < neededBytes {
 			break
 		}
 		problems.Traces = append(problems.Traces, t.trace(step, level+1))

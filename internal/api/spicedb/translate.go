@@ -53,7 +53,7 @@ func tupleOf(field string, i int, r *v1.Relationship) (t tuple.Tuple, err error)
 	if c := r.GetOptionalCaveat(); c != nil {
 		t.Caveat = c.GetCaveatName()
 		if t.Caveat == "" {
-			return t, invalid(at(field, i), "the caveat has no name", "set its name, or omit the caveat")
+			return t, invalid(elementPath(field, i), "the caveat has no name", "set its name, or omit the caveat")
 		}
 		t.Context, err = storedContextOf(field, i, t, c.GetContext())
 		if err != nil {
@@ -64,13 +64,14 @@ func tupleOf(field string, i int, r *v1.Relationship) (t tuple.Tuple, err error)
 		var ok bool
 		t.Expires, ok = tuple.ExpiryOf(expiry.AsTime())
 		if !ok || !expiry.IsValid() {
-			return t, invalid(at(field, i), "the expiry is not a time between 1970 and 9999", "correct it, or omit it for a relationship that does not expire")
+			return t, invalid(elementPath(field, i), "the expiry is not a time between 1970 and 9999", "correct it, or omit it for a relationship that does not expire")
 		}
 	}
 	return t, nil
 }
 
-func at(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
+// elementPath returns the path of element i of a repeated field, such as "updates[3]".
+func elementPath(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
 
 // filterOf converts and validates a filter, which must not be empty. field is its path in the request.
 func filterOf(field string, p *v1.RelationshipFilter) (tuple.Filter, error) {
@@ -79,6 +80,7 @@ func filterOf(field string, p *v1.RelationshipFilter) (tuple.Filter, error) {
 		Type: p.GetResourceType(), ID: p.GetOptionalResourceId(), IDPrefix: p.GetOptionalResourceIdPrefix(), Relation: p.GetOptionalRelation(),
 		SubjectType: subject.GetSubjectType(), SubjectID: subject.GetOptionalSubjectId(), SubjectRelation: subject.GetOptionalRelation().GetRelation(),
 	}
+	// A relation filter with an empty name selects only subjects that have no relation.
 	if subject.GetOptionalRelation() != nil && f.SubjectRelation == "" {
 		f.SubjectRelation = tuple.Plain
 	}

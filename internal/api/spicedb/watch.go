@@ -20,6 +20,7 @@ const maxWatchFilters = 200
 type watchServer struct {
 	v1.UnimplementedWatchServiceServer
 	base
+	// checkpoints is the time between two checkpoints.
 	checkpoints time.Duration
 }
 
@@ -75,26 +76,26 @@ func (s *watchServer) requestOf(ctx context.Context, r *v1.WatchRequest) (reques
 	}
 	for i, typ := range request.Types {
 		if err := (tuple.Filter{Type: typ}).Validate(); err != nil {
-			return request, invalidValue(at("optional_object_types", i), err)
+			return request, invalidValue(elementPath("optional_object_types", i), err)
 		}
 	}
 	for i, p := range filters {
-		f, err := filterOf(at("optional_relationship_filters", i), p)
+		f, err := filterOf(elementPath("optional_relationship_filters", i), p)
 		if err != nil {
 			return request, err
 		}
 		request.AnyOf = append(request.AnyOf, f)
 	}
-	request.From, err = ownToken(r.GetOptionalStartCursor())
+	request.From, err = pembaToken(r.GetOptionalStartCursor())
 	return request, err
 }
 
 // sendRevision sends the changes of a revision, if it has any. A large revision takes several messages.
-// Only the last carries the revision's token. The others carry before, the token of the previous
-// revision, so that a client that resumes from one of them misses nothing.
-func sendRevision(stream grpc.ServerStreamingServer[v1.WatchResponse], r authz.WatchedRevision, before string) error {
+// Only the last carries the revision's token. The others carry the token of the previous revision, so
+// that a client that resumes from one of them misses nothing.
+func sendRevision(stream grpc.ServerStreamingServer[v1.WatchResponse], r authz.WatchedRevision, previousToken string) error {
 	for changes := r.Tuples; len(changes) > 0 || r.Schema; {
-		reply := &v1.WatchResponse{ChangesThrough: &v1.ZedToken{Token: before}, OptionalTransactionMetadata: protoStruct(r.Metadata)}
+		reply := &v1.WatchResponse{ChangesThrough: &v1.ZedToken{Token: previousToken}, OptionalTransactionMetadata: protoStruct(r.Metadata)}
 		if r.Metadata != "" {
 			reply.FullRevisionMetadata = []*structpb.Struct{reply.OptionalTransactionMetadata}
 		}

@@ -41,12 +41,12 @@ func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRe
 	return &v1.WriteRelationshipsResponse{WrittenAt: &v1.ZedToken{Token: result.Token}}, nil
 }
 
-func updatesOf(in []*v1.RelationshipUpdate) (updates []authz.Update, err error) {
-	if len(in) > maxUpdates {
-		return nil, tooMany(tooManyUpdates, "update", len(in), maxUpdates)
+func updatesOf(messages []*v1.RelationshipUpdate) (updates []authz.Update, err error) {
+	if len(messages) > maxUpdates {
+		return nil, tooMany(tooManyUpdates, "update", len(messages), maxUpdates)
 	}
-	updates = make([]authz.Update, len(in))
-	for i, u := range in {
+	updates = make([]authz.Update, len(messages))
+	for i, u := range messages {
 		switch u.GetOperation() {
 		case v1.RelationshipUpdate_OPERATION_DELETE:
 			updates[i] = authz.Update{Op: authz.Delete, Tuple: keyOf(u.GetRelationship())}
@@ -56,7 +56,7 @@ func updatesOf(in []*v1.RelationshipUpdate) (updates []authz.Update, err error) 
 		case v1.RelationshipUpdate_OPERATION_TOUCH:
 			updates[i].Op = authz.Touch
 		default:
-			return nil, invalid(at("updates", i), "the operation is missing or unknown", "use CREATE, TOUCH or DELETE")
+			return nil, invalid(elementPath("updates", i), "the operation is missing or unknown", "use CREATE, TOUCH or DELETE")
 		}
 		updates[i].Tuple, err = tupleOf("updates", i, u.GetRelationship())
 		if err != nil {
@@ -71,12 +71,12 @@ var preconditionKinds = map[v1.Precondition_Operation]authz.PreconditionKind{
 	v1.Precondition_OPERATION_MUST_NOT_MATCH: authz.TuplesAbsent,
 }
 
-func preconditionsOf(in []*v1.Precondition) (preconditions []authz.Precondition, err error) {
-	if len(in) > maxPreconditions {
-		return nil, tooMany(tooManyPreconditions, "precondition", len(in), maxPreconditions)
+func preconditionsOf(messages []*v1.Precondition) (preconditions []authz.Precondition, err error) {
+	if len(messages) > maxPreconditions {
+		return nil, tooMany(tooManyPreconditions, "precondition", len(messages), maxPreconditions)
 	}
-	for i, p := range in {
-		field := at("preconditions", i)
+	for i, p := range messages {
+		field := elementPath("preconditions", i)
 		kind, ok := preconditionKinds[p.GetOperation()]
 		switch {
 		case p.GetFilter() == nil:
@@ -181,10 +181,10 @@ func (s *permissionServer) ImportBulkRelationships(
 	return stream.SendAndClose(&v1.ImportBulkRelationshipsResponse{NumLoaded: created})
 }
 
-// createAll creates the relationships that receive returns, until receive returns io.EOF. A large import
-// takes several writes, so after an error the first created relationships remain stored.
-func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.Relationship, error)) (created uint64, err error) {
-	created, err = s.service.CreateAll(ctx, guard.AuditCaller(ctx), s.begin(ctx), func(yield func(tuple.Tuple, error) bool) {
+// importedTuples returns an iterator over the relationships that receive returns, until receive returns
+// io.EOF. The iterator ends after it has yielded an error.
+func importedTuples(receive func() ([]*v1.Relationship, error)) func(yield func(tuple.Tuple, error) bool) {
+	return func(yield func(tuple.Tuple, error) bool) {
 		for i := 0; ; {
 			batch, err := receive()
 			if err != nil {
@@ -200,7 +200,13 @@ func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.
 				i++
 			}
 		}
-	})
+	}
+}
+
+// createAll creates the relationships that receive returns, until receive returns io.EOF. A large import
+// takes several writes, so after an error the first created relationships remain stored.
+func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.Relationship, error)) (created uint64, err error) {
+	created, err = s.service.CreateAll(ctx, guard.AuditCaller(ctx), s.begin(ctx), importedTuples(receive))
 	cause, ok := errors.AsType[*authz.Error](err)
 	if !ok {
 		return created, err
@@ -208,7 +214,7 @@ func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.
 	e := *cause
 	// The error has an index into the last write. Convert it to an index into the whole import.
 	if i, ok := indexIn(e.Field, "updates"); ok {
-		e.Field = at("relationships", int(created)+i)
+		e.Field = elementPath("relationships", int(created)+i)
 	}
 	// An error that arose while reading the request does not say yet how many tuples were stored.
 	if created > 0 && e.Metadata["durable"] == "" {

@@ -55,6 +55,7 @@ func (s *entrySearch) find(r *relation, u *openfgav1.Userset) bool {
 	}
 	isUnion := u.GetUnion() != nil
 	s.isStraight = s.isStraight && isUnion
+	// A union succeeds with its first success. The other operators fail with their first failure.
 	for _, child := range children {
 		if s.find(r, child) == isUnion {
 			return isUnion
@@ -78,23 +79,24 @@ func (s *entrySearch) findInLeaf(r *relation, u *openfgav1.Userset) bool {
 		return s.enter(r.owner.relations[u.GetComputedUserset().GetRelation()])
 	case *openfgav1.Userset_TupleToUserset:
 		tupleset, target := arrow(u)
-		for _, to := range r.owner.relations[tupleset].subjects {
+		for _, accepted := range r.owner.relations[tupleset].subjects {
 			s.steps++
-			if next := to.of.relations[target]; next != nil && s.enter(next) {
+			if next := accepted.typ.relations[target]; next != nil && s.enter(next) {
 				return true
 			}
 		}
 		return false
 	}
-	for _, to := range r.subjects {
+	// The leaf stands for r's own tuples.
+	for _, accepted := range r.subjects {
 		s.steps++
-		if to.userset == nil {
+		if accepted.userset == nil {
 			r.hasEntry = true
 			return true
 		}
-		if to.userset.isVisited() {
+		if accepted.userset.isVisited() {
 			s.isStraight = false
-		} else if s.enter(to.userset) {
+		} else if s.enter(accepted.userset) {
 			return true
 		}
 	}

@@ -38,10 +38,17 @@ func Text(m *openfgav1.AuthorizationModel) (string, error) {
 }
 
 func sameDefinition(a, b *schema.Definition) bool {
-	return a.Name == b.Name && slices.EqualFunc(a.Relations, b.Relations, func(a, b *schema.Relation) bool {
-		return a.Name == b.Name && fmt.Sprint(a.Types) == fmt.Sprint(b.Types) &&
-			(a.Rewrite == nil) == (b.Rewrite == nil) && (a.Rewrite == nil || schema.PrintExpr(a.Rewrite) == schema.PrintExpr(b.Rewrite))
-	})
+	return a.Name == b.Name && slices.EqualFunc(a.Relations, b.Relations, sameRelation)
+}
+
+func sameRelation(a, b *schema.Relation) bool {
+	if a.Name != b.Name || fmt.Sprint(a.Types) != fmt.Sprint(b.Types) {
+		return false
+	}
+	if a.Rewrite == nil || b.Rewrite == nil {
+		return a.Rewrite == nil && b.Rewrite == nil
+	}
+	return schema.PrintExpr(a.Rewrite) == schema.PrintExpr(b.Rewrite)
 }
 
 func sameCaveat(a, b *schema.Caveat) bool {
@@ -143,6 +150,7 @@ func arrow(u *openfgav1.Userset) (tupleset, target string) {
 	return u.GetTupleToUserset().GetTupleset().GetRelation(), u.GetTupleToUserset().GetComputedUserset().GetRelation()
 }
 
+// caveat validates and converts a condition. name is its key in the model's map of conditions.
 func caveat(name string, c *openfgav1.Condition) (*schema.Caveat, error) {
 	if name != c.GetName() {
 		return nil, fmt.Errorf("its key differs from its name %s", schema.QuoteWord(c.GetName()))
@@ -170,14 +178,14 @@ func paramType(t *openfgav1.ConditionParamTypeRef) (*schema.ParamType, error) {
 	if !isKnown || t.GetTypeName() == openfgav1.ConditionParamTypeRef_TYPE_NAME_UNSPECIFIED {
 		return nil, fmt.Errorf("unknown type %s", t.GetTypeName())
 	}
-	want := 0
+	wantGenerics := 0
 	if name == "list" || name == "map" {
-		want = 1
+		wantGenerics = 1
 	}
-	if len(t.GetGenericTypes()) != want {
-		return nil, fmt.Errorf("type %s requires %d generic types, not %d", name, want, len(t.GetGenericTypes()))
+	if len(t.GetGenericTypes()) != wantGenerics {
+		return nil, fmt.Errorf("type %s requires %d generic types, not %d", name, wantGenerics, len(t.GetGenericTypes()))
 	}
-	if want == 0 {
+	if wantGenerics == 0 {
 		return &schema.ParamType{Name: name}, nil
 	}
 	elem, err := paramType(t.GetGenericTypes()[0])

@@ -56,7 +56,7 @@ type relation struct {
 // A subject is a resolved type restriction. userset is the relation in a restriction such as
 // group#member, and nil for plain objects and wildcards.
 type subject struct {
-	of      *objectType
+	typ     *objectType
 	userset *relation
 }
 
@@ -66,13 +66,16 @@ func (r *relation) isDirect() bool {
 	return ok
 }
 
+// wrap adds the names of r and of its type to an error about r's definition.
 func (r *relation) wrap(err error) error {
 	return fmt.Errorf("the definition of relation %s in object type %s is invalid: %w", schema.QuoteWord(r.name), schema.QuoteWord(r.owner.name), err)
 }
 
+// A validator holds the state of validating one model.
 type validator struct {
 	model *openfgav1.AuthorizationModel
 	types map[string]*objectType
+	// steps counts the work so far. See maxSteps.
 	steps int
 }
 
@@ -125,6 +128,7 @@ func validate(m *openfgav1.AuthorizationModel) ([]*objectType, error) {
 	return types, nil
 }
 
+// declare checks the names of a type and of its relations, and adds the type to v.types.
 func (v *validator) declare(d *openfgav1.TypeDefinition) (*objectType, error) {
 	t := &objectType{name: d.GetType(), relations: map[string]*relation{}}
 	err := checkName(t.name, tuple.ValidType)
@@ -156,19 +160,19 @@ func checkName(name string, isValid func(string) bool) error {
 	return nil
 }
 
-// restrict resolves the type restrictions of r, which are listed in all, and stores them in r.
-func (v *validator) restrict(r *relation, all []*openfgav1.RelationReference) error {
+// restrict resolves the type restrictions of r, which references lists, and stores them in r.
+func (v *validator) restrict(r *relation, references []*openfgav1.RelationReference) error {
 	seen := map[schema.TypeRestriction]bool{}
-	for _, ref := range all {
+	for _, ref := range references {
 		t := schema.TypeRestriction{Type: ref.GetType(), Relation: ref.GetRelation(), Wildcard: ref.GetWildcard() != nil, Caveat: ref.GetCondition()}
-		s := subject{of: v.types[t.Type]}
-		if s.of == nil {
+		s := subject{typ: v.types[t.Type]}
+		if s.typ == nil {
 			return fmt.Errorf("the type %s is undefined", schema.QuoteWord(t.Type))
 		}
 		if ref.GetRelationOrWildcard() != nil && !t.Wildcard {
-			s.userset = s.of.relations[t.Relation]
+			s.userset = s.typ.relations[t.Relation]
 			if s.userset == nil {
-				return undefined(s.of, t.Relation)
+				return undefinedError(s.typ, t.Relation)
 			}
 		}
 		if _, ok := v.model.GetConditions()[t.Caveat]; !ok && t.Caveat != "" {
@@ -183,7 +187,7 @@ func (v *validator) restrict(r *relation, all []*openfgav1.RelationReference) er
 	return nil
 }
 
-func undefined(t *objectType, relation string) error {
+func undefinedError(t *objectType, relation string) error {
 	return fmt.Errorf("the relation %s is undefined", schema.QuoteWord(t.name+"#"+relation))
 }
 
@@ -204,6 +208,8 @@ func (v *validator) resolve(r *relation) error {
 // maxDepth limits the nesting of rewrites. The schema parser has the same limit.
 const maxDepth = 100
 
+// resolvePart checks u, which is r's rewrite or a part of it at the given depth of nesting. It sets
+// r.hasThis and adds to r.references.
 func (v *validator) resolvePart(r *relation, u *openfgav1.Userset, depth int) error {
 	switch u.GetUserset().(type) {
 	case *openfgav1.Userset_This:
@@ -212,7 +218,7 @@ func (v *validator) resolvePart(r *relation, u *openfgav1.Userset, depth int) er
 	case *openfgav1.Userset_ComputedUserset:
 		name := u.GetComputedUserset().GetRelation()
 		if r.owner.relations[name] == nil {
-			return undefined(r.owner, name)
+			return undefinedError(r.owner, name)
 		}
 		r.references = append(r.references, r.owner.relations[name])
 		return nil
@@ -233,11 +239,13 @@ func (v *validator) resolvePart(r *relation, u *openfgav1.Userset, depth int) er
 	return nil
 }
 
+// resolveArrow checks a rewrite "target from tupleset" in type t. The tupleset must be a direct relation
+// that accepts only plain objects, and at least one of their types must have the target.
 func (v *validator) resolveArrow(t *objectType, u *openfgav1.Userset) error {
 	name, target := arrow(u)
 	tupleset := t.relations[name]
 	if tupleset == nil {
-		return undefined(t, name)
+		return undefinedError(t, name)
 	}
 	if !tupleset.isDirect() {
 		return fmt.Errorf("%s is used as a tupleset and thus must be a direct relation", schema.QuoteWord(name))
@@ -247,7 +255,7 @@ func (v *validator) resolveArrow(t *objectType, u *openfgav1.Userset) error {
 		if s.userset != nil || tupleset.restrictions[i].Wildcard {
 			return fmt.Errorf("%s is used as a tupleset and thus cannot accept %s", schema.QuoteWord(name), tupleset.restrictions[i])
 		}
-		hasTarget = hasTarget || s.of.relations[target] != nil
+		hasTarget = hasTarget || s.typ.relations[target] != nil
 	}
 	if !hasTarget {
 		return fmt.Errorf("no type of the tupleset %s has the relation %s", schema.QuoteWord(name), schema.QuoteWord(target))
