@@ -103,8 +103,8 @@ type modelRequest interface {
 	GetConsistency() fga.ConsistencyPreference
 }
 
-// modelAndConsistencyOf validates the store and model IDs of r, and returns the model and the consistency that r
-// asks for.
+// modelAndConsistencyOf validates the store and model IDs of r, and returns the model and the
+// consistency that r asks for.
 func modelAndConsistencyOf(r modelRequest) (authz.ModelSelector, authz.Consistency, error) {
 	if err := checkIDs(r.GetStoreId(), r.GetAuthorizationModelId()); err != nil {
 		return authz.ModelSelector{}, authz.Consistency{}, err

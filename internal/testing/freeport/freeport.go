@@ -8,12 +8,12 @@ import (
 	"sync"
 )
 
-// Ports are handed out in blocks of ten, beginning at the port first. They lie below the range of
+// Ports are handed out in blocks of ten, beginning at firstPort. They lie below the range of
 // ephemeral ports. An ephemeral port could be assigned to another program before the test's program
 // listens on it, or while that program restarts.
 const (
-	first  = 20_000
-	blocks = 1200
+	firstPort = 20_000
+	blocks    = 1200
 )
 
 var (
@@ -34,7 +34,7 @@ func Ten() int {
 	mu.Lock()
 	defer mu.Unlock()
 	for range order {
-		port := first + 10*order[0]
+		port := firstPort + 10*order[0]
 		order = append(order[1:], order[0])
 		if claim(port) && isFree(port) {
 			return port

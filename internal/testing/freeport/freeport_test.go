@@ -7,7 +7,7 @@ import (
 )
 
 func TestTen_LeavesTheBlocksOfOtherProcesses(t *testing.T) {
-	next := first + 10*order[0]
+	next := firstPort + 10*order[0]
 	other, err := net.ListenPacket("udp", fmt.Sprintf("127.0.0.1:%d", next))
 	if err == nil { // otherwise, a real one has claimed it
 		defer other.Close()

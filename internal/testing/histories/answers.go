@@ -60,12 +60,13 @@ func (v *verifier) wrongAnswers() []string {
 // applyWorld applies the changes that r makes to documents, folders and groups to state.
 func applyWorld(state map[tuple.Key]tuple.Tuple, r revision) {
 	for key, c := range r.changes {
-		switch {
-		case !inWorld(key.Object.Type):
-		case !c.present:
-			delete(state, key)
-		default:
+		if !inWorld(key.Object.Type) {
+			continue
+		}
+		if c.present {
 			state[key] = c.withKey(key)
+		} else {
+			delete(state, key)
 		}
 	}
 }

@@ -27,14 +27,14 @@ type token struct {
 // A client sends requests to the cluster and records their results in the history. It is not safe
 // for concurrent use.
 type client struct {
-	number  int
-	cluster *cluster
-	history *history
-	rand    *rand.Rand
-	last    token // the newest token that the client has received, if any
-	tokens  *tokenPool
-	lastErr error         // the error of the most recent write attempt
-	clock   time.Duration // the error of the client's clock
+	number      int
+	cluster     *cluster
+	history     *history
+	rand        *rand.Rand
+	last        token // the newest token that the client has received, if any
+	tokens      *tokenPool
+	lastErr     error         // the error of the most recent write attempt
+	clockOffset time.Duration // the error of the client's clock
 }
 
 // tokenPool holds a sample of the tokens that clients have received. Clients pick tokens from it to
@@ -44,10 +44,14 @@ type tokenPool struct {
 	tokens []token // guarded by mu
 }
 
+// maxPooledTokens is the size of a full tokenPool.
+const maxPooledTokens = 64
+
+// add adds t to the pool. In a full pool, t replaces a random token.
 func (p *tokenPool) add(r *rand.Rand, t token) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.tokens) < 64 {
+	if len(p.tokens) < maxPooledTokens {
 		p.tokens = append(p.tokens, t)
 	} else {
 		p.tokens[r.IntN(len(p.tokens))] = t
@@ -93,9 +97,9 @@ func (h *history) violation(format string, args ...any) {
 }
 
 // expect records a violation if err is an error that no injected fault can explain.
-func (c *client) expect(what string, n *node, err error) {
+func (c *client) expect(action string, n *node, err error) {
 	if why := unexpectedError(err); why != "" {
-		c.history.violation("client %d: %s on %s: %s", c.number, what, n.name(), why)
+		c.history.violation("client %d: %s on %s: %s", c.number, action, n.name(), why)
 	}
 }
 
@@ -105,7 +109,7 @@ func (c *client) expect(what string, n *node, err error) {
 func (c *client) write(ctx context.Context, updates ...*pb.Update) *write {
 	request := &pb.WriteRequest{Updates: updates, RequestId: c.newRequestID()}
 	w := &write{request: request, updates: updatesOf(request)}
-	w.client, w.call, w.ret = c.number, c.history.now(), never
+	w.operation = operation{client: c.number, call: c.history.now(), ret: never}
 	c.history.addWrite(w)
 	neverRetry := c.rand.IntN(10) == 0
 	for attempt := 0; !c.attempt(ctx, w, attempt > 0); attempt++ {
@@ -123,8 +127,9 @@ func (c *client) write(ctx context.Context, updates ...*pb.Update) *write {
 // newRequestID returns a UUIDv7 with the time of the client's clock.
 func (c *client) newRequestID() string {
 	id := uuid.Must(uuid.NewV7())
+	// The first six bytes of a UUIDv7 are the time in Unix milliseconds.
 	var ms [8]byte
-	binary.BigEndian.PutUint64(ms[:], uint64(time.Now().Add(c.clock).UnixMilli()))
+	binary.BigEndian.PutUint64(ms[:], uint64(time.Now().Add(c.clockOffset).UnixMilli()))
 	copy(id[:6], ms[2:])
 	return id.String()
 }

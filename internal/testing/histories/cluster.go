@@ -58,9 +58,9 @@ func launch(ctx context.Context, dir string, s setup) (*cluster, error) {
 	c := &cluster{setup: s, dir: dir}
 	var err error
 	if s.cut && s.nodes > 1 && canUnshare() == nil {
-		c.net, err = separate(s.nodes)
+		c.net, err = newSwitchedNetwork(s.nodes)
 	} else {
-		c.net, err = loopback(s.nodes)
+		c.net, err = newLoopbackNetwork(s.nodes)
 	}
 	if err != nil {
 		return nil, err
@@ -100,8 +100,8 @@ func (c *cluster) prepare(index int) error {
 			return err
 		}
 	}
-	var err error
-	n.grpc, n.raft = c.address(n.sandbox.ip, "5000"), c.address(n.sandbox.ip, "7000")
+	n.grpc = c.address(n.sandbox.ip, "5000")
+	n.raft = c.address(n.sandbox.ip, "7000")
 	conn, err := c.dial(n.grpc)
 	if err != nil {
 		return err
@@ -131,6 +131,7 @@ func (c *cluster) address(ip, port string) string {
 	return freeport.Addr()
 }
 
+// dial returns a client connection to a node. It reconnects quickly, because nodes restart often.
 func (c *cluster) dial(addr string) (*grpc.ClientConn, error) {
 	quick := backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 200 * time.Millisecond}
 	return grpc.NewClient("passthrough:///"+addr,
@@ -184,15 +185,15 @@ func (c *cluster) awaitAll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	for _, n := range c.nodes {
-		if err := retryUntil(ctx, func() error { return c.isReady(ctx, n) }); err != nil {
+		if err := retryUntil(ctx, func() error { return c.checkReady(ctx, n) }); err != nil {
 			return fmt.Errorf("node %s does not get ready: %w", n.name(), err)
 		}
 	}
 	return nil
 }
 
-// isReady returns an error unless n has caught up and knows a leader.
-func (c *cluster) isReady(ctx context.Context, n *node) error {
+// checkReady returns an error unless n has caught up and knows a leader.
+func (c *cluster) checkReady(ctx context.Context, n *node) error {
 	st, err := c.status(ctx, n)
 	switch {
 	case err != nil:
@@ -208,7 +209,7 @@ func (c *cluster) isReady(ctx context.Context, n *node) error {
 // checkHealthy returns an error unless every node is a voter that has caught up.
 func (c *cluster) checkHealthy(ctx context.Context) error {
 	for _, n := range c.nodes {
-		if err := c.isReady(ctx, n); err != nil {
+		if err := c.checkReady(ctx, n); err != nil {
 			return err
 		}
 		st, err := c.status(ctx, n)

@@ -75,6 +75,8 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResul
 	if leader == nil {
 		return failoverResult{}, fmt.Errorf("there is no leader")
 	}
+
+	// Start writers, and a reader for each node but the leader.
 	load, stop := context.WithCancel(ctx)
 	defer stop()
 	var lost atomic.Int64 // time of the loss
@@ -84,7 +86,7 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResul
 		c := r.newClient()
 		wg.Go(func() { c.writeUntilLost(load, &lost, first) })
 	}
-	var l failoverResult
+	var result failoverResult
 	var mu sync.Mutex
 	for _, n := range r.cluster.nodes {
 		if n == leader {
@@ -95,26 +97,28 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResul
 			reads, failed := c.readAny(load, n)
 			mu.Lock()
 			defer mu.Unlock()
-			l.reads += reads
-			l.failed = append(l.failed, failed...)
+			result.reads += reads
+			result.failed = append(result.failed, failed...)
 		})
 	}
+
+	// End the leader after a second of normal load, and wait for the first write that follows.
 	pause(ctx, time.Second)
 	lost.Store(int64(r.history.now()))
 	if err := leader.signal(sig, true); err != nil {
-		return l, err
+		return result, err
 	}
 	select {
-	case at := <-first:
-		l.pause = time.Duration(at) - time.Duration(lost.Load())
+	case resumedAt := <-first:
+		result.pause = time.Duration(resumedAt) - time.Duration(lost.Load())
 	case <-ctx.Done():
-		return l, fmt.Errorf("writes do not resume: %w", ctx.Err())
+		return result, fmt.Errorf("writes do not resume: %w", ctx.Err())
 	}
 	pause(ctx, time.Second)
 	stop()
 	wg.Wait()
 	leader.end(nodeTimeout)
-	return l, r.cluster.start(leader)
+	return result, r.cluster.start(leader)
 }
 
 // writeUntilLost writes to a register until ctx ends. Once lost holds the time at which the leader
@@ -122,8 +126,8 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResul
 func (c *client) writeUntilLost(ctx context.Context, lost *atomic.Int64, first chan<- timestamp) {
 	for n := 0; ctx.Err() == nil; n++ {
 		w := c.write(ctx, touch(registerTuple(c.number%registers, fmt.Sprintf("c%d-%d", c.number, n))))
-		at := lost.Load()
-		if w.outcome == done && at != 0 && int64(w.call) > at {
+		lostAt := lost.Load()
+		if w.outcome == done && lostAt != 0 && int64(w.call) > lostAt {
 			select {
 			case first <- w.ret:
 			default:

@@ -98,16 +98,16 @@ type write struct {
 // read is the result of reading all registers.
 type read struct {
 	operation
-	level  level
-	at     uint64 // revision of the token that was sent
-	values map[string]string
+	level    level
+	tokenRev uint64 // revision of the token that was sent
+	values   map[string]string
 }
 
 // checkResult records one permission check and its answer.
 type checkResult struct {
 	operation
-	level level
-	at    uint64 // revision of the token that was sent
+	level    level
+	tokenRev uint64 // revision of the token that was sent
 	// question is what was checked. Its Now field holds the decision time that the answer reported.
 	question graph.Question
 	decision pb.Decision
@@ -136,11 +136,11 @@ type watchedChanges struct {
 
 // statusReport is a node's status at one time.
 type statusReport struct {
-	node    string
-	at      timestamp
-	term    uint64
-	leads   bool
-	applied uint64
+	node     string
+	time     timestamp
+	term     uint64
+	isLeader bool
+	applied  uint64
 }
 
 // history records everything that clients observe. Its methods are safe for
@@ -154,7 +154,7 @@ type history struct {
 	checks     []*checkResult
 	watches    []*watchedChanges
 	statuses   []statusReport
-	tenants    []*ownTenant
+	tenants    []*clientTenant
 	backups    []*backupContent
 	violations []string // broken guarantees that were noticed during the run
 }
@@ -191,7 +191,7 @@ func (h *history) addStatus(s statusReport) {
 	h.statuses = append(h.statuses, s)
 }
 
-func (h *history) addTenant(e *ownTenant) {
+func (h *history) addTenant(e *clientTenant) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.tenants = append(h.tenants, e)

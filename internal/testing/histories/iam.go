@@ -33,25 +33,25 @@ type iamRun struct {
 
 // iamAnswer is a recorded answer of Authorize.
 type iamAnswer struct {
-	account, name, on string // name is a role or a permission
-	node              string
-	level             level
-	atLeast           uint64 // revision of the token that was sent
-	call              timestamp
-	rev               uint64
-	allowed           bool
+	account, name, folder string // name is a role or a permission
+	node                  string
+	level                 level
+	tokenRev              uint64 // revision of the token that was sent
+	call                  timestamp
+	rev                   uint64
+	allowed               bool
 }
 
 // ack records when a change was acknowledged, and a revision that includes the change.
 type ack struct {
-	at  timestamp
-	rev uint64
+	time timestamp
+	rev  uint64
 }
 
 // asOwner returns a context that authenticates requests as the owner whom Initialize created. The
 // arguments in more are additional metadata, as pairs of key and value.
-func (w *iamWorld) asOwner(ctx context.Context, more ...string) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, append(more, "authorization", "Bearer "+w.owner)...)
+func (w *iamWorld) asOwner(ctx context.Context, pairs ...string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, append(pairs, "authorization", "Bearer "+w.owner)...)
 }
 
 // initialize sets up the IAM, logs in as its first owner and creates the resources of the test. It
@@ -64,11 +64,11 @@ func (r *iamRun) initialize(ctx context.Context) error {
 		return err
 	}
 	conn := r.cluster.conns[0]
-	made, err := iamv1.NewSetupServiceClient(conn).Initialize(ctx, &iamv1.InitializeRequest{PublicKey: public})
+	created, err := iamv1.NewSetupServiceClient(conn).Initialize(ctx, &iamv1.InitializeRequest{PublicKey: public})
 	if err != nil {
 		return err
 	}
-	key := credential.KeyFile{ID: made.GetKeyId(), ServiceAccountID: made.GetServiceAccountId(), PrivateKey: private}
+	key := credential.KeyFile{ID: created.GetKeyId(), ServiceAccountID: created.GetServiceAccountId(), PrivateKey: private}
 	jwt, err := key.Assertion(time.Now(), credential.VendorAudience)
 	if err != nil {
 		return err
@@ -79,13 +79,13 @@ func (r *iamRun) initialize(ctx context.Context) error {
 	}
 	w := &r.world
 	w.owner = token.GetIamToken()
-	w.cloud = made.GetCloudId()
-	w.folders = []string{made.GetFolderId()}
-	return r.populate(w.asOwner(ctx), conn, made)
+	w.cloud = created.GetCloudId()
+	w.folders = []string{created.GetFolderId()}
+	return r.populate(w.asOwner(ctx), conn, created)
 }
 
 // populate creates a second folder, four service accounts, two groups and the custom role.
-func (r *iamRun) populate(ctx context.Context, conn *grpc.ClientConn, made *iamv1.InitializeResponse) error {
+func (r *iamRun) populate(ctx context.Context, conn *grpc.ClientConn, created *iamv1.InitializeResponse) error {
 	w := &r.world
 	folder := &rmpb.CreateFolderMetadata{}
 	op, err := rmpb.NewFolderServiceClient(conn).Create(ctx, &rmpb.CreateFolderRequest{CloudId: w.cloud, Name: "second"})
@@ -109,7 +109,7 @@ func (r *iamRun) populate(ctx context.Context, conn *grpc.ClientConn, made *iamv
 	}
 	for i := range 2 {
 		group := &ompb.CreateGroupMetadata{}
-		op, err := ompb.NewGroupServiceClient(conn).Create(ctx, &ompb.CreateGroupRequest{OrganizationId: made.GetOrganizationId(), Name: fmt.Sprint("group-", i)})
+		op, err := ompb.NewGroupServiceClient(conn).Create(ctx, &ompb.CreateGroupRequest{OrganizationId: created.GetOrganizationId(), Name: fmt.Sprint("group-", i)})
 		if err == nil {
 			err = op.GetMetadata().UnmarshalTo(group)
 		}
@@ -118,13 +118,14 @@ func (r *iamRun) populate(ctx context.Context, conn *grpc.ClientConn, made *iamv
 		}
 		w.groups = append(w.groups, group.GetGroupId())
 	}
-	return r.makeRole(ctx, conn, made.GetOrganizationId())
+	return r.makeRole(ctx, conn, created.GetOrganizationId())
 }
 
 // makeRole creates the custom role and grants it to an account without other roles.
 func (r *iamRun) makeRole(ctx context.Context, conn *grpc.ClientConn, organization string) error {
-	w, admin := &r.world, iamv1.NewAdminServiceClient(conn)
-	role, err := admin.CreateRole(ctx, &iamv1.CreateRoleRequest{OrganizationId: organization, Name: "custom", Permissions: []string{customOf[false]}})
+	w := &r.world
+	admin := iamv1.NewAdminServiceClient(conn)
+	role, err := admin.CreateRole(ctx, &iamv1.CreateRoleRequest{OrganizationId: organization, Name: "custom", Permissions: []string{customPermission[false]}})
 	if err != nil {
 		return err
 	}
@@ -151,12 +152,12 @@ func (w *iamWorld) resource(id string) *iamv1.Resource {
 }
 
 // deltaOf returns a request that adds or removes one access binding.
-func deltaOf(role, kind, subject string, on *iamv1.Resource, add bool) *iamv1.UpdateAccessBindingsRequest {
+func deltaOf(role, kind, subject string, resource *iamv1.Resource, add bool) *iamv1.UpdateAccessBindingsRequest {
 	action := iamv1.AccessBindingDelta_ACTION_REMOVE
 	if add {
 		action = iamv1.AccessBindingDelta_ACTION_ADD
 	}
-	return &iamv1.UpdateAccessBindingsRequest{Resource: on, AccessBindingDeltas: []*iamv1.AccessBindingDelta{{
+	return &iamv1.UpdateAccessBindingsRequest{Resource: resource, AccessBindingDeltas: []*iamv1.AccessBindingDelta{{
 		Action: action, AccessBinding: &iamv1.AccessBinding{RoleId: role, Subject: &iamv1.Subject{Type: kind, Id: subject}},
 	}}}
 }
@@ -164,7 +165,7 @@ func deltaOf(role, kind, subject string, on *iamv1.Resource, add bool) *iamv1.Up
 // iamChange sets a fact to true or false with one request.
 type iamChange struct {
 	fact *fact
-	make func(ctx context.Context, conn *grpc.ClientConn, value bool, opts ...grpc.CallOption) error
+	send func(ctx context.Context, conn *grpc.ClientConn, value bool, opts ...grpc.CallOption) error
 }
 
 // changes registers every fact that clients may change in w.facts, and returns one change for each.
@@ -175,11 +176,12 @@ func (w *iamWorld) changes() []iamChange {
 		w.facts[name] = f
 		out = append(out, iamChange{f, do})
 	}
+	// bind adds a change for each role that a subject can have on the cloud or on a folder.
 	bind := func(kind, subject string) {
 		for _, role := range iamRoles {
-			for _, on := range append([]string{w.cloud}, w.folders...) {
-				add(bindingFact(role, subject, on), func(ctx context.Context, conn *grpc.ClientConn, value bool, opts ...grpc.CallOption) error {
-					_, err := iamv1.NewAdminServiceClient(conn).UpdateAccessBindings(ctx, deltaOf(role, kind, subject, w.resource(on), value), opts...)
+			for _, resourceID := range append([]string{w.cloud}, w.folders...) {
+				add(bindingFact(role, subject, resourceID), func(ctx context.Context, conn *grpc.ClientConn, value bool, opts ...grpc.CallOption) error {
+					_, err := iamv1.NewAdminServiceClient(conn).UpdateAccessBindings(ctx, deltaOf(role, kind, subject, w.resource(resourceID), value), opts...)
 					return err
 				})
 			}
@@ -203,7 +205,7 @@ func (w *iamWorld) changes() []iamChange {
 	bind("serviceAccount", w.accounts[0])
 	add(customFact, func(ctx context.Context, conn *grpc.ClientConn, value bool, opts ...grpc.CallOption) error {
 		_, err := iamv1.NewAdminServiceClient(conn).UpdateRole(ctx, &iamv1.UpdateRoleRequest{
-			RoleId: w.custom, Fields: []string{"permissions"}, Permissions: []string{customOf[value]},
+			RoleId: w.custom, Fields: []string{"permissions"}, Permissions: []string{customPermission[value]},
 		}, opts...)
 		return err
 	})
@@ -218,10 +220,11 @@ func (r *iamRun) changeFacts(ctx context.Context, c *client, changes []iamChange
 		change := changes[c.rand.IntN(len(changes))]
 		value := c.rand.IntN(5) < 2
 		change.fact.begin(known, value)
-		key, first := rand.Text(), true
+		key := rand.Text()
+		first := true
 		for {
 			n := c.anyNode()
-			rev, err := r.try(ctx, c, n, change, value, key)
+			rev, err := r.sendChange(ctx, c, n, change, value, key)
 			c.expect(change.fact.name, n, err)
 			if err == nil {
 				// A first attempt took effect exactly at rev. After a retry, an earlier attempt may have
@@ -242,12 +245,12 @@ func (r *iamRun) changeFacts(ctx context.Context, c *client, changes []iamChange
 	}
 }
 
-// try sends a change to a node and returns the revision that includes it.
-func (r *iamRun) try(ctx context.Context, c *client, n *node, change iamChange, value bool, key string) (uint64, error) {
+// sendChange sends a change to a node and returns the revision that includes it.
+func (r *iamRun) sendChange(ctx context.Context, c *client, n *node, change iamChange, value bool, key string) (uint64, error) {
 	ctx, cancel := context.WithTimeout(r.world.asOwner(ctx, "idempotency-key", key), attemptTimeout)
 	defer cancel()
 	var header metadata.MD
-	if err := change.make(ctx, r.cluster.conns[n.index], value, grpc.Header(&header)); err != nil {
+	if err := change.send(ctx, r.cluster.conns[n.index], value, grpc.Header(&header)); err != nil {
 		return 0, err
 	}
 	if len(header.Get("pemba-consistency-token")) != 1 {
@@ -261,7 +264,7 @@ func (r *iamRun) try(ctx context.Context, c *client, n *node, change iamChange, 
 	r.tokens.add(c.rand, token{text, rev})
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.acks = append(r.acks, ack{at: r.history.now(), rev: rev})
+	r.acks = append(r.acks, ack{time: r.history.now(), rev: rev})
 	return rev, nil
 }
 
@@ -270,23 +273,32 @@ func (r *iamRun) try(ctx context.Context, c *client, n *node, change iamChange, 
 func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 	w := &r.world
 	for pause(ctx, time.Millisecond) {
-		q := iamAnswer{account: w.accounts[c.rand.IntN(3)], name: iamRoles[c.rand.IntN(2)], on: w.folders[c.rand.IntN(2)]}
+		// Ask about a predefined role of one of the first three accounts, or sometimes about a permission
+		// of the custom role, which only the last account has.
+		q := iamAnswer{account: w.accounts[c.rand.IntN(3)], name: iamRoles[c.rand.IntN(2)], folder: w.folders[c.rand.IntN(2)]}
 		if c.rand.IntN(4) == 0 {
-			q.account, q.name, q.on = w.accounts[3], customOf[c.rand.IntN(2) == 0], w.folders[0]
+			q.account = w.accounts[3]
+			q.name = customPermission[c.rand.IntN(2) == 0]
+			q.folder = w.folders[0]
 		}
 		n := c.anyNode()
-		var at token
-		q.level, at = c.randomLevel()
-		q.node, q.atLeast, q.call = n.name(), at.rev, r.history.now()
+		var sentToken token
+		q.level, sentToken = c.randomLevel()
+		q.node = n.name()
+		q.tokenRev = sentToken.rev
+		q.call = r.history.now()
+		// Sometimes send the token of another client's change instead.
 		if c.rand.IntN(4) == 0 {
 			if t, ok := r.tokens.pick(c.rand); ok {
-				q.level, at, q.atLeast = atLeast, t, t.rev
+				sentToken = t
+				q.level = atLeast
+				q.tokenRev = t.rev
 			}
 		}
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		reply, err := iamv1.NewAccessServiceClient(r.cluster.conns[n.index]).Authorize(attempt, &iamv1.AuthorizeRequest{
 			Identity:   &iamv1.AuthorizeRequest_Subject{Subject: &iamv1.Subject{Type: "serviceAccount", Id: q.account}},
-			Permission: q.name, ResourcePath: []*iamv1.Resource{folderOf(q.on)}, Consistency: consistency(q.level, at.text),
+			Permission: q.name, ResourcePath: []*iamv1.Resource{folderOf(q.folder)}, Consistency: consistency(q.level, sentToken.text),
 		})
 		cancel()
 		c.expect("authorize", n, err)
@@ -294,7 +306,8 @@ func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 			continue
 		}
 		var ok bool
-		if q.rev, ok = c.noteToken(reply.GetToken()); !ok {
+		q.rev, ok = c.noteToken(reply.GetToken())
+		if !ok {
 			return
 		}
 		q.allowed = reply.GetDecision() == pb.Decision_DECISION_ALLOWED
@@ -312,13 +325,13 @@ const maxIAMStaleness = timestamp(10*time.Second + 500*time.Millisecond)
 // consistency level permits. It returns how many answers were correctly allowed, how many were
 // correctly denied, and how many the oracle could not decide.
 func (r *iamRun) check() (allowed, denied, unsure int) {
-	slices.SortFunc(r.acks, func(a, b ack) int { return int(a.at - b.at) })
+	slices.SortFunc(r.acks, func(a, b ack) int { return int(a.time - b.time) })
 	// Make each entry hold the newest revision that had been acknowledged by its time.
 	for i := 1; i < len(r.acks); i++ {
 		r.acks[i].rev = max(r.acks[i].rev, r.acks[i-1].rev)
 	}
 	for _, a := range r.answers {
-		want := r.world.has(a.account, a.name, a.on, a.rev)
+		want := r.world.hasRole(a.account, a.name, a.folder, a.rev)
 		// The last account has only the custom role, which it received at the base revision.
 		if a.account == r.world.accounts[3] && a.rev >= r.base.rev {
 			want = r.world.permits(a.name, a.rev)
@@ -327,14 +340,14 @@ func (r *iamRun) check() (allowed, denied, unsure int) {
 		case want == maybe:
 			unsure++
 		case (want == yes) != a.allowed:
-			r.history.violation("%s of %s on %s at revision %d (%s, %v): allowed %v", a.name, a.account, a.on, a.rev, a.node, a.level, a.allowed)
+			r.history.violation("%s of %s on %s at revision %d (%s, %v): allowed %v", a.name, a.account, a.folder, a.rev, a.node, a.level, a.allowed)
 		case a.allowed:
 			allowed++
 		default:
 			denied++
 		}
 		if why := r.tooOld(a); why != "" {
-			r.history.violation("%s of %s on %s answered by %s: %s", a.name, a.account, a.on, a.node, why)
+			r.history.violation("%s of %s on %s answered by %s: %s", a.name, a.account, a.folder, a.node, why)
 		}
 	}
 	return allowed, denied, unsure
@@ -343,22 +356,22 @@ func (r *iamRun) check() (allowed, denied, unsure int) {
 // tooOld explains why the revision of a does not satisfy the requested consistency level. It
 // returns "" if the revision is acceptable.
 func (r *iamRun) tooOld(a iamAnswer) string {
-	newest := func(at timestamp) uint64 {
-		i, _ := slices.BinarySearchFunc(r.acks, at, func(x ack, at timestamp) int { return int(x.at - at) })
+	newestAckedBy := func(at timestamp) uint64 {
+		i, _ := slices.BinarySearchFunc(r.acks, at, func(x ack, at timestamp) int { return int(x.time - at) })
 		if i == 0 {
 			return 0
 		}
 		return r.acks[i-1].rev
 	}
 	switch {
-	case a.level == exactly && a.rev != a.atLeast:
-		return fmt.Sprintf("revision %d, asked at %d", a.rev, a.atLeast)
-	case a.level == atLeast && a.rev < a.atLeast:
-		return fmt.Sprintf("revision %d, asked at least at %d", a.rev, a.atLeast)
-	case a.level == latest && a.rev < newest(a.call):
-		return fmt.Sprintf("revision %d at latest, after %d was acknowledged", a.rev, newest(a.call))
-	case a.level == anyLevel && a.rev < newest(a.call-maxIAMStaleness):
-		return fmt.Sprintf("revision %d at any, more than %v after %d was acknowledged", a.rev, time.Duration(maxIAMStaleness), newest(a.call-maxIAMStaleness))
+	case a.level == exactly && a.rev != a.tokenRev:
+		return fmt.Sprintf("revision %d, asked at %d", a.rev, a.tokenRev)
+	case a.level == atLeast && a.rev < a.tokenRev:
+		return fmt.Sprintf("revision %d, asked at least at %d", a.rev, a.tokenRev)
+	case a.level == latest && a.rev < newestAckedBy(a.call):
+		return fmt.Sprintf("revision %d at latest, after %d was acknowledged", a.rev, newestAckedBy(a.call))
+	case a.level == anyLevel && a.rev < newestAckedBy(a.call-maxIAMStaleness):
+		return fmt.Sprintf("revision %d at any, more than %v after %d was acknowledged", a.rev, time.Duration(maxIAMStaleness), newestAckedBy(a.call-maxIAMStaleness))
 	}
 	return ""
 }

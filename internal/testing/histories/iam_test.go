@@ -95,13 +95,13 @@ func TestIAMFact_IsKnownBetweenItsChanges(t *testing.T) {
 	f.end(19, 20)
 	f.begin(20, false)
 	for rev, want := range map[uint64]truth{5: no, 19: no, 20: yes, 21: maybe} {
-		if got := f.at(rev); got != want {
+		if got := f.holdsAt(rev); got != want {
 			t.Errorf("at %d: %d, want %d", rev, got, want)
 		}
 	}
 	f.end(20, 30)
 	for rev, want := range map[uint64]truth{20: yes, 25: maybe, 30: no} {
-		if got := f.at(rev); got != want {
+		if got := f.holdsAt(rev); got != want {
 			t.Errorf("in the end, at %d: %d, want %d", rev, got, want)
 		}
 	}

@@ -49,20 +49,20 @@ func (f *fact) end(after, upTo uint64) {
 	t.after, t.upTo = after, upTo
 }
 
-// at returns whether f holds at revision rev, or maybe if that is not known.
-func (f *fact) at(rev uint64) truth {
+// holdsAt returns whether f holds at revision rev, or maybe if that is not known.
+func (f *fact) holdsAt(rev uint64) truth {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	now := false
+	holds := false
 	for _, t := range f.transitions {
 		switch {
 		case rev >= t.upTo:
-			now = t.value
-		case rev > t.after && t.value != now:
+			holds = t.value
+		case rev > t.after && t.value != holds:
 			return maybe
 		}
 	}
-	if now {
+	if holds {
 		return yes
 	}
 	return no
@@ -108,8 +108,8 @@ type iamWorld struct {
 // iamRoles lists the predefined roles that clients grant. Each role includes the roles before it.
 var iamRoles = []string{"viewer", "editor"}
 
-// customOf maps the value of customFact to the one permission that the custom role then has.
-var customOf = map[bool]string{true: "compute.instances.get", false: "compute.disks.get"}
+// customPermission maps the value of customFact to the one permission that the custom role then has.
+var customPermission = map[bool]string{true: "compute.instances.get", false: "compute.disks.get"}
 
 func bindingFact(role, subject, resource string) string {
 	return fmt.Sprintf("%s of %s on %s", role, subject, resource)
@@ -119,19 +119,21 @@ func memberFact(account, group string) string { return fmt.Sprintf("%s in %s", a
 
 const customFact = "the custom role"
 
-// has returns whether account should have role on folder at revision rev. It is the oracle for the
+// hasRole returns whether account should have role on folder at revision rev. It is the oracle for the
 // predefined roles.
-func (w *iamWorld) has(account, role, folder string, rev uint64) truth {
-	out, included := no, false
+func (w *iamWorld) hasRole(account, role, folder string, rev uint64) truth {
+	out := no
+	// included becomes true at role, because each later role includes it.
+	included := false
 	for _, r := range iamRoles {
 		included = included || r == role
 		if !included {
 			continue
 		}
-		for _, on := range []string{folder, w.cloud} {
-			out = or(out, w.fact(bindingFact(r, account, on), rev))
+		for _, resource := range []string{folder, w.cloud} {
+			out = or(out, w.fact(bindingFact(r, account, resource), rev))
 			for _, g := range w.groups {
-				out = or(out, and(w.fact(memberFact(account, g), rev), w.fact(bindingFact(r, g, on), rev)))
+				out = or(out, and(w.fact(memberFact(account, g), rev), w.fact(bindingFact(r, g, resource), rev)))
 			}
 		}
 	}
@@ -140,16 +142,17 @@ func (w *iamWorld) has(account, role, folder string, rev uint64) truth {
 
 // permits returns whether the custom role should contain permission at revision rev.
 func (w *iamWorld) permits(permission string, rev uint64) truth {
-	first := w.fact(customFact, rev)
-	if permission == customOf[false] && first != maybe {
-		first = yes - first // swaps yes and no
+	holds := w.fact(customFact, rev)
+	if permission == customPermission[false] && holds != maybe {
+		holds = yes - holds // swaps yes and no
 	}
-	return first
+	return holds
 }
 
+// fact returns whether the named fact holds at revision rev. A fact that no client changes is false.
 func (w *iamWorld) fact(name string, rev uint64) truth {
 	if f := w.facts[name]; f != nil {
-		return f.at(rev)
+		return f.holdsAt(rev)
 	}
 	return no
 }

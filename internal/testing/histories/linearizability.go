@@ -29,13 +29,13 @@ type registerOutput struct {
 // register does not exist.
 var register = porcupine.Model{
 	Partition: func(all []porcupine.Operation) [][]porcupine.Operation {
-		by := map[string][]porcupine.Operation{}
+		byRegister := map[string][]porcupine.Operation{}
 		for _, o := range all {
 			key := o.Input.(registerInput).register
-			by[key] = append(by[key], o)
+			byRegister[key] = append(byRegister[key], o)
 		}
 		var out [][]porcupine.Operation
-		for _, part := range by {
+		for _, part := range byRegister {
 			out = append(out, part)
 		}
 		return out
@@ -70,8 +70,8 @@ func (v *verifier) notLinearizable() []string {
 		for _, o := range v.registerWrites(w) {
 			// A write must have taken effect by the time its value was first read. Ending the write there
 			// narrows the search, because a write with an unknown outcome has no end time.
-			if at, ok := seen[o.Input.(registerInput).value]; ok {
-				o.Return = min(o.Return, max(int64(at), o.Call))
+			if seenAt, ok := seen[o.Input.(registerInput).value]; ok {
+				o.Return = min(o.Return, max(int64(seenAt), o.Call))
 			}
 			all = append(all, o)
 		}
@@ -101,7 +101,7 @@ func (v *verifier) firstSeen() map[string]timestamp {
 	seen := map[string]timestamp{}
 	for _, r := range v.history.reads {
 		for _, value := range r.values {
-			if at, ok := seen[value]; value != "" && (!ok || r.ret < at) {
+			if seenAt, ok := seen[value]; value != "" && (!ok || r.ret < seenAt) {
 				seen[value] = r.ret
 			}
 		}
@@ -124,7 +124,7 @@ func (v *verifier) registerWrites(w *write) []porcupine.Operation {
 		if u.content.present {
 			in.value = valueOf(u.content.withKey(u.key))
 		}
-		if w.outcome == unknown && u.content.present && !v.shows(u) {
+		if w.outcome == unknown && u.content.present && !v.isInLog(u) {
 			continue
 		}
 		out = append(out, porcupine.Operation{ClientId: w.client, Call: int64(w.call), Return: int64(w.ret),
@@ -133,7 +133,7 @@ func (v *verifier) registerWrites(w *write) []porcupine.Operation {
 	return out
 }
 
-// shows reports whether some revision contains the change u.
-func (v *verifier) shows(u update) bool {
+// isInLog reports whether some revision contains the change u.
+func (v *verifier) isInLog(u update) bool {
 	return slices.ContainsFunc(v.log, func(r revision) bool { return r.changes[u.key] == u.content })
 }

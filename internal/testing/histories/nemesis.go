@@ -109,9 +109,9 @@ func selectFaults(c *cluster, names ...string) []fault {
 
 // injectFaults injects random faults from some, one at a time, until ctx ends. It undoes the last
 // fault before it returns.
-func (m *nemesis) injectFaults(ctx context.Context, some []fault) error {
-	for len(some) > 0 && pause(ctx, m.pauseLength()) {
-		if err := m.inject(ctx, some[m.rand.IntN(len(some))]); err != nil {
+func (m *nemesis) injectFaults(ctx context.Context, candidates []fault) error {
+	for len(candidates) > 0 && pause(ctx, m.pauseLength()) {
+		if err := m.inject(ctx, candidates[m.rand.IntN(len(candidates))]); err != nil {
 			return err
 		}
 	}
@@ -158,6 +158,7 @@ func (m *nemesis) hold(ctx context.Context) {
 	pause(ctx, m.randomDuration(300, hi))
 }
 
+// killFor kills n and restarts it after a while.
 func (m *nemesis) killFor(ctx context.Context, n *node) error {
 	if err := n.kill(); err != nil {
 		return err
@@ -254,8 +255,9 @@ func (m *nemesis) cutWhile(wait func(), cuts ...[2][]int) error {
 	return m.cluster.net.heal()
 }
 
-func (m *nemesis) otherIndexes(n *node) []int { return others(len(m.cluster.nodes), n.index) }
+func (m *nemesis) otherIndexes(n *node) []int { return indexesExcept(len(m.cluster.nodes), n.index) }
 
+// cutOff drops the packets between n and all other nodes, in both directions.
 func (m *nemesis) cutOff(ctx context.Context, n *node) error {
 	one, rest := []int{n.index}, m.otherIndexes(n)
 	return m.cutFor(ctx, [2][]int{one, rest}, [2][]int{rest, one})
@@ -303,18 +305,19 @@ func (m *nemesis) rejectFor(ctx context.Context, n *node, rejected []int) error 
 	return m.cutFor(ctx, [2][]int{{n.index}, rejected})
 }
 
+// cutPair separates n from a random other node for a while.
 func (m *nemesis) cutPair(ctx context.Context, n *node) error {
-	return m.cutFor(ctx, m.somePair(n)...)
+	return m.cutFor(ctx, m.randomPairCuts(n)...)
 }
 
 // cutPairLong separates n from a random other node for about 20 seconds, which is twice the
 // staleness limit of consistency "any".
 func (m *nemesis) cutPairLong(ctx context.Context, n *node) error {
-	return m.cutWhile(func() { pause(ctx, m.randomDuration(18_000, 22_000)) }, m.somePair(n)...)
+	return m.cutWhile(func() { pause(ctx, m.randomDuration(18_000, 22_000)) }, m.randomPairCuts(n)...)
 }
 
-// somePair returns the cuts between n and a random other node.
-func (m *nemesis) somePair(n *node) [][2][]int {
+// randomPairCuts returns the cuts between n and a random other node.
+func (m *nemesis) randomPairCuts(n *node) [][2][]int {
 	rest := m.otherIndexes(n)
 	other := rest[m.rand.IntN(len(rest)):][:1]
 	return [][2][]int{{{n.index}, other}, {other, {n.index}}}
@@ -365,6 +368,7 @@ func (m *nemesis) replace(n *node) error {
 	return m.cluster.start(n)
 }
 
+// removeMember asks a random other node to remove n from the cluster.
 func (m *nemesis) removeMember(ctx context.Context, n *node) error {
 	other := m.otherIndexes(n)[m.rand.IntN(len(m.cluster.nodes)-1)]
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)

@@ -20,6 +20,7 @@ func (m *nemesis) disableFault(n *node, name string) error {
 	return os.Remove(filepath.Join(n.control(), name))
 }
 
+// slowDisk turns on the hook that slows down n's disk, for a while.
 func (m *nemesis) slowDisk(ctx context.Context, n *node) error {
 	if err := m.enableFault(n, "slow", m.randomDuration(20, 1500).String()); err != nil {
 		return err
@@ -31,6 +32,7 @@ func (m *nemesis) slowDisk(ctx context.Context, n *node) error {
 // slowNetwork delays the answers to n's vote requests, and the vote requests and log entries that other
 // nodes send to n. Heartbeats are not delayed.
 func (m *nemesis) slowNetwork(ctx context.Context, n *node) error {
+	// control returns the hook to turn on in node o, and the hook's argument.
 	control := func(o *node) (name, text string) {
 		if o == n {
 			return "slow-votes", "900ms 2s"
@@ -162,7 +164,7 @@ func (m *nemesis) tearLog(ctx context.Context, n *node) error {
 		case <-life.ended:
 			return nil
 		default:
-			return m.cluster.isReady(wait, n)
+			return m.cluster.checkReady(wait, n)
 		}
 	})
 	select {
@@ -196,7 +198,8 @@ func (m *nemesis) damage(name string) error {
 	case 0:
 		return os.Truncate(name, int64(from))
 	case 1:
-		from, size = m.rand.IntN(end/pageSize)*pageSize, pageSize
+		from = m.rand.IntN(end/pageSize) * pageSize
+		size = pageSize
 	}
 	for i := range size {
 		content[from+i] = byte(m.rand.Uint32())

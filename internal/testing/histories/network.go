@@ -19,8 +19,9 @@ type network struct {
 	// sandboxes share the loopback interface and cuts are impossible.
 	hub       *sandbox
 	sandboxes []*sandbox
-	cuts      map[cut]bool
-	rejects   map[cut]bool
+	// cuts and rejects hold the directions that the methods cut and reject have blocked.
+	cuts    map[cut]bool
+	rejects map[cut]bool
 }
 
 // A cut is one blocked direction between two sandboxes. Its fields are indexes into
@@ -29,10 +30,16 @@ type cut struct{ from, to int }
 
 const netMask = "24"
 
-// loopback returns a network of n sandboxes that cannot be cut. Each sandbox gets a random loopback
-// address instead of 127.0.0.1, where the outgoing connections of other programs could take the
-// ports of a stopped node.
-func loopback(n int) (*network, error) {
+// A routing rule's priority is one of these numbers plus the index of the other sandbox.
+const (
+	cutPriority    = 100
+	rejectPriority = 200
+)
+
+// newLoopbackNetwork returns a network of n sandboxes that cannot be cut. Each sandbox gets a random
+// loopback address instead of 127.0.0.1, where the outgoing connections of other programs could take
+// the ports of a stopped node.
+func newLoopbackNetwork(n int) (*network, error) {
 	w := &network{cuts: map[cut]bool{}}
 	for range n {
 		ip := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
@@ -46,9 +53,9 @@ func loopback(n int) (*network, error) {
 	return w, nil
 }
 
-// separate returns a network of n sandboxes, each with its own network and mount
+// newSwitchedNetwork returns a network of n sandboxes, each with its own network and mount
 // namespace.
-func separate(n int) (*network, error) {
+func newSwitchedNetwork(n int) (*network, error) {
 	hub, err := newSandbox("10.9.0.254", syscall.CLONE_NEWNET)
 	if err != nil {
 		return nil, err
@@ -103,7 +110,7 @@ func (w *network) cut(from, to []int) error {
 			if f == t || w.cuts[c] {
 				continue
 			}
-			if err := w.sandboxes[t].run(fmt.Sprintf("ip rule add pref %d iif eth0 from %s blackhole", 100+f, w.sandboxes[f].ip)); err != nil {
+			if err := w.sandboxes[t].run(fmt.Sprintf("ip rule add pref %d iif eth0 from %s blackhole", cutPriority+f, w.sandboxes[f].ip)); err != nil {
 				return err
 			}
 			w.cuts[c] = true
@@ -130,7 +137,7 @@ func (w *network) reject(from []int, to int) error {
 func (w *network) changeReject(verb string, c cut) error {
 	from, to := w.sandboxes[c.from], w.sandboxes[c.to]
 	commands := []string{
-		fmt.Sprintf("ip rule %s pref %d iif eth0 to %s blackhole", verb, 200+c.to, to.ip),
+		fmt.Sprintf("ip rule %s pref %d iif eth0 to %s blackhole", verb, rejectPriority+c.to, to.ip),
 		fmt.Sprintf("ip route %s local %s dev lo src %s", verb, to.ip, from.ip),
 	}
 	if verb == "del" {
@@ -148,7 +155,7 @@ func (w *network) heal() error {
 		delete(w.rejects, c)
 	}
 	for c := range w.cuts {
-		if err := w.sandboxes[c.to].run(fmt.Sprintf("ip rule del pref %d", 100+c.from)); err != nil {
+		if err := w.sandboxes[c.to].run(fmt.Sprintf("ip rule del pref %d", cutPriority+c.from)); err != nil {
 			return err
 		}
 		delete(w.cuts, c)

@@ -17,7 +17,7 @@ func TestNetwork_CutIsOneWay(t *testing.T) {
 	if err := canUnshare(); err != nil {
 		t.Skip(err)
 	}
-	w, err := separate(2)
+	w, err := newSwitchedNetwork(2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestNetwork_RejectRefusesConnections(t *testing.T) {
 	if err := canUnshare(); err != nil {
 		t.Skip(err)
 	}
-	w, err := separate(2)
+	w, err := newSwitchedNetwork(2)
 	if err != nil {
 		t.Fatal(err)
 	}

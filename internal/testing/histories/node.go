@@ -231,8 +231,8 @@ func retryUntil(ctx context.Context, f func() error) error {
 	}
 }
 
-// others returns the indexes from 0 to n-1 that are not listed in except.
-func others(n int, except ...int) []int {
+// indexesExcept returns the indexes from 0 to n-1 that are not listed in except.
+func indexesExcept(n int, except ...int) []int {
 	var out []int
 	for i := range n {
 		if !slices.Contains(except, i) {

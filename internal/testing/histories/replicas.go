@@ -27,18 +27,19 @@ var decisions = map[pemba.Decision]pb.Decision{
 // random checks to the replica and occasionally writes to the cluster. It records a violation if the
 // replica downloads a second snapshot, because a replica must be able to resume on any node.
 func (c *client) askReplica(ctx context.Context, home *node) {
-	var copies snapshotCount
-	to, err := c.connect(home, grpc.WithChainStreamInterceptor(copies.intercept))
+	var snapshots snapshotCount
+	conn, err := c.connect(home, grpc.WithChainStreamInterceptor(snapshots.intercept))
 	if err != nil {
 		c.history.violation("replica: %v", err)
 		return
 	}
-	defer to.Close()
+	defer conn.Close()
 	config := replica.Config{MaxStaleness: replicaStaleness}
+	// Every second replica holds only the data for one permission.
 	if c.number%2 == 0 {
 		config.Permissions = []string{"doc#view"}
 	}
-	r, err := replica.Open(ctx, to, config)
+	r, err := replica.Open(ctx, conn, config)
 	if err != nil {
 		c.history.violation("replica: %v", err)
 		return
@@ -52,8 +53,8 @@ func (c *client) askReplica(ctx context.Context, home *node) {
 		c.askOneReplica(ctx, r)
 	}
 	resumes := c.cluster.retention == 0
-	if s := r.Status(); s.Lost > 0 || resumes && copies.repeated.Load() > 0 {
-		c.history.violation("replica from %s has received %d more snapshots: %+v", home.name(), copies.repeated.Load(), s)
+	if s := r.Status(); s.Lost > 0 || resumes && snapshots.repeated.Load() > 0 {
+		c.history.violation("replica from %s has received %d more snapshots: %+v", home.name(), snapshots.repeated.Load(), s)
 	}
 }
 
@@ -65,8 +66,8 @@ func (c *client) askOneReplica(ctx context.Context, r *replica.Replica) {
 	if l == latest {
 		l = anyLevel // a replica would forward the check to a node
 	}
-	a := &checkResult{level: l, at: t.rev, question: randomQuestion(c.rand)}
-	a.client, a.node, a.call = c.number, "a replica", c.history.now()
+	a := &checkResult{level: l, tokenRev: t.rev, question: randomQuestion(c.rand)}
+	a.operation = operation{client: c.number, node: "a replica", call: c.history.now()}
 	q := pemba.CheckRequest{Object: a.question.Object, Permission: a.question.Permission, Subject: a.question.Subjects[0]}
 	switch l {
 	case atLeast:
@@ -81,10 +82,12 @@ func (c *client) askOneReplica(ctx context.Context, r *replica.Replica) {
 		// Unexpected errors are detected by the clients that ask the nodes directly.
 		return
 	}
+	// The replica's staleness limit applies only if it has answered from its local copy.
 	if r.Status().Local > before {
 		a.stale = replicaStaleness
 	}
-	a.decision, a.question.Now = decisions[answer.Decision], answer.Time.UnixNano()
+	a.decision = decisions[answer.Decision]
+	a.question.Now = answer.Time.UnixNano()
 	if rev, ok := c.noteToken(answer.Token); ok {
 		a.rev = rev
 		c.history.addCheck(a)

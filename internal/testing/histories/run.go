@@ -51,7 +51,8 @@ type run struct {
 	history *history
 	tokens  tokenPool
 	// base is the token of the schema write. Everything that clients write comes after it.
-	base    token
+	base token
+	// clients counts the clients that newClient has created.
 	clients int
 }
 
@@ -78,7 +79,7 @@ func (p plan) execute(ctx context.Context, dir string) (findings []string, err e
 		r.saveData()
 		v := &verifier{history: r.history}
 		v.reportViolations()
-		return v.found, nil
+		return v.findings, nil
 	}
 	findings = v.verify()
 	if len(findings) > 0 {
@@ -91,20 +92,20 @@ func (p plan) execute(ctx context.Context, dir string) (findings []string, err e
 // saveData stops the nodes and copies their data and logs to the directory that the environment
 // variable PEMBA_KEEP names. It does nothing if the variable is not set or the run is quiet.
 func (r *run) saveData() {
-	to := os.Getenv("PEMBA_KEEP")
-	if to == "" || r.quiet {
+	dir := os.Getenv("PEMBA_KEEP")
+	if dir == "" || r.quiet {
 		return
 	}
-	to = filepath.Join(to, fmt.Sprint("seed-", r.seed))
+	dir = filepath.Join(dir, fmt.Sprint("seed-", r.seed))
 	var err error
 	for _, n := range r.cluster.nodes {
 		_ = n.signal(syscall.SIGQUIT, true) // adds stack traces to its log
 		n.end(5 * time.Second)
-		err = errors.Join(err, os.CopyFS(filepath.Join(to, n.name()), os.DirFS(n.sandbox.path(n.dataDir()))))
+		err = errors.Join(err, os.CopyFS(filepath.Join(dir, n.name()), os.DirFS(n.sandbox.path(n.dataDir()))))
 		text, readErr := os.ReadFile(n.logFile())
-		err = errors.Join(err, readErr, os.WriteFile(filepath.Join(to, n.name()+".log"), text, 0o600))
+		err = errors.Join(err, readErr, os.WriteFile(filepath.Join(dir, n.name()+".log"), text, 0o600))
 	}
-	r.logf("kept in %s: %v", to, err)
+	r.logf("kept in %s: %v", dir, err)
 }
 
 // newClient returns a client with its own random source. One client in three gets a wrong clock.
@@ -113,7 +114,7 @@ func (r *run) newClient() *client {
 	c := &client{number: r.clients, cluster: r.cluster, history: r.history, tokens: &r.tokens, last: r.base,
 		rand: rand.New(rand.NewPCG(r.seed, uint64(r.clients)))}
 	if c.rand.IntN(3) == 0 {
-		c.clock = time.Duration(c.rand.Int64N(int64(2*maxClockError))) - maxClockError
+		c.clockOffset = time.Duration(c.rand.Int64N(int64(2*maxClockError))) - maxClockError
 	}
 	return c
 }
@@ -152,6 +153,7 @@ func (r *run) work(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.length)
 	defer cancel()
 	var wg sync.WaitGroup
+	// start runs f for n new clients, each in its own goroutine.
 	start := func(n int, f func(*client, context.Context)) {
 		for range n {
 			c := r.newClient()
@@ -194,14 +196,15 @@ func (r *run) injectFaults(ctx context.Context) error {
 		return r.steps(ctx, r)
 	}
 	all := selectFaults(r.cluster, r.faults...)
-	of := func(net bool) []fault {
+	faultsOfKind := func(net bool) []fault {
 		return slices.DeleteFunc(slices.Clone(all), func(f fault) bool { return f.net != net })
 	}
 	errs := make([]error, 2)
 	var wg sync.WaitGroup
 	for i, net := range []bool{false, true} {
+		// The offset keeps the random streams of the nemeses apart from those of the clients.
 		m := &nemesis{cluster: r.cluster, rand: rand.New(rand.NewPCG(r.seed, 1<<32+uint64(i))), logf: r.logf, quiet: r.quiet, rapid: r.rapid}
-		wg.Go(func() { errs[i] = m.injectFaults(ctx, of(net)) })
+		wg.Go(func() { errs[i] = m.injectFaults(ctx, faultsOfKind(net)) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
@@ -232,6 +235,7 @@ func (r *run) converge(ctx context.Context) (*verifier, error) {
 	if err := r.resolve(ctx, c); err != nil {
 		return nil, err
 	}
+	// Make one more write, so that a known revision follows all others.
 	last := c.write(ctx, touch(registerTuple(0, "the end")))
 	for last.outcome != done {
 		if ctx.Err() != nil {
@@ -239,7 +243,7 @@ func (r *run) converge(ctx context.Context) (*verifier, error) {
 		}
 		last = c.write(ctx, touch(registerTuple(0, fmt.Sprint("the end ", r.history.now()))))
 	}
-	if err := r.checkOwnTenants(ctx, c); err != nil {
+	if err := r.checkTenants(ctx, c); err != nil {
 		return nil, err
 	}
 	v := &verifier{history: r.history, first: r.base.rev, last: c.last.rev, checkWatchDelay: r.checkWatchDelay}
@@ -267,12 +271,12 @@ func (r *run) compareHistories(ctx context.Context, c *client, v *verifier) erro
 		}
 		if i == 0 {
 			v.log = log
-		} else if why := differs(v.log, log); why != "" {
+		} else if why := firstDifference(v.log, log); why != "" {
 			r.history.violation("node %s has a history that differs from the first: it %s", n.name(), why)
-		} else if why := differs(log, v.log); why != "" {
+		} else if why := firstDifference(log, v.log); why != "" {
 			r.history.violation("node %s has a history that differs from the first, which %s", n.name(), why)
 		}
-		if err := r.compare(ctx, n, end, v.log); err != nil {
+		if err := r.compareExport(ctx, n, end, v.log); err != nil {
 			return fmt.Errorf("export of node %s: %w", n.name(), err)
 		}
 	}
@@ -307,9 +311,9 @@ func (r *run) readHistory(ctx context.Context, n *node, end token) ([]revision, 
 	return f.revisions, err
 }
 
-// compare exports the tuples of n at end, and records a violation for each difference from the
+// compareExport exports the tuples of n at end, and records a violation for each difference from the
 // result of replaying log.
-func (r *run) compare(ctx context.Context, n *node, end token, log []revision) error {
+func (r *run) compareExport(ctx context.Context, n *node, end token, log []revision) error {
 	stream, err := pb.NewTupleServiceClient(r.cluster.conns[n.index]).Export(ctx, &pb.ExportRequest{Consistency: consistency(exactly, end.text)})
 	if err != nil {
 		return err
@@ -380,7 +384,8 @@ func (r *run) compareHashes(ctx context.Context) error {
 
 // summary returns statistics of the run, so that a reader can tell whether it tested anything.
 func (r *run) summary(v *verifier) string {
-	h, outcomes := r.history, map[outcome]int{}
+	h := r.history
+	outcomes := map[outcome]int{}
 	for _, w := range h.writes {
 		outcomes[w.outcome]++
 	}
@@ -395,9 +400,9 @@ func (r *run) summary(v *verifier) string {
 			replicas++
 		}
 	}
-	moves := 0
+	reconnections := 0
 	for _, f := range h.watches {
-		moves += f.moves
+		reconnections += f.moves
 	}
 	var b strings.Builder
 	terms := map[uint64]bool{}
@@ -406,6 +411,6 @@ func (r *run) summary(v *verifier) string {
 	}
 	fmt.Fprintf(&b, "%d revisions, %d terms; writes: %v; reads %d, checks %d (%d by replicas), by level: %v; "+
 		"watchers moved %d times; %d tenants; %d backups; %d statuses; order: %s",
-		len(v.log), len(terms), outcomes, len(h.reads), len(h.checks), replicas, levels, moves, len(h.tenants), len(h.backups), len(h.statuses), v.order)
+		len(v.log), len(terms), outcomes, len(h.reads), len(h.checks), replicas, levels, reconnections, len(h.tenants), len(h.backups), len(h.statuses), v.order)
 	return b.String()
 }

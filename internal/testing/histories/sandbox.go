@@ -107,7 +107,7 @@ var canUnshare = sync.OnceValue(func() error {
 	if os.Geteuid() != 0 {
 		return errNotRoot
 	}
-	w, err := separate(1)
+	w, err := newSwitchedNetwork(1)
 	if err != nil {
 		return fmt.Errorf("separate networks: %w", err)
 	}

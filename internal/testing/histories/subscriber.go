@@ -24,11 +24,11 @@ func (c *client) subscribe(ctx context.Context, home *node) {
 		c.history.addWatched(f)
 	}()
 	for from := c.last.text; ctx.Err() == nil; {
-		stay, cancel := context.WithTimeout(ctx, time.Duration(10+c.rand.IntN(20))*time.Second)
-		err := c.watchFrom(stay, home, &from, f)
-		ended := stay.Err() == nil
+		watchCtx, cancel := context.WithTimeout(ctx, time.Duration(10+c.rand.IntN(20))*time.Second)
+		err := c.watchFrom(watchCtx, home, &from, f)
+		endedByItself := watchCtx.Err() == nil
 		cancel()
-		if !ended {
+		if !endedByItself {
 			continue
 		}
 		// A watch may end by itself only if the history retention is short and its token has expired.
@@ -45,9 +45,9 @@ func (c *client) subscribe(ctx context.Context, home *node) {
 const pinDuration = time.Second
 
 // connect returns a client for all nodes that can reach only home during the first pinDuration.
-func (c *client) connect(home *node, more ...grpc.DialOption) (*pemba.Client, error) {
+func (c *client) connect(home *node, options ...grpc.DialOption) (*pemba.Client, error) {
 	began := time.Now()
-	config := pemba.Config{DialOptions: append(more, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+	config := pemba.Config{DialOptions: append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 		if addr != home.grpc && time.Since(began) < pinDuration {
 			return nil, errors.New("only home is reached yet")
 		}
@@ -62,12 +62,12 @@ func (c *client) connect(home *node, more ...grpc.DialOption) (*pemba.Client, er
 // watchFrom watches from the token *from until ctx or the watch ends. It appends the revisions to f
 // and advances *from.
 func (c *client) watchFrom(ctx context.Context, home *node, from *string, f *watchedChanges) error {
-	to, err := c.connect(home)
+	conn, err := c.connect(home)
 	if err != nil {
 		return err
 	}
-	defer to.Close()
-	for r, err := range to.Watch(ctx, pemba.WatchRequest{From: *from}) {
+	defer conn.Close()
+	for r, err := range conn.Watch(ctx, pemba.WatchRequest{From: *from}) {
 		if err != nil {
 			return err
 		}

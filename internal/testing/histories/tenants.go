@@ -17,8 +17,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ownTenantSchema is the schema of the tenants that churnTenants creates.
-const ownTenantSchema = `definition user {}
+// clientTenantSchema is the schema of the tenants that churnTenants creates.
+const clientTenantSchema = `definition user {}
 
 definition doc {
 	relation viewer: user
@@ -30,14 +30,18 @@ var access = tuple.Tuple{
 	Object: tuple.Object{Type: "doc", ID: "deed"}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "somebody"},
 }
 
-// An ownTenant is a tenant that one client creates, uses and possibly deletes. No other
-// client uses it during the run.
-type ownTenant struct {
-	name    string
-	created uint64 // the revision that created the tenant, or 0 if it is not known
-	token   token  // the token of the newest change in the tenant
-	has     bool   // whether the tuple access exists in the tenant
-	unsure  bool   // set if the outcome of a change is unknown, so that has may be wrong
+// A clientTenant is a tenant that one client creates, uses and possibly deletes. No other client uses
+// it during the run.
+type clientTenant struct {
+	name string
+	// created is the revision that created the tenant, or 0 if it is not known.
+	created uint64
+	// token is the token of the newest change in the tenant.
+	token token
+	// hasAccess says whether the tuple access exists in the tenant.
+	hasAccess bool
+	// unsure is set if the outcome of a change is unknown, so that hasAccess may be wrong.
+	unsure bool
 	// exists is done if the tenant exists, refused if it was never created or has been deleted, and
 	// unknown if the client cannot tell.
 	exists outcome
@@ -47,23 +51,23 @@ type ownTenant struct {
 // to all nodes, so that lagging nodes are asked about tenants and data that they do not have yet.
 func (c *client) churnTenants(ctx context.Context) {
 	for n := 0; c.think(ctx); n++ {
-		e := &ownTenant{name: fmt.Sprintf("t%d-%d", c.number, n)}
+		e := &clientTenant{name: fmt.Sprintf("t%d-%d", c.number, n)}
 		c.runLifecycle(ctx, e)
 		if e.exists != done || c.rand.IntN(2) == 0 {
 			continue
 		}
 		c.deleteTenant(ctx, e)
 		if e.exists == refused && c.rand.IntN(2) == 0 {
-			again := &ownTenant{name: e.name}
-			c.runLifecycle(ctx, again)
-			c.askWithOld(ctx, e, again)
+			recreated := &clientTenant{name: e.name}
+			c.runLifecycle(ctx, recreated)
+			c.askWithOldToken(ctx, e, recreated)
 		}
 	}
 }
 
 // runLifecycle creates the tenant e, writes its schema, and then grants and revokes access a few
 // times. After each change it checks the answers of all nodes.
-func (c *client) runLifecycle(ctx context.Context, e *ownTenant) {
+func (c *client) runLifecycle(ctx context.Context, e *clientTenant) {
 	c.history.addTenant(e)
 	e.exists = c.retryChange(ctx, "create tenant", func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error {
 		reply, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: e.name})
@@ -78,18 +82,18 @@ func (c *client) runLifecycle(ctx context.Context, e *ownTenant) {
 	}
 	e.created = e.token.rev
 	wrote := c.retryChange(ctx, "write schema in tenant", func(ctx context.Context, conn *grpc.ClientConn, _ bool) error {
-		reply, err := pb.NewSchemaServiceClient(conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: e.name, Schema: ownTenantSchema})
+		reply, err := pb.NewSchemaServiceClient(conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: e.name, Schema: clientTenantSchema})
 		c.saveToken(e, reply.GetToken(), err)
 		return err
 	})
 	e.unsure = wrote != done
 	for changes := c.rand.IntN(4); !e.unsure; changes-- {
-		c.askOwnTenant(ctx, e)
+		c.askTenantOnAllNodes(ctx, e)
 		if changes == 0 {
 			return
 		}
 		u := touch(access)
-		if e.has {
+		if e.hasAccess {
 			u = remove(access)
 		}
 		request := &pb.WriteRequest{Tenant: e.name, Updates: []*pb.Update{u}, RequestId: c.newRequestID()}
@@ -98,13 +102,14 @@ func (c *client) runLifecycle(ctx context.Context, e *ownTenant) {
 			c.saveToken(e, reply.GetToken(), err)
 			return err
 		})
-		e.has = !e.has
+		e.hasAccess = !e.hasAccess
 		e.unsure = wrote != done
 	}
 }
 
-func (c *client) deleteTenant(ctx context.Context, e *ownTenant) {
-	gone := c.retryChange(ctx, "delete tenant", func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error {
+// deleteTenant deletes the tenant e. If that succeeds, it checks on a random node that e is gone.
+func (c *client) deleteTenant(ctx context.Context, e *clientTenant) {
+	deletion := c.retryChange(ctx, "delete tenant", func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error {
 		_, err := pb.NewTenantServiceClient(conn).DeleteTenant(ctx, &pb.DeleteTenantRequest{Name: e.name})
 		if maybeApplied && reasonOf(err) == apierr.UnknownTenant {
 			return nil
@@ -112,15 +117,15 @@ func (c *client) deleteTenant(ctx context.Context, e *ownTenant) {
 		return err
 	})
 	// The tenant still exists exactly if the deletion was refused.
-	e.exists = [...]outcome{unknown: unknown, done: refused, refused: done}[gone]
+	e.exists = [...]outcome{unknown: unknown, done: refused, refused: done}[deletion]
 	if e.exists == refused {
-		_ = c.checkOwnTenant(ctx, c.anyNode(), e)
+		_ = c.checkTenant(ctx, c.anyNode(), e)
 	}
 }
 
 // retryChange calls f with connections to random nodes until it succeeds or ctx ends, and returns
 // the outcome of the change. It tells f whether an earlier attempt may have succeeded.
-func (c *client) retryChange(ctx context.Context, what string, f func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error) outcome {
+func (c *client) retryChange(ctx context.Context, action string, f func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error) outcome {
 	for maybeApplied := false; ; {
 		n := c.anyNode()
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
@@ -129,7 +134,7 @@ func (c *client) retryChange(ctx context.Context, what string, f func(ctx contex
 		if err == nil {
 			return done
 		}
-		c.expect(what, n, err)
+		c.expect(action, n, err)
 		o, _ := outcomeOf(err)
 		maybeApplied = maybeApplied || o == unknown
 		if !pause(ctx, time.Duration(20+c.rand.IntN(100))*time.Millisecond) {
@@ -143,7 +148,7 @@ func (c *client) retryChange(ctx context.Context, what string, f func(ctx contex
 
 // saveToken stores the token that a change in e returned, unless the change failed with err. It
 // records a violation if the token is older than the previous one.
-func (c *client) saveToken(e *ownTenant, text string, err error) {
+func (c *client) saveToken(e *clientTenant, text string, err error) {
 	if err != nil {
 		return
 	}
@@ -155,41 +160,41 @@ func (c *client) saveToken(e *ownTenant, text string, err error) {
 	e.token = token{text, rev}
 }
 
-// askOwnTenant asks all nodes concurrently whether access is granted in e, passing e's newest
+// askTenantOnAllNodes asks all nodes concurrently whether access is granted in e, passing e's newest
 // token, and records a violation for each wrong or stale answer.
-func (c *client) askOwnTenant(ctx context.Context, e *ownTenant) {
+func (c *client) askTenantOnAllNodes(ctx context.Context, e *clientTenant) {
 	var wg sync.WaitGroup
 	for _, n := range c.cluster.nodes {
 		wg.Go(func() {
-			has, rev, err := c.askIn(ctx, n, e, atLeast)
+			allowed, rev, err := c.askTenant(ctx, n, e, atLeast)
 			if err != nil {
 				c.expect(fmt.Sprintf("check in tenant %s at least at %d", e.name, e.token.rev), n, err)
-			} else if has != e.has || rev < e.token.rev {
-				c.history.violation("tenant %s: node %s says %v at revision %d, want %v at least at %d", e.name, n.name(), has, rev, e.has, e.token.rev)
+			} else if allowed != e.hasAccess || rev < e.token.rev {
+				c.history.violation("tenant %s: node %s says %v at revision %d, want %v at least at %d", e.name, n.name(), allowed, rev, e.hasAccess, e.token.rev)
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// askWithOld sends every node a check with a token of the deleted tenant old, whose name has been
+// askWithOldToken sends every node a check with a token of the deleted tenant old, whose name has been
 // reused for tenant. A lagging node may answer from the deleted tenant, but no node may answer from
 // the new one.
-func (c *client) askWithOld(ctx context.Context, old, tenant *ownTenant) {
+func (c *client) askWithOldToken(ctx context.Context, old, tenant *clientTenant) {
 	if tenant.exists != done || tenant.created == 0 {
 		return
 	}
 	for _, n := range c.cluster.nodes {
-		has, rev, err := c.askIn(ctx, n, old, atLeast)
-		if err == nil && (rev >= tenant.created || has != old.has) {
+		allowed, rev, err := c.askTenant(ctx, n, old, atLeast)
+		if err == nil && (rev >= tenant.created || allowed != old.hasAccess) {
 			c.history.violation("tenant %s: node %s answers %v at revision %d under a token of the one that was before %d",
-				old.name, n.name(), has, rev, tenant.created)
+				old.name, n.name(), allowed, rev, tenant.created)
 		}
 	}
 }
 
-// askIn asks n whether access is granted in the tenant e, and returns the revision of the answer.
-func (c *client) askIn(ctx context.Context, n *node, e *ownTenant, l level) (has bool, rev uint64, err error) {
+// askTenant asks n whether access is granted in the tenant e, and returns the revision of the answer.
+func (c *client) askTenant(ctx context.Context, n *node, e *clientTenant, l level) (allowed bool, rev uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
@@ -203,20 +208,20 @@ func (c *client) askIn(ctx context.Context, n *node, e *ownTenant, l level) (has
 	return reply.GetDecision() == pb.Decision_DECISION_ALLOWED, rev, err
 }
 
-// checkOwnTenant asks n about e at consistency "latest" and records a violation if the answer is
+// checkTenant asks n about e at consistency "latest" and records a violation if the answer is
 // wrong. It returns an error if n cannot answer at the moment, so that the caller can retry.
-func (c *client) checkOwnTenant(ctx context.Context, n *node, e *ownTenant) error {
+func (c *client) checkTenant(ctx context.Context, n *node, e *clientTenant) error {
 	if e.exists == unknown || e.unsure {
 		return nil
 	}
-	has, rev, err := c.askIn(ctx, n, e, latest)
+	allowed, rev, err := c.askTenant(ctx, n, e, latest)
 	switch {
 	case e.exists == refused && err == nil:
 		c.history.violation("tenant %s: node %s answers at revision %d, but there is no such tenant", e.name, n.name(), rev)
 	case e.exists == refused && reasonOf(err) == apierr.UnknownTenant:
 		return nil
-	case err == nil && has != e.has:
-		c.history.violation("tenant %s: node %s says %v at revision %d, want %v", e.name, n.name(), has, rev, e.has)
+	case err == nil && allowed != e.hasAccess:
+		c.history.violation("tenant %s: node %s says %v at revision %d, want %v", e.name, n.name(), allowed, rev, e.hasAccess)
 	}
 	// Retrying would not resolve an unexpected error, so record it as a violation.
 	if unexpectedError(err) != "" {
@@ -229,16 +234,16 @@ func (c *client) checkOwnTenant(ctx context.Context, n *node, e *ownTenant) erro
 // checkedTenants is the number of tenants that are checked at the end.
 const checkedTenants = 40
 
-// checkOwnTenants checks the most recently created tenants on every node.
-func (r *run) checkOwnTenants(ctx context.Context, c *client) error {
-	newest := map[string]*ownTenant{}
+// checkTenants checks the most recently created tenants on every node.
+func (r *run) checkTenants(ctx context.Context, c *client) error {
+	newest := map[string]*clientTenant{}
 	all := r.history.tenants
 	for _, e := range all[max(0, len(all)-checkedTenants):] {
 		newest[e.name] = e
 	}
 	for _, e := range newest {
 		for _, n := range r.cluster.nodes {
-			if err := retryUntil(ctx, func() error { return c.checkOwnTenant(ctx, n, e) }); err != nil {
+			if err := retryUntil(ctx, func() error { return c.checkTenant(ctx, n, e) }); err != nil {
 				return fmt.Errorf("tenant %s on node %s: %w", e.name, n.name(), err)
 			}
 		}

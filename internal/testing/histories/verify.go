@@ -25,7 +25,7 @@ type verifier struct {
 	last            uint64                // the last revision of the run
 	checkWatchDelay bool                  // whether to report changes that reach subscribers too late
 	order           porcupine.CheckResult // the result of the search for a linearization
-	found           []string              // the findings so far
+	findings        []string              // the findings so far
 }
 
 // maxFindings is the maximum number of findings of one kind that are printed.
@@ -35,10 +35,10 @@ const maxFindings = 5
 func (v *verifier) report(kind string, wrong []string) {
 	for i, w := range wrong {
 		if i == maxFindings {
-			v.found = append(v.found, fmt.Sprintf("%s: and %d more", kind, len(wrong)-maxFindings))
+			v.findings = append(v.findings, fmt.Sprintf("%s: and %d more", kind, len(wrong)-maxFindings))
 			return
 		}
-		v.found = append(v.found, kind+": "+w)
+		v.findings = append(v.findings, kind+": "+w)
 	}
 }
 
@@ -67,11 +67,11 @@ func (v *verifier) verify() []string {
 	v.report("staleness", v.tooStale())
 	v.report("two leaders", v.severalLeaders())
 	if v.log == nil {
-		return v.found
+		return v.findings
 	}
 	v.report("order of revisions", v.unordered())
 	v.report("unexplained change", v.unexplained())
-	v.report("acknowledged write", v.lost())
+	v.report("acknowledged write", v.lostWrites())
 	v.report("read", v.wrongReads())
 	v.report("answer", v.wrongAnswers())
 	v.report("backup", v.wrongBackups())
@@ -80,7 +80,7 @@ func (v *verifier) verify() []string {
 		v.report("late watch", v.lateWatches())
 	}
 	v.report("linearizability", v.notLinearizable())
-	return v.found
+	return v.findings
 }
 
 // unordered finds revisions in the log that are not greater than their predecessor.
@@ -123,21 +123,21 @@ func (v *verifier) unexplained() []string {
 	appliedAt := map[*write]uint64{}
 	for _, r := range v.log {
 		for key, c := range r.changes {
-			var by *write
+			var cause *write
 			for _, w := range writes[key] {
-				if w.explains(key, c, r.rev) && (by == nil || w.outcome == done) {
-					by = w
+				if w.explains(key, c, r.rev) && (cause == nil || w.outcome == done) {
+					cause = w
 				}
 			}
-			if by == nil {
+			if cause == nil {
 				out = append(out, fmt.Sprintf("revision %d: %s becomes %v%s", r.rev, key, c, claims(writes[key], key, c)))
 				continue
 			}
 			// Only register values are unique. Any other change may belong to a different write.
-			if at, seen := appliedAt[by]; seen && at != r.rev && key.Object.Type == "register" && c.present {
-				out = append(out, fmt.Sprintf("revision %d: %s becomes %v a second time, after %d", r.rev, key, c, at))
+			if earlierRev, seen := appliedAt[cause]; seen && earlierRev != r.rev && key.Object.Type == "register" && c.present {
+				out = append(out, fmt.Sprintf("revision %d: %s becomes %v a second time, after %d", r.rev, key, c, earlierRev))
 			}
-			appliedAt[by] = r.rev
+			appliedAt[cause] = r.rev
 		}
 	}
 	return out
@@ -156,9 +156,9 @@ func claims(writes []*write, key tuple.Key, c content) string {
 	return b.String()
 }
 
-// lost finds acknowledged writes whose updates are missing at their revision. An update may be
+// lostWrites finds acknowledged writes whose updates are missing at their revision. An update may be
 // missing if another write that was committed in the same revision has overwritten it.
-func (v *verifier) lost() []string {
+func (v *verifier) lostWrites() []string {
 	var out []string
 	writes := v.byKey()
 	acknowledged := slices.DeleteFunc(slices.Clone(v.history.writes), func(w *write) bool { return w.outcome != done })
@@ -174,45 +174,45 @@ func (v *verifier) lost() []string {
 			maps.Copy(state, v.log[next].changes)
 		}
 		for _, u := range w.updates {
-			now := state[u.key]
-			if now == u.content || slices.ContainsFunc(writes[u.key], func(o *write) bool { return o != w && o.explains(u.key, now, w.rev) }) {
+			actual := state[u.key]
+			if actual == u.content || slices.ContainsFunc(writes[u.key], func(o *write) bool { return o != w && o.explains(u.key, actual, w.rev) }) {
 				continue
 			}
-			out = append(out, fmt.Sprintf("client %d's at revision %d: %s should be %v and is %v", w.client, w.rev, u.key, u.content, now))
+			out = append(out, fmt.Sprintf("client %d's at revision %d: %s should be %v and is %v", w.client, w.rev, u.key, u.content, actual))
 		}
 	}
 	return out
 }
 
-// timed is a linearizable operation. It must observe every such operation that ended before it
+// A linearOp is a linearizable operation. It must observe every such operation that ended before it
 // started.
-type timed struct {
+type linearOp struct {
 	operation
-	what   string
-	writes bool
+	kind    string
+	isWrite bool
 }
 
-// linear returns the operations that must be linearizable: acknowledged writes, backups, and reads
+// linearOps returns the operations that must be linearizable: acknowledged writes, backups, and reads
 // and checks at consistency "latest".
-func (v *verifier) linear() []timed {
-	var out []timed
+func (v *verifier) linearOps() []linearOp {
+	var out []linearOp
 	for _, w := range v.history.writes {
 		if w.outcome == done {
-			out = append(out, timed{operation: w.operation, what: "write", writes: true})
+			out = append(out, linearOp{operation: w.operation, kind: "write", isWrite: true})
 		}
 	}
 	for _, r := range v.history.reads {
 		if r.level == latest {
-			out = append(out, timed{operation: r.operation, what: "read"})
+			out = append(out, linearOp{operation: r.operation, kind: "read"})
 		}
 	}
 	for _, a := range v.history.checks {
 		if a.level == latest {
-			out = append(out, timed{operation: a.operation, what: "check"})
+			out = append(out, linearOp{operation: a.operation, kind: "check"})
 		}
 	}
 	for _, a := range v.history.backups {
-		out = append(out, timed{operation: a.operation, what: "backup"})
+		out = append(out, linearOp{operation: a.operation, kind: "backup"})
 	}
 	return out
 }
@@ -222,11 +222,11 @@ func (v *verifier) linear() []timed {
 // greater revision than every write that ended before it started.
 func (v *verifier) olderThanAcknowledged() []string {
 	var out []string
-	all := v.linear()
+	all := v.linearOps()
 	byEnd := slices.Clone(all)
-	slices.SortFunc(byEnd, func(a, b timed) int { return cmp.Compare(a.ret, b.ret) })
-	slices.SortFunc(all, func(a, b timed) int { return cmp.Compare(a.call, b.call) })
-	var newest timed
+	slices.SortFunc(byEnd, func(a, b linearOp) int { return cmp.Compare(a.ret, b.ret) })
+	slices.SortFunc(all, func(a, b linearOp) int { return cmp.Compare(a.call, b.call) })
+	var newest linearOp
 	next := 0
 	for _, t := range all {
 		for ; next < len(byEnd) && byEnd[next].ret < t.call; next++ {
@@ -234,9 +234,9 @@ func (v *verifier) olderThanAcknowledged() []string {
 				newest = byEnd[next]
 			}
 		}
-		if t.rev < newest.rev || t.writes && newest.writes && t.rev == newest.rev {
+		if t.rev < newest.rev || t.isWrite && newest.isWrite && t.rev == newest.rev {
 			out = append(out, fmt.Sprintf("a %s on %s, %v after the start, is at revision %d, but a %s on %s %v earlier was at %d",
-				t.what, t.node, time.Duration(t.call), t.rev, newest.what, newest.node, time.Duration(t.call-newest.ret), newest.rev))
+				t.kind, t.node, time.Duration(t.call), t.rev, newest.kind, newest.node, time.Duration(t.call-newest.ret), newest.rev))
 		}
 	}
 	return out
@@ -246,16 +246,16 @@ func (v *verifier) olderThanAcknowledged() []string {
 // older than the token of an "at least" request.
 func (v *verifier) wrongLevel() []string {
 	var out []string
-	look := func(what string, l level, at uint64, b operation) {
-		if l == exactly && b.rev != at || l == atLeast && b.rev < at {
-			out = append(out, fmt.Sprintf("%s on %s %v %d is at revision %d", what, b.node, l, at, b.rev))
+	check := func(kind string, l level, tokenRev uint64, b operation) {
+		if l == exactly && b.rev != tokenRev || l == atLeast && b.rev < tokenRev {
+			out = append(out, fmt.Sprintf("%s on %s %v %d is at revision %d", kind, b.node, l, tokenRev, b.rev))
 		}
 	}
 	for _, r := range v.history.reads {
-		look("read", r.level, r.at, r.operation)
+		check("read", r.level, r.tokenRev, r.operation)
 	}
 	for _, a := range v.history.checks {
-		look("check", a.level, a.at, a.operation)
+		check("check", a.level, a.tokenRev, a.operation)
 	}
 	return out
 }
@@ -268,26 +268,27 @@ const maxStale = 10*time.Second + 500*time.Millisecond
 // staleness limit of the node or replica that answered.
 func (v *verifier) tooStale() []string {
 	var out []string
-	writes := slices.DeleteFunc(v.linear(), func(t timed) bool { return !t.writes })
-	slices.SortFunc(writes, func(a, b timed) int { return cmp.Compare(a.ret, b.ret) })
+	writes := slices.DeleteFunc(v.linearOps(), func(t linearOp) bool { return !t.isWrite })
+	slices.SortFunc(writes, func(a, b linearOp) int { return cmp.Compare(a.ret, b.ret) })
+	// Make each entry hold the newest revision that had been acknowledged by its end.
 	for i := 1; i < len(writes); i++ {
 		writes[i].rev = max(writes[i].rev, writes[i-1].rev)
 	}
-	look := func(what string, b operation, limit time.Duration) {
-		n, _ := slices.BinarySearchFunc(writes, b.call-timestamp(limit), func(t timed, m timestamp) int { return cmp.Compare(t.ret, m) })
+	check := func(kind string, b operation, limit time.Duration) {
+		n, _ := slices.BinarySearchFunc(writes, b.call-timestamp(limit), func(t linearOp, m timestamp) int { return cmp.Compare(t.ret, m) })
 		if n > 0 && b.rev < writes[n-1].rev {
 			out = append(out, fmt.Sprintf("a %s on %s, %v after the start, is at revision %d; %d was acknowledged more than %v before",
-				what, b.node, time.Duration(b.call), b.rev, writes[n-1].rev, limit))
+				kind, b.node, time.Duration(b.call), b.rev, writes[n-1].rev, limit))
 		}
 	}
 	for _, r := range v.history.reads {
 		if r.level == anyLevel {
-			look("read", r.operation, maxStale)
+			check("read", r.operation, maxStale)
 		}
 	}
 	for _, a := range v.history.checks {
 		if a.level == anyLevel || a.stale > 0 && a.level == atLeast {
-			look("check", a.operation, cmp.Or(a.stale, maxStale))
+			check("check", a.operation, cmp.Or(a.stale, maxStale))
 		}
 	}
 	return out
@@ -311,14 +312,16 @@ func (v *verifier) wrongReads() []string {
 	return out
 }
 
+// applyRegisters applies the changes that r makes to registers to state, which maps registers to values.
 func applyRegisters(state map[string]string, r revision) {
 	for key, c := range r.changes {
-		switch {
-		case key.Object.Type != "register":
-		case !c.present:
-			delete(state, key.Object.ID)
-		default:
+		if key.Object.Type != "register" {
+			continue
+		}
+		if c.present {
 			state[key.Object.ID] = valueOf(c.withKey(key))
+		} else {
+			delete(state, key.Object.ID)
 		}
 	}
 }
@@ -328,7 +331,7 @@ func (v *verifier) wrongWatches() []string {
 	var out []string
 	for _, f := range v.history.watches {
 		from, _ := slices.BinarySearchFunc(v.log, f.first+1, func(r revision, rev uint64) int { return cmp.Compare(r.rev, rev) })
-		if why := differs(v.log[from:], f.revisions); why != "" {
+		if why := firstDifference(v.log[from:], f.revisions); why != "" {
 			out = append(out, fmt.Sprintf("%s from %d on: %s", f.name, f.first, why))
 		}
 	}
@@ -351,6 +354,7 @@ func (v *verifier) lateWatches() []string {
 			if w.outcome != done || w.rev <= f.first {
 				continue
 			}
+			// A revision that never arrived counts as late until the subscriber stopped.
 			seen := f.ended
 			if i, _ := slices.BinarySearchFunc(f.revisions, w.rev, func(r revision, rev uint64) int { return cmp.Compare(r.rev, rev) }); i < len(f.seen) {
 				seen = f.seen[i]
@@ -363,8 +367,8 @@ func (v *verifier) lateWatches() []string {
 	return out
 }
 
-// differs returns "" if got is a prefix of want. Otherwise it describes the first difference.
-func differs(want, got []revision) string {
+// firstDifference returns "" if got is a prefix of want. Otherwise it describes the first difference.
+func firstDifference(want, got []revision) string {
 	for i, r := range got {
 		switch {
 		case i >= len(want):
@@ -383,20 +387,20 @@ func differs(want, got []revision) string {
 // the term and the role at different moments.
 func (v *verifier) severalLeaders() []string {
 	var out []string
-	sights := slices.Clone(v.history.statuses)
-	slices.SortStableFunc(sights, func(a, b statusReport) int { return cmp.Compare(a.at, b.at) })
-	led := map[uint64]string{}
-	before := map[string]statusReport{}
-	for _, s := range sights {
-		last := before[s.node]
-		before[s.node] = s
-		if !s.leads || !last.leads || last.term != s.term {
+	reports := slices.Clone(v.history.statuses)
+	slices.SortStableFunc(reports, func(a, b statusReport) int { return cmp.Compare(a.time, b.time) })
+	leaderOfTerm := map[uint64]string{}
+	previous := map[string]statusReport{}
+	for _, s := range reports {
+		last := previous[s.node]
+		previous[s.node] = s
+		if !s.isLeader || !last.isLeader || last.term != s.term {
 			continue
 		}
-		if other, taken := led[s.term]; taken && other != s.node {
+		if other, taken := leaderOfTerm[s.term]; taken && other != s.node {
 			out = append(out, fmt.Sprintf("%s and %s in term %d", other, s.node, s.term))
 		}
-		led[s.term] = s.node
+		leaderOfTerm[s.term] = s.node
 	}
 	return out
 }

@@ -39,7 +39,7 @@ func validHistory() *verifier {
 	for i, d := range []pb.Decision{pb.Decision_DECISION_ALLOWED, pb.Decision_DECISION_DENIED} {
 		rev := uint64(13 + i)
 		h.checks = append(h.checks, &checkResult{
-			operation: operation{client: 3, node: "n3", call: 50, ret: 55, rev: rev}, level: exactly, at: rev, question: q, decision: d,
+			operation: operation{client: 3, node: "n3", call: 50, ret: 55, rev: rev}, level: exactly, tokenRev: rev, question: q, decision: d,
 		})
 	}
 	h.watches = []*watchedChanges{{name: "w", first: 10, revisions: v.log[:3:3]}}
@@ -80,9 +80,9 @@ func TestVerifier_FindsWhatIsWrong(t *testing.T) {
 		"two writes in the wrong order": {func(v *verifier) { v.history.writes[0].operation.rev = 15 }, "real time"},
 		"a read of the wrong value":     {func(v *verifier) { v.history.reads[0].values = nil }, "read"},
 		"no order of reads and writes":  {func(v *verifier) { v.history.reads[0].values = map[string]string{"r0": "b"} }, "linearizability"},
-		"another revision than exactly": {func(v *verifier) { v.history.checks[0].at = 12 }, "level"},
+		"another revision than exactly": {func(v *verifier) { v.history.checks[0].tokenRev = 12 }, "level"},
 		"an earlier one than at least": {func(v *verifier) {
-			v.history.checks[0].level, v.history.checks[0].at = atLeast, 14
+			v.history.checks[0].level, v.history.checks[0].tokenRev = atLeast, 14
 		}, "level"},
 		"an old answer at any": {func(v *verifier) {
 			r := v.history.reads[0]

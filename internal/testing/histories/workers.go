@@ -54,8 +54,8 @@ func (c *client) readRegisters(ctx context.Context) {
 func (c *client) readOnce(ctx context.Context, n *node, l level, t token) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	r := &read{level: l, at: t.rev, values: map[string]string{}}
-	r.client, r.node, r.call = c.number, n.name(), c.history.now()
+	r := &read{level: l, tokenRev: t.rev, values: map[string]string{}}
+	r.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
 	stream, err := pb.NewTupleServiceClient(c.cluster.conns[n.index]).Read(ctx, &pb.ReadRequest{
 		Filter: &pb.TupleFilter{Type: "register"}, Consistency: consistency(l, t.text),
 	})
@@ -117,8 +117,8 @@ func (c *client) askConstantly(ctx context.Context, n *node) {
 func (c *client) ask(ctx context.Context, n *node, q graph.Question, l level, t token) (pb.Decision, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	a := &checkResult{level: l, at: t.rev, question: q}
-	a.client, a.node, a.call = c.number, n.name(), c.history.now()
+	a := &checkResult{level: l, tokenRev: t.rev, question: q}
+	a.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
 		Object: wireObject(q.Object), Permission: q.Permission, Subject: wireSubject(q.Subjects[0]), Consistency: consistency(l, t.text),
 	})
@@ -127,7 +127,8 @@ func (c *client) ask(ctx context.Context, n *node, q graph.Question, l level, t 
 		c.expect("check at "+l.String(), n, err)
 		return pb.Decision_DECISION_UNSPECIFIED, err
 	}
-	a.decision, a.question.Now = reply.GetDecision(), reply.GetDecisionTime().AsTime().UnixNano()
+	a.decision = reply.GetDecision()
+	a.question.Now = reply.GetDecisionTime().AsTime().UnixNano()
 	if rev, ok := c.noteToken(reply.GetToken()); ok {
 		a.rev = rev
 		c.history.addCheck(a)
@@ -142,8 +143,8 @@ func (c *client) askBatch(ctx context.Context, n *node, l level, t token) {
 	request := &pb.BatchCheckRequest{Consistency: consistency(l, t.text)}
 	asks := make([]*checkResult, 2+c.rand.IntN(6))
 	for i := range asks {
-		a := &checkResult{level: l, at: t.rev, question: randomQuestion(c.rand)}
-		a.client, a.node, a.call = c.number, n.name(), c.history.now()
+		a := &checkResult{level: l, tokenRev: t.rev, question: randomQuestion(c.rand)}
+		a.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
 		asks[i] = a
 		request.Items = append(request.Items, &pb.BatchCheckItem{
 			Object: wireObject(a.question.Object), Permission: a.question.Permission, Subject: wireSubject(a.question.Subjects[0]),
@@ -159,8 +160,10 @@ func (c *client) askBatch(ctx context.Context, n *node, l level, t token) {
 		return
 	}
 	for i, a := range asks {
-		a.ret, a.rev = c.history.now(), rev
-		a.decision, a.question.Now = reply.GetResults()[i].GetDecision(), reply.GetDecisionTime().AsTime().UnixNano()
+		a.ret = c.history.now()
+		a.rev = rev
+		a.decision = reply.GetResults()[i].GetDecision()
+		a.question.Now = reply.GetDecisionTime().AsTime().UnixNano()
 		c.history.addCheck(a)
 	}
 }
@@ -223,11 +226,11 @@ func (c *client) watch(ctx context.Context, name string, t token, end uint64, no
 	var err error
 	for {
 		n := nodes[c.rand.IntN(len(nodes))]
-		stay, cancel := ctx, context.CancelFunc(func() {})
+		watchCtx, cancel := ctx, context.CancelFunc(func() {})
 		if end == 0 {
-			stay, cancel = context.WithTimeout(ctx, time.Duration(500+c.rand.IntN(3000))*time.Millisecond)
+			watchCtx, cancel = context.WithTimeout(ctx, time.Duration(500+c.rand.IntN(3000))*time.Millisecond)
 		}
-		err = c.stream(stay, n, &t, f, end)
+		err = c.stream(watchCtx, n, &t, f, end)
 		cancel()
 		if err == nil {
 			return nil
@@ -254,15 +257,17 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 			return err
 		}
 		for _, ch := range reply.GetChanges() {
-			key, now := tupleOf(ch.GetTuple()).Key(), content{}
+			key := tupleOf(ch.GetTuple()).Key()
+			var newContent content
 			if ch.GetOperation() == pb.TupleChange_OPERATION_TOUCHED {
-				now = contentOf(tupleOf(ch.GetTuple()))
+				newContent = contentOf(tupleOf(ch.GetTuple()))
 			}
 			if _, twice := changes[key]; twice {
 				c.history.violation("watcher %s: %s changes twice in one revision after %d", f.name, key, t.rev)
 			}
-			changes[key] = now
+			changes[key] = newContent
 		}
+		// Only the last message of a revision has a token.
 		if reply.GetToken() == "" {
 			continue
 		}
@@ -291,11 +296,11 @@ func (c *client) pollStatus(ctx context.Context) {
 					return
 				}
 				c.history.addStatus(statusReport{
-					node:    st.GetNodeId(),
-					at:      c.history.now(),
-					term:    st.GetTerm(),
-					leads:   st.GetState() == pb.NodeState_NODE_STATE_LEADER,
-					applied: st.GetAppliedRevision(),
+					node:     st.GetNodeId(),
+					time:     c.history.now(),
+					term:     st.GetTerm(),
+					isLeader: st.GetState() == pb.NodeState_NODE_STATE_LEADER,
+					applied:  st.GetAppliedRevision(),
 				})
 			})
 		}

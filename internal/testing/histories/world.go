@@ -92,9 +92,9 @@ func randomTuple(r *rand.Rand) tuple.Tuple {
 	members := tuple.Subject{Type: "group", ID: fmt.Sprint("g", g), Relation: "member"}
 	doc := tuple.Object{Type: "doc", ID: fmt.Sprint("d", r.IntN(docs))}
 	folder := tuple.Object{Type: "folder", ID: fmt.Sprint("f", r.IntN(folders))}
-	either := user
+	userOrGroup := user
 	if r.IntN(2) == 0 {
-		either = members
+		userOrGroup = members
 	}
 	switch r.IntN(10) {
 	case 0, 1:
@@ -103,7 +103,7 @@ func randomTuple(r *rand.Rand) tuple.Tuple {
 		inner := tuple.Subject{Type: "group", ID: fmt.Sprint("g", g+1), Relation: "member"}
 		return tuple.Tuple{Object: members.Object(), Relation: "member", Subject: inner}
 	case 3:
-		return tuple.Tuple{Object: folder, Relation: "viewer", Subject: either}
+		return tuple.Tuple{Object: folder, Relation: "viewer", Subject: userOrGroup}
 	case 4:
 		return tuple.Tuple{Object: folder, Relation: "banned", Subject: user}
 	case 5:
@@ -114,7 +114,7 @@ func randomTuple(r *rand.Rand) tuple.Tuple {
 		expires := time.Now().Add(time.Duration(200+r.IntN(2000)) * time.Millisecond)
 		return tuple.Tuple{Object: doc, Relation: "viewer", Subject: user, Expires: expires.UnixNano()}
 	}
-	return tuple.Tuple{Object: doc, Relation: "viewer", Subject: either}
+	return tuple.Tuple{Object: doc, Relation: "viewer", Subject: userOrGroup}
 }
 
 // randomUpdates returns up to three random changes of different tuples.

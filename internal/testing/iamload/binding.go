@@ -9,23 +9,23 @@ import (
 // A binding grants a role on a resource to a subject. It also names one resource and one user that
 // it affects, from which Question builds a check that the binding allows.
 type binding struct {
-	on   tuple.Object
-	role *role
-	to   tuple.Subject
+	scope   tuple.Object
+	role    *role
+	subject tuple.Subject
 
 	organization int // index of the organization
-	at           int // index of a resource that the binding affects
+	resource     int // index of a resource that the binding affects
 	user         int // index, within the organization, of a user whom the binding affects
 }
 
 // binding generates the n-th access binding.
 func (l *Load) binding(n int) binding {
 	random := l.plan.randomFor('b', n)
-	b := binding{at: random.IntN(l.plan.Resources)}
-	folder := l.folderOf(b.at)
+	b := binding{resource: random.IntN(l.plan.Resources)}
+	folder := l.folderOf(b.resource)
 	b.organization = l.organizationOf(folder)
-	b.on = l.scopeOf(random, b.at)
-	kind := l.kindOf(b.at).ID
+	b.scope = l.scopeOf(random, b.resource)
+	kind := l.kindOf(b.resource).ID
 	// Try a few times to draw a role that may be granted on this kind of resource.
 	for range 8 {
 		b.role = l.drawRole(random)
@@ -33,18 +33,18 @@ func (l *Load) binding(n int) binding {
 			break
 		}
 	}
-	b.user = random.IntN(l.usersEach())
-	b.to = l.user(b.organization, b.user)
+	b.user = random.IntN(l.usersPerOrganization())
+	b.subject = l.user(b.organization, b.user)
 	switch {
 	case random.IntN(groupEvery) == 0:
-		g := random.IntN(l.groupsEach())
+		g := random.IntN(l.groupsPerOrganization())
 		members := l.members(b.organization, g)
 		b.user = members[random.IntN(len(members))]
-		b.to = tuple.Subject{Type: groupType, ID: l.group(b.organization, g).ID, Relation: "member"}
-	case random.IntN(systemEvery) == 0 && b.on == l.resource(b.at):
+		b.subject = tuple.Subject{Type: groupType, ID: l.group(b.organization, g).ID, Relation: "member"}
+	case random.IntN(systemEvery) == 0 && b.scope == l.resource(b.resource):
 		// Realistic policies grant roles to system groups only on single resources, not on folders.
 		groups := systemGroups(l.organization(b.organization))
-		b.to = groups[1+random.IntN(2)]
+		b.subject = groups[1+random.IntN(2)]
 	}
 	return b
 }

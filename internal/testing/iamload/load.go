@@ -31,7 +31,8 @@ type role struct {
 
 // New returns the load that p describes. Its predefined roles come from the shipped catalogue.
 func New(p Plan) *Load {
-	l, c := &Load{plan: p.withDefaults()}, catalogue.Shipped()
+	l := &Load{plan: p.withDefaults()}
+	c := catalogue.Shipped()
 	random := l.plan.randomFor('r', 0)
 	for _, r := range c.Roles() {
 		l.roles = append(l.roles, role{relation: catalogue.RelationOf(r.ID), permissions: r.Permissions, allowedOn: r.AllowedOn})
@@ -61,8 +62,8 @@ func (l *Load) rank(random *rand.Rand) {
 	random.Shuffle(len(l.roles), func(i, j int) { l.roles[i], l.roles[j] = l.roles[j], l.roles[i] })
 	common := []string{"auditor", "admin", "editor", "viewer"}
 	slices.SortStableFunc(l.roles, func(a, b role) int {
-		at := func(r role) int { return slices.Index(common, strings.TrimPrefix(r.relation, "r.")) }
-		return at(b) - at(a)
+		rankOf := func(r role) int { return slices.Index(common, strings.TrimPrefix(r.relation, "r.")) }
+		return rankOf(b) - rankOf(a)
 	})
 	sum := 0.0
 	for i := range l.roles {
@@ -102,6 +103,7 @@ func id(letter byte, n int) string {
 	const digits = "0123456789abcdefghijklmnopqrstuv"
 	var text [20]byte
 	text[0], text[1], text[2] = 'b', '1', letter
+	// Each character takes five bits of x. The multiplier is that of Fibonacci hashing.
 	for i, x := 3, uint64(n+1)*0x9e3779b97f4a7c15; i < len(text); i++ {
 		if i == 15 {
 			x = uint64(n)
@@ -130,21 +132,22 @@ func (l *Load) cloudOf(folder int) int        { return folder % l.plan.Clouds }
 func (l *Load) folderOf(resource int) int     { return resource % l.plan.Folders }
 func (l *Load) organizationOf(folder int) int { return l.cloudOf(folder) % l.plan.Organizations }
 
-// user returns the n-th user of an organization.
+// user returns the n-th user of an organization. Of ten users, three are service accounts and one is
+// a federated user.
 func (l *Load) user(organization, n int) tuple.Subject {
-	all := organization + l.plan.Organizations*n
+	number := organization + l.plan.Organizations*n
 	switch n % 10 {
 	case 0, 1, 2:
-		return tuple.Subject{Type: "iam.serviceAccount", ID: id('s', all)}
+		return tuple.Subject{Type: "iam.serviceAccount", ID: id('s', number)}
 	case 3:
-		return tuple.Subject{Type: "iam.federatedUser", ID: id('f', all)}
+		return tuple.Subject{Type: "iam.federatedUser", ID: id('f', number)}
 	}
-	return tuple.Subject{Type: "iam.userAccount", ID: id('u', all)}
+	return tuple.Subject{Type: "iam.userAccount", ID: id('u', number)}
 }
 
-// usersEach returns the number of users in each organization.
-func (l *Load) usersEach() int  { return max(1, l.plan.Users/l.plan.Organizations) }
-func (l *Load) groupsEach() int { return max(1, l.plan.Groups/l.plan.Organizations) }
+// usersPerOrganization returns the number of users in each organization.
+func (l *Load) usersPerOrganization() int  { return max(1, l.plan.Users/l.plan.Organizations) }
+func (l *Load) groupsPerOrganization() int { return max(1, l.plan.Groups/l.plan.Organizations) }
 
 func (l *Load) group(organization, n int) tuple.Object {
 	return tuple.Object{Type: groupType, ID: id('g', organization+l.plan.Organizations*n)}
@@ -156,7 +159,7 @@ func (l *Load) members(organization, n int) []int {
 	random := l.plan.randomFor('g', organization+l.plan.Organizations*n)
 	var out []int
 	for range 2 + int(10*random.ExpFloat64()*random.ExpFloat64()) {
-		out = append(out, random.IntN(l.usersEach()))
+		out = append(out, random.IntN(l.usersPerOrganization()))
 	}
 	return out
 }
@@ -204,7 +207,7 @@ func (l *Load) hierarchy(yield func(tuple.Tuple) bool) bool {
 
 func (l *Load) memberships(yield func(tuple.Tuple) bool) bool {
 	for o := range l.plan.Organizations {
-		for g := range l.groupsEach() {
+		for g := range l.groupsPerOrganization() {
 			for _, u := range l.members(o, g) {
 				if !yield(tuple.Tuple{Object: l.group(o, g), Relation: "member", Subject: l.user(o, u)}) {
 					return false
@@ -218,7 +221,7 @@ func (l *Load) memberships(yield func(tuple.Tuple) bool) bool {
 func (l *Load) bindings(yield func(tuple.Tuple) bool) bool {
 	for i := range l.plan.Bindings {
 		b := l.binding(i)
-		if !yield(tuple.Tuple{Object: b.on, Relation: b.role.relation, Subject: b.to}) {
+		if !yield(tuple.Tuple{Object: b.scope, Relation: b.role.relation, Subject: b.subject}) {
 			return false
 		}
 	}

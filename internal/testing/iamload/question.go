@@ -20,21 +20,24 @@ var actions = []string{"get", "list", "update", "delete", "use", "listAccessBind
 // odd n, it asks about a random resource and a random user of the same organization.
 func (l *Load) Question(n int) Question {
 	random := l.plan.randomFor('q', n)
-	at := random.IntN(l.plan.Resources)
-	organization := l.organizationOf(l.folderOf(at))
-	user := random.IntN(l.usersEach())
-	permission := l.kindOf(at).Permissions + "." + actions[random.IntN(len(actions))]
+	resourceIndex := random.IntN(l.plan.Resources)
+	organization := l.organizationOf(l.folderOf(resourceIndex))
+	user := random.IntN(l.usersPerOrganization())
+	permission := l.kindOf(resourceIndex).Permissions + "." + actions[random.IntN(len(actions))]
 	if n%2 == 0 {
 		b := l.binding(random.IntN(l.plan.Bindings))
-		at, organization, user = b.at, b.organization, b.user
+		resourceIndex = b.resource
+		organization = b.organization
+		user = b.user
 		if p := b.role.permissions; len(p) > 0 {
 			permission = p[random.IntN(len(p))]
 		}
 	}
-	who := l.user(organization, user)
+	subject := l.user(organization, user)
 	implied := systemGroups(l.organization(organization))
-	if who.Type == "iam.serviceAccount" {
+	// Service accounts do not belong to the organization's group of users.
+	if subject.Type == "iam.serviceAccount" {
 		implied = implied[:2]
 	}
-	return Question{Object: l.resource(at), Permission: catalogue.NameOf(permission), Subjects: append([]tuple.Subject{who}, implied...)}
+	return Question{Object: l.resource(resourceIndex), Permission: catalogue.NameOf(permission), Subjects: append([]tuple.Subject{subject}, implied...)}
 }

@@ -154,12 +154,15 @@ func (e *Endpoint) OverGRPC(method, request string, headers map[string]string) R
 	ctx := metadata.NewOutgoingContext(e.T.Context(), metadata.New(headers))
 	stream, err := e.Conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()))
 	harness.NoError(e.T, err)
-	_, _ = stream.SendMsg(in), stream.CloseSend() // RecvMsg returns their errors
+	// RecvMsg returns the errors of these two calls.
+	_ = stream.SendMsg(in)
+	_ = stream.CloseSend()
 	format := protojson.MarshalOptions{EmitUnpopulated: m.ParentFile().Package() == "openfga.v1", EmitDefaultValues: true}
 	var bodies []string
 	for {
 		out := dynamicpb.NewMessage(m.Output())
-		if err = stream.RecvMsg(out); err != nil {
+		err = stream.RecvMsg(out)
+		if err != nil {
 			break
 		}
 		text, err := format.Marshal(out)
@@ -185,8 +188,10 @@ func (e *Endpoint) OverHTTP(method, request string, headers map[string]string) R
 	var fields map[string]any
 	harness.NoError(e.T, json.Unmarshal([]byte(request), &fields))
 	rule := proto.GetExtension(MethodOf(e.T, method).Options(), annotations.E_Http).(*annotations.HttpRule)
+	// The name of the field that is set in the rule's oneof, such as "get", is the HTTP method.
 	verb := strings.ToUpper(string(rule.ProtoReflect().WhichOneof(rule.ProtoReflect().Descriptor().Oneofs().Get(0)).Name()))
 	template := cmp.Or(rule.GetGet(), rule.GetPost(), rule.GetPut(), rule.GetPatch(), rule.GetDelete())
+	// Move the fields that the path names from the request into the path.
 	path := pathVariable.ReplaceAllStringFunc(template, func(name string) string {
 		name = strings.Trim(name, "{}")
 		defer delete(fields, name)

@@ -45,24 +45,28 @@ func RunGolden(t *testing.T, dir string) {
 	})
 }
 
+// runFile runs the commands of one file in both protocols, and compares the replies with each other and
+// with the file.
 func runFile(t *testing.T, path string, overHTTP, overGRPC *Endpoint) {
-	a := &session{overHTTP, Protocols["HTTP"], map[string]string{}}
-	b := &session{overGRPC, Protocols["gRPC"], map[string]string{}}
+	httpSession := &session{overHTTP, Protocols["HTTP"], map[string]string{}}
+	grpcSession := &session{overGRPC, Protocols["gRPC"], map[string]string{}}
 	datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 		var show []string
 		d.MaybeScanArgs(t, "show", &show)
 		var out strings.Builder
-		first, second := a.run(t, d), []Reply(nil)
+		httpReplies := httpSession.run(t, d)
+		var grpcReplies []Reply
 		if d.Cmd != "http" {
-			second = b.run(t, d)
+			grpcReplies = grpcSession.run(t, d)
 		}
-		for i, r := range first {
-			text, code := a.describe(r, show), ""
-			if second != nil {
-				if other := b.describe(second[i], show); other != text && r.Status != 204 {
+		for i, r := range httpReplies {
+			text, code := httpSession.describe(r, show), ""
+			if grpcReplies != nil {
+				// An HTTP response with the status 204 has no body to compare.
+				if other := grpcSession.describe(grpcReplies[i], show); other != text && r.Status != 204 {
 					t.Errorf("%s: got over gRPC:\n%s\nwant the same as over HTTP:\n%s", d.Pos, other, text)
 				}
-				code = fmt.Sprintf(" (%d)", second[i].Code)
+				code = fmt.Sprintf(" (%d)", grpcReplies[i].Code)
 			}
 			if r.Name != "" {
 				text = r.Name + code + ": " + text
@@ -109,8 +113,11 @@ func (s *session) expand(text string) string {
 	return os.Expand(text, func(name string) string { return s.variables[name] })
 }
 
+// run runs one command and returns its replies. It saves new IDs and page tokens as variables.
 func (s *session) run(t *testing.T, d *datadriven.TestData) (replies []Reply) {
-	key, save, header := "admin", "", []string(nil)
+	key := "admin"
+	var save string
+	var header []string
 	d.MaybeScanArgs(t, "key", &key)
 	d.MaybeScanArgs(t, "save", &save)
 	headers := Bearer(key)
@@ -176,8 +183,10 @@ func requestsOf(t *testing.T, command, input string) (method string, requests []
 	return command, []string{cmp.Or(input, "{}")}
 }
 
+// createTenant runs the command "schema" through pemba's native API.
 func (s *session) createTenant(t *testing.T, d *datadriven.TestData) {
-	ctx, request := As(t.Context(), "admin"), &pembav1.WriteRequest{}
+	ctx := As(t.Context(), "admin")
+	request := &pembav1.WriteRequest{}
 	d.ScanArgs(t, "tenant", &request.Tenant)
 	if request.Tenant != "default" {
 		_, err := pembav1.NewTenantServiceClient(s.Conn).CreateTenant(ctx, &pembav1.CreateTenantRequest{Name: request.Tenant})
@@ -216,8 +225,10 @@ func (s *session) describe(r Reply, headers []string) string {
 			text = strings.ReplaceAll(text, s.variables[name], "$"+name)
 		}
 	}
-	if len(text) > 1500 {
-		text = text[:200] + "..."
+	// Abbreviate long replies, to keep the files readable.
+	const maxLen, abbreviatedLen = 1500, 200
+	if len(text) > maxLen {
+		text = text[:abbreviatedLen] + "..."
 	}
 	return text
 }

@@ -58,7 +58,8 @@ func NewCompany(t *testing.T) *Company {
 			texts = append(texts, fmt.Sprintf("team:all#member@team:t%d#member", i))
 		}
 	}
-	w, c := NewWorld(t, 1, random.Kinds{}), &Company{}
+	w := NewWorld(t, 1, random.Kinds{})
+	c := &Company{}
 	for part := range slices.Chunk(texts, 10_000) {
 		c.View = w.TouchAll(harness.Tuples(t, part...))
 	}

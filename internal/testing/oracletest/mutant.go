@@ -21,6 +21,7 @@ func Mutant(r *rand.Rand, s *schema.Schema) *schema.Schema {
 	return s
 }
 
+// mutate returns s with one random change, which may make the schema invalid.
 func mutate(r *rand.Rand, s *schema.Schema) *schema.Schema {
 	i := r.IntN(len(s.Definitions))
 	d := s.Definitions[i]
@@ -30,14 +31,15 @@ func mutate(r *rand.Rand, s *schema.Schema) *schema.Schema {
 	j := r.IntN(len(d.Relations))
 	changed := *d.Relations[j]
 	switch n := r.IntN(100); {
-	case n < 14: // arrows may still lead to it
+	case n < 14:
+		// Remove the relation, although arrows may still lead to it.
 		return WithRelation(s, i, j, nil)
 	case n < 16:
 		return WithDefinition(s, i, nil)
 	case n < 22:
-		return withMember(r, s, i)
+		return addPermission(r, s, i)
 	case n < 30 && len(s.Caveats) > 0:
-		return withCaveat(r, s)
+		return mutateCaveat(r, s)
 	case n < 34: // convert between relation and permission
 		if changed.Rewrite == nil {
 			changed.Types, changed.Rewrite = nil, operand(r, d)
@@ -52,26 +54,27 @@ func mutate(r *rand.Rand, s *schema.Schema) *schema.Schema {
 	return WithRelation(s, i, j, &changed)
 }
 
-// withMember adds a permission and refers to it from another one, sometimes in place
+// addPermission adds a permission and refers to it from another one, sometimes in place
 // of an equal expression.
-func withMember(r *rand.Rand, s *schema.Schema, i int) *schema.Schema {
+func addPermission(r *rand.Rand, s *schema.Schema, i int) *schema.Schema {
 	d := *s.Definitions[i]
 	d.Relations = slices.Clone(d.Relations)
 	part := &schema.Relation{Name: "part", Rewrite: operand(r, &d)}
 	j := r.IntN(len(d.Relations))
-	if user := *d.Relations[j]; user.Rewrite != nil {
+	if referrer := *d.Relations[j]; referrer.Rewrite != nil {
 		if r.IntN(2) == 0 {
-			part.Rewrite, user.Rewrite = user.Rewrite, &schema.Ref{Name: "part"}
+			part.Rewrite, referrer.Rewrite = referrer.Rewrite, &schema.Ref{Name: "part"}
 		} else {
-			user.Rewrite = combined(r, user.Rewrite, &schema.Ref{Name: "part"})
+			referrer.Rewrite = combined(r, referrer.Rewrite, &schema.Ref{Name: "part"})
 		}
-		d.Relations[j] = &user
+		d.Relations[j] = &referrer
 	}
 	d.Relations = append(d.Relations, part)
 	return WithDefinition(s, i, &d)
 }
 
-func withCaveat(r *rand.Rand, s *schema.Schema) *schema.Schema {
+// mutateCaveat returns a copy of s in which a random caveat is negated, or is only put in parentheses.
+func mutateCaveat(r *rand.Rand, s *schema.Schema) *schema.Schema {
 	n := *s
 	n.Caveats = slices.Clone(s.Caveats)
 	k := r.IntN(len(n.Caveats))
@@ -85,6 +88,7 @@ func withCaveat(r *rand.Rand, s *schema.Schema) *schema.Schema {
 	return &n
 }
 
+// restrictions returns one or two random subject types.
 func restrictions(r *rand.Rand, s *schema.Schema) []schema.TypeRestriction {
 	var out []schema.TypeRestriction
 	for range 1 + r.IntN(2) {
@@ -104,6 +108,7 @@ func restrictions(r *rand.Rand, s *schema.Schema) []schema.TypeRestriction {
 	return out
 }
 
+// mutateTypes returns a copy of types with a subject type removed, or some added, or both.
 func mutateTypes(r *rand.Rand, s *schema.Schema, types []schema.TypeRestriction) []schema.TypeRestriction {
 	out := slices.Clone(types)
 	if len(out) > 1 && r.IntN(2) == 0 {
@@ -118,19 +123,20 @@ func mutateTypes(r *rand.Rand, s *schema.Schema, types []schema.TypeRestriction)
 
 // operand returns a random reference, arrow, nil or self.
 func operand(r *rand.Rand, d *schema.Definition) schema.Expr {
-	name := d.Relations[r.IntN(len(d.Relations))]
+	relation := d.Relations[r.IntN(len(d.Relations))]
 	switch n := r.IntN(20); {
 	case n == 0:
 		return &schema.Nil{}
 	case n == 1:
 		return &schema.Self{}
-	case n < 8 && name.Rewrite == nil:
+	case n < 8 && relation.Rewrite == nil:
 		targets := []string{"view", "edit", "admin", "member", "viewer", "part"}
-		return &schema.Arrow{Tupleset: name.Name, Target: targets[r.IntN(len(targets))], All: r.IntN(3) == 0}
+		return &schema.Arrow{Tupleset: relation.Name, Target: targets[r.IntN(len(targets))], All: r.IntN(3) == 0}
 	}
-	return &schema.Ref{Name: name.Name}
+	return &schema.Ref{Name: relation.Name}
 }
 
+// combined joins a and b with a random operator.
 func combined(r *rand.Rand, a, b schema.Expr) schema.Expr {
 	switch r.IntN(4) {
 	case 0:
@@ -174,6 +180,7 @@ func mutateExpr(r *rand.Rand, d *schema.Definition, e schema.Expr) schema.Expr {
 	return combined(r, e, operand(r, d))
 }
 
+// mutateChild returns the children in random order, with one of them changed.
 func mutateChild(r *rand.Rand, d *schema.Definition, children []schema.Expr) []schema.Expr {
 	out := slices.Clone(children)
 	k := r.IntN(len(out))
@@ -236,16 +243,18 @@ func SmallerExprs(e schema.Expr) []schema.Expr {
 	return nil
 }
 
-func smallerChildren(children []schema.Expr, with func([]schema.Expr) schema.Expr) []schema.Expr {
+// smallerChildren returns the expressions that combine builds from the children if one child is left
+// out or is made one step simpler. It never leaves fewer than two children.
+func smallerChildren(children []schema.Expr, combine func([]schema.Expr) schema.Expr) []schema.Expr {
 	var out []schema.Expr
 	for i, c := range children {
 		if len(children) > 2 {
-			out = append(out, with(slices.Delete(slices.Clone(children), i, i+1)))
+			out = append(out, combine(slices.Delete(slices.Clone(children), i, i+1)))
 		}
 		for _, s := range SmallerExprs(c) {
 			n := slices.Clone(children)
 			n[i] = s
-			out = append(out, with(n))
+			out = append(out, combine(n))
 		}
 	}
 	return out

@@ -26,8 +26,8 @@ type AccessKey struct {
 	Subject    tuple.Subject
 }
 
-// unknown is an ID that no tuple has. It stands for the subjects that only a wildcard reaches.
-const unknown = "nobody-has-heard-of"
+// unknownID is an ID that no tuple has. It stands for the subjects that only a wildcard reaches.
+const unknownID = "nobody-has-heard-of"
 
 // A Truth has the answers of the oracle before and after a change. It omits the questions that are
 // denied both times.
@@ -48,15 +48,16 @@ func NewTruth(t testing.TB, r *rand.Rand, schemas [2]*schema.Schema, tuples [2][
 	subjects := map[tuple.Subject]bool{}
 	for side, s := range schemas {
 		var err error
-		if out.Worlds[side], err = oracle.NewWorld(s, tuples[side]); err != nil {
+		out.Worlds[side], err = oracle.NewWorld(s, tuples[side])
+		if err != nil {
 			t.Fatal(err)
 		}
 		for _, d := range s.Definitions {
-			subjects[tuple.Subject{Type: d.Name, ID: unknown}] = true
+			subjects[tuple.Subject{Type: d.Name, ID: unknownID}] = true
 		}
 	}
-	for _, named := range slices.Concat(tuples[0], tuples[1]) {
-		for _, o := range []tuple.Object{named.Object, named.Subject.Object()} {
+	for _, tup := range slices.Concat(tuples[0], tuples[1]) {
+		for _, o := range []tuple.Object{tup.Object, tup.Subject.Object()} {
 			if o.ID != tuple.Wildcard {
 				subjects[tuple.Subject{Type: o.Type, ID: o.ID}] = true
 			}
@@ -65,32 +66,37 @@ func NewTruth(t testing.TB, r *rand.Rand, schemas [2]*schema.Schema, tuples [2][
 	for _, s := range usersets {
 		subjects[s] = true
 	}
-	solve := func(context map[string]any) map[AccessKey][2]oracle.Value {
-		all := map[AccessKey][2]oracle.Value{}
-		for s := range subjects {
-			for side, w := range out.Worlds {
-				if w.Schema.Definition(s.Type) == nil {
-					continue
-				}
-				for a, b := range oracle.Solve(w, &graph.Question{Object: s.Object(), Subjects: []tuple.Subject{s}, Context: context, Now: now}) {
-					if k := (AccessKey{a.Object, a.Relation, s}); a.Object.ID != unknown && a.Object.ID != tuple.Wildcard && b.Value() != oracle.Denied {
-						values := all[k]
-						values[side] = b.Value()
-						all[k] = values
-					}
-				}
-			}
-		}
-		return all
-	}
-	out.Answers = solve(nil)
+	out.Answers = solveBoth(out.Worlds, subjects, nil, now)
 	if len(schemas[0].Caveats) > 0 {
-		for k, values := range solve(random.Context(r, schemas[0])) {
+		for k, values := range solveBoth(out.Worlds, subjects, random.Context(r, schemas[0]), now) {
 			// A context with wrong types makes caveats fail that are decided without it.
 			out.differs[k] = values[0] != values[1] && values[0] != oracle.Failed && values[1] != oracle.Failed
 		}
 	}
 	return out
+}
+
+// solveBoth returns the answers for all subjects in both worlds. It omits the questions that are
+// denied in both, and those about a wildcard or an unknown object.
+func solveBoth(worlds [2]*oracle.World, subjects map[tuple.Subject]bool, context map[string]any, now int64) map[AccessKey][2]oracle.Value {
+	answers := map[AccessKey][2]oracle.Value{}
+	for s := range subjects {
+		for side, w := range worlds {
+			if w.Schema.Definition(s.Type) == nil {
+				continue
+			}
+			for atom, bounds := range oracle.Solve(w, &graph.Question{Object: s.Object(), Subjects: []tuple.Subject{s}, Context: context, Now: now}) {
+				if atom.Object.ID == unknownID || atom.Object.ID == tuple.Wildcard || bounds.Value() == oracle.Denied {
+					continue
+				}
+				k := AccessKey{Object: atom.Object, Permission: atom.Relation, Subject: s}
+				values := answers[k]
+				values[side] = bounds.Value()
+				answers[k] = values
+			}
+		}
+	}
+	return answers
 }
 
 // Direction returns 1 if the change gives access, -1 if it takes access away, and 0 otherwise.
@@ -99,43 +105,59 @@ func (w *Truth) Direction(k AccessKey) int {
 }
 
 // Contradiction describes how an impact is wrong, or returns "" if it is right. The impact must
-// cover the member also, even if that is not a permission. It must omit the questions for which
+// cover the member extra, even if that is not a permission. It must omit the questions for which
 // isLeftOut is true.
-func (w *Truth) Contradiction(got *impact.Result, also impact.Member, isLeftOut func(AccessKey) bool) string {
-	claimed, isCut := map[AccessKey]int{}, map[impact.Member]bool{}
+func (w *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut func(AccessKey) bool) string {
+	// claimed holds the direction of each question in the impact's samples. isCut marks the members
+	// whose samples are not complete.
+	claimed := map[AccessKey]int{}
+	isCut := map[impact.Member]bool{}
+
+	// Everything that the impact claims must be true.
 	for _, p := range got.Permissions {
 		isCut[p.Member] = !p.IsComplete
-		for i, all := range []impact.Accesses{p.Lost, p.Uncertain, p.Gained} {
+		for i, accesses := range []impact.Accesses{p.Lost, p.Uncertain, p.Gained} {
+			direction := i - 1 // as Direction returns it
 			objects, subjects := map[tuple.Object]bool{}, map[tuple.Subject]bool{}
-			for _, a := range all.Sample {
+			for _, a := range accesses.Sample {
 				k := AccessKey{a.Object, p.Name, a.Subject}
 				if a.Subject.IsWildcard() {
-					k.Subject.ID = unknown
+					k.Subject.ID = unknownID
 				}
-				if _, isTwice := claimed[k]; isTwice || isLeftOut(k) || w.Direction(k) != i-1 || i == 1 && Rank[w.Answers[k][0]] != Rank[oracle.Conditional] {
-					return fmt.Sprintf("%v is in the impact with the direction %d, but has the answers %v", k, i-1, w.Answers[k])
+				_, isTwice := claimed[k]
+				// An uncertain access must have been conditional or failed before the change.
+				isWronglyUncertain := direction == 0 && Rank[w.Answers[k][0]] != Rank[oracle.Conditional]
+				if isTwice || isLeftOut(k) || w.Direction(k) != direction || isWronglyUncertain {
+					return fmt.Sprintf("%v is in the impact with the direction %d, but has the answers %v", k, direction, w.Answers[k])
 				}
-				claimed[k], objects[a.Object], subjects[a.Subject] = i-1, true, true
+				claimed[k] = direction
+				objects[a.Object] = true
+				subjects[a.Subject] = true
 			}
+			hasWrongCounts := accesses.Count != len(accesses.Sample) || accesses.Objects != len(objects) ||
+				!accesses.HasWildcard && accesses.Subjects != len(subjects)
 			switch {
-			case !p.IsComplete && all.Count+all.Objects+all.Subjects > 0:
+			case !p.IsComplete && accesses.Count+accesses.Objects+accesses.Subjects > 0:
 				return fmt.Sprintf("%v is incomplete, but has a number", p.Member)
-			case p.IsComplete && len(all.Sample) < all.Count && len(all.Sample) == remedyExamples:
+			case p.IsComplete && len(accesses.Sample) < accesses.Count && len(accesses.Sample) == remedyExamples:
 				isCut[p.Member] = true // the others are not known
-			case p.IsComplete && (all.Count != len(all.Sample) || all.Objects != len(objects) || !all.HasWildcard && all.Subjects != len(subjects)):
-				return fmt.Sprintf("%v has wrong counts: %+v", p.Member, all)
+			case p.IsComplete && hasWrongCounts:
+				return fmt.Sprintf("%v has wrong counts: %+v", p.Member, accesses)
 			}
 		}
 	}
+
+	// Every change must be claimed, by name or through a wildcard.
 	for k := range w.Answers {
 		m := impact.Member{Type: k.Object.Type, Name: k.Permission}
-		if w.Direction(k) == 0 && !w.differs[k] || isCut[m] || isLeftOut(k) || m != also && !w.IsCompared(m) {
+		isUnchanged := w.Direction(k) == 0 && !w.differs[k]
+		if isUnchanged || isCut[m] || isLeftOut(k) || m != extra && !w.IsCompared(m) {
 			continue
 		}
-		others := k
-		others.Subject.ID = unknown
+		wildcardKey := k
+		wildcardKey.Subject.ID = unknownID
 		if _, isNamed := claimed[k]; !isNamed {
-			if direction, ok := claimed[others]; !ok || direction != w.Direction(k) || k.Subject.Relation != "" {
+			if direction, ok := claimed[wildcardKey]; !ok || direction != w.Direction(k) || k.Subject.Relation != "" {
 				return fmt.Sprintf("%v has the answers %v, but is not in the impact", k, w.Answers[k])
 			}
 		}
@@ -146,7 +168,8 @@ func (w *Truth) Contradiction(got *impact.Result, also impact.Member, isLeftOut 
 // remedyExamples is the length of the samples of a remedy.
 const remedyExamples = 20
 
-// IsCompared reports whether an impact includes a relation or permission that changes.
+// IsCompared reports whether an impact includes m if m changes. It does if m is computed or is a
+// permission, or if nothing else refers to m.
 func (w *Truth) IsCompared(m impact.Member) bool {
 	if !isUsed(w.Worlds[0].Schema, m) && !isUsed(w.Worlds[1].Schema, m) {
 		return true
@@ -169,6 +192,7 @@ func isUsed(s *schema.Schema, m impact.Member) bool {
 			for _, t := range r.Types {
 				names = append(names, impact.Member{Type: t.Type, Name: t.Relation})
 			}
+			// Visit the parts of the rewrite breadth first.
 			for todo := []schema.Expr{r.Rewrite}; len(todo) > 0 && r.Rewrite != nil; todo = append(todo[1:], schema.Children(todo[0])...) {
 				switch e := todo[0].(type) {
 				case *schema.Ref:

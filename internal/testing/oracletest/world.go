@@ -79,11 +79,13 @@ func NewWorld(t testing.TB, seed uint64, kinds random.Kinds) *World {
 		w.shareMaskBits()
 	}
 	var err error
-	if w.Graph, err = graph.Compile(w.Schema, w.Store.Symbols()); err != nil {
+	w.Graph, err = graph.Compile(w.Schema, w.Store.Symbols())
+	if err != nil {
 		t.Fatalf("seed %d: %v", seed, err)
 	}
 	w.Graph.SetSearchMode(w.SearchMode())
-	if w.Caveats, err = oracle.NewWorld(w.Schema, nil); err != nil {
+	w.Caveats, err = oracle.NewWorld(w.Schema, nil)
+	if err != nil {
 		t.Fatalf("seed %d: %v", seed, err)
 	}
 	w.Apply(store.Command{Kind: store.KindInit, ClusterID: "c", Tenant: Tenant})
@@ -97,28 +99,35 @@ func (w *World) SearchMode() graph.SearchMode { return graph.SearchMode(w.Seed /
 // a large schema.
 func (w *World) shareMaskBits() {
 	w.T.Helper()
-	first, y := store.New(store.Options{}).Symbols(), w.Store.Symbols()
-	if _, err := graph.Compile(w.Schema, first); err != nil {
+	// Compile the schema with scratch symbols, to learn which shapes it has.
+	scratch := store.New(store.Options{}).Symbols()
+	symbols := w.Store.Symbols()
+	if _, err := graph.Compile(w.Schema, scratch); err != nil {
 		w.T.Fatalf("seed %d: %v", w.Seed, err)
 	}
-	other := func(y *store.Symbols, n int) store.ShapeID {
-		sym := y.Intern("other")
-		return y.InternShape(store.Shape{Type: sym, Relation: y.Intern(strconv.Itoa(n)), SubjectType: sym})
+	// addFiller interns the n-th of a series of shapes that only use up IDs.
+	addFiller := func(table *store.Symbols, n int) store.ShapeID {
+		sym := table.Intern("other")
+		return table.InternShape(store.Shape{Type: sym, Relation: table.Intern(strconv.Itoa(n)), SubjectType: sym})
 	}
-	again := func(s store.Sym) store.Sym {
+	copySymbol := func(s store.Sym) store.Sym {
 		if s == store.SymWildcard {
 			return s
 		}
-		return y.Intern(first.Name(s))
+		return symbols.Intern(scratch.Name(s))
 	}
-	const bits, limit = 64, 3 // use only this many of all bits
-	for id, n, end := store.ShapeID(1), 0, other(first, 0); id < end; id++ {
-		sh := first.Shape(id)
-		at := y.InternShape(store.Shape{
-			Type: again(sh.Type), Relation: again(sh.Relation), SubjectType: again(sh.SubjectType), SubjectRelation: again(sh.SubjectRelation),
+	// Intern each shape in the store. Once the IDs have passed the first few bits of a mask, use up the
+	// other bits with fillers.
+	const bits, limit = 64, 3
+	end := addFiller(scratch, 0)
+	n := 0
+	for id := store.ShapeID(1); id < end; id++ {
+		sh := scratch.Shape(id)
+		lastID := symbols.InternShape(store.Shape{
+			Type: copySymbol(sh.Type), Relation: copySymbol(sh.Relation), SubjectType: copySymbol(sh.SubjectType), SubjectRelation: copySymbol(sh.SubjectRelation),
 		})
-		for ; at%bits > limit && at%bits < bits-1; n++ {
-			at = other(y, n)
+		for ; lastID%bits > limit && lastID%bits < bits-1; n++ {
+			lastID = addFiller(symbols, n)
 		}
 	}
 }
@@ -144,9 +153,9 @@ func (w *World) Write(n int) uint64 {
 	}
 	c := store.Command{Kind: store.KindWrite, Tenant: Tenant, Time: random.Begin}
 	for _, t := range random.Tuples(w.Rand, w.Schema, n, true) {
-		_, had := live[t.Key()]
+		_, exists := live[t.Key()]
 		op := store.OpTouch
-		if had && w.Rand.IntN(2) == 0 {
+		if exists && w.Rand.IntN(2) == 0 {
 			op = store.OpDelete
 			delete(live, t.Key())
 		} else {
@@ -164,9 +173,9 @@ func (w *World) Write(n int) uint64 {
 
 // Solve returns the oracle's table at rev.
 func (w *World) Solve(rev uint64, q *graph.Question) oracle.Table {
-	at := *w.Caveats
-	at.Tuples = w.Tuples[rev]
-	return oracle.Solve(&at, q)
+	world := *w.Caveats
+	world.Tuples = w.Tuples[rev]
+	return oracle.Solve(&world, q)
 }
 
 // An Answer is the part of the result of a check that must be equal in all runs.
@@ -199,23 +208,27 @@ func Ask(t testing.TB, g *graph.Graph, s *store.Store, rev uint64, q graph.Quest
 // Questions returns questions about atoms of a table, with a balanced choice of
 // values: up to n of each, and half as many denied ones.
 func Questions(r *rand.Rand, table oracle.Table, base graph.Question, n int) []graph.Question {
-	by := map[oracle.Value][]oracle.Atom{}
+	byValue := map[oracle.Value][]oracle.Atom{}
 	for a, b := range table {
 		if a.Object.ID != tuple.Wildcard {
-			by[b.Value()] = append(by[b.Value()], a)
+			byValue[b.Value()] = append(byValue[b.Value()], a)
 		}
 	}
 	var out []graph.Question
 	for v := oracle.Denied; v <= oracle.Allowed; v++ {
-		atoms := by[v]
+		atoms := byValue[v]
 		slices.SortFunc(atoms, func(a, b oracle.Atom) int {
 			return cmp.Or(cmp.Compare(a.Object.String(), b.Object.String()), cmp.Compare(a.Relation, b.Relation))
 		})
 		r.Shuffle(len(atoms), func(i, j int) { atoms[i], atoms[j] = atoms[j], atoms[i] })
-		limit := map[bool]int{true: n / 2, false: n}[v == oracle.Denied]
+		limit := n
+		if v == oracle.Denied {
+			limit = n / 2
+		}
 		for _, a := range atoms[:min(limit, len(atoms))] {
 			q := base
-			q.Object, q.Permission = a.Object, a.Relation
+			q.Object = a.Object
+			q.Permission = a.Relation
 			out = append(out, q)
 		}
 	}
@@ -274,8 +287,8 @@ func ViewOf(t testing.TB, s *store.Store, rev uint64) store.View {
 func Distinct(tuples []tuple.Tuple) []tuple.Tuple {
 	seen := map[tuple.Key]bool{}
 	return slices.DeleteFunc(tuples, func(t tuple.Tuple) bool {
-		had := seen[t.Key()]
+		isDuplicate := seen[t.Key()]
 		seen[t.Key()] = true
-		return had
+		return isDuplicate
 	})
 }

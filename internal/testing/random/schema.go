@@ -48,15 +48,15 @@ type generator struct {
 
 func (m *generator) chance(percent int) bool { return m.IntN(100) < percent }
 
-func pick[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
+func pick[T any](r *rand.Rand, choices []T) T { return choices[r.IntN(len(choices))] }
 
-// some returns between low and high random elements of all, in their original order.
-func some[T any](r *rand.Rand, all []T, low, high int) []T {
+// pickSome returns between low and high random elements of all, in their original order.
+func pickSome[T any](r *rand.Rand, all []T, low, high int) []T {
 	n := low + r.IntN(high-low+1)
-	at := r.Perm(len(all))[:min(n, len(all))]
-	slices.Sort(at)
+	indexes := r.Perm(len(all))[:min(n, len(all))]
+	slices.Sort(indexes)
 	var out []T
-	for _, i := range at {
+	for _, i := range indexes {
 		out = append(out, all[i])
 	}
 	return out
@@ -66,7 +66,7 @@ func some[T any](r *rand.Rand, all []T, low, high int) []T {
 func Schema(r *rand.Rand, kinds Kinds) *schema.Schema {
 	for {
 		m := &generator{Rand: r, kinds: kinds, members: map[string]map[string]*schema.Relation{}}
-		s := m.make()
+		s := m.build()
 		warnings, err := schema.Validate(s)
 		if err != nil {
 			panic(fmt.Sprintf("random schema: %v\n%s", err, schema.Print(s)))
@@ -77,9 +77,9 @@ func Schema(r *rand.Rand, kinds Kinds) *schema.Schema {
 	}
 }
 
-// make builds the schema in three passes. It declares all names, then gives the relations their
+// build builds the schema in three passes. It declares all names, then gives the relations their
 // subject types, and finally generates the expressions, which may refer to any name.
-func (m *generator) make() *schema.Schema {
+func (m *generator) build() *schema.Schema {
 	m.schema = &schema.Schema{Uses: []schema.Use{{Flag: "expiration"}, {Flag: "self"}}}
 	header := ""
 	if m.chance(30) {
@@ -91,13 +91,13 @@ func (m *generator) make() *schema.Schema {
 		if err != nil {
 			panic(err)
 		}
-		m.schema.Caveats = some(m.Rand, parsed.Caveats, 1, 2)
+		m.schema.Caveats = pickSome(m.Rand, parsed.Caveats, 1, 2)
 	}
 	limit := 4
 	if m.kinds.Dense {
 		limit = 1
 	}
-	for i, name := range append([]string{"user"}, some(m.Rand, typeNames[1:], 1, limit)...) {
+	for i, name := range append([]string{"user"}, pickSome(m.Rand, typeNames[1:], 1, limit)...) {
 		m.declare(name, i == 0)
 	}
 	for _, d := range m.schema.Definitions {
@@ -105,6 +105,7 @@ func (m *generator) make() *schema.Schema {
 			if rel.Rewrite == nil {
 				m.restrict(rel)
 				if m.schema.IsOpenFGA() && rel.Name != "parent" && m.chance(50) {
+					// The placeholder makes the last pass give this relation an expression.
 					rel.Rewrite = &schema.Nil{}
 				}
 			}
@@ -129,10 +130,10 @@ func (m *generator) declare(name string, bare bool) {
 	d := &schema.Definition{Name: name}
 	m.members[name] = map[string]*schema.Relation{}
 	if !bare || m.chance(25) {
-		for _, n := range some(m.Rand, relationNames, 2, 4) {
+		for _, n := range pickSome(m.Rand, relationNames, 2, 4) {
 			d.Relations = append(d.Relations, &schema.Relation{Name: n})
 		}
-		for _, n := range some(m.Rand, permissionNames, 1, 4) {
+		for _, n := range pickSome(m.Rand, permissionNames, 1, 4) {
 			d.Relations = append(d.Relations, &schema.Relation{Name: n, Rewrite: &schema.Nil{}})
 		}
 	}
@@ -155,13 +156,14 @@ func (m *generator) restrict(rel *schema.Relation) {
 	}
 }
 
+// restriction returns one random subject type for rel.
 func (m *generator) restriction(rel *schema.Relation) schema.TypeRestriction {
 	d := pick(m.Rand, m.schema.Definitions)
-	users, usersets := 50, 60
+	userPercent, usersetPercent := 50, 60
 	if m.kinds.Dense {
-		users, usersets = 20, 85
+		userPercent, usersetPercent = 20, 85
 	}
-	if rel.Name != "parent" && m.chance(users) {
+	if rel.Name != "parent" && m.chance(userPercent) {
 		d = m.schema.Definitions[0]
 	}
 	t := schema.TypeRestriction{Type: d.Name}
@@ -170,7 +172,7 @@ func (m *generator) restriction(rel *schema.Relation) schema.TypeRestriction {
 		if len(d.Relations) > 0 && m.chance(10) {
 			t.Relation = pick(m.Rand, d.Relations).Name
 		}
-	case len(d.Relations) > 0 && m.chance(usersets):
+	case len(d.Relations) > 0 && m.chance(usersetPercent):
 		t.Relation = pick(m.Rand, d.Relations).Name
 	case m.chance(20):
 		t.Wildcard = true
@@ -184,6 +186,7 @@ func (m *generator) restriction(rel *schema.Relation) schema.TypeRestriction {
 	return t
 }
 
+// expr returns a random expression for d. The deeper it is nested, the more likely it is a leaf.
 func (m *generator) expr(d *schema.Definition, depth int) schema.Expr {
 	if depth >= 3 || m.chance(25+15*depth) {
 		return m.leaf(d)
@@ -224,6 +227,7 @@ func (m *generator) withThis(e schema.Expr) schema.Expr {
 	return e
 }
 
+// leaf returns a random expression without operands.
 func (m *generator) leaf(d *schema.Definition) schema.Expr {
 	switch n := m.IntN(100); {
 	case n < 3:
@@ -241,13 +245,13 @@ func (m *generator) leaf(d *schema.Definition) schema.Expr {
 // arrow returns a random arrow that is valid in d, or nil if there is none.
 func (m *generator) arrow(d *schema.Definition) schema.Expr {
 	var all []*schema.Arrow
-	for _, ts := range d.Relations {
-		if ts.Rewrite != nil || slices.ContainsFunc(ts.Types, func(t schema.TypeRestriction) bool { return t.Wildcard }) {
+	for _, tupleset := range d.Relations {
+		if tupleset.Rewrite != nil || slices.ContainsFunc(tupleset.Types, func(t schema.TypeRestriction) bool { return t.Wildcard }) {
 			continue
 		}
-		for _, t := range ts.Types {
+		for _, t := range tupleset.Types {
 			for name := range m.members[t.Type] {
-				all = append(all, &schema.Arrow{Tupleset: ts.Name, Target: name})
+				all = append(all, &schema.Arrow{Tupleset: tupleset.Name, Target: name})
 			}
 		}
 	}

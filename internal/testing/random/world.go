@@ -47,6 +47,8 @@ func Tuples(r *rand.Rand, s *schema.Schema, n int, someInvalid bool) []tuple.Tup
 	return out
 }
 
+// oneTuple returns a random tuple. It reports false if it has picked a type without relations, or a
+// permission.
 func oneTuple(r *rand.Rand, s *schema.Schema, someInvalid bool) (tuple.Tuple, bool) {
 	d := pick(r, s.Definitions)
 	if len(d.Relations) == 0 {
@@ -129,15 +131,16 @@ func literal(r *rand.Rand, p schema.Param, wrongPercent int) string {
 // Context returns a random caveat context for a question. It may lack parameters, and some values
 // may have the wrong type.
 func Context(r *rand.Rand, s *schema.Schema) map[string]any {
-	share, wrong := pick(r, []int{0, 30, 60, 90, 100}), 0
+	presentPercent := pick(r, []int{0, 30, 60, 90, 100})
+	wrongPercent := 0
 	if r.IntN(100) < 25 {
-		wrong = 25
+		wrongPercent = 25
 	}
 	var parts []string
 	for _, c := range s.Caveats {
 		for _, p := range c.Params {
-			if r.IntN(100) < share {
-				parts = append(parts, fmt.Sprintf("%q:%s", p.Name, literal(r, p, wrong)))
+			if r.IntN(100) < presentPercent {
+				parts = append(parts, fmt.Sprintf("%q:%s", p.Name, literal(r, p, wrongPercent)))
 			}
 		}
 	}

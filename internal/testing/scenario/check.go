@@ -14,7 +14,7 @@ import (
 
 // check runs the command "check". It returns one line with an answer for each question in the input.
 func (r *Run) check(d *datadriven.TestData) (string, error) {
-	at, err := r.at(d)
+	at, err := r.positionArgument(d)
 	if err != nil {
 		return "", err
 	}
@@ -23,8 +23,8 @@ func (r *Run) check(d *datadriven.TestData) (string, error) {
 		return "", err
 	}
 	var (
-		given []tuple.Tuple
-		out   strings.Builder
+		contextual []tuple.Tuple
+		out        strings.Builder
 	)
 	for _, line := range strings.Split(d.Input, "\n") {
 		if fact, ok := strings.CutPrefix(line, "contextual "); ok {
@@ -32,14 +32,15 @@ func (r *Run) check(d *datadriven.TestData) (string, error) {
 			if err != nil {
 				return "", err
 			}
-			given = append(given, t)
+			contextual = append(contextual, t)
 			continue
 		}
 		q, err := parseQuestion(line)
 		if err != nil {
 			return "", err
 		}
-		q.Limits, q.Contextual = limits, given
+		q.Limits = limits
+		q.Contextual = contextual
 		out.WriteString(describe(r.Engine.Check(at, q)) + "\n")
 	}
 	return out.String(), nil
@@ -52,12 +53,12 @@ func limitsOf(d *datadriven.TestData) (graph.Limits, error) {
 		if a.Key == "at" {
 			continue
 		}
-		into := map[string]*int{"depth": &l.Depth, "reads": &l.Reads, "contextual": &l.Contextual}[a.Key]
-		if into == nil {
+		limit := map[string]*int{"depth": &l.Depth, "reads": &l.Reads, "contextual": &l.Contextual}[a.Key]
+		if limit == nil {
 			return l, fmt.Errorf("no such argument: %s", a.Key)
 		}
 		var err error
-		*into, err = strconv.Atoi(a.Vals[0])
+		*limit, err = strconv.Atoi(a.Vals[0])
 		if err != nil {
 			return l, err
 		}
@@ -84,7 +85,9 @@ func parseQuestion(line string) (graph.Question, error) {
 	if err != nil {
 		return q, err
 	}
-	q.Object, q.Permission, q.Subjects = t.Object, t.Relation, []tuple.Subject{t.Subject}
+	q.Object = t.Object
+	q.Permission = t.Relation
+	q.Subjects = []tuple.Subject{t.Subject}
 	for _, w := range words[1:] {
 		s, err := tuple.ParseSubject(w)
 		if err != nil {

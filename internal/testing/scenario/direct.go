@@ -98,7 +98,7 @@ func (d *Direct) readable() (*store.Store, error) {
 	return s, s.Restore(&file)
 }
 
-func compile(source string, y *store.Symbols) (*graph.Graph, []schema.Warning, error) {
+func compile(source string, symbols *store.Symbols) (*graph.Graph, []schema.Warning, error) {
 	s, err := schema.Parse(source)
 	if err != nil {
 		return nil, nil, err
@@ -107,7 +107,7 @@ func compile(source string, y *store.Symbols) (*graph.Graph, []schema.Warning, e
 	if err != nil {
 		return nil, nil, err
 	}
-	g, err := graph.Compile(s, y)
+	g, err := graph.Compile(s, symbols)
 	return g, warnings, err
 }
 

@@ -20,7 +20,10 @@ func (d *Direct) Objects(at string, q graph.ObjectsQuestion) (out []graph.Listed
 		return nil, err
 	}
 	q.Now = max(d.now, v.Time())
-	_, err = g.ListObjects(context.Background(), v, &q, func(l graph.Listed) bool { out = append(out, l); return true })
+	_, err = g.ListObjects(context.Background(), v, &q, func(l graph.Listed) bool {
+		out = append(out, l)
+		return true
+	})
 	return out, err
 }
 
@@ -31,7 +34,10 @@ func (d *Direct) Subjects(at string, q graph.SubjectsQuestion) (out []graph.List
 		return nil, err
 	}
 	q.Now = max(d.now, v.Time())
-	_, err = g.ListSubjects(context.Background(), v, &q, func(l graph.Listed) bool { out = append(out, l); return true })
+	_, err = g.ListSubjects(context.Background(), v, &q, func(l graph.Listed) bool {
+		out = append(out, l)
+		return true
+	})
 	return out, err
 }
 
@@ -43,6 +49,7 @@ func (d *Direct) Explain(at string, q graph.Question) (string, error) {
 	}
 	q.Now = max(d.now, v.Time())
 	r, err := reason.Explain(context.Background(), g, v, &q)
+	// A check that fails still has an explanation, which then describes the failure.
 	if r.Root == nil {
 		return "", err
 	}
@@ -78,7 +85,8 @@ func (d *Direct) Changes(from string, f tuple.Filter) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	revisions, _, err := s.Changes(tenant, 0, after, 0, 1_000_000)
+	const limit = 1_000_000 // more than any scenario writes
+	revisions, _, err := s.Changes(tenant, 0, after, 0, limit)
 	var lines []string
 	for _, r := range revisions {
 		chosen := slices.DeleteFunc(r.Tuples, func(c store.TupleChange) bool { return !f.Matches(c.Tuple) })

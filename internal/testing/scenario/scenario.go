@@ -132,6 +132,7 @@ func (r *Run) revision(at string, err error) string {
 	return fmt.Sprintf("revision %d\n", len(r.positions))
 }
 
+// position returns the position of the write with the given number, counting from 1.
 func (r *Run) position(number string) (string, error) {
 	n, err := strconv.Atoi(number)
 	if err != nil || n < 1 || n > len(r.positions) {
@@ -140,9 +141,9 @@ func (r *Run) position(number string) (string, error) {
 	return r.positions[n-1], nil
 }
 
-// at returns the position of the write that the command's argument at=N refers to, or "" if the
-// command has no such argument.
-func (r *Run) at(d *datadriven.TestData) (string, error) {
+// positionArgument returns the position of the write that the command's argument at=N refers to, or
+// "" if the command has no such argument.
+func (r *Run) positionArgument(d *datadriven.TestData) (string, error) {
 	for _, a := range d.CmdArgs {
 		if a.Key == "at" {
 			return r.position(a.Vals[0])
@@ -151,6 +152,7 @@ func (r *Run) at(d *datadriven.TestData) (string, error) {
 	return "", nil
 }
 
+// write applies op to the tuples in input, under the preconditions in input, as one write.
 func (r *Run) write(op store.Op, input string) (string, error) {
 	var (
 		updates []store.Update
@@ -177,6 +179,8 @@ func (r *Run) write(op store.Op, input string) (string, error) {
 	return r.revision(at, err), err
 }
 
+// precondition parses a line that starts with a word such as "if-match". since is the position that
+// the precondition refers to, or "" if it has none.
 func (r *Run) precondition(word, rest string) (p store.Precondition, since string, err error) {
 	switch word {
 	case "if-match", "if-absent":
@@ -189,7 +193,8 @@ func (r *Run) precondition(word, rest string) (p store.Precondition, since strin
 	case "if-unchanged":
 		row, number, _ := strings.Cut(rest, " since=")
 		object, relation, _ := strings.Cut(row, "#")
-		p.Kind, p.Relation = store.PreRowUnchanged, relation
+		p.Kind = store.PreRowUnchanged
+		p.Relation = relation
 		p.Object, err = tuple.ParseObject(object)
 		if err != nil {
 			return p, "", err
@@ -201,7 +206,7 @@ func (r *Run) precondition(word, rest string) (p store.Precondition, since strin
 }
 
 func (r *Run) read(d *datadriven.TestData) (string, error) {
-	at, err := r.at(d)
+	at, err := r.positionArgument(d)
 	if err != nil {
 		return "", err
 	}

@@ -15,14 +15,15 @@ import (
 // objects runs the command "objects". For each input line TYPE#PERMISSION@SUBJECT [SUBJECT...]
 // [{CONTEXT}], it lists the objects on which the subjects have the permission.
 func (r *Run) objects(d *datadriven.TestData) (string, error) {
-	return r.each(d, func(at, line string, given []tuple.Tuple) (string, error) {
+	return r.eachLine(d, func(at, line string, contextual []tuple.Tuple) (string, error) {
+		// parseQuestion needs an object ID, so supply a placeholder.
 		typ, rest, _ := strings.Cut(line, "#")
 		q, err := parseQuestion(typ + ":x#" + rest)
 		if err != nil {
 			return "", err
 		}
 		listed, err := r.Engine.Objects(at, graph.ObjectsQuestion{
-			Type: typ, Permission: q.Permission, Subjects: q.Subjects, Context: q.Context, Contextual: given, Prefix: argument(d, "prefix"),
+			Type: typ, Permission: q.Permission, Subjects: q.Subjects, Context: q.Context, Contextual: contextual, Prefix: argument(d, "prefix"),
 		})
 		return describeList(listed), err
 	})
@@ -31,19 +32,20 @@ func (r *Run) objects(d *datadriven.TestData) (string, error) {
 // subjects runs the command "subjects". For each input line OBJECT#PERMISSION@TYPE[#RELATION]
 // [{CONTEXT}], it lists the subjects of that type that have the permission.
 func (r *Run) subjects(d *datadriven.TestData) (string, error) {
-	return r.each(d, func(at, line string, given []tuple.Tuple) (string, error) {
+	return r.eachLine(d, func(at, line string, contextual []tuple.Tuple) (string, error) {
 		row, kind, ok := strings.Cut(line, "@")
 		if !ok {
 			return "", fmt.Errorf("a list of subjects is written OBJECT#PERMISSION@TYPE")
 		}
 		kind, context, _ := strings.Cut(kind, " ")
 		typ, relation, _ := strings.Cut(kind, "#")
+		// parseQuestion needs a subject ID, so supply a placeholder.
 		q, err := parseQuestion(row + "@" + typ + ":x " + context)
 		if err != nil {
 			return "", err
 		}
 		listed, err := r.Engine.Subjects(at, graph.SubjectsQuestion{
-			Object: q.Object, Permission: q.Permission, Type: typ, Relation: relation, Context: q.Context, Contextual: given, Prefix: argument(d, "prefix"),
+			Object: q.Object, Permission: q.Permission, Type: typ, Relation: relation, Context: q.Context, Contextual: contextual, Prefix: argument(d, "prefix"),
 		})
 		return describeList(listed), err
 	})
@@ -51,12 +53,12 @@ func (r *Run) subjects(d *datadriven.TestData) (string, error) {
 
 // explain runs the command "explain", which explains the answer to each question in the input.
 func (r *Run) explain(d *datadriven.TestData) (string, error) {
-	return r.each(d, func(at, line string, given []tuple.Tuple) (string, error) {
+	return r.eachLine(d, func(at, line string, contextual []tuple.Tuple) (string, error) {
 		q, err := parseQuestion(line)
 		if err != nil {
 			return "", err
 		}
-		q.Contextual = given
+		q.Contextual = contextual
 		return r.Engine.Explain(at, q)
 	})
 }
@@ -72,13 +74,14 @@ func (r *Run) expand(d *datadriven.TestData) (string, error) {
 			return "", err
 		}
 	}
-	return r.each(d, func(at, line string, given []tuple.Tuple) (string, error) {
+	return r.eachLine(d, func(at, line string, contextual []tuple.Tuple) (string, error) {
 		row, context, _ := strings.Cut(line, " ")
+		// parseQuestion needs a subject, so supply a placeholder.
 		q, err := parseQuestion(row + "@x:x " + context)
 		if err != nil {
 			return "", err
 		}
-		return r.Engine.Expand(at, graph.ExpandQuestion{Object: q.Object, Permission: q.Permission, Context: q.Context, Contextual: given, Depth: depth})
+		return r.Engine.Expand(at, graph.ExpandQuestion{Object: q.Object, Permission: q.Permission, Context: q.Context, Contextual: contextual, Depth: depth})
 	})
 }
 
@@ -103,14 +106,14 @@ func (r *Run) changes(d *datadriven.TestData) (string, error) {
 	return strings.Join(append(lines, ""), "\n"), nil
 }
 
-// each calls f for each input line of a command and concatenates the results. A line "contextual
-// TUPLE" is not passed to f. Instead, it adds a tuple to the argument given of all later calls.
-func (r *Run) each(d *datadriven.TestData, f func(at, line string, given []tuple.Tuple) (string, error)) (string, error) {
-	at, err := r.at(d)
+// eachLine calls f for each input line of a command and concatenates the results. A line "contextual
+// TUPLE" is not passed to f. Instead, it adds a tuple to the contextual tuples of all later calls.
+func (r *Run) eachLine(d *datadriven.TestData, f func(at, line string, given []tuple.Tuple) (string, error)) (string, error) {
+	at, err := r.positionArgument(d)
 	if err != nil {
 		return "", err
 	}
-	var given []tuple.Tuple
+	var contextual []tuple.Tuple
 	var out strings.Builder
 	for line := range strings.SplitSeq(d.Input, "\n") {
 		if fact, ok := strings.CutPrefix(line, "contextual "); ok {
@@ -118,10 +121,10 @@ func (r *Run) each(d *datadriven.TestData, f func(at, line string, given []tuple
 			if err != nil {
 				return "", err
 			}
-			given = append(given, t)
+			contextual = append(contextual, t)
 			continue
 		}
-		text, err := f(at, line, given)
+		text, err := f(at, line, contextual)
 		if err != nil {
 			text = "error: " + strings.ReplaceAll(err.Error(), "\n", "; ")
 		}
@@ -130,6 +133,7 @@ func (r *Run) each(d *datadriven.TestData, f func(at, line string, given []tuple
 	return out.String(), nil
 }
 
+// argument returns the value of the command's argument key, or "" if it has none.
 func argument(d *datadriven.TestData, key string) string {
 	for _, a := range d.CmdArgs {
 		if a.Key == key && len(a.Vals) > 0 {

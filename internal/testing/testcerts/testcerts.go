@@ -34,7 +34,8 @@ func New(t *testing.T) *Authority {
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
-	der := a.sign(template, nil)
+	der, key := a.sign(template)
+	a.key = key
 	var err error
 	a.cert, err = x509.ParseCertificate(der)
 	if err != nil {
@@ -44,9 +45,9 @@ func New(t *testing.T) *Authority {
 	return a
 }
 
-// sign generates a key and returns a certificate for it in DER format. The first call creates the
-// authority's own self-signed certificate and keeps the key. Later calls store the key in *into.
-func (a *Authority) sign(template *x509.Certificate, into **ecdsa.PrivateKey) []byte {
+// sign generates a key and returns it with a certificate for it in DER format. Until the authority has
+// its own certificate, the result is self-signed.
+func (a *Authority) sign(template *x509.Certificate) ([]byte, *ecdsa.PrivateKey) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -55,15 +56,12 @@ func (a *Authority) sign(template *x509.Certificate, into **ecdsa.PrivateKey) []
 	parent, signer := a.cert, a.key
 	if parent == nil {
 		parent, signer = template, key
-		a.key = key
-	} else {
-		*into = key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, signer)
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	return der
+	return der, key
 }
 
 // Issue creates a certificate that is valid for name, localhost and the loopback addresses, for both
@@ -76,8 +74,7 @@ func (a *Authority) Issue(name string, serial int64) (certFile, keyFile string) 
 		NotBefore:   time.Now().Add(-time.Hour), NotAfter: time.Now().Add(12 * time.Hour),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
-	var key *ecdsa.PrivateKey
-	der := a.sign(template, &key)
+	der, key := a.sign(template)
 	secret, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		a.t.Fatal(err)

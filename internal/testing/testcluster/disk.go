@@ -27,7 +27,7 @@ func (d *disk) mount() *cluster.Disk {
 	d.identity.mu.Lock()
 	defer d.identity.mu.Unlock()
 	d.identity.run++
-	return &cluster.Disk{Log: d.raft, Stable: d.raft, Snapshots: d.snapshots, Identity: identityOf{d.identity, d.identity.run}}
+	return &cluster.Disk{Log: d.raft, Stable: d.raft, Snapshots: d.snapshots, Identity: identityHandle{d.identity, d.identity.run}}
 }
 
 // identity stores a node's identity file in memory. The field run counts the node's starts.
@@ -37,20 +37,20 @@ type identity struct {
 	run  int    // guarded by mu
 }
 
-// identityOf gives one instance of a node access to its identity. Save fails once the node has been
-// started again.
-type identityOf struct {
+// An identityHandle gives one instance of a node access to its identity. Save fails once the node has
+// been started again.
+type identityHandle struct {
 	*identity
 	run int
 }
 
-func (i identityOf) Load() ([]byte, error) {
+func (i identityHandle) Load() ([]byte, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.text, nil
 }
 
-func (i identityOf) Save(text []byte) error {
+func (i identityHandle) Save(text []byte) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.run != i.identity.run {
@@ -72,7 +72,7 @@ func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, c r
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.serial++
-	return &sink{of: s, meta: raft.SnapshotMeta{
+	return &sink{store: s, meta: raft.SnapshotMeta{
 		Version: version, ID: fmt.Sprintf("%d-%d-%d", term, index, s.serial), Index: index, Term: term, Configuration: c, ConfigurationIndex: ci,
 	}}, nil
 }
@@ -98,19 +98,19 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 // sink is a snapshot that is being written.
 type sink struct {
 	bytes.Buffer
-	of   *snapshots
-	meta raft.SnapshotMeta
+	store *snapshots
+	meta  raft.SnapshotMeta
 }
 
 func (k *sink) ID() string    { return k.meta.ID }
 func (k *sink) Cancel() error { return nil }
 
 func (k *sink) Close() error {
-	k.of.mu.Lock()
-	defer k.of.mu.Unlock()
+	k.store.mu.Lock()
+	defer k.store.mu.Unlock()
 	k.meta.Size = int64(k.Len())
-	k.of.meta = &k.meta
-	k.of.state = k.Bytes()
+	k.store.meta = &k.meta
+	k.store.state = k.Bytes()
 	return nil
 }
 

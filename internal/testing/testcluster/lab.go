@@ -90,11 +90,12 @@ func (l *Lab) link(id string, cut bool) {
 func (l *Lab) connectLocked() {
 	for a, w := range l.transports {
 		for b, v := range l.transports {
-			switch {
-			case a == b:
-			case l.cuts[a] || l.cuts[b]:
+			if a == b {
+				continue
+			}
+			if l.cuts[a] || l.cuts[b] {
 				w.Disconnect(v.LocalAddr())
-			default:
+			} else {
 				w.Connect(v.LocalAddr(), v)
 			}
 		}

@@ -65,9 +65,9 @@ func call[T any](ctx context.Context, p *peer, f func(context.Context, *cluster.
 		case <-ctx.Done():
 			return zero, context.Cause(ctx)
 		case <-changed:
-			var now *cluster.Service
-			now, changed, err = p.lab.reach(p.from, p.to)
-			if err != nil || now != s {
+			var current *cluster.Service
+			current, changed, err = p.lab.reach(p.from, p.to)
+			if err != nil || current != s {
 				return zero, errNoLink
 			}
 		}
@@ -117,9 +117,9 @@ func (p *peer) Hash(ctx context.Context, marker string) (cluster.StateHash, erro
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.StateHash, error) { return s.Hash(ctx, marker) })
 }
 
-func (p *peer) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, error) {
+func (p *peer) Audit(ctx context.Context, refused bool, position uint64) (audit.Part, error) {
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (audit.Part, error) {
-		return s.Audit(ctx, refused, at)
+		return s.Audit(ctx, refused, position)
 	})
 }
 
@@ -128,26 +128,26 @@ func (p *peer) Propose(ctx context.Context) (cluster.Proposals, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &stream{ctx: ctx, peer: p, to: s, sent: make(chan func() []cluster.Result, 64)}, nil
+	return &stream{ctx: ctx, peer: p, service: s, sent: make(chan func() []cluster.Result, 64)}, nil
 }
 
 // stream is a stream of commands to another node.
 type stream struct {
-	ctx  context.Context
-	peer *peer
-	to   *cluster.Service
+	ctx     context.Context
+	peer    *peer
+	service *cluster.Service
 	// sent receives, for each call of Send, a function that waits for the results. It receives nil if
 	// the commands were lost.
 	sent chan func() []cluster.Result
 }
 
 func (s *stream) Send(g cluster.Group) error {
-	now, _, err := s.peer.lab.reach(s.peer.from, s.peer.to)
-	if err != nil || now != s.to || s.ctx.Err() != nil {
+	current, _, err := s.peer.lab.reach(s.peer.from, s.peer.to)
+	if err != nil || current != s.service || s.ctx.Err() != nil {
 		s.sent <- nil
 		return errNoLink
 	}
-	s.sent <- s.to.Submit(s.ctx, g)
+	s.sent <- s.service.Submit(s.ctx, g)
 	return nil
 }
 

@@ -23,7 +23,8 @@ type DialFunc func(context.Context, string) (net.Conn, error)
 // the client notices the dead connection and starts a new watch within 15 seconds.
 func WatchRecovers(t *testing.T, watch func(ctx context.Context, dial DialFunc)) {
 	synctest.Test(t, func(t *testing.T) {
-		s, n := &watched{begun: make(chan time.Time)}, &network{Listener: bufconn.Listen(64 << 10), silent: make(chan struct{})}
+		s := &fakeWatchServer{begun: make(chan time.Time)}
+		n := &droppingNetwork{Listener: bufconn.Listen(64 << 10), silent: make(chan struct{})}
 		server := grpc.NewServer()
 		pb.RegisterTupleServiceServer(server, s)
 		go func() { _ = server.Serve(n) }()
@@ -34,15 +35,18 @@ func WatchRecovers(t *testing.T, watch func(ctx context.Context, dial DialFunc))
 			defer close(done)
 			watch(ctx, n.dial)
 		}()
-		defer func() { stop(); <-done }()
+		defer func() {
+			stop()
+			<-done
+		}()
 		<-s.begun
 		synctest.Wait()
 		n.forget()
 		silent := time.Now()
 		select {
-		case again := <-s.begun:
+		case restartedAt := <-s.begun:
 			// Allow a little time for the new connection.
-			if took := again.Sub(silent); took > 15*time.Second+100*time.Millisecond {
+			if took := restartedAt.Sub(silent); took > 15*time.Second+100*time.Millisecond {
 				t.Errorf("got a new watch after %v, want one within 15s", took)
 			}
 		case <-time.After(10 * time.Minute):
@@ -51,14 +55,14 @@ func WatchRecovers(t *testing.T, watch func(ctx context.Context, dial DialFunc))
 	})
 }
 
-// watched is a fake TupleService. It reports the start of each watch on begun, and then sends a
+// fakeWatchServer is a fake TupleService. It reports the start of each watch on begun, and then sends a
 // token every five seconds, like a real server.
-type watched struct {
+type fakeWatchServer struct {
 	pb.UnimplementedTupleServiceServer
 	begun chan time.Time
 }
 
-func (w *watched) Watch(_ *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.WatchResponse]) error {
+func (w *fakeWatchServer) Watch(_ *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.WatchResponse]) error {
 	w.begun <- time.Now()
 	for {
 		if err := stream.Send(&pb.WatchResponse{Token: "t"}); err != nil {
@@ -72,15 +76,15 @@ func (w *watched) Watch(_ *pb.WatchRequest, stream grpc.ServerStreamingServer[pb
 	}
 }
 
-// network connects clients to one server in memory, and can drop their connections silently.
-type network struct {
+// droppingNetwork connects clients to one server in memory, and can drop their connections silently.
+type droppingNetwork struct {
 	*bufconn.Listener
 
 	mu     sync.Mutex // guards the fields below
 	silent chan struct{}
 }
 
-func (n *network) dial(ctx context.Context, _ string) (net.Conn, error) {
+func (n *droppingNetwork) dial(ctx context.Context, _ string) (net.Conn, error) {
 	conn, err := n.DialContext(ctx)
 	if err != nil {
 		return nil, err
@@ -92,13 +96,14 @@ func (n *network) dial(ctx context.Context, _ string) (net.Conn, error) {
 
 // forget makes all open connections silent: they stay open but deliver nothing. New
 // connections work.
-func (n *network) forget() {
+func (n *droppingNetwork) forget() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	close(n.silent)
 	n.silent = make(chan struct{})
 }
 
+// A connection discards all data in both directions once it has become silent.
 type connection struct {
 	net.Conn
 	silent <-chan struct{} // closed when the connection becomes silent
