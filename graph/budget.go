@@ -62,6 +62,7 @@ func (w *walk) skip(n int) bool {
 		return w.checkLimits()
 	}
 	w.schedulePause()
+	// Nothing was read, but the skipped versions may have moved nextPause below w.reads.
 	return w.chargeReads(0)
 }
 
@@ -70,8 +71,9 @@ func (w *walk) skip(n int) bool {
 func (w *walk) checkLimits() bool {
 	switch reads := w.reads + w.skipped/skippedPerRead; {
 	case w.hasEnded():
+	// Keep the result or the error that ended the walk.
 	case reads > w.limits.Reads:
-		w.err = &LimitError{LimitReads, w.limits.Reads, reads}
+		w.err = &LimitError{Limit: LimitReads, Max: w.limits.Reads, Used: reads}
 	default:
 		w.letOthersRun()
 	}

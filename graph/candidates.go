@@ -44,6 +44,7 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 		}
 		return !stopped
 	}
+	// list calls found for each object that a program allows, within the reads that remain.
 	list := func(program int32, s selection, found func(id string) bool) {
 		if stopped || err != nil {
 			return
@@ -55,13 +56,16 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 		a, err = g.listObjects(ctx, v, part, s, func(l Listed) bool { return found(l.ID) })
 		cost.Steps, cost.Reads = cost.Steps+a.Steps, cost.Reads+a.Reads
 	}
+
+	// List the objects that the caller's columns may point to, and then the objects that are allowed in
+	// any other way.
 	for _, a := range plan.arrows {
 		list(a.target, selection{}, func(id string) bool {
 			return add(a.relation, tuple.Subject{Type: a.subject.Type, ID: id, Relation: a.subject.Relation})
 		})
 	}
 	addObject := func(id string) bool { return add("", tuple.Subject{Type: q.Type, ID: id}) }
-	list(r.Program, selection{prefix: q.Prefix, index: plan.rest.b}, addObject)
+	list(r.Program, selection{prefix: q.Prefix, index: plan.rest.index}, addObject)
 	if err != nil {
 		return cost, fmt.Errorf("list candidates: %w", err)
 	}
@@ -98,6 +102,7 @@ type candidateArrow struct {
 	target   int32
 }
 
+// planCandidates splits a program into the arrows over the relations in through, and the rest.
 func (g *Graph) planCandidates(program int32, through []string) (*candidatePlan, error) {
 	p := &candidatePlan{g: g, through: map[int32]string{}, rest: newReverseIndexBuilder(g), added: map[int32]bool{}, hasArrow: map[int32]bool{}}
 	typ := g.programs[program].typ
@@ -116,7 +121,7 @@ func (g *Graph) planCandidates(program int32, through []string) (*candidatePlan,
 	p.rest.number(program)
 	// If the permission refers to itself, the reference means the whole permission and not only the
 	// rest, so it must get a number of its own.
-	delete(p.rest.b.numbers, program)
+	delete(p.rest.index.numbers, program)
 	p.addProgram(program)
 	p.rest.complete(1)
 	return p, nil
@@ -164,7 +169,7 @@ func (p *candidatePlan) add(i int32) {
 			}
 		}
 	default:
-		p.rest.rewrite(i, 0, false)
+		p.rest.addRewrite(i, 0, false)
 	}
 }
 

@@ -57,9 +57,11 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 		return value{truth: aborted}
 	case err != nil:
 		if values, _ := tuple.DecodeContext([]byte(stored)); values != nil {
-			if mismatch := checkStored(t.caveat, values); mismatch != nil && w.g.Schema().IsOpenFGA() {
+			mismatch := checkStored(t.caveat, values)
+			if mismatch != nil && w.g.Schema().IsOpenFGA() {
 				return unfitContext
-			} else if mismatch != nil {
+			}
+			if mismatch != nil {
 				// The stored context is at fault, so do not blame the question.
 				err = mismatch
 			}

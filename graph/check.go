@@ -215,7 +215,7 @@ func (w *walk) tooDeep() value {
 // object returns the type and the name of the object with the ID n.
 func (w *walk) object(n store.ObjectID) tuple.Object {
 	if isLocal(n) {
-		return w.locals.at(int(n &^ localBit))
+		return w.locals.get(int(n &^ localBit))
 	}
 	typ, id := w.view.ObjectName(n)
 	return tuple.Object{Type: w.view.Symbols().Name(typ), ID: id}

@@ -29,10 +29,10 @@ const (
 	maxVisits = 1 << 23
 )
 
-// Compile turns a validated schema into a graph. It adds the names and shapes of the schema to the
-// symbol table y.
-func Compile(s *schema.Schema, y *store.Symbols) (*Graph, error) {
-	c, err := newCompiler(s, y)
+// Compile turns a validated schema into a graph. It adds the names and shapes of the schema to
+// symbols.
+func Compile(s *schema.Schema, symbols *store.Symbols) (*Graph, error) {
+	c, err := newCompiler(s, symbols)
 	if err != nil {
 		return nil, err
 	}
@@ -40,10 +40,10 @@ func Compile(s *schema.Schema, y *store.Symbols) (*Graph, error) {
 }
 
 // Recompile compiles the schema of g for another symbol table. The result is equivalent to that
-// of Compile. If y gives the names and shapes of the schema the numbers that they have in g, the
-// two graphs share their memory, and Recompile skips most of the work.
-func (g *Graph) Recompile(y *store.Symbols) (*Graph, error) {
-	c, err := newCompiler(g.schema, y)
+// of Compile. If symbols gives the names and shapes of the schema the numbers that they have in g,
+// the two graphs share their memory, and Recompile skips most of the work.
+func (g *Graph) Recompile(symbols *store.Symbols) (*Graph, error) {
+	c, err := newCompiler(g.schema, symbols)
 	if err != nil {
 		return nil, err
 	}
@@ -65,8 +65,8 @@ func (g *Graph) hasSameSymbols(other *Graph) bool {
 
 // newCompiler declares the types, relations and shapes of s. This is the only step of the
 // compilation that uses the symbol table.
-func newCompiler(s *schema.Schema, y *store.Symbols) (*compiler, error) {
-	g := &Graph{id: graphCount.Add(1), schema: s, syms: y}
+func newCompiler(s *schema.Schema, symbols *store.Symbols) (*compiler, error) {
+	g := &Graph{id: graphCount.Add(1), schema: s, syms: symbols}
 	g.typeIndex = map[string]int32{}
 	g.caveats = map[string]*schema.CompiledCaveat{}
 	g.depends.Store(&map[dependsKey]dependsOn{})
@@ -86,9 +86,10 @@ func newCompiler(s *schema.Schema, y *store.Symbols) (*compiler, error) {
 // compile compiles the expressions of the declared programs and returns the finished graph.
 func (c *compiler) compile() (*Graph, error) {
 	c.stored = make([]storedTerms, len(c.g.programs))
-	c.inlined, c.inclusion = make([]int32, len(c.g.programs)), make([][]int32, len(c.g.programs))
+	c.inlined = make([]int32, len(c.g.programs))
+	c.inclusion = make([][]int32, len(c.g.programs))
 	for p := range c.g.programs {
-		if err := c.body(int32(p)); err != nil {
+		if err := c.compileBody(int32(p)); err != nil {
 			return nil, err
 		}
 	}
@@ -168,7 +169,7 @@ func (c *compiler) declareShapes(p int32) error {
 	var shapes []shape
 	index := map[store.ShapeID]int{} // position in shapes
 	for _, t := range r.Types {
-		sh, err := c.shape(p, t)
+		sh, err := c.newShape(p, t)
 		if err != nil {
 			return err
 		}
@@ -188,7 +189,8 @@ func (c *compiler) declareShapes(p int32) error {
 	return nil
 }
 
-func (c *compiler) shape(p int32, t schema.TypeRestriction) (shape, error) {
+// newShape returns the shape of the tuples that t allows in relation p. allow adds its traits.
+func (c *compiler) newShape(p int32, t schema.TypeRestriction) (shape, error) {
 	g := c.g
 	typ, ok := g.typeIndex[t.Type]
 	if !ok {
@@ -201,11 +203,11 @@ func (c *compiler) shape(p int32, t schema.TypeRestriction) (shape, error) {
 		sh.form, key.SubjectRelation = wildcard, store.SymWildcard
 		g.types[typ].wildcards = true
 	case t.Relation != "":
-		behind, ok := g.types[typ].relations[t.Relation]
+		subjectProgram, ok := g.types[typ].relations[t.Relation]
 		if !ok {
 			return shape{}, fmt.Errorf("compile %s: no relation %s#%s", c.name(p), t.Type, t.Relation)
 		}
-		sh.form, sh.program = userset, behind
+		sh.form, sh.program = userset, subjectProgram
 		key.SubjectRelation = g.syms.Intern(t.Relation)
 	}
 	sh.id = g.syms.InternShape(key)
@@ -243,11 +245,12 @@ func (c *compiler) relation(p int32, name string) (int32, error) {
 	return q, nil
 }
 
-// body compiles the expression of p.
-func (c *compiler) body(p int32) error {
+// compileBody compiles the expression of p.
+func (c *compiler) compileBody(p int32) error {
 	from := int32(len(c.g.rewrites))
 	c.round = p + 1
-	c.inlined[p], c.inlines = c.round, 1
+	c.inlined[p] = c.round
+	c.inlines = 1
 	terms, err := c.definition(c.terms[:0], p, true)
 	if err != nil {
 		return err
@@ -256,19 +259,20 @@ func (c *compiler) body(p int32) error {
 	pr := &c.g.programs[p]
 	pr.body = c.union(terms)
 	pr.rewrites = span{from, int32(len(c.g.rewrites))}
-	pr.leaf = c.leaf(pr.body)
+	pr.leaf = c.isLeaf(pr.body)
 	return nil
 }
 
-// leaf reports whether a rewrite only reads a few tuples of its object.
-func (c *compiler) leaf(i int32) bool {
+// isLeaf reports whether a rewrite only reads a few tuples of its object.
+func (c *compiler) isLeaf(i int32) bool {
 	r := c.g.rewrites[i]
 	switch r.op {
 	case opUnion, opIntersection:
-		return !slices.ContainsFunc(c.g.children[r.from:r.to], func(k int32) bool { return !c.leaf(k) })
+		return !slices.ContainsFunc(c.g.children[r.from:r.to], func(k int32) bool { return !c.isLeaf(k) })
 	case opExclusion:
-		return c.leaf(r.from) && c.leaf(r.to)
+		return c.isLeaf(r.from) && c.isLeaf(r.to)
 	}
+	// Opcodes are ordered by cost, and those up to opProbe evaluate no other program.
 	return r.op <= opProbe
 }
 
@@ -281,13 +285,13 @@ func (c *compiler) add(r rewrite) int32 {
 // a large schema, where most rewrites are repeated.
 type sharedRewrite struct {
 	rewrite
-	// within restricts the sharing to the program of one compiler.round. Zero shares among all programs.
-	within int32
+	// round restricts the sharing to the program of one compiler.round. Zero shares among all programs.
+	round int32
 }
 
 // share returns the index of a rewrite that equals r, and adds r if there is none.
-func (c *compiler) share(r rewrite, within int32) int32 {
-	key := sharedRewrite{r, within}
+func (c *compiler) share(r rewrite, round int32) int32 {
+	key := sharedRewrite{r, round}
 	i, known := c.shared[key]
 	if !known {
 		i = c.add(r)
@@ -360,16 +364,17 @@ func (c *compiler) exclusion(p int32, e *schema.Exclusion) (int32, error) {
 
 // arrow compiles an arrow of p's type. Equal arrows share their hops.
 func (c *compiler) arrow(p int32, e *schema.Arrow) (int32, error) {
-	g, op, within := c.g, opArrow, int32(0)
+	g := c.g
+	op, round := opArrow, int32(0)
 	if e.All {
 		// computeCycles marks .all() separately for each program, so programs must not share it.
-		op, within = opAll, c.round
+		op, round = opAll, c.round
 	}
-	ts, err := c.relation(p, e.Tupleset)
+	tupleset, err := c.relation(p, e.Tupleset)
 	if err != nil {
 		return 0, err
 	}
-	id := arrowID{ts, e.Target}
+	id := arrowID{tupleset, e.Target}
 	hops, done := c.arrows[id]
 	if !done {
 		hops.from = int32(len(g.hops))
@@ -381,7 +386,7 @@ func (c *compiler) arrow(p int32, e *schema.Arrow) (int32, error) {
 	if len(g.hops) > maxHops || c.hopUses > maxHopUses {
 		return 0, schema.Errors{schema.ErrorAt(e.Pos, e.Tupleset, "the arrows up to this one lead to too many types (more than %d in total)", maxHops)}
 	}
-	return c.share(rewrite{op, hops}, within), nil
+	return c.share(rewrite{op, hops}, round), nil
 }
 
 // hopsOf returns the hops of the arrow e, which occurs in program p.

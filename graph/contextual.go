@@ -20,7 +20,7 @@ type locals struct {
 	overflow []tuple.Object
 }
 
-func (l *locals) at(i int) tuple.Object {
+func (l *locals) get(i int) tuple.Object {
 	if i < len(l.inline) {
 		return l.inline[i]
 	}
@@ -30,7 +30,7 @@ func (l *locals) at(i int) tuple.Object {
 // find returns the local ID of o, or 0 if o has none.
 func (l *locals) find(o tuple.Object) store.ObjectID {
 	for i := range l.n {
-		if l.at(i) == o {
+		if l.get(i) == o {
 			return localBit | store.ObjectID(i)
 		}
 	}
@@ -137,7 +137,7 @@ func (g *Graph) addContextual(v store.View, o Override, r *Resolved) error {
 	if needsOnlyShape := o.Effect == EffectHide || o.Effect == EffectAssume; sh == nil || !needsOnlyShape {
 		err := o.Validate()
 		if err == nil {
-			sh, added.trait, err = g.allows(o.Tuple)
+			sh, added.trait, err = g.matchTuple(o.Tuple)
 		}
 		if err != nil {
 			return err

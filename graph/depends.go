@@ -32,6 +32,7 @@ func (g *Graph) Depends(r *Resolved) []store.ShapeID { return g.dependencies(r).
 // UsesContext reports whether the answer to r may depend on caveats.
 func (g *Graph) UsesContext(r *Resolved) bool { return g.dependencies(r).caveats }
 
+// dependencies returns the dependencies for the program of r and the kinds of its subjects.
 func (g *Graph) dependencies(r *Resolved) dependsOn {
 	key := dependsKey{r.Program, [2]int32{-1, -1}}
 	n := 0
@@ -42,6 +43,7 @@ func (g *Graph) dependencies(r *Resolved) dependsOn {
 		}
 		switch {
 		case n > 0 && key.kinds[n-1] == kind:
+			// The subjects are sorted, so a repeated kind follows its first occurrence.
 		case n == len(key.kinds):
 			key.kinds = everyKind
 		default:
@@ -64,7 +66,7 @@ func (g *Graph) dependsOn(key dependsKey) dependsOn {
 		return found
 	}
 	f := &dependsFinder{g: g, kinds: key.kinds, seen: map[int32]bool{}, shapes: map[store.ShapeID]bool{}}
-	f.program(key.program)
+	f.visitProgram(key.program)
 	found := dependsOn{slices.Sorted(maps.Keys(f.shapes)), f.caveats}
 	next := map[dependsKey]dependsOn{}
 	if len(known) < maxDepends {
@@ -85,21 +87,23 @@ type dependsFinder struct {
 	caveats bool
 }
 
-func (f *dependsFinder) has(kind int32) bool {
+// hasKind reports whether the question has subjects of the given kind.
+func (f *dependsFinder) hasKind(kind int32) bool {
 	return f.kinds == everyKind || f.kinds[0] == kind || f.kinds[1] == kind
 }
 
-func (f *dependsFinder) reached(row []uint64) bool {
+// hasAnyKind reports whether row, a bit set of kinds, contains the kind of one of the subjects.
+func (f *dependsFinder) hasAnyKind(row []uint64) bool {
 	if f.kinds == everyKind {
 		return true
 	}
 	return hasBit(row, f.kinds[0]) || f.kinds[1] >= 0 && hasBit(row, f.kinds[1])
 }
 
-func (f *dependsFinder) program(p int32) {
+func (f *dependsFinder) visitProgram(p int32) {
 	if !f.seen[p] {
 		f.seen[p] = true
-		f.rewrite(f.g.programs[p].body)
+		f.visitRewrite(f.g.programs[p].body)
 	}
 }
 
@@ -108,47 +112,50 @@ func (f *dependsFinder) add(sh *shape) {
 	f.caveats = f.caveats || len(sh.caveats) > 0
 }
 
-func (f *dependsFinder) rewrite(i int32) {
+// visitRewrite adds the shapes that evaluating rewrite i could read.
+func (f *dependsFinder) visitRewrite(i int32) {
 	g, r := f.g, f.g.rewrites[i]
-	if !f.reached(g.rewriteRow(i)) {
+	if !f.hasAnyKind(g.rewriteRow(i)) {
 		return
 	}
 	switch r.op {
 	case opProbe:
 		for s := r.from; s < r.to; s++ {
-			if f.has(g.plainKind(g.shapes[s].typ)) {
+			if f.hasKind(g.plainKind(g.shapes[s].typ)) {
 				f.add(&g.shapes[s])
 			}
 		}
 	case opMembers:
 		for s := r.from; s < r.to; s++ {
-			if sh := &g.shapes[s]; f.reached(g.programRow(sh.program)) {
+			if sh := &g.shapes[s]; f.hasAnyKind(g.programRow(sh.program)) {
 				f.add(sh)
-				f.program(sh.program)
+				f.visitProgram(sh.program)
 			}
 		}
 	case opCall:
-		f.program(r.from)
+		f.visitProgram(r.from)
 	case opUnion, opIntersection:
 		for _, k := range g.children[r.from:r.to] {
-			f.rewrite(k)
+			f.visitRewrite(k)
 		}
 	case opExclusion:
-		f.rewrite(r.from)
-		f.rewrite(r.to)
+		f.visitRewrite(r.from)
+		f.visitRewrite(r.to)
 	case opArrow, opAll:
-		f.hops(r)
+		f.visitHops(r)
 	}
 }
 
-func (f *dependsFinder) hops(r rewrite) {
+// visitHops adds the shapes of the arrow r. In .all(), even a tuple that leads to no subject matters,
+// because it denies access.
+func (f *dependsFinder) visitHops(r rewrite) {
 	for _, h := range f.g.hops[r.from:r.to] {
-		leads := h.target >= 0 && f.reached(f.g.programRow(h.target))
+		leads := h.target >= 0 && f.hasAnyKind(f.g.programRow(h.target))
 		if leads || r.op == opAll {
 			f.add(&f.g.shapes[h.shape])
 		}
 		if leads {
-			f.program(h.target)
+			f.visitProgram(h.target)
 		}
 	}
 }

@@ -52,7 +52,10 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuestion) (*T
 	}
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, &r)
-	x := &expander{w: w, depth: q.Depth, isShallow: q.Shallow, keepUsersets: q.KeepUsersets, maxNodes: cmp.Or(q.MaxNodes, defaultNodes), seen: map[atom]bool{}}
+	x := &expander{
+		w: w, depth: q.Depth, isShallow: q.Shallow, keepUsersets: q.KeepUsersets,
+		maxNodes: cmp.Or(q.MaxNodes, defaultNodes), seen: map[atom]bool{},
+	}
 	tree := x.run(atom{r.Program, r.Object})
 	cost, err := Cost{Steps: x.steps, Reads: w.reads}, x.err
 	w.end()
@@ -88,6 +91,7 @@ type pending struct {
 	atom atom
 }
 
+// run builds the tree of root, one level of tuples at a time.
 func (x *expander) run(root atom) *Tree {
 	tree := x.add(&Tree{})
 	x.current = append(x.current, pending{tree, root})
@@ -100,6 +104,8 @@ func (x *expander) run(root atom) *Tree {
 	return tree
 }
 
+// canContinue reports whether the expansion has not failed. It copies an error of the walk or of
+// the context to x.err.
 func (x *expander) canContinue() bool {
 	if x.err == nil {
 		x.err = cmp.Or(x.w.err, x.w.ctx.Err())
@@ -146,8 +152,8 @@ func (x *expander) rewrite(e schema.Expr, a atom, follow bool) *Tree {
 	switch e := e.(type) {
 	case *schema.Ref:
 		t.Text = ""
-		of := &x.w.g.types[x.w.g.programs[a.program].typ]
-		x.current = append(x.current, pending{t, atom{of.relations[e.Name], a.object}})
+		typ := &x.w.g.types[x.w.g.programs[a.program].typ]
+		x.current = append(x.current, pending{t, atom{typ.relations[e.Name], a.object}})
 	case *schema.Arrow:
 		t.Kind = TreeArrow
 		if e.All {
@@ -174,8 +180,8 @@ func (x *expander) rewrite(e schema.Expr, a atom, follow bool) *Tree {
 	return t
 }
 
-func (x *expander) children(t *Tree, of []schema.Expr, a atom, follow bool) {
-	for _, e := range of {
+func (x *expander) children(t *Tree, operands []schema.Expr, a atom, follow bool) {
+	for _, e := range operands {
 		t.Children = append(t.Children, x.rewrite(e, a, follow))
 	}
 }
@@ -187,6 +193,7 @@ type leaf struct {
 	to atom
 }
 
+// direct adds the tuples of relation a to t as its children.
 func (x *expander) direct(t *Tree, a atom, follow bool) {
 	var leaves []leaf
 	shapes := x.w.g.programs[a.program].shapes
@@ -197,6 +204,7 @@ func (x *expander) direct(t *Tree, a atom, follow bool) {
 	x.attach(t, leaves, follow)
 }
 
+// arrow adds the tuples that the arrow e follows from a's object to t as its children.
 func (x *expander) arrow(t *Tree, e *schema.Arrow, a atom, follow bool) {
 	var leaves []leaf
 	for _, h := range x.w.g.hopsOf(a.program, e) {
@@ -237,6 +245,7 @@ func (x *expander) read(leaves []leaf, n store.ObjectID, sh *shape, program int3
 			break
 		}
 	}
+	// The row ends early if the walk fails. The call records that error.
 	x.canContinue()
 	return leaves
 }

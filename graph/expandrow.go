@@ -3,6 +3,7 @@ package graph
 import (
 	"iter"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -75,16 +76,16 @@ func (w *walk) rowTupleOf(n store.ObjectID, sh *shape, subject store.ObjectID) (
 
 func (w *walk) storedRowTuple(sh *shape, f *store.TupleVersion) rowTuple {
 	v, visible := w.evalTuple(sh, f)
-	return w.rowTuple(rowTuple{subject: f.Subject, caveat: f.Caveat, expires: f.Expires, value: v}, visible)
+	return w.withVisibility(rowTuple{subject: f.Subject, caveat: f.Caveat, expires: f.Expires, value: v}, visible)
 }
 
 func (w *walk) contextualRowTuple(sh *shape, f *contextualTuple) rowTuple {
 	v, visible := w.evalContextual(sh, f)
-	return w.rowTuple(rowTuple{subject: f.subject, contextual: f, expires: f.expires, value: v}, visible)
+	return w.withVisibility(rowTuple{subject: f.subject, contextual: f, expires: f.expires, value: v}, visible)
 }
 
-// rowTuple completes s with the reason why it is invisible, if it is.
-func (w *walk) rowTuple(s rowTuple, visible bool) rowTuple {
+// withVisibility returns s with expired or notAllowed set if the tuple is invisible.
+func (w *walk) withVisibility(s rowTuple, visible bool) rowTuple {
 	isHidden := s.contextual != nil && s.contextual.isHidden
 	s.expired = isHidden || s.expires != 0 && w.now >= s.expires
 	s.notAllowed = !visible && !s.expired
@@ -96,21 +97,21 @@ func (s *rowTuple) isVisible() bool { return !s.notAllowed && !s.expired }
 
 // tupleOf converts s, a tuple of object n and shape sh, from IDs back to names.
 func (w *walk) tupleOf(n store.ObjectID, sh *shape, s *rowTuple) *tuple.Tuple {
-	y, subject := w.view.Symbols(), w.object(s.subject)
-	key := y.Shape(sh.id)
+	symbols, subject := w.view.Symbols(), w.object(s.subject)
+	key := symbols.Shape(sh.id)
 	t := &tuple.Tuple{
 		Object:   w.object(n),
-		Relation: y.Name(key.Relation),
+		Relation: symbols.Name(key.Relation),
 		Subject:  tuple.Subject{Type: subject.Type, ID: subject.ID},
 		Expires:  s.expires,
 	}
 	if sh.form == userset {
-		t.Subject.Relation = y.Name(key.SubjectRelation)
+		t.Subject.Relation = symbols.Name(key.SubjectRelation)
 	}
 	switch {
 	case s.contextual == nil && s.caveat != 0:
 		name, context := w.view.Caveat(s.caveat)
-		t.Caveat, t.Context = y.Name(name), context
+		t.Caveat, t.Context = symbols.Name(name), context
 	case s.contextual != nil && s.contextual.trait != nil:
 		t.Caveat, t.Context = s.contextual.trait.name, s.contextual.context
 	}
@@ -168,7 +169,7 @@ func clip(s string) string {
 		return s
 	}
 	end := maxText
-	for end > 0 && s[end]&0xc0 == 0x80 {
+	for end > 0 && !utf8.RuneStart(s[end]) {
 		end--
 	}
 	return s[:end] + "..."

@@ -36,18 +36,18 @@ func (x *explainer) unreachable(s *Step) *Step {
 	return s
 }
 
-// unproved notes in s that no path was found for a, although a is allowed. Unless a limit explains that,
+// markUnproved notes in s that no path was found for a, although a is allowed. Unless a limit explains that,
 // it is an internal error, which ends the explanation.
-func (x *explainer) unproved(s *Step, a atom) {
+func (x *explainer) markUnproved(s *Step, a atom) {
 	s.Note = "omitted: the path that allows it is too long"
 	if x.err == nil && !x.isPartial() && x.proof.tries < maxTries {
 		x.err = fmt.Errorf("%s is allowed, but not by its parts", x.w.nameOf(a))
 	}
 }
 
-// absent returns a note that names the subjects for which a has no tuple, or "" if there are none. c has
+// absentNote returns a note that names the subjects for which a has no tuple, or "" if there are none. c has
 // seen the tuples that a does have.
-func (x *explainer) absent(a atom, c *chooser) string {
+func (x *explainer) absentNote(a atom, c *chooser) string {
 	// More subjects than this are counted instead of named.
 	const limit = 5
 	var names []string
@@ -58,6 +58,7 @@ func (x *explainer) absent(a atom, c *chooser) string {
 		typ := w.g.types[sh.typ].name
 		switch {
 		case sh.form != plain && slices.Contains(c.shapes, i) || !w.shapeCanGrant(sh):
+			// The shape has tuples to show, or it cannot allow a subject.
 		case sh.form == wildcard:
 			names = append(names, typ+":"+tuple.Wildcard)
 		case sh.form == userset:

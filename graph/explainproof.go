@@ -53,7 +53,8 @@ func (x *explainer) prove(try func(hops int) bool) bool {
 			return true
 		}
 		clear(x.proof.deadEnds)
-		if hops == maxFollowed && len(x.proof.proved) == before || !x.canContinue() {
+		isExhausted := hops == maxFollowed && len(x.proof.proved) == before
+		if isExhausted || !x.canContinue() {
 			return false
 		}
 	}
@@ -69,7 +70,10 @@ func (x *explainer) proveAtom(a atom, depth, hops int) bool {
 	if hops < 0 || p.path[a] || p.tries >= maxTries || p.nesting >= maxNesting {
 		return false
 	}
-	if with, isDead := p.deadEnds[a]; isDead && with >= hops || !x.decide(a, depth).isAllowed() {
+	if triedHops, isDead := p.deadEnds[a]; isDead && triedHops >= hops {
+		return false
+	}
+	if !x.decide(a, depth).isAllowed() {
 		return false
 	}
 	p.tries++
@@ -92,46 +96,47 @@ func (x *explainer) provePart(a atom, e schema.Expr, depth, hops int) bool {
 	if ref, ok := e.(*schema.Ref); ok {
 		return x.proveAtom(x.resolveRef(a, ref), depth, hops)
 	}
-	at := part{a, e}
-	if _, known := x.proof.branches[at]; known {
+	key := part{a, e}
+	if _, known := x.proof.branches[key]; known {
 		return true
 	}
-	w, ok := x.findBranch(at, depth, hops)
+	branch, ok := x.findBranch(key, depth, hops)
 	if ok {
-		x.proof.branches[at] = w
+		x.proof.branches[key] = branch
 	}
 	return ok
 }
 
-func (x *explainer) findBranch(at part, depth, hops int) (proofBranch, bool) {
-	prove := func(e schema.Expr) bool { return x.provePart(at.atom, e, depth, hops) }
-	switch e := at.expr.(type) {
+// findBranch searches for a path that allows p, and returns the operand or the tuple that it takes.
+func (x *explainer) findBranch(p part, depth, hops int) (proofBranch, bool) {
+	prove := func(e schema.Expr) bool { return x.provePart(p.atom, e, depth, hops) }
+	switch e := p.expr.(type) {
 	case *schema.Union:
 		i := slices.IndexFunc(e.Children, prove)
 		return proofBranch{child: i}, i >= 0
 	case *schema.Intersection:
 		return proofBranch{}, !slices.ContainsFunc(e.Children, func(c schema.Expr) bool { return !prove(c) })
 	case *schema.Exclusion:
-		return proofBranch{}, prove(e.Base) && x.evaluate(at.atom, e.Minus, depth).isDenied()
+		return proofBranch{}, prove(e.Base) && x.evaluate(p.atom, e.Minus, depth).isDenied()
 	case *schema.Arrow:
 		if e.All {
 			// All tuples take part, so there is no branch to choose.
-			return proofBranch{}, x.evaluate(at.atom, e, depth).isAllowed()
+			return proofBranch{}, x.evaluate(p.atom, e, depth).isAllowed()
 		}
-		return x.findHop(at, e, depth, hops)
+		return x.findHop(p, e, depth, hops)
 	case *schema.Nil, *schema.Self:
-		return proofBranch{}, x.evaluate(at.atom, e, depth).isAllowed()
+		return proofBranch{}, x.evaluate(p.atom, e, depth).isAllowed()
 	}
-	return x.findTuple(at, depth, hops)
+	return x.findTuple(p, depth, hops)
 }
 
 // findHop looks for a tuple over which the arrow e leads to an atom that can be proved.
-func (x *explainer) findHop(at part, e *schema.Arrow, depth, hops int) (proofBranch, bool) {
-	for _, h := range x.w.g.hopsOf(at.program, e) {
+func (x *explainer) findHop(p part, e *schema.Arrow, depth, hops int) (proofBranch, bool) {
+	for _, h := range x.w.g.hopsOf(p.program, e) {
 		if h.target < 0 || !x.w.canGrant(h.target) || !x.canContinue() {
 			continue
 		}
-		row := x.row(at.object, h.shape)
+		row := x.row(p.object, h.shape)
 		for i := range row {
 			if f := x.edgeOf(&row[i], h.shape, h.target, depth+1); x.proveTuple(f, hops) {
 				return proofBranch{tuple: f}, true
@@ -143,14 +148,14 @@ func (x *explainer) findHop(at part, e *schema.Arrow, depth, hops int) (proofBra
 
 // findTuple looks for a tuple of a relation that allows the subjects. It prefers tuples that name a subject
 // or its wildcard to tuples that name a userset.
-func (x *explainer) findTuple(at part, depth, hops int) (out proofBranch, ok bool) {
+func (x *explainer) findTuple(p part, depth, hops int) (out proofBranch, ok bool) {
 	w := x.w
-	shapes := w.g.programs[at.program].shapes
+	shapes := w.g.programs[p.program].shapes
 	for i := shapes.from; i < shapes.to && !ok; i++ {
 		if w.g.shapes[i].form == userset {
 			continue
 		}
-		x.eachNamed(at.atom, i, func(f edge) {
+		x.eachNamed(p.atom, i, func(f edge) {
 			if f.bounds.isAllowed() && !ok {
 				out, ok = proofBranch{tuple: f}, true
 			}
@@ -158,14 +163,14 @@ func (x *explainer) findTuple(at part, depth, hops int) (out proofBranch, ok boo
 	}
 	for i := shapes.from; i < shapes.to && !ok && x.canContinue(); i++ {
 		if sh := &w.g.shapes[i]; sh.form == userset && w.canGrant(sh.program) {
-			out, ok = x.findMember(at, i, x.deeper(sh.program, depth), hops)
+			out, ok = x.findMember(p, i, x.usersetDepth(sh.program, depth), hops)
 		}
 	}
 	return out, ok
 }
 
 // findMember looks for a tuple of the given shape whose userset is one of the subjects or contains one.
-func (x *explainer) findMember(at part, shape int32, depth, hops int) (out proofBranch, ok bool) {
+func (x *explainer) findMember(p part, shape int32, depth, hops int) (out proofBranch, ok bool) {
 	w := x.w
 	sh := &w.g.shapes[shape]
 	try := func(s *rowTuple) bool {
@@ -173,7 +178,7 @@ func (x *explainer) findMember(at part, shape int32, depth, hops int) (out proof
 		return x.proveTuple(out.tuple, hops)
 	}
 	named := func(n store.ObjectID) bool {
-		s, ok := w.rowTupleOf(at.object, sh, n)
+		s, ok := w.rowTupleOf(p.object, sh, n)
 		return ok && try(&s)
 	}
 	for i := range w.subjects {
@@ -185,7 +190,7 @@ func (x *explainer) findMember(at part, shape int32, depth, hops int) (out proof
 		ok = slices.ContainsFunc(w.groups.all[c.from:c.to], func(m group) bool { return m.program == sh.program && named(m.object) })
 		return out, ok
 	}
-	row := x.row(at.object, shape)
+	row := x.row(p.object, shape)
 	for i := range row {
 		if try(&row[i]) {
 			return out, true

@@ -42,7 +42,7 @@ func (x *explainer) eachDirect(a atom, depth int, yield func(f edge)) {
 		}
 		row := x.row(a.object, i)
 		for j := range row {
-			yield(x.follow(&row[j], i, sh.program, x.deeper(sh.program, depth)))
+			yield(x.follow(&row[j], i, sh.program, x.usersetDepth(sh.program, depth)))
 		}
 	}
 }
@@ -54,7 +54,7 @@ func (x *explainer) eachNamed(a atom, shape int32, yield func(f edge)) {
 	asked := map[store.ObjectID]bool{}
 	for i := range x.w.subjects {
 		s := &x.w.subjects[i]
-		id := s.named(sh)
+		id := s.idForShape(sh)
 		if s.Type != sh.typ || s.Program >= 0 || asked[id] {
 			continue
 		}
@@ -94,6 +94,7 @@ func (x *explainer) row(n store.ObjectID, shape int32) []rowTuple {
 	for s := range x.w.rowTuples(n, &x.w.g.shapes[shape]) {
 		row = append(row, s)
 	}
+	// The row ends early if the walk stops. The call records why.
 	x.canContinue()
 	x.rows[key] = row
 	return row
@@ -105,6 +106,7 @@ func (x *explainer) follow(s *rowTuple, shape, program int32, depth int) edge {
 	f := x.edgeOf(s, shape, program, depth)
 	switch {
 	case s.value.truth == denied:
+		// The tuple does not count, so its subject need not be evaluated.
 	case program < 0:
 		f.bounds = exactly(value{truth: denied})
 	default:
@@ -113,9 +115,9 @@ func (x *explainer) follow(s *rowTuple, shape, program int32, depth int) edge {
 	return f
 }
 
-// deeper returns the depth at which to evaluate a userset of program that is named at the given depth. As in
+// usersetDepth returns the depth at which to evaluate a userset of program that is named at the given depth. As in
 // a check, groups that were collected from the subject do not count towards the depth limit.
-func (x *explainer) deeper(program int32, depth int) int {
+func (x *explainer) usersetDepth(program int32, depth int) int {
 	if _, ok := x.w.groupsOf(program); ok {
 		return depth
 	}
@@ -134,6 +136,8 @@ type topEdges struct {
 	rest string
 }
 
+// topEdges returns the tuples to show for e, which is an arrow in the definition of a or else stands
+// for the tuples of a.
 func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 	if t, known := x.tops[part{a, e}]; known {
 		return t
@@ -148,7 +152,7 @@ func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 		}
 	} else {
 		x.eachDirect(a, depth, c.add)
-		t.note = x.absent(a, &c)
+		t.note = x.absentNote(a, &c)
 	}
 	t.edges, t.rest = c.choose()
 	if !x.canContinue() {

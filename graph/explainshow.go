@@ -36,10 +36,12 @@ func (x *explainer) show(root atom) *Step {
 }
 
 // isFull reports whether a step at this position must be shown without its children.
-func (x *explainer) isFull(at position) bool { return x.stepCount >= maxSteps || at.level >= x.levels }
+func (x *explainer) isFull(pos position) bool {
+	return x.stepCount >= maxSteps || pos.level >= x.levels
+}
 
 // atom explains one relation or permission of one object.
-func (x *explainer) atom(a atom, at position) *Step {
+func (x *explainer) atom(a atom, pos position) *Step {
 	x.stepCount++
 	if x.err == nil {
 		x.err = x.w.pause()
@@ -56,7 +58,7 @@ func (x *explainer) atom(a atom, at position) *Step {
 	if !x.w.canGrant(a.program) {
 		return x.unreachable(s)
 	}
-	b := x.decide(a, at.depth)
+	b := x.decide(a, pos.depth)
 	x.setOutcome(s, b)
 	switch {
 	case !b.isKnown():
@@ -64,13 +66,14 @@ func (x *explainer) atom(a atom, at position) *Step {
 	case x.inProgress[a]:
 		s.Kind, s.Note = StepCycle, noteCycle
 	case x.shown[a]:
+		// The step has the error of the depth limit, and there is nothing below it to show.
 		s.Kind, s.Note = StepSkipped, noteShown
-	case s.Outcome == OutcomeFailed && at.depth > x.w.limits.Depth:
-	case x.isFull(at):
+	case s.Outcome == OutcomeFailed && pos.depth > x.w.limits.Depth:
+	case x.isFull(pos):
 		s.Kind, s.Note = StepSkipped, noteFull
 	default:
 		x.inProgress[a] = true
-		x.explain(s, a, position{depth: at.depth, level: at.level + 1})
+		x.explain(s, a, position{depth: pos.depth, level: pos.level + 1})
 		delete(x.inProgress, a)
 		x.shown[a] = true
 	}
@@ -78,30 +81,31 @@ func (x *explainer) atom(a atom, at position) *Step {
 }
 
 // explain adds to s, the step of a, the children that lead to its outcome.
-func (x *explainer) explain(s *Step, a atom, at position) {
+func (x *explainer) explain(s *Step, a atom, pos position) {
 	e := x.w.g.programs[a.program].source.Rewrite
 	switch {
-	case !x.decide(a, at.depth).isAllowed():
-		x.confirm(a, x.evaluate(a, e, at.depth))
-	case !x.prove(func(hops int) bool { return x.proveAtom(a, at.depth, hops) }):
-		x.unproved(s, a)
+	case !x.decide(a, pos.depth).isAllowed():
+		x.confirm(a, x.evaluate(a, e, pos.depth))
+	case !x.prove(func(hops int) bool { return x.proveAtom(a, pos.depth, hops) }):
+		x.markUnproved(s, a)
 		return
 	}
 	if e == nil {
-		x.direct(s, a, nil, at)
+		x.direct(s, a, nil, pos)
 		return
 	}
-	s.Children = []*Step{x.part(a, e, at)}
+	s.Children = []*Step{x.part(a, e, pos)}
 }
 
 // part explains an expression in the definition of a.
-func (x *explainer) part(a atom, e schema.Expr, at position) *Step {
+func (x *explainer) part(a atom, e schema.Expr, pos position) *Step {
 	if ref, ok := e.(*schema.Ref); ok {
-		return x.atom(x.resolveRef(a, ref), at)
+		return x.atom(x.resolveRef(a, ref), pos)
 	}
 	x.stepCount++
+	// atom stops descending at maxSteps. This limit also cuts off a single huge expression.
 	s := &Step{Text: clip(schema.PrintExpr(e))}
-	x.setOutcome(s, x.evaluatePart(a, e, at))
+	x.setOutcome(s, x.evaluatePart(a, e, pos))
 	if x.stepCount >= 2*maxSteps {
 		s.Kind, s.Note = StepSkipped, noteFull
 		return s
@@ -113,66 +117,69 @@ func (x *explainer) part(a atom, e schema.Expr, at position) *Step {
 		s.Kind = StepSelf
 	case *schema.Union:
 		s.Kind = StepUnion
-		x.union(s, a, e, at)
+		x.union(s, a, e, pos)
 	case *schema.Intersection:
 		s.Kind = StepIntersection
-		x.children(s, a, e.Children, at)
+		x.children(s, a, e.Children, pos)
 	case *schema.Exclusion:
 		s.Kind = StepExclusion
-		x.exclusion(s, a, e, at)
+		x.exclusion(s, a, e, pos)
 	case *schema.Arrow:
-		x.arrow(s, a, e, at)
+		x.arrow(s, a, e, pos)
 	default:
 		s.Kind = StepUnion
-		x.direct(s, a, e, at)
+		x.direct(s, a, e, pos)
 	}
 	return s
 }
 
 // evaluatePart returns the value of an expression in a's definition. An expression that has been proved
 // is allowed without further evaluation.
-func (x *explainer) evaluatePart(a atom, e schema.Expr, at position) bounds {
+func (x *explainer) evaluatePart(a atom, e schema.Expr, pos position) bounds {
 	if _, proved := x.proof.branches[part{a, e}]; proved {
 		return exactly(value{truth: allowed})
 	}
-	return x.evaluate(a, e, at.depth)
+	return x.evaluate(a, e, pos.depth)
 }
 
 // provedBranch returns the branch by which e allows the subjects. It reports false if e does not allow
 // them, or if no path was found.
-func (x *explainer) provedBranch(a atom, e schema.Expr, at position) (proofBranch, bool) {
-	if x.evaluatePart(a, e, at).isAllowed() {
-		x.prove(func(hops int) bool { return x.provePart(a, e, at.depth, hops) })
+func (x *explainer) provedBranch(a atom, e schema.Expr, pos position) (proofBranch, bool) {
+	if x.evaluatePart(a, e, pos).isAllowed() {
+		x.prove(func(hops int) bool { return x.provePart(a, e, pos.depth, hops) })
 	}
-	w, ok := x.proof.branches[part{a, e}]
-	return w, ok
+	branch, ok := x.proof.branches[part{a, e}]
+	return branch, ok
 }
 
-func (x *explainer) children(s *Step, a atom, of []schema.Expr, at position) {
-	for _, e := range of {
-		s.Children = append(s.Children, x.part(a, e, at))
+func (x *explainer) children(s *Step, a atom, operands []schema.Expr, pos position) {
+	for _, e := range operands {
+		s.Children = append(s.Children, x.part(a, e, pos))
 	}
+	// union explains the one operand that allows the subjects, or all operands if there is none.
 }
 
-func (x *explainer) union(s *Step, a atom, e *schema.Union, at position) {
-	if w, ok := x.provedBranch(a, e, at); ok {
-		x.children(s, a, e.Children[w.child:w.child+1], at)
+func (x *explainer) union(s *Step, a atom, e *schema.Union, pos position) {
+	if branch, ok := x.provedBranch(a, e, pos); ok {
+		x.children(s, a, e.Children[branch.child:branch.child+1], pos)
 		return
 	}
-	x.children(s, a, e.Children, at)
+	x.children(s, a, e.Children, pos)
+	// exclusion explains both sides of e. It skips the right side if the base is denied.
 }
 
-func (x *explainer) exclusion(s *Step, a atom, e *schema.Exclusion, at position) {
-	if !x.evaluatePart(a, e.Base, at).isDenied() {
-		x.children(s, a, []schema.Expr{e.Base, e.Minus}, at)
+func (x *explainer) exclusion(s *Step, a atom, e *schema.Exclusion, pos position) {
+	if !x.evaluatePart(a, e.Base, pos).isDenied() {
+		x.children(s, a, []schema.Expr{e.Base, e.Minus}, pos)
 		return
 	}
 	x.stepCount++
 	minus := &Step{Kind: StepSkipped, Text: clip(schema.PrintExpr(e.Minus)), Note: "not evaluated: there is nothing to subtract from"}
-	s.Children = []*Step{x.part(a, e.Base, at), minus}
+	s.Children = []*Step{x.part(a, e.Base, pos), minus}
+	// arrow explains the one tuple over which e allows the subjects, or else the most relevant tuples.
 }
 
-func (x *explainer) arrow(s *Step, a atom, e *schema.Arrow, at position) {
+func (x *explainer) arrow(s *Step, a atom, e *schema.Arrow, pos position) {
 	s.Kind = StepArrow
 	if e.All {
 		s.Kind = StepAll
@@ -181,28 +188,28 @@ func (x *explainer) arrow(s *Step, a atom, e *schema.Arrow, at position) {
 		x.unreachable(s)
 		return
 	}
-	if w, ok := x.provedBranch(a, e, at); ok && !e.All {
-		s.Children = []*Step{x.tuple(a, &w.tuple, at)}
+	if branch, ok := x.provedBranch(a, e, pos); ok && !e.All {
+		s.Children = []*Step{x.tuple(a, &branch.tuple, pos)}
 		return
 	}
-	x.tuples(s, a, e, at)
+	x.tuples(s, a, e, pos)
 }
 
 // direct explains the tuples of relation a: one tuple that allows the subjects, or else the most relevant ones.
-func (x *explainer) direct(s *Step, a atom, e schema.Expr, at position) {
-	if w, ok := x.provedBranch(a, e, at); ok {
-		s.Children = []*Step{x.tuple(a, &w.tuple, at)}
+func (x *explainer) direct(s *Step, a atom, e schema.Expr, pos position) {
+	if branch, ok := x.provedBranch(a, e, pos); ok {
+		s.Children = []*Step{x.tuple(a, &branch.tuple, pos)}
 		return
 	}
-	x.tuples(s, a, e, at)
+	x.tuples(s, a, e, pos)
 }
 
 // tuples explains the most important tuples of a relation or arrow.
-func (x *explainer) tuples(s *Step, a atom, e schema.Expr, at position) {
-	t := x.topEdges(a, e, at.depth)
+func (x *explainer) tuples(s *Step, a atom, e schema.Expr, pos position) {
+	t := x.topEdges(a, e, pos.depth)
 	s.Note = cmp.Or(s.Note, t.note)
 	for i := range t.edges {
-		s.Children = append(s.Children, x.tuple(a, &t.edges[i], at))
+		s.Children = append(s.Children, x.tuple(a, &t.edges[i], pos))
 	}
 	if t.rest != "" {
 		x.stepCount++
@@ -211,7 +218,7 @@ func (x *explainer) tuples(s *Step, a atom, e schema.Expr, at position) {
 }
 
 // tuple returns the step for the tuple f of a's object. Its child explains the atom that the tuple leads to.
-func (x *explainer) tuple(a atom, f *edge, at position) *Step {
+func (x *explainer) tuple(a atom, f *edge, pos position) *Step {
 	x.stepCount++
 	sh := &x.w.g.shapes[f.shape]
 	s := &Step{Kind: StepTuple, Tuple: x.w.tupleOf(a.object, sh, f.rowTuple), Contextual: f.rowTuple.contextual != nil, Expired: f.rowTuple.expired}
@@ -226,10 +233,11 @@ func (x *explainer) tuple(a atom, f *edge, at position) *Step {
 	if s.Tuple.Caveat != "" {
 		s.Caveat = x.caveat(sh, s.Tuple, f.rowTuple)
 	}
+	// The caveat is false, so the tuple is not followed.
 	switch {
 	case f.rowTuple.value.truth == denied:
 	case f.to.program >= 0:
-		s.Children = []*Step{x.atom(f.to, position{depth: f.depth, level: at.level})}
+		s.Children = []*Step{x.atom(f.to, position{depth: f.depth, level: pos.level})}
 	case f.isHop:
 		s.Note = s.Tuple.Subject.Type + " has no such relation or permission"
 	}
@@ -243,9 +251,11 @@ func (x *explainer) setOutcome(s *Step, b bounds) {
 	case s.Outcome == OutcomeSkipped:
 		s.Note = noteReadLimit
 	case s.Outcome == OutcomeConditional:
+		// The other outcomes have no details.
 		s.Missing = x.w.missing(b.low.missing)
 	case s.Outcome != OutcomeFailed:
 	case b.isUndecided():
+		// A conditional value counts as failed only if the depth limit has cut off one of its branches.
 		s.Err = x.w.causes[b.cycle-1].Error()
 	case b.low.truth == conditional:
 		s.Err = x.w.causes[x.w.deep.cause].Error()

@@ -44,6 +44,12 @@ type explainer struct {
 	err error
 }
 
+// These are the indexes of the two shared elements of explainer.known.
+const (
+	knownDenied = iota
+	knownAllowed
+)
+
 // part is an expression in the definition of an atom. A nil expression stands for the atom's tuples.
 type part struct {
 	atom
@@ -68,12 +74,13 @@ func (b bounds) and(c bounds) bounds {
 	return bounds{and(b.low, c.low), and(b.high, c.high), max(b.cycle, c.cycle)}
 }
 
-// not returns the bounds of the negation.
+// not returns the bounds of the negation. Negation does not simply reverse the order of truth values,
+// because it leaves conditional and failed unchanged, so every value between the bounds is tried.
 func (b bounds) not() bounds {
 	out := bounds{not(b.low), not(b.low), b.cycle}
-	for l := b.low.truth + 1; l <= b.high.truth; l++ {
+	for t := b.low.truth + 1; t <= b.high.truth; t++ {
 		v := b.high
-		v.truth = l
+		v.truth = t
 		v = not(v)
 		if v.truth < out.low.truth {
 			out.low = v
@@ -93,10 +100,19 @@ func newExplainer(ctx context.Context, g *Graph, v store.View, r *Resolved, subj
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, r)
 	w.reusesMemo = true
-	return &explainer{w: w, subjects: subjects, values: map[atom]int32{},
-		known: []bounds{exactly(value{truth: denied}), exactly(value{truth: allowed})}, solved: map[atom]bounds{}, parts: map[part]bounds{},
-		rows: map[rowKey][]rowTuple{}, tops: map[part]*topEdges{}, inProgress: map[atom]bool{}, shown: map[atom]bool{},
-		proof: proof{proved: map[atom]bool{}, branches: map[part]proofBranch{}, path: map[atom]bool{}, deadEnds: map[atom]int{}}}
+	return &explainer{
+		w:          w,
+		subjects:   subjects,
+		values:     map[atom]int32{},
+		known:      []bounds{knownDenied: exactly(value{truth: denied}), knownAllowed: exactly(value{truth: allowed})},
+		solved:     map[atom]bounds{},
+		parts:      map[part]bounds{},
+		rows:       map[rowKey][]rowTuple{},
+		tops:       map[part]*topEdges{},
+		inProgress: map[atom]bool{},
+		shown:      map[atom]bool{},
+		proof:      proof{proved: map[atom]bool{}, branches: map[part]proofBranch{}, path: map[atom]bool{}, deadEnds: map[atom]int{}},
+	}
 }
 
 func (x *explainer) end() {
@@ -138,6 +154,7 @@ func (x *explainer) decide(a atom, depth int) bounds {
 		w.memo.reset()
 	}
 	if b.low.truth == aborted {
+		// The call records why the walk has stopped.
 		x.canContinue()
 		return exactly(value{truth: aborted})
 	}
@@ -150,9 +167,9 @@ func (x *explainer) decide(a atom, depth int) bounds {
 func (x *explainer) remember(a atom, b bounds) {
 	switch {
 	case b.isDenied():
-		x.values[a] = 0
+		x.values[a] = knownDenied
 	case b.isAllowed():
-		x.values[a] = 1
+		x.values[a] = knownAllowed
 	default:
 		x.values[a] = int32(len(x.known))
 		x.known = append(x.known, b)
@@ -172,12 +189,13 @@ func (x *explainer) solve(a atom, depth int) bounds {
 	for i, e := range w.memo.entries {
 		low, high := w.solver.lows[i], w.solver.highs[i]
 		if low.truth == high.truth {
-			low.missing, low.limit = low.missing|high.missing, low.limit || high.limit
+			low.missing |= high.missing
+			low.limit = low.limit || high.limit
 			high = low
 		}
-		at := atom{e.program, e.object}
-		if _, solved := x.solved[at]; !solved {
-			x.solved[at] = bounds{low: low, high: high, cycle: 1 + int(w.cycle.cause)}
+		key := atom{e.program, e.object}
+		if _, solved := x.solved[key]; !solved {
+			x.solved[key] = bounds{low: low, high: high, cycle: 1 + int(w.cycle.cause)}
 		}
 	}
 	return x.solved[a]
@@ -203,6 +221,7 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 	out := exactly(value{truth: denied})
 	switch e := e.(type) {
 	case *schema.Nil:
+		// The value stays denied.
 	case *schema.Self:
 		out = exactly(x.w.self(x.w.g.programs[a.program].typ, a.object))
 	case *schema.Union:
@@ -236,18 +255,20 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 	return out
 }
 
+// evaluateArrow returns the union of the values that the tuples of e lead to. For .all() it returns
+// their intersection, or denied if there are no tuples.
 func (x *explainer) evaluateArrow(a atom, e *schema.Arrow, depth int) bounds {
 	if !e.All {
 		out := exactly(value{truth: denied})
 		x.eachArrow(a, e, depth, func(f edge) { out = out.or(f.bounds) })
 		return out
 	}
-	out, some := exactly(value{truth: allowed}), false
+	out, hasTuples := exactly(value{truth: allowed}), false
 	x.eachArrow(a, e, depth, func(f edge) {
 		out = out.and(f.bounds)
-		some = true
+		hasTuples = true
 	})
-	if !some {
+	if !hasTuples {
 		out = exactly(value{truth: denied})
 	}
 	return out

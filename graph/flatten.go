@@ -48,16 +48,16 @@ func (c *compiler) storedOf(p int32) *storedTerms {
 		return t
 	}
 	t.done = true
-	all := g.programs[p].shapes
-	middle := all.from
-	for middle < all.to && g.shapes[middle].form != userset {
-		middle++
+	shapes := g.programs[p].shapes
+	firstUserset := shapes.from
+	for firstUserset < shapes.to && g.shapes[firstUserset].form != userset {
+		firstUserset++
 	}
-	if all.from < middle {
-		t.probe = c.add(rewrite{opProbe, span{all.from, middle}}) + 1
+	if shapes.from < firstUserset {
+		t.probe = c.add(rewrite{opProbe, span{shapes.from, firstUserset}}) + 1
 	}
-	if middle < all.to {
-		t.members = c.add(rewrite{opMembers, span{middle, all.to}}) + 1
+	if firstUserset < shapes.to {
+		t.members = c.add(rewrite{opMembers, span{firstUserset, shapes.to}}) + 1
 	}
 	t.member = c.add(rewrite{opMember, span{p, 0}}) + 1
 	return t
@@ -106,9 +106,16 @@ func (c *compiler) inline(terms []int32, p int32, e *schema.Ref, inUnion bool) (
 	if err != nil || inUnion && c.inlined[q] == c.round {
 		return terms, err
 	}
-	stored, isSpent := c.g.programs[q].source.Rewrite == nil, c.visits >= maxVisits
-	full := isSpent || c.inlines >= maxInlined || len(c.g.children)+len(terms) >= maxTerms
-	if !stored && (!inUnion || !c.isUnion(q) || full) || isSpent && len(c.g.shapesOf(q)) > maxInlined {
+	isStored := c.g.programs[q].source.Rewrite == nil
+	isSpent := c.visits >= maxVisits
+	var canInline bool
+	if isStored {
+		canInline = !isSpent || len(c.g.shapesOf(q)) <= maxInlined
+	} else {
+		isFull := isSpent || c.inlines >= maxInlined || len(c.g.children)+len(terms) >= maxTerms
+		canInline = inUnion && c.isUnion(q) && !isFull
+	}
+	if !canInline {
 		return append(terms, c.share(rewrite{opCall, span{q, 0}}, 0)), nil
 	}
 	if inUnion {
@@ -205,6 +212,7 @@ func (c *compiler) withoutCovered(terms []int32, arrows int) []int32 {
 	return terms
 }
 
+// isCovered reports whether another arrow among the terms allows everything that the arrow i allows.
 func (c *compiler) isCovered(i int32, terms []int32) bool {
 	g := c.g
 	return slices.ContainsFunc(terms, func(j int32) bool {

@@ -52,11 +52,10 @@ type membership struct {
 // findFamilies finds the group relations and computes their families. It starts with all stored
 // relations without caveats and expiries, and removes those that take members from any other relation.
 func (g *Graph) findFamilies(users [][]int32) {
+	allowsTraits := func(s shape) bool { return !s.bare || s.expiring || len(s.caveats) > 0 }
 	isGroup := make([]bool, len(g.programs))
 	for p := range g.programs {
-		isGroup[p] = g.programs[p].source.Rewrite == nil && !slices.ContainsFunc(g.shapesOf(int32(p)), func(s shape) bool {
-			return !s.bare || s.expiring || len(s.caveats) > 0
-		})
+		isGroup[p] = g.programs[p].source.Rewrite == nil && !slices.ContainsFunc(g.shapesOf(int32(p)), allowsTraits)
 	}
 	spreadFalse(isGroup, users)
 	for p := range g.programs {
@@ -98,8 +97,8 @@ func (g *Graph) familyOf(p int32) []int32 {
 }
 
 func (g *Graph) shapesOf(p int32) []shape {
-	all := g.programs[p].shapes
-	return g.shapes[all.from:all.to]
+	shapes := g.programs[p].shapes
+	return g.shapes[shapes.from:shapes.to]
 }
 
 // groupsOf returns the groups in the family of p that contain a subject. It reports false if the caller
@@ -208,8 +207,8 @@ func (w *walk) addAncestors(from int, family []int32) bool {
 	for i := from; i < len(w.groups.all); i++ {
 		m := w.groups.all[i]
 		for _, p := range family {
-			all := w.g.programs[p].shapes
-			for sh := all.from; sh < all.to; sh++ {
+			shapes := w.g.programs[p].shapes
+			for sh := shapes.from; sh < shapes.to; sh++ {
 				if w.g.shapes[sh].program == m.program && !w.addParents(from, p, &w.g.shapes[sh], m.object) {
 					return false
 				}
@@ -221,13 +220,13 @@ func (w *walk) addAncestors(from int, family []int32) bool {
 
 // addSubjectParents adds the groups of relation p that name the subject itself.
 func (w *walk) addSubjectParents(from int, p int32, s *ResolvedSubject) bool {
-	all := w.g.programs[p].shapes
-	for i := all.from; i < all.to; i++ {
+	shapes := w.g.programs[p].shapes
+	for i := shapes.from; i < shapes.to; i++ {
 		sh := &w.g.shapes[i]
 		if s.Program != sh.program || sh.form != userset && s.Type != sh.typ {
 			continue
 		}
-		if !w.addParents(from, p, sh, s.named(sh)) {
+		if !w.addParents(from, p, sh, s.idForShape(sh)) {
 			return false
 		}
 	}
@@ -253,7 +252,7 @@ func (w *walk) addParents(from int, p int32, sh *shape, subject store.ObjectID) 
 	}
 	for _, object := range plain {
 		w.view.Prefetch(object)
-		if !w.isIn(from, p, object) && !w.addGroup(from, group{p, object}) {
+		if !w.closureContains(from, p, object) && !w.addGroup(from, group{p, object}) {
 			return false
 		}
 	}
@@ -270,7 +269,7 @@ func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.ObjectI
 			return false
 		}
 		// A group relation allows neither caveats nor expiries, so tuples that have one are ignored.
-		if f.Caveat != 0 || f.Expires != 0 || w.isIn(from, p, f.Object) {
+		if f.Caveat != 0 || f.Expires != 0 || w.closureContains(from, p, f.Object) {
 			continue
 		}
 		if !w.addGroup(from, group{p, f.Object}) {
@@ -289,7 +288,7 @@ func (w *walk) addGroup(from int, m group) bool {
 	return true
 }
 
-// isIn reports whether the closure that begins at from contains a group.
-func (w *walk) isIn(from int, program int32, n store.ObjectID) bool {
+// closureContains reports whether the closure that begins at from contains a group.
+func (w *walk) closureContains(from int, program int32, n store.ObjectID) bool {
 	return slices.Contains(w.groups.all[from:], group{program, n})
 }

@@ -130,6 +130,7 @@ type selection struct {
 	index *reverseIndex
 }
 
+// begin resets l for the question in l.r, which the caller must have set.
 func (l *list) begin(ctx context.Context, g *Graph, v store.View, yield func(Listed) bool, wanted selection) {
 	l.ctx, l.g, l.view, l.yield, l.selection = ctx, g, v, yield, wanted
 	l.position, l.steps, l.stopped = 0, 0, false
@@ -148,7 +149,8 @@ func (l *list) begin(ctx context.Context, g *Graph, v store.View, yield func(Lis
 // references to the question. The answer holds the cost of the list and the time for which it is valid.
 func (l *list) end(deciders ...*decider) (Answer, error) {
 	l.flush()
-	out, err := Answer{Steps: l.steps, Reads: l.rows.reads, Since: l.rows.since, Until: l.rows.until}, l.rows.err
+	out := Answer{Steps: l.steps, Reads: l.rows.reads, Since: l.rows.since, Until: l.rows.until}
+	err := l.rows.err
 	for _, d := range append(deciders, &decider{walk: l.rows}) {
 		if d.walk != nil {
 			out.Since, out.Until = max(out.Since, d.walk.since), min(out.Until, d.walk.until)
@@ -158,7 +160,8 @@ func (l *list) end(deciders ...*decider) (Answer, error) {
 		}
 		*d = decider{}
 	}
-	l.ctx, l.g, l.view, l.yield, l.r, l.rows = nil, nil, store.View{}, nil, Resolved{}, nil
+	l.ctx, l.g, l.yield, l.rows = nil, nil, nil, nil
+	l.view, l.r = store.View{}, Resolved{}
 	l.selection = selection{}
 	l.states.shrink()
 	l.listed.shrink()
@@ -200,7 +203,7 @@ func (l *list) emit(r Listed) {
 	if l.progress != nil {
 		// These are rough sizes in bytes, including hash slots. Each read may have added to a queue.
 		const perState, perWord, perRead = 40, 32, 4
-		*l.progress = Progress{Reads: l.rows.reads, Bytes: perState*len(l.states.all) + perWord*len(l.listed.words) + perRead*l.rows.reads}
+		*l.progress = Progress{Reads: l.rows.reads, Bytes: perState*len(l.states.entries) + perWord*len(l.listed.words) + perRead*l.rows.reads}
 	}
 	l.stopped = !l.yield(r)
 }

@@ -49,29 +49,29 @@ func (l *list) emitAllowedNamed(n store.ObjectID) {
 	if l.position <= l.skip {
 		return
 	}
-	w := &l.buffered
-	w.objects[w.n], w.positions[w.n] = n, l.position
-	w.n++
-	if w.n == w.capacity {
-		w.capacity = min(2*w.capacity, maxBuffered)
+	buf := &l.buffered
+	buf.objects[buf.n], buf.positions[buf.n] = n, l.position
+	buf.n++
+	if buf.n == buf.capacity {
+		buf.capacity = min(2*buf.capacity, maxBuffered)
 		l.flush()
 	}
 }
 
 // flush yields the waiting results. It must run before any later result is yielded.
 func (l *list) flush() {
-	w := &l.buffered
-	if w.n == 0 {
+	buf := &l.buffered
+	if buf.n == 0 {
 		return
 	}
-	l.view.ObjectNames(w.objects[:w.n], w.ids[:w.n])
-	at := l.position
-	for i := 0; i < w.n && !l.stopped; i++ {
-		l.position = w.positions[i]
-		if strings.HasPrefix(w.ids[i], l.prefix) {
-			l.emit(Listed{ID: w.ids[i], Decision: Allowed})
+	l.view.ObjectNames(buf.objects[:buf.n], buf.ids[:buf.n])
+	current := l.position
+	for i := 0; i < buf.n && !l.stopped; i++ {
+		l.position = buf.positions[i]
+		if strings.HasPrefix(buf.ids[i], l.prefix) {
+			l.emit(Listed{ID: buf.ids[i], Decision: Allowed})
 		}
 	}
-	l.position = at
-	w.n = 0
+	l.position = current
+	buf.n = 0
 }

@@ -9,12 +9,12 @@ import (
 // the right side of an exclusion or through .all(). A check of such a program can fail even if one
 // operand seems to deny it, so lists must follow all operands there.
 func (g *Graph) computeCycles() {
-	f := &cycleMarker{g: g, edges: make([][]cycleEdge, len(g.programs)), at: make([]cycleVertex, len(g.programs))}
+	f := &cycleMarker{g: g, edges: make([][]cycleEdge, len(g.programs)), vertices: make([]cycleVertex, len(g.programs))}
 	for p := range g.programs {
-		f.edge(&f.edges[p], g.programs[p].body, false)
+		f.appendEdges(&f.edges[p], g.programs[p].body, false)
 	}
 	for p := range g.programs {
-		if f.at[p].index == 0 {
+		if f.vertices[p].index == 0 {
 			f.visit(int32(p))
 		}
 	}
@@ -22,15 +22,15 @@ func (g *Graph) computeCycles() {
 	negative := map[int32]bool{} // the components that contain a negative edge
 	for p := range g.programs {
 		for _, e := range f.edges[p] {
-			if e.negative && f.at[p].component == f.at[e.to].component {
-				negative[f.at[p].component] = true
+			if e.negative && f.vertices[p].component == f.vertices[e.to].component {
+				negative[f.vertices[p].component] = true
 			}
 		}
 	}
 	for p := range g.programs {
 		body := g.programs[p].rewrites
 		for i := body.from; i < body.to; i++ {
-			g.cyclic[i] = negative[f.at[p].component]
+			g.cyclic[i] = negative[f.vertices[p].component]
 		}
 	}
 }
@@ -52,59 +52,60 @@ type cycleVertex struct {
 type cycleMarker struct {
 	g          *Graph
 	edges      [][]cycleEdge
-	at         []cycleVertex
+	vertices   []cycleVertex
 	stack      []int32
 	visited    int32
 	components int32
 }
 
-// edge appends an edge for each program that rewrite i uses.
-func (f *cycleMarker) edge(to *[]cycleEdge, i int32, negative bool) {
+// appendEdges appends an edge for each program that rewrite i uses.
+func (f *cycleMarker) appendEdges(edges *[]cycleEdge, i int32, negative bool) {
 	g, r := f.g, f.g.rewrites[i]
 	switch r.op {
 	case opCall:
-		*to = append(*to, cycleEdge{r.from, negative})
+		*edges = append(*edges, cycleEdge{r.from, negative})
 	case opMembers:
 		for _, s := range g.shapes[r.from:r.to] {
-			*to = append(*to, cycleEdge{s.program, negative})
+			*edges = append(*edges, cycleEdge{s.program, negative})
 		}
 	case opArrow, opAll:
 		for _, h := range g.hops[r.from:r.to] {
 			if h.target >= 0 {
-				*to = append(*to, cycleEdge{h.target, negative || r.op == opAll})
+				*edges = append(*edges, cycleEdge{h.target, negative || r.op == opAll})
 			}
 		}
 	case opUnion, opIntersection:
 		for _, k := range g.children[r.from:r.to] {
-			f.edge(to, k, negative)
+			f.appendEdges(edges, k, negative)
 		}
 	case opExclusion:
-		f.edge(to, r.from, negative)
-		f.edge(to, r.to, true)
+		f.appendEdges(edges, r.from, negative)
+		f.appendEdges(edges, r.to, true)
 	}
 }
 
+// visit assigns a component to p and to every unvisited program that p leads to.
 func (f *cycleMarker) visit(p int32) {
 	f.visited++
-	f.at[p].index, f.at[p].low = f.visited, f.visited
+	f.vertices[p].index, f.vertices[p].low = f.visited, f.visited
 	f.stack = append(f.stack, p)
 	for _, e := range f.edges[p] {
-		switch q := &f.at[e.to]; {
+		switch q := &f.vertices[e.to]; {
 		case q.index == 0:
 			f.visit(e.to)
-			f.at[p].low = min(f.at[p].low, f.at[e.to].low)
+			f.vertices[p].low = min(f.vertices[p].low, f.vertices[e.to].low)
 		case q.component == 0:
-			f.at[p].low = min(f.at[p].low, q.index)
+			f.vertices[p].low = min(f.vertices[p].low, q.index)
 		}
 	}
-	if f.at[p].low < f.at[p].index {
+	if f.vertices[p].low < f.vertices[p].index {
 		return
 	}
 	f.components++
 	for {
 		last := f.stack[len(f.stack)-1]
 		f.stack = f.stack[:len(f.stack)-1]
-		f.at[last].component = f.components
+		f.vertices[last].component = f.components
 		if last == p {
 			return
 		}
@@ -127,22 +128,22 @@ func (l *objectList) fromCycles() {
 }
 
 // fromTupleset adds a state for every object that has a tuple in the relation that the hops follow.
-func (l *objectList) fromTupleset(w *reverseEdge, hops span) {
+func (l *objectList) fromTupleset(edge *reverseEdge, hops span) {
 	for _, h := range l.g.hops[hops.from:hops.to] {
 		shape := l.g.shapes[h.shape].id
 		if l.rows.contextual != nil {
 			for _, k := range l.rows.contextual.order {
 				if k.shape == shape {
-					l.addState(w, k.object, origin{})
+					l.addState(edge, k.object, origin{})
 				}
 			}
 		}
-		y := l.view.Symbols()
-		key := y.Shape(shape)
-		f := tuple.Filter{Type: y.Name(key.Type), Relation: y.Name(key.Relation)}
+		symbols := l.view.Symbols()
+		key := symbols.Shape(shape)
+		f := tuple.Filter{Type: symbols.Name(key.Type), Relation: symbols.Name(key.Relation)}
 		l.view.Scan(f, nil, func() bool { return l.rows.skip(store.ScanStep) && l.canContinue() }, func(t tuple.Tuple) bool {
 			if l.rows.chargeRead() {
-				l.addState(w, l.view.FindObject(key.Type, t.Object.ID), origin{})
+				l.addState(edge, l.view.FindObject(key.Type, t.Object.ID), origin{})
 			}
 			return l.canContinue()
 		})

@@ -35,8 +35,8 @@ type reverseEdge struct {
 	guarded bool
 }
 
-// maxReverseIndexes limits the total number of edges in the reverse indexes that a graph caches.
-const maxReverseIndexes = 1 << 18
+// maxCachedEdges limits the total number of edges in the reverse indexes that a graph caches.
+const maxCachedEdges = 1 << 18
 
 // reverseIndexOf returns the reverse index for program p, and builds it if it is not cached.
 func (g *Graph) reverseIndexOf(p int32) *reverseIndex {
@@ -47,29 +47,29 @@ func (g *Graph) reverseIndexOf(p int32) *reverseIndex {
 	f := newReverseIndexBuilder(g)
 	f.number(p)
 	f.complete(0)
-	size := f.b.size
+	size := f.index.size
 	for _, b := range known {
 		size += b.size
 	}
 	// Update a copy of the cache, so that readers never wait.
-	next := map[int32]*reverseIndex{p: f.b}
-	if size <= maxReverseIndexes {
+	next := map[int32]*reverseIndex{p: f.index}
+	if size <= maxCachedEdges {
 		maps.Copy(next, known)
 	}
 	g.reverseIndexes.Store(&next)
-	return f.b
+	return f.index
 }
 
-// reverseIndexBuilder builds the reverseIndex b.
+// reverseIndexBuilder builds a reverseIndex.
 type reverseIndexBuilder struct {
-	g *Graph
-	b *reverseIndex
+	g     *Graph
+	index *reverseIndex
 	// seen maps each edge to its position among the edges of its source.
 	seen map[reverseEdgeKey]int
 }
 
 func newReverseIndexBuilder(g *Graph) reverseIndexBuilder {
-	return reverseIndexBuilder{g: g, seen: map[reverseEdgeKey]int{}, b: &reverseIndex{
+	return reverseIndexBuilder{g: g, seen: map[reverseEdgeKey]int{}, index: &reverseIndex{
 		numbers: map[int32]int32{}, subjects: map[int32][]reverseEdge{}, usersets: map[int32][]reverseEdge{},
 	}}
 }
@@ -77,13 +77,16 @@ func newReverseIndexBuilder(g *Graph) reverseIndexBuilder {
 // complete adds the edges into every program whose number is at least first. That includes the programs
 // that get their numbers along the way.
 func (f *reverseIndexBuilder) complete(first int) {
-	for i := first; i < len(f.b.programs); i++ {
-		f.rewrite(f.g.programs[f.b.programs[i]].body, int32(i), false)
+	for i := first; i < len(f.index.programs); i++ {
+		f.addRewrite(f.g.programs[f.index.programs[i]].body, int32(i), false)
 	}
 }
 
-// source is the start of a reverseEdge. With the kind opProbe, it is the plain subjects of the type of.
-// With opMember, it is the usersets of the program of. With opCall, it is the program with the number of.
+// source is the start of a reverseEdge. The meaning of index depends on kind:
+//
+//   - With opProbe, index is a type, and the edge starts at its plain subjects.
+//   - With opMember, index is a program, and the edge starts at its usersets.
+//   - With opCall, index is the number of a program in the reverseIndex.
 type source struct {
 	kind opcode
 	of   int32
@@ -96,50 +99,52 @@ type reverseEdgeKey struct {
 
 // number returns the number of program p in the index, and assigns one if p is new.
 func (f *reverseIndexBuilder) number(p int32) int32 {
-	n, ok := f.b.numbers[p]
+	n, ok := f.index.numbers[p]
 	if !ok {
-		n = int32(len(f.b.programs))
-		f.b.numbers[p] = n
-		f.b.programs = append(f.b.programs, p)
-		f.b.sameObject, f.b.viaTuples = append(f.b.sameObject, nil), append(f.b.viaTuples, nil)
+		n = int32(len(f.index.programs))
+		f.index.numbers[p] = n
+		f.index.programs = append(f.index.programs, p)
+		f.index.sameObject = append(f.index.sameObject, nil)
+		f.index.viaTuples = append(f.index.viaTuples, nil)
 	}
 	return n
 }
 
 // add adds an edge, unless the index already has it. An edge that is added several times stays guarded
 // only if it is guarded every time.
-func (f *reverseIndexBuilder) add(from source, w reverseEdge) {
-	edges := f.edges(from, w.shape)
-	key := reverseEdgeKey{from, w.target, w.shape}
-	if at, ok := f.seen[key]; ok {
-		edges[at].guarded = edges[at].guarded && w.guarded
+func (f *reverseIndexBuilder) add(from source, edge reverseEdge) {
+	edges := f.edges(from, edge.shape)
+	key := reverseEdgeKey{from, edge.target, edge.shape}
+	if i, ok := f.seen[key]; ok {
+		edges[i].guarded = edges[i].guarded && edge.guarded
 		return
 	}
 	f.seen[key] = len(edges)
-	f.b.size++
-	edges = append(edges, w)
+	f.index.size++
+	edges = append(edges, edge)
 	switch {
 	case from.kind == opProbe:
-		f.b.subjects[from.of] = edges
+		f.index.subjects[from.of] = edges
 	case from.kind == opMember:
-		f.b.usersets[from.of] = edges
-	case w.shape < 0:
-		f.b.sameObject[from.of] = edges
+		f.index.usersets[from.of] = edges
+	case edge.shape < 0:
+		f.index.sameObject[from.of] = edges
 	default:
-		f.b.viaTuples[from.of] = edges
+		f.index.viaTuples[from.of] = edges
 	}
 }
 
+// edges returns the list of edges from a source in which an edge with the given shape belongs.
 func (f *reverseIndexBuilder) edges(from source, shape int32) []reverseEdge {
 	switch {
 	case from.kind == opProbe:
-		return f.b.subjects[from.of]
+		return f.index.subjects[from.of]
 	case from.kind == opMember:
-		return f.b.usersets[from.of]
+		return f.index.usersets[from.of]
 	case shape < 0:
-		return f.b.sameObject[from.of]
+		return f.index.sameObject[from.of]
 	}
-	return f.b.viaTuples[from.of]
+	return f.index.viaTuples[from.of]
 }
 
 // hasEdges reports whether there are edges from program number n.
@@ -147,11 +152,11 @@ func (b *reverseIndex) hasEdges(n int32) bool {
 	return len(b.sameObject[n]) > 0 || len(b.viaTuples[n]) > 0
 }
 
-// rewrite adds the edges that lead into rewrite i, which is part of the program with the number to.
+// addRewrite adds the edges that lead into rewrite i, which is part of the program with the number to.
 //
 // A subject that an intersection allows is allowed by every operand, so following one operand finds it.
 // All operands are needed only if the program can depend on its own negation.
-func (f *reverseIndexBuilder) rewrite(i, to int32, guarded bool) {
+func (f *reverseIndexBuilder) addRewrite(i, to int32, guarded bool) {
 	g, r := f.g, f.g.rewrites[i]
 	switch r.op {
 	case opSelf:
@@ -170,7 +175,7 @@ func (f *reverseIndexBuilder) rewrite(i, to int32, guarded bool) {
 		f.add(source{opCall, f.number(r.from)}, reverseEdge{target: to, shape: -1, guarded: guarded})
 	case opUnion:
 		for _, k := range g.children[r.from:r.to] {
-			f.rewrite(k, to, guarded)
+			f.addRewrite(k, to, guarded)
 		}
 	case opIntersection:
 		children := g.children[r.from:r.to]
@@ -179,10 +184,10 @@ func (f *reverseIndexBuilder) rewrite(i, to int32, guarded bool) {
 			children = children[:1]
 		}
 		for _, k := range children {
-			f.rewrite(k, to, true)
+			f.addRewrite(k, to, true)
 		}
 	case opExclusion:
-		f.rewrite(r.from, to, true)
+		f.addRewrite(r.from, to, true)
 	case opArrow, opAll:
 		for _, h := range g.hops[r.from:r.to] {
 			if h.target >= 0 {

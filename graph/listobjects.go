@@ -106,12 +106,13 @@ type origin struct {
 	steps
 }
 
+// runObjects follows the edges from every subject, and then from the cycles through .all().
 func (l *objectList) runObjects() {
 	l.indexContextual()
 	// Sort by name, because numeric IDs differ between replicas and the order of the results must not.
 	subjects := slices.SortedFunc(slices.Values(l.r.Subjects()), func(a, b ResolvedSubject) int {
 		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Program, b.Program),
-			cmp.Compare(l.idOf(a.ID), l.idOf(b.ID)))
+			cmp.Compare(l.nameOf(a.ID), l.nameOf(b.ID)))
 	})
 	for i := range subjects {
 		isFirst := i == 0 || subjects[i-1].Type != subjects[i].Type
@@ -122,7 +123,8 @@ func (l *objectList) runObjects() {
 	l.advance()
 }
 
-func (l *objectList) idOf(n store.ObjectID) string {
+// nameOf returns the ID of object n as text, or "" if n is 0.
+func (l *objectList) nameOf(n store.ObjectID) string {
 	if n == 0 {
 		return ""
 	}
@@ -132,15 +134,15 @@ func (l *objectList) idOf(n store.ObjectID) string {
 // advance processes the queues until they are empty or the list has ended.
 func (l *objectList) advance() {
 	for l.canContinue() {
-		if at, ok := l.certain.pop(); ok {
-			s := l.states.all[at]
+		if index, ok := l.certain.pop(); ok {
+			s := l.states.entries[index]
 			l.follow(l.index.viaTuples[s.program], s.object, origin{certain: true, steps: s.steps})
 		} else if n, ok := l.undecided.pop(); ok {
 			if l.listed.add(n) {
 				l.decideObject(n)
 			}
-		} else if at, ok := l.open.pop(); ok {
-			l.processOpen(at)
+		} else if index, ok := l.open.pop(); ok {
+			l.processOpen(index)
 		} else {
 			return
 		}
@@ -170,14 +172,14 @@ func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
 		l.follow(l.index.usersets[s.Program], s.ID, from)
 		return
 	}
-	all := l.index.subjects[s.Type]
-	for i := range all {
-		w := &all[i]
+	edges := l.index.subjects[s.Type]
+	for i := range edges {
+		edge := &edges[i]
 		switch {
-		case w.shape < 0 || l.g.shapes[w.shape].form == plain:
-			l.step(w, s.ID, from)
+		case edge.shape < 0 || l.g.shapes[edge.shape].form == plain:
+			l.step(edge, s.ID, from)
 		case wildcards && s.wildcardID != 0:
-			l.step(w, s.wildcardID, from)
+			l.step(edge, s.wildcardID, from)
 		}
 	}
 }
@@ -193,26 +195,26 @@ func (l *objectList) follow(edges []reverseEdge, n store.ObjectID, from origin) 
 }
 
 // step follows one edge from object n, and adds the states that it leads to.
-func (l *objectList) step(w *reverseEdge, n store.ObjectID, from origin) {
+func (l *objectList) step(edge *reverseEdge, n store.ObjectID, from origin) {
 	if n == 0 {
 		// No tuple names this subject.
 		return
 	}
 	from.steps = from.deeper(0, 1)
-	if w.hop {
+	if edge.hop {
 		from.steps = from.deeper(1, 0)
 	}
-	if w.shape < 0 {
+	if edge.shape < 0 {
 		if l.canContinue() {
-			l.addState(w, n, from)
+			l.addState(edge, n, from)
 		}
 		return
 	}
-	sh, rows := &l.g.shapes[w.shape], l.rows
+	sh, rows := &l.g.shapes[edge.shape], l.rows
 	if !l.canContinue() || !rows.chargeRead() {
 		return
 	}
-	if l.contextual != nil && !l.stepContextual(w, sh, n, from) || isLocal(n) {
+	if l.contextual != nil && !l.stepContextual(edge, sh, n, from) || isLocal(n) {
 		return
 	}
 	it := l.view.Reverse(n, sh.id)
@@ -225,20 +227,20 @@ func (l *objectList) step(w *reverseEdge, n store.ObjectID, from origin) {
 			continue
 		}
 		v, _ := rows.evalTuple(sh, &f)
-		if !l.followTuple(w, f.Object, v, from) {
+		if !l.followTuple(edge, f.Object, v, from) {
 			return
 		}
 	}
 }
 
 // stepContextual follows an edge over the contextual tuples that name n. It reports whether the list continues.
-func (l *objectList) stepContextual(w *reverseEdge, sh *shape, n store.ObjectID, from origin) bool {
+func (l *objectList) stepContextual(edge *reverseEdge, sh *shape, n store.ObjectID, from origin) bool {
 	for _, f := range l.contextual[contextualRow{n, sh.id}] {
 		if !l.rows.chargeRead() {
 			return false
 		}
 		v, _ := l.rows.evalContextual(sh, f)
-		if !l.followTuple(w, f.object, v, from) {
+		if !l.followTuple(edge, f.object, v, from) {
 			return false
 		}
 	}
@@ -246,7 +248,7 @@ func (l *objectList) stepContextual(w *reverseEdge, sh *shape, n store.ObjectID,
 }
 
 // followTuple follows a tuple with value v to its object. It reports whether the list continues.
-func (l *objectList) followTuple(w *reverseEdge, n store.ObjectID, v value, from origin) bool {
+func (l *objectList) followTuple(edge *reverseEdge, n store.ObjectID, v value, from origin) bool {
 	switch v.truth {
 	case denied:
 		return true
@@ -254,37 +256,37 @@ func (l *objectList) followTuple(w *reverseEdge, n store.ObjectID, v value, from
 		return false
 	}
 	from.certain = from.certain && v.truth == allowed
-	l.addState(w, n, from)
+	l.addState(edge, n, from)
 	return l.canContinue()
 }
 
-// addState records that the edge w has led to object n. A state that is already known is processed again
+// addState records that an edge has led to object n. A state that is already known is processed again
 // only if it was open and is now certain.
-func (l *objectList) addState(w *reverseEdge, n store.ObjectID, from origin) {
-	from.certain = from.certain && from.within(&l.r.limits)
-	if w.target == 0 && !l.index.hasEdges(0) {
-		l.addFinal(n, w.guarded, from.certain)
+func (l *objectList) addState(edge *reverseEdge, n store.ObjectID, from origin) {
+	from.certain = from.certain && from.isWithin(&l.r.limits)
+	if edge.target == 0 && !l.index.hasEdges(0) {
+		l.addFinal(n, edge.guarded, from.certain)
 		return
 	}
-	at := l.states.at(w.target, n)
-	s := &l.states.all[at]
+	index := l.states.findOrAdd(edge.target, n)
+	s := &l.states.entries[index]
 	switch {
-	case s.mark == isNew && w.guarded:
+	case s.mark == isNew && edge.guarded:
 		l.steps++
-		l.evalGuarded(at)
+		l.evalGuarded(index)
 		return
 	case s.mark == isNew:
 		l.steps++
-	case s.mark != isOpen || !from.certain || w.guarded:
+	case s.mark != isOpen || !from.certain || edge.guarded:
 		return
 	}
 	s.steps = from.steps
 	if from.certain {
-		l.allow(at)
+		l.allow(index)
 		return
 	}
 	s.mark = isOpen
-	l.open.push(at)
+	l.open.push(index)
 }
 
 // addFinal handles an object of the requested program when no edge leads on from there. Such an object
@@ -292,10 +294,11 @@ func (l *objectList) addState(w *reverseEdge, n store.ObjectID, from origin) {
 func (l *objectList) addFinal(n store.ObjectID, isGuarded, isCertain bool) {
 	switch {
 	case !isGuarded && !isCertain:
-		if !l.listed.has(n) {
+		if !l.listed.contains(n) {
 			l.undecided.push(n)
 		}
 	case !l.listed.add(n):
+		// The object has been handled already.
 	case isGuarded:
 		l.decideObject(n)
 	default:
@@ -306,8 +309,8 @@ func (l *objectList) addFinal(n store.ObjectID, isGuarded, isCertain bool) {
 // allow marks a state as certain, and lists its object if the state belongs to the requested program.
 // Edges on the same object are followed at once, so that the first results come early. Edges over tuples
 // are queued, so that each object is reached by its shortest path.
-func (l *objectList) allow(at int32) {
-	s := &l.states.all[at]
+func (l *objectList) allow(index int32) {
+	s := &l.states.entries[index]
 	s.mark = isCertain
 	program, n, from := s.program, s.object, origin{certain: true, steps: s.steps}
 	if program == 0 {
@@ -315,31 +318,31 @@ func (l *objectList) allow(at int32) {
 	}
 	l.follow(l.index.sameObject[program], n, from)
 	if len(l.index.viaTuples[program]) > 0 {
-		l.certain.push(at)
+		l.certain.push(index)
 	}
 }
 
 // evalGuarded checks a state that was reached through an intersection, an exclusion or .all(). The check
 // may use half of the depth limit, which leaves the other half for the path from this state onwards.
-func (l *objectList) evalGuarded(at int32) {
-	s := &l.states.all[at]
+func (l *objectList) evalGuarded(index int32) {
+	s := &l.states.entries[index]
 	a, err := l.decide(&l.inner, l.index.programs[s.program], s.object, l.r.limits.Depth-l.halfDepth)
 	switch {
 	case err != nil || a.Decision == Conditional:
 		s.mark = isOpen
-		l.open.push(at)
+		l.open.push(index)
 	case a.Decision == Denied:
 		s.mark = isClosed
 	default:
 		s.depth = uint16(l.halfDepth)
-		l.allow(at)
+		l.allow(index)
 	}
 }
 
 // processOpen follows the edges of an open state, and checks its object if the state belongs to the
 // requested program. It does nothing if the state has become certain in the meantime.
-func (l *objectList) processOpen(at int32) {
-	s := &l.states.all[at]
+func (l *objectList) processOpen(index int32) {
+	s := &l.states.entries[index]
 	if s.mark != isOpen {
 		return
 	}

@@ -27,19 +27,19 @@ func (s steps) deeper(depth, nest uint16) steps {
 	return steps{min(s.depth, limit) + depth, min(s.nest, limit) + nest}
 }
 
-// within reports whether a check could follow a path of this length without exceeding its limits.
-func (s steps) within(l *Limits) bool { return int(s.depth) <= l.Depth && s.nest < maxNested }
+// isWithin reports whether a check could follow a path of this length without exceeding its limits.
+func (s steps) isWithin(l *Limits) bool { return int(s.depth) <= l.Depth && s.nest < maxNested }
 
 // stateTable holds each state once.
 type stateTable struct {
-	// table maps a program and an object to an index into all.
-	table table
-	all   []state
+	// table maps a program and an object to an index into entries.
+	table   table
+	entries []state
 }
 
 func (t *stateTable) reset() {
 	t.table.reset()
-	t.all = t.all[:0]
+	t.entries = t.entries[:0]
 }
 
 // shrink frees a table that grew for an unusually large list.
@@ -50,13 +50,13 @@ func (t *stateTable) shrink() {
 	}
 }
 
-// at returns the index of the state of a program on n, and creates it if necessary.
-func (t *stateTable) at(program int32, n store.ObjectID) int32 {
-	at, isNew := t.table.add(program, n)
+// findOrAdd returns the index of the state of a program on n, and creates it if necessary.
+func (t *stateTable) findOrAdd(program int32, n store.ObjectID) int32 {
+	index, isNew := t.table.add(program, n)
 	if isNew {
-		t.all = append(t.all, state{object: n, program: program})
+		t.entries = append(t.entries, state{object: n, program: program})
 	}
-	return at
+	return index
 }
 
 // objectSet is a set of object IDs. IDs tend to be close together, so the set is a sparse bitmap.
@@ -79,36 +79,36 @@ func (s *objectSet) shrink() {
 	}
 }
 
-func (s *objectSet) has(n store.ObjectID) bool {
-	at, ok := s.table.find(0, n>>6)
-	return ok && s.words[at]>>(n&63)&1 != 0
+func (s *objectSet) contains(n store.ObjectID) bool {
+	word, ok := s.table.find(0, n>>6)
+	return ok && s.words[word]>>(n&63)&1 != 0
 }
 
 // add adds n to the set, and reports whether it was new.
 func (s *objectSet) add(n store.ObjectID) bool {
-	at, isNew := s.table.add(0, n>>6)
+	word, isNew := s.table.add(0, n>>6)
 	if isNew {
 		s.words = append(s.words, 0)
 	}
-	before := s.words[at]
-	s.words[at] |= 1 << (n & 63)
-	return s.words[at] != before
+	before := s.words[word]
+	s.words[word] |= 1 << (n & 63)
+	return s.words[word] != before
 }
 
 // queue is a first-in, first-out queue.
 type queue[T any] struct {
-	all  []T
-	next int
+	items []T
+	next  int
 }
 
-func (q *queue[T]) push(v T) { q.all = append(q.all, v) }
+func (q *queue[T]) push(v T) { q.items = append(q.items, v) }
 
 func (q *queue[T]) pop() (v T, ok bool) {
-	if q.next == len(q.all) {
-		q.all, q.next = q.all[:0], 0
+	if q.next == len(q.items) {
+		q.items, q.next = q.items[:0], 0
 		return v, false
 	}
-	v = q.all[q.next]
+	v = q.items[q.next]
 	q.next++
 	return v, true
 }
@@ -116,8 +116,8 @@ func (q *queue[T]) pop() (v T, ok bool) {
 // reset empties q and frees the memory of an unusually large list.
 func (q *queue[T]) reset() {
 	const limit = 1 << 16
-	if cap(q.all) > limit {
-		q.all = nil
+	if cap(q.items) > limit {
+		q.items = nil
 	}
-	q.all, q.next = q.all[:0], 0
+	q.items, q.next = q.items[:0], 0
 }

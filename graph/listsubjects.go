@@ -25,7 +25,8 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 		return Cost{}, err
 	}
 	l.begin(ctx, g, v, yield, selection{prefix: q.Prefix, skip: q.Skip, noIDs: q.NoIDs, progress: q.Progress})
-	l.current, l.wildcard, l.wildcardListed = certain, false, false
+	l.current = certain
+	l.wildcard, l.wildcardListed = false, false
 	l.exceptions = q.Exceptions && g.canExclude(l.r.Program)
 	l.runSubjects()
 	a, err := l.end(&l.unnamed, &l.named)
@@ -120,15 +121,16 @@ type decisionKey struct {
 	err      error
 }
 
-// same reports whether two decisions are equal.
-func (a decisionKey) same(b decisionKey) bool {
+// equal reports whether two decisions are equal.
+func (a decisionKey) equal(b decisionKey) bool {
 	return a.decision == b.decision && slices.Equal(a.missing, b.missing) && (a.err != nil) == (b.err != nil)
 }
 
+// runSubjects lists the certain subjects, then the wildcard, and then the subjects that need a check.
 func (l *subjectList) runSubjects() {
 	l.call(l.r.Program, l.r.Object, certain, steps{})
 	l.runTasks(certain)
-	if !l.wildcard && len(l.todo[possible].all) == 0 {
+	if !l.wildcard && len(l.todo[possible].items) == 0 {
 		// All subjects were certain, and have been listed.
 		return
 	}
@@ -147,28 +149,28 @@ func (l *subjectList) runTasks(c certainty) {
 		if !ok {
 			return
 		}
-		if t.state >= 0 && l.states.all[t.state].mark != uint8(c)+1 {
+		if t.state >= 0 && l.states.entries[t.state].mark != uint8(c)+1 {
 			// A more certain path has already reached this state.
 			continue
 		}
 		if t.rewrite < 0 {
-			l.name(t.object, c)
+			l.listSubject(t.object, c)
 		} else {
-			l.part(t.rewrite, t.object, c, t.steps)
+			l.followRewrite(t.rewrite, t.object, c, t.steps)
 		}
 	}
 }
 
 // markState records that a path with certainty c has reached a program on object n. It returns the index
 // of the state, and whether this path is more certain than all earlier ones.
-func (l *subjectList) markState(program int32, n store.ObjectID, c certainty) (at int32, isChanged bool) {
-	at = l.states.at(program, n)
-	s := &l.states.all[at]
+func (l *subjectList) markState(program int32, n store.ObjectID, c certainty) (index int32, isChanged bool) {
+	index = l.states.findOrAdd(program, n)
+	s := &l.states.entries[index]
 	if s.mark != 0 && s.mark <= uint8(c)+1 {
-		return at, false
+		return index, false
 	}
 	s.mark = uint8(c) + 1
-	return at, true
+	return index, true
 }
 
 // call queues the body of a program on object n, unless an equally certain path has already done so.
@@ -180,7 +182,7 @@ func (l *subjectList) call(program int32, n store.ObjectID, c certainty, s steps
 	if !l.rows.reaches(body) {
 		return
 	}
-	if c == certain && !s.within(&l.r.limits) {
+	if c == certain && !s.isWithin(&l.r.limits) {
 		c = possible
 	}
 	if at, isChanged := l.markState(program, n, c); isChanged {
@@ -193,16 +195,17 @@ func (l *subjectList) call(program int32, n store.ObjectID, c certainty, s steps
 // unless c is the certainty that is being processed.
 func (l *subjectList) addCandidate(n store.ObjectID, c certainty) {
 	switch {
-	case !l.canContinue() || l.listed.has(n):
+	case !l.canContinue() || l.listed.contains(n):
+		// There is nothing left to do for this subject.
 	case c != l.current:
 		l.todo[c].push(task{state: -1, rewrite: -1, object: n})
 	default:
-		l.name(n, c)
+		l.listSubject(n, c)
 	}
 }
 
-// name lists subject n if it is certain, and otherwise checks it. Each subject is handled only once.
-func (l *subjectList) name(n store.ObjectID, c certainty) {
+// listSubject lists subject n if it is certain, and otherwise checks it. Each subject is handled only once.
+func (l *subjectList) listSubject(n store.ObjectID, c certainty) {
 	if !l.listed.add(n) {
 		return
 	}
@@ -213,8 +216,8 @@ func (l *subjectList) name(n store.ObjectID, c certainty) {
 	}
 }
 
-// part follows rewrite i on object n.
-func (l *subjectList) part(i int32, n store.ObjectID, c certainty, s steps) {
+// followRewrite follows rewrite i on object n.
+func (l *subjectList) followRewrite(i int32, n store.ObjectID, c certainty, s steps) {
 	r := l.g.rewrites[i]
 	if !l.canContinue() || !l.rows.reaches(i) {
 		return
@@ -232,27 +235,27 @@ func (l *subjectList) part(i int32, n store.ObjectID, c certainty, s steps) {
 		l.probe(r.span, n, c)
 	case opMembers:
 		for j := r.from; j < r.to; j++ {
-			l.row(j, l.g.shapes[j].program, n, c, s)
+			l.followRow(j, l.g.shapes[j].program, n, c, s)
 		}
 	case opCall:
 		l.call(r.from, n, c, s.deeper(0, 1))
 	case opUnion:
 		for _, k := range l.g.children[r.from:r.to] {
-			l.part(k, n, c, s)
+			l.followRewrite(k, n, c, s)
 		}
 	case opArrow:
 		l.arrow(r.span, n, c, s)
 	default:
-		l.guarded(i, n, c, s)
+		l.followGuarded(i, n, c, s)
 	}
 }
 
-// guarded follows an intersection, an exclusion or .all(). No subject below them is certain.
+// followGuarded follows an intersection, an exclusion or .all(). No subject below them is certain.
 //
 // It looks only for subjects whose decision can differ from that of an unnamed subject. If the base of an
 // exclusion denies unnamed subjects, the base names every subject that can differ, and the right side is
 // skipped.
-func (l *subjectList) guarded(i int32, n store.ObjectID, c certainty, s steps) {
+func (l *subjectList) followGuarded(i int32, n store.ObjectID, c certainty, s steps) {
 	if c == certain {
 		l.todo[possible].push(task{state: -1, rewrite: i, object: n, steps: s})
 		return
@@ -261,7 +264,7 @@ func (l *subjectList) guarded(i int32, n store.ObjectID, c certainty, s steps) {
 	case opIntersection:
 		l.intersection(r.span, n, c, s, !l.g.cyclic[i])
 	case opExclusion:
-		l.part(r.from, n, c, s)
+		l.followRewrite(r.from, n, c, s)
 		if l.rows.reaches(r.to) && (l.g.cyclic[i] || l.hasUnnamed(r.from, n, s)) {
 			l.todo[negated].push(task{state: -1, rewrite: r.to, object: n, steps: s})
 		}
@@ -272,8 +275,8 @@ func (l *subjectList) guarded(i int32, n store.ObjectID, c certainty, s steps) {
 
 // intersection follows the operands of an intersection. An operand that denies unnamed subjects names
 // every subject that can be allowed. If anySuffices is true, only the first such operand is followed.
-func (l *subjectList) intersection(at span, n store.ObjectID, c certainty, s steps, anySuffices bool) {
-	children := l.g.children[at.from:at.to]
+func (l *subjectList) intersection(operands span, n store.ObjectID, c certainty, s steps, anySuffices bool) {
+	children := l.g.children[operands.from:operands.to]
 	for _, k := range children {
 		if !l.rows.reaches(k) {
 			return
@@ -281,12 +284,12 @@ func (l *subjectList) intersection(at span, n store.ObjectID, c certainty, s ste
 	}
 	for _, k := range children {
 		if anySuffices && !l.hasUnnamed(k, n, s) {
-			l.part(k, n, c, s)
+			l.followRewrite(k, n, c, s)
 			return
 		}
 	}
 	for _, k := range children {
-		l.part(k, n, c, s)
+		l.followRewrite(k, n, c, s)
 	}
 }
 
@@ -300,6 +303,7 @@ func (l *subjectList) probe(shapes span, n store.ObjectID, c certainty) {
 		for row := l.rows.row(n, sh); l.canContinue() && l.rows.next(&row); {
 			switch {
 			case row.value.truth == denied:
+				// The tuple does not count.
 			case sh.form == wildcard:
 				l.wildcard = true
 			case row.value.truth == allowed:
@@ -314,13 +318,13 @@ func (l *subjectList) probe(shapes span, n store.ObjectID, c certainty) {
 func (l *subjectList) arrow(hops span, n store.ObjectID, c certainty, s steps) {
 	for _, h := range l.g.hops[hops.from:hops.to] {
 		if h.target >= 0 {
-			l.row(h.shape, h.target, n, c, s)
+			l.followRow(h.shape, h.target, n, c, s)
 		}
 	}
 }
 
-// row follows the tuples of object n that have the given shape, and calls program on each of their subjects.
-func (l *subjectList) row(shape, program int32, n store.ObjectID, c certainty, s steps) {
+// followRow follows the tuples of object n that have the given shape, and calls program on each of their subjects.
+func (l *subjectList) followRow(shape, program int32, n store.ObjectID, c certainty, s steps) {
 	sh := &l.g.shapes[shape]
 	if !l.rows.canGrant(program) || l.rows.isAbsent(n, sh) {
 		return
@@ -328,6 +332,7 @@ func (l *subjectList) row(shape, program int32, n store.ObjectID, c certainty, s
 	for row := l.rows.row(n, sh); l.canContinue() && l.rows.next(&row); {
 		switch row.value.truth {
 		case denied:
+			// The tuple does not count.
 		case allowed:
 			l.call(program, row.subject, c, s.deeper(1, 1))
 		default:
@@ -379,18 +384,19 @@ func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 	// If both n and "*" are conditional, n may be denied in a context that allows "*". The path to n does
 	// not rule that out, because another tuple may take away what this path gives.
 	isException := l.exceptions && l.common.decision != Denied && a.Decision != Allowed
-	switch {
-	case !l.canContinue():
-	case !l.wildcardListed && err == nil && a.Decision == Denied:
-	case l.wildcardListed && c == negated && got.same(l.common) && !isException:
-	default:
-		l.emit(Listed{ID: id, Decision: a.Decision, Missing: a.Missing, Err: err, IsException: isException, IsNegated: l.exceptions && c == negated})
+	isDenied := err == nil && a.Decision == Denied
+	isCoveredByWildcard := c == negated && got.equal(l.common) && !isException
+	if !l.canContinue() || !l.wildcardListed && isDenied || l.wildcardListed && isCoveredByWildcard {
+		return
 	}
+	l.emit(Listed{ID: id, Decision: a.Decision, Missing: a.Missing, Err: err, IsException: isException, IsNegated: l.exceptions && c == negated})
 }
 
 // canExclude reports whether an exclusion can take part in the decision of a program.
 func (g *Graph) canExclude(root int32) (found bool) {
-	seen, todo := map[int32]bool{-1: true}, []int32{root}
+	// A hop without a target has the program -1, which must not be visited.
+	seen := map[int32]bool{-1: true}
+	todo := []int32{root}
 	for len(todo) > 0 && !found {
 		p := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]

@@ -83,21 +83,21 @@ func (m *memo) shrink() {
 }
 
 // entry returns the index of the entry of (program, n), and creates it if necessary.
-func (m *memo) entry(program int32, n store.ObjectID) (at int32, isNew bool) {
-	at, isNew = m.table.add(program, n)
+func (m *memo) entry(program int32, n store.ObjectID) (index int32, isNew bool) {
+	index, isNew = m.table.add(program, n)
 	if isNew {
 		m.entries = append(m.entries, entry{program: program, object: n})
 	}
-	return at, isNew
+	return index, isNew
 }
 
 // lookup returns the value of an entry. known is false if the entry must still be evaluated. For an
 // entry in progress it returns the value so far. If a negation lies between such an entry and the
 // caller, the entry depends on its own negation, and lookup aborts the walk so that the solver can
 // take over.
-func (w *walk) lookup(at int32) (v value, known bool) {
+func (w *walk) lookup(index int32) (v value, known bool) {
 	m := &w.memo
-	e := &m.entries[at]
+	e := &m.entries[index]
 	fits := !e.truncated || int32(w.depth) >= e.depth
 	// An entry of an earlier decision is valid only at the depth that it had then, or at a smaller one.
 	if e.decision != m.decision && e.state == final {
@@ -108,8 +108,9 @@ func (w *walk) lookup(at int32) (v value, known bool) {
 	}
 	switch {
 	case e.state == final && fits:
+		// The value can be used as it is.
 	case (e.state == inProgress || e.state == provisional) && e.stratum < m.stratum:
-		return w.abortForSolver(at), true
+		return w.abortForSolver(index), true
 	case e.state == inProgress:
 		e.read = true
 		m.low = min(m.low, e.position)
@@ -130,27 +131,28 @@ func (w *walk) lookup(at int32) (v value, known bool) {
 // fixpoint evaluates an entry and returns its value. If a cycle has used the entry's value so far, and
 // the value has risen since, fixpoint evaluates the entry again until nothing changes. This yields
 // the least fixpoint. The loop ends because values only rise.
-func (w *walk) fixpoint(at int32) value {
+func (w *walk) fixpoint(index int32) value {
 	m := &w.memo
-	mark, low, cut := len(m.provisional), m.low, m.truncated
-	e := &m.entries[at]
+	mark := len(m.provisional)
+	outerLow, outerTruncated := m.low, m.truncated
+	e := &m.entries[index]
 	program, n := e.program, e.object
 	e.state, e.position = inProgress, int32(len(m.stack))
 	e.stratum, e.depth = m.stratum, int32(w.depth)
 	e.decision = m.decision
-	m.stack = append(m.stack, at)
+	m.stack = append(m.stack, index)
 	var v value
 	for again := true; again; {
 		w.steps++
 		m.low, m.truncated = noLow, false
-		m.entries[at].read = false
+		m.entries[index].read = false
 		v = w.body(program, n)
 		if v.truth == aborted {
 			return v
 		}
-		e = &m.entries[at]
+		e = &m.entries[index]
 		v = or(e.value, v)
-		again = e.read && e.value.exceeds(v)
+		again = e.read && e.value.risesTo(v)
 		e.value = v
 		if again {
 			m.forget(mark)
@@ -158,8 +160,9 @@ func (w *walk) fixpoint(at int32) value {
 		}
 	}
 	m.stack = m.stack[:len(m.stack)-1]
-	m.complete(at, mark)
-	m.low, m.truncated = min(low, m.low), cut || m.truncated
+	m.complete(index, mark)
+	m.low = min(outerLow, m.low)
+	m.truncated = outerTruncated || m.truncated
 	return v
 }
 
@@ -179,8 +182,8 @@ func (w *walk) body(program int32, n store.ObjectID) value {
 //
 // The entry is final if it is allowed, because no value is higher, or if it depends on no entry lower
 // on the stack. Otherwise it is provisional until the first entry of its cycle completes.
-func (m *memo) complete(at int32, mark int) {
-	e := &m.entries[at]
+func (m *memo) complete(index int32, mark int) {
+	e := &m.entries[index]
 	if e.value.truth == allowed {
 		m.low = noLow
 	}
@@ -195,36 +198,37 @@ func (m *memo) complete(at int32, mark int) {
 		for _, i := range m.provisional[mark:] {
 			m.entries[i].low = min(m.entries[i].low, m.low)
 		}
-		m.provisional = append(m.provisional, at)
+		m.provisional = append(m.provisional, index)
 	case len(m.provisional) > mark:
-		m.finalize(at, mark)
+		m.finalize(index, mark)
 	}
 	if m.low >= e.position {
 		m.low = noLow
 	}
 }
 
-// finalize makes the provisional entries final that belong to the cycle that begins with entry at. If
+// finalize makes the provisional entries final that belong to the cycle that begins at index. If
 // the depth limit has truncated one of them, it marks all of them as truncated, unless they are denied.
-func (m *memo) finalize(at int32, mark int) {
-	head, cut := &m.entries[at], m.truncated
+func (m *memo) finalize(index int32, mark int) {
+	head, truncated := &m.entries[index], m.truncated
 	for _, i := range m.provisional[mark:] {
 		e := &m.entries[i]
-		cut = cut || e.state == provisional && e.low >= head.position && e.truncated
+		truncated = truncated || e.state == provisional && e.low >= head.position && e.truncated
 	}
 	waiting := m.provisional[:mark]
 	for _, i := range m.provisional[mark:] {
 		switch e := &m.entries[i]; {
 		case e.state != provisional:
+			// The entry has become stale or final since it was listed.
 		case e.low < head.position:
 			waiting = append(waiting, i)
 		default:
-			e.state, e.truncated = final, cut && e.value.truth != denied
+			e.state, e.truncated = final, truncated && e.value.truth != denied
 		}
 	}
 	m.provisional = waiting
 	if head.value.truth == conditional || head.value.truth == failed {
-		head.truncated, m.truncated = cut, cut
+		head.truncated, m.truncated = truncated, truncated
 	}
 }
 

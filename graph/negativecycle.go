@@ -18,13 +18,13 @@ type solver struct {
 	fixed bool
 }
 
-// abortForSolver stops the walk at a cycle through a negation, which leads back to the memo entry at.
+// abortForSolver stops the walk at a cycle through a negation, which leads back to the memo entry index.
 // It records the cycle as the error to return if the solver cannot decide the question either.
-func (w *walk) abortForSolver(at int32) value {
+func (w *walk) abortForSolver(index int32) value {
 	m := &w.memo
-	from := m.entries[at].position
-	if m.entries[at].state == provisional {
-		from = m.entries[at].low
+	from := m.entries[index].position
+	if m.entries[index].state == provisional {
+		from = m.entries[index].low
 	}
 	var path []string
 	for _, i := range m.stack[from:] {
@@ -55,7 +55,8 @@ func (w *walk) solve(program int32, n store.ObjectID) value {
 	if low.truth != high.truth {
 		return w.cycle
 	}
-	low.missing, low.limit = low.missing|high.missing, low.limit || high.limit
+	low.missing |= high.missing
+	low.limit = low.limit || high.limit
 	return low
 }
 
@@ -67,18 +68,19 @@ func (w *walk) answerFor(program int32, n store.ObjectID) value {
 		if w.depth > w.limits.Depth {
 			return w.tooDeep()
 		}
-		at, _ := m.entry(program, n)
-		m.entries[at].depth = int32(w.depth)
-		s.lows, s.highs = append(s.lows, value{truth: denied}), append(s.highs, value{truth: allowed})
+		index, _ := m.entry(program, n)
+		m.entries[index].depth = int32(w.depth)
+		s.lows = append(s.lows, value{truth: denied})
+		s.highs = append(s.highs, value{truth: allowed})
 	}
-	at, _ := m.entry(program, n)
+	index, _ := m.entry(program, n)
 	switch {
 	case !s.fixed:
-		return m.entries[at].value
+		return m.entries[index].value
 	case s.high:
-		return s.highs[at]
+		return s.highs[index]
 	}
-	return s.lows[at]
+	return s.lows[index]
 }
 
 // round computes the upper bounds of all entries if high is true, and otherwise the lower bounds. It
@@ -105,7 +107,7 @@ func (w *walk) round(high bool) (changed, ok bool) {
 				return false, false
 			}
 			v = or(e.value, v)
-			rising = rising || e.value.exceeds(v)
+			rising = rising || e.value.risesTo(v)
 			m.entries[i].value = v
 		}
 	}
@@ -134,13 +136,13 @@ func (s *solver) negate(w *walk, i int32, n store.ObjectID) value {
 		return value{truth: aborted}
 	}
 	out := not(low)
-	for l := low.truth + 1; l <= top.truth; l++ {
+	for t := low.truth + 1; t <= top.truth; t++ {
 		v := top
-		if l != top.truth {
-			v = value{truth: l, cause: w.cycle.cause, missing: low.missing | top.missing, limit: low.limit || top.limit}
+		if t != top.truth {
+			v = value{truth: t, cause: w.cycle.cause, missing: low.missing | top.missing, limit: low.limit || top.limit}
 		}
 		v = not(v)
-		if high == (v.truth > out.truth) && v.truth != out.truth {
+		if high && v.truth > out.truth || !high && v.truth < out.truth {
 			out = v
 		}
 	}

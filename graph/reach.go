@@ -19,14 +19,18 @@ func (g *Graph) usersetKind(program int32) int32 {
 // SubjectTypes returns the types whose subjects may have a permission, and perhaps some others. It
 // returns none if there is no such permission.
 func (g *Graph) SubjectTypes(typ, permission string) []string {
+	t, ok := g.typeIndex[typ]
+	if !ok {
+		return nil
+	}
+	p, ok := g.types[t].relations[permission]
+	if !ok {
+		return nil
+	}
 	var names []string
-	if t, ok := g.typeIndex[typ]; ok {
-		if p, ok := g.types[t].relations[permission]; ok {
-			for i := range g.types {
-				if hasBit(g.programRow(p), g.plainKind(int32(i))) {
-					names = append(names, g.types[i].name)
-				}
-			}
+	for i := range g.types {
+		if hasBit(g.programRow(p), g.plainKind(int32(i))) {
+			names = append(names, g.types[i].name)
 		}
 	}
 	return names
@@ -47,12 +51,14 @@ func (g *Graph) programRow(p int32) []uint64 {
 // dependents returns, for each program, the programs that use it directly. Uses on the right side of an
 // exclusion do not count.
 func (g *Graph) dependents() [][]int32 {
-	users, last := make([][]int32, len(g.programs)), make([]int32, len(g.programs))
+	users := make([][]int32, len(g.programs))
+	// lastUser avoids duplicates. It holds the latest user of each program, plus one.
+	lastUser := make([]int32, len(g.programs))
 	for p := range g.programs {
 		g.eachPart(g.programs[p].body, false, func(_ int32, r rewrite) {
 			g.eachTarget(r, func(q int32) {
-				if last[q] != int32(p)+1 {
-					last[q] = int32(p) + 1
+				if lastUser[q] != int32(p)+1 {
+					lastUser[q] = int32(p) + 1
 					users[q] = append(users[q], int32(p))
 				}
 			})
@@ -61,19 +67,19 @@ func (g *Graph) dependents() [][]int32 {
 	return users
 }
 
-// spreadFalse sets has[p] to false for every program p that depends, directly or indirectly, on a
-// program for which has is false. users is the result of dependents.
-func spreadFalse(has []bool, users [][]int32) {
+// spreadFalse sets flags[p] to false for every program p that depends, directly or indirectly, on a
+// program whose flag is false. users is the result of dependents.
+func spreadFalse(flags []bool, users [][]int32) {
 	var todo []int32
-	for p := range has {
-		if !has[p] {
+	for p := range flags {
+		if !flags[p] {
 			todo = append(todo, int32(p))
 		}
 	}
 	for ; len(todo) > 0; todo = todo[1:] {
 		for _, p := range users[todo[0]] {
-			if has[p] {
-				has[p] = false
+			if flags[p] {
+				flags[p] = false
 				todo = append(todo, p)
 			}
 		}
@@ -105,6 +111,8 @@ func (g *Graph) computeReach(users [][]int32) {
 	g.words = (min(len(g.types)+len(g.programs), maxKinds) + 63) / 64
 	g.reach = make([]uint64, len(g.rewrites)*g.words)
 	g.programReach = make([]uint64, len(g.programs)*g.words)
+
+	// Start each program with the kinds that it allows by itself.
 	todo, waiting := make([]int32, len(g.programs)), make([]bool, len(g.programs))
 	for p := range g.programs {
 		row := g.programRow(int32(p))
@@ -112,6 +120,8 @@ func (g *Graph) computeReach(users [][]int32) {
 		g.eachPart(g.programs[p].body, false, func(_ int32, r rewrite) { g.reachDirectly(row, r) })
 		todo[p], waiting[p] = int32(p), true
 	}
+
+	// Propagate the sets to the users.
 	for len(todo) > 0 {
 		p := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
@@ -123,6 +133,8 @@ func (g *Graph) computeReach(users [][]int32) {
 			}
 		}
 	}
+
+	// Derive the sets of the rewrites. Children come before their parents.
 	for i, r := range g.rewrites {
 		row := g.rewriteRow(int32(i))
 		g.reachDirectly(row, r)

@@ -97,8 +97,8 @@ type ResolvedSubject struct {
 	wildcardID store.ObjectID
 }
 
-// named returns the ID that a tuple of shape sh must have as its subject in order to match s.
-func (s *ResolvedSubject) named(sh *shape) store.ObjectID {
+// idForShape returns the ID that a tuple of shape sh must have as its subject in order to match s.
+func (s *ResolvedSubject) idForShape(sh *shape) store.ObjectID {
 	if sh.form == wildcard {
 		return s.wildcardID
 	}
@@ -212,7 +212,11 @@ func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs 
 		used int
 		n    int
 	)
-	for n < len(ends) && n < len(qs) && (n == 0 || used+1+len(qs[n].Subjects) <= len(keys)) {
+	for n < len(ends) && n < len(qs) {
+		// The first question is always taken, so that every call makes progress.
+		if n > 0 && used+1+len(qs[n].Subjects) > len(keys) {
+			break
+		}
 		used += g.seek(v, &qs[n], &out[n], keys[used:])
 		ends[n] = used
 		n++
@@ -292,9 +296,9 @@ func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, ids []sto
 		return false
 	}
 	r.Object = ids[0]
-	all, inOrder := r.inline[:r.n], true
-	for i := range all {
-		s := &all[i]
+	subjects, inOrder := r.inline[:r.n], true
+	for i := range subjects {
+		s := &subjects[i]
 		s.ID = ids[1+i]
 		if s.ID == 0 && (q.Subjects[i].Relation == tuple.Plain || !tuple.ValidID(q.Subjects[i].ID)) {
 			return false
@@ -302,7 +306,7 @@ func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, ids []sto
 		if s.Program < 0 && g.types[s.Type].wildcards {
 			s.wildcardID = g.wildcardID(*v, s.Type, r)
 		}
-		inOrder = inOrder && (i == 0 || all[i-1].isBefore(s))
+		inOrder = inOrder && (i == 0 || subjects[i-1].isBefore(s))
 	}
 	if !inOrder {
 		unordered := r.inline
@@ -422,21 +426,21 @@ func (g *Graph) wildcardID(v store.View, typ int32, r *Resolved) store.ObjectID 
 
 // addSubject inserts s in order, unless it is a duplicate.
 func (r *Resolved) addSubject(s ResolvedSubject) {
-	all := r.Subjects()
-	at := len(all)
-	for at > 0 && s.isBefore(&all[at-1]) {
-		at--
+	subjects := r.Subjects()
+	i := len(subjects)
+	for i > 0 && s.isBefore(&subjects[i-1]) {
+		i--
 	}
-	if at > 0 && s == all[at-1] {
+	if i > 0 && s == subjects[i-1] {
 		return
 	}
 	switch {
 	case r.overflow != nil || int(r.n) == len(r.inline):
 		r.isSpilled = true
-		r.overflow = append(append(append([]ResolvedSubject(nil), all[:at]...), s), all[at:]...)
+		r.overflow = append(append(append([]ResolvedSubject(nil), subjects[:i]...), s), subjects[i:]...)
 	default:
-		copy(r.inline[at+1:], r.inline[at:r.n])
-		r.inline[at] = s
+		copy(r.inline[i+1:], r.inline[i:r.n])
+		r.inline[i] = s
 		r.n++
 	}
 }

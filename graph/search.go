@@ -59,6 +59,7 @@ func (q *visits) reset() {
 	q.table.reset()
 }
 
+// add appends v to the queue, unless the same search of the same object is already in it.
 func (q *visits) add(v visit) {
 	if len(q.list) < maxSmallVisits {
 		for i := range q.list {
@@ -128,15 +129,15 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 		if i == 1 {
 			w.view.PrefetchRows(q.list[1].object)
 		}
-		at := q.list[i]
-		w.depth = int(at.depth)
+		current := q.list[i]
+		w.depth = int(current.depth)
 		if w.depth > w.limits.Depth {
 			// The remaining visits are at least as deep.
 			out = or(out, w.tooDeep())
 			break
 		}
 		w.steps++
-		v, ok := w.searchObject(at)
+		v, ok := w.searchObject(current)
 		if !ok {
 			w.depth = depth
 			return value{}, false
@@ -149,13 +150,14 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 
 // searchObject looks for the subjects and their groups in the tuples of one object, and queues the
 // objects that its tuples lead to. ok is false if the subjects are in too many groups.
-func (w *walk) searchObject(at visit) (out value, ok bool) {
-	s, out := &w.g.searches[at.search], value{truth: denied}
-	if isLocal(at.object) {
+func (w *walk) searchObject(v visit) (out value, ok bool) {
+	s := &w.g.searches[v.search]
+	out = value{truth: denied}
+	if isLocal(v.object) {
 		return out, true
 	}
 	rows := &w.shortcut.rows
-	rows.Open(&w.view, at.object)
+	rows.Open(&w.view, v.object)
 	seek := (s.names | s.groups) & rows.Mask()
 	if seek != 0 {
 		w.targetSubjects()
@@ -164,19 +166,20 @@ func (w *walk) searchObject(at visit) (out value, ok bool) {
 		return value{}, false
 	}
 	for rows.Next(s.masks, &w.shortcut.targets, seek, s.arrows) {
-		r := s.roles.of(rows.Shape())
+		r := s.roles.lookup(rows.Shape())
 		if r.id == 0 {
 			// This shape has no role. It only shares its bit in the mask with a shape that has one.
 			continue
 		}
 		sh := &w.g.shapes[r.shape]
 		if found, plain := rows.Hit(); found != 0 && r.names {
-			out = or(out, w.evalHit(at.object, sh, found, plain))
+			out = or(out, w.evalHit(v.object, sh, found, plain))
 			if out.isSettled() {
 				break
 			}
 		}
-		if r.next >= 0 && w.anyKind(w.g.searches[r.next].reach) && !w.enqueueRow(rows, sh, visit{search: r.next, depth: at.depth + 1}) {
+		leadsToSubjects := r.next >= 0 && w.anyKind(w.g.searches[r.next].reach)
+		if leadsToSubjects && !w.enqueueRow(rows, sh, visit{search: r.next, depth: v.depth + 1}) {
 			return value{truth: aborted}, true
 		}
 	}
@@ -235,30 +238,30 @@ func (w *walk) evalHit(n store.ObjectID, sh *shape, found store.ObjectID, plain 
 	return out
 }
 
-// isTarget reports whether m, which a tuple of shape sh names, is a subject or a group that
+// isTarget reports whether id, which a tuple of shape sh names, is a subject or a group that
 // contains one.
-func (w *walk) isTarget(sh *shape, m store.ObjectID) bool {
+func (w *walk) isTarget(sh *shape, id store.ObjectID) bool {
 	if sh.form == userset {
 		c, _ := w.groupsOf(sh.program)
-		return w.isIn(c.from, sh.program, m)
+		return w.closureContains(c.from, sh.program, id)
 	}
 	return slices.ContainsFunc(w.subjects, func(s ResolvedSubject) bool {
-		return s.Type == sh.typ && m == s.named(sh)
+		return s.Type == sh.typ && id == s.idForShape(sh)
 	})
 }
 
-// enqueueRow queues a copy of the visit to for each object that the current row leads to. It reports
+// enqueueRow queues a copy of next for each object that the current row leads to. It reports
 // whether the walk may continue.
-func (w *walk) enqueueRow(rows *store.Rows, sh *shape, to visit) bool {
+func (w *walk) enqueueRow(rows *store.Rows, sh *shape, next visit) bool {
 	if !w.chargeRead() {
 		return false
 	}
-	to.object = rows.Only()
-	if to.object != 0 {
-		w.view.Prefetch(to.object)
+	next.object = rows.Only()
+	if next.object != 0 {
+		w.view.Prefetch(next.object)
 		w.reads++
 		if sh.bare {
-			w.shortcut.visits.add(to)
+			w.shortcut.visits.add(next)
 		}
 		return true
 	}
@@ -268,8 +271,8 @@ func (w *walk) enqueueRow(rows *store.Rows, sh *shape, to visit) bool {
 			return false
 		}
 		if v, visible := w.evalTuple(sh, &f); visible && v.truth == allowed {
-			to.object = f.Subject
-			w.shortcut.visits.add(to)
+			next.object = f.Subject
+			w.shortcut.visits.add(next)
 		}
 	}
 	return !w.hasEnded()

@@ -12,6 +12,8 @@ import (
 const (
 	// maxSearches limits the average number of searches per program.
 	maxSearches = 4
+	// spareSearches is the number of searches that are allowed in addition, for the sake of small schemas.
+	spareSearches = 64
 	// maxRoles limits the memory of the roles of all searches, in bytes.
 	maxRoles = 64 << 20
 	// maxSearchSteps limits the work of compiling the searches.
@@ -34,11 +36,12 @@ func (g *Graph) findSearches(users [][]int32) {
 			g.programs[p].search = f.search([]int32{int32(p)})
 		}
 	}
+	// Computing the roles of a search may append further searches.
 	for i := 0; i < len(g.searches); i++ {
 		s := g.searches[i]
 		f.computeRoles(&s)
 		f.size += s.roles.size()
-		if f.size > maxRoles || f.steps > maxSearchSteps || len(g.searches) > maxSearches*len(g.programs)+64 {
+		if f.size > maxRoles || f.steps > maxSearchSteps || len(g.searches) > maxSearches*len(g.programs)+spareSearches {
 			f.removeAll()
 			return
 		}
@@ -49,15 +52,15 @@ func (g *Graph) findSearches(users [][]int32) {
 // unions reports for each program whether a search can evaluate it and all programs that it leads to.
 // It also resets the search of every program to -1.
 func (g *Graph) unions(users [][]int32) []bool {
-	can := make([]bool, len(g.rewrites))
+	isSearchable := make([]bool, len(g.rewrites))
 	for i, r := range g.rewrites {
-		can[i] = g.canSearch(r)
+		isSearchable[i] = g.canSearch(r)
 	}
 	isUnion := make([]bool, len(g.programs))
 	for p := range g.programs {
 		g.programs[p].search = -1
 		isUnion[p] = true
-		g.eachPart(g.programs[p].body, true, func(i int32, _ rewrite) { isUnion[p] = isUnion[p] && can[i] })
+		g.eachPart(g.programs[p].body, true, func(i int32, _ rewrite) { isUnion[p] = isUnion[p] && isSearchable[i] })
 	}
 	spreadFalse(isUnion, users)
 	return isUnion
@@ -138,13 +141,13 @@ func (f *searchFinder) search(programs []int32) int32 {
 	return i
 }
 
-// appendNew appends p to all, unless all contains it or maxSearchSteps has been exceeded.
-func (f *searchFinder) appendNew(all []int32, p int32) []int32 {
-	f.steps += 1 + len(all)/8
-	if f.steps > maxSearchSteps || slices.Contains(all, p) {
-		return all
+// appendNew appends p to programs, unless it is already there or maxSearchSteps has been exceeded.
+func (f *searchFinder) appendNew(programs []int32, p int32) []int32 {
+	f.steps += 1 + len(programs)/8
+	if f.steps > maxSearchSteps || slices.Contains(programs, p) {
+		return programs
 	}
-	return append(all, p)
+	return append(programs, p)
 }
 
 // computeRoles determines which shapes matter to s, and what to do with their tuples. It may add further
@@ -152,13 +155,15 @@ func (f *searchFinder) appendNew(all []int32, p int32) []int32 {
 func (f *searchFinder) computeRoles(s *search) {
 	g := f.g
 	f.round++
-	var all []role
+	var roleList []role
 	targets := map[int32][]int32{} // the programs that each shape leads to
-	to := func(shape, target int32) {
+	addTarget := func(shape, target int32) {
 		if all := f.appendNew(targets[shape], f.equivalent[target]); all != nil {
 			targets[shape] = all
 		}
 	}
+
+	// Give a role to each shape that names subjects or groups, and collect the targets of all others.
 	for _, p := range s.programs {
 		o := &f.outlines[p]
 		f.steps += 1 + len(o.named)
@@ -169,35 +174,39 @@ func (f *searchFinder) computeRoles(s *search) {
 			f.visited[i] = f.round
 			for j := g.rewrites[i].from; j < g.rewrites[i].to; j++ {
 				if sh := &g.shapes[j]; sh.form == userset && !g.namesGroups(sh) {
-					to(j, sh.program)
+					addTarget(j, sh.program)
 				} else if f.named[j] != f.round {
 					f.named[j] = f.round
-					all = append(all, role{id: sh.id, shape: j, next: -1, names: true})
+					roleList = append(roleList, role{id: sh.id, shape: j, next: -1, names: true})
 				}
 			}
 		}
 		for _, l := range o.edges {
 			if l.shape >= 0 {
-				to(l.shape, l.target)
+				addTarget(l.shape, l.target)
 			}
 		}
 	}
-	for i := range all {
-		if t := targets[all[i].shape]; t != nil {
-			all[i].next = f.search(t)
-			delete(targets, all[i].shape)
+
+	// Each shape with targets leads to the search for those targets. A shape may have a role already.
+	for i := range roleList {
+		if t := targets[roleList[i].shape]; t != nil {
+			roleList[i].next = f.search(t)
+			delete(targets, roleList[i].shape)
 		}
 	}
 	for _, shape := range slices.Sorted(maps.Keys(targets)) {
-		all = append(all, role{id: g.shapes[shape].id, shape: shape, next: f.search(targets[shape])})
+		roleList = append(roleList, role{id: g.shapes[shape].id, shape: shape, next: f.search(targets[shape])})
 	}
-	s.roles = g.newRoles(all)
-	ids := make([]store.ShapeID, len(all))
-	for i, r := range all {
+
+	// Build the lookup table and the masks.
+	s.roles = g.newRoles(roleList)
+	ids := make([]store.ShapeID, len(roleList))
+	for i, r := range roleList {
 		ids[i] = r.id
 	}
 	s.masks = g.subjectKinds.Masks(ids)
-	for _, r := range all {
+	for _, r := range roleList {
 		f.addRole(s, r)
 	}
 }

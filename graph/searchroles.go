@@ -45,10 +45,10 @@ type shapeSlot struct {
 	shape int32
 }
 
-// of returns the role of a shape, or the zero role if it has none.
-func (t *roles) of(id store.ShapeID) role {
+// lookup returns the role of a shape, or the zero role if it has none.
+func (t *roles) lookup(id store.ShapeID) role {
 	if t.small == nil {
-		return t.ofLarge(id)
+		return t.lookupLarge(id)
 	}
 	mask := len(t.small) - 1
 	for i := int(id) & mask; ; i = (i + 1) & mask {
@@ -58,9 +58,11 @@ func (t *roles) of(id store.ShapeID) role {
 	}
 }
 
-func (t *roles) ofLarge(id store.ShapeID) role {
-	mask, i := len(t.known)-1, 0
-	for i = int(id) & mask; t.known[i].id != id; i = (i + 1) & mask {
+// lookupLarge returns the role of a shape if t uses the bit set.
+func (t *roles) lookupLarge(id store.ShapeID) role {
+	mask := len(t.known) - 1
+	i := int(id) & mask
+	for ; t.known[i].id != id; i = (i + 1) & mask {
 		if t.known[i].id == 0 {
 			return role{}
 		}
@@ -78,7 +80,10 @@ func (t *roles) ofLarge(id store.ShapeID) role {
 }
 
 // size returns the approximate size of t in bytes.
-func (t *roles) size() int { return 16*(len(t.small)+len(t.arrows)) + 8*len(t.names) }
+func (t *roles) size() int {
+	const roleSize, wordSize = 16, 8
+	return roleSize*(len(t.small)+len(t.arrows)) + wordSize*len(t.names)
+}
 
 // A search uses the bit set only if it has more than maxSmallRoles roles, and at most maxArrows of them
 // lead to other objects.
@@ -87,21 +92,23 @@ const (
 	maxArrows     = 8
 )
 
-// newRoles sorts all by shape and returns them as roles.
-func (g *Graph) newRoles(all []role) roles {
-	slices.SortFunc(all, func(a, b role) int { return cmp.Compare(a.shape, b.shape) })
+// newRoles sorts list by shape and builds the lookup table for it.
+func (g *Graph) newRoles(list []role) roles {
+	slices.SortFunc(list, func(a, b role) int { return cmp.Compare(a.shape, b.shape) })
 	var arrows []role
-	for _, r := range all {
+	for _, r := range list {
 		if r.next >= 0 {
 			arrows = append(arrows, r)
 		}
 	}
-	size := 1 << bits.Len(uint(2*len(all)))
-	if n := len(all); n > maxSmallRoles && len(arrows) <= maxArrows && int(all[n-1].shape-all[0].shape)/64 < size {
-		return g.largeRoles(all, arrows)
+	// The hash table would be less than half full. The bit set is used only if it needs no more words
+	// than the table needs slots.
+	size := 1 << bits.Len(uint(2*len(list)))
+	if n := len(list); n > maxSmallRoles && len(arrows) <= maxArrows && int(list[n-1].shape-list[0].shape)/64 < size {
+		return g.largeRoles(list, arrows)
 	}
 	t := roles{small: make([]role, size)}
-	for _, r := range all {
+	for _, r := range list {
 		i := int(r.id) & (size - 1)
 		for t.small[i].id != 0 {
 			i = (i + 1) & (size - 1)
@@ -111,14 +118,16 @@ func (g *Graph) newRoles(all []role) roles {
 	return t
 }
 
-func (g *Graph) largeRoles(all, arrows []role) roles {
+// largeRoles builds the bit set for list, which is sorted by shape. arrows holds the elements of list
+// that lead to other objects.
+func (g *Graph) largeRoles(list, arrows []role) roles {
 	if g.shapeAt == nil {
 		g.shapeAt = g.indexShapes()
 	}
-	first := all[0].shape
+	first := list[0].shape
 	t := roles{known: g.shapeAt, first: first, arrows: arrows}
-	t.names = make([]uint64, (all[len(all)-1].shape-first)/64+1)
-	for _, r := range all {
+	t.names = make([]uint64, (list[len(list)-1].shape-first)/64+1)
+	for _, r := range list {
 		if r.names {
 			setBit(t.names, r.shape-first)
 		}

@@ -55,16 +55,16 @@ type CaveatChange struct {
 func (g *Graph) ChangedCaveats(next *Graph) []*CaveatChange {
 	changes := map[string]*CaveatChange{}
 	for name, old := range g.caveats {
-		if now := next.caveats[name]; now != nil {
-			changes[name] = changeOf(old, now)
+		if changed := next.caveats[name]; changed != nil {
+			changes[name] = changeOf(old, changed)
 		}
 	}
-	for whole, sh := range g.allShapes {
-		kept := next.shapeLike(whole)
+	for names, sh := range g.allShapes {
+		kept := next.shapeLike(names)
 		for _, t := range sh.caveats {
 			if kept != nil && kept.hasTrait(t) {
-				whole.Caveat, whole.Expiring = t.name, t.expiring
-				changes[t.name].Shapes = append(changes[t.name].Shapes, whole)
+				names.Caveat, names.Expiring = t.name, t.expiring
+				changes[t.name].Shapes = append(changes[t.name].Shapes, names)
 			}
 		}
 	}
@@ -77,6 +77,7 @@ func (g *Graph) ChangedCaveats(next *Graph) []*CaveatChange {
 	return out
 }
 
+// changeOf compares two versions of a caveat. The result has no Shapes yet.
 func changeOf(old, next *schema.CompiledCaveat) *CaveatChange {
 	c := &CaveatChange{Caveat: old.Name(), next: next}
 	for _, name := range next.Params() {
@@ -100,20 +101,24 @@ func changeOf(old, next *schema.CompiledCaveat) *CaveatChange {
 // parameter no longer exists or its value has the wrong type. It is also the case if the expression stops
 // using a stored parameter and starts using one that is not stored, because requests could then choose it.
 func (c *CaveatChange) Check(context string) *StoredContextError {
+	// Avoid decoding a context that cannot contain an affected parameter.
 	if !slices.ContainsFunc(c.Params, func(name string) bool { return strings.Contains(context, name) }) {
 		return nil
 	}
 	// The context was validated when the tuple was written.
 	stored, _ := tuple.DecodeContext([]byte(context))
-	has := func(name string) bool { _, ok := stored[name]; return ok }
-	if !slices.ContainsFunc(c.Params, has) {
+	isStored := func(name string) bool {
+		_, ok := stored[name]
+		return ok
+	}
+	if !slices.ContainsFunc(c.Params, isStored) {
 		return nil
 	}
 	if err := checkStored(c.next, stored); err != nil {
 		return err
 	}
-	dropped := slices.IndexFunc(c.dropped, has)
-	open := slices.IndexFunc(c.added, func(name string) bool { return !has(name) })
+	dropped := slices.IndexFunc(c.dropped, isStored)
+	open := slices.IndexFunc(c.added, func(name string) bool { return !isStored(name) })
 	if dropped >= 0 && open >= 0 {
 		return &StoredContextError{c.dropped[dropped], fmt.Sprintf("which the expression ignores, while requests could choose %q", c.added[open])}
 	}

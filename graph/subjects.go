@@ -14,13 +14,13 @@ type subjectSet struct {
 }
 
 // setSubjects copies the subjects and derives their kinds.
-func (w *walk) setSubjects(all []ResolvedSubject) {
-	w.subjects = append(w.subjects[:0], all...)
+func (w *walk) setSubjects(subjects []ResolvedSubject) {
+	w.subjects = append(w.subjects[:0], subjects...)
 	w.kinds, w.masks = w.kinds[:0], w.masks[:0]
 	w.usersets = false
-	for i := range all {
-		kind := w.g.plainKind(all[i].Type)
-		if p := all[i].Program; p >= 0 {
+	for i := range subjects {
+		kind := w.g.plainKind(subjects[i].Type)
+		if p := subjects[i].Program; p >= 0 {
 			kind = w.g.usersetKind(p)
 			w.usersets = true
 		}

@@ -20,10 +20,14 @@ type slot struct {
 	object  store.ObjectID
 }
 
+// reset empties the table. It must be called before the first use.
 func (t *table) reset() {
 	t.epoch++
+	// An epoch that has wrapped around could match old slots, so start with new ones.
 	if t.epoch == 0 || t.slots == nil {
-		t.slots, t.epoch = make([]slot, max(64, len(t.slots))), 1
+		const minSlots = 64
+		t.slots = make([]slot, max(minSlots, len(t.slots)))
+		t.epoch = 1
 	}
 	t.n = 0
 }
@@ -41,6 +45,7 @@ func (t *table) add(program int32, n store.ObjectID) (number int32, isNew bool) 
 		return s.number, false
 	}
 	if 2*int(t.n) >= len(t.slots) {
+		// Double the table and insert the pairs again.
 		old := t.slots
 		t.slots = make([]slot, 2*len(old))
 		for i := range old {
@@ -58,6 +63,7 @@ func (t *table) add(program int32, n store.ObjectID) (number int32, isNew bool) 
 // slot returns the slot that holds a pair, or else the empty slot in which to insert it.
 func (t *table) slot(program int32, n store.ObjectID) *slot {
 	mask := uint64(len(t.slots) - 1)
+	// This is Fibonacci hashing: the multiplier is 2^64 divided by the golden ratio.
 	hash := (uint64(uint32(program))<<32 | uint64(n)) * 0x9e3779b97f4a7c15 >> 32
 	for i := hash & mask; ; i = (i + 1) & mask {
 		if s := &t.slots[i]; s.epoch != t.epoch || s.object == n && s.program == program {

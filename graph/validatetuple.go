@@ -12,15 +12,16 @@ import (
 // validated the syntax of t's names and IDs. The context of t's caveat may omit parameters, but the values
 // that it has must be of the right types.
 func (g *Graph) CheckTuple(t tuple.Tuple) error {
-	_, _, err := g.allows(t)
+	_, _, err := g.matchTuple(t)
 	return err
 }
 
-// allows returns the shape of t, and its trait if t has a caveat. It fails if the schema does not allow t.
-func (g *Graph) allows(t tuple.Tuple) (*shape, *trait, error) {
+// matchTuple returns the shape of t, and its trait if t has a caveat. It fails if the schema does not allow t.
+func (g *Graph) matchTuple(t tuple.Tuple) (*shape, *trait, error) {
 	sh := g.shapeOf(t.Object.Type, t.Relation, t.Subject)
 	switch {
 	case sh == nil:
+		// The relation does not accept this kind of subject at all.
 	case t.Caveat != "":
 		i := slices.IndexFunc(sh.caveats, func(tr trait) bool {
 			return tr.name == t.Caveat && tr.expiring == (t.Expires != 0)
@@ -46,26 +47,28 @@ func (g *Graph) shapeOf(typ, relation string, s tuple.Subject) *shape {
 	if !ok {
 		return nil
 	}
-	f, behind := plain, int32(-1)
+	subjectForm, subjectProgram := plain, int32(-1)
 	switch {
 	case s.IsWildcard():
-		f = wildcard
+		subjectForm = wildcard
 	case s.Relation != "":
-		f = userset
-		behind, ok = g.types[subject].relations[s.Relation]
+		subjectForm = userset
+		subjectProgram, ok = g.types[subject].relations[s.Relation]
 		if !ok {
 			return nil
 		}
 	}
-	all := g.programs[p].shapes
-	for i := all.from; i < all.to; i++ {
-		if sh := &g.shapes[i]; sh.form == f && sh.typ == subject && sh.program == behind {
+	shapes := g.programs[p].shapes
+	for i := shapes.from; i < shapes.to; i++ {
+		if sh := &g.shapes[i]; sh.form == subjectForm && sh.typ == subject && sh.program == subjectProgram {
 			return sh
 		}
 	}
 	return nil
 }
 
+// checkContext returns a *schema.NotAllowedError unless context, a JSON object, holds only valid
+// arguments for the caveat of tr.
 func checkContext(tr *trait, context string) error {
 	if context == "" {
 		return nil
@@ -86,8 +89,8 @@ func checkContext(tr *trait, context string) error {
 // check that there are no such tuples.
 func (g *Graph) Removed(next *Graph) []store.EmptyShape {
 	var out []store.EmptyShape
-	for whole, sh := range g.allShapes {
-		out = append(out, removed(whole, sh, next.shapeLike(whole))...)
+	for names, sh := range g.allShapes {
+		out = append(out, removedTraits(names, sh, next.shapeLike(names))...)
 	}
 	return out
 }
@@ -95,17 +98,17 @@ func (g *Graph) Removed(next *Graph) []store.EmptyShape {
 // allShapes yields each shape that g allows, both by its names and in compiled form.
 func (g *Graph) allShapes(yield func(store.EmptyShape, *shape) bool) {
 	for p := range g.programs {
-		all := g.programs[p].shapes
-		for i := all.from; i < all.to; i++ {
+		shapes := g.programs[p].shapes
+		for i := shapes.from; i < shapes.to; i++ {
 			sh := &g.shapes[i]
-			whole := store.EmptyShape{
+			names := store.EmptyShape{
 				Type: g.types[g.programs[p].typ].name, Relation: g.programs[p].name,
 				SubjectType: g.types[sh.typ].name, Wildcard: sh.form == wildcard,
 			}
 			if sh.form == userset {
-				whole.SubjectRelation = g.programs[sh.program].name
+				names.SubjectRelation = g.programs[sh.program].name
 			}
-			if !yield(whole, sh) {
+			if !yield(names, sh) {
 				return
 			}
 		}
@@ -114,6 +117,7 @@ func (g *Graph) allShapes(yield func(store.EmptyShape, *shape) bool) {
 
 // shapeLike returns the shape that has the type and relation names of e, or nil if g has no such shape.
 func (g *Graph) shapeLike(e store.EmptyShape) *shape {
+	// Any ID other than the wildcard selects the same shape.
 	subject := tuple.Subject{Type: e.SubjectType, ID: "x", Relation: e.SubjectRelation}
 	if e.Wildcard {
 		subject.ID = tuple.Wildcard
@@ -126,28 +130,28 @@ func (sh *shape) hasTrait(t trait) bool {
 	return slices.ContainsFunc(sh.caveats, func(k trait) bool { return k.name == t.name && k.expiring == t.expiring })
 }
 
-// removed returns the combinations of caveat and expiry that the old shape sh allows and the new shape kept
-// does not. whole holds the names of the shape. kept is nil if the new schema lacks the shape altogether.
-func removed(whole store.EmptyShape, sh, kept *shape) []store.EmptyShape {
+// removedTraits returns the combinations of caveat and expiry that the old shape sh allows and the
+// new shape kept does not. names identifies the shape. kept is nil if the new schema lacks the shape.
+func removedTraits(names store.EmptyShape, sh, kept *shape) []store.EmptyShape {
 	if kept == nil {
-		whole.AnyCaveat, whole.AnyExpiring = true, true
-		return []store.EmptyShape{whole}
+		names.AnyCaveat, names.AnyExpiring = true, true
+		return []store.EmptyShape{names}
 	}
 	var out []store.EmptyShape
-	gone := func(caveat string, expiring bool) {
-		e := whole
+	addRemoved := func(caveat string, expiring bool) {
+		e := names
 		e.Caveat, e.Expiring = caveat, expiring
 		out = append(out, e)
 	}
 	if sh.bare && !kept.bare {
-		gone("", false)
+		addRemoved("", false)
 	}
 	if sh.expiring && !kept.expiring {
-		gone("", true)
+		addRemoved("", true)
 	}
 	for _, t := range sh.caveats {
 		if !kept.hasTrait(t) {
-			gone(t.name, t.expiring)
+			addRemoved(t.name, t.expiring)
 		}
 	}
 	return out

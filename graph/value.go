@@ -30,7 +30,8 @@ type value struct {
 // both. If both have failed, the result has the error of a.
 func or(a, b value) value {
 	if a.truth == b.truth {
-		a.missing, a.limit = a.missing|b.missing, a.limit || b.limit
+		a.missing |= b.missing
+		a.limit = a.limit || b.limit
 		return a
 	}
 	if b.truth > a.truth {
@@ -57,6 +58,7 @@ func and(a, b value) value {
 	return a
 }
 
+// not returns the negation of a. Only denied and allowed values change.
 func not(a value) value {
 	switch a.truth {
 	case denied:
@@ -67,10 +69,13 @@ func not(a value) value {
 	return a
 }
 
-// exceeds reports whether b has risen above a: b has a higher truth, or both are conditional and b
+// risesTo reports whether b has risen above a: b has a higher truth, or both are conditional and b
 // adds a missing parameter or the limit flag.
-func (a value) exceeds(b value) bool {
-	return b.truth > a.truth || b.truth == conditional && a.truth == conditional && (b.missing&^a.missing != 0 || b.limit && !a.limit)
+func (a value) risesTo(b value) bool {
+	if a.truth == conditional && b.truth == conditional {
+		return b.missing&^a.missing != 0 || b.limit && !a.limit
+	}
+	return b.truth > a.truth
 }
 
 // isSettled reports whether a union that has reached a can skip its remaining operands.

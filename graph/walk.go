@@ -96,9 +96,9 @@ func (w *walk) eval(i int32, n store.ObjectID) value {
 	panic("graph: eval does not handle an opcode")
 }
 
-func (w *walk) union(at span, n store.ObjectID) value {
+func (w *walk) union(operands span, n store.ObjectID) value {
 	out := value{truth: denied}
-	for _, k := range w.g.children[at.from:at.to] {
+	for _, k := range w.g.children[operands.from:operands.to] {
 		if !w.reaches(k) {
 			continue
 		}
@@ -110,8 +110,8 @@ func (w *walk) union(at span, n store.ObjectID) value {
 	return out
 }
 
-func (w *walk) intersection(at span, n store.ObjectID) value {
-	children := w.g.children[at.from:at.to]
+func (w *walk) intersection(operands span, n store.ObjectID) value {
+	children := w.g.children[operands.from:operands.to]
 	for _, k := range children {
 		if !w.reaches(k) {
 			return value{truth: denied}
@@ -201,7 +201,7 @@ func (w *walk) probeShape(n store.ObjectID, sh *shape) value {
 		if s.Type != sh.typ || s.Program >= 0 || !w.masks[j].Has(sh.id) {
 			continue
 		}
-		out = or(out, w.find(n, sh, s.named(sh)))
+		out = or(out, w.find(n, sh, s.idForShape(sh)))
 		if out.isSettled() {
 			break
 		}
@@ -217,7 +217,7 @@ func (w *walk) members(shapes span, n store.ObjectID) value {
 		if w.isAbsent(n, sh) {
 			continue
 		}
-		out = or(out, w.named(sh, n))
+		out = or(out, w.probeUsersets(sh, n))
 		if out.isSettled() {
 			return out
 		}
@@ -241,8 +241,8 @@ func (w *walk) members(shapes span, n store.ObjectID) value {
 	return out
 }
 
-// named looks for tuples of object n whose userset is itself one of the subjects.
-func (w *walk) named(sh *shape, n store.ObjectID) value {
+// probeUsersets looks for tuples of object n whose userset is itself one of the subjects.
+func (w *walk) probeUsersets(sh *shape, n store.ObjectID) value {
 	out := value{truth: denied}
 	if !w.usersets {
 		return out
@@ -279,10 +279,10 @@ func (w *walk) arrow(hops span, n store.ObjectID) value {
 // all evaluates an expression such as parent.all(view): whether n has a parent, and the subjects have
 // view on every parent. Adding a tuple can take access away here, so cycles treat it as a negation.
 func (w *walk) all(hops span, n store.ObjectID) value {
-	out, some := value{truth: allowed}, false
+	out, hasTuples := value{truth: allowed}, false
 	for _, h := range w.g.hops[hops.from:hops.to] {
 		for row := w.row(n, &w.g.shapes[h.shape]); w.next(&row); {
-			some = true
+			hasTuples = true
 			out = and(out, row.value)
 			if out.truth != denied && out.truth != aborted {
 				out = and(out, w.allTarget(h.target, row.subject))
@@ -292,7 +292,7 @@ func (w *walk) all(hops span, n store.ObjectID) value {
 			}
 		}
 	}
-	if !some {
+	if !hasTuples {
 		return value{truth: denied}
 	}
 	return out
@@ -356,14 +356,14 @@ func (w *walk) call(program int32, n store.ObjectID) value {
 	if w.solver != nil {
 		return w.answerFor(program, n)
 	}
-	at, isNew := w.memo.entry(program, n)
+	index, isNew := w.memo.entry(program, n)
 	if !isNew {
-		if v, known := w.lookup(at); known {
+		if v, known := w.lookup(index); known {
 			return v
 		}
 	}
 	if w.depth > w.limits.Depth || len(w.memo.stack) >= maxNested {
 		return w.tooDeep()
 	}
-	return w.fixpoint(at)
+	return w.fixpoint(index)
 }

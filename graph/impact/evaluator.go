@@ -23,8 +23,8 @@ type evaluator struct {
 	spent int
 	// advanced is the part of spent that Pause has charged in advance for the running question.
 	advanced int
-	// ownSize is this search's share of comparison.size.
-	ownSize int
+	// heldSize is this search's share of comparison.size.
+	heldSize int
 	// isCut is set once the search has had to leave something out.
 	isCut bool
 }
@@ -36,8 +36,8 @@ const (
 	atomSize    = 4
 	subjectSize = 2
 
-	// turn is the number of reads after which a search lets the others run.
-	turn = 4096
+	// readsPerTurn is the number of reads after which a search lets the others run.
+	readsPerTurn = 4096
 	// perPause is the number of reads between two pauses of a question.
 	perPause = 256
 	// perDecision is the fixed cost of a check, counted in reads.
@@ -58,7 +58,7 @@ func (e *evaluator) spend(reads int) bool {
 	if e.err == nil && e.spent/perPause > before/perPause {
 		e.err = pause(e.ctx, e.Scheduler)
 	}
-	if e.err == nil && e.spent/turn > before/turn {
+	if e.err == nil && e.spent/readsPerTurn > before/readsPerTurn {
 		// yield returns false only after e.err has been set.
 		e.yield(struct{}{})
 	}
@@ -72,12 +72,12 @@ func (e *evaluator) grow(size int) bool {
 		return false
 	}
 	e.size += size
-	e.ownSize += size
+	e.heldSize += size
 	return true
 }
 
 func (e *evaluator) close() {
-	e.size -= e.ownSize
+	e.size -= e.heldSize
 	for _, s := range e.sessions {
 		if s != nil {
 			s.Close()
@@ -107,6 +107,8 @@ func (e *evaluator) settle(reads int) {
 	e.spend(reads)
 }
 
+// keepScanning accounts for store.ScanStep versions that a scan has passed over, and reports whether
+// it may continue. As in package graph, 16 skipped versions count as one read.
 func (e *evaluator) keepScanning() bool { return e.spend(store.ScanStep / 16) }
 
 // scan yields the stored tuples that match f and have not expired.
@@ -149,33 +151,35 @@ func (e *evaluator) outcomeOf(d graph.Decision, err error) (graph.Outcome, bool)
 }
 
 // denied returns an access that is denied both before and after the change.
-func denied(at atomKey, subject tuple.Subject) Access {
-	return Access{Object: at.object, Permission: at.name, Subject: subject, Before: graph.OutcomeDenied, After: graph.OutcomeDenied}
+func denied(key atomKey, subject tuple.Subject) Access {
+	return Access{Object: key.object, Permission: key.name, Subject: subject, Before: graph.OutcomeDenied, After: graph.OutcomeDenied}
 }
 
+// outcome returns the address of Before for side 0, and of After for side 1.
 func (a *Access) outcome(side int) *graph.Outcome {
 	return [...]*graph.Outcome{&a.Before, &a.After}[side]
 }
 
 // check returns a subject's decisions before and after the change. If either cannot be determined, the
 // search is marked as incomplete, and both are returned as denied.
-func (e *evaluator) check(at atomKey, subject tuple.Subject) Access {
-	a := denied(at, subject)
+func (e *evaluator) check(key atomKey, subject tuple.Subject) Access {
+	a := denied(key, subject)
 	for i, s := range e.model.sides {
-		if e.Old != e.New && (s.relations[at.member()] == nil || !s.types[subject.Type]) {
+		if e.Old != e.New && (s.relations[key.member()] == nil || !s.types[subject.Type]) {
 			continue
 		}
-		d, err := e.decide(i, at, subject)
+		d, err := e.decide(i, key, subject)
 		var ok bool
 		*a.outcome(i), ok = e.outcomeOf(d, err)
 		if !ok {
-			return denied(at, subject)
+			return denied(key, subject)
 		}
 	}
 	return a
 }
 
-func (e *evaluator) decide(side int, at atomKey, subject tuple.Subject) (d graph.Decision, err error) {
+// decide checks a subject before (side 0) or after (side 1) the change.
+func (e *evaluator) decide(side int, key atomKey, subject tuple.Subject) (d graph.Decision, err error) {
 	if s := e.model.sides[side]; e.sessions[side] == nil {
 		q := &graph.Question{Overrides: s.overrides, Now: e.Now, Limits: e.Limits, Scheduler: e}
 		e.sessions[side], err = s.graph.OpenSession(e.ctx, e.view, q)
@@ -183,35 +187,39 @@ func (e *evaluator) decide(side int, at atomKey, subject tuple.Subject) (d graph
 			return d, err
 		}
 	}
-	d, reads, err := e.sessions[side].Check(at.object, at.name, subject)
+	d, reads, err := e.sessions[side].Check(key.object, key.name, subject)
 	e.settle(reads + perDecision)
 	return d, err
 }
 
 // list returns the plain subjects and wildcards that ListSubjects finds before or after the change, each with
 // both decisions. If a list is incomplete, the search is marked as incomplete, and the result is nil.
-func (e *evaluator) list(at atomKey) (all []Access) {
+func (e *evaluator) list(key atomKey) (accesses []Access) {
 	var types []string
 	for _, s := range e.model.sides {
-		types = append(types, s.graph.SubjectTypes(at.object.Type, at.name)...)
+		types = append(types, s.graph.SubjectTypes(key.object.Type, key.name)...)
 	}
 	slices.Sort(types)
+	// The memory of the result counts towards the limit only while the result is being built.
 	size := 0
-	defer func() { e.size, e.ownSize = e.size-size, e.ownSize-size }()
+	defer func() {
+		e.size -= size
+		e.heldSize -= size
+	}()
 	for _, typ := range slices.Compact(types) {
-		first, index := len(all), map[string]int{}
-		unlisted := denied(at, tuple.Subject{})
+		first, index := len(accesses), map[string]int{}
+		unlisted := denied(key, tuple.Subject{})
 		for side := range e.model.sides {
-			ok := e.listSide(side, at, typ, func(id string, o graph.Outcome) bool {
+			ok := e.listSide(side, key, typ, func(id string, o graph.Outcome) bool {
 				if _, isKnown := index[id]; !isKnown {
 					if !e.grow(atomSize) {
 						return false
 					}
 					size += atomSize
-					index[id] = len(all)
-					all = append(all, Access{Object: at.object, Permission: at.name, Subject: tuple.Subject{Type: typ, ID: id}})
+					index[id] = len(accesses)
+					accesses = append(accesses, Access{Object: key.object, Permission: key.name, Subject: tuple.Subject{Type: typ, ID: id}})
 				}
-				*all[index[id]].outcome(side) = o
+				*accesses[index[id]].outcome(side) = o
 				if id == tuple.Wildcard {
 					*unlisted.outcome(side) = o
 				}
@@ -222,22 +230,23 @@ func (e *evaluator) list(at atomKey) (all []Access) {
 			}
 		}
 		// A subject that is missing from one list has the decision of that list's wildcard.
-		for i := first; i < len(all); i++ {
-			all[i].Before, all[i].After = cmp.Or(all[i].Before, unlisted.Before), cmp.Or(all[i].After, unlisted.After)
+		for i := first; i < len(accesses); i++ {
+			accesses[i].Before = cmp.Or(accesses[i].Before, unlisted.Before)
+			accesses[i].After = cmp.Or(accesses[i].After, unlisted.After)
 		}
 	}
-	return all
+	return accesses
 }
 
 // listSide yields the subjects of one type that are listed before (side 0) or after (side 1) the change. It
 // reports whether the list is complete.
-func (e *evaluator) listSide(side int, at atomKey, typ string, yield func(id string, o graph.Outcome) bool) bool {
+func (e *evaluator) listSide(side int, key atomKey, typ string, yield func(id string, o graph.Outcome) bool) bool {
 	s, ok := e.model.sides[side], true
-	if s.relations[at.member()] == nil || !s.types[typ] {
+	if s.relations[key.member()] == nil || !s.types[typ] {
 		return true
 	}
 	cost, err := s.graph.ListSubjects(e.ctx, e.view, &graph.SubjectsQuestion{
-		Object: at.object, Permission: at.name, Type: typ, Overrides: s.overrides, Now: e.Now, Limits: e.Limits, Scheduler: e,
+		Object: key.object, Permission: key.name, Type: typ, Overrides: s.overrides, Now: e.Now, Limits: e.Limits, Scheduler: e,
 	}, func(l graph.Listed) bool {
 		var o graph.Outcome
 		o, ok = e.outcomeOf(l.Decision, l.Err)

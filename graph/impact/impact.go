@@ -123,6 +123,7 @@ func (a *Access) mayDiffer() bool { return a.Direction() != 0 || isUncertain(a.B
 
 func isUncertain(o graph.Outcome) bool { return o != graph.OutcomeDenied && o != graph.OutcomeAllowed }
 
+// rank orders outcomes by how much access they give: denied, then uncertain, then allowed.
 func rank(o graph.Outcome) int {
 	switch o {
 	case graph.OutcomeDenied:
@@ -134,35 +135,35 @@ func rank(o graph.Outcome) int {
 }
 
 // add counts a. It maintains a uniform sample of at most examples accesses, by reservoir sampling.
-func (to *Accesses) add(a Access, isNewObject, isNewSubject bool, examples int, random *rand.Rand) {
-	to.Count++
-	if to.Count == 1 {
-		to.SubjectType = a.Subject.Type
-	} else if to.SubjectType != a.Subject.Type {
-		to.SubjectType = ""
+func (s *Accesses) add(a Access, isNewObject, isNewSubject bool, examples int, random *rand.Rand) {
+	s.Count++
+	if s.Count == 1 {
+		s.SubjectType = a.Subject.Type
+	} else if s.SubjectType != a.Subject.Type {
+		s.SubjectType = ""
 	}
 	if isNewObject {
-		to.Objects++
+		s.Objects++
 	}
 	if isNewSubject {
-		to.Subjects++
+		s.Subjects++
 	}
-	to.HasWildcard = to.HasWildcard || a.Subject.IsWildcard()
-	if len(to.Sample) < examples {
-		to.Sample = append(to.Sample, a)
-	} else if i := random.IntN(to.Count); i < examples {
-		to.Sample[i] = a
+	s.HasWildcard = s.HasWildcard || a.Subject.IsWildcard()
+	if len(s.Sample) < examples {
+		s.Sample = append(s.Sample, a)
+	} else if i := random.IntN(s.Count); i < examples {
+		s.Sample[i] = a
 	}
 }
 
 // finish sorts the sample. If the comparison is incomplete, it clears the counts, because the true numbers
 // could be far higher.
-func (to *Accesses) finish(isComplete bool) {
-	slices.SortFunc(to.Sample, func(a, b Access) int {
+func (s *Accesses) finish(isComplete bool) {
+	slices.SortFunc(s.Sample, func(a, b Access) int {
 		return cmp.Or(strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Subject.Type, b.Subject.Type), strings.Compare(a.Subject.ID, b.Subject.ID))
 	})
 	if !isComplete {
-		*to = Accesses{Sample: to.Sample}
+		*s = Accesses{Sample: s.Sample}
 	}
 }
 
@@ -184,10 +185,12 @@ func Compare(ctx context.Context, v store.View, q *Question) (*Result, error) {
 	}
 	permissions := c.model.targets(q)
 	c.run(permissions)
-	if c.err != nil && !errors.Is(c.err, errSpent) && (ctx.Err() != nil || c.ctx.Err() == nil) {
+	// Exhausting q.Reads or q.Time only makes the result incomplete.
+	isOutOfTime := c.ctx.Err() != nil && ctx.Err() == nil
+	if c.err != nil && !errors.Is(c.err, errSpent) && !isOutOfTime {
 		return &Result{Reads: c.reads}, c.err
 	}
-	return &Result{permissions, c.reads}, nil
+	return &Result{Permissions: permissions, Reads: c.reads}, nil
 }
 
 // comparison is the state that the searches share. There is one search for each permission.

@@ -24,6 +24,8 @@ func CompareOverTime(ctx context.Context, v store.View, q Question) (*Result, er
 		return Compare(ctx, v, &q)
 	}
 	end := time.Now().Add(q.Time)
+
+	// Compare at q.Now, and remember the accesses that differ so that they are not reported twice.
 	seen := accessSet{}
 	q.Counts = func(a Access) bool {
 		seen.add(a.Object, a.Permission, a.Subject)
@@ -36,19 +38,24 @@ func CompareOverTime(ctx context.Context, v store.View, q Question) (*Result, er
 	if err != nil {
 		return result, err
 	}
+
+	// Compare at each later time. The callback adds new differences to the first result, and leaves
+	// them out of the later one.
 	random := rand.New(rand.NewPCG(0, 0))
 	permissions := map[Member]*Permission{}
 	for i, p := range result.Permissions {
 		permissions[p.Member] = &result.Permissions[i]
 	}
 	q.Counts = func(a Access) bool {
-		if p := permissions[Member{a.Object.Type, a.Permission}]; p.IsComplete && seen.add(a.Object, a.Permission, a.Subject) {
+		p := permissions[Member{a.Object.Type, a.Permission}]
+		if p.IsComplete && seen.add(a.Object, a.Permission, a.Subject) {
 			isNewObject, isNewSubject := seen.addParts(a)
 			p.Uncertain.add(a, isNewObject, isNewSubject, q.Examples, random)
 		}
 		return false
 	}
-	for ; len(times) > 0 && !seen.isFull() && (q.Time == 0 || time.Until(end) > 0); times = times[1:] {
+	hasTimeLeft := func() bool { return q.Time == 0 || time.Until(end) > 0 }
+	for ; len(times) > 0 && !seen.isFull() && hasTimeLeft(); times = times[1:] {
 		q.Now = times[0]
 		if q.Time > 0 {
 			q.Time = max(time.Until(end), 1)
@@ -64,9 +71,11 @@ func CompareOverTime(ctx context.Context, v store.View, q Question) (*Result, er
 			permissions[p.Member].IsComplete = permissions[p.Member].IsComplete && p.IsComplete
 		}
 	}
+
+	// The result is complete only if every time was compared and every access was remembered.
 	for _, p := range permissions {
 		p.IsComplete = p.IsComplete && len(times) == 0 && !seen.isFull()
-		for _, a := range p.all() {
+		for _, a := range p.categories() {
 			a.finish(p.IsComplete)
 		}
 	}

@@ -61,12 +61,14 @@ type cause struct {
 	selects func(t tuple.Tuple) bool
 }
 
+// newModel collects the edges of both schemas and the causes of the change that q describes.
 func newModel(ctx context.Context, v store.View, q *Question) (*model, error) {
 	m := &model{uses: map[Member][]edge{}, usedBy: map[Member][]edge{}, readers: map[Member][]reader{}, causes: map[Member][]cause{}}
 	added := addedSet{edges: map[edge]bool{}, readers: map[relationReader]bool{}}
 	for i, g := range []*graph.Graph{q.Old, q.New} {
 		m.sides[i] = newSide(g)
 		if i == 1 && q.New == q.Old {
+			// Both sides have the same schema, whose edges have been added already.
 			break
 		}
 		for _, d := range g.Schema().Definitions {
@@ -74,8 +76,8 @@ func newModel(ctx context.Context, v store.View, q *Question) (*model, error) {
 				if err := pause(ctx, q.Scheduler); err != nil {
 					return nil, err
 				}
-				at := Member{d.Name, r.Name}
-				m.addEdges(m.sides[i], at, m.sides[i].body(at), added)
+				member := Member{d.Name, r.Name}
+				m.addEdges(m.sides[i], member, m.sides[i].body(member), added)
 			}
 		}
 	}
@@ -161,6 +163,7 @@ func (m *model) addChangedTuples(relation Member, tuples []tuple.Tuple, selects 
 	}
 }
 
+// addTupleCauses adds a cause, and an override of the new side, for each tuple of q that changes anything.
 func (m *model) addTupleCauses(v store.View, q *Question) {
 	for _, t := range q.Tuples {
 		if !IsNoop(v, t, q.Now) {
@@ -205,21 +208,24 @@ func (m *model) targets(q *Question) []Permission {
 			}
 		}
 	}
+
+	// Select the reached members that applications are likely to check, in the order of the new schema
+	// and then of the old one.
 	mayChange := changedMembers(q.Changes)
 	var out []Permission
 	for _, s := range []*side{m.sides[1], m.sides[0]} {
 		for _, d := range s.graph.Schema().Definitions {
 			hasPermissions := slices.ContainsFunc(d.Relations, (*schema.Relation).IsPermission)
 			for _, r := range d.Relations {
-				at := Member{d.Name, r.Name}
-				if !isReached[at] {
+				member := Member{d.Name, r.Name}
+				if !isReached[member] {
 					continue
 				}
-				isComparable := r.Rewrite != nil || !hasPermissions || !m.isUsed(at) || at == q.Relation
-				if isComparable && (q.Old == q.New || mayChange(at)) {
+				isComparable := r.Rewrite != nil || !hasPermissions || !m.isUsed(member) || member == q.Relation
+				if isComparable && (q.Old == q.New || mayChange(member)) {
 					// Clear the mark, so that a member of both schemas is returned only once.
-					isReached[at] = false
-					out = append(out, Permission{Member: at, IsRelation: !r.IsPermission()})
+					isReached[member] = false
+					out = append(out, Permission{Member: member, IsRelation: !r.IsPermission()})
 				}
 			}
 		}

@@ -39,28 +39,32 @@ func (m *model) addSchemaCauses(ctx context.Context, v store.View, q *Question) 
 			isChangedCaveat[c.Name] = true
 		}
 	}
+
+	// Count the tuples of each relation, so that exprDiff can choose small causes.
 	tuples := map[Member]int64{}
 	for traits, n := range v.Shapes() {
 		shape := v.Symbols().Shape(traits.Shape)
 		tuples[Member{v.Symbols().Name(shape.Type), v.Symbols().Name(shape.Relation)}] += n
 	}
+
+	// Compare the accepted tuples and the expression of every member of either schema.
 	members := maps.Clone(m.sides[0].relations)
 	maps.Copy(members, m.sides[1].relations)
 	byName := func(a, b Member) int { return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name)) }
-	for _, at := range slices.SortedFunc(maps.Keys(members), byName) {
+	for _, member := range slices.SortedFunc(maps.Keys(members), byName) {
 		if err := pause(ctx, q.Scheduler); err != nil {
 			return err
 		}
-		if kinds := m.changedKinds(at, isChangedCaveat); len(kinds) > 0 {
-			m.addChangedTuples(at, nil, func(t tuple.Tuple) bool {
+		if kinds := m.changedKinds(member, isChangedCaveat); len(kinds) > 0 {
+			m.addChangedTuples(member, nil, func(t tuple.Tuple) bool {
 				return kinds[kind{
 					typ: t.Subject.Type, relation: t.Subject.Relation, caveat: t.Caveat,
 					isWildcard: t.Subject.IsWildcard(), isExpiring: t.Expires != 0,
 				}]
 			})
 		}
-		d := &exprDiff{model: m, member: at, tuples: tuples, added: map[causeKey]bool{}, covered: map[sideMember]bool{}}
-		d.compare(m.sides[0].body(at), m.sides[1].body(at))
+		d := &exprDiff{model: m, member: member, tuples: tuples, added: map[causeKey]bool{}, covered: map[sideMember]bool{}}
+		d.compare(m.sides[0].body(member), m.sides[1].body(member))
 	}
 	return nil
 }
@@ -73,10 +77,10 @@ type kind struct {
 
 // changedKinds returns the forms of a relation's tuples that only one schema accepts, or whose caveat
 // changes.
-func (m *model) changedKinds(at Member, isChangedCaveat map[string]bool) map[kind]bool {
+func (m *model) changedKinds(member Member, isChangedCaveat map[string]bool) map[kind]bool {
 	accepting := map[kind][2]bool{}
 	for i, s := range m.sides {
-		if r := s.relations[at]; r != nil {
+		if r := s.relations[member]; r != nil {
 			for _, t := range r.Types {
 				k := kind{typ: t.Type, relation: t.Relation, caveat: t.Caveat, isWildcard: t.Wildcard, isExpiring: t.Expiration}
 				sides := accepting[k]
@@ -175,9 +179,9 @@ func (d *exprDiff) cover(s *side, member Member, e schema.Expr) {
 
 // smallest returns the expression that refers to the stored relation with the fewest tuples. If none refers
 // to a stored relation, it returns the first.
-func (d *exprDiff) smallest(s *side, all []schema.Expr) schema.Expr {
-	best, fewest := all[0], int64(-1)
-	for _, e := range all {
+func (d *exprDiff) smallest(s *side, exprs []schema.Expr) schema.Expr {
+	best, fewest := exprs[0], int64(-1)
+	for _, e := range exprs {
 		ref, ok := e.(*schema.Ref)
 		if !ok {
 			continue
@@ -237,9 +241,9 @@ func withoutCommon(a, b []schema.Expr) (onlyA, onlyB []schema.Expr) {
 	return without(a, b), without(b, a)
 }
 
-func elementOrNil(all []schema.Expr, i int) schema.Expr {
-	if i < len(all) {
-		return all[i]
+func elementOrNil(exprs []schema.Expr, i int) schema.Expr {
+	if i < len(exprs) {
+		return exprs[i]
 	}
 	return &schema.Nil{}
 }

@@ -65,6 +65,7 @@ func newSearch(c *comparison, out *Permission, yield func(struct{}) bool) *searc
 	}
 }
 
+// run compares the permission and stores the result in s.out.
 func (s *search) run() {
 	defer s.close()
 	if s.Subject.ID != "" {
@@ -86,9 +87,9 @@ func (s *search) run() {
 
 // findMembers returns the permission and the members that it depends on, and sets s.dependents.
 func (s *search) findMembers() []Member {
-	all, isKnown := []Member{s.out.Member}, map[Member]bool{s.out.Member: true}
-	for i := 0; i < len(all); i++ {
-		uses := s.model.uses[all[i]]
+	members, isKnown := []Member{s.out.Member}, map[Member]bool{s.out.Member: true}
+	for i := 0; i < len(members); i++ {
+		uses := s.model.uses[members[i]]
 		if !s.spend(1+len(uses)) || !s.grow(1+len(uses)) {
 			return nil
 		}
@@ -96,24 +97,24 @@ func (s *search) findMembers() []Member {
 			s.dependents[e.used] = append(s.dependents[e.used], e)
 			if !isKnown[e.used] {
 				isKnown[e.used] = true
-				all = append(all, e.used)
+				members = append(members, e.used)
 			}
 		}
 	}
-	return all
+	return members
 }
 
 // appendAtom appends an atom to a list, unless there is no memory for it.
-func (s *search) appendAtom(all []*atom, k atomKey) []*atom {
+func (s *search) appendAtom(atoms []*atom, k atomKey) []*atom {
 	a := s.atoms[k]
 	if a == nil && s.grow(atomSize) {
 		a = &atom{atomKey: k}
 		s.atoms[k] = a
 	}
 	if a == nil || !s.grow(1) {
-		return all
+		return atoms
 	}
-	return append(all, a)
+	return append(atoms, a)
 }
 
 // addCause adds a starting point for each tuple or object that c selects.
@@ -137,6 +138,7 @@ func (s *search) addCause(c *cause) {
 	}
 }
 
+// addTuple adds the starting point for t, one of the tuples of c.
 func (s *search) addTuple(c *cause, t tuple.Tuple) {
 	source := t.Subject
 	if c.isAll {
@@ -149,12 +151,12 @@ func (s *search) addTuple(c *cause, t tuple.Tuple) {
 }
 
 // addStart records a starting point: at this atom, the change may concern source, or its members if it is a userset.
-func (s *search) addStart(at atomKey, source tuple.Subject) {
+func (s *search) addStart(key atomKey, source tuple.Subject) {
 	if !s.spend(1) {
 		return
 	}
 	if s.Subject.ID != "" {
-		s.named.atoms = s.appendAtom(s.named.atoms, at)
+		s.named.atoms = s.appendAtom(s.named.atoms, key)
 	}
 	g, isKnown := s.bySource[source]
 	if !isKnown && s.grow(atomSize) {
@@ -162,7 +164,7 @@ func (s *search) addStart(at atomKey, source tuple.Subject) {
 		s.bySource[source] = g
 	}
 	if g != nil {
-		g.atoms = s.appendAtom(g.atoms, at)
+		g.atoms = s.appendAtom(g.atoms, key)
 	}
 }
 
@@ -201,18 +203,19 @@ func (s *search) hasTimeToList() bool {
 // compareEverybody compares whole lists of subjects, and spreads for as long as a wildcard's decision differs.
 // A named subject that differs becomes a starting point for compareGroups.
 func (s *search) compareEverybody() {
-	s.spread([]*group{&s.everybody}, func(at *atom) (differs bool) {
+	s.spread([]*group{&s.everybody}, func(current *atom) (differs bool) {
 		if !s.hasTimeToList() {
 			return false
 		}
-		for _, a := range s.list(at.atomKey) {
+		for _, a := range s.list(current.atomKey) {
 			switch {
 			case !a.mayDiffer():
+				// This subject is not affected.
 			case a.Subject.IsWildcard():
-				s.count(at, a)
+				s.count(current, a)
 				differs = true
 			default:
-				s.addStart(at.atomKey, a.Subject)
+				s.addStart(current.atomKey, a.Subject)
 			}
 		}
 		return differs
@@ -256,11 +259,12 @@ func (s *search) compareGroups() {
 	}
 }
 
+// compareSubject counts the changed accesses of one subject, starting at the atoms of its groups.
 func (s *search) compareSubject(subject tuple.Subject, groups ...*group) {
-	s.spread(groups, func(at *atom) bool {
-		a := s.check(at.atomKey, subject)
+	s.spread(groups, func(current *atom) bool {
+		a := s.check(current.atomKey, subject)
 		if a.mayDiffer() {
-			s.count(at, a)
+			s.count(current, a)
 		}
 		return a.mayDiffer()
 	})
@@ -313,14 +317,14 @@ func (s *search) expand(a *atom) []*atom {
 	return a.dependents
 }
 
-// count adds a to the result, if at belongs to the permission that is being compared.
-func (s *search) count(at *atom, a Access) {
-	if at.member() != s.out.Member || s.Counts != nil && !s.Counts(a) {
+// count adds a to the result, if current belongs to the permission that is being compared.
+func (s *search) count(current *atom, a Access) {
+	if current.member() != s.out.Member || s.Counts != nil && !s.Counts(a) {
 		return
 	}
 	i := a.Direction() + 1
 	to := [...]*Accesses{&s.out.Lost, &s.out.Uncertain, &s.out.Gained}[i]
-	to.add(a, !at.isCounted[i], s.lastVisit[i] != s.visit, s.Examples, s.random)
-	at.isCounted[i] = true
+	to.add(a, !current.isCounted[i], s.lastVisit[i] != s.visit, s.Examples, s.random)
+	current.isCounted[i] = true
 	s.lastVisit[i] = s.visit
 }

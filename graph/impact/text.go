@@ -28,7 +28,7 @@ func (r *Result) String() string {
 			continue
 		}
 		var counts []string
-		for i, a := range p.all() {
+		for i, a := range p.categories() {
 			if a.Count > 0 {
 				counts = append(counts, [...]string{"gained ", "lost ", "uncertain "}[i]+times(a.Count))
 			}
@@ -37,7 +37,7 @@ func (r *Result) String() string {
 			counts = []string{"incomplete, for example"}
 		}
 		fmt.Fprintf(&out, "%s: %s\n", p.Member, strings.Join(counts, ", "))
-		for i, a := range p.all() {
+		for i, a := range p.categories() {
 			a.write(&out, "+-?"[i])
 		}
 	}
@@ -47,9 +47,13 @@ func (r *Result) String() string {
 	return out.String()
 }
 
-func (p *Permission) all() [3]*Accesses { return [...]*Accesses{&p.Gained, &p.Lost, &p.Uncertain} }
+// categories returns Gained, Lost and Uncertain. The tables of words in this file rely on that order.
+func (p *Permission) categories() [3]*Accesses {
+	return [...]*Accesses{&p.Gained, &p.Lost, &p.Uncertain}
+}
 
 // maxNames limits the permissions that one line of text names.
+// names lists the permissions for which selects returns true, separated by commas.
 const maxNames = 10
 
 func (r *Result) names(selects func(*Permission) bool) string {
@@ -70,20 +74,22 @@ func times(n int) string {
 		return "once"
 	}
 	return graph.Thousands(n) + " times"
+	// write writes one line for each access in the sample, and a last line that counts the others.
 }
 
-func (a *Accesses) write(to *strings.Builder, sign byte) {
+func (a *Accesses) write(out *strings.Builder, sign byte) {
 	for _, x := range a.Sample {
-		fmt.Fprintf(to, "  %c %s %s%s\n", sign, x.Object, x.Subject, x.note(sign))
+		fmt.Fprintf(out, "  %c %s %s%s\n", sign, x.Object, x.Subject, x.note(sign))
 	}
 	if more := a.Count - len(a.Sample); more > 0 {
-		fmt.Fprintf(to, "  %c %s more\n", sign, graph.Thousands(more))
+		fmt.Fprintf(out, "  %c %s more\n", sign, graph.Thousands(more))
 	}
 }
 
 // note returns a remark for the line of a, which begins with sign. It mentions a conditional or failed
 // decision, or that the access changes only later. It is empty for a plain gain or loss.
 func (a *Access) note(sign byte) string {
+	// The decisions are alike, so there is nothing to remark.
 	switch {
 	case a.Direction() == 0:
 	case sign == '?':
@@ -114,11 +120,12 @@ func (r *Result) Summary() string {
 	var clauses []clause
 	names := map[clause][]string{}
 	for _, p := range r.Permissions {
-		for i, a := range p.all() {
+		for i, a := range p.categories() {
 			if a.Count == 0 {
 				continue
 			}
 			verb, preposition := [...]string{" would gain ", " would lose ", " may gain or lose "}[i], " on "
+			// Uncertain accesses keep the general wording.
 			switch {
 			case a == &p.Uncertain:
 			case p.IsRelation:
@@ -126,7 +133,7 @@ func (r *Result) Summary() string {
 			case IsVerb(p.Name):
 				verb, preposition = [...]string{" could ", " could no longer "}[i], " "
 			}
-			c := clause{a.who() + verb, preposition + a.what()}
+			c := clause{a.subjectsText() + verb, preposition + a.objectsText()}
 			if names[c] == nil {
 				clauses = append(clauses, c)
 			}
@@ -145,23 +152,24 @@ func (r *Result) Summary() string {
 		default:
 			out.WriteString("; " + c.before)
 		}
-		out.WriteString(shorten(names[c]) + c.after)
+		out.WriteString(joinNames(names[c]) + c.after)
 	}
 	return out.String()
+	// warning returns the summary of an incomplete result.
 }
 
 func (r *Result) warning() string {
 	parts := []string{"warning: not all effects are known"}
 	for i, verb := range []string{"it gives ", "it takes away ", "it may change "} {
-		if names := r.names(func(p *Permission) bool { return len(p.all()[i].Sample) > 0 }); names != "" {
+		if names := r.names(func(p *Permission) bool { return len(p.categories()[i].Sample) > 0 }); names != "" {
 			parts = append(parts, verb+names)
 		}
 	}
 	return strings.Join(parts, "; ")
 }
 
-// shorten joins names as in "a, b and c". Names beyond maxNames are only counted.
-func shorten(names []string) string {
+// joinNames joins names as in "a, b and c". Names beyond maxNames are only counted.
+func joinNames(names []string) string {
 	if more := len(names) - maxNames; more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), more)
 	}
@@ -171,8 +179,8 @@ func shorten(names []string) string {
 	return names[0]
 }
 
-// who describes the subjects, as in "user:ann" or "38 users".
-func (a *Accesses) who() string {
+// subjectsText describes the subjects, as in "user:ann" or "38 users".
+func (a *Accesses) subjectsText() string {
 	switch {
 	case a.HasWildcard && a.SubjectType == "":
 		return "any number of subjects"
@@ -186,8 +194,8 @@ func (a *Accesses) who() string {
 	return graph.Thousands(a.Subjects) + " " + plural(a.SubjectType)
 }
 
-// what describes the objects, as in "page:home" or "some of 12 pages".
-func (a *Accesses) what() string {
+// objectsText describes the objects, as in "page:home" or "some of 12 pages".
+func (a *Accesses) objectsText() string {
 	if a.Objects == 1 {
 		return a.Sample[0].Object.String()
 	}
@@ -196,6 +204,7 @@ func (a *Accesses) what() string {
 		return "some of " + text
 	}
 	return text
+	// plural returns the regular English plural of a type name.
 }
 
 func plural(noun string) string {

@@ -89,10 +89,15 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 		Time: timeLimit, Reads: max(s.budget, 1), Examples: maxNames, Relation: asked, Subject: subject,
 		Counts: func(a impact.Access) bool {
 			key := tuple.Key{Object: a.Object, Relation: a.Permission, Subject: a.Subject}
-			switch isObject, isPermission, isSubject := a.Object == q.Object, a.Permission == q.Permission, a.Subject == subject; {
+			isObject := a.Object == q.Object
+			isPermission := a.Permission == q.Permission
+			isSubject := a.Subject == subject
+			switch {
 			case isObject && isPermission && isSubject:
+				// This is the intended effect.
 				return false
 			case !a.Subject.IsWildcard() && slices.ContainsFunc(changes, func(t graph.Override) bool { return t.Key() == key }):
+				// This access is one of the remedy's own tuples.
 				return false
 			case isObject && isSubject:
 				e.Permissions.add(a.Permission, a.Direction())
@@ -106,9 +111,11 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 	})
 	s.charge(result.Reads, err)
 	e.Impact.Permissions = slices.DeleteFunc(result.Permissions, func(p impact.Permission) bool { return p.IsUnchanged() })
+	// An incomplete comparison makes the corresponding lists unknown.
 	for _, p := range e.Impact.Permissions {
 		switch {
 		case p.IsComplete:
+			// Nothing is missing.
 		case p.Member == asked:
 			e.Objects, e.Subjects = Effect{Truncated: true}, Effect{Truncated: true}
 		case p.Type == asked.Type:

@@ -56,6 +56,7 @@ func (f *finder) firstMention(s *graph.Step) *graph.Step {
 	return s
 }
 
+// index adds s and the steps below it to f.explained.
 func (f *finder) index(s *graph.Step) {
 	if s.Kind == graph.StepRelation || s.Kind == graph.StepPermission {
 		f.explained[name{s.Object, s.Relation}] = s
@@ -97,6 +98,8 @@ func (f *finder) follow(a *Access, s *graph.Step, above []*graph.Step) bool {
 	})
 }
 
+// followExclusion adds to a the paths of the base of the exclusion s, and reports whether there are
+// any. Paths that put the subject on the right side go to a.Excluded.
 func (f *finder) followExclusion(a *Access, s *graph.Step, above []*graph.Step) bool {
 	if !f.follow(a, s.Children[0], above) {
 		return false
@@ -169,29 +172,34 @@ func (f *finder) find(s *graph.Step, objectName string, above []*graph.Step) {
 		}
 		return
 	case graph.StepIntersection, graph.StepAll:
-		f.findSides(s, objectName, above)
+		f.findPartial(s, objectName, above)
 	}
 	for _, c := range s.Children {
-		f.isPartial = f.isPartial || c.Kind == graph.StepSkipped && f.firstMention(c) == c && (c.Text == "" || c.Outcome == graph.OutcomeDenied)
+		// A skipped step hides tuples if it is not explained elsewhere, and either stands for omitted
+		// tuples or was evaluated as denied.
+		isOmitted := c.Kind == graph.StepSkipped && f.firstMention(c) == c
+		if isOmitted && (c.Text == "" || c.Outcome == graph.OutcomeDenied) {
+			f.isPartial = true
+		}
 		if c.Outcome == graph.OutcomeDenied {
 			f.find(c, objectName, above)
 		}
 	}
 }
 
-// findSides records the intersection s as a near miss if the subject satisfies some of its operands but not all.
-func (f *finder) findSides(s *graph.Step, on string, above []*graph.Step) {
+// findPartial records the intersection s as a near miss if the subject satisfies some of its operands but not all.
+func (f *finder) findPartial(s *graph.Step, objectName string, above []*graph.Step) {
 	var a Access
 	for _, c := range s.Children {
 		switch {
 		case c.Outcome > graph.OutcomeDenied:
 			f.follow(&a, c, above)
 		case c.Kind == graph.StepTuple && len(c.Children) > 0:
-			a.Missing = append(a.Missing, nameOf(c.Children[0], on))
+			a.Missing = append(a.Missing, nameOf(c.Children[0], objectName))
 		case c.Kind == graph.StepTuple:
 			a.Missing = append(a.Missing, c.Tuple.Key().String())
 		case c.Text != "" || c.Relation != "":
-			a.Missing = append(a.Missing, nameOf(c, on))
+			a.Missing = append(a.Missing, nameOf(c, objectName))
 		}
 	}
 	if len(a.Paths) > 0 && len(a.Missing) > 0 {
@@ -199,11 +207,12 @@ func (f *finder) findSides(s *graph.Step, on string, above []*graph.Step) {
 	}
 }
 
-func nameOf(s *graph.Step, on string) string {
+// nameOf names a step as "type:id#relation", or as "type:id#(expression)" if it is part of an expression.
+func nameOf(s *graph.Step, objectName string) string {
 	if s.Relation != "" {
 		return s.Object.String() + "#" + s.Relation
 	}
-	return on + "#(" + s.Text + ")"
+	return objectName + "#(" + s.Text + ")"
 }
 
 const (
@@ -229,9 +238,9 @@ func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, 
 		if t.Expires == 0 || t.Expires > q.Now || t.Subject != q.Subjects[0] || g.CheckTuple(t) != nil {
 			continue
 		}
-		a, err := g.Check(ctx, v, with(q, []graph.Override{graph.Assume(t.Key())}))
+		a, err := g.Check(ctx, v, withOverrides(q, []graph.Override{graph.Assume(t.Key())}))
 		f.reads += a.Reads
-		if err != nil && !isResult(err) {
+		if err != nil && !isQuestionError(err) {
 			return err
 		}
 		reads -= a.Reads + perQuestion
@@ -265,10 +274,10 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 		if len(tuples) == before {
 			return nil
 		}
-		e, err := g.Explain(ctx, v, with(q, tuples))
+		e, err := g.Explain(ctx, v, withOverrides(q, tuples))
 		f.reads += e.TotalReads
 		switch {
-		case err != nil && isResult(err):
+		case err != nil && isQuestionError(err):
 			return nil
 		case err != nil:
 			return err

@@ -77,6 +77,8 @@ func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Questio
 		r.Access = []Access{accessOf(e, nil)}
 		return r, err
 	}
+
+	// The subject is denied, so look for near misses and keep the shortest.
 	misses := &finder{root: e.Root}
 	misses.find(e.Root, q.Object.String(), nil)
 	err = misses.assume(ctx, g, v, q)
@@ -122,8 +124,10 @@ func (r *Reason) LimitContexts() {
 		for _, context := range contexts {
 			size += len(*context)
 		}
-		for i := 0; i < len(contexts) && size > graph.MaxShownContexts; i++ {
-			*contexts[i] = tuple.OmittedContext
+		if size > graph.MaxShownContexts {
+			for _, context := range contexts {
+				*context = tuple.OmittedContext
+			}
 		}
 		for _, child := range below {
 			limit(child, child.Children)
@@ -137,9 +141,9 @@ func (r *Reason) LimitContexts() {
 	limit(r.Root, r.Root.Children)
 }
 
-// isResult reports whether err concerns only one question, such as an exceeded limit or a failed caveat. Any
+// isQuestionError reports whether err concerns only one question, such as an exceeded limit or a failed caveat. Any
 // other error comes from the context or the scheduler, and must end all further work.
-func isResult(err error) bool {
+func isQuestionError(err error) bool {
 	return errors.As(err, new(*graph.LimitError)) || errors.As(err, new(*graph.CaveatError)) || errors.As(err, new(*graph.NegativeCycleError))
 }
 
@@ -152,12 +156,12 @@ func (a *Access) length() int {
 	return n
 }
 
-// with returns a copy of q with more overrides. It leaves out an override if q already has a
+// withOverrides returns a copy of q with further overrides. It leaves out an override if q already has a
 // contextual tuple or an override with the same key.
-func with(q *graph.Question, more []graph.Override) *graph.Question {
+func withOverrides(q *graph.Question, overrides []graph.Override) *graph.Question {
 	changed := *q
 	changed.Overrides = slices.Clone(q.Overrides)
-	for _, o := range more {
+	for _, o := range overrides {
 		isTaken := slices.ContainsFunc(q.Contextual, func(t tuple.Tuple) bool { return t.Key() == o.Key() }) ||
 			slices.ContainsFunc(q.Overrides, func(t graph.Override) bool { return t.Key() == o.Key() })
 		if !isTaken {

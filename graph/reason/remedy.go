@@ -54,7 +54,7 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	r.Truncated = s.budget <= 0 || len(found) > maxRemedies
 	slices.SortStableFunc(found, func(a, b []graph.Override) int { return cmp.Compare(s.breadth(a), s.breadth(b)) })
 	found = found[:min(len(found), maxFound)]
-	// Stop before the deadline, because remedies with incomplete effects are better than a timeout.
+	// Keep a fifth of the remaining time, because remedies with incomplete effects are better than a timeout.
 	if end, ok := ctx.Deadline(); ok {
 		s.end = end.Add(-max(time.Until(end), 0) / 5)
 	}
@@ -77,7 +77,7 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 // name the subject, 2 if all name the object, and otherwise 3.
 func (s *search) breadth(changes []graph.Override) int {
 	n := 0
-	if !s.nameSubject(changes...) {
+	if !s.allNameSubject(changes...) {
 		n += 2
 	}
 	if slices.ContainsFunc(changes, func(t graph.Override) bool { return t.Object != s.question.Object }) {
@@ -86,8 +86,8 @@ func (s *search) breadth(changes []graph.Override) int {
 	return n
 }
 
-// nameSubject reports whether all tuples name the question's subject.
-func (s *search) nameSubject(tuples ...graph.Override) bool {
+// allNameSubject reports whether all tuples name the question's subject.
+func (s *search) allNameSubject(tuples ...graph.Override) bool {
 	return !slices.ContainsFunc(tuples, func(t graph.Override) bool { return t.Subject != s.question.Subjects[0] })
 }
 
@@ -126,7 +126,7 @@ func (s *search) withShare(shares int, f func()) {
 func (s *search) charge(reads int, err error) bool {
 	s.budget -= reads + perQuestion
 	s.reads += reads + perQuestion
-	if err != nil && !isResult(err) {
+	if err != nil && !isQuestionError(err) {
 		s.budget, s.err = 0, err
 	}
 	return err == nil
@@ -134,7 +134,7 @@ func (s *search) charge(reads int, err error) bool {
 
 // changed returns the question with the changes applied as overrides, and limited to the remaining budget.
 func (s *search) changed(changes []graph.Override) *graph.Question {
-	q := with(s.question, changes)
+	q := withOverrides(s.question, changes)
 	if q.Limits.Reads == 0 || q.Limits.Reads > s.budget {
 		q.Limits.Reads = max(s.budget, 1)
 	}
@@ -151,29 +151,32 @@ func (s *search) find(r *Reason) (found [][]graph.Override) {
 	if r.Decision == graph.Allowed {
 		wanted = graph.Denied
 	}
-	sets, hasAny, hasPersonal := [][]graph.Override{nil}, false, false
+	// sets holds the sets of the current size that do not reverse the decision yet.
+	sets := [][]graph.Override{nil}
+	hasAny, hasPersonal := false, false
 	for size := 0; size < maxTuples && !hasPersonal; size++ {
 		var next [][]graph.Override
 		onlyPersonal := hasAny
 		for _, set := range sets {
-			if onlyPersonal && !s.nameSubject(set...) {
+			if onlyPersonal && !s.allNameSubject(set...) {
 				continue
 			}
 			for _, t := range s.candidates(r, set) {
 				changes := append(slices.Clip(set), t)
-				if s.budget <= 0 || onlyPersonal && !s.nameSubject(t) || containsAny(changes, found) || !s.isNew(changes) {
+				if s.budget <= 0 || onlyPersonal && !s.allNameSubject(t) || containsAny(changes, found) || !s.isNew(changes) {
 					continue
 				}
 				a, err := s.graph.Check(s.ctx, s.view, s.changed(changes))
 				switch {
 				case !s.charge(a.Reads, err):
+					// The check has failed, so the set is dropped.
 				case a.Decision != wanted:
 					next = append(next, changes)
 				default:
 					found = append(found, changes)
 					if wanted == graph.Allowed || slices.ContainsFunc(changes, func(t graph.Override) bool { return t.Effect == graph.EffectHide }) {
 						hasAny = true
-						hasPersonal = hasPersonal || s.nameSubject(changes...)
+						hasPersonal = hasPersonal || s.allNameSubject(changes...)
 					}
 				}
 			}
@@ -198,9 +201,9 @@ func (s *search) isNew(changes []graph.Override) bool {
 		keys[i] = t.Key().String()
 	}
 	slices.Sort(keys)
-	all := strings.Join(keys, " ")
-	isNew := !s.tried[all] && len(slices.Compact(keys)) == len(changes)
-	s.tried[all] = true
+	setKey := strings.Join(keys, " ")
+	isNew := !s.tried[setKey] && len(slices.Compact(keys)) == len(changes)
+	s.tried[setKey] = true
 	return isNew
 }
 
@@ -233,14 +236,14 @@ func (s *search) candidates(r *Reason, set []graph.Override) []graph.Override {
 
 // key returns a string that is equal for accesses with the same paths.
 func (a *Access) key() string {
-	all := ""
+	key := ""
 	for _, p := range a.Paths {
 		for _, s := range p {
-			all += s.Tuple.Key().String() + " "
+			key += s.Tuple.Key().String() + " "
 		}
-		all += "\n"
+		key += "\n"
 	}
-	return all
+	return key
 }
 
 // candidates collects changes to try. Those nearest to the question's object come first.

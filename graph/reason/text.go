@@ -27,33 +27,34 @@ const maxUnknown = 2
 func (r *Reason) String() string {
 	var out text
 	out.add("%s", r.headline())
-	way := "granted by"
+	label := "granted by"
 	if r.Err != "" {
-		way = "reached"
+		label = "reached"
 	}
 	for i := range r.Access {
 		if i > 0 && r.Decision == graph.Allowed {
-			way = "also by"
+			label = "also by"
 		}
-		out.access(way, r, &r.Access[i])
+		out.access(label, r, &r.Access[i])
 	}
 	switch {
 	case r.Err != "" || r.Decision != graph.Denied || len(r.Access) > 0:
+		// The lines above already give the reason.
 	case r.Root.Kind == graph.StepSkipped && r.Root.Outcome == graph.OutcomeDenied:
 		out.add("  the schema never gives this to %s", kindOf(r.Subjects[0]))
 	default:
 		out.add("  no path leads from %s to %s#%s", r.subjects(), r.Object, r.Permission)
 	}
-	var end text
+	var footer text
 	for _, u := range r.Unknown[:min(len(r.Unknown), maxUnknown)] {
-		end.labelled("note", u.String())
+		footer.labelled("note", u.String())
 	}
-	end.remedies(r)
-	if limit := maxLines - len(end); len(out) > limit {
+	footer.remedies(r)
+	if limit := maxLines - len(footer); len(out) > limit {
 		out[limit-1] = fmt.Sprintf("  ... %d more lines", len(out)-limit+1)
 		out = out[:limit]
 	}
-	return strings.Join(append(out, end...), "\n") + "\n"
+	return strings.Join(append(out, footer...), "\n") + "\n"
 }
 
 // WriteText writes the reason and then the complete explanation. It returns the first error of w.
@@ -150,18 +151,18 @@ func (t *text) traits(r *Reason, p Path) {
 
 // written adds who wrote the stored tuples of a path. If that is the same for all tuples, it adds only one line.
 func (t *text) written(r *Reason, p Path) {
-	of := func(s *graph.Step) string {
+	writerOf := func(s *graph.Step) string {
 		if s.Contextual {
 			return ""
 		}
 		return r.Written[s.Tuple.Key()]
 	}
-	if len(p) > 0 && of(p[0]) != "" && !slices.ContainsFunc(p, func(s *graph.Step) bool { return of(s) != of(p[0]) }) {
-		t.labelled("written", of(p[0]))
+	if len(p) > 0 && writerOf(p[0]) != "" && !slices.ContainsFunc(p, func(s *graph.Step) bool { return writerOf(s) != writerOf(p[0]) }) {
+		t.labelled("written", writerOf(p[0]))
 		return
 	}
 	for _, s := range p {
-		if text := of(s); text != "" {
+		if text := writerOf(s); text != "" {
 			t.labelled("written", s.Tuple.Key().String()+" "+text)
 		}
 	}
@@ -202,6 +203,7 @@ func (p Path) String() string {
 		case omitted > 0 && i == maxHops/2:
 			fmt.Fprintf(&b, " ... %d more ...", omitted)
 		case omitted > 0 && i > maxHops/2 && i < maxHops/2+omitted:
+			// This tuple is one of those left out.
 		default:
 			fmt.Fprintf(&b, " -%s-> %s", s.Tuple.Relation, s.Tuple.Object)
 		}

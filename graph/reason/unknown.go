@@ -28,28 +28,18 @@ func (u Unknown) String() string {
 // FindUnknown returns the object and the subjects of q that appear in no stored or contextual
 // tuple, expired or not. It returns nothing if ctx ends.
 func FindUnknown(ctx context.Context, v store.View, q *graph.Question) []Unknown {
-	appears := func(o tuple.Object) bool {
-		names := func(t tuple.Tuple) bool { return t.Object == o || t.Subject.Object() == o }
-		found := slices.ContainsFunc(q.Contextual, names) || slices.ContainsFunc(q.Overrides, func(t graph.Override) bool { return names(t.Tuple) })
-		for _, f := range [...]tuple.Filter{{Type: o.Type, ID: o.ID}, {SubjectType: o.Type, SubjectID: o.ID}} {
-			v.Scan(f, nil, func() bool { return !found && ctx.Err() == nil }, func(tuple.Tuple) bool {
-				found = true
-				return false
-			})
-		}
-		return found
-	}
 	var objects []tuple.Object
 	for _, s := range q.Subjects {
 		objects = append(objects, s.Object())
 	}
 	var out []Unknown
 	for _, o := range append(objects, q.Object) {
-		if o.ID == "" || appears(o) || slices.ContainsFunc(out, func(u Unknown) bool { return u.Object == o }) {
+		isListed := slices.ContainsFunc(out, func(u Unknown) bool { return u.Object == o })
+		if o.ID == "" || isListed || appears(ctx, v, q, o) {
 			continue
 		}
 		u := Unknown{Object: o}
-		if lower := strings.ToLower(o.ID); appears(tuple.Object{Type: o.Type, ID: lower}) {
+		if lower := strings.ToLower(o.ID); appears(ctx, v, q, tuple.Object{Type: o.Type, ID: lower}) {
 			u.Similar = lower
 		}
 		out = append(out, u)
@@ -58,4 +48,19 @@ func FindUnknown(ctx context.Context, v store.View, q *graph.Question) []Unknown
 		return nil
 	}
 	return out
+}
+
+// appears reports whether o is the object or the subject of a tuple in v or in q.
+func appears(ctx context.Context, v store.View, q *graph.Question, o tuple.Object) bool {
+	names := func(t tuple.Tuple) bool { return t.Object == o || t.Subject.Object() == o }
+	found := slices.ContainsFunc(q.Contextual, names) ||
+		slices.ContainsFunc(q.Overrides, func(t graph.Override) bool { return names(t.Tuple) })
+	keepScanning := func() bool { return !found && ctx.Err() == nil }
+	for _, f := range [...]tuple.Filter{{Type: o.Type, ID: o.ID}, {SubjectType: o.Type, SubjectID: o.ID}} {
+		v.Scan(f, nil, keepScanning, func(tuple.Tuple) bool {
+			found = true
+			return false
+		})
+	}
+	return found
 }
