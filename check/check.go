@@ -77,6 +77,7 @@ func New(o Options) (*Checker, error) {
 		maxCost = defaultMaxCost
 	}
 	cache, err := ristretto.NewCache(&ristretto.Config[uint64, *entry]{
+		// Ristretto recommends ten counters for each entry that fits into the cache.
 		NumCounters:        max(64, 10*(maxCost/EntryCost)),
 		MaxCost:            maxCost,
 		BufferItems:        64,
@@ -185,7 +186,8 @@ func (c *Checker) admit(p *probe, g *graph.Graph, v store.View, r *graph.Resolve
 	if !p.cacheable {
 		return
 	}
-	if err == nil && a.Decision != graph.Conditional && (a.Steps+a.Reads >= c.minWork || a.UsedContext) {
+	isExpensive := a.Steps+a.Reads >= c.minWork || a.UsedContext
+	if err == nil && a.Decision != graph.Conditional && isExpensive {
 		if p.repeated {
 			c.put(&p.lookup, newEntry(&p.lookup, g, v, r, *a))
 		} else {
@@ -250,6 +252,7 @@ func (c *Checker) tag(hash uint64) (*atomic.Uint32, uint32) {
 	return &c.expensive[hash&uint64(len(c.expensive)-1)], uint32(hash>>32) | 1
 }
 
+// put passes e to the cache, unless the Checker is closed. The cache may drop it.
 func (c *Checker) put(k *lookup, e *entry) {
 	n := c.counters()
 	if !n.closeMu.TryRLock() {

@@ -24,10 +24,10 @@ type key struct {
 	// subject is the first subject of the question.
 	subject graph.ResolvedSubject
 	limits  graph.Limits
-	// others is the number of further subjects, which are encoded in rest.
-	others int
-	// context is set if rest ends with the caveat context.
-	context bool
+	// otherSubjects is the number of further subjects, which are encoded in rest.
+	otherSubjects int
+	// hasContext is set if rest ends with the caveat context.
+	hasContext bool
 	// rest encodes the further subjects and the context. It is empty in a lookup, which has its own rest.
 	rest string
 }
@@ -61,9 +61,9 @@ func (c *Checker) keyOf(g *graph.Graph, v store.View, r *graph.Resolved) (k look
 	subjects := r.Subjects()
 	k.key = key{
 		graph: g.ID(), generation: v.Generation(), program: r.Program, object: r.Object,
-		subject: subjects[0], others: len(subjects) - 1, limits: r.Limits(), context: len(r.Context) > 0 && g.UsesContext(r),
+		subject: subjects[0], otherSubjects: len(subjects) - 1, limits: r.Limits(), hasContext: len(r.Context) > 0 && g.UsesContext(r),
 	}
-	if k.context || len(subjects) > 1 {
+	if k.hasContext || len(subjects) > 1 {
 		k.buffer = buffers.Get().(*[]byte)
 		k.rest = (*k.buffer)[:0]
 	}
@@ -72,7 +72,7 @@ func (c *Checker) keyOf(g *graph.Graph, v store.View, r *graph.Resolved) (k look
 		k.rest = binary.LittleEndian.AppendUint32(k.rest, uint32(s.Program))
 		k.rest = binary.LittleEndian.AppendUint32(k.rest, uint32(s.ID))
 	}
-	if k.context {
+	if k.hasContext {
 		k.rest, ok = appendValue(k.rest, r.Context)
 		if !ok {
 			k.release()
@@ -83,6 +83,7 @@ func (c *Checker) keyOf(g *graph.Graph, v store.View, r *graph.Resolved) (k look
 	return k, true
 }
 
+// equals reports whether k and the key of a cached entry describe the same question.
 func (k *lookup) equals(o *key) bool {
 	stored := *o
 	stored.rest = ""
@@ -104,6 +105,7 @@ func (c *Checker) hash(k *lookup) uint64 {
 	return h
 }
 
+// mix hashes the words a and b into seed, by multiplying with two arbitrary odd constants.
 func mix(seed, a, b uint64) uint64 {
 	hi, lo := bits.Mul64(a^seed, b^0x9e3779b97f4a7c15)
 	hi, lo = bits.Mul64(hi^lo^seed, 0xd6e8feb86659fd93)
@@ -140,6 +142,7 @@ func appendValue(dst []byte, v any) ([]byte, bool) {
 	return dst, false
 }
 
+// appendMap appends the entries of m in the order of their keys. It reports false if appendValue does.
 func appendMap(dst []byte, m map[string]any) ([]byte, bool) {
 	names := make([]string, 0, len(m))
 	for name := range m {

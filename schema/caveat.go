@@ -224,6 +224,7 @@ func (c *CompiledCaveat) eval(args map[string]any, p programs, maxSize int) (val
 	return false, nil, fmt.Errorf("the result %v is not a bool", out)
 }
 
+// run evaluates the expression for vars. unknown holds the patterns of the missing arguments.
 func (p programs) run(vars map[string]any, unknown []*cel.AttributePatternType) (ref.Val, error) {
 	if len(unknown) == 0 {
 		out, _, err := p.full.Eval(vars)
@@ -303,6 +304,7 @@ func bodyErrors(c *Caveat, found []*cel.Error) Errors {
 		pos := c.BodyPos
 		switch line := e.Location.Line(); {
 		case pos == Pos{} || line < 1:
+			// The position is unknown, so the error points at the body.
 		case line == 1:
 			pos.Col += e.Location.Column()
 		default:
@@ -318,6 +320,7 @@ func bodyErrors(c *Caveat, found []*cel.Error) Errors {
 	return errs
 }
 
+// bodyError converts one message of CEL to an Error. For an unknown name it suggests a parameter.
 func bodyError(c *Caveat, pos Pos, message string) *Error {
 	if _, rest, ok := strings.Cut(message, "undeclared reference to '"); ok {
 		word, _, _ := strings.Cut(rest, "'")
@@ -328,8 +331,8 @@ func bodyError(c *Caveat, pos Pos, message string) *Error {
 	return ErrorAt(pos, "", "in caveat %s: %s", c.Name, strings.Join(strings.Fields(message), " "))
 }
 
-// caveat type-checks c and records its unused parameters.
-func (v *validator) caveat(c *Caveat) {
+// checkCaveat type-checks c and records its unused parameters.
+func (v *validator) checkCaveat(c *Caveat) {
 	v.celText += len(c.Body)
 	if v.celText > maxCaveatText {
 		if v.celText-len(c.Body) <= maxCaveatText {

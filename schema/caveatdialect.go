@@ -23,7 +23,7 @@ var (
 )
 
 // openfgaCEL is the only dialect under "use openfga".
-var openfgaCEL = &dialect{newEnv(ipAddressFunction()), scalars.with("any", scalar{cel.AnyType, scalars["any"].want, toAny})}
+var openfgaCEL = &dialect{newEnv(ipAddressFunction()), scalars.withType("any", scalar{cel.AnyType, scalars["any"].want, toAny})}
 
 // newEnv returns a function that creates a CEL environment with these extensions on first use.
 func newEnv(extensions ...cel.EnvOption) func() (*cel.Env, error) {
@@ -100,6 +100,7 @@ func (d *dialect) check(c *Caveat, budget *float64) (*cel.Env, *cel.Ast, Errors)
 	return env, ast, nil
 }
 
+// envWith returns the environment of d with a variable for each parameter.
 func (d *dialect) envWith(params []Param) (*cel.Env, error) {
 	base, err := d.env()
 	if err != nil {

@@ -58,8 +58,10 @@ func inCIDRFunction() cel.EnvOption {
 				if err != nil {
 					return types.NewErr("in_cidr: %q is not a network such as \"10.0.0.0/8\"", string(cidr.(types.String)))
 				}
-				if a := prefix.Addr(); a.Is4In6() && prefix.Bits() >= 96 {
-					prefix = netip.PrefixFrom(a.Unmap(), prefix.Bits()-96)
+				// Addresses are unmapped, so an IPv4 network in IPv6 form must be unmapped too.
+				const mappedPrefixBits = 96
+				if a := prefix.Addr(); a.Is4In6() && prefix.Bits() >= mappedPrefixBits {
+					prefix = netip.PrefixFrom(a.Unmap(), prefix.Bits()-mappedPrefixBits)
 				}
 				return types.Bool(prefix.Contains(ip.(ipValue).addr))
 			})))
@@ -96,9 +98,9 @@ func isSubtree(sub, tree traits.Mapper) bool {
 		if !found {
 			return false
 		}
-		wantMap, ok1 := want.(traits.Mapper)
-		gotMap, ok2 := got.(traits.Mapper)
-		if ok1 && ok2 {
+		wantMap, wantsMap := want.(traits.Mapper)
+		gotMap, hasMap := got.(traits.Mapper)
+		if wantsMap && hasMap {
 			if !isSubtree(wantMap, gotMap) {
 				return false
 			}
@@ -155,14 +157,17 @@ func newSizedList(elems []ref.Val) ref.Val {
 // AggregateSize returns the known total size, so that CEL need not compute it.
 func (l sizedList) AggregateSize(types.AggregateSizer) uint32 { return l.size }
 
+// bytesPerUnit is the length of text that counts as one unit of size.
+const bytesPerUnit = 10
+
 // sizeOf returns the size of v in the units of maxCaveatMemory, which are one for each value and one
 // for each ten bytes of text. The size fits into 32 bits, because a value comes from a single request.
 func sizeOf(v ref.Val) uint32 {
 	switch v := v.(type) {
 	case types.String:
-		return uint32(len(v)/10 + 1)
+		return uint32(len(v)/bytesPerUnit + 1)
 	case types.Bytes:
-		return uint32(len(v)/10 + 1)
+		return uint32(len(v)/bytesPerUnit + 1)
 	case types.AggregateSizeVisitor:
 		return v.AggregateSize(nil)
 	}
@@ -173,12 +178,14 @@ func sizeOf(v ref.Val) uint32 {
 // optimistic, because it counts comparing two maps or converting a string as a single step.
 type callCost struct{}
 
-var sizeCalculator = types.NewSizeCalculator(types.SizeCalculatorStringUnitLength(10))
+var sizeCalculator = types.NewSizeCalculator(types.SizeCalculatorStringUnitLength(bytesPerUnit))
 
+// CallCost returns the cost of one call. It returns nil to use CEL's own estimate.
 func (callCost) CallCost(function, overload string, args []ref.Val, result ref.Val) *uint64 {
 	cost := uint64(1)
 	switch {
 	case function == operators.Index, function == overloads.Size, overload == overloads.InMap, overload == overloads.AddList:
+		// These operations take constant time.
 		return &cost
 	case function == overloads.Matches:
 		return nil
@@ -241,8 +248,12 @@ var celWords = []string{
 	"bool", "bytes", "double", "dyn", "int", "list", "map", "null_type", "string", "type", "uint",
 }
 
+// maxParamName limits the name of a parameter, in bytes.
+const maxParamName = 64
+
+// isParamName reports whether s is an identifier that CEL accepts as the name of a variable.
 func isParamName(s string) bool {
-	if s == "" || len(s) > 64 || '0' <= s[0] && s[0] <= '9' || slices.Contains(celWords, s) {
+	if s == "" || len(s) > maxParamName || '0' <= s[0] && s[0] <= '9' || slices.Contains(celWords, s) {
 		return false
 	}
 	for i := range len(s) {

@@ -42,13 +42,13 @@ var scalars = scalarTypes{
 }
 
 // signedScalars is the variant in which a uint parameter is a non-negative CEL int.
-var signedScalars = scalars.with("uint", scalar{cel.IntType, "a uint below 2^63, for example 42 or \"42\"", func(v any) (ref.Val, bool) {
+var signedScalars = scalars.withType("uint", scalar{cel.IntType, "a uint below 2^63, for example 42 or \"42\"", func(v any) (ref.Val, bool) {
 	i, ok := toInt(v)
 	return i, ok && i.(types.Int) >= 0
 }})
 
-// with returns a copy of s in which the named type is replaced by t.
-func (s scalarTypes) with(name string, t scalar) scalarTypes {
+// withType returns a copy of s in which the named type is replaced by t.
+func (s scalarTypes) withType(name string, t scalar) scalarTypes {
 	out := maps.Clone(s)
 	out[name] = t
 	return out
@@ -307,6 +307,7 @@ func toAny(v any) (ref.Val, bool) {
 	return nil, false
 }
 
+// anyNumber converts n to a double or, if that would round an integer, to an int or a uint.
 func anyNumber(n json.Number) (ref.Val, bool) {
 	if i, err := strconv.ParseInt(n.String(), 10, 64); err == nil && (i > maxExact || i < -maxExact) {
 		return types.Int(i), true

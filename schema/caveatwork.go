@@ -80,13 +80,13 @@ func checkWork(c *Caveat, parsed *cel.Ast) float64 {
 var typeWrappers = []string{overloads.TypeConvertType, "of", "ofNonZeroValue"}
 
 // areLiterals reports whether the list is not empty and holds only constants of simple types.
-func areLiterals(all []ast.Expr) bool {
-	for _, e := range all {
+func areLiterals(exprs []ast.Expr) bool {
+	for _, e := range exprs {
 		if e.Kind() != ast.LiteralKind {
 			return false
 		}
 	}
-	return len(all) > 0
+	return len(exprs) > 0
 }
 
 // literalPatternWork estimates the work for the constant strings in the pattern argument of matches.

@@ -84,7 +84,7 @@ const maxEffectSteps = 500_000
 func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 	d := &differ{pause: pause, old: newSide(old), new: newSide(new), dependents: map[member][]dependent{}, seeds: map[changeSource][]seed{}}
 	for _, def := range new.Definitions {
-		if err := d.definition(def); err != nil {
+		if err := d.compareDefinition(def); err != nil {
 			return nil, err
 		}
 	}
@@ -93,7 +93,7 @@ func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 			d.removedDefinition(def)
 		}
 	}
-	d.allCaveats()
+	d.compareCaveats()
 	for i := range d.changes {
 		if err := d.pause(); err != nil {
 			return nil, err
@@ -118,7 +118,7 @@ type side struct {
 }
 
 func newSide(s *Schema) *side {
-	out := &side{s, map[string]*Definition{}, map[string]map[string]*Relation{}, map[string]*Caveat{}}
+	out := &side{schema: s, defs: map[string]*Definition{}, rels: map[string]map[string]*Relation{}, caveats: map[string]*Caveat{}}
 	for _, d := range s.Definitions {
 		rels := map[string]*Relation{}
 		for _, r := range d.Relations {
@@ -156,9 +156,9 @@ func (d *differ) inBoth(m member) bool {
 	return d.old.relation(m) != nil && d.new.relation(m) != nil
 }
 
-// definition compares a definition with its old version. Errors come only from
+// compareDefinition compares a definition with its old version. Errors come only from
 // pause.
-func (d *differ) definition(def *Definition) error {
+func (d *differ) compareDefinition(def *Definition) error {
 	before := d.old.defs[def.Name]
 	if before == nil {
 		d.changes = append(d.changes, Change{Kind: Added, Decl: DeclDefinition, Type: def.Name, After: printDefinition(def), Text: addedTypeText(def)})
@@ -197,15 +197,19 @@ func declKindOf(r *Relation) DeclKind {
 // compareMember compares the two versions of a member that both schemas have. It also records what the
 // member depends on.
 func (d *differ) compareMember(m member, old, new *Relation) {
-	now := &formBuilder{forms: newForms(), relations: d.new.rels[m.typ], other: d.old.rels[m.typ]}
+	newForm := &formBuilder{forms: newForms(), relations: d.new.rels[m.typ], other: d.old.rels[m.typ]}
 	kinds := d.kindsOf(old, new)
+
+	// Compare the expressions. same is true if both allow and deny the same subjects.
 	dir, same := direction(0), true
 	if !sameExpr(old, new) {
-		now.isAcyclic = func(arrow string) bool { return d.isAcyclic(m, arrow) }
-		before := &formBuilder{forms: now.forms, relations: d.old.rels[m.typ], other: d.new.rels[m.typ]}
-		dir, same = now.compare(before.body(old), now.body(new))
+		newForm.isAcyclic = func(arrow string) bool { return d.isAcyclic(m, arrow) }
+		oldForm := &formBuilder{forms: newForm.forms, relations: d.old.rels[m.typ], other: d.new.rels[m.typ]}
+		dir, same = newForm.compare(oldForm.body(old), newForm.body(new))
 	}
-	now.leaves(new, func(e Expr, negative bool) {
+
+	// Record the dependencies. A change of the accepted subjects takes effect wherever tuples are read.
+	newForm.leaves(new, func(e Expr, negative bool) {
 		if _, ok := e.(*This); ok {
 			dir |= kinds.direction().signed(negative)
 			d.addKindDependencies(m, new, kinds, negative)
@@ -241,31 +245,32 @@ func (k kindChange) direction() direction {
 	return out
 }
 
+// kindsOf compares the subject types that two versions of a relation accept.
 func (d *differ) kindsOf(old, new *Relation) kindChange {
-	before, now := map[string]bool{}, map[string]bool{}
+	inOld, inNew := map[string]bool{}, map[string]bool{}
 	for _, t := range old.Types {
-		before[t.String()] = true
+		inOld[t.String()] = true
 	}
 	var k kindChange
 	for _, t := range new.Types {
-		now[t.String()] = true
-		if !before[t.String()] {
+		inNew[t.String()] = true
+		if !inOld[t.String()] {
 			k.added = append(k.added, t)
 		} else if t.Caveat != "" && !d.sameCaveat(t.Caveat) {
 			k.caveatChanged = append(k.caveatChanged, t)
 		}
 	}
 	for _, t := range old.Types {
-		if !now[t.String()] {
+		if !inNew[t.String()] {
 			k.removed = append(k.removed, t)
 		}
 	}
 	return k
 }
 
-// allCaveats adds the changes of caveats. compareMember has already recorded which relations they
+// compareCaveats adds the changes of caveats. compareMember has already recorded which relations they
 // affect.
-func (d *differ) allCaveats() {
+func (d *differ) compareCaveats() {
 	for _, c := range d.new.schema.Caveats {
 		switch old := d.old.caveats[c.Name]; {
 		case old == nil:

@@ -16,7 +16,7 @@ type dependent struct {
 
 // A seed is a member that a change affects directly, together with the direction of the effect.
 type seed struct {
-	at        member
+	member    member
 	direction direction
 }
 
@@ -24,8 +24,8 @@ type seed struct {
 func (d *differ) addDependency(m member, e Expr, negative bool) {
 	switch e := e.(type) {
 	case *Ref:
-		if at := (member{m.typ, e.Name}); d.inBoth(at) {
-			d.dependents[at] = append(d.dependents[at], dependent{m, negative})
+		if used := (member{m.typ, e.Name}); d.inBoth(used) {
+			d.dependents[used] = append(d.dependents[used], dependent{m, negative})
 		}
 	case *Arrow:
 		arrow := member{m.typ, e.String()}
@@ -43,13 +43,13 @@ func (d *differ) addDependency(m member, e Expr, negative bool) {
 // arrow records the three things that can change an arrow's answers: its targets, the types that its
 // left side accepts, and whether those types have the target.
 func (d *differ) arrow(arrow member, e *Arrow) {
-	left := member{arrow.typ, e.Tupleset}
-	if !d.inBoth(left) {
+	tupleset := member{arrow.typ, e.Tupleset}
+	if !d.inBoth(tupleset) {
 		return // the arrow exists on one side only and is compared as text
 	}
-	kinds := d.kindsOf(d.old.relation(left), d.new.relation(left))
+	kinds := d.kindsOf(d.old.relation(tupleset), d.new.relation(tupleset))
 	if dir := d.throughKinds(kinds, e); dir != 0 {
-		d.seeds[left] = append(d.seeds[left], seed{arrow, dir})
+		d.seeds[tupleset] = append(d.seeds[tupleset], seed{arrow, dir})
 	}
 	for _, t := range kinds.caveatChanged {
 		if d.new.rels[t.Type][e.Target] != nil || d.old.rels[t.Type][e.Target] != nil {
@@ -57,7 +57,7 @@ func (d *differ) arrow(arrow member, e *Arrow) {
 		}
 	}
 	seen := map[string]bool{}
-	for _, t := range d.new.relation(left).Types {
+	for _, t := range d.new.relation(tupleset).Types {
 		target := member{t.Type, e.Target}
 		if seen[t.Type] || t.Wildcard {
 			continue
@@ -105,12 +105,12 @@ func (d *differ) addKindDependencies(m member, new *Relation, k kindChange, nega
 	}
 	seen := map[member]bool{}
 	for _, t := range new.Types {
-		at := member{t.Type, t.Relation}
-		if t.Relation == "" || added[t.String()] || seen[at] || !d.inBoth(at) {
+		userset := member{t.Type, t.Relation}
+		if t.Relation == "" || added[t.String()] || seen[userset] || !d.inBoth(userset) {
 			continue
 		}
-		seen[at] = true
-		d.dependents[at] = append(d.dependents[at], dependent{m, negative})
+		seen[userset] = true
+		d.dependents[userset] = append(d.dependents[userset], dependent{m, negative})
 	}
 	for _, t := range k.caveatChanged {
 		d.fromCaveat(t.Caveat, m)
@@ -119,7 +119,7 @@ func (d *differ) addKindDependencies(m member, new *Relation, k kindChange, nega
 
 // fromCaveat records that a changed caveat affects m.
 func (d *differ) fromCaveat(name string, m member) {
-	from := changeSource{"", name}
+	from := changeSource{name: name}
 	d.seeds[from] = append(d.seeds[from], seed{m, either})
 }
 
@@ -136,29 +136,33 @@ func (d *differ) propagate(c *Change) {
 	if c.Decl == DeclDefinition {
 		return
 	}
+
+	// Spread the directions from the seeds until nothing changes.
 	directions := map[member]direction{}
 	var work []member
-	mark := func(at member, dir direction) {
-		if directions[at]|dir != directions[at] {
-			directions[at] |= dir
-			work = append(work, at)
+	mark := func(m member, dir direction) {
+		if directions[m]|dir != directions[m] {
+			directions[m] |= dir
+			work = append(work, m)
 		}
 	}
 	for _, s := range d.seeds[from] {
-		mark(s.at, s.direction)
+		mark(s.member, s.direction)
 	}
 	for len(work) > 0 {
-		at := work[len(work)-1]
+		m := work[len(work)-1]
 		work = work[:len(work)-1]
-		d.effects += 1 + len(d.dependents[at])
+		d.effects += 1 + len(d.dependents[m])
 		if d.effects > maxEffectSteps {
 			c.Truncated = true
 			break
 		}
-		for _, l := range d.dependents[at] {
-			mark(l.to, directions[at].signed(l.negative))
+		for _, l := range d.dependents[m] {
+			mark(l.to, directions[m].signed(l.negative))
 		}
 	}
+
+	// Correct the kind of c if the change has come back to its own member in another direction.
 	if c.Truncated {
 		directions[from] = either
 	}
@@ -171,9 +175,9 @@ func (d *differ) propagate(c *Change) {
 	if c.Truncated {
 		return
 	}
-	for at, dir := range directions {
-		if at != from && d.inBoth(at) {
-			c.Effects = append(c.Effects, Effect{at.typ, at.name, kindOf(dir)})
+	for m, dir := range directions {
+		if m != from && d.inBoth(m) {
+			c.Effects = append(c.Effects, Effect{m.typ, m.name, kindOf(dir)})
 		}
 	}
 	slices.SortFunc(c.Effects, func(a, b Effect) int {
@@ -197,30 +201,30 @@ const maxVisits = 1 << 20
 // isAcyclic reports whether an arrow in m, given as "left->target", can never lead back to m in either
 // schema. It reports false if it runs out of steps.
 func (d *differ) isAcyclic(m member, arrow string) bool {
-	left, target, _ := strings.Cut(arrow, "->")
+	tupleset, target, _ := strings.Cut(arrow, "->")
 	for _, s := range []*side{d.old, d.new} {
 		seen := map[member]bool{}
 		var work []member
-		visit := func(at member) {
-			if s.relation(at) != nil && !seen[at] {
-				seen[at] = true
-				work = append(work, at)
+		visit := func(next member) {
+			if s.relation(next) != nil && !seen[next] {
+				seen[next] = true
+				work = append(work, next)
 			}
 		}
-		s.eachReference(m.typ, &Arrow{Tupleset: left, Target: target}, visit)
+		s.eachReference(m.typ, &Arrow{Tupleset: tupleset, Target: target}, visit)
 		for len(work) > 0 {
-			at := work[len(work)-1]
+			current := work[len(work)-1]
 			work = work[:len(work)-1]
 			d.visits++
-			if at == m || d.visits > maxVisits {
+			if current == m || d.visits > maxVisits {
 				return false
 			}
-			r := s.relation(at)
+			r := s.relation(current)
 			for _, t := range r.Types {
 				visit(member{t.Type, t.Relation})
 			}
 			for _, e := range operands(r.Rewrite) {
-				s.eachReference(at.typ, e, visit)
+				s.eachReference(current.typ, e, visit)
 			}
 		}
 	}
@@ -233,8 +237,8 @@ func (s *side) eachReference(typ string, e Expr, visit func(member)) {
 	case *Ref:
 		visit(member{typ, e.Name})
 	case *Arrow:
-		if left := s.relation(member{typ, e.Tupleset}); left != nil {
-			for _, t := range left.Types {
+		if tupleset := s.relation(member{typ, e.Tupleset}); tupleset != nil {
+			for _, t := range tupleset.Types {
 				visit(member{t.Type, e.Target})
 			}
 		}

@@ -52,23 +52,30 @@ type formNode struct {
 	kind formKind
 	// children holds the numbers of the operands. For an exclusion, they are the base and the minus.
 	children []int
-	// arrow is "tupleset->target" if the node is an arrow, and all says that it is written with .all().
+	// arrow is "tupleset->target" if the node is an arrow, and isAll says that it is written with .all().
 	arrow string
-	all   bool
+	isAll bool
 }
 
-// has reports whether a union or an intersection contains part.
-func (n *formNode) has(part int) bool {
+// contains reports whether a union or an intersection contains part.
+func (n *formNode) contains(part int) bool {
 	_, found := slices.BinarySearch(n.children, part)
 	return found
+}
+
+// A claim states that the form a is a subset of the form b. See forms.isSubset for exact.
+type claim struct {
+	a, b  int
+	exact bool
 }
 
 // forms stores expressions in normal form and identifies each by a number. Expressions that differ
 // only in order, duplicates and parentheses get the same number.
 type forms struct {
-	nodes  []formNode
-	byKey  map[string]int
-	proven map[[3]int]bool
+	nodes []formNode
+	byKey map[string]int
+	// proven caches the results of prove during one comparison.
+	proven map[claim]bool
 	steps  int // remaining steps of the current comparison
 
 	// isAcyclic reports whether an arrow can never lead back to the member that is being compared. If
@@ -78,6 +85,7 @@ type forms struct {
 
 func newForms() *forms { return &forms{byKey: map[string]int{}} }
 
+// intern returns the number of the form with the given key, and adds n under that key if it is new.
 func (f *forms) intern(key string, n formNode) int {
 	i, known := f.byKey[key]
 	if !known {
@@ -88,7 +96,7 @@ func (f *forms) intern(key string, n formNode) int {
 	return i
 }
 
-func (f *forms) none() int { return f.intern("nil", formNode{kind: formNil}) }
+func (f *forms) empty() int { return f.intern("nil", formNode{kind: formNil}) }
 
 // group returns the form of a union or an intersection.
 func (f *forms) group(kind formKind, children []int) int {
@@ -108,13 +116,14 @@ func (f *forms) group(kind formKind, children []int) int {
 	flat = slices.Compact(flat)
 	switch len(flat) {
 	case 0:
-		return f.none()
+		return f.empty()
 	case 1:
 		return flat[0]
 	}
 	return f.intern(fmt.Sprint(kind, flat), formNode{kind: kind, children: flat})
 }
 
+// exclusion returns the form of "base - minus".
 func (f *forms) exclusion(base, minus int) int {
 	if f.nodes[base].kind == formNil || f.nodes[minus].kind == formNil {
 		return base
@@ -145,16 +154,13 @@ func (f *forms) compare(old, new int) (d direction, same bool) {
 // proof must also preserve the order between "conditional" and "failed", which an exclusion does not.
 func (f *forms) isSubset(a, b int, exact bool) bool {
 	f.steps = maxFormSteps + 10*len(f.nodes)
-	f.proven = map[[3]int]bool{}
+	f.proven = map[claim]bool{}
 	return f.prove(a, b, exact)
 }
 
 // prove is the recursive step of isSubset. It caches results and enforces the limit on steps.
 func (f *forms) prove(a, b int, exact bool) bool {
-	key := [3]int{a, b, 0}
-	if exact {
-		key[2] = 1
-	}
+	key := claim{a: a, b: b, exact: exact}
 	if known, done := f.proven[key]; done {
 		return known
 	}
@@ -172,7 +178,7 @@ func (f *forms) prove(a, b int, exact bool) bool {
 func (f *forms) rules(a, b int, exact bool) bool {
 	x, y := &f.nodes[a], &f.nodes[b]
 	switch {
-	case a == b || x.kind == formNil || x.kind == formIntersection && x.has(b) || y.kind == formUnion && y.has(a):
+	case a == b || x.kind == formNil || x.kind == formIntersection && x.contains(b) || y.kind == formUnion && y.contains(a):
 		return true
 	case x.kind == formUnion:
 		return !slices.ContainsFunc(x.children, func(k int) bool { return !f.prove(k, b, exact) })
@@ -183,7 +189,7 @@ func (f *forms) rules(a, b int, exact bool) bool {
 	case x.arrow != "" && x.arrow == y.arrow:
 		// .all() requires at least one object, so it implies "->". This does not hold under recursion,
 		// where "->" has a least fixpoint but .all() may have no answer.
-		return x.all && f.isAcyclic != nil && f.isAcyclic(x.arrow)
+		return x.isAll && f.isAcyclic != nil && f.isAcyclic(x.arrow)
 	case x.kind == formIntersection && slices.ContainsFunc(x.children, func(k int) bool { return f.prove(k, b, exact) }):
 		return true
 	case x.kind == formExclusion && f.prove(x.children[0], b, exact):
@@ -192,22 +198,22 @@ func (f *forms) rules(a, b int, exact bool) bool {
 	return y.kind == formUnion && slices.ContainsFunc(y.children, func(k int) bool { return f.prove(a, k, exact) })
 }
 
-// disjoint reports whether it can prove that no subject is granted by both a and m.
-func (f *forms) disjoint(a, m int, exact bool) bool {
+// disjoint reports whether it can prove that no subject is granted by both a and b.
+func (f *forms) disjoint(a, b int, exact bool) bool {
 	f.steps--
 	if f.steps < 0 {
 		return false
 	}
-	x, y := f.nodes[a], f.nodes[m]
-	some := func(k int) bool { return f.disjoint(k, m, exact) }
+	x, y := f.nodes[a], f.nodes[b]
+	isDisjoint := func(k int) bool { return f.disjoint(k, b, exact) }
 	switch {
 	case x.kind == formNil:
 		return true
 	case x.kind == formUnion:
-		return !slices.ContainsFunc(x.children, func(k int) bool { return !some(k) })
-	case x.kind == formIntersection && slices.ContainsFunc(x.children, some):
+		return !slices.ContainsFunc(x.children, func(k int) bool { return !isDisjoint(k) })
+	case x.kind == formIntersection && slices.ContainsFunc(x.children, isDisjoint):
 		return true
-	case x.kind == formExclusion && (m == x.children[1] || !exact && f.prove(m, x.children[1], false) || some(x.children[0])):
+	case x.kind == formExclusion && (b == x.children[1] || !exact && f.prove(b, x.children[1], false) || isDisjoint(x.children[0])):
 		return true
 	}
 	return !exact && y.kind == formUnion &&
@@ -245,7 +251,7 @@ func (f *formBuilder) expr(e Expr) int {
 		return f.intern("ref "+e.Name, formNode{kind: formAtom})
 	case *Arrow:
 		key := e.Tupleset + "->" + e.Target
-		return f.intern(fmt.Sprint("arrow ", key, e.All), formNode{kind: formAtom, arrow: key, all: e.All})
+		return f.intern(fmt.Sprint("arrow ", key, e.All), formNode{kind: formAtom, arrow: key, isAll: e.All})
 	case *Self:
 		return f.intern("self", formNode{kind: formAtom})
 	case *This:
@@ -257,7 +263,7 @@ func (f *formBuilder) expr(e Expr) int {
 	case *Exclusion:
 		return f.exclusion(f.expr(e.Base), f.expr(e.Minus))
 	case *Nil:
-		return f.none()
+		return f.empty()
 	}
 	panic(unhandled(e))
 }
@@ -288,9 +294,9 @@ func (f *formBuilder) leaves(r *Relation, visit func(e Expr, negative bool)) {
 		f.parts++
 		switch e := e.(type) {
 		case *Ref:
-			if in := f.inlined(e); in != nil {
+			if inlined := f.inlined(e); inlined != nil {
 				f.inlining = append(f.inlining, e.Name)
-				walk(in.Rewrite, negative)
+				walk(inlined.Rewrite, negative)
 				f.inlining = f.inlining[:len(f.inlining)-1]
 				return
 			}

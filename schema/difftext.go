@@ -79,6 +79,7 @@ func kindNames(types []TypeRestriction) []string {
 	return names
 }
 
+// caveatSentence describes the change of a caveat, for Change.Text.
 func caveatSentence(old, new *Caveat) string {
 	what := "has another expression"
 	if fmt.Sprint(paramTypes(old)) != fmt.Sprint(paramTypes(new)) {
@@ -103,6 +104,7 @@ func (d *differ) sentence(m member, old, new *Relation, kinds kindChange, dir di
 	return fmt.Sprintf("%s#%s: %s", m.typ, m.name, strings.Join(parts, "; "))
 }
 
+// kindSentences describes the subject types that the relation m now accepts and no longer accepts.
 func kindSentences(m member, k kindChange) []string {
 	var parts []string
 	if len(k.added) > 0 {
@@ -144,32 +146,32 @@ func (d *differ) exprSentences(m member, old, new Expr, dir direction, same bool
 
 // sentences describes the operands that were added to or removed from the outermost operator. It
 // returns nil if the expressions are too different for that.
-func sentences(before, now *Definition, old, new Expr) []string {
+func sentences(oldDef, newDef *Definition, old, new Expr) []string {
 	if _, none := new.(*Nil); none {
 		return []string{"no subject has it any more"}
 	}
 	if _, none := old.(*Nil); none {
-		return formatExprs(now, []Expr{new}, "a subject that %s gains it; before, no subject had it")
+		return formatExprs(newDef, []Expr{new}, "a subject that %s gains it; before, no subject had it")
 	}
 	oldBase, oldMinus := splitExclusion(old)
 	newBase, newMinus := splitExclusion(new)
 	if len(oldMinus)+len(newMinus) > 0 {
 		removed, added, _ := diffExprs(oldMinus, newMinus)
-		out := slices.Concat(formatExprs(before, removed, "a subject that %s is no longer excluded"), formatExprs(now, added, "a subject that %s loses it"))
+		out := slices.Concat(formatExprs(oldDef, removed, "a subject that %s is no longer excluded"), formatExprs(newDef, added, "a subject that %s loses it"))
 		switch {
 		case PrintExpr(oldBase) == PrintExpr(newBase):
 			return out
 		case len(out) > 0:
 			return nil
 		}
-		return sentences(before, now, oldBase, newBase)
+		return sentences(oldDef, newDef, oldBase, newBase)
 	}
 	if removed, added, kept := diffExprs(conjuncts(old), conjuncts(new)); kept > 0 {
-		return slices.Concat(formatExprs(now, added, "a subject keeps it only if it also %s"),
-			formatExprs(before, removed, "it is no longer required that a subject %s"))
+		return slices.Concat(formatExprs(newDef, added, "a subject keeps it only if it also %s"),
+			formatExprs(oldDef, removed, "it is no longer required that a subject %s"))
 	}
 	if removed, added, kept := diffExprs(alternatives(old), alternatives(new)); kept > 0 {
-		return slices.Concat(formatExprs(now, added, "a subject that %s gains it"), formatExprs(before, removed, "it is no longer enough that a subject %s"))
+		return slices.Concat(formatExprs(newDef, added, "a subject that %s gains it"), formatExprs(oldDef, removed, "it is no longer enough that a subject %s"))
 	}
 	return nil
 }
@@ -183,6 +185,7 @@ func splitExclusion(e Expr) (base Expr, minus []Expr) {
 	return e, nil
 }
 
+// alternatives returns the operands of e if it is a union, and otherwise e itself.
 func alternatives(e Expr) []Expr {
 	if u, ok := e.(*Union); ok {
 		return u.Children
@@ -190,6 +193,7 @@ func alternatives(e Expr) []Expr {
 	return []Expr{e}
 }
 
+// conjuncts returns the operands of e if it is an intersection, and otherwise e itself.
 func conjuncts(e Expr) []Expr {
 	if u, ok := e.(*Intersection); ok {
 		return u.Children
@@ -200,14 +204,14 @@ func conjuncts(e Expr) []Expr {
 // diffExprs returns the expressions that only the old list has, those that only the new list has, and
 // the number of expressions that both have.
 func diffExprs(old, new []Expr) (removed, added []Expr, kept int) {
-	only := func(a, b []Expr) []Expr {
+	subtract := func(a, b []Expr) []Expr {
 		have := map[string]bool{}
 		for _, e := range b {
 			have[PrintExpr(e)] = true
 		}
 		return slices.DeleteFunc(slices.Clone(a), func(e Expr) bool { return have[PrintExpr(e)] })
 	}
-	removed, added = only(old, new), only(new, old)
+	removed, added = subtract(old, new), subtract(new, old)
 	return removed, added, len(old) - len(removed)
 }
 
@@ -230,7 +234,7 @@ func formatExprs(d *Definition, exprs []Expr, format string) []string {
 func (d *Definition) describeSubjects(e Expr) string {
 	switch e := e.(type) {
 	case *Ref:
-		return d.has(e.Name)
+		return d.describeRef(e.Name)
 	case *Arrow:
 		if e.All {
 			return fmt.Sprintf("has %s on all of its %s", e.Target, e.Tupleset)
@@ -243,19 +247,20 @@ func (d *Definition) describeSubjects(e Expr) string {
 	case *Nil:
 		return "is nobody"
 	case *Union:
-		var all []string
+		var phrases []string
 		for _, c := range e.Children {
 			if operator(c) != "" {
 				return "matches " + truncated(PrintExpr(e))
 			}
-			all = append(all, d.describeSubjects(c))
+			phrases = append(phrases, d.describeSubjects(c))
 		}
-		return truncated(strings.Join(all, " or "))
+		return truncated(strings.Join(phrases, " or "))
 	}
 	return "matches " + truncated(PrintExpr(e))
 }
 
-func (d *Definition) has(name string) string {
+// describeRef returns "is name" for a relation of d, and "has name" for a permission.
+func (d *Definition) describeRef(name string) string {
 	for _, r := range d.Relations {
 		if r.Name == name && !r.IsPermission() {
 			return "is " + name

@@ -83,6 +83,7 @@ func DidYouMean(word string, candidates []string) string {
 	if len(word) > maxLen {
 		return ""
 	}
+	// A candidate is close if it needs at most one edit for every three bytes of word, or a single edit.
 	best, bestDistance := "", 1+max(1, len(word)/3)
 	for _, c := range candidates[:min(len(candidates), maxNames)] {
 		if len(c) > maxLen || abs(len(c)-len(word)) > bestDistance {
@@ -104,8 +105,8 @@ func DidYouMean(word string, candidates []string) string {
 // editDistance returns the number of insertions, deletions, replacements and swaps
 // of adjacent bytes that turn a into b.
 func editDistance(a, b string) int {
-	rows := [3][]int{make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)}
-	before, last, row := rows[0], rows[1], rows[2]
+	// These are the last three rows of the table of distances between the prefixes of a and b.
+	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range last {
 		last[j] = j
 	}

@@ -17,6 +17,7 @@ type Import struct {
 
 func (i *Import) declName() string { return i.Path }
 
+// importFile parses an import directive.
 func (p *parser) importFile() {
 	keyword := p.tok
 	if !p.flags["import"] {
@@ -25,7 +26,7 @@ func (p *parser) importFile() {
 	}
 	p.advance()
 	// The current token should be the opening quote, and the lexer has read nothing beyond it.
-	rest := p.lex.src[p.lex.at:]
+	rest := p.lex.src[p.lex.offset:]
 	n := strings.IndexAny(rest, "\"'\n")
 	if !p.is(`"`) && !p.is("'") || n < 1 || rest[n:n+1] != p.tok.text {
 		p.unexpected(`a path in quotes, for example import "users.zed"`)
@@ -49,15 +50,16 @@ func CutDirectives(source string) (s *Schema, rest string, err error) {
 		return nil, "", err
 	}
 	var b strings.Builder
-	at := 0
+	offset := 0
 	for _, t := range p.directives {
-		b.WriteString(source[at:t.offset])
+		b.WriteString(source[offset:t.offset])
 		b.WriteString(strings.Repeat(" ", utf8.RuneCountInString(t.text)))
-		at = t.offset + len(t.text)
+		offset = t.offset + len(t.text)
 	}
-	return p.schema, b.String() + source[at:], nil
+	return p.schema, b.String() + source[offset:], nil
 }
 
+// refuseImports returns an error if s has "use import".
 func refuseImports(s *Schema) *Error {
 	i := slices.IndexFunc(s.Uses, func(u Use) bool { return u.Flag == "import" })
 	if i < 0 {

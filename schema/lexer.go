@@ -33,27 +33,28 @@ type comment struct {
 
 // A lexer splits a schema into tokens. It never backtracks, so it takes linear time.
 type lexer struct {
-	src  string
-	at   int // offset of the next byte
-	line int
-	col  int
-	end  int // offset after the last token
+	src    string
+	offset int // offset of the next byte
+	line   int
+	col    int
+	end    int // offset after the last token
 }
 
 func newLexer(src string) *lexer { return &lexer{src: src, line: 1, col: 1} }
 
 func (l *lexer) pos() Pos { return Pos{l.line, l.col} }
 
+// peek returns the byte i positions ahead, or 0 beyond the end of the source.
 func (l *lexer) peek(i int) byte {
-	if l.at+i < len(l.src) {
-		return l.src[l.at+i]
+	if l.offset+i < len(l.src) {
+		return l.src[l.offset+i]
 	}
 	return 0
 }
 
 // skip advances by n bytes, which must end at a rune boundary.
 func (l *lexer) skip(n int) {
-	for _, r := range l.src[l.at : l.at+n] {
+	for _, r := range l.src[l.offset : l.offset+n] {
 		if r == '\n' {
 			l.line++
 			l.col = 1
@@ -61,7 +62,7 @@ func (l *lexer) skip(n int) {
 			l.col++
 		}
 	}
-	l.at += n
+	l.offset += n
 }
 
 // next returns the next token. At the end of the source, its kind is tokenEOF.
@@ -70,45 +71,57 @@ func (l *lexer) next() (token, *Error) {
 	if err := l.skipBlanks(&t); err != nil {
 		return t, err
 	}
-	t.pos, t.offset = l.pos(), l.at
+	t.pos, t.offset = l.pos(), l.offset
 	n := 0
 	switch c := l.peek(0); {
-	case l.at == len(l.src):
+	case l.offset == len(l.src):
 		return t, nil
 	case isWordByte(c):
 		t.kind, n = tokenWord, l.wordLen()
 	case c == '`':
-		name, _, closed := strings.Cut(l.src[l.at+1:], "`")
+		name, _, closed := strings.Cut(l.src[l.offset+1:], "`")
 		if !closed || !tuple.ValidType(name) {
 			return t, ErrorAt(t.pos, "`", "expected a name of letters, digits, '_', '-', '.' and '/', and another backquote")
 		}
 		t.kind, n = tokenQuoted, len(name)+2
-	case strings.HasPrefix(l.src[l.at:], "->"):
+	case strings.HasPrefix(l.src[l.offset:], "->"):
 		t.kind, n = tokenPunct, 2
-	case strings.HasPrefix(l.src[l.at:], "..."):
+	case strings.HasPrefix(l.src[l.offset:], "..."):
 		t.kind, n = tokenPunct, 3
 	case strings.IndexByte("{}()<>|&+-=:;,.#*", c) >= 0:
 		t.kind, n = tokenPunct, 1
 	case c == '"' || c == '\'':
+		// A quote begins the path of an import, which the parser reads itself.
 		t.kind, n = tokenPunct, 1
 	default:
-		_, n = utf8.DecodeRuneInString(l.src[l.at:])
-		return t, ErrorAt(t.pos, l.src[l.at:l.at+n], "unexpected character")
+		_, n = utf8.DecodeRuneInString(l.src[l.offset:])
+		return t, ErrorAt(t.pos, l.src[l.offset:l.offset+n], "unexpected character")
 	}
-	t.text = strings.Trim(l.src[l.at:l.at+n], "`")
+	t.text = strings.Trim(l.src[l.offset:l.offset+n], "`")
 	l.skip(n)
-	l.end = l.at
+	l.end = l.offset
 	return t, nil
 }
 
-// wordLen returns the length of the word at l.at. A word may have parts that are joined by "/", as in
+// wordLen returns the length of the word at l.offset. A word may have parts that are joined by "/", as in
 // "acme/doc", or by dots, as in "iam.keys.list".
 func (l *lexer) wordLen() int {
 	n := 0
-	for isWordByte(l.peek(n)) || l.peek(n) == '/' && isWordByte(l.peek(n+1)) || l.peek(n) == '.' && isWordByte(l.peek(n+1)) && !l.isArrow(n) {
+	for l.continuesWord(n) {
 		n++
 	}
 	return n
+}
+
+// continuesWord reports whether the byte n positions ahead belongs to the current word.
+func (l *lexer) continuesWord(n int) bool {
+	switch l.peek(n) {
+	case '/':
+		return isWordByte(l.peek(n + 1))
+	case '.':
+		return isWordByte(l.peek(n+1)) && !l.isArrow(n)
+	}
+	return isWordByte(l.peek(n))
 }
 
 // isWord reports whether s is exactly one word.
@@ -117,14 +130,16 @@ func isWord(s string) bool { return s != "" && isWordByte(s[0]) && newLexer(s).w
 // isArrow reports whether the dot at offset n begins an arrow such as ".any(view)". It does if a word
 // and "(" follow it. White space is allowed before the parenthesis.
 func (l *lexer) isArrow(n int) bool {
-	for n++; isWordByte(l.peek(n)); n++ {
+	n++
+	for isWordByte(l.peek(n)) {
+		n++
 	}
-	return strings.HasPrefix(strings.TrimLeft(l.src[l.at+n:], " \t\r\n"), "(")
+	return strings.HasPrefix(strings.TrimLeft(l.src[l.offset+n:], " \t\r\n"), "(")
 }
 
 // skipBlanks advances to the next token and records line breaks and comments in t.
 func (l *lexer) skipBlanks(t *token) *Error {
-	for l.at < len(l.src) {
+	for l.offset < len(l.src) {
 		switch c := l.peek(0); {
 		case c == '\n':
 			t.newline = true
@@ -132,17 +147,17 @@ func (l *lexer) skipBlanks(t *token) *Error {
 		case c == ' ' || c == '\t' || c == '\r':
 			l.skip(1)
 		case c == '/' && l.peek(1) == '/':
-			n := strings.IndexByte(l.src[l.at:], '\n')
+			n := strings.IndexByte(l.src[l.offset:], '\n')
 			if n < 0 {
-				n = len(l.src) - l.at
+				n = len(l.src) - l.offset
 			}
 			l.comment(t, n)
 		case c == '/' && l.peek(1) == '*':
-			n := strings.Index(l.src[l.at+2:], "*/")
+			n := strings.Index(l.src[l.offset+2:], "*/")
 			if n < 0 {
 				return ErrorAt(l.pos(), "/*", "unterminated comment: \"*/\" is missing")
 			}
-			l.comment(t, n+4)
+			l.comment(t, n+len("/**/"))
 		default:
 			return nil
 		}
@@ -150,8 +165,9 @@ func (l *lexer) skipBlanks(t *token) *Error {
 	return nil
 }
 
+// comment consumes a comment of n bytes and adds it to t.
 func (l *lexer) comment(t *token, n int) {
-	text := l.src[l.at : l.at+n]
+	text := l.src[l.offset : l.offset+n]
 	t.comments = append(t.comments, comment{tidyComment(text), t.newline})
 	t.newline = t.newline || strings.Contains(text, "\n")
 	l.skip(n)
@@ -207,7 +223,7 @@ func isWordByte(c byte) bool {
 // caveatBody reads a caveat's CEL source from after its "{" up to the matching "}",
 // ignoring braces in strings and comments.
 func (l *lexer) caveatBody(open Pos) (body string, pos Pos, err *Error) {
-	start, depth := l.at, 0
+	start, depth := l.offset, 0
 	for i := start; i < len(l.src); {
 		switch c := l.src[i]; {
 		case c == '{':
@@ -238,11 +254,11 @@ func (l *lexer) caveatBody(open Pos) (body string, pos Pos, err *Error) {
 // trimmedBody consumes the source up to the offset end. It returns that text without surrounding white
 // space, and the position at which the trimmed text begins.
 func (l *lexer) trimmedBody(end int) (string, Pos) {
-	raw := l.src[l.at:end]
+	raw := l.src[l.offset:end]
 	l.skip(len(raw) - len(strings.TrimLeft(raw, " \t\r\n")))
 	pos := l.pos()
-	body := strings.TrimRight(l.src[l.at:end], " \t\r\n")
-	l.skip(end - l.at)
+	body := strings.TrimRight(l.src[l.offset:end], " \t\r\n")
+	l.skip(end - l.offset)
 	return body, pos
 }
 

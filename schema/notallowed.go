@@ -105,16 +105,16 @@ func (s *Schema) ExplainNotAllowed(t tuple.Tuple) *NotAllowedError {
 // subjectNotAllowed says why relation does not accept the subject of t with its caveat and expiry.
 func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t tuple.Tuple) *NotAllowedError {
 	var accepted []string
-	// same collects the restrictions that match the subject of t, whatever their caveat and expiry.
-	var same []TypeRestriction
+	// matching collects the restrictions that match the subject of t, whatever their caveat and expiry.
+	var matching []TypeRestriction
 	for _, r := range types {
 		accepted = append(accepted, r.String())
 		if r.Type == t.Subject.Type && r.Relation == t.Subject.Relation && r.Wildcard == t.Subject.IsWildcard() {
-			same = append(same, r)
+			matching = append(matching, r)
 		}
 	}
 	accepts := "accepts " + strings.Join(accepted, " | ")
-	if len(same) == 0 {
+	if len(matching) == 0 {
 		return &NotAllowedError{
 			Kind: SubjectNotAccepted, Field: "subject", Value: t.Subject.String(),
 			Message: "is not a subject that " + relation + " accepts", Hint: "it " + accepts,
@@ -137,7 +137,7 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 	}
 	err := &NotAllowedError{
 		Kind: TraitsNotAccepted, Field: "caveat", Value: t.Caveat,
-		Message: relation + " " + traitsNotAllowed(same, t), Hint: "it " + accepts,
+		Message: relation + " " + traitsNotAllowed(matching, t), Hint: "it " + accepts,
 	}
 	if t.Caveat == "" && t.Expires != 0 {
 		err.Field, err.Value = "expiration", tuple.FormatTime(t.Expires)
@@ -148,11 +148,12 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 // traitsNotAllowed explains why none of types accepts the caveat and expiry of t. The result completes
 // a sentence that begins with the name of the relation.
 func traitsNotAllowed(types []TypeRestriction, t tuple.Tuple) string {
-	has := func(caveat, expiration bool) bool {
+	accepts := func(caveat, expiration bool) bool {
 		return slices.ContainsFunc(types, func(r TypeRestriction) bool {
 			return (r.Caveat != "") == caveat && r.Expiration == expiration
 		})
 	}
+	withCaveat, withExpiry, withBoth := accepts(true, false), accepts(false, true), accepts(true, true)
 	named := func(r TypeRestriction) bool { return r.Caveat == t.Caveat }
 	switch {
 	case t.Caveat != "" && !slices.ContainsFunc(types, named):
@@ -161,15 +162,15 @@ func traitsNotAllowed(types []TypeRestriction, t tuple.Tuple) string {
 		return fmt.Sprintf("accepts %s with this caveat only without an expiry", t.Subject)
 	case t.Caveat != "":
 		return fmt.Sprintf("accepts %s with this caveat only with an expiry as well", t.Subject)
-	case t.Expires != 0 && has(true, true):
+	case t.Expires != 0 && withBoth:
 		return fmt.Sprintf("accepts %s with an expiry only with a caveat as well", t.Subject)
 	case t.Expires != 0:
 		return fmt.Sprintf("does not accept %s with an expiry", t.Subject)
-	case has(true, false) && has(false, true):
+	case withCaveat && withExpiry:
 		return fmt.Sprintf("accepts %s only with a caveat or an expiry", t.Subject)
-	case has(true, false):
+	case withCaveat:
 		return fmt.Sprintf("accepts %s only with a caveat", t.Subject)
-	case has(false, true):
+	case withExpiry:
 		return fmt.Sprintf("accepts %s only with an expiry", t.Subject)
 	}
 	return fmt.Sprintf("accepts %s only with a caveat and an expiry", t.Subject)

@@ -1,5 +1,6 @@
 package schema
 
+// caveat parses a declaration of the form "caveat name(param type, ...) { expression }".
 func (p *parser) caveat() {
 	p.advance()
 	c := &Caveat{OpenFGA: p.flags["openfga"]}
@@ -21,6 +22,7 @@ func (p *parser) caveat() {
 	p.schema.Order = append(p.schema.Order, c)
 }
 
+// param parses the name and the type of a caveat's parameter.
 func (p *parser) param() Param {
 	if !p.isName() {
 		p.unexpected("a parameter, for example \"limit int\"")
@@ -32,6 +34,7 @@ func (p *parser) param() Param {
 	return param
 }
 
+// paramType parses a type such as "int" or "list<string>". depth is its nesting level, starting at 1.
 func (p *parser) paramType(depth int) ParamType {
 	t := ParamType{Name: p.tok.text, Pos: p.tok.pos}
 	if p.tok.kind != tokenWord {

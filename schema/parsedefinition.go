@@ -1,5 +1,6 @@
 package schema
 
+// definition parses a declaration of the form "definition name { members }".
 func (p *parser) definition() {
 	p.advance()
 	d := &Definition{}
@@ -9,6 +10,7 @@ func (p *parser) definition() {
 	p.schema.Order = append(p.schema.Order, d)
 }
 
+// partial parses a declaration of the form "partial name { members }".
 func (p *parser) partial() {
 	if !p.usesPartials() {
 		return
@@ -21,6 +23,7 @@ func (p *parser) partial() {
 	p.schema.Order = append(p.schema.Order, d)
 }
 
+// usesPartials reports whether the schema has "use partial", and fails the parse if it does not.
 func (p *parser) usesPartials() bool {
 	if !p.flags["partial"] {
 		p.fail(ErrorAt(p.tok.pos, p.tok.text, `partials need "use partial" at the top of the schema`))
@@ -30,19 +33,20 @@ func (p *parser) usesPartials() bool {
 
 // members parses the braces of a definition or partial. It returns the comments before the declaration,
 // the members, and the comments before the closing brace.
-func (p *parser) members() (doc []string, all []Member, trailing []string) {
+func (p *parser) members() (doc []string, members []Member, trailing []string) {
 	p.expect("{")
 	doc = p.takeDoc()
 	for p.tok.kind != tokenEOF && !p.is("}") {
 		if p.accept(";") {
 			continue
 		}
-		all = append(all, p.member())
+		members = append(members, p.member())
 	}
 	p.expect("}")
-	return doc, all, p.takeDoc()
+	return doc, members, p.takeDoc()
 }
 
+// member parses a relation, a permission or the inclusion of a partial.
 func (p *parser) member() Member {
 	if p.is("...") {
 		return Member{Spread: p.spread()}
@@ -66,6 +70,7 @@ func (p *parser) member() Member {
 	return Member{Relation: r}
 }
 
+// spread parses "...name", which includes a partial.
 func (p *parser) spread() *Spread {
 	if !p.usesPartials() {
 		return nil
@@ -96,6 +101,7 @@ func (p *parser) permission(r *Relation) {
 	setGrouped(r.Rewrite, false)
 }
 
+// expectedType parses one type of a permission's annotation.
 func (p *parser) expectedType() TypeName {
 	t := TypeName{}
 	t.Name, t.Pos = p.name("a type")
@@ -105,6 +111,8 @@ func (p *parser) expectedType() TypeName {
 	return t
 }
 
+// relationTypes parses what follows a relation's name: its subject types and, under "use openfga", an
+// optional expression.
 func (p *parser) relationTypes(r *Relation) {
 	if p.is("=") {
 		p.fail(ErrorAt(p.tok.pos, "=", `a relation needs subject types, for example "relation %s: user"; use a permission for an expression`, r.Name))
@@ -124,6 +132,7 @@ func (p *parser) relationTypes(r *Relation) {
 	}
 }
 
+// typeRestriction parses "type", "type:*" or "type#relation", optionally followed by "with" and traits.
 func (p *parser) typeRestriction() TypeRestriction {
 	t := TypeRestriction{}
 	t.Type, t.Pos = p.name("a type")

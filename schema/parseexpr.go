@@ -10,6 +10,7 @@ package schema
 // This follows SpiceDB. See "Union Precedence" in authzed.com/docs/spicedb/concepts/schema, and pull
 // request 2786 and pkg/schemadsl/parser/tests/associativity in github.com/authzed/spicedb.
 
+// exclusion parses a whole expression: intersections that are separated by "-".
 func (p *parser) exclusion() Expr {
 	e := p.intersection()
 	for n := exclusionsInRow(e); p.is("-"); n++ {
@@ -20,6 +21,7 @@ func (p *parser) exclusion() Expr {
 		}
 		p.advance()
 		minus := p.intersection()
+		// Grouped marks parentheses around a different operator, so it is cleared for nested exclusions.
 		if x, same := e.(*Exclusion); same {
 			x.Grouped = false
 		}
@@ -40,6 +42,7 @@ func exclusionsInRow(e Expr) int {
 	return n
 }
 
+// intersection parses unions that are separated by "&".
 func (p *parser) intersection() Expr {
 	first := p.union()
 	pos := p.tok.pos
@@ -53,6 +56,7 @@ func (p *parser) intersection() Expr {
 	return &Intersection{Children: children, Pos: pos}
 }
 
+// union parses operands that are separated by "+".
 func (p *parser) union() Expr {
 	first := p.operand()
 	pos := p.tok.pos
@@ -95,6 +99,7 @@ func setGrouped(e Expr, grouped bool) {
 	}
 }
 
+// operand parses an expression in parentheses, a keyword such as nil, a name or an arrow.
 func (p *parser) operand() Expr {
 	pos := p.tok.pos
 	switch {

@@ -42,6 +42,7 @@ func ParseLimit(source string, maxBytes int) (*Schema, error) {
 	return p.schema, nil
 }
 
+// parse parses source and returns the finished parser, which holds the schema and its directives.
 func parse(source string, maxBytes int) (*parser, error) {
 	p := &parser{lex: newLexer(source), schema: &Schema{}, flags: map[string]bool{}}
 	p.err = checkSource(source, maxBytes)
@@ -57,6 +58,7 @@ func parse(source string, maxBytes int) (*parser, error) {
 	return p, nil
 }
 
+// checkSource returns an error if source is too long or is not valid UTF-8.
 func checkSource(source string, maxBytes int) *Error {
 	if len(source) > maxBytes {
 		return ErrorAt(Pos{}, "", "the schema has %d bytes; the limit is %d", len(source), maxBytes)
@@ -126,6 +128,7 @@ func (p *parser) unexpected(format string, args ...any) {
 	p.fail(ErrorAt(p.tok.pos, p.tok.text, "expected %s", want))
 }
 
+// is reports whether the current token is the given keyword or punctuation. A name in backquotes never is.
 func (p *parser) is(text string) bool {
 	return p.tok.kind != tokenEOF && p.tok.kind != tokenQuoted && p.tok.text == text
 }
@@ -152,7 +155,10 @@ func (p *parser) name(what string) (string, Pos) {
 		p.unexpected("the name of %s", what)
 		return "", t.pos
 	}
-	if t.kind == tokenWord && slices.Contains(keywords, t.text) || p.flags[t.text] && t.text != "expiration" && t.text != "openfga" {
+	// Most flags of the use directive also reserve their name.
+	isKeyword := t.kind == tokenWord && slices.Contains(keywords, t.text)
+	isReservedByFlag := p.flags[t.text] && t.text != "expiration" && t.text != "openfga"
+	if isKeyword || isReservedByFlag {
 		p.fail(ErrorAt(t.pos, t.text, "a keyword cannot be the name of %s", what))
 		return "", t.pos
 	}
@@ -188,10 +194,12 @@ func (p *parser) takeDoc() []string {
 	return doc
 }
 
+// file parses all directives and declarations.
 func (p *parser) file() {
 	for p.tok.kind != tokenEOF {
 		switch {
 		case p.accept(";"):
+			// An empty statement means nothing.
 		case p.is("use"):
 			p.use()
 		case p.is("definition"):
@@ -220,6 +228,7 @@ func (p *parser) unknownDeclaration() {
 	p.err.Hint = hint
 }
 
+// use parses a directive such as "use expiration".
 func (p *parser) use() {
 	keyword := p.tok
 	p.advance()
@@ -246,6 +255,7 @@ func (p *parser) use() {
 	p.schema.Uses = append(p.schema.Uses, Use{Flag: flag, Pos: pos, Doc: p.takeDoc()})
 }
 
+// checkFlag returns an error unless flag is a supported flag of the use directive.
 func checkFlag(flag string, pos Pos) *Error {
 	supported, known := useFlags[flag]
 	switch {

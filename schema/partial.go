@@ -19,7 +19,7 @@ func expand(s *Schema) *Error {
 		}
 	}
 	for _, p := range s.Partials {
-		x.partial(p)
+		x.expandPartial(p)
 	}
 	for _, d := range s.Definitions {
 		d.Relations = x.relations(d.Members)
@@ -30,19 +30,23 @@ func expand(s *Schema) *Error {
 	return x.err
 }
 
+// A partialExpander holds the state of one call of expand.
 type partialExpander struct {
 	partials map[string]*Partial
 	state    map[*Partial]int // inExpansion, expanded, or zero if not visited yet
+	// included counts towards maxIncluded.
 	included int
 	err      *Error
 }
 
+// These are the states of a partial during a depth-first search.
 const (
 	inExpansion = 1
 	expanded    = 2
 )
 
-func (x *partialExpander) partial(p *Partial) {
+// expandPartial fills in the Relations of p, unless that is done or in progress.
+func (x *partialExpander) expandPartial(p *Partial) {
 	if x.state[p] != 0 {
 		return
 	}
@@ -56,17 +60,17 @@ func (x *partialExpander) partial(p *Partial) {
 
 // relations returns members with all partials expanded.
 func (x *partialExpander) relations(members []Member) []*Relation {
-	var all []*Relation
+	var relations []*Relation
 	for _, m := range members {
 		if m.Relation != nil {
-			all = append(all, m.Relation)
+			relations = append(relations, m.Relation)
 			continue
 		}
 		p := x.partials[m.Spread.Partial]
 		if p == nil {
 			continue
 		}
-		x.partial(p)
+		x.expandPartial(p)
 		if x.state[p] == inExpansion || x.err != nil {
 			continue
 		}
@@ -78,9 +82,9 @@ func (x *partialExpander) relations(members []Member) []*Relation {
 				"the partials up to this one are too large (more than %d relations, types and parts of expressions in total)", maxIncluded)
 			return nil
 		}
-		all = append(all, p.Relations...)
+		relations = append(relations, p.Relations...)
 	}
-	return all
+	return relations
 }
 
 // size returns the number of parts of r.
@@ -110,17 +114,17 @@ func (v *validator) declarePartials() {
 		v.partials[p.Name] = p
 	}
 	for _, p := range v.schema.Partials {
-		v.spreads((*Definition)(p))
-		v.duplicates((*Definition)(p))
+		v.checkSpreads((*Definition)(p))
+		v.checkDuplicates((*Definition)(p))
 	}
 	for _, d := range v.schema.Definitions {
-		v.spreads(d)
+		v.checkSpreads(d)
 	}
-	v.partialCycles()
+	v.checkPartialCycles()
 }
 
-// spreads checks that every "...name" in d names a partial.
-func (v *validator) spreads(d *Definition) {
+// checkSpreads checks that every "...name" in d names a partial.
+func (v *validator) checkSpreads(d *Definition) {
 	for _, m := range d.Members {
 		if m.Spread == nil || len(v.errs) >= maxErrors {
 			continue
@@ -141,9 +145,9 @@ func (v *validator) spreads(d *Definition) {
 	}
 }
 
-// duplicates reports names that d has twice. Duplicates within a partial are
+// checkDuplicates reports names that d has twice. Duplicates within a partial are
 // reported there, not in the definitions that include it.
-func (v *validator) duplicates(d *Definition) {
+func (v *validator) checkDuplicates(d *Definition) {
 	first := map[string]*Relation{}
 	for _, m := range d.sourceMembers() {
 		reported := false
@@ -152,6 +156,7 @@ func (v *validator) duplicates(d *Definition) {
 			case prev == nil:
 				first[r.Name] = r
 			case v.duplicated[r] || reported:
+				// This duplicate, or another one from the same partial, has been reported.
 			case m.Spread == nil:
 				v.report(ErrorAt(r.Pos, r.Name, "%s already has a relation or permission with this name on line %d", d.Name, prev.Pos.Line), nil)
 				v.duplicated[r] = true
@@ -176,8 +181,8 @@ func (v *validator) included(m Member) []*Relation {
 	return nil
 }
 
-// partialCycles reports each cycle of partials once.
-func (v *validator) partialCycles() {
+// checkPartialCycles reports each cycle of partials once.
+func (v *validator) checkPartialCycles() {
 	state := map[*Partial]int{}
 	var path []string
 	var visit func(p *Partial)
@@ -191,6 +196,7 @@ func (v *validator) partialCycles() {
 			next := v.partials[m.Spread.Partial]
 			switch {
 			case next == nil || state[next] == expanded:
+				// The partial is unknown, or its cycles have been reported.
 			case state[next] == inExpansion:
 				cycle := append(slices.Clone(path[slices.Index(path, next.Name):]), next.Name)
 				v.report(ErrorAt(m.Spread.Pos, next.Name, "cycle of partials: %s", shortCycle(cycle)), nil)

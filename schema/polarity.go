@@ -24,7 +24,8 @@ func (p Polarity) times(q Polarity) Polarity {
 		out |= p
 	}
 	if q&Denies != 0 {
-		out |= p&Grants<<1 | p&Denies>>1
+		// Swap Grants and Denies.
+		out |= (p&Grants)<<1 | (p&Denies)>>1
 	}
 	return out
 }
@@ -68,6 +69,7 @@ type vertex struct {
 // tenant's first schema is written.
 var selfVertex vertex
 
+// A dependency is an edge to another vertex, with the polarity of its effect.
 type dependency struct {
 	to       vertex
 	polarity Polarity
@@ -144,10 +146,11 @@ func (d *Dependencies) add(from, to vertex, p Polarity) {
 func (d *Dependencies) addExpr(n vertex, relations map[string]*Relation, e Expr, p Polarity) {
 	switch e := e.(type) {
 	case *Nil:
+		// The expression depends on nothing.
 	case *Self:
 		d.add(n, selfVertex, p)
 	case *This:
-		d.add(n, vertex{n.member, true}, p)
+		d.add(n, vertex{member: n.member, isStored: true}, p)
 		for _, t := range relations[n.name].Types {
 			if t.Relation != "" {
 				d.add(n, vertex{member: member{t.Type, t.Relation}}, p)
@@ -156,6 +159,7 @@ func (d *Dependencies) addExpr(n vertex, relations map[string]*Relation, e Expr,
 	case *Ref:
 		d.add(n, vertex{member: member{n.typ, e.Name}}, p)
 	case *Arrow:
+		// Equal arrows of a definition share one vertex, whose edges are added only once.
 		arrow := vertex{member: member{n.typ, e.String()}}
 		d.add(n, arrow, p)
 		if len(d.uses[arrow]) > 0 {
@@ -166,7 +170,7 @@ func (d *Dependencies) addExpr(n vertex, relations map[string]*Relation, e Expr,
 		if e.All {
 			tuples = Mixed
 		}
-		d.add(arrow, vertex{member{n.typ, e.Tupleset}, true}, tuples)
+		d.add(arrow, vertex{member: member{n.typ, e.Tupleset}, isStored: true}, tuples)
 		for _, t := range relations[e.Tupleset].Types {
 			d.add(arrow, vertex{member: member{t.Type, e.Target}}, Grants)
 		}
@@ -203,13 +207,15 @@ func propagate(edges map[vertex][]dependency, start map[vertex]Polarity) map[ver
 // Polarity returns the polarity of a relation's tuples. For a relation that no permission uses, it
 // returns Grants, because the relation can be checked directly.
 func (d *Dependencies) Polarity(typ, relation string) Polarity {
-	if p := d.polarity[vertex{member{typ, relation}, true}]; p != 0 {
+	if p := d.polarity[vertex{member: member{typ, relation}, isStored: true}]; p != 0 {
 		return p
 	}
 	return Grants
 }
 
-func (c TupleChange) vertex() vertex { return vertex{member{c.Type, c.Relation}, true} }
+func (c TupleChange) vertex() vertex {
+	return vertex{member: member{c.Type, c.Relation}, isStored: true}
+}
 
 // direction returns Grants if c adds tuples, and Denies if it deletes them.
 func (c TupleChange) direction() Polarity {
@@ -238,6 +244,7 @@ func (d *Dependencies) Step(c TupleChange) Step {
 // The order is safe for a permission if all changes that can take it away come before all changes that
 // can give it. Access then only shrinks from the old state, and afterwards only grows to the new state.
 func (d *Dependencies) Unsafe(changes []TupleChange, isFirstSchema bool) []string {
+	// Compute how each step changes each vertex.
 	effects := [StepGrant + 1]map[vertex]Polarity{{}, {}, {}}
 	if isFirstSchema {
 		effects[StepRevoke][selfVertex] = Grants
@@ -248,6 +255,8 @@ func (d *Dependencies) Unsafe(changes []TupleChange, isFirstSchema bool) []strin
 	for step := range effects {
 		effects[step] = propagate(d.usedBy, effects[step])
 	}
+
+	// A checked vertex is exposed if a step may give it, and the same or a later step may take it away.
 	exposed := map[vertex]Polarity{}
 	for _, n := range d.checked {
 		isRaised := false
@@ -258,6 +267,8 @@ func (d *Dependencies) Unsafe(changes []TupleChange, isFirstSchema bool) []strin
 			}
 		}
 	}
+
+	// Name the changed relations that an exposed vertex depends on.
 	involved := propagate(d.uses, exposed)
 	var all, mixed []string
 	for _, c := range changes {

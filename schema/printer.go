@@ -108,13 +108,13 @@ func isComment(c string) bool {
 // members prints a definition or a partial.
 func (p *printer) members(keyword string, d *Definition) {
 	p.comments("", d.Doc)
-	all := d.sourceMembers()
-	if len(all) == 0 && len(d.Trailing) == 0 {
+	members := d.sourceMembers()
+	if len(members) == 0 && len(d.Trailing) == 0 {
 		p.line(keyword, " ", quoteName(d.Name), " {}")
 		return
 	}
 	p.line(keyword, " ", quoteName(d.Name), " {")
-	for i, m := range all {
+	for i, m := range members {
 		if i > 0 && len(m.doc()) > 0 {
 			p.line()
 		}
@@ -125,7 +125,7 @@ func (p *printer) members(keyword string, d *Definition) {
 			p.relation(m.Relation)
 		}
 	}
-	if len(d.Trailing) > 0 && len(all) > 0 {
+	if len(d.Trailing) > 0 && len(members) > 0 {
 		p.line()
 	}
 	p.comments("\t", d.Trailing)
@@ -137,11 +137,11 @@ func (d *Definition) sourceMembers() []Member {
 	if d.Members != nil {
 		return d.Members
 	}
-	all := make([]Member, len(d.Relations))
+	members := make([]Member, len(d.Relations))
 	for i, r := range d.Relations {
-		all[i].Relation = r
+		members[i].Relation = r
 	}
-	return all
+	return members
 }
 
 func (m Member) doc() []string {

@@ -55,6 +55,7 @@ func (v *validator) negativeRecursion() {
 	}
 }
 
+// addEdges adds the edges from rel to the usersets that it accepts and to the operands of its expression.
 func (v *validator) addEdges(rel *relationInfo) {
 	for _, t := range rel.Types {
 		if t.Relation != "" {
@@ -64,13 +65,14 @@ func (v *validator) addEdges(rel *relationInfo) {
 	v.addRewrite(rel, rel.Rewrite, false)
 }
 
+// addRewrite adds the edges from rel to the operands of e. negative is true on the right side of an exclusion.
 func (v *validator) addRewrite(rel *relationInfo, e Expr, negative bool) {
 	switch e := e.(type) {
 	case *Ref:
-		rel.edges = append(rel.edges, edge{&rel.owner.rels[e.Name].node, negative, e.Pos})
+		rel.edges = append(rel.edges, edge{to: &rel.owner.rels[e.Name].node, negative: negative, pos: e.Pos})
 	case *Arrow:
 		arrow := v.arrowTargets(rel.owner.rels[e.Tupleset], e.Target)
-		rel.edges = append(rel.edges, edge{&arrow.node, negative || e.All, e.Pos})
+		rel.edges = append(rel.edges, edge{to: &arrow.node, negative: negative || e.All, pos: e.Pos})
 	case *Exclusion:
 		v.addRewrite(rel, e.Base, negative)
 		v.addRewrite(rel, e.Minus, true)
@@ -88,6 +90,7 @@ type cycleFinder struct {
 	components int
 }
 
+// visit assigns a component to n and to every unvisited node that n leads to.
 func (f *cycleFinder) visit(n *node) {
 	f.visited++
 	n.index = f.visited

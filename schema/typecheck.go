@@ -10,9 +10,9 @@ import (
 // permissions reach.
 const maxTypeSteps = 1 << 22
 
-// expectedNames checks the types in a permission's annotation. Without "use
+// checkExpectedNames checks the types in a permission's annotation. Without "use
 // typechecking" they are ignored, as in SpiceDB.
-func (v *validator) expectedNames(rel *relationInfo) {
+func (v *validator) checkExpectedNames(rel *relationInfo) {
 	if !v.flags["typechecking"] {
 		return
 	}
@@ -27,11 +27,11 @@ func (v *validator) expectedNames(rel *relationInfo) {
 	}
 }
 
-// expectedTypes reports permissions that can reach a type that their annotation omits. The rules are
+// checkExpectedTypes reports permissions that can reach a type that their annotation omits. The rules are
 // those under "Typechecking" in SpiceDB's schema reference. Every operand counts, even in an intersection
 // or on the right side of "-". A userset such as group#member counts as the types of its members.
 // SpiceDB does not specify "self", which here counts as the type of the definition.
-func (v *validator) expectedTypes() {
+func (v *validator) checkExpectedTypes() {
 	annotated := func(rel *relationInfo) bool { return rel.Expected != nil }
 	if !v.flags["typechecking"] || !slices.ContainsFunc(v.rels, annotated) {
 		return

@@ -30,6 +30,7 @@ func ValidateStored(s *Schema) error {
 	return err
 }
 
+// validate implements Validate and ValidateStored. If budget is nil, compiling caveats is not limited.
 func validate(s *Schema, budget *float64) ([]Warning, error) {
 	if err := refuseImports(s); err != nil {
 		return nil, Errors{err}
@@ -54,14 +55,14 @@ func validate(s *Schema, budget *float64) ([]Warning, error) {
 		}
 		switch d := d.(type) {
 		case *Definition:
-			v.definition(d)
+			v.checkDefinition(d)
 		case *Caveat:
-			v.caveat(d)
+			v.checkCaveat(d)
 		}
 	}
 	if len(v.errs) == 0 {
 		v.findCycles()
-		v.expectedTypes()
+		v.checkExpectedTypes()
 	}
 	if len(v.errs) > 0 {
 		slices.SortStableFunc(v.errs, func(a, b *Error) int {
@@ -153,6 +154,7 @@ func (v *validator) report(err *Error, candidates func() []string) {
 	}
 }
 
+// keysOf returns a function that lists the keys of m, for use as the candidates of report.
 func keysOf[V any](m map[string]V) func() []string {
 	return func() []string { return slices.Collect(maps.Keys(m)) }
 }
@@ -198,9 +200,10 @@ func (v *validator) declare() {
 	}
 }
 
+// declareRelations checks the names of d's relations and permissions, and indexes them.
 func (v *validator) declareRelations(d *Definition) *definitionInfo {
 	info := &definitionInfo{def: d, rels: map[string]*relationInfo{}}
-	v.duplicates(d)
+	v.checkDuplicates(d)
 	for _, r := range d.Relations {
 		v.checkName(r.Name, r.Pos, "relation")
 		if info.rels[r.Name] != nil {
@@ -254,6 +257,7 @@ func isLanguagePath(s string) bool {
 	return true
 }
 
+// isLanguageName reports whether s follows the rules for names that checkName describes.
 func isLanguageName(s string) bool {
 	dotted := strings.Contains(s, ".")
 	for word := range strings.SplitSeq(s, ".") {
@@ -269,15 +273,17 @@ func isLanguageName(s string) bool {
 	return true
 }
 
-func (v *validator) definition(d *Definition) {
+// checkDefinition checks the subject types of all members of d, and then their expressions, because
+// the check of an arrow needs the subject types of its left side.
+func (v *validator) checkDefinition(d *Definition) {
 	info := v.defs[d.Name]
 	if info.def != d {
 		return // a duplicate that declare has reported
 	}
 	for _, r := range d.Relations {
 		if rel := info.rels[r.Name]; rel.Relation == r {
-			v.restrictions(rel)
-			v.expectedNames(rel)
+			v.checkRestrictions(rel)
+			v.checkExpectedNames(rel)
 		}
 	}
 	for _, r := range d.Relations {
@@ -287,7 +293,7 @@ func (v *validator) definition(d *Definition) {
 		}
 		switch {
 		case r.Rewrite != nil:
-			v.expr(rel, r.Rewrite)
+			v.checkExpr(rel, r.Rewrite)
 			if !r.IsPermission() && !slices.ContainsFunc(operands(r.Rewrite), isThis) {
 				v.report(ErrorAt(r.Pos, r.Name, `the expression of a relation must contain "_this"; otherwise use a permission`), nil)
 			}
@@ -302,8 +308,8 @@ func isThis(e Expr) bool {
 	return ok
 }
 
-// restrictions validates the subject types of a relation.
-func (v *validator) restrictions(rel *relationInfo) {
+// checkRestrictions validates the subject types of a relation.
+func (v *validator) checkRestrictions(rel *relationInfo) {
 	seen := map[string]bool{}
 	for i, t := range rel.Types {
 		if t.Relation != "" && rel.userset == nil {
@@ -314,7 +320,7 @@ func (v *validator) restrictions(rel *relationInfo) {
 		} else {
 			seen[text] = true
 		}
-		v.traits(t)
+		v.checkTraits(t)
 		info, known := v.defs[t.Type]
 		if !known {
 			v.report(ErrorAt(t.Pos, t.Type, "unknown type"), keysOf(v.defs))
@@ -326,6 +332,7 @@ func (v *validator) restrictions(rel *relationInfo) {
 		}
 		switch {
 		case t.Relation == "":
+			// A plain subject or a wildcard has no relation to check.
 		case t.Wildcard:
 			v.report(ErrorAt(t.RelationPos, t.Relation, "a wildcard cannot have a relation"), nil)
 		case info.rels[t.Relation] == nil:
@@ -334,11 +341,12 @@ func (v *validator) restrictions(rel *relationInfo) {
 	}
 }
 
-func noRelation(pos Pos, name string, in *definitionInfo) *Error {
-	return ErrorAt(pos, name, "%s has no such relation or permission", in.def.Name)
+func noRelation(pos Pos, name string, info *definitionInfo) *Error {
+	return ErrorAt(pos, name, "%s has no such relation or permission", info.def.Name)
 }
 
-func (v *validator) traits(t TypeRestriction) {
+// checkTraits checks the caveat and the expiration of t.
+func (v *validator) checkTraits(t TypeRestriction) {
 	if t.Expiration && !v.flags["expiration"] {
 		err := ErrorAt(t.Pos, t.String(), `"with expiration" needs "use expiration" at the top of the schema`)
 		v.report(err, nil)
@@ -353,8 +361,8 @@ func (v *validator) traits(t TypeRestriction) {
 	v.report(err, keysOf(v.caveats))
 }
 
-// expr validates the rewrite of rel or a part of it.
-func (v *validator) expr(rel *relationInfo, e Expr) {
+// checkExpr validates the rewrite of rel or a part of it.
+func (v *validator) checkExpr(rel *relationInfo, e Expr) {
 	switch e := e.(type) {
 	case *Ref:
 		if rel.owner.rels[e.Name] == nil {
@@ -365,7 +373,7 @@ func (v *validator) expr(rel *relationInfo, e Expr) {
 			v.report(err, keysOf(rel.owner.rels))
 		}
 	case *Arrow:
-		v.arrow(rel, e)
+		v.checkArrow(rel, e)
 	case *Self:
 		if !v.flags["self"] && e.Pos != (Pos{}) {
 			v.report(ErrorAt(e.Pos, "self", `needs "use self" at the top of the schema`), nil)
@@ -376,54 +384,55 @@ func (v *validator) expr(rel *relationInfo, e Expr) {
 		}
 	}
 	for _, c := range Children(e) {
-		v.expr(rel, c)
+		v.checkExpr(rel, c)
 	}
 }
 
-func (v *validator) arrow(rel *relationInfo, a *Arrow) {
-	ts := rel.owner.rels[a.Tupleset]
-	if ts == nil {
+// checkArrow checks that the left side of an arrow is a stored relation that accepts no wildcard.
+func (v *validator) checkArrow(rel *relationInfo, a *Arrow) {
+	tupleset := rel.owner.rels[a.Tupleset]
+	if tupleset == nil {
 		v.report(ErrorAt(a.Pos, a.Tupleset, "%s has no such relation", rel.owner.def.Name), keysOf(rel.owner.rels))
 		return
 	}
-	if ts.IsPermission() {
+	if tupleset.IsPermission() {
 		v.report(ErrorAt(a.Pos, a.Tupleset, "the left side of an arrow must be a relation, not a permission"), nil)
 		return
 	}
-	if ts.Rewrite != nil {
+	if tupleset.Rewrite != nil {
 		v.report(ErrorAt(a.Pos, a.Tupleset, "the left side of an arrow must be a relation without an expression"), nil)
 		return
 	}
-	if ts.wildcard != "" {
-		v.report(ErrorAt(a.Pos, a.Tupleset, "the left side of an arrow cannot be a relation that accepts a wildcard (%s)", ts.wildcard), nil)
+	if tupleset.wildcard != "" {
+		v.report(ErrorAt(a.Pos, a.Tupleset, "the left side of an arrow cannot be a relation that accepts a wildcard (%s)", tupleset.wildcard), nil)
 		return
 	}
 }
 
-// arrowTargets returns the relations that the arrow ts->target can lead to. It iterates over either the
-// types of ts or the definitions that have the target, whichever are fewer. This keeps a schema with
+// arrowTargets returns the relations that tupleset->target can lead to. It iterates over either the
+// types of tupleset or the definitions that have the target, whichever are fewer. This keeps a schema with
 // many arrows and many types cheap to validate.
-func (v *validator) arrowTargets(ts *relationInfo, target string) *arrowInfo {
-	key := arrowKey{ts, target}
+func (v *validator) arrowTargets(tupleset *relationInfo, target string) *arrowInfo {
+	key := arrowKey{tupleset, target}
 	if found, done := v.arrows[key]; done {
 		return found
 	}
 	found := &arrowInfo{}
 	add := func(info *definitionInfo) {
-		if r := info.rels[target]; r != nil && ts.types[info.def.Name] == info {
+		if r := info.rels[target]; r != nil && tupleset.types[info.def.Name] == info {
 			found.targets = append(found.targets, r)
 			found.edges = append(found.edges, edge{to: &r.node})
-			if info != ts.owner && !r.IsPermission() && (found.relation == nil || info.def.Name < found.relation.owner.def.Name) {
+			if info != tupleset.owner && !r.IsPermission() && (found.relation == nil || info.def.Name < found.relation.owner.def.Name) {
 				found.relation = r
 			}
 		}
 	}
-	if having := v.byRelation[target]; len(having) < len(ts.types) {
+	if having := v.byRelation[target]; len(having) < len(tupleset.types) {
 		for _, info := range having {
 			add(info)
 		}
 	} else {
-		for _, info := range ts.types {
+		for _, info := range tupleset.types {
 			add(info)
 		}
 	}

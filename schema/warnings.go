@@ -61,17 +61,17 @@ func (w Warning) String() string {
 
 // Text returns the warning in one line without the position.
 func (w Warning) Text() string {
-	at := w.Permission
+	name := w.Permission
 	if w.Type != "" {
-		at = w.Type + "#" + w.Permission
+		name = w.Type + "#" + w.Permission
 	}
-	return fmt.Sprintf("%s: %s (%s)", at, w.Message, w.Name)
+	return fmt.Sprintf("%s: %s (%s)", name, w.Message, w.Name)
 }
 
 // warn adds a warning unless a comment at rel silences it.
 func (v *validator) warn(rel *relationInfo, name string, pos Pos, format string, args ...any) {
 	if len(v.warnings) < maxWarningsFound && !isIgnored(rel.Doc, name) {
-		v.warnings = append(v.warnings, Warning{name, rel.owner.def.Name, rel.Name, pos, fmt.Sprintf(format, args...)})
+		v.warnings = append(v.warnings, Warning{Name: name, Type: rel.owner.def.Name, Permission: rel.Name, Pos: pos, Message: fmt.Sprintf(format, args...)})
 	}
 }
 
@@ -119,6 +119,7 @@ func (v *validator) nameWarning(rel *relationInfo) {
 	short, found := strings.CutSuffix(rel.Name, typ)
 	switch {
 	case !found:
+		// The name does not end with the type.
 	case short == "":
 		v.warn(rel, warnNameRepeatsType, rel.Pos, "the name is the same as the type; use a name for its role in the %s", typ)
 	case strings.HasSuffix(short, "_"):
@@ -176,6 +177,7 @@ func mixed(e Expr) (outer, inner Expr) {
 	return nil, nil
 }
 
+// operator returns the symbol of e's operator, or "" if e is a single operand.
 func operator(e Expr) string {
 	switch e.(type) {
 	case *Union:
@@ -214,13 +216,13 @@ func parenthesized(e Expr) string {
 
 // arrowWarnings checks the targets of an arrow.
 func (v *validator) arrowWarnings(rel *relationInfo, a *Arrow) {
-	ts := rel.owner.rels[a.Tupleset]
-	if len(ts.types) == 0 || len(v.warnings) >= maxWarningsFound {
+	tupleset := rel.owner.rels[a.Tupleset]
+	if len(tupleset.types) == 0 || len(v.warnings) >= maxWarningsFound {
 		return
 	}
-	found := v.arrowTargets(ts, a.Target)
+	found := v.arrowTargets(tupleset, a.Target)
 	if len(found.targets) == 0 {
-		v.unreachableArrow(rel, a, ts)
+		v.unreachableArrow(rel, a, tupleset)
 		return
 	}
 	if v.isTranslated(rel.Pos) {
@@ -230,18 +232,19 @@ func (v *validator) arrowWarnings(rel *relationInfo, a *Arrow) {
 		v.warn(rel, warnArrowToRelation, a.TargetPos, "%s leads to a relation, %s#%s; prefer a permission, which can change independently",
 			a, r.owner.def.Name, r.Name)
 	}
-	v.arrowSkips(rel, a, ts, found)
-	if t := ts.userset; t != nil {
+	v.arrowSkips(rel, a, tupleset, found)
+	if t := tupleset.userset; t != nil {
 		v.warn(rel, warnArrowOverUserset, a.Pos, "%s accepts %s#%s, but an arrow ignores the relation of the subject: %s is evaluated on the %s itself",
 			a.Tupleset, t.Type, t.Relation, a, t.Type)
 	}
 }
 
-func (v *validator) unreachableArrow(rel *relationInfo, a *Arrow, ts *relationInfo) {
+// unreachableArrow warns about an arrow whose target exists in none of the types on its left side.
+func (v *validator) unreachableArrow(rel *relationInfo, a *Arrow, tupleset *relationInfo) {
 	if isIgnored(rel.Doc, warnArrowUnreachable) {
 		return
 	}
-	names := targetNames(ts)
+	names := targetNames(tupleset)
 	slices.Sort(names)
 	hint := DidYouMean(a.Target, names)
 	if hint != "" {
@@ -253,12 +256,12 @@ func (v *validator) unreachableArrow(rel *relationInfo, a *Arrow, ts *relationIn
 
 // arrowSkips warns if some types on the left side of an arrow lack its target. It ignores types that
 // have no relations at all, because they are expected to be plain subjects such as users.
-func (v *validator) arrowSkips(rel *relationInfo, a *Arrow, ts *relationInfo, found *arrowInfo) {
-	if len(found.targets) == len(ts.types) || len(ts.types) > maxTypesSkipped {
+func (v *validator) arrowSkips(rel *relationInfo, a *Arrow, tupleset *relationInfo, found *arrowInfo) {
+	if len(found.targets) == len(tupleset.types) || len(tupleset.types) > maxTypesSkipped {
 		return
 	}
 	var skipped []string
-	for name, info := range ts.types {
+	for name, info := range tupleset.types {
 		if info.rels[a.Target] == nil && len(info.rels) > 0 {
 			skipped = append(skipped, name)
 		}
@@ -269,9 +272,10 @@ func (v *validator) arrowSkips(rel *relationInfo, a *Arrow, ts *relationInfo, fo
 	}
 }
 
-func targetNames(ts *relationInfo) []string {
+// targetNames returns the names of the relations and permissions of all types that tupleset accepts.
+func targetNames(tupleset *relationInfo) []string {
 	names := map[string]bool{}
-	for _, info := range ts.types {
+	for _, info := range tupleset.types {
 		for name := range info.rels {
 			names[name] = true
 		}
@@ -283,6 +287,7 @@ func targetNames(ts *relationInfo) []string {
 func (v *validator) typesWarnings(rel *relationInfo) {
 	switch {
 	case rel.Expected == nil:
+		// There is no annotation.
 	case !v.flags["typechecking"]:
 		v.warn(rel, warnTypesIgnored, rel.Expected[0].Pos, `these types are not checked without "use typechecking"`)
 	default:
@@ -297,7 +302,9 @@ func (v *validator) typesWarnings(rel *relationInfo) {
 func (v *validator) partialWarnings() {
 	for _, p := range v.schema.Partials {
 		if !v.spread[p] && !isIgnored(p.Doc, warnUnusedPartial) {
-			v.warnings = append(v.warnings, Warning{warnUnusedPartial, "", p.Name, p.Pos, "this partial is unused and therefore not checked"})
+			v.warnings = append(v.warnings, Warning{
+				Name: warnUnusedPartial, Permission: p.Name, Pos: p.Pos, Message: "this partial is unused and therefore not checked",
+			})
 		}
 	}
 }
@@ -306,7 +313,9 @@ func (v *validator) caveatWarnings() {
 	for _, c := range v.schema.Caveats {
 		for _, p := range v.unused[c] {
 			if p.Pos != (Pos{}) && !isIgnored(c.Doc, warnUnusedParameter) {
-				v.warnings = append(v.warnings, Warning{warnUnusedParameter, "", c.Name, p.Pos, fmt.Sprintf("the expression does not use %q", p.Name)})
+				v.warnings = append(v.warnings, Warning{
+					Name: warnUnusedParameter, Permission: c.Name, Pos: p.Pos, Message: fmt.Sprintf("the expression does not use %q", p.Name),
+				})
 			}
 		}
 	}

@@ -30,7 +30,7 @@ func (a *applier) fail(code Code, index int, detail string) Outcome {
 
 // command applies one command and returns its outcome.
 func (a *applier) command(c *Command) Outcome {
-	if err := c.bounds(); err != nil {
+	if err := c.checkBounds(); err != nil {
 		return a.fail(CodeInvalid, 0, err.Error())
 	}
 	a.state.time = max(a.state.time, c.Time)
@@ -44,13 +44,14 @@ func (a *applier) command(c *Command) Outcome {
 	case KindOpenTenant:
 		return a.openTenant(c)
 	case KindHorizon:
-		return a.horizon(c.Horizon)
+		return a.raiseHorizon(c.Horizon)
 	case KindIncarnation:
-		return a.incarnation(c.NewIncarnation)
+		return a.raiseIncarnation(c.NewIncarnation)
 	}
 	return a.write(c)
 }
 
+// init gives the cluster its identity and creates its first tenant.
 func (a *applier) init(c *Command) Outcome {
 	if a.state.clusterID != "" {
 		return a.fail(CodeInvalid, 0, "the cluster "+a.state.clusterID+" exists")
@@ -61,8 +62,8 @@ func (a *applier) init(c *Command) Outcome {
 	return a.createTenant(c)
 }
 
-// incarnation raises the cluster's incarnation to n.
-func (a *applier) incarnation(n uint64) Outcome {
+// raiseIncarnation raises the cluster's incarnation to n.
+func (a *applier) raiseIncarnation(n uint64) Outcome {
 	if n <= a.state.incarnation {
 		return a.fail(CodeInvalid, 0, fmt.Sprintf("incarnation %d is not above %d", n, a.state.incarnation))
 	}
@@ -74,7 +75,7 @@ func (a *applier) createTenant(c *Command) Outcome {
 	return a.addTenant(c.Tenant, func() *generation {
 		g := newGeneration(a.store.syms, a.state.horizon)
 		for _, r := range c.Records {
-			a.record(g, r)
+			a.writeRecord(g, r)
 		}
 		return g
 	})
@@ -93,7 +94,7 @@ func (a *applier) addTenant(name string, newData func() *generation) Outcome {
 	}
 	ts := &tenantState{info: TenantInfo{Name: name, Incarnation: a.rev}}
 	ts.gen.Store(newData())
-	a.state.tenants = a.state.tenants.with(ts)
+	a.state.tenants = a.state.tenants.withTenant(ts)
 	return Outcome{Revision: a.rev}
 }
 
@@ -105,7 +106,7 @@ func (a *applier) openTenant(c *Command) Outcome {
 	}
 	out := a.addTenant(c.Tenant, restored.gen.Load)
 	if out.Code == OK {
-		a.state.tenants = a.state.tenants.without(restored.info.Name)
+		a.state.tenants = a.state.tenants.withoutTenant(restored.info.Name)
 		// A compaction that began under the old name must continue under the new name.
 		a.store.scheduleReclaim(a.state.tenant(c.Tenant))
 	}
@@ -116,14 +117,14 @@ func (a *applier) deleteTenant(c *Command) Outcome {
 	if _, fail := a.tenant(c); fail != nil {
 		return *fail
 	}
-	a.state.tenants = a.state.tenants.without(c.Tenant)
+	a.state.tenants = a.state.tenants.withoutTenant(c.Tenant)
 	a.deletedTenants = append(a.deletedTenants, c.Tenant)
 	return Outcome{Revision: a.rev}
 }
 
-// horizon raises the horizon to h, but not beyond the revision being applied, and starts the
+// raiseHorizon raises the horizon to h, but not beyond the revision being applied, and starts the
 // compactions that have become worthwhile. It never lowers the horizon.
-func (a *applier) horizon(h uint64) Outcome {
+func (a *applier) raiseHorizon(h uint64) Outcome {
 	h = min(h, a.rev)
 	if h <= a.state.horizon {
 		return Outcome{Revision: a.rev}
@@ -164,7 +165,7 @@ func (a *applier) write(c *Command) Outcome {
 		return a.change(g, c)
 	}
 	key := requestKey{tenant: c.Tenant, incarnation: ts.info.Incarnation, actor: c.Actor, id: c.RequestID}
-	body := c.body()
+	body := c.bodyDigest()
 	if out, done := a.store.requests.check(key, body, a.state.time); done {
 		return out
 	}
@@ -178,9 +179,9 @@ func (a *applier) write(c *Command) Outcome {
 	return out
 }
 
-// body returns a digest of what the caller asked for. A request ID may be
+// bodyDigest returns a digest of what the caller asked for. A request ID may be
 // reused only with an equal body.
-func (c *Command) body() [16]byte {
+func (c *Command) bodyDigest() [16]byte {
 	sum := sha256.Sum256(c.appendBody(nil))
 	return [16]byte(sum[:])
 }
@@ -195,7 +196,7 @@ func (s *Store) RequestOutcome(c *Command) (Outcome, bool) {
 		return Outcome{}, false
 	}
 	q := s.requests.find(requestKey{tenant: c.Tenant, incarnation: ts.info.Incarnation, actor: c.Actor, id: c.RequestID})
-	if q == nil || q.body != c.body() {
+	if q == nil || q.body != c.bodyDigest() {
 		return Outcome{}, false
 	}
 	return q.outcome, true
@@ -251,10 +252,10 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 		}
 	}
 	for _, r := range c.Records {
-		a.record(g, r)
+		a.writeRecord(g, r)
 	}
 	for _, r := range counted {
-		a.record(g, r)
+		a.writeRecord(g, r)
 	}
 	return Outcome{Revision: a.rev, Counts: counts}
 }
@@ -263,9 +264,9 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 // OK if u may be applied, and otherwise the code with which the command fails.
 func (a *applier) conflict(g *generation, c *Command, u *Update) Code {
 	switch {
-	case u.Op == OpDelete && c.RefuseAbsent && !a.live(g, u.Tuple):
+	case u.Op == OpDelete && c.RefuseAbsent && !a.isLive(g, u.Tuple):
 		return CodeAbsent
-	case u.Op != OpCreate || !a.live(g, u.Tuple):
+	case u.Op != OpCreate || !a.isLive(g, u.Tuple):
 		return OK
 	case !c.AcceptEqual:
 		return CodeAlreadyExists
@@ -278,16 +279,16 @@ func (a *applier) conflict(g *generation, c *Command, u *Update) Code {
 	return OK
 }
 
-// live reports whether a tuple with t's key exists and has not expired.
-func (a *applier) live(g *generation, t tuple.Tuple) bool {
+// isLive reports whether a tuple with t's key exists and has not expired.
+func (a *applier) isLive(g *generation, t tuple.Tuple) bool {
 	ver := g.versionOrNil(g.newestOf(t))
-	return ver != nil && g.deleted(ver) == 0 && !a.expired(g, ver)
+	return ver != nil && g.deleted(ver) == 0 && !a.isExpired(g, ver)
 }
 
-// expired reports whether ver has expired by the time of the newest command.
-func (a *applier) expired(g *generation, ver *storedVersion) bool {
-	at := g.meta(ver).expires
-	return at != 0 && at <= a.state.time
+// isExpired reports whether ver has expired by the time of the newest command.
+func (a *applier) isExpired(g *generation, ver *storedVersion) bool {
+	expires := g.meta(ver).expires
+	return expires != 0 && expires <= a.state.time
 }
 
 // update applies u and increments the matching field of counts.
@@ -311,7 +312,7 @@ func (a *applier) update(g *generation, u Update, counts *WriteCounts) {
 			counts.Unchanged++
 			return
 		}
-		if !a.expired(g, ver) {
+		if !a.isExpired(g, ver) {
 			count = &counts.Changed
 		}
 		a.noteDeleted(g, ref)
@@ -322,8 +323,8 @@ func (a *applier) update(g *generation, u Update, counts *WriteCounts) {
 	g.create(v)
 }
 
-// record writes or deletes a record. Deleting a record that does not exist changes nothing.
-func (a *applier) record(g *generation, u RecordUpdate) {
+// writeRecord writes or deletes a record. Deleting a record that does not exist changes nothing.
+func (a *applier) writeRecord(g *generation, u RecordUpdate) {
 	old := g.records.at(u.Key, a.rev)
 	if u.Delete && old == nil {
 		return
@@ -352,23 +353,23 @@ func (g *generation) newestOf(t tuple.Tuple) uint32 {
 
 // parts looks up the IDs of t's object, shape and subject. The ID of an unknown part is 0.
 func (g *generation) parts(t tuple.Tuple) (object ObjectID, shape ShapeID, subject ObjectID) {
-	y := g.syms
-	if t.Subject.Relation != "" && y.Lookup(t.Subject.Relation) == 0 {
+	syms := g.syms
+	if t.Subject.Relation != "" && syms.Lookup(t.Subject.Relation) == 0 {
 		// An unknown relation has the symbol 0, which a shape would take to mean "no relation".
 		return 0, 0, 0
 	}
-	return g.lookupObject(y.Lookup(t.Object.Type), t.Object.ID), y.LookupShape(shapeOf(y.Lookup, t)),
-		g.lookupObject(y.Lookup(t.Subject.Type), t.Subject.ID)
+	return g.lookupObject(syms.Lookup(t.Object.Type), t.Object.ID), syms.LookupShape(shapeOf(syms.Lookup, t)),
+		g.lookupObject(syms.Lookup(t.Subject.Type), t.Subject.ID)
 }
 
 // internTuple interns the names in t and returns the data for a version of t that is created at rev.
 func (g *generation) internTuple(t tuple.Tuple, rev uint64) versionData {
-	y := g.syms
+	syms := g.syms
 	return versionData{
-		object:  g.internObject(y.Intern(t.Object.Type), t.Object.ID),
-		subject: g.internObject(y.Intern(t.Subject.Type), t.Subject.ID),
-		shape:   y.InternShape(shapeOf(y.Intern, t)),
-		caveat:  g.internCaveat(y.Intern(t.Caveat), t.Context),
+		object:  g.internObject(syms.Intern(t.Object.Type), t.Object.ID),
+		subject: g.internObject(syms.Intern(t.Subject.Type), t.Subject.ID),
+		shape:   syms.InternShape(shapeOf(syms.Intern, t)),
+		caveat:  g.internCaveat(syms.Intern(t.Caveat), t.Context),
 		expires: t.Expires,
 		created: rev,
 	}

@@ -95,15 +95,15 @@ func (a *arena) get(t textRef) (head uint32, s string) { return decodeText(a.at(
 // decodeText decodes the head and the string at the start of c.
 func decodeText(c []byte) (head uint32, s string) {
 	h, n := uint64(c[0]), uint64(c[1])
-	at := 2
+	start := 2
 	if (h|n)&0x80 != 0 {
-		h, at = binary.Uvarint(c)
+		h, start = binary.Uvarint(c)
 		var more int
-		n, more = binary.Uvarint(c[at:])
-		at += more
+		n, more = binary.Uvarint(c[start:])
+		start += more
 	}
 	if n == 0 {
 		return uint32(h), ""
 	}
-	return uint32(h), unsafe.String(&c[at : at+int(n)][0], int(n))
+	return uint32(h), unsafe.String(&c[start : start+int(n)][0], int(n))
 }

@@ -15,16 +15,17 @@ import (
 // most about 96 MiB per processor. buildRows returns an error if a version of a tuple is not linked
 // to the version before it.
 func (g *generation) buildRows() error {
-	count := min(runtime.GOMAXPROCS(0), 1+int(g.versions.len())/versionsPerSection)
+	workerCount := min(runtime.GOMAXPROCS(0), 1+int(g.versions.len())/versionsPerSection)
 	b := builder{g: g, postings: make([]int, g.objects.pages()+1)}
-	b.batchSize = min(max(2*int(g.versions.len())/(4*count), minBuildBatch), maxBuildBatch)
+	const postingsPerVersion, batchesPerWorker = 2, 4
+	b.batchSize = min(max(postingsPerVersion*int(g.versions.len())/(batchesPerWorker*workerCount), minBuildBatch), maxBuildBatch)
 	for ref := uint32(1); ref <= g.versions.len(); ref++ {
 		ver := g.versions.at(ref)
 		b.postings[ver.object>>pageBits]++
 		b.postings[ver.subject>>pageBits]++
 	}
 	var workers sync.WaitGroup
-	for range count {
+	for range workerCount {
 		workers.Go(b.work)
 	}
 	workers.Wait()
@@ -66,25 +67,25 @@ type rowEntry struct {
 
 // work builds ranges of pages until none is left or an error occurs.
 func (b *builder) work() {
-	var all, sorted []rowEntry
+	var entries, sorted []rowEntry
 	for {
 		from, to := b.claim()
 		if from == to {
 			return
 		}
-		// Each page gets a part of all. ends[i] starts as the beginning of the part of page from+i, and
-		// distribute advances it to the end of that part.
+		// Each page gets a part of entries. ends[i] starts as the beginning of the part of page from+i,
+		// and distribute advances it to the end of that part.
 		ends := make([]int, to-from)
 		n := 0
 		for i := range ends {
 			ends[i] = n
 			n += b.postings[from+i]
 		}
-		all = slices.Grow(all[:0], n)[:n]
-		b.distribute(all, ends, from)
+		entries = slices.Grow(entries[:0], n)[:n]
+		b.distribute(entries, ends, from)
 		start := 0
 		for i, end := range ends {
-			sorted = sortEntries(all[start:end], sorted)
+			sorted = sortEntries(entries[start:end], sorted)
 			if err := b.build(from+i, sorted); err != nil {
 				b.mu.Lock()
 				b.err = cmp.Or(b.err, err)
@@ -108,10 +109,10 @@ func (b *builder) claim() (from, to int) {
 	return from, to
 }
 
-// distribute fills all with the postings of the len(ends) pages that begin with page from, grouped
-// by page. On entry, ends[i] is the index in all at which the postings of page from+i begin. On
+// distribute fills entries with the postings of the len(ends) pages that begin with page from,
+// grouped by page. On entry, ends[i] is the index at which the postings of page from+i begin. On
 // return, it is the index at which they end.
-func (b *builder) distribute(all []rowEntry, ends []int, from int) {
+func (b *builder) distribute(entries []rowEntry, ends []int, from int) {
 	g := b.g
 	for ref := uint32(1); ref <= g.versions.len(); ref++ {
 		ver := g.versions.at(ref)
@@ -120,11 +121,11 @@ func (b *builder) distribute(all []rowEntry, ends []int, from int) {
 			x |= marked
 		}
 		if k := int(ver.object>>pageBits) - from; k >= 0 && k < len(ends) {
-			all[ends[k]] = rowEntry{owner: ver.object, key: keyOf(ver.shape, forward), posting: posting(ver.subject)<<32 | x}
+			entries[ends[k]] = rowEntry{owner: ver.object, key: keyOf(ver.shape, forward), posting: posting(ver.subject)<<32 | x}
 			ends[k]++
 		}
 		if k := int(ver.subject>>pageBits) - from; k >= 0 && k < len(ends) {
-			all[ends[k]] = rowEntry{owner: ver.subject, key: keyOf(ver.shape, reverse), posting: posting(ver.object)<<32 | x}
+			entries[ends[k]] = rowEntry{owner: ver.subject, key: keyOf(ver.shape, reverse), posting: posting(ver.object)<<32 | x}
 			ends[k]++
 		}
 	}
@@ -132,40 +133,40 @@ func (b *builder) distribute(all []rowEntry, ends []int, from int) {
 
 // sortEntries returns the entries of one page, sorted by owner and then by row key. It uses a
 // counting sort for the owners. The sort is stable, so each row stays in the order of creation. The
-// result reuses the memory of to.
-func sortEntries(ps, to []rowEntry) []rowEntry {
+// result reuses the memory of sorted.
+func sortEntries(entries, sorted []rowEntry) []rowEntry {
 	var ends [pageObjects]int
-	for i := range ps {
-		ends[ps[i].owner&(pageObjects-1)]++
+	for i := range entries {
+		ends[entries[i].owner&(pageObjects-1)]++
 	}
 	n := 0
 	for i := range ends {
 		ends[i], n = n, n+ends[i]
 	}
-	to = slices.Grow(to[:0], n)[:n]
-	for i := range ps {
-		end := &ends[ps[i].owner&(pageObjects-1)]
-		to[*end] = ps[i]
+	sorted = slices.Grow(sorted[:0], n)[:n]
+	for i := range entries {
+		end := &ends[entries[i].owner&(pageObjects-1)]
+		sorted[*end] = entries[i]
 		*end++
 	}
 	start := 0
 	for _, end := range ends {
 		if end-start > 1 {
-			slices.SortStableFunc(to[start:end], func(a, b rowEntry) int { return cmp.Compare(a.key, b.key) })
+			slices.SortStableFunc(sorted[start:end], func(a, b rowEntry) int { return cmp.Compare(a.key, b.key) })
 		}
 		start = end
 	}
-	return to
+	return sorted
 }
 
 // build builds page k from its sorted postings.
-func (b *builder) build(k int, ps []rowEntry) error {
+func (b *builder) build(k int, sorted []rowEntry) error {
 	old := (*b.g.objects.dir.Load())[k].Load()
-	p := newPage(len(old.headers)/headerWords, wordsFor(ps))
+	p := newPage(len(old.headers)/headerWords, wordsFor(sorted))
 	for at := 0; at < len(p.headers); at += headerWords {
 		p.headers[at+wordName] = old.headers[at+wordName]
 	}
-	for entries := range runs(ps, func(a, b *rowEntry) bool { return a.owner == b.owner }) {
+	for entries := range runs(sorted, sameOwner) {
 		if err := b.buildObject(p, entries); err != nil {
 			return err
 		}
@@ -176,17 +177,18 @@ func (b *builder) build(k int, ps []rowEntry) error {
 	return nil
 }
 
-func sameRow(a, b *rowEntry) bool { return a.owner == b.owner && a.key == b.key }
+func sameOwner(a, b *rowEntry) bool { return a.owner == b.owner }
+func sameRow(a, b *rowEntry) bool   { return a.owner == b.owner && a.key == b.key }
 
-// runs yields the maximal runs of adjacent entries in ps for which same is true.
-func runs(ps []rowEntry, same func(a, b *rowEntry) bool) func(yield func([]rowEntry) bool) {
+// runs yields the maximal runs of adjacent entries for which same is true.
+func runs(entries []rowEntry, same func(a, b *rowEntry) bool) func(yield func([]rowEntry) bool) {
 	return func(yield func([]rowEntry) bool) {
-		for i := 0; i < len(ps); {
+		for i := 0; i < len(entries); {
 			j := i + 1
-			for j < len(ps) && same(&ps[i], &ps[j]) {
+			for j < len(entries) && same(&entries[i], &entries[j]) {
 				j++
 			}
-			if !yield(ps[i:j]) {
+			if !yield(entries[i:j]) {
 				return
 			}
 			i = j
@@ -194,9 +196,9 @@ func runs(ps []rowEntry, same func(a, b *rowEntry) bool) func(yield func([]rowEn
 	}
 }
 
-// wordsFor returns the number of words that a page's body needs for the sorted entries ps.
-func wordsFor(ps []rowEntry) (words int) {
-	for entries := range runs(ps, func(a, b *rowEntry) bool { return a.owner == b.owner }) {
+// wordsFor returns the number of words that a page's body needs for the sorted entries.
+func wordsFor(sorted []rowEntry) (words int) {
+	for entries := range runs(sorted, sameOwner) {
 		rows := 0
 		for row := range runs(entries, sameRow) {
 			rows++
@@ -204,34 +206,34 @@ func wordsFor(ps []rowEntry) (words int) {
 				words += 1 + len(row)
 			}
 		}
-		if rows > 2 {
+		if rows > headerRows {
 			words += blockWords(rows)
 		}
 	}
 	return words
 }
 
-// buildObject builds all rows of one object in p. ps holds the object's entries, sorted by row.
-func (b *builder) buildObject(p *page, ps []rowEntry) error {
-	at := int(ps[0].owner&(pageObjects-1)) * headerWords
+// buildObject builds all rows of one object in p. The entries belong to that object, and are sorted by row.
+func (b *builder) buildObject(p *page, entries []rowEntry) error {
+	at := int(entries[0].owner&(pageObjects-1)) * headerWords
 	rows := 0
-	for range runs(ps, sameRow) {
+	for range runs(entries, sameRow) {
 		rows++
 	}
 	r := p.headers[at : at+headerWords]
 	block := 0
-	if rows > 2 {
+	if rows > headerRows {
 		block = p.alloc(blockWords(rows))
 		p.body[block] = uint64(rows)
 		r[wordSecond] = blockOf(block, rows)
 	}
-	for row := range runs(ps, sameRow) {
+	for row := range runs(entries, sameRow) {
 		value, err := b.buildRow(p, row)
 		if err != nil {
 			return err
 		}
 		r[wordName] |= row[0].key.bit()
-		if rows > 2 {
+		if rows > headerRows {
 			p.putInBlock(block, row[0].key, value)
 		} else {
 			p.addRow(at, row[0].key, value)
@@ -254,14 +256,14 @@ func (b *builder) buildRow(p *page, row []rowEntry) (value uint64, err error) {
 		return b.buildBigRow(row), nil
 	}
 	list := p.alloc(1 + len(row))
-	to := p.body[list+1 : list+1+len(row)]
+	words := p.body[list+1 : list+1+len(row)]
 	for i := range row {
-		to[i] = uint64(row[i].posting)
+		words[i] = uint64(row[i].posting)
 	}
 	var counters uint32
 	if len(row) >= smallRow {
 		b.mu.Lock()
-		counters = b.indexLongRow(row, postings{page: p, list: uint32(list) + 1, n: int32(len(to))})
+		counters = b.indexLongRow(row, postings{page: p, list: uint32(list) + 1, n: int32(len(words))})
 		b.mu.Unlock()
 	}
 	p.body[list] = uint64(headOf(counters, len(row), len(row)))

@@ -148,9 +148,9 @@ func (l *changeLog) creationTimes() creationTimes {
 	return creationTimes{creations: l.creations.clone()}
 }
 
-// of returns the revision that created the tuple version ref, or 0 if that revision had been trimmed
+// createdAt returns the revision that created the tuple version ref, or 0 if that revision had been trimmed
 // from the log. ref must not be lower than in the previous call.
-func (a *creationTimes) of(ref uint32) uint64 {
+func (a *creationTimes) createdAt(ref uint32) uint64 {
 	for a.next < a.creations.n && a.creations.at(a.next).first <= ref {
 		a.next++
 	}
@@ -237,8 +237,8 @@ func (l *changeLog) len() int {
 }
 
 // sortChanges sorts by revision, kind and reference.
-func sortChanges(all []change) {
-	slices.SortFunc(all, func(a, b change) int {
+func sortChanges(changes []change) {
+	slices.SortFunc(changes, func(a, b change) int {
 		return cmp.Or(cmp.Compare(a.rev, b.rev), cmp.Compare(a.kind, b.kind), cmp.Compare(a.ref, b.ref))
 	})
 }

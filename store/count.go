@@ -24,11 +24,11 @@ func (o Outcome) ExceededCount() (value, limit int64, err error) {
 func (a *applier) updateCounts(g *generation, counts []Count) ([]RecordUpdate, Outcome) {
 	var out []RecordUpdate
 	for i, n := range counts {
-		now, _ := a.readCount(g, n.Record)
-		sum := now + n.Add
+		current, _ := a.readCount(g, n.Record)
+		sum := current + n.Add
 		if n.Add > 0 && n.Limit != "" {
 			if limit, ok := a.readCount(g, n.Limit); ok && sum > limit {
-				return nil, a.fail(CodeCount, i, fmt.Sprintf(countDetail, now, limit))
+				return nil, a.fail(CodeCount, i, fmt.Sprintf(countDetail, current, limit))
 			}
 		}
 		out = append(out, RecordUpdate{Key: n.Record, Value: strconv.AppendInt(nil, sum, 10), Delete: sum == 0})

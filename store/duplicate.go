@@ -11,12 +11,12 @@ import (
 // FirstDuplicate looks for two updates with the same tuple key. It returns the index of the first
 // update that repeats a key, and the index of the earlier update with that key. ok is false if all
 // keys are distinct.
-func FirstDuplicate(updates []Update) (at, earlier int, ok bool) {
+func FirstDuplicate(updates []Update) (index, earlier int, ok bool) {
 	if len(updates) <= maxPairwise {
-		for at := range updates {
-			for earlier := range updates[:at] {
-				if sameKey(&updates[at].Tuple, &updates[earlier].Tuple) {
-					return at, earlier, true
+		for index := range updates {
+			for earlier := range updates[:index] {
+				if sameKey(&updates[index].Tuple, &updates[earlier].Tuple) {
+					return index, earlier, true
 				}
 			}
 		}
@@ -25,9 +25,9 @@ func FirstDuplicate(updates []Update) (at, earlier int, ok bool) {
 	s := keySets.Get().(*keySet)
 	defer keySets.Put(s)
 	s.reset(len(updates))
-	for at := range updates {
-		if earlier, ok := s.add(updates, at); ok {
-			return at, earlier, true
+	for index := range updates {
+		if earlier, ok := s.add(updates, index); ok {
+			return index, earlier, true
 		}
 	}
 	return 0, 0, false
@@ -61,16 +61,16 @@ func (s *keySet) reset(n int) {
 	}
 }
 
-// add adds the key of updates[at] to the set. If the key is already there, add returns the index of
+// add adds the key of updates[index] to the set. If the key is already there, add returns the index of
 // the update that added it, and true.
-func (s *keySet) add(updates []Update, at int) (earlier int, ok bool) {
-	t := &updates[at].Tuple
+func (s *keySet) add(updates []Update, index int) (earlier int, ok bool) {
+	t := &updates[index].Tuple
 	h := hashTupleKey(t)
 	mask := uint64(len(s.slots) - 1)
 	for i := h & mask; ; i = (i + 1) & mask {
 		slot := s.slots[i]
 		if slot == 0 {
-			s.slots[i] = h>>32<<32 | uint64(at+1)
+			s.slots[i] = h>>32<<32 | uint64(index+1)
 			return 0, false
 		}
 		if slot>>32 == h>>32 {

@@ -82,6 +82,7 @@ type hashSum struct {
 // scratch returns an empty, reused buffer in which to build the next part.
 func (h *hashSum) scratch() []byte { return h.buf[:0] }
 
+// add adds a part to the sum. It appends kind to part, and keeps that memory for scratch.
 func (h *hashSum) add(kind byte, part []byte) {
 	part = append(part, kind)
 	h.buf = part

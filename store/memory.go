@@ -30,6 +30,9 @@ func (m *Memory) Total() int64 {
 	return m.Versions + m.Metadata + m.Rows + m.Names + m.Index + m.Changes + m.Copies
 }
 
+// wordBytes is the size of a 64-bit word or a pointer.
+const wordBytes = 8
+
 // add adds the memory of g to m.
 func (m *Memory) add(g *generation) {
 	m.Versions += g.versions.bytes()
@@ -38,10 +41,11 @@ func (m *Memory) add(g *generation) {
 	for i := uint32(1); i <= g.bigRows.len(); i++ {
 		m.Rows += int64(len(*g.bigRows.at(i).chunks.Load())) * int64(unsafe.Sizeof(bigChunk{}))
 	}
-	m.Spare += 8 * int64(g.objects.unused)
+	m.Spare += wordBytes * int64(g.objects.unused)
 	m.Names += g.strings.bytes()
-	m.Index += g.objectIndex.bytes() + g.pairs.bytes() + 8*int64(cap(g.expiries))
-	m.Changes += g.log.creations.bytes() + g.log.changes.bytes() + g.timeline.seconds.bytes() + 8*int64(cap(g.timeline.hours))
+	m.Index += g.objectIndex.bytes() + g.pairs.bytes() + wordBytes*int64(cap(g.expiries))
+	m.Changes += g.log.creations.bytes() + g.log.changes.bytes()
+	m.Changes += g.timeline.seconds.bytes() + int64(unsafe.Sizeof(hourMark{}))*int64(cap(g.timeline.hours))
 	if h := g.compaction; h != nil {
 		m.Copies += h.bytes()
 	}
@@ -73,9 +77,9 @@ func (t *objectTable) bytes() (n int64) {
 		return 0
 	}
 	for i := range *t.dir.Load() {
-		n += 8
+		n += wordBytes
 		if p := (*t.dir.Load())[i].Load(); p != nil {
-			n += int64(unsafe.Sizeof(*p)) + 8*int64(len(p.headers)+len(p.body))
+			n += int64(unsafe.Sizeof(*p)) + wordBytes*int64(len(p.headers)+len(p.body))
 		}
 	}
 	return n

@@ -70,14 +70,14 @@ func (t *objectTable) pages() int {
 
 // put replaces page k by p.
 func (t *objectTable) put(k int, p *page) {
-	at := &(*t.dir.Load())[k]
-	if old := at.Load(); old != nil {
+	slot := &(*t.dir.Load())[k]
+	if old := slot.Load(); old != nil {
 		t.words -= len(old.body)
 		t.unused -= old.unused()
 	}
 	t.words += len(p.body)
 	t.unused += p.unused()
-	at.Store(p)
+	slot.Store(p)
 }
 
 // enlarge replaces page k by a copy with room for at least missing more words. If more than a

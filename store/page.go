@@ -42,6 +42,8 @@ const (
 	pageBits    = 12
 	pageObjects = 1 << pageBits
 	headerWords = 4
+	// headerRows is the number of rows that fit into a header.
+	headerRows = 2
 	// blockHead is the number of words in a block before its row keys.
 	blockHead = 3
 
@@ -174,7 +176,7 @@ func (p *page) mask(at int, dir direction) (m ShapeMask) {
 func (p *page) rows(at int, yield func(key rowKey, value *uint64)) {
 	r := p.headers[at : at+headerWords]
 	if r[wordSecond]>>tagShift != isBlock>>tagShift {
-		for i := range 2 {
+		for i := range headerRows {
 			if k := rowKey(r[wordKeys] >> (32 * i)); k != 0 {
 				yield(k, &r[wordFirst+i])
 			}

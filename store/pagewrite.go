@@ -9,12 +9,12 @@ func newPage(headers, words int) *page {
 
 // alloc allocates n words of the body and returns their position, or 0 if the page lacks room.
 func (p *page) alloc(n int) int {
-	at := p.used
-	if at+n > len(p.body) {
+	start := p.used
+	if start+n > len(p.body) {
 		return 0
 	}
 	p.used += n
-	return at
+	return start
 }
 
 // unused returns the number of words of the body that are free or garbage.
@@ -147,12 +147,14 @@ func (h listHead) len() int         { return int(h & 0xffff) }
 func (p *page) appendTo(value *uint64, x posting) (missing int) {
 	if *value < isList {
 		// The row has a single posting. It becomes a list: a head and two postings.
-		at := p.alloc(3)
-		if at == 0 {
+		list := p.alloc(3)
+		if list == 0 {
 			return 3
 		}
-		p.body[at], p.body[at+1], p.body[at+2] = uint64(headOf(0, 2, 2)), *value, uint64(x)
-		store(value, isList|uint64(at))
+		p.body[list] = uint64(headOf(0, 2, 2))
+		p.body[list+1] = *value
+		p.body[list+2] = uint64(x)
+		store(value, isList|uint64(list))
 		return 0
 	}
 	list := int(uint32(*value))
@@ -165,14 +167,14 @@ func (p *page) appendTo(value *uint64, x posting) (missing int) {
 	}
 	// The list is full. Readers may still be using it, so it is copied and left as garbage.
 	capacity := min(n+n/2+1, maxListed)
-	at := p.alloc(1 + capacity)
-	if at == 0 {
+	newList := p.alloc(1 + capacity)
+	if newList == 0 {
 		return 1 + capacity
 	}
-	copy(p.body[at+1:], p.body[list+1:list+1+n])
-	p.body[at+1+n] = uint64(x)
-	p.body[at] = uint64(headOf(h.counters(), capacity, n+1))
-	store(value, isList|uint64(at))
+	copy(p.body[newList+1:], p.body[list+1:list+1+n])
+	p.body[newList+1+n] = uint64(x)
+	p.body[newList] = uint64(headOf(h.counters(), capacity, n+1))
+	store(value, isList|uint64(newList))
 	p.garbage += 1 + h.capacity()
 	return 0
 }
@@ -211,7 +213,7 @@ func (p *page) wordsOf(at int) (n int) {
 			n += 1 + listHead(p.body[uint32(v)]).len()
 		}
 	})
-	if rows > 2 {
+	if rows > headerRows {
 		n += blockWords(rows)
 	}
 	return n
@@ -242,8 +244,8 @@ func (p *page) copyList(from *page, v uint64) uint64 {
 	}
 	list := int(uint32(v))
 	h := listHead(from.body[list])
-	at := p.alloc(1 + h.len())
-	p.body[at] = uint64(headOf(h.counters(), h.len(), h.len()))
-	copy(p.body[at+1:], from.body[list+1:list+1+h.len()])
-	return isList | uint64(at)
+	newList := p.alloc(1 + h.len())
+	p.body[newList] = uint64(headOf(h.counters(), h.len(), h.len()))
+	copy(p.body[newList+1:], from.body[list+1:list+1+h.len()])
+	return isList | uint64(newList)
 }

@@ -137,12 +137,12 @@ type shapeFilter struct {
 // shapeFilter converts f to a shapeFilter. ok is false if f contains an unknown name and therefore
 // matches nothing.
 func (g *generation) shapeFilter(f tuple.Filter) (s shapeFilter, ok bool) {
-	y := g.syms
+	syms := g.syms
 	s = shapeFilter{
-		typ:             y.Lookup(f.Type),
-		relation:        y.Lookup(f.Relation),
-		subjectType:     y.Lookup(f.SubjectType),
-		subjectRelation: y.Lookup(f.SubjectRelation),
+		typ:             syms.Lookup(f.Type),
+		relation:        syms.Lookup(f.Relation),
+		subjectType:     syms.Lookup(f.SubjectType),
+		subjectRelation: syms.Lookup(f.SubjectRelation),
 		noUsersets:      f.SubjectRelation == tuple.Plain,
 	}
 	ok = (f.Type == "" || s.typ != 0) &&
@@ -257,7 +257,7 @@ func (g *generation) shapeOfKey(f tuple.Filter) ShapeID {
 // tupleMatches reports whether the tuple with this object, shape and subject is live and has not expired.
 func (a *applier) tupleMatches(g *generation, obj ObjectID, id ShapeID, sub ObjectID) bool {
 	ver := g.versionOrNil(g.newest(obj, id, sub))
-	return ver != nil && g.deleted(ver) == 0 && !a.expired(g, ver)
+	return ver != nil && g.deleted(ver) == 0 && !a.isExpired(g, ver)
 }
 
 // anyLive reports whether one of obj's rows contains a live tuple that has not expired. The row's
@@ -271,7 +271,7 @@ func (a *applier) anyLive(g *generation, obj ObjectID, key rowKey) bool {
 		return false
 	}
 	for i := range r.n {
-		if ver := g.versions.at(r.at(i).ref()); g.deleted(ver) == 0 && !a.expired(g, ver) {
+		if ver := g.versions.at(r.at(i).ref()); g.deleted(ver) == 0 && !a.isExpired(g, ver) {
 			return true
 		}
 	}
@@ -301,7 +301,7 @@ func (a *applier) shapeHasLive(g *generation, id ShapeID) bool {
 	}
 	for ref := g.versions.len(); ref > 0; ref-- {
 		ver := g.versions.at(ref)
-		if ver.shape == id && g.deleted(ver) == 0 && !a.expired(g, ver) {
+		if ver.shape == id && g.deleted(ver) == 0 && !a.isExpired(g, ver) {
 			return true
 		}
 	}
@@ -318,20 +318,23 @@ type class struct {
 
 // class looks up the names in e.
 func (g *generation) class(e EmptyShape) class {
-	y := g.syms
-	if e.SubjectRelation != "" && y.Lookup(e.SubjectRelation) == 0 || !e.AnyCaveat && e.Caveat != "" && y.Lookup(e.Caveat) == 0 {
+	syms := g.syms
+	if e.SubjectRelation != "" && syms.Lookup(e.SubjectRelation) == 0 || !e.AnyCaveat && e.Caveat != "" && syms.Lookup(e.Caveat) == 0 {
 		// An unknown name has the symbol 0, which would be taken to mean "no relation" or "no caveat".
 		return class{}
 	}
-	sh := Shape{Type: y.Lookup(e.Type), Relation: y.Lookup(e.Relation), SubjectType: y.Lookup(e.SubjectType), SubjectRelation: y.Lookup(e.SubjectRelation)}
+	sh := Shape{
+		Type: syms.Lookup(e.Type), Relation: syms.Lookup(e.Relation),
+		SubjectType: syms.Lookup(e.SubjectType), SubjectRelation: syms.Lookup(e.SubjectRelation),
+	}
 	if e.Wildcard {
 		sh.SubjectRelation = SymWildcard
 	}
-	return class{EmptyShape: e, shape: y.LookupShape(sh), caveat: y.Lookup(e.Caveat)}
+	return class{EmptyShape: e, shape: syms.LookupShape(sh), caveat: syms.Lookup(e.Caveat)}
 }
 
-// has reports whether tuples with the traits t belong to c.
-func (c *class) has(t ShapeTraits) bool {
+// contains reports whether tuples with the traits t belong to c.
+func (c *class) contains(t ShapeTraits) bool {
 	return t.Shape == c.shape && (c.AnyCaveat || t.Caveat == c.caveat) && (c.AnyExpiring || t.Expiring == c.Expiring)
 }
 
@@ -340,7 +343,7 @@ func (c *class) has(t ShapeTraits) bool {
 func (g *generation) countClass(c class) int64 {
 	n := int64(0)
 	for i := uint32(1); c.shape != 0 && i <= g.traits.len(); i++ {
-		if t := g.traits.at(i); c.has(t.traits) {
+		if t := g.traits.at(i); c.contains(t.traits) {
 			n += t.live.Load()
 		}
 	}

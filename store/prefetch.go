@@ -53,7 +53,7 @@ const maxPrefetchedWords = 64
 
 // prefetch starts to load the slot at which the search begins.
 func (p *probe) prefetch() {
-	if slots := *p.slots; p.at < len(slots) {
-		prefetch.Line(unsafe.Pointer(&slots[p.at]))
+	if slots := *p.slots; p.index < len(slots) {
+		prefetch.Line(unsafe.Pointer(&slots[p.index]))
 	}
 }

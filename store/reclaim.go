@@ -16,14 +16,15 @@ func (s *Store) startCompaction(ts *tenantState, horizon uint64, percent int) (w
 	g := ts.gen.Load()
 	g.trim(horizon)
 	dead := g.deadVersions + g.deadRecords
-	all := int(g.versions.len() + g.records.versions.len())
-	hasManyDead := dead >= s.opts.CollectMin && 100*dead >= percent*all
+	total := int(g.versions.len() + g.records.versions.len())
+	hasManyDead := dead >= s.opts.CollectMin && 100*dead >= percent*total
 	hasLargeDead := g.deadRecordBytes >= int64(s.opts.CollectMin)*versionBytes &&
-		100*g.deadRecordBytes >= int64(percent)*(g.records.bytes+int64(all)*versionBytes)
+		100*g.deadRecordBytes >= int64(percent)*(g.records.bytes+int64(total)*versionBytes)
 	isWasteful := hasManyDead || hasLargeDead
-	if g.compaction == nil && isWasteful && s.reserveCopy(g, dead, all) {
+	if g.compaction == nil && isWasteful && s.reserveCopy(g, dead, total) {
 		g.compaction = newCompaction(g)
-		if all <= maxImmediateCopy && s.opts.copyStep == 0 {
+		if total <= maxImmediateCopy && s.opts.copyStep == 0 {
+			// The step has to cover the versions and also the changes that refer to them.
 			ts.reclaim(3*maxImmediateCopy, horizon)
 			g = ts.gen.Load()
 		}
@@ -31,14 +32,14 @@ func (s *Store) startCompaction(ts *tenantState, horizon uint64, percent int) (w
 	return g.compaction != nil || g.objects.needsRepack()
 }
 
-// reserveCopy estimates the memory for a compacted copy of g, which has all versions, of which dead
-// are dead. If the copy budget suffices, it subtracts the estimate from the budget and returns true.
-func (s *Store) reserveCopy(g *generation, dead, all int) bool {
+// reserveCopy estimates the memory for a compacted copy of g, given its total and dead versions. If
+// the copy budget suffices, it subtracts the estimate from the budget and returns true.
+func (s *Store) reserveCopy(g *generation, dead, total int) bool {
 	var m Memory
 	m.add(g)
-	need := m.Total() / int64(all) * int64(all-dead)
+	need := m.Total() / int64(total) * int64(total-dead)
 	// Allow for tables that grow during the copy, and for the maps from old to new references.
-	need += need/4 + 8*int64(all)
+	need += need/4 + 8*int64(total)
 	if need > s.copyBudget {
 		s.lacksBudget = true
 		return false
@@ -83,7 +84,9 @@ func (ts *tenantState) reclaim(n int, horizon uint64) (more bool) {
 	g := ts.gen.Load()
 	g.size = 0
 	if g.compaction == nil {
-		return g.objects.repack(max(1, n/256), horizon)
+		// Repacking one page counts as much as copying this many elements.
+		const elementsPerPage = 256
+		return g.objects.repack(max(1, n/elementsPerPage), horizon)
 	}
 	if !g.compaction.step(n, horizon) {
 		return true
@@ -178,17 +181,17 @@ func (g *generation) rebuildChanges(horizon uint64) {
 // listChanges returns the tuple deletions and record changes above the horizon, in sorted order. It
 // derives them from the stored versions and does not use the change log.
 func (g *generation) listChanges(horizon uint64) []change {
-	var all []change
+	var changes []change
 	for ref := uint32(1); ref <= g.versions.len(); ref++ {
 		if d := g.deleted(g.versions.at(ref)); d > horizon {
-			all = append(all, change{rev: d, ref: ref, kind: changeDelete})
+			changes = append(changes, change{rev: d, ref: ref, kind: changeDelete})
 		}
 	}
 	for ref := uint32(1); ref <= g.records.versions.len(); ref++ {
 		if v := g.records.versions.at(ref); v.created > horizon {
-			all = append(all, change{rev: v.created, ref: ref, kind: changeRecord})
+			changes = append(changes, change{rev: v.created, ref: ref, kind: changeRecord})
 		}
 	}
-	sortChanges(all)
-	return all
+	sortChanges(changes)
+	return changes
 }

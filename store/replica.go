@@ -32,7 +32,8 @@ func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string
 		tenants:   []captured{ts.capture()},
 		selection: &selection{},
 	}
-	if system := st.tenant(SystemTenant); system != nil && system != ts && system.gen.Load().records.at(PredecessorsRecord, st.revision) != nil {
+	system := st.tenant(SystemTenant)
+	if system != nil && system != ts && system.gen.Load().records.at(PredecessorsRecord, st.revision) != nil {
 		c.tenants = append(c.tenants, system.capture())
 		slices.SortFunc(c.tenants, func(a, b captured) int { return strings.Compare(a.info.Name, b.info.Name) })
 	}
@@ -67,7 +68,8 @@ func (s *Store) CountTuples(tenant string, incarnation uint64, types []string) (
 func (g *generation) ofTypes(types []string) func(yield func(ShapeTraits, int64) bool) {
 	return func(yield func(ShapeTraits, int64) bool) {
 		for t, live := range (View{g: g}).Shapes() {
-			if (types == nil || slices.Contains(types, g.syms.Name(g.syms.Shape(t.Shape).Type))) && !yield(t, live) {
+			isWanted := types == nil || slices.Contains(types, g.syms.Name(g.syms.Shape(t.Shape).Type))
+			if isWanted && !yield(t, live) {
 				return
 			}
 		}

@@ -58,9 +58,9 @@ func (s *Store) SetCluster(clusterID string, secret []byte) {
 	s.state.Store(&next)
 }
 
-// restore implements Restore and RestoreTenant. If only is empty, it loads all tenants.
-func (s *Store) restore(r io.Reader, only string) error {
-	l := loader{syms: s.syms, onlyTenant: only, maxBytes: s.opts.MaxRestored}
+// restore implements Restore and RestoreTenant. If onlyTenant is empty, it loads all tenants.
+func (s *Store) restore(r io.Reader, onlyTenant string) error {
+	l := loader{syms: s.syms, onlyTenant: onlyTenant, maxBytes: s.opts.MaxRestored}
 	if err := l.load(r); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
@@ -86,7 +86,7 @@ func (s *Store) Drop(keep string) {
 			ts = &tenantState{info: ts.info, isDropped: true}
 			ts.gen.Store(newGeneration(s.syms, next.revision))
 		}
-		next.tenants = next.tenants.with(ts)
+		next.tenants = next.tenants.withTenant(ts)
 	}
 	s.reclaiming = nil
 	s.publish(&next, nil)
@@ -305,6 +305,7 @@ func (l *loader) loadSection(s *section) error {
 	return fmt.Errorf("unknown kind of section; %w", ErrNewerVersion)
 }
 
+// loadMeta reads the section that describes the cluster. Capture.meta writes it.
 func (l *loader) loadMeta(r *reader) error {
 	l.hasMeta = true
 	l.state.revision = r.uvarint()
@@ -347,10 +348,11 @@ func (l *loader) loadTenant(r *reader) error {
 	if l.state.tenant(name) != nil {
 		return fmt.Errorf("tenant %q occurs twice", name)
 	}
-	l.state.tenants = l.state.tenants.with(ts)
+	l.state.tenants = l.state.tenants.withTenant(ts)
 	return nil
 }
 
+// finishTenant completes the tenant that is being loaded, if there is one.
 func (l *loader) finishTenant() error {
 	t := l.cur
 	l.cur = nil
@@ -360,6 +362,7 @@ func (l *loader) finishTenant() error {
 	return t.finish()
 }
 
+// loadRecords adds a section of record versions to the current tenant.
 func (l *loader) loadRecords(r *reader) error {
 	if l.cur == nil {
 		return errors.New("records without a tenant")
@@ -376,6 +379,7 @@ func (l *loader) loadRecords(r *reader) error {
 	return r.end()
 }
 
+// loadRequests adds a section of stored request outcomes.
 func (l *loader) loadRequests(r *reader) error {
 	for len(r.data) > 0 && r.err == nil {
 		q := r.request()
@@ -387,6 +391,7 @@ func (l *loader) loadRequests(r *reader) error {
 	return r.end()
 }
 
+// loadEnd completes the last tenant, and checks that no section or tenant is missing.
 func (l *loader) loadEnd(r *reader) error {
 	l.ended = true
 	if err := l.finishTenant(); err != nil {

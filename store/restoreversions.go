@@ -42,6 +42,7 @@ type decodedVersion struct {
 
 // versions reads a section of tuple versions.
 func (r *reader) versions() decodedVersions {
+	// The number after maxCount in the calls below is the minimum size of an encoded element, in bytes.
 	const maxCount = 1 << 24
 	var d decodedVersions
 	d.names = list(r, maxCount, 1, r.string)
@@ -71,7 +72,9 @@ func (r *reader) versions() decodedVersions {
 // version reads one tuple version of the section d into ver.
 func (r *reader) version(ver *decodedVersion, d *decodedVersions) {
 	ver.flags = r.byte()
-	ver.object, ver.subject, ver.shape = r.uvarint(), r.uvarint(), uint32(r.index(len(d.shapes)))
+	ver.object = r.uvarint()
+	ver.subject = r.uvarint()
+	ver.shape = uint32(r.index(len(d.shapes)))
 	if ver.flags == 0 {
 		return
 	}
@@ -285,14 +288,16 @@ func (t *tenantLoader) account(ver *storedVersion, created, deleted uint64) {
 // does not fit its shape, or its revisions are out of range or out of order.
 func (t *tenantLoader) check(v *versionData, sh *Shape, d *decodedVersion) error {
 	object, subject := t.kinds[v.object], t.kinds[v.subject]
+	isInFuture := v.created > t.st.revision || d.deleted > t.st.revision
+	hasBadDeletion := d.deleted != 0 && (d.deleted < v.created || d.deleted <= t.st.horizon)
+	hasBadCreation := v.created < t.created || v.created != 0 && v.created <= t.st.horizon
 	switch {
 	case object.typ != sh.Type || subject.typ != sh.SubjectType || subject.wildcard != (sh.SubjectRelation == SymWildcard):
 		_, id := t.g.objectName(v.object)
 		return fmt.Errorf("tuple %s:%s does not fit its shape", t.g.syms.Name(object.typ), id)
 	case v.expires < 0:
 		return fmt.Errorf("tuple expires at %d", v.expires)
-	case v.created > t.st.revision || d.deleted > t.st.revision || d.deleted != 0 && (d.deleted < v.created || d.deleted <= t.st.horizon),
-		v.created < t.created, v.created != 0 && v.created <= t.st.horizon:
+	case isInFuture || hasBadDeletion || hasBadCreation:
 		return fmt.Errorf("tuple created at %d and deleted at %d, after one created at %d, in a snapshot at %d with the horizon at %d",
 			v.created, d.deleted, t.created, t.st.revision, t.st.horizon)
 	}

@@ -16,6 +16,7 @@ type postings struct {
 	n int32
 }
 
+// at returns posting i, where 0 is the oldest.
 func (r *postings) at(i int32) posting {
 	switch {
 	case r.list != 0:
@@ -58,6 +59,7 @@ const (
 
 type bigChunk [bigChunkLen]uint64
 
+// add appends x to the row, and adds a chunk if the last one is full.
 func (b *bigRow) add(x posting) {
 	n := b.n.Load()
 	chunks := b.chunks.Load()

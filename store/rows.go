@@ -49,7 +49,8 @@ const keysPerStep = 64
 
 // Open positions r before the first row of object in v.
 func (r *Rows) Open(v *View, object ObjectID) {
-	r.g, r.rev, r.limit, r.object = v.g, v.rev, v.limit, object
+	r.g, r.rev, r.limit = v.g, v.rev, v.limit
+	r.object = object
 	r.todo, r.n, r.lookups, r.mask = 0, 0, 0, 0
 	// The first call of selectRows advances from to 0.
 	r.from = -keysPerStep
@@ -62,11 +63,15 @@ func (r *Rows) Open(v *View, object ObjectID) {
 	if second := load(&header[wordSecond]); second>>tagShift == isBlock>>tagShift {
 		block := uint32(second)
 		keys, values, n := p.blockAt(uint64(block))
-		r.words, r.keys, r.values, r.n = p.body, uint32(keys), uint32(values), int(n)
+		r.words = p.body
+		r.keys, r.values = uint32(keys), uint32(values)
+		r.n = int(n)
 		r.mask = ShapeMask(load(&p.body[block+1+uint32(forward)]))
 		return
 	}
-	r.words, r.values, r.keys = p.headers, uint32(at)+wordFirst, uint32(at)+wordKeys
+	// Without a block, the rows are in the header.
+	r.words = p.headers
+	r.keys, r.values = uint32(at)+wordKeys, uint32(at)+wordFirst
 	for k := load(&header[wordKeys]); k != 0; k >>= 32 {
 		r.mask |= rowKey(k).maskIn(forward)
 		r.n++
@@ -94,6 +99,8 @@ func (r *Rows) Next(masks *KindMasks, targets *Targets, seek, follow ShapeMask) 
 				return false
 			}
 		}
+
+		// Take the next selected row. Each word holds two keys.
 		i := uint32(r.from + bits.TrailingZeros64(r.todo))
 		r.todo &= r.todo - 1
 		shape := rowKey(load(&r.words[r.keys+i>>1]) >> (32 * (i & 1))).shape()
@@ -102,10 +109,12 @@ func (r *Rows) Next(masks *KindMasks, targets *Targets, seek, follow ShapeMask) 
 		if value>>tagShift == isBlock>>tagShift {
 			value = r.p.blockValue(uint64(uint32(value)), keyOf(shape, forward))
 		}
-		r.shape, r.value, r.hit = shape, value, 0
+		r.shape, r.value = shape, value
+		r.hit = 0
 		if kind := targets.kindOf(shape); (targets.masks[kind] & seek).Has(shape) {
 			r.lookups++
-			if y, subjects := posting(value), &targets.subjects[kind]; value >= isList {
+			subjects := &targets.subjects[kind]
+			if y := posting(value); value >= isList {
 				r.seek(subjects)
 			} else if subjects.has(y.other()) {
 				r.setHit(y)
@@ -125,7 +134,7 @@ func (r *Rows) selectRows(masks *KindMasks, targets *Targets, seek, follow Shape
 	n := r.n - r.from
 	seek &= targets.mask
 	if masks != nil {
-		seek &= targets.in(masks)
+		seek &= targets.shapesToSeek(masks)
 	}
 	if n <= 0 || (seek|follow)&r.mask == 0 {
 		return false
@@ -199,9 +208,9 @@ func (r *Rows) seek(subjects *objectSet) {
 	if r.value < isBlock {
 		list := uint64(uint32(r.value))
 		if n := listHead(load(&r.p.body[list])).len(); n <= maxScanned {
-			all := r.p.body[list+1 : list+1+uint64(n)]
-			for i := range all {
-				if y := posting(load(&all[i])); subjects.has(y.other()) {
+			words := r.p.body[list+1 : list+1+uint64(n)]
+			for i := range words {
+				if y := posting(load(&words[i])); subjects.has(y.other()) {
 					r.setHit(y)
 					return
 				}

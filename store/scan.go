@@ -81,20 +81,21 @@ func (v View) Stored(k tuple.Key) (t tuple.Tuple, ok bool) {
 
 // scan sends the tuples that match f to the sink. It resumes after the tuple version with the
 // reference after, or starts at the beginning if after is 0.
-func (v View) scan(f tuple.Filter, after uint32, to *scanSink) {
-	switch y := v.g.syms; {
+func (v View) scan(f tuple.Filter, after uint32, sink *scanSink) {
+	y := v.g.syms
+	switch {
 	case f.Type != "" && f.ID != "":
-		v.scanRows(v.FindObject(y.Lookup(f.Type), f.ID), forward, f, after, to)
+		v.scanRows(v.FindObject(y.Lookup(f.Type), f.ID), forward, f, after, sink)
 	case f.SubjectType != "" && f.SubjectID != "":
-		v.scanRows(v.FindObject(y.Lookup(f.SubjectType), f.SubjectID), reverse, f, after, to)
+		v.scanRows(v.FindObject(y.Lookup(f.SubjectType), f.SubjectID), reverse, f, after, sink)
 	default:
-		v.scanAll(f, after, to)
+		v.scanAll(f, after, sink)
 	}
 }
 
 // scanRows scans obj's rows in the direction dir, ordered by the names in their shapes. This order is
 // independent of the memory layout, and it lets a scan resume at a row without reading earlier rows.
-func (v View) scanRows(obj ObjectID, dir direction, f tuple.Filter, after uint32, to *scanSink) {
+func (v View) scanRows(obj ObjectID, dir direction, f tuple.Filter, after uint32, sink *scanSink) {
 	shapes := v.rowShapes(obj, dir, f)
 	if after != 0 {
 		shape := v.g.versions.at(after).shape
@@ -102,13 +103,13 @@ func (v View) scanRows(obj ObjectID, dir direction, f tuple.Filter, after uint32
 		it := v.iter(obj, keyOf(shape, dir))
 		// Rows are read backwards, so cutting the row off at the version after resumes the scan there.
 		it.row.n = it.row.indexOf(after)
-		if !v.yieldRow(it, f, to) {
+		if !v.yieldRow(it, f, sink) {
 			return
 		}
 		shapes = shapes[i+1:]
 	}
 	for _, id := range shapes {
-		if !v.yieldRow(v.iter(obj, keyOf(id, dir)), f, to) {
+		if !v.yieldRow(v.iter(obj, keyOf(id, dir)), f, sink) {
 			return
 		}
 	}
@@ -116,19 +117,19 @@ func (v View) scanRows(obj ObjectID, dir direction, f tuple.Filter, after uint32
 
 // yieldRow sends the iterator's tuples that match f to the sink, and reports whether the scan should
 // continue with the next row.
-func (v View) yieldRow(it Iter, f tuple.Filter, to *scanSink) bool {
+func (v View) yieldRow(it Iter, f tuple.Filter, sink *scanSink) bool {
 	for passed := 0; ; {
 		found, more := it.NextWithin(ScanStep)
 		passed += 1 + it.Skipped()
 		if passed >= ScanStep {
 			passed = 0
-			if !to.shouldContinue() {
+			if !sink.shouldContinue() {
 				return false
 			}
 		}
 		switch {
 		case found:
-			if t := v.Tuple(it.Version()); f.Matches(t) && !to.yield(t) {
+			if t := v.Tuple(it.Version()); f.Matches(t) && !sink.yield(t) {
 				return false
 			}
 		case !more:
@@ -160,7 +161,7 @@ func (v View) rowShapes(obj ObjectID, dir direction, f tuple.Filter) []ShapeID {
 
 // scanAll scans all tuple versions of the tenant in the order of their creation. Compactions and
 // snapshots preserve this order.
-func (v View) scanAll(f tuple.Filter, after uint32, to *scanSink) {
+func (v View) scanAll(f tuple.Filter, after uint32, sink *scanSink) {
 	// wanted tells for each ShapeID whether f matches the shape. It stays nil if f matches everything.
 	var wanted []bool
 	if f != (tuple.Filter{}) {
@@ -172,7 +173,7 @@ func (v View) scanAll(f tuple.Filter, after uint32, to *scanSink) {
 	}
 	hasIDs := f.ID != "" || f.IDPrefix != "" || f.SubjectID != ""
 	for ref := after + 1; ref <= v.limit; ref++ {
-		if ref%ScanStep == 0 && !to.shouldContinue() {
+		if ref%ScanStep == 0 && !sink.shouldContinue() {
 			return
 		}
 		ver := v.g.versions.at(ref)
@@ -182,7 +183,7 @@ func (v View) scanAll(f tuple.Filter, after uint32, to *scanSink) {
 		if v.g.hasEndedBy(ver, v.rev) {
 			continue
 		}
-		if t := v.Tuple(v.g.value(ver)); (!hasIDs || f.Matches(t)) && !to.yield(t) {
+		if t := v.Tuple(v.g.value(ver)); (!hasIDs || f.Matches(t)) && !sink.yield(t) {
 			return
 		}
 	}
@@ -216,8 +217,8 @@ func (v View) ScanShapes(shapes []EmptyShape, keepGoing func() bool, yield func(
 			continue
 		}
 		traits := v.g.traitsOf(ver)
-		at := slices.IndexFunc(wanted[ver.shape], func(i int) bool { return classes[i].has(traits) })
-		if at >= 0 && !yield(wanted[ver.shape][at], v.g.value(ver)) {
+		match := slices.IndexFunc(wanted[ver.shape], func(i int) bool { return classes[i].contains(traits) })
+		if match >= 0 && !yield(wanted[ver.shape][match], v.g.value(ver)) {
 			return
 		}
 	}

@@ -26,7 +26,8 @@ type signals struct {
 func (s *Store) NextChange(tenant string) (*Signal, uint64) {
 	s.signals.mu.Lock()
 	defer s.signals.mu.Unlock()
-	st, signal := s.state.Load(), s.signals.byTenant[tenant]
+	st := s.state.Load()
+	signal := s.signals.byTenant[tenant]
 	if signal != nil {
 		return signal, st.revision
 	}

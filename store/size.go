@@ -47,10 +47,10 @@ func (s *Store) TenantSize(tenant string) int64 {
 	}
 	g := ts.gen.Load()
 	size := g.records.bytes - g.deadRecordBytes + int64(s.requests.byTenant[tenant])*requestBytes
-	if all := g.versions.len(); all > 0 {
+	if versions := g.versions.len(); versions > 0 {
 		// Each retained version is charged an equal share of the memory for objects and strings.
 		names := float64(g.objects.len())*objectBytes + float64(g.strings.used)*textUnit
-		size += int64(float64(g.retainedVersions()) * (versionBytes + names/float64(all)))
+		size += int64(float64(g.retainedVersions()) * (versionBytes + names/float64(versions)))
 	}
 	return size
 }

@@ -74,17 +74,17 @@ func (s *slab[T]) publish() { s.n.Add(1) }
 
 // add allocates chunk i with n elements, unless it exists, and returns it.
 func (c *chunks[T]) add(i, n int) []T {
-	at := &c.inner[min(i, inlineChunks-1)]
+	chunk := &c.inner[min(i, inlineChunks-1)]
 	if i >= inlineChunks {
 		outer := c.outer.Load()
 		if outer == nil {
 			outer = new([outerChunks][]T)
 			c.outer.Store(outer)
 		}
-		at = &outer[i-inlineChunks]
+		chunk = &outer[i-inlineChunks]
 	}
-	if *at == nil {
-		*at = make([]T, n)
+	if *chunk == nil {
+		*chunk = make([]T, n)
 	}
-	return *at
+	return *chunk
 }

@@ -42,6 +42,7 @@ const (
 	writeBuffer      = 64 << 10
 )
 
+// A sectionKind tells what a section contains. The numbers are part of the file format.
 type sectionKind uint8
 
 const (
@@ -221,7 +222,7 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 // reports whether the snapshot must include the version, which is the case unless it was deleted at
 // or below the horizon. Calls must be in ascending order of ref.
 func (c *Capture) lifetime(ts *captured, ref uint32) (created, deleted uint64, keep bool) {
-	created = ts.creationTimes.of(ref)
+	created = ts.creationTimes.createdAt(ref)
 	if created <= c.state.horizon {
 		created = 0
 	}
@@ -232,6 +233,7 @@ func (c *Capture) lifetime(ts *captured, ref uint32) (created, deleted uint64, k
 	return created, deleted, deleted == 0 || deleted > c.state.horizon
 }
 
+// writeRecords writes the retained record versions of g, in as many sections as their size requires.
 func (c *Capture) writeRecords(sw *sectionWriter, g *generation) {
 	var b []byte
 	for _, v := range g.records.retained(c.state.horizon, c.state.revision) {
@@ -252,6 +254,7 @@ func (c *Capture) writeRecords(sw *sectionWriter, g *generation) {
 	}
 }
 
+// writeRequests writes the stored outcomes of requests, in as many sections as their size requires.
 func (c *Capture) writeRequests(sw *sectionWriter) {
 	var b []byte
 	for _, q := range c.requests {
@@ -266,6 +269,7 @@ func (c *Capture) writeRequests(sw *sectionWriter) {
 	}
 }
 
+// append appends the snapshot encoding of q to b.
 func (q *request) append(b []byte) []byte {
 	b = appendString(b, q.key.tenant)
 	b = binary.AppendUvarint(b, q.key.incarnation)
@@ -282,6 +286,7 @@ func (q *request) append(b []byte) []byte {
 	return appendString(b, q.outcome.Detail)
 }
 
+// request reads what request.append has written.
 func (r *reader) request() request {
 	q := request{key: requestKey{tenant: r.string(), incarnation: r.uvarint(), actor: r.string(), id: r.string()}}
 	for i := range q.body {

@@ -64,13 +64,13 @@ type pendingVersion struct {
 type index[K comparable] struct {
 	ids  map[K]uint64
 	keys []K
-	// last and id cache the argument and the result of the latest call of the method of.
+	// last and id cache the argument and the result of the latest call of number.
 	last K
 	id   uint64
 }
 
-// of returns the number of k. It assigns the next number if k is new.
-func (x *index[K]) of(k K) uint64 {
+// number returns the number of k. It assigns the next number if k is new.
+func (x *index[K]) number(k K) uint64 {
 	if len(x.keys) > 0 && x.last == k {
 		return x.id
 	}
@@ -132,13 +132,13 @@ func (b *versionEncoder) add(ver *storedVersion, created, deleted uint64) {
 	p := pendingVersion{
 		object:  b.number(ver.object),
 		subject: b.number(ver.subject),
-		shape:   uint32(b.shapes.of(ver.shape)),
+		shape:   uint32(b.shapes.number(ver.shape)),
 		expires: meta.expires,
 		deleted: deleted,
 	}
 	if meta.caveat != 0 {
 		known := len(b.caveats.keys)
-		p.caveat = uint32(b.caveats.of(meta.caveat))
+		p.caveat = uint32(b.caveats.number(meta.caveat))
 		if isNew := int(p.caveat) == known; isNew {
 			_, context := b.g.caveat(meta.caveat)
 			b.size += len(context)
@@ -167,18 +167,18 @@ func (b *versionEncoder) encode() []byte {
 	for _, id := range b.shapes.keys {
 		sh := b.g.syms.Shape(id)
 		for _, s := range []Sym{sh.Type, sh.Relation, sh.SubjectType, sh.SubjectRelation} {
-			shapes = binary.AppendUvarint(shapes, b.names.of(s))
+			shapes = binary.AppendUvarint(shapes, b.names.number(s))
 		}
 	}
 	for i, obj := range b.objects {
 		b.step(i)
 		typ, id := b.g.objectName(obj)
-		objects = binary.AppendUvarint(objects, b.names.of(typ))
+		objects = binary.AppendUvarint(objects, b.names.number(typ))
 		objects = appendString(objects, id)
 	}
 	for _, ref := range b.caveats.keys {
 		name, context := b.g.caveat(ref)
-		caveats = binary.AppendUvarint(caveats, b.names.of(name))
+		caveats = binary.AppendUvarint(caveats, b.names.number(name))
 		caveats = appendString(caveats, context)
 	}
 	out := binary.AppendUvarint(b.encoded[:0], uint64(len(b.names.keys)))

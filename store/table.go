@@ -23,16 +23,18 @@ type table struct {
 // smallTable is the number of slots in a new table.
 const smallTable = 8
 
-// nextTableSize returns the number of slots after a table with n slots has grown.
+// nextTableSize returns the number of slots after a table with n slots has grown. Small tables
+// double. Large tables grow by a quarter, which wastes less memory.
 func nextTableSize(n int) int {
-	if n < 1<<12 {
+	const largeTable = 1 << 12
+	if n < largeTable {
 		return max(smallTable, 2*n)
 	}
 	return n + n/4
 }
 
-// isFull reports whether a table must grow before the next insertion. At least
-// one slot stays free, because it ends a search.
+// isFull reports whether a table must grow before the next insertion, which is the case once three
+// quarters of its slots are used. At least one slot stays free, because it ends a search.
 func isFull(used, slots int) bool { return used*4 >= slots*3 }
 
 // homeSlot returns the slot at which the search for tag begins in a table with n slots.
@@ -44,7 +46,7 @@ func homeSlot(tag uint32, n int) int {
 // stay in registers.
 type probe struct {
 	slots *[]atomic.Uint64
-	at    int
+	index int
 	tag   uint32
 }
 
@@ -54,7 +56,7 @@ func (t *table) probe(h uint64) probe {
 	if p == nil {
 		return probe{slots: &noSlots}
 	}
-	return probe{slots: p, at: homeSlot(tag, len(*p)), tag: tag}
+	return probe{slots: p, index: homeSlot(tag, len(*p)), tag: tag}
 }
 
 // noSlots is the array that a probe of an empty table searches.
@@ -66,20 +68,20 @@ func (p *probe) load() uint64 {
 	if len(*p.slots) == 0 {
 		return 0
 	}
-	return (*p.slots)[p.at].Load()
+	return (*p.slots)[p.index].Load()
 }
 
 // next returns the next reference whose tag matches, 0 when there is none.
 func (p *probe) next() uint32 {
 	slots := *p.slots
-	for i := p.at; i < len(slots); {
+	for i := p.index; i < len(slots); {
 		s := slots[i].Load()
 		i++
 		if i == len(slots) {
 			i = 0
 		}
 		if s == 0 || uint32(s>>32) == p.tag {
-			p.at = i
+			p.index = i
 			return uint32(s)
 		}
 	}

@@ -16,6 +16,7 @@ type Targets struct {
 	subjects [subjectKinds]objectSet
 }
 
+// emptyTargets stands in for nil Targets. It must never be modified.
 var emptyTargets = Targets{kinds: Kinds{0}}
 
 // subjectKinds is the number of kinds, a power of two.
@@ -43,14 +44,15 @@ func NewKinds(kinds map[ShapeID]int) Kinds {
 	// The table is indexed by the shape ID modulo its size. The size is a power of two that is large
 	// enough that no two shapes share an entry.
 	size := 1 << bits.Len(uint(last-first))
+	// The 16 gives small schemas some slack.
 	if size > maxKindBytes*(len(kinds)+16) {
 		return Kinds{0}
 	}
-	all := make(Kinds, size)
+	byShape := make(Kinds, size)
 	for id, kind := range kinds {
-		all[int(id)&(size-1)] = uint8(kind % subjectKinds)
+		byShape[int(id)&(size-1)] = uint8(kind % subjectKinds)
 	}
-	return all
+	return byShape
 }
 
 // KindMasks holds, for each kind of subject, the mask of the shapes with that kind. It lets Rows select
@@ -61,12 +63,12 @@ type KindMasks [subjectKinds]ShapeMask
 // Masks returns the KindMasks of these shapes, nil if two of them share a bit.
 func (k Kinds) Masks(shapes []ShapeID) *KindMasks {
 	var masks KindMasks
-	var all ShapeMask
+	var seen ShapeMask
 	for _, id := range shapes {
-		if all.Has(id) {
+		if seen.Has(id) {
 			return nil
 		}
-		all |= id.Mask()
+		seen |= id.Mask()
 		masks[k.Of(id)] |= id.Mask()
 	}
 	return &masks
@@ -104,8 +106,8 @@ func (s *Targets) Add(kind int, obj ObjectID, mask ShapeMask) {
 // Mask returns the shapes to search.
 func (s *Targets) Mask() ShapeMask { return s.mask }
 
-// in returns the shapes in kindMasks for which s has a target of the shape's kind.
-func (s *Targets) in(kindMasks *KindMasks) (m ShapeMask) {
+// shapesToSeek returns the shapes in kindMasks for which s has a target of the shape's kind.
+func (s *Targets) shapesToSeek(kindMasks *KindMasks) (m ShapeMask) {
 	for used := s.used; used != 0; used &= used - 1 {
 		kind := bits.TrailingZeros8(used) & (subjectKinds - 1)
 		m |= s.masks[kind] & kindMasks[kind]
@@ -113,6 +115,8 @@ func (s *Targets) in(kindMasks *KindMasks) (m ShapeMask) {
 	return m
 }
 
+// kindOf returns the kind of a shape's subjects. The final mask changes no value, but it lets the
+// compiler omit the bounds checks on the arrays that the kind indexes.
 func (s *Targets) kindOf(shape ShapeID) uint8 {
 	return s.kinds[int(shape)&(len(s.kinds)-1)] & (subjectKinds - 1)
 }

@@ -29,15 +29,15 @@ func (m tenantMap) get(name string) *tenantState {
 	return m.shards[tenantShard(name)][name]
 }
 
-// with returns a copy of m that contains ts, in place of any tenant with the same name.
-func (m tenantMap) with(ts *tenantState) tenantMap {
+// withTenant returns a copy of m that contains ts, in place of any tenant with the same name.
+func (m tenantMap) withTenant(ts *tenantState) tenantMap {
 	m, shard := m.copied(ts.info.Name)
 	shard[ts.info.Name] = ts
 	return m
 }
 
-// without returns a copy of m that lacks the named tenant.
-func (m tenantMap) without(name string) tenantMap {
+// withoutTenant returns a copy of m that lacks the named tenant.
+func (m tenantMap) withoutTenant(name string) tenantMap {
 	m, shard := m.copied(name)
 	delete(shard, name)
 	return m

@@ -27,10 +27,10 @@ func TestTenantMap_IsImmutable(t *testing.T) {
 	for i := range uint64(800) {
 		name := fmt.Sprint("t", r.IntN(400))
 		if m.get(name) != nil {
-			m = m.without(name)
+			m = m.withoutTenant(name)
 			delete(now, name)
 		} else {
-			m = m.with(&tenantState{info: TenantInfo{name, i}})
+			m = m.withTenant(&tenantState{info: TenantInfo{name, i}})
 			now[name] = i
 		}
 		all = append(all, past{m, maps.Clone(now)})

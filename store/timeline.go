@@ -106,7 +106,8 @@ func (v View) CreatedAt(k tuple.Key) time.Time {
 	t := &v.g.timeline
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return time.Unix(int64(t.hourOf(ref))*3600, 0).UTC()
+	const secondsPerHour = 3600
+	return time.Unix(int64(t.hourOf(ref))*secondsPerHour, 0).UTC()
 }
 
 // RevisionBefore returns the newest revision of an OpenFGA store that contains only changes from
@@ -128,10 +129,10 @@ func (v View) RevisionBefore(at time.Time) (rev uint64, ok bool) {
 // an hourMark, the mark's revision or reference, and its time.
 func writeTimeline(sw *sectionWriter, t *timeline) {
 	var b []byte
-	add := func(isHour bool, position, at uint64) {
+	add := func(isHour bool, position, unixTime uint64) {
 		b = append(b, boolByte(isHour))
 		b = binary.AppendUvarint(b, position)
-		b = binary.AppendUvarint(b, at)
+		b = binary.AppendUvarint(b, unixTime)
 		if len(b) >= bytesPerSection {
 			sw.section(sectionTimeline, b)
 			b = nil
@@ -156,12 +157,14 @@ func (l *loader) loadTimeline(r *reader) error {
 	}
 	t := &l.cur.g.timeline
 	for len(r.data) > 0 && r.err == nil {
-		isHour, position, at := r.byte() == 1, r.uvarint(), r.uvarint()
+		isHour := r.byte() == 1
+		position := r.uvarint()
+		unixTime := r.uvarint()
 		switch hours, seconds := len(t.hours), t.seconds.n; {
 		case isHour && position <= uint64(l.cur.g.versions.len()) && (hours == 0 || uint64(t.hours[hours-1].first) < position):
-			t.noteVersion(uint32(position), uint32(at))
+			t.noteVersion(uint32(position), uint32(unixTime))
 		case !isHour && position > 0 && position <= l.state.revision && (seconds == 0 || t.seconds.at(seconds-1).rev <= position):
-			t.noteChange(position, int64(at)*int64(time.Second))
+			t.noteChange(position, int64(unixTime)*int64(time.Second))
 		default:
 			r.fail(errors.New("a time is out of order"))
 		}

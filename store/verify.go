@@ -58,6 +58,7 @@ func (v *verifier) objects() error {
 // versions checks that each tuple version can be found by its key and by its expiry, and that the
 // versions of one tuple do not overlap in time.
 func (v *verifier) versions() error {
+	// reached marks the versions that a newer version links to. All others must be the newest of their tuple.
 	reached := make([]bool, v.g.versions.len()+1)
 	for ref := v.g.versions.len(); ref > 0; ref-- {
 		ver := v.g.versions.at(ref)
@@ -81,7 +82,10 @@ func (v *verifier) versions() error {
 			return fmt.Errorf("tuple version %d comes before version %d", ref, meta.older)
 		}
 		o := v.g.versions.at(meta.older)
-		if d := v.g.deleted(o); d == 0 || created != 0 && d > created || o.object != ver.object || o.shape != ver.shape || o.subject != ver.subject {
+		olderEnd := v.g.deleted(o)
+		overlaps := olderEnd == 0 || created != 0 && olderEnd > created
+		isSameTuple := o.object == ver.object && o.shape == ver.shape && o.subject == ver.subject
+		if overlaps || !isSameTuple {
 			return fmt.Errorf("tuple version %d does not follow version %d", ref, meta.older)
 		}
 		reached[meta.older] = true

@@ -146,9 +146,11 @@ func (g *generation) find(object ObjectID, shape ShapeID, subject ObjectID, limi
 	v := p.value(at, keyOf(shape, forward))
 	// Most rows have a single posting, which is stored in the row value itself.
 	if v < isList {
-		if one := posting(v); one.other() != subject {
+		one := posting(v)
+		if one.other() != subject {
 			return 0, nil, 0
-		} else if !one.isMarked() && one.ref() <= limit {
+		}
+		if !one.isMarked() && one.ref() <= limit {
 			return one.ref(), &noMeta, 0
 		}
 	}

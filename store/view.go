@@ -47,12 +47,12 @@ type View struct {
 func (s *Store) View(tenant string, rev uint64) (View, error) {
 	for {
 		st := s.state.Load()
-		at := rev
-		if at == 0 {
-			at = st.revision
+		viewRev := rev
+		if viewRev == 0 {
+			viewRev = st.revision
 		}
-		if at > st.revision {
-			return View{}, fmt.Errorf("%w: %d, applied is %d", ErrFuture, at, st.revision)
+		if viewRev > st.revision {
+			return View{}, fmt.Errorf("%w: %d, applied is %d", ErrFuture, viewRev, st.revision)
 		}
 		ts, err := st.find(tenant, 0)
 		if err != nil {
@@ -60,9 +60,11 @@ func (s *Store) View(tenant string, rev uint64) (View, error) {
 		}
 		g := ts.gen.Load()
 		floor := max(st.horizon, g.floor, ts.info.Incarnation)
-		if limit, ok := g.limit(at); ok && at >= floor {
-			return View{g: g, rev: at, limit: limit, horizon: floor, time: st.time, tenant: tenant, incarnation: ts.info.Incarnation}, nil
-		} else if rev != 0 {
+		limit, ok := g.limit(viewRev)
+		if ok && viewRev >= floor {
+			return View{g: g, rev: viewRev, limit: limit, horizon: floor, time: st.time, tenant: tenant, incarnation: ts.info.Incarnation}, nil
+		}
+		if rev != 0 {
 			return View{}, fmt.Errorf("%w: %d, the oldest is %d", ErrHorizon, rev, floor)
 		}
 		// The caller wants the newest revision, but the entry that is being applied has raised the horizon
@@ -206,7 +208,7 @@ func (v View) Reverse(subject ObjectID, shape ShapeID) Iter {
 // ok is false if the row has more than maxCount tuple versions or is too long for a page, or if any
 // version is invisible or has metadata, such as a caveat or an expiry. The caller must then ignore the
 // appended objects and use Reverse.
-func (v *View) PlainObjects(subject ObjectID, shape ShapeID, maxCount int, out []ObjectID) (all []ObjectID, ok bool) {
+func (v *View) PlainObjects(subject ObjectID, shape ShapeID, maxCount int, out []ObjectID) (objects []ObjectID, ok bool) {
 	p, at := v.g.objects.at(subject)
 	value := p.value(at, keyOf(shape, reverse))
 	switch {
@@ -240,7 +242,8 @@ func (g *generation) iter(obj ObjectID, key rowKey, limit uint32, rev uint64) (i
 	if obj == 0 {
 		return it
 	}
-	it.g, it.rev, it.limit, it.owner, it.key = g, rev, limit, obj, key
+	it.g, it.rev, it.limit = g, rev, limit
+	it.owner, it.key = obj, key
 	p, at := g.objects.at(obj)
 	// The subtraction wraps around for 0, so one comparison tests 0 < v < isList: a single posting.
 	if v := p.value(at, key); v-1 < isList-1 {
@@ -337,21 +340,21 @@ func (v View) Shapes() iter.Seq2[ShapeTraits, int64] {
 
 // Tuple converts a TupleVersion to a tuple with names.
 func (v View) Tuple(version TupleVersion) tuple.Tuple {
-	y := v.g.syms
-	sh := y.Shape(version.Shape)
+	syms := v.g.syms
+	sh := syms.Shape(version.Shape)
 	_, object := v.ObjectName(version.Object)
 	_, subject := v.ObjectName(version.Subject)
 	caveat, context := v.g.caveat(version.Caveat)
 	t := tuple.Tuple{
-		Object:   tuple.Object{Type: y.Name(sh.Type), ID: object},
-		Relation: y.Name(sh.Relation),
-		Subject:  tuple.Subject{Type: y.Name(sh.SubjectType), ID: subject},
-		Caveat:   y.Name(caveat),
+		Object:   tuple.Object{Type: syms.Name(sh.Type), ID: object},
+		Relation: syms.Name(sh.Relation),
+		Subject:  tuple.Subject{Type: syms.Name(sh.SubjectType), ID: subject},
+		Caveat:   syms.Name(caveat),
 		Context:  context,
 		Expires:  version.Expires,
 	}
 	if sh.SubjectRelation != SymWildcard {
-		t.Subject.Relation = y.Name(sh.SubjectRelation)
+		t.Subject.Relation = syms.Name(sh.SubjectRelation)
 	}
 	return t
 }

@@ -61,8 +61,8 @@ func (s *Store) changes(tenant string, incarnation uint64, after, until uint64, 
 	if until == 0 {
 		until = st.revision
 	}
-	if at := max(after, until); at > st.revision {
-		return nil, 0, fmt.Errorf("%w: %d, applied is %d", ErrFuture, at, st.revision)
+	if newest := max(after, until); newest > st.revision {
+		return nil, 0, fmt.Errorf("%w: %d, applied is %d", ErrFuture, newest, st.revision)
 	}
 	ts, err := st.find(tenant, incarnation)
 	if err != nil {
@@ -102,6 +102,7 @@ type watch struct {
 // ErrHorizon if it has none.
 func (w *watch) run(process func(*watch, *revChanges)) ([]Revision, uint64, error) {
 	for {
+		// Read somewhat more than the limit, because changes may cancel out.
 		batch, more, ok := w.g.changesBetween(w.next, w.until, min(2*w.limit+8, maxChangesRead))
 		switch {
 		case !ok && len(w.out) > 0:
@@ -125,17 +126,18 @@ func (w *watch) run(process func(*watch, *revChanges)) ([]Revision, uint64, erro
 
 // revision computes the net effect of one revision for Changes, and adds it to the result unless it
 // is empty.
-func (w *watch) revision(at *revChanges) {
+func (w *watch) revision(rc *revChanges) {
 	w.removed, w.added = w.removed[:0], w.added[:0]
 	clear(w.replaced)
-	schema, metadata := false, []byte(nil)
-	for ref := at.first; ref <= at.last; ref++ {
-		w.created(ref, at)
+	var schema bool
+	var metadata []byte
+	for ref := rc.first; ref <= rc.last; ref++ {
+		w.noteCreated(ref, rc)
 	}
-	for _, c := range at.changes {
+	for _, c := range rc.changes {
 		switch c.kind {
 		case changeDelete:
-			if !at.created(c.ref) {
+			if !rc.created(c.ref) {
 				w.removed = append(w.removed, c.ref)
 			}
 		case changeRecord:
@@ -148,7 +150,7 @@ func (w *watch) revision(at *revChanges) {
 		}
 	}
 	w.removed = slices.DeleteFunc(w.removed, func(ref uint32) bool { return w.replaced[ref] })
-	r := Revision{Revision: at.rev, Tuples: w.tuples(), Schema: schema && w.g.records.differs(SchemaRecord, at.rev), Metadata: metadata}
+	r := Revision{Revision: rc.rev, Tuples: w.tuples(), Schema: schema && w.g.records.differs(SchemaRecord, rc.rev), Metadata: metadata}
 	if r.Schema || len(r.Tuples) > 0 {
 		w.out = append(w.out, r)
 		w.limit -= len(r.Tuples)
@@ -156,43 +158,43 @@ func (w *watch) revision(at *revChanges) {
 }
 
 // versions adds all creations and deletions of one revision to the result, for AllChanges.
-func (w *watch) versions(at *revChanges) {
+func (w *watch) versions(rc *revChanges) {
 	w.removed = w.removed[:0]
-	for _, c := range at.changes {
-		if c.kind == changeDelete && !at.created(c.ref) {
+	for _, c := range rc.changes {
+		if c.kind == changeDelete && !rc.created(c.ref) {
 			w.removed = append(w.removed, c.ref)
 		}
 	}
 	changes := w.tuples()
-	for ref := at.first; ref <= at.last; ref++ {
+	for ref := rc.first; ref <= rc.last; ref++ {
 		ver := w.g.versions.at(ref)
 		t := View{g: w.g}.Tuple(w.g.value(ver))
 		changes = append(changes, TupleChange{Tuple: t})
-		if w.g.hasEndedBy(ver, at.rev) {
+		if w.g.hasEndedBy(ver, rc.rev) {
 			changes = append(changes, TupleChange{Deleted: true, Tuple: t})
 		}
 	}
 	if len(changes) > 0 {
-		w.out = append(w.out, Revision{Revision: at.rev, Tuples: changes})
+		w.out = append(w.out, Revision{Revision: rc.rev, Tuples: changes})
 		w.limit -= len(changes)
 	}
 }
 
-// created adds the version ref, which the revision created, to w.added if it is a net change. It is not
+// noteCreated adds the version ref, which the revision created, to w.added if it is a net change. It is not
 // a net change if the same revision deleted it again, or if it equals the version that was live before
 // the revision. That earlier version, if any, is noted in w.replaced.
-func (w *watch) created(ref uint32, at *revChanges) {
+func (w *watch) noteCreated(ref uint32, rc *revChanges) {
 	meta := w.g.meta(w.g.versions.at(ref))
-	if hasEnded(meta, at.rev) {
+	if hasEnded(meta, rc.rev) {
 		return
 	}
 	// Find the newest version of the tuple from before this revision.
 	older := meta.older
-	for at.created(older) {
+	for rc.created(older) {
 		older = w.g.meta(w.g.versions.at(older)).older
 	}
 	if older != 0 {
-		if o := w.g.meta(w.g.versions.at(older)); o.deleted.Load() == at.rev {
+		if o := w.g.meta(w.g.versions.at(older)); o.deleted.Load() == rc.rev {
 			if w.replaced == nil {
 				w.replaced = map[uint32]bool{}
 			}
@@ -226,9 +228,9 @@ func (w *watch) tuples() []TupleChange {
 
 // differs reports whether the record with the given key is different at rev than at the revision before.
 func (r *records) differs(key string, rev uint64) bool {
-	was, is := r.at(key, rev-1), r.at(key, rev)
-	if was == nil || is == nil {
-		return was != is
+	before, after := r.at(key, rev-1), r.at(key, rev)
+	if before == nil || after == nil {
+		return before != after
 	}
-	return !bytes.Equal(was.value, is.value)
+	return !bytes.Equal(before.value, after.value)
 }

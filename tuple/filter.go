@@ -63,8 +63,11 @@ func cutFilterSubject(s string) (object, subject string, found bool) {
 			continue
 		}
 		typ, _, hasID := strings.Cut(head[i+1:], ":")
+		// After the ":" of an object, the "@" begins a subject only if a type with an ID follows, or a
+		// type that does not look like a mail domain.
 		isInID := strings.Contains(head[:i], ":")
-		if !isInID || ValidType(typ) && (hasID || isLetter(typ[0]) && !strings.ContainsAny(typ, ".-")) {
+		isSubject := ValidType(typ) && (hasID || isLetter(typ[0]) && !strings.ContainsAny(typ, ".-"))
+		if !isInID || isSubject {
 			return s[:i], s[i+1:], true
 		}
 	}

@@ -16,6 +16,7 @@ func Hash(kind uint32, name string) uint64 {
 	for ; len(name) > 8; name = name[8:] {
 		h = fold(h, load64(name))
 	}
+	// Pack the remaining bytes into one word. The loads may overlap, but together they cover every byte.
 	var last uint64
 	switch n := len(name); {
 	case n == 8:

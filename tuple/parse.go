@@ -63,6 +63,7 @@ func ParseTuple(s string) (Tuple, error) {
 // expiration in square brackets. An ID may itself contain "[", so the traits begin at the first "["
 // after "#relation". If the subject has no relation, they begin at the first "[".
 func (t *Tuple) parseSubjectAndTraits(s string) error {
+	// The "#" may also be inside a caveat's context. Parsing then fails here, and is repeated below.
 	if hash := strings.IndexByte(s, '#'); hash >= 0 {
 		end := hash + 1
 		for end < len(s) && s[end] != '[' {
