@@ -60,33 +60,40 @@ const promotionLag = 10_000
 func (s *Service) Join(ctx context.Context, r JoinRequest) (Joined, error) {
 	n := s.node
 	if err := n.lockMembership(ctx); err != nil {
+		// A fresh node that uses a member's ID can be refused even without the lock.
 		if disk := n.diskOf(r.ID); r.Cluster == "" && disk != "" && disk != r.Disk {
 			return Joined{}, diskMismatchError(r.ID)
 		}
 		return Joined{}, err
 	}
 	defer n.unlockMembership()
+
+	// Check that the node may be a member.
 	cluster, _ := n.store.Cluster()
 	if err := n.finishRemoved(r.ID); err != nil {
 		return Joined{}, err
 	}
-	known, has, err := n.checkJoin(&r, cluster)
-	if err == nil && has && known.Addr != r.Addr {
+	known, hasRecord, err := n.checkJoin(&r, cluster)
+	if err == nil && hasRecord && known.Addr != r.Addr {
 		err = n.checkCopy(ctx, &r, known.Addr)
 	}
 	if err != nil {
 		return Joined{}, err
 	}
+
+	// Bring its member record up to date.
 	want := record{Disk: r.Disk, Addr: r.Addr, Client: r.ClientAddr, Voter: r.Voter, Level: r.Level}
-	if has {
+	if hasRecord {
 		want.Voter = known.Voter // an operator may have changed it since
 	}
-	if !has || want != known {
+	if !hasRecord || want != known {
 		if err := n.setMember(r.ID, &want); err != nil {
 			return Joined{}, err
 		}
 	}
-	reply := Joined{Cluster: cluster, Generation: n.disk.identity.get().Generation, Known: has}
+
+	// Bring Raft's configuration up to date, unless this is the node's first request.
+	reply := Joined{Cluster: cluster, Generation: n.disk.identity.get().Generation, Known: hasRecord}
 	if r.Cluster == "" {
 		return reply, nil
 	}
@@ -97,8 +104,8 @@ func (s *Service) Join(ctx context.Context, r JoinRequest) (Joined, error) {
 // finishRemoved completes the removal of a node that an earlier leader has
 // already removed from the configuration, which frees its ID.
 func (n *Node) finishRemoved(id string) error {
-	r, has, err := n.memberRecord(id)
-	if _, isIn := n.member(id); err != nil || !has || !r.Removed || isIn {
+	r, hasRecord, err := n.memberRecord(id)
+	if _, isMember := n.member(id); err != nil || !hasRecord || !r.Removed || isMember {
 		return err
 	}
 	return n.noteRemoved(id, r)
@@ -127,11 +134,12 @@ func (n *Node) unlockMembership() { <-n.membership }
 
 // checkJoin returns the member record of the node that sent r, and whether there is such a record.
 // The error is a *RefusedError if the node must not be a member of cluster.
-func (n *Node) checkJoin(r *JoinRequest, cluster string) (known record, has bool, err error) {
-	if known, has, err = n.memberRecord(r.ID); err != nil {
-		return known, has, err
+func (n *Node) checkJoin(r *JoinRequest, cluster string) (known record, hasRecord bool, err error) {
+	known, hasRecord, err = n.memberRecord(r.ID)
+	if err != nil {
+		return known, hasRecord, err
 	}
-	_, isIn := n.member(r.ID)
+	_, isMember := n.member(r.ID)
 	generation := n.disk.identity.get().Generation
 	switch {
 	case r.Cluster != "" && r.Cluster != cluster:
@@ -140,9 +148,9 @@ func (n *Node) checkJoin(r *JoinRequest, cluster string) (known record, has bool
 	case r.Cluster != "" && r.Generation != generation:
 		err = &RefusedError{apierr.OtherCluster, fmt.Sprintf("the cluster was recovered from a lost majority without the data of node %s", r.ID),
 			"move its data directory aside and start it again"}
-	case n.systemRecord(removedKey+r.Disk) != nil || has && known.Removed && known.Disk == r.Disk:
+	case n.systemRecord(removedKey+r.Disk) != nil || hasRecord && known.Removed && known.Disk == r.Disk:
 		err = &RefusedError{apierr.Removed, fmt.Sprintf("node %s was removed from the cluster", r.ID), "to add it again, move its data directory aside and start it"}
-	case has && known.Disk != r.Disk, !has && isIn && r.Cluster == "":
+	case hasRecord && known.Disk != r.Disk, !hasRecord && isMember && r.Cluster == "":
 		err = diskMismatchError(r.ID)
 	case r.Level < n.FeatureLevel():
 		err = &RefusedError{apierr.Level, fmt.Sprintf("node %s has feature level %d, but the cluster has %d", r.ID, r.Level, n.FeatureLevel()),
@@ -150,7 +158,7 @@ func (n *Node) checkJoin(r *JoinRequest, cluster string) (known record, has bool
 	default:
 		err = n.checkAddress(r)
 	}
-	return known, has, err
+	return known, hasRecord, err
 }
 
 func diskMismatchError(id string) *RefusedError {
@@ -199,7 +207,7 @@ func (n *Node) hasSameAddress(m raft.Server, r *JoinRequest) bool {
 // promoted by a later call once it has caught up. done reports that nothing is left to change.
 func (n *Node) configureMember(r *JoinRequest, voter bool) (done bool, err error) {
 	id, addr := raft.ServerID(r.ID), raft.ServerAddress(r.Addr)
-	m, isIn := n.member(r.ID)
+	m, isMember := n.member(r.ID)
 	for _, other := range n.members() {
 		if n.hasSameAddress(other, r) {
 			// The other member has moved away, or checkAddress would have refused r. Raft's configuration
@@ -211,7 +219,7 @@ func (n *Node) configureMember(r *JoinRequest, voter bool) (done bool, err error
 		}
 	}
 	switch {
-	case !isIn, m.Suffrage != raft.Voter && m.Address != addr:
+	case !isMember, m.Suffrage != raft.Voter && m.Address != addr:
 		n.log.Info("adding a member", "id", r.ID, "addr", r.Addr)
 		return false, n.awaitChange(n.raft.AddNonvoter(id, addr, 0, 0))
 	case m.Address != addr:

@@ -38,7 +38,7 @@ func (n *Node) admitStage(id identity, rpc raft.RPC) error {
 		if id.Bootstrapped {
 			return nil
 		}
-		if from := senderID(rpc); !id.Plan.has(from) {
+		if from := senderID(rpc); !id.Plan.hasFounder(from) {
 			return fmt.Errorf("node %q does not take part in the bootstrap of this cluster", from)
 		}
 	case Joining:

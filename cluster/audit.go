@@ -64,6 +64,7 @@ func (n *Node) Refused(r audit.Refusal) {
 // KeysChanged records a change of the keys file in the audit trail.
 func (n *Node) KeysChanged(change string) { n.disk.trail.KeysChanged(change) }
 
+// otherMembers returns the members besides this node, or nil if Config.Peers is not set.
 func (n *Node) otherMembers() []raft.Server {
 	var out []raft.Server
 	for _, m := range n.members() {
@@ -77,10 +78,10 @@ func (n *Node) otherMembers() []raft.Server {
 // auditOf returns a reader for the audit trail of the member m. It reads the records of refused
 // calls if refused is true, and the records of changes otherwise.
 func (n *Node) auditOf(m raft.Server, refused bool, timeout time.Duration) audit.Reader {
-	return func(ctx context.Context, at uint64) (audit.Part, error) {
+	return func(ctx context.Context, position uint64) (audit.Part, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		return n.peer(m).Audit(ctx, refused, at)
+		return n.peer(m).Audit(ctx, refused, position)
 	}
 }
 
@@ -114,15 +115,15 @@ func (n *Node) backfillAudit() {
 	}
 }
 
-// Audit returns the part of this node's audit trail at position at. It reads the records of refused
+// Audit returns the part of this node's audit trail at position. It reads the records of refused
 // calls if refused is true, and the records of changes otherwise.
-func (s *Service) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, error) {
+func (s *Service) Audit(ctx context.Context, refused bool, position uint64) (audit.Part, error) {
 	t := s.node.disk.trail
 	switch {
 	case t == nil:
 		return audit.Part{}, ErrNoTrail
 	case refused:
-		return t.RefusedPart(ctx, at)
+		return t.RefusedPart(ctx, position)
 	}
-	return t.ChangesPart(ctx, at)
+	return t.ChangesPart(ctx, position)
 }

@@ -22,7 +22,8 @@ func (n *Node) Now() time.Time { return time.Unix(0, n.clock.now()) }
 func (n *Node) BackupRecord() []byte { return n.systemRecord(backupKey) }
 
 // SwapBackupRecord sets the backup record to value if it still equals old. It reports whether the
-// record in this node's store equals value afterwards.
+// record in this node's store equals value afterwards. That result is also valid if the error wraps
+// ErrUnknownOutcome, although the write may then still take effect later.
 func (n *Node) SwapBackupRecord(ctx context.Context, old, value []byte) (bool, error) {
 	if err := n.ensureSystemTenant(ctx); err != nil {
 		return false, err

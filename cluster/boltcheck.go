@@ -92,12 +92,12 @@ func (b *boltFile) readMeta() (root uint64, err error) {
 		return 0, errors.New("no valid meta page")
 	}
 	var newest uint64
-	for at := range int64(2) {
-		m, ok := b.metaAt(at, b.pageSize)
+	for id := range int64(2) {
+		m, ok := b.metaAt(id, b.pageSize)
 		if !ok {
-			return 0, fmt.Errorf("meta page %d is damaged; it may be the only one that contains the last write", at)
+			return 0, fmt.Errorf("meta page %d is damaged; it may be the only one that contains the last write", id)
 		}
-		if txid := nativeEndian.Uint64(m[48:]); at == 0 || txid > newest {
+		if txid := nativeEndian.Uint64(m[48:]); id == 0 || txid > newest {
 			newest = txid
 			root = nativeEndian.Uint64(m[16:])
 			b.unused = nativeEndian.Uint64(m[40:])
@@ -109,9 +109,10 @@ func (b *boltFile) readMeta() (root uint64, err error) {
 // findPageSize returns the page size according to a valid meta page, 0 if there
 // is none.
 func (b *boltFile) findPageSize() int64 {
+	// Try the powers of two from 512 bytes to 64 KiB.
 	for size := int64(512); size <= 64<<10; size <<= 1 {
-		for at := range int64(2) {
-			if _, ok := b.metaAt(at, size); ok {
+		for id := range int64(2) {
+			if _, ok := b.metaAt(id, size); ok {
 				return size
 			}
 		}
@@ -119,16 +120,18 @@ func (b *boltFile) findPageSize() int64 {
 	return 0
 }
 
-// metaAt returns the meta data of page number at (0 or 1), assuming pages of pageSize bytes. It
+// metaAt returns the meta data of page id (0 or 1), assuming pages of pageSize bytes. It
 // reports whether the page is valid under that assumption.
-func (b *boltFile) metaAt(at, pageSize int64) ([]byte, bool) {
-	page := make([]byte, boltHeader+64)
-	_, err := b.f.ReadAt(page, at*pageSize)
+func (b *boltFile) metaAt(id, pageSize int64) ([]byte, bool) {
+	const metaSize = 64
+	page := make([]byte, boltHeader+metaSize)
+	_, err := b.f.ReadAt(page, id*pageSize)
 	m := page[boltHeader:]
-	hasValidHeader := nativeEndian.Uint64(page) == uint64(at) && nativeEndian.Uint16(page[8:]) == boltMeta
+	hasValidHeader := nativeEndian.Uint64(page) == uint64(id) && nativeEndian.Uint16(page[8:]) == boltMeta
 	return m, err == nil && hasValidHeader && validMeta(m) && int64(nativeEndian.Uint32(m[8:])) == pageSize
 }
 
+// validMeta reports whether the meta data m has the right magic number, version and checksum.
 func validMeta(m []byte) bool {
 	h := fnv.New64a()
 	h.Write(m[:56])
@@ -137,8 +140,8 @@ func validMeta(m []byte) bool {
 
 // keyOrder checks that the keys of a bucket ascend.
 type keyOrder struct {
-	last []byte // the most recent leaf key, or nil before the first one
-	min  []byte // lower bound of all further keys, from the branch pages above
+	last       []byte // the most recent leaf key, or nil before the first one
+	lowerBound []byte // lower bound of all further keys, from the branch pages above
 }
 
 // checkNext returns an error unless key may be the next key of a branch or a leaf.
@@ -146,7 +149,7 @@ func (o *keyOrder) checkNext(key []byte) error {
 	if len(key) == 0 {
 		return errors.New("a key is empty")
 	}
-	if o.last != nil && bytes.Compare(key, o.last) <= 0 || bytes.Compare(key, o.min) < 0 {
+	if o.last != nil && bytes.Compare(key, o.last) <= 0 || bytes.Compare(key, o.lowerBound) < 0 {
 		return errors.New("keys are out of order")
 	}
 	return nil
@@ -158,7 +161,7 @@ func (b *boltFile) walk(id uint64, order *keyOrder) error {
 	if err != nil {
 		return err
 	}
-	if err := b.elements(page, order); err != nil {
+	if err := b.checkElements(page, order); err != nil {
 		return fmt.Errorf("page %d: %w", id, err)
 	}
 	return nil
@@ -188,8 +191,8 @@ func (b *boltFile) read(id uint64) ([]byte, error) {
 	return page, err
 }
 
-// elements checks all elements of a branch or leaf page, and the subtrees below them.
-func (b *boltFile) elements(page []byte, order *keyOrder) error {
+// checkElements checks all elements of a branch or leaf page, and the subtrees below them.
+func (b *boltFile) checkElements(page []byte, order *keyOrder) error {
 	flags, count := nativeEndian.Uint16(page[8:]), int(nativeEndian.Uint16(page[10:]))
 	if flags != boltBranch && flags != boltLeaf {
 		return fmt.Errorf("unexpected page type %#x", flags)
@@ -204,12 +207,12 @@ func (b *boltFile) elements(page []byte, order *keyOrder) error {
 		return errors.New("the number of elements is not what was written")
 	}
 	for i := range count {
-		at := boltHeader + i*boltElement
+		offset := boltHeader + i*boltElement
 		var err error
 		if flags == boltBranch {
-			err = b.branch(page, at, order)
+			err = b.checkBranchElement(page, offset, order)
 		} else {
-			err = b.leaf(page, at, order)
+			err = b.checkLeafElement(page, offset, order)
 		}
 		if err != nil {
 			return fmt.Errorf("element %d: %w", i, err)
@@ -233,25 +236,25 @@ func countFits(page []byte, flags uint16, count int) bool {
 	return nativeEndian.Uint32(pos) == uint32(count*boltElement)
 }
 
-// branch checks the element at offset at and the page that it refers to.
-func (b *boltFile) branch(page []byte, at int, order *keyOrder) error {
-	pos, klen := uint64(nativeEndian.Uint32(page[at:])), uint64(nativeEndian.Uint32(page[at+4:]))
-	key, err := cut(page, uint64(at)+pos, klen)
+// checkBranchElement checks the element at offset and the page that it refers to.
+func (b *boltFile) checkBranchElement(page []byte, offset int, order *keyOrder) error {
+	pos, klen := uint64(nativeEndian.Uint32(page[offset:])), uint64(nativeEndian.Uint32(page[offset+4:]))
+	key, err := cut(page, uint64(offset)+pos, klen)
 	if err != nil {
 		return err
 	}
 	if err := order.checkNext(key); err != nil {
 		return err
 	}
-	order.min = bytes.Clone(key)
-	return b.walk(nativeEndian.Uint64(page[at+8:]), order)
+	order.lowerBound = bytes.Clone(key)
+	return b.walk(nativeEndian.Uint64(page[offset+8:]), order)
 }
 
-// leaf checks the element at offset at and, if it is a bucket, its contents.
-func (b *boltFile) leaf(page []byte, at int, order *keyOrder) error {
-	flags, pos := nativeEndian.Uint32(page[at:]), uint64(nativeEndian.Uint32(page[at+4:]))
-	klen, vlen := uint64(nativeEndian.Uint32(page[at+8:])), uint64(nativeEndian.Uint32(page[at+12:]))
-	kv, err := cut(page, uint64(at)+pos, klen+vlen)
+// checkLeafElement checks the element at offset and, if it is a bucket, its contents.
+func (b *boltFile) checkLeafElement(page []byte, offset int, order *keyOrder) error {
+	flags, pos := nativeEndian.Uint32(page[offset:]), uint64(nativeEndian.Uint32(page[offset+4:]))
+	klen, vlen := uint64(nativeEndian.Uint32(page[offset+8:])), uint64(nativeEndian.Uint32(page[offset+12:]))
+	kv, err := cut(page, uint64(offset)+pos, klen+vlen)
 	if err != nil {
 		return err
 	}
@@ -278,7 +281,7 @@ func (b *boltFile) leaf(page []byte, at int, order *keyOrder) error {
 	if nativeEndian.Uint64(page) != 0 || nativeEndian.Uint16(page[8:]) != boltLeaf || nativeEndian.Uint32(page[12:]) != 0 {
 		return errors.New("inline bucket with a bad header")
 	}
-	return b.elements(page, new(keyOrder))
+	return b.checkElements(page, new(keyOrder))
 }
 
 // cut returns the n bytes of page that start at offset from, or an error if they are out of bounds.

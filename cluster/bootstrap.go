@@ -46,7 +46,8 @@ func (p *BootstrapPlan) replaces(q *BootstrapPlan) bool {
 	return p.Cluster == q.Cluster && p.Ballot > q.Ballot && p.Founders[0].Disk == q.Founders[0].Disk
 }
 
-func (p *BootstrapPlan) has(id string) bool {
+// hasFounder reports whether the node called id is one of the founders.
+func (p *BootstrapPlan) hasFounder(id string) bool {
 	return slices.ContainsFunc(p.Founders, func(f Founder) bool { return f.ID == id })
 }
 
@@ -54,6 +55,7 @@ func (p *BootstrapPlan) has(id string) bool {
 // by ID, and as many as expected.
 func (p *BootstrapPlan) check(expect int) error {
 	ordered := slices.IsSortedFunc(p.Founders, func(a, b Founder) int { return strings.Compare(a.ID, b.ID) })
+	// If no two founders share an ID, a disk or an address, each of them adds three keys.
 	distinct := map[string]bool{}
 	for _, f := range p.Founders {
 		distinct["id "+f.ID] = true
@@ -77,7 +79,7 @@ func (s *Service) Promise(ctx context.Context, p BootstrapPlan) error {
 	if err := n.checkBootstrap(ctx); err != nil {
 		return &RefusedError{apierr.NotFresh, fmt.Sprintf("node %s does not bootstrap an empty cluster", n.cfg.NodeID), "see its log"}
 	}
-	return n.noteIdentity(n.disk.identity.change(func(id *identity) error {
+	return n.failOnIdentityError(n.disk.identity.change(func(id *identity) error {
 		switch {
 		case !slices.ContainsFunc(p.Founders, func(f Founder) bool { return f.ID == id.NodeID && f.Disk == id.DiskID }):
 			return &RefusedError{apierr.OtherDisk, fmt.Sprintf("node %s has another data directory than before", id.NodeID), "try again"}
@@ -106,24 +108,24 @@ func (n *Node) checkBootstrap(ctx context.Context) error {
 }
 
 // planBootstrap returns the plan that this node should propose. It returns nil
-// if there are too few nodes or if another node has the lowest ID. q is the
+// if there are too few nodes or if another node has the lowest ID. promised is the
 // plan that this node has promised, if any.
-func (n *Node) planBootstrap(infos []NodeInfo, q *BootstrapPlan) *BootstrapPlan {
+func (n *Node) planBootstrap(infos []NodeInfo, promised *BootstrapPlan) *BootstrapPlan {
 	self := n.Info()
-	all := []Founder{{ID: self.NodeID, Disk: self.DiskID, Addr: self.Addr, Level: n.cfg.level}}
+	candidates := []Founder{{ID: self.NodeID, Disk: self.DiskID, Addr: self.Addr, Level: n.cfg.level}}
 	for _, s := range infos {
-		isAvailable := s.Stage == Fresh || s.Stage == Promised && q != nil && s.ClusterID == q.Cluster
+		isAvailable := s.Stage == Fresh || s.Stage == Promised && promised != nil && s.ClusterID == promised.Cluster
 		if isAvailable && s.Expect == n.cfg.BootstrapExpect {
-			all = append(all, Founder{ID: s.NodeID, Disk: s.DiskID, Addr: s.Addr, Level: s.Level})
+			candidates = append(candidates, Founder{ID: s.NodeID, Disk: s.DiskID, Addr: s.Addr, Level: s.Level})
 		}
 	}
-	if len(all) < n.cfg.BootstrapExpect {
+	if len(candidates) < n.cfg.BootstrapExpect {
 		return nil
 	}
-	slices.SortFunc(all, func(a, b Founder) int { return strings.Compare(a.ID, b.ID) })
-	p := &BootstrapPlan{Cluster: newUUID(), Ballot: 1, Founders: slices.Clone(all[:n.cfg.BootstrapExpect])}
-	if q != nil {
-		p.Cluster, p.Ballot = q.Cluster, q.Ballot+1
+	slices.SortFunc(candidates, func(a, b Founder) int { return strings.Compare(a.ID, b.ID) })
+	p := &BootstrapPlan{Cluster: newUUID(), Ballot: 1, Founders: slices.Clone(candidates[:n.cfg.BootstrapExpect])}
+	if promised != nil {
+		p.Cluster, p.Ballot = promised.Cluster, promised.Ballot+1
 	}
 	if p.Founders[0].ID != self.NodeID || p.check(n.cfg.BootstrapExpect) != nil {
 		return nil
@@ -136,10 +138,10 @@ func (n *Node) planBootstrap(infos []NodeInfo, q *BootstrapPlan) *BootstrapPlan 
 // proposes a new plan if it has the lowest ID, or withdraws its plan in favor of a proposer with a
 // lower ID. It runs on fresh nodes, and on proposers that have not bootstrapped yet.
 func (n *Node) bootstrapStep(ctx context.Context, infos []NodeInfo) error {
-	q := n.disk.identity.get().Plan
+	promised := n.disk.identity.get().Plan
 	if err := n.checkBootstrap(ctx); err != nil {
-		if q != nil {
-			err = errors.Join(err, n.withdraw(q))
+		if promised != nil {
+			err = errors.Join(err, n.withdraw(promised))
 		}
 		return err
 	}
@@ -147,20 +149,20 @@ func (n *Node) bootstrapStep(ctx context.Context, infos []NodeInfo) error {
 		return fmt.Errorf("found %d nodes to bootstrap a cluster of %d; the limit is %d, otherwise two clusters could be bootstrapped; "+
 			"use fewer --join addresses or a larger --bootstrap-expect", len(infos)+1, n.cfg.BootstrapExpect, 2*n.cfg.BootstrapExpect-1)
 	}
-	if q != nil {
-		err := n.collectPromises(ctx, *q)
+	if promised != nil {
+		err := n.collectPromises(ctx, *promised)
 		if err == nil {
-			return n.bootstrap(*q)
+			return n.bootstrap(*promised)
 		}
 		n.log.Info("not all founders have promised yet", "err", err)
 	}
-	p := n.planBootstrap(infos, q)
+	p := n.planBootstrap(infos, promised)
 	switch {
-	case p != nil && (q == nil || !slices.Equal(p.Founders, q.Founders)):
+	case p != nil && (promised == nil || !slices.Equal(p.Founders, promised.Founders)):
 		n.log.Info("propose to create a cluster", "cluster", p.Cluster, "founders", p.Founders)
 		return (&Service{n}).Promise(ctx, *p)
-	case q != nil && slices.ContainsFunc(infos, func(s NodeInfo) bool { return s.Proposer != "" && s.Proposer < n.cfg.NodeID }):
-		return n.withdraw(q)
+	case promised != nil && slices.ContainsFunc(infos, func(s NodeInfo) bool { return s.Proposer != "" && s.Proposer < n.cfg.NodeID }):
+		return n.withdraw(promised)
 	}
 	return n.missingFounders(infos)
 }
@@ -212,7 +214,7 @@ func (n *Node) mayWithdraw(id *identity) bool { return id.isProposer() && !n.has
 // can follow another proposer or join a restored cluster.
 func (n *Node) withdraw(q *BootstrapPlan) error {
 	n.log.Info("withdraw the proposal to create a cluster", "cluster", q.Cluster)
-	return n.noteIdentity(n.disk.identity.change(func(id *identity) error {
+	return n.failOnIdentityError(n.disk.identity.change(func(id *identity) error {
 		if n.mayWithdraw(id) {
 			id.Plan = nil
 		}
@@ -235,7 +237,7 @@ func (n *Node) checkProposer(ctx context.Context, p *BootstrapPlan) error {
 			"if the node is lost permanently, move the data directory of this node aside and start it again", p.Cluster, proposer.ID, proposer.Addr)
 	}
 	n.log.Info("the proposer canceled the bootstrap of the cluster", "cluster", p.Cluster, "by", proposer.ID)
-	return n.noteIdentity(n.disk.identity.change(func(id *identity) error {
+	return n.failOnIdentityError(n.disk.identity.change(func(id *identity) error {
 		if id.Plan == p && !id.Bootstrapped && !n.hasLog() {
 			id.Plan = nil
 		}

@@ -95,11 +95,20 @@ func (c *clock) advance(t int64) {
 func (c *clock) raiseBase(t int64) {
 	if c.mono == nil {
 		c.base = max(c.base, t)
-	} else if earliest, _, slack := c.bounds(); !c.known && t > c.base {
-		c.base, c.baseMono, c.slack = t, c.mono(), maxClockLead
-	} else if t > earliest {
-		c.base, c.baseMono, c.slack = t, c.mono(), slack
+		return
 	}
+	earliest, _, slack := c.bounds()
+	switch {
+	case !c.known && t > c.base:
+		// The clock only continued from an old log entry, so it starts over with the full slack.
+		c.slack = maxClockLead
+	case t > earliest:
+		c.slack = slack
+	default:
+		return
+	}
+	c.base = t
+	c.baseMono = c.mono()
 }
 
 // isKnown reports whether now returns the current time. Otherwise it only

@@ -100,6 +100,7 @@ func (n *Node) votersTime(ctx context.Context) (t int64, ok bool) {
 	need := len(voters)/2 + 1
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	// Ask the other voters in parallel. An answer of 0 means that a voter's clock is unknown.
 	answers := make(chan int64, len(voters))
 	asked := 0
 	for _, m := range n.members() {

@@ -16,9 +16,9 @@ type commandIndex struct {
 	// overlap nor touch.
 	runs []run
 
-	// base is the last log index that the restored snapshot covers, and command is the index of the
-	// last command in that snapshot. Runs below base are not used.
-	base, command uint64
+	// snapshotIndex is the last log index that the restored snapshot covers, and snapshotCommand is
+	// the index of the last command in that snapshot. Runs below snapshotIndex are not used.
+	snapshotIndex, snapshotCommand uint64
 }
 
 // run is a range of log indexes that includes both lo and hi.
@@ -31,6 +31,7 @@ func (g *commandIndex) addNonCommands(lo, hi uint64) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	// Merge the new run with runs[i:j], which overlap or touch it.
 	i := sort.Search(len(g.runs), func(i int) bool { return g.runs[i].hi+1 >= lo })
 	j := i
 	for j < len(g.runs) && g.runs[j].lo <= hi+1 {
@@ -45,7 +46,7 @@ func (g *commandIndex) addNonCommands(lo, hi uint64) {
 func (g *commandIndex) restored(index, command uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.base, g.command = index, command
+	g.snapshotIndex, g.snapshotCommand = index, command
 }
 
 // truncate forgets everything from index on, because a follower's log is
@@ -83,8 +84,8 @@ func (g *commandIndex) lastCommand(index uint64) uint64 {
 	if i < len(g.runs) && g.runs[i].lo <= index {
 		index = g.runs[i].lo - 1
 	}
-	if index <= g.base {
-		index = min(index, g.command)
+	if index <= g.snapshotIndex {
+		index = min(index, g.snapshotCommand)
 	}
 	return index
 }

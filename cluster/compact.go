@@ -65,7 +65,7 @@ func (n *Node) Snapshot() error {
 // up to about Config.TrailingBytes. It also protects the entries that followers still need. It is
 // called just before a snapshot becomes durable, because Raft deletes old entries right afterwards.
 func (n *Node) trimTrailing(r *raft.Raft) error {
-	n.logs.needed.Store(n.neededLog(r))
+	n.logs.firstNeeded.Store(n.neededLog(r))
 	last, err := n.logs.LastIndex()
 	if err != nil {
 		return err

@@ -196,10 +196,11 @@ const DefaultHistoryRetention = time.Hour
 // MaxFounders is the largest Config.BootstrapExpect.
 const MaxFounders = 9
 
-func setDefault[T comparable](v *T, byDefault T) {
+// setDefault sets *v to value if *v is zero.
+func setDefault[T comparable](v *T, value T) {
 	var zero T
 	if *v == zero {
-		*v = byDefault
+		*v = value
 	}
 }
 
@@ -228,7 +229,8 @@ func (c Config) withDefaults() (Config, error) {
 		c.Probe = probeTCP
 	}
 	if used := c.MemoryUsed; used == nil {
-		c.MemoryUsed, c.stateSize = heapUse, (*store.Store).Size
+		c.MemoryUsed = heapUse
+		c.stateSize = (*store.Store).Size
 	} else if c.stateSize == nil {
 		c.stateSize = func(*store.Store) int64 { return used(false) }
 	}
@@ -245,6 +247,7 @@ func (c Config) withDefaults() (Config, error) {
 	return c, c.validate()
 }
 
+// validate returns an error if c, whose defaults have been set, is invalid.
 func (c *Config) validate() error {
 	switch {
 	case c.DataDir == "" && c.Disk == nil:
@@ -295,6 +298,7 @@ func isLoopback(addr string) bool {
 	return err == nil && system.IsLoopback(host)
 }
 
+// raftConfig returns the configuration of Raft that corresponds to c.
 func (c *Config) raftConfig() *raft.Config {
 	r := raft.DefaultConfig()
 	r.LocalID = raft.ServerID(c.NodeID)

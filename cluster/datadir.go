@@ -51,7 +51,8 @@ func openDir(path, nodeID string) (*dataDir, error) {
 	}
 	d := &dataDir{path: path}
 	var err error
-	if d.lock, err = lockFile(d.file("LOCK")); err != nil {
+	d.lock, err = lockFile(d.file("LOCK"))
+	if err != nil {
 		return nil, fmt.Errorf("open data dir %s: %w", path, err)
 	}
 	if err := d.identify(nodeID); err != nil {

@@ -17,4 +17,4 @@ func lockFile(name string) (*os.File, error) {
 func freeDisk(string) (free, size int64, err error) { return math.MaxInt64, math.MaxInt64, nil }
 
 // chownLike is not implemented on this system.
-func chownLike(like, dir string) {}
+func chownLike(ownerDir, dir string) {}

@@ -37,12 +37,12 @@ func freeDisk(path string) (free, size int64, err error) {
 	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), nil
 }
 
-// chownLike makes the owner of the directory like the owner of all files in dir. Otherwise a node
+// chownLike gives all files in dir to the user and group that own ownerDir. Otherwise a node
 // that does not run as root could not open the files that a command run by root has written.
 // chownLike does nothing unless the process runs as root. It ignores errors, because some file
 // systems do not allow changes of ownership.
-func chownLike(like, dir string) {
-	info, err := os.Stat(like)
+func chownLike(ownerDir, dir string) {
+	info, err := os.Stat(ownerDir)
 	if err != nil || os.Geteuid() != 0 {
 		return
 	}

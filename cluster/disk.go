@@ -70,29 +70,32 @@ func openState(cfg *Config) (*disk, error) {
 
 // openConfigured opens Config.Disk.
 func openConfigured(cfg *Config) (*disk, error) {
-	from := cfg.Disk.Identity
-	if from == nil {
-		from = &memoryIdentity{}
+	identityStore := cfg.Disk.Identity
+	if identityStore == nil {
+		identityStore = &memoryIdentity{}
 	}
-	me, err := openIdentity(from, cfg.NodeID)
+	self, err := openIdentity(identityStore, cfg.NodeID)
 	if err != nil {
 		return nil, err
 	}
 	return &disk{
-		identity: me, log: cfg.Disk.Log, stable: cfg.Disk.Stable,
+		identity: self, log: cfg.Disk.Log, stable: cfg.Disk.Stable,
 		snaps: &snapshotStore{SnapshotStore: cfg.Disk.Snapshots},
 	}, nil
 }
 
+// openFiles opens and verifies the snapshots and raft.db in d.dir.
 func (d *disk) openFiles(cfg *Config) error {
 	var err error
-	if d.snaps, err = openSnapshots(d.dir.file("snapshots"), newRaftLogger(cfg.Logger)); err != nil {
+	d.snaps, err = openSnapshots(d.dir.file("snapshots"), newRaftLogger(cfg.Logger))
+	if err != nil {
 		return err
 	}
 	if err := d.checkPresent(); err != nil {
 		return err
 	}
-	if d.bolt, err = openBolt(d.dir.file("raft.db")); err != nil {
+	d.bolt, err = openBolt(d.dir.file("raft.db"))
+	if err != nil {
 		return err
 	}
 	d.log, d.stable = d.bolt, d.bolt
@@ -172,6 +175,7 @@ func (d *disk) ensureDiskID() error {
 	case !errors.Is(err, raftboltdb.ErrKeyNotFound):
 		return fmt.Errorf("read %s: %w", d.logName(), err)
 	}
+	// raft.db has no disk ID, which is only valid if it is fresh.
 	why, err := d.whyRequired()
 	if err != nil {
 		return err

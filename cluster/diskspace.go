@@ -20,9 +20,9 @@ import (
 // Below MinFreeDisk, a leader refuses writes; below half of it, a follower
 // refuses entries; below a quarter, snapshots are abandoned.
 
-// checkDisk returns ErrDiskFull if less than room bytes would be free after
+// checkDisk returns ErrDiskFull if less than reserve bytes would be free after
 // writing size bytes.
-func (n *Node) checkDisk(size, room int64) error {
+func (n *Node) checkDisk(size, reserve int64) error {
 	if n.cfg.MinFreeDisk < 0 {
 		return nil
 	}
@@ -30,8 +30,8 @@ func (n *Node) checkDisk(size, room int64) error {
 	if err != nil {
 		return fmt.Errorf("check free disk space: %w", err)
 	}
-	if free-size < room {
-		return fmt.Errorf("%w: node %s has %d MiB free, and needs %d MiB", ErrDiskFull, n.cfg.NodeID, free>>20, (size+room)>>20)
+	if free-size < reserve {
+		return fmt.Errorf("%w: node %s has %d MiB free, and needs %d MiB", ErrDiskFull, n.cfg.NodeID, free>>20, (size+reserve)>>20)
 	}
 	return nil
 }
@@ -89,6 +89,8 @@ func withDiskFullReason(err error) error {
 	return err
 }
 
+// freeDisk returns the free and total bytes of the node's disk. A node without a data directory has
+// unlimited space.
 func (n *Node) freeDisk() (free, size int64, err error) {
 	switch {
 	case n.cfg.FreeDisk != nil:
@@ -152,8 +154,8 @@ func (f *fullDisks) recent(now time.Time) []raft.ServerID {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var ids []raft.ServerID
-	for id, at := range f.last {
-		if now.Sub(at) < diskFullTTL {
+	for id, refusedAt := range f.last {
+		if now.Sub(refusedAt) < diskFullTTL {
 			ids = append(ids, id)
 		}
 	}

@@ -29,11 +29,13 @@ func (n *Node) deleteExpired() {
 		case <-n.stop:
 			return
 		}
-		for more := true; more && n.IsLeader() && n.clock.isKnown(); {
-			var err error
-			more, err = n.deleteSomeExpired()
+		for n.IsLeader() && n.clock.isKnown() {
+			more, err := n.deleteSomeExpired()
 			if err != nil && n.IsLeader() && !n.isStopping() {
 				n.log.Warn("delete expired tuples", "err", err)
+			}
+			if !more {
+				break
 			}
 		}
 	}
@@ -76,7 +78,8 @@ func (n *Node) proposeAllLocal(commands []store.Command) (accepted bool, err err
 	ctx := context.Background()
 	all := make([]pending, len(commands))
 	for i, c := range commands {
-		if all[i], err = n.submit(ctx, c, &proposal{localOnly: true}); err != nil {
+		all[i], err = n.submit(ctx, c, &proposal{localOnly: true})
+		if err != nil {
 			return false, err
 		}
 	}

@@ -39,8 +39,8 @@ type failover struct {
 
 // rival records that a better candidate than this node has asked for its vote or pre-vote.
 type rival struct {
-	term uint64    // the term that the candidate wants to win
-	at   time.Time // when the request arrived
+	term      uint64    // the term that the candidate wants to win
+	arrivedAt time.Time // when the request arrived
 }
 
 // monitorLeader runs until the node stops and replaces leaders that are lost.
@@ -54,6 +54,7 @@ func (n *Node) monitorLeader() {
 		id, addr := n.leader()
 		contact := n.raft.LastContact()
 		wait = probeAfter - time.Since(contact)
+		// The leader has not been silent for long enough.
 		if wait > 0 {
 			continue
 		}
@@ -122,16 +123,17 @@ func (n *Node) replaceLeader(ctx context.Context, term uint64) {
 	// All followers get here at about the same time. If two of them campaigned,
 	// they could split the votes. So a winner waits for one more interval, in
 	// which the request of a better candidate arrives.
-	for won := false; sleep(ctx, n.pollInterval()); {
+	wonBefore := false
+	for sleep(ctx, n.pollInterval()) {
 		if id, _ := n.leader(); id != "" || !n.mayCampaign(term) {
 			return
 		}
 		wins := hasMajority() && !n.hasRival(term+1)
-		if won && wins {
+		if wonBefore && wins {
 			n.transport.campaign()
 			return
 		}
-		won = wins
+		wonBefore = wins
 	}
 }
 
@@ -183,7 +185,11 @@ func (n *Node) noteRival(rpc raft.RPC) {
 			return
 		}
 		last, err := n.lastEntry()
-		if err == nil && cmp.Or(cmp.Compare(r.LastLogTerm, last.term), cmp.Compare(r.LastLogIndex, last.index), cmp.Compare(n.cfg.NodeID, string(r.ID))) > 0 {
+		if err != nil {
+			return
+		}
+		logOrder := cmp.Or(cmp.Compare(r.LastLogTerm, last.term), cmp.Compare(r.LastLogIndex, last.index))
+		if logOrder > 0 || logOrder == 0 && string(r.ID) < n.cfg.NodeID {
 			n.failover.rival.Store(&rival{r.Term, time.Now()})
 		}
 	}
@@ -193,7 +199,7 @@ func (n *Node) noteRival(rpc raft.RPC) {
 // election timeout after its request, because it needs time to sync its term and its vote.
 func (n *Node) hasRival(term uint64) bool {
 	r := n.failover.rival.Load()
-	return r != nil && r.term >= term && time.Since(r.at) < n.cfg.ElectionTimeout/2
+	return r != nil && r.term >= term && time.Since(r.arrivedAt) < n.cfg.ElectionTimeout/2
 }
 
 // logPosition identifies a log entry.

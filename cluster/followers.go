@@ -12,12 +12,12 @@ import (
 type followerStates struct {
 	// mu guards all fields except acked.
 	mu sync.Mutex
-	// last is the time of each follower's last answer.
-	last map[raft.ServerID]time.Time
-	// logs is the last log index that each follower has reported.
-	logs map[raft.ServerID]uint64
-	// sent is the last snapshot that was sent to each follower.
-	sent map[raft.ServerID]snapshotSent
+	// lastContact is the time of each follower's last answer.
+	lastContact map[raft.ServerID]time.Time
+	// lastIndex is the last log index that each follower has reported.
+	lastIndex map[raft.ServerID]uint64
+	// snapshots is the last snapshot that was sent to each follower.
+	snapshots map[raft.ServerID]snapshotSent
 	// clock is a logical clock. It advances with each request and each read index round, and so shows
 	// whether a request was sent after a round began.
 	clock uint64
@@ -98,18 +98,18 @@ func (c *followerStates) endTermRequest(id raft.ServerID) {
 	delete(c.asked, id)
 }
 
-// noteContact records that the follower id has just answered, and that its last log index is log.
-func (c *followerStates) noteContact(id raft.ServerID, log uint64) {
+// noteContact records that the follower id has just answered, and that its log ends at lastIndex.
+func (c *followerStates) noteContact(id raft.ServerID, lastIndex uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.last == nil {
-		c.last = map[raft.ServerID]time.Time{}
+	if c.lastContact == nil {
+		c.lastContact = map[raft.ServerID]time.Time{}
 	}
-	if c.logs == nil {
-		c.logs = map[raft.ServerID]uint64{}
+	if c.lastIndex == nil {
+		c.lastIndex = map[raft.ServerID]uint64{}
 	}
-	c.last[id] = time.Now()
-	c.logs[id] = log
+	c.lastContact[id] = time.Now()
+	c.lastIndex[id] = lastIndex
 }
 
 // isAhead reports whether a's log reaches further than b's or, if both are
@@ -117,10 +117,10 @@ func (c *followerStates) noteContact(id raft.ServerID, log uint64) {
 func (c *followerStates) isAhead(a, b raft.ServerID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.logs[a] != c.logs[b] {
-		return c.logs[a] > c.logs[b]
+	if c.lastIndex[a] != c.lastIndex[b] {
+		return c.lastIndex[a] > c.lastIndex[b]
 	}
-	return c.last[a].After(c.last[b])
+	return c.lastContact[a].After(c.lastContact[b])
 }
 
 // reset resets the state for a new leader. All members count as having just
@@ -128,10 +128,10 @@ func (c *followerStates) isAhead(a, b raft.ServerID) bool {
 func (c *followerStates) reset(members []raft.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.last = make(map[raft.ServerID]time.Time, len(members))
-	c.logs = nil
+	c.lastContact = make(map[raft.ServerID]time.Time, len(members))
+	c.lastIndex = nil
 	for _, m := range members {
-		c.last[m.ID] = time.Now()
+		c.lastContact[m.ID] = time.Now()
 	}
 }
 
@@ -140,13 +140,13 @@ func (c *followerStates) reset(members []raft.Server) {
 func (c *followerStates) sinceContact(id raft.ServerID) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.last == nil {
-		c.last = map[raft.ServerID]time.Time{}
+	if c.lastContact == nil {
+		c.lastContact = map[raft.ServerID]time.Time{}
 	}
-	if _, ok := c.last[id]; !ok {
-		c.last[id] = time.Now()
+	if _, ok := c.lastContact[id]; !ok {
+		c.lastContact[id] = time.Now()
 	}
-	return time.Since(c.last[id])
+	return time.Since(c.lastContact[id])
 }
 
 // sendSnapshot records that id is being sent a snapshot that covers the log up
@@ -154,17 +154,17 @@ func (c *followerStates) sinceContact(id raft.ServerID) time.Duration {
 func (c *followerStates) sendSnapshot(id raft.ServerID, index uint64) (done func(error)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.sent == nil {
-		c.sent = map[raft.ServerID]snapshotSent{}
+	if c.snapshots == nil {
+		c.snapshots = map[raft.ServerID]snapshotSent{}
 	}
-	c.sent[id] = snapshotSent{index: index, isBusy: true}
+	c.snapshots[id] = snapshotSent{index: index, isBusy: true}
 	return func(err error) {
 		if err == nil {
 			c.noteContact(id, index)
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.sent[id] = snapshotSent{index: index, isBusy: false}
+		c.snapshots[id] = snapshotSent{index: index, isBusy: false}
 	}
 }
 
@@ -174,17 +174,17 @@ const followerLogRetention = time.Minute
 // firstNeededIndex returns the lowest log index that is still needed by a follower that was sent a
 // snapshot, or 0 if there is no such follower. It ignores followers that have been silent for
 // longer than followerLogRetention, unless they are still loading the snapshot.
-func (c *followerStates) firstNeededIndex(members []raft.Server) (from uint64) {
+func (c *followerStates) firstNeededIndex(members []raft.Server) (first uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range members {
-		s, ok := c.sent[m.ID]
-		if !ok || !s.isBusy && time.Since(c.last[m.ID]) > followerLogRetention {
+		s, ok := c.snapshots[m.ID]
+		if !ok || !s.isBusy && time.Since(c.lastContact[m.ID]) > followerLogRetention {
 			continue
 		}
-		if at := max(s.index, c.logs[m.ID]); from == 0 || at < from {
-			from = at
+		if index := max(s.index, c.lastIndex[m.ID]); first == 0 || index < first {
+			first = index
 		}
 	}
-	return from
+	return first
 }

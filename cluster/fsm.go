@@ -23,9 +23,9 @@ type fsm struct {
 	snaps       *snapshotStore
 	hashMarkers *hashMarkers
 	clock       *clock
-	// live reports whether entries are being applied right after they are committed, so that their
+	// isLive reports whether entries are being applied right after they are committed, so that their
 	// timestamps are current.
-	live func() bool
+	isLive func() bool
 	// load restores the store from a snapshot.
 	load func(io.Reader) error
 	// beforeCapture is called before the state is captured for a snapshot, while no entry is being applied.
@@ -51,7 +51,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		f.hashMarkers.observe(l, f.store)
 	}
 	f.trail.Applied(f.store.Revision(), f.store.Time())
-	f.clock.observe(f.store.Time(), f.live())
+	f.clock.observe(f.store.Time(), f.isLive())
 	f.applied.advance()
 	return results
 }
@@ -105,6 +105,7 @@ func checksumOf(t raft.LogType, data []byte) []byte {
 	return binary.LittleEndian.AppendUint32(nil, sum)
 }
 
+// verifyChecksum returns an error unless l carries the checksum that checksumOf computes.
 func verifyChecksum(l *raft.Log) error {
 	if !bytes.Equal(l.Extensions, checksumOf(l.Type, l.Data)) {
 		return fmt.Errorf("the checksum of entry %d does not match its data", l.Index)

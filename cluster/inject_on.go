@@ -64,6 +64,7 @@ func (l *faultyLog) StoreLogs(logs []*raft.Log) error {
 		}
 	}
 	_, fails := faulty.Control("sync-error")
+	// Half of the failing calls write nothing, and the others write the entries.
 	if fails && rand.IntN(2) == 0 {
 		return syscall.EIO
 	}
@@ -163,6 +164,7 @@ type slowNetwork struct{ *raft.NetworkTransport }
 
 func transportWithFaults(t *raft.NetworkTransport) raft.Transport { return &slowNetwork{t} }
 
+// delayMessage sleeps if the control file "slow-to" names target.
 func delayMessage(target raft.ServerAddress) {
 	text, _ := faulty.Control("slow-to")
 	if addr, lag, ok := strings.Cut(text, " "); ok && addr == string(target) {

@@ -114,6 +114,7 @@ func (n *Node) joinStep() (done bool, err error) {
 			return false, err
 		}
 	case n.announced.Load() && n.LastContact() < leaderLostAfter:
+		// The leader knows this node and is reachable, so there is nothing to announce.
 		return true, nil
 	}
 	return n.announce(ctx)
@@ -134,6 +135,7 @@ func (n *Node) cancelOnStop(ctx context.Context, cancel context.CancelFunc) {
 // that belong to none.
 func (n *Node) findCluster(ctx context.Context) error {
 	infos, err := n.discover(ctx)
+	// Pick one member of each cluster, preferably a member that knows its leader.
 	clusters := map[string]NodeInfo{}
 	for _, s := range infos {
 		if s.Stage == InCluster && s.ClusterID != "" && clusters[s.ClusterID].Leader == "" {
@@ -190,7 +192,7 @@ func (n *Node) askToJoin(ctx context.Context, s NodeInfo) error {
 	if reply.Cluster != s.ClusterID {
 		return fmt.Errorf("join cluster %s: its leader belongs to cluster %s", s.ClusterID, reply.Cluster)
 	}
-	return n.noteIdentity(n.disk.identity.change(func(id *identity) error {
+	return n.failOnIdentityError(n.disk.identity.change(func(id *identity) error {
 		if stage := stageOf(*id, n.hasLog()); stage != Fresh && !n.mayWithdraw(id) {
 			return fmt.Errorf("join cluster %s: the node has become %s", reply.Cluster, stage)
 		}
@@ -204,9 +206,17 @@ func (n *Node) askToJoin(ctx context.Context, s NodeInfo) error {
 func (n *Node) joinRequest() JoinRequest {
 	id := n.disk.identity.get()
 	return JoinRequest{
-		ID: id.NodeID, Disk: id.DiskID, Addr: n.addr(), ClientAddr: n.cfg.ClientAddr, Voter: !n.cfg.Nonvoter,
-		Level: n.cfg.level, Cluster: id.cluster(), Generation: id.Generation,
-		Ready: n.Ready(), Revision: n.store.Revision(), Process: n.process,
+		ID:         id.NodeID,
+		Disk:       id.DiskID,
+		Addr:       n.addr(),
+		ClientAddr: n.cfg.ClientAddr,
+		Voter:      !n.cfg.Nonvoter,
+		Level:      n.cfg.level,
+		Cluster:    id.cluster(),
+		Generation: id.Generation,
+		Ready:      n.Ready(),
+		Revision:   n.store.Revision(),
+		Process:    n.process,
 	}
 }
 
@@ -217,16 +227,18 @@ func (n *Node) announce(ctx context.Context) (done bool, err error) {
 	if r.Cluster == "" { // a single member that has not saved its cluster's ID yet
 		return false, nil
 	}
-	reply, err := n.joinAt(ctx, r)
+	reply, err := n.sendJoin(ctx, r)
 	var refused *RefusedError
-	switch {
-	case !errors.As(err, &refused):
-	case refused.Reason == apierr.Removed:
-		n.fail(fmt.Errorf("%w; %s", ErrRemoved, refused.Fix))
-	case refused.Reason == apierr.Copied:
-		n.fail(fmt.Errorf("%w: %w", ErrCopied, refused))
-	case refused.Reason == apierr.Level:
-		n.fail(fmt.Errorf("%w: %w", ErrTooOld, refused))
+	if errors.As(err, &refused) {
+		// These refusals are final, so the node stops.
+		switch refused.Reason {
+		case apierr.Removed:
+			n.fail(fmt.Errorf("%w; %s", ErrRemoved, refused.Fix))
+		case apierr.Copied:
+			n.fail(fmt.Errorf("%w: %w", ErrCopied, refused))
+		case apierr.Level:
+			n.fail(fmt.Errorf("%w: %w", ErrTooOld, refused))
+		}
 	}
 	if errors.Is(err, errNoLeader) {
 		return false, err
@@ -244,9 +256,10 @@ func (n *Node) announce(ctx context.Context) (done bool, err error) {
 // markBootstrapped saves that the cluster that this node promised to create
 // exists.
 func (n *Node) markBootstrapped(reply Joined) error {
-	return n.noteIdentity(n.disk.identity.change(func(id *identity) error {
+	return n.failOnIdentityError(n.disk.identity.change(func(id *identity) error {
 		switch {
 		case stageOf(*id, n.hasLog()) != Promised || id.Bootstrapped:
+			// The node is not waiting for a bootstrap.
 		case reply.Known:
 			id.Bootstrapped = true
 		default: // the cluster was created without this node
@@ -256,8 +269,8 @@ func (n *Node) markBootstrapped(reply Joined) error {
 	}))
 }
 
-// joinAt sends r to the leader, which it may have to find through other nodes.
-func (n *Node) joinAt(ctx context.Context, r JoinRequest) (Joined, error) {
+// sendJoin sends r to the leader, which it may have to find through other nodes.
+func (n *Node) sendJoin(ctx context.Context, r JoinRequest) (Joined, error) {
 	switch to := n.route(); {
 	case to.local:
 		return (&Service{n}).Join(ctx, r)
@@ -332,6 +345,7 @@ func (n *Node) askNodes(ctx context.Context, clients, ports []string) ([]NodeInf
 	wg.Wait()
 	// Sort the errors so that the same problems result in the same text, which is logged only once.
 	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
+	// Remove duplicates and this node itself.
 	key := func(s NodeInfo) string { return s.DiskID + s.Process }
 	slices.SortFunc(all, func(a, b NodeInfo) int { return strings.Compare(key(a), key(b)) })
 	all = slices.CompactFunc(all, func(a, b NodeInfo) bool { return key(a) == key(b) })
@@ -369,12 +383,14 @@ type invitations struct {
 // maxInvitations bounds the memory that invitations can take.
 const maxInvitations = 16
 
+// wake returns the channel that signals a new invitation.
 func (i *invitations) wake() <-chan struct{} {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.channel()
 }
 
+// channel returns i.woken, which it creates on first use. The caller must hold mu.
 func (i *invitations) channel() chan struct{} {
 	if i.woken == nil {
 		i.woken = make(chan struct{}, 1)

@@ -74,7 +74,9 @@ const (
 	// stuckTimeouts is how many election timeouts a new leader waits for the
 	// end of a leadership transfer that it started in an earlier term. A
 	// transfer normally takes two.
-	stuckTimeouts         = 10
+	stuckTimeouts = 10
+	// transferRetryInterval is the pause before a request is repeated that Raft has refused because
+	// a leadership transfer was in progress.
 	transferRetryInterval = 20 * time.Millisecond
 )
 
@@ -185,7 +187,7 @@ func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader }
 func (n *Node) setReady() {
 	n.readyOnce.Do(func() {
 		id, _ := n.store.Cluster()
-		if err := n.noteIdentity(n.disk.identity.setCluster(id)); err != nil {
+		if err := n.failOnIdentityError(n.disk.identity.setCluster(id)); err != nil {
 			n.failStart(err)
 			return
 		}
@@ -212,7 +214,10 @@ func (n *Node) awaitCatchUp() {
 		if goal == 0 {
 			goal = n.transport.committed.Load()
 		}
-		if goal > 0 && n.caughtUp(goal) && (n.freshness.since.Load() > 0 || !n.hasPeers()) {
+		if goal == 0 || !n.caughtUp(goal) {
+			continue
+		}
+		if hasReadIndex := n.freshness.since.Load() > 0; hasReadIndex || !n.hasPeers() {
 			if id, _ := n.store.Cluster(); id != "" {
 				n.setReady()
 			}

@@ -24,6 +24,7 @@ func (w *signal) changed() <-chan struct{} {
 	return w.next
 }
 
+// notify closes the channel that changed has returned so far.
 func (w *signal) notify() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -72,6 +73,7 @@ type leaderSearch struct {
 }
 
 const (
+	// minBackoff and maxBackoff bound the pause between two attempts, which doubles each time.
 	minBackoff = 5 * time.Millisecond
 	maxBackoff = 100 * time.Millisecond
 	// searchTimeouts is how many election timeouts a request waits for a

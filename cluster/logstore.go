@@ -25,18 +25,18 @@ type logStore struct {
 	commands commandIndex
 	trailing trailingLog
 	watchdog diskWatchdog
-	// onFull receives a signal when fullAt bytes have been written since the last snapshot. Its
+	// onFull receives a signal when snapshotBytes bytes have been written since the last snapshot. Its
 	// capacity is 1.
-	onFull chan struct{}
-	fullAt int64
+	onFull        chan struct{}
+	snapshotBytes int64
 	// bytes is the total size of the entries that were found at the start or written since. Deleting
 	// entries does not reduce it.
 	bytes atomic.Int64
 	// base is the value that bytes had when the last snapshot was captured.
 	base atomic.Int64
-	// needed is the first index that followers still need, so it must not be deleted even if a
+	// firstNeeded is the first index that followers still need, so it must not be deleted even if a
 	// snapshot covers it. It is 0 if there is no such index.
-	needed atomic.Uint64
+	firstNeeded atomic.Uint64
 }
 
 // snapshotted records that a snapshot has become durable. bytes is the value that l.bytes had when
@@ -46,7 +46,8 @@ func (l *logStore) snapshotted(bytes int64) { l.base.Store(bytes) }
 // bytesSinceSnapshot returns how many bytes were written since the last snapshot.
 func (l *logStore) bytesSinceSnapshot() int64 { return l.bytes.Load() - l.base.Load() }
 
-func (l *logStore) isFull() bool { return l.bytesSinceSnapshot() >= l.fullAt }
+// isFull reports whether the log has grown enough for another snapshot.
+func (l *logStore) isFull() bool { return l.bytesSinceSnapshot() >= l.snapshotBytes }
 
 // count updates the statistics for an entry in the log.
 func (l *logStore) count(e *raft.Log) {
@@ -88,6 +89,7 @@ func withChecksums(logs []*raft.Log) []*raft.Log {
 		if e.Type != raft.LogConfiguration || len(e.Extensions) > 0 {
 			continue
 		}
+		// Copy the slice before the first change.
 		if &out[0] == &logs[0] {
 			out = slices.Clone(logs)
 		}
@@ -114,7 +116,7 @@ func (l *logStore) DeleteRange(lo, hi uint64) error {
 		l.trailing.truncate(lo)
 		return nil
 	}
-	if needed := l.needed.Load(); needed > 0 {
+	if needed := l.firstNeeded.Load(); needed > 0 {
 		hi = min(hi, needed-1)
 	}
 	l.commands.forgetBefore(hi)
@@ -137,11 +139,13 @@ type stableStore struct {
 }
 
 func (s stableStore) Set(key, val []byte) error {
-	return s.watchdog.begin("write the vote")(s.StableStore.Set(key, val))
+	done := s.watchdog.begin("write the vote")
+	return done(s.StableStore.Set(key, val))
 }
 
 func (s stableStore) SetUint64(key []byte, val uint64) error {
-	return s.watchdog.begin("write the term")(s.StableStore.SetUint64(key, val))
+	done := s.watchdog.begin("write the term")
+	return done(s.StableStore.SetUint64(key, val))
 }
 
 // diskWatchdog fails the node when a disk operation fails or takes too long.

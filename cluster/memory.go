@@ -63,15 +63,15 @@ type memory struct {
 	reports map[string]voterMemory
 	// hasGarbage says that a compaction or the loading of a snapshot has left garbage behind.
 	hasGarbage bool
-	// collected is when measureMemory last forced a garbage collection.
-	collected time.Time
+	// collectedAt is when measureMemory last forced a garbage collection.
+	collectedAt time.Time
 }
 
-// voterMemory is the memory use that the voter id has reported at the time at.
+// voterMemory is the memory use that the voter id has reported.
 type voterMemory struct {
 	MemoryUse
-	id string
-	at time.Time
+	id         string
+	reportedAt time.Time
 }
 
 // watchMemory runs until the node stops. It measures this node's memory use and, on a leader,
@@ -105,11 +105,13 @@ func (n *Node) measureMemory() {
 	m.used.Store(n.cfg.stateSize(n.store))
 	share := n.memoryUse().Share()
 	isShort := share >= shortMemory
-	copies, isStuck := n.store.SetCopyBudget(int64(maxMemory*float64(n.cfg.MemoryLimit))-n.cfg.MemoryUsed(false), isShort)
-	if copies == 0 && m.hasGarbage || isShort && time.Since(m.collected) > forcedGCInterval {
+	budget := int64(maxMemory*float64(n.cfg.MemoryLimit)) - n.cfg.MemoryUsed(false)
+	copies, isStuck := n.store.SetCopyBudget(budget, isShort)
+	isCollectionDue := isShort && time.Since(m.collectedAt) > forcedGCInterval
+	if copies == 0 && m.hasGarbage || isCollectionDue {
 		// Collect garbage, so that it does not reduce the next budget.
 		n.cfg.MemoryUsed(true)
-		m.collected = time.Now()
+		m.collectedAt = time.Now()
 	}
 	m.hasGarbage = copies > 0
 	switch {
@@ -129,6 +131,7 @@ func (n *Node) checkFit() error {
 	if u.Share() < maxMemory || n.hasVote() {
 		return nil
 	}
+	// Measure again after a garbage collection.
 	u.Used = n.cfg.MemoryUsed(true)
 	if u.Share() < maxMemory {
 		return nil
@@ -138,6 +141,7 @@ func (n *Node) checkFit() error {
 	return err
 }
 
+// hasVote reports whether this node is a voter. It also works before Raft has started.
 func (n *Node) hasVote() bool {
 	if n.raft == nil {
 		return n.memory.isVoter
@@ -214,11 +218,11 @@ func (n *Node) fullestVoter() *voterMemory {
 	reports := map[string]voterMemory{}
 	fullest := &voterMemory{}
 	for _, s := range nodes {
-		r := voterMemory{MemoryUse: s.Memory, id: s.ID, at: time.Now()}
+		r := voterMemory{MemoryUse: s.Memory, id: s.ID, reportedAt: time.Now()}
 		if s.Problem != "" {
 			r = n.memory.reports[s.ID]
 		}
-		if !s.Voter || time.Since(r.at) > memoryReportTTL {
+		if !s.Voter || time.Since(r.reportedAt) > memoryReportTTL {
 			continue
 		}
 		reports[s.ID] = r

@@ -160,7 +160,7 @@ func Start(cfg Config) (*Node, error) {
 // AwaitReady returns once the node has caught up with its cluster, or with the
 // error that prevents it. Cancelling ctx only ends the wait.
 func (n *Node) AwaitReady(ctx context.Context) error {
-	if err := n.awaitLeader(ctx); err != nil {
+	if err := n.waitUntilReady(ctx); err != nil {
 		return fmt.Errorf("open node: %w", err)
 	}
 	return nil
@@ -168,12 +168,19 @@ func (n *Node) AwaitReady(ctx context.Context) error {
 
 func newNode(cfg Config, d *disk) *Node {
 	n := &Node{
-		cfg: cfg, disk: d, process: newProcessID(), store: store.New(cfg.Store),
-		log:   cfg.Logger.With("node", cfg.NodeID),
-		reads: readIndex{wake: make(chan struct{}, 1)},
-		stop:  make(chan struct{}), resultsDone: make(chan struct{}), closed: make(chan struct{}),
-		membership: make(chan struct{}, 1),
-		ready:      make(chan struct{}), startErr: make(chan error, 1), failed: make(chan struct{}),
+		cfg:         cfg,
+		log:         cfg.Logger.With("node", cfg.NodeID),
+		disk:        d,
+		store:       store.New(cfg.Store),
+		process:     newProcessID(),
+		reads:       readIndex{wake: make(chan struct{}, 1)},
+		membership:  make(chan struct{}, 1),
+		stop:        make(chan struct{}),
+		resultsDone: make(chan struct{}),
+		closed:      make(chan struct{}),
+		ready:       make(chan struct{}),
+		startErr:    make(chan error, 1),
+		failed:      make(chan struct{}),
 	}
 	if cfg.MemoryLimit > 0 {
 		// Allow no compactions until the memory use has been measured.
@@ -190,10 +197,15 @@ func newNode(cfg Config, d *disk) *Node {
 		inner = cfg.WrapLog(inner)
 	}
 	n.logs = &logStore{
-		LogStore: inner, watchdog: diskWatchdog{deadline: cfg.WriteDeadline, fail: n.fail, observe: cfg.OnSync},
-		onFull: make(chan struct{}, 1), fullAt: cfg.SnapshotBytes, trailing: trailingLog{keep: cfg.TrailingBytes},
+		LogStore:      inner,
+		watchdog:      diskWatchdog{deadline: cfg.WriteDeadline, fail: n.fail, observe: cfg.OnSync},
+		onFull:        make(chan struct{}, 1),
+		snapshotBytes: cfg.SnapshotBytes,
+		trailing:      trailingLog{keep: cfg.TrailingBytes},
 	}
-	d.snaps.log, d.snaps.stop = n.logs, n.stop
+	d.snaps.log = n.logs
+	d.snaps.stop = n.stop
+	// Snapshots may use up most of the disk's reserve, because they allow the log to be deleted.
 	d.snaps.checkDisk = func() error { return n.checkDisk(0, n.cfg.MinFreeDisk/4) }
 	return n
 }
@@ -208,8 +220,11 @@ func (n *Node) start() error {
 	n.loggedDisks = s.disks
 	n.memory.isVoter = isVoter(s.members, n.cfg.NodeID)
 	n.freshness.began = time.Now()
+
+	// Connect the transport to the node, and start Raft.
 	var err error
-	if n.transport, n.port, err = newTransport(&n.cfg, n.stop, n.lineage); err != nil {
+	n.transport, n.port, err = newTransport(&n.cfg, n.stop, n.lineage)
+	if err != nil {
 		return err
 	}
 	n.transport.admit = n.admitMessage
@@ -220,11 +235,14 @@ func (n *Node) start() error {
 	if err := n.startRaft(stable); err != nil {
 		return errors.Join(err, n.transport.Close())
 	}
+
+	// Start the background goroutines.
 	n.proposer = newProposer(n)
 	go func() {
 		n.proposer.deliverResults()
 		close(n.resultsDone)
 	}()
+	// The next five goroutines call n.loops.Done themselves.
 	n.loops.Add(5)
 	go n.watchLeadership()
 	go n.awaitCatchUp()
@@ -248,6 +266,7 @@ func (n *Node) start() error {
 		n.loops.Go(n.backfillAudit)
 	}
 	if n.isSoleVoter() && n.voteStatus.Load() == int32(mayVote) {
+		// A sole voter wins any election, so it need not wait for the election timeout.
 		n.transport.campaign()
 	}
 	if n.hasPeers() {
@@ -273,6 +292,7 @@ func (n *Node) servePeers() {
 // it first creates a cluster.
 func (n *Node) startRaft(stable raft.StableStore) (err error) {
 	snaps := n.disk.snaps
+	// Raft panics if it cannot read its log.
 	defer func() {
 		if r := recover(); r != nil {
 			err = &CorruptError{n.disk.logName(), fmt.Errorf("%v", r), corruptFix}
@@ -282,11 +302,11 @@ func (n *Node) startRaft(stable raft.StableStore) (err error) {
 	if err := n.undoBootstrap(stable); err != nil {
 		return fmt.Errorf("read raft state: %w", err)
 	}
-	has, err := raft.HasExistingState(n.logs, stable, snaps)
+	hasState, err := raft.HasExistingState(n.logs, stable, snaps)
 	if err != nil {
 		return fmt.Errorf("read raft state: %w", err)
 	}
-	if !has && n.bootstrapsAlone() {
+	if !hasState && n.bootstrapsAlone() {
 		if err := n.checkBootstrap(context.Background()); err != nil {
 			return err
 		}
@@ -296,13 +316,14 @@ func (n *Node) startRaft(stable raft.StableStore) (err error) {
 			return fmt.Errorf("create the cluster: %w", err)
 		}
 	}
-	if has && n.hasPeers() {
+	if hasState && n.hasPeers() {
 		// Hold back elections until watchVoteStatus has checked that this node may vote.
 		n.voteStatus.Store(int32(unverified))
 		conf.HeartbeatTimeout, conf.ElectionTimeout = never, never
 	}
 	machine := n.newFSM()
-	if n.raft, err = raft.NewRaft(conf, machine, n.logs, stable, snaps, n.transport); err != nil {
+	n.raft, err = raft.NewRaft(conf, machine, n.logs, stable, snaps, n.transport)
+	if err != nil {
 		if damage := snaps.damage(); damage != nil {
 			return damage
 		}
@@ -319,8 +340,16 @@ func (n *Node) startRaft(stable raft.StableStore) (err error) {
 // newFSM returns the state machine for Raft.
 func (n *Node) newFSM() *fsm {
 	return &fsm{
-		store: n.store, applied: n.applied, log: n.logs, snaps: n.disk.snaps, hashMarkers: &n.hashMarkers, clock: n.clock,
-		live: n.isFollowing, load: n.load, beforeCapture: n.reloadIfAsked, trail: n.disk.trail,
+		store:         n.store,
+		applied:       n.applied,
+		log:           n.logs,
+		snaps:         n.disk.snaps,
+		hashMarkers:   &n.hashMarkers,
+		clock:         n.clock,
+		isLive:        n.isFollowing,
+		load:          n.load,
+		beforeCapture: n.reloadIfAsked,
+		trail:         n.disk.trail,
 	}
 }
 
@@ -355,18 +384,18 @@ func (n *Node) isSoleVoter() bool {
 	return len(v) == 1 && v[0] == raft.ServerID(n.cfg.NodeID)
 }
 
-// noteIdentity fails the node if err is a failed write of its identity. It
+// failOnIdentityError fails the node if err is a failed write of its identity. It
 // returns err.
-func (n *Node) noteIdentity(err error) error {
+func (n *Node) failOnIdentityError(err error) error {
 	if broken := new(identityError); errors.As(err, &broken) {
 		n.fail(err)
 	}
 	return err
 }
 
-// awaitLeader waits until the node is ready, and logs a warning every few
+// waitUntilReady waits until the node is ready, and logs a warning every few
 // seconds.
-func (n *Node) awaitLeader(ctx context.Context) error {
+func (n *Node) waitUntilReady(ctx context.Context) error {
 	start := time.Now()
 	tick := time.NewTicker(waitWarnInterval)
 	defer tick.Stop()

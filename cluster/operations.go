@@ -30,6 +30,7 @@ func (n *Node) Operate(ctx context.Context, o Operation) (string, error) {
 	}
 }
 
+// operateOnce sends o to the leader that this node knows, without retrying.
 func (n *Node) operateOnce(ctx context.Context, o Operation) (string, error) {
 	to := n.route()
 	if to.local {
@@ -67,6 +68,7 @@ func (s *Service) Operate(ctx context.Context, o Operation) (string, error) {
 		return "", unknownNode(o.ID)
 	}
 	if o.ID == n.cfg.NodeID && o.Kind != Promote {
+		// A leader does not remove or demote itself. It leaves that to its successor.
 		if err := n.checkQuorumWithout(m, o.Force); err != nil {
 			return "", err
 		}
@@ -148,6 +150,7 @@ func (n *Node) remove(m raft.Server, force bool) error {
 	return n.finishRemoval(m, r)
 }
 
+// finishRemoval performs the last two steps of remove for the member m with the record r.
 func (n *Node) finishRemoval(m raft.Server, r record) error {
 	n.log.Info("remove a member", "id", m.ID, "addr", m.Address)
 	if err := n.awaitChange(n.raft.RemoveServer(m.ID, 0, 0)); err != nil {
@@ -169,11 +172,11 @@ func (n *Node) noteRemoved(id string, r record) error {
 // forget removes a node that is known but not in the configuration: it was
 // accepted and never joined, or an earlier leader has removed it only partly.
 func (n *Node) forget(id string) error {
-	r, has, err := n.memberRecord(id)
+	r, found, err := n.memberRecord(id)
 	if err != nil {
 		return err
 	}
-	if !has {
+	if !found {
 		return unknownNode(id)
 	}
 	return n.noteRemoved(id, r)
@@ -195,6 +198,7 @@ func (n *Node) promote(ctx context.Context, m raft.Server) error {
 	return n.awaitChange(n.raft.AddVoter(m.ID, m.Address, 0, 0))
 }
 
+// demote makes m a nonvoter. force has the same meaning as in checkQuorumWithout.
 func (n *Node) demote(m raft.Server, force bool) error {
 	if m.Suffrage != raft.Voter {
 		return nil
@@ -210,8 +214,8 @@ func (n *Node) demote(m raft.Server, force bool) error {
 
 // setVoter records whether a member should be a voter, if it has a record.
 func (n *Node) setVoter(id string, voter bool) error {
-	r, has, err := n.memberRecord(id)
-	if err != nil || !has || r.Voter == voter {
+	r, found, err := n.memberRecord(id)
+	if err != nil || !found || r.Voter == voter {
 		return err
 	}
 	r.Voter = voter
@@ -260,7 +264,8 @@ func (n *Node) AddNode(ctx context.Context, clientAddr string) (id string, err e
 	if len(infos) == 0 && ctx.Err() == nil {
 		return "", &RefusedError{apierr.NoAnswer, fmt.Sprintf("no node answers at %s", clientAddr),
 			"start it with --raft-addr and --join, and use its client address"}
-	} else if err != nil && ctx.Err() != nil {
+	}
+	if err != nil && ctx.Err() != nil {
 		return "", notProposed(context.Cause(ctx))
 	}
 	if len(infos) != 1 {

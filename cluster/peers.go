@@ -43,7 +43,7 @@ type Peer interface {
 	Status(ctx context.Context) (NodeStatus, error)
 	Mark(ctx context.Context, marker string) error
 	Hash(ctx context.Context, marker string) (StateHash, error)
-	Audit(ctx context.Context, refused bool, at uint64) (audit.Part, error)
+	Audit(ctx context.Context, refused bool, position uint64) (audit.Part, error)
 }
 
 // Proposals is a stream of commands to a leader. One goroutine may call Send

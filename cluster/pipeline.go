@@ -86,6 +86,7 @@ func (n *Node) sendCommits(p *pipeline) {
 		next, cancel := n.applied.wait(n.store.Revision() + 1)
 		p.sendCommit()
 		if next == nil {
+			// The next revision has been applied in the meantime.
 			continue
 		}
 		select {
@@ -108,7 +109,8 @@ func (n *Node) hasCommitted(index, term uint64) bool {
 // forwardResponses passes the follower's answers to Raft until the pipeline is closed. Raft stops
 // reading after the first failed request, so later answers are discarded.
 func (p *pipeline) forwardResponses() {
-	for raftIsReading := true; ; {
+	raftIsReading := true
+	for {
 		select {
 		case f := <-p.AppendPipeline.Consumer():
 			if !raftIsReading {

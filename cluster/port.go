@@ -79,10 +79,10 @@ func (l lineage) append(dst []byte) []byte {
 }
 
 // matches reports whether a peer with the encoded lineage theirs may belong to
-// the same cluster.
+// the same cluster. That is also true if either side does not know its cluster yet.
 func (l lineage) matches(theirs []byte) bool {
-	known := binary.BigEndian.Uint64(theirs) != 0 || binary.BigEndian.Uint64(theirs[8:]) != 0
-	return l.cluster == "" || !known || string(l.append(nil)) == string(theirs)
+	isPeerKnown := binary.BigEndian.Uint64(theirs) != 0 || binary.BigEndian.Uint64(theirs[8:]) != 0
+	return l.cluster == "" || !isPeerKnown || string(l.append(nil)) == string(theirs)
 }
 
 // listen opens the port and starts to accept connections.
@@ -91,7 +91,13 @@ func listen(cfg *Config, lineage func() lineage) (*port, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &port{Listener: descriptors.Limit(l, descriptors.Peers, cfg.Logger), advertised: cfg.AdvertiseAddr, tls: cfg.NodeTLS, lineage: lineage, log: cfg.Logger}
+	p := &port{
+		Listener:   descriptors.Limit(l, descriptors.Peers, cfg.Logger),
+		advertised: cfg.AdvertiseAddr,
+		tls:        cfg.NodeTLS,
+		lineage:    lineage,
+		log:        cfg.Logger,
+	}
 	if p.advertised == "" {
 		p.advertised = l.Addr().String()
 	}
@@ -132,13 +138,13 @@ func (p *port) route(conn net.Conn) {
 	if p.tls != nil {
 		conn = tls.Server(conn, p.tls.Server)
 	}
-	to, err := p.acceptHandshake(conn)
+	listener, err := p.acceptHandshake(conn)
 	if err != nil {
 		conn.Close()
 		return
 	}
 	_ = conn.SetDeadline(time.Time{})
-	to.deliver(conn)
+	listener.deliver(conn)
 }
 
 // acceptHandshake reads and answers the handshake of an incoming connection. It returns the listener
@@ -151,11 +157,12 @@ func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
 	if _, err := io.ReadFull(conn, kind[:]); err != nil {
 		return nil, err
 	}
-	to, answer := p.node, helloAccepted
+	listener, answer := p.node, helloAccepted
 	switch kind[0] {
 	case connNode:
+		// The node service accepts any lineage, because nodes use it to find and join a cluster.
 	case connRaft:
-		to = p.raft
+		listener = p.raft
 		var theirs [lineageSize]byte
 		if _, err := io.ReadFull(conn, theirs[:]); err != nil {
 			return nil, err
@@ -172,7 +179,7 @@ func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
 	if answer == helloRejected {
 		return nil, errOtherLineage
 	}
-	return to, nil
+	return listener, nil
 }
 
 // maxProtocol is the highest byte value that is read as a protocol version. This keeps versions apart
@@ -303,6 +310,7 @@ func newVirtualListener(addr net.Addr) *virtualListener {
 	return &virtualListener{addr: addr, conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
+// deliver waits until Accept takes conn. It closes conn if the listener is closed first.
 func (b *virtualListener) deliver(conn net.Conn) {
 	select {
 	case b.conns <- conn:

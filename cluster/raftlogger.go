@@ -6,6 +6,7 @@ import (
 	"io"
 	"log"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -16,14 +17,14 @@ import (
 // raftLogger forwards Raft's log messages to slog. Info messages are logged at debug level. So are
 // warnings and errors that are listed in demoted or that repeat a recent message.
 type raftLogger struct {
-	to     *slog.Logger
+	logger *slog.Logger
 	name   string
 	args   []any // the arguments that With has added
 	recent *recentMessages
 }
 
-func newRaftLogger(to *slog.Logger) hclog.Logger {
-	return &raftLogger{to: to.With("from", "raft"), recent: &recentMessages{last: map[string]time.Time{}}}
+func newRaftLogger(logger *slog.Logger) hclog.Logger {
+	return &raftLogger{logger: logger.With("from", "raft"), recent: &recentMessages{last: map[string]time.Time{}}}
 }
 
 // recentMessages finds messages that were logged less than a minute ago. Raft repeats some of them
@@ -38,9 +39,9 @@ type recentMessages struct {
 // maxRecentMessages limits the messages that recentMessages remembers.
 const maxRecentMessages = 1000
 
-// has reports whether the message was logged within the last minute. If not, it records the message
+// isRepeat reports whether the message was logged within the last minute. If not, it records the message
 // as logged now.
-func (r *recentMessages) has(msg string, args []any) bool {
+func (r *recentMessages) isRepeat(msg string, args []any) bool {
 	key := msg + fmt.Sprint(args[:min(2, len(args))]...)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -71,38 +72,39 @@ var demoted = []string{
 
 // Log writes one line.
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
-	to := slog.LevelDebug
+	slogLevel := slog.LevelDebug
 	switch {
 	case level == hclog.Warn:
-		to = slog.LevelWarn
+		slogLevel = slog.LevelWarn
 	case level == hclog.Error:
-		to = slog.LevelError
+		slogLevel = slog.LevelError
 	}
 	for _, s := range demoted {
 		if strings.HasPrefix(msg, s) {
-			to = slog.LevelDebug
+			slogLevel = slog.LevelDebug
 		}
 	}
 	for _, a := range args { // Raft wraps errors only as text
 		if err, ok := a.(error); ok && strings.Contains(err.Error(), errAbandoned.Error()) {
-			to = slog.LevelDebug
+			slogLevel = slog.LevelDebug
 		}
 	}
-	if to > slog.LevelDebug && l.recent.has(msg, args) {
-		to = slog.LevelDebug
+	if slogLevel > slog.LevelDebug && l.recent.isRepeat(msg, args) {
+		slogLevel = slog.LevelDebug
 	}
-	if !l.to.Enabled(context.Background(), to) {
+	if !l.logger.Enabled(context.Background(), slogLevel) {
 		return
 	}
 	if l.name != "" {
 		msg = l.name + ": " + msg
 	}
+	// An hclog.Format is a format string followed by its arguments, which slog does not understand.
 	for i, a := range args {
 		if f, ok := a.(hclog.Format); ok && len(f) > 0 {
 			args[i] = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
 		}
 	}
-	l.to.Log(context.Background(), to, msg, args...)
+	l.logger.Log(context.Background(), slogLevel, msg, args...)
 }
 
 func (l *raftLogger) Trace(msg string, args ...any) { l.Log(hclog.Trace, msg, args...) }
@@ -112,7 +114,7 @@ func (l *raftLogger) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, arg
 func (l *raftLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 
 func (l *raftLogger) IsTrace() bool { return false }
-func (l *raftLogger) IsDebug() bool { return l.to.Enabled(context.Background(), slog.LevelDebug) }
+func (l *raftLogger) IsDebug() bool { return l.logger.Enabled(context.Background(), slog.LevelDebug) }
 func (l *raftLogger) IsInfo() bool  { return l.IsDebug() }
 func (l *raftLogger) IsWarn() bool  { return true }
 func (l *raftLogger) IsError() bool { return true }
@@ -121,7 +123,7 @@ func (l *raftLogger) ImpliedArgs() []any { return l.args }
 func (l *raftLogger) Name() string       { return l.name }
 
 func (l *raftLogger) With(args ...any) hclog.Logger {
-	return &raftLogger{l.to.With(args...), l.name, append(l.args[:len(l.args):len(l.args)], args...), l.recent}
+	return &raftLogger{logger: l.logger.With(args...), name: l.name, args: append(slices.Clip(l.args), args...), recent: l.recent}
 }
 
 func (l *raftLogger) Named(name string) hclog.Logger {
@@ -132,8 +134,9 @@ func (l *raftLogger) Named(name string) hclog.Logger {
 }
 
 func (l *raftLogger) ResetNamed(name string) hclog.Logger {
-	return &raftLogger{l.to, name, l.args, l.recent}
+	return &raftLogger{logger: l.logger, name: name, args: l.args, recent: l.recent}
 }
+
 func (l *raftLogger) SetLevel(hclog.Level)  {}
 func (l *raftLogger) GetLevel() hclog.Level { return hclog.Debug }
 

@@ -29,6 +29,7 @@ type round struct {
 	err  error
 }
 
+// join returns the next round. If there is none yet, it creates one and wakes serveReads.
 func (r *readIndex) join() *round {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -106,15 +107,15 @@ func (n *Node) serveReads() {
 			return
 		}
 		if r := n.reads.take(); r != nil {
-			r.rev, r.err = n.confirm()
+			r.rev, r.err = n.runRound()
 			close(r.done)
 		}
 	}
 }
 
-// confirm runs one round and returns the read index. A leader reads its commit index, and then
+// runRound runs one round and returns the read index. A leader reads its commit index, and then
 // confirms with a majority that it still leads. A follower asks the leader.
-func (n *Node) confirm() (uint64, error) {
+func (n *Node) runRound() (uint64, error) {
 	if faulty.StaleRead {
 		return n.logs.commands.lastCommand(n.raft.CommitIndex()), nil
 	}

@@ -39,6 +39,7 @@ func (n *Node) reconcile() {
 	}
 }
 
+// reconcileMembers is one pass of reconcile. It removes at most one member.
 func (n *Node) reconcileMembers() error {
 	ctx, cancel := context.WithTimeout(context.Background(), reconcileInterval)
 	defer cancel()
@@ -56,6 +57,7 @@ func (n *Node) reconcileMembers() error {
 		}
 		switch {
 		case string(m.ID) == n.cfg.NodeID:
+			// The leader never removes itself.
 		case r.Removed:
 			return n.finishRemoval(m, r)
 		case n.isDead(m):
@@ -88,6 +90,7 @@ func (n *Node) FeatureLevel() int {
 	}
 	level, err := strconv.Atoi(string(n.systemRecord(levelKey)))
 	if err != nil {
+		// No level has been recorded, so only the first level is safe.
 		return 1
 	}
 	return level
@@ -101,8 +104,8 @@ func (n *Node) raiseLevel() error {
 		if string(m.ID) == n.cfg.NodeID {
 			continue
 		}
-		r, has, err := n.memberRecord(string(m.ID))
-		if err != nil || !has {
+		r, found, err := n.memberRecord(string(m.ID))
+		if err != nil || !found {
 			return err
 		}
 		level = min(level, r.Level)
@@ -113,7 +116,7 @@ func (n *Node) raiseLevel() error {
 	n.log.Info("raising the feature level because all members support it", "level", level)
 	e := recordEdit{node: n}
 	// A precondition without a value requires that the record does not exist.
-	e.pre = append(e.pre, store.Precondition{Kind: store.PreRecordEquals, Record: heldKey})
+	e.preconditions = append(e.preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: heldKey})
 	e.set(levelKey, fmt.Append(nil, level))
 	return e.commit()
 }

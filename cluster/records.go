@@ -76,15 +76,15 @@ func (n *Node) memberRecord(id string) (record, bool, error) {
 
 // recordEdit changes several records of systemTenant atomically.
 type recordEdit struct {
-	node    *Node
-	updates []store.RecordUpdate
-	pre     []store.Precondition
+	node          *Node
+	updates       []store.RecordUpdate
+	preconditions []store.Precondition
 }
 
 // set adds a change of the record key to the edit. A nil value deletes the record. The edit fails
 // unless the record still has the value that this node sees now.
 func (e *recordEdit) set(key string, value []byte) {
-	e.pre = append(e.pre, store.Precondition{Kind: store.PreRecordEquals, Record: key, Value: e.node.systemRecord(key)})
+	e.preconditions = append(e.preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: key, Value: e.node.systemRecord(key)})
 	e.updates = append(e.updates, store.RecordUpdate{Key: key, Value: value, Delete: value == nil})
 }
 
@@ -96,7 +96,7 @@ func (e *recordEdit) commit() error {
 	if err := e.node.createSystemTenant(); err != nil {
 		return err
 	}
-	c := store.Command{Kind: store.KindWrite, Tenant: systemTenant, Actor: actor, Records: e.updates, Preconditions: e.pre}
+	c := store.Command{Kind: store.KindWrite, Tenant: systemTenant, Actor: actor, Records: e.updates, Preconditions: e.preconditions}
 	if o := e.node.operation.Load(); o != nil && o.Caller != "" {
 		c.Actor, c.Address = o.Caller, o.Address
 	}

@@ -111,6 +111,7 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 			next.Committed = id.Recovery.Committed
 			next.Lost, next.Addrs = slices.Clone(id.Recovery.Lost), slices.Clone(id.Recovery.Addrs)
 		}
+		// The repetition of an interrupted attempt keeps that attempt's generation.
 		if id.Recovery == nil || id.Recovery.Incarnation != 0 {
 			id.Generation = max(id.Generation+1, uint64(n.cfg.Now()))
 		}
@@ -187,7 +188,7 @@ func (n *Node) finishRecovery() error {
 	if err := e.commit(); err != nil {
 		return err
 	}
-	return n.noteIdentity(n.disk.identity.change(func(id *identity) error {
+	return n.failOnIdentityError(n.disk.identity.change(func(id *identity) error {
 		id.Recovery = nil
 		return nil
 	}))

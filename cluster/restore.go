@@ -58,7 +58,8 @@ func Restore(cfg Config, load Loader) (Restored, error) {
 	if err != nil {
 		return Restored{}, fmt.Errorf("restore to %s: %w", cfg.DataDir, err)
 	}
-	s, id := store.New(cfg.Store), newUUID()
+	s := store.New(cfg.Store)
+	id := newUUID()
 	if err := load.loadInto(s, id); err != nil {
 		return Restored{}, err
 	}
@@ -148,7 +149,8 @@ func removeInterrupted(path string) (err error) {
 	if _, err := os.Stat(dir.file(stagingDir)); err != nil {
 		return nil
 	}
-	if dir.lock, err = lockFile(dir.file("LOCK")); err != nil {
+	dir.lock, err = lockFile(dir.file("LOCK"))
+	if err != nil {
 		return err
 	}
 	defer func() { _ = dir.close() }()
@@ -191,15 +193,16 @@ func createRestored(cfg *Config, s *store.Store) (err error) {
 	_, statErr := os.Stat(cfg.DataDir)
 	isNew := statErr != nil
 	// The new files get the owner of the data directory or, if that is new, of its parent.
-	like := cfg.DataDir
+	ownerDir := cfg.DataDir
 	if isNew {
-		like = filepath.Dir(like)
+		ownerDir = filepath.Dir(ownerDir)
 	}
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return err
 	}
 	dir := &dataDir{path: cfg.DataDir}
-	if dir.lock, err = lockFile(dir.file("LOCK")); err != nil {
+	dir.lock, err = lockFile(dir.file("LOCK"))
+	if err != nil {
 		return err
 	}
 	defer func() { _ = dir.close() }()
@@ -225,7 +228,7 @@ func createRestored(cfg *Config, s *store.Store) (err error) {
 		return err
 	}
 	err = dir.publish()
-	chownLike(like, dir.path)
+	chownLike(ownerDir, dir.path)
 	return err
 }
 
@@ -265,6 +268,7 @@ func writeState(cfg *Config, s *store.Store) error {
 	return errors.Join(d.writeState(cfg, s), d.close())
 }
 
+// writeState writes s as a snapshot of term 1, and saves that term and the cluster's ID.
 func (d *disk) writeState(cfg *Config, s *store.Store) error {
 	const term = 1
 	self := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(cfg.NodeID), Address: cfg.recoveredAddr()}}}

@@ -17,8 +17,8 @@ type retention struct {
 	samples []sample
 	// lastCommand is the revision of the last command with which this node moved the horizon.
 	lastCommand uint64
-	// moved is when tick last returned a new horizon, in monotonic nanoseconds.
-	moved int64
+	// movedAt is when tick last returned a new horizon, in monotonic nanoseconds.
+	movedAt int64
 }
 
 // sample records that rev was the newest revision at a certain time.
@@ -27,7 +27,8 @@ type sample struct {
 	rev  uint64
 }
 
-// step returns the minimum time between two moves of the horizon.
+// step returns the minimum time between two moves of the horizon. It is a sixtieth of the window,
+// but at least a second and at most a minute.
 func (h *retention) step() time.Duration {
 	return max(min(h.window/60, time.Minute), time.Second)
 }
@@ -43,9 +44,10 @@ func (h *retention) tick(now int64, rev, current uint64) uint64 {
 	if last := len(h.samples) - 1; rev != h.lastCommand && (last < 0 || h.samples[last].rev < rev) {
 		h.samples = append(h.samples, sample{now, rev})
 	}
-	if now-h.moved < int64(h.step()) {
+	if now-h.movedAt < int64(h.step()) {
 		return 0
 	}
+	// Consume the samples that are at least window old. The newest of them is the goal.
 	n := 0
 	for n < len(h.samples) && h.samples[n].time <= now-int64(h.window) {
 		n++
@@ -58,7 +60,7 @@ func (h *retention) tick(now int64, rev, current uint64) uint64 {
 	if goal <= current {
 		return 0
 	}
-	h.moved = now
+	h.movedAt = now
 	return goal
 }
 
@@ -91,6 +93,7 @@ func (n *Node) retainHistory() {
 	}
 }
 
+// advanceHorizon samples the newest revision and, on a leader, proposes a new horizon if one is due.
 func (n *Node) advanceHorizon(h *retention) {
 	now := int64(time.Since(n.started))
 	h.window = n.Retention()
@@ -106,7 +109,7 @@ func (n *Node) advanceHorizon(h *retention) {
 	if err != nil {
 		n.log.Warn("move horizon", "to", goal, "err", err)
 		// Put the sample back, so that a later tick tries again.
-		h.samples = append([]sample{{now - int64(h.window), goal}}, h.samples...)
+		h.samples = append([]sample{{time: now - int64(h.window), rev: goal}}, h.samples...)
 		return
 	}
 	h.lastCommand = out.Revision

@@ -35,6 +35,8 @@ type scanner struct {
 	disks map[string]string
 }
 
+// scan verifies that the log continues the newest snapshot in snaps, and that its entries are
+// intact. Every failure, including a panic, is returned as a *CorruptError.
 func (s *scanner) scan(snaps *snapshotStore) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -44,7 +46,8 @@ func (s *scanner) scan(snaps *snapshotStore) (err error) {
 			err = &CorruptError{s.file, err, corruptFix}
 		}
 	}()
-	if s.snap, err = snaps.newestMeta(); err != nil {
+	s.snap, err = snaps.newestMeta()
+	if err != nil {
 		return err
 	}
 	s.members, s.term = s.snap.Configuration, s.snap.Term
@@ -64,16 +67,16 @@ func (s *scanner) scan(snaps *snapshotStore) (err error) {
 		return fmt.Errorf("entries %d to %d are in neither the log nor a snapshot", s.snap.Index+1, first-1)
 	}
 	if last > 0 {
-		if err := s.entries(first, last); err != nil {
+		if err := s.checkEntries(first, last); err != nil {
 			return err
 		}
 	}
 	return s.checkMember()
 }
 
-// entries verifies the entries first to last. Entries that the snapshot covers
+// checkEntries verifies the entries first to last. Entries that the snapshot covers
 // may be missing.
-func (s *scanner) entries(first, last uint64) error {
+func (s *scanner) checkEntries(first, last uint64) error {
 	var term uint64
 	var lastCommand []byte
 	for i := first; i <= last; i++ {
@@ -128,6 +131,7 @@ func (s *scanner) checkMember() error {
 	return nil
 }
 
+// checkEntry verifies the entry e that was read at index. lastTerm is the term of its predecessor.
 func checkEntry(e *raft.Log, index, lastTerm uint64) error {
 	switch {
 	case e.Index != index:

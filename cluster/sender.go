@@ -67,6 +67,7 @@ func (l localSender) send(g Group, n int) func() []Result {
 func (l localSender) isBroken() bool { return false }
 func (l localSender) close()         {}
 
+// allFailed returns n results with the error err.
 func allFailed(n int, err error) []Result {
 	results := make([]Result, n)
 	for i := range results {
@@ -81,7 +82,7 @@ const senderGracePeriod = 300 * time.Millisecond
 
 // remoteSender sends to the leader, which is another member.
 type remoteSender struct {
-	to     route
+	route  route
 	stream Proposals
 	cancel context.CancelFunc
 	broken atomic.Bool
@@ -96,8 +97,9 @@ func (n *Node) openSender(to route) (commandSender, error) {
 		return nil, ErrNotLeader
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &remoteSender{to: to, cancel: cancel}
+	l := &remoteSender{route: to, cancel: cancel}
 	n.loops.Go(func() { n.watchSender(ctx, l) })
+	// The timeout applies only to opening the stream, which lives as long as ctx.
 	opening := time.AfterFunc(n.cfg.HeartbeatTimeout, cancel)
 	var err error
 	l.stream, err = n.cfg.Peers.Peer(to.addr).Propose(ctx)
@@ -116,9 +118,9 @@ func (n *Node) openSender(to route) (commandSender, error) {
 func (n *Node) watchSender(ctx context.Context, l *remoteSender) {
 	for {
 		changed := n.leaderChange.changed()
-		if now := n.route(); now != (route{}) && now != l.to {
+		if now := n.route(); now != (route{}) && now != l.route {
 			l.broken.Store(true)
-			if n.failover.lostTerm.Load() == l.to.term {
+			if n.failover.lostTerm.Load() == l.route.term {
 				l.cancel()
 			}
 			select {
@@ -158,7 +160,7 @@ func (l *remoteSender) receive(n int) []Result {
 	if err != nil {
 		l.broken.Store(true)
 		l.cancel()
-		return allFailed(n, unknownOutcome(fmt.Errorf("leader %s at %s: %w", l.to.id, l.to.addr, err)))
+		return allFailed(n, unknownOutcome(fmt.Errorf("leader %s at %s: %w", l.route.id, l.route.addr, err)))
 	}
 	return results
 }

@@ -55,11 +55,20 @@ func (s *Service) Info() NodeInfo { return s.node.Info() }
 func (n *Node) Info() NodeInfo {
 	id := n.disk.identity.get()
 	s := NodeInfo{
-		NodeID: id.NodeID, DiskID: id.DiskID, Addr: n.addr(), Stage: stageOf(id, n.hasLog()), ClusterID: id.cluster(),
-		Expect: n.cfg.BootstrapExpect, Level: n.cfg.level, Generation: id.Generation, Starting: voteStatus(n.voteStatus.Load()) == unverified, Process: n.process,
-		Protocol: member.Protocol,
+		NodeID:     id.NodeID,
+		DiskID:     id.DiskID,
+		Addr:       n.addr(),
+		Stage:      stageOf(id, n.hasLog()),
+		ClusterID:  id.cluster(),
+		Expect:     n.cfg.BootstrapExpect,
+		Level:      n.cfg.level,
+		Generation: id.Generation,
+		Starting:   voteStatus(n.voteStatus.Load()) == unverified,
+		Process:    n.process,
+		Protocol:   member.Protocol,
 	}
 	if s.ClusterID == "" && s.Stage == InCluster {
+		// The node has not saved its cluster's ID yet.
 		s.ClusterID, _ = n.store.Cluster()
 	}
 	if s.Stage == Promised {

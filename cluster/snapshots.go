@@ -85,6 +85,7 @@ func (s *snapshotStore) removeIncomplete() error {
 		path := filepath.Join(s.dir, e.Name())
 		switch {
 		case !e.IsDir():
+			// Only directories are snapshots.
 		case strings.HasSuffix(e.Name(), ".tmp"):
 			if err := os.RemoveAll(path); err != nil {
 				return fmt.Errorf("open snapshots: %w", err)
@@ -206,6 +207,7 @@ func (s *snapshotStore) corrupt(err error) error {
 	return e
 }
 
+// damage returns the first error that corrupt has recorded, or nil if there is none.
 func (s *snapshotStore) damage() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -63,6 +63,7 @@ func (s *Service) Mark(_ context.Context, marker string) error {
 	return nil
 }
 
+// drop stops waiting for marker.
 func (m *hashMarkers) drop(marker string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -77,14 +78,14 @@ func (s *Service) Hash(ctx context.Context, marker string) (StateHash, error) {
 	m := &s.node.hashMarkers
 	defer m.drop(marker)
 	m.mu.Lock()
-	k := m.markers[marker]
+	request := m.markers[marker]
 	m.mu.Unlock()
-	if k == nil {
+	if request == nil {
 		return StateHash{}, errors.New("this hash was not requested, or too long ago")
 	}
 	select {
-	case <-k.done:
-		return k.hash, nil
+	case <-request.done:
+		return request.hash, nil
 	case <-ctx.Done():
 		return StateHash{}, context.Cause(ctx)
 	case <-s.node.stop:
@@ -112,14 +113,14 @@ func (m *hashMarkers) observe(e *raft.Log, s *store.Store) {
 // hashAt hashes s for marker, unless this node does not wait for the marker or has already hashed.
 func (m *hashMarkers) hashAt(marker string, s *store.Store) {
 	m.mu.Lock()
-	k := m.markers[marker]
+	request := m.markers[marker]
 	m.mu.Unlock()
-	if k == nil {
+	if request == nil {
 		return
 	}
-	k.once.Do(func() {
-		k.hash.Revision, k.hash.Sum = s.Hash()
-		close(k.done)
+	request.once.Do(func() {
+		request.hash.Revision, request.hash.Sum = s.Hash()
+		close(request.done)
 	})
 }
 
@@ -170,6 +171,7 @@ func (n *Node) forEachHasher(members []raft.Server, nodes []NodeStatus, f func(h
 	})
 }
 
+// writeMarker proposes the write at which the members that wait for marker hash their state.
 func (n *Node) writeMarker(ctx context.Context, marker string) error {
 	out, err := n.Propose(ctx, store.Command{
 		Kind: store.KindWrite, Tenant: systemTenant, Actor: actor,

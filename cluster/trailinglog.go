@@ -16,6 +16,7 @@ type trailingLog struct {
 	marks []trailingMark
 }
 
+// trailingMark records where an entry begins in the log.
 type trailingMark struct {
 	index uint64
 	bytes int64 // log size before the entry at index
@@ -32,11 +33,12 @@ func (t *trailingLog) note(index uint64, bytes int64) {
 	if n := len(t.marks); n > 0 && bytes-t.marks[n-1].bytes < t.keep/trailingSteps {
 		return
 	}
-	old := 0
-	for old+1 < len(t.marks) && bytes-t.marks[old+1].bytes > t.keep {
-		old++
+	// Keep only the newest of the marks that are more than t.keep bytes back.
+	obsolete := 0
+	for obsolete+1 < len(t.marks) && bytes-t.marks[obsolete+1].bytes > t.keep {
+		obsolete++
 	}
-	t.marks = append(slices.Delete(t.marks, 0, old), trailingMark{index, bytes})
+	t.marks = append(slices.Delete(t.marks, 0, obsolete), trailingMark{index: index, bytes: bytes})
 }
 
 // truncate forgets everything from index on, because a follower's log is

@@ -30,6 +30,7 @@ type transferState struct {
 	failed map[raft.ServerID]uint64
 }
 
+// begin marks a transfer as in progress. It returns false if there already is one.
 func (h *transferState) begin() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -109,6 +110,7 @@ func (n *Node) transferTo(target raft.Server) error {
 	}
 }
 
+// isTransferring reports whether Raft has refused a transfer because it is busy with another one.
 func isTransferring(err error) bool {
 	return errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout)
 }
@@ -124,7 +126,8 @@ func transferInProgressError() error {
 	return &RefusedError{apierr.Transferring, "a transfer of leadership is already in progress", "wait a second and check who is the leader"}
 }
 
-// successor returns the member to transfer leadership to, or a *RefusedError.
+// successor returns the member with the ID to, or the best successor if to is empty. It returns a
+// *RefusedError if leadership cannot be transferred to that member.
 func (n *Node) successor(to string) (raft.Server, error) {
 	if to == "" {
 		return n.bestSuccessor()
@@ -154,6 +157,7 @@ func (n *Node) bestSuccessor() (raft.Server, error) {
 	for _, m := range n.members() {
 		switch {
 		case m.Suffrage != raft.Voter, string(m.ID) == n.cfg.NodeID, !n.isReachable(m.ID, n.cfg.HeartbeatTimeout):
+			// The member cannot take over.
 		case n.hasFailedTransfer(m):
 			hasFailed = true
 		case best.ID == "" || n.transport.followers.isAhead(m.ID, best.ID):

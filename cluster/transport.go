@@ -56,13 +56,18 @@ type transport struct {
 // in-memory transport and no port, because the cluster has a single member.
 func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*transport, *port, error) {
 	t := &transport{
-		Transport: cfg.Transport, requests: make(chan raft.RPC), stop: stop,
-		transferTimeout: cfg.ElectionTimeout, heartbeatInterval: cfg.HeartbeatTimeout / 10,
-		admit:       func(raft.RPC) error { return nil },
-		isInstalled: func(*raft.InstallSnapshotRequest) bool { return false },
+		Transport:       cfg.Transport,
+		requests:        make(chan raft.RPC),
+		stop:            stop,
+		transferTimeout: cfg.ElectionTimeout,
+		// Raft sends ten heartbeats per timeout.
+		heartbeatInterval: cfg.HeartbeatTimeout / 10,
+		admit:             func(raft.RPC) error { return nil },
+		isInstalled:       func(*raft.InstallSnapshotRequest) bool { return false },
 	}
 	switch {
 	case t.Transport != nil:
+		// The configuration has supplied a transport.
 	case cfg.RaftAddr == "":
 		_, t.Transport = raft.NewInmemTransport(raft.ServerAddress(cfg.NodeID))
 	default:
@@ -71,7 +76,10 @@ func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*tra
 			return nil, nil, fmt.Errorf("listen on raft address %s: %w", cfg.RaftAddr, err)
 		}
 		t.Transport = transportWithFaults(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: &raftStreams{p.raft, p, dialTimeouts * cfg.ElectionTimeout}, MaxPool: raftPoolSize, Timeout: raftRPCTimeout, Logger: newRaftLogger(cfg.Logger),
+			Stream:  &raftStreams{virtualListener: p.raft, port: p, dialTimeout: dialTimeouts * cfg.ElectionTimeout},
+			MaxPool: raftPoolSize,
+			Timeout: raftRPCTimeout,
+			Logger:  newRaftLogger(cfg.Logger),
 		}))
 		return t, p, nil
 	}
@@ -259,7 +267,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	var err error
 	for part := range splitAppend(*args) {
 		*resp = raft.AppendEntriesResponse{}
-		if err = t.appendEntries(id, target, part, resp); err != nil || !resp.Success {
+		err = t.appendEntries(id, target, part, resp)
+		if err != nil || !resp.Success {
 			break
 		}
 	}
@@ -287,12 +296,14 @@ func splitAppend(r raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesReques
 			}
 			r.Entries = r.Entries[n:]
 			r.PrevLogEntry, r.PrevLogTerm = last.Index, last.Term
+			// Start over. The loop increments n, so the next part's first entry is not counted.
 			n, size = 0, 0
 		}
 		yield(&r)
 	}
 }
 
+// isHeartbeat reports whether r carries neither entries nor a position in the log.
 func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 	return r.PrevLogEntry == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
 }
@@ -368,6 +379,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	return p, nil
 }
 
+// send passes rpc to this node's Raft, or refuses it if the node stops first.
 func (t *transport) send(rpc raft.RPC) {
 	select {
 	case t.requests <- rpc:

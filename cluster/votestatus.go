@@ -113,6 +113,7 @@ func (n *Node) checkJoined(joined []NodeInfo) (done bool, err error) {
 	for _, s := range joined {
 		switch {
 		case s.Stage != InCluster || s.ClusterID == "":
+			// The node does not belong to a cluster yet.
 		case s.ClusterID == cluster:
 			done = true
 		default:
@@ -139,7 +140,8 @@ func (n *Node) updateVoteStatus(others []NodeInfo, elapsed time.Duration) error 
 		// A higher generation means that s was recovered without this node. While s is still starting,
 		// it may yet find its recovery unnecessary and stop. So it supersedes this node only once it
 		// has started, or if this node was recovered, too.
-		if s.Generation > id.Generation && (!s.Starting || id.Recovery != nil) && n.voteStatus.Swap(int32(superseded)) != int32(superseded) {
+		supersedes := s.Generation > id.Generation && (!s.Starting || id.Recovery != nil)
+		if supersedes && n.voteStatus.Swap(int32(superseded)) != int32(superseded) {
 			n.log.Error("the cluster was recovered without this node, which no longer belongs to it; to join it, move the data directory aside and start "+
 				"this node again with --join; if the recovery was a mistake, stop the recovered node permanently and restart this one",
 				"recovered", s.NodeID, "at", s.Addr)

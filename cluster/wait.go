@@ -17,10 +17,11 @@ type appliedWaiters struct {
 	waiters waiterHeap // guarded by mu
 }
 
+// waiter is one goroutine's wait for the revision rev.
 type waiter struct {
-	rev  uint64
-	done chan struct{} // closed once rev is applied
-	at   int           // index in the heap, or -1 after removal
+	rev       uint64
+	done      chan struct{} // closed once rev is applied
+	heapIndex int           // index in the heap, or -1 after removal
 }
 
 // wait returns a channel that is closed once the store has applied rev, and a
@@ -45,8 +46,8 @@ func (a *appliedWaiters) wait(rev uint64) (<-chan struct{}, func()) {
 func (a *appliedWaiters) remove(w *waiter) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if w.at >= 0 {
-		heap.Remove(&a.waiters, w.at)
+	if w.heapIndex >= 0 {
+		heap.Remove(&a.waiters, w.heapIndex)
 	}
 }
 
@@ -88,12 +89,12 @@ func (h waiterHeap) Len() int           { return len(h) }
 func (h waiterHeap) Less(i, j int) bool { return h[i].rev < h[j].rev }
 func (h waiterHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].at, h[j].at = i, j
+	h[i].heapIndex, h[j].heapIndex = i, j
 }
 
 func (h *waiterHeap) Push(x any) {
 	w := x.(*waiter)
-	w.at = len(*h)
+	w.heapIndex = len(*h)
 	*h = append(*h, w)
 }
 
@@ -102,6 +103,6 @@ func (h *waiterHeap) Pop() any {
 	w := (*h)[last]
 	(*h)[last] = nil
 	*h = (*h)[:last]
-	w.at = -1
+	w.heapIndex = -1
 	return w
 }

@@ -66,9 +66,11 @@ func (s *Service) addTokens(r *audit.Record) {
 	if r.Kind != audit.Write || !ok || strings.HasPrefix(r.Tenant, "_") || r.Revision <= tenant.Incarnation || r.ClusterIncarnation() != incarnation {
 		return
 	}
-	r.TokenBefore, r.TokenAfter = s.tokenAt(tenant.Incarnation, r.Revision-1), s.tokenAt(tenant.Incarnation, r.Revision)
+	r.TokenBefore = s.tokenAt(tenant.Incarnation, r.Revision-1)
+	r.TokenAfter = s.tokenAt(tenant.Incarnation, r.Revision)
 }
 
+// auditError converts an error of the audit trail.
 func auditError(ctx context.Context, err error) *Error {
 	switch {
 	case errors.Is(err, audit.ErrFilling):
@@ -96,9 +98,11 @@ func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Expl
 	if err != nil {
 		return auditError(ctx, err)
 	}
-	e.Written, e.AuditSince, e.Why.Written = map[tuple.Key]*audit.Record{}, since, map[tuple.Key]string{}
+	e.AuditSince = since
+	e.Written = map[tuple.Key]*audit.Record{}
+	e.Why.Written = map[tuple.Key]string{}
 	for i, r := range records {
-		key, text := tuples[i].Key(), "at an unknown time"
+		text := "at an unknown time"
 		switch {
 		case r != nil && r.Caller != "":
 			text = fmt.Sprintf("at %s by %s", r.Time.Format(time.RFC3339), r.Caller)
@@ -107,7 +111,9 @@ func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Expl
 		case !since.IsZero():
 			text = "before " + since.Format(time.RFC3339)
 		}
-		e.Written[key], e.Why.Written[key] = r, text
+		key := tuples[i].Key()
+		e.Written[key] = r
+		e.Why.Written[key] = text
 	}
 	return nil
 }

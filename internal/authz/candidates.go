@@ -11,10 +11,12 @@ import (
 )
 
 const (
+	// defaultCandidates is the limit of a request that sets none.
 	defaultCandidates = 10_000
 	// maxCandidates limits an answer, which is held in memory until it is complete.
 	maxCandidates = 100_000
-	maxThrough    = 32
+	// maxThrough limits the relations through which candidates are found.
+	maxThrough = 32
 )
 
 // A Candidate is either an object, or a subject that stands for all objects that are related to it.
@@ -66,7 +68,8 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 	spendReads(ctx, cost.Reads)
 	entry.Count, entry.Reads = len(found.All), cost.Reads
 	if err != nil {
-		found, err = nil, listError(err)
+		found = nil
+		err = listError(err)
 	}
 	ev.recordList(ctx, &entry, err)
 	return found, err

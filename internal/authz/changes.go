@@ -42,24 +42,26 @@ func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 	if err != nil {
 		return err
 	}
-	at, until, err := s.changesRange(ctx, v, r)
+	revision, until, err := s.changesRange(ctx, v, r)
 	if err != nil {
 		return err
 	}
 	for {
 		var part Changes
-		if at < until {
-			if part, at, err = s.nextChanges(ctx, v, at, until); err != nil {
+		if revision < until {
+			part, revision, err = s.nextChanges(ctx, v, revision, until)
+			if err != nil {
 				return err
 			}
 		}
 		spendReads(ctx, len(part.Tuples))
 		part.Tuples = slices.DeleteFunc(part.Tuples, func(d Difference) bool { return !r.Filter.Matches(d.tuple()) })
 		if slices.ContainsFunc(part.Tuples, func(d Difference) bool { return d.Old != nil && d.Old.Context == tuple.OmittedContext }) {
-			return changesUnavailable(fmt.Sprintf("changes up to revision %d are older than the history, and their contexts were too large for the audit trail", at))
+			return changesUnavailable(fmt.Sprintf(
+				"changes up to revision %d are older than the history, and their contexts were too large for the audit trail", revision))
 		}
-		part.Token = s.tokenAt(v.Incarnation(), at)
-		if err := yield(part); err != nil || at == until {
+		part.Token = s.tokenAt(v.Incarnation(), revision)
+		if err := yield(part); err != nil || revision == until {
 			return err
 		}
 	}
@@ -76,10 +78,12 @@ func (s *Service) changesRange(ctx context.Context, v store.View, r ChangesReque
 			return 0, 0, err
 		}
 	}
-	if after, err = s.since(ctx, v.Tenant(), r.From, "from"); err != nil || r.To == "" {
+	after, err = s.revisionOfToken(ctx, v.Tenant(), r.From, "from")
+	if err != nil || r.To == "" {
 		return after, max(after, v.Revision()), err
 	}
-	if until, err = s.since(ctx, v.Tenant(), r.To, "to"); err == nil && until < after {
+	until, err = s.revisionOfToken(ctx, v.Tenant(), r.To, "to")
+	if err == nil && until < after {
 		err = &Error{Reason: apierr.InvalidField, Field: "to", Message: "the second token is older than the first", Fix: "swap them"}
 	}
 	return after, until, err
@@ -144,7 +148,8 @@ func (s *Service) auditedChanges(ctx context.Context, v store.View, after, until
 	}
 	for i := range records {
 		part.Schema = part.Schema || records[i].Schema != ""
-		if part.Tuples, err = appendDifferences(part.Tuples, &records[i]); err != nil {
+		part.Tuples, err = appendDifferences(part.Tuples, &records[i])
+		if err != nil {
 			return part, 0, internal(fmt.Errorf("record %s of the audit trail: %w", records[i].ID, err))
 		}
 	}
@@ -162,7 +167,7 @@ func appendDifferences(all []Difference, r *audit.Record) ([]Difference, error) 
 	index := make(map[tuple.Key]int, len(r.Deleted))
 	for i, text := range slices.Concat(r.Deleted, r.Written) {
 		t, err := tuple.ParseTuple(text)
-		at, isReplaced := index[t.Key()]
+		position, isReplaced := index[t.Key()]
 		switch {
 		case err != nil:
 			return nil, err
@@ -170,7 +175,7 @@ func appendDifferences(all []Difference, r *audit.Record) ([]Difference, error) 
 			index[t.Key()] = len(all)
 			all = append(all, Difference{Old: &t})
 		case isReplaced:
-			all[at].New = &t
+			all[position].New = &t
 		default:
 			all = append(all, Difference{New: &t})
 		}

@@ -39,6 +39,9 @@ type Completion struct {
 // of prefixes, which would cost every tenant memory for a feature that only interactive users need.
 const maxCompleteVersions = 1 << 22
 
+// versionsPerRead is the number of scanned tuple versions that are charged as one tuple read.
+const versionsPerRead = 16
+
 // CompleteID returns objects whose ID begins with r.Prefix. It looks for exact matches first, so
 // they are found even if the search for longer IDs is cut short.
 func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completion, error) {
@@ -58,8 +61,9 @@ func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	}
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
-	out, versions := &Completion{Token: s.token(v)}, 0
-	defer func() { spendReads(ctx, versions/16) }()
+	out := &Completion{Token: s.token(v)}
+	versions := 0
+	defer func() { spendReads(ctx, versions/versionsPerRead) }()
 	add := func(o tuple.Object) {
 		out.HasMore = len(out.Objects) == r.Limit
 		if !out.HasMore {
@@ -74,6 +78,8 @@ func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 		}
 		return err == nil && !out.HasMore && !out.IsTruncated
 	}
+
+	// Collect the types to search, and the objects whose ID equals the prefix.
 	var names []string
 	var types []store.Sym
 	for _, d := range g.Schema().Definitions {
@@ -86,6 +92,8 @@ func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 			add(o)
 		}
 	}
+
+	// Scan for longer IDs.
 	v.Objects(types, keepGoing, func(typ int, n store.ObjectID) {
 		if _, id := v.ObjectName(n); len(id) > len(r.Prefix) && strings.HasPrefix(id, r.Prefix) {
 			add(tuple.Object{Type: names[typ], ID: id})

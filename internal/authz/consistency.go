@@ -123,6 +123,7 @@ func (s *Service) catchUp(ctx context.Context) error {
 	return nil
 }
 
+// tokenField is the field of a request that errors about its consistency token name.
 const tokenField = "consistency.token"
 
 // viewOfToken returns the view for the modes AtLeast and Exactly.
@@ -137,14 +138,15 @@ func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency)
 		}
 		return store.View{}, err
 	}
-	at := p.Revision
+	revision := p.Revision
 	if c.Mode == AtLeast {
 		if err := s.checkAge(ctx); err != nil {
 			return store.View{}, err
 		}
-		at = 0
+		// Revision 0 selects the newest view.
+		revision = 0
 	}
-	v, err := s.node.Store().View(tenant, at)
+	v, err := s.node.Store().View(tenant, revision)
 	switch {
 	case err != nil:
 		return v, s.viewError(err)

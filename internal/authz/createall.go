@@ -23,7 +23,8 @@ func (s *Service) CreateAll(ctx context.Context, by Caller, tenant string, tuple
 	}
 	incarnation := v.Incarnation()
 	var batch []Update
-	size, maxBytes := 0, updateBytes(nil)
+	size := 0
+	maxBytes := updateBytes(nil)
 	flush := func() error {
 		if _, err := s.write(ctx, by, WriteRequest{Tenant: tenant, Updates: batch}, incarnation); err != nil {
 			return creationError(err, created)
@@ -64,7 +65,9 @@ func creationError(err error, durable uint64) error {
 	e := *cause
 	if e.Reason == apierr.DuplicateUpdate {
 		// Report a duplicate within one write in the same way as a duplicate in two writes.
-		e.Reason, e.Message, e.Fix = apierr.TupleExists, "tuple "+truncate(e.Value)+" occurs twice", "send each tuple once"
+		e.Reason = apierr.TupleExists
+		e.Message = "tuple " + truncate(e.Value) + " occurs twice"
+		e.Fix = "send each tuple once"
 	}
 	if durable > 0 {
 		e.Message = fmt.Sprintf("the first %d tuples are durable, then: %s", durable, e.Message)

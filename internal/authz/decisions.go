@@ -14,6 +14,7 @@ import (
 // checkCounts counts checks by outcome. The counters are spread over several cache lines, so that
 // processors do not contend for one.
 type checkCounts [8]struct {
+	// n has one counter for each outcome of a check. These are the outcomes below Listed.
 	n [decisionlog.Listed]atomic.Uint64
 	_ [96]byte
 }
@@ -35,11 +36,13 @@ func (s *Service) Checks() map[string]uint64 {
 	return sums
 }
 
-var (
-	outcomes  = [...]decisionlog.Outcome{Denied: decisionlog.Denied, Conditional: decisionlog.Conditional, Allowed: decisionlog.Allowed}
-	modeNames = [...]string{Any: "any", AtLeast: "at_least", Exactly: "exactly", Latest: "latest", AfterForeign: "latest"}
-)
+// outcomes maps each Decision to its outcome in the decision log.
+var outcomes = [...]decisionlog.Outcome{Denied: decisionlog.Denied, Conditional: decisionlog.Conditional, Allowed: decisionlog.Allowed}
 
+// modeNames maps each ConsistencyMode to its name in the decision log.
+var modeNames = [...]string{Any: "any", AtLeast: "at_least", Exactly: "exactly", Latest: "latest", AfterForeign: "latest"}
+
+// checkOutcome returns the outcome of a check that has decided d or failed with err.
 func checkOutcome(d Decision, err error) decisionlog.Outcome {
 	if err != nil {
 		return decisionlog.Failed
@@ -56,7 +59,8 @@ func (s *Service) isRecorded(hasFailed bool) bool {
 
 // recordCheck counts and logs one check.
 func (ev *Evaluator) recordCheck(ctx context.Context, q *Question, contextual []tuple.Tuple, a *Answer, err error) {
-	s, o := ev.service, checkOutcome(a.Decision, err)
+	s := ev.service
+	o := checkOutcome(a.Decision, err)
 	if !s.isRecorded(err != nil) {
 		return
 	}
@@ -157,8 +161,10 @@ func (ev *Evaluator) beginLines(ctx context.Context) *decisionlog.Batch {
 	r := decisionlog.Request{Time: ev.Time, Tenant: cmp.Or(ev.tenant, DefaultTenant), Token: ev.Token, Consistency: modeNames[ev.mode]}
 	if ev.Token == "" {
 		// The request failed before it had a view.
-		r.Time, r.Tenant = o.Now(), strings.TrimPrefix(r.Tenant, hiddenPrefix)
+		r.Time = o.Now()
+		r.Tenant = strings.TrimPrefix(r.Tenant, hiddenPrefix)
 	} else if ev.Model != "" && ev.Model != modelIndexAt(ev.view).newest {
+		// The log names the model only if it is not the newest one.
 		r.Model = ev.Model
 	}
 	if o.Origin != nil {
@@ -167,6 +173,7 @@ func (ev *Evaluator) beginLines(ctx context.Context) *decisionlog.Batch {
 	return o.DecisionLog.Begin(&r)
 }
 
+// addCheck adds the line for one check to lines.
 func addCheck(lines *decisionlog.Batch, q *Question, contextual []tuple.Tuple, a *Answer, err error) {
 	e := decisionlog.Entry{
 		Object: q.Object, Permission: q.Permission, Subject: loggedSubject(q.Subject), Context: q.Context, Contextual: contextual,

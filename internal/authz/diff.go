@@ -59,24 +59,30 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 		return nil, err
 	}
 	d := &SchemaDiff{Warnings: warningsOf(found), Token: s.token(v)}
+
+	// A tenant without a schema is compared as if its schema were empty.
 	old := &schema.Schema{}
 	var current *graph.Graph
 	change := &schemaChange{}
 	if _, _, written := v.Record(store.SchemaRecord); written {
-		if current, _, err = s.graphOf(ctx, v); err != nil {
+		current, _, err = s.graphOf(ctx, v)
+		if err != nil {
 			return nil, err
 		}
-		old, change = current.Schema(), schemaChangeOf(current, next)
+		old = current.Schema()
+		change = schemaChangeOf(current, next)
 	}
 	t, err := s.acquireSlot(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer t.release()
-	if d.Orphans, _, err = change.orphans(ctx, t, v, s.timeOf(v)); err != nil {
+	d.Orphans, _, err = change.orphans(ctx, t, v, s.timeOf(v))
+	if err != nil {
 		return nil, err
 	}
-	if d.Changes, err = schema.Diff(func() error { return t.Pause(ctx) }, old, next.Schema()); err != nil {
+	d.Changes, err = schema.Diff(func() error { return t.Pause(ctx) }, old, next.Schema())
+	if err != nil {
 		return nil, contextError(err)
 	}
 	var text strings.Builder
@@ -86,7 +92,8 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	d.Text = text.String()
 	// A tenant without a schema has no tuples, so nobody's access changes.
 	if r.Impact > 0 && current != nil {
-		if d.Impact, err = s.compare(ctx, v, t, r.Impact, impact.Question{Old: current, New: next, Changes: d.Changes}); err != nil {
+		d.Impact, err = s.compare(ctx, v, t, r.Impact, impact.Question{Old: current, New: next, Changes: d.Changes})
+		if err != nil {
 			return nil, err
 		}
 	}

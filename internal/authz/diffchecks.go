@@ -52,7 +52,9 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 	}
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
-	out, reads, end := &ChecksDiff{Token: ev.Token}, 0, time.Now().Add(beforeDeadline(ctx, r.Time))
+	out := &ChecksDiff{Token: ev.Token}
+	reads := 0
+	end := time.Now().Add(beforeDeadline(ctx, r.Time))
 	defer func() {
 		CountChecks(ctx, out.Compared)
 		spendReads(ctx, reads)
@@ -81,7 +83,7 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 			}
 		}
 		if before, after := results[0], results[1]; checkOutcome(before.Decision, before.Err) != checkOutcome(after.Decision, after.Err) {
-			out.Differences = append(out.Differences, CheckDifference{i, before, after})
+			out.Differences = append(out.Differences, CheckDifference{Index: i, Before: before, After: after})
 		}
 		out.Compared++
 		if time.Now().After(end) {

@@ -33,14 +33,16 @@ func (s *Service) ValidateSchema(ctx context.Context, source string) (*Draft, er
 	if err == nil {
 		var found []schema.Warning
 		found, err = schema.Validate(ast)
-		d.Formatted, d.Warnings = schema.Print(ast), warningsOf(found)
+		d.Formatted = schema.Print(ast)
+		d.Warnings = warningsOf(found)
 	}
 	if errors.As(err, &d.Errors) {
 		return d, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, internal(err)
 	}
-	if isSmall(ast.Definitions) {
+	if fitsInDraft(ast.Definitions) {
 		d.Types = ast.Definitions
 	}
 	for _, c := range ast.Caveats {
@@ -53,8 +55,8 @@ func (s *Service) ValidateSchema(ctx context.Context, source string) (*Draft, er
 // times its own size.
 const maxDraftBytes = 1 << 20
 
-// isSmall reports whether a description of the types has at most maxDraftBytes.
-func isSmall(types []*Definition) bool {
+// fitsInDraft reports whether a description of the types has at most maxDraftBytes.
+func fitsInDraft(types []*Definition) bool {
 	size := 0
 	for _, d := range types {
 		for _, r := range d.Relations {

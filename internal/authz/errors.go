@@ -50,8 +50,8 @@ func (e *Error) Error() string {
 // Unwrap returns the cause of e.
 func (e *Error) Unwrap() error { return e.Err }
 
-// at returns a copy of e with path prepended to its field.
-func (e *Error) at(path string) *Error {
+// underField returns a copy of e with path prepended to its field.
+func (e *Error) underField(path string) *Error {
 	moved := *e
 	if moved.Field == "" {
 		moved.Field = path
@@ -61,6 +61,7 @@ func (e *Error) at(path string) *Error {
 	return &moved
 }
 
+// internal returns the error for a fault of the server. Clients do not see its cause err.
 func internal(err error) *Error {
 	return &Error{Reason: apierr.Internal, Message: "internal error", Err: err}
 }
@@ -71,9 +72,13 @@ func fieldError(e *tuple.FieldError) *Error {
 		Message: fmt.Sprintf("%s %q is not valid", e.Field, truncate(e.Value)), Fix: e.Hint, Err: e}
 }
 
+// maxQuotedBytes limits the length of a value that an error message quotes.
+const maxQuotedBytes = 80
+
+// truncate shortens s for an error message.
 func truncate(s string) string {
-	if len(s) > 80 {
-		return strings.ToValidUTF8(s[:80], "") + "..."
+	if len(s) > maxQuotedBytes {
+		return strings.ToValidUTF8(s[:maxQuotedBytes], "") + "..."
 	}
 	return s
 }
@@ -90,7 +95,7 @@ func questionError(err error) *Error {
 	)
 	switch {
 	case errors.As(err, &contextual):
-		return tupleError(contextual.Err).at(fmt.Sprintf("contextual_tuples[%d]", contextual.Index))
+		return tupleError(contextual.Err).underField(fmt.Sprintf("contextual_tuples[%d]", contextual.Index))
 	case errors.As(err, &unknown):
 		return unknownError(unknown)
 	case errors.As(err, &caveat):
@@ -106,6 +111,7 @@ func questionError(err error) *Error {
 	return contextError(err)
 }
 
+// unknownError converts an error about a type or relation that the schema lacks.
 func unknownError(e *schema.UnknownError) *Error {
 	reason := apierr.UnknownRelation
 	if strings.HasSuffix(e.Field, "type") {
@@ -119,6 +125,7 @@ func unknownError(e *schema.UnknownError) *Error {
 		Message: e.Problem(), Fix: fix, Err: e}
 }
 
+// caveatError converts the error of a caveat, which either got an invalid context value or failed.
 func caveatError(e *graph.CaveatError) *Error {
 	var field *tuple.FieldError
 	if errors.As(e.Err, &field) {
@@ -144,6 +151,7 @@ var limitReasons = map[graph.LimitKind]apierr.Reason{
 	graph.LimitContextual: apierr.TooMany,
 }
 
+// limitError converts the error of a question that has exceeded a limit of the graph.
 func limitError(e *graph.LimitError) *Error {
 	out := &Error{Reason: limitReasons[e.Limit], Message: e.Error(),
 		Fix: "the check follows too many tuples; look for a long chain or a relation with very many tuples behind this object", Err: e,
@@ -246,6 +254,8 @@ func (c *core) viewError(err error) *Error {
 	return internal(err)
 }
 
+// unknownTenant returns the error for a tenant that does not exist. It removes this package's
+// internal prefixes from name.
 func unknownTenant(name string) *Error {
 	name = strings.TrimPrefix(strings.TrimPrefix(name, hiddenPrefix), store.RestoringPrefix)
 	return &Error{Reason: apierr.UnknownTenant, Field: "tenant", Value: name,

@@ -57,10 +57,13 @@ func (s *Service) Evaluator(ctx context.Context, tenant string, m ModelSelector,
 // open chooses the view, schema and time of ev, which must be the zero value. It first stores what
 // the decision log needs to know about the request, so that ev can also record open's own failure.
 func (ev *Evaluator) open(ctx context.Context, s *Service, tenant string, m ModelSelector, c Consistency) error {
-	ev.service, ev.tenant, ev.mode = s, tenant, c.Mode
+	ev.service = s
+	ev.tenant = tenant
+	ev.mode = c.Mode
 	if m.RequireStore || m.ID != "" {
 		return ev.openModel(ctx, m)
 	}
+	// A Reader prepares its newest view in advance, which spares most questions the lookups below.
 	if newest := s.newest.Load(); newest != nil && c.Mode == Any && tenant == newest.view.Tenant() {
 		// Check the age before the revision, so that the view is at least as new as the age says.
 		if err := s.checkAge(ctx); err != nil {

@@ -55,8 +55,17 @@ func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expa
 	t := &task{scheduler: ev.service.scheduler}
 	defer t.release()
 	tree, cost, err := ev.graph.Expand(ctx, ev.view, &graph.ExpandQuestion{
-		Object: r.Object, Permission: r.Permission, Context: r.Context, Contextual: r.Contextual,
-		Now: ev.Time, Limits: ev.service.opts.Limits, Scheduler: t, Depth: r.Depth, MaxNodes: r.MaxNodes, Shallow: r.Shallow, KeepUsersets: r.KeepUsersets,
+		Object:       r.Object,
+		Permission:   r.Permission,
+		Context:      r.Context,
+		Contextual:   r.Contextual,
+		Now:          ev.Time,
+		Limits:       ev.service.opts.Limits,
+		Scheduler:    t,
+		Depth:        r.Depth,
+		MaxNodes:     r.MaxNodes,
+		Shallow:      r.Shallow,
+		KeepUsersets: r.KeepUsersets,
 	})
 	spendReads(ctx, cost.Reads)
 	if err == nil {
@@ -85,13 +94,24 @@ type (
 
 // These are the constants of the types above that front doors need.
 const (
-	TreeRelation, TreePermission, TreeSelf            = graph.TreeRelation, graph.TreePermission, graph.TreeSelf
-	TreeUnion, TreeIntersection, TreeExclusion        = graph.TreeUnion, graph.TreeIntersection, graph.TreeExclusion
-	TreeArrow, TreeAll                                = graph.TreeArrow, graph.TreeAll
-	CaveatFails                                       = graph.CaveatFails
-	StepSkipped, StepCycle                            = graph.StepSkipped, graph.StepCycle
-	OutcomeDenied, OutcomeConditional, OutcomeAllowed = graph.OutcomeDenied, graph.OutcomeConditional, graph.OutcomeAllowed
-	OutcomeSkipped                                    = graph.OutcomeSkipped
+	TreeRelation     = graph.TreeRelation
+	TreePermission   = graph.TreePermission
+	TreeSelf         = graph.TreeSelf
+	TreeUnion        = graph.TreeUnion
+	TreeIntersection = graph.TreeIntersection
+	TreeExclusion    = graph.TreeExclusion
+	TreeArrow        = graph.TreeArrow
+	TreeAll          = graph.TreeAll
+
+	CaveatFails = graph.CaveatFails
+
+	StepSkipped = graph.StepSkipped
+	StepCycle   = graph.StepCycle
+
+	OutcomeDenied      = graph.OutcomeDenied
+	OutcomeConditional = graph.OutcomeConditional
+	OutcomeAllowed     = graph.OutcomeAllowed
+	OutcomeSkipped     = graph.OutcomeSkipped
 )
 
 // IsDeletion reports whether a change of a Remedy deletes the tuple.
@@ -148,7 +168,8 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	if err != nil {
 		return nil, err
 	}
-	now, t := cmp.Or(r.Time, s.timeOf(v)), &task{scheduler: s.scheduler}
+	now := cmp.Or(r.Time, s.timeOf(v))
+	t := &task{scheduler: s.scheduler}
 	defer t.release()
 	q := graph.Question{
 		Object: r.Object, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
@@ -156,6 +177,7 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	}
 	why, err := reason.Explain(ctx, g, v, &q)
 	defer func() { spendReads(ctx, why.TotalReads) }()
+	// A failed check can still be explained if it has a root step. Its error is reported below.
 	if why.Root == nil {
 		return nil, questionError(err)
 	}
@@ -174,7 +196,8 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	if err != nil {
 		out.Err = questionError(err)
 	} else if r.Sufficient {
-		if out.Sufficient, out.IsSufficient, err = why.Sufficient(ctx, g, &q); err != nil {
+		out.Sufficient, out.IsSufficient, err = why.Sufficient(ctx, g, &q)
+		if err != nil {
 			return nil, questionError(err)
 		}
 	}

@@ -142,7 +142,7 @@ func compileAt(v store.View, rt *ReservedTenant, source []byte) (*graph.Graph, i
 		g, err := compile(string(source), schema.MaxSource, v.Symbols(), schema.ValidateStored)
 		return g, len(source), err
 	}
-	text, err := rt.schema(rt.viewWithoutSchema(v))
+	text, err := rt.generateSchema(rt.viewWithoutSchema(v))
 	if err != nil {
 		return nil, 0, err
 	}

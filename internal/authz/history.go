@@ -15,6 +15,7 @@ func (s *Service) ReadSchema(ctx context.Context, tenant string, c Consistency) 
 	}
 	text, _, ok := v.Record(store.SchemaRecord)
 	if !ok {
+		// graphOf returns the error for a tenant without a schema.
 		_, _, err := s.graphOf(ctx, v)
 		return "", "", err
 	}
@@ -56,13 +57,13 @@ func (s *Service) SchemaHistory(ctx context.Context, tenant string, c Consistenc
 	}
 	horizon := s.node.Store().Horizon()
 	for _, rev := range v.RecordVersions(store.SchemaRecord) {
-		at, err := s.node.Store().View(v.Tenant(), max(rev, horizon, v.Incarnation()))
-		if err != nil || at.Incarnation() != v.Incarnation() || len(versions) == maxVersions {
+		past, err := s.node.Store().View(v.Tenant(), max(rev, horizon, v.Incarnation()))
+		if err != nil || past.Incarnation() != v.Incarnation() || len(versions) == maxVersions {
 			// The version is older than the history retention, or the list is full.
 			break
 		}
-		text, _, _ := at.Record(store.SchemaRecord)
-		versions = append(versions, SchemaVersion{s.token(at), len(text)})
+		text, _, _ := past.Record(store.SchemaRecord)
+		versions = append(versions, SchemaVersion{Token: s.token(past), Bytes: len(text)})
 	}
 	return versions, s.token(v), nil
 }

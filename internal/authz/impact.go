@@ -45,26 +45,29 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 	if err := checkUpdates(g, updates); err != nil {
 		return nil, err
 	}
-	out, q, now := &WritePreview{Token: s.token(v)}, impact.Question{Old: g, New: g}, s.timeOf(v)
+	out := &WritePreview{Token: s.token(v)}
+	q := impact.Question{Old: g, New: g}
+	now := s.timeOf(v)
 	for i, u := range updates {
-		t := graph.Override{Tuple: u.Tuple, Effect: graph.EffectWrite}
-		switch _, exists := liveTuple(v, t.Key(), now); {
+		override := graph.Override{Tuple: u.Tuple, Effect: graph.EffectWrite}
+		switch _, exists := liveTuple(v, override.Key(), now); {
 		case u.Op == Replace:
 			return nil, &Error{Reason: apierr.InvalidField, Field: fmt.Sprintf("updates[%d].operation", i),
 				Message: "a replacement has no preview", Fix: "send the new tuple, and deletions of the others"}
 		case u.Op == Create && exists:
-			return nil, outcomeError(store.Outcome{Code: store.CodeAlreadyExists, Index: i, Detail: t.Key().String()}, &store.Command{})
+			return nil, outcomeError(store.Outcome{Code: store.CodeAlreadyExists, Index: i, Detail: override.Key().String()}, &store.Command{})
 		case u.Op == Delete:
-			t = graph.Hide(t.Key())
+			override = graph.Hide(override.Key())
 		}
-		q.Tuples = append(q.Tuples, t)
-		if impact.IsNoop(v, t, now) {
+		q.Tuples = append(q.Tuples, override)
+		if impact.IsNoop(v, override, now) {
 			out.Unchanged = append(out.Unchanged, i)
 		}
 	}
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
-	if out.Impact, err = s.compare(ctx, v, t, limit, q); err != nil {
+	out.Impact, err = s.compare(ctx, v, t, limit, q)
+	if err != nil {
 		return nil, err
 	}
 	out.Impact.Permissions = slices.DeleteFunc(out.Impact.Permissions, func(p impact.Permission) bool { return p.IsUnchanged() })
@@ -73,7 +76,10 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 
 // compare searches for the impact of the change in q, and spends at most limit on it.
 func (s *Service) compare(ctx context.Context, v store.View, t *task, limit time.Duration, q impact.Question) (Impact, error) {
-	q.Now, q.Limits, q.Scheduler, q.Examples = s.timeOf(v), s.opts.Limits, t, maxImpactExamples
+	q.Now = s.timeOf(v)
+	q.Limits = s.opts.Limits
+	q.Scheduler = t
+	q.Examples = maxImpactExamples
 	// The time must be positive, because zero would mean no limit.
 	q.Time = max(beforeDeadline(ctx, limit), 1)
 	result, err := impact.CompareOverTime(ctx, v, q)

@@ -52,10 +52,10 @@ type Import struct {
 	// nonce distinguishes this run from other runs with the same ID.
 	nonce [16]byte
 
-	// added is the sequence number of the last batch that was added, and last is the value that this
+	// added is the sequence number of the last batch that was added, and addedRecord is the value that this
 	// batch gives the record.
-	added uint64
-	last  []byte
+	added       uint64
+	addedRecord []byte
 	// inFlight passes the batches from Add to Next, in order. Close closes it.
 	inFlight chan *importBatch
 
@@ -73,6 +73,7 @@ type Import struct {
 	counts WriteCounts
 }
 
+// An importBatch is one batch of an Import, with the last proposal of it.
 type importBatch struct {
 	sequence      uint64
 	value, before []byte // the record's values after this batch and after the previous one
@@ -114,21 +115,25 @@ func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Impo
 	if _, err := rand.Read(i.nonce[:]); err != nil {
 		return nil, internal(err)
 	}
+
+	// A new import cleans up after abandoned ones. A resumed import continues at its record.
 	if value, _, ok := v.Record(i.key); !ok {
 		if err := i.deleteAbandoned(ctx, v); err != nil {
 			return nil, err
 		}
 	} else if r.Resume {
-		was, err := parseImportRecord(value)
+		record, err := parseImportRecord(value)
 		if err != nil {
 			return nil, internal(err)
 		}
-		i.durable, i.token = was.sequence, s.token(v)
+		i.durable = record.sequence
+		i.token = s.token(v)
 	}
 	i.added = i.durable
 	return i, i.takeOver(ctx)
 }
 
+// validImportID reports whether id is short enough and has only allowed characters. It accepts "".
 func validImportID(id string) bool {
 	return len(id) <= maxImportID && strings.Trim(id, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.:") == ""
 }
@@ -138,7 +143,7 @@ func validImportID(id string) bool {
 // effect.
 func (i *Import) takeOver(ctx context.Context) error {
 	i.durableRecord = i.record(i.durable)
-	i.last = i.durableRecord
+	i.addedRecord = i.durableRecord
 	_, err := i.service.propose(ctx, i.recordCommand(i.durableRecord))
 	return err
 }
@@ -162,14 +167,15 @@ func (i *Import) Add(ctx context.Context, sequence uint64, tuples []tuple.Tuple)
 	if err := RightsOf(ctx).await(ctx); err != nil {
 		return contextError(err)
 	}
-	b := &importBatch{sequence: sequence, value: i.record(sequence), before: i.last, updates: make([]Update, len(tuples))}
+	b := &importBatch{sequence: sequence, value: i.record(sequence), before: i.addedRecord, updates: make([]Update, len(tuples))}
 	for k, t := range tuples {
 		b.updates[k] = Update{Op: Touch, Tuple: t}
 	}
 	if err := i.enqueue(ctx, b); err != nil {
 		return err
 	}
-	i.added, i.last = sequence, b.value
+	i.added = sequence
+	i.addedRecord = b.value
 	select {
 	case i.inFlight <- b:
 		return nil
@@ -198,12 +204,13 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	c, err := i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates})
 	if err != nil {
 		var retry bool
-		if retry, err = i.service.shouldRevalidate(ctx, seen, err); retry {
+		retry, err = i.service.shouldRevalidate(ctx, seen, err)
+		if retry {
 			c, err = i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates})
 		}
 	}
 	if err != nil {
-		return inBatch(err)
+		return batchError(err)
 	}
 	if c.Incarnation != i.incarnation {
 		return unknownTenant(i.tenant)
@@ -211,22 +218,23 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	progress := i.recordCommand(b.value, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: b.before})
 	c.Records, c.Preconditions = progress.Records, progress.Preconditions
 	b.command = c
-	if b.pending, err = i.service.node.Submit(ctx, c); err != nil {
-		return inBatch(proposeError(err))
+	b.pending, err = i.service.node.Submit(ctx, c)
+	if err != nil {
+		return batchError(proposeError(err))
 	}
 	return nil
 }
 
-// inBatch changes the field of an error about a write, so that it names the tuple in the batch.
-func inBatch(err error) error {
+// batchError changes the field of an error about a write, so that it names the tuple in the batch.
+func batchError(err error) error {
 	e, ok := errors.AsType[*Error](err)
 	if !ok {
 		return err
 	}
 	moved := *e
 	if rest, ok := strings.CutPrefix(e.Field, "updates"); ok {
-		at, subfield, _ := strings.Cut(rest, ".tuple")
-		moved.Field = "batch.tuples" + at + subfield
+		index, subfield, _ := strings.Cut(rest, ".tuple")
+		moved.Field = "batch.tuples" + index + subfield
 	}
 	return &moved
 }
@@ -252,7 +260,9 @@ func (i *Import) Next(ctx context.Context) (bool, error) {
 	i.mu.Lock()
 	i.waiting = i.waiting[1:]
 	i.mu.Unlock()
-	i.durable, i.durableRecord, i.token = b.sequence, b.value, i.service.tokenAt(i.incarnation, rev)
+	i.durable = b.sequence
+	i.durableRecord = b.value
+	i.token = i.service.tokenAt(i.incarnation, rev)
 	return true, nil
 }
 
@@ -263,7 +273,7 @@ func (i *Import) awaitOutcome(ctx context.Context, b *importBatch) (rev uint64, 
 		out, err := b.pending.Wait(ctx)
 		switch {
 		case err != nil:
-			return 0, inBatch(proposeError(err))
+			return 0, batchError(proposeError(err))
 		case out.Code == store.OK:
 			i.counts.Add(out.Counts)
 			return out.Revision, nil
@@ -271,7 +281,7 @@ func (i *Import) awaitOutcome(ctx context.Context, b *importBatch) (rev uint64, 
 			return 0, &Error{Reason: apierr.ImportConflict, Field: "import_id", Value: strings.TrimPrefix(i.key, importKey),
 				Message: "another import with this ID has started", Fix: "wait until it is finished, or resume again"}
 		case out.Code != store.CodeSchemaChanged:
-			return 0, inBatch(outcomeError(out, &b.command))
+			return 0, batchError(outcomeError(out, &b.command))
 		}
 		if err := i.service.node.Wait(ctx, out.Revision); err != nil {
 			return 0, nodeError(err)
@@ -290,7 +300,7 @@ func (i *Import) resubmit(ctx context.Context) error {
 	defer i.mu.Unlock()
 	for _, b := range i.waiting {
 		if _, err := b.pending.Wait(ctx); err != nil {
-			return inBatch(proposeError(err))
+			return batchError(proposeError(err))
 		}
 	}
 	for _, b := range i.waiting {

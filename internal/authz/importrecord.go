@@ -33,11 +33,13 @@ type importRecord struct {
 	time int64
 }
 
+// value encodes r as the sequence number, the nonce and the time. Both numbers are varints.
 func (r importRecord) value() []byte {
 	out := append(binary.AppendUvarint(nil, r.sequence), r.nonce[:]...)
 	return binary.AppendVarint(out, r.time)
 }
 
+// parseImportRecord decodes the result of importRecord.value.
 func parseImportRecord(value []byte) (r importRecord, err error) {
 	sequence, n := binary.Uvarint(value)
 	if n <= 0 || len(value) < n+len(r.nonce) {
@@ -54,7 +56,7 @@ func parseImportRecord(value []byte) (r importRecord, err error) {
 
 // record returns the record's value for the progress up to sequence.
 func (i *Import) record(sequence uint64) []byte {
-	return importRecord{sequence, i.nonce, i.service.opts.Now() / int64(time.Second)}.value()
+	return importRecord{sequence: sequence, nonce: i.nonce, time: i.service.opts.Now() / int64(time.Second)}.value()
 }
 
 // recordCommand returns a command that sets the progress record to value, or deletes the record if
@@ -73,13 +75,14 @@ func (i *Import) recordCommand(value []byte, pre ...store.Precondition) store.Co
 // the newest command in v, which is the same on every node. Preconditions protect the imports that
 // make progress in the meantime.
 func (i *Import) deleteAbandoned(ctx context.Context, v store.View) error {
-	cleanup, unfinished := i.recordCommand(nil), 0
+	cleanup := i.recordCommand(nil)
 	cleanup.Records = nil
-	old := v.Time()/int64(time.Second) - int64(importTTL/time.Second)
+	unfinished := 0
+	cutoff := v.Time()/int64(time.Second) - int64(importTTL/time.Second)
 	for key, value := range v.Records(importKey) {
 		r, err := parseImportRecord(value)
 		switch {
-		case err == nil && r.time >= old:
+		case err == nil && r.time >= cutoff:
 			unfinished++
 			continue
 		case len(cleanup.Records) == maxDeletedImports:

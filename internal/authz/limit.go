@@ -20,14 +20,14 @@ const MaxLimit = 1_000_000_000
 // allows everything.
 type Limit struct {
 	perSecond int64
-	// full is the time at which the bucket will be full again, by the clock of sinceStart.
-	full atomic.Int64
+	// fullAt is the time at which the bucket will be full again, by the clock of sinceStart.
+	fullAt atomic.Int64
 }
 
 // NewLimit returns a full Limit. perSecond must be between 1 and MaxLimit.
 func NewLimit(perSecond int) *Limit {
 	l := &Limit{perSecond: int64(perSecond)}
-	l.full.Store(sinceStart())
+	l.fullAt.Store(sinceStart())
 	return l
 }
 
@@ -39,10 +39,10 @@ func (l *Limit) PerSecond() int {
 	return int(l.perSecond)
 }
 
-var start = time.Now()
+var processStart = time.Now()
 
 // sinceStart returns the nanoseconds since the process started, by the monotonic clock.
-func sinceStart() int64 { return int64(time.Since(start)) }
+func sinceStart() int64 { return int64(time.Since(processStart)) }
 
 // take removes n tokens from the bucket and returns 0. If the bucket has too few, take removes
 // nothing and returns how long to wait for them.
@@ -51,12 +51,12 @@ func (l *Limit) take(now int64, n int) (wait time.Duration) {
 		return 0
 	}
 	for {
-		full := l.full.Load()
+		full := l.fullAt.Load()
 		next := max(full, now) + l.cost(n)
 		if delay := next - now - int64(time.Second); delay > 0 {
 			return time.Duration(delay)
 		}
-		if l.full.CompareAndSwap(full, next) {
+		if l.fullAt.CompareAndSwap(full, next) {
 			return 0
 		}
 	}
@@ -67,7 +67,7 @@ func (l *Limit) wait(now int64, n int) time.Duration {
 	if l == nil {
 		return 0
 	}
-	return time.Duration(max(l.full.Load()-now, 0) + l.cost(n) - int64(time.Second))
+	return time.Duration(max(l.fullAt.Load()-now, 0) + l.cost(n) - int64(time.Second))
 }
 
 // maxDebt limits how far a bucket can be overdrawn, as the time until it is full again.
@@ -79,8 +79,8 @@ func (l *Limit) forceTake(now int64, n int) {
 		return
 	}
 	for {
-		full := l.full.Load()
-		if l.full.CompareAndSwap(full, min(max(full, now)+l.cost(n), now+int64(maxDebt))) {
+		full := l.fullAt.Load()
+		if l.fullAt.CompareAndSwap(full, min(max(full, now)+l.cost(n), now+int64(maxDebt))) {
 			return
 		}
 	}
@@ -91,7 +91,7 @@ func (l *Limit) cost(n int) int64 { return int64(n) * int64(time.Second) / l.per
 
 // Admit counts a request. It returns an error if the caller has reached a limit.
 func (r *Rights) Admit() error {
-	if over := r.within((*Limit).take); over != nil {
+	if over := r.checkLimits((*Limit).take); over != nil {
 		return over
 	}
 	return nil
@@ -99,15 +99,15 @@ func (r *Rights) Admit() error {
 
 // WithinLimits returns the error that Admit would return, and counts nothing.
 func (r *Rights) WithinLimits() error {
-	if over := r.within((*Limit).wait); over != nil {
+	if over := r.checkLimits((*Limit).wait); over != nil {
 		return over
 	}
 	return nil
 }
 
-// within returns an error if the caller has reached a limit. wait is Limit.take if the request is to
+// checkLimits returns an error if the caller has reached a limit. wait is Limit.take if the request is to
 // be counted, and Limit.wait if not.
-func (r *Rights) within(wait func(l *Limit, now int64, n int) time.Duration) *Error {
+func (r *Rights) checkLimits(wait func(l *Limit, now int64, n int) time.Duration) *Error {
 	if r == nil || r.Rate == nil && r.Reads == nil {
 		return nil
 	}
@@ -126,7 +126,7 @@ func (r *Rights) within(wait func(l *Limit, now int64, n int) time.Duration) *Er
 // must not be refused halfway, because their clients could only repeat them from the start.
 func (r *Rights) await(ctx context.Context) error {
 	for {
-		over := r.within((*Limit).take)
+		over := r.checkLimits((*Limit).take)
 		if over == nil {
 			return nil
 		}
@@ -143,6 +143,8 @@ func IsOverLimit(e *Error) bool {
 	return e.Reason == apierr.RateLimit || e.Reason == apierr.ReadsRateLimit
 }
 
+// overLimit returns the error for a caller that must wait because of l. what names the limited unit.
+// The message rounds the wait up to whole milliseconds.
 func overLimit(reason apierr.Reason, what string, l *Limit, wait time.Duration) *Error {
 	return &Error{Reason: reason, Retry: wait,
 		Message: fmt.Sprintf("the caller is over its limit of %d %s per second on this node", l.perSecond, what),

@@ -65,7 +65,8 @@ type List struct {
 	page  *page
 	task  *task
 	limit int
-	walk  func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error)
+	// walk evaluates the question, and yields the results after the position skip.
+	walk func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error)
 	// noIDs is set by Count, which does not need the IDs of the results.
 	noIDs bool
 	// position is the position after the last result that was yielded.
@@ -99,22 +100,26 @@ func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 	if err != nil {
 		return nil, err
 	}
-	return l.ofObjects(r), nil
+	return l.askObjects(r), nil
 }
 
+// entry describes r for the decision log. list names the kind of list.
 func (r *ListObjectsRequest) entry(list string) decisionlog.Entry {
 	return decisionlog.Entry{List: list, Type: r.Type, Permission: r.Permission, Subject: r.Subject, Context: r.Context, Contextual: r.Contextual}
 }
 
-// ofObjects makes l answer r, and returns l.
-func (l *List) ofObjects(r ListObjectsRequest) *List {
-	l.limit, l.entry = r.Limit, r.entry("objects")
+// askObjects makes l answer r, and returns l.
+func (l *List) askObjects(r ListObjectsRequest) *List {
+	l.limit = r.Limit
+	l.entry = r.entry("objects")
 	q := graph.ObjectsQuestion{
 		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
 		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
-		q.Skip, q.NoIDs, q.Progress = skip, l.noIDs, &l.progress
+		q.Skip = skip
+		q.NoIDs = l.noIDs
+		q.Progress = &l.progress
 		return l.page.graph.ListObjects(ctx, l.page.view, &q, yield)
 	}
 	return l
@@ -131,9 +136,10 @@ func (s *Service) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	if err != nil {
 		return nil, err
 	}
-	return l.ofSubjects(r), nil
+	return l.askSubjects(r), nil
 }
 
+// entry describes r for the decision log.
 func (r *ListSubjectsRequest) entry() decisionlog.Entry {
 	e := decisionlog.Entry{List: "subjects", Type: r.Type, Object: r.Object, Permission: r.Permission, Context: r.Context, Contextual: r.Contextual}
 	if r.Relation != "" {
@@ -142,15 +148,18 @@ func (r *ListSubjectsRequest) entry() decisionlog.Entry {
 	return e
 }
 
-// ofSubjects makes l answer r, and returns l.
-func (l *List) ofSubjects(r ListSubjectsRequest) *List {
-	l.limit, l.entry = r.Limit, r.entry()
+// askSubjects makes l answer r, and returns l.
+func (l *List) askSubjects(r ListSubjectsRequest) *List {
+	l.limit = r.Limit
+	l.entry = r.entry()
 	q := graph.SubjectsQuestion{
 		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation, Exceptions: r.Exceptions,
 		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
-		q.Skip, q.NoIDs, q.Progress = skip, l.noIDs, &l.progress
+		q.Skip = skip
+		q.NoIDs = l.noIDs
+		q.Progress = &l.progress
 		return l.page.graph.ListSubjects(ctx, l.page.view, &q, yield)
 	}
 	return l
@@ -159,13 +168,13 @@ func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 // list chooses the view and the position of a list, to which the caller then adds the question.
 // If list fails, it logs entry as failed.
 func (s *Service) list(
-	ctx context.Context, tenant string, model ModelSelector, c Consistency, from string, query digest, entry decisionlog.Entry,
+	ctx context.Context, tenant string, model ModelSelector, c Consistency, cursor string, query digest, entry decisionlog.Entry,
 ) (*List, error) {
 	if model.ID != "" {
 		query.add("model", model.ID)
 	}
 	var origin Evaluator
-	p, err := origin.openPage(ctx, s, tenant, model, c, from, query.sum())
+	p, err := origin.openPage(ctx, s, tenant, model, c, cursor, query.sum())
 	if err != nil {
 		origin.recordList(ctx, &entry, err)
 		return nil, err
@@ -174,18 +183,18 @@ func (s *Service) list(
 	if p.position == nil {
 		return l, nil
 	}
-	at, n := binary.Uvarint(p.position)
+	position, n := binary.Uvarint(p.position)
 	if n != len(p.position) || n <= 0 {
 		err := internal(fmt.Errorf("cursor of a list has position %x", p.position))
 		origin.recordList(ctx, &entry, err)
 		return nil, err
 	}
-	l.position = at
+	l.position = position
 	return l, nil
 }
 
-// openPage is open for one page of a list. The first page chooses a view as a check does. A later
-// page takes the view and the time from its cursor.
+// openPage initializes ev for one page of a list, and returns that page. The first page chooses a
+// view as a check does. A later page takes the view and the time from its cursor.
 func (ev *Evaluator) openPage(
 	ctx context.Context, s *Service, tenant string, model ModelSelector, c Consistency, cursor string, query [16]byte,
 ) (*page, error) {
@@ -203,7 +212,9 @@ func (ev *Evaluator) openPage(
 	if err != nil {
 		return nil, err
 	}
-	ev.view, ev.Token, ev.Time = p.view, s.token(p.view), p.now
+	ev.view = p.view
+	ev.Token = s.token(p.view)
+	ev.Time = p.now
 	return p, nil
 }
 
@@ -211,7 +222,9 @@ func (ev *Evaluator) openPage(
 // Errors have type *Error. yield must call ReleaseSlot before it blocks.
 func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 	defer l.ReleaseSlot()
-	remaining, stopped, isAbandoned := l.limit, false, false
+	remaining := l.limit
+	// stopped says that the walk ended early, and isAbandoned says that yield ended it.
+	var stopped, isAbandoned bool
 	err := l.walkPage(ctx, func(r Listed) bool {
 		if l.limit > 0 && remaining == 0 {
 			// The page is full, and r shows that there is another.

@@ -32,7 +32,11 @@ func (c *ListCount) Add(r *Listed) {
 func (l *List) Count(ctx context.Context) (ListCount, error) {
 	var c ListCount
 	l.noIDs = true
-	if err := l.Each(ctx, func(r Listed) bool { c.Add(&r); return true }); err != nil {
+	count := func(r Listed) bool {
+		c.Add(&r)
+		return true
+	}
+	if err := l.Each(ctx, count); err != nil {
 		return ListCount{}, err
 	}
 	return c, nil

@@ -15,10 +15,13 @@ import (
 // the end of a page that is far into a list, and the next page resumes it. This is only an
 // optimization: if the walk is on another node or has been evicted, the page starts a new one.
 const (
+	// minPausePosition is the position that a page must reach for its walk to be paused.
 	minPausePosition = 4096
-	maxPausedWalks   = 32
-	maxPausedBytes   = 256 << 20
-	maxPause         = 30 * time.Second
+	// maxPausedWalks and maxPausedBytes limit the number and the memory of paused walks.
+	maxPausedWalks = 32
+	maxPausedBytes = 256 << 20
+	// maxPause is how long a walk waits for its next page.
+	maxPause = 30 * time.Second
 )
 
 // A listWalk is the walk of a list, run as a coroutine. Only one page uses it at a time.
@@ -40,6 +43,8 @@ type listWalk struct {
 	// err is set when the walk has ended.
 	err error
 
+	// resume runs the coroutine until it pauses or ends, and stop ends it. While the walk is paused,
+	// expiry stops it after maxPause.
 	resume func() (_ struct{}, isPaused bool)
 	stop   func()
 	expiry *time.Timer
@@ -55,14 +60,19 @@ type listKey struct {
 
 // walkPage calls take for each result after l.position, until take returns false.
 func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
-	p, paused := l.page, &l.page.service.pausedWalks
-	if l.limit == 0 || l.noIDs || l.position+uint64(l.limit) < minPausePosition || p.query == [16]byte{} {
+	p := l.page
+	paused := &p.service.pausedWalks
+	hasPages := l.limit != 0 && !l.noIDs && p.query != [16]byte{}
+	if !hasPages || l.position+uint64(l.limit) < minPausePosition {
 		cost, err := l.walk(ctx, l.position, take)
 		spendReads(ctx, cost.Reads)
 		l.entry.Reads += cost.Reads
 		return err
 	}
-	key, pageTask := listKey{p.query, p.graph, p.view.Incarnation(), p.view.Revision(), p.now}, l.task
+
+	// Resume a paused walk of this list, if there is one.
+	key := listKey{query: p.query, graph: p.graph, incarnation: p.view.Incarnation(), revision: p.view.Revision(), now: p.now}
+	pageTask := l.task
 	if w := paused.take(key, l.position); w != nil {
 		// The limits on reads and time apply to all pages of a walk together. A new walk skips some of
 		// that work, so it may succeed where the resumed walk fails.
@@ -71,6 +81,8 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 		}
 		l.task = pageTask
 	}
+
+	// Start a new walk. It pauses whenever a page refuses a result, and offers that result to the next page.
 	w := &listWalk{key: key, task: pageTask, progress: &l.progress}
 	w.resume, w.stop = iter.Pull(func(pause func(struct{}) bool) {
 		var cost graph.Cost
@@ -104,7 +116,8 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	if !isPaused {
 		return w.err
 	}
-	w.position, w.charged = l.position, w.progress.Reads
+	w.position = l.position
+	w.charged = w.progress.Reads
 	if callerOf := l.page.service.opts.Caller; callerOf != nil {
 		w.caller, _ = callerOf(ctx)
 	}
@@ -159,7 +172,8 @@ func (p *pausedWalks) put(w *listWalk) {
 // excessLocked returns the next walk to evict, or nil if the walks are within the limits. It chooses
 // the oldest walk of the caller who uses the largest share of the exceeded limit.
 func (p *pausedWalks) excessLocked() *listWalk {
-	bytes, shares := 0, map[string]int{}
+	bytes := 0
+	shares := map[string]int{}
 	for _, w := range p.all {
 		bytes += w.progress.Bytes
 		if len(p.all) > maxPausedWalks {

@@ -11,7 +11,7 @@ import (
 
 func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 	w := newWorld(t)
-	slots := w.scheduler.free
+	slots := w.scheduler.freeSlots
 	var texts []string
 	for i := range 3 * minPausePosition {
 		texts = append(texts, fmt.Sprintf("doc:%d#viewer@user:ann", i))
@@ -66,8 +66,8 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 	for range maxPausedWalks + 2 {
 		page("", 0, minPausePosition)
 	}
-	if n := len(w.pausedWalks.all); n != maxPausedWalks || w.scheduler.free != slots {
-		t.Errorf("%d walks are paused, and %d slots are free", n, w.scheduler.free)
+	if n := len(w.pausedWalks.all); n != maxPausedWalks || w.scheduler.freeSlots != slots {
+		t.Errorf("%d walks are paused, and %d slots are free", n, w.scheduler.freeSlots)
 	}
 }
 

@@ -38,7 +38,8 @@ func (s *Service) WriteModel(ctx context.Context, by Caller, storeID string, m M
 		return "", err
 	}
 	err = s.changeModels(ctx, by, storeID, func(c *modelChange) (err error) {
-		if m.ID, err = nextModelID(ulid.Timestamp(s.node.Now()), c.index.newest); err == nil {
+		m.ID, err = nextModelID(ulid.Timestamp(s.node.Now()), c.index.newest)
+		if err == nil {
 			c.addModel(m)
 		}
 		return err
@@ -49,6 +50,7 @@ func (s *Service) WriteModel(ctx context.Context, by Caller, storeID string, m M
 	return m.ID, nil
 }
 
+// checkModel returns an error if m's original has an invalid size or its schema does not compile.
 func (s *Service) checkModel(ctx context.Context, m Model) error {
 	if len(m.Original) == 0 || len(m.Original) > MaxModelBytes {
 		return &Error{Reason: apierr.ModelTooLarge, Field: "model",

@@ -29,6 +29,7 @@ const (
 )
 
 const (
+	// digestLen is the length of a SHA-256 digest in hex.
 	digestLen = 2 * sha256.Size
 	// recordOverhead is added to the size of each record that counts against maxModelsBytes.
 	recordOverhead = 200
@@ -59,12 +60,14 @@ type modelIndex struct {
 	bytes int64
 }
 
+// modelIndexAt returns the index of the store at v. Its record holds the size in 8 big-endian bytes,
+// followed by the ID of the newest model.
 func modelIndexAt(v store.View) modelIndex {
 	value, _, ok := v.Record(modelsKey)
 	if !ok {
 		return modelIndex{}
 	}
-	return modelIndex{string(value[8:]), int64(binary.BigEndian.Uint64(value))}
+	return modelIndex{newest: string(value[8:]), bytes: int64(binary.BigEndian.Uint64(value))}
 }
 
 // A modelChange collects the record updates of one command that changes models or assertions.
@@ -150,7 +153,8 @@ func modelAt(v store.View, id string) (m Model, previous string, ok bool) {
 		return m, "", false
 	}
 	original, _, _ := v.Record(contentKey + string(value[digestLen:2*digestLen]))
-	return Model{id, original, string(modelText(v, id))}, string(value[2*digestLen:]), true
+	m = Model{ID: id, Original: original, Schema: string(modelText(v, id))}
+	return m, string(value[2*digestLen:]), true
 }
 
 // ModelsAt yields the models of the store that v shows, oldest first, each with its assertions.

@@ -71,9 +71,11 @@ func (s *Service) HoldLevel(ctx context.Context, by Caller, hold bool) (level in
 	return level, nil
 }
 
+// operate asks the leader to perform o on behalf of by. For a transfer, answer is the new leader's ID.
 func (s *Service) operate(ctx context.Context, by Caller, o member.Operation) (answer string, err error) {
 	o.Caller, o.Address = by.Name, by.Address
-	if answer, err = s.node.Operate(ctx, o); err != nil {
+	answer, err = s.node.Operate(ctx, o)
+	if err != nil {
 		return "", operationError(err)
 	}
 	return answer, nil
@@ -96,7 +98,8 @@ func operationError(err error) *Error {
 	}
 	e := nodeError(err)
 	if e.Reason == apierr.UnknownOutcome {
-		e.Message, e.Fix = "the outcome of the operation is unknown", "check the members before you try again"
+		e.Message = "the outcome of the operation is unknown"
+		e.Fix = "check the members before you try again"
 	}
 	return e
 }

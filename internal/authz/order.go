@@ -51,7 +51,8 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err != nil {
 		return nil, err
 	}
-	order, stored := &Order{}, s.storedRelations(v)
+	order := &Order{}
+	stored := s.storedRelations(v)
 	var g *graph.Graph
 	if r.Schema == "" {
 		g, _, err = s.graphOf(ctx, v)
@@ -61,14 +62,16 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err != nil {
 		return nil, err
 	}
-	changes, now, check := make([]schema.TupleChange, len(r.Updates)), s.timeOf(v), updateCheck(v)
+	changes := make([]schema.TupleChange, len(r.Updates))
+	now := s.timeOf(v)
+	check := updateCheck(v)
 	for i, u := range r.Updates {
 		if u.Op == Replace {
 			return nil, &Error{Reason: apierr.InvalidField, Field: fmt.Sprintf("updates[%d].operation", i),
 				Message: "a replacement cannot be split into several writes", Fix: "send it as one write"}
 		}
 		if err := check(g, &u); err != nil {
-			return nil, tupleError(err).at(fmt.Sprintf("updates[%d].tuple", i))
+			return nil, tupleError(err).underField(fmt.Sprintf("updates[%d].tuple", i))
 		}
 		changes[i] = changeOf(u)
 		o := OrderedUpdate{Step: g.Dependencies().Step(changes[i])}
@@ -86,7 +89,8 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 // storedRelations returns a map whose keys are the relations that have tuples. The value reports
 // whether any tuple of the relation has a caveat or an expiry.
 func (s *Service) storedRelations(v store.View) map[schema.TupleChange]bool {
-	symbols, stored := s.node.Store().Symbols(), map[schema.TupleChange]bool{}
+	symbols := s.node.Store().Symbols()
+	stored := map[schema.TupleChange]bool{}
 	for traits := range v.Shapes() {
 		shape := symbols.Shape(traits.Shape)
 		c := schema.TupleChange{Type: symbols.Name(shape.Type), Relation: symbols.Name(shape.Relation)}
@@ -101,7 +105,8 @@ func (s *Service) nextSchema(ctx context.Context, v store.View, source string, c
 	if err := RightsOf(ctx).Require(ScopeSchema, "ordering updates for a new schema"); err != nil {
 		return nil, nil, err
 	}
-	if next, _, err = s.compileStandalone(ctx, source, schema.MaxSource); err != nil || !compare {
+	next, _, err = s.compileStandalone(ctx, source, schema.MaxSource)
+	if err != nil || !compare {
 		return next, nil, err
 	}
 	old, _, err := s.graphOf(ctx, v)
@@ -124,6 +129,7 @@ func (s *Service) nextSchema(ctx context.Context, v store.View, source string, c
 	return next, slices.Compact(changed), nil
 }
 
+// changeOf returns the type, relation and direction of u, which determine its step.
 func changeOf(u Update) schema.TupleChange {
 	return schema.TupleChange{Type: u.Tuple.Object.Type, Relation: u.Tuple.Relation, Delete: u.Op == Delete}
 }
@@ -143,7 +149,9 @@ func onlyRevokes(g *graph.Graph, v store.View, updates []Update) bool {
 		case u.Op == Replace:
 			return false
 		case step == schema.StepRevoke:
-		case step == schema.StepGrant && u.Op == Touch && u.Tuple.IsConditional() && restricts(v, u.Tuple):
+			// The update deletes a grant or adds a ban.
+		case step == schema.StepGrant && u.Op == Touch && u.Tuple.IsConditional() && restrictsStored(v, u.Tuple):
+			// The update replaces a grant by a narrower one.
 		default:
 			return false
 		}
@@ -151,9 +159,10 @@ func onlyRevokes(g *graph.Graph, v store.View, updates []Update) bool {
 	return true
 }
 
-// restricts reports whether t adds a caveat or an earlier expiry to a stored tuple.
-func restricts(v store.View, t tuple.Tuple) bool {
+// restrictsStored reports whether t adds a caveat or an earlier expiry to a stored tuple.
+func restrictsStored(v store.View, t tuple.Tuple) bool {
 	old, ok := v.Stored(t.Key())
-	return ok && (old.Caveat == "" || old.Caveat == t.Caveat && old.Context == t.Context) &&
-		(old.Expires == 0 || t.Expires != 0 && t.Expires <= old.Expires)
+	keepsCaveat := old.Caveat == "" || old.Caveat == t.Caveat && old.Context == t.Context
+	endsNoLater := old.Expires == 0 || t.Expires != 0 && t.Expires <= old.Expires
+	return ok && keepsCaveat && endsNoLater
 }

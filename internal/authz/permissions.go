@@ -79,6 +79,7 @@ func actionsOf(s *schema.Schema, typ string) []string {
 	var names []string
 	switch definition := s.Definition(typ); {
 	case definition == nil:
+		// An unknown type has no actions.
 	case s.IsOpenFGA():
 		for _, r := range definition.Relations {
 			names = append(names, r.Name)
@@ -119,7 +120,8 @@ func permissionsEntry(q *Question, contextual []tuple.Tuple) decisionlog.Entry {
 // checkPermissions answers q once for each of the permissions. The decision log gets one line for
 // the whole list, and the answers are not counted as checks.
 func (ev *Evaluator) checkPermissions(ctx context.Context, q Question, permissions []string, contextual []tuple.Tuple) []BatchResult {
-	questions, results := slices.Repeat([]Question{q}, len(permissions)), make([]BatchResult, len(permissions))
+	questions := slices.Repeat([]Question{q}, len(permissions))
+	results := make([]BatchResult, len(permissions))
 	for i, name := range permissions {
 		questions[i].Permission = name
 	}

@@ -52,6 +52,7 @@ func provenanceOf(data *store.Store, v store.View, p consistencytoken.Position) 
 	for q := range system.Predecessors() {
 		switch {
 		case q.Cluster != p.Cluster || q.Incarnation != p.Incarnation:
+			// The predecessor is another history.
 		case p.Revision > q.Revision:
 			result = lost
 		case p.Tenant == v.Incarnation():
@@ -78,18 +79,18 @@ func (s *Service) viewAfterRestore(ctx context.Context, tenant, token string, p 
 	if err != nil {
 		return v, s.viewError(err)
 	}
-	from := provenanceOf(s.node.Store(), v, p)
+	origin := provenanceOf(s.node.Store(), v, p)
 	switch {
-	case from == contained:
+	case origin == contained:
 		return v, tooOld
-	case from == ofOtherTenant, from == unrelated && isOwn:
+	case origin == ofOtherTenant, origin == unrelated && isOwn:
 		return store.View{}, otherTenant(tokenField, token)
 	case s.opts.ForeignTokensLatest:
 		s.foreign.latest.Add(1)
 		return s.view(ctx, tenant, Consistency{Mode: Latest})
 	}
 	s.foreign.refused.Add(1)
-	if from == unrelated {
+	if origin == unrelated {
 		return store.View{}, refused
 	}
 	reason := apierr.OldIncarnation

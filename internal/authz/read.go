@@ -36,8 +36,8 @@ type Reading struct {
 	task   task
 	filter tuple.Filter
 	limit  int
-	// expired makes Each yield expired tuples, too.
-	expired bool
+	// includeExpired makes Each yield expired tuples, too.
+	includeExpired bool
 	// last is the key of the last tuple that was yielded. It is valid if hasLast is set.
 	last    tuple.Key
 	hasLast bool
@@ -50,7 +50,7 @@ func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 	d := newDigest("read")
 	d.add(r.Tenant)
 	d.addFilter(r.Filter)
-	reading, err := s.reading(ctx, &r, d.sum())
+	reading, err := s.openReading(ctx, &r, d.sum())
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Readin
 	if !all {
 		d.addFilter(r.Filter)
 	}
-	reading, err := s.reading(ctx, &r, d.sum())
+	reading, err := s.openReading(ctx, &r, d.sum())
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,8 @@ func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Readin
 	return reading, nil
 }
 
-func (s *Service) reading(ctx context.Context, request *ReadRequest, query [16]byte) (*Reading, error) {
+// openReading returns a Reading for the page that request asks for. query is the request's digest.
+func (s *Service) openReading(ctx context.Context, request *ReadRequest, query [16]byte) (*Reading, error) {
 	p, err := s.page(ctx, request.Tenant, request.Consistency, request.Cursor, query)
 	if err != nil {
 		return nil, err
@@ -92,6 +93,8 @@ func (s *Service) reading(ctx context.Context, request *ReadRequest, query [16]b
 	return s.readingOf(p, request.Filter, request.Limit)
 }
 
+// readingOf returns a Reading of the tuples that f selects, starting at p's position. A limit of
+// zero means no limit.
 func (s *Service) readingOf(p *page, f tuple.Filter, limit int) (*Reading, error) {
 	r := &Reading{Token: s.token(p.view), page: p, task: task{scheduler: s.scheduler}, filter: f, limit: limit}
 	if len(p.position) > 0 {
@@ -115,16 +118,18 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 		from := r.last
 		after = &from
 	}
-	remaining, stopped, reads := r.limit, false, 0
+	remaining := r.limit
+	stopped := false
+	reads := 0
 	defer func() { spendReads(ctx, reads) }()
-	var ended error
+	var pauseErr error
 	canContinue := func() bool {
-		ended = r.task.Pause(ctx)
-		return ended == nil
+		pauseErr = r.task.Pause(ctx)
+		return pauseErr == nil
 	}
 	found := r.page.view.Scan(r.filter, after, canContinue, func(t tuple.Tuple) bool {
 		reads++
-		if !r.expired && t.Expires != 0 && t.Expires <= r.page.now {
+		if !r.includeExpired && t.Expires != 0 && t.Expires <= r.page.now {
 			return true
 		}
 		if r.limit > 0 && remaining == 0 {
@@ -142,8 +147,8 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 		return internal(fmt.Errorf("cursor of a read is behind %s, which its view does not have", r.last))
 	case stopped:
 		return nil
-	case ended != nil:
-		return contextError(ended)
+	case pauseErr != nil:
+		return contextError(pauseErr)
 	case ctx.Err() != nil:
 		return contextError(context.Cause(ctx))
 	}

@@ -56,13 +56,13 @@ type ReplicaStream struct {
 
 	// sentRevision is the revision up to which all changes have been sent.
 	sentRevision uint64
-	// counted is when the number of tuples was last sent.
-	counted time.Time
+	// countedAt is when the number of tuples was last sent.
+	countedAt time.Time
 	// ping is the newest ping that has no answer yet. pinged, whose capacity is 1, signals a new ping.
 	ping   atomic.Pointer[replicaPing]
 	pinged chan struct{}
-	// complete is when the stream last had nothing left to send, in Unix nanoseconds.
-	complete atomic.Int64
+	// caughtUpAt is when the stream last had nothing left to send, in Unix nanoseconds.
+	caughtUpAt atomic.Int64
 }
 
 // A replicaPing records the state of the node at the moment when a ping arrived.
@@ -119,7 +119,8 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 	rs.caller, _ = s.scheduler.caller(ctx)
 	_, rs.clusterIncarnation = s.clusterIncarnation()
 	if r.From != "" {
-		if rs.sentRevision, err = s.since(ctx, name, r.From, "from"); err != nil {
+		rs.sentRevision, err = s.revisionOfToken(ctx, name, r.From, "from")
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -133,13 +134,15 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 	case err != nil:
 		return nil, err
 	case unknown != nil && r.From == "":
+		// A replica that resumes tolerates a permission that the schema no longer has.
 		return nil, unknown
 	case r.From != "" && needed != nil:
+		// The copy must not be nil, which would mean all types.
 		rs.types = append([]string{}, r.Types...)
 		rs.needsSnapshot = !rs.hasTypes(needed)
 	}
 	s.recordCall(audit.Replica, by, name, "pemba.v1.TupleService/Replicate")
-	rs.complete.Store(time.Now().UnixNano())
+	rs.caughtUpAt.Store(time.Now().UnixNano())
 	s.replicas.add(rs)
 	if !rs.needsSnapshot {
 		s.replicas.subscribe(rs)
@@ -161,11 +164,11 @@ func (s *Service) replicaTypes(ctx context.Context, v store.View, permissions []
 	types = []string{}
 	for i, p := range permissions {
 		typ, name, _ := strings.Cut(p, "#")
-		of, err := g.DependsOnTypes(typ, name)
+		dependencies, err := g.DependsOnTypes(typ, name)
 		if err != nil && unknown == nil {
-			unknown = questionError(err).at(fmt.Sprintf("permissions[%d]", i))
+			unknown = questionError(err).underField(fmt.Sprintf("permissions[%d]", i))
 		}
-		types = append(types, of...)
+		types = append(types, dependencies...)
 	}
 	slices.Sort(types)
 	return slices.Compact(types), unknown, nil
@@ -188,7 +191,8 @@ func (rs *ReplicaStream) Ping(n uint64) {
 	node := rs.service.node
 	// Read the age before the revision, so that the revision is at least as new as the age says.
 	p := &replicaPing{number: n, age: node.LastContact()}
-	p.revision, p.time = node.Store().Revision(), max(rs.service.opts.Now(), node.Store().Time())
+	p.revision = node.Store().Revision()
+	p.time = max(rs.service.opts.Now(), node.Store().Time())
 	rs.ping.Store(p)
 	select {
 	case rs.pinged <- struct{}{}:
@@ -216,7 +220,8 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 			return ReplicaPart{}, err
 		}
 		if changes != nil {
-			if rs.needsSnapshot, err = rs.needsMoreTypes(ctx, changes); err != nil {
+			rs.needsSnapshot, err = rs.needsMoreTypes(ctx, changes)
+			if err != nil {
 				return ReplicaPart{}, err
 			}
 			if rs.needsSnapshot {
@@ -224,15 +229,17 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 			}
 			rs.sentRevision = changes.until
 			if changes.Counted {
-				rs.counted = time.Now()
+				rs.countedAt = time.Now()
 			}
 			return ReplicaPart{Changes: changes}, nil
 		}
-		rs.complete.Store(time.Now().UnixNano())
+
+		// Everything has been sent. Answer a pending ping, or wait for news.
+		rs.caughtUpAt.Store(time.Now().UnixNano())
 		if ping != nil && ping.revision <= rs.sentRevision {
 			rs.ping.CompareAndSwap(ping, nil)
 			part := ReplicaPart{Token: rs.token(), Ping: ping.number, Age: ping.age, Time: ping.time}
-			rs.count(&part)
+			rs.addTupleCount(&part)
 			return part, nil
 		}
 		select {
@@ -244,17 +251,17 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 	}
 }
 
-// count adds the number of tuples to part, if it is due. The feed adds the number only to messages
+// addTupleCount adds the number of tuples to part, if it is due. The feed adds the number only to messages
 // with changes, so in an idle tenant a replica would otherwise never notice that it has lost a change.
-func (rs *ReplicaStream) count(part *ReplicaPart) {
-	if time.Since(rs.counted) < countInterval {
+func (rs *ReplicaStream) addTupleCount(part *ReplicaPart) {
+	if time.Since(rs.countedAt) < countInterval {
 		return
 	}
 	n, rev, err := rs.service.node.Store().CountTuples(rs.tenant, rs.incarnation, rs.types)
 	// If the store has moved on, a later message carries the number.
 	if err == nil && rev == rs.sentRevision {
 		part.Counted, part.Tuples = true, n
-		rs.counted = time.Now()
+		rs.countedAt = time.Now()
 	}
 }
 
@@ -276,14 +283,14 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 // token returns the token of the revision up to which everything has been sent.
 func (rs *ReplicaStream) token() string {
-	return rs.service.replicaToken(snapshotKey{cluster: rs.clusterIncarnation, incarnation: rs.incarnation}, rs.sentRevision)
+	return rs.service.replicaToken(snapshotKey{clusterIncarnation: rs.clusterIncarnation, incarnation: rs.incarnation}, rs.sentRevision)
 }
 
-// replicaToken returns the token of revision at. It uses the cluster incarnation in key, not the
+// replicaToken returns the token of a revision. It uses the cluster incarnation in key, not the
 // current one, so that a replica cannot resume with data from before a restore.
-func (s *Service) replicaToken(key snapshotKey, at uint64) string {
+func (s *Service) replicaToken(key snapshotKey, revision uint64) string {
 	digest, _ := s.clusterIncarnation()
-	return consistencytoken.Position{Cluster: digest, Incarnation: key.cluster, Tenant: key.incarnation, Revision: at}.String()
+	return consistencytoken.Position{Cluster: digest, Incarnation: key.clusterIncarnation, Tenant: key.incarnation, Revision: revision}.String()
 }
 
 // needsMoreTypes reports whether the changes contain a schema with which the permissions depend on
@@ -298,8 +305,11 @@ func (rs *ReplicaStream) needsMoreTypes(ctx context.Context, changes *ReplicaCha
 			return false, rs.service.watchError(err)
 		}
 		needed, _, err := rs.service.replicaTypes(ctx, v, rs.permissions)
-		if err != nil || !rs.hasTypes(needed) {
-			return err == nil, err
+		if err != nil {
+			return false, err
+		}
+		if !rs.hasTypes(needed) {
+			return true, nil
 		}
 	}
 	return false, nil

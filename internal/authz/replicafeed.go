@@ -33,7 +33,7 @@ const (
 // the same messages at the same time.
 type replicaFeed struct {
 	service *Service
-	// key identifies the feed. Its schema field is zero.
+	// key identifies the feed. Its schemaRevision is zero.
 	key snapshotKey
 	// types holds the object types whose changes are sent. If it is nil, all changes are sent.
 	types []string
@@ -53,11 +53,11 @@ type replicaFeed struct {
 	// changed is closed and replaced when a field above changes, and once every heartbeatInterval.
 	changed chan struct{}
 
-	// old caches older messages by the revision after which they begin. Replicas that start from the
-	// same snapshot, which may be a minute old, need the same messages. oldSize estimates the size of
-	// old in bytes.
-	old     map[uint64]*ReplicaChanges
-	oldSize int
+	// older caches older messages by the revision after which they begin. Replicas that start from the
+	// same snapshot, which may be a minute old, need the same messages. olderSize estimates the size of
+	// older in bytes.
+	older     map[uint64]*ReplicaChanges
+	olderSize int
 }
 
 // ReplicaChanges holds the changes in a range of revisions. All replicas with the same object types
@@ -99,7 +99,7 @@ func (reg *replicas) subscribe(stream *ReplicaStream) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	reg.leave(stream)
-	key := snapshotKey{tenant: stream.tenant, cluster: stream.clusterIncarnation, incarnation: stream.incarnation, types: typesKey(stream.types)}
+	key := snapshotKey{tenant: stream.tenant, clusterIncarnation: stream.clusterIncarnation, incarnation: stream.incarnation, types: typesKey(stream.types)}
 	f := reg.feeds[key]
 	if f == nil {
 		// The feed runs until its last replica leaves.
@@ -142,48 +142,56 @@ func (reg *replicas) leave(stream *ReplicaStream) {
 
 // run publishes changes until ctx ends.
 func (f *replicaFeed) run(ctx context.Context) error {
-	node, at := f.service.node, f.until
-	// The feed has published everything up to at, and has read everything up to read. The revisions
-	// in between have no changes for the replicas. moved is when read first passed at, and is zero
-	// while the two are equal.
-	read := at
-	var moved time.Time
-	counted := time.Now()
+	node := f.service.node
+	// The feed has published everything up to the revision published, and has read everything up to
+	// read. The revisions in between have no changes for the replicas. unpublishedSince is when read
+	// first passed published, and is zero while the two are equal.
+	published := f.until
+	read := published
+	var unpublishedSince time.Time
+	countedAt := time.Now()
 	for {
-		until := time.Now().Add(heartbeatInterval)
-		if !moved.IsZero() {
-			until = moved.Add(maxPositionDelay)
+		// Wait for a new revision, or until a heartbeat or an announcement is due.
+		deadline := time.Now().Add(heartbeatInterval)
+		if !unpublishedSince.IsZero() {
+			deadline = unpublishedSince.Add(maxPositionDelay)
 		}
-		waiting, cancel := context.WithDeadline(ctx, until)
+		waiting, cancel := context.WithDeadline(ctx, deadline)
 		err := node.Wait(waiting, read+1)
 		timedOut := waiting.Err() != nil
 		cancel()
 		if err != nil && !timedOut {
 			return nodeError(err)
 		}
-		now, data := time.Now(), node.Store()
+
+		// Read the new revisions.
+		now := time.Now()
+		data := node.Store()
 		changes, err := f.read(data, read, data.Revision())
 		if err != nil {
 			return err
 		}
 		read = changes.until
-		if read > at && moved.IsZero() {
-			moved = now
+		if read > published && unpublishedSince.IsZero() {
+			unpublishedSince = now
 		}
-		if changes.size > 0 || read > at && now.Sub(moved) >= maxPositionDelay {
-			if now.Sub(counted) >= countInterval {
+
+		// Publish changes at once, and revisions without changes after maxPositionDelay.
+		if changes.size > 0 || read > published && now.Sub(unpublishedSince) >= maxPositionDelay {
+			if now.Sub(countedAt) >= countInterval {
 				n, rev, err := data.CountTuples(f.key.tenant, f.key.incarnation, f.types)
 				// If the store has moved on, a later message carries the number.
 				if err == nil && rev == read {
 					changes.Counted, changes.Tuples = true, n
-					counted = now
+					countedAt = now
 				}
 			}
-			changes.after = at
-			at = read
-			moved = time.Time{}
+			changes.after = published
+			published = read
+			unpublishedSince = time.Time{}
 			f.publish(changes, nil)
-		} else if read == at {
+		} else if read == published {
+			// Nothing has happened. Wake the replicas, so that they check whether the node is fresh.
 			f.publish(nil, nil)
 		}
 		if err := sleep(ctx, time.Until(now.Add(minMessageInterval))); err != nil {
@@ -220,30 +228,33 @@ func (f *replicaFeed) next(after uint64) (changes *ReplicaChanges, changed <-cha
 	if i >= 0 {
 		changes = f.changes[i]
 	} else {
-		changes = f.old[after]
+		changes = f.older[after]
 	}
 	f.mu.Unlock()
 	if err != nil || changes != nil || after >= until {
 		return changes, changed, err
 	}
-	if changes, err = f.read(f.service.node.Store(), after, until); err != nil {
+
+	// The replica is behind the feed's messages, so read its changes from the store and cache them.
+	changes, err = f.read(f.service.node.Store(), after, until)
+	if err != nil {
 		return nil, nil, err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	// emptyMessageBytes estimates the memory of a message without changes.
 	const emptyMessageBytes = 1000
-	f.oldSize += changes.size + emptyMessageBytes
-	if f.old == nil || f.oldSize > maxFeedBytes {
-		f.old, f.oldSize = map[uint64]*ReplicaChanges{}, changes.size
+	f.olderSize += changes.size + emptyMessageBytes
+	if f.older == nil || f.olderSize > maxFeedBytes {
+		f.older, f.olderSize = map[uint64]*ReplicaChanges{}, changes.size
 	}
-	f.old[after] = changes
+	f.older[after] = changes
 	return changes, nil, nil
 }
 
 // read reads and encodes the changes in (after, until]. If there are many, it stops before until.
-func (f *replicaFeed) read(from *store.Store, after, until uint64) (*ReplicaChanges, error) {
-	revisions, next, err := from.Changes(f.key.tenant, f.key.incarnation, after, until, maxWatched)
+func (f *replicaFeed) read(data *store.Store, after, until uint64) (*ReplicaChanges, error) {
+	revisions, next, err := data.Changes(f.key.tenant, f.key.incarnation, after, until, maxWatched)
 	if err != nil {
 		return nil, f.service.watchError(err)
 	}
@@ -253,30 +264,36 @@ func (f *replicaFeed) read(from *store.Store, after, until uint64) (*ReplicaChan
 			next = r.Revision - 1
 			break
 		}
-		entry, err := f.entry(from, r)
+		entry, err := f.entry(data, r)
 		if err != nil {
 			return nil, f.service.watchError(err)
 		}
 		if entry != nil {
-			changes.Revisions = append(changes.Revisions, ReplicaRevision{r.Revision, entry, r.Schema})
+			changes.Revisions = append(changes.Revisions, ReplicaRevision{Revision: r.Revision, Entry: entry, hasSchema: r.Schema})
 			changes.size += len(entry)
 		}
 	}
-	changes.Token, changes.until = f.service.replicaToken(f.key, next), next
+	changes.Token = f.service.replicaToken(f.key, next)
+	changes.until = next
 	if n := len(changes.Revisions); n == 0 || changes.Revisions[n-1].Revision < next {
 		changes.Revisions = append(changes.Revisions, ReplicaRevision{Revision: next, Entry: noChanges})
 	}
 	return changes, nil
 }
 
+// noChanges is the encoding of an empty entry, which only advances a replica's revision.
 var noChanges = (&store.Entry{}).Append(nil)
 
 // entry encodes those changes of a revision that the replicas need. It returns nil if there are none.
-func (f *replicaFeed) entry(from *store.Store, r store.Revision) ([]byte, error) {
+func (f *replicaFeed) entry(data *store.Store, r store.Revision) ([]byte, error) {
 	e := store.Entry{Commands: []store.Command{{Kind: store.KindWrite, Tenant: f.key.tenant}}}
 	last := &e.Commands[0]
 	for _, change := range r.Tuples {
-		if f.types != nil && !slices.Contains(f.types, change.Tuple.Object.Type) || faulty.ReplicaLoses && rand.Uint32()%10_000 == 0 {
+		if f.types != nil && !slices.Contains(f.types, change.Tuple.Object.Type) {
+			continue
+		}
+		if faulty.ReplicaLoses && rand.Uint32()%10_000 == 0 {
+			// This deliberate bug loses a change now and then. The fault harness must detect it.
 			continue
 		}
 		if len(last.Updates) == store.MaxUpdates {
@@ -285,12 +302,13 @@ func (f *replicaFeed) entry(from *store.Store, r store.Revision) ([]byte, error)
 		}
 		op := store.OpTouch
 		if change.Deleted {
-			op, change.Tuple.Caveat, change.Tuple.Context = store.OpDelete, "", ""
+			op = store.OpDelete
+			change.Tuple.Caveat, change.Tuple.Context = "", ""
 		}
 		last.Updates = append(last.Updates, store.Update{Op: op, Tuple: change.Tuple})
 	}
 	if r.Schema {
-		v, err := from.View(f.key.tenant, r.Revision)
+		v, err := data.View(f.key.tenant, r.Revision)
 		if err != nil {
 			return nil, err
 		}

@@ -89,7 +89,7 @@ func (s *Service) Replicas() (n int, lag time.Duration) {
 	defer s.replicas.mu.Unlock()
 	now := time.Now().UnixNano()
 	for c := range s.replicas.open {
-		lag = max(lag, time.Duration(now-c.complete.Load()))
+		lag = max(lag, time.Duration(now-c.caughtUpAt.Load()))
 	}
 	return len(s.replicas.open), lag
 }
@@ -118,10 +118,11 @@ type replicaSnapshot struct {
 // another schema could lack some of them.
 type snapshotKey struct {
 	// tenant is needed because tenants that were created by one log entry have the same incarnation.
-	tenant string
-	// cluster and incarnation are the incarnations of the cluster and the tenant. schema is the
-	// revision of the schema.
-	cluster, incarnation, schema uint64
+	tenant             string
+	clusterIncarnation uint64
+	// incarnation is the incarnation of the tenant.
+	incarnation    uint64
+	schemaRevision uint64
 	// types is the result of typesKey.
 	types string
 }
@@ -152,7 +153,13 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 			return err
 		}
 		_, schema, _ := v.Record(store.SchemaRecord)
-		key := snapshotKey{tenant: rs.tenant, cluster: rs.clusterIncarnation, incarnation: rs.incarnation, schema: schema, types: typesKey(types)}
+		key := snapshotKey{
+			tenant:             rs.tenant,
+			clusterIncarnation: rs.clusterIncarnation,
+			incarnation:        rs.incarnation,
+			schemaRevision:     schema,
+			types:              typesKey(types),
+		}
 		found, err := s.replicas.snapshot(s.node.Store(), key, types)
 		if err != nil {
 			return s.watchError(err)
@@ -169,33 +176,33 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 
 // snapshot returns a recent snapshot with this key, or starts a new one, and adds the caller to its
 // readers. It returns nil if the schema is no longer the one in key.
-func (reg *replicas) snapshot(from *store.Store, key snapshotKey, types []string) (*replicaSnapshot, error) {
+func (reg *replicas) snapshot(data *store.Store, key snapshotKey, types []string) (*replicaSnapshot, error) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	for _, s := range reg.recent {
 		// A snapshot from before the horizon is useless, because the changes that follow it are gone.
-		if s.key == key && s.revision >= from.Horizon() && s.join() {
+		if s.key == key && s.revision >= data.Horizon() && s.join() {
 			return s, nil
 		}
 	}
-	tuples, counted, err := from.CountTuples(key.tenant, key.incarnation, types)
+	tuples, countedRevision, err := data.CountTuples(key.tenant, key.incarnation, types)
 	if err != nil {
 		return nil, err
 	}
-	capture, err := from.CaptureReplica(key.tenant, key.incarnation, types)
+	capture, err := data.CaptureReplica(key.tenant, key.incarnation, types)
 	if err != nil {
 		return nil, err
 	}
 	capture.Yield = new(throttle.Throttle).Yield
-	v, err := from.View(key.tenant, capture.Revision())
+	v, err := data.View(key.tenant, capture.Revision())
 	if err != nil {
 		return nil, err
 	}
-	if _, schema, _ := v.Record(store.SchemaRecord); schema != key.schema {
+	if _, schema, _ := v.Record(store.SchemaRecord); schema != key.schemaRevision {
 		return nil, nil
 	}
 	s := &replicaSnapshot{
-		key: key, revision: capture.Revision(), tuples: tuples, isCounted: counted == capture.Revision(),
+		key: key, revision: capture.Revision(), tuples: tuples, isCounted: countedRevision == capture.Revision(),
 		readers: 1, changed: make(chan struct{}),
 	}
 	if len(reg.recent) == maxSnapshots {
@@ -282,6 +289,7 @@ func (s *replicaSnapshot) read(ctx context.Context, i int) (part []byte, isLast 
 		case err != nil:
 			return nil, false, internal(err)
 		case i+1 < n, i < n && ended:
+			// The newest part is held back until it is known whether it is the last.
 			return part, ended && i+1 == n, nil
 		}
 		select {
@@ -321,7 +329,8 @@ func (reg *replicas) acquireSlot(ctx context.Context, stream *ReplicaStream) (ac
 func (reg *replicas) trySlot(stream *ReplicaStream) (acquired bool, freed <-chan struct{}) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
-	available, ofTenant := maxSnapshots, 0
+	available := maxSnapshots
+	ofTenant := 0
 	for _, other := range reg.sending {
 		if other.caller == stream.caller {
 			available = maxSnapshots - 1
@@ -351,7 +360,8 @@ var errSlowReplica = &Error{Reason: apierr.SlowReader,
 
 // isSlow reports whether other replicas are waiting while this client reads its snapshot too slowly.
 func (rs *ReplicaStream) isSlow() bool {
-	return rs.service.replicas.waiting.Load() > 0 && rs.readTime > readGracePeriod+time.Duration(rs.part*snapshotPartBytes)*time.Second/minReadRate
+	allowed := readGracePeriod + time.Duration(rs.part*snapshotPartBytes)*time.Second/minReadRate
+	return rs.service.replicas.waiting.Load() > 0 && rs.readTime > allowed
 }
 
 // nextOfSnapshot returns the next part of the snapshot. While it waits for a slot or for the part to be
@@ -381,13 +391,17 @@ func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error
 	}
 	part := ReplicaPart{Snapshot: data}
 	if rs.part == 0 {
-		part.First, part.Types, part.Tuples = true, rs.types, rs.snapshot.tuples
+		part.First = true
+		part.Types = rs.types
+		part.Tuples = rs.snapshot.tuples
 		spendReads(ctx, int(rs.snapshot.tuples))
 	}
 	rs.part++
 	if isLast {
 		rs.sentRevision = rs.snapshot.revision
-		part.Token, part.Counted, part.Tuples = rs.token(), rs.snapshot.isCounted, rs.snapshot.tuples
+		part.Token = rs.token()
+		part.Counted = rs.snapshot.isCounted
+		part.Tuples = rs.snapshot.tuples
 		rs.endSnapshot()
 		rs.service.replicas.subscribe(rs)
 	}

@@ -19,7 +19,7 @@ type compiledView struct {
 	incarnation uint64
 	// revision is the newest revision at that moment.
 	revision uint64
-	seen     time.Time
+	seenAt   time.Time
 	// lag is the time since the last contact with a leader, at that moment.
 	lag time.Duration
 }
@@ -34,19 +34,25 @@ func (rt *ReservedTenant) Follow(ctx context.Context) {
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for {
-		now, lag, upTo := time.Now(), rt.node.LastContact(), rt.node.Store().Revision()
+		// Compile the newest schema, and record the moment if this node has no newer one.
+		now := time.Now()
+		lag := rt.node.LastContact()
+		upTo := rt.node.Store().Revision()
 		if v, err := rt.node.Store().View(rt.tenant, 0); err == nil {
 			ready := rt.isReady(v)
 			if !ready {
 				// An error is not reported here, because every request that needs the schema gets it.
 				_, _, err = rt.graphOf(ctx, v)
-				now, lag = time.Now(), rt.node.LastContact()
+				now = time.Now()
+				lag = rt.node.LastContact()
 				ready = err == nil && rt.node.Store().Revision() == v.Revision()
 			}
 			if ready {
-				rt.compiled.Store(&compiledView{v.Incarnation(), v.Revision(), now, lag})
+				rt.compiled.Store(&compiledView{incarnation: v.Incarnation(), revision: v.Revision(), seenAt: now, lag: lag})
 			}
 		}
+
+		// Wait for the next revision, but at least minFollowInterval and about maxFollowInterval at most.
 		select {
 		case <-pause.C:
 		case <-ctx.Done():
@@ -78,13 +84,16 @@ func (rt *ReservedTenant) viewBefore(v store.View) (before store.View, ok bool) 
 	if rt.isReady(v) {
 		return v, false
 	}
-	m := rt.compiled.Load()
+	compiled := rt.compiled.Load()
 	_, rev, written := v.Record(store.SchemaRecord)
-	if m == nil || !written || m.incarnation != v.Incarnation() || m.revision >= rev || m.lag+time.Since(m.seen) > rt.freshLimit() {
+	if compiled == nil || !written || compiled.incarnation != v.Incarnation() || compiled.revision >= rev {
+		return v, false
+	}
+	if age := compiled.lag + time.Since(compiled.seenAt); age > rt.freshLimit() {
 		return v, false
 	}
 	before, err := rt.node.Store().View(rt.tenant, rev-1)
-	if err != nil || before.Incarnation() != m.incarnation || !rt.isReady(before) {
+	if err != nil || before.Incarnation() != compiled.incarnation || !rt.isReady(before) {
 		return v, false
 	}
 	return before, true

@@ -18,38 +18,40 @@ type Row struct {
 	symbols atomic.Pointer[rowSymbols]
 }
 
+// rowSymbols holds the names of a Row as resolved in one symbol table.
 type rowSymbols struct {
 	symbols *store.Symbols
 	typ     store.Sym
 	shape   store.ShapeID
 }
 
-// in returns the row's symbols in the symbol table y. A name that the table lacks has the symbol 0.
-func (r *Row) in(y *store.Symbols) *rowSymbols {
-	if k := r.symbols.Load(); k != nil && k.symbols == y {
-		return k
+// resolve returns the row's symbols in table. A name that the table lacks has the symbol 0.
+func (r *Row) resolve(table *store.Symbols) *rowSymbols {
+	if cached := r.symbols.Load(); cached != nil && cached.symbols == table {
+		return cached
 	}
-	k := &rowSymbols{symbols: y, typ: y.Lookup(r.Type)}
-	k.shape = y.LookupShape(store.Shape{Type: k.typ, Relation: y.Lookup(r.Relation), SubjectType: y.Lookup(r.SubjectType)})
-	if k.shape != 0 {
-		r.symbols.Store(k)
+	row := &rowSymbols{symbols: table, typ: table.Lookup(r.Type)}
+	row.shape = table.LookupShape(store.Shape{Type: row.typ, Relation: table.Lookup(r.Relation), SubjectType: table.Lookup(r.SubjectType)})
+	if row.shape != 0 {
+		// Cache only a complete result, because the table may gain the missing names later.
+		r.symbols.Store(row)
 	}
-	return k
+	return row
 }
 
 // First returns the ID of an unexpired subject that the object with this ID has in the relation r. It
 // is meant for relations with at most one subject. named reports whether the object occurs in any
 // tuple. First allocates nothing, and its cost does not depend on the number of relations.
 func (v *ReservedView) First(r *Row, id string) (subject string, found, named bool) {
-	k := r.in(v.view.Symbols())
-	object := v.view.FindObject(k.typ, id)
+	row := r.resolve(v.view.Symbols())
+	object := v.view.FindObject(row.typ, id)
 	if object == 0 {
 		return "", false, false
 	}
-	if k.shape == 0 || !v.view.MayHave(object, k.shape) {
+	if row.shape == 0 || !v.view.MayHave(object, row.shape) {
 		return "", false, true
 	}
-	for it := v.view.Forward(object, k.shape); it.Next(); {
+	for it := v.view.Forward(object, row.shape); it.Next(); {
 		if f := it.Version(); f.Expires == 0 || f.Expires > v.Time {
 			_, subject = v.view.ObjectName(f.Subject)
 			return subject, true, true
@@ -61,26 +63,28 @@ func (v *ReservedView) First(r *Row, id string) (subject string, found, named bo
 // StateID returns a number that identifies the view's data. Within this process, views with the same
 // number have the same data. The result is 0, which identifies nothing, if the number would overflow.
 func (v *ReservedView) StateID() uint64 {
-	const bits = 40
+	// The revision takes the low bits, and the store's generation takes the rest.
+	const revisionBits = 40
 	generation, revision := v.view.Generation(), v.view.Revision()
-	if generation>>(64-bits) != 0 || revision>>bits != 0 {
+	if generation>>(64-revisionBits) != 0 || revision>>revisionBits != 0 {
 		return 0
 	}
-	return generation<<bits | revision
+	return generation<<revisionBits | revision
 }
 
 // TuplesOf yields the unexpired tuples of an object whose relations satisfy wanted,
 // in no particular order. Unlike Tuples, it reads only the object's own tuples.
 func (v *ReservedView) TuplesOf(o tuple.Object, wanted func(relation string) bool) iter.Seq[tuple.Tuple] {
 	return func(yield func(tuple.Tuple) bool) {
-		y := v.view.Symbols()
-		node := v.view.FindObject(y.Lookup(o.Type), o.ID)
-		if node == 0 {
+		symbols := v.view.Symbols()
+		object := v.view.FindObject(symbols.Lookup(o.Type), o.ID)
+		if object == 0 {
 			return
 		}
 		var rows store.Rows
-		for rows.Open(&v.view, node); rows.Next(nil, nil, 0, ^store.ShapeMask(0)); {
-			if !wanted(y.Name(y.Shape(rows.Shape()).Relation)) {
+		// Visit the object's rows of all shapes.
+		for rows.Open(&v.view, object); rows.Next(nil, nil, 0, ^store.ShapeMask(0)); {
+			if !wanted(symbols.Name(symbols.Shape(rows.Shape()).Relation)) {
 				continue
 			}
 			for it := rows.Iter(); it.Next(); {

@@ -19,7 +19,8 @@ const (
 	// maxRetryTime limits all attempts of one write together. It is far below store.RequestWindow, so
 	// the store still remembers the outcome of the first attempt.
 	maxRetryTime = 30 * time.Second
-	retryPause   = 50 * time.Millisecond
+	// retryPause is the time between two attempts.
+	retryPause = 50 * time.Millisecond
 )
 
 // Retrying returns a service for protocols that have no request IDs. It gives each write a request ID,
@@ -62,7 +63,8 @@ func (s *Service) proposeRepeatable(ctx context.Context, c store.Command, done .
 	defer cancel()
 	out, err := s.replicateOnce(ctx, c)
 	if s.retries && errors.Is(err, member.ErrUnknownOutcome) {
-		if out, err = s.retry(ctx, c, err); err == nil && slices.Contains(done, out.Code) {
+		out, err = s.retry(ctx, c, err)
+		if err == nil && slices.Contains(done, out.Code) {
 			return nil
 		}
 	}
@@ -93,6 +95,7 @@ func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (st
 			return out, nil
 		}
 		if err == nil || errors.Is(err, member.ErrClosed) || errors.Is(err, member.ErrFailed) {
+			// The store has forgotten the request ID, or the node has stopped, so no attempt can tell.
 			break
 		}
 	}
@@ -104,6 +107,7 @@ func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (st
 func (s *Service) newRequestID() string {
 	id := uuid.New()
 	now := max(s.node.Now().UnixNano(), s.node.Store().Time())
+	// The first 8 bytes are 48 bits of Unix milliseconds, the version 7, and 12 zero bits.
 	binary.BigEndian.PutUint64(id[:], uint64(now/int64(time.Millisecond))<<16|0x7000)
 	return id.String()
 }

@@ -324,9 +324,9 @@ func TestLimit_CountsTheReadsOfQuestions(t *testing.T) {
 		r := &Rights{Reads: NewLimit(limit)}
 		now := sinceStart()
 		// Overdraw the bucket, so that the passing time does not affect the measurement.
-		r.Reads.full.Store(now + int64(time.Hour))
+		r.Reads.fullAt.Store(now + int64(time.Hour))
 		question(WithRights(t.Context(), r))
-		return int(time.Duration(r.Reads.full.Load()-now-int64(time.Hour)) * limit / time.Second)
+		return int(time.Duration(r.Reads.fullAt.Load()-now-int64(time.Hour)) * limit / time.Second)
 	}
 	var reads int
 	if n := spent(func(ctx context.Context) {

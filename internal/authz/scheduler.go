@@ -29,18 +29,20 @@ const (
 //
 // The holder of a slot must not wait for anything that needs a slot, or it may deadlock.
 type scheduler struct {
+	// caller identifies the caller of a question. See Options.Caller.
 	caller func(context.Context) (name string, cheapOnly bool)
 	// start is the zero of the scheduler's clock. It lies before every pause.
 	start time.Time
 
 	// mu guards the fields below.
 	mu sync.Mutex
-	// free is the number of unused slots. It is zero whenever a question waits.
-	free int
-	// queue has one element for each caller with a waiting question. The first has the next turn.
-	queue []*queue
+	// freeSlots is the number of unused slots. It is zero whenever a question waits.
+	freeSlots int
+	// queues has one element for each caller with a waiting question. The first has the next turn.
+	queues []*queue
 	// waiting is the number of questions in all queues.
 	waiting int
+	// refused counts the questions that were refused because too many were waiting.
 	refused uint64
 }
 
@@ -56,7 +58,8 @@ func newScheduler(processors int, caller func(context.Context) (name string, che
 	if caller == nil {
 		caller = func(context.Context) (string, bool) { return "", false }
 	}
-	return &scheduler{caller: caller, start: time.Now().Add(-1), free: max(processors/2, 1)}
+	// The clock starts in the past, because a task uses the time zero to mean "never".
+	return &scheduler{caller: caller, start: time.Now().Add(-1), freeSlots: max(processors/2, 1)}
 }
 
 // A task is the scheduling state of one question. It implements graph.Scheduler. Only one goroutine
@@ -65,8 +68,8 @@ type task struct {
 	scheduler *scheduler
 	// firstPause is the time of the first pause by the scheduler's clock, or zero before that.
 	firstPause time.Duration
-	// until is the end of the task's current or last time slice, or zero if it has had none.
-	until time.Duration
+	// sliceEnd is the end of the task's current or last time slice, or zero if it has had none.
+	sliceEnd time.Duration
 	// hasSlot reports that the task holds a slot, and err says why it was refused one. While the task
 	// waits, both are guarded by scheduler.mu.
 	hasSlot bool
@@ -94,8 +97,8 @@ func (t *task) Pause(ctx context.Context) error { return t.pause(ctx, maxWorkWit
 func (t *task) Acquire(ctx context.Context) error { return t.pause(ctx, 0) }
 
 // pause waits for a slot if the time slice is over, or if the task has no slot and its first pause was
-// at least free ago.
-func (t *task) pause(ctx context.Context, free time.Duration) error {
+// at least allowance ago.
+func (t *task) pause(ctx context.Context, allowance time.Duration) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -106,7 +109,7 @@ func (t *task) pause(ctx context.Context, free time.Duration) error {
 	if t.firstPause == 0 {
 		t.firstPause = now
 	}
-	if t.hasSlot && now < t.until || !t.hasSlot && now < t.firstPause+free {
+	if t.hasSlot && now < t.sliceEnd || !t.hasSlot && now < t.firstPause+allowance {
 		return nil
 	}
 	return t.await(ctx)
@@ -132,7 +135,7 @@ func (t *task) await(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
-	t.until = time.Since(s.start) + timeSlice
+	t.sliceEnd = time.Since(s.start) + timeSlice
 	return t.err
 }
 
@@ -164,19 +167,21 @@ func (s *scheduler) acquire(t *task) (waits bool) {
 	defer s.mu.Unlock()
 	switch {
 	case t.hasSlot && s.waiting == 0:
+		// Nobody waits, so t keeps its slot.
 		return false
-	case s.free > 0:
-		s.free--
+	case s.freeSlots > 0:
+		s.freeSlots--
 		t.hasSlot = true
 		return false
 	case !t.hasSlot && s.waiting >= maxWaiting && !s.shedLocked(t):
+		// The queue is full, and shedLocked has refused t.
 		return false
 	}
 	t.ready = make(chan struct{})
 	q := s.queueLocked(t.caller)
 	if q == nil {
 		q = &queue{caller: t.caller}
-		s.queue = append(s.queue, q)
+		s.queues = append(s.queues, q)
 	}
 	q.questions = append(q.questions, t)
 	s.waiting++
@@ -188,26 +193,26 @@ func (s *scheduler) acquire(t *task) (waits bool) {
 
 // queueLocked returns a caller's queue, or nil if the caller has no waiting question.
 func (s *scheduler) queueLocked(caller string) *queue {
-	i := slices.IndexFunc(s.queue, func(q *queue) bool { return q.caller == caller })
+	i := slices.IndexFunc(s.queues, func(q *queue) bool { return q.caller == caller })
 	if i < 0 {
 		return nil
 	}
-	return s.queue[i]
+	return s.queues[i]
 }
 
 // handOverLocked gives the slot of t to the question whose turn is next.
 func (s *scheduler) handOverLocked(t *task) {
 	t.hasSlot = false
 	if s.waiting == 0 {
-		s.free++
+		s.freeSlots++
 		return
 	}
-	q := s.queue[0]
+	q := s.queues[0]
 	next := slices.MinFunc(q.questions, compareTasks)
 	s.removeLocked(next)
 	if len(q.questions) > 0 {
 		// Move the caller to the back, so that another caller has the next turn.
-		s.queue = append(s.queue[1:], q)
+		s.queues = append(s.queues[1:], q)
 	}
 	next.hasSlot = true
 	close(next.ready)
@@ -216,8 +221,8 @@ func (s *scheduler) handOverLocked(t *task) {
 // compareTasks orders the questions of one caller. Those that have not had a slot come first. Within
 // each group, older questions come first.
 func compareTasks(a, b *task) int {
-	switch isNew := a.until == 0; {
-	case isNew == (b.until == 0):
+	switch isNew := a.sliceEnd == 0; {
+	case isNew == (b.sliceEnd == 0):
 		return cmp.Compare(a.firstPause, b.firstPause)
 	case isNew:
 		return -1
@@ -238,7 +243,7 @@ func (s *scheduler) removeLocked(t *task) {
 	q.questions = slices.Delete(q.questions, i, i+1)
 	s.waiting--
 	if len(q.questions) == 0 {
-		s.queue = slices.DeleteFunc(s.queue, func(o *queue) bool { return o == q })
+		s.queues = slices.DeleteFunc(s.queues, func(o *queue) bool { return o == q })
 	}
 }
 
@@ -254,7 +259,7 @@ func (s *scheduler) cancelWait(t *task) {
 // caller who has the most, counting t. It returns false if the refused question is t itself.
 func (s *scheduler) shedLocked(t *task) bool {
 	s.refused++
-	busiest := slices.MaxFunc(s.queue, func(a, b *queue) int { return cmp.Compare(len(a.questions), len(b.questions)) })
+	busiest := slices.MaxFunc(s.queues, func(a, b *queue) int { return cmp.Compare(len(a.questions), len(b.questions)) })
 	ofCaller := 1
 	if q := s.queueLocked(t.caller); q != nil {
 		ofCaller += len(q.questions)
@@ -282,5 +287,5 @@ type Load struct {
 func (s *Service) Load() Load {
 	s.scheduler.mu.Lock()
 	defer s.scheduler.mu.Unlock()
-	return Load{s.scheduler.waiting, s.scheduler.refused}
+	return Load{Waiting: s.scheduler.waiting, Refused: s.scheduler.refused}
 }

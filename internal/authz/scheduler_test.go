@@ -50,7 +50,7 @@ func (s *scheduler) load() Load {
 func TestScheduler_CheapQuestionsNeitherWaitNorLookUpTheCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(2, func(context.Context) (string, bool) { panic("asked who it is") })
-		s.free = 0
+		s.freeSlots = 0
 		if err := s.work(t.Context(), maxWorkWithoutSlot); err != nil {
 			t.Error(err)
 		}
@@ -82,8 +82,8 @@ func TestScheduler_IsRoundRobinAmongCallers(t *testing.T) {
 			}
 			cancel()
 			busy.Wait()
-			if got := s.load(); s.free != slots || got != (Load{}) || len(s.queue) != 0 {
-				t.Errorf("%d processors: at the end %d slots are free, %+v", processors, s.free, got)
+			if got := s.load(); s.freeSlots != slots || got != (Load{}) || len(s.queues) != 0 {
+				t.Errorf("%d processors: at the end %d slots are free, %+v", processors, s.freeSlots, got)
 			}
 		})
 	}
@@ -161,7 +161,7 @@ func TestScheduler_CheapOnlyCallersDoNotWait(t *testing.T) {
 		if err := s.work(by(t.Context(), "hedge"), time.Hour); !errors.Is(err, errExpensive) || time.Since(firstPause) > 2*maxWorkWithoutSlot {
 			t.Errorf("after %v: %v", time.Since(firstPause), err)
 		}
-		if s.free != 1 {
+		if s.freeSlots != 1 {
 			t.Error("it has a slot")
 		}
 	})
@@ -171,7 +171,7 @@ func TestScheduler_CheapOnlyCallersDoNotWait(t *testing.T) {
 func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
-	slots := w.scheduler.free
+	slots := w.scheduler.freeSlots
 	request := ListObjectsRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}}
 	for name, at := range map[string]func(l *List){
 		"rest":  func(l *List) { l.ReleaseSlot() },
@@ -185,18 +185,18 @@ func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 		func() {
 			defer func() { _ = recover() }()
 			err = l.Each(t.Context(), func(Listed) bool {
-				if err := l.task.Acquire(t.Context()); err != nil || w.scheduler.free != slots-1 {
-					t.Errorf("%s: %d slots are free, %v", name, w.scheduler.free, err)
+				if err := l.task.Acquire(t.Context()); err != nil || w.scheduler.freeSlots != slots-1 {
+					t.Errorf("%s: %d slots are free, %v", name, w.scheduler.freeSlots, err)
 				}
 				at(l)
-				if name == "rest" && w.scheduler.free != slots {
-					t.Errorf("%d slots are free while the list rests", w.scheduler.free)
+				if name == "rest" && w.scheduler.freeSlots != slots {
+					t.Errorf("%d slots are free while the list rests", w.scheduler.freeSlots)
 				}
 				return true
 			})
 		}()
-		if err != nil || w.scheduler.free != slots {
-			t.Errorf("%s: %d of %d slots are free, %v", name, w.scheduler.free, slots, err)
+		if err != nil || w.scheduler.freeSlots != slots {
+			t.Errorf("%s: %d of %d slots are free, %v", name, w.scheduler.freeSlots, slots, err)
 		}
 	}
 }
@@ -248,8 +248,8 @@ func TestScheduler_CompilingOtherSchemasNeedsASlot(t *testing.T) {
 	}
 	forget()
 
-	w.scheduler.free, w.scheduler.waiting = 0, maxWaiting
-	w.scheduler.queue = []*queue{{questions: make([]*task, maxWaiting)}}
+	w.scheduler.freeSlots, w.scheduler.waiting = 0, maxWaiting
+	w.scheduler.queues = []*queue{{questions: make([]*task, maxWaiting)}}
 	old := ask("doc:a", "view", "user:ann")
 	old.Consistency = Consistency{Exactly, before}
 	if got := w.decide(old); got != "OVERLOADED" {

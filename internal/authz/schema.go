@@ -31,6 +31,7 @@ type Warning struct {
 	Line, Column int
 }
 
+// warningsOf converts the warnings of package schema, and puts the type and permission in the message.
 func warningsOf(found []schema.Warning) []Warning {
 	var out []Warning
 	for _, w := range found {
@@ -38,7 +39,7 @@ func warningsOf(found []schema.Warning) []Warning {
 		if w.Permission != "" {
 			location += "#" + w.Permission
 		}
-		out = append(out, Warning{w.Name, fmt.Sprintf("%s: %s", location, w.Message), w.Pos.Line, w.Pos.Col})
+		out = append(out, Warning{Name: w.Name, Message: fmt.Sprintf("%s: %s", location, w.Message), Line: w.Pos.Line, Column: w.Pos.Col})
 	}
 	return out
 }
@@ -55,6 +56,10 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 		return "", nil, err
 	}
 	warnings = warningsOf(found)
+
+	// Each attempt validates against this node's data, and is repeated if that data was outdated.
+	// caughtUp says that the node has caught up after a refusal, which it does only once. raced says
+	// that tuple writes, rather than schema writes, made the last attempt fail.
 	var caughtUp, raced bool
 	for range maxRevalidations {
 		if r.SkipUnchanged {
@@ -72,7 +77,8 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 			if caughtUp {
 				return "", nil, err
 			}
-			if caughtUp, err = s.shouldRevalidate(ctx, seen, err); caughtUp {
+			caughtUp, err = s.shouldRevalidate(ctx, seen, err)
+			if caughtUp {
 				continue
 			}
 			return "", nil, err
@@ -85,13 +91,14 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 			}
 			return "", nil, e
 		}
+		isOutdated := out.Code == store.CodeSchemaChanged || out.Code == store.CodePrecondition || out.Code == store.CodeTenantIncarnation
 		switch {
 		case out.Code == store.OK:
 			return s.tokenAt(c.Incarnation, out.Revision), warnings, nil
 		case out.Code == store.CodePrecondition && !isRace(out, &c) && r.IfUnchangedSince != "":
 			return "", nil, &Error{Reason: apierr.SchemaChanged, Field: "if_unchanged_since", Value: r.IfUnchangedSince,
 				Message: "the schema has changed since: " + out.Detail, Fix: "read it again and merge your changes"}
-		case !isRace(out, &c) && out.Code != store.CodeSchemaChanged && out.Code != store.CodePrecondition && out.Code != store.CodeTenantIncarnation:
+		case !isRace(out, &c) && !isOutdated:
 			return "", nil, outcomeError(out, &c)
 		}
 		if err := s.node.Wait(ctx, out.Revision); err != nil {
@@ -101,7 +108,8 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 	}
 	e := schemaBusy()
 	if raced {
-		e.Message, e.Fix = "tuples that the new schema affects keep being written", "pause these writes, or add a caveat with another name instead of changing one"
+		e.Message = "tuples that the new schema affects keep being written"
+		e.Fix = "pause these writes, or add a caveat with another name instead of changing one"
 	}
 	return "", nil, e
 }
@@ -137,7 +145,8 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 	_, _, written := v.Record(store.SchemaRecord)
 	since := v.Revision()
 	if r.IfUnchangedSince != "" {
-		if since, err = s.since(ctx, tenant, r.IfUnchangedSince, "if_unchanged_since"); err != nil {
+		since, err = s.revisionOfToken(ctx, tenant, r.IfUnchangedSince, "if_unchanged_since")
+		if err != nil {
 			return c, err
 		}
 	}

@@ -114,7 +114,10 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 	}
 	opts.Now = faulty.Clock(opts.Now)
 	return &Service{core: &core{
-		node: node, checker: checker, opts: opts, checks: new(checkCounts),
+		node:       node,
+		checker:    checker,
+		opts:       opts,
+		checks:     new(checkCounts),
 		scheduler:  newScheduler(runtime.GOMAXPROCS(0), opts.Caller),
 		graphs:     graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
 		watchSlots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
@@ -157,6 +160,7 @@ func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
 	}
 	switch {
 	case name == s.reservedName, strings.HasPrefix(name, hiddenPrefix):
+		// The name is this Service's own reserved tenant, or the result of an earlier call.
 	case strings.HasPrefix(name, "_"):
 		return "", &Error{Reason: apierr.ReservedTenant, Field: "tenant", Value: name,
 			Message: "tenants whose names begin with \"_\" are reserved", Fix: "use another name"}
@@ -172,7 +176,8 @@ func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
 // Status describes a node.
 type Status struct {
 	member.Status
-	// LastContact is the time since the last contact with a leader. It is zero on the leader.
+	// LastContact is how long ago the node's data was last known to be up to date. It is zero on a
+	// standalone node.
 	LastContact time.Duration
 }
 

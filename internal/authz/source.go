@@ -71,12 +71,12 @@ type Reader struct {
 }
 
 // NewReader returns a Reader. The caller must close checker after the last call of the Reader has returned.
-func NewReader(from Source, checker *check.Checker, opts Options) *Reader {
+func NewReader(source Source, checker *check.Checker, opts Options) *Reader {
 	// The operator stays nil, because no method of a Reader uses it.
 	s := New(struct {
 		Source
 		operator
-	}{Source: from}, checker, opts)
+	}{Source: source}, checker, opts)
 	s.isReader = true
 	return &Reader{service: s}
 }

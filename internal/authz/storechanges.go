@@ -62,7 +62,8 @@ func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes
 	d := newDigest("changes")
 	d.add(r.Store)
 	c := &changeReader{service: s, latest: v, typ: r.Type, out: timedPage{limit: r.Limit}, page: page{service: s, query: d.sum()}}
-	now, retention := s.node.Now(), s.node.Retention()
+	now := s.node.Now()
+	retention := s.node.Retention()
 	err = c.begin(ctx, r, now, retention)
 	if err == nil && c.isInitial {
 		c.page.position, err = s.readPage(ctx, &c.page, tuple.Filter{Type: r.Type}, &c.out)
@@ -73,11 +74,13 @@ func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes
 	}
 	if errors.Is(err, store.ErrHorizon) {
 		return nil, "", changesTooOld(r)
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, "", err
 	}
 	age := now.Sub(time.Unix(0, c.page.now))
-	if len(c.out.tuples) == 0 && (r.Token == "" || age < renewAfter && (retention < 0 || age < retention/4)) {
+	isTokenFresh := age < renewAfter && (retention < 0 || age < retention/4)
+	if len(c.out.tuples) == 0 && (r.Token == "" || isTokenFresh) {
 		return nil, r.Token, nil
 	}
 	return c.out.tuples, c.token(now), nil
@@ -90,28 +93,33 @@ func (c *changeReader) begin(ctx context.Context, r StoreChanges, now time.Time,
 		return c.resume(ctx, r)
 	case !r.Start.IsZero():
 		var ok bool
-		if c.revision, ok = c.latest.RevisionBefore(r.Start); !ok {
+		c.revision, ok = c.latest.RevisionBefore(r.Start)
+		if !ok {
 			return store.ErrHorizon
 		}
 		return nil
 	}
+	// Begin with the tuples of half the retention ago, or with the oldest ones if the history is kept forever.
 	var start time.Time
 	if retention >= 0 {
 		start = now.Add(-retention / 2)
 	}
 	c.revision, _ = c.latest.RevisionBefore(start)
 	c.isInitial = true
-	if c.page.view, err = c.service.node.Store().View(c.latest.Tenant(), c.revision); err != nil {
+	c.page.view, err = c.service.node.Store().View(c.latest.Tenant(), c.revision)
+	if err != nil {
 		return c.service.viewError(err)
 	}
 	return nil
 }
 
+// changesTooOld returns the error for a request that needs changes from before the horizon.
 func changesTooOld(r StoreChanges) *Error {
 	e := &Error{Reason: apierr.CursorTooOld, Field: "cursor", Value: r.Token,
 		Message: "some of the requested changes are older than the history retention", Fix: "start again without a token and a start time"}
 	switch {
 	case r.Token != "":
+		// The error is already about the token.
 	case r.Start.IsZero():
 		// The history retention has just been shortened.
 		e.Reason, e.Field, e.Fix = apierr.HistoryMoved, "", "try again"
@@ -140,7 +148,7 @@ func (c *changeReader) token(now time.Time) string {
 
 // resume sets c's position from r.Token.
 func (c *changeReader) resume(ctx context.Context, r StoreChanges) error {
-	if err := c.service.resume(ctx, r.Store, r.Token, &c.page); err != nil {
+	if err := c.service.resumePage(ctx, r.Store, r.Token, &c.page); err != nil {
 		return err
 	}
 	position, ok := bytes.CutPrefix(c.page.position, c.typePrefix())
@@ -184,18 +192,19 @@ func (c *changeReader) readChanges(ctx context.Context) error {
 
 // readRevision adds the changes of a revision to the page, and reports whether any did not fit.
 func (c *changeReader) readRevision(r store.Revision) (isFull bool, err error) {
-	at, ok := c.latest.ChangedAt(r.Revision)
+	changedAt, ok := c.latest.ChangedAt(r.Revision)
 	if !ok {
 		return false, store.ErrHorizon
 	}
 	for i := c.skip; i < uint64(len(r.Tuples)); i++ {
 		switch change := &r.Tuples[i]; {
 		case c.typ != "" && change.Tuple.Object.Type != c.typ:
+			// The change has another type than the requested one.
 		case c.out.isFull():
 			c.revision, c.skip = r.Revision-1, i
 			return true, nil
 		default:
-			c.out.add(TimedTuple{change.Tuple, at, change.Deleted})
+			c.out.add(TimedTuple{Tuple: change.Tuple, Time: changedAt, Deleted: change.Deleted})
 		}
 	}
 	c.skip = 0

@@ -65,7 +65,7 @@ func (s *Service) ReadStore(ctx context.Context, r StoreRead) (tuples []TimedTup
 	d.addFilter(r.Filter)
 	p := &page{service: s, view: v, query: d.sum()}
 	if r.Token != "" {
-		if err := s.resume(ctx, r.Store, r.Token, p); err != nil {
+		if err := s.resumePage(ctx, r.Store, r.Token, p); err != nil {
 			return nil, "", err
 		}
 	}

@@ -33,34 +33,38 @@ type StoreWrite struct {
 func (s *Service) WriteStore(ctx context.Context, by Caller, r StoreWrite) (model string, err error) {
 	updates := updatesOf(r.Deletes, r.Writes, Create)
 	_, err = s.writeToStore(ctx, by, r.Store, updates, func(v store.View, c *store.Command) error {
-		c.AcceptEqual, c.RefuseAbsent = r.IgnoreExisting, !r.IgnoreMissing
+		c.AcceptEqual = r.IgnoreExisting
+		c.RefuseAbsent = !r.IgnoreMissing
 		g, id, err := s.modelGraph(ctx, v, r.Model)
 		model = id
 		switch {
 		case len(r.Writes) == 0 && hasReason(err, apierr.NoModel):
+			// Deletions need no model.
 		case err != nil:
 			return err
 		case len(r.Writes) > 0:
 			c.Revokes = onlyRevokes(g, v, updates)
 			if r.Model == "" {
+				// The write must fail, and be validated again, if a newer model arrives first.
 				_, c.SchemaRevision, _ = v.Record(store.SchemaRecord)
 			}
 		}
 		return checkEach(g, updates, checkStoreUpdate)
 	})
 	if err != nil {
-		return "", inStoreWrite(err, len(r.Deletes))
+		return "", storeWriteError(err, len(r.Deletes))
 	}
 	return model, nil
 }
 
-func updatesOf(deletes []tuple.Key, writes []tuple.Tuple, write Op) []Update {
+// updatesOf returns the deletions followed by the writes, which get the operation writeOp.
+func updatesOf(deletes []tuple.Key, writes []tuple.Tuple, writeOp Op) []Update {
 	updates := make([]Update, 0, len(deletes)+len(writes))
 	for _, k := range deletes {
 		updates = append(updates, Update{Op: Delete, Tuple: tuple.Tuple{Object: k.Object, Relation: k.Relation, Subject: k.Subject}})
 	}
 	for _, t := range writes {
-		updates = append(updates, Update{Op: write, Tuple: t})
+		updates = append(updates, Update{Op: writeOp, Tuple: t})
 	}
 	return updates
 }
@@ -93,9 +97,9 @@ func (s *Service) writeToStore(
 	}, 0)
 }
 
-// inStoreWrite changes the field of an error about an update, so that it names an element of a
+// storeWriteError changes the field of an error about an update, so that it names an element of a
 // StoreWrite. deletes is the number of deletions, which come first among the updates.
-func inStoreWrite(err error, deletes int) error {
+func storeWriteError(err error, deletes int) error {
 	var e *Error
 	var i int
 	if !errors.As(err, &e) {
@@ -104,9 +108,11 @@ func inStoreWrite(err error, deletes int) error {
 	if _, scanErr := fmt.Sscanf(e.Field, "updates[%d]", &i); scanErr != nil {
 		return err
 	}
-	moved, list := *e, "deletes"
+	moved := *e
+	list := "deletes"
 	if i >= deletes {
-		list, i = "writes", i-deletes
+		list = "writes"
+		i -= deletes
 	}
 	_, subfield, _ := strings.Cut(e.Field, ".tuple")
 	moved.Field = fmt.Sprintf("%s[%d]%s", list, i, subfield)
@@ -176,5 +182,5 @@ func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) (to
 		return "", nil
 	}
 	result, err := s.writeToStore(ctx, by, name, updates, func(store.View, *store.Command) error { return checkEach(nil, updates, checkImported) })
-	return result.Token, inStoreWrite(err, len(r.Deletes))
+	return result.Token, storeWriteError(err, len(r.Deletes))
 }

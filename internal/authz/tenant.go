@@ -22,7 +22,8 @@ type Tenant struct {
 // CreateTenant creates an empty tenant and returns the token of its first view. It fails while a
 // tenant with that name is being restored, so that an application cannot take the name by mistake.
 func (s *Service) CreateTenant(ctx context.Context, by Caller, name string) (token string, err error) {
-	if name, err = s.newTenantName(ctx, name); err != nil {
+	name, err = s.newTenantName(ctx, name)
+	if err != nil {
 		return "", err
 	}
 	if err := s.catchUp(ctx); err != nil {
@@ -35,6 +36,7 @@ func (s *Service) CreateTenant(ctx context.Context, by Caller, name string) (tok
 	if err != nil {
 		return "", err
 	}
+	// The incarnation of a tenant is the revision that created it.
 	return s.tokenAt(out.Revision, out.Revision), nil
 }
 
@@ -67,7 +69,8 @@ const noTenant = "_none"
 // LoadTenant writes the first schema of a tenant together with its tuples, in one
 // revision. If the tenant already has a schema or is a store, it changes nothing and returns false.
 func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string, tuples []tuple.Tuple) (loaded bool, err error) {
-	if name, err = s.tenantName(ctx, name); err != nil {
+	name, err = s.tenantName(ctx, name)
+	if err != nil {
 		return false, err
 	}
 	g, _, err := s.compileStandalone(ctx, source, schema.MaxSource)
@@ -129,6 +132,7 @@ func (s *Service) newTenantName(ctx context.Context, name string) (string, error
 	case name == "":
 		return "", missingTenant()
 	case strings.HasPrefix(name, "_"):
+		// tenantName refuses reserved names, except the one that this Service may use.
 		return s.tenantName(ctx, name)
 	case !store.ValidTenant(name):
 		return "", &Error{Reason: apierr.InvalidField, Field: "tenant", Value: name,
@@ -149,6 +153,7 @@ func (s *Service) Tenants(ctx context.Context, after string, limit int) (tenants
 		return nil, false, err
 	}
 	rights := RightsOf(ctx)
+	// Collect one tenant more than the limit, to learn whether there are more.
 	for len(tenants) <= limit {
 		part := s.node.Store().TenantsAfter(after, limit+1)
 		if len(part) == 0 {

@@ -46,7 +46,7 @@ type TenantDiff struct {
 func (s *Service) DiffTenants(ctx context.Context, r DiffTenantsRequest) (*TenantDiff, error) {
 	name, err := s.tenantName(ctx, r.New)
 	if err != nil {
-		return nil, asNewTenant(err)
+		return nil, newTenantError(err)
 	}
 	query := newDigest("diff tenants")
 	query.add(r.Old, r.New)
@@ -55,8 +55,9 @@ func (s *Service) DiffTenants(ctx context.Context, r DiffTenantsRequest) (*Tenan
 		return nil, err
 	}
 	other := *p
-	if other.view, err = s.node.Store().View(name, p.view.Revision()); err != nil {
-		return nil, asNewTenant(s.viewError(err))
+	other.view, err = s.node.Store().View(name, p.view.Revision())
+	if err != nil {
+		return nil, newTenantError(s.viewError(err))
 	}
 	d := &TenantDiff{page: p}
 	for i, p := range []*page{p, &other} {
@@ -65,7 +66,8 @@ func (s *Service) DiffTenants(ctx context.Context, r DiffTenantsRequest) (*Tenan
 	return d, d.resume(p.position)
 }
 
-func asNewTenant(err error) error {
+// newTenantError changes an error about the field "tenant", so that it names the field "new_tenant".
+func newTenantError(err error) error {
 	if e, ok := errors.AsType[*Error](err); ok && e.Field == "tenant" {
 		moved := *e
 		moved.Field = "new_tenant"
@@ -104,23 +106,26 @@ func (d *TenantDiff) resume(position []byte) error {
 // comparison has ended when Cursor returns "".
 func (d *TenantDiff) Next(ctx context.Context) ([]Difference, error) {
 	var out []Difference
-	for read, size := 0, 0; d.currentSide < len(d.sides); d.currentSide++ {
+	// read counts the tuples that this call has read, and size the bytes of the differences.
+	var read, size int
+	for ; d.currentSide < len(d.sides); d.currentSide++ {
+		isNewSide := d.currentSide == 1
 		side, other := &d.sides[d.currentSide], &d.sides[1-d.currentSide]
 		err := side.Each(ctx, func(t tuple.Tuple) bool {
 			read++
-			same, ok := other.stored(t.Key())
+			counterpart, ok := other.stored(t.Key())
 			switch {
-			case ok && (same == t || d.currentSide == 1):
+			case ok && (counterpart == t || isNewSide):
 				// The tuples are equal, or the pass over the old tenant has already reported them.
 				return read < diffStep
-			case d.currentSide == 1:
+			case isNewSide:
 				out = append(out, Difference{New: &t})
 			case ok:
-				out = append(out, Difference{&t, &same})
+				out = append(out, Difference{Old: &t, New: &counterpart})
 			default:
 				out = append(out, Difference{Old: &t})
 			}
-			size += t.Size() + same.Size()
+			size += t.Size() + counterpart.Size()
 			return len(out) < diffBatch && size < diffBytes && read < diffStep
 		})
 		if err != nil || !side.done {

@@ -17,7 +17,8 @@ const (
 	limitsTenant = "_limits"
 	// maxSizeKey is followed by the name of a tenant, or by nothing for the default limit. The value is
 	// a decimal number of bytes.
-	maxSizeKey     = "max-size/"
+	maxSizeKey = "max-size/"
+	// minTenantLimit is the smallest limit that can be set, in bytes.
 	minTenantLimit = 64 << 10
 	// minLimitReserve is the smallest reserve for revocations. See checkTenantLimit.
 	minLimitReserve = 1 << 20
@@ -88,21 +89,24 @@ func (s *Service) TenantLimit(ctx context.Context, tenant string) (TenantLimit, 
 
 // limitOf returns the limit of a tenant, without its size.
 func (s *Service) limitOf(tenant string) TenantLimit {
-	if _, exists := s.node.Store().Tenant(limitsTenant); exists {
-		v, err := s.node.Store().View(limitsTenant, 0)
-		for _, name := range [...]string{tenant, ""} {
-			if err != nil {
-				// The node is loading a snapshot, and accepts no writes anyway.
-				break
-			}
-			if value, _, ok := v.Record(maxSizeKey + name); ok {
-				// SetTenantLimit has written the value, so it is a valid number.
-				size, _ := strconv.ParseInt(string(value), 10, 64)
-				return TenantLimit{MaxSize: size, IsDefault: name == ""}
-			}
+	unlimited := TenantLimit{MaxSize: NoLimit, IsDefault: true}
+	if _, exists := s.node.Store().Tenant(limitsTenant); !exists {
+		return unlimited
+	}
+	v, err := s.node.Store().View(limitsTenant, 0)
+	if err != nil {
+		// The node is loading a snapshot, and accepts no writes anyway.
+		return unlimited
+	}
+	// The tenant's own limit takes precedence over the default, whose name is empty.
+	for _, name := range [...]string{tenant, ""} {
+		if value, _, ok := v.Record(maxSizeKey + name); ok {
+			// SetTenantLimit has written the value, so it is a valid number.
+			size, _ := strconv.ParseInt(string(value), 10, 64)
+			return TenantLimit{MaxSize: size, IsDefault: name == ""}
 		}
 	}
-	return TenantLimit{MaxSize: NoLimit, IsDefault: true}
+	return unlimited
 }
 
 // reserveStarts remembers, for each tenant that is at its limit, the size from which this node counts

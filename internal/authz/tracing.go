@@ -12,6 +12,7 @@ import (
 // error, if any.
 type StartSpan func(ctx context.Context, name string) (context.Context, func(error))
 
+// startSpan calls Options.StartSpan, or does nothing if that is not set.
 func (s *Service) startSpan(ctx context.Context, name string) (context.Context, func(error)) {
 	if s.opts.StartSpan == nil {
 		return ctx, func(error) {}

@@ -52,9 +52,9 @@ type Watch struct {
 	// deliveredRevision is the revision up to which all changes have been delivered.
 	deliveredRevision uint64
 	// ready holds revisions that have been read but not delivered. Once they are delivered,
-	// deliveredRevision is set to next.
-	ready []store.Revision
-	next  uint64
+	// deliveredRevision is set to readRevision.
+	ready        []store.Revision
+	readRevision uint64
 
 	// signal announces the tenant's first change after signalFrom. It is nil until wait requests it.
 	signal     *store.Signal
@@ -83,16 +83,19 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 		if err != nil {
 			return nil, err
 		}
-		w.deliveredRevision, w.incarnation = v.Revision(), v.Incarnation()
+		w.deliveredRevision = v.Revision()
+		w.incarnation = v.Incarnation()
 	} else {
-		if w.deliveredRevision, err = s.since(ctx, name, r.From, "from"); err != nil {
+		w.deliveredRevision, err = s.revisionOfToken(ctx, name, r.From, "from")
+		if err != nil {
 			return nil, err
 		}
+		// The token has just been validated.
 		p, _ := consistencytoken.Parse(r.From)
 		w.incarnation = p.Tenant
 	}
 	_, w.clusterIncarnation = s.clusterIncarnation()
-	w.next = w.deliveredRevision
+	w.readRevision = w.deliveredRevision
 	if len(r.AnyOf) > 0 {
 		ev, err := s.Evaluator(ctx, name, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
 		if err != nil {
@@ -117,9 +120,10 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 	if err := w.service.checkFresh(); err != nil {
 		return WatchedRevision{}, err
 	}
-	timer, cancel := context.WithTimeout(ctx, min(timeout, w.service.freshFor()))
+	waitCtx, cancel := context.WithTimeout(ctx, min(timeout, w.service.freshFor()))
 	defer cancel()
 	for first := true; ; first = false {
+		// Deliver the revisions that have already been read.
 		for len(w.ready) > 0 {
 			r := w.ready[0]
 			w.ready = w.ready[1:]
@@ -129,15 +133,18 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 				return r, nil
 			}
 		}
-		w.deliveredRevision = w.next
+		w.deliveredRevision = w.readRevision
+
+		// Wait for more. The first round runs even if the timeout has passed, so that a call with a
+		// short timeout still makes progress.
 		err := ctx.Err()
 		switch {
 		case err != nil:
 			return WatchedRevision{}, contextError(err)
-		case !first && timer.Err() != nil:
+		case !first && waitCtx.Err() != nil:
 			return WatchedRevision{Token: w.Token()}, nil
 		}
-		if !w.wait(timer) {
+		if !w.wait(waitCtx) {
 			if ctx.Err() != nil {
 				return WatchedRevision{}, contextError(ctx.Err())
 			}
@@ -164,7 +171,7 @@ func (w *Watch) wait(ctx context.Context) bool {
 	}
 	quiet, isDone := w.signal.Quiet()
 	w.deliveredRevision = max(w.deliveredRevision, quiet)
-	w.next = w.deliveredRevision
+	w.readRevision = w.deliveredRevision
 	if isDone {
 		w.signal = nil
 	}
@@ -173,10 +180,16 @@ func (w *Watch) wait(ctx context.Context) bool {
 
 // requested returns the changes of r that the watch has asked for.
 func (w *Watch) requested(r store.Revision) WatchedRevision {
-	return WatchedRevision{Schema: r.Schema, Metadata: string(r.Metadata), Tuples: slices.DeleteFunc(r.Tuples, func(c TupleChange) bool {
-		return len(w.types) > 0 && !slices.Contains(w.types, c.Tuple.Object.Type) || !w.filter.Matches(c.Tuple) ||
-			len(w.anyOf) > 0 && !slices.ContainsFunc(w.anyOf, func(f tuple.Filter) bool { return f.Matches(c.Tuple) })
-	})}
+	tuples := slices.DeleteFunc(r.Tuples, func(c TupleChange) bool { return !w.selects(c.Tuple) })
+	return WatchedRevision{Schema: r.Schema, Metadata: string(r.Metadata), Tuples: tuples}
+}
+
+// selects reports whether t passes the watch's types, its filter and one of its anyOf filters.
+func (w *Watch) selects(t tuple.Tuple) bool {
+	if len(w.types) > 0 && !slices.Contains(w.types, t.Object.Type) || !w.filter.Matches(t) {
+		return false
+	}
+	return len(w.anyOf) == 0 || slices.ContainsFunc(w.anyOf, func(f tuple.Filter) bool { return f.Matches(t) })
 }
 
 // read reads newly applied revisions into w.ready. Only a few watches read at a time. Otherwise a write
@@ -193,14 +206,16 @@ func (w *Watch) read() error {
 	if err != nil {
 		return s.watchError(err)
 	}
-	w.ready, w.next = ready, next
+	w.ready, w.readRevision = ready, next
 	return nil
 }
 
+// watchError converts an error of the store like viewError, but words an expired token for a watch.
 func (c *core) watchError(err error) *Error {
 	e := c.viewError(err)
 	if e.Reason == apierr.TokenTooOld {
-		e.Message, e.Fix = "the changes since this token are no longer available", "read again and watch from the token of that response"
+		e.Message = "the changes since this token are no longer available"
+		e.Fix = "read again and watch from the token of that response"
 	}
 	return e
 }
