@@ -89,9 +89,9 @@ func closeAdmin(server *http.Server) {
 // rebinding).
 func loopbackOnly(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		from, _, err := net.SplitHostPort(r.RemoteAddr)
-		asked := (&url.URL{Host: r.Host}).Hostname() // without port and brackets
-		if err != nil || !system.IsLoopback(from) || !system.IsLoopback(asked) {
+		remoteHost, _, err := net.SplitHostPort(r.RemoteAddr)
+		requestedHost := (&url.URL{Host: r.Host}).Hostname() // without port and brackets
+		if err != nil || !system.IsLoopback(remoteHost) || !system.IsLoopback(requestedHost) {
 			http.Error(w, "profiles are available only at a loopback address, for example http://localhost; use a tunnel from other machines", http.StatusForbidden)
 			return
 		}

@@ -107,7 +107,7 @@ type backups struct {
 
 // run makes backups until ctx ends.
 func (b *backups) run(ctx context.Context) {
-	b.release(ctx)
+	b.releaseClaim(ctx)
 	if b.config.To == "" {
 		return
 	}
@@ -116,20 +116,20 @@ func (b *backups) run(ctx context.Context) {
 	}
 	tick := time.NewTicker(b.pace)
 	defer tick.Stop()
-	// since is when this node first saw that a backup is due. It is zero while no backup is due.
-	var since time.Time
+	// dueSince is when this node first saw that a backup is due. It is zero while no backup is due.
+	var dueSince time.Time
 	for {
 		old := b.node.BackupRecord()
 		state := backup.ParseState(old)
 		isDue := state.IsDue(b.node.Now(), b.config.Every, func(id string) bool { return b.isReachablePeer(ctx, id) })
 		if !isDue {
-			since = time.Time{}
-		} else if since.IsZero() {
-			since = time.Now()
+			dueSince = time.Time{}
+		} else if dueSince.IsZero() {
+			dueSince = time.Now()
 		}
-		if isDue && time.Since(since) >= b.startDelay(&state) {
-			since = time.Time{}
-			b.make(ctx, old, state)
+		if isDue && time.Since(dueSince) >= b.startDelay(&state) {
+			dueSince = time.Time{}
+			b.makeBackup(ctx, old, state)
 		}
 		select {
 		case <-ctx.Done():
@@ -139,14 +139,16 @@ func (b *backups) run(ctx context.Context) {
 	}
 }
 
-// release runs when the node starts. If the node was making a backup when it stopped, release marks
+// releaseClaim runs when the node starts. If the node was making a backup when it stopped, it marks
 // that backup as failed. Otherwise the other nodes would keep waiting for the backup if this node
 // now runs without --backup-to.
-func (b *backups) release(ctx context.Context) {
+func (b *backups) releaseClaim(ctx context.Context) {
 	claim := b.node.BackupRecord()
 	s := backup.ParseState(claim)
 	if s.Outcome == backup.Running && s.Node == b.node.Status().NodeID {
-		s.Outcome, s.Ended = backup.Failed, time.Time{}
+		s.Outcome = backup.Failed
+		// Without an end time, the backup is retried at once.
+		s.Ended = time.Time{}
 		b.recordResult(ctx, claim, s.Encode())
 	}
 }
@@ -188,9 +190,9 @@ func (b *backups) startDelay(s *backup.State) time.Duration {
 	return wait
 }
 
-// make claims a backup, saves it and records the result. old is the encoded backup record and s is
-// its parsed form. If another node has changed the record in the meantime, make does nothing.
-func (b *backups) make(ctx context.Context, old []byte, s backup.State) {
+// makeBackup claims a backup, saves it and records the result. old is the encoded backup record and s is
+// its parsed form. If another node has changed the record in the meantime, it does nothing.
+func (b *backups) makeBackup(ctx context.Context, old []byte, s backup.State) {
 	s.Begin(b.node.Now().UTC().Truncate(b.config.Every), b.node.Status().NodeID)
 	claim := s.Encode()
 	if isClaimed, err := b.node.SwapBackupRecord(ctx, old, claim); !isClaimed || err != nil {
@@ -205,7 +207,8 @@ func (b *backups) make(ctx context.Context, old []byte, s backup.State) {
 		// This node is stopping. Another node will take over.
 		return
 	}
-	s.Ended, s.Outcome, s.Error = b.node.Now().UTC(), backup.Succeeded, ""
+	s.Ended = b.node.Now().UTC()
+	s.Outcome, s.Error = backup.Succeeded, ""
 	if err != nil {
 		s.Outcome, s.Error = backup.Failed, err.Error()
 		b.log.Error("the scheduled backup failed", "err", err)
@@ -235,7 +238,9 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	if err != nil {
 		return err
 	}
-	s.Archive, s.Time, s.Size = storage.Path(m.Name()), m.Time, size
+	s.Archive = storage.Path(m.Name())
+	s.Time = m.Time
+	s.Size = size
 	if b.config.Keep < 0 {
 		return nil
 	}

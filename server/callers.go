@@ -77,7 +77,8 @@ var (
 // or an ID token. Without a token, it uses the name of the client certificate.
 func (c *callers) find(ctx context.Context, token, certificate string) (guard.Caller, error) {
 	table := c.table.current()
-	client, ok := guard.Caller{}, false
+	var client guard.Caller
+	var ok bool
 	switch {
 	case token != "":
 		client, ok = table.verify(token)
@@ -160,6 +161,8 @@ func hasClaim(claim any, value string) bool {
 	return claim == any(value)
 }
 
+// unlistedCallerError returns the error for a caller that no line of the keys file admits. what and
+// name describe its credential, and line is the first word of the line to add.
 func unlistedCallerError(what, name, line string) *authz.Error {
 	return &authz.Error{Reason: apierr.UnlistedCaller, Message: fmt.Sprintf("no line of the server's keys file is for %s %q", what, name),
 		Fix: fmt.Sprintf("add a line %q to the file, or send a key", line+" may=...")}

@@ -90,7 +90,7 @@ func newCallerTable(lines []callerLine, previous *callerTable) *callerTable {
 		}
 		switch l.kind {
 		case guard.CredentialKey:
-			t.hashes = append(t.hashes, words(l.hash))
+			t.hashes = append(t.hashes, hashWords(l.hash))
 			t.lastUse = append(t.lastUse, l.lastUse)
 			t.clients = append(t.clients, guard.Caller{Name: l.name, Credential: l.kind, Rights: l.rights})
 		case guard.CredentialCertificate:
@@ -131,6 +131,7 @@ func (t *callerTable) restrictedBy(valid []callerLine) []callerLine {
 	}
 	var lines []callerLine
 	added := map[callerID]bool{}
+	// add keeps only the first line of each caller, and drops refused lines unless they are for ID tokens.
 	add := func(l callerLine) {
 		if !added[l.id()] && (!l.isRefused || l.kind == guard.CredentialIDToken) {
 			lines = append(lines, l)
@@ -138,15 +139,15 @@ func (t *callerTable) restrictedBy(valid []callerLine) []callerLine {
 		}
 	}
 	for _, l := range t.lines {
-		at := positions[l.id()]
-		l.isRefused = l.isRefused || len(at) == 0
-		for _, i := range at {
+		indexes := positions[l.id()]
+		l.isRefused = l.isRefused || len(indexes) == 0
+		for _, i := range indexes {
 			var ok bool
 			l.rights, ok = intersectRights(l.rights, valid[i].rights)
 			l.isRefused = l.isRefused || !ok
 		}
 		if l.kind == guard.CredentialIDToken && !l.isRefused {
-			for _, earlier := range valid[:at[0]] {
+			for _, earlier := range valid[:indexes[0]] {
 				if earlier.kind == l.kind && !added[earlier.id()] && !includesRights(earlier.rights, l.rights) {
 					earlier.isRefused = true
 					add(earlier)
@@ -242,12 +243,13 @@ func (t *callerTable) changesSince(old *callerTable) (changes []string) {
 		}
 	}
 	for _, l := range t.lines {
-		switch was := before[l.id()]; {
+		switch previous := before[l.id()]; {
 		case l.isRefused:
-		case was == nil:
+			// A refused line admits nobody, so it is neither added nor changed.
+		case previous == nil:
 			changes = append(changes, fmt.Sprintf("added %s (%s)", l.label(), formatRights(l.rights)))
-		case was.rights != l.rights || was.name != l.name:
-			changes = append(changes, fmt.Sprintf("changed %s (%s) to %s (%s)", was.label(), formatRights(was.rights), l.label(), formatRights(l.rights)))
+		case previous.rights != l.rights || previous.name != l.name:
+			changes = append(changes, fmt.Sprintf("changed %s (%s) to %s (%s)", previous.label(), formatRights(previous.rights), l.label(), formatRights(l.rights)))
 		}
 	}
 	if summary := t.summary(); summary != old.summary() {

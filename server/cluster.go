@@ -71,8 +71,10 @@ const (
 // has none. Unless Insecure is set, the port needs TLS if it is not on loopback or if clients must
 // authenticate (requiresAuth).
 func (c *ClusterConfig) validate(requiresAuth bool) error {
+	tlsValues := []string{c.TLSCert, c.TLSKey, c.TLSCA, strings.Join(c.Names, "")}
+	// tlsFlags counts the flags for TLS between nodes that are set.
 	tlsFlags := 0
-	for _, s := range []string{c.TLSCert, c.TLSKey, c.TLSCA, strings.Join(c.Names, "")} {
+	for _, s := range tlsValues {
 		if s != "" {
 			tlsFlags++
 		}
@@ -93,7 +95,7 @@ func (c *ClusterConfig) validate(requiresAuth bool) error {
 	switch {
 	case c.ElectionTimeout != 0 && (c.ElectionTimeout < minElectionTimeout || c.ElectionTimeout > maxElectionTimeout):
 		return fmt.Errorf("--election-timeout %v: it must be between %v and %v", c.ElectionTimeout, minElectionTimeout, maxElectionTimeout)
-	case tlsFlags != 0 && tlsFlags != 4:
+	case tlsFlags != 0 && tlsFlags != len(tlsValues):
 		return errors.New("--node-tls-cert, --node-tls-key, --node-tls-ca and --node-names must be used together")
 	case tlsFlags == 0 && !c.Insecure && (requiresAuth || !system.IsLoopback(host)):
 		return fmt.Errorf("--raft-addr %s: TLS between nodes is required, because anybody who can reach this address can read and write everything; "+
@@ -108,11 +110,11 @@ func (c *ClusterConfig) validateAddresses() (host string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("--raft-addr %q: expected HOST:PORT, for example 127.0.0.1:7070", c.RaftAddr)
 	}
-	if seen, _, err := net.SplitHostPort(c.AdvertiseAddr); c.AdvertiseAddr != "" && (err != nil || seen == "") {
+	if advertised, _, err := net.SplitHostPort(c.AdvertiseAddr); c.AdvertiseAddr != "" && (err != nil || advertised == "") {
 		return "", fmt.Errorf("--advertise-addr %q: expected HOST:PORT, for example pemba-1.example.net:7070", c.AdvertiseAddr)
 	}
 	for _, addr := range c.Join {
-		if at, port, err := net.SplitHostPort(addr); err != nil || at == "" || port == "" {
+		if joinHost, port, err := net.SplitHostPort(addr); err != nil || joinHost == "" || port == "" {
 			return "", fmt.Errorf("--join %q: expected HOST:PORT, for example 127.0.0.1:50051", addr)
 		}
 	}
@@ -158,7 +160,7 @@ func (s *Server) configureCluster(c *cluster.Config, addr string) error {
 	c.BootstrapExpect = config.BootstrapExpect
 	c.Nonvoter = config.Nonvoter
 	c.HeartbeatTimeout = config.ElectionTimeout // Raft's other timeouts are derived from this one.
-	c.ClientAddr = config.reachable(addr)
+	c.ClientAddr = config.reachableAddr(addr)
 	c.Peers = node.New(s.log)
 	c.Discovery = node.NewDiscovery(s.discoveryTLS())
 	if _, err := config.joinAuthorities(); err != nil {
@@ -176,9 +178,9 @@ func (s *Server) configureCluster(c *cluster.Config, addr string) error {
 	return nil
 }
 
-// reachable returns clientAddr in a form that other machines can use. If its host is empty or
+// reachableAddr returns clientAddr in a form that other machines can use. If its host is empty or
 // unspecified, such as 0.0.0.0, the host of AdvertiseAddr replaces it.
-func (c *ClusterConfig) reachable(clientAddr string) string {
+func (c *ClusterConfig) reachableAddr(clientAddr string) string {
 	host, port, err := net.SplitHostPort(clientAddr)
 	if ip := net.ParseIP(host); err != nil || host != "" && (ip == nil || !ip.IsUnspecified()) {
 		return clientAddr
@@ -216,6 +218,7 @@ func (c *ClusterConfig) joinAuthorities() (*x509.CertPool, error) {
 	if err != nil || c.JoinCA != "" {
 		return pool, err
 	}
+	// Without JoinCA, the system's authorities are trusted too.
 	if systemPool, err := x509.SystemCertPool(); err == nil {
 		pool = systemPool
 		pool.AppendCertsFromPEM(pem)

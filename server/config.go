@@ -158,6 +158,7 @@ func NewPlayground(files ...PlaygroundFile) (*Playground, error) {
 	return console.NewPlayground(files...)
 }
 
+// withDefaults returns c with the defaults of this package in its zero fields.
 func (c Config) withDefaults() Config {
 	c.NodeID = cmp.Or(c.NodeID, "n1")
 	c.Addr = cmp.Or(c.Addr, "127.0.0.1:0")

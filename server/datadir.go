@@ -29,17 +29,17 @@ func checkDataDir(dir string) error {
 	if err != nil {
 		return fmt.Errorf("--data-dir %s: %w", dir, system.RootCause(err))
 	}
-	other := ""
+	unrelated := ""
 	for _, e := range entries {
 		switch {
 		case e.Name() == "node.json":
 			return cluster.CheckFormat(dir)
-		case other == "" && !slices.Contains(nodeFiles, e.Name()):
-			other = e.Name()
+		case unrelated == "" && !slices.Contains(nodeFiles, e.Name()):
+			unrelated = e.Name()
 		}
 	}
-	if other != "" {
-		return fmt.Errorf("--data-dir %s is not a data directory of pemba and contains other files, such as %s; use an empty or new directory", dir, other)
+	if unrelated != "" {
+		return fmt.Errorf("--data-dir %s is not a data directory of pemba and contains other files, such as %s; use an empty or new directory", dir, unrelated)
 	}
 	return nil
 }

@@ -75,14 +75,16 @@ type idTokens struct {
 	valid map[string]*oidc.Claims
 	// size is the total length of the tokens in valid, in bytes.
 	size int
-	// since is when valid was last emptied.
-	since time.Time
-	// warned is when the last warning about an unavailable issuer was logged.
-	warned time.Time
+	// emptiedAt is when valid was last emptied.
+	emptiedAt time.Time
+	// warnedAt is when the last warning about an unavailable issuer was logged.
+	warnedAt time.Time
 }
 
 const (
-	verifyAfter         = time.Minute
+	// verifyAfter is how long the cache is used before all tokens must be verified again.
+	verifyAfter = time.Minute
+	// maxCachedTokens and maxCachedTokenBytes limit the number and the total length of cached tokens.
 	maxCachedTokens     = 4096
 	maxCachedTokenBytes = 16 << 20
 
@@ -109,13 +111,14 @@ func newIDTokens(log *slog.Logger, c OIDCConfig) *idTokens {
 func (t *idTokens) verify(ctx context.Context, token string) (*oidc.Claims, error) {
 	now := time.Now()
 	t.mu.RLock()
-	claims, isFresh := t.valid[token], now.Sub(t.since) < verifyAfter
+	claims := t.valid[token]
+	isFresh := now.Sub(t.emptiedAt) < verifyAfter
 	t.mu.RUnlock()
 	if claims != nil && isFresh && now.Before(claims.Expiry) {
 		return claims, nil
 	}
 	claims, err := t.verifier.Verify(ctx, t.config.Issuer, []string{t.config.Audience}, token)
-	if rejected := (*oidc.Error)(nil); errors.As(err, &rejected) {
+	if rejected, ok := errors.AsType[*oidc.Error](err); ok {
 		// Anybody can send an unsigned token, so the error gives no details.
 		if !rejected.IsSigned {
 			return nil, invalidIDToken(errors.New("the issuer has not signed it"))
@@ -125,16 +128,16 @@ func (t *idTokens) verify(ctx context.Context, token string) (*oidc.Claims, erro
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err != nil {
-		if now.Sub(t.warned) >= warnInterval {
-			t.warned = now
+		if now.Sub(t.warnedAt) >= warnInterval {
+			t.warnedAt = now
 			t.log.Warn("ID tokens cannot be verified", "issuer", t.config.Issuer, "err", err)
 		}
 		return nil, &authz.Error{Reason: apierr.IssuerUnavailable, Message: "the keys of the OpenID issuer are not available", Fix: "try again later", Err: err}
 	}
-	if now.Sub(t.since) >= verifyAfter || len(t.valid) >= maxCachedTokens || t.size >= maxCachedTokenBytes {
+	if now.Sub(t.emptiedAt) >= verifyAfter || len(t.valid) >= maxCachedTokens || t.size >= maxCachedTokenBytes {
 		t.valid = map[string]*oidc.Claims{}
 		t.size = 0
-		t.since = now
+		t.emptiedAt = now
 	}
 	t.valid[token] = claims
 	t.size += len(token)

@@ -26,7 +26,7 @@ func TestIDTokens_AreVerifiedAgain(t *testing.T) {
 	if again, err := tokens.verify(t.Context(), token); err != nil || again != first {
 		t.Errorf("at once: %v", err)
 	}
-	tokens.since = tokens.since.Add(-verifyAfter)
+	tokens.emptiedAt = tokens.emptiedAt.Add(-verifyAfter)
 	second, err := tokens.verify(t.Context(), token)
 	if err != nil || second == first {
 		t.Errorf("after a while: not verified, %v", err)

@@ -8,9 +8,9 @@ import (
 
 // jobs is a group of background goroutines that are stopped together.
 type jobs struct {
-	running context.Context // ends when stop begins
-	cancel  context.CancelFunc
-	all     sync.WaitGroup
+	running    context.Context // ends when stop begins
+	cancel     context.CancelFunc
+	goroutines sync.WaitGroup
 }
 
 func newJobs() *jobs {
@@ -21,7 +21,7 @@ func newJobs() *jobs {
 
 // start runs do in a new goroutine. do must return soon after its context ends.
 func (j *jobs) start(do func(context.Context)) {
-	j.all.Go(func() { do(j.running) })
+	j.goroutines.Go(func() { do(j.running) })
 }
 
 // every calls do once per period until the jobs are stopped.
@@ -43,5 +43,5 @@ func (j *jobs) every(period time.Duration, do func()) {
 // stop ends all jobs and waits for them.
 func (j *jobs) stop() {
 	j.cancel()
-	j.all.Wait()
+	j.goroutines.Wait()
 }

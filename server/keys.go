@@ -45,7 +45,8 @@ func KeyLine(name, key string, restrictions ...string) (string, error) {
 	if err := checkKeyName(name); err != nil {
 		return "", err
 	}
-	if key == "" || len(key) > maxKeyLen || key != strings.TrimSpace(key) || strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r > '~' }) {
+	isUnprintable := func(r rune) bool { return r < ' ' || r > '~' }
+	if key == "" || len(key) > maxKeyLen || key != strings.TrimSpace(key) || strings.ContainsFunc(key, isUnprintable) {
 		return "", fmt.Errorf("a key must be one line of 1 to %d printable ASCII characters", maxKeyLen)
 	}
 	rights, err := parseRights(restrictions)
@@ -55,10 +56,11 @@ func KeyLine(name, key string, restrictions ...string) (string, error) {
 	if rights != nil && !rights.Expires.IsZero() && rights.Expires.Before(time.Now()) {
 		return "", fmt.Errorf("expires=%s is in the past", rights.Expires.Format(time.RFC3339))
 	}
-	return strings.Join(append([]string{keyLine(name, key)}, restrictions...), " "), nil
+	return strings.Join(append([]string{nameAndHash(name, key)}, restrictions...), " "), nil
 }
 
-func keyLine(name, key string) string {
+// nameAndHash returns the first two words of a key's line: its name and its hash in hexadecimal.
+func nameAndHash(name, key string) string {
 	sum := sha256.Sum256([]byte(key))
 	return name + " " + hex.EncodeToString(sum[:])
 }
@@ -81,8 +83,8 @@ type keyTable struct {
 	lastUse []*atomic.Int64 // Unix seconds
 }
 
-// words splits a hash into four 64-bit words, which are fast to compare.
-func words(sum [sha256.Size]byte) (w [4]uint64) {
+// hashWords splits a hash into four 64-bit words, which are fast to compare.
+func hashWords(sum [sha256.Size]byte) (w [4]uint64) {
 	for i := range w {
 		w[i] = binary.LittleEndian.Uint64(sum[8*i:])
 	}
@@ -96,12 +98,12 @@ func (t *keyTable) verify(key string) (guard.Caller, bool) {
 		return guard.Caller{}, false
 	}
 	var text [maxKeyLen]byte // keeps the conversion off the heap
-	asked := words(sha256.Sum256(text[:copy(text[:], key)]))
+	given := hashWords(sha256.Sum256(text[:copy(text[:], key)]))
 	// found becomes the index of the matching hash plus 1, and stays 0 if no hash matches.
 	found := uint64(0)
 	for i := range t.hashes {
 		h := &t.hashes[i]
-		differ := h[0] ^ asked[0] | h[1] ^ asked[1] | h[2] ^ asked[2] | h[3] ^ asked[3]
+		differ := h[0] ^ given[0] | h[1] ^ given[1] | h[2] ^ given[2] | h[3] ^ given[3]
 		// equal is 1 if differ is 0, and 0 otherwise. So -equal has either all bits set or none.
 		equal := (differ|-differ)>>63 ^ 1
 		found |= -equal & uint64(i+1)

@@ -38,7 +38,7 @@ func TestKeys_EachKeyHasItsName(t *testing.T) {
 
 func TestKeys_LookingUpAllocatesNothing(t *testing.T) {
 	key := "pk1_" + strings.Repeat("k", 43)
-	table, err := (&keysFile{name: "keys"}).parse([]byte(keyLine("app", key)), nil)
+	table, err := (&keysFile{name: "keys"}).parse([]byte(nameAndHash("app", key)), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func BenchmarkKeys(b *testing.B) {
 		key := ""
 		for i := range n {
 			key = fmt.Sprintf("pk1_%043d", i)
-			fmt.Fprintln(&file, keyLine("app", key))
+			fmt.Fprintln(&file, nameAndHash("app", key))
 		}
 		table, err := (&keysFile{name: "keys"}).parse([]byte(file.String()), nil)
 		if err != nil {

@@ -39,14 +39,14 @@ func loadKeys(log *slog.Logger, c *Config) (*reloader[callerTable], error) {
 	if err != nil {
 		return nil, err
 	}
-	var open []string
+	var unrestricted []string
 	for _, client := range loaded.current().clients {
-		if client.Rights == nil && !slices.Contains(open, client.Name) {
-			open = append(open, client.Name)
+		if client.Rights == nil && !slices.Contains(unrestricted, client.Name) {
+			unrestricted = append(unrestricted, client.Name)
 		}
 	}
-	if len(open) > 0 {
-		log.Warn(`keys without restrictions may do everything, for example delete every tenant; add "may=" to their lines`, "file", c.KeysFile, "keys", open)
+	if len(unrestricted) > 0 {
+		log.Warn(`keys without restrictions may do everything, for example delete every tenant; add "may=" to their lines`, "file", c.KeysFile, "keys", unrestricted)
 	}
 	return loaded, nil
 }
@@ -66,7 +66,7 @@ func (f *keysFile) parse(data []byte, previous *callerTable) (*callerTable, erro
 }
 
 // validLines returns the lines that can be parsed, including duplicates, and the first error.
-func (f *keysFile) validLines(text string) (lines []callerLine, first error) {
+func (f *keysFile) validLines(text string) (lines []callerLine, firstErr error) {
 	seen := map[callerID]bool{}
 	for i, text := range strings.Split(text, "\n") {
 		text, _, _ = strings.Cut(text, "#")
@@ -83,19 +83,21 @@ func (f *keysFile) validLines(text string) (lines []callerLine, first error) {
 			seen[l.id()] = true
 		}
 		if err != nil {
-			first = cmp.Or(first, fmt.Errorf("%s:%d: %w", f.name, i+1, err))
+			firstErr = cmp.Or(firstErr, fmt.Errorf("%s:%d: %w", f.name, i+1, err))
 		}
 	}
 	switch {
-	case first != nil:
+	case firstErr != nil:
+		// The error of a line takes precedence.
 	case len(lines) == 0:
-		first = fmt.Errorf("%s has no keys, so no client can connect; \"pemba key create NAME --keys-file %s\" adds one", f.name, f.name)
+		firstErr = fmt.Errorf("%s has no keys, so no client can connect; \"pemba key create NAME --keys-file %s\" adds one", f.name, f.name)
 	case len(lines) > maxKeys:
-		first = fmt.Errorf("%s has %d keys; the limit is %d", f.name, len(lines), maxKeys)
+		firstErr = fmt.Errorf("%s has %d keys; the limit is %d", f.name, len(lines), maxKeys)
 	}
-	return lines, first
+	return lines, firstErr
 }
 
+// duplicateError returns the error for a line whose caller already has an earlier line.
 func duplicateError(l *callerLine) error {
 	switch l.kind {
 	case guard.CredentialKey:
@@ -109,7 +111,7 @@ func duplicateError(l *callerLine) error {
 // parseLine parses the words of a line. An unknown word is an error, because it might be a misspelled
 // restriction, and ignoring it would allow too much.
 func (f *keysFile) parseLine(fields []string) (callerLine, error) {
-	kind, who, hasKind := strings.Cut(fields[0], ":")
+	kind, subject, hasKind := strings.Cut(fields[0], ":")
 	isKey := !hasKind
 	restrictions := fields[1:]
 	switch {
@@ -127,9 +129,9 @@ func (f *keysFile) parseLine(fields []string) (callerLine, error) {
 	case isKey:
 		return parseKey(fields[0], fields[1], r)
 	case kind == "cert":
-		return f.parseCertificate(unescapeName(who), r)
+		return f.parseCertificate(unescapeName(subject), r)
 	case kind == "oidc":
-		return f.parseClaim(unescapeName(who), r)
+		return f.parseClaim(unescapeName(subject), r)
 	}
 	return callerLine{}, fmt.Errorf("%q: expected NAME HASH, cert:NAME or oidc:CLAIM=VALUE", fields[0])
 }
@@ -144,6 +146,7 @@ func unescapeName(word string) string {
 	return strings.NewReplacer("%25", "%", "%20", " ", "%23", "#").Replace(word)
 }
 
+// parseKey parses the words NAME and HASH of a line that grants the rights r.
 func parseKey(name, hash string, r *authz.Rights) (callerLine, error) {
 	if err := checkKeyName(name); err != nil {
 		return callerLine{}, err
@@ -155,6 +158,7 @@ func parseKey(name, hash string, r *authz.Rights) (callerLine, error) {
 	return callerLine{kind: guard.CredentialKey, name: name, hash: [sha256.Size]byte(sum), rights: r}, nil
 }
 
+// parseCertificate returns the line that grants the rights r to the certificate called name.
 func (f *keysFile) parseCertificate(name string, r *authz.Rights) (callerLine, error) {
 	switch {
 	case !f.hasClientCA:
@@ -165,6 +169,7 @@ func (f *keysFile) parseCertificate(name string, r *authz.Rights) (callerLine, e
 	return callerLine{kind: guard.CredentialCertificate, name: name, rights: r}, nil
 }
 
+// parseClaim parses CLAIM=VALUE of a line that grants the rights r to ID tokens.
 func (f *keysFile) parseClaim(text string, r *authz.Rights) (callerLine, error) {
 	claim, value, _ := strings.Cut(text, "=")
 	switch {
@@ -182,7 +187,8 @@ func parseRights(restrictions []string) (*authz.Rights, error) {
 	if len(restrictions) == 0 {
 		return nil, nil
 	}
-	r, seen := &authz.Rights{Scopes: authz.AllScopes}, map[string]bool{}
+	r := &authz.Rights{Scopes: authz.AllScopes}
+	seen := map[string]bool{}
 	for _, word := range restrictions {
 		name, value, hasValue := strings.Cut(word, "=")
 		// The error does not quote the word, because it could be a key.
@@ -200,8 +206,10 @@ func parseRights(restrictions []string) (*authz.Rights, error) {
 	if r.Tenants == nil {
 		return r, nil
 	}
-	if both := r.Scopes & authz.ClusterScopes; both != 0 && r.Scopes != authz.AllScopes {
-		return nil, fmt.Errorf("may=%s concerns all tenants and is not possible with tenants=", strings.Join(both.Names(), ","))
+	// A caller that is limited to some tenants cannot have the scopes of the whole cluster. Naming
+	// one of them is an error, while "all" silently excludes them.
+	if conflicting := r.Scopes & authz.ClusterScopes; conflicting != 0 && r.Scopes != authz.AllScopes {
+		return nil, fmt.Errorf("may=%s concerns all tenants and is not possible with tenants=", strings.Join(conflicting.Names(), ","))
 	}
 	r.Scopes &^= authz.ClusterScopes
 	return r, nil
@@ -209,6 +217,7 @@ func parseRights(restrictions []string) (*authz.Rights, error) {
 
 const knownRestrictions = "expected may=, tenants=, expires=, rate= or reads="
 
+// parseRestriction applies the restriction name=value to r.
 func parseRestriction(r *authz.Rights, name, value string) (err error) {
 	switch name {
 	case "may":

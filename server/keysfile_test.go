@@ -16,7 +16,7 @@ import (
 )
 
 func TestKeysFile_ABrokenLineIsNamed(t *testing.T) {
-	good := keyLine("app", "k")
+	good := nameAndHash("app", "k")
 	for text, want := range map[string]string{
 		"":                                     "has no keys",
 		"# nothing\n\n":                        "has no keys",
@@ -25,7 +25,7 @@ func TestKeysFile_ABrokenLineIsNamed(t *testing.T) {
 		"app " + strings.Repeat("a", 62):       "keys:1: the second word is not a SHA-256",
 		strings.Replace(good, "app", "a/b", 1): `keys:1: "a/b" is not a valid name for a key`,
 		strings.Replace(good, "app", "anonymous", 1): `keys:1: "anonymous" is not a valid name for a key`,
-		good + "\n" + keyLine("again", "k"):          "keys:2: duplicate key",
+		good + "\n" + nameAndHash("again", "k"):      "keys:2: duplicate key",
 
 		good + " pk1_x":                                 `keys:1: a word has no "="; expected may=`, // it may be a key
 		good + " may=check tenant=shop":                 `"tenant=shop": unknown restriction`,
@@ -107,7 +107,7 @@ func TestKeysFile_KeepsOtherUsesOfPercent(t *testing.T) {
 
 // The file may be read while it is being written. A truncated line allows more than the whole line.
 func TestKeysFile_HalfALineGivesNoRights(t *testing.T) {
-	line := keyLine("app", "k")
+	line := nameAndHash("app", "k")
 	file := writeFile(t, line+" may=check")
 	table, err := loadKeys(slog.New(slog.DiscardHandler), &Config{KeysFile: file})
 	if err != nil {
@@ -178,7 +178,7 @@ func TestKeysFile_LinesKeepTheirRightsUntilTheyChange(t *testing.T) {
 		}
 		return []*authz.Rights{table.clients[0].Rights, table.clients[1].Rights, table.certificates["c"]}
 	}
-	first, second := keyLine("a", "1")+" rate=1", keyLine("b", "2")+" rate=1"
+	first, second := nameAndHash("a", "1")+" rate=1", nameAndHash("b", "2")+" rate=1"
 	before := rightsOf(first + "\n" + second + "\ncert:c may=check")
 	if _, err := f.parse([]byte(first+" x"), nil); err == nil {
 		t.Error("a broken file is loaded")

@@ -17,9 +17,9 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// measured refers to the parts of a running node that the metrics describe. Each scrape reads their
+// metricSources refers to the parts of a running node that the metrics describe. Each scrape reads their
 // counters directly.
-type measured struct {
+type metricSources struct {
 	version  string
 	meter    *telemetry.Meter
 	guard    *guard.Server
@@ -40,7 +40,7 @@ type measured struct {
 }
 
 // collect reads all counters.
-func (m *measured) collect(out chan<- prometheus.Metric) {
+func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	e := metricWriter{out}
 	e.requests(m.meter.Stats())
 	e.limits(m.guard)
@@ -99,6 +99,7 @@ func unzip(labels []string) (names, values []string) {
 	return names, values
 }
 
+// requests sends the counters and the latency histogram of each method.
 func (e metricWriter) requests(methods []telemetry.MethodStats) {
 	bounds := telemetry.Bounds()
 	for _, m := range methods {
@@ -125,6 +126,7 @@ func (e metricWriter) requests(methods []telemetry.MethodStats) {
 // streamKinds maps the name of a stream limit to the "kind" label of the metric pemba_streams.
 var streamKinds = map[string]string{guard.LimitReads: "read", guard.LimitStreams: "lasting"}
 
+// limits sends how much of each limit of g is in use, and what the limits have refused.
 func (e metricWriter) limits(g *guard.Server) {
 	for _, u := range g.Usage() {
 		e.gauge("pemba_limit_used", "How much of a limit the callers of a pool hold.", float64(u.Used), "limit", u.Limit, "pool", u.Pool)
@@ -165,6 +167,7 @@ func (e metricWriter) foreignTokens(refused, latest uint64) {
 
 var raftStates = []string{"leader", "follower", "candidate", "shutdown"}
 
+// node sends the state of the node, of its Raft instance, and of its disk and memory.
 func (e metricWriter) node(service *authz.Service, version string) {
 	s := service.Status()
 	e.gauge("pemba_info", "Information about the node; always 1.", 1, "node_id", s.NodeID, "cluster_id", s.ClusterID, "version", version)
@@ -222,10 +225,10 @@ func (e metricWriter) store(s store.Stats) {
 }
 
 func (e metricWriter) cache(s check.Stats) {
-	const asked = "Cache lookups, by result."
-	e.counter("pemba_cache_lookups_total", asked, s.Hits, "result", "hit")
-	e.counter("pemba_cache_lookups_total", asked, s.Misses, "result", "miss")
-	e.counter("pemba_cache_lookups_total", asked, s.Stale, "result", "stale")
+	const lookupsHelp = "Cache lookups, by result."
+	e.counter("pemba_cache_lookups_total", lookupsHelp, s.Hits, "result", "hit")
+	e.counter("pemba_cache_lookups_total", lookupsHelp, s.Misses, "result", "miss")
+	e.counter("pemba_cache_lookups_total", lookupsHelp, s.Stale, "result", "stale")
 	e.counter("pemba_cache_sets_total", "Answers added to the cache.", s.Sets)
 	e.counter("pemba_cache_rejected_total", "Answers that the cache dropped because it was busy.", s.Rejected)
 	e.counter("pemba_walks_total", "Questions evaluated without the cache.", s.Walks)
@@ -245,6 +248,7 @@ func (e metricWriter) certificates(port string, expires, authorityExpires time.T
 	}
 }
 
+// keys sends the expiry of each line of the keys file, and the last use of each key.
 func (e metricWriter) keys(t *callerTable) {
 	// Two lines can have the same label, and a duplicate series would fail the scrape.
 	seen := map[string]bool{}
@@ -273,6 +277,7 @@ func (e metricWriter) backups(s backup.State) {
 	}
 }
 
+// credentials sends the uses of IAM credentials. If byKey is set, each key has its own series.
 func (e metricWriter) credentials(all []iam.CredentialCount, byKey bool) {
 	const created, createdHelp = "pemba_iam_tokens_created_total", "Requests for IAM tokens, by credential and gRPC code."
 	const used, usedHelp = "pemba_iam_authentications_total",

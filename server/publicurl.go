@@ -9,6 +9,7 @@ import (
 	"strings"
 )
 
+// defaultPorts maps each allowed scheme to its default port.
 var defaultPorts = map[string]string{"http": "80", "https": "443"}
 
 // parsePublicURL parses Config.PublicURL and normalizes it as browsers do: the host is in lower case

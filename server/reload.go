@@ -115,7 +115,9 @@ func (f *reloader[T]) check(isPeriodic bool) {
 		f.report(err)
 		return
 	case equalContents(contents, f.seen):
+		// Nothing has changed.
 	case !isComplete(contents) && !isPeriodic:
+		// A requested reload does not count as one of the two checks.
 		return
 	case !isComplete(contents) && !equalContents(contents, f.partial):
 		f.partial = contents
@@ -148,6 +150,7 @@ func (f *reloader[T]) report(err error) {
 	f.failed.Store(err != nil)
 }
 
+// read returns the contents of the files, in the order of f.files.
 func (f *reloader[T]) read() ([][]byte, error) {
 	contents := make([][]byte, len(f.files))
 	for i, name := range f.files {

@@ -29,7 +29,7 @@ func replaceFile(t *testing.T, file string, lines ...string) {
 
 func TestReload_ABrokenKeysFileOnlyTakesRightsAway(t *testing.T) {
 	issuer := oidctest.New(t)
-	app, ops, typo := keyLine("app", "app"), keyLine("ops", "ops"), "cert:billing may=chek"
+	app, ops, typo := nameAndHash("app", "app"), nameAndHash("ops", "ops"), "cert:billing may=chek"
 	const intern, staff, billing = "oidc:groups=intern may=check", "oidc:groups=staff may=all", "cert:billing may=check"
 	tokens := map[string]string{
 		"app": "app", "ops": "ops", "billing": "",
@@ -129,7 +129,7 @@ func TestReload_RandomBrokenFilesGrantNothing(t *testing.T) {
 
 // A file that is written in place is empty at first. Signals must not shorten the wait.
 func TestReload_WaitsForHalfWrittenFiles(t *testing.T) {
-	line := keyLine("app", "k")
+	line := nameAndHash("app", "k")
 	for _, half := range []string{"", line} {
 		file := writeFile(t, line+" may=check\n")
 		table, err := loadKeys(discard, &Config{KeysFile: file})
@@ -159,7 +159,7 @@ func TestReload_ReadsAPipeOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	fmt.Fprintln(w, keyLine("app", "k"))
+	fmt.Fprintln(w, nameAndHash("app", "k"))
 	w.Close()
 	table, err := loadKeys(discard, &Config{KeysFile: fmt.Sprint("/dev/fd/", r.Fd())})
 	if err != nil {
@@ -200,7 +200,7 @@ func TestReload_RemovesAuthoritiesBesideABrokenCertificate(t *testing.T) {
 }
 
 func TestReload_IsAuditedAndMeasured(t *testing.T) {
-	app, ops := keyLine("app", "app"), keyLine("ops", "ops")
+	app, ops := nameAndHash("app", "app"), nameAndHash("ops", "ops")
 	appLabel, opsLabel := app[:len("app ")+8], ops[:len("ops ")+8]
 	file := writeFile(t, app+" may=check expires=2100-01-01", ops, "")
 	s := open(t, Config{KeysFile: file})
@@ -237,14 +237,14 @@ func TestReload_IsAuditedAndMeasured(t *testing.T) {
 		t.Errorf("metrics: %v", m)
 	}
 
-	replaceFile(t, file, app+" may=read", ops, keyLine("new", "app2")+" rate=5")
+	replaceFile(t, file, app+" may=read", ops, nameAndHash("new", "app2")+" rate=5")
 	s.Reload()
 	expect("changed "+appLabel+" (may=check expires=2100-01-01T00:00:00Z) to "+appLabel+" (may=read)",
-		"added "+keyLine("new", "app2")[:12]+" (may=all rate=5)", "loaded, lines: 3")
+		"added "+nameAndHash("new", "app2")[:12]+" (may=all rate=5)", "loaded, lines: 3")
 	c.whoami("app")
 	replaceFile(t, file, app+" may=read", ops, "new key=pk1_secret")
 	s.Reload()
-	expect("cannot be loaded completely", "removed "+keyLine("new", "app2")[:12]+" (may=all rate=5)", "loaded, lines: 2")
+	expect("cannot be loaded completely", "removed "+nameAndHash("new", "app2")[:12]+" (may=all rate=5)", "loaded, lines: 2")
 	if m := s.metrics(t); m[failed] != 1 || m[series("last_use", appLabel)] < float64(start) {
 		t.Errorf("metrics: %v", m)
 	}

@@ -32,7 +32,8 @@ type RestoreConfig struct {
 
 // validateRestore refuses a restore that would never begin, or could begin on several nodes.
 func (c *Config) validateRestore() error {
-	r, joins := &c.Restore, len(c.Cluster.Join) > 0
+	r := &c.Restore
+	joins := len(c.Cluster.Join) > 0
 	switch {
 	case r.From == "" && (r.Node != "" || r.Identity != ""):
 		return errors.New("--restore-node and --restore-identity require --restore-from")
@@ -60,10 +61,10 @@ func (c *Config) restores() bool {
 	return c.Restore.From != "" && cmp.Or(c.Restore.Node, c.NodeID) == c.NodeID
 }
 
-// checkBootstrap returns a function that decides whether this node may create an empty cluster. The
+// bootstrapCheck returns a function that decides whether this node may create an empty cluster. The
 // function returns an error if a restore is configured, or if the backup location holds archives. In
 // that case a cluster has probably lost all its disks, and an empty one would wrongly look healthy.
-func (c *Config) checkBootstrap() func(context.Context) error {
+func (c *Config) bootstrapCheck() func(context.Context) error {
 	open := sync.OnceValues(func() (backup.Storage, error) { return backup.OpenStorage(c.Backup.To, backup.Options{}) })
 	return func(ctx context.Context) error {
 		if c.Restore.From != "" {

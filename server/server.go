@@ -243,12 +243,21 @@ func (s *Server) listen() (net.Listener, error) {
 // other nodes must be able to find it. For a single node, openNode closes listener and waits until the
 // node is ready, so that clients are refused at once instead of hanging in the meantime.
 func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor) (*cluster.Node, error) {
-	o := &s.config
+	config := &s.config
 	c := cluster.Config{
-		NodeID: o.NodeID, DataDir: o.DataDir, HistoryRetention: o.HistoryRetention, MemoryLimit: o.MemoryLimit,
-		AuditKeep: o.AuditKeep, AuditSize: o.AuditSize,
-		Version: o.Version, MaxDepth: o.MaxDepth, RoleCatalogue: catalogue.Number, Logger: s.log,
-		CheckBootstrap: o.checkBootstrap(), Restores: o.restores(), OnSync: m.observeSync,
+		NodeID:           config.NodeID,
+		DataDir:          config.DataDir,
+		HistoryRetention: config.HistoryRetention,
+		MemoryLimit:      config.MemoryLimit,
+		AuditKeep:        config.AuditKeep,
+		AuditSize:        config.AuditSize,
+		Version:          config.Version,
+		MaxDepth:         config.MaxDepth,
+		RoleCatalogue:    catalogue.Number,
+		Logger:           s.log,
+		CheckBootstrap:   config.bootstrapCheck(),
+		Restores:         config.restores(),
+		OnSync:           m.observeSync,
 	}
 	if err := s.configureCluster(&c, listener.Addr().String()); err != nil {
 		return nil, err
@@ -260,7 +269,7 @@ func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor
 	}
 	node, err := startNode(ctx, c, start)
 	if err != nil {
-		return nil, o.openError(err)
+		return nil, config.openError(err)
 	}
 	return node, nil
 }
@@ -307,6 +316,8 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	}()
 	stopWatching := s.watchFiles(node.KeysChanged)
 	defer stopWatching()
+
+	// Build the authorization service.
 	checker, err := check.New(check.Options{MaxCost: c.CacheSize})
 	if err != nil {
 		return fmt.Errorf("create the cache: %w", err)
@@ -316,13 +327,22 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	// retries of writes halfway through the shutdown timeout, which leaves time to answer.
 	retries, endRetries := context.WithCancel(context.WithoutCancel(ctx))
 	defer endRetries()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(c.ShutdownTimeout/2, endRetries) })()
+	stopAfterFunc := context.AfterFunc(ctx, func() { time.AfterFunc(c.ShutdownTimeout/2, endRetries) })
+	defer stopAfterFunc()
 	service := authz.New(node, checker, authz.Options{
-		StartSpan: m.spanStarter(node), SchemaCache: c.SchemaCacheSize, Limits: graph.Limits{Depth: c.MaxDepth},
-		Caller: guard.SchedulingCaller, MaxStaleness: c.MaxStaleness, ReportAge: guard.ReportAge,
-		MinReplicaVersion: c.MinReplicaVersion, ForeignTokensLatest: c.ForeignTokens == "latest",
-		DecisionLog: s.decisions, Origin: originOf, Retries: retries,
+		StartSpan:           m.spanStarter(node),
+		SchemaCache:         c.SchemaCacheSize,
+		Limits:              graph.Limits{Depth: c.MaxDepth},
+		Caller:              guard.SchedulingCaller,
+		MaxStaleness:        c.MaxStaleness,
+		ReportAge:           guard.ReportAge,
+		MinReplicaVersion:   c.MinReplicaVersion,
+		ForeignTokensLatest: c.ForeignTokens == "latest",
+		DecisionLog:         s.decisions,
+		Origin:              originOf,
+		Retries:             retries,
 	})
+
 	// A single node loads the policy before it listens, so that even its first client sees the policy.
 	if listener == nil {
 		if err := s.loadPolicy(ctx, service); err != nil && ctx.Err() == nil {
@@ -335,10 +355,21 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	}
 	defer listener.Close()
 	s.addr = listener.Addr().String()
+
+	// Build the server for clients, and register all APIs with it.
 	iamLayer := s.openIAM(node, service)
 	guardConfig := guard.Config{
-		Log: s.log, TLS: tlsConfig(s.tls), ClientCAs: clientCAs(s.tls), Authenticator: s.callers.authenticator(), Meter: m.meter, Tracer: m.tracer,
-		Refused: node.Refused, AllowOrigins: c.AllowOrigins, PublicURL: c.publicURL(), LogSlow: c.LogSlow, MaxTokenBytes: c.OIDC.maxTokenBytes(),
+		Log:           s.log,
+		TLS:           tlsConfig(s.tls),
+		ClientCAs:     clientCAs(s.tls),
+		Authenticator: s.callers.authenticator(),
+		Meter:         m.meter,
+		Tracer:        m.tracer,
+		Refused:       node.Refused,
+		AllowOrigins:  c.AllowOrigins,
+		PublicURL:     c.publicURL(),
+		LogSlow:       c.LogSlow,
+		MaxTokenBytes: c.OIDC.maxTokenBytes(),
 	}.WithMemory(c.MemoryLimit)
 	if c.Testing {
 		guardConfig.Authenticator = (&testTenants{service: service}).find
@@ -356,12 +387,25 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		c.Playground.Register(guardServer, service)
 	}
 	iamLayer.register(guardServer, s.publicAddr())
-	m.measured.Store(&measured{
-		version: c.Version, meter: m.meter, guard: guardServer, service: service, checker: checker,
-		store: node.Store(), iamLayer: iamLayer, tls: s.tls, nodeTLS: s.nodeTLS, callers: s.callers,
-		backups: node.BackupRecord, joining: node.JoinError, decisions: s.decisions,
+
+	// Start to report metrics and health.
+	m.sources.Store(&metricSources{
+		version:   c.Version,
+		meter:     m.meter,
+		guard:     guardServer,
+		service:   service,
+		checker:   checker,
+		store:     node.Store(),
+		iamLayer:  iamLayer,
+		tls:       s.tls,
+		nodeTLS:   s.nodeTLS,
+		callers:   s.callers,
+		backups:   node.BackupRecord,
+		joining:   node.JoinError,
+		decisions: s.decisions,
 	})
 	s.jobs.every(healthInterval, updateHealth(service, guardServer))
+
 	// Scheduled backups use the node, so unlike s.jobs they must stop before the node closes.
 	scheduled := newJobs()
 	defer func() {

@@ -42,6 +42,7 @@ func (c *TelemetryConfig) validate() error {
 			return fmt.Errorf("--otlp-endpoint %q: %w", c.OTLPEndpoint, err)
 		}
 	}
+	// The negated form also refuses NaN.
 	if !(c.TraceRatio >= 0 && c.TraceRatio <= 1) {
 		return fmt.Errorf("--trace-ratio %g: it must be between 0 and 1", c.TraceRatio)
 	}
@@ -63,8 +64,8 @@ type monitor struct {
 	tracer *telemetry.Tracer
 	flush  func(context.Context) error
 
-	// measured is nil until the node has started.
-	measured atomic.Pointer[measured]
+	// sources is nil until the node has started.
+	sources atomic.Pointer[metricSources]
 	// serving ends when the node begins to stop.
 	serving context.Context
 }
@@ -112,14 +113,14 @@ func (m *monitor) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector. It sends nothing until the node has started.
 func (m *monitor) Collect(out chan<- prometheus.Metric) {
-	if node := m.measured.Load(); node != nil {
+	if node := m.sources.Load(); node != nil {
 		node.collect(out)
 	}
 }
 
 // notReady returns the reason why the node is not ready, or "" if it is ready.
 func (m *monitor) notReady() string {
-	node := m.measured.Load()
+	node := m.sources.Load()
 	switch {
 	case node == nil:
 		return "the node is starting"
@@ -167,19 +168,19 @@ const healthInterval = 100 * time.Millisecond
 // function to call periodically to keep it current. During a shutdown, guardServer updates the status
 // itself.
 func updateHealth(service *authz.Service, guardServer *guard.Server) func() {
-	was := service.Serving()
-	guardServer.SetReady(was)
+	wasServing := service.Serving()
+	guardServer.SetReady(wasServing)
 	return func() {
-		if is := service.Serving(); is != was {
-			guardServer.SetReady(is)
-			was = is
+		if isServing := service.Serving(); isServing != wasServing {
+			guardServer.SetReady(isServing)
+			wasServing = isServing
 		}
 	}
 }
 
 // close ends m and sends the remaining traces.
 func (m *monitor) close() {
-	m.measured.Store(nil)
+	m.sources.Store(nil)
 	if m.admin != nil {
 		closeAdmin(m.admin)
 	}

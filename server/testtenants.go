@@ -31,7 +31,8 @@ func (t *testTenants) find(ctx context.Context, key, _ string) (guard.Caller, er
 		return client.(guard.Caller), nil
 	}
 	_, err := t.service.CreateTenant(ctx, authz.Caller{Name: name, Address: guard.AuditCaller(ctx).Address}, name)
-	if e, ok := errors.AsType[*authz.Error](err); err != nil && (!ok || e.Code() != apierr.CodeAlreadyExists) {
+	e, ok := errors.AsType[*authz.Error](err)
+	if exists := ok && e.Code() == apierr.CodeAlreadyExists; err != nil && !exists {
 		return guard.Caller{}, err
 	}
 	client, _ := t.clients.LoadOrStore(name, guard.Caller{

@@ -60,17 +60,17 @@ func parseAuthorities(data []byte, file string) (*x509.CertPool, error) {
 
 // authorityExpiry returns the earliest expiry among the PEM certificates in authorities and the
 // chain of pair, not counting its leaf. It returns the zero time if there are no such certificates.
-func authorityExpiry(pair *tls.Certificate, authorities []byte) (first time.Time) {
+func authorityExpiry(pair *tls.Certificate, authorities []byte) (earliest time.Time) {
 	all := slices.Clone(pair.Certificate[1:])
 	for block, rest := pem.Decode(authorities); block != nil; block, rest = pem.Decode(rest) {
 		all = append(all, block.Bytes)
 	}
 	for _, der := range all {
-		if c, err := x509.ParseCertificate(der); err == nil && (first.IsZero() || c.NotAfter.Before(first)) {
-			first = c.NotAfter
+		if c, err := x509.ParseCertificate(der); err == nil && (earliest.IsZero() || c.NotAfter.Before(earliest)) {
+			earliest = c.NotAfter
 		}
 	}
-	return first
+	return earliest
 }
 
 // checkAcceptsOwnCertificate returns an error if the port would refuse its own certificate as a client

@@ -34,7 +34,7 @@ func CallOf(ctx context.Context) Call {
 // is discarded. Call Describe at most once, in the goroutine of the request. APIs that only check
 // permissions, such as the IAM's AccessService, do not call it.
 func Describe(ctx context.Context, c Call) {
-	if at, ok := ctx.Value(callKey{}).(*Call); ok {
-		*at = c
+	if stored, ok := ctx.Value(callKey{}).(*Call); ok {
+		*stored = c
 	}
 }

@@ -23,10 +23,12 @@ const (
 	sealedSuffix = ".jsonl.zst"
 )
 
+// openName returns the path of the uncompressed file of s.
 func (l *log) openName(s *segment) string {
 	return filepath.Join(l.dir, fmt.Sprintf("%020d%s", s.after, openSuffix))
 }
 
+// sealedName returns the path of the compressed file of s.
 func (l *log) sealedName(s *segment) string {
 	return filepath.Join(l.dir, fmt.Sprintf("%020d-%020d%s", s.after, s.until, sealedSuffix))
 }
@@ -96,14 +98,14 @@ func (l *log) loadOpen(s *segment) error {
 	s.until = s.after
 	valid := 0
 	for rest := data; ; {
-		line, after, ended := bytes.Cut(rest, []byte{'\n'})
+		line, following, ended := bytes.Cut(rest, []byte{'\n'})
 		p, isRecord, err := positionOf(line)
 		if !ended || err != nil || !json.Valid(line) || isRecord && !p.isAfter(l.last) {
 			break
 		}
 		l.last = p
 		s.until = p.at
-		rest = after
+		rest = following
 		valid += len(line) + 1
 	}
 	s.data = data[:valid:valid]
@@ -117,7 +119,8 @@ func (l *log) loadOpen(s *segment) error {
 	case valid == 0: // a segment without data has no file
 		return os.Remove(l.openName(s))
 	}
-	if l.file, err = os.OpenFile(l.openName(s), os.O_WRONLY, 0o600); err != nil {
+	l.file, err = os.OpenFile(l.openName(s), os.O_WRONLY, 0o600)
+	if err != nil {
 		return err
 	}
 	return l.file.Truncate(int64(valid))

@@ -9,7 +9,9 @@ import (
 // are missing after the node has installed a Raft snapshot, or after its disk was full. If a member
 // that may have them does not answer, Fill returns an error and should be called again later.
 func (t *Trail) Fill(ctx context.Context, members []Reader) error {
-	answered, complete := len(members) == 0, true
+	// answered says that some member has answered, or that there is none to ask.
+	answered := len(members) == 0
+	complete := true
 	for _, gap := range t.changes.gaps() {
 		for gap.After < gap.Until {
 			part, unreachable := fetch(ctx, gap, members)
@@ -29,7 +31,7 @@ func (t *Trail) Fill(ctx context.Context, members []Reader) error {
 		}
 	}
 	if answered {
-		t.missing.Store(false)
+		t.isFilling.Store(false)
 	}
 	if !complete {
 		return errors.New("a member that may have missing records does not answer")

@@ -70,16 +70,17 @@ type segment struct {
 	size int64
 }
 
+// isOld reports whether s should be finished because of the age of its first record.
 func (s *segment) isOld(now time.Time) bool {
 	return !s.first.IsZero() && now.Sub(s.first) > segmentAge
 }
 
 func (l *log) newest() *segment { return l.segments[len(l.segments)-1] }
 
-// append adds line at position p, unless the log has already passed p. at is the time of the record.
+// append adds line at position p, unless the log has already passed p.
 // If too many segments are unsaved, append waits for the disk. If the disk is failing, it drops the
 // line instead, which leaves a gap.
-func (l *log) append(p position, at time.Time, line []byte) {
+func (l *log) append(p position, recordTime time.Time, line []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !p.isAfter(l.last) {
@@ -90,7 +91,8 @@ func (l *log) append(p position, at time.Time, line []byte) {
 	isNext := p.at > l.last.at
 	// isGap is true if lines were dropped since the newest segment was last extended.
 	isGap := s.until < l.last.at
-	if isGap || isNext && len(s.data) > 0 && (len(s.data)+len(line) > segmentBytes || s.isOld(at)) {
+	isFinished := isNext && len(s.data) > 0 && (len(s.data)+len(line) > segmentBytes || s.isOld(recordTime))
+	if isGap || isFinished {
 		if !isNext || !l.waitForRoom() {
 			l.last = p
 			return
@@ -100,10 +102,10 @@ func (l *log) append(p position, at time.Time, line []byte) {
 		s.data = make([]byte, 0, segmentBytes+segmentBytes/8)
 	}
 	if s.first.IsZero() {
-		s.first = at
+		s.first = recordTime
 	}
 	s.data = append(s.data, line...)
-	s.last = at
+	s.last = recordTime
 	s.until = p.at
 	l.last = p
 	notify(l.wake)
@@ -149,8 +151,8 @@ func notify(c chan struct{}) {
 	}
 }
 
-// complete notes that all records up to and including the revision until have been passed to append.
-func (l *log) complete(until uint64) {
+// markComplete notes that all records up to and including the revision until have been passed to append.
+func (l *log) markComplete(until uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := position{until, lastIndex}
@@ -167,11 +169,12 @@ func (l *log) complete(until uint64) {
 // await waits until all revisions up to until have been appended or skipped, or until ctx ends. The
 // store must already have applied that revision.
 func (l *log) await(ctx context.Context, until uint64) error {
-	defer context.AfterFunc(ctx, func() {
+	stop := context.AfterFunc(ctx, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.saved.Broadcast()
-	})()
+	})
+	defer stop()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for p := (position{until, lastIndex}); p.isAfter(l.last) && ctx.Err() == nil; {
@@ -212,8 +215,8 @@ func (l *log) run(stop <-chan struct{}, now *atomic.Int64) {
 				return
 			}
 		case <-tick.C:
-			if at := now.Load(); at > 0 {
-				l.expire(time.Unix(0, at))
+			if nanos := now.Load(); nanos > 0 {
+				l.expire(time.Unix(0, nanos))
 			}
 		case <-stop:
 			return
@@ -248,7 +251,9 @@ func (l *log) write(sync bool) error {
 	for {
 		l.mu.Lock()
 		i := slices.IndexFunc(l.segments, func(s *segment) bool { return s.data != nil })
-		s, isNewest := l.segments[i], i == len(l.segments)-1
+		s := l.segments[i]
+		isNewest := i == len(l.segments)-1
+		// Before a sync, mark the newest revision as complete if it is, so that it survives a crash.
 		if isNewest && sync && s.until > s.after && l.last == (position{s.until, lastIndex}) {
 			if line := untilLine(s.until); !bytes.HasSuffix(s.data, line) {
 				s.data = append(s.data, line...)
@@ -271,7 +276,8 @@ func untilLine(rev uint64) []byte { return fmt.Appendf(nil, "%s%d}\n", untilStar
 // writeNewest writes the part of data that is not yet in the file of the open segment s.
 func (l *log) writeNewest(s *segment, data []byte, sync bool) (err error) {
 	if l.file == nil && len(data) > 0 {
-		if l.file, err = os.OpenFile(l.openName(s), os.O_CREATE|os.O_WRONLY, 0o600); err != nil {
+		l.file, err = os.OpenFile(l.openName(s), os.O_CREATE|os.O_WRONLY, 0o600)
+		if err != nil {
 			return err
 		}
 	}
@@ -293,7 +299,7 @@ func (l *log) writeNewest(s *segment, data []byte, sync bool) (err error) {
 
 // seal replaces the file of a full segment by a compressed one.
 func (l *log) seal(s *segment) error {
-	packed, err := l.store(s)
+	packed, err := l.writeSealed(s)
 	if err != nil {
 		return err
 	}
@@ -311,8 +317,8 @@ func (l *log) seal(s *segment) error {
 	return nil
 }
 
-// store writes s as a compressed file and returns the sealed segment that describes the file.
-func (l *log) store(s *segment) (*segment, error) {
+// writeSealed writes s as a compressed file and returns the sealed segment that describes the file.
+func (l *log) writeSealed(s *segment) (*segment, error) {
 	text := Compress(s.data)
 	packed := &segment{after: s.after, until: s.until, last: s.last, size: int64(len(text))}
 	if s.last.IsZero() {
@@ -325,7 +331,7 @@ func (l *log) store(s *segment) (*segment, error) {
 func (l *log) insert(p Part) error {
 	l.saving.Lock()
 	defer l.saving.Unlock()
-	packed, err := l.store(&segment{after: p.After, until: p.Until, data: p.Lines, last: lastTime(p.Lines)})
+	packed, err := l.writeSealed(&segment{after: p.After, until: p.Until, data: p.Lines, last: lastTime(p.Lines)})
 	if err != nil {
 		return fmt.Errorf("write the audit trail: %w", err)
 	}
@@ -341,6 +347,7 @@ func (l *log) expire(now time.Time) {
 	l.saving.Lock()
 	defer l.saving.Unlock()
 	l.mu.Lock()
+	// Finish an old open segment, so that the records of an idle log expire too.
 	if s := l.newest(); s.isOld(now) && len(l.segments) > 1 && l.segments[len(l.segments)-2].data == nil {
 		l.begin(s.until)
 	}
@@ -348,14 +355,14 @@ func (l *log) expire(now time.Time) {
 	for _, s := range l.segments {
 		size += s.size
 	}
-	var old []*segment
+	var expired []*segment
 	for s := l.segments[0]; s.data == nil && (size > l.Size || now.Sub(s.last) > l.Keep); s = l.segments[0] {
 		size -= s.size
-		old = append(old, s)
+		expired = append(expired, s)
 		l.segments = l.segments[1:]
 	}
 	l.mu.Unlock()
-	for _, s := range old {
+	for _, s := range expired {
 		if err := os.Remove(l.sealedName(s)); err != nil {
 			l.Log.Error("delete old records of the audit trail", "err", err)
 		}
@@ -437,8 +444,8 @@ func offsetAfter(lines []byte, at uint64) int {
 	return from
 }
 
-// before returns a revision such that all records with a time of t or later come after it.
-func (l *log) before(t time.Time) uint64 {
+// revisionBefore returns a revision such that all records with a time of t or later come after it.
+func (l *log) revisionBefore(t time.Time) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.segments {

@@ -24,13 +24,17 @@ func (t *Trail) readNewest(ctx context.Context, q Query, from bookmark, others m
 	for node, read := range others {
 		cursors = append(cursors, t.newestRefused(&q, from, node, read))
 	}
-	var first sync.WaitGroup
+	var firstReads sync.WaitGroup
 	for _, c := range cursors {
-		first.Go(func() { c.next(ctx) })
+		firstReads.Go(func() { c.next(ctx) })
 	}
-	first.Wait()
-	page, changes := &Page{}, cursors[0]
-	for read, size := 0, 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize && cmp.Or(changes.err, ctx.Err()) == nil; read++ {
+	firstReads.Wait()
+
+	// Take the newest head of all cursors until the page is full.
+	page := &Page{}
+	changes := cursors[0]
+	size := 0
+	for read := 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize && cmp.Or(changes.err, ctx.Err()) == nil; read++ {
 		c := latest(cursors)
 		page.End = c == nil
 		if page.End {
@@ -45,6 +49,8 @@ func (t *Trail) readNewest(ctx context.Context, q Query, from bookmark, others m
 	if err := cmp.Or(changes.err, ctx.Err()); err != nil && len(page.Records) == 0 {
 		return nil, err
 	}
+
+	// Record where each cursor continues.
 	for _, c := range cursors[1:] {
 		if c.err != nil {
 			page.Missing = append(page.Missing, c.node)
@@ -98,13 +104,13 @@ type reverseCursor struct {
 
 // newestChanges returns a reverse cursor over the log of changes.
 func (t *Trail) newestChanges(q *Query, from bookmark) *reverseCursor {
-	c := &reverseCursor{since: q.Since, isFilling: t.missing.Load, unread: position{math.MaxUint64, lastIndex}}
+	c := &reverseCursor{since: q.Since, isFilling: t.isFilling.Load, unread: position{math.MaxUint64, lastIndex}}
 	c.read = func(_ context.Context, at uint64) (Part, error) { return t.changes.part(at, true) }
 	if q.From != "" {
 		c.unread = position{from.Revision, from.Index}
 	} else if !q.Until.IsZero() {
 		// Skip the segments that are entirely newer than q.Until.
-		if p, err := t.changes.part(t.changes.before(q.Until), false); err == nil && p.Until > 0 {
+		if p, err := t.changes.part(t.changes.revisionBefore(q.Until), false); err == nil && p.Until > 0 {
 			c.unread.at = p.Until
 		}
 	}
@@ -166,8 +172,10 @@ func readRange(ctx context.Context, read Reader, at, until uint64) (lines []byte
 
 // next sets head to the next older record.
 func (c *reverseCursor) next(ctx context.Context) {
+	// Move unread to just before the record that is consumed.
 	switch {
 	case c.head == nil:
+		// This is the first call, so there is nothing to consume.
 	case c.head.Kind == Gap:
 		c.unread = position{c.head.After, lastIndex}
 	case c.unread.index == 0:

@@ -79,6 +79,7 @@ func (t *Trail) ChangesPart(_ context.Context, at uint64) (Part, error) {
 func (t *Trail) RefusedPart(_ context.Context, at uint64) (Part, error) {
 	p, err := t.refused.part(at, false)
 	if err == nil && len(p.Lines) > maxRefusedPart {
+		// Cut after the last whole line that fits, and end the range at that line's position.
 		end := bytes.LastIndexByte(p.Lines[:maxRefusedPart], '\n')
 		last, _, _ := positionOf(p.Lines[bytes.LastIndexByte(p.Lines[:end], '\n')+1:])
 		p.Lines, p.Until = p.Lines[:end+1], last.at
@@ -103,6 +104,8 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 	if q.NewestFirst {
 		return t.readNewest(ctx, q, from, others)
 	}
+
+	// Open one cursor for the changes, which comes first, and one for each node's refused calls.
 	if from.Since.IsZero() {
 		from.Since = q.Since
 	}
@@ -111,13 +114,16 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 		cursors = append(cursors, refusedCursor(&q, from, node, read))
 	}
 	cursors = append(cursors, refusedCursor(&q, from, t.node, t.RefusedPart))
-	var first sync.WaitGroup
+	var firstReads sync.WaitGroup
 	for _, c := range cursors {
-		first.Go(func() { c.next(ctx) })
+		firstReads.Go(func() { c.next(ctx) })
 	}
-	first.Wait()
+	firstReads.Wait()
+
+	// Take the oldest head of all cursors until the page is full.
 	page := &Page{}
-	for read, size := 0, 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize && ctx.Err() == nil; read++ {
+	size := 0
+	for read := 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize && ctx.Err() == nil; read++ {
 		c := earliest(cursors)
 		if c == nil {
 			// If reading the changes failed, this is not the end. The next page returns the error.
@@ -143,10 +149,10 @@ func (page *Page) finish(from bookmark, cursors []*cursor) {
 		if c.err != nil {
 			page.Missing = append(page.Missing, c.node)
 		}
-		from.Refused[c.node] = c.done.at
+		from.Refused[c.node] = c.consumed.at
 	}
 	slices.Sort(page.Missing)
-	from.Revision, from.Index = cursors[0].done.at, cursors[0].done.index
+	from.Revision, from.Index = cursors[0].consumed.at, cursors[0].consumed.index
 	page.Next = from.String()
 }
 
@@ -161,6 +167,7 @@ func earliest(cursors []*cursor) *cursor {
 	return first
 }
 
+// selects reports whether r belongs in the results of q.
 func (q *Query) selects(r *Record) bool {
 	switch {
 	case r.Kind == Gap:
@@ -231,8 +238,8 @@ type cursor struct {
 	// node is the node whose refused calls are read. It is empty for the log of changes.
 	node string
 	read Reader
-	// end reports whether the cursor should stop before a record.
-	end func(*Record) bool
+	// stopsBefore reports whether the cursor should stop before a record.
+	stopsBefore func(*Record) bool
 	// isFilling reports whether gaps may still be filled from other members.
 	isFilling func() bool
 
@@ -241,8 +248,8 @@ type cursor struct {
 	// known is true if the log has been read up to nextStart. A part that begins later then reveals
 	// a gap.
 	known bool
-	// done is the position of the last record that was consumed.
-	done position
+	// consumed is the position of the last record that was consumed.
+	consumed position
 	// lines is the unread remainder of the current part.
 	lines []byte
 	// head is the current record, or nil at the end. size is the length of its line in bytes.
@@ -251,19 +258,24 @@ type cursor struct {
 	err  error
 }
 
+// newCursor returns a cursor at the beginning of the log that read reads. It stops at q.Until.
 func newCursor(q *Query, node string, read Reader) *cursor {
 	return &cursor{
 		node: node, read: read, isFilling: func() bool { return false },
-		end: func(r *Record) bool { return !q.Until.IsZero() && !r.Time.Before(q.Until) },
+		stopsBefore: func(r *Record) bool { return !q.Until.IsZero() && !r.Time.Before(q.Until) },
 	}
 }
 
 // startAt positions c after the revision at.
-func (c *cursor) startAt(at uint64) { c.nextStart, c.done = at, position{at, lastIndex} }
+func (c *cursor) startAt(at uint64) {
+	c.nextStart = at
+	c.consumed = position{at, lastIndex}
+}
 
 // resume positions c after done, the last record that an earlier page consumed.
 func (c *cursor) resume(done position) {
-	c.nextStart, c.done = done.at, done
+	c.nextStart = done.at
+	c.consumed = done
 	// A position of 0 means that the earlier pages read nothing.
 	c.known = done.at > 0
 	if done.index != lastIndex && done.at > 0 {
@@ -272,25 +284,27 @@ func (c *cursor) resume(done position) {
 	}
 }
 
-// skipTo advances done to the end of the revision at, unless done is already later.
+// skipTo advances consumed to the end of the revision at, unless it is already later.
 func (c *cursor) skipTo(at uint64) {
-	if p := (position{at, lastIndex}); p.isAfter(c.done) {
-		c.done = p
+	if p := (position{at, lastIndex}); p.isAfter(c.consumed) {
+		c.consumed = p
 	}
 }
 
+// changesCursor returns a cursor over the log of changes, positioned where q begins or continues.
 func (t *Trail) changesCursor(q *Query, from bookmark) *cursor {
 	c := newCursor(q, "", t.ChangesPart)
-	c.isFilling = t.missing.Load
+	c.isFilling = t.isFilling.Load
 	switch {
 	case q.From != "":
 		c.resume(position{from.Revision, from.Index})
 	case !q.Since.IsZero():
-		c.startAt(t.changes.before(q.Since))
+		c.startAt(t.changes.revisionBefore(q.Since))
 	}
 	return c
 }
 
+// refusedCursor returns a cursor over the refused calls of node, positioned where q begins or continues.
 func refusedCursor(q *Query, from bookmark, node string, read Reader) *cursor {
 	c := newCursor(q, node, read)
 	if at, ok := from.Refused[node]; ok {
@@ -305,8 +319,9 @@ func refusedCursor(q *Query, from bookmark, node string, read Reader) *cursor {
 func (c *cursor) next(ctx context.Context) {
 	switch {
 	case c.head == nil:
+		// This is the first call, so there is nothing to consume.
 	case c.head.Kind != Gap:
-		c.done = c.head.position()
+		c.consumed = c.head.position()
 	default:
 		c.skipTo(c.head.Revision)
 	}
@@ -321,7 +336,7 @@ func (c *cursor) next(ctx context.Context) {
 		line, rest, _ := bytes.Cut(c.lines, []byte{'\n'})
 		c.lines = rest
 		p, isRecord, err := positionOf(line)
-		if err == nil && (!isRecord || !p.isAfter(c.done)) {
+		if err == nil && (!isRecord || !p.isAfter(c.consumed)) {
 			continue
 		}
 		var r Record
@@ -330,7 +345,7 @@ func (c *cursor) next(ctx context.Context) {
 		}
 		if err != nil {
 			c.err = fmt.Errorf("read the audit trail: %w", err)
-		} else if c.end(&r) {
+		} else if c.stopsBefore(&r) {
 			return
 		} else {
 			c.head, c.size = &r, len(line)

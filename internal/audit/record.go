@@ -153,7 +153,8 @@ func positionOf(line []byte) (p position, isRecord bool, err error) {
 	id, _, closed := bytes.Cut(rest, []byte{'"'})
 	parts := bytes.Split(id, []byte{'-'})
 	if n := len(parts); ok && closed && n >= 3 {
-		if p.at, err = strconv.ParseUint(string(parts[n-2]), 10, 64); err == nil {
+		p.at, err = strconv.ParseUint(string(parts[n-2]), 10, 64)
+		if err == nil {
 			p.index, err = strconv.Atoi(string(parts[n-1]))
 		}
 		return p, true, err
@@ -178,7 +179,8 @@ func appendLine(dst []byte, r *Record) []byte {
 // appendChange appends the line that records a command's effect, or nothing if the command changed no
 // data. It writes the JSON form of a Record by hand, because encoding/json is too slow for this path.
 func appendChange(dst []byte, e *store.Effect) []byte {
-	kind, c := kindOf(e), e.Command
+	kind := kindOf(e)
+	c := e.Command
 	if kind == "" {
 		return dst
 	}
@@ -197,7 +199,9 @@ func appendChange(dst []byte, e *store.Effect) []byte {
 		}
 	}
 	deleted := limitContexts(e.Deleted)
-	dst = appendTuples(dst, `,"deleted":[`, deleted, slices.ContainsFunc(c.Updates, func(u store.Update) bool { return u.Op == store.OpReplace }))
+	// The tuples that a replacement deletes may come in a different order on each node.
+	hasReplacement := slices.ContainsFunc(c.Updates, func(u store.Update) bool { return u.Op == store.OpReplace })
+	dst = appendTuples(dst, `,"deleted":[`, deleted, hasReplacement)
 	dst = appendTuples(dst, `,"written":[`, e.Written, false)
 	dst = appendRecords(dst, c.Records, strings.HasPrefix(c.Tenant, "_"))
 	if len(c.Event) > 0 {

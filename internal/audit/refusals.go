@@ -43,9 +43,15 @@ type Refusal struct {
 
 // A refusalKey holds the fields that must be equal for two refusals to be merged.
 type refusalKey struct {
-	kind                                                 Kind
-	incarnation                                          uint64
-	caller, tenant, event, address, method, code, reason string
+	kind        Kind
+	incarnation uint64
+	caller      string
+	tenant      string
+	event       string
+	address     string
+	method      string
+	code        string
+	reason      string
 }
 
 func (c *Refusal) key() refusalKey {
@@ -105,6 +111,7 @@ func (t *Trail) Refused(r Refusal) {
 	t.refusals.add(&r)
 }
 
+// add records c, or counts it as a repetition if an equal refusal was recorded in this window.
 func (r *refusals) add(c *Refusal) {
 	now := r.log.Now().UTC()
 	r.mu.Lock()
@@ -128,6 +135,7 @@ func (r *refusals) add(c *Refusal) {
 		Node: r.node, Method: c.Method, Code: c.Code, Reason: c.Reason, Message: c.Message, Count: 1,
 	}
 	r.write(record)
+	// From now on, the record counts only the repetitions.
 	record.Count = 0
 	r.repeats[key] = &record
 }
@@ -136,22 +144,22 @@ func (r *refusals) add(c *Refusal) {
 // otherwise a summary refusal to count in its place. Anonymous callers have separate limits, so they
 // cannot hide the refusals of authenticated callers. r.mu must be held.
 func (r *refusals) limit(c *Refusal) *Refusal {
-	from := c.sender()
-	others := &Refusal{Kind: Refused, Code: c.Code, Reason: summaryReason, Message: "more calls than can be recorded one by one"}
+	source := c.sender()
+	summary := &Refusal{Kind: Refused, Code: c.Code, Reason: summaryReason, Message: "more calls than can be recorded one by one"}
 	switch {
-	case from.name != "" && r.named >= maxNamed, from.name == "" && (r.anonymous >= maxAnonymous || r.anonymousBytes >= r.maxAnonymousBytes()):
-		return others
-	case r.bySender[from] >= maxPerSender:
-		others.Caller, others.Address = from.name, from.address
-		return others
-	case from.name != "":
+	case source.name != "" && r.named >= maxNamed, source.name == "" && (r.anonymous >= maxAnonymous || r.anonymousBytes >= r.maxAnonymousBytes()):
+		return summary
+	case r.bySender[source] >= maxPerSender:
+		summary.Caller, summary.Address = source.name, source.address
+		return summary
+	case source.name != "":
 		r.named++
 	default:
 		r.anonymous++
 		// Count two records: this one, and the one for its repetitions.
 		r.anonymousBytes += int64(2 * (recordBytes + len(c.Event) + len(c.Message)))
 	}
-	r.bySender[from]++
+	r.bySender[source]++
 	return c
 }
 
@@ -170,7 +178,7 @@ func (r *refusals) write(record Record) {
 	p := position{at: r.last}
 	record.ID = idOf(r.node, p)
 	r.log.append(p, record.Time, appendLine(nil, &record))
-	r.log.complete(p.at)
+	r.log.markComplete(p.at)
 }
 
 // flush ends the current mergeWindow. It records the repetitions that were counted and resets the limits.

@@ -68,8 +68,8 @@ type Trail struct {
 	line []byte
 	// now is the cluster's time in Unix nanoseconds, or 0 while that is unknown.
 	now atomic.Int64
-	// missing is true from the discovery of a gap until Fill has had an answer from another member.
-	missing atomic.Bool
+	// isFilling is true from the discovery of a gap until Fill has had an answer from another member.
+	isFilling atomic.Bool
 	// gapFound is the channel that GapFound returns. Its capacity is 1.
 	gapFound chan struct{}
 
@@ -82,14 +82,16 @@ func Open(dir string, o Options) (*Trail, error) {
 	o = o.withDefaults()
 	t := &Trail{node: o.Node, gapFound: make(chan struct{}, 1), stop: make(chan struct{})}
 	// The two logs have separate size limits, so that refused calls can never displace changes.
-	ofChanges, ofRefused := o, o
-	ofRefused.Size = o.Size / 8
-	ofChanges.Size -= ofRefused.Size
+	changesOptions, refusedOptions := o, o
+	refusedOptions.Size = o.Size / 8
+	changesOptions.Size -= refusedOptions.Size
 	var err error
-	if t.changes, err = openLog(filepath.Join(dir, "changes"), ofChanges); err != nil {
+	t.changes, err = openLog(filepath.Join(dir, "changes"), changesOptions)
+	if err != nil {
 		return nil, err
 	}
-	if t.refused, err = openLog(filepath.Join(dir, "refused"), ofRefused); err != nil {
+	t.refused, err = openLog(filepath.Join(dir, "refused"), refusedOptions)
+	if err != nil {
 		return nil, err
 	}
 	t.applied = t.changes.last.at
@@ -100,7 +102,7 @@ func Open(dir string, o Options) (*Trail, error) {
 	}
 	t.refusals = refusals{node: o.Node, log: t.refused, last: t.refused.last.at, repeats: map[refusalKey]*Record{}, bySender: map[sender]int{}}
 	// A crash may have lost the marker that completes the last record.
-	t.refused.complete(t.refusals.last)
+	t.refused.markComplete(t.refusals.last)
 	if len(t.changes.gaps()) > 0 && !o.ReadOnly {
 		t.reportGap()
 	}
@@ -142,7 +144,7 @@ func (t *Trail) Changed(e *store.Effect) {
 // so that a wrong clock cannot delete them.
 func (t *Trail) Applied(revision uint64, now int64) {
 	if t != nil {
-		t.changes.complete(revision)
+		t.changes.markComplete(revision)
 		t.now.Store(now)
 	}
 }
@@ -164,8 +166,9 @@ func (t *Trail) Restored(revision uint64) {
 	}
 }
 
+// reportGap marks the trail as filling and signals GapFound.
 func (t *Trail) reportGap() {
-	t.missing.Store(true)
+	t.isFilling.Store(true)
 	notify(t.gapFound)
 }
 

@@ -26,7 +26,7 @@ func (t *Trail) Writes(ctx context.Context, tenant string, after, until uint64) 
 	switch isMissing := p.After != after || p.Until <= after; {
 	case err != nil:
 		return nil, 0, err
-	case isMissing && t.missing.Load():
+	case isMissing && t.isFilling.Load():
 		return nil, 0, ErrFilling
 	case isMissing:
 		return nil, 0, ErrGap
@@ -55,19 +55,20 @@ func (t *Trail) Writes(ctx context.Context, tenant string, after, until uint64) 
 	return records, next, nil
 }
 
+// hasRecord reports whether lines holds any record, and not only markers.
 func hasRecord(lines []byte) bool { return bytes.Contains(lines, []byte(lineStart)) }
 
 // hasRecordUpTo reports whether the oldest record is at or before a revision.
 func (l *log) hasRecordUpTo(revision uint64) (bool, error) {
-	for at := uint64(0); at < revision; {
-		p, err := l.part(at, false)
+	for after := uint64(0); after < revision; {
+		p, err := l.part(after, false)
 		if err != nil || p.After == p.Until {
 			return false, err
 		}
 		if hasRecord(p.Lines[:offsetAfter(p.Lines, revision)]) {
 			return true, nil
 		}
-		at = p.Until
+		after = p.Until
 	}
 	return false, nil
 }

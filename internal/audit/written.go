@@ -24,12 +24,13 @@ func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revisio
 		return nil, since, err
 	}
 	found = make([]*Record, len(tuples))
-	for at := revision; slices.Contains(found, nil); {
-		p, err := t.changes.part(at, true)
+	for until := revision; slices.Contains(found, nil); {
+		p, err := t.changes.part(until, true)
 		if err != nil {
 			return nil, since, err
 		}
-		if p.After == p.Until || p.Until < at {
+		if p.After == p.Until || p.Until < until {
+			// The trail begins here, or has a gap.
 			break
 		}
 		for i, tp := range tuples {
@@ -39,14 +40,15 @@ func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revisio
 			if !shouldContinue() {
 				return found, since, nil
 			}
-			if found[i], err = lastWrite(p.Lines, tenant, incarnation, tp.String()); err != nil {
+			found[i], err = lastWrite(p.Lines, tenant, incarnation, tp.String())
+			if err != nil {
 				return nil, since, err
 			}
 		}
 		if first := firstTime(p.Lines); !first.IsZero() {
 			since = first
 		}
-		at = p.After
+		until = p.After
 	}
 	return found, since, nil
 }
@@ -59,12 +61,12 @@ func lastWrite(lines []byte, tenant string, incarnation uint64, text string) (*R
 		return nil, nil
 	}
 	for {
-		at := bytes.LastIndex(lines, quoted)
-		if at < 0 {
+		offset := bytes.LastIndex(lines, quoted)
+		if offset < 0 {
 			return nil, nil
 		}
-		start := bytes.LastIndexByte(lines[:at], '\n') + 1
-		end := at + bytes.IndexByte(lines[at:], '\n')
+		start := bytes.LastIndexByte(lines[:offset], '\n') + 1
+		end := offset + bytes.IndexByte(lines[offset:], '\n')
 		r := &Record{}
 		if err := json.Unmarshal(lines[start:end], r); err != nil {
 			return nil, fmt.Errorf("read the audit trail: %w", err)

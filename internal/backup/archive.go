@@ -140,6 +140,7 @@ type file struct {
 	io.Closer
 }
 
+// read opens the archive and reads its manifest. The caller must close the result.
 func (a *Archive) read(ctx context.Context) (*file, error) {
 	in, err := a.storage.Open(ctx, a.name)
 	if err != nil {

@@ -36,6 +36,8 @@ type bucket struct {
 	timeout time.Duration
 }
 
+// openBucket returns the Storage at s3://BUCKET/PREFIX. It takes the region and the credentials from
+// the environment, and sends no request.
 func openBucket(location string, o Options) (*bucket, error) {
 	name, prefix, _ := strings.Cut(strings.TrimPrefix(location, s3Scheme), "/")
 	if name == "" {
@@ -132,6 +134,7 @@ func (b *bucket) Create(ctx context.Context, name string, write func(io.Writer) 
 		}
 		written <- err
 	}()
+	// The size -1 means that it is not known in advance.
 	_, err := b.core.Client.PutObject(ctx, b.name, b.prefix+name, out, -1, minio.PutObjectOptions{
 		PartSize: partSize, ContentType: "application/octet-stream",
 	})
@@ -145,6 +148,7 @@ func (b *bucket) Create(ctx context.Context, name string, write func(io.Writer) 
 	return nil
 }
 
+// errUploadEnded stops the writer of an archive whose upload has already returned.
 var errUploadEnded = errors.New("the upload has ended")
 
 func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {

@@ -38,9 +38,9 @@ type Manifest struct {
 // both manifests have it, because the unencrypted manifest of an encrypted archive omits it.
 func (m *Manifest) isSameArchive(other *Manifest) bool {
 	a, b := *m, *other
-	tenants := a.Tuples == nil || b.Tuples == nil || maps.Equal(a.Tuples, b.Tuples)
+	hasSameTuples := a.Tuples == nil || b.Tuples == nil || maps.Equal(a.Tuples, b.Tuples)
 	a.Tuples, b.Tuples = nil, nil
-	return tenants && fmt.Sprint(a) == fmt.Sprint(b)
+	return hasSameTuples && fmt.Sprint(a) == fmt.Sprint(b)
 }
 
 const (

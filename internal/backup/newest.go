@@ -30,11 +30,11 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 	}
 	// Do not decrypt, because older archives may be encrypted for other recipients.
 	o.Identities = nil
-	p, err := OpenStorage(location, o)
+	storage, err := OpenStorage(location, o)
 	if err != nil {
 		return "", err
 	}
-	entries, err := List(ctx, p, o)
+	entries, err := List(ctx, storage, o)
 	if err != nil {
 		return "", err
 	}
@@ -44,7 +44,7 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 	for _, e := range entries {
 		switch {
 		case e.Err == nil:
-			newest[e.Manifest.Cluster] = p.Path(e.Name)
+			newest[e.Manifest.Cluster] = storage.Path(e.Name)
 		case !errors.Is(e.Err, errNotArchive):
 			return "", fmt.Errorf("%w; it may be the newest archive, so name the one to restore", e.Err)
 		}
@@ -72,11 +72,11 @@ func compareAge(a, b Entry) int {
 func NewestOfCluster(ctx context.Context, location, cluster string, o Options) (string, error) {
 	// Manifests can be read without an identity, and some archives may have other recipients.
 	o.Identities = nil
-	p, err := OpenStorage(location, o)
+	storage, err := OpenStorage(location, o)
 	if err != nil {
 		return "", err
 	}
-	entries, err := List(ctx, p, o)
+	entries, err := List(ctx, storage, o)
 	if err != nil {
 		return "", err
 	}
@@ -84,7 +84,7 @@ func NewestOfCluster(ctx context.Context, location, cluster string, o Options) (
 	var newest, standardName string
 	for _, e := range entries {
 		if e.Err == nil && e.Manifest.Cluster == cluster {
-			newest = p.Path(e.Name)
+			newest = storage.Path(e.Name)
 			standardName = e.Manifest.Name()
 		}
 	}

@@ -13,8 +13,8 @@ import (
 //
 // An archive counts as kept only after Prune has verified it. A file whose manifest is unreadable or does
 // not match its name is neither counted nor deleted. The error names the files that had such problems.
-func Prune(ctx context.Context, p Storage, newest *Manifest, keep int) (deleted []string, err error) {
-	files, err := p.List(ctx)
+func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int) (deleted []string, err error) {
+	files, err := storage.List(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -31,19 +31,22 @@ func Prune(ctx context.Context, p Storage, newest *Manifest, keep int) (deleted 
 	var problems []error
 	kept := 1
 	for _, name := range slices.Backward(older) {
-		m, err := manifestOf(ctx, p, name, Options{})
+		m, err := manifestOf(ctx, storage, name, Options{})
 		switch {
 		case ctx.Err() != nil:
 			return deleted, context.Cause(ctx)
 		case err != nil:
+			// The file is left alone, and reported below.
 		case m.Name() != name:
-			err = errors.New(p.Path(name) + " is a copy of " + m.Name())
+			err = errors.New(storage.Path(name) + " is a copy of " + m.Name())
 		case kept < keep:
-			if _, err = openIn(ctx, p, name, Options{}); err == nil {
+			_, err = openIn(ctx, storage, name, Options{})
+			if err == nil {
 				kept++
 			}
 		default:
-			if err = p.Remove(ctx, name); err == nil {
+			err = storage.Remove(ctx, name)
+			if err == nil {
 				deleted = append(deleted, name)
 			}
 		}

@@ -26,6 +26,7 @@ var (
 	errNotArchive = errors.New("this is not an archive of pemba")
 )
 
+// corruptionError returns a formatted error that wraps ErrDamaged.
 func corruptionError(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrDamaged, fmt.Errorf(format, args...))
 }
@@ -35,7 +36,8 @@ func corruptionError(format string, args ...any) error {
 // so do not act on the data before then.
 type Reader struct {
 	Manifest Manifest
-	sealed   *checksumReader
+	// sealed yields the raw archive and verifies its checksum at the end.
+	sealed *checksumReader
 	// body yields the decrypted snapshot. It is nil if the archive is encrypted and there is no identity.
 	body *bufio.Reader
 }
@@ -63,6 +65,7 @@ func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
 		}
 		a.body = bufio.NewReaderSize(plain, 64<<10)
 	}
+	// The body begins with the complete manifest.
 	full, _, err := readManifest(a.body)
 	if err != nil {
 		return nil, a.explain(err)
@@ -97,7 +100,8 @@ func (a *Reader) readHead(in *bufio.Reader) error {
 		return err
 	}
 	var line []byte
-	if a.Manifest, line, err = readManifest(in); err != nil {
+	a.Manifest, line, err = readManifest(in)
+	if err != nil {
 		return err
 	}
 	want := sha256.Sum256(append([]byte(magic), line...))
@@ -194,6 +198,7 @@ func (s *checksumReader) Read(p []byte) (int, error) {
 	s.err = err
 	switch {
 	case err != io.EOF:
+		// Reading has failed, and s.err says why.
 	case !bytes.HasPrefix(seen, []byte(trailer)) || len(seen) < trailerSize:
 		s.err = corruptionError("it is incomplete")
 	case string(seen) != trailer+hex.EncodeToString(s.sum.Sum(nil))+"\n":

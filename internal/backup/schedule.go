@@ -69,12 +69,12 @@ const (
 
 // IsDue reports whether a backup should begin at the time now. One backup is due per period of length
 // every. If every divides a day, the periods are aligned with midnight UTC. A backup is also due to
-// retry a failed one, or to replace a running one that takes too long or whose node is gone. answers
+// retry a failed one, or to replace a running one that takes too long or whose node is gone. isReachable
 // reports whether a node is still reachable.
-func (s *State) IsDue(now time.Time, every time.Duration, answers func(node string) bool) bool {
+func (s *State) IsDue(now time.Time, every time.Duration, isReachable func(node string) bool) bool {
 	switch {
 	case s.Outcome == Running:
-		return now.Sub(s.Due) > max(2*every, maxRunning) || !answers(s.Node)
+		return now.Sub(s.Due) > max(2*every, maxRunning) || !isReachable(s.Node)
 	case s.Due.Before(now.Truncate(every)):
 		return true
 	}

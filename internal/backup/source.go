@@ -36,8 +36,8 @@ func NewSource(c *store.Capture, m Manifest) *Source {
 
 // Write writes an archive to w, encrypted for the recipients if there are any. The store may change
 // in the meantime without affecting the archive.
-func (s *Source) Write(w io.Writer, to ...age.Recipient) error {
-	a, err := NewWriter(w, s.Manifest, to...)
+func (s *Source) Write(w io.Writer, recipients ...age.Recipient) error {
+	a, err := NewWriter(w, s.Manifest, recipients...)
 	if err != nil {
 		return err
 	}
@@ -49,8 +49,8 @@ func (s *Source) Write(w io.Writer, to ...age.Recipient) error {
 
 // Copy writes the content of r to w as a new archive, encrypted for the recipients if there are any.
 // It returns an error if r is damaged.
-func Copy(w io.Writer, r *Reader, to ...age.Recipient) error {
-	a, err := NewWriter(w, r.Manifest, to...)
+func Copy(w io.Writer, r *Reader, recipients ...age.Recipient) error {
+	a, err := NewWriter(w, r.Manifest, recipients...)
 	if err != nil {
 		return err
 	}

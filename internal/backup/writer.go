@@ -42,17 +42,19 @@ type Writer struct {
 // NewWriter writes the start of an archive, including the manifest m, to w. If there are recipients,
 // it encrypts the body for them and sets Encrypted in the manifest. The caller must close the Writer,
 // which does not close w.
-func NewWriter(w io.Writer, m Manifest, to ...age.Recipient) (*Writer, error) {
+func NewWriter(w io.Writer, m Manifest, recipients ...age.Recipient) (*Writer, error) {
 	out := &checksumWriter{w, sha256.New()}
-	m.Encrypted = len(to) > 0
+	m.Encrypted = len(recipients) > 0
 	full, err := json.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("write manifest: %w", err)
 	}
+	// head is the manifest that anybody can read. It must not name the tenants of an encrypted archive.
 	head := full
 	if m.Encrypted {
 		m.Tuples = nil
-		if head, err = json.Marshal(m); err != nil {
+		head, err = json.Marshal(m)
+		if err != nil {
 			return nil, fmt.Errorf("write manifest: %w", err)
 		}
 	}
@@ -64,7 +66,8 @@ func NewWriter(w io.Writer, m Manifest, to ...age.Recipient) (*Writer, error) {
 	}
 	a := &Writer{out: out, body: plainBody{out}}
 	if m.Encrypted {
-		if a.body, err = age.Encrypt(out, to...); err != nil {
+		a.body, err = age.Encrypt(out, recipients...)
+		if err != nil {
 			return nil, fmt.Errorf("encrypt archive: %w", err)
 		}
 	}
@@ -95,6 +98,7 @@ func (s *checksumWriter) Write(p []byte) (int, error) {
 	return s.w.Write(p)
 }
 
+// text returns the checksum so far, in hexadecimal.
 func (s *checksumWriter) text() string { return hex.EncodeToString(s.sum.Sum(nil)) }
 
 // plainBody is a body that is not encrypted.

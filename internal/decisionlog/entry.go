@@ -13,8 +13,13 @@ import (
 
 // A Request holds the fields that all lines of one request share. Empty fields are omitted from the log.
 type Request struct {
-	Time                                               int64 // Unix nanoseconds
-	Caller, Tenant, Model, Token, Consistency, TraceID string
+	Time        int64 // Unix nanoseconds
+	Caller      string
+	Tenant      string
+	Model       string
+	Token       string
+	Consistency string
+	TraceID     string
 }
 
 // An Entry is one check or list with its outcome. It becomes one line, in which empty fields are omitted.
@@ -128,7 +133,8 @@ func appendTime(d []byte, t time.Time) []byte {
 // bytes, it appends "context_omitted" instead. It does the same if the context is too long for the
 // native API, because such a line could not be replayed.
 func appendContext(d []byte, e *Entry, limit int) []byte {
-	start, fits := len(d), limit > 0
+	start := len(d)
+	fits := limit > 0
 	if fits && len(e.Context) > 0 {
 		text, err := marshalContext(e.Context)
 		d = append(append(d, `,"context":`...), text...)
@@ -157,6 +163,7 @@ func marshalContext(context map[string]any) ([]byte, error) {
 	return bytes.TrimSpace(text.Bytes()), err
 }
 
+// appendSubject appends s as a string field, unless s is empty. key is as in appendField.
 func appendSubject(d []byte, key string, s *tuple.Subject) []byte {
 	if s.Type == "" && s.ID == "" {
 		return d
@@ -177,6 +184,8 @@ func appendField(d []byte, key, value string) []byte {
 	return append(appendName(append(d, key...), value), '"')
 }
 
+// appendList appends an array of strings, unless it is empty. key is the text before the first
+// element, including the comma and the opening bracket.
 func appendList(d []byte, key string, values []string) []byte {
 	if len(values) == 0 {
 		return d

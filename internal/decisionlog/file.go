@@ -50,11 +50,14 @@ type rotatingFile struct {
 	isCut bool
 }
 
+// open opens or creates the file, and repairs an incomplete last line.
 func (r *rotatingFile) open() (err error) {
-	if r.file, err = os.OpenFile(r.name, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600); err != nil {
+	r.file, err = os.OpenFile(r.name, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
 		return err
 	}
-	if err = errors.Join(r.file.Chmod(0o600), removeCutLine(r.file)); err != nil {
+	err = errors.Join(r.file.Chmod(0o600), removeCutLine(r.file))
+	if err != nil {
 		r.close()
 	}
 	return err

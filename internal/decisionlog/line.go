@@ -89,8 +89,18 @@ func Parse(text string) (Line, error) {
 		return Line{}, fmt.Errorf("this is not a line of a decision log: %w", err)
 	}
 	l := Line{
-		Time: f.Time, Caller: f.Caller, Tenant: f.Tenant, Model: f.Model, Token: f.Token, Consistency: f.Consistency, Permission: f.Permission,
-		IsContextOmitted: f.ContextOmitted, Decision: f.Decision, Error: f.Error, Share: cmp.Or(f.Share, 1), Dropped: f.Dropped,
+		Time:             f.Time,
+		Caller:           f.Caller,
+		Tenant:           f.Tenant,
+		Model:            f.Model,
+		Token:            f.Token,
+		Consistency:      f.Consistency,
+		Permission:       f.Permission,
+		IsContextOmitted: f.ContextOmitted,
+		Decision:         f.Decision,
+		Error:            f.Error,
+		Share:            cmp.Or(f.Share, 1),
+		Dropped:          f.Dropped,
 	}
 	switch {
 	case f.Dropped > 0:
@@ -99,14 +109,17 @@ func Parse(text string) (Line, error) {
 		l.Kind = KindIAM
 	case f.List != "":
 		l.Kind = KindList
+		// A list names either an object or a subject. f.Type describes the other side.
 		l.Object.Type, _, _ = strings.Cut(cmp.Or(f.Object, f.Type), ":")
 		subject, relation, _ := strings.Cut(cmp.Or(f.Subject, f.Type), "#")
 		l.Subject.Type, _, _ = strings.Cut(subject, ":")
 		l.Subject.Relation = relation
 	default:
-		if err := l.setQuestion(&f); err != nil && f.Error == "" {
-			return Line{}, err
-		} else if err != nil {
+		if err := l.setQuestion(&f); err != nil {
+			// Only a check that has failed can have a malformed question.
+			if f.Error == "" {
+				return Line{}, err
+			}
 			l.Kind = KindMalformed
 		}
 	}
@@ -118,10 +131,12 @@ func (l *Line) setQuestion(f *fields) (err error) {
 	if f.Object == "" || f.Permission == "" || f.Subject == "" {
 		return errors.New(`a check needs the fields "object", "permission" and "subject"`)
 	}
-	if l.Object, err = tuple.ParseObject(f.Object); err != nil {
+	l.Object, err = tuple.ParseObject(f.Object)
+	if err != nil {
 		return err
 	}
-	if l.Subject, err = tuple.ParseSubject(f.Subject); err != nil {
+	l.Subject, err = tuple.ParseSubject(f.Subject)
+	if err != nil {
 		return err
 	}
 	l.Context = string(f.Context)
@@ -143,7 +158,8 @@ func (l *Line) setQuestion(f *fields) (err error) {
 // ParseQuestion parses "object permission subject" or "object#permission@subject".
 func ParseQuestion(text string) (q tuple.Key, err error) {
 	if words := strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || r == '\t' }); len(words) == 3 {
-		if q.Object, err = tuple.ParseObject(words[0]); err != nil {
+		q.Object, err = tuple.ParseObject(words[0])
+		if err != nil {
 			return q, err
 		}
 		q.Relation = words[1]

@@ -10,6 +10,7 @@ import (
 )
 
 const (
+	// bufferBytes limits the lines that wait to be written.
 	bufferBytes = 8 << 20
 	// maxContextBytes limits the context and the contextual tuples of one line.
 	maxContextBytes = 256 << 10
@@ -19,6 +20,7 @@ const (
 	largeWrite    = 256 << 10
 	writeInterval = 10 * time.Millisecond
 
+	// closeTimeout is how long Close waits for the last writes.
 	closeTimeout = 5 * time.Second
 )
 
@@ -56,7 +58,7 @@ type Log struct {
 	done    chan struct{} // closed when run has returned
 
 	// The remaining fields belong to the goroutine of run.
-	to io.Writer
+	out io.Writer
 	// rest is the unwritten end of a line that a failed write has cut.
 	rest []byte
 	// reported is the number of dropped lines that "dropped" lines have already reported.
@@ -71,8 +73,12 @@ func New(w io.Writer, c Config) *Log { return start(w, c, maxContextBytes, func(
 // start creates a Log and starts its goroutine, which calls atEnd after its last write.
 func start(w io.Writer, c Config, maxContext int, atEnd func()) *Log {
 	l := &Log{
-		config: c, to: w, buffer: make([]byte, 0, bufferBytes),
-		wake: make(chan struct{}, 1), closing: make(chan struct{}), done: make(chan struct{}),
+		config:  c,
+		out:     w,
+		buffer:  make([]byte, 0, bufferBytes),
+		wake:    make(chan struct{}, 1),
+		closing: make(chan struct{}),
+		done:    make(chan struct{}),
 	}
 	if c.Context {
 		l.maxContext = maxContext
@@ -136,6 +142,7 @@ func (l *Log) put(lines []byte) {
 	}
 }
 
+// signal wakes run without blocking.
 func (l *Log) signal() {
 	select {
 	case l.wake <- struct{}{}:
@@ -143,6 +150,7 @@ func (l *Log) signal() {
 	}
 }
 
+// run writes the buffered lines until the Log is closed.
 func (l *Log) run() {
 	for {
 		select {
@@ -174,7 +182,8 @@ func (l *Log) flush() int {
 	}
 	l.mu.Unlock()
 	if dropped := l.dropped.Add(lost); dropped > l.reported && lost == 0 {
-		if l.write(fmt.Appendf(appendTime(nil, time.Now()), `,"dropped":%d}`+"\n", dropped-l.reported)) == 0 {
+		notice := fmt.Appendf(appendTime(nil, time.Now()), `,"dropped":%d}`+"\n", dropped-l.reported)
+		if l.write(notice) == 0 {
 			l.reported = dropped
 		}
 	}
@@ -196,11 +205,12 @@ func (l *Log) write(lines []byte) (lost uint64) {
 	return countLines(lines[n+len(l.rest):])
 }
 
+// writeBytes writes data once, records the error in l.err, and returns the number of bytes written.
 func (l *Log) writeBytes(data []byte) int {
 	if len(data) == 0 {
 		return 0
 	}
-	n, err := l.to.Write(data)
+	n, err := l.out.Write(data)
 	if err != nil && l.err == nil && l.config.OnError != nil {
 		l.config.OnError(err)
 	}

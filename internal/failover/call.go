@@ -51,9 +51,9 @@ type Call struct {
 	deadline time.Time
 	stopped  bool
 
-	// best is the most informative error since the call last made progress. bestBy is its server.
-	best   error
-	bestBy *Server
+	// bestErr is the most informative error since the call last made progress. bestErrServer returned it.
+	bestErr       error
+	bestErrServer *Server
 }
 
 // NewCall returns a Call that prefers p.Servers[first].
@@ -87,12 +87,13 @@ func (c *Call) Run(ctx context.Context, attempt func(*Server) (*Server, error)) 
 			c.avoidLeaderless()
 			return s, nil
 		}
-		if c.stopped || !IsTemporary(err) && !(c.policy.WaitForRateLimit && !c.policy.FailFast && IsRateLimit(err)) {
+		waitsForLimit := c.policy.WaitForRateLimit && !c.policy.FailFast
+		if c.stopped || !IsTemporary(err) && !(waitsForLimit && IsRateLimit(err)) {
 			return s, err
 		}
 		c.record(ctx, s, err)
 		if !c.wait(ctx) {
-			return c.bestBy, c.best
+			return c.bestErrServer, c.bestErr
 		}
 	}
 }
@@ -102,8 +103,8 @@ func (c *Call) Run(ctx context.Context, attempt func(*Server) (*Server, error)) 
 func (c *Call) record(ctx context.Context, s *Server, err error) {
 	// Once ctx has ended, a timeout says nothing about the server.
 	ended := ctx.Err() != nil
-	if c.best == nil || errorRank(err) >= errorRank(c.best) && !(ended && isCutOff(err)) {
-		c.best, c.bestBy = err, s
+	if c.bestErr == nil || errorRank(err) >= errorRank(c.bestErr) && !(ended && isCutOff(err)) {
+		c.bestErr, c.bestErrServer = err, s
 	}
 	if Reason(err) == apierr.NoLeader {
 		c.leaderless.add(s)
@@ -120,6 +121,7 @@ func (c *Call) wait(ctx context.Context) bool {
 	case ctx.Err() != nil || limited && time.Until(c.deadline) <= 0:
 		return false
 	case c.Next() != nil:
+		// This round has a server left to try.
 		return true
 	case c.policy.FailFast:
 		return false
@@ -171,7 +173,7 @@ func (c *Call) Progressed(s *Server) {
 	c.first = s.Index
 	c.tried = 0
 	c.backoff = minBackoff
-	c.best = nil
+	c.bestErr = nil
 	c.tried.add(s)
 	c.restartTimeout()
 }

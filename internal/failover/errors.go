@@ -56,6 +56,7 @@ func IsServerFailure(err error) bool {
 	if Status(err).Code() != codes.Unavailable {
 		return isCutOff(err)
 	}
+	// These three reasons concern the whole cluster, so another server would answer the same.
 	reason := Reason(err)
 	return reason != apierr.NoLeader && reason != apierr.SchemaBusy && reason != apierr.DiskFull
 }

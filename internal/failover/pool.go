@@ -73,6 +73,7 @@ func Open(config Config) (*Pool, error) {
 	}
 	p := &Pool{monitor: config.Monitor}
 	p.closed, p.close = context.WithCancel(context.Background())
+	// A monitored Pool lets gRPC resolve names, so that it notices when their addresses change.
 	scheme := "passthrough"
 	if p.monitor {
 		scheme = "dns"
@@ -97,6 +98,7 @@ func Dial(addr string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return dial("passthrough", addr, options)
 }
 
+// dial returns a connection to addr that uses the gRPC resolver named scheme. It does not wait.
 func dial(scheme, addr string, options []grpc.DialOption) (*grpc.ClientConn, error) {
 	reconnect := backoff.DefaultConfig
 	reconnect.BaseDelay, reconnect.MaxDelay = 100*time.Millisecond, maxReconnectWait

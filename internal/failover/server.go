@@ -40,6 +40,7 @@ const (
 	healthy
 )
 
+// rank returns failing, connecting or healthy.
 func (s *Server) rank() int {
 	switch {
 	case s.down.Load():
@@ -111,6 +112,7 @@ func (s *Server) CheckHealth(ctx context.Context) bool {
 	defer cancel()
 	reply, err := healthpb.NewHealthClient(s.Conn).Check(ctx, &healthpb.HealthCheckRequest{})
 	if status.Code(err) == codes.Unimplemented {
+		// The server has answered, although it has no health service.
 		return true
 	}
 	return err == nil && reply.GetStatus() == healthpb.HealthCheckResponse_SERVING

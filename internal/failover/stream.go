@@ -115,6 +115,7 @@ type Watchdog struct {
 func NewWatchdog(ctx context.Context) *Watchdog {
 	w := &Watchdog{}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
+	// The duration does not matter, because the timer is stopped at once.
 	w.timer = time.AfterFunc(time.Hour, func() { w.cancel(errNoResponse) })
 	w.Pause()
 	return w

@@ -30,7 +30,7 @@ func loader(ctx context.Context, a *backup.Archive) cluster.Loader {
 		if err := a.Restore(ctx, s); err != nil {
 			return nil, err
 		}
-		if _, has := s.Tenant(iam.Tenant); !has {
+		if _, hasIAM := s.Tenant(iam.Tenant); !hasIAM {
 			return nil, nil
 		}
 		return []store.Command{{Kind: store.KindWrite, Tenant: iam.Tenant, Actor: "system:restore", Records: iam.RestoredRecords(id)}}, nil

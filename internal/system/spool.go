@@ -32,6 +32,7 @@ func Spool(ctx context.Context, r io.Reader) (data *io.SectionReader, release fu
 	}
 }
 
+// spool implements Spool, but cannot be interrupted.
 func spool(r io.Reader) (data *io.SectionReader, release func(), err error) {
 	head, err := io.ReadAll(io.LimitReader(r, maxSpoolMemory))
 	if err != nil {

@@ -33,8 +33,10 @@ func (m *Meter) Method(service, name string, stream bool) *Method {
 	if m == nil {
 		return nil
 	}
+	// Use one stripe for each processor, rounded up to a power of two.
+	const maxStripes = 64
 	n := 1
-	for n < min(runtime.GOMAXPROCS(0), 64) {
+	for n < min(runtime.GOMAXPROCS(0), maxStripes) {
 		n *= 2
 	}
 	method := &Method{service: service, name: name, stream: stream, stripes: make([]stripe, n)}
@@ -63,7 +65,7 @@ func (m *Method) Begin() Call {
 	}
 	s := &m.stripes[rand.Uint32()&uint32(len(m.stripes)-1)]
 	s.started.Add(1)
-	return Call{m, s, time.Since(origin)}
+	return Call{method: m, stripe: s, begin: time.Since(origin)}
 }
 
 // End counts the end of the request, with its duration and its gRPC code.
@@ -105,6 +107,7 @@ func (m *Meter) Stats() []MethodStats {
 	return out
 }
 
+// stats sums the stripes of m, and reports whether the method has been called.
 func (m *Method) stats() (s MethodStats, called bool) {
 	s = MethodStats{Service: m.service, Method: m.name, Stream: m.stream}
 	// Read the counters in the reverse order of writing, so that no difference is

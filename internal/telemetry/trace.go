@@ -41,8 +41,8 @@ func (t *Tracer) Request(ctx context.Context, service, method string) (context.C
 	if parent := metadata.ValueFromIncomingContext(ctx, "traceparent"); len(parent) > 0 {
 		state := metadata.ValueFromIncomingContext(ctx, "tracestate")
 		ctx = propagation.TraceContext{}.Extract(ctx, header{parent, state})
-		if at := trace.SpanContextFromContext(ctx); at.IsValid() {
-			if !at.IsSampled() {
+		if caller := trace.SpanContextFromContext(ctx); caller.IsValid() {
+			if !caller.IsSampled() {
 				return ctx, Span{}
 			}
 			return t.begin(ctx, service, method)
@@ -60,6 +60,7 @@ func (t *Tracer) Sample(ctx context.Context, service, method string) (context.Co
 	return t.begin(ctx, service, method, trace.WithNewRoot())
 }
 
+// begin starts the server span of a request.
 func (t *Tracer) begin(ctx context.Context, service, method string, options ...trace.SpanStartOption) (context.Context, Span) {
 	options = append(options, trace.WithSpanKind(trace.SpanKindServer), trace.WithAttributes(
 		attribute.String("rpc.system", "grpc"), attribute.String("rpc.service", service), attribute.String("rpc.method", method)))
@@ -84,16 +85,16 @@ func (t *Tracer) Part(ctx context.Context, name string) (context.Context, Span) 
 // TraceID returns the ID of the trace that the request of ctx belongs to, or "" if there is none. It
 // finds the ID in a traceparent header even if the node does not trace.
 func TraceID(ctx context.Context) string {
-	at := trace.SpanContextFromContext(ctx)
-	if !at.IsValid() {
+	span := trace.SpanContextFromContext(ctx)
+	if !span.IsValid() {
 		if parent := metadata.ValueFromIncomingContext(ctx, "traceparent"); len(parent) > 0 {
-			at = trace.SpanContextFromContext(propagation.TraceContext{}.Extract(ctx, header{parent: parent}))
+			span = trace.SpanContextFromContext(propagation.TraceContext{}.Extract(ctx, header{parent: parent}))
 		}
 	}
-	if !at.IsValid() {
+	if !span.IsValid() {
 		return ""
 	}
-	return at.TraceID().String()
+	return span.TraceID().String()
 }
 
 // A Span is a traced request or a part of one. The zero value stands for an untraced request, and its

@@ -51,8 +51,8 @@ type listener struct {
 	mu sync.Mutex
 	// closed counts the connections that were closed since the last log line. Guarded by mu.
 	closed int
-	// logged is the time of the last log line. Guarded by mu.
-	logged time.Time
+	// loggedAt is the time of the last log line. Guarded by mu.
+	loggedAt time.Time
 }
 
 // Accept returns the next connection that leaves enough descriptors free.
@@ -87,11 +87,11 @@ func (l *listener) report(limit uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed++
-	if time.Since(l.logged) < time.Minute {
+	if time.Since(l.loggedAt) < time.Minute {
 		return
 	}
 	l.log.Warn("closing new connections because the process is running out of file descriptors; increase its limit (LimitNOFILE, ulimit -n)",
 		"addr", l.Addr(), "limit", limit, "closed", l.closed)
 	l.closed = 0
-	l.logged = time.Now()
+	l.loggedAt = time.Now()
 }

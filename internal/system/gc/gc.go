@@ -115,11 +115,11 @@ func MemoryLimit() uint64 {
 // nextHeadroom returns the new headroom, given the time between the last two collections. The result
 // is at least the size of the scanned heap, so the collector scans at most one byte for each byte
 // that is allocated.
-func nextHeadroom(headroom uint64, since time.Duration, m memory) uint64 {
+func nextHeadroom(headroom uint64, interval time.Duration, m memory) uint64 {
 	switch {
-	case since < growInterval:
+	case interval < growInterval:
 		headroom *= 2
-	case since > shrinkInterval:
+	case interval > shrinkInterval:
 		headroom /= 2
 	}
 	return max(min(max(headroom, minHeadroom, m.live/liveDivisor), maxHeadroom), m.scanned)
@@ -143,6 +143,7 @@ type memory struct {
 	resident uint64
 }
 
+// readMemory reads the runtime's statistics. A statistic that the runtime lacks counts as 0.
 func readMemory() (m memory) {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}, {Name: "/gc/heap/allocs:bytes"},
@@ -185,6 +186,7 @@ func (i *idleness) tick(m memory) (release bool) {
 	if grown > idleBytes {
 		i.ticks = 0
 	}
+	// A sixteenth of the live heap is allowed for fragmentation, which cannot be returned.
 	return i.ticks == idleTicks && m.resident > m.live+m.live/16+minReleaseBytes
 }
 

@@ -8,7 +8,9 @@ import "unsafe"
 // cache lines.
 func Index(n uint32) uint32 {
 	// Each goroutine has its own stack of at least 2 KiB, so a hash of a local variable's address
-	// without the low 11 bits tells goroutines apart.
+	// without the low 11 bits tells goroutines apart. The hash multiplies by 2^64 divided by the
+	// golden ratio, and takes the high bits, which are mixed best.
+	const multiplier = 0x9e3779b97f4a7c15
 	var here byte
-	return uint32(uint64(uintptr(unsafe.Pointer(&here))>>11)*0x9e3779b97f4a7c15>>40) & (n - 1)
+	return uint32(uint64(uintptr(unsafe.Pointer(&here))>>11)*multiplier>>40) & (n - 1)
 }
