@@ -105,8 +105,8 @@ func (r *Rights) WithinLimits() error {
 	return nil
 }
 
-// checkLimits returns an error if the caller has reached a limit. wait is Limit.take if the request is to
-// be counted, and Limit.wait if not.
+// checkLimits returns an error if the caller has reached a limit. wait is Limit.take if the request
+// is to be counted, and Limit.wait if not.
 func (r *Rights) checkLimits(wait func(l *Limit, now int64, n int) time.Duration) *Error {
 	if r == nil || r.Rate == nil && r.Reads == nil {
 		return nil

@@ -251,8 +251,9 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 	}
 }
 
-// addTupleCount adds the number of tuples to part, if it is due. The feed adds the number only to messages
-// with changes, so in an idle tenant a replica would otherwise never notice that it has lost a change.
+// addTupleCount adds the number of tuples to part, if it is due. The feed adds the number only to
+// messages with changes, so in an idle tenant a replica would otherwise never notice that it has
+// lost a change.
 func (rs *ReplicaStream) addTupleCount(part *ReplicaPart) {
 	if time.Since(rs.countedAt) < countInterval {
 		return

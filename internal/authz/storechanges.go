@@ -99,7 +99,8 @@ func (c *changeReader) begin(ctx context.Context, r StoreChanges, now time.Time,
 		}
 		return nil
 	}
-	// Begin with the tuples of half the retention ago, or with the oldest ones if the history is kept forever.
+	// Begin with the tuples of half the retention ago, or with the oldest ones if the history is kept
+	// forever.
 	var start time.Time
 	if retention >= 0 {
 		start = now.Add(-retention / 2)
