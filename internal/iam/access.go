@@ -28,21 +28,21 @@ type Reasons struct {
 // authorizeAccessQuery returns an error unless the caller may ask which access who has on a resource.
 // Callers may ask about themselves. To ask about another subject, they need permission to
 // list the resource's bindings.
-func (s *Service) authorizeAccessQuery(ctx context.Context, v *authz.ReservedView, caller *Caller, who Subject, on Resource) error {
-	permission, err := s.permissionOn(v, on, "listAccessBindings")
+func (s *Service) authorizeAccessQuery(ctx context.Context, v *authz.ReservedView, caller *Caller, who Subject, resource Resource) error {
+	permission, err := s.permissionOn(v, resource, "listAccessBindings")
 	if err != nil {
 		return err
 	}
 	if who == caller.Subject {
-		return caller.requireNotRevokedOn(v, on)
+		return caller.requireNotRevokedOn(v, resource)
 	}
-	return caller.requirePermission(ctx, v, permission, on)
+	return caller.requirePermission(ctx, v, permission, resource)
 }
 
 // Why returns the bindings that give a subject a permission or a role on a resource.
 // Callers may ask about themselves; to ask about others they need permission to list
 // the resource's bindings.
-func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string, on Resource) (*Reasons, error) {
+func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string, resource Resource) (*Reasons, error) {
 	if err := who.check("subject"); err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 	if err != nil {
 		return nil, err
 	}
-	if err := s.authorizeAccessQuery(ctx, v, caller, who, on); err != nil {
+	if err := s.authorizeAccessQuery(ctx, v, caller, who, resource); err != nil {
 		return nil, err
 	}
 	asked, err := s.schemaName(v, name)
@@ -62,21 +62,21 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 		return nil, err
 	}
 	out := &Reasons{Token: v.Token}
-	answer, err := v.CheckSet(ctx, on.object(), asked, m.subjects())
+	answer, err := v.CheckSet(ctx, resource.object(), asked, m.subjects())
 	if err != nil {
 		return nil, err
 	}
 	out.Allowed = answer.Decision == authz.Allowed
-	if out.Path, err = pathOf(v, on); err != nil {
+	if out.Path, err = pathOf(v, resource); err != nil {
 		return nil, err
 	}
 	hasRole := false
-	for w := range m.effectiveBindings(v, out.Path) {
+	for binding := range m.effectiveBindings(v, out.Path) {
 		hasRole = true
-		if ok, err := s.roleGrants(v, w.RoleID, name); err != nil {
+		if ok, err := s.roleGrants(v, binding.RoleID, name); err != nil {
 			return nil, err
 		} else if ok {
-			out.Bindings = append(out.Bindings, w.BindingAt)
+			out.Bindings = append(out.Bindings, binding.BindingAt)
 		}
 	}
 	// The resource may belong to another organization, so do not reveal its ancestors.
@@ -84,7 +84,7 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 		out.Path = out.Path[:min(len(out.Path), 1)]
 	}
 	if out.Allowed != (len(out.Bindings) > 0) {
-		return nil, internalError("explain a decision", fmt.Errorf("%s has %s on %s: %v, by %d bindings", who, name, on, out.Allowed, len(out.Bindings)))
+		return nil, internalError("explain a decision", fmt.Errorf("%s has %s on %s: %v, by %d bindings", who, name, resource, out.Allowed, len(out.Bindings)))
 	}
 	return out, nil
 }
@@ -108,7 +108,7 @@ func (s *Service) roleGrants(v *authz.ReservedView, role, name string) (bool, er
 	if err != nil || r == nil {
 		return false, err
 	}
-	if r.has(name) {
+	if r.hasPermission(name) {
 		return true, nil
 	}
 	for _, included := range r.Includes {
@@ -122,19 +122,19 @@ func (s *Service) roleGrants(v *authz.ReservedView, role, name string) (bool, er
 // Who lists the subjects that have a permission or a role on a resource: users,
 // service accounts, groups and system groups. It returns only subjects with bindings
 // of their own; members of a listed group are not expanded.
-func (s *Service) Who(ctx context.Context, call *Call, name string, on Resource, p Page) ([]Subject, string, error) {
-	l, err := s.list(ctx, call, p, "who "+name+" "+on.String())
+func (s *Service) Who(ctx context.Context, call *Call, name string, resource Resource, p Page) ([]Subject, string, error) {
+	l, err := s.list(ctx, call, p, "who "+name+" "+resource.String())
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.authorizeAction(ctx, on, "listAccessBindings"); err != nil {
+	if err := l.authorizeAction(ctx, resource, "listAccessBindings"); err != nil {
 		return nil, "", err
 	}
 	asked, err := s.schemaName(l.view, name)
 	if err != nil {
 		return nil, "", err
 	}
-	all, err := subjectsOf(ctx, l.view, asked, on)
+	all, err := grantedSubjects(ctx, l.view, asked, resource)
 	if err != nil {
 		return nil, "", err
 	}
@@ -148,12 +148,12 @@ var subjectTypes = []tuple.Subject{
 	{Type: groupType, Relation: memberRelation}, {Type: "iam." + string(System)},
 }
 
-// subjectsOf returns the subjects of the bindings that grant a permission or role on a
+// grantedSubjects returns the subjects of the bindings that grant a permission or role on a
 // resource. The argument asked is the schema's name for that permission or role.
-func subjectsOf(ctx context.Context, v *authz.ReservedView, asked string, on Resource) ([]Subject, error) {
+func grantedSubjects(ctx context.Context, v *authz.ReservedView, asked string, resource Resource) ([]Subject, error) {
 	var all []Subject
 	for _, t := range subjectTypes {
-		ids, err := v.SubjectsOf(ctx, on.object(), asked, t.Type, t.Relation)
+		ids, err := v.SubjectsOf(ctx, resource.object(), asked, t.Type, t.Relation)
 		if err != nil {
 			return nil, err
 		}
@@ -169,11 +169,11 @@ func subjectsOf(ctx context.Context, v *authz.ReservedView, asked string, on Res
 // ones, nearest first. Without a resource it lists all bindings of the subject and
 // its groups. Callers who ask about another subject see only the bindings in
 // organizations whose bindings they may list.
-func (s *Service) What(ctx context.Context, call *Call, who Subject, on Resource, p Page) ([]BindingAt, string, error) {
+func (s *Service) What(ctx context.Context, call *Call, who Subject, resource Resource, p Page) ([]BindingAt, string, error) {
 	if err := who.check("subject"); err != nil {
 		return nil, "", err
 	}
-	l, err := s.list(ctx, call, p, "what "+who.String()+" "+on.String())
+	l, err := s.list(ctx, call, p, "what "+who.String()+" "+resource.String())
 	if err != nil {
 		return nil, "", err
 	}
@@ -182,10 +182,10 @@ func (s *Service) What(ctx context.Context, call *Call, who Subject, on Resource
 		return nil, "", err
 	}
 	var all []BindingAt
-	if on == (Resource{}) {
+	if resource == (Resource{}) {
 		all, err = l.visibleGrants(ctx, m, who)
 	} else {
-		all, err = l.bindingsOn(ctx, m, who, on)
+		all, err = l.bindingsOn(ctx, m, who, resource)
 	}
 	if err != nil {
 		return nil, "", err
@@ -196,17 +196,17 @@ func (s *Service) What(ctx context.Context, call *Call, who Subject, on Resource
 
 // bindingsOn returns the direct and inherited bindings that apply to who on a resource.
 // The membership m must be that of who.
-func (l *listing) bindingsOn(ctx context.Context, m membership, who Subject, on Resource) ([]BindingAt, error) {
-	if err := l.s.authorizeAccessQuery(ctx, l.current, l.caller, who, on); err != nil {
+func (l *listing) bindingsOn(ctx context.Context, m membership, who Subject, resource Resource) ([]BindingAt, error) {
+	if err := l.s.authorizeAccessQuery(ctx, l.current, l.caller, who, resource); err != nil {
 		return nil, err
 	}
-	path, err := pathOf(l.view, on)
+	path, err := pathOf(l.view, resource)
 	if err != nil {
 		return nil, err
 	}
 	var out []BindingAt
-	for w := range m.effectiveBindings(l.view, path) {
-		out = append(out, w.BindingAt)
+	for binding := range m.effectiveBindings(l.view, path) {
+		out = append(out, binding.BindingAt)
 	}
 	return out, nil
 }

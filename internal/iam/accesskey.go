@@ -42,8 +42,8 @@ func (k *AccessKey) withoutSecret() *AccessKey {
 // accessKeyContext returns the encryption context that ties an encrypted secret to its key.
 func accessKeyContext(id string) string { return "access key " + id }
 
-func newAccessKey(under *credential.DataKey, id, secret string) *AccessKey {
-	return &AccessKey{ID: id, Sealed: under.Seal([]byte(secret), accessKeyContext(id))}
+func newAccessKey(key *credential.DataKey, id, secret string) *AccessKey {
+	return &AccessKey{ID: id, Sealed: key.Seal([]byte(secret), accessKeyContext(id))}
 }
 
 // CreateAccessKey creates a static key for a service account. An empty accountID means the
@@ -77,6 +77,7 @@ func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, de
 	if err != nil {
 		return nil, "", err
 	}
+	// A repeated idempotency key returns the key of the earlier call, which has another secret.
 	if op.AccessKey.ID != id {
 		return nil, "", keyAlreadyCreated(op.AccessKey.ID)
 	}
@@ -95,7 +96,7 @@ func accessKeyAt(v *authz.ReservedView, id string) (*AccessKey, error) {
 	if found, err := load(v, accessKeyKey(id), &k); err != nil || !found {
 		return nil, err
 	}
-	if under, _ := credential.SealedUnder(k.Sealed); under != data.ID {
+	if dataKeyID, _ := credential.SealedUnder(k.Sealed); dataKeyID != data.ID {
 		return nil, nil
 	}
 	var err error
@@ -116,7 +117,7 @@ func (s *Service) AccessKeys(ctx context.Context, call *Call, accountID string, 
 
 // accessKey loads a static key and checks that the caller has the given permission on it.
 func (c *change) accessKey(id, permission string) (*AccessKey, error) {
-	return changedKey(c, "access_key_id", Resource{AccessKeyKind, id}, permission, accessKeyAt)
+	return loadKeyForChange(c, "access_key_id", Resource{AccessKeyKind, id}, permission, accessKeyAt)
 }
 
 // UpdateAccessKey sets the description of a static key if fields contains FieldDescription.

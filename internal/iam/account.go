@@ -43,12 +43,12 @@ func (s *Service) CreateAccount(ctx context.Context, call *Call, folder string, 
 		return nil, err
 	}
 	return s.change(ctx, call, "CreateServiceAccount", "Create service account", func(c *change) error {
-		in := Resource{FolderKind, folder}
+		parent := Resource{FolderKind, folder}
 		f, err := c.activeFolder(folder)
 		if err != nil {
 			return err
 		}
-		if err := c.require("iam.serviceAccounts.create", in); err != nil {
+		if err := c.require("iam.serviceAccounts.create", parent); err != nil {
 			return err
 		}
 		a := &Account{ID: credential.NewID(iamIDPrefix), FolderID: folder, CloudID: f.CloudID, CreatedAt: c.view.Time, About: about, ExpiresAt: expiresAt}
@@ -59,9 +59,9 @@ func (s *Service) CreateAccount(ctx context.Context, call *Call, folder string, 
 			return err
 		}
 		c.putAccount(a)
-		c.add(a.resource().parentTuple(in))
+		c.add(a.resource().parentTuple(parent))
 		c.op.Resource = a.resource()
-		c.op.Parent = in
+		c.op.Parent = parent
 		c.op.Account = a
 		return nil
 	})
@@ -81,7 +81,7 @@ func (c *change) checkExpiry(ns int64) error {
 func (c *change) putAccount(a *Account) {
 	c.put(accountKey(a.ID), a)
 	if a.Suspended || a.ExpiresAt != 0 {
-		c.put(disabledKey(a.ID), disabled{Suspended: a.Suspended, ExpiresAt: a.ExpiresAt})
+		c.put(disabledKey(a.ID), disabledRecord{Suspended: a.Suspended, ExpiresAt: a.ExpiresAt})
 	} else {
 		c.drop(disabledKey(a.ID))
 	}
@@ -125,16 +125,16 @@ func (s *Service) Accounts(ctx context.Context, call *Call, folder, name string,
 	if err := checkID("folder_id", folder); err != nil {
 		return nil, "", err
 	}
-	in := Resource{FolderKind, folder}
+	parent := Resource{FolderKind, folder}
 	l, err := s.list(ctx, call, p, "accounts "+folder+" "+name)
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.requirePermission(ctx, "iam.serviceAccounts.list", in); err != nil {
+	if err := l.requirePermission(ctx, "iam.serviceAccounts.list", parent); err != nil {
 		return nil, "", err
 	}
 	var all []*Account
-	for _, id := range children(l.view, in, ServiceAccountKind) {
+	for _, id := range children(l.view, parent, ServiceAccountKind) {
 		var a Account
 		if found, err := load(l.view, accountKey(id), &a); err != nil {
 			return nil, "", err
@@ -185,7 +185,8 @@ func (c *change) authorizeExpiryChange(a *Account, expiresAt int64) error {
 	if expiresAt == a.ExpiresAt {
 		return nil
 	}
-	if expiresAt == 0 || a.ExpiresAt != 0 && expiresAt > a.ExpiresAt {
+	extends := expiresAt == 0 || a.ExpiresAt != 0 && expiresAt > a.ExpiresAt
+	if extends {
 		return c.authorizeActAs(a.subject())
 	}
 	if err := c.authorizeAccessRemoval(a.subject()); err != nil {
@@ -196,16 +197,16 @@ func (c *change) authorizeExpiryChange(a *Account, expiresAt int64) error {
 
 // SuspendAccount stops an account from authenticating until ReactivateAccount.
 func (s *Service) SuspendAccount(ctx context.Context, call *Call, id string) (*Operation, error) {
-	return s.switchAccount(ctx, call, id, true, "SuspendServiceAccount", "Suspend service account", "iam.serviceAccounts.suspend")
+	return s.setSuspended(ctx, call, id, true, "SuspendServiceAccount", "Suspend service account", "iam.serviceAccounts.suspend")
 }
 
 // ReactivateAccount reverses SuspendAccount.
 func (s *Service) ReactivateAccount(ctx context.Context, call *Call, id string) (*Operation, error) {
-	return s.switchAccount(ctx, call, id, false, "ReactivateServiceAccount", "Reactivate service account", "iam.serviceAccounts.reactivate")
+	return s.setSuspended(ctx, call, id, false, "ReactivateServiceAccount", "Reactivate service account", "iam.serviceAccounts.reactivate")
 }
 
-// switchAccount suspends or reactivates a service account.
-func (s *Service) switchAccount(ctx context.Context, call *Call, id string, suspend bool, kind, description, permission string) (*Operation, error) {
+// setSuspended suspends or reactivates a service account.
+func (s *Service) setSuspended(ctx context.Context, call *Call, id string, suspend bool, kind, description, permission string) (*Operation, error) {
 	return s.change(ctx, call, kind, description, func(c *change) error {
 		a, err := c.account(id, permission)
 		if err != nil {

@@ -30,7 +30,7 @@ func (w *sampleOrg) takeovers(call *Call, account Subject) map[string]error {
 func (w *sampleOrg) target(name string) Subject {
 	a := &Account{ID: name, FolderID: w.folder.ID, CloudID: w.cloud.ID, Suspended: true, ExpiresAt: time.Now().UnixNano() + int64(time.Hour)}
 	w.put(accountKey(name), a)
-	w.put(disabledKey(name), disabled{a.Suspended, a.ExpiresAt})
+	w.put(disabledKey(name), disabledRecord{a.Suspended, a.ExpiresAt})
 	w.below(a.resource(), w.folder)
 	return a.subject()
 }

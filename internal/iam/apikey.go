@@ -156,7 +156,7 @@ func (s *Service) APIKeys(ctx context.Context, call *Call, accountID string, p P
 
 // apiKey loads an API key and checks that the caller has the given permission on it.
 func (c *change) apiKey(id, permission string) (*APIKey, error) {
-	return changedKey(c, "api_key_id", Resource{APIKeyKind, id}, permission, apiKeyAt)
+	return loadKeyForChange(c, "api_key_id", Resource{APIKeyKind, id}, permission, apiKeyAt)
 }
 
 // UpdateAPIKey changes an API key. To change its scopes or expiry, the caller must also be
@@ -220,16 +220,17 @@ func (s *Service) apiKeyCaller(v *authz.ReservedView, secret string) (*Caller, e
 			return nil, err
 		}
 	}
-	s.credentials.count(Authenticated, ofAPIKey, c.Subject.ID, c.KeyID, nil)
+	s.credentials.count(Authenticated, apiKeyCredential, c.Subject.ID, c.KeyID, nil)
 	s.uses.noteCaller(c, v.Time)
 	return c, nil
 }
 
+// countRefusedAPIKey counts a failed authentication with an API key in the metrics.
 func (s *Service) countRefusedAPIKey(v *authz.ReservedView, secret string, err error) {
 	id, _ := credential.HashedID(apiKeyPrefix, secret)
 	// If the key does not exist, the account is empty.
 	account, _ := parentOf(v, Resource{APIKeyKind, id})
-	s.credentials.count(Authenticated, ofAPIKey, account.ID, id, err)
+	s.credentials.count(Authenticated, apiKeyCredential, account.ID, id, err)
 }
 
 // newAPIKeyCaller verifies an API key against its stored record and caches the caller.
@@ -260,8 +261,8 @@ func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret s
 }
 
 // AuthenticateAPIKey returns the caller that an API key authenticates.
-func (s *Service) AuthenticateAPIKey(ctx context.Context, secret string, at authz.Consistency) (*Caller, error) {
-	v, err := s.view(ctx, at)
+func (s *Service) AuthenticateAPIKey(ctx context.Context, secret string, consistency authz.Consistency) (*Caller, error) {
+	v, err := s.view(ctx, consistency)
 	if err != nil {
 		return nil, err
 	}

@@ -77,18 +77,21 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Autho
 		return Authorized{}, err
 	}
 	out = Authorized{Caller: caller, Token: v.Token}
-	by, err := s.decide(ctx, &v, caller, r.Permission, r.Path)
+	grantedAt, err := s.decide(ctx, &v, caller, r.Permission, r.Path)
 	if err != nil {
 		return out, err
 	}
-	out.Allowed = by >= 0
-	if r.Explain {
-		// Copy v, so that it escapes to the heap only for requests with Explain.
-		escaping := v
-		if out.Binding, out.Path, err = s.explain(ctx, &escaping, caller, r.Permission, r.Path, by); err == nil {
-			out.MissingScope, err = s.missingScope(&escaping, caller, r.Permission)
-		}
+	out.Allowed = grantedAt >= 0
+	if !r.Explain {
+		return out, nil
 	}
+	// Copy v, so that it escapes to the heap only for requests with Explain.
+	escaping := v
+	out.Binding, out.Path, err = s.explain(ctx, &escaping, caller, r.Permission, r.Path, grantedAt)
+	if err != nil {
+		return out, err
+	}
+	out.MissingScope, err = s.missingScope(&escaping, caller, r.Permission)
 	return out, err
 }
 
@@ -98,6 +101,7 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Autho
 func loggedQuestion(c *Caller, given Subject, a Action) authz.ReservedQuestion {
 	switch {
 	case c == nil:
+		// The log shows the given subject.
 	case c.IsAnonymous():
 		given = Subject{System, AllUsers}
 	default:
@@ -105,6 +109,7 @@ func loggedQuestion(c *Caller, given Subject, a Action) authz.ReservedQuestion {
 	}
 	q := authz.ReservedQuestion{Permission: a.Permission, Subject: tuple.Subject{Type: string(given.Type), ID: given.ID}}
 	for _, r := range a.Path[:min(len(a.Path), maxPath)] {
+		// Keep one byte more than the limit, so that an oversized value is still invalid in the log.
 		q.Path = append(q.Path, r.Kind[:min(len(r.Kind), maxKind+1)]+"/"+r.ID[:min(len(r.ID), maxResourceID+1)])
 	}
 	return q
@@ -137,7 +142,7 @@ func (s *Service) callerOfRequest(v *authz.ReservedView, token, apiKey string, g
 	case g != nil:
 		return s.signer(v, g)
 	}
-	return s.callerOf(v, who)
+	return s.callerOfSubject(v, who)
 }
 
 // parentRow describes the tuples that store a resource's parent.
@@ -145,7 +150,7 @@ var parentRow = authz.Row{Type: resourceType, Relation: parentRelation, SubjectT
 
 // decide checks a permission along a path, as described at Authorize. It returns the index
 // of the path element on which the caller has the permission, or -1 if the request is denied.
-func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, permission string, path []Resource) (by int, err error) {
+func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, permission string, path []Resource) (grantedAt int, err error) {
 	name, err := s.schemaName(v, permission)
 	if err != nil {
 		return -1, err
@@ -168,6 +173,9 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, 
 	if !c.inScope(known.catalogue, permission) {
 		return -1, nil
 	}
+
+	// Check one element after the other, up to the first that is in the stored hierarchy. The check
+	// of that element covers all its ancestors.
 	for i, r := range path {
 		o := r.object()
 		parent, hasParent, isMentioned := v.First(&parentRow, o.ID)
@@ -214,7 +222,7 @@ func unknownKind(kind string) *Error {
 // ancestors. The argument parent is the stored parent of path[i], or empty if it has none.
 func checkHierarchy(v *authz.ReservedView, path []Resource, i int, parent string) error {
 	for k := i + 1; k < len(path); k++ {
-		if !path[k].is(parent) {
+		if !path[k].equalsText(parent) {
 			return &Error{Reason: apierr.PathContradicts, Field: fmt.Sprintf("resource_path[%d]", k), Value: path[k].String(),
 				Message: fmt.Sprintf("the path contradicts the stored resources: %s is not in %s", path[k-1], path[k]),
 				Fix:     "omit the parents of the first stored resource"}
@@ -226,8 +234,8 @@ func checkHierarchy(v *authz.ReservedView, path []Resource, i int, parent string
 	return nil
 }
 
-// is reports whether r.String() == text, without allocating.
-func (r Resource) is(text string) bool {
+// equalsText reports whether r.String() == text, without allocating.
+func (r Resource) equalsText(text string) bool {
 	n := len(r.Kind)
 	return len(text) == n+1+len(r.ID) && text[:n] == r.Kind && text[n] == '/' && text[n+1:] == r.ID
 }
@@ -268,26 +276,26 @@ func isKind(kind string) bool {
 }
 
 // explain returns a binding that allows the request, and the path extended up to the
-// organization. The index by is the result of decide. If it is -1, the binding is nil.
-func (s *Service) explain(ctx context.Context, v *authz.ReservedView, c *Caller, name string, path []Resource, by int) (*BindingAt, []Resource, error) {
+// organization. grantedAt is the result of decide. If it is -1, the binding is nil.
+func (s *Service) explain(ctx context.Context, v *authz.ReservedView, c *Caller, name string, path []Resource, grantedAt int) (*BindingAt, []Resource, error) {
 	fullPath := path
 	for i, r := range path {
 		if _, hasParent := parentOf(v, r); !hasParent {
 			continue
 		}
-		up, err := pathOf(v, r)
+		stored, err := pathOf(v, r)
 		if err != nil {
 			return nil, nil, err
 		}
-		fullPath = append(path[:i:i], up...)
+		fullPath = append(path[:i:i], stored...)
 		break
 	}
-	if by < 0 {
+	if grantedAt < 0 {
 		return nil, fullPath, nil
 	}
-	b, err := s.grantingBinding(ctx, v, c, name, path[by])
+	b, err := s.grantingBinding(ctx, v, c, name, path[grantedAt])
 	if err == nil && b == nil {
-		err = internalError("explain what is allowed", fmt.Errorf("%s on %s is denied", name, path[by]))
+		err = internalError("explain what is allowed", fmt.Errorf("%s on %s is denied", name, path[grantedAt]))
 	}
 	if err != nil {
 		return nil, nil, err

@@ -94,7 +94,7 @@ func BenchmarkAuthorize_EngineAlone(b *testing.B) {
 	r := rand.New(rand.NewPCG(3, 4))
 	var asked []askedOf
 	for range 1024 {
-		c, err := w.callerOf(v, one(r, subjects))
+		c, err := w.callerOfSubject(v, one(r, subjects))
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -141,7 +141,7 @@ func BenchmarkGrantingBinding(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	c, err := w.callerOf(v, Subject{UserAccount, "boss"})
+	c, err := w.callerOfSubject(v, Subject{UserAccount, "boss"})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -136,10 +136,10 @@ func TestAuthorize_DisabledCallersGetAnError(t *testing.T) {
 	}
 	ask("yes")
 	ask("yes") // the caller is now cached
-	w.put(disabledKey("editor"), disabled{Suspended: true})
+	w.put(disabledKey("editor"), disabledRecord{Suspended: true})
 	w.commit(false)
 	ask("ACCOUNT_SUSPENDED")
-	w.put(disabledKey("editor"), disabled{ExpiresAt: 5})
+	w.put(disabledKey("editor"), disabledRecord{ExpiresAt: 5})
 	w.commit(false)
 	ask("ACCOUNT_EXPIRED")
 	w.records = append(w.records, dropped(disabledKey("editor")))

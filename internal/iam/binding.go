@@ -60,9 +60,9 @@ func roleOf(relation string) string {
 }
 
 // bindingsOn returns the bindings on a resource, sorted by role and subject.
-func bindingsOn(v *authz.ReservedView, on Resource) []Binding {
+func bindingsOn(v *authz.ReservedView, resource Resource) []Binding {
 	var out []Binding
-	for t := range v.TuplesOf(on.object(), isRole) {
+	for t := range v.TuplesOf(resource.object(), isRole) {
 		out = append(out, bindingOf(t).Binding)
 	}
 	slices.SortFunc(out, compareBindings)
@@ -70,15 +70,15 @@ func bindingsOn(v *authz.ReservedView, on Resource) []Binding {
 }
 
 // Bindings lists the bindings on a resource, sorted by role and subject.
-func (s *Service) Bindings(ctx context.Context, call *Call, on Resource, p Page) ([]Binding, string, error) {
-	l, err := s.list(ctx, call, p, "bindings "+on.String())
+func (s *Service) Bindings(ctx context.Context, call *Call, resource Resource, p Page) ([]Binding, string, error) {
+	l, err := s.list(ctx, call, p, "bindings "+resource.String())
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.authorizeAction(ctx, on, "listAccessBindings"); err != nil {
+	if err := l.authorizeAction(ctx, resource, "listAccessBindings"); err != nil {
 		return nil, "", err
 	}
-	all := bindingsOn(l.view, on)
+	all := bindingsOn(l.view, resource)
 	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }

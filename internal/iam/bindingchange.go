@@ -18,13 +18,13 @@ const bindingsTTL = time.Hour
 
 // bindingsKey returns the key of the record that holds the ID of the last operation on a
 // resource's bindings. SetBindings uses this record to detect concurrent changes.
-func bindingsKey(on Resource) string { return "bindings/" + on.String() }
+func bindingsKey(resource Resource) string { return "bindings/" + resource.String() }
 
 // SetBindings replaces all bindings of a resource, including those that are added
 // concurrently.
-func (s *Service) SetBindings(ctx context.Context, call *Call, on Resource, bindings []Binding) (*Operation, error) {
+func (s *Service) SetBindings(ctx context.Context, call *Call, resource Resource, bindings []Binding) (*Operation, error) {
 	if len(bindings) > MaxBindings {
-		return nil, tooManyBindings(0, len(bindings), on)
+		return nil, tooManyBindings(0, len(bindings), resource)
 	}
 	for i, b := range bindings {
 		if err := b.check(); err != nil {
@@ -32,7 +32,7 @@ func (s *Service) SetBindings(ctx context.Context, call *Call, on Resource, bind
 		}
 	}
 	return s.change(ctx, call, "SetAccessBindings", "Set access bindings", func(c *change) error {
-		b, err := c.beginBindings(on)
+		b, err := c.beginBindings(resource)
 		if err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func (s *Service) SetBindings(ctx context.Context, call *Call, on Resource, bind
 // UpdateBindings adds and removes bindings on a resource. If several deltas name the
 // same binding, the last one counts. Adding an existing binding or removing a
 // missing one has no effect.
-func (s *Service) UpdateBindings(ctx context.Context, call *Call, on Resource, deltas []BindingDelta) (*Operation, error) {
+func (s *Service) UpdateBindings(ctx context.Context, call *Call, resource Resource, deltas []BindingDelta) (*Operation, error) {
 	if len(deltas) == 0 || len(deltas) > MaxBindingDeltas {
 		return nil, invalid("access_binding_deltas", "", "a call can change 1 to 1000 access bindings", "use several calls")
 	}
@@ -53,7 +53,7 @@ func (s *Service) UpdateBindings(ctx context.Context, call *Call, on Resource, d
 		}
 	}
 	return s.change(ctx, call, "UpdateAccessBindings", "Update access bindings", func(c *change) error {
-		b, err := c.beginBindings(on)
+		b, err := c.beginBindings(resource)
 		if err != nil {
 			return err
 		}
@@ -67,9 +67,9 @@ func updateField(i int) string { return fmt.Sprintf("access_binding_deltas[%d].a
 
 // tooManyBindings returns the error for a change that would raise the number of bindings
 // on a resource from before to after, which is over the limit.
-func tooManyBindings(before, after int, on Resource) *Error {
-	return &Error{Reason: apierr.TooManyBindings, Value: on.String(),
-		Message: fmt.Sprintf("%s would have %d access bindings; the limit is %d", on, after, MaxBindings),
+func tooManyBindings(before, after int, resource Resource) *Error {
+	return &Error{Reason: apierr.TooManyBindings, Value: resource.String(),
+		Message: fmt.Sprintf("%s would have %d access bindings; the limit is %d", resource, after, MaxBindings),
 		Fix:     "grant roles to groups instead of single subjects",
 		Err:     &LimitError{Name: "iam.accessBindings.count", Limit: MaxBindings, Usage: int64(before), Required: int64(after)}}
 }
@@ -84,8 +84,8 @@ func (b *Binding) check() error {
 
 // bindingsChange collects the changes that one call makes to the bindings of one resource.
 type bindingsChange struct {
-	c  *change
-	on Resource
+	c        *change
+	resource Resource
 	// organization is the ID of the organization that contains the resource.
 	organization string
 	// before holds the bindings that existed before the change.
@@ -103,41 +103,41 @@ type bindingsChange struct {
 
 // beginBindings checks that the caller may change the bindings of a resource, and starts
 // to collect the changes.
-func (c *change) beginBindings(on Resource) (*bindingsChange, error) {
-	permission, err := c.s.permissionOn(c.view, on, "updateAccessBindings")
+func (c *change) beginBindings(resource Resource) (*bindingsChange, error) {
+	permission, err := c.s.permissionOn(c.view, resource, "updateAccessBindings")
 	if err != nil {
 		return nil, err
 	}
-	if err := c.require(permission, on); err != nil {
+	if err := c.require(permission, resource); err != nil {
 		return nil, err
 	}
-	b := &bindingsChange{c: c, on: on, before: map[Binding]bool{}, subjects: map[Subject]error{}, grants: map[string]error{}}
-	if b.organization, err = c.organizationOf(on); err != nil {
+	b := &bindingsChange{c: c, resource: resource, before: map[Binding]bool{}, subjects: map[Subject]error{}, grants: map[string]error{}}
+	if b.organization, err = c.organizationOf(resource); err != nil {
 		return nil, err
 	}
-	for _, old := range bindingsOn(c.view, on) {
+	for _, old := range bindingsOn(c.view, resource) {
 		b.before[old] = true
 	}
 	b.count = len(b.before)
-	c.op.Resource = on
-	c.put(bindingsKey(on), c.op.ID)
-	c.expire(bindingsKey(on), bindingsTTL)
+	c.op.Resource = resource
+	c.put(bindingsKey(resource), c.op.ID)
+	c.expire(bindingsKey(resource), bindingsTTL)
 	return b, nil
 }
 
 // organizationOf returns the organization of a resource and requires that the resource
 // still exists at commit.
-func (c *change) organizationOf(on Resource) (organization string, err error) {
-	top, ok, err := organizationAbove(c.view, on)
+func (c *change) organizationOf(resource Resource) (organization string, err error) {
+	top, ok, err := organizationAbove(c.view, resource)
 	if err != nil || !ok {
-		return "", orNotFound(err, on)
+		return "", orNotFound(err, resource)
 	}
-	if on == top {
-		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: organizationKey(on.ID)})
-		return on.ID, nil
+	if resource == top {
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: organizationKey(resource.ID)})
+		return resource.ID, nil
 	}
-	parent, _ := parentOf(c.view, on)
-	c.requireTuple(on.parentTuple(parent).Key())
+	parent, _ := parentOf(c.view, resource)
+	c.requireTuple(resource.parentTuple(parent).Key())
 	return top.ID, nil
 }
 
@@ -153,24 +153,24 @@ func (c *change) requireTuple(k tuple.Key) {
 // They cannot disappear before the commit, because the commit fails if the resource's
 // bindings or the record of one of the subjects have changed.
 func (b *bindingsChange) set(wanted []Binding) error {
-	b.c.write.Require = append(b.c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: bindingsKey(b.on)})
+	b.c.write.Require = append(b.c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: bindingsKey(b.resource)})
 	wantedSet := map[Binding]bool{}
-	for i, w := range wanted {
-		if wantedSet[w] {
+	for i, binding := range wanted {
+		if wantedSet[binding] {
 			continue
 		}
-		wantedSet[w] = true
-		if err := b.requireSubject(w.Subject); err != nil {
+		wantedSet[binding] = true
+		if err := b.requireSubject(binding.Subject); err != nil {
 			return atField(setField(i), err)
 		}
-		if b.before[w] {
+		if b.before[binding] {
 			continue
 		}
-		if err := b.add(w); err != nil {
+		if err := b.add(binding); err != nil {
 			return atField(setField(i), err)
 		}
 	}
-	for _, old := range bindingsOn(b.c.view, b.on) {
+	for _, old := range bindingsOn(b.c.view, b.resource) {
 		if wantedSet[old] {
 			continue
 		}
@@ -205,25 +205,25 @@ func (b *bindingsChange) update(deltas []BindingDelta) error {
 
 // add adds a binding after checking that the role fits the resource and that the
 // caller may grant it.
-func (b *bindingsChange) add(w Binding) error {
-	r, err := b.role(w.RoleID)
+func (b *bindingsChange) add(binding Binding) error {
+	r, err := b.role(binding.RoleID)
 	if err != nil {
 		return err
 	}
-	if err := r.checkGrantable(b.on, w.Subject); err != nil {
+	if err := r.checkGrantable(b.resource, binding.Subject); err != nil {
 		return err
 	}
-	if err := b.requireSubject(w.Subject); err != nil {
+	if err := b.requireSubject(binding.Subject); err != nil {
 		return err
 	}
 	if err := b.authorizeGrant(r); err != nil {
 		return err
 	}
-	b.c.add(BindingAt{b.on, w}.tuple())
+	b.c.add(BindingAt{b.resource, binding}.tuple())
 	b.adds = true
-	if !b.before[w] {
+	if !b.before[binding] {
 		b.count++
-		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Binding: w})
+		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Binding: binding})
 	}
 	return nil
 }
@@ -233,7 +233,7 @@ func (b *bindingsChange) add(w Binding) error {
 func (b *bindingsChange) authorizeGrant(r *Role) error {
 	err, known := b.grants[r.ID]
 	if !known {
-		err = b.c.authorizeGrant(r, b.on)
+		err = b.c.authorizeGrant(r, b.resource)
 		b.grants[r.ID] = err
 	}
 	return err
@@ -241,24 +241,26 @@ func (b *bindingsChange) authorizeGrant(r *Role) error {
 
 // remove removes a binding if the caller may revoke it. An existing binding can be
 // removed even if its role can no longer be granted here.
-func (b *bindingsChange) remove(w Binding) error {
-	r, err := b.role(w.RoleID)
+func (b *bindingsChange) remove(binding Binding) error {
+	r, err := b.role(binding.RoleID)
 	switch {
-	case isNoRole(err) && b.before[w]:
-		r = &Role{ID: w.RoleID}
+	case isNoRole(err) && b.before[binding]:
+		// The role is unknown, but its binding exists and must remain removable.
+		r = &Role{ID: binding.RoleID}
 	case err != nil:
 		return err
 	}
+	// Only owners can remove an owner.
 	if r.owner {
-		if err := b.c.require(r.ID, b.on); err != nil {
+		if err := b.c.require(r.ID, b.resource); err != nil {
 			return err
 		}
 	}
-	b.c.remove(BindingAt{b.on, w}.tuple())
-	b.removed = append(b.removed, BindingAt{b.on, w})
-	if b.before[w] {
+	b.c.remove(BindingAt{b.resource, binding}.tuple())
+	b.removed = append(b.removed, BindingAt{b.resource, binding})
+	if b.before[binding] {
 		b.count--
-		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Remove: true, Binding: w})
+		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Remove: true, Binding: binding})
 	}
 	return nil
 }
@@ -269,7 +271,7 @@ func (b *bindingsChange) finish() error {
 	// Concurrent updates can leave a resource over the limit, so reject only changes that
 	// increase the number.
 	if b.count > MaxBindings && b.count > len(b.before) {
-		return tooManyBindings(len(b.before), b.count, b.on)
+		return tooManyBindings(len(b.before), b.count, b.resource)
 	}
 	return b.c.keepOwners(b.removed)
 }
@@ -294,10 +296,10 @@ func isNoRole(err error) bool {
 
 // checkGrantable refuses a role that cannot be granted on this kind of resource or to this
 // type of subject.
-func (r *Role) checkGrantable(on Resource, who Subject) error {
-	if !r.isFor(on.Kind) {
+func (r *Role) checkGrantable(resource Resource, who Subject) error {
+	if !r.isGrantableOn(resource.Kind) {
 		return &Error{Reason: apierr.RoleNotForKind, Field: "role_id", Value: r.ID,
-			Message: fmt.Sprintf("role %s cannot be granted on a %s", r.ID, on.Kind), Fix: "grant it on one of " + strings.Join(r.Kinds, ", ")}
+			Message: fmt.Sprintf("role %s cannot be granted on a %s", r.ID, resource.Kind), Fix: "grant it on one of " + strings.Join(r.Kinds, ", ")}
 	}
 	if r.owner && who.Type == System {
 		return invalid("subject", who.String(), "only users, service accounts and groups can be owners", "grant the role to one of these")

@@ -79,6 +79,8 @@ func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (_ *BulkAns
 		return nil, err
 	}
 	authz.CountChecks(ctx, len(actions))
+
+	// Record every action in the decision log on return, even if the request fails.
 	var (
 		view    authz.ReservedView
 		caller  *Caller
@@ -86,7 +88,8 @@ func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (_ *BulkAns
 	)
 	defer func() {
 		for i, a := range actions {
-			s.tenant.RecordCheck(ctx, &view, r.Consistency.Mode, allowed[i], err, func() authz.ReservedQuestion { return loggedQuestion(caller, r.Subject, a) })
+			question := func() authz.ReservedQuestion { return loggedQuestion(caller, r.Subject, a) }
+			s.tenant.RecordCheck(ctx, &view, r.Consistency.Mode, allowed[i], err, question)
 		}
 	}()
 	v, err := s.view(ctx, r.Consistency)
@@ -128,6 +131,7 @@ func (r *BulkRequest) actions() (actions []Action, field string, err error) {
 		if n > 0 {
 			return nil, "", invalid("actions", "", "actions and a matrix are both set", "send only one of them")
 		}
+		// Check the factors first, so that their product cannot overflow.
 		if len(r.Permissions) > MaxActions || len(r.Paths) > MaxActions {
 			n = MaxActions + 1
 		} else {
@@ -151,15 +155,18 @@ func (r *BulkRequest) actions() (actions []Action, field string, err error) {
 // answer decides one action and, if explain is set, adds the explanation.
 func (s *Service) answer(ctx context.Context, v *authz.ReservedView, caller *Caller, a Action, explain bool) (ActionResult, error) {
 	out := ActionResult{Action: a}
-	by, err := s.decide(ctx, v, caller, a.Permission, a.Path)
+	grantedAt, err := s.decide(ctx, v, caller, a.Permission, a.Path)
 	if err != nil {
 		return out, err
 	}
-	out.Allowed = by >= 0
-	if explain {
-		if out.Binding, out.Path, err = s.explain(ctx, v, caller, a.Permission, a.Path, by); err == nil {
-			out.MissingScope, err = s.missingScope(v, caller, a.Permission)
-		}
+	out.Allowed = grantedAt >= 0
+	if !explain {
+		return out, nil
 	}
+	out.Binding, out.Path, err = s.explain(ctx, v, caller, a.Permission, a.Path, grantedAt)
+	if err != nil {
+		return out, err
+	}
+	out.MissingScope, err = s.missingScope(v, caller, a.Permission)
 	return out, err
 }

@@ -89,21 +89,24 @@ func (s *Service) callerOfToken(v *authz.ReservedView, token string) (*Caller, *
 	if err != nil {
 		return nil, nil, err
 	}
-	c, err := s.callerWith(v, callerKey{claims: claims}, claims, "")
+	c, err := s.callerOfClaims(v, callerKey{claims: claims}, claims, "")
 	return c, claims, err
 }
 
-// callerWith returns the caller that verified claims describe, from the cache if possible.
+// callerOfClaims returns the caller that verified claims describe, from the cache if possible.
 // It checks that the token is not revoked, and that its subject and credential are still
 // valid. For an ephemeral access key, session is the session name. Otherwise it is empty.
-func (s *Service) callerWith(v *authz.ReservedView, key callerKey, claims *credential.Claims, session string) (*Caller, error) {
+func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *credential.Claims, session string) (*Caller, error) {
 	if c := s.callers.find(v, key); c != nil {
 		return c, nil
 	}
 	c := &Caller{
-		Subject: Subject{SubjectType(claims.SubjectType), claims.SubjectID}, KeyID: claims.KeyID,
+		Subject:      Subject{SubjectType(claims.SubjectType), claims.SubjectID},
 		Impersonator: Subject{SubjectType(claims.ImpersonatorType), claims.ImpersonatorID},
-		TokenID:      claims.ID, ExpiresAt: claims.ExpiresAt, SessionName: session,
+		KeyID:        claims.KeyID,
+		TokenID:      claims.ID,
+		ExpiresAt:    claims.ExpiresAt,
+		SessionName:  session,
 	}
 	if err := c.requireNotRevoked(v); err != nil {
 		return nil, err
@@ -146,6 +149,7 @@ func (c *Caller) requireCredential(v *authz.ReservedView, claims *credential.Cla
 	return nil
 }
 
+// anonymous is the caller of all calls without authentication.
 var anonymous = &Caller{subjects: []tuple.Subject{allUsers}}
 
 // completeCaller adds the caller's system groups and caches the caller.
@@ -159,8 +163,8 @@ func (s *Service) completeCaller(v *authz.ReservedView, key callerKey, c *Caller
 	return nil
 }
 
-// callerOf returns the caller for a subject that another service has already authenticated.
-func (s *Service) callerOf(v *authz.ReservedView, who Subject) (*Caller, error) {
+// callerOfSubject returns the caller for a subject that another service has already authenticated.
+func (s *Service) callerOfSubject(v *authz.ReservedView, who Subject) (*Caller, error) {
 	switch {
 	case who == (Subject{}) || who == Subject{System, AllUsers}:
 		return anonymous, nil
@@ -232,6 +236,7 @@ func (c *Caller) requireUsable(v *authz.ReservedView, who Subject) error {
 		if err != nil {
 			return err
 		}
+		// The users of a federation count as deleted as soon as its deletion has started.
 		found = found && (f == nil || !f.Deleting)
 		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: federationKey(federation)})
 	}
@@ -263,9 +268,9 @@ func isKnown(v *authz.ReservedView, key string, who Subject) (exists bool, feder
 	return found && u.Type == who.Type, u.FederationID, err
 }
 
-// disabled is the record of an account or user that is suspended or has an expiry time.
+// disabledRecord is the record of an account or user that is suspended or has an expiry time.
 // Other accounts and users have no such record.
-type disabled struct {
+type disabledRecord struct {
 	Suspended bool `json:"suspended,omitempty"`
 	// ExpiresAt is the expiry time in Unix nanoseconds, or 0 if there is none.
 	ExpiresAt int64 `json:"expiresAt,omitempty"`
@@ -274,17 +279,17 @@ type disabled struct {
 // requireEnabled rejects a suspended or expired account. Otherwise it returns the
 // account's expiry time in Unix nanoseconds, or 0 if the account does not expire.
 func requireEnabled(v *authz.ReservedView, who Subject) (expiresAt int64, err error) {
-	var o disabled
-	_, err = load(v, disabledKey(who.ID), &o)
+	var state disabledRecord
+	_, err = load(v, disabledKey(who.ID), &state)
 	switch {
 	case err != nil:
 		return 0, err
-	case o.Suspended:
+	case state.Suspended:
 		return 0, newError(apierr.AccountSuspended, who.String()+" is suspended", "reactivate it first")
-	case o.ExpiresAt != 0 && o.ExpiresAt <= v.Time:
+	case state.ExpiresAt != 0 && state.ExpiresAt <= v.Time:
 		return 0, newError(apierr.AccountExpired, who.String()+" has expired", "extend its expiry")
 	}
-	return o.ExpiresAt, nil
+	return state.ExpiresAt, nil
 }
 
 // systemGroups returns the system groups that a subject is automatically a member of. Every
@@ -321,11 +326,11 @@ func (c *Caller) identities() []tuple.Subject {
 }
 
 // Authenticate returns the caller that a token authenticates.
-func (s *Service) Authenticate(ctx context.Context, token string, at authz.Consistency) (*Caller, error) {
+func (s *Service) Authenticate(ctx context.Context, token string, consistency authz.Consistency) (*Caller, error) {
 	if token == "" {
 		return nil, newError(apierr.NoToken, "the IAM token is missing", "send an IAM token")
 	}
-	v, err := s.view(ctx, at)
+	v, err := s.view(ctx, consistency)
 	if err != nil {
 		return nil, err
 	}

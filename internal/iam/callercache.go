@@ -72,6 +72,7 @@ func (k *callerCache) set(key callerKey) *callerSet {
 	case key.signer != "":
 		h = maphash.String(k.seed, key.signer)
 	case key.subject == Subject{}:
+		// The hash of an API key is already uniformly distributed.
 		h = binary.LittleEndian.Uint64(key.apiKey[:])
 	default:
 		h = maphash.String(k.seed, key.subject.ID)

@@ -48,6 +48,8 @@ func (c *change) cancel(id string) (*Operation, error) {
 	if op.Done {
 		return nil, newError(apierr.OperationDone, "the operation has finished", "it can no longer be canceled")
 	}
+
+	// Only an operation that waits for a deletion job can be canceled.
 	d := deletion{Resource: op.Resource}
 	if found, err := c.load(d.key(), &d); err != nil || !found || !slices.Contains(d.Operations, id) {
 		return nil, orElse(err, newError(apierr.OperationRuns, "the operation cannot be canceled", "wait until it has finished"))
@@ -58,6 +60,8 @@ func (c *change) cancel(id string) (*Operation, error) {
 	if err := c.endJob(&d, true); err != nil {
 		return nil, err
 	}
+
+	// Describe the cancellation in the result and in an audit event.
 	path, err := op.path(c.view)
 	if err != nil {
 		return nil, err

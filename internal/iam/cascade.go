@@ -85,8 +85,8 @@ func (w *cascade) removeResource(r Resource) bool {
 // removeCredentials removes the children of a service account, which are its keys and the
 // credentials that other services have registered. None of these has children of its own.
 func (w *cascade) removeCredentials(account Resource) bool {
-	to := account.subject()
-	for t := range w.c.view.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: to.Type, SubjectID: to.ID}) {
+	parent := account.subject()
+	for t := range w.c.view.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: parent.Type, SubjectID: parent.ID}) {
 		if w.removed[t.Key()] {
 			continue
 		}
@@ -166,6 +166,7 @@ func (c *change) requireDirectOwnerRolesOf(who Subject) error {
 				return err
 			}
 		}
+		// Fail the commit if who becomes an owner in the meantime.
 		if !hasRole {
 			c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.NoTuple, Filter: f})
 		}
@@ -196,9 +197,9 @@ func (c *change) requireUnused(a *Account) error {
 	for _, relation := range []string{accountRelation, nodeAccountRelation} {
 		f := grantedTo(Subject{ServiceAccount, a.ID})
 		f.Relation = relation
-		for by := range c.view.Tuples(f) {
-			e := newError(apierr.AccountInUse, fmt.Sprintf("%s runs as the service account %s", resourceOf(by.Object.ID), a.ID), "change or delete it first")
-			e.Metadata = map[string]string{"resource": by.Object.ID}
+		for t := range c.view.Tuples(f) {
+			e := newError(apierr.AccountInUse, fmt.Sprintf("%s runs as the service account %s", resourceOf(t.Object.ID), a.ID), "change or delete it first")
+			e.Metadata = map[string]string{"resource": t.Object.ID}
 			return e
 		}
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.NoTuple, Filter: f})

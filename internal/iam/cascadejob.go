@@ -17,6 +17,7 @@ func (w *cascade) runJob(d *deletion) (gone bool, err error) {
 	case FolderKind, CloudKind:
 		// These are deleted with their contents after the switch.
 	case OrganizationKind:
+		// With a subject, the job only removes that user from the organization.
 		if d.Subject != (Subject{}) {
 			return w.removeSubjectFrom(d.Resource, d.Subject)
 		}
@@ -55,8 +56,8 @@ func (w *cascade) removeOwnerBindings(r Resource) (gone bool) {
 
 // deleteSubtree deletes a resource and everything below it, leaves first.
 func (w *cascade) deleteSubtree(r Resource) (gone bool, err error) {
-	to := r.subject()
-	for t := range w.c.view.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: to.Type, SubjectID: to.ID}) {
+	parent := r.subject()
+	for t := range w.c.view.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: parent.Type, SubjectID: parent.ID}) {
 		if w.isFull() {
 			return false, nil
 		}

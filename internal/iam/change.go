@@ -43,7 +43,7 @@ type change struct {
 // writes, and fill in c.op.
 func (s *Service) change(ctx context.Context, call *Call, kind, description string, do func(c *change) error) (*Operation, error) {
 	call.kind = kind
-	var last error
+	var commitErr error
 	for range maxAttempts {
 		c, err := s.begin(ctx, call)
 		if err != nil {
@@ -68,17 +68,17 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 			return nil, err
 		}
 		c.setEvent(e)
-		c.op.Token, last = s.tenant.Commit(ctx, c.auditCaller(), c.write)
-		if last == nil {
+		c.op.Token, commitErr = s.tenant.Commit(ctx, c.auditCaller(), c.write)
+		if commitErr == nil {
 			s.operations.count(c.operationBytes)
 			call.Seen = c.op.Token
 			return c.op, nil
 		}
-		if !isConflict(last) {
-			return nil, c.overLimit(last)
+		if !isConflict(commitErr) {
+			return nil, c.overLimit(commitErr)
 		}
 	}
-	return nil, &Error{Reason: apierr.TooBusy, Message: "the data that this change depends on keeps changing", Fix: "try again later", Err: last}
+	return nil, &Error{Reason: apierr.TooBusy, Message: "the data that this change depends on keeps changing", Fix: "try again later", Err: commitErr}
 }
 
 // begin reads the latest view and authenticates the caller.
@@ -121,25 +121,25 @@ func (c *change) auditCaller() authz.Caller {
 
 // require returns an error if the caller lacks a permission, and makes the commit
 // fail if they have lost it by then.
-func (c *change) require(permission string, on Resource) error {
-	ok, err := c.has(permission, on)
+func (c *change) require(permission string, resource Resource) error {
+	ok, err := c.callerHas(permission, resource)
 	if err != nil {
 		return err
 	}
 	if !ok {
-		return orElse(c.caller.requireNotRevokedOn(c.view, on), denied(c.caller.Subject, permission, on))
+		return orElse(c.caller.requireNotRevokedOn(c.view, resource), denied(c.caller.Subject, permission, resource))
 	}
 	return nil
 }
 
-// has reports whether the caller has a permission or role on a resource. If so, it makes
+// callerHas reports whether the caller has a permission or role on a resource. If so, it makes
 // the commit fail if the caller has lost that permission or role by then.
-func (c *change) has(name string, on Resource) (bool, error) {
-	by, err := c.s.grantingBinding(c.ctx, c.view, c.caller, name, on)
-	if err != nil || by == nil {
+func (c *change) callerHas(name string, resource Resource) (bool, error) {
+	binding, err := c.s.grantingBinding(c.ctx, c.view, c.caller, name, resource)
+	if err != nil || binding == nil {
 		return false, err
 	}
-	c.requireTuples(by.keys)
+	c.requireTuples(binding.keys)
 	return true, nil
 }
 
@@ -181,8 +181,9 @@ func (c *change) claimName(scope Resource, kind, name, id string) error {
 	}
 	key := nameKey(scope, kind, name)
 	if _, taken := c.view.Record(key); taken {
-		return exists("name", name, fmt.Sprintf("another %s in %s already has the name %q", kind, scope, name))
+		return alreadyExists("name", name, fmt.Sprintf("another %s in %s already has the name %q", kind, scope, name))
 	}
+	// RecordIs without a value requires that the record is still absent.
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: key})
 	c.putBytes(key, []byte(id))
 	return nil

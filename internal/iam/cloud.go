@@ -41,48 +41,49 @@ func (s *Service) CreateCloud(ctx context.Context, call *Call, organizationID st
 		return nil, err
 	}
 	return s.change(ctx, call, "CreateCloud", "Create cloud", func(c *change) error {
-		in := Resource{OrganizationKind, organizationID}
+		parent := Resource{OrganizationKind, organizationID}
 		if _, err := c.activeOrganization(organizationID); err != nil {
 			return err
 		}
-		if err := c.authorizeCreateCloud(in); err != nil {
+		if err := c.authorizeCreateCloud(parent); err != nil {
 			return err
 		}
 		cloud := &Cloud{ID: credential.NewID(containerIDPrefix), OrganizationID: organizationID, CreatedAt: c.view.Time, About: about}
-		if err := c.claimName(in, CloudKind, cloud.Name, cloud.ID); err != nil {
+		if err := c.claimName(parent, CloudKind, cloud.Name, cloud.ID); err != nil {
 			return err
 		}
 		c.put(cloudKey(cloud.ID), cloud)
-		c.add(cloud.resource().parentTuple(in))
+		c.add(cloud.resource().parentTuple(parent))
 		c.add(roleTuple(CloudOwner, cloud.resource(), c.caller.Subject))
 		c.op.Resource = cloud.resource()
-		c.op.Parent = in
+		c.op.Parent = parent
 		c.op.Cloud = cloud
 		return nil
 	})
 }
 
 // roleTuple returns the tuple that grants a role to who on a resource.
-func roleTuple(role string, on Resource, who Subject) tuple.Tuple {
-	return BindingAt{on, Binding{role, who}}.tuple()
+func roleTuple(role string, resource Resource, who Subject) tuple.Tuple {
+	return BindingAt{resource, Binding{role, who}}.tuple()
 }
 
 // authorizeCreateCloud refuses callers that may not create a cloud in an organization.
-func (c *change) authorizeCreateCloud(in Resource) error {
+func (c *change) authorizeCreateCloud(organization Resource) error {
 	const permission = "resource-manager.clouds.create"
-	if ok, err := c.has(permission, in); err != nil || ok {
+	if ok, err := c.callerHas(permission, organization); err != nil || ok {
 		return err
 	}
+	// Without the permission, a user of the organization may still create its first cloud.
 	var clouds int
-	if _, err := c.load(cloudsKey(in.ID), &clouds); err != nil {
+	if _, err := c.load(cloudsKey(organization.ID), &clouds); err != nil {
 		return err
 	}
-	user := userTuple(in, c.caller.Subject).Key()
+	user := userTuple(organization, c.caller.Subject).Key()
 	if clouds > 0 || !c.view.Has(user) {
-		return denied(c.caller.Subject, permission, in)
+		return denied(c.caller.Subject, permission, organization)
 	}
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.TupleExists, Key: user})
-	return c.caller.requireNotRevokedOn(c.view, in)
+	return c.caller.requireNotRevokedOn(c.view, organization)
 }
 
 // cloudsKey returns the key of the record that counts the clouds in an organization. The
@@ -148,7 +149,7 @@ func (s *Service) Clouds(ctx context.Context, call *Call, organizationID, name s
 		}
 	}
 	slices.SortFunc(all, func(a, b *Cloud) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	return visible(ctx, l, "resource-manager.clouds.get", all, (*Cloud).resource)
+	return visiblePage(ctx, l, "resource-manager.clouds.get", all, (*Cloud).resource)
 }
 
 // UpdateCloud changes a cloud's metadata.

@@ -15,15 +15,15 @@ import (
 type credentialType uint8
 
 const (
-	ofToken credentialType = iota
-	ofAuthorizedKey
-	ofAPIKey
-	ofAccessKey
-	ofEphemeralKey
-	ofFederatedCredential
-	ofRefreshToken
-	ofIDToken       // a person's ID token, not a workload's
-	credentialTypes // the number of types
+	tokenCredential credentialType = iota
+	authorizedKeyCredential
+	apiKeyCredential
+	accessKeyCredential
+	ephemeralKeyCredential
+	federatedCredential
+	refreshTokenCredential
+	idTokenCredential // a person's ID token, not a workload's
+	credentialTypes   // the number of types
 )
 
 var credentialNames = [credentialTypes]string{
@@ -35,13 +35,13 @@ var credentialNames = [credentialTypes]string{
 func typeOfKey(id string) credentialType {
 	switch {
 	case strings.HasPrefix(id, keyPrefix):
-		return ofAuthorizedKey
+		return authorizedKeyCredential
 	case strings.HasPrefix(id, federatedCredentialPrefix):
-		return ofFederatedCredential
+		return federatedCredential
 	case strings.HasPrefix(id, loginPrefix):
-		return ofRefreshToken
+		return refreshTokenCredential
 	}
-	return ofToken
+	return tokenCredential
 }
 
 // CredentialEvent is a way of using a credential that the metrics count.
@@ -84,7 +84,8 @@ type CredentialCount struct {
 // keyCounts holds the counters of one key, or of a group of keys that are counted together.
 type keyCounts struct {
 	account, key string
-	n            [credentialEvents][credentialTypes][resultCodes]atomic.Uint64
+	// n is indexed by the event, the type of credential and the status code.
+	n [credentialEvents][credentialTypes][resultCodes]atomic.Uint64
 }
 
 // credentialCounts counts how credentials are used. Safe for concurrent use.
@@ -103,13 +104,15 @@ type credentialCounts struct {
 
 // count counts one use of a credential, with err as its result. The account and key are
 // empty if they are not known.
-func (c *credentialCounts) count(event CredentialEvent, with credentialType, account, key string, err error) {
+func (c *credentialCounts) count(event CredentialEvent, typ credentialType, account, key string, err error) {
 	code := apierr.Code(0)
 	if err != nil {
 		code = apierr.CodeInternal
-		if e := (*Error)(nil); errors.As(err, &e) {
-			code = e.Code()
-		} else if e := (*IDTokenError)(nil); errors.As(err, &e) {
+		var iamErr *Error
+		var tokenErr *IDTokenError
+		if errors.As(err, &iamErr) {
+			code = iamErr.Code()
+		} else if errors.As(err, &tokenErr) {
 			code = apierr.CodeUnauthenticated
 		}
 	}
@@ -117,7 +120,7 @@ func (c *credentialCounts) count(event CredentialEvent, with credentialType, acc
 	if c.byKey && key != "" && account != "" {
 		counts = c.countsOf(account, key)
 	}
-	counts.n[event][with][code].Add(1)
+	counts.n[event][typ][code].Add(1)
 }
 
 // countsOf returns the counters of a key, and creates them if there is room.
@@ -148,7 +151,7 @@ func (c *credentialCounts) countsOf(account, key string) *keyCounts {
 // countClaims counts an authentication with an IAM token. If the token is invalid, claims is nil.
 func (c *credentialCounts) countClaims(claims *credential.Claims, err error) {
 	if claims == nil {
-		c.count(Authenticated, ofToken, "", "", err)
+		c.count(Authenticated, tokenCredential, "", "", err)
 		return
 	}
 	account := ""
@@ -183,11 +186,11 @@ func (s *Service) CredentialCounts() []CredentialCount {
 	var out []CredentialCount
 	for _, k := range all {
 		for event := range k.n {
-			for with := range k.n[event] {
-				for code := range k.n[event][with] {
-					if n := k.n[event][with][code].Load(); n > 0 {
+			for typ := range k.n[event] {
+				for code := range k.n[event][typ] {
+					if n := k.n[event][typ][code].Load(); n > 0 {
 						out = append(out, CredentialCount{
-							Event: CredentialEvent(event), Credential: credentialNames[with], Code: apierr.Code(code),
+							Event: CredentialEvent(event), Credential: credentialNames[typ], Code: apierr.Code(code),
 							AccountID: k.account, KeyID: k.key, N: n,
 						})
 					}

@@ -97,13 +97,13 @@ func TestCredentialCounts_EachCallOnce(t *testing.T) {
 func TestCredentialCounts_ManyKeysCountAsOther(t *testing.T) {
 	c := &credentialCounts{byKey: true, keys: map[string]*keyCounts{}}
 	for i := range maxCountedKeys + 5 {
-		c.count(Authenticated, ofAPIKey, "account", fmt.Sprint("key", i), nil)
+		c.count(Authenticated, apiKeyCredential, "account", fmt.Sprint("key", i), nil)
 	}
-	c.count(Authenticated, ofAPIKey, "account", "key7", nil)
-	if n := c.other.n[Authenticated][ofAPIKey][0].Load(); n != 5 || len(c.keys) != maxCountedKeys {
+	c.count(Authenticated, apiKeyCredential, "account", "key7", nil)
+	if n := c.other.n[Authenticated][apiKeyCredential][0].Load(); n != 5 || len(c.keys) != maxCountedKeys {
 		t.Errorf("got %d events of other keys and %d counted keys, want 5 and maxCountedKeys", n, len(c.keys))
 	}
-	if n := c.keys["key7"].n[Authenticated][ofAPIKey][0].Load(); n != 2 {
+	if n := c.keys["key7"].n[Authenticated][apiKeyCredential][0].Load(); n != 2 {
 		t.Errorf("key7 is counted %d times, want 2", n)
 	}
 }

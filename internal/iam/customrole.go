@@ -53,11 +53,11 @@ func (s *Service) CreateRole(ctx context.Context, call *Call, organizationID, na
 		return nil, err
 	}
 	return s.change(ctx, call, "CreateRole", "Create role", func(c *change) error {
-		in := Resource{OrganizationKind, organizationID}
+		organization := Resource{OrganizationKind, organizationID}
 		if _, err := c.activeOrganization(organizationID); err != nil {
 			return err
 		}
-		if err := c.require("iam.roles.create", in); err != nil {
+		if err := c.require("iam.roles.create", organization); err != nil {
 			return err
 		}
 		created := r
@@ -66,7 +66,7 @@ func (s *Service) CreateRole(ctx context.Context, call *Call, organizationID, na
 		if err := c.setPermissions(&created, permissions); err != nil {
 			return err
 		}
-		if err := c.claimName(in, RoleKind, name, created.ID); err != nil {
+		if err := c.claimName(organization, RoleKind, name, created.ID); err != nil {
 			return err
 		}
 		if err := c.addRoleID(&created); err != nil {
@@ -85,12 +85,12 @@ func (s *Service) UpdateRole(ctx context.Context, call *Call, u RoleUpdate) (*Op
 		return nil, err
 	}
 	return s.change(ctx, call, "UpdateRole", "Update role", func(c *change) error {
-		r, in, err := c.customRole(u.ID, "iam.roles.update")
+		r, organization, err := c.customRole(u.ID, "iam.roles.update")
 		if err != nil {
 			return err
 		}
 		if slices.Contains(u.Fields, FieldName) && u.Name != "" {
-			if err := c.rename(in, RoleKind, r.Name, u.Name, r.ID); err != nil {
+			if err := c.rename(organization, RoleKind, r.Name, u.Name, r.ID); err != nil {
 				return err
 			}
 			r.Name = u.Name
@@ -112,7 +112,7 @@ func (s *Service) UpdateRole(ctx context.Context, call *Call, u RoleUpdate) (*Op
 // subject.
 func (s *Service) DeleteRole(ctx context.Context, call *Call, id string) (*Operation, error) {
 	op, err := s.change(ctx, call, "DeleteRole", "Delete role", func(c *change) error {
-		r, in, err := c.customRole(id, "iam.roles.delete")
+		r, organization, err := c.customRole(id, "iam.roles.delete")
 		if err != nil {
 			return err
 		}
@@ -120,21 +120,21 @@ func (s *Service) DeleteRole(ctx context.Context, call *Call, id string) (*Opera
 		if err != nil {
 			return err
 		}
-		if _, err := c.countRoles(in.ID, -1); err != nil {
+		if _, err := c.countRoles(organization.ID, -1); err != nil {
 			return err
 		}
 		if err := c.countGrants(-len(r.Permissions)); err != nil {
 			return err
 		}
-		c.releaseName(in, RoleKind, r.Name)
+		c.releaseName(organization, RoleKind, r.Name)
 		c.drop(roleKey(id))
 		c.put(customRolesKey, slices.DeleteFunc(ids, func(other string) bool { return other == id }))
 		c.write.WriteSchema = true
 		c.write.UseMemoryReserve = true
 		c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
 		c.op.Resource = r.resource()
-		c.op.Parent = in
-		c.op.Above = []Resource{in}
+		c.op.Parent = organization
+		c.op.Above = []Resource{organization}
 		return nil
 	})
 	if isSchemaInUse(err) {
@@ -144,6 +144,7 @@ func (s *Service) DeleteRole(ctx context.Context, call *Call, id string) (*Opera
 	return op, err
 }
 
+// check validates the name and the description of a new role.
 func (r *Role) check() error {
 	if err := checkName(r.Name); err != nil {
 		return err
@@ -151,6 +152,7 @@ func (r *Role) check() error {
 	return checkDescription(r.Description)
 }
 
+// checkUpdate validates the new values of a role. An empty name means that the name stays.
 func (r *Role) checkUpdate() error {
 	if r.Name == "" {
 		return checkDescription(r.Description)
@@ -166,13 +168,15 @@ func (c *change) customRole(id, permission string) (*Role, Resource, error) {
 	}
 	var r Role
 	found, err := c.load(roleKey(id), &r)
-	in := Resource{OrganizationKind, r.OrganizationID}
+	organization := Resource{OrganizationKind, r.OrganizationID}
 	if err != nil || !found {
-		return nil, in, orNotFound(err, Resource{RoleKind, id})
+		return nil, organization, orNotFound(err, Resource{RoleKind, id})
 	}
-	return &r, in, c.require(permission, in)
+	return &r, organization, c.require(permission, organization)
 }
 
+// putRole writes a custom role, has the schema regenerated, and makes the role the result of the
+// operation.
 func (c *change) putRole(r *Role) {
 	c.put(roleKey(r.ID), r)
 	c.write.WriteSchema = true
@@ -241,7 +245,7 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 	sorted := slices.Compact(slices.Sorted(slices.Values(permissions)))
 	var added []string
 	for _, p := range sorted {
-		if r.has(p) {
+		if r.hasPermission(p) {
 			continue
 		}
 		if !cat.HasPermission(p) {
@@ -252,15 +256,15 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 	if err := c.requireAllPermissions(added, Resource{OrganizationKind, r.OrganizationID}); err != nil {
 		return err
 	}
-	had := len(r.Permissions)
-	if len(sorted) > had {
-		if err := c.checkOrganizationGrants(r.OrganizationID, len(sorted)-had); err != nil {
+	oldCount := len(r.Permissions)
+	if len(sorted) > oldCount {
+		if err := c.checkOrganizationGrants(r.OrganizationID, len(sorted)-oldCount); err != nil {
 			return err
 		}
 	}
 	r.Permissions = sorted
 	c.write.UseMemoryReserve = len(added) == 0
-	return c.countGrants(len(sorted) - had)
+	return c.countGrants(len(sorted) - oldCount)
 }
 
 // checkOrganizationGrants returns an error if adding this many permissions would take an
@@ -268,6 +272,7 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 // because countGrants already detects concurrent changes of any role's permissions.
 func (c *change) checkOrganizationGrants(organization string, added int) error {
 	var all int
+	// If all organizations together stay within the limit, the roles need not be read.
 	if _, err := load(c.view, grantCountKey, &all); err != nil || all+added <= maxOrganizationGrants {
 		return err
 	}

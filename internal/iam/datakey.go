@@ -62,19 +62,21 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 	if !ok {
 		return nil, nil
 	}
-	before := s.data.Load()
-	if before != nil && unsafe.SliceData(before.record) == unsafe.SliceData(record) && len(before.record) == len(record) {
-		return before, nil
+	// Stored records are immutable, so the cached key is current if its record has the same address.
+	cached := s.data.Load()
+	if cached != nil && unsafe.SliceData(cached.record) == unsafe.SliceData(record) && len(cached.record) == len(record) {
+		return cached, nil
 	}
 	var r dataKeyRecord
 	if _, err := load(v, dataKeyKey, &r); err != nil {
 		return nil, err
 	}
 	k := &dataKey{record: record}
-	if before != nil && before.ID() == r.ID {
-		k.DataKey = before.DataKey
-		k.sessions = before.sessions
-		k.decoy = before.decoy
+	// If only the encryption of the record has changed, the master key is not needed.
+	if cached != nil && cached.ID() == r.ID {
+		k.DataKey = cached.DataKey
+		k.sessions = cached.sessions
+		k.decoy = cached.decoy
 	} else {
 		master, err := s.master(v)
 		if err != nil {
@@ -83,7 +85,7 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 		if k.DataKey, err = r.open(master); err != nil {
 			return nil, err
 		}
-		k.sessions = k.ForCluster(restoredAs(v))
+		k.sessions = k.ForCluster(restoredClusterID(v))
 		decoy := newAccessKey(k.DataKey, decoyID, credential.NewAccessSecret())
 		// Fill in the fields, so that the decoy takes as long to decode as a real record.
 		decoy.AccountID = decoyID
@@ -121,6 +123,7 @@ func (c *change) dataKey() (*credential.DataKey, error) {
 	return k, nil
 }
 
+// orNil returns the underlying key, or nil if k is nil.
 func (k *dataKey) orNil() *credential.DataKey {
 	if k == nil {
 		return nil
@@ -128,9 +131,9 @@ func (k *dataKey) orNil() *credential.DataKey {
 	return k.DataKey
 }
 
-// needDataKey returns the data key, and a consistency token of a view that includes it. If
+// ensureDataKey returns the data key, and a consistency token of a view that includes it. If
 // there is no data key yet, it generates and commits one.
-func (s *Service) needDataKey(ctx context.Context, v *authz.ReservedView) (*dataKey, string, error) {
+func (s *Service) ensureDataKey(ctx context.Context, v *authz.ReservedView) (*dataKey, string, error) {
 	k, err := s.dataKey(v)
 	if err != nil || k != nil {
 		return k, v.Token, err

@@ -81,13 +81,14 @@ func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
 // deleteMember removes a user from an organization that is being deleted, and deletes the user
 // if they belong to no other. The tuple t lists the user in the organization.
 func (w *cascade) deleteMember(t tuple.Tuple) error {
-	c, in := w.c, resourceOf(t.Object.ID)
+	c := w.c
+	organization := resourceOf(t.Object.ID)
 	var u User
 	found, err := c.load(userKey(t.Subject.ID), &u)
 	if err != nil {
 		return err
 	}
-	u.leave(in.ID)
+	u.leave(organization.ID)
 	if found && len(u.Organizations) > 0 {
 		c.put(userKey(u.ID), &u)
 	} else if err := w.deleteUser(t.Subject.ID); err != nil {
@@ -100,8 +101,9 @@ func (w *cascade) deleteMember(t tuple.Tuple) error {
 	return nil
 }
 
-// deleteRoles deletes as many custom roles of an organization as one command can hold.
-func (w *cascade) deleteRoles(in Resource) (gone bool, err error) {
+// deleteRoles deletes as many custom roles of an organization as one command can hold. It returns
+// true only if earlier commands have already deleted all of them.
+func (w *cascade) deleteRoles(organization Resource) (gone bool, err error) {
 	c := w.c
 	ids, err := c.customRoleIDs()
 	if err != nil {
@@ -114,14 +116,14 @@ func (w *cascade) deleteRoles(in Resource) (gone bool, err error) {
 		if _, err := load(c.view, roleKey(id), &r); err != nil {
 			return false, err
 		}
-		if r.OrganizationID != in.ID || w.isFull() {
+		if r.OrganizationID != organization.ID || w.isFull() {
 			kept = append(kept, id)
 			continue
 		}
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: roleKey(id)})
 		c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
 		c.drop(roleKey(id))
-		c.releaseName(in, RoleKind, r.Name)
+		c.releaseName(organization, RoleKind, r.Name)
 		grants += len(r.Permissions)
 	}
 	if len(kept) == len(ids) {

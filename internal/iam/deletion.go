@@ -49,20 +49,21 @@ func (d *deletion) listEntry() tuple.Tuple {
 // deletionsObject is the object whose tuples list all unfinished jobs.
 var deletionsObject = tuple.Object{Type: expiryType, ID: "deletions"}
 
+// saveJob stores a job and adds it to the list of unfinished jobs.
 func (c *change) saveJob(d *deletion) {
 	c.put(d.key(), d)
 	c.add(d.listEntry())
 }
 
 // deleteLater schedules the deletion of a folder, cloud or organization that currently has the
-// given status. The time after is in Unix nanoseconds, and 0 selects the default delay. It
-// returns the new status of the resource and the time of the deletion.
-func (c *change) deleteLater(r Resource, status Status, after int64) (Status, int64, error) {
+// given status. deleteAfter is in Unix nanoseconds, and 0 selects the default delay. It returns the
+// new status of the resource and the time of the deletion.
+func (c *change) deleteLater(r Resource, status Status, deleteAfter int64) (Status, int64, error) {
 	c.write.UseMemoryReserve = true
 	switch now := c.view.Time; {
-	case after == 0:
-		after = now + int64(defaultDeleteDelay)
-	case after > now+int64(maxDeleteDelay):
+	case deleteAfter == 0:
+		deleteAfter = now + int64(defaultDeleteDelay)
+	case deleteAfter > now+int64(maxDeleteDelay):
 		return status, 0, invalid("delete_after", "", "the time is more than a year ahead", "use an earlier time")
 	}
 	if status == Deleting {
@@ -76,37 +77,38 @@ func (c *change) deleteLater(r Resource, status Status, after int64) (Status, in
 		return status, 0, newError(apierr.TooManyOperations, "too many operations are waiting for this deletion", "wait until they have finished")
 	}
 	d.Operations = append(d.Operations, c.op.ID)
-	d.DeleteAfter = after
+	d.DeleteAfter = deleteAfter
 	c.saveJob(&d)
 	c.op.Resource = r
 	c.op.Done = false
-	c.op.DeleteAfter = after
+	c.op.DeleteAfter = deleteAfter
 	if err := c.recordAncestors(r); err != nil {
 		return status, 0, err
 	}
 	if d.isDue(c.view.Time) {
-		return Deleting, after, nil
+		return Deleting, deleteAfter, nil
 	}
-	return PendingDeletion, after, nil
+	return PendingDeletion, deleteAfter, nil
 }
 
-// keepOwnersOutside checks that the cloud or organization above keeps an owner when the resource
-// gone is deleted with all service accounts in it. If one of those accounts is an owner, the
+// keepOwnersOutside checks that an ancestor, which is a cloud or an organization, keeps an owner when
+// a resource is deleted with all service accounts in it. If one of those accounts is an owner, the
 // caller must be an owner too.
-func (c *change) keepOwnersOutside(above, gone Resource) error {
-	return c.keepOtherOwners(above, gone.String(), func(who Subject) (bool, error) {
+func (c *change) keepOwnersOutside(ancestor, deleted Resource) error {
+	return c.keepOtherOwners(ancestor, deleted.String(), func(who Subject) (bool, error) {
 		path, err := pathOf(c.view, Resource{ServiceAccountKind, who.ID})
-		return who.Type == ServiceAccount && slices.Contains(path, gone), err
+		return who.Type == ServiceAccount && slices.Contains(path, deleted), err
 	})
 }
 
 // keepOtherOwners checks that a cloud or organization keeps an owner when the subjects for which
 // isGone returns true lose their access. If one of those subjects is an owner, the caller must be
-// an owner too. The text gone describes the subjects in the error message.
-func (c *change) keepOtherOwners(of Resource, gone string, isGone func(Subject) (bool, error)) error {
-	role := ownerOf(of.Kind)
-	row := roleTuple(role, of, Subject{})
-	losesOwner, others := false, []Subject{}
+// an owner too. The description names these subjects in the error message.
+func (c *change) keepOtherOwners(resource Resource, description string, isGone func(Subject) (bool, error)) error {
+	role := ownerRoleOf(resource.Kind)
+	row := roleTuple(role, resource, Subject{})
+	losesOwner := false
+	var others []Subject
 	for t := range c.view.Tuples(tuple.Filter{Type: row.Object.Type, ID: row.Object.ID, Relation: row.Relation}) {
 		who := subjectOf(t.Subject)
 		losesAccess, err := isGone(who)
@@ -120,11 +122,11 @@ func (c *change) keepOtherOwners(of Resource, gone string, isGone func(Subject) 
 		}
 	}
 	if losesOwner {
-		if err := c.require(role, of); err != nil {
+		if err := c.require(role, resource); err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(others, func(who Subject) bool { return c.canOwn(who, of) }) {
-			return newError(apierr.LastOwner, fmt.Sprintf("%s would have no owner without %s", of, gone), "add another owner first")
+		if !slices.ContainsFunc(others, func(who Subject) bool { return c.canOwn(who, resource) }) {
+			return newError(apierr.LastOwner, fmt.Sprintf("%s would have no owner without %s", resource, description), "add another owner first")
 		}
 	}
 	c.write.Require = append(c.write.Require, c.rowUnmodified(row.Object, row.Relation))
@@ -133,7 +135,7 @@ func (c *change) keepOtherOwners(of Resource, gone string, isGone func(Subject) 
 
 // finishDeletion takes the results of a change that may have scheduled the job d, and runs that job if
 // it is due. It returns the operation in its new state. If the job fails or the call's deadline
-// passes, finish returns op unchanged, and background maintenance completes the job later.
+// passes, it returns op unchanged, and background maintenance completes the job later.
 func (s *Service) finishDeletion(ctx context.Context, op *Operation, err error, d deletion) (*Operation, error) {
 	if err != nil || op.Done {
 		return op, err
@@ -182,7 +184,11 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 	if found, err := c.load(key, &d); err != nil || !found || !d.isDue(v.Time) {
 		return false, err
 	}
-	marked, status := false, EventRunning
+
+	// The first command only marks a folder, cloud or organization as being deleted, if it is not
+	// marked yet. Later commands delete the contents.
+	marked := false
+	status := EventRunning
 	if d.Subject == (Subject{}) {
 		if marked, err = c.markDeleting(d.Resource); err != nil {
 			return false, err
@@ -191,6 +197,7 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 	if !marked {
 		w := newCascade(c)
 		gone, err := w.runJob(&d)
+		// Commit any progress that was made before an error. The next step then tries the rest again.
 		if err != nil && len(c.write.Updates) == 0 {
 			return false, err
 		}

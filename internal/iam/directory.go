@@ -32,6 +32,7 @@ type NamedGrant struct {
 	Path             []NamedResource // the resource of the binding and its ancestors
 }
 
+// nameResource looks up the current name of a resource.
 func nameResource(v *authz.ReservedView, r Resource) (NamedResource, error) {
 	record, _ := v.Record(namedRecord(r))
 	name, err := nameIn(record)
@@ -104,15 +105,15 @@ func (l *listing) namedGrants(all []BindingAt) ([]NamedGrant, string, error) {
 }
 
 // Grants lists the bindings of a resource and those that it inherits, nearest first.
-func (s *Service) Grants(ctx context.Context, call *Call, on Resource, p Page) ([]NamedGrant, string, error) {
-	l, err := s.list(ctx, call, p, "grants "+on.String())
+func (s *Service) Grants(ctx context.Context, call *Call, resource Resource, p Page) ([]NamedGrant, string, error) {
+	l, err := s.list(ctx, call, p, "grants "+resource.String())
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.authorizeAction(ctx, on, "listAccessBindings"); err != nil {
+	if err := l.authorizeAction(ctx, resource, "listAccessBindings"); err != nil {
 		return nil, "", err
 	}
-	path, err := pathOf(l.view, on)
+	path, err := pathOf(l.view, resource)
 	if err != nil {
 		return nil, "", err
 	}

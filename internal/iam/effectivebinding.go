@@ -63,12 +63,12 @@ func relationFilter(t tuple.Subject) string {
 func (m membership) effectiveBindings(v *authz.ReservedView, path []Resource) iter.Seq[effectiveBinding] {
 	return func(yield func(effectiveBinding) bool) {
 		var above []tuple.Key
-		for i, on := range path {
+		for i, resource := range path {
 			if i > 0 {
-				above = append(above, path[i-1].parentTuple(on).Key())
+				above = append(above, path[i-1].parentTuple(resource).Key())
 			}
-			for _, t := range m.bindingsOn(v, on) {
-				keys := append(above[:len(above):len(above)], t.Key())
+			for _, t := range m.bindingsOn(v, resource) {
+				keys := append(slices.Clip(above), t.Key())
 				if group := m[t.Subject]; group != nil {
 					keys = append(keys, *group)
 				}
@@ -82,9 +82,9 @@ func (m membership) effectiveBindings(v *authz.ReservedView, path []Resource) it
 
 // bindingsOn returns the tuples of the bindings that m's identities have directly on a resource,
 // sorted by role and subject. Inherited bindings are not included.
-func (m membership) bindingsOn(v *authz.ReservedView, on Resource) []tuple.Tuple {
+func (m membership) bindingsOn(v *authz.ReservedView, resource Resource) []tuple.Tuple {
 	var out []tuple.Tuple
-	for t := range v.TuplesOf(on.object(), isRole) {
+	for t := range v.TuplesOf(resource.object(), isRole) {
 		if _, applies := m[t.Subject]; applies {
 			out = append(out, t)
 		}

@@ -44,6 +44,8 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 	if !sessionNamePattern.MatchString(r.SessionName) {
 		return nil, invalid("session_name", r.SessionName, "invalid session name", "use 1 to 64 letters, digits and the characters _+=,.@-")
 	}
+
+	// Authenticate at the latest view, whatever consistency the call asks for.
 	fresh := *call
 	fresh.Stale = false
 	v, caller, err := s.read(ctx, &fresh)
@@ -59,13 +61,17 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 	if err != nil {
 		return nil, err
 	}
+
+	// The key expires with the caller's token, or earlier if the request says so.
 	if err := s.setLifetime(v, &claims, caller.ExpiresAt); err != nil {
 		return nil, asAccountInactive(err)
 	}
 	if end := claims.IssuedAt + int64(r.Duration/time.Second); r.Duration != 0 {
 		claims.ExpiresAt = min(claims.ExpiresAt, end)
 	}
-	data, seen, err := s.needDataKey(ctx, v)
+
+	// Sign the session. A key that acts as another account is recorded in the audit trail.
+	data, seen, err := s.ensureDataKey(ctx, v)
 	if err != nil {
 		return nil, err
 	}

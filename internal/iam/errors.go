@@ -26,21 +26,21 @@ func newError(reason apierr.Reason, message, fix string) *Error {
 	return &Error{Reason: reason, Message: message, Fix: fix}
 }
 
-// exists returns the error for a name or ID that is already taken.
-func exists(field, value, message string) *Error {
+// alreadyExists returns the error for a name or ID that is already taken.
+func alreadyExists(field, value, message string) *Error {
 	return &Error{Reason: apierr.ResourceExists, Field: field, Value: value, Message: message, Fix: "use the existing one or another name"}
 }
 
 // denied returns the error for a subject that lacks a permission on a resource.
-func denied(who Subject, permission string, on Resource) *Error {
+func denied(who Subject, permission string, resource Resource) *Error {
 	name := who.String()
 	if who == (Subject{}) {
 		name = "an anonymous caller"
 	}
 	return &Error{Reason: apierr.PermissionDenied, Value: permission,
-		Message:  fmt.Sprintf("%s lacks the permission %s on %s", name, permission, on),
+		Message:  fmt.Sprintf("%s lacks the permission %s on %s", name, permission, resource),
 		Fix:      "grant a role with this permission on the resource or one of its parents",
-		Metadata: map[string]string{"permission": permission, "resource": on.String(), "subject": name}}
+		Metadata: map[string]string{"permission": permission, "resource": resource.String(), "subject": name}}
 }
 
 // internalError wraps an unexpected error. Clients see only the message "internal error".

@@ -79,15 +79,15 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 	if q.Page.Size < 0 || q.Page.Size > MaxPage {
 		return nil, badPageSize(q.Page.Size)
 	}
-	if err := cmp.Or(checkMoment("since", q.Since), checkMoment("until", q.Until)); err != nil {
+	if err := cmp.Or(checkEventTime("since", q.Since), checkEventTime("until", q.Until)); err != nil {
 		return nil, err
 	}
 	v, caller, err := s.read(ctx, call)
 	if err != nil {
 		return nil, err
 	}
-	r := eventReader{ctx: ctx, view: v, caller: caller, on: q.On, subjectID: q.SubjectID, visible: map[Resource]bool{}}
-	if err := s.prepare(&r); err != nil {
+	r := eventReader{ctx: ctx, view: v, caller: caller, resource: q.On, subjectID: q.SubjectID, visible: map[Resource]bool{}}
+	if err := s.prepareEventReader(&r); err != nil {
 		return nil, err
 	}
 	// Halve the number of events until the page fits into maxEventPage.
@@ -118,25 +118,26 @@ func (s *Service) readTrail(ctx context.Context, q audit.Query) (*audit.Page, er
 	return page, atField("page_token", err)
 }
 
-// checkMoment refuses times that the audit trail cannot encode. Zero is valid.
-func checkMoment(field string, t time.Time) error {
+// checkEventTime refuses times that the audit trail cannot encode. Zero is valid.
+func checkEventTime(field string, t time.Time) error {
 	if t.IsZero() || t.Year() >= 1970 && t.Year() <= 2261 {
 		return nil
 	}
 	return invalid(field, t.Format(time.RFC3339), "the time is out of range", "use a time between 1970 and 2261, or none")
 }
 
-// prepare sets r.first. If the query names an existing resource, it also checks that the caller
-// may list that resource's events.
-func (s *Service) prepare(r *eventReader) error {
-	var err error
-	if r.first, err = firstOrganization(r.view); err != nil || r.on == (Resource{}) {
+// prepareEventReader sets r.firstOrganization. If the query names an existing resource, it also checks
+// that the caller may list that resource's events.
+func (s *Service) prepareEventReader(r *eventReader) error {
+	first, err := firstOrganization(r.view)
+	if err != nil {
 		return err
 	}
-	if !resourceExists(r.view, r.on) {
+	r.firstOrganization = first
+	if r.resource == (Resource{}) || !resourceExists(r.view, r.resource) {
 		return nil
 	}
-	return r.caller.requirePermission(r.ctx, r.view, listEvents, r.on)
+	return r.caller.requirePermission(r.ctx, r.view, listEvents, r.resource)
 }
 
 // eventReader reads a page of events for a caller.
@@ -144,9 +145,10 @@ type eventReader struct {
 	ctx    context.Context
 	view   *authz.ReservedView
 	caller *Caller
-	on     Resource
-	// first is the first organization. Events without a path belong to it.
-	first Resource
+	// resource is EventQuery.On, which is zero if the query selects all resources.
+	resource Resource
+	// firstOrganization is the organization to which events without a path belong.
+	firstOrganization Resource
 
 	subjectID string
 
@@ -161,16 +163,19 @@ type eventReader struct {
 // selects reports whether a record has an event that matches the query and that the caller may see.
 func (r *eventReader) selects(record *audit.Record) bool {
 	e, err := r.eventIn(record)
-	if err != nil || e == nil || r.on != (Resource{}) && !slices.Contains(e.Path, r.on) && !isDeletion(record, r.on) {
+	if err != nil || e == nil {
 		r.err = cmp.Or(r.err, err)
+		return false
+	}
+	if r.resource != (Resource{}) && !slices.Contains(e.Path, r.resource) && !isDeletion(record, r.resource) {
 		return false
 	}
 	if r.subjectID != "" && r.subjectID != e.Subject.ID && r.subjectID != e.Impersonator.ID {
 		return false
 	}
-	on, ok, err := scopeOf(r.view, e.Path)
+	resource, ok, err := scopeOf(r.view, e.Path)
 	if ok && err == nil {
-		ok, err = r.canSee(on)
+		ok, err = r.canSee(resource)
 	}
 	if err != nil {
 		r.err = cmp.Or(r.err, err)
@@ -184,7 +189,7 @@ func (r *eventReader) selects(record *audit.Record) bool {
 
 // eventIn decodes the event of a record, or returns nil if there is none. It gives every event
 // a path. An event that several organizations share gets the path of one of them, as chosen by
-// inOwnOrganization. Any other event without a path is assigned to the first organization.
+// narrowToOrganization. Any other event without a path is assigned to the first organization.
 func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
 	if len(record.Event) == 0 {
 		return nil, nil
@@ -194,30 +199,30 @@ func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
 		return nil, internalError("read the event "+record.ID, err)
 	}
 	if len(e.Organizations) > 0 {
-		return r.inOwnOrganization(&e)
+		return r.narrowToOrganization(&e)
 	}
 	if len(e.Path) == 0 {
-		e.Path = []Resource{r.first}
+		e.Path = []Resource{r.firstOrganization}
 	}
 	return &e, nil
 }
 
-// inOwnOrganization rewrites an event that several organizations share, so that it names only
+// narrowToOrganization rewrites an event that several organizations share, so that it names only
 // one that matches the query and whose events the caller may see. It returns nil if there is no
 // such organization.
-func (r *eventReader) inOwnOrganization(e *Event) (*Event, error) {
+func (r *eventReader) narrowToOrganization(e *Event) (*Event, error) {
 	for _, id := range e.Organizations {
-		in := Resource{OrganizationKind, id}
-		if r.on != (Resource{}) && r.on != in {
+		organization := Resource{OrganizationKind, id}
+		if r.resource != (Resource{}) && r.resource != organization {
 			continue
 		}
-		ok, err := r.canSee(in)
+		ok, err := r.canSee(organization)
 		if err != nil {
 			return nil, err
 		}
 		if ok {
 			record, _ := r.view.Record(organizationKey(id))
-			e.Path = []Resource{in}
+			e.Path = []Resource{organization}
 			e.Organizations = nil
 			e.Name, err = nameIn(record)
 			return e, err
@@ -232,6 +237,7 @@ func isDeletion(record *audit.Record, r Resource) bool {
 	return slices.ContainsFunc(record.Deleted, func(t string) bool { return strings.HasPrefix(t, parent) })
 }
 
+// sizeOf returns the approximate size of an audit record in bytes.
 func sizeOf(record *audit.Record) int {
 	size := len(record.Event) + len(record.Message)
 	for _, tuples := range [][]string{record.Deleted, record.Written} {
@@ -253,11 +259,11 @@ func scopeOf(v *authz.ReservedView, path []Resource) (Resource, bool, error) {
 			}
 			continue
 		}
-		now, err := pathOf(v, r)
+		currentPath, err := pathOf(v, r)
 		if err != nil {
 			return Resource{}, false, err
 		}
-		if len(now) > 1 && slices.Equal(now, path[i:]) {
+		if len(currentPath) > 1 && slices.Equal(currentPath, path[i:]) {
 			return r, true, nil
 		}
 	}
@@ -265,28 +271,28 @@ func scopeOf(v *authz.ReservedView, path []Resource) (Resource, bool, error) {
 }
 
 // canSee reports whether a resource exists and the caller may read its events.
-func (r *eventReader) canSee(on Resource) (bool, error) {
-	ok, known := r.visible[on]
+func (r *eventReader) canSee(resource Resource) (bool, error) {
+	ok, known := r.visible[resource]
 	if known {
 		return ok, nil
 	}
-	if !resourceExists(r.view, on) {
-		r.visible[on] = false
+	if !resourceExists(r.view, resource) {
+		r.visible[resource] = false
 		return false, nil
 	}
-	ok, err := r.caller.allows(r.ctx, r.view, listEvents, on)
-	r.visible[on] = ok
+	ok, err := r.caller.allows(r.ctx, r.view, listEvents, resource)
+	r.visible[resource] = ok
 	return ok, err
 }
 
 // page converts a page of audit records into a page of events.
-func (r *eventReader) page(from *audit.Page) (*EventPage, error) {
-	page := &EventPage{Missing: from.Missing}
-	if !from.End {
-		page.Next = from.Next
+func (r *eventReader) page(trail *audit.Page) (*EventPage, error) {
+	page := &EventPage{Missing: trail.Missing}
+	if !trail.End {
+		page.Next = trail.Next
 	}
-	for i := range from.Records {
-		e, err := r.read(&from.Records[i])
+	for i := range trail.Records {
+		e, err := r.read(&trail.Records[i])
 		if err != nil {
 			return nil, err
 		}
@@ -305,35 +311,35 @@ func (r *eventReader) read(record *audit.Record) (*RecordedEvent, error) {
 		return nil, err
 	}
 	out := &RecordedEvent{Record: record, Event: *e}
-	for i, on := range e.Path {
+	for i, resource := range e.Path {
 		name := e.Name
 		if i > 0 {
-			value, _ := r.view.Record(namedRecord(on))
+			value, _ := r.view.Record(namedRecord(resource))
 			if name, err = nameIn(value); err != nil {
 				return nil, err
 			}
 		}
 		out.PathNames = append(out.PathNames, name)
 	}
-	var in Resource
+	var organization Resource
 	if i := slices.IndexFunc(e.Path, func(p Resource) bool { return p.Kind == OrganizationKind }); i >= 0 {
-		in = e.Path[i]
+		organization = e.Path[i]
 	}
-	if out.SubjectNames, err = subjectNames(r.view, e.Subject, in); err != nil {
+	if out.SubjectNames, err = subjectNames(r.view, e.Subject, organization); err != nil {
 		return nil, err
 	}
-	if out.ImpersonatorNames, err = subjectNames(r.view, e.Impersonator, in); err != nil {
+	if out.ImpersonatorNames, err = subjectNames(r.view, e.Impersonator, organization); err != nil {
 		return nil, err
 	}
 	return out, r.addChanges(out)
 }
 
-// subjectNames returns the names of a subject, or empty names if it does not belong to the
-// organization in.
-func subjectNames(v *authz.ReservedView, who Subject, in Resource) (out Names, err error) {
+// subjectNames returns the names of a subject, or empty names if it does not belong to the given
+// organization.
+func subjectNames(v *authz.ReservedView, who Subject, organization Resource) (out Names, err error) {
 	if who.Type == ServiceAccount {
 		path, err := pathOf(v, Resource{ServiceAccountKind, who.ID})
-		if err != nil || path[len(path)-1] != in {
+		if err != nil || path[len(path)-1] != organization {
 			return out, err
 		}
 		value, _ := v.Record(accountKey(who.ID))
@@ -341,7 +347,7 @@ func subjectNames(v *authz.ReservedView, who Subject, in Resource) (out Names, e
 		return out, err
 	}
 	var u User
-	if _, err := load(v, userKey(who.ID), &u); err != nil || !slices.Contains(u.Organizations, in.ID) {
+	if _, err := load(v, userKey(who.ID), &u); err != nil || !slices.Contains(u.Organizations, organization.ID) {
 		return out, err
 	}
 	out.Name = u.Name()
@@ -389,32 +395,32 @@ func (r *eventReader) addChanges(e *RecordedEvent) error {
 // addChange adds one written or removed tuple to e. Bindings and members of other resources than
 // the event's own are added only if the caller may also see the events of those resources.
 func (r *eventReader) addChange(e *RecordedEvent, k tuple.Key, removed bool) error {
-	on := resourceOf(k.Object.ID)
+	resource := resourceOf(k.Object.ID)
 	switch {
 	case k.Object.Type == groupType:
-		on = Resource{GroupKind, k.Object.ID}
+		resource = Resource{GroupKind, k.Object.ID}
 	case k.Object.Type != resourceType:
 		return nil
-	case k.Relation == parentRelation && removed && on != e.Path[0]:
-		e.Deleted = append(e.Deleted, on)
+	case k.Relation == parentRelation && removed && resource != e.Path[0]:
+		e.Deleted = append(e.Deleted, resource)
 		return nil
 	case !isRole(k.Relation):
 		return nil
 	}
-	if on != e.Path[0] {
-		if ok, err := r.canSee(on); err != nil || !ok {
+	if resource != e.Path[0] {
+		if ok, err := r.canSee(resource); err != nil || !ok {
 			return err
 		}
 	}
 	if k.Object.Type == groupType {
 		d := MemberDelta{Remove: removed, Member: subjectOf(k.Subject)}
-		if on != e.Path[0] {
-			d.GroupID = on.ID
+		if resource != e.Path[0] {
+			d.GroupID = resource.ID
 		}
 		e.Members = append(e.Members, d)
 		return nil
 	}
 	binding := Binding{RoleID: roleOf(k.Relation), Subject: subjectOf(k.Subject)}
-	e.Bindings = append(e.Bindings, BindingAtDelta{Remove: removed, BindingAt: BindingAt{on, binding}})
+	e.Bindings = append(e.Bindings, BindingAtDelta{Remove: removed, BindingAt: BindingAt{resource, binding}})
 	return nil
 }

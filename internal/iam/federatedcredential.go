@@ -120,7 +120,8 @@ func (c *change) checkCredentialLimits(k *FederatedCredential) error {
 	}
 	for _, other := range accountCredentials {
 		if other.FederationID == k.FederationID && other.Workload == k.Workload {
-			return exists("external_subject_id", k.Workload, fmt.Sprintf("the federated credential %s already links this subject to the service account", other.ID))
+			message := fmt.Sprintf("the federated credential %s already links this subject to the service account", other.ID)
+			return alreadyExists("external_subject_id", k.Workload, message)
 		}
 	}
 	if max(federationCount, len(accountCredentials)) >= maxFederatedCredentials {

@@ -142,24 +142,24 @@ func (s *Service) CreateFederation(ctx context.Context, call *Call, f Federation
 		return nil, err
 	}
 	return s.change(ctx, call, "CreateFederation", "Create federation", func(c *change) error {
-		in := Resource{OrganizationKind, f.OrganizationID}
-		if _, err := c.activeOrganization(in.ID); err != nil {
+		parent := Resource{OrganizationKind, f.OrganizationID}
+		if _, err := c.activeOrganization(parent.ID); err != nil {
 			return err
 		}
-		if err := c.require("organization-manager.federations.create", in); err != nil {
+		if err := c.require("organization-manager.federations.create", parent); err != nil {
 			return err
 		}
 		created := f
 		created.ID = credential.NewID(organizationIDPrefix)
 		created.CreatedAt = c.view.Time
 		created.Provider = Provider{}
-		if err := c.claimName(in, FederationKind, created.Name, created.ID); err != nil {
+		if err := c.claimName(parent, FederationKind, created.Name, created.ID); err != nil {
 			return err
 		}
 		c.put(federationKey(created.ID), &created)
-		c.add(created.resource().parentTuple(in))
+		c.add(created.resource().parentTuple(parent))
 		c.op.Resource = created.resource()
-		c.op.Parent = in
+		c.op.Parent = parent
 		c.op.Federation = &created
 		return nil
 	})
@@ -180,16 +180,16 @@ func (s *Service) Federations(ctx context.Context, call *Call, organizationID, n
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, "", err
 	}
-	in := Resource{OrganizationKind, organizationID}
+	parent := Resource{OrganizationKind, organizationID}
 	l, err := s.list(ctx, call, p, "federations "+organizationID+" "+name)
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.requirePermission(ctx, "organization-manager.federations.list", in); err != nil {
+	if err := l.requirePermission(ctx, "organization-manager.federations.list", parent); err != nil {
 		return nil, "", err
 	}
 	var all []*Federation
-	for _, id := range children(l.view, in, FederationKind) {
+	for _, id := range children(l.view, parent, FederationKind) {
 		if f, err := federationAt(l.view, id); err != nil {
 			return nil, "", err
 		} else if f != nil && (name == "" || f.Name == name) {

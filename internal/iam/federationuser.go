@@ -18,24 +18,24 @@ const (
 	changeUsersBatch = 40
 )
 
-// changeUsers applies do to the user names or IDs in all, in batches of the given size. Each batch
+// changeUsers applies do to users, which holds names or IDs, in batches of the given size. Each batch
 // is a separate command with its own operation, so the call is not atomic. After a failure, the
 // client can repeat the call to complete it. changeUsers returns the operation of the last batch,
 // which lists the users of all batches.
-func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description, permission, federationID string, all []string, size int,
+func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description, permission, federationID string, users []string, size int,
 	do func(c *change, f *Federation, batch []string) error) (op *Operation, err error) {
-	if len(all) == 0 || len(all) > MaxFederationUsers {
+	if len(users) == 0 || len(users) > MaxFederationUsers {
 		return nil, invalid("subject_ids", "", fmt.Sprintf("a call can change 1 to %d users", MaxFederationUsers), "use several calls")
 	}
-	n := 0
+	batchNumber := 0
 	call.kind = kind
-	for batch := range slices.Chunk(all, size) {
+	for batch := range slices.Chunk(users, size) {
 		batchCall := *call
-		before := op
-		n++
+		previous := op
+		batchNumber++
 		// Each batch needs its own idempotency key.
-		if call.Idempotency != "" && n > 1 {
-			batchCall.Idempotency = fmt.Sprintf("%s\x00%d", call.Idempotency, n)
+		if call.Idempotency != "" && batchNumber > 1 {
+			batchCall.Idempotency = fmt.Sprintf("%s\x00%d", call.Idempotency, batchNumber)
 		}
 		op, err = s.change(ctx, &batchCall, kind, description, func(c *change) error {
 			f, err := c.federation(federationID, permission)
@@ -43,11 +43,11 @@ func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description
 				return err
 			}
 			c.op.Resource = f.resource()
-			if before != nil {
-				c.op.Users = slices.Clone(before.Users)
-				c.op.SubjectIDs = slices.Clone(before.SubjectIDs)
-				c.op.MissingIDs = slices.Clone(before.MissingIDs)
-				c.reportedUsers = len(before.Users) + len(before.SubjectIDs)
+			if previous != nil {
+				c.op.Users = slices.Clone(previous.Users)
+				c.op.SubjectIDs = slices.Clone(previous.SubjectIDs)
+				c.op.MissingIDs = slices.Clone(previous.MissingIDs)
+				c.reportedUsers = len(previous.Users) + len(previous.SubjectIDs)
 			}
 			return do(c, f, batch)
 		})
@@ -63,6 +63,7 @@ func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description
 // are left unchanged, but the operation lists them too.
 func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federationID string, names []string) (*Operation, error) {
 	for i, name := range names {
+		// Only the name is validated here, so a placeholder stands in for the federation.
 		u := User{Type: FederatedUser, Login: name, FederationID: "any"}
 		if err := u.check(); err != nil {
 			return nil, atField(fmt.Sprintf("name_ids[%d]", i), err)
@@ -225,7 +226,7 @@ func (s *Service) SuspendFederationUsers(ctx context.Context, call *Call, federa
 			c.write.UseMemoryReserve = true
 			c.op.Reason = reason
 			for _, u := range users {
-				c.put(disabledKey(u.ID), disabled{Suspended: true})
+				c.put(disabledKey(u.ID), disabledRecord{Suspended: true})
 			}
 			return nil
 		})
@@ -251,6 +252,7 @@ func (s *Service) ReactivateFederationUsers(ctx context.Context, call *Call, fed
 		})
 }
 
+// isOneOf returns a function that reports whether a user is in users.
 func isOneOf(users []*User) func(*User) bool {
 	return func(u *User) bool { return slices.ContainsFunc(users, func(o *User) bool { return o.ID == u.ID }) }
 }
@@ -260,11 +262,12 @@ func isOneOf(users []*User) func(*User) bool {
 // own that resource too, and another owner must remain.
 func (c *change) authorizeUserRemoval(organizationID string, isGone func(*User) bool) error {
 	for _, r := range withClouds(c.view, Resource{OrganizationKind, organizationID}) {
-		if err := c.keepOtherOwners(r, "these users", func(who Subject) (bool, error) {
+		isLost := func(who Subject) (bool, error) {
 			var u User
 			found, err := load(c.view, userKey(who.ID), &u)
 			return found && who == u.Subject() && isGone(&u), err
-		}); err != nil {
+		}
+		if err := c.keepOtherOwners(r, "these users", isLost); err != nil {
 			return err
 		}
 	}

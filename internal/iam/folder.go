@@ -46,21 +46,21 @@ func (s *Service) CreateFolder(ctx context.Context, call *Call, cloudID string, 
 		return nil, err
 	}
 	return s.change(ctx, call, "CreateFolder", "Create folder", func(c *change) error {
-		in := Resource{CloudKind, cloudID}
+		parent := Resource{CloudKind, cloudID}
 		if _, err := c.activeCloud(cloudID); err != nil {
 			return err
 		}
-		if err := c.require("resource-manager.folders.create", in); err != nil {
+		if err := c.require("resource-manager.folders.create", parent); err != nil {
 			return err
 		}
 		f := &Folder{ID: credential.NewID(containerIDPrefix), CloudID: cloudID, CreatedAt: c.view.Time, About: about}
-		if err := c.claimName(in, FolderKind, f.Name, f.ID); err != nil {
+		if err := c.claimName(parent, FolderKind, f.Name, f.ID); err != nil {
 			return err
 		}
 		c.put(folderKey(f.ID), f)
-		c.add(f.resource().parentTuple(in))
+		c.add(f.resource().parentTuple(parent))
 		c.op.Resource = f.resource()
-		c.op.Parent = in
+		c.op.Parent = parent
 		c.op.Folder = f
 		return nil
 	})
@@ -94,16 +94,16 @@ func (s *Service) Folders(ctx context.Context, call *Call, cloudID, name string,
 	if err := checkID("cloud_id", cloudID); err != nil {
 		return nil, "", err
 	}
-	in := Resource{CloudKind, cloudID}
+	parent := Resource{CloudKind, cloudID}
 	l, err := s.list(ctx, call, p, "folders "+cloudID+" "+name)
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.requirePermission(ctx, "resource-manager.folders.list", in); err != nil {
+	if err := l.requirePermission(ctx, "resource-manager.folders.list", parent); err != nil {
 		return nil, "", err
 	}
 	var all []*Folder
-	for _, id := range children(l.view, in, FolderKind) {
+	for _, id := range children(l.view, parent, FolderKind) {
 		var f Folder
 		if found, err := load(l.view, folderKey(id), &f); err != nil {
 			return nil, "", err

@@ -41,21 +41,21 @@ func (s *Service) CreateGroup(ctx context.Context, call *Call, organizationID st
 		return nil, err
 	}
 	return s.change(ctx, call, "CreateGroup", "Create group", func(c *change) error {
-		in := Resource{OrganizationKind, organizationID}
+		parent := Resource{OrganizationKind, organizationID}
 		if _, err := c.activeOrganization(organizationID); err != nil {
 			return err
 		}
-		if err := c.require("organization-manager.groups.create", in); err != nil {
+		if err := c.require("organization-manager.groups.create", parent); err != nil {
 			return err
 		}
 		g := &Group{ID: credential.NewID(iamIDPrefix), OrganizationID: organizationID, CreatedAt: c.view.Time, About: about}
-		if err := c.claimName(in, GroupKind, g.Name, g.ID); err != nil {
+		if err := c.claimName(parent, GroupKind, g.Name, g.ID); err != nil {
 			return err
 		}
 		c.put(groupKey(g.ID), g)
-		c.add(g.resource().parentTuple(in))
+		c.add(g.resource().parentTuple(parent))
 		c.op.Resource = g.resource()
-		c.op.Parent = in
+		c.op.Parent = parent
 		c.op.Group = g
 		return nil
 	})
@@ -96,16 +96,16 @@ func (s *Service) Groups(ctx context.Context, call *Call, organizationID, name s
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, "", err
 	}
-	in := Resource{OrganizationKind, organizationID}
+	parent := Resource{OrganizationKind, organizationID}
 	l, err := s.list(ctx, call, p, "groups "+organizationID+" "+name)
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.requirePermission(ctx, "organization-manager.groups.list", in); err != nil {
+	if err := l.requirePermission(ctx, "organization-manager.groups.list", parent); err != nil {
 		return nil, "", err
 	}
 	var all []*Group
-	for _, id := range children(l.view, in, GroupKind) {
+	for _, id := range children(l.view, parent, GroupKind) {
 		var g Group
 		if found, err := load(l.view, groupKey(id), &g); err != nil {
 			return nil, "", err
@@ -166,7 +166,8 @@ func (s *Service) DeleteGroup(ctx context.Context, call *Call, id string) (*Oper
 
 // deleteGroup deletes a group of an organization that is being deleted.
 func (w *cascade) deleteGroup(r Resource) (gone bool, err error) {
-	c, g := w.c, Group{ID: r.ID}
+	c := w.c
+	g := Group{ID: r.ID}
 	if found, err := c.load(groupKey(r.ID), &g); err != nil {
 		return false, err
 	} else if found {
@@ -188,7 +189,7 @@ const maxGroupBindings = 1_000
 func (c *change) authorizeGrantRolesOf(who Subject) error {
 	// roles caches the results of restrictedRole by role ID.
 	roles := map[string]*Role{}
-	n := 0
+	examined := 0
 	for t := range c.view.Tuples(grantedTo(who)) {
 		if !isRole(t.Relation) {
 			continue
@@ -205,8 +206,8 @@ func (c *change) authorizeGrantRolesOf(who Subject) error {
 		if role == nil {
 			continue
 		}
-		n++
-		if n > maxGroupBindings {
+		examined++
+		if examined > maxGroupBindings {
 			return newError(apierr.TooManyBindingsToCompare,
 				fmt.Sprintf("%s has more than %d access bindings, which is too many to check whether you have the same permissions", who, maxGroupBindings),
 				"distribute them over several groups or accounts")

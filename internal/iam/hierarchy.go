@@ -13,23 +13,23 @@ const maxLevels = 16
 
 // parentOf returns the parent of a resource.
 func parentOf(v *authz.ReservedView, r Resource) (Resource, bool) {
-	up, found, _ := v.First(&parentRow, r.String())
-	return resourceOf(up), found
+	parent, found, _ := v.First(&parentRow, r.String())
+	return resourceOf(parent), found
 }
 
 // pathOf returns a resource and its ancestors, the resource first.
 func pathOf(v *authz.ReservedView, r Resource) ([]Resource, error) {
 	path := []Resource{r}
 	for {
-		up, ok := parentOf(v, r)
+		parent, ok := parentOf(v, r)
 		if !ok {
 			return path, nil
 		}
 		if len(path) == maxLevels {
 			return nil, internalError("find the path of a resource", fmt.Errorf("more than %d levels above %s", maxLevels, path[0]))
 		}
-		path = append(path, up)
-		r = up
+		path = append(path, parent)
+		r = parent
 	}
 }
 
@@ -49,9 +49,9 @@ func organizationAbove(v *authz.ReservedView, r Resource) (Resource, bool, error
 
 // children returns the IDs of the direct children of r that have the given kind, newest first.
 func children(v *authz.ReservedView, r Resource, kind string) []string {
-	to := r.subject()
+	parent := r.subject()
 	var ids []string
-	for t := range v.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: to.Type, SubjectID: to.ID}) {
+	for t := range v.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: parent.Type, SubjectID: parent.ID}) {
 		if child := resourceOf(t.Object.ID); child.Kind == kind {
 			ids = append(ids, child.ID)
 		}
@@ -105,13 +105,13 @@ func (c *change) activeFolder(id string) (*Folder, error) {
 
 // requireActive requires that a resource exists and that neither it nor an ancestor is being
 // deleted, both now and at commit. It returns the resource followed by its ancestors.
-func (c *change) requireActive(in Resource) ([]Resource, error) {
-	path, err := pathOf(c.view, in)
+func (c *change) requireActive(resource Resource) ([]Resource, error) {
+	path, err := pathOf(c.view, resource)
 	if err != nil {
 		return nil, err
 	}
 	if path[len(path)-1].Kind != OrganizationKind {
-		return nil, notFound(in)
+		return nil, notFound(resource)
 	}
 	for _, r := range path {
 		switch r.Kind {

@@ -24,6 +24,7 @@ type usedIDTokens struct {
 	Floor int64 `json:"floor,omitempty"`
 }
 
+// usedIDToken identifies an ID token by the first usedIDTokenDigest bytes of its digest.
 type usedIDToken struct {
 	Digest    []byte `json:"d"`
 	ExpiresAt int64  `json:"e"` // Unix seconds
@@ -32,6 +33,7 @@ type usedIDToken struct {
 const (
 	usedIDTokenRecords = "id-tokens/"
 	maxUsedIDTokens    = 200
+	usedIDTokenDigest  = 16 // bytes
 
 	// usedIDTokenLag is how long a token stays listed after its expiry. It covers the tolerance
 	// of the verifier and clock differences between nodes.
@@ -47,10 +49,12 @@ func (c *change) useIDToken(issuer string, claims *oidc.Claims) error {
 	if _, err := c.load(key, &used); err != nil {
 		return err
 	}
-	token := usedIDToken{claims.Digest[:16], claims.Expiry.Unix()}
+	token := usedIDToken{Digest: claims.Digest[:usedIDTokenDigest], ExpiresAt: claims.Expiry.Unix()}
 	if token.ExpiresAt <= used.Floor || slices.ContainsFunc(used.Tokens, func(t usedIDToken) bool { return bytes.Equal(t.Digest, token.Digest) }) {
 		return &IDTokenError{IsSigned: true, Err: errors.New("it has already started a login; sign in again")}
 	}
+
+	// Drop expired tokens, add the new one, and keep the list within its limit.
 	now := time.Unix(0, c.view.Time)
 	used.Tokens = slices.DeleteFunc(used.Tokens, func(t usedIDToken) bool { return t.ExpiresAt < now.Add(-usedIDTokenLag).Unix() })
 	used.Tokens = append(used.Tokens, token)

@@ -32,9 +32,9 @@ type Key struct {
 
 func (k *Key) resource() Resource { return Resource{KeyKind, k.ID} }
 
-// ownAccount validates and returns the given account ID. If the ID is empty, it returns the ID
+// accountOrSelf validates and returns the given account ID. If the ID is empty, it returns the ID
 // of the caller, which must then be a service account.
-func (c *Caller) ownAccount(account string) (string, error) {
+func (c *Caller) accountOrSelf(account string) (string, error) {
 	if account != "" {
 		return account, checkID("service_account_id", account)
 	}
@@ -68,6 +68,7 @@ func (s *Service) CreateKey(ctx context.Context, call *Call, accountID, descript
 	if err != nil {
 		return nil, "", err
 	}
+	// A repeated idempotency key returns the key of the earlier call, whose private half is lost.
 	if k.PublicPEM != public {
 		return nil, "", keyAlreadyCreated(k.ID)
 	}
@@ -102,7 +103,7 @@ func (s *Service) authorizeCreateKey(ctx context.Context, call *Call, accountID 
 // means the caller's own account. The caller needs the given permission on the account and must
 // be allowed to act as it.
 func (c *change) keyAccount(accountID, permission string) (*Account, error) {
-	accountID, err := c.caller.ownAccount(accountID)
+	accountID, err := c.caller.accountOrSelf(accountID)
 	if err != nil {
 		return nil, err
 	}
@@ -159,6 +160,7 @@ func (s *Service) AddKey(ctx context.Context, call *Call, accountID, description
 	return s.addKey(ctx, call, accountID, Key{Description: description, Bits: public.N.BitLen(), PublicPEM: publicPEM})
 }
 
+// addKey stores key for a service account under a new ID, and returns the stored key.
 func (s *Service) addKey(ctx context.Context, call *Call, accountID string, key Key) (*Key, error) {
 	op, err := s.change(ctx, call, "CreateKey", "Create key", func(c *change) error {
 		a, err := c.keyAccount(accountID, "iam.keys.create")
@@ -185,7 +187,7 @@ func (s *Service) addKey(ctx context.Context, call *Call, accountID string, key 
 
 // key loads an authorized key and checks that the caller has the given permission on it.
 func (c *change) key(id, permission string) (*Key, error) {
-	return changedKey(c, "key_id", Resource{KeyKind, id}, permission, keyAt)
+	return loadKeyForChange(c, "key_id", Resource{KeyKind, id}, permission, keyAt)
 }
 
 // keyAt returns an authorized key, or nil if it does not exist.

@@ -41,6 +41,7 @@ type keyring struct {
 	openErr *Error
 }
 
+// public returns the public key with the given ID, and reports whether it exists.
 func (k *keyring) public(id string) (ed25519.PublicKey, bool) {
 	key, ok := k.keys[id]
 	return key, ok
@@ -54,29 +55,31 @@ func (k *keyring) signer() (*credential.SigningKey, error) {
 	return k.current, nil
 }
 
+// sealContext returns the encryption context that ties a sealed private key to its ID.
 func sealContext(id string) string { return "signing key " + id }
 
 // newSealedKey generates a key and seals it with a master key.
-func newSealedKey(under *credential.MasterKey, now int64) (sealedKey, error) {
+func newSealedKey(master *credential.MasterKey, now int64) (sealedKey, error) {
 	key, err := credential.NewSigningKey(rand.Reader)
 	if err != nil {
 		return sealedKey{}, internalError("generate a signing key", err)
 	}
-	return sealedKey{ID: key.ID, Public: key.Public, Sealed: under.Seal(key.MarshalPrivate(), sealContext(key.ID)), CreatedAt: now}, nil
+	return sealedKey{ID: key.ID, Public: key.Public, Sealed: master.Seal(key.MarshalPrivate(), sealContext(key.ID)), CreatedAt: now}, nil
 }
 
 // keyring returns the keys that are valid at a view.
 func (s *Service) keyring(v *authz.ReservedView) (*keyring, error) {
 	record, ok := v.Record(signingKey)
 	switch {
-	case !ok && restoredAs(v) != "":
+	case !ok && restoredClusterID(v) != "":
 		return nil, &Error{Reason: apierr.NotReady, Message: "the restored cluster has no key for IAM tokens yet", Fix: "try again later"}
 	case !ok:
 		return nil, notInitialized()
 	}
-	before := s.ring.Load()
-	if before != nil && unsafe.SliceData(before.record) == unsafe.SliceData(record) && len(before.record) == len(record) {
-		return before, nil
+	// Stored records are immutable, so the cached keyring is current if its record has the same address.
+	cached := s.ring.Load()
+	if cached != nil && unsafe.SliceData(cached.record) == unsafe.SliceData(record) && len(cached.record) == len(record) {
+		return cached, nil
 	}
 	var r keyringRecord
 	if _, err := load(v, signingKey, &r); err != nil {
@@ -86,7 +89,7 @@ func (s *Service) keyring(v *authz.ReservedView) (*keyring, error) {
 	for _, key := range r.Keys {
 		k.keys[key.ID] = key.Public
 		if key.ID == r.Current {
-			k.current, k.openErr = s.open(&key, before)
+			k.current, k.openErr = s.openSigningKey(&key, cached)
 		}
 	}
 	if k.current == nil && k.openErr == nil {
@@ -96,20 +99,20 @@ func (s *Service) keyring(v *authz.ReservedView) (*keyring, error) {
 	return k, nil
 }
 
-// open decrypts the current signing key k. If the previous keyring, before, already holds that
-// key, open reuses it. This lets a node whose master key has been replaced continue to sign until
-// the next rotation. Comparing IDs is enough, because an ID is derived from the public key.
-func (s *Service) open(k *sealedKey, before *keyring) (*credential.SigningKey, *Error) {
-	if before != nil && before.current != nil && before.current.ID == k.ID {
-		return before.current, nil
+// openSigningKey decrypts the current signing key k. If the previous keyring already holds that key,
+// the key is reused. This lets a node whose master key has been replaced continue to sign until the
+// next rotation. Comparing IDs is enough, because an ID is derived from the public key.
+func (s *Service) openSigningKey(k *sealedKey, previous *keyring) (*credential.SigningKey, *Error) {
+	if previous != nil && previous.current != nil && previous.current.ID == k.ID {
+		return previous.current, nil
 	}
-	under, ok := credential.SealedUnder(k.Sealed)
+	fingerprint, ok := credential.SealedUnder(k.Sealed)
 	if !ok {
 		return nil, internalError("open the signing key", credential.ErrSealed)
 	}
-	master, other := s.masterOf(under)
-	if other != nil {
-		return nil, other
+	master, masterErr := s.masterOf(fingerprint)
+	if masterErr != nil {
+		return nil, masterErr
 	}
 	private, err := master.Open(k.Sealed, sealContext(k.ID))
 	if err != nil {
@@ -128,6 +131,7 @@ func (s *Service) masterOf(fingerprint string) (*credential.MasterKey, *Error) {
 	for _, k := range []*credential.MasterKey{s.config.Master, s.config.Old} {
 		switch {
 		case k == nil:
+			// Config.Old is optional.
 		case k.Fingerprint() == fingerprint:
 			return k, nil
 		default:
@@ -146,9 +150,9 @@ func (s *Service) master(v *authz.ReservedView) (*credential.MasterKey, error) {
 	if !ok {
 		return nil, nil
 	}
-	k, other := s.masterOf(string(fingerprint))
-	if other != nil {
-		return nil, other
+	k, masterErr := s.masterOf(string(fingerprint))
+	if masterErr != nil {
+		return nil, masterErr
 	}
 	return k, nil
 }

@@ -90,12 +90,14 @@ func (s *Service) writeLastUses(ctx context.Context) {
 	}
 }
 
+// writeUses stores the given times of use in one command. The keys of used are IDs of credentials.
 func (s *Service) writeUses(ctx context.Context, used map[string]int64) error {
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return err
 	}
 	c := s.systemChange(ctx, v)
+	// These times are not important enough to be written when the store is full.
 	c.write.UseMemoryReserve = false
 	for id, ns := range used {
 		last, err := lastUse(v, id)

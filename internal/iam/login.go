@@ -31,7 +31,7 @@ type Login struct {
 	// Restricted is the value that Provider.Restricted had at sign-in. The login ends when
 	// that value changes.
 	Restricted int `json:"restricted,omitempty"`
-	// Restored is the result of restoredAs at sign-in. The login is not valid in a cluster
+	// Restored is the result of restoredClusterID at sign-in. The login is not valid in a cluster
 	// that was restored from a backup afterwards.
 	Restored  string `json:"restored,omitempty"`
 	UserAgent string `json:"userAgent,omitempty"`
@@ -112,7 +112,8 @@ func loginsAt(v *authz.ReservedView, userID string) ([]*Login, error) {
 // dropEndedLogins deletes up to maxLogins stored logins of a user that are not in current. Logins
 // that ended early do not count toward the limit, so they could otherwise pile up until they expire.
 func (c *change) dropEndedLogins(userID string, current []*Login) {
-	o, n := loginsOf(userID), 0
+	o := loginsOf(userID)
+	n := 0
 	for t := range c.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
 		id := strings.TrimPrefix(t.Subject.ID, loginRecords)
 		if n < maxLogins && !slices.ContainsFunc(current, func(l *Login) bool { return l.ID == id }) {
@@ -144,7 +145,7 @@ type Session struct {
 // login verifies an ID token, starts a login for the user that it names, and returns the tokens
 // of that login. For user accounts, federationID is empty.
 func (s *Service) login(ctx context.Context, call *Call, federationID, idToken string) (session *Session, err error) {
-	defer func() { s.credentials.count(TokenCreated, ofIDToken, "", "", err) }()
+	defer func() { s.credentials.count(TokenCreated, idTokenCredential, "", "", err) }()
 	for range maxAttempts {
 		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 		if err != nil {
@@ -157,6 +158,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		if !p.isSet() {
 			return nil, unknownAudience(federationID)
 		}
+		// Only sign-ins to the web console have a code verifier. Their token must be for its client.
 		if call.codeVerifier != "" {
 			p.ClientIDs = []string{p.consoleClient()}
 		}
@@ -250,10 +252,13 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	if err := c.setMappedGroups(u, mapping, p, claims); err != nil {
 		return nil, "", err
 	}
-	now, age := c.view.Time, p.maxLoginAge()
+
+	// Create the login. A login to the web console is short and has no refresh token.
+	now := c.view.Time
+	age := p.maxLoginAge()
 	l := &Login{
 		ID: credential.NewID(loginPrefix), UserID: u.ID, FederationID: federationID,
-		Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, Restored: restoredAs(c.view),
+		Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, Restored: restoredClusterID(c.view),
 		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now,
 	}
 	var token string
@@ -264,6 +269,8 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 		age = min(age, consoleLoginAge)
 	}
 	l.ExpiresAt = now + int64(age)
+
+	// Make room among the user's logins of the same type, and store the new one.
 	all, err := loginsAt(c.view, u.ID)
 	if err != nil {
 		return nil, "", err
@@ -292,11 +299,13 @@ func (c *change) completeClaims(accessToken, federationID string, p *Provider, m
 	_, nameErr := p.nameIn(claims)
 	needsGroups := len(m.activeItems()) > 0 && claims.Lacks(p.groupsClaim())
 	required := nameErr != nil || needsGroups
-	wanted := needsGroups || claims.Lacks(p.nameClaim()) || f != nil && f.CreateUsers && claims.Lacks("email")
+	wantsEmail := f != nil && f.CreateUsers && claims.Lacks("email")
+	wanted := needsGroups || claims.Lacks(p.nameClaim()) || wantsEmail
 	if !wanted {
 		return nil
 	}
 	err = c.s.config.Issuers.AddUserInfo(c.ctx, p.Issuer, claims, accessToken)
+	// An *IDTokenError means that the access token belongs to another user, which is never tolerated.
 	var refused *IDTokenError
 	if err == nil || !required && !errors.As(err, &refused) {
 		return nil
@@ -335,6 +344,7 @@ func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (
 	if _, err := c.activeOrganization(f.OrganizationID); err != nil {
 		return nil, err
 	}
+	// A sign-in may use the memory reserve, but not in order to create a user.
 	c.write.UseMemoryReserve = false
 	return c.createFederatedUser(f, name, verifiedEmail(claims))
 }
@@ -414,7 +424,7 @@ func (c *Caller) requireLogin(v *authz.ReservedView, id string) error {
 // Refresh exchanges a refresh token for an IAM token. The IAM token is valid no longer than the
 // login that the refresh token belongs to.
 func (s *Service) Refresh(ctx context.Context, call *Call, token string) (session *Session, err error) {
-	defer func() { s.credentials.count(TokenCreated, ofRefreshToken, "", "", err) }()
+	defer func() { s.credentials.count(TokenCreated, refreshTokenCredential, "", "", err) }()
 	call.kind = loginEvent
 	id, ok := credential.LoginOf(token)
 	if !ok {
@@ -426,8 +436,12 @@ func (s *Service) Refresh(ctx context.Context, call *Call, token string) (sessio
 	}
 	var l Login
 	found, err := load(v, loginKey(id), &l)
-	if err != nil || !found || subtle.ConstantTimeCompare(credential.HashRefreshToken(token), l.Hash) == 0 || l.ExpiresAt <= v.Time {
+	if err != nil || !found {
 		return nil, orElse(err, invalidRefreshToken())
+	}
+	hashMatches := subtle.ConstantTimeCompare(credential.HashRefreshToken(token), l.Hash) == 1
+	if !hashMatches || l.ExpiresAt <= v.Time {
+		return nil, invalidRefreshToken()
 	}
 	l.ExpiresAt, err = l.end(v)
 	// Compare whole seconds, because that is the precision of a token's expiry.

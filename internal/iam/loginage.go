@@ -33,8 +33,12 @@ func (p *Provider) endOldLogins(from, to time.Duration, now int64) {
 // a change of the provider or by a restore from a backup.
 func (l *Login) end(v *authz.ReservedView) (int64, error) {
 	p, err := providerAt(v, l.FederationID)
-	if err != nil || p.Issuer != l.Issuer || p.Restricted != l.Restricted || l.CreatedAt <= p.LoginsSince || l.Restored != restoredAs(v) {
+	if err != nil {
 		return 0, err
+	}
+	providerChanged := p.Issuer != l.Issuer || p.Restricted != l.Restricted
+	if providerChanged || l.CreatedAt <= p.LoginsSince || l.Restored != restoredClusterID(v) {
+		return 0, nil
 	}
 	if l.isConsole() && l.ClientID != p.consoleClient() {
 		return 0, nil

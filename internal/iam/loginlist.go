@@ -26,7 +26,10 @@ func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page)
 		if err != nil {
 			return nil, "", err
 		}
-		if scope, err = s.systemChange(ctx, l.current).withCaller(l.caller).loginScope("iam.refreshTokens.list", u); err != nil {
+		// The permission checks are methods of a change. This change is never committed.
+		c := s.systemChange(ctx, l.current).withCaller(l.caller)
+		scope, err = c.loginScope("iam.refreshTokens.list", u)
+		if err != nil {
 			return nil, "", err
 		}
 	}
@@ -63,6 +66,8 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 		if err != nil {
 			return err
 		}
+
+		// Find the organizations in which the caller may end these logins.
 		u := User{ID: userID}
 		if _, err := c.load(userKey(userID), &u); err != nil {
 			return err
@@ -78,6 +83,8 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 		if len(selected) == 0 && f.ID != "" {
 			return noLogin()
 		}
+
+		// Record the operation in those organizations, and end the logins.
 		if len(scope.organizations) == 1 {
 			c.op.Resource = Resource{OrganizationKind, scope.organizations[0]}
 		} else {
@@ -106,9 +113,13 @@ func (c *change) selectLogins(f *LoginFilter) (userID string, selected []*Login,
 		}
 		all, err := loginsAt(c.view, userID)
 		return userID, slices.DeleteFunc(all, func(l *Login) bool {
-			return f.ClientID != "" && l.ClientID != f.ClientID || f.UserAgent != "" && l.UserAgent != f.UserAgent
+			otherClient := f.ClientID != "" && l.ClientID != f.ClientID
+			otherAgent := f.UserAgent != "" && l.UserAgent != f.UserAgent
+			return otherClient || otherAgent
 		}), err
 	}
+
+	// The filter names one login. A refresh token selects its login only if its secret is right.
 	id := f.ID
 	if id == "" {
 		id, _ = credential.LoginOf(f.RefreshToken)

@@ -31,7 +31,7 @@ func TestMaintenance_CatchesUpAfterALongTime(t *testing.T) {
 		t.Error("an operation of last year is there")
 	}
 	var at maintenanceRecord
-	if _, err := load(s.now(), maintenanceKey, &at); err != nil || at.Hour < hourOf(s.clock.Load())-24 {
+	if _, err := load(s.now(), maintenanceKey, &at); err != nil || at.Hour < lastExpiredHour(s.clock.Load())-24 {
 		t.Error(at, err)
 	}
 }

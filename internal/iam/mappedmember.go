@@ -40,10 +40,12 @@ func markersOf(userID string) tuple.Object {
 	return tuple.Object{Type: expiryType, ID: markersPrefix + userID}
 }
 
+// tuple returns the tuple that stores the marker for a user.
 func (m marker) tuple(userID string) tuple.Tuple {
 	return tuple.Tuple{Object: markersOf(userID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: string(m)}}
 }
 
+// markersAt returns the stored markers of a user.
 func markersAt(v *authz.ReservedView, userID string) []marker {
 	var all []marker
 	o := markersOf(userID)
@@ -101,6 +103,8 @@ func (c *change) setMappedGroups(u *User, m *GroupMapping, p *Provider, claims *
 			return err
 		}
 	}
+
+	// Give the user a marker for each matching item, unless the user was added to its group by hand.
 	have := markersAt(c.view, u.ID)
 	mapped := groupsOf(have)
 	var want []marker
@@ -110,6 +114,8 @@ func (c *change) setMappedGroups(u *User, m *GroupMapping, p *Provider, claims *
 		}
 	}
 	c.setMarkers(u.ID, have, want)
+
+	// Add the user to the groups of these markers.
 	for _, id := range slices.Sorted(maps.Keys(groupsOf(want))) {
 		if t := (&Group{ID: id}).member(u.Subject()); !c.view.Has(t.Key()) {
 			if len(c.write.Require) < maxMarkerRequirements {
@@ -144,9 +150,9 @@ func (p *Provider) groupsIn(claims *oidc.Claims) (map[string]bool, error) {
 	return groups, nil
 }
 
-// unmark removes a user's markers for a group, so that the group mapping no longer controls that
+// removeMarkers removes a user's markers for a group, so that the group mapping no longer controls that
 // membership. It is called when an administrator adds or removes the member by hand.
-func (c *change) unmark(g *Group, who Subject) {
+func (c *change) removeMarkers(g *Group, who Subject) {
 	if who.Type != FederatedUser {
 		return
 	}

@@ -20,8 +20,10 @@ type MemberDelta struct {
 // MaxMemberDeltas is the maximum number of deltas in one call.
 const MaxMemberDeltas = 1000
 
+// members returns the object whose tuples list the members of the group.
 func (g *Group) members() tuple.Object { return tuple.Object{Type: groupType, ID: g.ID} }
 
+// member returns the tuple that makes who a member of the group.
 func (g *Group) member(who Subject) tuple.Tuple {
 	return tuple.Tuple{Object: g.members(), Relation: memberRelation, Subject: who.tuple()}
 }
@@ -136,7 +138,7 @@ func (c *change) updateMember(g *Group, d MemberDelta) error {
 		c.write.Require = c.write.Require[:n]
 		c.add(t)
 	}
-	c.unmark(g, d.Member)
+	c.removeMarkers(g, d.Member)
 	if isMember == d.Remove {
 		c.op.Members = append(c.op.Members, d)
 	}

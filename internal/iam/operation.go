@@ -111,15 +111,19 @@ func (c *change) saveOperation() {
 	c.operationBytes = int64(len(record)) + operationOverhead
 	c.putBytes(operationKey(op.ID), record)
 	c.expire(operationKey(op.ID), operationTTL)
+	// Link the operation to every resource whose list of operations shows it.
+	listUnder := func(r Resource) {
+		c.add(tuple.Tuple{Object: tuple.Object{Type: operationType, ID: op.ID}, Relation: onRelation, Subject: r.subject()})
+	}
 	if op.Resource != (Resource{}) {
-		c.add(tuple.Tuple{Object: tuple.Object{Type: operationType, ID: op.ID}, Relation: onRelation, Subject: op.Resource.subject()})
+		listUnder(op.Resource)
 	}
 	for _, id := range op.Organizations {
-		c.add(tuple.Tuple{Object: tuple.Object{Type: operationType, ID: op.ID}, Relation: onRelation, Subject: Resource{OrganizationKind, id}.subject()})
+		listUnder(Resource{OrganizationKind, id})
 	}
-	// List a deletion among the operations of the parent, too.
+	// A deletion is listed among the operations of the parent, too.
 	if len(op.Above) > 0 {
-		c.add(tuple.Tuple{Object: tuple.Object{Type: operationType, ID: op.ID}, Relation: onRelation, Subject: op.Above[0].subject()})
+		listUnder(op.Above[0])
 	}
 	if c.call.Idempotency != "" {
 		key := c.idempotencyKey()
@@ -184,6 +188,8 @@ func (s *Service) Operation(ctx context.Context, call *Call, id string) (*Operat
 	return &op, nil
 }
 
+// authorizeGetOperation returns an error unless the caller may see op. For an operation that concerns
+// several organizations, the permission on any one of them is enough.
 func (s *Service) authorizeGetOperation(ctx context.Context, v *authz.ReservedView, caller *Caller, op *Operation) error {
 	switch {
 	case op.CreatedBy == caller.Subject.ID:
@@ -223,17 +229,17 @@ func (s *Service) authorizeListOperations(ctx context.Context, v *authz.Reserved
 
 // Operations lists the changes of a resource and the deletions of its direct children, newest
 // first.
-func (s *Service) Operations(ctx context.Context, call *Call, on Resource, p Page) ([]*Operation, string, error) {
-	l, err := s.list(ctx, call, p, "operations "+on.String())
+func (s *Service) Operations(ctx context.Context, call *Call, resource Resource, p Page) ([]*Operation, string, error) {
+	l, err := s.list(ctx, call, p, "operations "+resource.String())
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.authorizeAction(ctx, on, "listOperations"); err != nil {
+	if err := l.authorizeAction(ctx, resource, "listOperations"); err != nil {
 		return nil, "", err
 	}
-	to := on.subject()
+	target := resource.subject()
 	var ids []string
-	for t := range l.view.Tuples(tuple.Filter{Type: operationType, Relation: onRelation, SubjectType: to.Type, SubjectID: to.ID}) {
+	for t := range l.view.Tuples(tuple.Filter{Type: operationType, Relation: onRelation, SubjectType: target.Type, SubjectID: target.ID}) {
 		ids = append(ids, t.Object.ID)
 	}
 	from, upTo, next := l.pageBounds(len(ids))

@@ -18,6 +18,10 @@ const (
 	// bytes.
 	operationOverhead = 600
 
+	// cleanupsPerLimit is how many cleanups a node runs while it creates operations that would fill
+	// the limit.
+	cleanupsPerLimit = 32
+
 	// maxDeletedOperations limits the operations that one command deletes.
 	maxDeletedOperations = 1_000
 )
@@ -34,8 +38,8 @@ type operationLimit struct {
 	reached chan struct{}
 }
 
-// set initializes l with a size limit in bytes.
-func (l *operationLimit) set(bytes int64) {
+// init initializes l with a size limit in bytes.
+func (l *operationLimit) init(bytes int64) {
 	l.bytes = bytes
 	l.reached = make(chan struct{}, 1)
 	// Start above the threshold, so that the first change after a restart triggers a cleanup.
@@ -44,12 +48,13 @@ func (l *operationLimit) set(bytes int64) {
 
 // count counts an operation that this node has created.
 func (l *operationLimit) count(bytes int64) {
-	if l.created.Add(bytes) < l.bytes/32 {
+	if l.created.Add(bytes) < l.bytes/cleanupsPerLimit {
 		return
 	}
 	select {
 	case l.reached <- struct{}{}:
 	default:
+		// A cleanup is already due.
 	}
 }
 
@@ -101,8 +106,8 @@ func (s *Service) deleteOldOperations(ctx context.Context) error {
 func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
 	c := w.c
 	now := c.view.Time
-	for at := now + int64(operationTTL); at > now+int64(idempotencyTTL+time.Hour); at -= int64(time.Hour) {
-		bucket := expiryBucket(at)
+	for expiry := now + int64(operationTTL); expiry > now+int64(idempotencyTTL+time.Hour); expiry -= int64(time.Hour) {
+		bucket := expiryBucket(expiry)
 		for t := range c.view.Tuples(tuple.Filter{Type: bucket.Type, ID: bucket.ID, Relation: holdsRelation}) { // newest first
 			key := t.Subject.ID
 			record, found := c.view.Record(key)
@@ -124,7 +129,7 @@ func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
 	return false, nil
 }
 
-// deleteOperation deletes the operation that the tuple listed puts into an expiry bucket. It keeps
+// deleteOperation takes a tuple of an expiry bucket and deletes the operation that it lists. It keeps
 // an operation that is not done. It also keeps one that finished in a later hour than it started,
 // because a later bucket is responsible for that operation.
 func (w *cascade) deleteOperation(listed tuple.Tuple) error {

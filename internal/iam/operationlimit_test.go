@@ -50,7 +50,7 @@ func TestOperations_TakeLimitedMemory(t *testing.T) {
 	s := newTestIAM(t)
 	who := s.newAccount("who", s.folder())
 	const limit = 1 << 20
-	s.operations.set(limit)
+	s.operations.init(limit)
 	var first, last *Operation
 	var tuples int64
 	for i := range 3_000 {
@@ -88,7 +88,7 @@ func TestOperations_AreDeletedWithTheirTuples(t *testing.T) {
 	for i := range 2 * cascadeRecords {
 		s.changeBinding(i, who)
 	}
-	s.operations.set(10_000)
+	s.operations.init(10_000)
 	s.changeBinding(0, who)
 	s.deleteReached()
 	if n, _ := s.operationsSize(); n > 20 {
@@ -113,7 +113,7 @@ func TestOperations_KeepsWhatHasNotFinished(t *testing.T) {
 		t.Fatal(err)
 	}
 	early := s.changeBinding(0, who)
-	s.operations.set(10_000)
+	s.operations.init(10_000)
 	fill := func() {
 		for i := range 40 {
 			s.changeBinding(i, who)
@@ -127,7 +127,7 @@ func TestOperations_KeepsWhatHasNotFinished(t *testing.T) {
 		t.Fatal(op, err)
 	}
 	s.pass(4 * time.Hour)
-	s.operations.set(10_000)
+	s.operations.init(10_000)
 	s.changeBinding(0, who)
 	s.deleteReached()
 	if op, err := s.Operation(t.Context(), s.owner, pending.ID); err != nil || !op.Done {
@@ -152,7 +152,7 @@ func TestChange_RefusesARepetitionWhoseOperationIsGone(t *testing.T) {
 	call.Idempotency = "once"
 	f := s.done(s.CreateFolder(t.Context(), &call, s.CloudID, About{Name: "f"})).Folder
 	s.done(s.DeleteFolder(t.Context(), s.owner, f.ID, 1))
-	s.operations.set(1)
+	s.operations.init(1)
 	s.newFolder("g")
 	s.deleteReached()
 	before := s.now().Revision()
@@ -170,7 +170,7 @@ func TestRunMaintenance_LimitsOperations(t *testing.T) {
 	s := newTestIAM(t)
 	who := s.newAccount("who", s.folder())
 	first := s.changeBinding(0, who)
-	s.operations.set(10_000)
+	s.operations.init(10_000)
 	ctx, cancel := context.WithCancel(t.Context())
 	var background sync.WaitGroup
 	background.Go(func() { s.RunMaintenance(ctx) })

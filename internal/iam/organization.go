@@ -95,7 +95,7 @@ func (s *Service) Organizations(ctx context.Context, call *Call, name string, p 
 		}
 	}
 	slices.SortFunc(all, func(a, b *Organization) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	return visible(ctx, l, "organization-manager.organizations.get", all, (*Organization).resource)
+	return visiblePage(ctx, l, "organization-manager.organizations.get", all, (*Organization).resource)
 }
 
 // UpdateOrganization changes an organization's metadata.

@@ -60,9 +60,9 @@ func ownedKey[K any](ctx context.Context, s *Service, call *Call, field string, 
 	return k, nil
 }
 
-// changedKey loads the key r with read, for a change that updates or deletes it. It checks that the
+// loadKeyForChange loads the key r with read, for a change that updates or deletes it. It checks that the
 // caller has the given permission on the key, and makes the commit fail if the key changes first.
-func changedKey[K any](c *change, field string, r Resource, permission string, read func(*authz.ReservedView, string) (*K, error)) (*K, error) {
+func loadKeyForChange[K any](c *change, field string, r Resource, permission string, read func(*authz.ReservedView, string) (*K, error)) (*K, error) {
 	if err := checkID(field, r.ID); err != nil {
 		return nil, err
 	}
@@ -95,16 +95,16 @@ func ownedKeys[K any](ctx context.Context, s *Service, call *Call, accountID, ki
 	if err != nil {
 		return nil, "", err
 	}
-	if accountID, err = l.caller.ownAccount(accountID); err != nil {
+	if accountID, err = l.caller.accountOrSelf(accountID); err != nil {
 		return nil, "", err
 	}
-	in := Resource{ServiceAccountKind, accountID}
+	parent := Resource{ServiceAccountKind, accountID}
 	if l.caller.Subject != (Subject{ServiceAccount, accountID}) {
-		if err := l.requirePermission(ctx, permission, in); err != nil {
+		if err := l.requirePermission(ctx, permission, parent); err != nil {
 			return nil, "", err
 		}
 	}
-	ids := children(l.view, in, kind)
+	ids := children(l.view, parent, kind)
 	from, to, next := l.pageBounds(len(ids))
 	var out []*K
 	for _, id := range ids[from:to] {

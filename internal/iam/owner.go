@@ -18,9 +18,9 @@ const (
 	OrganizationOwner = "organization-manager.organizations.owner"
 )
 
-// ownerOf returns the owner's role for a kind of resource, or "" if resources of
+// ownerRoleOf returns the owner's role for a kind of resource, or "" if resources of
 // that kind need no owner.
-func ownerOf(kind string) string {
+func ownerRoleOf(kind string) string {
 	switch kind {
 	case CloudKind:
 		return CloudOwner
@@ -43,7 +43,7 @@ func (c *change) keepOwners(gone []BindingAt) error {
 	}
 	checked := map[Resource]bool{}
 	for _, b := range gone {
-		if b.RoleID != ownerOf(b.Resource.Kind) || checked[b.Resource] {
+		if b.RoleID != ownerRoleOf(b.Resource.Kind) || checked[b.Resource] {
 			continue
 		}
 		checked[b.Resource] = true
@@ -56,41 +56,42 @@ func (c *change) keepOwners(gone []BindingAt) error {
 
 // keepOwner looks for an owner of a resource who remains after the change. It first examines the
 // bindings that the change adds, and then the stored bindings that are not in removed.
-func (c *change) keepOwner(of Resource, role string, removed map[BindingAt]bool) error {
+func (c *change) keepOwner(resource Resource, role string, removed map[BindingAt]bool) error {
 	for _, u := range c.write.Updates {
-		if u.Op == authz.Delete || u.Tuple.Object != of.object() || u.Tuple.Relation != catalogue.RelationOf(role) {
+		if u.Op == authz.Delete || u.Tuple.Object != resource.object() || u.Tuple.Relation != catalogue.RelationOf(role) {
 			continue
 		}
-		if b := bindingOf(u.Tuple); c.canOwn(b.Subject, of) {
+		if b := bindingOf(u.Tuple); c.canOwn(b.Subject, resource) {
 			return nil
 		}
 	}
-	o := of.object()
+	o := resource.object()
 	for t := range c.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: catalogue.RelationOf(role)}) {
 		b := bindingOf(t)
-		if removed[b] || !c.canOwn(b.Subject, of) {
+		if removed[b] || !c.canOwn(b.Subject, resource) {
 			continue
 		}
 		c.requireTuple(t.Key())
 		return nil
 	}
-	return newError(apierr.LastOwner, fmt.Sprintf("%s would have no owner", of), "grant "+role+" to another subject first")
+	return newError(apierr.LastOwner, fmt.Sprintf("%s would have no owner", resource), "grant "+role+" to another subject first")
 }
 
 // canOwn reports whether who counts as an owner of a resource. That takes a user or service account
 // that belongs to the resource's organization, can authenticate, and has no expiry time. If so,
 // the commit requires that this is still true. An owner binding alone is not enough, because the
 // bindings of a user who has left the organization are removed with a delay.
-func (c *change) canOwn(who Subject, of Resource) bool {
+func (c *change) canOwn(who Subject, resource Resource) bool {
 	key := userKey(who.ID)
 	switch who.Type {
 	case ServiceAccount:
 		key = accountKey(who.ID)
 	case UserAccount, FederatedUser:
+		// The key is already that of a user's record.
 	default:
 		return false
 	}
-	top, _, err := organizationAbove(c.view, of)
+	top, _, err := organizationAbove(c.view, resource)
 	if err != nil {
 		return false
 	}

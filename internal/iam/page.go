@@ -38,6 +38,7 @@ func (s *Service) pageToken(list string, revision, offset uint64) string {
 	return base64.RawURLEncoding.EncodeToString(append(raw, s.pageSum(list, raw)...))
 }
 
+// pageSum returns the MAC of a page token's content, raw, for the named list.
 func (s *Service) pageSum(list string, raw []byte) []byte {
 	h := hmac.New(sha256.New, s.tenant.Secret())
 	h.Write([]byte("iam page\x00" + list + "\x00"))
@@ -94,11 +95,12 @@ func (s *Service) list(ctx context.Context, call *Call, p Page, name string) (*l
 	l := &listing{s: s, name: name, size: cmp.Or(int(p.Size), DefaultPage)}
 	var revision uint64
 	if p.Token != "" {
-		raw, sum, at, offset, ok := splitPage(p.Token)
+		raw, sum, firstRevision, offset, ok := splitPage(p.Token)
 		if !ok || offset > math.MaxInt32 || !hmac.Equal(sum, s.pageSum(name, raw)) {
 			return nil, badPage(p.Token)
 		}
-		revision, l.offset = at, int(offset)
+		revision = firstRevision
+		l.offset = int(offset)
 	}
 	var err error
 	if l.current, l.caller, err = s.read(ctx, call); err != nil {
@@ -117,8 +119,8 @@ func (s *Service) list(ctx context.Context, call *Call, p Page, name string) (*l
 
 // authorizeAction returns an error if the caller may not perform an action, such as "list", on
 // a resource.
-func (l *listing) authorizeAction(ctx context.Context, on Resource, action string) error {
-	return l.s.authorizeAction(ctx, l.current, l.caller, on, action)
+func (l *listing) authorizeAction(ctx context.Context, resource Resource, action string) error {
+	return l.s.authorizeAction(ctx, l.current, l.caller, resource, action)
 }
 
 // pageBounds returns the bounds of the page within a list of n entries, and the token of the next
@@ -134,9 +136,9 @@ func (l *listing) pageBounds(n int) (from, to int, next string) {
 
 // requirePermission returns an error if the caller lacks a permission on a resource or the
 // resource does not exist.
-func (l *listing) requirePermission(ctx context.Context, permission string, on Resource) error {
-	if !resourceExists(l.current, on) {
-		return notFound(on)
+func (l *listing) requirePermission(ctx context.Context, permission string, resource Resource) error {
+	if !resourceExists(l.current, resource) {
+		return notFound(resource)
 	}
-	return l.caller.requirePermission(ctx, l.current, permission, on)
+	return l.caller.requirePermission(ctx, l.current, permission, resource)
 }

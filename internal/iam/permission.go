@@ -9,11 +9,11 @@ import (
 )
 
 // allows reports whether the caller has a permission, or a role, on a resource.
-func (c *Caller) allows(ctx context.Context, v *authz.ReservedView, name string, on Resource) (bool, error) {
-	if revoked, err := c.isRevokedOn(v, on); err != nil || revoked {
+func (c *Caller) allows(ctx context.Context, v *authz.ReservedView, name string, resource Resource) (bool, error) {
+	if revoked, err := c.isRevokedOn(v, resource); err != nil || revoked {
 		return false, err
 	}
-	a, err := v.CheckSet(ctx, on.object(), catalogue.NameOf(name), c.identities())
+	a, err := v.CheckSet(ctx, resource.object(), catalogue.NameOf(name), c.identities())
 	if err != nil {
 		return false, err
 	}
@@ -21,13 +21,13 @@ func (c *Caller) allows(ctx context.Context, v *authz.ReservedView, name string,
 }
 
 // requirePermission returns an error if the caller lacks a permission.
-func (c *Caller) requirePermission(ctx context.Context, v *authz.ReservedView, permission string, on Resource) error {
-	ok, err := c.allows(ctx, v, permission, on)
+func (c *Caller) requirePermission(ctx context.Context, v *authz.ReservedView, permission string, resource Resource) error {
+	ok, err := c.allows(ctx, v, permission, resource)
 	if err != nil {
 		return err
 	}
 	if !ok {
-		return orElse(c.requireNotRevokedOn(v, on), denied(c.Subject, permission, on))
+		return orElse(c.requireNotRevokedOn(v, resource), denied(c.Subject, permission, resource))
 	}
 	return nil
 }
@@ -35,11 +35,11 @@ func (c *Caller) requirePermission(ctx context.Context, v *authz.ReservedView, p
 // grantingBinding returns a binding that gives the caller a permission or role on a resource, or
 // nil if the engine denies it. The decision stays valid as long as the binding's tuples exist,
 // whatever else changes, because the IAM's schema has no exclusions.
-func (s *Service) grantingBinding(ctx context.Context, v *authz.ReservedView, c *Caller, name string, on Resource) (*effectiveBinding, error) {
-	if ok, err := c.allows(ctx, v, name, on); err != nil || !ok {
+func (s *Service) grantingBinding(ctx context.Context, v *authz.ReservedView, c *Caller, name string, resource Resource) (*effectiveBinding, error) {
+	if ok, err := c.allows(ctx, v, name, resource); err != nil || !ok {
 		return nil, err
 	}
-	path, err := pathOf(v, on)
+	path, err := pathOf(v, resource)
 	if err != nil {
 		return nil, err
 	}
@@ -50,5 +50,5 @@ func (s *Service) grantingBinding(ctx context.Context, v *authz.ReservedView, c 
 			return &b, nil
 		}
 	}
-	return nil, internalError("find what allows", fmt.Errorf("%s has %s on %s, but no binding that gives it", c.Subject, name, on))
+	return nil, internalError("find what allows", fmt.Errorf("%s has %s on %s, but no binding that gives it", c.Subject, name, resource))
 }

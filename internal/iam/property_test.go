@@ -117,7 +117,7 @@ func (l *randomWorld) plantSubjects() {
 	}
 	l.superuser = l.subjects[0]
 	for _, r := range l.resources {
-		if role := ownerOf(r.Kind); role != "" {
+		if role := ownerRoleOf(r.Kind); role != "" {
 			l.fixture.grant(role, l.superuser, r)
 			l.bindings[BindingAt{r, Binding{role, l.superuser}}] = true
 		}

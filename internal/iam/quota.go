@@ -53,19 +53,19 @@ func (q *quota) usageKey(scope string) string {
 func (q *quota) limitKey(scope string) string { return "quota-limit/" + q.id + "/" + scope }
 
 // quotaOf returns the quota with the given ID. It fails unless the quota applies to the kind of
-// the resource on.
-func quotaOf(on Resource, id string) (*quota, error) {
+// the given resource.
+func quotaOf(resource Resource, id string) (*quota, error) {
 	i := slices.IndexFunc(quotas, func(q quota) bool { return q.id == id })
 	if i < 0 {
 		return nil, invalid("quota_id", id, "unknown quota", "use an ID from \"pemba iam quota list\"")
 	}
-	if err := checkID("resource.id", on.ID); err != nil {
+	if err := checkID("resource.id", resource.ID); err != nil {
 		return nil, err
 	}
-	if q := &quotas[i]; q.scope == on.Kind {
+	if q := &quotas[i]; q.scope == resource.Kind {
 		return q, nil
 	}
-	return nil, invalid("resource.type", on.Kind, fmt.Sprintf("the quota %s belongs to another kind of resource", id), "use a "+quotas[i].scope)
+	return nil, invalid("resource.type", resource.Kind, fmt.Sprintf("the quota %s belongs to another kind of resource", id), "use a "+quotas[i].scope)
 }
 
 // Quota is the limit and the usage of a quota.
@@ -77,8 +77,8 @@ type Quota struct {
 }
 
 // Quota returns a quota of a cloud or an organization.
-func (s *Service) Quota(ctx context.Context, call *Call, on Resource, id string) (*Quota, error) {
-	q, err := quotaOf(on, id)
+func (s *Service) Quota(ctx context.Context, call *Call, resource Resource, id string) (*Quota, error) {
+	q, err := quotaOf(resource, id)
 	if err != nil {
 		return nil, err
 	}
@@ -86,35 +86,35 @@ func (s *Service) Quota(ctx context.Context, call *Call, on Resource, id string)
 	if err != nil {
 		return nil, err
 	}
-	if err := caller.authorizeGetQuotas(ctx, v, q.service(), on); err != nil {
+	if err := caller.authorizeGetQuotas(ctx, v, q.service(), resource); err != nil {
 		return nil, err
 	}
-	return q.stateAt(v, on.ID), nil
+	return q.stateAt(v, resource.ID), nil
 }
 
 // Quotas lists the quotas of one service in a cloud or an organization.
-func (s *Service) Quotas(ctx context.Context, call *Call, on Resource, service string, p Page) ([]*Quota, string, error) {
-	if err := checkID("resource.id", on.ID); err != nil {
+func (s *Service) Quotas(ctx context.Context, call *Call, resource Resource, service string, p Page) ([]*Quota, string, error) {
+	if err := checkID("resource.id", resource.ID); err != nil {
 		return nil, "", err
 	}
-	services, err := quotaServices(on.Kind)
+	services, err := quotaServices(resource.Kind)
 	if err != nil {
 		return nil, "", atField("resource", err)
 	}
 	if !slices.Contains(services, service) {
-		return nil, "", invalid("service", service, fmt.Sprintf("a %s has no quotas of this service", on.Kind), "use "+strings.Join(services, " or "))
+		return nil, "", invalid("service", service, fmt.Sprintf("a %s has no quotas of this service", resource.Kind), "use "+strings.Join(services, " or "))
 	}
-	l, err := s.list(ctx, call, p, "quotas "+service+" "+on.String())
+	l, err := s.list(ctx, call, p, "quotas "+service+" "+resource.String())
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.caller.authorizeGetQuotas(ctx, l.current, service, on); err != nil {
+	if err := l.caller.authorizeGetQuotas(ctx, l.current, service, resource); err != nil {
 		return nil, "", err
 	}
 	var all []*Quota
 	for _, q := range quotas {
-		if q.scope == on.Kind && q.service() == service {
-			all = append(all, q.stateAt(l.view, on.ID))
+		if q.scope == resource.Kind && q.service() == service {
+			all = append(all, q.stateAt(l.view, resource.ID))
 		}
 	}
 	from, to, next := l.pageBounds(len(all))
@@ -150,21 +150,21 @@ func quotaServices(kind string) ([]string, error) {
 
 // authorizeGetQuotas returns an error unless the resource exists and the caller may read its quotas.
 // Either the service's own permission or the general one of the quota manager is enough.
-func (c *Caller) authorizeGetQuotas(ctx context.Context, v *authz.ReservedView, service string, on Resource) error {
-	if !resourceExists(v, on) {
-		return notFound(on)
+func (c *Caller) authorizeGetQuotas(ctx context.Context, v *authz.ReservedView, service string, resource Resource) error {
+	if !resourceExists(v, resource) {
+		return notFound(resource)
 	}
-	if ok, err := c.allows(ctx, v, service+".quotas.get", on); err != nil || ok {
+	if ok, err := c.allows(ctx, v, service+".quotas.get", resource); err != nil || ok {
 		return err
 	}
-	return c.requirePermission(ctx, v, "quota-manager.quotaLimits.get", on)
+	return c.requirePermission(ctx, v, "quota-manager.quotaLimits.get", resource)
 }
 
 // stateAt returns the usage and limit of the quota in the cloud or organization with the ID scope.
 func (q *quota) stateAt(v *authz.ReservedView, scope string) *Quota {
 	out := &Quota{ID: q.id}
 	out.Usage, _ = numberAt(v, q.usageKey(scope))
-	if limit, has := numberAt(v, q.limitKey(scope)); has {
+	if limit, found := numberAt(v, q.limitKey(scope)); found {
 		out.Limit = &limit
 	}
 	return out
@@ -182,8 +182,8 @@ func numberAt(v *authz.ReservedView, key string) (int64, bool) {
 
 // SetQuotaLimit sets the limit of a quota, or removes it if limit is nil. Existing resources are
 // kept even if they exceed the new limit. The caller must be an operator.
-func (s *Service) SetQuotaLimit(ctx context.Context, call *Call, on Resource, id string, limit *int64) (*Operation, error) {
-	q, err := quotaOf(on, id)
+func (s *Service) SetQuotaLimit(ctx context.Context, call *Call, resource Resource, id string, limit *int64) (*Operation, error) {
+	q, err := quotaOf(resource, id)
 	if err != nil {
 		return nil, err
 	}
@@ -195,20 +195,20 @@ func (s *Service) SetQuotaLimit(ctx context.Context, call *Call, on Resource, id
 			return err
 		}
 		var err error
-		if on.Kind == CloudKind {
-			_, err = c.activeCloud(on.ID)
+		if resource.Kind == CloudKind {
+			_, err = c.activeCloud(resource.ID)
 		} else {
-			_, err = c.activeOrganization(on.ID)
+			_, err = c.activeOrganization(resource.ID)
 		}
 		if err != nil {
 			return err
 		}
 		if limit == nil {
-			c.drop(q.limitKey(on.ID))
+			c.drop(q.limitKey(resource.ID))
 		} else {
-			c.putBytes(q.limitKey(on.ID), strconv.AppendInt(nil, *limit, 10))
+			c.putBytes(q.limitKey(resource.ID), strconv.AppendInt(nil, *limit, 10))
 		}
-		c.op.Resource = on
+		c.op.Resource = resource
 		return nil
 	})
 }
@@ -216,7 +216,7 @@ func (s *Service) SetQuotaLimit(ctx context.Context, call *Call, on Resource, id
 // dropLimits deletes the limits of a cloud or organization that the change deletes.
 func (c *change) dropLimits(r Resource) {
 	for _, q := range quotas {
-		if _, has := c.view.Record(q.limitKey(r.ID)); has && q.scope == r.Kind {
+		if _, found := c.view.Record(q.limitKey(r.ID)); found && q.scope == r.Kind {
 			c.drop(q.limitKey(r.ID))
 		}
 	}
@@ -254,16 +254,16 @@ func (c *change) quotaFor(t tuple.Tuple) (*quota, string) {
 	if i < 0 {
 		return nil, ""
 	}
-	up := resourceOf(t.Subject.ID)
+	ancestor := resourceOf(t.Subject.ID)
 	for range maxLevels {
-		if up.Kind == quotas[i].scope {
-			return &quotas[i], up.ID
+		if ancestor.Kind == quotas[i].scope {
+			return &quotas[i], ancestor.ID
 		}
-		next, ok := c.parentOf(up)
+		next, ok := c.parentOf(ancestor)
 		if !ok {
 			break
 		}
-		up = next
+		ancestor = next
 	}
 	return nil, ""
 }
@@ -271,8 +271,8 @@ func (c *change) quotaFor(t tuple.Tuple) (*quota, string) {
 // parentOf returns the parent of a resource. Unlike the function parentOf, it also finds the
 // parents of resources that this change creates.
 func (c *change) parentOf(r Resource) (Resource, bool) {
-	if up, ok := parentOf(c.view, r); ok {
-		return up, true
+	if parent, ok := parentOf(c.view, r); ok {
+		return parent, true
 	}
 	for _, u := range c.write.Updates {
 		if u.Tuple.Relation == parentRelation && u.Tuple.Object == r.object() {
@@ -303,13 +303,14 @@ func (c *change) overLimit(err error) error {
 		return err
 	}
 	n := c.write.Counts[e.Index]
+	// Recover the quota and its scope from the key that limitKey has built.
 	id, scope, _ := strings.Cut(strings.TrimPrefix(n.Limit, "quota-limit/"), "/")
 	q := quotas[slices.IndexFunc(quotas, func(q quota) bool { return q.id == id })]
-	on := Resource{q.scope, scope}
+	resource := Resource{q.scope, scope}
 	return &Error{Reason: apierr.QuotaExceeded, Value: id,
-		Message:  fmt.Sprintf("%s has reached its quota %s: %d of %d are in use", on, id, e.Current, e.Limit),
+		Message:  fmt.Sprintf("%s has reached its quota %s: %d of %d are in use", resource, id, e.Current, e.Limit),
 		Fix:      "delete something, or ask an operator for a higher limit",
-		Metadata: map[string]string{"resource": on.String()},
+		Metadata: map[string]string{"resource": resource.String()},
 		Err:      &LimitError{Name: id, Limit: e.Limit, Usage: e.Current, Required: e.Current + n.Add}}
 }
 
@@ -323,6 +324,7 @@ func checkQuotaLimit(limit *int64) error {
 // CheckQuota returns an error if the quota id does not apply to a kind of resource, or if the
 // limit is out of range.
 func CheckQuota(kind, id string, limit *int64) error {
+	// Only the kind matters here, so a placeholder stands in for the ID.
 	if _, err := quotaOf(Resource{kind, "any"}, id); err != nil {
 		return err
 	}

@@ -17,6 +17,8 @@ func (s *Service) read(ctx context.Context, call *Call) (*authz.ReservedView, *C
 	return s.readAt(v, call)
 }
 
+// readAt authenticates the caller at the view v and records the view's consistency token in call.
+// It rejects anonymous callers.
 func (s *Service) readAt(v *authz.ReservedView, call *Call) (*authz.ReservedView, *Caller, error) {
 	call.Seen = v.Token
 	caller, err := s.callerOfCall(v, call)
@@ -31,10 +33,10 @@ func (s *Service) readAt(v *authz.ReservedView, call *Call) (*authz.ReservedView
 
 // authorizeAction returns an error unless a resource exists and the caller may perform an action
 // on it, such as "get" or "delete".
-func (s *Service) authorizeAction(ctx context.Context, v *authz.ReservedView, caller *Caller, on Resource, action string) error {
-	permission, err := s.permissionOn(v, on, action)
+func (s *Service) authorizeAction(ctx context.Context, v *authz.ReservedView, caller *Caller, resource Resource, action string) error {
+	permission, err := s.permissionOn(v, resource, action)
 	if err != nil {
 		return err
 	}
-	return caller.requirePermission(ctx, v, permission, on)
+	return caller.requirePermission(ctx, v, permission, resource)
 }

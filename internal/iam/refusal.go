@@ -14,7 +14,10 @@ import (
 // nothing unless err is a "permission denied" or "unauthenticated" error.
 func (s *Service) DescribeRefusal(ctx context.Context, call *Call, err error) {
 	var refused *Error
-	if !errors.As(err, &refused) || refused.Code() != apierr.CodePermissionDenied && refused.Code() != apierr.CodeUnauthenticated {
+	if !errors.As(err, &refused) {
+		return
+	}
+	if code := refused.Code(); code != apierr.CodePermissionDenied && code != apierr.CodeUnauthenticated {
 		return
 	}
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Any})
@@ -58,8 +61,8 @@ func (s *Service) claimsOf(v *authz.ReservedView, token string) *credential.Clai
 // known: the resource that the error names, the federation or service account that the caller
 // tried to sign in to, or the caller itself.
 func (e *Event) locateRefusal(v *authz.ReservedView, call *Call, refused *Error) (err error) {
-	if on, parseErr := ParseResource(refused.Metadata["resource"]); parseErr == nil {
-		e.Path, err = pathOf(v, on)
+	if resource, parseErr := ParseResource(refused.Metadata["resource"]); parseErr == nil {
+		e.Path, err = pathOf(v, resource)
 		return err
 	}
 	for _, kind := range []string{FederationKind, ServiceAccountKind} {

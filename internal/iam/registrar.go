@@ -50,11 +50,12 @@ func (c *change) requireRegistrar(service string) error {
 	if who.Type == ServiceAccount && slices.Contains(all[service], who.ID) {
 		return nil
 	}
+	// Operators are the owners of the first organization.
 	first, err := firstOrganization(c.view)
 	if err != nil {
 		return err
 	}
-	if ok, err := c.has(OrganizationOwner, first); err != nil || ok {
+	if ok, err := c.callerHas(OrganizationOwner, first); err != nil || ok {
 		return err
 	}
 	account := "serviceAccount:ID"

@@ -19,8 +19,8 @@ func RestoredRecords(cluster string) []authz.RecordUpdate {
 	return []authz.RecordUpdate{{Key: signingKey, Delete: true}, {Key: restoredKey, Value: []byte(cluster)}}
 }
 
-// restoredAs returns the ID that the cluster got when it was restored, "" if it was not.
-func restoredAs(v *authz.ReservedView) string {
+// restoredClusterID returns the ID that the cluster got when it was restored, or "" if it never was.
+func restoredClusterID(v *authz.ReservedView) string {
 	id, _ := v.Record(restoredKey)
 	return string(id)
 }

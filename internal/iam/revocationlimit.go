@@ -21,8 +21,8 @@ const (
 // when the store is full. Each node counts separately, because a shared counter would make
 // revocations conflict. It is safe for concurrent use.
 type revocationLimit struct {
-	// ofSubject and ofOrganization are the hourly limits.
-	ofSubject, ofOrganization int
+	// subjectLimit and organizationLimit are the hourly limits.
+	subjectLimit, organizationLimit int
 
 	// mu guards the fields below.
 	mu sync.Mutex
@@ -39,12 +39,12 @@ func (l *revocationLimit) take(v *authz.ReservedView, who Subject) error {
 	if err != nil {
 		return err
 	}
-	limits := map[string]int{who.String(): l.ofSubject}
+	limits := map[string]int{who.String(): l.subjectLimit}
 	if len(path) > 0 && path[len(path)-1].Kind == OrganizationKind {
-		limits[path[len(path)-1].String()] = l.ofOrganization
+		limits[path[len(path)-1].String()] = l.organizationLimit
 	} else if len(shared) == 0 {
 		// Deleted accounts, for example, have no organization. They share one limit.
-		limits["accounts without an organization"] = l.ofOrganization
+		limits["accounts without an organization"] = l.organizationLimit
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

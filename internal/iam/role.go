@@ -34,14 +34,14 @@ type Role struct {
 
 func (r *Role) resource() Resource { return Resource{RoleKind, r.ID} }
 
-// has reports whether the role grants a permission.
-func (r *Role) has(permission string) bool {
+// hasPermission reports whether the role grants a permission.
+func (r *Role) hasPermission(permission string) bool {
 	_, ok := slices.BinarySearch(r.Permissions, permission)
 	return ok
 }
 
-// isFor reports whether the role can be granted on a kind of resource.
-func (r *Role) isFor(kind string) bool {
+// isGrantableOn reports whether the role can be granted on a kind of resource.
+func (r *Role) isGrantableOn(kind string) bool {
 	if r.Kinds == nil {
 		return true
 	}

@@ -47,9 +47,9 @@ func accountsOf(v *authz.ReservedView, r Resource) RunsAs {
 
 // UpdateResource changes the service accounts that a resource runs as, and keeps its access
 // bindings. The list fields selects what to change: FieldAccount, FieldNodeAccount or both.
-func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, as RunsAs, fields []string) (*Operation, error) {
+func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, accounts RunsAs, fields []string) (*Operation, error) {
 	return s.change(ctx, call, "UpdateResource", "Change the service accounts of a resource", func(c *change) error {
-		kind, err := c.registrable(r)
+		kind, err := c.authorizeRegistration(r)
 		if err != nil {
 			return err
 		}
@@ -62,43 +62,43 @@ func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, as
 			return err
 		}
 		c.write.Require = append(c.write.Require, c.rowUnmodified(r.object(), accountRelation), c.rowUnmodified(r.object(), nodeAccountRelation))
-		was := accountsOf(c.view, r)
-		next := was
+		old := accountsOf(c.view, r)
+		next := old
 		if slices.Contains(fields, FieldAccount) {
-			next.AccountID = as.AccountID
+			next.AccountID = accounts.AccountID
 		}
 		if slices.Contains(fields, FieldNodeAccount) {
-			next.NodeAccountID = as.NodeAccountID
+			next.NodeAccountID = accounts.NodeAccountID
 		}
 		c.op.Resource = r
 		c.op.Parent = parent
 		c.write.UseMemoryReserve = next == RunsAs{}
-		return c.runAs(kind, r, path, was, next)
+		return c.setAccounts(kind, r, path, old, next)
 	})
 }
 
-// runAs changes the accounts that r runs as from was to next. The path must contain the
+// setAccounts changes the accounts that r runs as from old to next. The path must contain the
 // resource's ancestors.
-func (c *change) runAs(kind *catalogue.Kind, r Resource, path []Resource, was, next RunsAs) error {
-	if err := c.runAsOne(kind.Account, r, path, FieldAccount, accountRelation, was.AccountID, next.AccountID); err != nil {
+func (c *change) setAccounts(kind *catalogue.Kind, r Resource, path []Resource, old, next RunsAs) error {
+	if err := c.setAccount(kind.Account, r, path, FieldAccount, accountRelation, old.AccountID, next.AccountID); err != nil {
 		return err
 	}
-	return c.runAsOne(kind.NodeAccount, r, path, FieldNodeAccount, nodeAccountRelation, was.NodeAccountID, next.NodeAccountID)
+	return c.setAccount(kind.NodeAccount, r, path, FieldNodeAccount, nodeAccountRelation, old.NodeAccountID, next.NodeAccountID)
 }
 
-// runAsOne changes one of a resource's accounts from was to next. The argument use says whether
+// setAccount changes one of a resource's accounts from old to next. The argument use says whether
 // the resource's kind requires, allows or forbids this account.
-func (c *change) runAsOne(use catalogue.AccountUse, r Resource, path []Resource, field, relation, was, next string) error {
+func (c *change) setAccount(use catalogue.AccountUse, r Resource, path []Resource, field, relation, old, next string) error {
 	switch {
 	case next == "" && use == catalogue.RequiredAccount:
 		return invalid(field, "", fmt.Sprintf("a %s needs a service account", r.Kind), "name a service account in the same folder")
 	case next != "" && use == catalogue.NoAccount:
 		return invalid(field, next, fmt.Sprintf("a %s does not accept this account", r.Kind), "omit it; \"pemba iam kinds\" shows which accounts a kind takes")
-	case next == was:
+	case next == old:
 		return nil
 	}
-	if was != "" {
-		c.remove(tuple.Tuple{Object: r.object(), Relation: relation, Subject: Subject{ServiceAccount, was}.tuple()})
+	if old != "" {
+		c.remove(tuple.Tuple{Object: r.object(), Relation: relation, Subject: Subject{ServiceAccount, old}.tuple()})
 	}
 	if next == "" {
 		return nil
@@ -156,4 +156,5 @@ func (c *change) authenticateUser() error {
 	return nil
 }
 
+// userTokenField is the request field from which Call.UserToken comes.
 const userTokenField = "user_iam_token"

@@ -35,7 +35,8 @@ func (s *Service) schemaName(v *authz.ReservedView, name string) (string, error)
 
 // namesAt returns the schema names for the catalogue of a view. It caches the result.
 func (s *Service) namesAt(v *authz.ReservedView) (*schemaNames, error) {
-	names, stateID := s.names.Load(), v.StateID()
+	names := s.names.Load()
+	stateID := v.StateID()
 	if names != nil && stateID != 0 && names.checkedAt.Load() == stateID {
 		return names, nil
 	}

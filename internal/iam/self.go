@@ -23,7 +23,7 @@ func (s *Service) Self(ctx context.Context, call *Call) (*Self, error) {
 		return nil, err
 	}
 	out := &Self{Caller: l.caller}
-	if out.Name, err = ownName(l.view, l.caller.Subject); err != nil {
+	if out.Name, err = subjectName(l.view, l.caller.Subject); err != nil {
 		return nil, err
 	}
 	grants, err := l.callerGrants(ctx)
@@ -49,8 +49,8 @@ func (s *Service) Self(ctx context.Context, call *Call) (*Self, error) {
 	return out, nil
 }
 
-// ownName returns the name of a service account or the login of a user.
-func ownName(v *authz.ReservedView, who Subject) (string, error) {
+// subjectName returns the name of a service account or the login of a user.
+func subjectName(v *authz.ReservedView, who Subject) (string, error) {
 	if who.Type == ServiceAccount {
 		account, err := nameResource(v, Resource{ServiceAccountKind, who.ID})
 		return account.Name, err
@@ -85,8 +85,8 @@ func (l *listing) callerGrants(ctx context.Context) ([]BindingAt, error) {
 
 // CallerPermissions lists the caller's permissions on a resource that begin with prefix, in sorted
 // order. The list is empty if the resource does not exist.
-func (s *Service) CallerPermissions(ctx context.Context, call *Call, on Resource, prefix string, p Page) ([]string, string, error) {
-	l, err := s.list(ctx, call, p, "caller permissions "+on.String()+" "+prefix)
+func (s *Service) CallerPermissions(ctx context.Context, call *Call, resource Resource, prefix string, p Page) ([]string, string, error) {
+	l, err := s.list(ctx, call, p, "caller permissions "+resource.String()+" "+prefix)
 	if err != nil {
 		return nil, "", err
 	}
@@ -94,14 +94,16 @@ func (s *Service) CallerPermissions(ctx context.Context, call *Call, on Resource
 	if err != nil {
 		return nil, "", err
 	}
-	if _, ok := c.Kind(on.Kind); !ok {
-		return nil, "", invalid("resource", on.Kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
+	if _, ok := c.Kind(resource.Kind); !ok {
+		return nil, "", invalid("resource", resource.Kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
 	}
-	path, err := pathOf(l.current, on)
+	path, err := pathOf(l.current, resource)
 	if err != nil {
 		return nil, "", err
 	}
-	seenRoles, matchesPrefix := map[string]bool{}, map[string]bool{}
+	seenRoles := map[string]bool{}
+	// matchesPrefix has an entry for each permission that the caller has.
+	matchesPrefix := map[string]bool{}
 	for b := range membershipOf(l.current, l.caller.identities()).effectiveBindings(l.current, path) {
 		if seenRoles[b.RoleID] {
 			continue

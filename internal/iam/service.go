@@ -61,14 +61,17 @@ type Service struct {
 	config Config
 	tokens *credential.Tokens
 
-	ring       atomic.Pointer[keyring]
-	data       atomic.Pointer[dataKey]
-	catalogue  atomic.Pointer[cachedCatalogue]
-	callers    callerCache
-	uses       lastUses
-	names      atomic.Pointer[schemaNames]
-	operations operationLimit
+	// ring, data, catalogue and names cache what has been decoded from the stored records: the signing
+	// keys, the data key, the role catalogue, and the catalogue's names in the schema.
+	ring      atomic.Pointer[keyring]
+	data      atomic.Pointer[dataKey]
+	catalogue atomic.Pointer[cachedCatalogue]
+	names     atomic.Pointer[schemaNames]
 
+	callers callerCache
+	uses    lastUses
+
+	operations  operationLimit
 	revocations revocationLimit
 	redemptions redemptionLimits
 	// signInLog limits how often ConsoleSignIn, which anybody can call, writes to the log.
@@ -93,9 +96,14 @@ func New(c Config) *Service {
 	if c.Issuers == nil {
 		c.Issuers = oidc.New(oidc.Config{})
 	}
-	s := &Service{config: c, tokens: credential.NewTokens(maxCachedTokens), keyGenSlot: make(chan struct{}, 1), trailSlot: make(chan struct{}, 1)}
-	s.operations.set(maxOperationBytes)
-	s.revocations = revocationLimit{ofSubject: maxSubjectRevocations, ofOrganization: maxOrganizationRevocations, counts: map[string]int{}}
+	s := &Service{
+		config:     c,
+		tokens:     credential.NewTokens(maxCachedTokens),
+		keyGenSlot: make(chan struct{}, 1),
+		trailSlot:  make(chan struct{}, 1),
+	}
+	s.operations.init(maxOperationBytes)
+	s.revocations = revocationLimit{subjectLimit: maxSubjectRevocations, organizationLimit: maxOrganizationRevocations, counts: map[string]int{}}
 	s.signInLog.Rate = authz.NewLimit(1)
 	s.callers.seed = maphash.MakeSeed()
 	s.credentials.byKey = c.CountKeys

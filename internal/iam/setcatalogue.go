@@ -80,17 +80,17 @@ func (s *Service) SetCatalogue(ctx context.Context, call *Call, source []byte) (
 		if err := c.requireOperator(); err != nil {
 			return err
 		}
-		now, err := s.catalogueAt(c.view)
+		current, err := s.catalogueAt(c.view)
 		if err != nil {
 			return err
 		}
-		return c.replaceCatalogue(now, next, zipped)
+		return c.replaceCatalogue(current, next, zipped)
 	})
 }
 
-// replaceCatalogue replaces the catalogue now with next, whose compressed source is zipped. The
+// replaceCatalogue replaces the current catalogue with next, whose compressed source is zipped. The
 // change fails if next lacks a role that is granted or a permission that a custom role uses.
-func (c *change) replaceCatalogue(now, next *catalogue.Catalogue, zipped []byte) error {
+func (c *change) replaceCatalogue(current, next *catalogue.Catalogue, zipped []byte) error {
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: catalogueKey})
 	custom, err := c.checkCustomRoles(next)
 	if err != nil {
@@ -99,7 +99,7 @@ func (c *change) replaceCatalogue(now, next *catalogue.Catalogue, zipped []byte)
 	if err := c.s.checkCompiles(c.ctx, next, custom); err != nil {
 		return err
 	}
-	for _, r := range now.Roles() {
+	for _, r := range current.Roles() {
 		if _, stays := next.Role(r.ID); !stays {
 			c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(r.ID)})
 		}
@@ -127,15 +127,16 @@ func (s *Service) checkCompiles(ctx context.Context, next *catalogue.Catalogue, 
 			"use fewer roles and permissions, or permissions that more roles share")
 	}
 	err := s.tenant.CheckSchema(ctx, next.Schema(custom))
-	if e := (*Error)(nil); errors.As(err, &e) && e.Code() == apierr.CodeInvalidArgument {
+	var e *Error
+	if errors.As(err, &e) && e.Code() == apierr.CodeInvalidArgument {
 		return invalid("catalogue", "", "the catalogue does not compile: "+err.Error(), "use fewer roles and permissions")
 	}
 	return err
 }
 
-// ownPermissions are the permissions that this package checks in addition to the permissions on
+// extraPermissions are the permissions that this package checks in addition to the permissions on
 // its own kinds of resources. Every catalogue must contain them.
-var ownPermissions = []string{
+var extraPermissions = []string{
 	"iam.roles.create", "iam.roles.update", "iam.roles.delete",
 	"iam.refreshTokens.list", "iam.refreshTokens.revoke",
 	"organization-manager.users.create", "organization-manager.users.list", "organization-manager.users.delete",
@@ -144,10 +145,10 @@ var ownPermissions = []string{
 }
 
 // neededPermissions returns the permissions that every catalogue must contain. These are
-// ownPermissions and the built-in permissions on the kinds in ownKinds.
+// extraPermissions and the built-in permissions on the kinds in builtInKinds.
 func neededPermissions() []string {
-	all := slices.Clone(ownPermissions)
-	for _, k := range ownKinds {
+	all := slices.Clone(extraPermissions)
+	for _, k := range builtInKinds {
 		kind, ok := catalogue.Shipped().Kind(k)
 		for _, p := range catalogue.Shipped().Permissions() {
 			if ok && strings.HasPrefix(p, kind.Permissions+".") {
@@ -164,14 +165,14 @@ func checkRequiredEntries(c *catalogue.Catalogue) error {
 	lacks := func(what string) error {
 		return invalid("catalogue", "", "it lacks "+what+", which the IAM itself needs", "keep it as in the default catalogue")
 	}
-	for _, k := range ownKinds {
+	for _, k := range builtInKinds {
 		kind, ok := c.Kind(k)
 		if !ok && k != RoleKind {
 			return lacks("the kind " + k)
 		}
-		was, _ := catalogue.Shipped().Kind(k)
-		if was != nil && kind.Permissions != was.Permissions {
-			return lacks("the prefix " + was.Permissions + " of the kind " + k)
+		shipped, _ := catalogue.Shipped().Kind(k)
+		if shipped != nil && kind.Permissions != shipped.Permissions {
+			return lacks("the prefix " + shipped.Permissions + " of the kind " + k)
 		}
 	}
 	for _, p := range neededPermissions() {

@@ -67,23 +67,25 @@ func (g *Signature) isSignedWith(secret string) bool {
 // scope returns the day of the signature as YYYYMMDD, and the two lines that follow the algorithm
 // name in every string to sign. These lines hold the timestamp and the credential scope.
 func (g *Signature) scope() (day, lines string) {
-	at := time.Unix(g.SignedAt, 0).UTC().Format("20060102T150405Z")
-	day, _, _ = strings.Cut(at, "T")
-	return day, "\n" + at + "\n" + day + "/" + g.Region + "/" + g.Service + "/aws4_request\n"
+	timestamp := time.Unix(g.SignedAt, 0).UTC().Format("20060102T150405Z")
+	day, _, _ = strings.Cut(timestamp, "T")
+	return day, "\n" + timestamp + "\n" + day + "/" + g.Region + "/" + g.Service + "/aws4_request\n"
 }
 
 // signer returns the caller that a signature authenticates at a view, and counts the
 // authentication.
 func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Caller, error) {
-	with, account, key := ofAccessKey, "", ""
+	keyType := accessKeyCredential
 	if g.SessionToken != "" {
-		with = ofEphemeralKey
+		keyType = ephemeralKeyCredential
 	}
 	c, err := s.verifySignature(v, g)
+	// Attribute the authentication to an account only if the account itself has signed.
+	var account, key string
 	if err == nil && c.Subject.Type == ServiceAccount && c.Impersonator == (Subject{}) {
 		account, key = c.Subject.ID, c.KeyID
 	}
-	s.credentials.count(Authenticated, with, account, key, err)
+	s.credentials.count(Authenticated, keyType, account, key, err)
 	return c, err
 }
 
@@ -118,8 +120,8 @@ func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Caller,
 }
 
 // AuthenticateSignature returns the caller that a signature authenticates.
-func (s *Service) AuthenticateSignature(ctx context.Context, g *Signature, at authz.Consistency) (*Caller, error) {
-	v, err := s.view(ctx, at)
+func (s *Service) AuthenticateSignature(ctx context.Context, g *Signature, consistency authz.Consistency) (*Caller, error) {
+	v, err := s.view(ctx, consistency)
 	if err != nil {
 		return nil, err
 	}
@@ -142,8 +144,9 @@ func (d *dataKey) accessKey(v *authz.ReservedView, id string) (*AccessKey, strin
 	if err := json.Unmarshal(record, &k); err != nil {
 		return nil, "", internalError("read an access key", err)
 	}
-	// A key that was encrypted with a discarded data key counts as missing.
-	if under, _ := credential.SealedUnder(k.Sealed); under != d.ID() {
+	// A key that was encrypted with a discarded data key counts as missing. No key has an empty
+	// ID, so the call returns the decoy.
+	if dataKeyID, _ := credential.SealedUnder(k.Sealed); dataKeyID != d.ID() {
 		return d.accessKey(v, "")
 	}
 	secret, err := d.Open(k.Sealed, accessKeyContext(k.ID))
@@ -172,11 +175,12 @@ func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Caller,
 // sessionSigner verifies a signature that was made with an ephemeral key, and returns its caller.
 func (s *Service) sessionSigner(v *authz.ReservedView, data *dataKey, g *Signature) (*Caller, error) {
 	session, secret, ok := data.sessions.OpenSession(g.SessionToken)
+	// The signature is verified first, so that a forged token takes as long as a genuine one.
 	if !g.isSignedWith(secret) || !ok || session.AccessKeyID != g.AccessKeyID {
 		return nil, signatureMismatch()
 	}
 	if session.ExpiresAt <= v.Time/1e9 {
 		return nil, newError(apierr.TokenExpired, "The session token has expired", "get a new ephemeral key")
 	}
-	return s.callerWith(v, callerKey{signer: session.AccessKeyID}, &session.Claims, session.Name)
+	return s.callerOfClaims(v, callerKey{signer: session.AccessKeyID}, &session.Claims, session.Name)
 }

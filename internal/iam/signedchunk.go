@@ -16,6 +16,7 @@ type SignedChunk struct {
 	IsTrailer         bool
 }
 
+// emptySHA256 is the SHA-256 of the empty string, which AWS includes in the signed text of each chunk.
 const emptySHA256 = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
 // VerifyChunks checks that consecutive chunks of a request body were signed with the same key as

@@ -164,8 +164,8 @@ func (s *Service) changeKeys(ctx context.Context, caller, event string, do func(
 }
 
 // commitAndWait commits a change and waits until this node has applied it.
-func (s *Service) commitAndWait(ctx context.Context, by authz.Caller, c *change) error {
-	token, err := s.tenant.Commit(ctx, by, c.write)
+func (s *Service) commitAndWait(ctx context.Context, caller authz.Caller, c *change) error {
+	token, err := s.tenant.Commit(ctx, caller, c.write)
 	if err != nil {
 		return err
 	}
@@ -176,11 +176,12 @@ func (s *Service) commitAndWait(ctx context.Context, by authz.Caller, c *change)
 // reseal collects the writes of Reseal. It returns true if the secrets already use the new key.
 func (c *change) reseal(old *credential.MasterKey) (done bool, err error) {
 	fingerprint, _ := c.view.Record(masterKey)
-	own := c.s.config.Master
+	next := c.s.config.Master
 	switch string(fingerprint) {
-	case own.Fingerprint():
+	case next.Fingerprint():
 		return true, nil
 	case old.Fingerprint():
+		// The secrets still use the old key, so they are re-encrypted below.
 	default:
 		return false, newError(apierr.OtherMasterKey,
 			"the IAM secrets are encrypted with master key "+string(fingerprint)+", but the old key of this node is "+old.Fingerprint(),
@@ -195,14 +196,14 @@ func (c *change) reseal(old *credential.MasterKey) (done bool, err error) {
 		if err != nil {
 			return false, internalError("open a signing key", err)
 		}
-		r.Keys[i].Sealed = own.Seal(private, sealContext(k.ID))
+		r.Keys[i].Sealed = next.Seal(private, sealContext(k.ID))
 	}
-	if err := c.resealDataKey(old, own); err != nil {
+	if err := c.resealDataKey(old, next); err != nil {
 		return false, err
 	}
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: masterKey, Value: fingerprint})
 	c.put(signingKey, &r)
-	c.putBytes(masterKey, []byte(own.Fingerprint()))
+	c.putBytes(masterKey, []byte(next.Fingerprint()))
 	return false, nil
 }
 
@@ -219,23 +220,24 @@ func (s *Service) AbandonMaster(ctx context.Context, fingerprint string) error {
 // abandon collects the writes of AbandonMaster. It returns true if the secrets already use this
 // node's master key.
 func (c *change) abandon(fingerprint string) (done bool, err error) {
-	sealed, _ := c.view.Record(masterKey)
-	own := c.s.config.Master
-	switch string(sealed) {
-	case own.Fingerprint():
+	stored, _ := c.view.Record(masterKey)
+	next := c.s.config.Master
+	switch string(stored) {
+	case next.Fingerprint():
 		return true, nil
 	case fingerprint:
+		// The secrets still use the key to abandon, so they are replaced below.
 	default:
-		return false, newError(apierr.OtherMasterKey, "the IAM secrets are encrypted with master key "+string(sealed)+", not "+fingerprint,
+		return false, newError(apierr.OtherMasterKey, "the IAM secrets are encrypted with master key "+string(stored)+", not "+fingerprint,
 			"use the fingerprint of the key to abandon")
 	}
-	key, err := newSealedKey(own, c.view.Time)
+	key, err := newSealedKey(next, c.view.Time)
 	if err != nil {
 		return false, err
 	}
-	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: masterKey, Value: sealed})
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: masterKey, Value: stored})
 	c.put(signingKey, keyringRecord{Current: key.ID, Keys: []sealedKey{key}})
 	c.drop(dataKeyKey)
-	c.putBytes(masterKey, []byte(own.Fingerprint()))
+	c.putBytes(masterKey, []byte(next.Fingerprint()))
 	return false, nil
 }

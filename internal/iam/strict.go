@@ -12,11 +12,11 @@ import (
 //   - Only owners may grant an owner role.
 //   - A custom role with permissions reserved for owners may be granted only by their holders.
 //   - With Config.Strict, callers may grant only permissions that they hold themselves.
-func (c *change) authorizeGrant(r *Role, on Resource) error {
+func (c *change) authorizeGrant(r *Role, resource Resource) error {
 	if r.owner {
-		return c.require(r.ID, on)
+		return c.require(r.ID, resource)
 	}
-	if err := c.requireOwnerPermissions(r, on); err != nil {
+	if err := c.requireOwnerPermissions(r, resource); err != nil {
 		return err
 	}
 	if !c.s.config.Strict {
@@ -24,10 +24,10 @@ func (c *change) authorizeGrant(r *Role, on Resource) error {
 	}
 	// If the caller has the role, or one that includes it, they hold everything that
 	// it grants.
-	if ok, err := c.has(r.ID, on); err != nil || ok {
+	if ok, err := c.callerHas(r.ID, resource); err != nil || ok {
 		return err
 	}
-	return c.requireAllPermissions(r.Permissions, on)
+	return c.requireAllPermissions(r.Permissions, resource)
 }
 
 // restrictedRole returns the role with this ID if authorizeGrant restricts who can grant it. It
@@ -38,7 +38,7 @@ func (c *change) restrictedRole(id string) (*Role, error) {
 		return r, err
 	}
 	cat, err := c.s.catalogueAt(c.view)
-	if err != nil || r.OrganizationID == "" || !slices.ContainsFunc(cat.OwnersOnly(), r.has) {
+	if err != nil || r.OrganizationID == "" || !slices.ContainsFunc(cat.OwnersOnly(), r.hasPermission) {
 		return nil, err
 	}
 	return r, nil
@@ -47,7 +47,7 @@ func (c *change) restrictedRole(id string) (*Role, error) {
 // requireOwnerPermissions checks a custom role for permissions that are reserved for owners, and
 // requires the caller to hold each of them. Owners may put such permissions into a custom role,
 // but other administrators must not be able to grant that role.
-func (c *change) requireOwnerPermissions(r *Role, on Resource) error {
+func (c *change) requireOwnerPermissions(r *Role, resource Resource) error {
 	if r.OrganizationID == "" {
 		return nil
 	}
@@ -56,8 +56,8 @@ func (c *change) requireOwnerPermissions(r *Role, on Resource) error {
 		return err
 	}
 	for _, p := range cat.OwnersOnly() {
-		if r.has(p) {
-			if err := c.require(p, on); err != nil {
+		if r.hasPermission(p) {
+			if err := c.require(p, resource); err != nil {
 				return err
 			}
 		}
@@ -69,14 +69,14 @@ func (c *change) requireOwnerPermissions(r *Role, on Resource) error {
 // resource. It examines the caller's bindings instead of asking the engine for each
 // permission. The results are equal, because the schema derives permissions from the
 // same roles.
-func (c *change) requireAllPermissions(permissions []string, on Resource) error {
-	bindings, err := c.callerBindings(on)
+func (c *change) requireAllPermissions(permissions []string, resource Resource) error {
+	bindings, err := c.callerBindings(resource)
 	if err != nil {
 		return err
 	}
 	roles := map[string]*Role{}
 	for _, p := range permissions {
-		var by *effectiveBinding
+		var granting *effectiveBinding
 		for i := range bindings {
 			r, ok := roles[bindings[i].RoleID]
 			if !ok {
@@ -85,15 +85,15 @@ func (c *change) requireAllPermissions(permissions []string, on Resource) error 
 				}
 				roles[bindings[i].RoleID] = r
 			}
-			if r != nil && r.has(p) {
-				by = &bindings[i]
+			if r != nil && r.hasPermission(p) {
+				granting = &bindings[i]
 				break
 			}
 		}
-		if by == nil {
-			return denied(c.caller.Subject, p, on)
+		if granting == nil {
+			return denied(c.caller.Subject, p, resource)
 		}
-		c.requireTuples(by.keys)
+		c.requireTuples(granting.keys)
 	}
 	return nil
 }
@@ -105,12 +105,12 @@ func (c *change) requireTuples(keys []tuple.Key) {
 }
 
 // callerBindings returns the bindings that apply to the caller on a resource.
-func (c *change) callerBindings(on Resource) ([]effectiveBinding, error) {
+func (c *change) callerBindings(resource Resource) ([]effectiveBinding, error) {
 	m, err := c.s.memberships(c.view, c.caller.Subject)
 	if err != nil {
 		return nil, err
 	}
-	path, err := pathOf(c.view, on)
+	path, err := pathOf(c.view, resource)
 	if err != nil {
 		return nil, err
 	}

@@ -23,6 +23,9 @@ const (
 	AllAuthenticatedUsers = "allAuthenticatedUsers" // every authenticated subject
 )
 
+// maxSubjectID is the maximum length of a subject's ID, in bytes.
+const maxSubjectID = 100
+
 // Subject is a user, an account or a group to which roles can be granted.
 type Subject struct {
 	Type SubjectType `json:"type"`
@@ -52,13 +55,14 @@ func ParseSubject(text string) (Subject, error) {
 func (s Subject) check(field string) error {
 	switch s.Type {
 	case UserAccount, ServiceAccount, FederatedUser, GroupSubject, System:
+		// The type is valid.
 	default:
 		return invalid(field+".type", string(s.Type), "unknown subject type", "use userAccount, serviceAccount, federatedUser, group or system")
 	}
 	switch {
 	case s.ID == "":
 		return invalid(field+".id", "", "the ID of the subject is missing", "set it to the ID of the subject")
-	case len(s.ID) > 100 || !tuple.ValidID(s.ID):
+	case len(s.ID) > maxSubjectID || !tuple.ValidID(s.ID):
 		return invalid(field+".id", s.ID, "invalid ID", "use at most 100 bytes, without spaces and '#'")
 	}
 	if s.Type == System {

@@ -19,24 +19,17 @@ import (
 // with the returned consistency token.
 func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (token string, expiresAt int64, consistency string, err error) {
 	var claims credential.Claims
-	defer func() { s.credentials.count(TokenCreated, ofAuthorizedKey, claims.SubjectID, claims.KeyID, err) }()
+	defer func() {
+		s.credentials.count(TokenCreated, authorizedKeyCredential, claims.SubjectID, claims.KeyID, err)
+	}()
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return "", 0, "", err
 	}
 	call.Seen = v.Token
 	audiences := append([]string{credential.VendorAudience}, s.config.Audiences...)
-	a, err := credential.VerifyAssertion(jwt, time.Unix(0, v.Time), audiences, func(kid string) (*rsa.PublicKey, string, error) {
-		var k Key
-		if found, err := load(v, keyKey(kid), &k); err != nil || !found {
-			return nil, "", err
-		}
-		public, err := credential.ParsePublicKey(k.PublicPEM)
-		if err != nil {
-			return nil, "", internalError("read the key "+kid, err)
-		}
-		return public, k.AccountID, nil
-	})
+	keyOf := func(kid string) (*rsa.PublicKey, string, error) { return publicKeyAt(v, kid) }
+	a, err := credential.VerifyAssertion(jwt, time.Unix(0, v.Time), audiences, keyOf)
 	var refused *credential.AssertionError
 	if errors.As(err, &refused) {
 		e := newError(apierr.InvalidAssertion, refused.Text, "sign a new one with an authorized key of a service account")
@@ -47,17 +40,33 @@ func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (toke
 		return "", 0, "", err
 	}
 	claims = credential.Claims{SubjectType: string(ServiceAccount), SubjectID: a.AccountID, KeyID: a.KeyID}
-	if token, expiresAt, consistency, err = s.mint(v, claims, 0); err == nil {
+	token, expiresAt, consistency, err = s.mint(v, claims, 0)
+	if err == nil {
 		s.uses.record(a.KeyID, v.Time)
 	}
 	return token, expiresAt, consistency, err
+}
+
+// publicKeyAt returns the public half of an authorized key and the ID of its account. The key is nil
+// if it does not exist.
+func publicKeyAt(v *authz.ReservedView, id string) (public *rsa.PublicKey, accountID string, err error) {
+	var k Key
+	if found, err := load(v, keyKey(id), &k); err != nil || !found {
+		return nil, "", err
+	}
+	public, err = credential.ParsePublicKey(k.PublicPEM)
+	if err != nil {
+		return nil, "", internalError("read the key "+id, err)
+	}
+	return public, k.AccountID, nil
 }
 
 // CreateTokenFor creates an IAM token for a service account that the caller may impersonate. The
 // new token records who requested it. It becomes invalid when the caller's own token expires or
 // is revoked.
 func (s *Service) CreateTokenFor(ctx context.Context, call *Call, accountID string) (token string, expiresAt int64, consistency string, err error) {
-	defer func() { s.credentials.count(TokenCreated, ofToken, "", "", err) }()
+	defer func() { s.credentials.count(TokenCreated, tokenCredential, "", "", err) }()
+	// Authenticate at the latest view, whatever consistency the call asks for.
 	fresh := *call
 	fresh.Stale = false
 	v, caller, err := s.read(ctx, &fresh)
@@ -160,8 +169,8 @@ const tokenIDSeparator = "."
 // impersonation has two, because revoking the token that requested it must revoke it as well.
 func revocations(tokenID string) []string {
 	keys := []string{revokedKey(tokenID)}
-	if by, _, ok := strings.Cut(tokenID, tokenIDSeparator); ok {
-		keys = append(keys, revokedKey(by))
+	if requesterID, _, ok := strings.Cut(tokenID, tokenIDSeparator); ok {
+		keys = append(keys, revokedKey(requesterID))
 	}
 	return keys
 }
@@ -192,7 +201,7 @@ func (s *Service) setLifetime(v *authz.ReservedView, c *credential.Claims, until
 // RevokeToken revokes an IAM token and returns its subject. A node rejects the token as soon as it
 // has caught up with the returned consistency token. Whoever holds a token may revoke it, so no
 // other authentication is needed. Revoking an expired or already revoked token succeeds.
-func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (of Subject, consistency string, err error) {
+func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (subject Subject, consistency string, err error) {
 	for range maxAttempts {
 		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 		if err != nil {
@@ -207,24 +216,26 @@ func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (of
 		if err != nil {
 			return Subject{}, "", invalid("iam_token", "", "The token is invalid: "+err.Error(), "send an IAM token")
 		}
-		of = Subject{SubjectType(claims.SubjectType), claims.SubjectID}
+		subject = Subject{SubjectType(claims.SubjectType), claims.SubjectID}
 		key := revokedKey(claims.ID)
 		if _, revoked := v.Record(key); revoked || claims.ExpiresAt <= v.Time/1e9 {
-			return of, v.Token, nil
+			return subject, v.Token, nil
 		}
-		if err := s.revocations.take(v, of); err != nil {
+		if err := s.revocations.take(v, subject); err != nil {
 			return Subject{}, "", err
 		}
+
+		// Store the revocation for as long as the token would have been valid.
 		c := s.systemChange(ctx, v)
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: key})
-		c.putBytes(key, []byte(of.String()))
+		c.putBytes(key, []byte(subject.String()))
 		c.expire(key, time.Duration(claims.ExpiresAt*1e9-v.Time))
 		if err := c.setRevokedEvent(call, claims); err != nil {
 			return Subject{}, "", err
 		}
-		consistency, err = s.tenant.Commit(ctx, authz.Caller{Name: of.String(), Address: call.Address}, c.write)
+		consistency, err = s.tenant.Commit(ctx, authz.Caller{Name: subject.String(), Address: call.Address}, c.write)
 		if !isConflict(err) {
-			return of, consistency, err
+			return subject, consistency, err
 		}
 	}
 	return Subject{}, "", &Error{Reason: apierr.TooBusy, Message: "the token is being revoked by another caller", Fix: "try again later"}

@@ -174,7 +174,7 @@ func TestRevokeToken_IsPermanent(t *testing.T) {
 // Revocations are stored even if the store is full, so they need a limit of their own.
 func TestRevokeToken_IsLimited(t *testing.T) {
 	s := newTestIAM(t)
-	s.revocations.ofSubject, s.revocations.ofOrganization = 2, 3
+	s.revocations.subjectLimit, s.revocations.organizationLimit = 2, 3
 	// Move to the start of an hour, so that the hourly limit is not reset during the test.
 	s.pass(time.Hour - time.Duration(s.now().Time)%time.Hour)
 	in := s.newFolder("f")

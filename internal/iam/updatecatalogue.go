@@ -17,12 +17,12 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	now, err := s.catalogueAt(v)
+	current, err := s.catalogueAt(v)
 	if err != nil {
 		return err
 	}
-	edited := now.Number() == 0
-	if now.Number() >= catalogue.Number || edited && checkRequiredEntries(now) == nil {
+	edited := current.Number() == 0
+	if current.Number() >= catalogue.Number || edited && checkRequiredEntries(current) == nil {
 		return nil
 	}
 	if oldest := s.config.OldestCatalogue; oldest != nil && oldest(ctx) < catalogue.Number {
@@ -30,7 +30,7 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 		return nil
 	}
 	c := s.systemChange(ctx, v)
-	source, err := c.updatedCatalogue(now, edited)
+	source, err := c.updatedCatalogue(current, edited)
 	if err != nil {
 		return err
 	}
@@ -38,32 +38,37 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.replaceCatalogue(now, next, zip(source)); err != nil {
+	if err := c.replaceCatalogue(current, next, zip(source)); err != nil {
 		return err
 	}
 	c.setEvent(&Event{Kind: updateCatalogueEvent})
-	if _, err = s.tenant.Commit(ctx, maintenanceCaller, c.write); err == nil {
-		s.config.Log.Info("role catalogue updated", "from", now.Number(), "to", next.Number())
-	} else if isConflict(err) {
+	_, err = s.tenant.Commit(ctx, maintenanceCaller, c.write)
+	if isConflict(err) {
 		// The next round of maintenance tries again.
 		return nil
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	s.config.Log.Info("role catalogue updated", "from", current.Number(), "to", next.Number())
+	return nil
 }
 
-// updatedCatalogue returns the source of the catalogue that replaces now. The flag edited says
-// that an operator has written now.
-func (c *change) updatedCatalogue(now *catalogue.Catalogue, edited bool) ([]byte, error) {
+// updatedCatalogue returns the source of the catalogue that replaces the current one. The flag edited
+// says that an operator has written the current catalogue.
+func (c *change) updatedCatalogue(current *catalogue.Catalogue, edited bool) ([]byte, error) {
 	if edited {
 		record, _ := c.view.Record(catalogueKey)
 		source, err := unzip(record)
 		if err != nil {
 			return nil, internalError("read the catalogue", err)
 		}
-		return catalogue.Complete(source, ownKinds, neededPermissions())
+		return catalogue.Complete(source, builtInKinds, neededPermissions())
 	}
+
+	// Collect the roles that have at least one binding, and the permissions of all custom roles.
 	var granted, permissions []string
-	for _, r := range now.Roles() {
+	for _, r := range current.Roles() {
 		for range c.view.Tuples(tuple.Filter{Type: resourceType, Relation: catalogue.RelationOf(r.ID)}) {
 			granted = append(granted, r.ID)
 			break
@@ -80,5 +85,5 @@ func (c *change) updatedCatalogue(now *catalogue.Catalogue, edited bool) ([]byte
 		}
 		permissions = append(permissions, r.Permissions...)
 	}
-	return now.Update(granted, permissions), nil
+	return current.Update(granted, permissions), nil
 }

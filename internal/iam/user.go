@@ -56,6 +56,7 @@ const (
 	maxEmail = 320
 )
 
+// check validates a user who is about to be added. It reads no stored data.
 func (u *User) check() error {
 	switch {
 	case u.Type != UserAccount && u.Type != FederatedUser:
@@ -100,8 +101,8 @@ func (u *User) loginScope() Resource {
 }
 
 // userTuple returns the tuple that lists a user in an organization or a federation.
-func userTuple(in Resource, who Subject) tuple.Tuple {
-	return tuple.Tuple{Object: in.object(), Relation: userRelation, Subject: who.tuple()}
+func userTuple(resource Resource, who Subject) tuple.Tuple {
+	return tuple.Tuple{Object: resource.object(), Relation: userRelation, Subject: who.tuple()}
 }
 
 // AddUser adds a user to an organization. If a user account with the same login already exists in
@@ -114,36 +115,36 @@ func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string
 		return nil, err
 	}
 	return s.change(ctx, call, "AddUser", "Add user", func(c *change) error {
-		in := Resource{OrganizationKind, organizationID}
+		organization := Resource{OrganizationKind, organizationID}
 		if _, err := c.activeOrganization(organizationID); err != nil {
 			return err
 		}
-		if err := c.require("organization-manager.users.create", in); err != nil {
+		if err := c.require("organization-manager.users.create", organization); err != nil {
 			return err
 		}
 		if u.FederationID == "" {
 			if err := c.authorizeAddUsers(organizationID, ""); err != nil {
 				return err
 			}
-			if joined, err := c.joinOrganization(&u, in); err != nil || joined {
+			if joined, err := c.joinOrganization(&u, organization); err != nil || joined {
 				return err
 			}
 		}
-		made := u
-		made.ID = credential.NewID(iamIDPrefix)
-		made.CreatedAt = c.view.Time
-		made.Organizations = []string{organizationID}
+		created := u
+		created.ID = credential.NewID(iamIDPrefix)
+		created.CreatedAt = c.view.Time
+		created.Organizations = []string{organizationID}
 		if u.FederationID != "" {
-			if err := c.joinFederation(&made, organizationID); err != nil {
+			if err := c.joinFederation(&created, organizationID); err != nil {
 				return err
 			}
 			if err := c.authorizeAddUsers(organizationID, u.FederationID); err != nil {
 				return err
 			}
 		}
-		c.op.Resource = in
-		c.op.User = &made
-		return c.createUser(&made)
+		c.op.Resource = organization
+		c.op.User = &created
+		return c.createUser(&created)
 	})
 }
 
@@ -159,31 +160,31 @@ func (c *change) authorizeAddUsers(organizationID, federationID string) error {
 
 // joinOrganization adds the existing user account with the login of u to an organization. It
 // returns false if there is no such account, or if the account is already a member.
-func (c *change) joinOrganization(u *User, in Resource) (joined bool, err error) {
+func (c *change) joinOrganization(u *User, organization Resource) (joined bool, err error) {
 	id, found := c.view.Record(nameKey(u.loginScope(), userKind, u.Login))
 	if !found {
 		return false, nil
 	}
 	var old User
-	if found, err := c.load(userKey(string(id)), &old); err != nil || !found || slices.Contains(old.Organizations, in.ID) {
+	if found, err := c.load(userKey(string(id)), &old); err != nil || !found || slices.Contains(old.Organizations, organization.ID) {
 		return false, err
 	}
-	leaving := deletion{Resource: in, Subject: old.Subject()}
+	leaving := deletion{Resource: organization, Subject: old.Subject()}
 	if found, err := c.load(leaving.key(), &leaving); err != nil || found {
 		return false, orElse(err, newError(apierr.BeingDeleted, fmt.Sprintf("the earlier access of %s is still being removed", old.Subject()), "try again later"))
 	}
-	old.Organizations = append(old.Organizations, in.ID)
-	delete(old.OtherEmails, in.ID)
+	old.Organizations = append(old.Organizations, organization.ID)
+	delete(old.OtherEmails, organization.ID)
 	if u.Email != "" {
 		if old.OtherEmails == nil {
 			old.OtherEmails = map[string]string{}
 		}
-		old.OtherEmails[in.ID] = u.Email
+		old.OtherEmails[organization.ID] = u.Email
 	}
 	c.put(userKey(old.ID), &old)
-	c.add(userTuple(in, old.Subject()))
-	c.op.Resource = in
-	c.op.User = old.seenFrom(in.ID)
+	c.add(userTuple(organization, old.Subject()))
+	c.op.Resource = organization
+	c.op.User = old.seenFrom(organization.ID)
 	return true, nil
 }
 
@@ -281,6 +282,7 @@ func (c *Caller) emailOf(v *authz.ReservedView, u *User) (string, error) {
 	return emails[0], nil
 }
 
+// userAt returns a user, or a "not found" error if the user does not exist.
 func userAt(v *authz.ReservedView, id string) (*User, error) {
 	var u User
 	if found, err := load(v, userKey(id), &u); err != nil || !found {
@@ -312,16 +314,16 @@ func (s *Service) Users(ctx context.Context, call *Call, organizationID string, 
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, "", err
 	}
-	in := Resource{OrganizationKind, organizationID}
+	organization := Resource{OrganizationKind, organizationID}
 	l, err := s.list(ctx, call, p, "users "+organizationID)
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.requirePermission(ctx, "organization-manager.users.list", in); err != nil {
+	if err := l.requirePermission(ctx, "organization-manager.users.list", organization); err != nil {
 		return nil, "", err
 	}
 	var ids []string
-	for t := range l.view.Tuples(tuple.Filter{Type: resourceType, ID: in.String(), Relation: userRelation}) {
+	for t := range l.view.Tuples(tuple.Filter{Type: resourceType, ID: organization.String(), Relation: userRelation}) {
 		ids = append(ids, t.Subject.ID)
 	}
 	users, next, err := l.users(ids)
@@ -358,7 +360,7 @@ func (s *Service) RemoveUser(ctx context.Context, call *Call, organizationID, id
 	}
 	job := deletion{}
 	op, err := s.change(ctx, call, "DeleteMembership", "Delete membership", func(c *change) error {
-		in := Resource{OrganizationKind, organizationID}
+		organization := Resource{OrganizationKind, organizationID}
 		var u User
 		found, err := c.load(userKey(id), &u)
 		if err == nil && !slices.Contains(u.Organizations, organizationID) {
@@ -367,17 +369,17 @@ func (s *Service) RemoveUser(ctx context.Context, call *Call, organizationID, id
 		if err != nil || !found {
 			return orNotFound(err, Resource{userKind, id})
 		}
-		if err := c.require("organization-manager.users.delete", in); err != nil {
+		if err := c.require("organization-manager.users.delete", organization); err != nil {
 			return err
 		}
-		c.op.Resource = in
+		c.op.Resource = organization
 		c.op.User = u.seenFrom(organizationID)
 		c.op.User.Organizations = nil
 		u.leave(organizationID)
 		job.Subject = u.Subject()
 		if len(u.Organizations) > 0 {
-			job.Resource = in
-			return c.leaveOrganization(&u, in)
+			job.Resource = organization
+			return c.leaveOrganization(&u, organization)
 		}
 		c.dropUser(&u)
 		return c.removeReferences(Resource{}, u.Subject())
@@ -392,7 +394,7 @@ func departuresKey(organizationID string) string { return "departures/" + organi
 
 // leaveOrganization removes a user's access in one organization. The updated user record prevents
 // new grants immediately, and a job then removes the existing bindings and memberships.
-func (c *change) leaveOrganization(u *User, in Resource) error {
+func (c *change) leaveOrganization(u *User, organization Resource) error {
 	who := u.Subject()
 	var owned []BindingAt
 	for b := range ownerBindings(c.view, who) {
@@ -400,7 +402,7 @@ func (c *change) leaveOrganization(u *User, in Resource) error {
 		if err != nil {
 			return err
 		}
-		if top != in {
+		if top != organization {
 			continue
 		}
 		if err := c.require(b.RoleID, b.Resource); err != nil {
@@ -417,32 +419,32 @@ func (c *change) leaveOrganization(u *User, in Resource) error {
 	}
 	// Revoke the logins here, so that they do not work again if the user is added back.
 	for _, l := range logins {
-		c.revokeLogin(l, u, loginScope{organizations: []string{in.ID}})
+		c.revokeLogin(l, u, loginScope{organizations: []string{organization.ID}})
 	}
 	c.write.UseMemoryReserve = true
 	c.put(userKey(u.ID), u)
-	c.remove(userTuple(in, who))
-	c.put(departuresKey(in.ID), c.op.ID)
-	c.saveJob(&deletion{Resource: in, Subject: who, Operations: []string{c.op.ID}})
+	c.remove(userTuple(organization, who))
+	c.put(departuresKey(organization.ID), c.op.ID)
+	c.saveJob(&deletion{Resource: organization, Subject: who, Operations: []string{c.op.ID}})
 	c.op.Done = false
 	return nil
 }
 
 // removeSubjectFrom removes the bindings and group memberships of a subject in an organization.
-func (w *cascade) removeSubjectFrom(in Resource, who Subject) (gone bool, err error) {
+func (w *cascade) removeSubjectFrom(organization Resource, who Subject) (gone bool, err error) {
 	for _, kind := range []string{resourceType, groupType} {
 		f := grantedTo(who)
 		f.Type = kind
 		for t := range w.c.view.Tuples(f) {
-			on := resourceOf(t.Object.ID)
+			resource := resourceOf(t.Object.ID)
 			if kind == groupType {
-				on = Resource{GroupKind, t.Object.ID}
+				resource = Resource{GroupKind, t.Object.ID}
 			}
-			top, _, err := organizationAbove(w.c.view, on)
+			top, _, err := organizationAbove(w.c.view, resource)
 			if err != nil {
 				return false, err
 			}
-			if top != in {
+			if top != organization {
 				continue
 			}
 			if w.isFull() {

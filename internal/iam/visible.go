@@ -21,10 +21,10 @@ func (s *Service) get(ctx context.Context, call *Call, field string, r Resource,
 	return nil
 }
 
-// visible returns one page of the entries on which the caller currently has a permission, and the
+// visiblePage returns one page of the entries on which the caller currently has a permission, and the
 // token of the next page. The token holds a position in the unfiltered list, so no entry is
 // skipped or repeated if the caller's access changes between pages.
-func visible[T any](ctx context.Context, l *listing, permission string, all []T, resource func(T) Resource) ([]T, string, error) {
+func visiblePage[T any](ctx context.Context, l *listing, permission string, all []T, resource func(T) Resource) ([]T, string, error) {
 	var out []T
 	for i := min(l.offset, len(all)); i < len(all); i++ {
 		if len(out) == l.size {

@@ -105,24 +105,24 @@ func (s *Service) CreateWorkloadFederation(ctx context.Context, call *Call, f Wo
 		return nil, err
 	}
 	return s.change(ctx, call, "CreateWorkloadFederation", "Create workload identity federation", func(c *change) error {
-		in := Resource{FolderKind, f.FolderID}
+		parent := Resource{FolderKind, f.FolderID}
 		if _, err := c.activeFolder(f.FolderID); err != nil {
 			return err
 		}
-		if err := c.require("iam.workloadIdentityFederations.create", in); err != nil {
+		if err := c.require("iam.workloadIdentityFederations.create", parent); err != nil {
 			return err
 		}
 		created := f
 		created.ID = credential.NewID(workloadFederationIDPrefix)
 		created.CreatedAt = c.view.Time
 		created.DisabledAt = 0
-		if err := c.claimName(in, WorkloadFederationKind, created.Name, created.ID); err != nil {
+		if err := c.claimName(parent, WorkloadFederationKind, created.Name, created.ID); err != nil {
 			return err
 		}
 		c.put(workloadFederationKey(created.ID), &created)
-		c.add(created.resource().parentTuple(in))
+		c.add(created.resource().parentTuple(parent))
 		c.op.Resource = created.resource()
-		c.op.Parent = in
+		c.op.Parent = parent
 		c.op.WorkloadFederation = &created
 		return nil
 	})
@@ -156,16 +156,16 @@ func (s *Service) WorkloadFederations(ctx context.Context, call *Call, folder st
 	if err := checkID("folder_id", folder); err != nil {
 		return nil, "", err
 	}
-	in := Resource{FolderKind, folder}
+	parent := Resource{FolderKind, folder}
 	l, err := s.list(ctx, call, p, "workload federations "+folder)
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.requirePermission(ctx, "iam.workloadIdentityFederations.list", in); err != nil {
+	if err := l.requirePermission(ctx, "iam.workloadIdentityFederations.list", parent); err != nil {
 		return nil, "", err
 	}
 	var all []*WorkloadFederation
-	for _, id := range children(l.view, in, WorkloadFederationKind) {
+	for _, id := range children(l.view, parent, WorkloadFederationKind) {
 		var f WorkloadFederation
 		if found, err := load(l.view, workloadFederationKey(id), &f); err != nil {
 			return nil, "", err
@@ -196,18 +196,18 @@ func (s *Service) UpdateWorkloadFederation(ctx context.Context, call *Call, u Wo
 		}
 	}
 	return s.change(ctx, call, "UpdateWorkloadFederation", "Update workload identity federation", func(c *change) error {
-		was, err := c.workloadFederation(u.ID, "iam.workloadIdentityFederations.update")
+		old, err := c.workloadFederation(u.ID, "iam.workloadIdentityFederations.update")
 		if err != nil {
 			return err
 		}
-		f := was.updated(&u, c.view.Time)
-		if err := c.authorizeSignInChange(was, f); err != nil {
+		f := old.updated(&u, c.view.Time)
+		if err := c.authorizeSignInChange(old, f); err != nil {
 			return err
 		}
-		if err := c.rename(Resource{FolderKind, f.FolderID}, WorkloadFederationKind, was.Name, f.Name, f.ID); err != nil {
+		if err := c.rename(Resource{FolderKind, f.FolderID}, WorkloadFederationKind, old.Name, f.Name, f.ID); err != nil {
 			return err
 		}
-		c.write.UseMemoryReserve = f.Disabled && !was.Disabled
+		c.write.UseMemoryReserve = f.Disabled && !old.Disabled
 		c.put(workloadFederationKey(f.ID), f)
 		c.op.Resource = f.resource()
 		c.op.WorkloadFederation = f
@@ -288,17 +288,18 @@ func (s *Service) DeleteWorkloadFederation(ctx context.Context, call *Call, id s
 		if err := c.eachLinkedAccount(id, c.requireOwnerRolesOf); err != nil {
 			return err
 		}
-		in := Resource{FolderKind, f.FolderID}
-		c.releaseName(in, WorkloadFederationKind, f.Name)
+		parent := Resource{FolderKind, f.FolderID}
+		c.releaseName(parent, WorkloadFederationKind, f.Name)
 		c.drop(workloadFederationKey(id))
 		c.op.Resource = f.resource()
-		c.op.Parent = in
+		c.op.Parent = parent
 		return c.removeReferences(f.resource(), Subject{})
 	})
 	return s.finishDeletion(ctx, op, err, deletion{Resource: Resource{WorkloadFederationKind, id}})
 }
 
-// removeCredentialsOf deletes the credentials of a federation.
+// removeCredentialsOf deletes the credentials of a federation. It reports whether all of them fit
+// into the command.
 func (w *cascade) removeCredentialsOf(federationID string) bool {
 	list := credentialsOf(federationID)
 	for t := range w.c.view.Tuples(tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}) {

@@ -15,8 +15,9 @@ import (
 // that the workload is linked to. No other authentication is needed. The token is valid
 // until expiresAt, in Unix seconds. A rejected ID token is an *oidc.Error.
 func (s *Service) workloadToken(ctx context.Context, call *Call, accountID, idToken string) (token string, expiresAt int64, err error) {
+	// The metrics get empty IDs unless a credential is found.
 	k := &FederatedCredential{}
-	defer func() { s.credentials.count(TokenCreated, ofFederatedCredential, k.AccountID, k.ID, err) }()
+	defer func() { s.credentials.count(TokenCreated, federatedCredential, k.AccountID, k.ID, err) }()
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return "", 0, err
@@ -54,13 +55,15 @@ func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView,
 		}
 		workload, err := s.workloadOf(ctx, &f, idToken)
 		if err == nil {
-			if i := slices.IndexFunc(all, func(k *FederatedCredential) bool { return k.FederationID == f.ID && k.Workload == workload }); i >= 0 {
+			i := slices.IndexFunc(all, func(k *FederatedCredential) bool { return k.FederationID == f.ID && k.Workload == workload })
+			if i >= 0 {
 				return all[i], nil
 			}
 			err = &oidc.Error{IsSigned: true, Err: fmt.Errorf("its subject %q is not linked to the service account %s", workload, accountID)}
 		}
 		// Keep an error from a federation that verified the signature, because it is the most specific.
-		if e := (*oidc.Error)(nil); !errors.As(rejected, &e) || !e.IsSigned {
+		var earlier *oidc.Error
+		if !errors.As(rejected, &earlier) || !earlier.IsSigned {
 			rejected = err
 		}
 	}

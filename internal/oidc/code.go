@@ -54,6 +54,7 @@ func (v *Verifier) Redeem(ctx context.Context, issuer string, client Client, cod
 	}
 	config := oauth2.Config{ClientID: client.ID, ClientSecret: client.Secret, RedirectURL: code.RedirectURI,
 		Endpoint: oauth2.Endpoint{TokenURL: m.TokenURL, AuthStyle: oauth2.AuthStyleInParams}}
+	// An issuer that lists no methods supports client_secret_basic (OpenID Connect Discovery 1.0, 3).
 	if client.Secret != "" && (m.AuthMethods == nil || slices.Contains(m.AuthMethods, "client_secret_basic")) {
 		config.Endpoint.AuthStyle = oauth2.AuthStyleInHeader
 	}
@@ -62,7 +63,8 @@ func (v *Verifier) Redeem(ctx context.Context, issuer string, client Client, cod
 	direct.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	token, err := config.Exchange(context.WithValue(ctx, oauth2.HTTPClient, &direct), code.Value, oauth2.VerifierOption(code.Verifier))
 	// The library's error quotes the response body, which may echo the secret.
-	if refused := (*oauth2.RetrieveError)(nil); errors.As(err, &refused) {
+	var refused *oauth2.RetrieveError
+	if errors.As(err, &refused) {
 		err = fmt.Errorf("%s, error %q", refused.Response.Status, refused.ErrorCode)
 	}
 	if err != nil {

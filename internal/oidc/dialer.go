@@ -87,11 +87,11 @@ var specialPurposeRanges = []netip.Prefix{
 // requirePublic returns an error unless address, an IP address with a port, is on the public
 // Internet.
 func requirePublic(address string) error {
-	at, err := netip.ParseAddrPort(address)
+	addrPort, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return err
 	}
-	ip := at.Addr().Unmap()
+	ip := addrPort.Addr().Unmap()
 	if !ip.IsGlobalUnicast() || ip.IsPrivate() || slices.ContainsFunc(specialPurposeRanges, func(p netip.Prefix) bool { return p.Contains(ip) }) {
 		return fmt.Errorf("%s is not a public address; allow the issuer's host if this is intended", ip)
 	}

@@ -39,6 +39,8 @@ func Discover(ctx context.Context, client *http.Client, issuer string) (Metadata
 	return discover(ctx, client, func(*http.Request) error { return nil }, issuer)
 }
 
+// discover fetches the configuration of an issuer and checks that it names this issuer. The function
+// check may refuse the request before it is sent.
 func discover(ctx context.Context, client *http.Client, check func(*http.Request) error, issuer string) (Metadata, error) {
 	var m Metadata
 	if err := getJSON(ctx, client, check, strings.TrimSuffix(issuer, "/")+"/.well-known/openid-configuration", "", &m); err != nil {
@@ -52,7 +54,7 @@ func discover(ctx context.Context, client *http.Client, check func(*http.Request
 
 // getJSON fetches a JSON document of at most maxReply bytes and decodes it. It first passes the
 // request to check, which may refuse it. A non-empty accessToken is sent as a bearer token.
-func getJSON(ctx context.Context, client *http.Client, check func(*http.Request) error, url, accessToken string, into any) error {
+func getJSON(ctx context.Context, client *http.Client, check func(*http.Request) error, url, accessToken string, out any) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
@@ -79,7 +81,7 @@ func getJSON(ctx context.Context, client *http.Client, check func(*http.Request)
 	if len(data) > maxReply {
 		return fmt.Errorf("GET %s: the reply has more than %d bytes", r.URL.Redacted(), maxReply)
 	}
-	if err := json.Unmarshal(data, into); err != nil {
+	if err := json.Unmarshal(data, out); err != nil {
 		return fmt.Errorf("GET %s: %w", r.URL.Redacted(), err)
 	}
 	return nil

@@ -74,8 +74,8 @@ func newKeyCache(client *http.Client, allowed []string, now func() time.Time) *k
 
 // find returns the public key with the given ID and algorithm, fetching the keys if necessary. An
 // empty ID is accepted only if exactly one key fits the algorithm.
-func (c *keyCache) find(ctx context.Context, from source, id, algorithm string) (any, error) {
-	i := c.issuer(from)
+func (c *keyCache) find(ctx context.Context, src source, id, algorithm string) (any, error) {
+	i := c.issuer(src)
 	if err := c.refresh(ctx, i, func() bool { return i.key(id, algorithm) != nil }); err != nil {
 		return nil, err
 	}
@@ -104,18 +104,18 @@ func (c *keyCache) metadata(ctx context.Context, url string) (Metadata, error) {
 	return i.config, nil
 }
 
-// refresh brings the entry i up to date. It returns immediately if the keys are recent and has
-// reports that they include what the caller needs. Otherwise it waits for a fetch, starting one
-// unless the last attempt began less than retryAfter ago. It calls has with i.mu held. A failed
-// fetch is recorded in i.err, so refresh itself fails only if ctx ends.
-func (c *keyCache) refresh(ctx context.Context, i *issuer, has func() bool) error {
+// refresh brings the entry i up to date. It returns immediately if the keys are recent and
+// hasNeededKeys, which is called with i.mu held, returns true. Otherwise it waits for a fetch, starting
+// one unless the last attempt began less than retryAfter ago. A failed fetch is recorded in i.err, so
+// refresh itself fails only if ctx ends.
+func (c *keyCache) refresh(ctx context.Context, i *issuer, hasNeededKeys func() bool) error {
 	i.mu.Lock()
 	now := c.now()
 	i.used = now
 	switch {
 	case i.keys != nil && now.Sub(i.fetched) >= maxAge:
 		i.keys = nil
-	case has() && now.Sub(i.fetched) < refreshAfter:
+	case hasNeededKeys() && now.Sub(i.fetched) < refreshAfter:
 		i.mu.Unlock()
 		return nil
 	}
@@ -142,7 +142,10 @@ func (c *keyCache) refresh(ctx context.Context, i *issuer, has func() bool) erro
 func (i *issuer) key(id, algorithm string) any {
 	var found any
 	for _, k := range i.keys {
-		if id != "" && k.KeyID != id || k.Use != "" && k.Use != "sig" || k.Algorithm != "" && k.Algorithm != algorithm {
+		idMatches := id == "" || k.KeyID == id
+		canSign := k.Use == "" || k.Use == "sig"
+		algorithmMatches := k.Algorithm == "" || k.Algorithm == algorithm
+		if !idMatches || !canSign || !algorithmMatches {
 			continue
 		}
 		if found != nil {
@@ -155,26 +158,26 @@ func (i *issuer) key(id, algorithm string) any {
 
 // issuer returns the cache entry for a source, creating it if necessary. If the cache is full, it
 // evicts the least recently used entry.
-func (c *keyCache) issuer(from source) *issuer {
+func (c *keyCache) issuer(src source) *issuer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if i := c.issuers[from]; i != nil {
+	if i := c.issuers[src]; i != nil {
 		return i
 	}
 	if len(c.issuers) >= maxIssuers {
 		var oldest *issuer
-		var since time.Time
+		var oldestUse time.Time
 		for _, i := range c.issuers {
 			i.mu.Lock()
-			if oldest == nil || i.used.Before(since) {
-				oldest, since = i, i.used
+			if oldest == nil || i.used.Before(oldestUse) {
+				oldest, oldestUse = i, i.used
 			}
 			i.mu.Unlock()
 		}
 		delete(c.issuers, oldest.source)
 	}
-	i := &issuer{source: from, used: c.now()}
-	c.issuers[from] = i
+	i := &issuer{source: src, used: c.now()}
+	c.issuers[src] = i
 	return i
 }
 
@@ -198,10 +201,10 @@ func (c *keyCache) fetch(i *issuer) {
 
 // download fetches the keys of a source. If the source is an issuer, download first fetches its
 // configuration to learn the URL of the key set (OpenID Connect Discovery 1.0, section 4).
-func (c *keyCache) download(ctx context.Context, from source) (keys []jose.JSONWebKey, config Metadata, err error) {
-	config = Metadata{KeySetURL: from.url}
-	if !from.isKeySet {
-		config, err = discover(ctx, c.client, c.checkURL, from.url)
+func (c *keyCache) download(ctx context.Context, src source) (keys []jose.JSONWebKey, config Metadata, err error) {
+	config = Metadata{KeySetURL: src.url}
+	if !src.isKeySet {
+		config, err = discover(ctx, c.client, c.checkURL, src.url)
 		if err != nil {
 			return nil, config, err
 		}

@@ -36,26 +36,26 @@ func (v *Verifier) AddUserInfo(ctx context.Context, issuer string, c *Claims, ac
 	return nil
 }
 
-// addMissing copies the claims that to lacks from the object from, including nested claims. An email
-// address or phone number stays paired with its "_verified" claim, so that one source cannot vouch
-// for a different address from the other source.
-func addMissing(to, from map[string]any) {
+// addMissing copies the claims that dst lacks from src, including nested claims. An email address or
+// phone number stays paired with its "_verified" claim, so that one source cannot vouch for a
+// different address from the other source.
+func addMissing(dst, src map[string]any) {
 	for key := range unverified {
-		existing, _ := to[key].(string)
-		offered, _ := from[key].(string)
+		existing, _ := dst[key].(string)
+		offered, _ := src[key].(string)
 		switch verified := key + "_verified"; {
-		case to[key] != nil && existing != offered:
-			delete(from, verified)
-		case to[key] == nil && to[verified] == true:
-			delete(to, verified)
+		case dst[key] != nil && existing != offered:
+			delete(src, verified)
+		case dst[key] == nil && dst[verified] == true:
+			delete(dst, verified)
 		}
 	}
-	for name, value := range from {
-		inner, isObject := to[name].(map[string]any)
+	for name, value := range src {
+		inner, isObject := dst[name].(map[string]any)
 		if more, ok := value.(map[string]any); ok && isObject {
 			addMissing(inner, more)
-		} else if to[name] == nil {
-			to[name] = value
+		} else if dst[name] == nil {
+			dst[name] = value
 		}
 	}
 }

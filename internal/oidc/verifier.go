@@ -85,7 +85,8 @@ func (v *Verifier) VerifyWithKeys(ctx context.Context, issuer, keySetURL string,
 	return v.verify(ctx, source{url: keySetURL, isKeySet: true}, issuer, audiences, token)
 }
 
-func (v *Verifier) verify(ctx context.Context, from source, issuer string, audiences []string, token string) (*Claims, error) {
+// verify checks the signature of a token with the keys from src, and then its standard claims.
+func (v *Verifier) verify(ctx context.Context, src source, issuer string, audiences []string, token string) (*Claims, error) {
 	if len(token) > MaxToken {
 		return nil, &Error{Err: fmt.Errorf("it has %d bytes, at most %d are allowed", len(token), MaxToken)}
 	}
@@ -93,7 +94,7 @@ func (v *Verifier) verify(ctx context.Context, from source, issuer string, audie
 	if err != nil {
 		return nil, &Error{Err: err}
 	}
-	key, err := v.keys.find(ctx, from, t.Headers[0].KeyID, t.Headers[0].Algorithm)
+	key, err := v.keys.find(ctx, src, t.Headers[0].KeyID, t.Headers[0].Algorithm)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +110,9 @@ func (v *Verifier) verify(ctx context.Context, from source, issuer string, audie
 	if err := v.check(&standard, issuer, audiences); err != nil {
 		return nil, &Error{IsSigned: true, Err: err}
 	}
-	c.Subject, c.Audience, c.Expiry = standard.Subject, standard.Audience, standard.Expiry.Time()
+	c.Subject = standard.Subject
+	c.Audience = standard.Audience
+	c.Expiry = standard.Expiry.Time()
 	c.Digest = sha256.Sum256(payload)
 	return c, nil
 }

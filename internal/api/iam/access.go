@@ -41,13 +41,13 @@ func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateReque
 	if err != nil {
 		return nil, err
 	}
-	at, err := consistencyOf(r.GetConsistency())
+	consistency, err := consistencyOf(r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
-	c, err := authenticate(ctx, at)
+	c, err := authenticate(ctx, consistency)
 	if err != nil {
-		return nil, accessError(err, at)
+		return nil, accessError(err, consistency)
 	}
 	return &pb.AuthenticateResponse{Caller: pbCaller(c)}, nil
 }
@@ -61,9 +61,9 @@ func (s *accessServer) authentication(r *pb.AuthenticateRequest) (func(context.C
 	case token != "" && signature != nil:
 		return nil, invalid("signature", "iam_token is set, too", "send only one of them")
 	case signature != nil:
-		g, err := signatureOf(signature)
+		parsed, err := signatureOf(signature)
 		return func(ctx context.Context, at authz.Consistency) (*core.Caller, error) {
-			return s.interceptor.iam.AuthenticateSignature(ctx, g, at)
+			return s.interceptor.iam.AuthenticateSignature(ctx, parsed, at)
 		}, err
 	case apiKey != "":
 		return func(ctx context.Context, at authz.Consistency) (*core.Caller, error) {
@@ -77,16 +77,16 @@ func (s *accessServer) authentication(r *pb.AuthenticateRequest) (func(context.C
 
 // Authorize reports whether a subject has a permission on a resource.
 func (s *accessServer) Authorize(ctx context.Context, r *pb.AuthorizeRequest) (*pb.AuthorizeResponse, error) {
-	ask, err := authorizeRequestOf(r)
+	request, err := authorizeRequestOf(r)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := s.interceptor.iam.Authorize(ctx, ask)
+	answer, err := s.interceptor.iam.Authorize(ctx, request)
 	if err != nil {
-		return nil, accessError(err, ask.Consistency)
+		return nil, accessError(err, request.Consistency)
 	}
 	out := &pb.AuthorizeResponse{Decision: decisionOf(answer.Allowed), Caller: pbCaller(answer.Caller), Token: answer.Token}
-	if ask.Explain {
+	if request.Explain {
 		out.ResourcePath = pbResources(answer.Path)
 		if answer.Binding != nil {
 			out.Grant = pbGrant(*answer.Binding)
@@ -103,45 +103,47 @@ func pbMissingScope(m *core.MissingScope) *pb.MissingScope {
 	return &pb.MissingScope{AnyOf: m.AnyOf}
 }
 
+// authorizeRequestOf converts and validates an AuthorizeRequest.
 func authorizeRequestOf(r *pb.AuthorizeRequest) (*core.AuthorizeRequest, error) {
-	ask := &core.AuthorizeRequest{Permission: r.GetPermission(), Explain: r.GetExplain()}
+	request := &core.AuthorizeRequest{Permission: r.GetPermission(), Explain: r.GetExplain()}
 	var err error
 	switch who := r.GetIdentity().(type) {
 	case *pb.AuthorizeRequest_IamToken:
-		ask.Token = who.IamToken
+		request.Token = who.IamToken
 		err = checkToken(who.IamToken)
 	case *pb.AuthorizeRequest_ApiKey:
-		ask.APIKey = who.ApiKey
+		request.APIKey = who.ApiKey
 		err = checkAPIKey(who.ApiKey)
 	case *pb.AuthorizeRequest_Signature:
-		ask.Signature, err = signatureOf(who.Signature)
+		request.Signature, err = signatureOf(who.Signature)
 	case *pb.AuthorizeRequest_Subject:
-		ask.Subject, err = requireSubject(who.Subject.GetType(), who.Subject.GetId())
+		request.Subject, err = requireSubject(who.Subject.GetType(), who.Subject.GetId())
 	case *pb.AuthorizeRequest_Anonymous:
+		// A request without credentials and without a subject is anonymous.
 	default:
 		err = noIdentity()
 	}
 	if err != nil {
 		return nil, err
 	}
-	ask.Consistency, err = consistencyOf(r.GetConsistency())
+	request.Consistency, err = consistencyOf(r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
-	ask.Path, err = pathOf("resource_path", r.GetResourcePath())
-	return ask, err
+	request.Path, err = pathOf("resource_path", r.GetResourcePath())
+	return request, err
 }
 
 // BulkAuthorize checks several permissions and resources for one subject. The response says allowed
 // only if none of the results is a denial.
 func (s *accessServer) BulkAuthorize(ctx context.Context, r *pb.BulkAuthorizeRequest) (*pb.BulkAuthorizeResponse, error) {
-	ask, err := bulkOf(r)
+	request, err := bulkRequestOf(r)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := s.interceptor.iam.BulkAuthorize(ctx, ask)
+	answer, err := s.interceptor.iam.BulkAuthorize(ctx, request)
 	if err != nil {
-		return nil, accessError(err, ask.Consistency)
+		return nil, accessError(err, request.Consistency)
 	}
 	out := &pb.BulkAuthorizeResponse{Allowed: true, Caller: pbCaller(answer.Caller), Token: answer.Token}
 	for i := range answer.Results {
@@ -161,22 +163,23 @@ func actionResult(r *core.ActionResult) *pb.ActionResult {
 	return out
 }
 
-// bulkOf converts and validates a BulkAuthorizeRequest.
-func bulkOf(r *pb.BulkAuthorizeRequest) (*core.BulkRequest, error) {
-	ask := &core.BulkRequest{Explain: r.GetExplain()}
+// bulkRequestOf converts and validates a BulkAuthorizeRequest.
+func bulkRequestOf(r *pb.BulkAuthorizeRequest) (*core.BulkRequest, error) {
+	request := &core.BulkRequest{Explain: r.GetExplain()}
 	var err error
 	switch who := r.GetIdentity().(type) {
 	case *pb.BulkAuthorizeRequest_IamToken:
-		ask.Token = who.IamToken
+		request.Token = who.IamToken
 		err = checkToken(who.IamToken)
 	case *pb.BulkAuthorizeRequest_ApiKey:
-		ask.APIKey = who.ApiKey
+		request.APIKey = who.ApiKey
 		err = checkAPIKey(who.ApiKey)
 	case *pb.BulkAuthorizeRequest_Signature:
-		ask.Signature, err = signatureOf(who.Signature)
+		request.Signature, err = signatureOf(who.Signature)
 	case *pb.BulkAuthorizeRequest_Subject:
-		ask.Subject, err = requireSubject(who.Subject.GetType(), who.Subject.GetId())
+		request.Subject, err = requireSubject(who.Subject.GetType(), who.Subject.GetId())
 	case *pb.BulkAuthorizeRequest_Anonymous:
+		// A request without credentials and without a subject is anonymous.
 	default:
 		err = noIdentity()
 	}
@@ -185,38 +188,38 @@ func bulkOf(r *pb.BulkAuthorizeRequest) (*core.BulkRequest, error) {
 	}
 	switch r.GetResultFilter() {
 	case pb.BulkAuthorizeRequest_RESULT_FILTER_UNSPECIFIED:
-		ask.Filter = core.AllResults
+		request.Filter = core.AllResults
 	case pb.BulkAuthorizeRequest_RESULT_FILTER_FIRST_FAILED:
-		ask.Filter = core.FirstFailed
+		request.Filter = core.FirstFailed
 	case pb.BulkAuthorizeRequest_RESULT_FILTER_ALL_FAILED:
-		ask.Filter = core.AllFailed
+		request.Filter = core.AllFailed
 	default:
 		return nil, invalid("result_filter", "unknown filter", "leave it out, or ask for FIRST_FAILED or ALL_FAILED")
 	}
-	ask.Consistency, err = consistencyOf(r.GetConsistency())
+	request.Consistency, err = consistencyOf(r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
-	return ask, questionsOf(r, ask)
+	return request, copyQuestions(r, request)
 }
 
-// questionsOf copies the checks of r into ask. A request lists them as single actions, or as a
-// matrix of permissions and resource paths.
-func questionsOf(r *pb.BulkAuthorizeRequest, ask *core.BulkRequest) error {
+// copyQuestions copies the checks of r into request. The message lists them as single actions, or
+// as a matrix of permissions and resource paths.
+func copyQuestions(r *pb.BulkAuthorizeRequest, request *core.BulkRequest) error {
 	for i, a := range r.GetActions() {
-		path, err := pathOf(at("actions", i)+".resource_path", a.GetResourcePath())
+		path, err := pathOf(elementField("actions", i)+".resource_path", a.GetResourcePath())
 		if err != nil {
 			return err
 		}
-		ask.Actions = append(ask.Actions, core.Action{Permission: a.GetPermission(), Path: path})
+		request.Actions = append(request.Actions, core.Action{Permission: a.GetPermission(), Path: path})
 	}
-	ask.Permissions = r.GetMatrix().GetPermissions()
+	request.Permissions = r.GetMatrix().GetPermissions()
 	for i, p := range r.GetMatrix().GetResourcePaths() {
-		path, err := pathOf(at("matrix.resource_paths", i)+".path", p.GetPath())
+		path, err := pathOf(elementField("matrix.resource_paths", i)+".path", p.GetPath())
 		if err != nil {
 			return err
 		}
-		ask.Paths = append(ask.Paths, path)
+		request.Paths = append(request.Paths, path)
 	}
 	return nil
 }

@@ -36,6 +36,9 @@ func checkAPIKey(secret string) error {
 	return nil
 }
 
+// maxPresignedSeconds is the longest lifetime of a presigned URL, which is a week.
+const maxPresignedSeconds = 7 * 24 * 60 * 60
+
 // signatureOf converts a request signature and checks its fields against the limits in
 // signature.proto. Signatures that package client/sigv4 extracts from a request meet these limits.
 func signatureOf(g *pb.Signature) (*core.Signature, error) {
@@ -43,9 +46,13 @@ func signatureOf(g *pb.Signature) (*core.Signature, error) {
 		name, value string
 		min, max    int
 	}{
-		{"access_key_id", g.GetAccessKeyId(), 1, 64}, {"session_token", g.GetSessionToken(), 0, 4096}, {"string_to_sign", g.GetStringToSign(), 1, 512},
-		{"signature", g.GetSignature(), 64, 64}, {"region", g.GetRegion(), 1, 64}, {"service", g.GetService(), 1, 64},
-		{"alternative_string_to_sign", g.GetAlternativeStringToSign(), 0, 512},
+		{name: "access_key_id", value: g.GetAccessKeyId(), min: 1, max: 64},
+		{name: "session_token", value: g.GetSessionToken(), max: 4096},
+		{name: "string_to_sign", value: g.GetStringToSign(), min: 1, max: 512},
+		{name: "signature", value: g.GetSignature(), min: 64, max: 64},
+		{name: "region", value: g.GetRegion(), min: 1, max: 64},
+		{name: "service", value: g.GetService(), min: 1, max: 64},
+		{name: "alternative_string_to_sign", value: g.GetAlternativeStringToSign(), max: 512},
 	} {
 		switch {
 		case f.value == "" && f.min > 0:
@@ -57,7 +64,7 @@ func signatureOf(g *pb.Signature) (*core.Signature, error) {
 	if g.GetSignedAt() <= 0 {
 		return nil, missing("signature.signed_at", "set it to the time of the signature")
 	}
-	if lifetime := g.GetExpiresIn(); lifetime < 0 || lifetime > 7*24*60*60 {
+	if lifetime := g.GetExpiresIn(); lifetime < 0 || lifetime > maxPresignedSeconds {
 		return nil, invalid("signature.expires_in", "it is out of range", "send 0 to 604,800 seconds")
 	}
 	return &core.Signature{
@@ -88,8 +95,8 @@ func missing(field, fix string) error {
 	return &authz.Error{Reason: apierr.MissingField, Field: field, Message: field + " is missing", Fix: fix}
 }
 
-// at returns the path of element i of a repeated field, such as "actions[3]".
-func at(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
+// elementField returns the path of element i of a repeated field, such as "actions[3]".
+func elementField(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
 
 func noPath(field string) error {
 	return missing(field, "set it to the resource to check")
@@ -108,7 +115,7 @@ func pathOf(field string, path []*pb.Resource) ([]core.Resource, error) {
 	for i, r := range path {
 		out[i] = coreResource(r)
 		if out[i].Kind == "" || out[i].ID == "" {
-			return nil, incompleteResource(at(field, i))
+			return nil, incompleteResource(elementField(field, i))
 		}
 	}
 	return out, nil
@@ -120,9 +127,9 @@ func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
 	case *pembav1.Consistency_Latest:
 		return authz.Consistency{Mode: authz.Latest}, nil
 	case *pembav1.Consistency_AtLeast:
-		return withToken(authz.AtLeast, "consistency.at_least", level.AtLeast)
+		return tokenConsistency(authz.AtLeast, "consistency.at_least", level.AtLeast)
 	case *pembav1.Consistency_Exactly:
-		return withToken(authz.Exactly, "consistency.exactly", level.Exactly)
+		return tokenConsistency(authz.Exactly, "consistency.exactly", level.Exactly)
 	}
 	if len(c.ProtoReflect().GetUnknown()) > 0 {
 		// The client asks for a mode that this version does not know. Falling back to the weakest
@@ -132,7 +139,8 @@ func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
 	return authz.Consistency{Mode: authz.Any}, nil
 }
 
-func withToken(level authz.ConsistencyMode, field, token string) (authz.Consistency, error) {
+// tokenConsistency returns the consistency for a mode that needs a token, and validates the token.
+func tokenConsistency(level authz.ConsistencyMode, field, token string) (authz.Consistency, error) {
 	switch {
 	case token == "":
 		return authz.Consistency{}, missing(field, "send the token of an earlier response")
@@ -151,9 +159,9 @@ func accessError(err error, c authz.Consistency) error {
 	}
 	moved := *e
 	switch {
-	case c.Mode == authz.AtLeast && aboutToken(e):
+	case c.Mode == authz.AtLeast && concernsToken(e):
 		moved.Field = "consistency.at_least"
-	case c.Mode == authz.Exactly && aboutToken(e):
+	case c.Mode == authz.Exactly && concernsToken(e):
 		moved.Field = "consistency.exactly"
 	case strings.HasSuffix(e.Field, "].type"):
 		// In a resource path, this API says "kind" where package core says "type".
@@ -164,8 +172,8 @@ func accessError(err error, c authz.Consistency) error {
 	return &moved
 }
 
-// aboutToken reports whether e concerns the consistency token. An out-of-range error without a field
+// concernsToken reports whether e concerns the consistency token. An out-of-range error without a field
 // counts too, because only the token can select a revision that is not readable.
-func aboutToken(e *authz.Error) bool {
+func concernsToken(e *authz.Error) bool {
 	return strings.HasPrefix(e.Field, "consistency") || e.Code() == apierr.CodeOutOfRange && e.Field == ""
 }

@@ -18,9 +18,13 @@ import (
 )
 
 func (admin adminServer) listAuditEvents(ctx context.Context, call *core.Call, r *pb.ListAuditEventsRequest) (*pb.ListAuditEventsResponse, error) {
-	q := core.EventQuery{Page: pageOf(r.GetPageSize(), r.GetPageToken()), Since: timeOrZero(r.GetSince()), Until: timeOrZero(r.GetUntil())}
-	q.NewestFirst = r.GetNewestFirst()
-	q.SubjectID = r.GetSubjectId()
+	q := core.EventQuery{
+		Since:       timeOrZero(r.GetSince()),
+		Until:       timeOrZero(r.GetUntil()),
+		SubjectID:   r.GetSubjectId(),
+		NewestFirst: r.GetNewestFirst(),
+		Page:        pageOf(r.GetPageSize(), r.GetPageToken()),
+	}
 	if r.GetResource() != nil {
 		var err error
 		q.On, err = requireResource("resource", r.GetResource())
@@ -91,6 +95,7 @@ func addRefusal(out *pb.AuditEvent, r *audit.Record) {
 	out.Error = &pb.AuditError{Code: int32(code), Message: r.Message, Details: []*structpb.Struct{structOf(map[string]any{"reason": r.Reason})}}
 }
 
+// pathOfEvent converts the path of an event. The vendor's format begins with the outermost resource.
 func pathOfEvent(e *core.RecordedEvent) *pb.AuditResourceMetadata {
 	if len(e.Path) == 0 {
 		return nil
@@ -177,7 +182,8 @@ func addChanges(out map[string]any, e *core.RecordedEvent) {
 			"role_id": d.RoleID, "subject_id": d.Subject.ID, "subject_type": auditType(d.Subject.Type),
 		}}
 		if d.Resource != e.Path[0] {
-			row["resource_type"], row["resource_id"] = d.Resource.Kind, d.Resource.ID
+			row["resource_type"] = d.Resource.Kind
+			row["resource_id"] = d.Resource.ID
 		}
 		add("access_binding_deltas", row)
 	}

@@ -27,6 +27,7 @@ func coreDeltas(deltas []*pb.AccessBindingDelta) ([]core.BindingDelta, error) {
 		out[i].Binding = coreBinding(d.GetAccessBinding())
 		switch d.GetAction() {
 		case pb.AccessBindingDelta_ACTION_ADD:
+			// A delta adds its binding by default.
 		case pb.AccessBindingDelta_ACTION_REMOVE:
 			out[i].Remove = true
 		default:
@@ -37,11 +38,11 @@ func coreDeltas(deltas []*pb.AccessBindingDelta) ([]core.BindingDelta, error) {
 }
 
 func (admin adminServer) listAccessBindings(ctx context.Context, call *core.Call, r *pb.ListAccessBindingsRequest) (*pb.ListAccessBindingsResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	bindings, next, err := admin.iam.Bindings(ctx, call, on, pageOf(r.GetPageSize(), r.GetPageToken()))
+	bindings, next, err := admin.iam.Bindings(ctx, call, resource, pageOf(r.GetPageSize(), r.GetPageToken()))
 	if err != nil {
 		return nil, err
 	}
@@ -49,11 +50,11 @@ func (admin adminServer) listAccessBindings(ctx context.Context, call *core.Call
 }
 
 func (admin adminServer) setAccessBindings(ctx context.Context, call *core.Call, r *pb.SetAccessBindingsRequest) (*pb.SetAccessBindingsResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	op, err := admin.iam.SetBindings(ctx, call, on, mapSlice(r.GetAccessBindings(), coreBinding))
+	op, err := admin.iam.SetBindings(ctx, call, resource, mapSlice(r.GetAccessBindings(), coreBinding))
 	return responseOf(op, err, func(op *core.Operation) *pb.SetAccessBindingsResponse {
 		return &pb.SetAccessBindingsResponse{EffectiveDeltas: mapSlice(op.Deltas, pbDelta), OperationId: op.ID}
 	})
@@ -62,7 +63,7 @@ func (admin adminServer) setAccessBindings(ctx context.Context, call *core.Call,
 func (admin adminServer) updateAccessBindings(
 	ctx context.Context, call *core.Call, r *pb.UpdateAccessBindingsRequest,
 ) (*pb.UpdateAccessBindingsResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +71,7 @@ func (admin adminServer) updateAccessBindings(
 	if err != nil {
 		return nil, err
 	}
-	op, err := admin.iam.UpdateBindings(ctx, call, on, deltas)
+	op, err := admin.iam.UpdateBindings(ctx, call, resource, deltas)
 	return responseOf(op, err, func(op *core.Operation) *pb.UpdateAccessBindingsResponse {
 		return &pb.UpdateAccessBindingsResponse{EffectiveDeltas: mapSlice(op.Deltas, pbDelta), OperationId: op.ID}
 	})

@@ -23,20 +23,20 @@ func (admin adminServer) listCallerGrants(ctx context.Context, call *core.Call, 
 func (admin adminServer) listCallerPermissions(
 	ctx context.Context, call *core.Call, r *pb.ListCallerPermissionsRequest,
 ) (*pb.ListCallerPermissionsResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	permissions, next, err := admin.iam.CallerPermissions(ctx, call, on, r.GetPrefix(), pageIn(r))
+	permissions, next, err := admin.iam.CallerPermissions(ctx, call, resource, r.GetPrefix(), pageIn(r))
 	return &pb.ListCallerPermissionsResponse{Permissions: permissions, NextPageToken: next}, err
 }
 
 func (admin adminServer) listGrants(ctx context.Context, call *core.Call, r *pb.ListGrantsRequest) (*pb.ListGrantsResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	grants, next, err := admin.iam.Grants(ctx, call, on, pageIn(r))
+	grants, next, err := admin.iam.Grants(ctx, call, resource, pageIn(r))
 	return &pb.ListGrantsResponse{Grants: mapSlice(grants, pbNamedGrant), NextPageToken: next}, err
 }
 

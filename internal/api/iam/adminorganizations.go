@@ -16,9 +16,10 @@ func (admin adminServer) createOrganization(ctx context.Context, call *core.Call
 		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(),
 	})
 	return responseOf(op, err, func(op *core.Operation) *pb.CreateOrganizationResponse {
-		f := op.Initialized
+		created := op.Initialized
 		return &pb.CreateOrganizationResponse{
-			OrganizationId: f.OrganizationID, CloudId: f.CloudID, FolderId: f.FolderID, ServiceAccountId: f.AccountID, KeyId: f.KeyID, OperationId: op.ID,
+			OrganizationId: created.OrganizationID, CloudId: created.CloudID, FolderId: created.FolderID,
+			ServiceAccountId: created.AccountID, KeyId: created.KeyID, OperationId: op.ID,
 		}
 	})
 }

@@ -21,11 +21,11 @@ func (admin adminServer) getIdentityProvider(ctx context.Context, call *core.Cal
 	}
 	reply := &pb.GetIdentityProviderResponse{IdentityProvider: out, HasConsoleClientSecret: p.SealedSecret != nil}
 	if r.GetConsoleSignIn() {
-		in, err := admin.iam.ConsoleSignIn(ctx, p)
+		signIn, err := admin.iam.ConsoleSignIn(ctx, p)
 		if err != nil {
 			return nil, err
 		}
-		reply.ConsoleSignIn = &pb.ConsoleSignIn{AuthorizationEndpoint: in.AuthURL, ClientId: in.ClientID, Scopes: in.Scopes}
+		reply.ConsoleSignIn = &pb.ConsoleSignIn{AuthorizationEndpoint: signIn.AuthURL, ClientId: signIn.ClientID, Scopes: signIn.Scopes}
 	}
 	return reply, nil
 }

@@ -12,7 +12,7 @@ func pbPlaced(r *core.Registered) *pb.PlacedResource {
 }
 
 func (admin adminServer) registerResource(ctx context.Context, call *core.Call, r *pb.RegisterResourceRequest) (*pb.RegisterResourceResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
@@ -23,7 +23,7 @@ func (admin adminServer) registerResource(ctx context.Context, call *core.Call, 
 	if err := actFor(call, r.GetUserIamToken()); err != nil {
 		return nil, err
 	}
-	op, err := admin.iam.Register(ctx, call, on, parent, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()})
+	op, err := admin.iam.Register(ctx, call, resource, parent, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()})
 	return responseOf(op, err, func(op *core.Operation) *pb.RegisterResourceResponse {
 		return &pb.RegisterResourceResponse{OperationId: op.ID}
 	})
@@ -40,7 +40,7 @@ func actFor(call *core.Call, userToken string) error {
 }
 
 func (admin adminServer) updateResource(ctx context.Context, call *core.Call, r *pb.UpdateResourceRequest) (*pb.UpdateResourceResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
@@ -56,29 +56,29 @@ func (admin adminServer) updateResource(ctx context.Context, call *core.Call, r 
 	if err := actFor(call, r.GetUserIamToken()); err != nil {
 		return nil, err
 	}
-	op, err := admin.iam.UpdateResource(ctx, call, on, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()}, fields)
+	op, err := admin.iam.UpdateResource(ctx, call, resource, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()}, fields)
 	return responseOf(op, err, func(op *core.Operation) *pb.UpdateResourceResponse {
 		return &pb.UpdateResourceResponse{OperationId: op.ID}
 	})
 }
 
 func (admin adminServer) unregisterResource(ctx context.Context, call *core.Call, r *pb.UnregisterResourceRequest) (*pb.UnregisterResourceResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	op, err := admin.iam.Unregister(ctx, call, on)
+	op, err := admin.iam.Unregister(ctx, call, resource)
 	return responseOf(op, err, func(op *core.Operation) *pb.UnregisterResourceResponse {
 		return &pb.UnregisterResourceResponse{OperationId: op.ID}
 	})
 }
 
 func (admin adminServer) getResource(ctx context.Context, call *core.Call, r *pb.GetResourceRequest) (*pb.GetResourceResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	placed, err := admin.iam.Resource(ctx, call, on)
+	placed, err := admin.iam.Resource(ctx, call, resource)
 	if err != nil {
 		return nil, err
 	}

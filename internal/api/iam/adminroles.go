@@ -34,6 +34,7 @@ func (admin adminServer) updateRole(ctx context.Context, call *core.Call, r *pb.
 	for _, f := range fields {
 		switch f {
 		case core.FieldName, core.FieldDescription, core.FieldPermissions:
+			// The field can be updated.
 		default:
 			return nil, invalid("fields", "unknown field "+shorten(f), `use "name", "description" or "permissions"`)
 		}

@@ -21,7 +21,7 @@ func (admin adminServer) subjectOrCaller(ctx context.Context, call *core.Call, s
 
 // why reports whether a subject has a permission on a resource, and which bindings grant it.
 func (admin adminServer) why(ctx context.Context, call *core.Call, r *pb.WhyRequest) (*pb.WhyResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
@@ -29,7 +29,7 @@ func (admin adminServer) why(ctx context.Context, call *core.Call, r *pb.WhyRequ
 	if err != nil {
 		return nil, err
 	}
-	why, err := admin.iam.Why(ctx, call, who, r.GetPermission(), on)
+	why, err := admin.iam.Why(ctx, call, who, r.GetPermission(), resource)
 	if err != nil {
 		return nil, err
 	}
@@ -38,11 +38,11 @@ func (admin adminServer) why(ctx context.Context, call *core.Call, r *pb.WhyRequ
 
 // who lists the subjects that have a permission on a resource.
 func (admin adminServer) who(ctx context.Context, call *core.Call, r *pb.WhoRequest) (*pb.WhoResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	subjects, next, err := admin.iam.Who(ctx, call, r.GetPermission(), on, pageOf(r.GetPageSize(), r.GetPageToken()))
+	subjects, next, err := admin.iam.Who(ctx, call, r.GetPermission(), resource, pageOf(r.GetPageSize(), r.GetPageToken()))
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (admin adminServer) who(ctx context.Context, call *core.Call, r *pb.WhoRequ
 
 // what lists the access bindings that apply to a subject on a resource, including inherited ones.
 func (admin adminServer) what(ctx context.Context, call *core.Call, r *pb.WhatRequest) (*pb.WhatResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func (admin adminServer) what(ctx context.Context, call *core.Call, r *pb.WhatRe
 	if err != nil {
 		return nil, err
 	}
-	grants, next, err := admin.iam.What(ctx, call, who, on, pageOf(r.GetPageSize(), r.GetPageToken()))
+	grants, next, err := admin.iam.What(ctx, call, who, resource, pageOf(r.GetPageSize(), r.GetPageToken()))
 	if err != nil {
 		return nil, err
 	}

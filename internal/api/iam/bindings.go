@@ -12,18 +12,18 @@ import (
 // bindings returns the methods that list, set and update the access bindings of resources of the
 // given kind. Every service whose resources can have access bindings includes these three methods.
 func (ic *interceptor) bindings(kind string) []method {
-	on := func(id string) core.Resource { return core.Resource{Kind: kind, ID: id} }
+	resource := func(id string) core.Resource { return core.Resource{Kind: kind, ID: id} }
 	return []method{
 		rpc("ListAccessBindings", func(ctx context.Context, call *core.Call, r *access.ListAccessBindingsRequest) (*access.ListAccessBindingsResponse, error) {
-			found, next, err := ic.iam.Bindings(ctx, call, on(r.GetResourceId()), pageIn(r))
+			found, next, err := ic.iam.Bindings(ctx, call, resource(r.GetResourceId()), pageIn(r))
 			return &access.ListAccessBindingsResponse{AccessBindings: mapSlice(found, protoBinding), NextPageToken: next}, err
 		}),
 		rpc(setBindings, func(ctx context.Context, call *core.Call, r *access.SetAccessBindingsRequest) (*operation.Operation, error) {
-			op, err := ic.iam.SetBindings(ctx, call, on(r.GetResourceId()), mapSlice(r.GetAccessBindings(), bindingOf))
+			op, err := ic.iam.SetBindings(ctx, call, resource(r.GetResourceId()), mapSlice(r.GetAccessBindings(), bindingOf))
 			return operationOf(call, op, err)
 		}),
 		rpc(updateBindings, func(ctx context.Context, call *core.Call, r *access.UpdateAccessBindingsRequest) (*operation.Operation, error) {
-			op, err := ic.iam.UpdateBindings(ctx, call, on(r.GetResourceId()), mapSlice(r.GetAccessBindingDeltas(), deltaOf))
+			op, err := ic.iam.UpdateBindings(ctx, call, resource(r.GetResourceId()), mapSlice(r.GetAccessBindingDeltas(), deltaOf))
 			return operationOf(call, op, err)
 		}),
 	}

@@ -85,7 +85,7 @@ func TestBindings_OfEveryKindAreListedSetAndUpdated(t *testing.T) {
 			t.Errorf("%s: set: %v", k.kind, err)
 			continue
 		}
-		if k.answer == withDeltas {
+		if k.answer == deltasResponse {
 			if got := response[*access.AccessBindingsOperationResult](t, op); len(got.GetEffectiveDeltas()) != 1 {
 				t.Errorf("%s: set: got %v, want 1 effective delta", k.kind, got)
 			}

@@ -32,9 +32,8 @@ func (ic *interceptor) endpoints(public string) Mounted {
 		})),
 		withoutAuth(rpc("List", func(ctx context.Context, _ *core.Call, _ *endpoint.ListApiEndpointsRequest) (*endpoint.ListApiEndpointsResponse, error) {
 			address, err := endpointAddress(ctx, public)
-			return &endpoint.ListApiEndpointsResponse{Endpoints: mapSlice(ids, func(id string) *endpoint.ApiEndpoint {
-				return &endpoint.ApiEndpoint{Id: id, Address: address}
-			})}, err
+			endpoints := mapSlice(ids, func(id string) *endpoint.ApiEndpoint { return &endpoint.ApiEndpoint{Id: id, Address: address} })
+			return &endpoint.ListApiEndpointsResponse{Endpoints: endpoints}, err
 		})),
 	)
 }
@@ -54,7 +53,8 @@ func endpointAddress(ctx context.Context, public string) (string, error) {
 	if m == nil {
 		return "", invalid("host", "the request does not name the server as HOST:PORT", "set the header Host, or start the server with --public-url")
 	}
-	return m[1] + ":" + cmp.Or(m[2], "443"), nil
+	host, port := m[1], m[2]
+	return host + ":" + cmp.Or(port, "443"), nil
 }
 
 // endpointIDs returns the sorted IDs under which SDKs look up the services that this node serves.

@@ -50,8 +50,8 @@ func statusOf(err error, details ...protoadapt.MessageV1) *status.Status {
 	if e.Code() != apierr.CodeInvalidArgument {
 		e.Field = ""
 	}
-	if over := (*core.LimitError)(nil); errors.As(err, &over) {
-		details = append(details, quotaFailure(over))
+	if limitErr := (*core.LimitError)(nil); errors.As(err, &limitErr) {
+		details = append(details, quotaFailure(limitErr))
 		// A negative delay tells the client that retrying will not help.
 		e.Retry = -1
 	} else if e.Code() == apierr.CodeResourceExhausted {
@@ -67,8 +67,8 @@ func (ic *interceptor) status(e *authz.Error) error {
 }
 
 func withDetails(st *status.Status, details ...protoadapt.MessageV1) *status.Status {
-	if with, err := st.WithDetails(details...); err == nil {
-		return with
+	if detailed, err := st.WithDetails(details...); err == nil {
+		return detailed
 	}
 	return st
 }

@@ -53,8 +53,10 @@ func (s groupMappingService) listItems(
 	ctx context.Context, call *core.Call, r *orgv1.ListGroupMappingItemsRequest,
 ) (*orgv1.ListGroupMappingItemsResponse, error) {
 	var filter core.GroupMappingItem
+	// The value is in m[2] or in m[3], depending on its quotation marks.
 	switch m := itemFilterPattern.FindStringSubmatch(r.GetFilter()); {
 	case r.GetFilter() == "":
+		// The zero filter matches all items.
 	case m == nil:
 		return nil, invalid("filter", "this list does not support the filter expression", `write external_group_id="NAME" or internal_group_id="ID"`)
 	case m[1] == "external":

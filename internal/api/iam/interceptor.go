@@ -99,12 +99,12 @@ func (ic *interceptor) service(name, file string, methods ...method) Mounted {
 	rules := guard.Rules{}
 	for _, m := range methods {
 		rules[m.name] = m.rule()
-		full := "/" + name + "/" + m.name
+		fullMethod := "/" + name + "/" + m.name
 		desc.Methods = append(desc.Methods, grpc.MethodDesc{
 			MethodName: m.name,
 			// The handler can ignore the gRPC interceptor, because the server installs none for unary calls.
 			Handler: func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-				return ic.serve(ctx, full, &m, decode)
+				return ic.serve(ctx, fullMethod, &m, decode)
 			},
 		})
 	}
@@ -121,11 +121,11 @@ func (ic *interceptor) subject(ctx context.Context) (subject, group string) {
 	return ic.iam.TokenSubject(ctx, token)
 }
 
-// serve handles one call of m, sets the response headers and converts errors to gRPC statuses. full
-// is the full name of the method, "/SERVICE/METHOD".
-func (ic *interceptor) serve(ctx context.Context, full string, m *method, decode func(any) error) (any, error) {
+// serve handles one call of m, sets the response headers and converts errors to gRPC statuses.
+// fullMethod has the form "/SERVICE/METHOD".
+func (ic *interceptor) serve(ctx context.Context, fullMethod string, m *method, decode func(any) error) (any, error) {
 	in := readMetadata(ctx)
-	answer, err := ic.answer(ctx, full, m, &in, decode)
+	answer, err := ic.answer(ctx, fullMethod, m, &in, decode)
 	headers := metadata.Pairs(requestIDHeader, in.call.RequestID)
 	if in.call.Seen != "" {
 		headers.Set(tokenHeader, in.call.Seen)
@@ -133,26 +133,26 @@ func (ic *interceptor) serve(ctx context.Context, full string, m *method, decode
 	// Setting headers fails if gRPC has already answered, as it does for a request that is too
 	// large. That is worth a warning only if the call has succeeded.
 	if headerErr := grpc.SetHeader(ctx, headers); headerErr != nil && err == nil {
-		ic.log.Warn("cannot send headers", "method", full, "error", headerErr)
+		ic.log.Warn("cannot send headers", "method", fullMethod, "error", headerErr)
 	}
 	if err != nil {
 		if ic.iam != nil {
 			ic.iam.DescribeRefusal(ctx, &in.call, err)
 		}
-		return nil, ic.statusError(full, in.call.RequestID, err)
+		return nil, ic.statusError(fullMethod, in.call.RequestID, err)
 	}
 	return answer, nil
 }
 
 // answer decodes and validates a request and passes it to the handler of m.
-func (ic *interceptor) answer(ctx context.Context, full string, m *method, in *incoming, decode func(any) error) (proto.Message, error) {
+func (ic *interceptor) answer(ctx context.Context, fullMethod string, m *method, in *incoming, decode func(any) error) (proto.Message, error) {
 	if m.unsupportedReason != "" {
 		return nil, unimplemented(m.unsupportedReason)
 	}
 	// Methods that need no IAM token ignore the authorization header, because SDKs send expired
 	// tokens with them.
 	isOpen := m.auth != guard.AuthFrontDoor
-	if in.err != nil && !(isOpen && in.unauthenticated()) {
+	if in.err != nil && !(isOpen && in.isUnauthenticated()) {
 		return nil, in.err
 	}
 	if isOpen {
@@ -166,9 +166,9 @@ func (ic *interceptor) answer(ctx context.Context, full string, m *method, in *i
 		return nil, err
 	}
 	if in.call.Idempotency != "" {
-		in.call.Request = digest(full, r)
+		in.call.Request = digest(fullMethod, r)
 	}
-	in.call.Method = full
+	in.call.Method = fullMethod
 	in.call.Parameters = func() []byte { return parametersOf(r, m.hasSecrets) }
 	return m.handle(ctx, &in.call, r)
 }

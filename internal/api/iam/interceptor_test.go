@@ -82,11 +82,11 @@ func TestDoor_AnswersSayWhichRequestAndView(t *testing.T) {
 		return headers, err
 	}
 	headers, err := get(s.AccountID, "x-request-id", "mine-1")
-	if err != nil || first(headers, "x-request-id") != "mine-1" || first(headers, "pemba-consistency-token") == "" {
+	if err != nil || firstValue(headers, "x-request-id") != "mine-1" || firstValue(headers, "pemba-consistency-token") == "" {
 		t.Errorf("got %v, %v, want the request ID mine-1 and a consistency token", headers, err)
 	}
 	headers, err = get("nobody", "x-request-id", "mine-2")
-	if first(headers, "x-request-id") != "mine-2" || first(headers, "pemba-consistency-token") == "" {
+	if firstValue(headers, "x-request-id") != "mine-2" || firstValue(headers, "pemba-consistency-token") == "" {
 		t.Errorf("got %v with %v, want the request ID mine-2 and a consistency token", headers, err)
 	}
 	if got := detail[*errdetails.RequestInfo](status.Convert(err)).GetRequestId(); got != "mine-2" {
@@ -98,7 +98,7 @@ func TestDoor_ChangesTellTheirView(t *testing.T) {
 	s := open(t)
 	var headers metadata.MD
 	must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: "robot"}, grpc.Header(&headers)))(t)
-	after := "at-least " + first(headers, "pemba-consistency-token")
+	after := "at-least " + firstValue(headers, "pemba-consistency-token")
 	ctx := metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", after)
 	if got := must(s.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID}))(t); len(got.GetServiceAccounts()) != 2 {
 		t.Errorf("got %s: listed %v, want 2 accounts", after, got)

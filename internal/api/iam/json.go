@@ -11,7 +11,9 @@ import (
 // JSON returns the configuration with which package guard serves a pemba.iam.v1 service over HTTP,
 // as plain JSON and to Connect and gRPC-Web clients. The service comes from Own or OwnWithout.
 func JSON(service Mounted) guard.Transcoding {
-	name, auth := service.Desc.ServiceName, guard.AuthKey
+	name := service.Desc.ServiceName
+	// Only services whose callers send IAM tokens have a Subject function. The others take API keys.
+	auth := guard.AuthKey
 	if service.Subject != nil {
 		auth = guard.AuthFrontDoor
 	}

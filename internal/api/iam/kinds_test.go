@@ -60,11 +60,11 @@ func bindingMethods(answer bindingsAnswer) map[string]declaredMethod {
 	const access, operation = ".yandex.cloud.access.", ".yandex.cloud.operation.Operation"
 	own, response := "access.%AccessBindingsMetadata", "google.protobuf.Empty"
 	switch answer {
-	case withDeltas:
+	case deltasResponse:
 		response = "access.AccessBindingsOperationResult"
-	case ofCommunities:
+	case communityResponse:
 		own = "%CommunityAccessBindingsMetadata"
-	case ofProjects:
+	case projectResponse:
 		own = "%ProjectAccessBindingsMetadata"
 	}
 	methods := map[string]declaredMethod{

@@ -36,9 +36,9 @@ type incoming struct {
 	err error
 }
 
-// unauthenticated reports whether in.err is about the authorization header. That header is parsed
+// isUnauthenticated reports whether in.err is about the authorization header. That header is parsed
 // last, so the rest of the metadata is then valid.
-func (in *incoming) unauthenticated() bool {
+func (in *incoming) isUnauthenticated() bool {
 	var e *authz.Error
 	return errors.As(in.err, &e) && e.Code() == apierr.CodeUnauthenticated
 }
@@ -48,13 +48,13 @@ func (in *incoming) unauthenticated() bool {
 func readMetadata(ctx context.Context) incoming {
 	md, _ := metadata.FromIncomingContext(ctx)
 	in := incoming{call: core.Call{
-		RequestID: first(md, requestIDHeader), UserAgent: first(md, "user-agent"), Address: addressOf(ctx),
-		Idempotency: first(md, idempotencyHeader),
+		RequestID: firstValue(md, requestIDHeader), UserAgent: firstValue(md, "user-agent"), Address: addressOf(ctx),
+		Idempotency: firstValue(md, idempotencyHeader),
 	}}
-	if !printable(in.call.RequestID) {
+	if !isPrintableID(in.call.RequestID) {
 		in.call.RequestID = newRequestID()
 	}
-	if key := in.call.Idempotency; key != "" && !printable(key) {
+	if key := in.call.Idempotency; key != "" && !isPrintableID(key) {
 		in.err = invalid(idempotencyHeader, "invalid idempotency key", "use up to 128 printable ASCII characters, for example a UUID")
 		return in
 	}
@@ -67,16 +67,16 @@ func readMetadata(ctx context.Context) incoming {
 
 func newRequestID() string { return strings.ToLower(rand.Text()) }
 
-func first(md metadata.MD, key string) string {
+func firstValue(md metadata.MD, key string) string {
 	if values := md.Get(key); len(values) > 0 {
 		return values[0]
 	}
 	return ""
 }
 
-// printable reports whether an ID from a client is safe to store and log. It must consist of 1 to
+// isPrintableID reports whether an ID from a client is safe to store and log. It must consist of 1 to
 // maxHeader printable ASCII characters other than space.
-func printable(id string) bool {
+func isPrintableID(id string) bool {
 	for i := range len(id) {
 		if id[i] <= ' ' || id[i] > '~' {
 			return false
@@ -107,13 +107,14 @@ func (in *incoming) readConsistency(values []string) error {
 	level, token, _ := strings.Cut(values[0], " ")
 	switch {
 	case len(values) > 1:
+		// A repeated header is invalid.
 	case level == "latest" && token == "":
 		return nil
 	case level == "any" && token == "":
 		in.call.Stale = true
 		in.call.Consistency = authz.Consistency{Mode: authz.Any}
 		return nil
-	case level == "at-least" && printable(token):
+	case level == "at-least" && isPrintableID(token):
 		in.call.Stale = true
 		in.call.Consistency = authz.Consistency{Mode: authz.AtLeast, Token: token}
 		return nil
@@ -121,6 +122,7 @@ func (in *incoming) readConsistency(values []string) error {
 	return invalid(consistencyHeader, "invalid consistency", `send "latest", "any" or "at-least TOKEN" with the `+tokenHeader+" of a response")
 }
 
+// addressOf returns the client's network address without the port, or "" if it is unknown.
 func addressOf(ctx context.Context) string {
 	p, ok := peer.FromContext(ctx)
 	if !ok {

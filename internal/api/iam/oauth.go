@@ -75,9 +75,11 @@ func TokenHandler(c Config) guard.Handler {
 	}
 }
 
+// serveToken answers a token request, and logs and audits a rejected one.
 func (ic *interceptor) serveToken(w http.ResponseWriter, r *http.Request) {
 	ctx := r.Context()
 	call := readMetadata(ctx).call
+	// The credentials are in the body, so the authorization and consistency headers are ignored.
 	call.Token = ""
 	call.Stale = false
 	reply, err := ic.token(r, &call)
@@ -108,13 +110,19 @@ func (ic *interceptor) serveToken(w http.ResponseWriter, r *http.Request) {
 // response, so that the trail reveals no more than the client was told.
 func refusedLogin(err error, response *oauthError) *authz.Error {
 	refused := &authz.Error{Message: response.Description}
-	if grant := (*grantError)(nil); errors.As(err, &grant) {
+	var (
+		grant *grantError
+		token *core.IDTokenError
+		code  *core.CodeError
+	)
+	switch {
+	case errors.As(err, &grant):
 		refused.Reason = guard.DomainError(grant).Reason
-	} else if token := (*core.IDTokenError)(nil); errors.As(err, &token) {
+	case errors.As(err, &token):
 		refused.Reason = apierr.InvalidIDToken
-	} else if code := (*core.CodeError)(nil); errors.As(err, &code) {
+	case errors.As(err, &code):
 		refused.Reason = apierr.InvalidCode
-	} else {
+	default:
 		return nil
 	}
 	return refused
@@ -171,7 +179,8 @@ func (ic *interceptor) token(r *http.Request, call *core.Call) (*tokenReply, err
 	if err != nil {
 		return nil, err
 	}
-	reply.AccessToken, reply.RefreshToken = session.Token, session.RefreshToken
+	reply.AccessToken = session.Token
+	reply.RefreshToken = session.RefreshToken
 	reply.ExpiresIn = max(0, session.ExpiresAt-time.Now().Unix())
 	return reply, nil
 }

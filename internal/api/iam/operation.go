@@ -60,7 +60,7 @@ func protoOperation(op *core.Operation) (*operation.Operation, error) {
 	}
 	response, err := anypb.New(result.response)
 	if err != nil {
-		return nil, internal("encode an operation's response", err)
+		return nil, internalError("encode an operation's response", err)
 	}
 	out.Result = &operation.Operation_Response{Response: response}
 	return out, nil
@@ -71,7 +71,7 @@ func protoOperations(ops []*core.Operation) ([]*operation.Operation, error) {
 }
 
 // operationsOn returns one page of the operations on a resource, and the token of the next page.
-func (ic *interceptor) operationsOn(ctx context.Context, call *core.Call, kind, id string, r paged) ([]*operation.Operation, string, error) {
+func (ic *interceptor) operationsOn(ctx context.Context, call *core.Call, kind, id string, r pagedRequest) ([]*operation.Operation, string, error) {
 	ops, next, err := ic.iam.Operations(ctx, call, core.Resource{Kind: kind, ID: id}, pageIn(r))
 	if err != nil {
 		return nil, "", err
@@ -80,13 +80,15 @@ func (ic *interceptor) operationsOn(ctx context.Context, call *core.Call, kind, 
 	return out, next, err
 }
 
-// paged is implemented by the requests of all list methods that have pagination.
-type paged interface {
+// pagedRequest is implemented by the requests of all list methods that have pagination.
+type pagedRequest interface {
 	GetPageSize() int64
 	GetPageToken() string
 }
 
-func pageIn(r paged) core.Page { return core.Page{Size: r.GetPageSize(), Token: r.GetPageToken()} }
+func pageIn(r pagedRequest) core.Page {
+	return core.Page{Size: r.GetPageSize(), Token: r.GetPageToken()}
+}
 
 // tryMapSlice returns the results of calling translate on each element of in. It stops at the first
 // error.
@@ -129,6 +131,6 @@ func timeOf(t *timestamppb.Timestamp) int64 {
 	return max(t.AsTime().UnixNano(), 1)
 }
 
-func internal(what string, err error) *authz.Error {
+func internalError(what string, err error) *authz.Error {
 	return &authz.Error{Reason: apierr.Internal, Message: what, Err: err}
 }

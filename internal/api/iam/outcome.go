@@ -163,6 +163,7 @@ var outcomes = map[string]outcomeFunc{
 			&samlv1.ReactivateFederatedUserAccountsResponse{SubjectIds: op.SubjectIDs}
 	},
 	"RevokeRefreshToken": func(op *core.Operation) (proto.Message, proto.Message) {
+		// The operation has exactly one subject.
 		return &iamv1.RevokeRefreshTokenMetadata{SubjectId: strings.Join(op.SubjectIDs, ""), RefreshTokenIds: op.LoginIDs},
 			&iamv1.RevokeRefreshTokenResponse{RefreshTokenIds: op.LoginIDs}
 	},
@@ -206,17 +207,18 @@ func outcomeOf(op *core.Operation) outcome {
 }
 
 // bindingAnswers maps a resource kind to the form of its binding operations. A kind that is not in the
-// map has the zero value, withDeltas.
+// map has the zero value, deltasResponse.
 var bindingAnswers = func() map[string]bindingsAnswer {
-	answers := map[string]bindingsAnswer{core.OrganizationKind: withEmpty}
+	answers := map[string]bindingsAnswer{core.OrganizationKind: emptyResponse}
 	for _, k := range bindingOnlyKinds {
 		answers[k.kind] = k.answer
 	}
 	return answers
 }()
 
+// bindingsResponse returns the response of an operation that changes access bindings.
 func bindingsResponse(op *core.Operation) proto.Message {
-	if bindingAnswers[op.Resource.Kind] != withDeltas {
+	if bindingAnswers[op.Resource.Kind] != deltasResponse {
 		return &emptypb.Empty{}
 	}
 	return &access.AccessBindingsOperationResult{EffectiveDeltas: mapSlice(op.Deltas, protoDelta)}
@@ -225,15 +227,16 @@ func bindingsResponse(op *core.Operation) proto.Message {
 // bindingsMetadata returns the metadata of an operation that changes access bindings. DataSphere's
 // communities and projects have their own metadata messages. For all other kinds it returns usual.
 func bindingsMetadata(op *core.Operation, usual proto.Message) proto.Message {
-	id, sets := op.Resource.ID, op.Kind == setBindings
+	id := op.Resource.ID
+	sets := op.Kind == setBindings
 	switch answer := bindingAnswers[op.Resource.Kind]; {
-	case answer == ofCommunities && sets:
+	case answer == communityResponse && sets:
 		return &datasphere.SetCommunityAccessBindingsMetadata{CommunityId: id}
-	case answer == ofCommunities:
+	case answer == communityResponse:
 		return &datasphere.UpdateCommunityAccessBindingsMetadata{CommunityId: id}
-	case answer == ofProjects && sets:
+	case answer == projectResponse && sets:
 		return &datasphere.SetProjectAccessBindingsMetadata{ProjectId: id}
-	case answer == ofProjects:
+	case answer == projectResponse:
 		return &datasphere.UpdateProjectAccessBindingsMetadata{ProjectId: id}
 	}
 	return usual

@@ -23,33 +23,33 @@ func isSecret(f protoreflect.FieldDescriptor) bool {
 	return secretFields.MatchString(string(f.Name()))
 }
 
-// hasSecrets reports whether a message of type m may contain a secret at any depth. within lists the
-// enclosing message types, which stops the recursion for a type that contains itself.
-func hasSecrets(m protoreflect.MessageDescriptor, within ...protoreflect.FullName) bool {
-	if slices.Contains(within, m.FullName()) {
+// hasSecrets reports whether a message of type m may contain a secret at any depth. The list of
+// enclosing message types stops the recursion for a type that contains itself.
+func hasSecrets(m protoreflect.MessageDescriptor, enclosing ...protoreflect.FullName) bool {
+	if slices.Contains(enclosing, m.FullName()) {
 		return false
 	}
-	within = append(within, m.FullName())
+	enclosing = append(enclosing, m.FullName())
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
-		if isSecret(f) || f.Message() != nil && hasSecrets(f.Message(), within...) {
+		if isSecret(f) || f.Message() != nil && hasSecrets(f.Message(), enclosing...) {
 			return true
 		}
 	}
 	return false
 }
 
-// parametersOf encodes a request for the audit trail, without its secrets. mayHide must be the result
-// of hasSecrets for the type of r. If the encoding exceeds maxParameters, lists and maps are left out
-// too. If it is still too long, parametersOf returns nil.
-func parametersOf(r proto.Message, mayHide bool) []byte {
+// parametersOf encodes a request for the audit trail, without its secrets. mayHaveSecrets must be the
+// result of hasSecrets for the type of r. If the encoding exceeds maxParameters, lists and maps are
+// left out too. If it is still too long, parametersOf returns nil.
+func parametersOf(r proto.Message, mayHaveSecrets bool) []byte {
 	shown := r
-	if mayHide {
-		shown = without(r, isSecret)
+	if mayHaveSecrets {
+		shown = cloneWithout(r, isSecret)
 	}
 	data := encodeWithName(shown)
 	if len(data) > maxParameters {
-		data = encodeWithName(without(r, func(f protoreflect.FieldDescriptor) bool { return isSecret(f) || f.IsList() || f.IsMap() }))
+		data = encodeWithName(cloneWithout(r, func(f protoreflect.FieldDescriptor) bool { return isSecret(f) || f.IsList() || f.IsMap() }))
 	}
 	if len(data) > maxParameters {
 		return nil
@@ -57,19 +57,21 @@ func parametersOf(r proto.Message, mayHide bool) []byte {
 	return data
 }
 
-// without returns a copy of r in which the fields that omit selects are cleared, at any depth.
-func without(r proto.Message, omit func(protoreflect.FieldDescriptor) bool) proto.Message {
+// cloneWithout returns a copy of r in which the fields that omit selects are cleared, at any depth.
+func cloneWithout(r proto.Message, omit func(protoreflect.FieldDescriptor) bool) proto.Message {
 	out := proto.Clone(r)
 	clearFields(out.ProtoReflect(), omit)
 	return out
 }
 
+// clearFields clears the fields of m that omit selects, and does the same in nested messages.
 func clearFields(m protoreflect.Message, omit func(protoreflect.FieldDescriptor) bool) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
 		case omit(f):
 			m.Clear(f)
 		case f.IsMap() || f.Message() == nil:
+			// Scalars have no fields, and the values of maps are not searched.
 		case f.IsList():
 			for i := range v.List().Len() {
 				clearFields(v.List().Get(i).Message(), omit)

@@ -64,11 +64,11 @@ func quotaFailure(e *core.LimitError) *quota.QuotaFailure {
 }
 
 func (admin adminServer) setQuotaLimit(ctx context.Context, call *core.Call, r *pb.SetQuotaLimitRequest) (*pb.SetQuotaLimitResponse, error) {
-	on, err := requireResource("resource", r.GetResource())
+	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	op, err := admin.iam.SetQuotaLimit(ctx, call, on, r.GetQuotaId(), r.Limit)
+	op, err := admin.iam.SetQuotaLimit(ctx, call, resource, r.GetQuotaId(), r.Limit)
 	return responseOf(op, err, func(op *core.Operation) *pb.SetQuotaLimitResponse {
 		return &pb.SetQuotaLimitResponse{OperationId: op.ID}
 	})

@@ -191,7 +191,7 @@ func (w *stage) bindSeen(t *testing.T, d *pb.AccessBindingDelta) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return first(header, tokenHeader)
+	return firstValue(header, tokenHeader)
 }
 
 // A suspended or expired account keeps its roles but cannot use them.

@@ -81,21 +81,26 @@ func compileRules(m protoreflect.MessageDescriptor, known map[protoreflect.FullN
 	return r
 }
 
+// compileField reads the constraints of one field from its options.
 func compileField(f protoreflect.FieldDescriptor, known map[protoreflect.FullName]*rules) *fieldRules {
 	options := f.Options()
 	r := &fieldRules{
-		field: f, required: extension[bool](options, cloud.E_Required), unique: extension[bool](options, cloud.E_Unique),
-		pattern: compilePattern(extension[string](options, cloud.E_Pattern)),
-		length:  countSpan(extension[string](options, cloud.E_Length)),
-		size:    countSpan(extension[string](options, cloud.E_Size)),
+		field:    f,
+		required: extension[bool](options, cloud.E_Required),
+		unique:   extension[bool](options, cloud.E_Unique),
+		pattern:  compilePattern(extension[string](options, cloud.E_Pattern)),
+		length:   countSpan(extension[string](options, cloud.E_Length)),
+		size:     countSpan(extension[string](options, cloud.E_Size)),
 	}
-	value, element := extension[string](options, cloud.E_Value), f
+	value := extension[string](options, cloud.E_Value)
+	element := f
 	if f.IsMap() {
 		element = f.MapValue()
 		if k := extension[*cloud.MapKeySpec](options, cloud.E_MapKey); k != nil {
 			r.key = &fieldRules{field: f.MapKey(), pattern: compilePattern(k.GetPattern()), length: countSpan(k.GetLength())}
 		}
 	}
+	// The syntax of the value option depends on the type of the field's elements.
 	switch m := element.Message(); {
 	case m == nil:
 		r.value = countSpan(value)
@@ -122,6 +127,7 @@ func extension[T any](options proto.Message, x protoreflect.ExtensionType) T {
 	return value
 }
 
+// compilePattern compiles a pattern that must match a whole string. It returns nil if text is empty.
 func compilePattern(text string) *regexp.Regexp {
 	if text == "" {
 		return nil

@@ -17,16 +17,30 @@ func Vendor(c Config) []Mounted {
 	c = c.withDefaults()
 	ic := &interceptor{iam: c.Service, log: c.Log}
 	services := []Mounted{
-		ic.endpoints(c.Address), ic.operations(), ic.analyzer(),
-		tokenService{ic}.mounted(), accountService{ic}.mounted(), keyService{ic}.mounted(), roleService{ic}.mounted(),
+		ic.endpoints(c.Address),
+		ic.operations(),
+		ic.analyzer(),
+		tokenService{ic}.mounted(),
+		accountService{ic}.mounted(),
+		keyService{ic}.mounted(),
+		roleService{ic}.mounted(),
 		apiKeyService{ic}.mounted(),
-		accessKeyService{ic}.mounted(), temporaryKeyService{ic}.mounted(),
-		cloudService{ic}.mounted(), folderService{ic}.mounted(), organizationService{ic}.mounted(), groupService{ic}.mounted(),
+		accessKeyService{ic}.mounted(),
+		temporaryKeyService{ic}.mounted(),
+		cloudService{ic}.mounted(),
+		folderService{ic}.mounted(),
+		organizationService{ic}.mounted(),
+		groupService{ic}.mounted(),
 	}
 	services = append(services, userService{ic}.mounted()...)
-	services = append(services, workloadFederationService{ic}.mounted(), federatedCredentialService{ic}.mounted())
-	services = append(services, federationService{ic}.mounted(), groupMappingService{ic}.mounted(), refreshTokenService{ic}.mounted())
-	services = append(services, quotaService{ic}.mounted())
+	services = append(services,
+		workloadFederationService{ic}.mounted(),
+		federatedCredentialService{ic}.mounted(),
+		federationService{ic}.mounted(),
+		groupMappingService{ic}.mounted(),
+		refreshTokenService{ic}.mounted(),
+		quotaService{ic}.mounted(),
+	)
 	for _, k := range bindingOnlyKinds {
 		services = append(services, ic.bindingOnlyService(k))
 	}

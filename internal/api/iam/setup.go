@@ -32,7 +32,7 @@ func (s *setupServer) Initialize(ctx context.Context, r *pb.InitializeRequest) (
 		return nil, &authz.Error{Reason: apierr.NoMasterKey, Message: "this node does not serve the IAM because it has no master key",
 			Fix: `create one with "pemba iam master-key" and start every node with --iam-master-key-file`}
 	}
-	f, err := s.interceptor.iam.Initialize(ctx, authz.Caller{Name: "setup", Address: addressOf(ctx)}, core.InitializeRequest{
+	created, err := s.interceptor.iam.Initialize(ctx, authz.Caller{Name: "setup", Address: addressOf(ctx)}, core.InitializeRequest{
 		OrganizationName: r.GetOrganizationName(), CloudName: r.GetCloudName(), FolderName: r.GetFolderName(),
 		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(),
 	})
@@ -40,8 +40,8 @@ func (s *setupServer) Initialize(ctx context.Context, r *pb.InitializeRequest) (
 		return earlierResponse(err)
 	}
 	return &pb.InitializeResponse{
-		OrganizationId: f.OrganizationID, CloudId: f.CloudID, FolderId: f.FolderID,
-		ServiceAccountId: f.AccountID, KeyId: f.KeyID, Token: f.Token,
+		OrganizationId: created.OrganizationID, CloudId: created.CloudID, FolderId: created.FolderID,
+		ServiceAccountId: created.AccountID, KeyId: created.KeyID, Token: created.Token,
 	}, nil
 }
 

@@ -28,7 +28,7 @@ func (s *accessServer) VerifyChunks(ctx context.Context, r *pb.VerifyChunksReque
 	var chunks []core.SignedChunk
 	for i, c := range r.GetChunks() {
 		if len(c.GetSha256()) != digestLength || len(c.GetSignature()) != digestLength {
-			return nil, invalid(at("chunks", i), "its hash or signature has the wrong length", "send 64 hexadecimal digits")
+			return nil, invalid(elementField("chunks", i), "its hash or signature has the wrong length", "send 64 hexadecimal digits")
 		}
 		chunks = append(chunks, core.SignedChunk{SHA256: c.GetSha256(), Signature: c.GetSignature(), IsTrailer: c.GetTrailer()})
 	}

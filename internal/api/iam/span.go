@@ -15,7 +15,7 @@ type span struct {
 	text string
 }
 
-func (s *span) has(n int64) bool { return s.min <= n && n <= s.max }
+func (s *span) contains(n int64) bool { return s.min <= n && n <= s.max }
 
 // countSpan parses a range of numbers as written in the .proto files: "1-63", "<=256", ">0" or "5".
 // It returns nil for the empty string.
@@ -45,8 +45,8 @@ func parseSpan(text string, parse func(string) (int64, error)) *span {
 	if text == "" {
 		return nil
 	}
-	bound := func(of string) int64 {
-		n, err := parse(of)
+	bound := func(digits string) int64 {
+		n, err := parse(digits)
 		if err != nil {
 			panic(fmt.Sprintf("span %q: %v", text, err))
 		}

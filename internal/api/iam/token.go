@@ -35,12 +35,12 @@ func (s tokenService) createFor(ctx context.Context, call *core.Call, r *iamv1.C
 
 // revoke revokes an IAM token. Knowing the token is enough, so the caller needs no other credentials.
 func (s tokenService) revoke(ctx context.Context, call *core.Call, r *iamv1.RevokeIamTokenRequest) (*iamv1.RevokeIamTokenResponse, error) {
-	of, seen, err := s.iam.RevokeToken(ctx, call, r.GetIamToken())
+	subject, seen, err := s.iam.RevokeToken(ctx, call, r.GetIamToken())
 	if err != nil {
 		return nil, err
 	}
 	call.Seen = seen
-	return &iamv1.RevokeIamTokenResponse{SubjectId: of.ID}, nil
+	return &iamv1.RevokeIamTokenResponse{SubjectId: subject.ID}, nil
 }
 
 // protoToken returns a function that converts the results of issuing an IAM token to a response. That

@@ -65,9 +65,9 @@ func updatedFields(r updateRequest) []string {
 }
 
 // checkFields checks the fields of m, which is a request or a message nested in one. path is the
-// prefix for field names in errors. If paths is not empty, it is the request's update mask, and
-// updatable fields that it does not list are skipped.
-func (r *rules) checkFields(path string, m protoreflect.Message, paths []string) error {
+// prefix for field names in errors. If the request's update mask is not empty, updatable fields that
+// it does not list are skipped.
+func (r *rules) checkFields(path string, m protoreflect.Message, mask []string) error {
 	for _, o := range r.oneofs {
 		if m.WhichOneof(o) == nil {
 			return invalid(path+string(o.Name()), "one of its fields must be set", "set one")
@@ -75,7 +75,7 @@ func (r *rules) checkFields(path string, m protoreflect.Message, paths []string)
 	}
 	for _, f := range r.fields {
 		name := string(f.field.Name())
-		if len(paths) > 0 && r.masked[name] && !slices.Contains(paths, name) {
+		if len(mask) > 0 && r.masked[name] && !slices.Contains(mask, name) {
 			continue
 		}
 		if err := f.check(path+name, m); err != nil {
@@ -92,7 +92,7 @@ func (f *fieldRules) check(path string, m protoreflect.Message) error {
 		switch {
 		case f.required:
 			return invalid(path, "the field is required", "set it")
-		case f.size != nil && !f.size.has(0):
+		case f.size != nil && !f.size.contains(0):
 			return invalid(path, "it has no elements", "it must have "+f.size.text)
 		}
 		return nil
@@ -108,7 +108,7 @@ func (f *fieldRules) check(path string, m protoreflect.Message) error {
 }
 
 func (f *fieldRules) checkSize(path string, n int) error {
-	if f.size != nil && !f.size.has(int64(n)) {
+	if f.size != nil && !f.size.contains(int64(n)) {
 		return invalid(path, fmt.Sprintf("it has %d elements", n), "it must have "+f.size.text)
 	}
 	return nil
@@ -118,10 +118,11 @@ func (f *fieldRules) checkList(path string, list protoreflect.List) error {
 	if err := f.checkSize(path, list.Len()); err != nil {
 		return err
 	}
+	// seen holds the elements as Go values, whose type depends on the field.
 	seen := map[any]bool{}
 	for i := range list.Len() {
-		at := fmt.Sprintf("%s[%d]", path, i)
-		if err := f.checkValue(at, f.field, list.Get(i)); err != nil {
+		elementPath := fmt.Sprintf("%s[%d]", path, i)
+		if err := f.checkValue(elementPath, f.field, list.Get(i)); err != nil {
 			return err
 		}
 		if !f.unique {
@@ -129,7 +130,7 @@ func (f *fieldRules) checkList(path string, list protoreflect.List) error {
 		}
 		v := list.Get(i).Interface()
 		if seen[v] {
-			return invalid(at, "it is a duplicate", "omit it")
+			return invalid(elementPath, "it is a duplicate", "omit it")
 		}
 		seen[v] = true
 	}
@@ -158,7 +159,7 @@ func (f *fieldRules) checkValue(path string, kind protoreflect.FieldDescriptor, 
 	case protoreflect.StringKind:
 		return f.checkText(path, value.String())
 	case protoreflect.Int64Kind, protoreflect.Int32Kind:
-		if f.value != nil && !f.value.has(value.Int()) {
+		if f.value != nil && !f.value.contains(value.Int()) {
 			return invalid(path, fmt.Sprintf("%d is out of range", value.Int()), "it must be "+f.value.text)
 		}
 	case protoreflect.EnumKind:
@@ -171,33 +172,38 @@ func (f *fieldRules) checkValue(path string, kind protoreflect.FieldDescriptor, 
 	return nil
 }
 
+// checkMessage checks a duration or a timestamp against its range, and any other message against
+// the rules of its fields.
 func (f *fieldRules) checkMessage(path string, m protoreflect.Message) error {
 	if d, ok := m.Interface().(*durationpb.Duration); ok {
 		if d.CheckValid() != nil {
 			return invalid(path, "the duration is not valid", "use seconds and nanoseconds of the same sign")
 		}
-		if f.value != nil && !f.value.has(d.GetSeconds()) {
+		if f.value != nil && !f.value.contains(d.GetSeconds()) {
 			return invalid(path, "the duration is out of range", "it must be "+f.value.text)
 		}
 		return nil
 	}
-	t, ok := m.Interface().(*timestamppb.Timestamp)
-	switch {
-	case ok && (t.CheckValid() != nil || f.value != nil && !f.value.has(t.GetSeconds())):
-		return invalid(path, "the time is out of range", "use a time between the years 1970 and 2105")
-	case ok || f.message == nil:
+	if t, ok := m.Interface().(*timestamppb.Timestamp); ok {
+		if t.CheckValid() != nil || f.value != nil && !f.value.contains(t.GetSeconds()) {
+			return invalid(path, "the time is out of range", "use a time between the years 1970 and 2105")
+		}
+		return nil
+	}
+	if f.message == nil {
 		return nil
 	}
 	return f.message.checkFields(path+".", m, nil)
 }
 
 func (f *fieldRules) checkText(path, text string) error {
-	if n := utf8.RuneCountInString(text); f.length != nil && !f.length.has(int64(n)) {
+	if n := utf8.RuneCountInString(text); f.length != nil && !f.length.contains(int64(n)) {
 		return invalid(path, fmt.Sprintf("it has %d characters", n), "it must have "+f.length.text)
 	}
 	if f.pattern != nil && !f.pattern.MatchString(text) {
-		text := f.pattern.String()
-		return invalid(path, "it has the wrong format", "it must match "+text[len("^(?:"):len(text)-len(")$")])
+		// Show the pattern without the anchors that compilePattern has added.
+		anchored := f.pattern.String()
+		return invalid(path, "it has the wrong format", "it must match "+anchored[len("^(?:"):len(anchored)-len(")$")])
 	}
 	return nil
 }

@@ -164,7 +164,7 @@ func TestSpan_ReadsWhatDefinitionsWrite(t *testing.T) {
 		{"1-63", 0, false}, {"1-63", 1, true}, {"1-63", 63, true}, {"1-63", 64, false}, {"<=256", 256, true}, {"<=256", 257, false},
 		{"<5", 5, false}, {">0", 0, false}, {">0", 1, true}, {">=2", 2, true}, {"5", 5, true}, {"5", 6, false},
 	} {
-		if got := countSpan(c.text).has(c.n); got != c.want {
+		if got := countSpan(c.text).contains(c.n); got != c.want {
 			t.Errorf("%d in %s: got %v, want %v", c.n, c.text, got, c.want)
 		}
 	}

@@ -141,11 +141,11 @@ func (c *Catalogue) OwnersOnly() []string { return c.ownersOnly }
 // findOwnersOnly computes the result of OwnersOnly.
 func (c *Catalogue) findOwnersOnly() {
 	for i, holders := range c.holdersOf() {
-		only := holders != nil
+		onlyOwners := holders != nil
 		for r := range holders.all() {
-			only = only && c.roles[r].Owner
+			onlyOwners = onlyOwners && c.roles[r].Owner
 		}
-		if only {
+		if onlyOwners {
 			c.ownersOnly = append(c.ownersOnly, c.permissions[i])
 		}
 	}

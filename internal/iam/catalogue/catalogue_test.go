@@ -114,7 +114,7 @@ func TestShipped_IsSorted(t *testing.T) {
 func TestShipped_HasWhatTheLayerAsksFor(t *testing.T) {
 	c := Shipped()
 	for _, k := range c.Kinds() {
-		for _, a := range everyKind {
+		for _, a := range requiredActions {
 			if p := k.Permissions + "." + a; !c.HasPermission(p) {
 				t.Errorf("%s is missing", p)
 			}

@@ -20,6 +20,7 @@ func (c *Catalogue) Diff(next *Catalogue) []string {
 			out = append(out, "+ "+line)
 		}
 	}
+	// Sort without the signs, so that related removals and additions are adjacent.
 	slices.SortStableFunc(out, func(a, b string) int { return strings.Compare(a[2:], b[2:]) })
 	return out
 }
@@ -38,11 +39,11 @@ func (c *Catalogue) lines() []string {
 		out = append(out, "permission "+p)
 	}
 	for _, r := range c.roles {
-		on := "any resource"
+		kinds := "any resource"
 		if r.Kinds != nil {
-			on = strings.Join(r.Kinds, " ")
+			kinds = strings.Join(r.Kinds, " ")
 		}
-		out = append(out, "role "+r.ID+" on "+on)
+		out = append(out, "role "+r.ID+" on "+kinds)
 		for _, p := range r.Permissions {
 			out = append(out, "role "+r.ID+" grants "+p)
 		}

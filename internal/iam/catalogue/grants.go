@@ -29,7 +29,7 @@ func (p *parser) grants() error {
 	}
 	for i, role := range roles {
 		if p.direct[i] == nil {
-			p.direct[i] = newBits(len(p.verb.names))
+			p.direct[i] = newBits(len(p.verbTable.names))
 			p.grantByName(i, role.ID)
 		}
 	}
@@ -46,12 +46,12 @@ func (p *parser) grant(i int, words []string, r row) (err error) {
 // granted is the set of selected permissions minus the excluded ones. excluded is nil if there is no
 // exclusion.
 func (p *parser) selectAll(words []string, r row) (granted, excluded bits, err error) {
-	granted = newBits(len(p.verb.names))
+	granted = newBits(len(p.verbTable.names))
 	for _, w := range words {
 		if strings.HasPrefix(w, "-") {
 			continue
 		}
-		if !p.verb.selected(w, false, granted.add) {
+		if !p.verbTable.eachSelected(w, false, granted.add) {
 			return nil, nil, r.errorf("%.100q selects no permission; write SERVICE.RESOURCES.ACTION, where \"*\" may stand for the last words, or SERVICE@TIER", w)
 		}
 	}
@@ -61,9 +61,9 @@ func (p *parser) selectAll(words []string, r row) (granted, excluded bits, err e
 			continue
 		}
 		if excluded == nil {
-			excluded = newBits(len(p.verb.names))
+			excluded = newBits(len(p.verbTable.names))
 		}
-		if !p.verb.selected(selector, true, excluded.add) {
+		if !p.verbTable.eachSelected(selector, true, excluded.add) {
 			return nil, nil, r.errorf("%.100q takes no permission away", w)
 		}
 	}
@@ -77,12 +77,12 @@ func (p *parser) selectAll(words []string, r row) (granted, excluded bits, err e
 // read tier of the service, and SERVICE.RESOURCES.viewer gets the read tier of those resources. The
 // suffixes auditor, editor and admin select the other tiers. Any other name grants nothing.
 func (p *parser) grantByName(i int, id string) {
-	at := strings.LastIndexByte(id, '.')
-	if at < 0 {
+	dot := strings.LastIndexByte(id, '.')
+	if dot < 0 {
 		return
 	}
 	names := map[string]tier{"auditor": audit, "viewer": read, "editor": edit, "admin": admin}
-	if t, known := names[id[at+1:]]; known {
-		p.cat.roles[i].Known = p.verb.upTo(id[:at], t, p.direct[i].add)
+	if t, known := names[id[dot+1:]]; known {
+		p.cat.roles[i].Known = p.verbTable.eachUpToTier(id[:dot], t, p.direct[i].add)
 	}
 }

@@ -54,9 +54,9 @@ func Parse(source []byte) (*Catalogue, error) {
 
 // A parser turns rows into a catalogue, one section after the other.
 type parser struct {
-	rows map[string][]row
-	cat  *Catalogue
-	verb *verbs
+	rows      map[string][]row
+	cat       *Catalogue
+	verbTable *verbs
 
 	// index maps a role's ID to its index in cat.roles. The slices below use the same indexes.
 	index map[string]int
@@ -74,14 +74,14 @@ func (p *parser) verbs() error {
 	if err != nil {
 		return err
 	}
-	p.verb = table
+	p.verbTable = table
 	p.cat.permissions = table.names
 	p.cat.indexOf = table.index
 	return nil
 }
 
-// everyKind lists the actions that every kind has.
-var everyKind = []string{"get", "list", "listOperations", "create", "update", "delete", "use", "listAccessBindings", "updateAccessBindings"}
+// requiredActions lists the actions that every kind has.
+var requiredActions = []string{"get", "list", "listOperations", "create", "update", "delete", "use", "listAccessBindings", "updateAccessBindings"}
 
 // kinds parses the kinds of resources. The permissions must have been parsed already.
 func (p *parser) kinds() error {
@@ -99,7 +99,7 @@ func (p *parser) kinds() error {
 		case c.kindOf[k.ID] != nil:
 			return r.errorf("duplicate kind %s", k.ID)
 		}
-		for _, a := range everyKind {
+		for _, a := range requiredActions {
 			if !c.HasPermission(k.Permissions + "." + a) {
 				return r.errorf("the kind %s needs the permission %.100s.%s; add it to [verbs]", k.ID, k.Permissions, a)
 			}

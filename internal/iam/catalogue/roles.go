@@ -29,6 +29,8 @@ func (p *parser) roles() error {
 	return nil
 }
 
+// role parses one row of the section [roles]. Its fields are the ID, the included roles, the kinds,
+// a flag and the description.
 func (p *parser) role(r row) (*Role, error) {
 	role := &Role{ID: r.fields[0], Includes: r.list(1), Owner: r.fields[3] == "owner", Description: r.fields[4]}
 	switch {
@@ -46,34 +48,35 @@ func (p *parser) role(r row) (*Role, error) {
 	case len(role.Description) > maxDescription:
 		return nil, r.errorf("the description of %s is longer than %d bytes", role.ID, maxDescription)
 	}
-	return role, p.kindsOf(role, r)
+	return role, p.setKinds(role, r)
 }
 
-// kindsOf sets the kinds of resources on which role can be granted.
-func (p *parser) kindsOf(role *Role, r row) error {
+// setKinds sets the kinds of resources on which role can be granted.
+func (p *parser) setKinds(role *Role, r row) error {
 	words := r.list(2)
 	if len(words) == 1 && words[0] == "*" {
 		return nil
 	}
 	role.Kinds = []string{}
 	for _, w := range words {
-		service, all := strings.CutSuffix(w, ".*")
+		service, isWildcard := strings.CutSuffix(w, ".*")
 		switch {
 		case p.cat.kindOf[w] != nil:
 			role.Kinds = append(role.Kinds, w)
 			continue
-		case !all:
+		case !isWildcard:
 			return r.errorf(`%.100q is not a kind; use kinds of [kinds], SERVICE.* or "*"`, w)
 		}
-		known := len(role.Kinds)
+		oldCount := len(role.Kinds)
 		for _, k := range p.cat.kinds {
 			if strings.HasPrefix(k.ID, service+".") {
 				role.Kinds = append(role.Kinds, k.ID)
 			}
 		}
-		if known == len(role.Kinds) {
+		if oldCount == len(role.Kinds) {
 			return r.errorf("%.100q matches no kind", w)
 		}
+		// Duplicates are removed only at the end, so bound the memory that repeated wildcards take.
 		if len(role.Kinds) > 2*maxKinds {
 			return r.errorf("the kinds of %s are named too often", role.ID)
 		}
@@ -102,7 +105,7 @@ func (p *parser) inclusions() error {
 		roles[i].Known = roles[i].Known || all[i].len() > 0
 		for v := range p.excluded[i].all() {
 			if all[i].has(v) {
-				return row{line: p.line[i]}.errorf("%s must not have %s, which a role that it includes brings back", roles[i].ID, p.verb.names[v])
+				return row{line: p.line[i]}.errorf("%s must not have %s, which a role that it includes brings back", roles[i].ID, p.verbTable.names[v])
 			}
 		}
 		granted += all[i].len()
@@ -111,7 +114,7 @@ func (p *parser) inclusions() error {
 		}
 		roles[i].Permissions = make([]string, 0, all[i].len())
 		for v := range all[i].all() {
-			roles[i].Permissions = append(roles[i].Permissions, p.verb.names[v])
+			roles[i].Permissions = append(roles[i].Permissions, p.verbTable.names[v])
 		}
 	}
 	for _, r := range roles {
@@ -134,34 +137,34 @@ func (p *parser) inclusionOrder() ([]int, error) {
 	roles := p.cat.roles
 	order := make([]int, 0, len(roles))
 	const (
-		fresh = iota
-		open
-		done
+		unvisited = iota
+		visiting
+		visited
 	)
 	state := make([]uint8, len(roles))
 	var visit func(i int) error
 	// The depth of the recursion is at most the number of roles.
 	visit = func(i int) error {
-		state[i] = open
+		state[i] = visiting
 		for _, id := range roles[i].Includes {
 			j, known := p.index[id]
 			switch {
 			case !known:
 				return row{line: p.line[i]}.errorf("%s includes %.100q, which is not a role", roles[i].ID, id)
-			case state[j] == open:
+			case state[j] == visiting:
 				return row{line: p.line[i]}.errorf("%s includes %s, which includes it in turn; remove one of the inclusions", roles[i].ID, id)
-			case state[j] == fresh:
+			case state[j] == unvisited:
 				if err := visit(j); err != nil {
 					return err
 				}
 			}
 		}
-		state[i] = done
+		state[i] = visited
 		order = append(order, i)
 		return nil
 	}
 	for i := range roles {
-		if state[i] == fresh {
+		if state[i] == unvisited {
 			if err := visit(i); err != nil {
 				return nil, err
 			}

@@ -41,9 +41,9 @@ definition iam.expiry {
 }
 `
 
-// holder ends the declaration of every role's relation with the types of subjects that can hold a
+// holderTypes ends the declaration of every role's relation with the types of subjects that can hold a
 // role. Each tuple of such a relation is one access binding.
-const holder = ": iam.userAccount | iam.serviceAccount | iam.federatedUser | iam.group#member | iam.system\n"
+const holderTypes = ": iam.userAccount | iam.serviceAccount | iam.federatedUser | iam.group#member | iam.system\n"
 
 // A base is the part of a schema that does not depend on custom roles. Permissions that are granted
 // by the same set of roles share one expression, called a class. The size of the schema therefore
@@ -64,6 +64,8 @@ func newBase(c *Catalogue) (*base, error) {
 	b := &base{classOf: make([]int, len(c.permissions))}
 	class := map[string]int{}
 	size := 0
+	// classFor returns the number of the class with these roles, and creates the class if it is new.
+	// It adds the length of a new class's expression to size.
 	classFor := func(holders bits) int {
 		key := holders.key()
 		n, known := class[key]
@@ -80,7 +82,7 @@ func newBase(c *Catalogue) (*base, error) {
 	var relations, names strings.Builder
 	roleClass := make([]int, len(c.roles))
 	for i, r := range c.roles {
-		relations.WriteString("\trelation " + RelationOf(r.ID) + holder)
+		relations.WriteString("\trelation " + RelationOf(r.ID) + holderTypes)
 		roleClass[i] = classFor(r.holders)
 	}
 	for i, holders := range c.holdersOf() {
@@ -98,7 +100,8 @@ func newBase(c *Catalogue) (*base, error) {
 	for i, r := range c.roles {
 		writeAlias(&names, r.ID, classPrefix, roleClass[i])
 	}
-	b.relations, b.names = relations.String(), names.String()
+	b.relations = relations.String()
+	b.names = names.String()
 	return b, nil
 }
 
@@ -145,11 +148,12 @@ func className(prefix string, n int) string { return prefix + "x" + strconv.Itoa
 func (c *Catalogue) Schema(custom []CustomRole) string {
 	custom = c.validCustomRoles(custom)
 	var w strings.Builder
+	// Reserve an estimate of the size, so that the builder rarely has to grow.
 	w.Grow(len(head) + len(c.base.relations) + len(c.base.names) + 64*len(c.permissions) + 256*len(custom))
 	w.WriteString(head)
 	w.WriteString(c.base.relations)
 	for _, r := range custom {
-		w.WriteString("\trelation " + RelationOf(r.ID) + holder)
+		w.WriteString("\trelation " + RelationOf(r.ID) + holderTypes)
 	}
 	w.WriteString(c.base.names)
 	for _, r := range custom {

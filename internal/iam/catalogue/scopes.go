@@ -63,7 +63,7 @@ func isManaging(permission string) bool {
 	return service == "iam" || service == "resource-manager" || service == "organization-manager"
 }
 
-// scopes parses the scopes of API keys.
+// scopes parses the scopes of API keys. The fields of a row are the ID, a flag and a list of selectors.
 func (p *parser) scopes() error {
 	c := p.cat
 	c.scopeOf = map[string]*Scope{}
@@ -101,6 +101,7 @@ func (p *parser) scopes() error {
 	return nil
 }
 
+// isOutsideScopeID reports whether r is a character that the ID of a scope must not contain.
 func isOutsideScopeID(r rune) bool {
 	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._-", r)
 }
@@ -116,7 +117,7 @@ func (p *parser) addScope(scope *Scope) {
 // allServices returns the permissions of servicesScope.
 func (p *parser) allServices() bits {
 	all := newBits(len(p.cat.permissions))
-	p.verb.selected("*.*.*", false, func(i int) {
+	p.verbTable.eachSelected("*.*.*", false, func(i int) {
 		if !isManaging(p.cat.permissions[i]) {
 			all.add(i)
 		}

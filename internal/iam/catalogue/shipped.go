@@ -69,26 +69,28 @@ func numberOf(source []byte) int {
 // grants exactly what it grants in c, and no built-in role grants an added permission.
 func (c *Catalogue) Update(roles, permissions []string) []byte {
 	next := Shipped()
-	var add rowsToAdd
+	var added rowsToAdd
 	for _, id := range roles {
 		r, ok := c.roleOf[id]
-		if _, has := next.roleOf[id]; has || !ok {
+		if _, isBuiltIn := next.roleOf[id]; isBuiltIn || !ok {
 			continue
 		}
-		kinds, flag := "*", "-"
+		// In a row, "*" stands for all kinds and "-" for no flag.
+		kinds := "*"
+		flag := "-"
 		if r.Kinds != nil {
-			known := slices.DeleteFunc(slices.Clone(r.Kinds), func(k string) bool { _, ok := next.kindOf[k]; return !ok })
+			known := slices.DeleteFunc(slices.Clone(r.Kinds), func(k string) bool { return next.kindOf[k] == nil })
 			kinds = orDash(known)
 		}
 		if r.Owner {
 			flag = "owner"
 		}
-		add.row("roles", id, "-", kinds, flag, r.Description)
-		add.row("grants", id, strings.Join(r.Permissions, " "))
+		added.addRow("roles", id, "-", kinds, flag, r.Description)
+		added.addRow("grants", id, strings.Join(r.Permissions, " "))
 		permissions = append(permissions, r.Permissions...)
 	}
-	add.permissions(next, permissions)
-	return marked(Number, add.insertInto(shippedSections()))
+	added.addPermissions(next, permissions)
+	return marked(Number, added.insertInto(shippedSections()))
 }
 
 // Complete extends source by those of the given kinds and permissions that it lacks. The kinds are
@@ -98,21 +100,21 @@ func Complete(source []byte, kinds, permissions []string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var add rowsToAdd
+	var added rowsToAdd
 	for _, id := range kinds {
 		if k, ok := Shipped().kindOf[id]; ok && c.kindOf[id] == nil {
-			add.row("kinds", id, k.Permissions, orDash(k.Parents))
+			added.addRow("kinds", id, k.Permissions, orDash(k.Parents))
 		}
 	}
-	add.permissions(c, permissions)
-	return add.insertInto(source), nil
+	added.addPermissions(c, permissions)
+	return added.insertInto(source), nil
 }
 
 // rowsToAdd collects the text of rows to insert into a source, indexed by the name of the section.
 type rowsToAdd map[string]*strings.Builder
 
-// row adds a row to a section. Empty fields are written as "-".
-func (s *rowsToAdd) row(section string, fields ...string) {
+// addRow adds a row to a section. Empty fields are written as "-".
+func (s *rowsToAdd) addRow(section string, fields ...string) {
 	if *s == nil {
 		*s = rowsToAdd{}
 	}
@@ -125,12 +127,12 @@ func (s *rowsToAdd) row(section string, fields ...string) {
 	fmt.Fprintln((*s)[section], strings.Join(fields, "\t"))
 }
 
-// permissions adds a row for each of the permissions that c lacks. They belong to no tier.
-func (s *rowsToAdd) permissions(c *Catalogue, all []string) {
+// addPermissions adds a row for each of the permissions that c lacks. They belong to no tier.
+func (s *rowsToAdd) addPermissions(c *Catalogue, all []string) {
 	slices.Sort(all)
 	for _, p := range slices.Compact(all) {
 		if parts := strings.Split(p, "."); len(parts) == 3 && !c.HasPermission(p) {
-			s.row("verbs", parts[0], parts[1], "apart", parts[2])
+			s.addRow("verbs", parts[0], parts[1], "apart", parts[2])
 		}
 	}
 }

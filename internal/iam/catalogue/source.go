@@ -38,18 +38,20 @@ func (r row) errorf(format string, args ...any) error {
 // splitSections returns the rows of each section. It skips empty lines and lines that begin with '#'.
 func splitSections(source []byte) (map[string][]row, error) {
 	rows := map[string][]row{}
-	section, n := "", 0
+	section := ""
+	lineNumber := 0
 	for line := range strings.Lines(string(source)) {
-		n++
-		r := row{line: n}
+		lineNumber++
+		r := row{line: lineNumber}
 		line = strings.TrimRight(line, "\r\n")
 		name, isHead := strings.CutPrefix(line, "[")
 		switch {
-		case n == 1:
+		case lineNumber == 1:
 			if line != firstLine {
 				return nil, r.errorf("the first line has to be %q", firstLine)
 			}
 		case line == "" || line[0] == '#':
+			// The line is empty or a comment.
 		case isHead:
 			section = strings.TrimSuffix(name, "]")
 			if _, known := sections[section]; !known || rows[section] != nil {

@@ -30,6 +30,8 @@ type verbs struct {
 	byAction map[string][]int
 }
 
+// newVerbs builds the table from the rows of the section [verbs]. The fields of a row are the service,
+// the resources, the tier and a list of actions.
 func newVerbs(rows []row) (*verbs, error) {
 	tierOf := map[string]tier{}
 	for _, r := range rows {
@@ -39,7 +41,8 @@ func newVerbs(rows []row) (*verbs, error) {
 		}
 		for _, action := range r.list(3) {
 			p := r.fields[0] + "." + r.fields[1] + "." + action
-			switch _, twice := tierOf[p]; {
+			_, twice := tierOf[p]
+			switch {
 			case !validPermission(p):
 				return nil, r.errorf("%.100q is not a permission; use SERVICE.RESOURCES.ACTION, at most %d bytes, words of letters, digits and '-'", p, MaxName)
 			case twice:
@@ -64,9 +67,9 @@ func newVerbs(rows []row) (*verbs, error) {
 	return v, nil
 }
 
-// under returns the range [from, to) of the permissions that begin with scope, which is "SERVICE" or
+// rangeOf returns the range [from, to) of the permissions that begin with scope, which is "SERVICE" or
 // "SERVICE.RESOURCES". An empty scope covers all permissions.
-func (v *verbs) under(scope string) (from, to int) {
+func (v *verbs) rangeOf(scope string) (from, to int) {
 	if scope == "" {
 		return 0, len(v.names)
 	}
@@ -75,10 +78,10 @@ func (v *verbs) under(scope string) (from, to int) {
 	return from, to
 }
 
-// upTo calls f for each permission that begins with scope and is in tier t or a lower tier. It
+// eachUpToTier calls f for each permission that begins with scope and is in tier t or a lower tier. It
 // reports whether there was such a permission.
-func (v *verbs) upTo(scope string, t tier, f func(int)) (found bool) {
-	from, to := v.under(scope)
+func (v *verbs) eachUpToTier(scope string, t tier, f func(int)) (found bool) {
+	from, to := v.rangeOf(scope)
 	for i := from; i < to; i++ {
 		if v.tiers[i] <= t && v.tiers[i] != apart {
 			f(i)
@@ -88,26 +91,28 @@ func (v *verbs) upTo(scope string, t tier, f func(int)) (found bool) {
 	return found
 }
 
-// selected calls f for each permission that the selector s matches, and reports whether there was
+// eachSelected calls f for each permission that a selector matches, and reports whether there was
 // any. A selector names a tier, a single permission or a pattern:
 //
 //	@edit  compute@edit  compute.disks@edit
 //	compute.disks.use  compute.*.use  *.*.use  compute.disks.*
 //
 // A pattern matches permissions of the tier apart only if the selector is an exclusion.
-func (v *verbs) selected(s string, isExclusion bool, f func(int)) (found bool) {
-	if scope, level, isTier := strings.Cut(s, "@"); isTier {
+func (v *verbs) eachSelected(selector string, isExclusion bool, f func(int)) (found bool) {
+	if scope, level, isTier := strings.Cut(selector, "@"); isTier {
 		t, known := tiers[level]
-		return known && t != apart && v.upTo(scope, t, f)
+		return known && t != apart && v.eachUpToTier(scope, t, f)
 	}
-	if !strings.Contains(s, "*") {
-		i, found := v.index[s]
+	if !strings.Contains(selector, "*") {
+		i, found := v.index[selector]
 		if found {
 			f(i)
 		}
 		return found
 	}
-	words := strings.Split(s, ".")
+
+	// The selector is a pattern. Its words before the first "*" select a range of permissions.
+	words := strings.Split(selector, ".")
 	if len(words) != 3 || words[0] == "*" && words[1] != "*" {
 		return false
 	}
@@ -118,7 +123,7 @@ func (v *verbs) selected(s string, isExclusion bool, f func(int)) (found bool) {
 		}
 		scope = strings.TrimPrefix(scope+"."+w, ".")
 	}
-	from, to := v.under(scope)
+	from, to := v.rangeOf(scope)
 	take := func(i int) {
 		if isExclusion || v.tiers[i] != apart {
 			f(i)

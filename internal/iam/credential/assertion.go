@@ -146,8 +146,8 @@ func (s *unixSeconds) UnmarshalJSON(text []byte) error {
 }
 
 // validate checks the issuer, the audience and the times of a JWT whose signature has been verified.
-func (c *assertionClaims) validate(account string, at time.Time, audiences []string) error {
-	now := unixSeconds(at.UnixNano()) / 1e9
+func (c *assertionClaims) validate(account string, moment time.Time, audiences []string) error {
+	now := unixSeconds(moment.UnixNano()) / 1e9
 	skewed := now + unixSeconds(MaxClockSkew.Seconds())
 	switch {
 	case c.Issuer == "":

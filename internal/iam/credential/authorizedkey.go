@@ -23,8 +23,9 @@ var (
 const (
 	minKeyBits = 2048
 	maxKeyBits = 4096
-	minKeyExp  = 65_537
-	maxPEMLen  = 16 << 10
+	// minKeyExp is the smallest accepted public exponent.
+	minKeyExp = 65_537
+	maxPEMLen = 16 << 10 // bytes
 
 	publicPEMType  = "PUBLIC KEY"  // PKIX
 	privatePEMType = "PRIVATE KEY" // PKCS #8
@@ -111,5 +112,8 @@ func pemBytes(text, kind string) (der []byte, ok bool) {
 // too: with an exponent of 1, anybody could forge a signature.
 func isAcceptable(key *rsa.PublicKey) bool {
 	bits := key.N.BitLen()
-	return bits >= minKeyBits && bits <= maxKeyBits && key.N.Bit(0) == 1 && key.E >= minKeyExp && key.E%2 == 1
+	sizeOK := bits >= minKeyBits && bits <= maxKeyBits
+	oddModulus := key.N.Bit(0) == 1
+	exponentOK := key.E >= minKeyExp && key.E%2 == 1
+	return sizeOK && oddModulus && exponentOK
 }

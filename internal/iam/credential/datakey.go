@@ -32,8 +32,13 @@ func ParseDataKey(raw []byte) (*DataKey, error) {
 	return dataKey(masterKey([masterKeyLen]byte(raw))), nil
 }
 
+// dataKey makes a data key from the key material in k, and derives its HMAC keys.
 func dataKey(k *MasterKey) *DataKey {
-	return &DataKey{k, hide(derive(k.secret(), "pemba: session tokens")), hide(derive(k.secret(), "pemba: session secrets"))}
+	return &DataKey{
+		key:     k,
+		tokens:  hide(derive(k.secret(), "pemba: session tokens")),
+		secrets: hide(derive(k.secret(), "pemba: session secrets")),
+	}
 }
 
 // ForCluster derives the key that signs the session tokens of a cluster that was restored from

@@ -21,7 +21,7 @@ func FuzzParseToken(f *testing.F) {
 		if !ok {
 			return
 		}
-		if problem := c.problem(); problem != "" {
+		if problem := c.invalidReason(); problem != "" {
 			t.Errorf("claims with %s", problem)
 		}
 		again := tokenPrefix + base64.RawURLEncoding.EncodeToString(c.encode())

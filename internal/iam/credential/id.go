@@ -15,6 +15,7 @@ func NewID(prefix string) string {
 	return idOf(prefix, random)
 }
 
+// idOf returns prefix followed by one character for each byte of random.
 func idOf(prefix string, random [idRandomLen]byte) string {
 	id := append(make([]byte, 0, len(prefix)+idRandomLen), prefix...)
 	for _, b := range random {

@@ -29,7 +29,11 @@ const (
 	tokenPrefix    = "t1."
 	tokenVersion   = 1
 	signatureChars = 86 // base64 of 64 bytes without padding
-	claimTexts     = 7
+	// claimTexts is the number of string fields in Claims.
+	claimTexts = 7
+	// textsOffset is where the strings begin in encoded claims. They follow a version byte and two
+	// times of eight bytes each.
+	textsOffset = 1 + 8 + 8
 )
 
 // strictBase64 accepts only one spelling of each value, except that it skips newlines. Callers rule
@@ -64,7 +68,7 @@ func (c *Claims) Expired(now time.Time) bool { return c.ExpiresAt <= now.Unix() 
 func (k *SigningKey) Sign(c *Claims) string {
 	signed := *c
 	signed.SigningKeyID = k.ID
-	if problem := signed.problem(); problem != "" {
+	if problem := signed.invalidReason(); problem != "" {
 		panic("credential: sign token: " + problem)
 	}
 	text := make([]byte, 0, 512)
@@ -75,8 +79,8 @@ func (k *SigningKey) Sign(c *Claims) string {
 	return string(base64.RawURLEncoding.AppendEncode(text, signature))
 }
 
-// problem says why the claims are invalid, or returns "".
-func (c *Claims) problem() string {
+// invalidReason says why the claims are invalid, or returns "".
+func (c *Claims) invalidReason() string {
 	for _, text := range c.texts() {
 		if len(*text) > MaxClaimLen {
 			return fmt.Sprintf("a text of %d bytes", len(*text))
@@ -127,18 +131,18 @@ func decodeClaims(raw []byte) (c Claims, ok bool) {
 	if !decodeTexts(raw, tokenVersion, &c.IssuedAt, &c.ExpiresAt, texts[:]) {
 		return Claims{}, false
 	}
-	return c, c.problem() == ""
+	return c, c.invalidReason() == ""
 }
 
 // decodeTexts decodes the result of encodeTexts into issuedAt, expiresAt and texts. It reports
 // whether raw has the expected version and exactly the expected fields.
 func decodeTexts(raw []byte, version byte, issuedAt, expiresAt *int64, texts []*string) bool {
-	if len(raw) < 17 || raw[0] != version {
+	if len(raw) < textsOffset || raw[0] != version {
 		return false
 	}
-	*issuedAt = int64(binary.BigEndian.Uint64(raw[1:9]))
-	*expiresAt = int64(binary.BigEndian.Uint64(raw[9:17]))
-	rest := string(raw[17:])
+	*issuedAt = int64(binary.BigEndian.Uint64(raw[1:]))
+	*expiresAt = int64(binary.BigEndian.Uint64(raw[1+8:]))
+	rest := string(raw[textsOffset:])
 	for _, text := range texts {
 		if rest == "" {
 			return false
@@ -189,6 +193,7 @@ func parseToken(token string) (c Claims, signed string, signature []byte, ok boo
 func isBase64(text string) bool {
 	for i := range len(text) {
 		b := text[i]
+		// Setting the bit 0x20 converts an ASCII letter to lower case.
 		letter := b|0x20 >= 'a' && b|0x20 <= 'z'
 		if !letter && (b < '0' || b > '9') && b != '-' && b != '_' {
 			return false

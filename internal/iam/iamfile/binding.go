@@ -8,35 +8,35 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam"
 )
 
-// resolveSubject finds the subject that m names in the declaration of the node at. If there is no
-// such subject, it records an error and returns false.
-func (p *planner) resolveSubject(ctx context.Context, at *Node, m Reference) (Subject, bool) {
-	typ, name, _ := strings.Cut(m.Text, ":")
+// resolveSubject finds the subject that ref names in the declaration of a node. If there is no such
+// subject, it records an error and returns false.
+func (p *planner) resolveSubject(ctx context.Context, node *Node, ref Reference) (Subject, bool) {
+	typ, name, _ := strings.Cut(ref.Text, ":")
 	who := Subject{Type: typ}
-	organization := at.enclosing(Organization)
-	before, after, qualified := strings.Cut(name, "/")
+	organization := node.enclosing(Organization)
+	qualifier, localName, qualified := strings.Cut(name, "/")
 	switch typ {
 	case "userAccount":
 		who.Node = p.find(ctx, organization, User, name)
 	case "federatedUser":
-		if f := p.find(ctx, organization, Federation, before); f != nil {
-			who.Node = p.find(ctx, f, FederatedUser, after)
+		if f := p.find(ctx, organization, Federation, qualifier); f != nil {
+			who.Node = p.find(ctx, f, FederatedUser, localName)
 		}
 	case "group":
 		who.Node = p.find(ctx, organization, Group, name)
 	case "serviceAccount":
-		cloud := at.enclosing(Cloud)
+		cloud := node.enclosing(Cloud)
 		if qualified {
-			cloud = p.find(ctx, organization, Cloud, before)
-			name = after
+			cloud = p.find(ctx, organization, Cloud, qualifier)
+			name = localName
 		}
 		if cloud != nil {
 			who.Node = p.account(ctx, cloud, name)
 		}
 	case systemType:
-		return p.resolveSystemGroup(ctx, organization, m)
+		return p.resolveSystemGroup(ctx, organization, ref)
 	default:
-		p.errorAt(m.Position, "%q: expected userAccount:LOGIN, federatedUser:FEDERATION/NAME, serviceAccount:NAME, group:NAME or system:allUsers", m.Text)
+		p.errorAt(ref.Position, "%q: expected userAccount:LOGIN, federatedUser:FEDERATION/NAME, serviceAccount:NAME, group:NAME or system:allUsers", ref.Text)
 		return who, false
 	}
 	if who.Node == nil {
@@ -44,48 +44,49 @@ func (p *planner) resolveSubject(ctx context.Context, at *Node, m Reference) (Su
 		if typ == "serviceAccount" && !qualified {
 			hint = "; write serviceAccount:CLOUD/NAME if it is in another cloud"
 		}
-		p.errorAt(m.Position, "there is no %s in %s; correct the name or declare it%s", m.Text, organization, hint)
+		p.errorAt(ref.Position, "there is no %s in %s; correct the name or declare it%s", ref.Text, organization, hint)
 		return who, false
 	}
-	p.referenced[who.Node] = m.Position
+	p.referenced[who.Node] = ref.Position
 	return who, true
 }
 
-// resolveSystemGroup finds the system group that m names, such as system:allUsers. If there is no
+// resolveSystemGroup finds the system group that ref names, such as system:allUsers. If there is no
 // such group, it records an error and returns false.
-func (p *planner) resolveSystemGroup(ctx context.Context, organization *Node, m Reference) (Subject, bool) {
+func (p *planner) resolveSystemGroup(ctx context.Context, organization *Node, ref Reference) (Subject, bool) {
 	who := Subject{Type: systemType}
 	// The group of an organization's or a federation's users is system:group:KIND:NAME:users.
-	part := strings.Split(m.Text, ":")
+	part := strings.Split(ref.Text, ":")
+	isUsersGroup := len(part) == 5 && part[1] == "group" && part[4] == "users"
 	switch {
-	case m.Text == "system:"+iam.AllUsers || m.Text == "system:"+iam.AllAuthenticatedUsers:
+	case ref.Text == "system:"+iam.AllUsers || ref.Text == "system:"+iam.AllAuthenticatedUsers:
 		who.Raw = part[1]
 		return who, true
-	case len(part) == 5 && part[1] == "group" && part[2] == "organization" && part[3] == organization.Name && part[4] == "users":
+	case isUsersGroup && part[2] == "organization" && part[3] == organization.Name:
 		who.Node = organization
-	case len(part) == 5 && part[1] == "group" && part[2] == "federation" && part[4] == "users":
+	case isUsersGroup && part[2] == "federation":
 		who.Node = p.find(ctx, organization, Federation, part[3])
 	}
 	if who.Node == nil {
-		p.errorAt(m.Position, "unknown system group %q; use system:allUsers, system:allAuthenticatedUsers, "+
-			"system:group:organization:%s:users or system:group:federation:NAME:users", m.Text, organization.Name)
+		p.errorAt(ref.Position, "unknown system group %q; use system:allUsers, system:allAuthenticatedUsers, "+
+			"system:group:organization:%s:users or system:group:federation:NAME:users", ref.Text, organization.Name)
 	}
 	return who, who.Node != nil
 }
 
-// resolveRole finds the predefined or custom role that m names in the declaration of the node at,
-// and reports whether it exists. It records an error if the role is unknown or cannot be granted on
-// that node.
-func (p *planner) resolveRole(ctx context.Context, at *Node, m Reference) (GrantedRole, bool) {
-	if r, ok := p.Catalogue.Role(m.Text); ok {
-		if at.Kind.Resource != "" && r.Kinds != nil && !slices.Contains(r.Kinds, at.Kind.Resource) {
-			p.errorAt(m.Position, "role %s cannot be granted on %s, only on %s", r.ID, at, strings.Join(r.Kinds, ", "))
+// resolveRole finds the predefined or custom role that ref names in the declaration of a node, and
+// reports whether it exists. It records an error if the role is unknown or cannot be granted on that
+// node.
+func (p *planner) resolveRole(ctx context.Context, node *Node, ref Reference) (GrantedRole, bool) {
+	if r, ok := p.Catalogue.Role(ref.Text); ok {
+		if node.Kind.Resource != "" && r.Kinds != nil && !slices.Contains(r.Kinds, node.Kind.Resource) {
+			p.errorAt(ref.Position, "role %s cannot be granted on %s, only on %s", r.ID, node, strings.Join(r.Kinds, ", "))
 		}
 		return GrantedRole{ID: r.ID}, true
 	}
-	n := p.find(ctx, at.enclosing(Organization), Role, m.Text)
+	n := p.find(ctx, node.enclosing(Organization), Role, ref.Text)
 	if n == nil {
-		p.errorAt(m.Position, "unknown role %q; \"pemba iam role list\" shows the predefined roles", m.Text)
+		p.errorAt(ref.Position, "unknown role %q; \"pemba iam role list\" shows the predefined roles", ref.Text)
 	}
 	return GrantedRole{Node: n}, n != nil
 }
@@ -104,11 +105,14 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 	if len(d.Bindings)+len(d.Authoritative) == 0 && !d.AllAuthoritative {
 		return nil
 	}
-	exists, want, authoritative := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	exists := map[string]bool{}
 	current := p.bindingsOn(ctx, n)
 	for _, g := range current {
 		exists[g.key()] = true
 	}
+
+	// Grant the declared bindings that do not exist yet.
+	want := map[string]bool{}
 	var grant, revoke []Grant
 	for _, b := range d.Bindings {
 		role, ok := p.resolveRole(ctx, n, b.Role)
@@ -125,6 +129,9 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 		}
 		want[g.key()] = true
 	}
+
+	// Revoke the undeclared bindings of authoritative roles, unless that would be unsafe.
+	authoritative := map[string]bool{}
 	for _, m := range d.Authoritative {
 		if role, ok := p.resolveRole(ctx, n, m); ok {
 			authoritative[role.RoleID()] = true

@@ -58,31 +58,33 @@ func (t *tree) credentials(ctx context.Context, account *Node) []*Credential {
 
 // resolveCredential parses a credential in the declaration of account and finds its federation. If
 // it fails, it records an error and returns nil.
-func (p *planner) resolveCredential(ctx context.Context, account *Node, m Reference) *Credential {
-	name, workload, ok := strings.Cut(m.Text, " ")
+func (p *planner) resolveCredential(ctx context.Context, account *Node, ref Reference) *Credential {
+	name, workload, ok := strings.Cut(ref.Text, " ")
 	path := strings.Split(name, "/")
 	if !ok || len(path) > 3 {
-		p.errorAt(m.Position, "%q: expected FEDERATION SUBJECT, for example github repo:acme/shop:ref:refs/heads/main", m.Text)
+		p.errorAt(ref.Position, "%q: expected FEDERATION SUBJECT, for example github repo:acme/shop:ref:refs/heads/main", ref.Text)
 		return nil
 	}
-	in := account.Parent
+
+	// The path is NAME, FOLDER/NAME or CLOUD/FOLDER/NAME. Omitted parts are those of the account.
+	scope := account.Parent
 	if len(path) == 3 {
-		in = p.find(ctx, account.enclosing(Organization), Cloud, path[0])
+		scope = p.find(ctx, account.enclosing(Organization), Cloud, path[0])
 	} else if len(path) == 2 {
-		in = account.enclosing(Cloud)
+		scope = account.enclosing(Cloud)
 	}
-	if in != nil && len(path) > 1 {
-		in = p.find(ctx, in, Folder, path[len(path)-2])
+	if scope != nil && len(path) > 1 {
+		scope = p.find(ctx, scope, Folder, path[len(path)-2])
 	}
 	var f *Node
-	if in != nil {
-		f = p.find(ctx, in, WorkloadFederation, path[len(path)-1])
+	if scope != nil {
+		f = p.find(ctx, scope, WorkloadFederation, path[len(path)-1])
 	}
 	if f == nil {
-		p.errorAt(m.Position, "there is no workload identity federation %s; declare it, or write FOLDER/NAME or CLOUD/FOLDER/NAME if it is elsewhere", name)
+		p.errorAt(ref.Position, "there is no workload identity federation %s; declare it, or write FOLDER/NAME or CLOUD/FOLDER/NAME if it is elsewhere", name)
 		return nil
 	}
-	p.referenced[f] = m.Position
+	p.referenced[f] = ref.Position
 	return &Credential{Federation: f, Workload: workload}
 }
 
@@ -109,9 +111,12 @@ func (p *planner) changeCredentials(ctx context.Context, n *Node) []*Step {
 			}
 		}
 	}
+
+	// Remove the credentials that the declaration does not list.
 	for _, text := range sortedKeys(existing) {
 		switch {
 		case want[text]:
+			// The credential is declared, so it stays.
 		case !p.Prune:
 			p.Unlisted++
 		case n.ID == p.Caller.ID:

@@ -41,7 +41,7 @@ func Export(ctx context.Context, server Server, c *catalogue.Catalogue, names []
 	e := yaml.NewEncoder(out)
 	e.SetIndent(2)
 	document := mapping()
-	add(document, Organization.Section, top)
+	addEntry(document, Organization.Section, top)
 	if err := e.Encode(document); err != nil {
 		return nil, nil, err
 	}
@@ -76,13 +76,13 @@ func (w *exporter) load(ctx context.Context, n *Node) {
 func (w *exporter) section(ctx context.Context, k *Kind, nodes []*Node) *yaml.Node {
 	if k.IsList {
 		var names []string
-		for _, n := range sorted(nodes) {
+		for _, n := range sortedByName(nodes) {
 			names = append(names, n.Name)
 		}
 		return list(names)
 	}
 	out := mapping()
-	for _, n := range sorted(nodes) {
+	for _, n := range sortedByName(nodes) {
 		if _, ok := w.catalogue.Role(n.Name); ok && k == Role {
 			w.skip("%s: a predefined role has the same name", n)
 		} else if n.Deleting {
@@ -98,14 +98,14 @@ func (w *exporter) section(ctx context.Context, k *Kind, nodes []*Node) *yaml.No
 func (w *exporter) declaration(ctx context.Context, n *Node) *yaml.Node {
 	out := mapping()
 	for _, f := range n.Kind.Fields {
-		add(out, f.Name, fieldNode(n.Current[f.Name]))
+		addEntry(out, f.Name, fieldNode(n.Current[f.Name]))
 	}
 	if n.Kind == Account {
 		var texts []string
 		for _, c := range w.credentials(ctx, n) {
 			texts = append(texts, c.textIn(n))
 		}
-		add(out, "federated_credentials", list(slices.Sorted(slices.Values(texts))))
+		addEntry(out, "federated_credentials", list(slices.Sorted(slices.Values(texts))))
 	}
 	if n.Kind == Federation {
 		w.addGroupMapping(ctx, out, n)
@@ -119,18 +119,18 @@ func (w *exporter) declaration(ctx context.Context, n *Node) *yaml.Node {
 				w.skip("the member %s:%s of %s", who.Type, who.Raw, n)
 			}
 		}
-		add(out, "members", list(slices.Sorted(slices.Values(names))))
+		addEntry(out, "members", list(slices.Sorted(slices.Values(names))))
 	}
 	if n.Kind.HasBindings {
 		granted := w.bindingsSection(ctx, n)
-		add(out, "bindings", granted)
+		addEntry(out, "bindings", granted)
 		if n.Kind == Cloud && granted != nil {
 			// Without this, the account that creates the cloud from the file would remain an owner too.
-			add(out, "authoritative_roles", list([]string{iam.CloudOwner}))
+			addEntry(out, "authoritative_roles", list([]string{iam.CloudOwner}))
 		}
 	}
 	for _, k := range n.Kind.Children {
-		add(out, k.Section, w.section(ctx, k, w.children(ctx, n, k)))
+		addEntry(out, k.Section, w.section(ctx, k, w.children(ctx, n, k)))
 	}
 	return out
 }
@@ -152,7 +152,10 @@ func (w *exporter) bindingsSection(ctx context.Context, n *Node) *yaml.Node {
 	byRole := map[string][]string{}
 	for _, g := range w.bindings(ctx, n) {
 		_, predefined := w.catalogue.Role(g.Role.String())
-		if !w.canName(g.Subject) || predefined == (g.Role.Node != nil) {
+		// A file refers to a role by name, so the name must belong to either a predefined role or a
+		// visible custom role, and not to both.
+		custom := g.Role.Node != nil
+		if !w.canName(g.Subject) || predefined == custom {
 			w.skip("the access binding %s on %s for %s", g.Role, n, g.Subject.textIn(n))
 			continue
 		}
@@ -160,7 +163,7 @@ func (w *exporter) bindingsSection(ctx context.Context, n *Node) *yaml.Node {
 	}
 	out := mapping()
 	for _, role := range slices.Sorted(maps.Keys(byRole)) {
-		add(out, role, list(slices.Sorted(slices.Values(byRole[role]))))
+		addEntry(out, role, list(slices.Sorted(slices.Values(byRole[role]))))
 	}
 	return orNil(out)
 }
@@ -173,8 +176,8 @@ func scalar(text string) *yaml.Node {
 
 func mapping() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode} }
 
-// add adds an entry to a mapping, unless the value is nil.
-func add(to *yaml.Node, key string, value *yaml.Node) {
+// addEntry adds an entry to a mapping, unless the value is nil.
+func addEntry(to *yaml.Node, key string, value *yaml.Node) {
 	if value != nil {
 		to.Content = append(to.Content, scalar(key), value)
 	}
@@ -213,7 +216,7 @@ func fieldNode(v any) *yaml.Node {
 	case map[string]string:
 		out := mapping()
 		for _, k := range slices.Sorted(maps.Keys(v)) {
-			add(out, k, scalar(v[k]))
+			addEntry(out, k, scalar(v[k]))
 		}
 		return orNil(out)
 	}

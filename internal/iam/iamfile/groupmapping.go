@@ -41,6 +41,7 @@ type MappingChange struct {
 	affected []MappedGroup
 }
 
+// groupMapping parses a mapping from the names of groups to lists of the identity provider's groups.
 func (p *parser) groupMapping(n *yaml.Node) []MappingItem {
 	// The result is never nil, because an empty mapping differs from an absent one.
 	items := []MappingItem{}
@@ -98,16 +99,18 @@ func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
 	if d.GroupMapping == nil && d.MappingDisabled == nil {
 		return nil
 	}
-	now := p.groupMapping(ctx, n)
-	c := &MappingChange{Create: now == nil}
-	if now == nil {
-		now = &GroupMapping{}
+	current := p.groupMapping(ctx, n)
+	c := &MappingChange{Create: current == nil}
+	if current == nil {
+		current = &GroupMapping{}
 	}
-	if d.MappingDisabled != nil && *d.MappingDisabled != now.Disabled {
-		c.Enable = now.Disabled
-		c.Disable = !now.Disabled
-		c.affected = now.Items
+	if d.MappingDisabled != nil && *d.MappingDisabled != current.Disabled {
+		c.Enable = current.Disabled
+		c.Disable = !current.Disabled
+		c.affected = current.Items
 	}
+
+	// Add the declared items that the server lacks.
 	var want []MappedGroup
 	for _, item := range d.GroupMapping {
 		who, ok := p.resolveSubject(ctx, n, Reference{"group:" + item.Group.Text, item.Group.Position})
@@ -116,13 +119,16 @@ func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
 		}
 		m := MappedGroup{who.Node, item.External}
 		want = append(want, m)
-		if !slices.Contains(now.Items, m) {
+		if !slices.Contains(current.Items, m) {
 			c.Add = append(c.Add, m)
 		}
 	}
-	for _, m := range now.Items {
+
+	// Remove the items that are not declared.
+	for _, m := range current.Items {
 		switch {
 		case d.GroupMapping == nil || slices.Contains(want, m):
+			// The item is declared, or the file does not manage the items.
 		case !p.Prune:
 			p.Unlisted++
 		case slices.ContainsFunc(p.members(ctx, m.Group), p.isCaller) && !slices.ContainsFunc(p.unmappedMembers(ctx, m.Group), p.isCaller):
@@ -175,7 +181,7 @@ func (c *MappingChange) requirements(federation *Node) []requirement {
 }
 
 // addGroupMapping adds the group mapping of a federation to the YAML mapping that declares it.
-func (w *exporter) addGroupMapping(ctx context.Context, to *yaml.Node, federation *Node) {
+func (w *exporter) addGroupMapping(ctx context.Context, declaration *yaml.Node, federation *Node) {
 	m := w.groupMapping(ctx, federation)
 	if m == nil {
 		return
@@ -186,8 +192,8 @@ func (w *exporter) addGroupMapping(ctx context.Context, to *yaml.Node, federatio
 	}
 	out := mapping()
 	for _, name := range sortedKeys(byGroup) {
-		add(out, name, list(byGroup[name]))
+		addEntry(out, name, list(byGroup[name]))
 	}
-	add(to, "group_mapping", orNil(out))
-	add(to, "group_mapping_disabled", fieldNode(m.Disabled))
+	addEntry(declaration, "group_mapping", orNil(out))
+	addEntry(declaration, "group_mapping_disabled", fieldNode(m.Disabled))
 }

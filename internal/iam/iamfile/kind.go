@@ -77,11 +77,19 @@ var (
 	Federation = &Kind{
 		Section: "federations", Noun: "federation", Resource: iam.FederationKind,
 		Fields: []Field{
-			description, labels, {Name: "issuer", Empty: ""}, {Name: "client_ids", Empty: []string(nil)}, {Name: "name_claim", Empty: ""},
-			{Name: "groups_claim", Empty: ""}, {Name: "trust_email", Empty: false},
+			description,
+			labels,
+			{Name: "issuer", Empty: ""},
+			{Name: "client_ids", Empty: []string(nil)},
+			{Name: "name_claim", Empty: ""},
+			{Name: "groups_claim", Empty: ""},
+			{Name: "trust_email", Empty: false},
+			{Name: "console_client_id", Empty: ""},
 			// console_client_secret says only whether a secret is set.
-			{Name: "console_client_id", Empty: ""}, {Name: "console_client_secret", Empty: false},
-			{Name: "create_users", Empty: false}, {Name: "ignore_case", Empty: false}, {Name: "max_login_age", Empty: ""},
+			{Name: "console_client_secret", Empty: false},
+			{Name: "create_users", Empty: false},
+			{Name: "ignore_case", Empty: false},
+			{Name: "max_login_age", Empty: ""},
 		},
 		Children: []*Kind{FederatedUser},
 		Create:   "organization-manager.federations.create", Update: "organization-manager.federations.update", Delete: "organization-manager.federations.delete",
@@ -120,8 +128,12 @@ var (
 	WorkloadFederation = &Kind{
 		Section: "workload_federations", Noun: "workload identity federation", Resource: iam.WorkloadFederationKind, HasBindings: true,
 		Fields: []Field{
-			description, labels, {Name: "issuer", Empty: "", Immutable: true, Required: true}, {Name: "jwks_url", Empty: "", Required: true},
-			{Name: "audiences", Empty: []string(nil), Required: true, AnyOrder: true}, {Name: "disabled", Empty: false},
+			description,
+			labels,
+			{Name: "issuer", Empty: "", Immutable: true, Required: true},
+			{Name: "jwks_url", Empty: "", Required: true},
+			{Name: "audiences", Empty: []string(nil), Required: true, AnyOrder: true},
+			{Name: "disabled", Empty: false},
 		},
 		Create: "iam.workloadIdentityFederations.create", Update: "iam.workloadIdentityFederations.update", Delete: "iam.workloadIdentityFederations.delete",
 	}

@@ -87,19 +87,20 @@ func (n *Node) isIn(top *Node) bool {
 
 // Text returns the value that a string field will have once the plan is carried out. That is the
 // declared value or, if no file sets the field, the value on the server.
-func (n *Node) Text(field string) string { return value[string](n, field) }
+func (n *Node) Text(field string) string { return plannedValue[string](n, field) }
 
 // Bool returns the value that a boolean field will have once the plan is carried out.
-func (n *Node) Bool(field string) bool { return value[bool](n, field) }
+func (n *Node) Bool(field string) bool { return plannedValue[bool](n, field) }
 
 // List returns the value that a list field will have once the plan is carried out.
-func (n *Node) List(field string) []string { return value[[]string](n, field) }
+func (n *Node) List(field string) []string { return plannedValue[[]string](n, field) }
 
 // Map returns the declared value of a mapping field, such as labels. If no file sets the field, it
 // returns the value on the server.
-func (n *Node) Map(field string) map[string]string { return value[map[string]string](n, field) }
+func (n *Node) Map(field string) map[string]string { return plannedValue[map[string]string](n, field) }
 
-func value[T any](n *Node, field string) T {
+// plannedValue returns the declared value of a field or, if no file sets it, the value on the server.
+func plannedValue[T any](n *Node, field string) T {
 	if n.Declared != nil {
 		if v, ok := n.Declared.Fields[field].(T); ok {
 			return v
@@ -141,13 +142,15 @@ func (s Subject) key() string {
 	return s.Type + ":" + s.Node.Path()
 }
 
+// systemType is the subject type of groups that the server defines, such as allUsers.
 const systemType = "system"
 
+// subjectTypes maps the kinds of nodes that can hold roles to their subject types.
 var subjectTypes = map[*Kind]string{User: "userAccount", FederatedUser: "federatedUser", Account: "serviceAccount", Group: "group"}
 
-// textIn formats the subject as it is written in the declaration of the node at. A service account
+// textIn formats the subject as it is written in the declaration of the given node. A service account
 // of another cloud is qualified by the name of that cloud.
-func (s Subject) textIn(at *Node) string {
+func (s Subject) textIn(declaring *Node) string {
 	n := s.Node
 	if n == nil {
 		return s.Type + ":" + s.Raw
@@ -158,7 +161,7 @@ func (s Subject) textIn(at *Node) string {
 		return "system:group:" + n.Kind.Noun + ":" + name + ":users"
 	case n.Kind == FederatedUser:
 		name = n.Parent.Name + "/" + name
-	case n.Kind == Account && n.enclosing(Cloud) != at.enclosing(Cloud):
+	case n.Kind == Account && n.enclosing(Cloud) != declaring.enclosing(Cloud):
 		name = n.enclosing(Cloud).Name + "/" + name
 	}
 	return s.Type + ":" + name
@@ -194,6 +197,7 @@ type Grant struct {
 	Subject Subject
 }
 
+// key identifies the binding in maps. A role that has no ID yet is represented by its path.
 func (g Grant) key() string {
 	if id := g.Role.RoleID(); id != "" {
 		return id + " " + g.Subject.key()
@@ -205,4 +209,6 @@ func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys
 
 func compareNames(a, b *Node) int { return strings.Compare(a.Name, b.Name) }
 
-func sorted(nodes []*Node) []*Node { return slices.SortedFunc(slices.Values(nodes), compareNames) }
+func sortedByName(nodes []*Node) []*Node {
+	return slices.SortedFunc(slices.Values(nodes), compareNames)
+}

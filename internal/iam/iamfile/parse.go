@@ -54,6 +54,7 @@ func (p *parser) errorAt(line int, format string, args ...any) {
 	p.errs = append(p.errs, Error{Position{p.file, line}, fmt.Sprintf(format, args...)})
 }
 
+// yamlLine matches the prefix of the YAML library's error messages, and captures the line number.
 var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
 
 // syntaxError records an error of the YAML library at the line that its message names.
@@ -68,15 +69,16 @@ func (p *parser) syntaxError(err error) {
 	p.errorAt(line, "not YAML: %s", text)
 }
 
+// document parses the top-level sections of one YAML document.
 func (p *parser) document(n *yaml.Node) []*Declaration {
 	var all []*Declaration
 	p.keys(n, func(key, value *yaml.Node) {
-		at := slices.IndexFunc(levels, func(k *Kind) bool { return k.Section == key.Value })
-		if at < 0 {
+		level := slices.IndexFunc(levels, func(k *Kind) bool { return k.Section == key.Value })
+		if level < 0 {
 			p.errorAt(key.Line, "unknown field %q; a file begins with organizations, clouds or folders", key.Value)
 			return
 		}
-		all = append(all, p.section(levels[at], at+1, value)...)
+		all = append(all, p.section(levels[level], level+1, value)...)
 	})
 	return all
 }
@@ -124,17 +126,21 @@ func (p *parser) section(k *Kind, parts int, n *yaml.Node) []*Declaration {
 		return all
 	}
 	p.keys(n, func(key, value *yaml.Node) {
-		d := &Declaration{Kind: k, Position: Position{p.file, key.Line}, Path: strings.Split(key.Value, "/"), Fields: Fields{}, Children: map[*Kind][]*Declaration{}}
+		d := &Declaration{
+			Kind: k, Position: Position{p.file, key.Line}, Path: strings.Split(key.Value, "/"),
+			Fields: Fields{}, Children: map[*Kind][]*Declaration{},
+		}
 		if len(d.Path) != parts {
-			p.errorAt(key.Line, "%q: write the name of the %s here as %s", key.Value, k.Noun, []string{"NAME", "ORGANIZATION/NAME", "ORGANIZATION/CLOUD/NAME"}[parts-1])
+			forms := []string{"NAME", "ORGANIZATION/NAME", "ORGANIZATION/CLOUD/NAME"}
+			p.errorAt(key.Line, "%q: write the name of the %s here as %s", key.Value, k.Noun, forms[parts-1])
 			return
 		}
 		for i, name := range d.Path {
-			of := k
+			partKind := k
 			if parts > 1 {
-				of = levels[i]
+				partKind = levels[i]
 			}
-			if !p.checkName(of, name, key.Line) {
+			if !p.checkName(partKind, name, key.Line) {
 				return
 			}
 		}
@@ -147,6 +153,7 @@ func (p *parser) section(k *Kind, parts int, n *yaml.Node) []*Declaration {
 
 // checkName reports whether name is valid for the kind. If not, it records an error.
 func (p *parser) checkName(k *Kind, name string, line int) bool {
+	// Apart from users, roles are the only entries that are not resources.
 	kind := cmp.Or(k.Resource, iam.RoleKind)
 	if k.IsList {
 		// Users are named by logins, for which CheckName expects an empty kind.
@@ -170,9 +177,9 @@ func (p *parser) field(d *Declaration, key, value *yaml.Node) {
 		p.value(d, f, value)
 		return
 	}
-	for _, below := range d.Kind.Children {
-		if below.Section == key.Value {
-			d.Children[below] = p.section(below, 1, value)
+	for _, child := range d.Kind.Children {
+		if child.Section == key.Value {
+			d.Children[child] = p.section(child, 1, value)
 			return
 		}
 	}
@@ -208,8 +215,8 @@ func (k *Kind) fieldNames() []string {
 	for _, f := range k.Fields {
 		names = append(names, f.Name)
 	}
-	for _, below := range k.Children {
-		names = append(names, below.Section)
+	for _, child := range k.Children {
+		names = append(names, child.Section)
 	}
 	switch k {
 	case Group:
@@ -248,13 +255,14 @@ func (p *parser) value(d *Declaration, f Field, n *yaml.Node) {
 }
 
 func (p *parser) boolean(field string, n *yaml.Node) bool {
-	on, err := strconv.ParseBool(n.Value)
+	value, err := strconv.ParseBool(n.Value)
 	if err != nil {
 		p.errorAt(n.Line, "%s: expected true or false", field)
 	}
-	return on
+	return value
 }
 
+// text parses a scalar. A null value counts as the empty string.
 func (p *parser) text(n *yaml.Node) (text string, ok bool) {
 	if n.Kind != yaml.ScalarNode {
 		p.errorAt(n.Line, "expected text here%s", aliasHint(n))
@@ -282,6 +290,7 @@ func (p *parser) list(n *yaml.Node) []Reference {
 		text, ok := p.text(item)
 		switch {
 		case !ok:
+			// p.text has recorded the error.
 		case text == "":
 			p.errorAt(item.Line, "an item of the list is empty")
 		case seen[text]:
@@ -321,11 +330,11 @@ func (p *parser) checkFields(d *Declaration) {
 		}
 		d.Fields["max_login_age"] = age.String()
 	}
-	if at, given := d.Fields["expires_at"].(string); at == "never" {
+	if expiry, given := d.Fields["expires_at"].(string); expiry == "never" {
 		d.Fields["expires_at"] = ""
 	} else if given {
-		if t, err := time.Parse(time.RFC3339, at); err != nil {
-			p.errorAt(d.Line, "%s %s: expires_at %q: expected never or a time, for example 2030-01-31T00:00:00Z", d.Kind.Noun, d.Name(), at)
+		if t, err := time.Parse(time.RFC3339, expiry); err != nil {
+			p.errorAt(d.Line, "%s %s: expires_at %q: expected never or a time, for example 2030-01-31T00:00:00Z", d.Kind.Noun, d.Name(), expiry)
 		} else {
 			d.Fields["expires_at"] = t.UTC().Format(time.RFC3339)
 		}

@@ -10,27 +10,28 @@ import (
 // A requirement is a permission or an owner's role that the caller must have on a node.
 type requirement struct {
 	name string
-	on   *Node
+	node *Node
 }
 
 // missing returns the permissions that the caller lacks for the steps of the plan. The server may
 // still refuse a step for other reasons, such as the rules of strict mode.
 func (p *planner) missing(ctx context.Context) (MissingPermissions, error) {
-	known, seen := map[requirement]bool{}, map[requirement]bool{}
+	known := map[requirement]bool{}
+	seen := map[requirement]bool{}
 	var missing MissingPermissions
 	for _, s := range p.Steps {
-		for _, n := range s.requirements(p.Catalogue) {
-			n.on = nearestExisting(n.on)
-			if n.on == nil || seen[n] {
+		for _, needed := range s.requirements(p.Catalogue) {
+			needed.node = nearestExisting(needed.node)
+			if needed.node == nil || seen[needed] {
 				continue
 			}
-			seen[n] = true
-			ok, err := allows(ctx, p.server, known, n)
+			seen[needed] = true
+			ok, err := allows(ctx, p.server, known, needed)
 			if err != nil {
 				return nil, err
 			}
 			if !ok {
-				missing = append(missing, &Denied{n.name, n.on})
+				missing = append(missing, &Denied{needed.name, needed.node})
 			}
 		}
 	}
@@ -49,18 +50,19 @@ func (m MissingPermissions) withoutCovered() MissingPermissions {
 
 // allows reports whether the caller meets a requirement, and caches the answers in known. It asks
 // about the ancestors first, so that one question can settle a permission for a whole subtree.
-func allows(ctx context.Context, server Server, known map[requirement]bool, n requirement) (bool, error) {
-	if n.on.Kind == nil {
+func allows(ctx context.Context, server Server, known map[requirement]bool, needed requirement) (bool, error) {
+	// The recursion ends at the root, on which nothing can be granted.
+	if needed.node.Kind == nil {
 		return false, nil
 	}
-	if ok, asked := known[n]; asked {
+	if ok, asked := known[needed]; asked {
 		return ok, nil
 	}
-	ok, err := allows(ctx, server, known, requirement{n.name, n.on.Parent})
-	if err == nil && !ok && n.on.Kind.Resource != "" {
-		ok, err = server.Allows(ctx, n.name, n.on)
+	ok, err := allows(ctx, server, known, requirement{needed.name, needed.node.Parent})
+	if err == nil && !ok && needed.node.Kind.Resource != "" {
+		ok, err = server.Allows(ctx, needed.name, needed.node)
 	}
-	known[n] = ok
+	known[needed] = ok
 	return ok, err
 }
 
@@ -79,9 +81,9 @@ func nearestExisting(n *Node) *Node {
 // requirements returns the permissions and roles that the caller needs for the step.
 func (s *Step) requirements(c *catalogue.Catalogue) []requirement {
 	n := s.Node
-	at := n
+	checkedNode := n
 	if n.Kind.OnParent {
-		at = n.Parent
+		checkedNode = n.Parent
 	}
 	switch s.Action {
 	case Create:
@@ -99,11 +101,11 @@ func (s *Step) requirements(c *catalogue.Catalogue) []requirement {
 			all = append(all, requirement{Operator, n})
 		}
 		if !slices.Equal(s.Fields, []string{"quotas"}) {
-			all = append(all, requirement{n.Kind.Update, at})
+			all = append(all, requirement{n.Kind.Update, checkedNode})
 		}
 		return all
 	case Delete:
-		return []requirement{{n.Kind.Delete, at}}
+		return []requirement{{n.Kind.Delete, checkedNode}}
 	case Link:
 		return []requirement{{"iam.federatedCredentials.create", n}, {"iam.workloadIdentityFederations.use", s.Credential.Federation}}
 	case Unlink:
@@ -113,6 +115,8 @@ func (s *Step) requirements(c *catalogue.Catalogue) []requirement {
 	case Members:
 		return []requirement{{"organization-manager.groups.updateMembers", n}}
 	}
+
+	// The remaining action is Bind.
 	kind, _ := c.Kind(n.Kind.Resource)
 	all := []requirement{{kind.Permissions + ".updateAccessBindings", n}}
 	for _, g := range slices.Concat(s.Grant, s.Revoke) {
@@ -130,9 +134,9 @@ func (s *Step) roleRequirements() []requirement {
 		return nil
 	}
 	var all []requirement
-	had, _ := s.Node.Current["permissions"].([]string)
+	current, _ := s.Node.Current["permissions"].([]string)
 	for _, permission := range s.Node.List("permissions") {
-		if !slices.Contains(had, permission) {
+		if !slices.Contains(current, permission) {
 			all = append(all, requirement{permission, s.Node.Parent})
 		}
 	}

@@ -74,6 +74,7 @@ type planner struct {
 // MissingPermissions if the caller may not read the declared data or make the changes.
 func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options) (*Plan, error) {
 	p := &planner{tree: newTree(server), Options: o, referenced: map[*Node]Position{}, owners: map[*Node]map[string]bool{}}
+	// Declarations with shorter paths come first, because they may be the parents of the others.
 	slices.SortStableFunc(files, func(a, b *Declaration) int { return cmp.Compare(len(a.Path), len(b.Path)) })
 	for _, d := range files {
 		if parent := p.parentOf(ctx, d); parent != nil {
@@ -81,17 +82,17 @@ func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options
 		}
 	}
 	// These steps can refer to any node, so they come after all nodes have been created.
-	var last []*Step
+	var lateSteps []*Step
 	for _, n := range p.declared {
 		p.change(ctx, n)
-		last = append(last, p.changeMembers(ctx, n)...)
-		last = append(last, p.changeCredentials(ctx, n)...)
-		last = append(last, p.changeGroupMapping(ctx, n)...)
+		lateSteps = append(lateSteps, p.changeMembers(ctx, n)...)
+		lateSteps = append(lateSteps, p.changeCredentials(ctx, n)...)
+		lateSteps = append(lateSteps, p.changeGroupMapping(ctx, n)...)
 	}
 	for _, n := range p.declared {
-		last = append(last, p.changeBindings(ctx, n)...)
+		lateSteps = append(lateSteps, p.changeBindings(ctx, n)...)
 	}
-	p.Steps = append(p.Steps, last...)
+	p.Steps = append(p.Steps, lateSteps...)
 	p.prune(ctx)
 	return &p.Plan, p.problem(ctx)
 }
@@ -121,8 +122,8 @@ func (p *planner) problem(ctx context.Context) error {
 	return nil
 }
 
-func (p *planner) errorAt(at Position, format string, args ...any) {
-	p.errs = append(p.errs, Error{at, fmt.Sprintf(format, args...)})
+func (p *planner) errorAt(position Position, format string, args ...any) {
+	p.errs = append(p.errs, Error{position, fmt.Sprintf(format, args...)})
 }
 
 // parentOf finds the parent of a declaration at the top of a file by following its path. If an
@@ -139,10 +140,10 @@ func (p *planner) parentOf(ctx context.Context, d *Declaration) *Node {
 	return n
 }
 
-// declare attaches d and its nested declarations to the matching nodes below in. It adds a node for
-// each declaration that has no match on the server.
-func (p *planner) declare(ctx context.Context, in *Node, d *Declaration) {
-	n := p.find(ctx, in, d.Kind, d.Name())
+// declare attaches d and its nested declarations to the matching nodes below parent. It adds a node
+// for each declaration that has no match on the server.
+func (p *planner) declare(ctx context.Context, parent *Node, d *Declaration) {
+	n := p.find(ctx, parent, d.Kind, d.Name())
 	switch {
 	case n == nil && d.Kind == Organization:
 		if p.err == nil {
@@ -152,7 +153,7 @@ func (p *planner) declare(ctx context.Context, in *Node, d *Declaration) {
 		return
 	case n == nil:
 		n = &Node{Kind: d.Kind, Name: d.Name()}
-		in.add(n)
+		parent.add(n)
 	case n.Declared != nil:
 		p.errorAt(d.Position, "duplicate %s; it is already declared in %s", n, n.Declared.Position)
 		return
@@ -163,8 +164,8 @@ func (p *planner) declare(ctx context.Context, in *Node, d *Declaration) {
 	n.Declared = d
 	p.declared = append(p.declared, n)
 	for _, k := range d.Kind.Children {
-		for _, below := range d.Children[k] {
-			p.declare(ctx, n, below)
+		for _, child := range d.Children[k] {
+			p.declare(ctx, n, child)
 		}
 	}
 }
@@ -190,6 +191,7 @@ func (p *planner) change(ctx context.Context, n *Node) {
 		next, set := n.Declared.Fields[f.Name]
 		switch {
 		case !set || f.isSame(f.currentValue(n, next), next):
+			// The field stays as it is.
 		case f.Immutable:
 			p.errorAt(n.Declared.Position, "the %s of %s cannot change from %v to %v; declare it under another name", f.Name, n, n.Current[f.Name], next)
 		default:
@@ -239,9 +241,10 @@ func (p *planner) changeMembers(ctx context.Context, n *Node) []*Step {
 	if n.Declared.Members == nil {
 		return nil
 	}
-	isMember, want := map[string]bool{}, map[string]bool{}
-	now := p.unmappedMembers(ctx, n)
-	for _, who := range now {
+	isMember := map[string]bool{}
+	want := map[string]bool{}
+	current := p.unmappedMembers(ctx, n)
+	for _, who := range current {
 		isMember[who.key()] = true
 	}
 	var add, remove []Subject
@@ -258,12 +261,12 @@ func (p *planner) changeMembers(ctx context.Context, n *Node) []*Step {
 		}
 		want[who.key()] = true
 	}
-	for _, who := range now {
-		if !want[who.key()] {
-			who = p.loadSubject(ctx, n, who)
+	for _, who := range current {
+		if want[who.key()] {
+			continue
 		}
+		who = p.loadSubject(ctx, n, who)
 		switch {
-		case want[who.key()]:
 		case !p.Prune:
 			p.Unlisted++
 		case p.isCaller(who):

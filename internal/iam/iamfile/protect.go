@@ -25,8 +25,8 @@ func (p *planner) ownersOf(ctx context.Context, n *Node) map[string]bool {
 }
 
 // recordOwners adds the owners that the given grants create to the owners of n.
-func (p *planner) recordOwners(ctx context.Context, n *Node, grant []Grant) {
-	for _, g := range grant {
+func (p *planner) recordOwners(ctx context.Context, n *Node, grants []Grant) {
+	for _, g := range grants {
 		if p.isOwnerRole(g.Role) && g.Subject.Type != "group" {
 			p.ownersOf(ctx, n)[g.Subject.key()] = true
 		}
@@ -88,9 +88,9 @@ func (p *planner) subjectsIn(ctx context.Context, n *Node) map[string]bool {
 //   - the last owner of an organization or a cloud
 func (p *planner) allowDeletion(ctx context.Context, n *Node) bool {
 	var needed []Position
-	for who, at := range p.referenced {
-		if who.isIn(n) {
-			needed = append(needed, at)
+	for node, position := range p.referenced {
+		if node.isIn(n) {
+			needed = append(needed, position)
 		}
 	}
 	if len(needed) > 0 {

@@ -20,7 +20,7 @@ func (p *planner) prune(ctx context.Context) {
 			if n.Declared.Children[k] == nil {
 				continue
 			}
-			for _, c := range sorted(p.children(ctx, n, k)) {
+			for _, c := range sortedByName(p.children(ctx, n, k)) {
 				if c.Declared == nil && !c.Deleting && !hasDeclaredDescendant[c] {
 					unlisted = append(unlisted, c)
 				}
@@ -41,6 +41,7 @@ func (p *planner) prune(ctx context.Context) {
 	}
 }
 
+// deletionRank returns the position of n's kind in the order in which a plan deletes nodes.
 func deletionRank(n *Node) int {
 	return slices.Index([]*Kind{Group, Account, WorkloadFederation, Folder, Cloud, FederatedUser, Federation, User, Role}, n.Kind)
 }
@@ -64,7 +65,8 @@ func (p *planner) grantedRoles(ctx context.Context, n *Node, found map[*Node]boo
 			}
 		}
 		for _, g := range p.bindings(ctx, n) {
-			if g.Role.Node != nil && !revoked[n.ID+" "+g.key()] && (g.Subject.Node == nil || !p.isDeleted(g.Subject.Node)) {
+			subjectRemains := g.Subject.Node == nil || !p.isDeleted(g.Subject.Node)
+			if g.Role.Node != nil && !revoked[n.ID+" "+g.key()] && subjectRemains {
 				found[g.Role.Node] = true
 			}
 		}

@@ -148,10 +148,10 @@ func (f *Field) currentValue(n *Node, next any) any {
 	if !f.Partial {
 		return n.Current[f.Name]
 	}
-	now, _ := n.Current[f.Name].(map[string]string)
+	current, _ := n.Current[f.Name].(map[string]string)
 	part := map[string]string{}
 	for key := range next.(map[string]string) {
-		part[key] = cmp.Or(now[key], NoLimit)
+		part[key] = cmp.Or(current[key], NoLimit)
 	}
 	return part
 }

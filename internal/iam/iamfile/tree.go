@@ -24,7 +24,7 @@ type Server interface {
 	Members(ctx context.Context, group *Node) ([]iam.Subject, error)
 
 	// Bindings returns the access bindings on a node, without inherited ones.
-	Bindings(ctx context.Context, on *Node) ([]iam.Binding, error)
+	Bindings(ctx context.Context, node *Node) ([]iam.Binding, error)
 
 	// GroupMapping returns the group mapping of a federation, or nil if it has none. In the nodes of
 	// the groups, only ID is set.
@@ -38,7 +38,7 @@ type Server interface {
 	Credentials(ctx context.Context, account *Node) ([]*Credential, error)
 
 	// Allows reports whether the caller has the named permission or role on a node.
-	Allows(ctx context.Context, name string, on *Node) (bool, error)
+	Allows(ctx context.Context, name string, node *Node) (bool, error)
 }
 
 // Denied is the error for a permission that the caller lacks.
@@ -100,16 +100,18 @@ func (t *tree) failed(n *Node, err error) bool {
 	return err != nil
 }
 
-func (t *tree) deny(permission string, on *Node) {
-	if !slices.ContainsFunc(t.denied, func(d *Denied) bool { return d.Permission == permission && d.On == on }) {
-		t.denied = append(t.denied, &Denied{permission, on})
+func (t *tree) deny(permission string, node *Node) {
+	if !slices.ContainsFunc(t.denied, func(d *Denied) bool { return d.Permission == permission && d.On == node }) {
+		t.denied = append(t.denied, &Denied{permission, node})
 	}
 }
 
 // children returns the children of n that are of kind k, including those that are only declared. It
 // reads them from the server on first use.
 func (t *tree) children(ctx context.Context, n *Node, k *Kind) []*Node {
-	if n.loaded[k] || n.ID == "" && n.Kind != nil || t.err != nil {
+	// A node that is only declared has no children on the server. The root has no ID either.
+	onlyDeclared := n.ID == "" && n.Kind != nil
+	if n.loaded[k] || onlyDeclared || t.err != nil {
 		return n.children[k]
 	}
 	nodes, err := t.server.Children(ctx, n, k)
@@ -128,10 +130,10 @@ func (t *tree) children(ctx context.Context, n *Node, k *Kind) []*Node {
 	return n.children[k]
 }
 
-// find returns the child of in that has the given kind and name, or nil if there is none.
-func (t *tree) find(ctx context.Context, in *Node, k *Kind, name string) *Node {
-	t.children(ctx, in, k)
-	return in.childByName[k][in.normalize(k, name)]
+// find returns the child of parent that has the given kind and name, or nil if there is none.
+func (t *tree) find(ctx context.Context, parent *Node, k *Kind, name string) *Node {
+	t.children(ctx, parent, k)
+	return parent.childByName[k][parent.normalize(k, name)]
 }
 
 // account returns the named service account of a cloud, or nil if there is none. It searches the
@@ -154,6 +156,7 @@ func (t *tree) account(ctx context.Context, cloud *Node, name string) *Node {
 // subject looks up a subject by its ID among the nodes that have been read.
 func (t *tree) subject(s iam.Subject) Subject {
 	id := s.ID
+	// The system group group:KIND:ID:users is represented by the node of its organization or federation.
 	if part := strings.Split(id, ":"); s.Type == iam.System && len(part) == 4 {
 		id = part[2]
 	}
@@ -163,16 +166,16 @@ func (t *tree) subject(s iam.Subject) Subject {
 	return Subject{Type: string(s.Type), Raw: s.ID}
 }
 
-// loadSubject returns s with its node, reading the organization that encloses in if necessary. If the
-// caller may not see the subject, the node stays nil, and that is no error.
-func (t *tree) loadSubject(ctx context.Context, in *Node, s Subject) Subject {
+// loadSubject returns s with its Node set. If necessary, it reads the organization that encloses node.
+// If the caller may not see the subject, s.Node stays nil, and that is no error.
+func (t *tree) loadSubject(ctx context.Context, node *Node, s Subject) Subject {
 	if s.Node != nil || s.Type == systemType {
 		return s
 	}
 	denied := t.denied
 	for k, typ := range subjectTypes {
 		if typ == s.Type {
-			t.loadAll(ctx, in.enclosing(Organization), k)
+			t.loadAll(ctx, node.enclosing(Organization), k)
 		}
 	}
 	t.denied = denied
@@ -181,27 +184,27 @@ func (t *tree) loadSubject(ctx context.Context, in *Node, s Subject) Subject {
 
 // loadAll reads all descendants of n that are of kind k.
 func (t *tree) loadAll(ctx context.Context, n *Node, k *Kind) {
-	for _, below := range n.Kind.Children {
-		if !below.contains(k) {
+	for _, childKind := range n.Kind.Children {
+		if !childKind.contains(k) {
 			continue
 		}
-		for _, c := range t.children(ctx, n, below) {
+		for _, c := range t.children(ctx, n, childKind) {
 			t.loadAll(ctx, c, k)
 		}
 	}
 }
 
 // bindings reads the access bindings on a node.
-func (t *tree) bindings(ctx context.Context, on *Node) []Grant {
-	if on.ID == "" || t.err != nil {
+func (t *tree) bindings(ctx context.Context, node *Node) []Grant {
+	if node.ID == "" || t.err != nil {
 		return nil
 	}
-	raw, err := t.server.Bindings(ctx, on)
-	if t.failed(on, err) {
+	raw, err := t.server.Bindings(ctx, node)
+	if t.failed(node, err) {
 		return nil
 	}
 	// Read the custom roles, so that their names are known.
-	t.children(ctx, on.enclosing(Organization), Role)
+	t.children(ctx, node.enclosing(Organization), Role)
 	var out []Grant
 	for _, b := range raw {
 		role := GrantedRole{ID: b.RoleID, Node: t.byID[b.RoleID]}

@@ -195,6 +195,7 @@ func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, q.Get("redirect_uri")+"?"+url.Values{"code": {p.grant(q)}, "state": q["state"]}.Encode(), http.StatusFound)
 }
 
+// authorizeDevice starts the device flow (RFC 8628, 3.2).
 func (p *Provider) authorizeDevice(w http.ResponseWriter, r *http.Request) {
 	if err := r.ParseForm(); err != nil {
 		p.t.Error(err)
@@ -217,7 +218,8 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 	code := form.Get("code") + form.Get("device_code")
 	p.mu.Lock()
 	p.secrets = append(p.secrets, form.Get("client_secret"))
-	grant, person := p.grants[code], p.person
+	grant := p.grants[code]
+	person := p.person
 	early := form.Has("device_code") && p.polls == 0
 	if early {
 		p.polls++
