@@ -34,8 +34,8 @@ type batcher struct {
 
 // A batchKey holds the tenant and the consistency, which all checks of a batch must share.
 type batchKey struct {
-	tenant string
-	at     Consistency
+	tenant      string
+	consistency Consistency
 }
 
 // A batchQueue tracks the calls in flight for one batchKey, and the batch that waits for them. It is
@@ -52,7 +52,7 @@ type batch struct {
 	queue   *batchQueue
 	timer   *time.Timer
 	request *batchRequest
-	n       int // the number of checks
+	size    int // the number of checks
 
 	// done is closed when the call has ended and answers or err has been set.
 	done chan struct{}
@@ -78,7 +78,8 @@ var batchRequests = sync.Pool{New: func() any {
 	r := &batchRequest{}
 	for i := range r.parts {
 		p := &r.parts[i]
-		p.item.Object, p.item.Subject = &p.object, &p.subject
+		p.item.Object = &p.object
+		p.item.Subject = &p.subject
 		r.items[i] = &p.item
 	}
 	return r
@@ -108,24 +109,26 @@ func (b *batcher) join(key batchKey, r *CheckRequest, contextJSON string) (*batc
 	}
 	t := queue.open
 	i := t.add(r, contextJSON)
-	if t.n == maxBatchItems {
-		go b.send(queue.close())
+	if t.size == maxBatchItems {
+		go b.send(queue.closeBatch())
 	}
 	return queue, t, i
 }
 
+// add copies a check into the request of t, and returns its index.
 func (t *batch) add(r *CheckRequest, contextJSON string) int {
-	i := t.n
-	t.n++
+	i := t.size
+	t.size++
 	p := &t.request.parts[i]
 	p.object.Type, p.object.Id = r.Object.Type, r.Object.ID
 	p.subject.Type, p.subject.Id, p.subject.Relation = r.Subject.Type, r.Subject.ID, r.Subject.Relation
-	p.item.Permission, p.item.ContextJson = r.Permission, contextJSON
+	p.item.Permission = r.Permission
+	p.item.ContextJson = contextJSON
 	return i
 }
 
-// close removes the open batch from q, counts it as in flight, and returns it for sending.
-func (q *batchQueue) close() *batch {
+// closeBatch removes the open batch from q, counts it as in flight, and returns it for sending.
+func (q *batchQueue) closeBatch() *batch {
 	t := q.open
 	q.open = nil
 	q.inFlight++
@@ -148,21 +151,23 @@ func (b *batcher) expire(t *batch) {
 
 // callEnded handles the end of a check that was sent by itself.
 func (b *batcher) callEnded(queue *batchQueue) {
-	if t := b.next(queue); t != nil {
+	if t := b.finishCall(queue); t != nil {
 		go b.send(t)
 	}
 }
 
-// next handles the end of a call. It returns the batch to send now, if there is one.
-func (b *batcher) next(queue *batchQueue) *batch {
+// finishCall handles the end of a call. It returns the batch to send now, if there is one.
+func (b *batcher) finishCall(queue *batchQueue) *batch {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	queue.inFlight--
 	switch {
 	case queue.inFlight > 0:
+		// The open batch keeps waiting for the other calls.
 	case queue.open != nil:
-		return queue.close()
+		return queue.closeBatch()
 	case b.queues[queue.key] == queue:
+		// The queue is idle, and expire has not replaced it.
 		delete(b.queues, queue.key)
 	}
 	return nil
@@ -173,8 +178,8 @@ func (b *batcher) send(t *batch) {
 	for t != nil {
 		m := &t.request.message
 		m.Tenant = t.queue.key.tenant
-		m.Consistency = t.queue.key.at.message()
-		m.Items = t.request.items[:t.n]
+		m.Consistency = t.queue.key.consistency.message()
+		m.Items = t.request.items[:t.size]
 		reply, err := b.client.read(b.ctx, pb.PermissionService_BatchCheck_FullMethodName, m, new(pb.BatchCheckResponse))
 		batchRequests.Put(t.request)
 		t.err = err
@@ -184,15 +189,16 @@ func (b *batcher) send(t *batch) {
 		close(t.done)
 		// Let the callers that have just been answered run, so that their next checks join the open batch.
 		runtime.Gosched()
-		t = b.next(t.queue)
+		t = b.finishCall(t.queue)
 	}
 }
 
 // setAnswers copies the answers from p into t and returns p to its pool.
 func (t *batch) setAnswers(p *pb.BatchCheckResponse) {
 	defer p.ReturnToVTPool()
-	t.answers = make([]Answer, t.n)
-	if len(p.GetResults()) != t.n {
+	t.answers = make([]Answer, t.size)
+	if len(p.GetResults()) != t.size {
+		// The reply is malformed. Every answer stays NoDecision, so each check is sent again by itself.
 		return
 	}
 	token, now := p.GetToken(), p.GetDecisionTime().AsTime()

@@ -16,7 +16,7 @@ var staticMethod = []grpc.CallOption{grpc.StaticMethod()}
 
 // withTimeout adds Config.Timeout to a context without a deadline.
 func (c *Client) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, has := ctx.Deadline(); has {
+	if _, hasDeadline := ctx.Deadline(); hasDeadline {
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, c.config.Timeout)
@@ -27,11 +27,11 @@ func (c *Client) withTimeout(ctx context.Context) (context.Context, context.Canc
 func (c *Client) read(ctx context.Context, method string, in, out proto.Message) (proto.Message, error) {
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	call := c.pool.NewCall(c.first(), c.policy(failover.Policy{}))
+	call := c.pool.NewCall(c.firstServer(), c.policy(failover.Policy{}))
 	var reply proto.Message
-	s, err := call.Run(ctx, func(s *failover.Server) (by *failover.Server, err error) {
-		reply, by, err = c.attempt(ctx, &call, s, method, in, out)
-		return by, err
+	s, err := call.Run(ctx, func(s *failover.Server) (responder *failover.Server, err error) {
+		reply, responder, err = c.attempt(ctx, &call, s, method, in, out)
+		return responder, err
 	})
 	return reply, c.callError(ctx, s, err)
 }
@@ -105,7 +105,7 @@ func runStream[R any](ctx context.Context, c *Client, stream *failover.Stream[R]
 // sets to the stream's IdleTimeout. The error is an *Error.
 func runStreamWithPolicy[R any](ctx context.Context, c *Client, stream *failover.Stream[R], policy failover.Policy) error {
 	policy.Timeout = stream.IdleTimeout
-	call := c.pool.NewCall(c.first(), c.policy(policy))
+	call := c.pool.NewCall(c.firstServer(), c.policy(policy))
 	s, err := stream.Run(c.withKey(ctx), &call)
 	return c.callError(ctx, s, err)
 }

@@ -54,6 +54,9 @@ func (c *Candidates) SubjectIDs(relation string) []string {
 	return ids
 }
 
+// defaultMaxCandidates is the default of CandidatesRequest.Limit.
+const defaultMaxCandidates = 10_000
+
 // ListCandidates returns a filter that matches at least the objects on which r.Subject has r.Permission.
 // Most programs should use [Search], which also checks the matching rows. An error is an *Error.
 func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found Candidates, err error) {
@@ -61,9 +64,11 @@ func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found
 	if err != nil {
 		return found, err
 	}
+	// Clamp the limit to the range of its field.
+	limit := cmp.Or(min(max(r.Limit, 0), math.MaxInt32), defaultMaxCandidates)
 	request := &pb.ListObjectsRequest{
 		Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: subjectMessage(r.Subject), Through: r.Through,
-		ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), Limit: uint32(cmp.Or(min(max(r.Limit, 0), math.MaxInt32), 10_000)),
+		ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), Limit: uint32(limit),
 	}
 	stream := &failover.Stream[pb.ListObjectsResponse]{IdleTimeout: c.config.Timeout}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
@@ -88,8 +93,8 @@ func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found
 		}
 		return nil
 	}
-	err = c.withWriteToken(r.Tenant, r.Consistency, func(at Consistency) error {
-		request.Consistency = at.message()
+	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
+		request.Consistency = consistency.message()
 		return runStream(ctx, c, stream, false)
 	})
 	switch {

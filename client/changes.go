@@ -52,13 +52,13 @@ func (d Difference) Key() tuple.Key { return cmp.Or(d.Old, d.New).Key() }
 // an *Error. To revert changes, use package bulk.
 func (c *Client) ReadChanges(ctx context.Context, r ReadChangesRequest) iter.Seq2[ChangesPart, error] {
 	return func(yield func(ChangesPart, error) bool) {
-		from := r.From
+		resumeToken := r.From
 		var part ChangesPart
 		stream := &failover.Stream[pb.ReadChangesResponse]{IdleTimeout: c.config.Timeout}
 		stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.ReadChangesResponse], error) {
 			// The server sends the changes after the last token again.
 			part = ChangesPart{}
-			request := &pb.ReadChangesRequest{Tenant: c.tenant(r.Tenant), From: from, To: r.To, Filter: optionalFilterMessage(r.Filter)}
+			request := &pb.ReadChangesRequest{Tenant: c.tenant(r.Tenant), From: resumeToken, To: r.To, Filter: optionalFilterMessage(r.Filter)}
 			return pb.NewTupleServiceClient(conn).ReadChanges(ctx, request)
 		}
 		stream.Handle = func(m *pb.ReadChangesResponse) error {
@@ -73,7 +73,7 @@ func (c *Client) ReadChanges(ctx context.Context, r ReadChangesRequest) iter.Seq
 			if !yield(part, nil) {
 				return failover.ErrStop
 			}
-			from = part.Token
+			resumeToken = part.Token
 			part = ChangesPart{}
 			return nil
 		}

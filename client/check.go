@@ -50,14 +50,16 @@ type checkMessage struct {
 	subject pb.Subject
 }
 
-func (c *Client) checkMessage(r *CheckRequest, at Consistency) (*pb.CheckRequest, error) {
+func (c *Client) checkMessage(r *CheckRequest, consistency Consistency) (*pb.CheckRequest, error) {
 	m := &checkMessage{}
 	m.object.Type, m.object.Id = r.Object.Type, r.Object.ID
 	m.subject.Type, m.subject.Id, m.subject.Relation = r.Subject.Type, r.Subject.ID, r.Subject.Relation
 	m.request.Tenant = c.tenant(r.Tenant)
-	m.request.Object, m.request.Permission, m.request.Subject = &m.object, r.Permission, &m.subject
+	m.request.Object = &m.object
+	m.request.Permission = r.Permission
+	m.request.Subject = &m.subject
 	m.request.ContextualTuples = tupleMessages(r.Contextual)
-	m.request.Consistency = at.message()
+	m.request.Consistency = consistency.message()
 	var err error
 	m.request.ContextJson, err = contextText("context_json", r.Context)
 	return &m.request, err
@@ -67,24 +69,24 @@ func (c *Client) checkMessage(r *CheckRequest, at Consistency) (*pb.CheckRequest
 // there is no decision. A denial is not an error.
 func (c *Client) Check(ctx context.Context, r CheckRequest) (Answer, error) {
 	tenant := c.tenant(r.Tenant)
-	at := c.consistency(tenant, r.Consistency)
-	answer, err := c.checkAt(ctx, &r, at)
-	if err != nil && at != r.Consistency && c.dropsWriteToken(tenant, at, err) {
+	consistency := c.consistency(tenant, r.Consistency)
+	answer, err := c.checkAt(ctx, &r, consistency)
+	if err != nil && consistency != r.Consistency && c.dropsWriteToken(tenant, consistency, err) {
 		return c.checkAt(ctx, &r, Latest())
 	}
 	return answer, err
 }
 
-// checkAt sends the check r with the consistency at, merged with concurrent checks if possible.
-func (c *Client) checkAt(ctx context.Context, r *CheckRequest, at Consistency) (Answer, error) {
-	context, err := contextText("context_json", r.Context)
+// checkAt sends the check r with the given consistency, merged with concurrent checks if possible.
+func (c *Client) checkAt(ctx context.Context, r *CheckRequest, consistency Consistency) (Answer, error) {
+	contextJSON, err := contextText("context_json", r.Context)
 	if err != nil {
 		return Answer{}, err
 	}
-	if c.merging && c.isConnected() && mergeable(ctx, r, context) {
-		return c.checkMerged(ctx, r, at, context)
+	if c.merging && c.isConnected() && mergeable(ctx, r, contextJSON) {
+		return c.checkMerged(ctx, r, consistency, contextJSON)
 	}
-	return c.checkUnbatched(ctx, r, at)
+	return c.checkUnbatched(ctx, r, consistency)
 }
 
 // Allowed reports whether s has the permission on o in the Client's tenant. It returns false if the check
@@ -100,11 +102,12 @@ func answerFrom(p *pb.CheckResponse) (Answer, error) {
 		Steps: int(p.GetWork().GetSteps()), Reads: int(p.GetWork().GetReads()),
 		Token: p.GetToken(), Time: p.GetDecisionTime().AsTime(),
 	}
-	return a, a.Decision.check()
+	return a, a.Decision.requireKnown()
 }
 
-// check returns an error if d is NoDecision, which also stands for a decision that only a newer server knows.
-func (d Decision) check() error {
+// requireKnown returns an error if d is NoDecision, which also stands for a decision that only a newer
+// server knows.
+func (d Decision) requireKnown() error {
 	if d == NoDecision {
 		return newError(ReasonNoDecision, "the server's response has a decision that this client does not know", "")
 	}
@@ -116,21 +119,21 @@ func (d Decision) check() error {
 // again with Latest.
 func (c *Client) withWriteToken(tenant string, asked Consistency, read func(Consistency) error) error {
 	tenant = c.tenant(tenant)
-	at := c.consistency(tenant, asked)
-	err := read(at)
-	if err != nil && at != asked && c.dropsWriteToken(tenant, at, err) {
+	consistency := c.consistency(tenant, asked)
+	err := read(consistency)
+	if err != nil && consistency != asked && c.dropsWriteToken(tenant, consistency, err) {
 		return read(Latest())
 	}
 	return err
 }
 
-// dropsWriteToken reports whether err says that the cluster no longer accepts the token in at, and if
-// so forgets the token. That happens after the cluster was restored, or the tenant was deleted and
-// created again. The caller should then read the latest revision instead.
-func (c *Client) dropsWriteToken(tenant string, at Consistency, err error) bool {
+// dropsWriteToken reports whether err says that the cluster no longer accepts the token of consistency,
+// and if so forgets the token. That happens after the cluster was restored, or the tenant was deleted
+// and created again. The caller should then read the latest revision instead.
+func (c *Client) dropsWriteToken(tenant string, consistency Consistency, err error) bool {
 	switch reasonOf(err) {
 	case ReasonForeignToken, ReasonOldIncarnation, ReasonOtherTenant, ReasonTokenAhead:
-		c.tokens.forget(tenant, at.token)
+		c.tokens.forget(tenant, consistency.token)
 		return true
 	}
 	return false
@@ -181,8 +184,8 @@ func (r BatchResult) Allowed() bool { return r.Err == nil && r.Decision == Allow
 // an error. BatchCheck itself returns an *Error if the request fails as a whole.
 func (c *Client) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
 	var answer BatchAnswer
-	err := c.withWriteToken(r.Tenant, r.Consistency, func(at Consistency) error {
-		message, err := c.batchMessage(&r, at)
+	err := c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
+		message, err := c.batchMessage(&r, consistency)
 		if err != nil {
 			return err
 		}
@@ -196,18 +199,18 @@ func (c *Client) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, e
 	return answer, err
 }
 
-func (c *Client) batchMessage(r *BatchRequest, at Consistency) (*pb.BatchCheckRequest, error) {
+func (c *Client) batchMessage(r *BatchRequest, consistency Consistency) (*pb.BatchCheckRequest, error) {
 	m := &pb.BatchCheckRequest{
-		Tenant: c.tenant(r.Tenant), ContextualTuples: tupleMessages(r.Contextual), Consistency: at.message(),
+		Tenant: c.tenant(r.Tenant), ContextualTuples: tupleMessages(r.Contextual), Consistency: consistency.message(),
 		Items: make([]*pb.BatchCheckItem, len(r.Questions)),
 	}
 	for i, q := range r.Questions {
-		context, err := contextText("items.context_json", q.Context)
+		contextJSON, err := contextText("items.context_json", q.Context)
 		if err != nil {
 			return nil, err
 		}
 		m.Items[i] = &pb.BatchCheckItem{
-			Object: objectMessage(q.Object), Permission: q.Permission, Subject: subjectMessage(q.Subject), ContextJson: context,
+			Object: objectMessage(q.Object), Permission: q.Permission, Subject: subjectMessage(q.Subject), ContextJson: contextJSON,
 		}
 	}
 	return m, nil
@@ -216,7 +219,7 @@ func (c *Client) batchMessage(r *BatchRequest, at Consistency) (*pb.BatchCheckRe
 func batchFrom(p *pb.BatchCheckResponse, questions int) (BatchAnswer, error) {
 	a := BatchAnswer{Token: p.GetToken(), Time: p.GetDecisionTime().AsTime()}
 	if len(p.GetResults()) != questions {
-		return a, NoDecision.check()
+		return a, NoDecision.requireKnown()
 	}
 	a.Results = make([]BatchResult, questions)
 	for i, r := range p.GetResults() {
@@ -226,9 +229,10 @@ func batchFrom(p *pb.BatchCheckResponse, questions int) (BatchAnswer, error) {
 		}
 		switch {
 		case r.GetError() != nil:
-			result.Decision, result.Err = NoDecision, itemError(r.GetError())
+			result.Decision = NoDecision
+			result.Err = itemError(r.GetError())
 		case result.Decision == NoDecision:
-			result.Err = NoDecision.check()
+			result.Err = NoDecision.requireKnown()
 		}
 		a.Results[i] = result
 	}

@@ -77,15 +77,15 @@ func (c *Client) withKey(ctx context.Context) context.Context {
 	if c.metadata == nil {
 		return ctx
 	}
-	if md, has := metadata.FromOutgoingContext(ctx); has { // md is a copy
+	if md, ok := metadata.FromOutgoingContext(ctx); ok { // md is a copy
 		md.Set("authorization", c.metadata["authorization"]...)
 		return metadata.NewOutgoingContext(ctx, md)
 	}
 	return metadata.NewOutgoingContext(ctx, c.metadata) // shares the map
 }
 
-// first returns the index of the server that a read tries first.
-func (c *Client) first() int {
+// firstServer returns the index of the server that a read tries first.
+func (c *Client) firstServer() int {
 	if c.config.Spread {
 		return int(c.start.Add(1) % uint32(len(c.pool.Servers)))
 	}
@@ -103,9 +103,9 @@ func (c *Client) Conn() grpc.ClientConnInterface { return anyServer{c} }
 type anyServer struct{ client *Client }
 
 func (a anyServer) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	return a.client.pool.Pick(a.client.first()).Conn.Invoke(a.client.withKey(ctx), method, args, reply, opts...)
+	return a.client.pool.Pick(a.client.firstServer()).Conn.Invoke(a.client.withKey(ctx), method, args, reply, opts...)
 }
 
 func (a anyServer) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	return a.client.pool.Pick(a.client.first()).Conn.NewStream(a.client.withKey(ctx), desc, method, opts...)
+	return a.client.pool.Pick(a.client.firstServer()).Conn.NewStream(a.client.withKey(ctx), desc, method, opts...)
 }

@@ -88,6 +88,7 @@ type deleter struct {
 	client  *Client
 	request DeleteRequest
 	result  Deletion
+	// streams counts the streams that have been opened.
 	streams int
 
 	// deletedBefore is the number of tuples that the streams before the current one have deleted.
@@ -99,7 +100,7 @@ func (d *deleter) run(ctx context.Context) error {
 	c, r := d.client, d.request
 	timeout := cmp.Or(r.IdleTimeout, watchIdleTimeout)
 	policy := c.policy(failover.Policy{Timeout: timeout, WaitForRateLimit: true})
-	call := c.pool.NewCall(c.first(), policy)
+	call := c.pool.NewCall(c.firstServer(), policy)
 	var sentTo *peer.Peer
 	stream := &failover.Stream[pb.DeleteMatchingResponse]{IdleTimeout: timeout, Handle: d.handle}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteMatchingResponse], error) {

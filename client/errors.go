@@ -101,7 +101,9 @@ func errorOf(addr string, err error) *Error {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
 			e.Reason = Reason(d.GetReason())
-			e.Value, e.Fix, e.Token = d.GetMetadata()["value"], d.GetMetadata()["fix"], d.GetMetadata()["token"]
+			e.Value = d.GetMetadata()["value"]
+			e.Fix = d.GetMetadata()["fix"]
+			e.Token = d.GetMetadata()["token"]
 		case *errdetails.BadRequest:
 			for _, v := range d.GetFieldViolations() {
 				e.Field = v.GetField()

@@ -48,8 +48,8 @@ type Explanation struct {
 // nothing to explain, for example because the request is invalid.
 func (c *Client) Explain(ctx context.Context, r ExplainRequest) (Explanation, error) {
 	var e Explanation
-	err := c.withWriteToken(r.Check.Tenant, r.Check.Consistency, func(at Consistency) error {
-		check, err := c.checkMessage(&r.Check, at)
+	err := c.withWriteToken(r.Check.Tenant, r.Check.Consistency, func(consistency Consistency) error {
+		check, err := c.checkMessage(&r.Check, consistency)
 		if err != nil {
 			return err
 		}

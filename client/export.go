@@ -36,10 +36,10 @@ type ExportPart struct {
 // error ends the export, which is then incomplete. The error is an *Error.
 func (c *Client) Export(ctx context.Context, r ExportRequest) iter.Seq2[ExportPart, error] {
 	return list(ctx, c, listStream[pb.ExportResponse, ExportPart]{
-		tenant: r.Tenant, at: r.Consistency, waitForRateLimit: true,
-		open: func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[pb.ExportResponse], error) {
+		tenant: r.Tenant, consistency: r.Consistency, waitForRateLimit: true,
+		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ExportResponse], error) {
 			return pb.NewTupleServiceClient(conn).Export(ctx, &pb.ExportRequest{
-				Tenant: c.tenant(r.Tenant), Filter: optionalFilterMessage(r.Filter), Consistency: from.consistency.message(), Cursor: from.cursor,
+				Tenant: c.tenant(r.Tenant), Filter: optionalFilterMessage(r.Filter), Consistency: position.consistency.message(), Cursor: position.cursor,
 			})
 		},
 		read: func(m *pb.ExportResponse) ([]ExportPart, Page) {

@@ -60,6 +60,7 @@ func (c *Client) newHedge() *hedge {
 		return h
 	}
 	h := &hedge{client: c}
+	// Create the timer stopped. start sets its real duration.
 	h.timer = time.AfterFunc(time.Hour, h.run)
 	h.timer.Stop()
 	return h
@@ -69,7 +70,8 @@ func (c *Client) newHedge() *hedge {
 func (h *hedge) start(call hedgedRead) {
 	h.mu.Lock()
 	h.call = call
-	h.firstEnded, h.secondStarted = false, false
+	h.firstEnded = false
+	h.secondStarted = false
 	h.mu.Unlock()
 	if call.other != nil {
 		h.timer.Reset(h.client.config.HedgeAfter)
@@ -123,13 +125,16 @@ func (h *hedge) run() {
 		if err := call.other.Conn.Invoke(c.withKey(ctx), call.method, call.in, reply, staticMethod...); err != nil {
 			return err
 		}
+		// A batch with an item that was too expensive is no answer, unless the caller has asked for cheap
+		// answers only.
 		if isCheapOnly(call.ctx) {
 			return nil
 		}
 		return expensiveItem(reply)
 	})
 	h.mu.Lock()
-	h.reply, h.err = reply, err
+	h.reply = reply
+	h.err = err
 	close(h.done)
 	firstEnded := h.firstEnded
 	h.mu.Unlock()

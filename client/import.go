@@ -77,7 +77,8 @@ func (c *Client) Import(ctx context.Context, r ImportRequest) (ImportResult, err
 		im.input.stop()
 	}
 	// If a server refuses to resume the import, that says nothing about the batches of the broken stream.
-	if len(im.window) > 0 && (IsTemporary(err) || im.hasLostAnswers && errors.As(err, new(*Error))) {
+	isUncertain := IsTemporary(err) || (im.hasLostAnswers && errors.As(err, new(*Error)))
+	if len(im.window) > 0 && isUncertain {
 		err = unknownOutcome(err, "import", "resume it with the ID "+r.ID)
 	}
 	return im.result, err
@@ -194,6 +195,7 @@ func (im *importer) resumeAt(ctx context.Context, conn grpc.ClientConnInterface,
 	isInWindow := slices.ContainsFunc(im.window, func(b *pb.ImportBatch) bool { return b.GetSequence() == durable })
 	switch {
 	case im.input == nil:
+		// This is the first stream, so the input begins where the server says.
 		im.result.Resumed = durable
 		im.input = startReadAhead(im.request.Batches(im.inputCtx, durable), durable)
 		im.acknowledge(first)

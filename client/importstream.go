@@ -20,6 +20,8 @@ var errImportEndedEarly = importFailure{errors.New("the server ended the import 
 func (im *importer) exchange(stream importStream, watchdog *failover.Watchdog) error {
 	timeout := im.client.config.Timeout
 	answers := receiveAnswers(stream)
+	// isClosed is set once the server has been told that no batch follows. isComplete is set if its
+	// latest answer says that the import is complete.
 	isClosed, isComplete := false, false
 	for {
 		// The errors of Send and CloseSend are ignored, because Recv returns their reason.
@@ -28,6 +30,7 @@ func (im *importer) exchange(stream importStream, watchdog *failover.Watchdog) e
 			_ = stream.Send(&pb.ImportRequest{Part: &pb.ImportRequest_Batch{Batch: im.window[im.sent]}})
 			im.sent++
 		}
+		// When the input has ended, report its error or close the stream.
 		switch inputErr := im.input.failure(); {
 		case inputErr != nil && len(im.window) == 0:
 			return importFailure{inputErr}

@@ -92,12 +92,12 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 		return errorSeq[Listed](err)
 	}
 	return list(ctx, c, listStream[pb.ListObjectsResponse, Listed]{
-		tenant: r.Tenant, at: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
-		open: func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
+		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
+		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListObjects(ctx, &pb.ListObjectsRequest{
 				Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: subjectMessage(r.Subject),
 				ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), IdPrefix: r.IDPrefix,
-				Consistency: from.consistency.message(), Limit: from.limit, Cursor: from.cursor,
+				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},
 		read: func(m *pb.ListObjectsResponse) ([]Listed, Page) {
@@ -119,13 +119,13 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 		return errorSeq[Listed](err)
 	}
 	return list(ctx, c, listStream[pb.ListSubjectsResponse, Listed]{
-		tenant: r.Tenant, at: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
-		open: func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[pb.ListSubjectsResponse], error) {
+		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
+		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListSubjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
 				Tenant: c.tenant(r.Tenant), Object: objectMessage(r.Object), Permission: r.Permission,
 				SubjectType: r.SubjectType, SubjectRelation: r.SubjectRelation, IdPrefix: r.IDPrefix,
 				ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual),
-				Consistency: from.consistency.message(), Limit: from.limit, Cursor: from.cursor,
+				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},
 		read: func(m *pb.ListSubjectsResponse) ([]Listed, Page) {
@@ -157,11 +157,11 @@ type ReadRequest struct {
 // server at the same revision. An error is an *Error and ends the list, which is then incomplete.
 func (c *Client) ReadTuples(ctx context.Context, r ReadRequest) iter.Seq2[tuple.Tuple, error] {
 	return list(ctx, c, listStream[pb.ReadResponse, tuple.Tuple]{
-		tenant: r.Tenant, at: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
-		open: func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
+		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
+		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
 			return pb.NewTupleServiceClient(conn).Read(ctx, &pb.ReadRequest{
 				Tenant: c.tenant(r.Tenant), Filter: filterMessage(r.Filter),
-				Consistency: from.consistency.message(), Limit: from.limit, Cursor: from.cursor,
+				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},
 		read: func(m *pb.ReadResponse) ([]tuple.Tuple, Page) {
@@ -178,9 +178,10 @@ func listedFrom(id string, d pb.Decision, missing []string, err *pb.Error) Liste
 	l := Listed{ID: id, Decision: decisionFrom(d), Missing: missing}
 	switch {
 	case err != nil:
-		l.Decision, l.Err = NoDecision, itemError(err)
+		l.Decision = NoDecision
+		l.Err = itemError(err)
 	case l.Decision == NoDecision:
-		l.Err = NoDecision.check()
+		l.Err = NoDecision.requireKnown()
 	}
 	return l
 }
@@ -205,13 +206,13 @@ type listPosition struct {
 // A listStream describes a streaming list call whose messages of type R hold results of type T. open
 // starts the stream at a position, and read extracts the results and the new position from a message.
 type listStream[R, T any] struct {
-	tenant string
-	at     Consistency
-	cursor string
-	limit  int
-	page   *Page
-	open   func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[R], error)
-	read   func(message *R) ([]T, Page)
+	tenant      string
+	consistency Consistency
+	cursor      string
+	limit       int
+	page        *Page
+	open        func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[R], error)
+	read        func(message *R) ([]T, Page)
 
 	waitForRateLimit bool
 }
@@ -220,12 +221,14 @@ type listStream[R, T any] struct {
 // Config.ReadYourWrites has supplied, the iterator reads the latest revision instead.
 func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq2[T, error] {
 	if l.cursor != "" {
-		l.at = Any() // the cursor determines the view
+		// The cursor determines the view.
+		l.consistency = Any()
 	}
 	return func(yield func(T, error) bool) {
-		at := c.consistency(c.tenant(l.tenant), l.at)
-		started, err := l.run(ctx, c, at, yield)
-		if err != nil && !started && at != l.at && c.dropsWriteToken(c.tenant(l.tenant), at, err) {
+		consistency := c.consistency(c.tenant(l.tenant), l.consistency)
+		started, err := l.run(ctx, c, consistency, yield)
+		usedWriteToken := consistency != l.consistency
+		if err != nil && !started && usedWriteToken && c.dropsWriteToken(c.tenant(l.tenant), consistency, err) {
 			_, err = l.run(ctx, c, Latest(), yield)
 		}
 		if err != nil {
@@ -237,14 +240,14 @@ func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq
 
 // run yields the results until the list is complete or yield returns false. started reports whether
 // any message arrived.
-func (l *listStream[R, T]) run(ctx context.Context, c *Client, at Consistency, yield func(T, error) bool) (started bool, err error) {
-	from := listPosition{consistency: at, cursor: l.cursor, limit: uint32(max(l.limit, 0))}
+func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consistency, yield func(T, error) bool) (started bool, err error) {
+	position := listPosition{consistency: consistency, cursor: l.cursor, limit: uint32(max(l.limit, 0))}
 	remaining := l.limit
-	f := &failover.Stream[R]{IdleTimeout: c.config.Timeout}
-	f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
-		return l.open(ctx, conn, from)
+	stream := &failover.Stream[R]{IdleTimeout: c.config.Timeout}
+	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
+		return l.open(ctx, conn, position)
 	}
-	f.Handle = func(message *R) error {
+	stream.Handle = func(message *R) error {
 		started = true
 		results, page := l.read(message)
 		if l.page != nil {
@@ -256,12 +259,13 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, at Consistency, y
 			}
 		}
 		remaining -= len(results)
-		from = listPosition{cursor: page.Cursor, limit: uint32(max(remaining, 0))}
-		if page.Cursor == "" || l.limit > 0 && remaining <= 0 {
+		position = listPosition{cursor: page.Cursor, limit: uint32(max(remaining, 0))}
+		reachedLimit := l.limit > 0 && remaining <= 0
+		if page.Cursor == "" || reachedLimit {
 			return failover.ErrComplete
 		}
 		return nil
 	}
-	err = runStreamWithPolicy(ctx, c, f, failover.Policy{WaitForRateLimit: l.waitForRateLimit})
+	err = runStreamWithPolicy(ctx, c, stream, failover.Policy{WaitForRateLimit: l.waitForRateLimit})
 	return started, err
 }

@@ -29,7 +29,7 @@ const (
 
 // merges reports whether checks are merged.
 func (c *Config) merges() bool {
-	return c.Merge == MergeAlways || c.Merge == MergeAuto && len(c.DialOptions) == 0
+	return c.Merge == MergeAlways || (c.Merge == MergeAuto && len(c.DialOptions) == 0)
 }
 
 // maxMergedText is the largest total size, in bytes, of the strings of a check that may be merged.
@@ -51,19 +51,19 @@ func mergeable(ctx context.Context, r *CheckRequest, contextJSON string) bool {
 			return false
 		}
 	}
-	_, has := metadata.FromOutgoingContext(ctx)
-	return !has && ctx.Err() == nil
+	_, hasMetadata := metadata.FromOutgoingContext(ctx)
+	return !hasMetadata && ctx.Err() == nil
 }
 
 // checkMerged sends a check in a batch with concurrent checks. If the batch yields no decision for the
 // check, checkMerged sends it again by itself. Batches refuse expensive checks, and the error of a
 // batch could be about another caller's check.
-func (c *Client) checkMerged(ctx context.Context, r *CheckRequest, at Consistency, contextJSON string) (Answer, error) {
+func (c *Client) checkMerged(ctx context.Context, r *CheckRequest, consistency Consistency, contextJSON string) (Answer, error) {
 	started := time.Now()
-	queue, b, i := c.batcher.join(batchKey{c.tenant(r.Tenant), at}, r, contextJSON)
+	queue, b, i := c.batcher.join(batchKey{c.tenant(r.Tenant), consistency}, r, contextJSON)
 	if b == nil {
 		defer c.batcher.callEnded(queue)
-		return c.checkUnbatched(ctx, r, at)
+		return c.checkUnbatched(ctx, r, consistency)
 	}
 	select {
 	case <-b.done:
@@ -73,7 +73,8 @@ func (c *Client) checkMerged(ctx context.Context, r *CheckRequest, at Consistenc
 	if b.err == nil && b.answers[i].Decision != NoDecision {
 		return b.answers[i], nil
 	}
-	if _, has := ctx.Deadline(); !has {
+	// The time spent in the batch counts against Config.Timeout.
+	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, started.Add(c.config.Timeout))
 		defer cancel()
@@ -81,12 +82,12 @@ func (c *Client) checkMerged(ctx context.Context, r *CheckRequest, at Consistenc
 	if b.err != nil && ctx.Err() != nil {
 		return Answer{}, errorOf("", b.err)
 	}
-	return c.checkUnbatched(ctx, r, at)
+	return c.checkUnbatched(ctx, r, consistency)
 }
 
 // checkUnbatched sends a check in a call of its own.
-func (c *Client) checkUnbatched(ctx context.Context, r *CheckRequest, at Consistency) (Answer, error) {
-	message, err := c.checkMessage(r, at)
+func (c *Client) checkUnbatched(ctx context.Context, r *CheckRequest, consistency Consistency) (Answer, error) {
+	message, err := c.checkMessage(r, consistency)
 	if err != nil {
 		return Answer{}, err
 	}

@@ -27,10 +27,10 @@ func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) 
 		return nil, err
 	}
 	var out []Listed
-	err = c.withWriteToken(r.Tenant, r.Consistency, func(at Consistency) error {
+	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
 		reply, err := c.read(ctx, pb.PermissionService_ListPermissions_FullMethodName, &pb.ListPermissionsRequest{
 			Tenant: c.tenant(r.Tenant), Object: objectMessage(r.Object), Subject: subjectMessage(r.Subject),
-			ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), Consistency: at.message(),
+			ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), Consistency: consistency.message(),
 		}, new(pb.ListPermissionsResponse))
 		if err != nil {
 			return err

@@ -19,6 +19,10 @@ const (
 	// replicateIdleTimeout is how long a replication stream waits for a message before it tries another
 	// server. Servers send a message at least once per second.
 	replicateIdleTimeout = 4 * time.Second
+	// defaultMaxAge is the default of ReplicateRequest.MaxAge.
+	defaultMaxAge = 10 * time.Second
+	// pingsPerMaxAge is the minimum number of pings within ReplicateRequest.MaxAge.
+	pingsPerMaxAge = 4
 )
 
 // A ReplicateRequest says which data Replicate streams.
@@ -86,26 +90,27 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 		var pings *pinger
 		// entry collects a revision that is split over several messages.
 		var entry []byte
-		f := &failover.Stream[pb.ReplicateResponse]{IdleTimeout: replicateIdleTimeout}
+		stream := &failover.Stream[pb.ReplicateResponse]{IdleTimeout: replicateIdleTimeout}
 		if r.Interrupted != nil {
-			f.OnError = func(s *failover.Server, err error, _ bool) { r.Interrupted(errorOf(s.Addr, err)) }
+			stream.OnError = func(s *failover.Server, err error, _ bool) { r.Interrupted(errorOf(s.Addr, err)) }
 		}
-		f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.ReplicateResponse], error) {
-			stream, err := pb.NewTupleServiceClient(conn).Replicate(ctx)
+		stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.ReplicateResponse], error) {
+			opened, err := pb.NewTupleServiceClient(conn).Replicate(ctx)
 			if err != nil {
 				return nil, err
 			}
 			entry = nil
 			pings = &pinger{}
 			// If Send fails, the next Recv returns the reason.
-			_ = stream.Send(&pb.ReplicateRequest{Start: start, Ping: pings.next()})
-			go pings.send(ctx, stream, min(cmp.Or(r.MaxAge, 10*time.Second)/4, maxPingInterval))
-			return stream, nil
+			_ = opened.Send(&pb.ReplicateRequest{Start: start, Ping: pings.next()})
+			go pings.send(ctx, opened, min(cmp.Or(r.MaxAge, defaultMaxAge)/pingsPerMaxAge, maxPingInterval))
+			return opened, nil
 		}
-		f.Handle = func(m *pb.ReplicateResponse) error {
+		stream.Handle = func(m *pb.ReplicateResponse) error {
 			part := ReplicateMessage{Token: m.GetToken()}
 			if s := m.GetSnapshot(); s != nil {
-				part.First, part.Snapshot = s.GetFirst(), s.GetData()
+				part.First = s.GetFirst()
+				part.Snapshot = s.GetData()
 				if s.GetFirst() {
 					part.Tuples = int64(s.GetTuples())
 					// Until the new snapshot is complete, there is no token from which to resume.
@@ -121,10 +126,13 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 				}
 			}
 			if m.Tuples != nil {
-				part.Counted, part.Tuples = true, int64(m.GetTuples())
+				part.Counted = true
+				part.Tuples = int64(m.GetTuples())
 			}
-			if at := pings.answered(m.GetPing()); !at.IsZero() {
-				part.Asked, part.Age, part.Time = at, m.GetAge().AsDuration(), m.GetTime().AsTime()
+			if sentAt := pings.answered(m.GetPing()); !sentAt.IsZero() {
+				part.Asked = sentAt
+				part.Age = m.GetAge().AsDuration()
+				part.Time = m.GetTime().AsTime()
 			}
 			if part.Token != "" {
 				start.From = part.Token
@@ -134,7 +142,7 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 			}
 			return nil
 		}
-		if err := runStream(ctx, c, f, true); err != nil {
+		if err := runStream(ctx, c, stream, true); err != nil {
 			yield(ReplicateMessage{}, err)
 		}
 	}
@@ -170,14 +178,15 @@ func (p *pinger) answered(n uint64) (sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if n == p.number {
-		sent, p.sent = p.sent, time.Time{}
+		sent = p.sent
+		p.sent = time.Time{}
 	}
 	return sent
 }
 
 // send sends pings until the stream's context ends.
-func (p *pinger) send(ctx context.Context, stream grpc.BidiStreamingClient[pb.ReplicateRequest, pb.ReplicateResponse], pause time.Duration) {
-	tick := time.NewTicker(max(pause, time.Millisecond))
+func (p *pinger) send(ctx context.Context, stream grpc.BidiStreamingClient[pb.ReplicateRequest, pb.ReplicateResponse], interval time.Duration) {
+	tick := time.NewTicker(max(interval, time.Millisecond))
 	defer tick.Stop()
 	for {
 		select {

@@ -73,15 +73,11 @@ type Schema struct {
 // ReadSchema returns the schema of a tenant. It is an error if the tenant has no schema.
 func (c *Client) ReadSchema(ctx context.Context, r ReadSchemaRequest) (Schema, error) {
 	tenant := c.tenant(r.Tenant)
-	at := c.consistency(tenant, r.Consistency)
 	reply := new(pb.ReadSchemaResponse)
-	read := func(at Consistency) error {
-		return c.query(ctx, pb.SchemaService_ReadSchema_FullMethodName, &pb.ReadSchemaRequest{Tenant: tenant, Consistency: at.message()}, reply)
-	}
-	err := read(at)
-	if err != nil && at != r.Consistency && c.dropsWriteToken(tenant, at, err) {
-		err = read(Latest())
-	}
+	err := c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
+		request := &pb.ReadSchemaRequest{Tenant: tenant, Consistency: consistency.message()}
+		return c.query(ctx, pb.SchemaService_ReadSchema_FullMethodName, request, reply)
+	})
 	if err != nil {
 		return Schema{}, err
 	}

@@ -100,6 +100,8 @@ func Search[Row any](ctx context.Context, s Searcher, r SearchRequest[Row]) (Sea
 	page := SearchPage[Row]{Next: r.After}
 	var candidates *Candidates
 	budget := cmp.Or(r.MaxChecks, defaultMaxChecks)
+	// Round 0 reads two pages of rows without a filter. Round 1 fetches the candidates, and each later
+	// round reads twice as many rows as the one before, up to a full batch.
 	size := 2 * min(r.PageSize, maxSearchBatch/2)
 	for round := 0; len(page.Rows) < r.PageSize; round++ {
 		switch {
@@ -115,6 +117,7 @@ func Search[Row any](ctx context.Context, s Searcher, r SearchRequest[Row]) (Sea
 			case err != nil:
 				return SearchPage[Row]{}, fmt.Errorf("list candidates: %w", err)
 			case found.TooMany:
+				// Keep reading without a filter.
 			case len(found.IDs) == 0 && len(found.Subjects) == 0:
 				page.Next = nil
 				return page, nil
@@ -136,9 +139,11 @@ func Search[Row any](ctx context.Context, s Searcher, r SearchRequest[Row]) (Sea
 			return SearchPage[Row]{}, err
 		}
 		if used == len(rows) && len(rows) < limit {
+			// The database has no more rows.
 			page.Next = nil
 			break
 		}
+		// Check all rows at the same revision.
 		r.Consistency = Exactly(page.Token)
 	}
 	return page, nil

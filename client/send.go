@@ -50,6 +50,7 @@ func (c *Client) send(ctx context.Context, u *unaryCall, options ...grpc.CallOpt
 			u.mayHaveApplied = true
 		}
 		if policy.FailFast && failover.Reason(err) == apierr.UnknownOutcome {
+			// The server has answered, so do not repeat the request on another one.
 			call.Stop()
 		}
 		return s, err

@@ -85,10 +85,10 @@ type tokens struct {
 
 // A writeToken is the consistency token of a write, with its parsed form.
 type writeToken struct {
-	text string
-	at   consistencytoken.Position
-	// parsed is true if text could be parsed into at.
-	parsed bool
+	text     string
+	position consistencytoken.Position
+	// isParsed is true if text could be parsed into position.
+	isParsed bool
 }
 
 func (t *tokens) newest(tenant string) string {
@@ -100,8 +100,8 @@ func (t *tokens) newest(tenant string) string {
 // record stores token as the tenant's newest write, unless a newer token is already known. That can
 // happen because replies may arrive in a different order than the writes took effect.
 func (t *tokens) record(tenant, token string) {
-	at, err := consistencytoken.Parse(token)
-	next := writeToken{text: token, at: at, parsed: err == nil}
+	position, err := consistencytoken.Parse(token)
+	next := writeToken{text: token, position: position, isParsed: err == nil}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if known, ok := t.byTenant[tenant]; ok && !known.isBefore(next) {
@@ -125,8 +125,8 @@ func (t *tokens) forget(tenant, token string) {
 // isBefore reports whether next is newer than t. A token with an unknown format or of another
 // cluster cannot be compared, so the one that arrived later counts as newer.
 func (t writeToken) isBefore(next writeToken) bool {
-	p, q := t.at, next.at
-	if !t.parsed || !next.parsed || p.Cluster != q.Cluster {
+	p, q := t.position, next.position
+	if !t.isParsed || !next.isParsed || p.Cluster != q.Cluster {
 		return true
 	}
 	return cmp.Or(cmp.Compare(p.Incarnation, q.Incarnation), cmp.Compare(p.Tenant, q.Tenant), cmp.Compare(p.Revision, q.Revision)) < 0

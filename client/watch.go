@@ -57,25 +57,25 @@ const watchIdleTimeout = 20 * time.Second
 // deleted, or the key is invalid.
 func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, error] {
 	return func(yield func(Revision, error) bool) {
-		from := r.From
+		resumeToken := r.From
 		var filter *pb.TupleFilter
 		if r.Filter != (tuple.Filter{}) {
 			filter = filterMessage(r.Filter)
 		}
 		// part collects the current revision, which may span several messages. Only the last has a token.
 		var part Revision
-		f := &failover.Stream[pb.WatchResponse]{IdleTimeout: watchIdleTimeout}
-		f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.WatchResponse], error) {
+		stream := &failover.Stream[pb.WatchResponse]{IdleTimeout: watchIdleTimeout}
+		stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.WatchResponse], error) {
 			// A resumed stream sends an incomplete revision again from its beginning.
 			part = Revision{}
-			return pb.NewTupleServiceClient(conn).Watch(ctx, &pb.WatchRequest{Tenant: c.tenant(r.Tenant), From: from, ObjectTypes: r.Types, Filter: filter})
+			return pb.NewTupleServiceClient(conn).Watch(ctx, &pb.WatchRequest{Tenant: c.tenant(r.Tenant), From: resumeToken, ObjectTypes: r.Types, Filter: filter})
 		}
-		f.Handle = func(m *pb.WatchResponse) error {
+		stream.Handle = func(m *pb.WatchResponse) error {
 			part.add(m)
 			if part.Token == "" {
 				return nil
 			}
-			from = part.Token
+			resumeToken = part.Token
 			whole := part
 			part = Revision{}
 			if !r.Heartbeats && len(whole.Changes) == 0 && !whole.SchemaChanged {
@@ -86,7 +86,7 @@ func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, 
 			}
 			return nil
 		}
-		if err := runStream(ctx, c, f, true); err != nil {
+		if err := runStream(ctx, c, stream, true); err != nil {
 			yield(Revision{}, err)
 		}
 	}
@@ -100,5 +100,6 @@ func (r *Revision) add(m *pb.WatchResponse) {
 		})
 	}
 	r.SchemaChanged = r.SchemaChanged || m.GetSchemaChanged()
-	r.Token, r.Metadata = m.GetToken(), m.GetMetadataJson()
+	r.Token = m.GetToken()
+	r.Metadata = m.GetMetadataJson()
 }

@@ -45,7 +45,8 @@ var errNotImportable = errors.New("an import can only touch tuples, without prec
 // written, it is a *client.Error with ReasonUnknownOutcome. To continue, make the same plan
 // again and set ImportConfig.Resume.
 func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) {
-	if p.undo != nil || len(p.config.Preconditions) > 0 || p.hasOp(client.Create) || p.hasOp(client.Delete) || p.hasOp(client.Replace) {
+	onlyTouches := !p.hasOp(client.Create) && !p.hasOp(client.Delete) && !p.hasOp(client.Replace)
+	if p.undo != nil || len(p.config.Preconditions) > 0 || !onlyTouches {
 		return Result{}, errNotImportable
 	}
 	if err := p.requireSafe(); err != nil {
@@ -56,7 +57,8 @@ func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) 
 		return Result{}, err
 	}
 	schema, err := p.writeSchema(ctx)
-	if err != nil || p.config.Schema != "" && p.total == 0 && !p.isUnordered {
+	hasOnlySchema := p.config.Schema != "" && p.total == 0 && !p.isUnordered
+	if err != nil || hasOnlySchema {
 		return schema, err
 	}
 	resultOf := func(r client.ImportResult) Result {
@@ -76,7 +78,8 @@ func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) 
 	})
 	// The server writes the batches in their order, so it has refused the oldest unanswered one.
 	var refusal *client.Error
-	if batch := sent.oldest(); batch != nil && errors.As(err, &refusal) && refusal.Reason != client.ReasonUnknownOutcome && !client.IsTemporary(err) {
+	isRefused := errors.As(err, &refusal) && refusal.Reason != client.ReasonUnknownOutcome && !client.IsTemporary(err)
+	if batch := sent.oldest(); batch != nil && isRefused {
 		err = &BatchError{Batch: batch, Err: err}
 	}
 	return resultOf(imported), err

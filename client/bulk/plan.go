@@ -47,7 +47,7 @@ func NewPlan(ctx context.Context, c *client.Client, source Source, config Config
 	p := &Plan{client: c, config: config, source: source, summary: s.summary}
 	switch {
 	case p.isAtomic:
-		p.source = Updates(s.first.updates...)
+		p.source = Updates(s.firstBatch.updates...)
 	case p.hasOp(client.Replace):
 		return nil, ErrReplaceNotAtomic
 	default:
@@ -55,7 +55,8 @@ func NewPlan(ctx context.Context, c *client.Client, source Source, config Config
 			return nil, err
 		}
 	}
-	if p.total == 0 || p.isAtomic && config.Schema == "" {
+	// A single write needs no order. With a schema, the server must still say whether that is a hazard.
+	if p.total == 0 || (p.isAtomic && config.Schema == "") {
 		return p, nil
 	}
 	if err := p.order(ctx, s); err != nil {
@@ -141,6 +142,7 @@ func (p *Plan) order(ctx context.Context, s *survey) error {
 	return nil
 }
 
+// askOrder has the server validate and order a batch. The error is a *BatchError.
 func (p *Plan) askOrder(ctx context.Context, batch []Update) (client.Order, error) {
 	request := client.OrderRequest{Tenant: p.config.Tenant, Updates: clientUpdates(batch), Schema: p.config.Schema}
 	order, err := p.client.OrderUpdates(ctx, request)

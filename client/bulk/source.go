@@ -99,9 +99,10 @@ type batch struct {
 
 // hasRoomFor reports whether u can join the batch. An empty batch accepts any update.
 func (b *batch) hasRoomFor(u Update) bool {
-	return len(b.updates) == 0 || !b.keys[u.Tuple.Key()] && b.bytes+encodedSize(u.Tuple) <= MaxBatchBytes
+	return len(b.updates) == 0 || (!b.keys[u.Tuple.Key()] && b.bytes+encodedSize(u.Tuple) <= MaxBatchBytes)
 }
 
+// add appends u. If isUnique is set, the batch then has no room for another update of the same tuple.
 func (b *batch) add(u Update, isUnique bool) {
 	b.updates = append(b.updates, u)
 	b.bytes += encodedSize(u.Tuple)

@@ -32,8 +32,8 @@ const maxShapes = 1000
 type survey struct {
 	summary
 
-	// first is the first batch. If isAtomic is set, it holds the whole change.
-	first batch
+	// firstBatch holds the whole change if isAtomic is set.
+	firstBatch batch
 
 	// samples has an update of each kind, and of each shape up to maxShapes. The server validates
 	// the samples, so it finds most mistakes before the first write.
@@ -68,9 +68,9 @@ func newSurvey(source Source, batchSize int) (*survey, error) {
 		s.counts[kindOf(u)]++
 		s.fingerprint = s.fingerprint.extend(u)
 		s.sample(u)
-		s.isAtomic = s.isAtomic && s.total <= batchSize && s.first.hasRoomFor(u)
+		s.isAtomic = s.isAtomic && s.total <= batchSize && s.firstBatch.hasRoomFor(u)
 		if s.isAtomic {
-			s.first.add(u, true)
+			s.firstBatch.add(u, true)
 		}
 		if t := u.Tuple; u.Op != client.Delete && t.IsConditional() {
 			s.conditional[hash(t.Key())] = hash(t)
@@ -85,8 +85,12 @@ func newSurvey(source Source, batchSize int) (*survey, error) {
 // sample adds u to the samples if it is the first update of its kind or, within maxShapes, of its
 // shape.
 func (s *survey) sample(u Update) {
-	t, kind := u.Tuple, kindOf(u)
-	key := shape{kind, t.Subject.Type, t.Subject.Relation, t.Caveat, t.Subject.IsWildcard(), t.Expires != 0}
+	t := u.Tuple
+	kind := kindOf(u)
+	key := shape{
+		updateKind: kind, subjectType: t.Subject.Type, subjectRelation: t.Subject.Relation, caveat: t.Caveat,
+		isWildcard: t.Subject.IsWildcard(), expires: t.Expires != 0,
+	}
 	if !s.shapes[key] && (len(s.shapes) < maxShapes || s.counts[kind] == 1) {
 		s.shapes[key] = true
 		s.samples = append(s.samples, u)

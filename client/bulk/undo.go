@@ -117,17 +117,18 @@ func NewUndo(ctx context.Context, c *client.Client, config UndoConfig) (*Undo, e
 		return nil, fmt.Errorf("unknown kind of change %d", config.Only)
 	}
 	u := &Undo{client: c, config: config, byKey: map[tuple.Key]*Change{}, token: config.From}
-	to := config.To
-	if to == Now {
-		to = ""
+	endToken := config.To
+	if endToken == Now {
+		endToken = ""
 	}
-	schemaChanged, err := u.readChanges(ctx, to, u.record)
+	schemaChanged, err := u.readChanges(ctx, endToken, u.record)
 	if err != nil {
 		return nil, err
 	}
 	u.schemaChanged = schemaChanged
 	u.changes = slices.DeleteFunc(u.changes, func(c *Change) bool {
-		return c.Before == c.After || config.Only != 0 && c.Kind() != config.Only
+		isOtherKind := config.Only != 0 && c.Kind() != config.Only
+		return c.Before == c.After || isOtherKind
 	})
 	if err := u.markSuperseded(ctx); err != nil {
 		return nil, err
@@ -175,10 +176,10 @@ func (u *Undo) Plan(ctx context.Context, config Config) (*Plan, error) {
 	return p, nil
 }
 
-// readChanges visits the changes from u.token up to the token to, or up to the latest view if to is
+// readChanges visits the changes from u.token up to endToken, or up to the latest view if endToken is
 // empty. It advances u.token.
-func (u *Undo) readChanges(ctx context.Context, to string, visit func(client.Difference)) (schemaChanged bool, err error) {
-	request := client.ReadChangesRequest{Tenant: u.config.Tenant, From: u.token, To: to, Filter: u.config.Filter}
+func (u *Undo) readChanges(ctx context.Context, endToken string, visit func(client.Difference)) (schemaChanged bool, err error) {
+	request := client.ReadChangesRequest{Tenant: u.config.Tenant, From: u.token, To: endToken, Filter: u.config.Filter}
 	for part, err := range u.client.ReadChanges(ctx, request) {
 		if err != nil {
 			return false, err

@@ -14,9 +14,9 @@ import (
 // [client.Client.ListCandidates], which describes the request and the result.
 func (r *Replica) ListCandidates(ctx context.Context, q client.CandidatesRequest) (client.Candidates, error) {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
-	d, at, why := r.routeList(q.Tenant, q.Consistency, q.Type, q.Permission, "", nil)
+	d, consistency, why := r.routeList(q.Tenant, q.Consistency, q.Type, q.Permission, "", nil)
 	if why == local {
-		if found, ok := d.candidates(ctx, &q, at); ok {
+		if found, ok := d.candidates(ctx, &q, consistency); ok {
 			r.counts.local.add()
 			return found, nil
 		}
@@ -38,14 +38,14 @@ func (r *Replica) ListCandidates(ctx context.Context, q client.CandidatesRequest
 }
 
 // candidates answers q from the local copy. After any error, ok is false and the caller asks the cluster.
-func (d *dataset) candidates(ctx context.Context, q *client.CandidatesRequest, at authz.Consistency) (found client.Candidates, ok bool) {
+func (d *dataset) candidates(ctx context.Context, q *client.CandidatesRequest, consistency authz.Consistency) (found client.Candidates, ok bool) {
 	question, contextual, ok := questionOf(tuple.Object{}, q.Permission, q.Subject, q.Context, q.Contextual)
 	if !ok {
 		return found, false
 	}
 	a, err := d.reader.ListCandidates(ctx, authz.ListObjectsRequest{
 		Tenant: d.tenant, Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
-		Consistency: at, Limit: max(q.Limit, 0),
+		Consistency: consistency, Limit: max(q.Limit, 0),
 	}, q.Through)
 	switch {
 	case err != nil:

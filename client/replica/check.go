@@ -23,12 +23,12 @@ const (
 // can, and otherwise calls [client.Client.Check], which describes the request and the answer.
 func (r *Replica) Check(ctx context.Context, q client.CheckRequest) (client.Answer, error) {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
-	d, at, why := r.route(q.Tenant, q.Consistency)
+	d, consistency, why := r.route(q.Tenant, q.Consistency)
 	if why == local && !r.covers(q.Object.Type, q.Permission) {
 		why = notCovered
 	}
 	if why == local {
-		if a, ok := d.check(ctx, &q, at); ok {
+		if a, ok := d.check(ctx, &q, consistency); ok {
 			r.counts.local.add()
 			return a, nil
 		}
@@ -58,12 +58,12 @@ func (r *Replica) Allowed(ctx context.Context, o tuple.Object, permission string
 
 // check answers q from the local copy. After any error, ok is false and the caller asks the cluster, so
 // that the errors that users see always come from a server.
-func (d *dataset) check(ctx context.Context, q *client.CheckRequest, at authz.Consistency) (answer client.Answer, ok bool) {
+func (d *dataset) check(ctx context.Context, q *client.CheckRequest, consistency authz.Consistency) (answer client.Answer, ok bool) {
 	question, contextual, ok := questionOf(q.Object, q.Permission, q.Subject, q.Context, q.Contextual)
 	if !ok {
 		return answer, false
 	}
-	a, err := d.reader.Check(ctx, authz.CheckRequest{Tenant: d.tenant, Question: question, Contextual: contextual, Consistency: at})
+	a, err := d.reader.Check(ctx, authz.CheckRequest{Tenant: d.tenant, Question: question, Contextual: contextual, Consistency: consistency})
 	if err != nil {
 		return answer, false
 	}
@@ -79,14 +79,14 @@ var decisions = [...]client.Decision{authz.Denied: client.Denied, authz.Conditio
 // whole batch goes to [client.Client.BatchCheck], which describes the request and the answer.
 func (r *Replica) BatchCheck(ctx context.Context, q client.BatchRequest) (client.BatchAnswer, error) {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
-	d, at, why := r.route(q.Tenant, q.Consistency)
+	d, consistency, why := r.route(q.Tenant, q.Consistency)
 	for i := 0; why == local && i < len(q.Questions); i++ {
 		if !r.covers(q.Questions[i].Object.Type, q.Questions[i].Permission) {
 			why = notCovered
 		}
 	}
 	if why == local {
-		if a, ok := d.batch(ctx, &q, at); ok {
+		if a, ok := d.batch(ctx, &q, consistency); ok {
 			r.counts.local.add()
 			return a, nil
 		}
@@ -109,11 +109,11 @@ func (r *Replica) BatchCheck(ctx context.Context, q client.BatchRequest) (client
 
 // batch answers all checks of q from the local copy. If any of them fails, ok is false and the caller
 // sends the whole batch to the cluster.
-func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, at authz.Consistency) (answer client.BatchAnswer, ok bool) {
+func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, consistency authz.Consistency) (answer client.BatchAnswer, ok bool) {
 	if len(q.Questions) == 0 || len(q.Questions) > maxQuestions {
 		return answer, false
 	}
-	request := authz.BatchRequest{Tenant: d.tenant, Questions: make([]authz.Question, len(q.Questions)), Consistency: at}
+	request := authz.BatchRequest{Tenant: d.tenant, Questions: make([]authz.Question, len(q.Questions)), Consistency: consistency}
 	for i, question := range q.Questions {
 		// The contextual tuples belong to the whole batch, so convert them only once.
 		var contextual []tuple.Tuple
@@ -121,7 +121,8 @@ func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, at authz.Co
 			contextual = q.Contextual
 		}
 		var tuples []tuple.Tuple
-		if request.Questions[i], tuples, ok = questionOf(question.Object, question.Permission, question.Subject, question.Context, contextual); !ok {
+		request.Questions[i], tuples, ok = questionOf(question.Object, question.Permission, question.Subject, question.Context, contextual)
+		if !ok {
 			return answer, false
 		}
 		if i == 0 {
@@ -148,7 +149,8 @@ func questionOf(o tuple.Object, permission string, s tuple.Subject, context map[
 	tuples []tuple.Tuple) (q authz.Question, contextual []tuple.Tuple, ok bool) {
 	q = authz.Question{Object: o, Permission: permission, Subject: withoutEllipsis(s)}
 	if len(context) > 0 {
-		if q.Context, ok = contextOf(context); !ok {
+		q.Context, ok = contextOf(context)
+		if !ok {
 			return q, nil, false
 		}
 	}

@@ -50,8 +50,8 @@ type freshness struct {
 
 // A revisionTime records the revision that a dataset had at a certain time.
 type revisionTime struct {
-	at  time.Time
-	rev uint64
+	time time.Time
+	rev  uint64
 }
 
 const (
@@ -65,8 +65,8 @@ const (
 
 var errBehind = errors.New("the replica does not have the revision yet")
 
-func newDataset(tenant string, from *store.Store, checker *check.Checker, maxStaleness time.Duration, log *decisionlog.Log) *dataset {
-	d := &dataset{tenant: tenant, store: from, marks: []revisionTime{{time.Now(), from.Revision()}}}
+func newDataset(tenant string, loaded *store.Store, checker *check.Checker, maxStaleness time.Duration, log *decisionlog.Log) *dataset {
+	d := &dataset{tenant: tenant, store: loaded, marks: []revisionTime{{time.Now(), loaded.Revision()}}}
 	d.reader = authz.NewReader(d, checker, authz.Options{
 		MaxStaleness: maxStaleness, Now: d.now,
 		// With a cache of one byte, the reader keeps only the two newest schemas.
@@ -80,10 +80,10 @@ func newDataset(tenant string, from *store.Store, checker *check.Checker, maxSta
 	return d
 }
 
-// since returns the time elapsed since t, by the monotonic clock or by the wall clock, whichever is
+// elapsedSince returns the time elapsed since t, by the monotonic clock or by the wall clock, whichever is
 // longer. The monotonic clock stops while a virtual machine is suspended, and the wall clock can be
 // set back.
-func since(t time.Time) time.Duration {
+func elapsedSince(t time.Time) time.Duration {
 	now := time.Now()
 	return max(now.Sub(t), time.Duration(now.UnixNano()-t.UnixNano()))
 }
@@ -107,7 +107,7 @@ func (d *dataset) LastContact() time.Duration {
 	if f == nil {
 		return math.MaxInt64
 	}
-	return f.age + since(f.pingSentAt)
+	return f.age + elapsedSince(f.pingSentAt)
 }
 
 // Wait implements authz.Source. It gives up after tokenWait, because asking the cluster is then faster.
@@ -147,31 +147,31 @@ func (d *dataset) apply(rev uint64, entry []byte) error {
 	if err != nil {
 		return err
 	}
-	if horizon := d.horizon(rev); horizon > 0 {
+	if horizon := d.advanceHorizon(rev); horizon > 0 {
 		e.Commands = append(e.Commands, store.Command{Kind: store.KindHorizon, Horizon: horizon})
 		entry = e.Append(nil)
 	}
 	for i, out := range d.store.Apply(rev, entry) {
 		if out.Code != store.OK {
-			return &appliedError{rev: rev, command: i, out: out}
+			return &appliedError{rev: rev, command: i, outcome: out}
 		}
 	}
 	return nil
 }
 
-// horizon notes that the dataset is reaching the revision rev. It returns the new oldest revision that
-// must stay readable, or 0 if that revision has not changed.
-func (d *dataset) horizon(rev uint64) (to uint64) {
+// advanceHorizon notes that the dataset is reaching the revision rev. It returns the new oldest revision
+// that must stay readable, or 0 if that revision has not changed.
+func (d *dataset) advanceHorizon(rev uint64) (oldest uint64) {
 	now := time.Now()
-	if now.Sub(d.marks[len(d.marks)-1].at) < markInterval {
+	if now.Sub(d.marks[len(d.marks)-1].time) < markInterval {
 		return 0
 	}
 	d.marks = append(d.marks, revisionTime{now, rev})
-	for len(d.marks) > 1 && now.Sub(d.marks[1].at) >= retention {
+	for len(d.marks) > 1 && now.Sub(d.marks[1].time) >= retention {
 		d.marks = d.marks[1:]
-		to = d.marks[0].rev
+		oldest = d.marks[0].rev
 	}
-	return to
+	return oldest
 }
 
 // notify wakes the requests that are blocked in Wait.

@@ -83,7 +83,7 @@ func TestHandle_PublishesOnlyACurrentCopy(t *testing.T) {
 	t.Parallel()
 	r, f, _ := newWorld(t).detached()
 	r.config.MaxStaleness = time.Hour
-	r.set(nil, nil, false)
+	r.publish(nil, nil, false)
 	for _, tc := range []struct {
 		age  time.Duration
 		want bool

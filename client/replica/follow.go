@@ -32,11 +32,11 @@ var (
 type appliedError struct {
 	rev     uint64
 	command int
-	out     store.Outcome
+	outcome store.Outcome
 }
 
 func (e *appliedError) Error() string {
-	return fmt.Sprintf("apply command %d of revision %d: outcome %d: %s", e.command, e.rev, e.out.Code, e.out.Detail)
+	return fmt.Sprintf("apply command %d of revision %d: outcome %d: %s", e.command, e.rev, e.outcome.Code, e.outcome.Detail)
 }
 
 // run maintains the local copy until ctx ends. After a failure, it discards the copy, pauses, and
@@ -49,19 +49,20 @@ func (r *Replica) run(ctx context.Context) {
 		err := f.follow(ctx)
 		f.close()
 		if ctx.Err() != nil {
-			r.set(nil, errClosed, true)
+			r.publish(nil, errClosed, true)
 			return
 		}
 		if errors.Is(err, errLostChanges) {
 			r.counts.lost.Add(1)
 		}
-		r.set(nil, err, !f.wasReady)
+		r.publish(nil, err, !f.wasReady)
 		switch {
 		case errors.Is(err, errTooLarge):
 			pause = maxBackoff
 		case f.wasReady && time.Since(startedAt) > maxBackoff:
 			pause = minBackoff
 		}
+		// The random part keeps replicas from reconnecting at the same time.
 		timer := time.NewTimer(pause/2 + rand.N(pause))
 		select {
 		case <-timer.C:
@@ -140,13 +141,14 @@ func (f *follower) handle(part *client.ReplicateMessage) error {
 	}
 	switch isUsed := f.replica.data.Load() == d; {
 	case d.refused != nil:
-		f.replica.set(nil, d.refused, true)
+		f.replica.publish(nil, d.refused, true)
 	case !isUsed && d.LastContact() > f.replica.config.MaxStaleness:
 		// The snapshot took so long that its data is stale. The next ping will be answered faster.
 		f.replica.interrupted(errStale)
 	case !isUsed, !part.Asked.IsZero() && f.replica.lastError() != nil:
+		// The copy has become usable, or the answer to a ping shows that an interruption is over.
 		f.wasReady = true
-		f.replica.set(d, nil, false)
+		f.replica.publish(d, nil, false)
 	}
 	return nil
 }
@@ -156,7 +158,7 @@ func (f *follower) handle(part *client.ReplicateMessage) error {
 // or data is no longer valid.
 func (f *follower) begin(tuples int64) error {
 	f.close()
-	f.replica.set(nil, f.replica.lastError(), false)
+	f.replica.publish(nil, f.replica.lastError(), false)
 	if limit := f.replica.config.MaxBytes; limit > 0 && tuples > limit/bytesPerTuple {
 		return fmt.Errorf("%w: %d tuples", errTooLarge, tuples)
 	}
@@ -184,7 +186,7 @@ func (r *Replica) lastError() error {
 // load passes a piece of the snapshot to the loader. After the last piece, which carries a token, it
 // sets f.data.
 func (f *follower) load(part *client.ReplicateMessage) error {
-	if _, err := f.loader.to.Write(part.Snapshot); err != nil {
+	if _, err := f.loader.pipe.Write(part.Snapshot); err != nil {
 		return loadError(err)
 	}
 	if part.Token == "" {
@@ -241,7 +243,7 @@ func (f *follower) checkMemory() error {
 // close stops any snapshot that is being loaded and releases the dataset.
 func (f *follower) close() {
 	if f.loader != nil {
-		f.loader.to.CloseWithError(errClosed)
+		f.loader.pipe.CloseWithError(errClosed)
 		_, _ = f.loader.end()
 		f.loader = nil
 	}
@@ -251,18 +253,18 @@ func (f *follower) close() {
 // A snapshotLoader restores a snapshot into a new store, in the background, while the snapshot's bytes
 // are written to the pipe.
 type snapshotLoader struct {
-	to     *io.PipeWriter
+	pipe   *io.PipeWriter
 	store  *store.Store
 	result chan error // capacity 1
 }
 
 func newSnapshotLoader(maxBytes int64) *snapshotLoader {
-	from, to := io.Pipe()
-	l := &snapshotLoader{to: to, store: store.New(store.Options{MaxRestored: maxBytes}), result: make(chan error, 1)}
+	reader, writer := io.Pipe()
+	l := &snapshotLoader{pipe: writer, store: store.New(store.Options{MaxRestored: maxBytes}), result: make(chan error, 1)}
 	go func() {
-		err := l.store.Restore(from)
+		err := l.store.Restore(reader)
 		// If err is nil, further writes fail with io.ErrClosedPipe.
-		from.CloseWithError(err)
+		reader.CloseWithError(err)
 		l.result <- err
 	}()
 	return l
@@ -270,7 +272,7 @@ func newSnapshotLoader(maxBytes int64) *snapshotLoader {
 
 // end closes the pipe, waits for the restore to finish, and returns the store.
 func (l *snapshotLoader) end() (*store.Store, error) {
-	l.to.Close()
+	l.pipe.Close()
 	return l.store, <-l.result
 }
 

@@ -22,7 +22,7 @@ const maxListed = 100_000
 func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) iter.Seq2[client.Listed, error] {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	fromReplica := func() ([]client.Listed, reason) {
-		d, at, why := r.routeList(q.Tenant, q.Consistency, q.Type, q.Permission, q.Cursor, q.Page)
+		d, consistency, why := r.routeList(q.Tenant, q.Consistency, q.Type, q.Permission, q.Cursor, q.Page)
 		question, contextual, ok := questionOf(tuple.Object{}, q.Permission, q.Subject, q.Context, q.Contextual)
 		if why != local || !ok {
 			return nil, cmp.Or(why, undecided)
@@ -30,7 +30,7 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 		return collect(ctx, func() (*authz.List, error) {
 			return d.reader.ListObjects(ctx, authz.ListObjectsRequest{
 				Tenant: d.tenant, Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
-				Consistency: at, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
+				Consistency: consistency, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
 			})
 		})
 	}
@@ -40,7 +40,8 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 			// A request for a single result is enough for the server to validate the token.
 			validateToken := func() error {
 				first := q
-				first.Limit, first.Page = 1, nil
+				first.Limit = 1
+				first.Page = nil
 				return firstError(r.client.ListObjects(ctx, first))
 			}
 			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, validateToken)
@@ -58,7 +59,7 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest) iter.Seq2[client.Listed, error] {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	fromReplica := func() ([]client.Listed, reason) {
-		d, at, why := r.routeList(q.Tenant, q.Consistency, q.Object.Type, q.Permission, q.Cursor, q.Page)
+		d, consistency, why := r.routeList(q.Tenant, q.Consistency, q.Object.Type, q.Permission, q.Cursor, q.Page)
 		question, contextual, ok := questionOf(q.Object, q.Permission, tuple.Subject{}, q.Context, q.Contextual)
 		if why != local || !ok {
 			return nil, cmp.Or(why, undecided)
@@ -66,7 +67,7 @@ func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest
 		return collect(ctx, func() (*authz.List, error) {
 			return d.reader.ListSubjects(ctx, authz.ListSubjectsRequest{
 				Tenant: d.tenant, Object: q.Object, Permission: q.Permission, Type: q.SubjectType, Relation: q.SubjectRelation,
-				Context: question.Context, Contextual: contextual, Consistency: at, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
+				Context: question.Context, Contextual: contextual, Consistency: consistency, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
 			})
 		})
 	}
@@ -76,7 +77,8 @@ func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest
 			// A request for a single result is enough for the server to validate the token.
 			validateToken := func() error {
 				first := q
-				first.Limit, first.Page = 1, nil
+				first.Limit = 1
+				first.Page = nil
 				return firstError(r.client.ListSubjects(ctx, first))
 			}
 			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, validateToken)
@@ -97,16 +99,17 @@ func firstError(list iter.Seq2[client.Listed, error]) error {
 // routeList decides whether the local copy can answer a list request. In addition to the conditions of
 // route, the request must not be paged, and its permission must be replicated.
 func (r *Replica) routeList(tenant string, asked client.Consistency, typ, permission,
-	cursor string, page *client.Page) (d *dataset, at authz.Consistency, why reason) {
-	d, at, why = r.route(tenant, asked)
+	cursor string, page *client.Page) (d *dataset, consistency authz.Consistency, why reason) {
+	d, consistency, why = r.route(tenant, asked)
 	switch {
 	case why != local:
+		// route has already found a reason to ask the cluster.
 	case cursor != "" || page != nil:
 		why = paged
 	case !r.covers(typ, permission):
 		why = notCovered
 	}
-	return d, at, why
+	return d, consistency, why
 }
 
 // list returns an iterator that yields the results of fromReplica if that succeeds, and otherwise the

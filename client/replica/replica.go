@@ -112,7 +112,7 @@ type Replica struct {
 	err error
 	// isFinal is true if further attempts will probably fail with err, too.
 	isFinal bool
-	// changed is closed and replaced on each call of set.
+	// changed is closed and replaced on each call of publish.
 	changed chan struct{}
 }
 
@@ -193,13 +193,14 @@ func (r *Replica) Wait(ctx context.Context) error {
 	}
 }
 
-// set makes d the copy that answers requests, and wakes the callers of Wait. If d is nil, there is no
+// publish makes d the copy that answers requests, and wakes the callers of Wait. If d is nil, there is no
 // usable copy, and err and isFinal describe why.
-func (r *Replica) set(d *dataset, err error, isFinal bool) {
+func (r *Replica) publish(d *dataset, err error, isFinal bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.data.Store(d)
-	r.err, r.isFinal = err, isFinal
+	r.err = err
+	r.isFinal = isFinal
 	close(r.changed)
 	r.changed = make(chan struct{})
 }

@@ -52,7 +52,7 @@ type counts struct {
 // A counter is spread over several cache lines, so that processors can increment it without contention.
 type counter [8]struct {
 	n atomic.Uint64
-	_ [120]byte
+	_ [120]byte // pads each element to 128 bytes
 }
 
 func (c *counter) add() { c[stripe.Index(uint32(len(c)))].n.Add(1) }
@@ -65,32 +65,32 @@ func (c *counter) sum() (n uint64) {
 }
 
 // route decides whether the local copy can answer a request with the given tenant and consistency. If
-// so, why is local, d is the copy, and at is the consistency in the form of package authz.
-func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, at authz.Consistency, why reason) {
+// so, why is local, d is the copy, and consistency is the request's consistency for package authz.
+func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, consistency authz.Consistency, why reason) {
 	tenant, effective := r.client.Effective(tenant, asked)
 	if tenant != r.config.Tenant {
-		return nil, at, otherTenant
+		return nil, consistency, otherTenant
 	}
-	at.Token = effective.Token()
+	consistency.Token = effective.Token()
 	switch {
 	case effective == client.Latest():
-		return nil, at, latest
+		return nil, consistency, latest
 	case isExact(effective):
-		at.Mode = authz.Exactly
-	case at.Token != "", effective == client.AtLeast(""):
+		consistency.Mode = authz.Exactly
+	case consistency.Token != "", effective == client.AtLeast(""):
 		// AtLeast without a token keeps its mode, so that it fails instead of reading any revision.
-		at.Mode = authz.AtLeast
+		consistency.Mode = authz.AtLeast
 	}
 	d = r.data.Load()
 	switch {
 	case d == nil:
-		return nil, at, notReady
-	case at.Mode != authz.Any && d.LastContact() > r.config.MaxStaleness:
+		return nil, consistency, notReady
+	case consistency.Mode != authz.Any && d.LastContact() > r.config.MaxStaleness:
 		// A server would still answer a request for an exact revision. A disconnected copy must not,
 		// because it would not learn that its tenant was deleted or its key revoked.
-		return nil, at, isStale
+		return nil, consistency, isStale
 	}
-	return d, at, local
+	return d, consistency, local
 }
 
 // isExact reports whether c selects exactly one revision.
@@ -104,9 +104,9 @@ func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked cl
 	if asked == client.Latest() || isExact(asked) {
 		return asked, nil
 	}
-	if d, at, why := r.route(tenant, asked); why == local {
+	if d, consistency, why := r.route(tenant, asked); why == local {
 		// If the copy is recent and has the requested revision, the copy's own revision is new enough.
-		if token, err := d.reader.Token(ctx, d.tenant, at); err == nil {
+		if token, err := d.reader.Token(ctx, d.tenant, consistency); err == nil {
 			return client.AtLeast(token), nil
 		}
 	}

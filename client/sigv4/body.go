@@ -37,6 +37,7 @@ func payloadHash(r *http.Request, s *signatureFields, service string) (string, e
 	case s.body != "":
 		return s.body, nil
 	case s.expiresIn != 0 && service == s3:
+		// S3 does not sign the body of a presigned URL.
 		return unsigned, nil
 	}
 	return hashBody(r)
@@ -87,6 +88,7 @@ func replaceBody(r *http.Request, payload string, signature *iamv1.Signature, ac
 	case isDigest(payload):
 		body.checksums = append(body.checksums, &checksum{name: "x-amz-content-sha256", sum: sha256.New(), encode: hex.EncodeToString, want: payload})
 	case len(checksums) == 0:
+		// There is nothing to decode or to verify.
 		return nil
 	}
 	length := body.remaining
@@ -152,7 +154,8 @@ func (b *checkedBody) Read(p []byte) (n int, err error) {
 	b.remaining -= int64(n)
 	// Verify as soon as the last byte is read, because a caller that knows the length may not read again.
 	if b.remaining == 0 && err == nil {
-		if _, err = io.ReadFull(b.Reader, make([]byte, 1)); err == nil {
+		_, err = io.ReadFull(b.Reader, make([]byte, 1))
+		if err == nil {
 			err = fmt.Errorf("%w: it is longer than announced", ErrBody)
 		}
 	}
@@ -161,6 +164,7 @@ func (b *checkedBody) Read(p []byte) (n int, err error) {
 	}
 	b.err = err
 	if err != nil && err != io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
+		// Withhold the last bytes, so that a caller such as io.ReadFull cannot overlook the error.
 		n = 0
 	}
 	return n, err

@@ -48,12 +48,15 @@ func canonicalRequests(r *http.Request, query url.Values, s *signatureFields, se
 	return texts, nil
 }
 
+// canonicalPath returns the path as it is signed. Each segment is percent-encoded once for S3, and
+// twice for other services.
 func canonicalPath(u *url.URL, service string) (string, error) {
 	parts := strings.Split(u.EscapedPath(), "/")
 	for i, part := range parts {
 		if service == s3 {
 			var err error
-			if part, err = url.PathUnescape(part); err != nil {
+			part, err = url.PathUnescape(part)
+			if err != nil {
 				return "", fmt.Errorf("read the path of a signed request: %w", err)
 			}
 		}

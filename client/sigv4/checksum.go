@@ -17,6 +17,7 @@ import (
 
 const checksumPrefix = "x-amz-checksum-"
 
+// nvmeTable returns the table for the polynomial of CRC-64/NVME, in reversed bit order.
 var nvmeTable = sync.OnceValue(func() *crc64.Table { return crc64.MakeTable(0x9a6c9329ac4bc9b5) })
 
 // algorithms maps the name of each supported checksum header or trailer to its hash function.
@@ -57,7 +58,8 @@ func headerChecksums(r *http.Request) ([]*checksum, error) {
 		name = strings.ToLower(name)
 		suffix, isChecksum := strings.CutPrefix(name, checksumPrefix)
 		isSetting := suffix == "algorithm" || suffix == "mode" || suffix == "type"
-		if name != "content-md5" && (!isChecksum || isSetting || isCompletion) {
+		coversBody := name == "content-md5" || (isChecksum && !isSetting && !isCompletion)
+		if !coversBody {
 			continue
 		}
 		c, err := newChecksum(name, strings.Join(values, ","))

@@ -44,7 +44,7 @@ type ChunkVerifier interface {
 //
 // It must not be read after an error.
 type chunkReader struct {
-	from *bufio.Reader
+	encoded *bufio.Reader
 	// remaining is the number of unread bytes in the current chunk.
 	remaining int64
 	// trailer is the checksum whose expected value follows the last chunk, or nil if there is none.
@@ -61,7 +61,7 @@ type chunkReader struct {
 
 // decodeChunks inserts a chunkReader below b, so that b yields the decoded content of r's aws-chunked body.
 func (b *checkedBody) decodeChunks(r *http.Request, payload string, signature *iamv1.Signature, access ChunkVerifier) (err error) {
-	c := &chunkReader{from: bufio.NewReader(b.Reader)}
+	c := &chunkReader{encoded: bufio.NewReader(b.Reader)}
 	if payload != unsignedChunks {
 		if access == nil {
 			return errors.New("this service does not accept uploads with signed chunks; sign the whole body or use " + unsigned)
@@ -77,12 +77,14 @@ func (b *checkedBody) decodeChunks(r *http.Request, payload string, signature *i
 		if payload == signedChunks {
 			return errors.New("X-Amz-Trailer needs X-Amz-Content-Sha256 " + signedChunksTrailer)
 		}
-		if c.trailer, err = newChecksum(strings.ToLower(name), ""); err != nil {
+		c.trailer, err = newChecksum(strings.ToLower(name), "")
+		if err != nil {
 			return err
 		}
 		b.checksums = append(b.checksums, c.trailer)
 	}
 	b.Reader = c
+	// The length of the decoded content is unknown unless a header states it.
 	b.remaining = -1
 	// The decoded length is optional, because boto3 omits it for streams.
 	if values := r.Header.Values(decodedLength); len(values) > 0 {
@@ -104,7 +106,7 @@ func (c *chunkReader) Read(p []byte) (int, error) {
 			return 0, c.finish()
 		}
 	}
-	n, err := c.from.Read(p[:min(int64(len(p)), c.remaining)])
+	n, err := c.encoded.Read(p[:min(int64(len(p)), c.remaining)])
 	if err != nil {
 		return 0, readError(err)
 	}
@@ -115,6 +117,7 @@ func (c *chunkReader) Read(p []byte) (int, error) {
 	if c.remaining > 0 {
 		return n, nil
 	}
+	// The data of a chunk is followed by CRLF.
 	if rest, err := c.readLine(); err != nil {
 		return 0, err
 	} else if rest != "" {
@@ -131,7 +134,8 @@ func (c *chunkReader) beginChunk() error {
 	}
 	size, signature, isSigned := strings.Cut(line, ";chunk-signature=")
 	n, err := strconv.ParseUint(size, 16, 63)
-	if err != nil || isSigned != (c.sum != nil) || isSigned && !isDigest(signature) {
+	wantsSignature := c.sum != nil
+	if err != nil || isSigned != wantsSignature || (isSigned && !isDigest(signature)) {
 		return malformed("a chunk has an invalid size or signature")
 	}
 	c.remaining = int64(n)
@@ -158,12 +162,12 @@ func (c *chunkReader) endChunk() error {
 
 // verifyChunks has the signatures of the collected chunks verified, and starts a new collection.
 func (c *chunkReader) verifyChunks() error {
-	done := c.unverified
-	if len(done.GetChunks()) == 0 {
+	collected := c.unverified
+	if len(collected.GetChunks()) == 0 {
 		return nil
 	}
-	c.unverified = &iamv1.VerifyChunksRequest{Signature: done.GetSignature(), PreviousSignature: done.Chunks[len(done.Chunks)-1].GetSignature()}
-	switch err := c.verify(done); {
+	c.unverified = &iamv1.VerifyChunksRequest{Signature: collected.GetSignature(), PreviousSignature: collected.Chunks[len(collected.Chunks)-1].GetSignature()}
+	switch err := c.verify(collected); {
 	case status.Code(err) == codes.Unauthenticated:
 		return fmt.Errorf("%w: %w", ErrBody, err)
 	case err != nil:
@@ -177,14 +181,15 @@ func (c *chunkReader) finish() error {
 	if err := c.endChunk(); err != nil {
 		return err
 	}
-	rest, err := io.ReadAll(io.LimitReader(c.from, maxTrailer+1))
+	rest, err := io.ReadAll(io.LimitReader(c.encoded, maxTrailer+1))
 	if err != nil {
 		return readError(err)
 	}
 	// Clients differ in their line ends and empty lines.
 	lines := strings.FieldsFunc(string(rest), func(c rune) bool { return c == '\r' || c == '\n' })
 	if c.trailer != nil {
-		if lines, err = c.readTrailer(lines); err != nil {
+		lines, err = c.readTrailer(lines)
+		if err != nil {
 			return err
 		}
 	}
@@ -200,6 +205,7 @@ func (c *chunkReader) finish() error {
 // readTrailer consumes the checksum line and, if chunks are signed, the signature line. It returns the
 // remaining lines.
 func (c *chunkReader) readTrailer(lines []string) ([]string, error) {
+	// take consumes the next line. It returns the line's value if its name is want, and otherwise "".
 	take := func(want string) string {
 		if len(lines) == 0 {
 			return ""
@@ -227,7 +233,7 @@ func (c *chunkReader) readTrailer(lines []string) ([]string, error) {
 }
 
 func (c *chunkReader) readLine() (string, error) {
-	line, err := c.from.ReadSlice('\n')
+	line, err := c.encoded.ReadSlice('\n')
 	if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
 		return "", readError(err)
 	}

@@ -56,22 +56,23 @@ func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The scope is KEY/DATE/REGION/SERVICE/aws4_request.
 	scope := strings.Split(s.credential, "/")
 	if len(scope) != 5 || scope[4] != terminator {
 		return nil, errors.New("the credential of the signature must be KEY/DATE/REGION/SERVICE/aws4_request")
 	}
-	at, err := time.Parse(timeFormat, s.date)
+	signedAt, err := time.Parse(timeFormat, s.date)
 	if err != nil {
 		return nil, errors.New("X-Amz-Date must be a time such as 20260314T150926Z")
 	}
-	if scope[1] != at.Format("20060102") {
+	if scope[1] != signedAt.Format("20060102") {
 		return nil, errors.New("the credential of the signature is for another day than X-Amz-Date")
 	}
 	out := &iamv1.Signature{
 		AccessKeyId: scope[0], SessionToken: s.token, Signature: s.signature,
-		SignedAt: at.Unix(), ExpiresIn: s.expiresIn, Region: scope[2], Service: scope[3],
+		SignedAt: signedAt.Unix(), ExpiresIn: s.expiresIn, Region: scope[2], Service: scope[3],
 	}
-	if err := checkLengths(out); err != nil {
+	if err := checkFields(out); err != nil {
 		return nil, err
 	}
 	texts, err := canonicalRequests(r, query, s, out.GetService())
@@ -89,18 +90,25 @@ func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 	return out, nil
 }
 
-// checkLengths returns an error if a field of s is missing, too long or has invalid characters. pemba
+// checkFields returns an error if a field of s is missing, too long or has invalid characters. pemba
 // would refuse such a signature anyway.
-func checkLengths(s *iamv1.Signature) error {
+func checkFields(s *iamv1.Signature) error {
 	if !isDigest(s.GetSignature()) {
 		return errors.New("the signature must have 64 hexadecimal digits")
 	}
 	for _, f := range []struct {
 		name, value string
-		max         int
-	}{{"key ID", s.GetAccessKeyId(), 64}, {"region", s.GetRegion(), 64}, {"service", s.GetService(), 64}, {"session token", s.GetSessionToken(), 4096}} {
+		maxLength   int
+		isOptional  bool
+	}{
+		{name: "key ID", value: s.GetAccessKeyId(), maxLength: 64},
+		{name: "region", value: s.GetRegion(), maxLength: 64},
+		{name: "service", value: s.GetService(), maxLength: 64},
+		{name: "session token", value: s.GetSessionToken(), maxLength: 4096, isOptional: true},
+	} {
 		isText := strings.IndexFunc(f.value, func(c rune) bool { return c <= ' ' || c > '~' }) < 0
-		if !isText || len(f.value) > f.max || f.value == "" && f.name != "session token" {
+		isMissing := f.value == "" && !f.isOptional
+		if !isText || len(f.value) > f.maxLength || isMissing {
 			return fmt.Errorf("the %s of the signature is not valid", f.name)
 		}
 	}
@@ -150,7 +158,7 @@ func parseHeaderSignature(h http.Header, fields string) (*signatureFields, error
 		name, value, _ := strings.Cut(strings.TrimSpace(field), "=")
 		given.Add(name, value)
 	}
-	var r reader
+	var r fieldReader
 	s := &signatureFields{
 		credential: r.required(given, "Credential"), signature: r.required(given, "Signature"),
 		headers: strings.Split(r.required(given, "SignedHeaders"), ";"),
@@ -162,7 +170,7 @@ func parseHeaderSignature(h http.Header, fields string) (*signatureFields, error
 }
 
 func parseURLSignature(h http.Header, query url.Values) (*signatureFields, error) {
-	var r reader
+	var r fieldReader
 	s := &signatureFields{
 		credential: r.required(query, "X-Amz-Credential"), signature: r.required(query, "X-Amz-Signature"),
 		headers: strings.Split(r.required(query, "X-Amz-SignedHeaders"), ";"),
@@ -182,19 +190,20 @@ func parseURLSignature(h http.Header, query url.Values) (*signatureFields, error
 	return s, r.err
 }
 
-// A reader reads headers or query parameters that may occur at most once. It keeps the first error in err.
-type reader struct{ err error }
+// A fieldReader reads headers or query parameters that may occur at most once. It keeps the first error
+// in err.
+type fieldReader struct{ err error }
 
-func (r *reader) optional(from url.Values, name string) string {
-	value, err := singleValue(from[name], name)
+func (r *fieldReader) optional(values url.Values, name string) string {
+	value, err := singleValue(values[name], name)
 	if r.err == nil {
 		r.err = err
 	}
 	return value
 }
 
-func (r *reader) required(from url.Values, name string) string {
-	value := r.optional(from, name)
+func (r *fieldReader) required(values url.Values, name string) string {
+	value := r.optional(values, name)
 	if value == "" && r.err == nil {
 		r.err = errors.New("the signed request has no " + name)
 	}

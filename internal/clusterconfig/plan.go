@@ -44,6 +44,7 @@ type Node struct {
 // ports returns the three ports on which the node listens.
 func (n Node) ports() (client, node, admin int) {
 	if n.Port == 0 {
+		// These are the defaults that Node.Port describes.
 		return 50051, 7070, 9464
 	}
 	return n.Port, n.Port + 1, n.Port + 2
@@ -154,6 +155,7 @@ func (p Plan) validate() error {
 		if err := cmp.Or(checkHost(n.Host), server.CheckNodeID(n.ID)); err != nil {
 			return err
 		}
+		// The node also needs the next two ports.
 		if n.Port < 0 || n.Port > 65533 {
 			return fmt.Errorf("%s: the port must be between 1 and 65533", n.clientAddr())
 		}

@@ -18,24 +18,24 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// FromArchive restores the tenant named from in an archive as the new tenant named to. It loads the
-// whole tenant into this process. If an earlier call with the same archive was interrupted, it
-// continues that restore. Nothing is compared, so the Result has only Tenant, Token and Tuples.
-func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive, from, to string, reporter Reporter) (Result, error) {
-	if err := requireTenant(&archive.Manifest, from); err != nil {
+// FromArchive restores the tenant oldName of an archive as the new tenant newName. It loads the whole
+// tenant into this process. If an earlier call with the same archive was interrupted, it continues
+// that restore. Nothing is compared, so the Result has only Tenant, Token and Tuples.
+func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive, oldName, newName string, reporter Reporter) (Result, error) {
+	if err := requireTenant(&archive.Manifest, oldName); err != nil {
 		return Result{}, err
 	}
-	data, err := loadTenant(ctx, archive, from)
+	data, err := loadTenant(ctx, archive, oldName)
 	if err != nil {
 		return Result{}, err
 	}
-	view, err := data.View(from, 0)
+	view, err := data.View(oldName, 0)
 	if err != nil {
 		return Result{}, err
 	}
 	schemaText, _, _ := view.Record(store.SchemaRecord)
 	r := restore{client: c, reporter: reporter, request: &pb.BeginRestoreRequest{
-		Tenant: to, Source: archiveID(&archive.Manifest, from), Schema: string(schemaText), Tokens: authz.NewestTokens(data, view),
+		Tenant: newName, Source: archiveID(&archive.Manifest, oldName), Schema: string(schemaText), Tokens: authz.NewestTokens(data, view),
 	}}
 	if st, ok := authz.StoreAt(view); ok {
 		r.request.Store = &pb.Store{Name: st.Name, CreateTime: timestamppb.New(st.Created)}
@@ -45,7 +45,7 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 	}
 	result, err := r.copyView(ctx, view)
 	if err != nil {
-		return Result{}, &StageError{Copying, to, err}
+		return Result{}, &StageError{Copying, newName, err}
 	}
 	return result, nil
 }

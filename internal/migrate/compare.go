@@ -45,11 +45,11 @@ func (c *comparison) addTuple(side string, t tuple.Tuple) {
 
 // compare compares the tenant's latest view with a snapshot. It keeps a hash of each of the tenant's
 // tuples in memory.
-func (m *move) compare(ctx context.Context, from *snapshot) (*comparison, error) {
+func (m *move) compare(ctx context.Context, state *snapshot) (*comparison, error) {
 	c := &comparison{}
 	// The assertions of a store have no change log, so they are copied once more.
-	if from.store != nil {
-		refused, err := from.copyModels(ctx, false)
+	if state.store != nil {
+		refused, err := state.copyModels(ctx, false)
 		if err != nil {
 			return nil, err
 		}
@@ -57,15 +57,16 @@ func (m *move) compare(ctx context.Context, from *snapshot) (*comparison, error)
 			c.add(description)
 		}
 	}
+	// unmatched counts the tenant's tuples by their hash, until the source shows the same tuple.
 	unmatched := map[uint64]int32{}
 	exported, err := m.export(ctx, client.Latest(), func(t tuple.Tuple) { unmatched[hash(t)]++ })
 	if err != nil && reasonOf(err) != client.ReasonNoSchema {
 		return nil, err
 	}
-	if !isSameSchema(ctx, exported.Text, from.schema) {
+	if !isSameSchema(ctx, exported.Text, state.schema) {
 		c.add("the schema")
 	}
-	for t, err := range from.tuples {
+	for t, err := range state.tuples {
 		if err != nil {
 			return nil, err
 		}
@@ -110,9 +111,9 @@ func isSameSchema(ctx context.Context, a, b string) bool {
 }
 
 // export visits the tuples of the tenant, and returns its schema with the token of the view.
-func (m *move) export(ctx context.Context, at client.Consistency, visit func(tuple.Tuple)) (client.Schema, error) {
+func (m *move) export(ctx context.Context, consistency client.Consistency, visit func(tuple.Tuple)) (client.Schema, error) {
 	var exported client.Schema
-	for part, err := range m.client.Export(ctx, client.ExportRequest{Tenant: m.result.Tenant, Consistency: at}) {
+	for part, err := range m.client.Export(ctx, client.ExportRequest{Tenant: m.result.Tenant, Consistency: consistency}) {
 		if err != nil {
 			return client.Schema{}, err
 		}

@@ -29,12 +29,12 @@ type changeFeed struct {
 
 // follow applies the changes after a snapshot until stop ends. Then it applies the remaining changes
 // and compares both sides.
-func (m *move) follow(stop context.Context, from *snapshot) (*comparison, error) {
+func (m *move) follow(stop context.Context, state *snapshot) (*comparison, error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(stop))
 	feed := &changeFeed{changes: make(chan []bulk.Update, batchSize)}
 	go func() {
 		defer close(feed.changes)
-		feed.err = m.source.watch(ctx, from, func(changes []bulk.Update) error {
+		feed.err = m.source.watch(ctx, state, func(changes []bulk.Update) error {
 			select {
 			case feed.changes <- changes:
 				return nil
@@ -62,8 +62,8 @@ func (m *move) follow(stop context.Context, from *snapshot) (*comparison, error)
 // everything. If there are differences, catchUp waits longer and compares once more.
 func (m *move) catchUp(ctx context.Context, feed *changeFeed) (c *comparison, err error) {
 	for _, quietPeriod := range []time.Duration{firstQuietPeriod, m.config.Timeout} {
-		limit, cancel := context.WithTimeout(ctx, quietPeriod+m.config.Timeout)
-		err := m.applyUntil(ctx, limit, feed, quietPeriod)
+		limitCtx, cancel := context.WithTimeout(ctx, quietPeriod+m.config.Timeout)
+		err := m.applyUntil(ctx, limitCtx, feed, quietPeriod)
 		cancel()
 		if err != nil {
 			return nil, err

@@ -21,7 +21,7 @@ type source interface {
 	// watch visits the changes after a snapshot in their order, until ctx ends or it cannot
 	// continue. It survives lost connections, after which it may repeat the last changes. It runs
 	// concurrently with the other methods.
-	watch(ctx context.Context, from *snapshot, visit func([]bulk.Update) error) error
+	watch(ctx context.Context, state *snapshot, visit func([]bulk.Update) error) error
 
 	// apply writes changes from watch to the tenant. It returns the consistency token of its last
 	// successful write, also with an error. The token is empty if it has written no tuples.
@@ -56,25 +56,25 @@ type move struct {
 
 // run copies the source, follows it if the configuration says so, and compares both sides.
 func (m *move) run(ctx context.Context) (Result, error) {
-	from, err := m.source.snapshot(ctx)
+	state, err := m.source.snapshot(ctx)
 	if err != nil {
 		return Result{}, err
 	}
 	tenant := m.result.Tenant
 	r := restore{client: m.client, reporter: m.config.Reporter, request: &pb.BeginRestoreRequest{
-		Tenant: tenant, Source: from.id, Schema: from.schema, Store: from.store,
+		Tenant: tenant, Source: state.id, Schema: state.schema, Store: state.store,
 	}}
 	if err := m.begin(ctx, r); err != nil {
 		return Result{}, err
 	}
-	if err := m.copy(ctx, r, from); err != nil {
+	if err := m.copy(ctx, r, state); err != nil {
 		return Result{}, &StageError{Copying, tenant, err}
 	}
 	stage, finish := Comparing, m.compare
 	if m.config.Follow {
 		stage, finish = Following, m.follow
 	}
-	c, err := finish(ctx, from)
+	c, err := finish(ctx, state)
 	if err != nil {
 		return Result{}, &StageError{stage, tenant, err}
 	}
@@ -108,16 +108,16 @@ func (m *move) begin(ctx context.Context, r restore) error {
 }
 
 // copy writes the models and the tuples of a snapshot, and finishes the restore.
-func (m *move) copy(ctx context.Context, r restore, from *snapshot) (err error) {
-	if from.store != nil {
-		if _, err := from.copyModels(ctx, true); err != nil {
+func (m *move) copy(ctx context.Context, r restore, state *snapshot) (err error) {
+	if state.store != nil {
+		if _, err := state.copyModels(ctx, true); err != nil {
 			return err
 		}
 	}
 	var tuples uint64
 	// A store may have no model yet.
-	if from.schema != "" {
-		tuples, err = r.importTuples(ctx, from.tuples, "")
+	if state.schema != "" {
+		tuples, err = r.importTuples(ctx, state.tuples, "")
 		if err != nil {
 			return err
 		}
@@ -126,6 +126,6 @@ func (m *move) copy(ctx context.Context, r restore, from *snapshot) (err error) 
 	if err != nil {
 		return err
 	}
-	m.config.Reporter.Copied(m.result.Tenant, tuples, from.store != nil)
+	m.config.Reporter.Copied(m.result.Tenant, tuples, state.store != nil)
 	return nil
 }

@@ -47,16 +47,16 @@ func isSourceUnavailable(err error) bool { return errors.As(err, new(sourceUnava
 // call sends request with POST, or a GET if request is nil, and decodes the answer into response. While
 // the source is unavailable, it repeats the call until the timeout.
 func (c *openFGAClient) call(ctx context.Context, path string, request, response proto.Message) error {
-	limit, cancel := context.WithTimeout(ctx, c.timeout)
+	limitCtx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	for {
-		err := c.callOnce(limit, path, request, response)
+		err := c.callOnce(limitCtx, path, request, response)
 		switch {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case !isSourceUnavailable(err) || !pause(limit, reconnectPause/4):
+		case !isSourceUnavailable(err) || !pause(limitCtx, reconnectPause/4):
 			name, _, _ := strings.Cut(path, "?")
 			return fmt.Errorf("read %s%s: %w", c.url, name, err)
 		}

@@ -38,11 +38,11 @@ type Stores struct {
 
 // FindStores selects the store with the given ID, or all stores of the server if id is empty. It is
 // an error if there is no store.
-func FindStores(ctx context.Context, from OpenFGA, id string, config Config) (*Stores, error) {
+func FindStores(ctx context.Context, server OpenFGA, id string, config Config) (*Stores, error) {
 	if id != "" && !authz.ValidULID(id) {
 		return nil, fmt.Errorf("--store %q: expected the ID of a store, such as 01ARZ3NDEKTSV4RRFFQ69G5FAV", id)
 	}
-	source := &openFGAClient{url: strings.TrimSuffix(from.URL, "/"), key: from.Key, http: from.HTTP, timeout: config.Timeout}
+	source := &openFGAClient{url: strings.TrimSuffix(server.URL, "/"), key: server.Key, http: server.HTTP, timeout: config.Timeout}
 	stores, err := source.stores(ctx, id)
 	if err != nil {
 		return nil, err
@@ -70,6 +70,8 @@ func (s *Stores) Move(ctx context.Context, c *client.Client, finished func(id st
 		if ctx.Err() != nil {
 			break
 		}
+		// Each store moves in its own goroutine, which keeps running while it follows. The next store
+		// starts when this one begins to follow, or has ended.
 		copied := make(chan struct{})
 		startNext := sync.OnceFunc(func() { close(copied) })
 		config := s.config

@@ -161,8 +161,8 @@ func (s *openFGASource) importStore(ctx context.Context, r *pb.ImportStoreReques
 
 // watch polls the store. When it sees a new model, it visits an empty list of changes, so that apply
 // is called and copies the model.
-func (s *openFGASource) watch(ctx context.Context, from *snapshot, visit func([]bulk.Update) error) error {
-	position := from.position
+func (s *openFGASource) watch(ctx context.Context, state *snapshot, visit func([]bulk.Update) error) error {
+	position := state.position
 	var newestModel string
 	var isDisconnected bool
 	for {
@@ -204,7 +204,7 @@ func (s *openFGASource) poll(ctx context.Context, position string, visit func([]
 		}
 		pending = append(pending, changes...)
 		isLastPage := len(page) == 0
-		if len(pending) >= batchSize || isLastPage && len(pending) > 0 {
+		if len(pending) >= batchSize || (isLastPage && len(pending) > 0) {
 			err = visit(pending)
 			pending = nil
 		}

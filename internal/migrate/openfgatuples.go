@@ -40,6 +40,7 @@ type openFGATuples struct {
 
 // load reads the tuples, and moves the position to the end of the change log.
 func (o *openFGATuples) load(ctx context.Context, counter Counter) (err error) {
+	// Skip to the end of the change log, so that only the changes during the read become corrections.
 	o.position, err = o.client.changes(ctx, o.store, o.position, func([]*fga.TupleChange) error { return nil })
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,13 +34,13 @@ type SpiceDB struct {
 
 // FromSpiceDB moves the schema and the tuples of a SpiceDB into a tenant, which must be new or have no
 // schema. Differences between both sides are part of the Result, and not an error.
-func FromSpiceDB(ctx context.Context, c *client.Client, from SpiceDB, tenant string, config Config) (Result, error) {
-	pool, err := failover.Open(failover.Config{Addrs: []string{from.Addr}, DialOptions: from.DialOptions})
+func FromSpiceDB(ctx context.Context, c *client.Client, server SpiceDB, tenant string, config Config) (Result, error) {
+	pool, err := failover.Open(failover.Config{Addrs: []string{server.Addr}, DialOptions: server.DialOptions})
 	if err != nil {
 		return Result{}, err
 	}
 	defer pool.Close()
-	source := &spiceDBSource{addr: from.Addr, pool: pool, config: config, target: c, tenant: tenant}
+	source := &spiceDBSource{addr: server.Addr, pool: pool, config: config, target: c, tenant: tenant}
 	m := &move{client: c, config: config, source: source, result: Result{Tenant: tenant}}
 	return m.run(ctx)
 }
@@ -74,13 +75,13 @@ func (s *spiceDBSource) snapshot(ctx context.Context) (*snapshot, error) {
 	if err != nil {
 		return nil, s.explain("read the schema of", err)
 	}
-	at := reply.GetReadAt()
-	if at.GetToken() == "" {
+	revision := reply.GetReadAt()
+	if revision.GetToken() == "" {
 		return nil, fmt.Errorf("%s does not say at which revision it has read the schema; upgrade it", s.addr)
 	}
 	return &snapshot{
 		id: fmt.Sprintf("spicedb-%.16x", sha256.Sum256([]byte(s.addr))), schema: reply.GetSchemaText(),
-		position: at.GetToken(), tuples: s.export(ctx, at),
+		position: revision.GetToken(), tuples: s.export(ctx, revision),
 	}, nil
 }
 
@@ -96,13 +97,13 @@ func (s *spiceDBSource) readSchema(ctx context.Context) (reply *v1.ReadSchemaRes
 }
 
 // export yields the tuples at a revision. After a lost connection, it continues at its cursor.
-func (s *spiceDBSource) export(ctx context.Context, at *v1.ZedToken) iter.Seq2[tuple.Tuple, error] {
+func (s *spiceDBSource) export(ctx context.Context, revision *v1.ZedToken) iter.Seq2[tuple.Tuple, error] {
 	type response = v1.ExportBulkRelationshipsResponse
 	return func(yield func(tuple.Tuple, error) bool) {
 		var cursor *v1.Cursor
 		stream := &failover.Stream[response]{IdleTimeout: s.config.Timeout}
 		stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[response], error) {
-			consistency := &v1.Consistency{Requirement: &v1.Consistency_AtExactSnapshot{AtExactSnapshot: at}}
+			consistency := &v1.Consistency{Requirement: &v1.Consistency_AtExactSnapshot{AtExactSnapshot: revision}}
 			request := &v1.ExportBulkRelationshipsRequest{Consistency: consistency, OptionalCursor: cursor}
 			return v1.NewPermissionsServiceClient(conn).ExportBulkRelationships(ctx, request, largeMessages)
 		}
@@ -125,19 +126,19 @@ func (s *spiceDBSource) export(ctx context.Context, at *v1.ZedToken) iter.Seq2[t
 	}
 }
 
-func (s *spiceDBSource) watch(ctx context.Context, from *snapshot, visit func([]bulk.Update) error) error {
-	position := from.position
+// watch implements source. It connects again after each failure that may be temporary.
+func (s *spiceDBSource) watch(ctx context.Context, state *snapshot, visit func([]bulk.Update) error) error {
+	position := state.position
 	isDisconnected := false
-	kinds := []v1.WatchKind{
-		v1.WatchKind_WATCH_KIND_INCLUDE_RELATIONSHIP_UPDATES, v1.WatchKind_WATCH_KIND_INCLUDE_CHECKPOINTS, v1.WatchKind_WATCH_KIND_INCLUDE_SCHEMA_UPDATES,
-	}
+	const schemaUpdates = v1.WatchKind_WATCH_KIND_INCLUDE_SCHEMA_UPDATES
+	kinds := []v1.WatchKind{v1.WatchKind_WATCH_KIND_INCLUDE_RELATIONSHIP_UPDATES, v1.WatchKind_WATCH_KIND_INCLUDE_CHECKPOINTS, schemaUpdates}
 	stream := &failover.Stream[v1.WatchResponse]{IdleTimeout: watchIdleTimeout}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[v1.WatchResponse], error) {
 		request := &v1.WatchRequest{OptionalStartCursor: &v1.ZedToken{Token: position}, OptionalUpdateKinds: kinds}
 		return v1.NewWatchServiceClient(conn).Watch(ctx, request, largeMessages)
 	}
 	stream.Handle = func(reply *v1.WatchResponse) error {
-		if err := s.handleWatch(ctx, from, reply, visit); err != nil {
+		if err := s.handleWatch(ctx, state, reply, visit); err != nil {
 			return err
 		}
 		position = cmp.Or(reply.GetChangesThrough().GetToken(), position)
@@ -147,8 +148,8 @@ func (s *spiceDBSource) watch(ctx context.Context, from *snapshot, visit func([]
 	for {
 		_, err := stream.Run(ctx, s.newCall(failover.Policy{FailFast: true, WaitForRateLimit: true}))
 		// SpiceDB cannot watch its schema on MySQL. The final comparison then finds a changed schema.
-		if len(kinds) == 3 && strings.Contains(failover.Status(err).Message(), "schema watch unsupported") {
-			kinds = kinds[:2]
+		if slices.Contains(kinds, schemaUpdates) && strings.Contains(failover.Status(err).Message(), "schema watch unsupported") {
+			kinds = slices.DeleteFunc(kinds, func(kind v1.WatchKind) bool { return kind == schemaUpdates })
 			continue
 		}
 		switch failover.Status(err).Code() {
@@ -174,14 +175,14 @@ var errSchemaChanged = errors.New("the schema of the source has changed")
 
 // handleWatch visits the changes in a message of the watch. It fails if the schema of the source is
 // no longer that of the snapshot.
-func (s *spiceDBSource) handleWatch(ctx context.Context, from *snapshot, reply *v1.WatchResponse, visit func([]bulk.Update) error) error {
+func (s *spiceDBSource) handleWatch(ctx context.Context, state *snapshot, reply *v1.WatchResponse, visit func([]bulk.Update) error) error {
 	// Many services write their unchanged schema whenever they start, so the texts must be compared.
 	if reply.GetSchemaUpdated() {
 		current, err := s.readSchema(ctx)
 		if err != nil {
 			return err
 		}
-		if !isSameSchema(ctx, current.GetSchemaText(), from.schema) {
+		if !isSameSchema(ctx, current.GetSchemaText(), state.schema) {
 			return errSchemaChanged
 		}
 	}
@@ -231,8 +232,8 @@ func tupleOfRelationship(r *v1.Relationship) (t tuple.Tuple, err error) {
 	if t.Subject.Relation == tuple.Plain {
 		t.Subject.Relation = ""
 	}
-	if at := r.GetOptionalExpiresAt(); at != nil {
-		expires, _ := tuple.ExpiryOf(at.AsTime())
+	if expiresAt := r.GetOptionalExpiresAt(); expiresAt != nil {
+		expires, _ := tuple.ExpiryOf(expiresAt.AsTime())
 		// An expiry before 1970 must not become 0, which means that the tuple never expires.
 		t.Expires = max(expires, 1)
 	}

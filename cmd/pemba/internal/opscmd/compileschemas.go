@@ -35,7 +35,7 @@ func (d loadedData) ReadIndex(context.Context) (uint64, error) { return d.store.
 
 // compileSchemas compiles the schema of every tenant and of the IAM, and returns their number.
 func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
-	// A negative cost turns off the cache of decisions, because nothing is checked here.
+	// A negative MaxCost turns off the cache of decisions, because nothing is checked here.
 	checker, err := check.New(check.Options{MaxCost: -1})
 	if err != nil {
 		return 0, err
