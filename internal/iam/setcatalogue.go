@@ -167,7 +167,7 @@ func checkRequiredEntries(c *catalogue.Catalogue) error {
 	}
 	for _, k := range builtInKinds {
 		kind, ok := c.Kind(k)
-		if !ok && k != RoleKind {
+		if !ok {
 			return lacks("the kind " + k)
 		}
 		shipped, _ := catalogue.Shipped().Kind(k)

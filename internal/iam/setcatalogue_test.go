@@ -74,7 +74,7 @@ func TestSetCatalogue_KeepsPermissionsOfCustomRoles(t *testing.T) {
 // Kinds, permissions and roles that package iam itself uses cannot be removed.
 func TestSetCatalogue_KeepsWhatTheIAMNeeds(t *testing.T) {
 	s := newTestIAM(t)
-	for _, line := range []string{CloudOwner + "\t", "organization-manager.group\t"} {
+	for _, line := range []string{CloudOwner + "\t", "organization-manager.group\t", RoleKind + "\t"} {
 		_, err := s.SetCatalogue(t.Context(), s.owner, without(line))
 		s.refuses("INVALID_FIELD", err)
 	}
