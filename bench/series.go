@@ -28,7 +28,8 @@ type Series struct {
 
 	// Against is the baseline operation of the two ratios, or empty if there is none.
 	Against Op `json:"against,omitempty"`
-	// Ratio is ItemsPerSecond divided by that of the baseline, and P99Ratio is the same for P99.
+	// Ratio is ItemsPerSecond divided by the baseline's ItemsPerSecond. P99Ratio is P99 divided by
+	// the baseline's P99.
 	Ratio    float64 `json:"ratio,omitempty"`
 	P99Ratio float64 `json:"p99_ratio,omitempty"`
 

@@ -106,8 +106,7 @@ func (b *boltFile) readMeta() (root uint64, err error) {
 	return root, nil
 }
 
-// findPageSize returns the page size according to a valid meta page, 0 if there
-// is none.
+// findPageSize returns the page size according to a valid meta page, or 0 if there is none.
 func (b *boltFile) findPageSize() int64 {
 	// Try the powers of two from 512 bytes to 64 KiB.
 	for size := int64(512); size <= 64<<10; size <<= 1 {

@@ -317,7 +317,7 @@ func (l *lab) probe(ctx context.Context, from, to string) error {
 	return nil
 }
 
-// running returns the running node called id, nil if there is none. Any
+// running returns the running node called id, or nil if there is none. Any
 // goroutine may call it.
 func (l *lab) running(id string) *Node {
 	l.mu.Lock()

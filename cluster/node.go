@@ -92,7 +92,7 @@ func (n *Node) Store() *store.Store { return n.store }
 // reason.
 func (n *Node) Failed() <-chan struct{} { return n.failed }
 
-// Err returns why the node has failed, nil if it has not.
+// Err returns why the node has failed, or nil if it has not.
 func (n *Node) Err() error {
 	select {
 	case <-n.failed:

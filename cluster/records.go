@@ -50,7 +50,7 @@ func (r *record) value() []byte {
 	return text
 }
 
-// systemRecord returns a record of systemTenant, nil if there is none.
+// systemRecord returns a record of systemTenant, or nil if there is none.
 func (n *Node) systemRecord(key string) []byte {
 	v, err := n.store.View(systemTenant, 0)
 	if err != nil {

@@ -153,8 +153,7 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	return all[:min(1, len(all))], err
 }
 
-// newest returns the last log index that the newest snapshot covers, 0 if there
-// is none.
+// newest returns the last log index that the newest snapshot covers, or 0 if there is none.
 func (s *snapshotStore) newest() (uint64, error) {
 	meta, err := s.newestMeta()
 	return meta.Index, err

@@ -71,7 +71,7 @@ func (w *walk) skip(n int) bool {
 func (w *walk) checkLimits() bool {
 	switch reads := w.reads + w.skipped/skippedPerRead; {
 	case w.hasEnded():
-	// Keep the result or the error that ended the walk.
+		// Keep the result or the error that ended the walk.
 	case reads > w.limits.Reads:
 		w.err = &LimitError{Limit: LimitReads, Max: w.limits.Reads, Used: reads}
 	default:

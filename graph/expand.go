@@ -193,7 +193,7 @@ type leaf struct {
 	to atom
 }
 
-// direct adds the tuples of relation a to t as its children.
+// direct gives t one child for each tuple of the atom's relation.
 func (x *expander) direct(t *Tree, a atom, follow bool) {
 	var leaves []leaf
 	shapes := x.w.g.programs[a.program].shapes
@@ -204,7 +204,7 @@ func (x *expander) direct(t *Tree, a atom, follow bool) {
 	x.attach(t, leaves, follow)
 }
 
-// arrow adds the tuples that the arrow e follows from a's object to t as its children.
+// arrow gives t one child for each tuple that the arrow e follows from the atom's object.
 func (x *expander) arrow(t *Tree, e *schema.Arrow, a atom, follow bool) {
 	var leaves []leaf
 	for _, h := range x.w.g.hopsOf(a.program, e) {

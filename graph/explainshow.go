@@ -66,9 +66,9 @@ func (x *explainer) atom(a atom, pos position) *Step {
 	case x.inProgress[a]:
 		s.Kind, s.Note = StepCycle, noteCycle
 	case x.shown[a]:
-		// The step has the error of the depth limit, and there is nothing below it to show.
 		s.Kind, s.Note = StepSkipped, noteShown
 	case s.Outcome == OutcomeFailed && pos.depth > x.w.limits.Depth:
+		// The step has the error of the depth limit, and there is nothing below it to show.
 	case x.isFull(pos):
 		s.Kind, s.Note = StepSkipped, noteFull
 	default:
@@ -103,9 +103,9 @@ func (x *explainer) part(a atom, e schema.Expr, pos position) *Step {
 		return x.atom(x.resolveRef(a, ref), pos)
 	}
 	x.stepCount++
-	// atom stops descending at maxSteps. This limit also cuts off a single huge expression.
 	s := &Step{Text: clip(schema.PrintExpr(e))}
 	x.setOutcome(s, x.evaluatePart(a, e, pos))
+	// atom stops descending at maxSteps. This limit also cuts off a single huge expression.
 	if x.stepCount >= 2*maxSteps {
 		s.Kind, s.Note = StepSkipped, noteFull
 		return s
@@ -156,18 +156,18 @@ func (x *explainer) children(s *Step, a atom, operands []schema.Expr, pos positi
 	for _, e := range operands {
 		s.Children = append(s.Children, x.part(a, e, pos))
 	}
-	// union explains the one operand that allows the subjects, or all operands if there is none.
 }
 
+// union explains the one operand that allows the subjects, or all operands if there is none.
 func (x *explainer) union(s *Step, a atom, e *schema.Union, pos position) {
 	if branch, ok := x.provedBranch(a, e, pos); ok {
 		x.children(s, a, e.Children[branch.child:branch.child+1], pos)
 		return
 	}
 	x.children(s, a, e.Children, pos)
-	// exclusion explains both sides of e. It skips the right side if the base is denied.
 }
 
+// exclusion explains both sides of e. It skips the right side if the base is denied.
 func (x *explainer) exclusion(s *Step, a atom, e *schema.Exclusion, pos position) {
 	if !x.evaluatePart(a, e.Base, pos).isDenied() {
 		x.children(s, a, []schema.Expr{e.Base, e.Minus}, pos)
@@ -176,9 +176,9 @@ func (x *explainer) exclusion(s *Step, a atom, e *schema.Exclusion, pos position
 	x.stepCount++
 	minus := &Step{Kind: StepSkipped, Text: clip(schema.PrintExpr(e.Minus)), Note: "not evaluated: there is nothing to subtract from"}
 	s.Children = []*Step{x.part(a, e.Base, pos), minus}
-	// arrow explains the one tuple over which e allows the subjects, or else the most relevant tuples.
 }
 
+// arrow explains the one tuple through which e allows the subjects, or else the most relevant tuples.
 func (x *explainer) arrow(s *Step, a atom, e *schema.Arrow, pos position) {
 	s.Kind = StepArrow
 	if e.All {
@@ -195,7 +195,8 @@ func (x *explainer) arrow(s *Step, a atom, e *schema.Arrow, pos position) {
 	x.tuples(s, a, e, pos)
 }
 
-// direct explains the tuples of relation a: one tuple that allows the subjects, or else the most relevant ones.
+// direct explains the tuples of a relation. It shows one tuple that allows the subjects, or else the
+// most relevant tuples.
 func (x *explainer) direct(s *Step, a atom, e schema.Expr, pos position) {
 	if branch, ok := x.provedBranch(a, e, pos); ok {
 		s.Children = []*Step{x.tuple(a, &branch.tuple, pos)}
@@ -233,9 +234,9 @@ func (x *explainer) tuple(a atom, f *edge, pos position) *Step {
 	if s.Tuple.Caveat != "" {
 		s.Caveat = x.caveat(sh, s.Tuple, f.rowTuple)
 	}
-	// The caveat is false, so the tuple is not followed.
 	switch {
 	case f.rowTuple.value.truth == denied:
+		// The caveat is false, so the tuple is not followed.
 	case f.to.program >= 0:
 		s.Children = []*Step{x.atom(f.to, position{depth: f.depth, level: pos.level})}
 	case f.isHop:
@@ -251,13 +252,13 @@ func (x *explainer) setOutcome(s *Step, b bounds) {
 	case s.Outcome == OutcomeSkipped:
 		s.Note = noteReadLimit
 	case s.Outcome == OutcomeConditional:
-		// The other outcomes have no details.
 		s.Missing = x.w.missing(b.low.missing)
 	case s.Outcome != OutcomeFailed:
+		// The other outcomes have no details.
 	case b.isUndecided():
-		// A conditional value counts as failed only if the depth limit has cut off one of its branches.
 		s.Err = x.w.causes[b.cycle-1].Error()
 	case b.low.truth == conditional:
+		// A conditional value counts as failed only if the depth limit has cut off one of its branches.
 		s.Err = x.w.causes[x.w.deep.cause].Error()
 	default:
 		s.Err = reasonOf(x.w.causes[b.low.cause])

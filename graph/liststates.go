@@ -2,10 +2,11 @@ package graph
 
 import "github.com/pemba-authz/pemba/store"
 
-// state is a program on an object that a list has reached.
+// A state is a pair of a program and an object. A list keeps one state for each pair that it reaches.
 type state struct {
 	object store.ObjectID
-	// program is the index of the program. In an objectList, it is its number in the reverseIndex.
+	// program is the index of the program. An objectList stores the program's number in the
+	// reverseIndex instead.
 	program int32
 	steps
 	// mark records what the list knows about the state. Each kind of list defines its own marks, and 0

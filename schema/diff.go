@@ -200,7 +200,7 @@ func (d *differ) compareMember(m member, old, new *Relation) {
 	newForm := &formBuilder{forms: newForms(), relations: d.new.rels[m.typ], other: d.old.rels[m.typ]}
 	kinds := d.kindsOf(old, new)
 
-	// Compare the expressions. same is true if both allow and deny the same subjects.
+	// Compare the expressions. same is true if they agree on who is allowed and who is denied.
 	dir, same := direction(0), true
 	if !sameExpr(old, new) {
 		newForm.isAcyclic = func(arrow string) bool { return d.isAcyclic(m, arrow) }

@@ -133,8 +133,8 @@ func (f *forms) exclusion(base, minus int) int {
 }
 
 // compare returns how the answers of a permission change from the form old to the form new, assuming
-// that the operands stay the same. same is true if both forms allow and deny the same subjects, so that
-// only conditional results and errors can differ.
+// that the operands stay the same. same is true if the two forms agree on who is allowed and who is
+// denied, so that only conditional results and errors can differ.
 func (f *forms) compare(old, new int) (d direction, same bool) {
 	if old == new || f.isSubset(old, new, true) && f.isSubset(new, old, true) {
 		return 0, true

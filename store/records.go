@@ -99,8 +99,7 @@ func (r *records) writeRevisions(key string, horizon, rev uint64) []uint64 {
 	return out
 }
 
-// lastChange returns the revision of the newest version of key, 0 if there is
-// none.
+// lastChange returns the revision of the newest version of key, or 0 if there is none.
 func (r *records) lastChange(key string) uint64 {
 	if ref := r.newest(key); ref != 0 {
 		return r.versions.at(ref).created

@@ -144,7 +144,7 @@ func (c *Capture) Tuples() map[string]int64 {
 	return out
 }
 
-// Record returns the value of a tenant's record, nil if there is none. It is shared and must not
+// Record returns the value of a tenant's record, or nil if there is none. It is shared and must not
 // be changed.
 func (c *Capture) Record(tenant, key string) []byte {
 	for _, ts := range c.tenants {

@@ -3,6 +3,7 @@ package store
 import (
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 )
 
@@ -72,20 +73,20 @@ func (y *Symbols) Intern(name string) Sym {
 	}
 	id := Sym(len(y.names))
 	// Copy the name, so that the table does not keep a whole log entry in memory.
-	name = string(append([]byte(nil), name...))
+	name = strings.Clone(name)
 	y.names = append(y.names, name)
 	y.ids[name] = id
 	return id
 }
 
-// Lookup returns the Sym of name, 0 if it has none.
+// Lookup returns the Sym of name, or 0 if it has none.
 func (y *Symbols) Lookup(name string) Sym {
 	y.mu.RLock()
 	defer y.mu.RUnlock()
 	return y.ids[name]
 }
 
-// Name returns the name of id, "" for 0.
+// Name returns the name of id, or "" for 0.
 func (y *Symbols) Name(id Sym) string {
 	y.mu.RLock()
 	defer y.mu.RUnlock()
@@ -108,14 +109,14 @@ func (y *Symbols) InternShape(sh Shape) ShapeID {
 	return id
 }
 
-// LookupShape returns the ID of sh, 0 if it has none.
+// LookupShape returns the ID of sh, or 0 if it has none.
 func (y *Symbols) LookupShape(sh Shape) ShapeID {
 	y.mu.RLock()
 	defer y.mu.RUnlock()
 	return y.shapeID[sh]
 }
 
-// Shape returns the shape of id, the zero Shape for 0.
+// Shape returns the shape of id, or the zero Shape for 0.
 func (y *Symbols) Shape(id ShapeID) Shape {
 	y.mu.RLock()
 	defer y.mu.RUnlock()

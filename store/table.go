@@ -71,7 +71,7 @@ func (p *probe) load() uint64 {
 	return (*p.slots)[p.index].Load()
 }
 
-// next returns the next reference whose tag matches, 0 when there is none.
+// next returns the next reference whose tag matches, or 0 when there is none.
 func (p *probe) next() uint32 {
 	slots := *p.slots
 	for i := p.index; i < len(slots); {

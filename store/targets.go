@@ -9,17 +9,19 @@ type Targets struct {
 	kinds Kinds
 	// used has bit i set if there are targets of kind i.
 	used uint8
-	// mask is the union of masks.
+	// mask is the union of all elements of masks.
 	mask ShapeMask
-	// masks holds the shapes to search, and subjects the targets to look for, for each kind.
-	masks    [subjectKinds]ShapeMask
+	// masks holds the shapes to search for each kind.
+	masks [subjectKinds]ShapeMask
+	// subjects holds the targets of each kind.
 	subjects [subjectKinds]objectSet
 }
 
 // emptyTargets stands in for nil Targets. It must never be modified.
 var emptyTargets = Targets{kinds: Kinds{0}}
 
-// subjectKinds is the number of kinds, a power of two.
+// subjectKinds is the number of kinds. It must be a power of two, because kinds are reduced to this
+// range with a bit mask.
 const subjectKinds = 8
 
 // Kinds maps each shape to a small number for its kind of subject, such as users or groups. Different
@@ -44,8 +46,9 @@ func NewKinds(kinds map[ShapeID]int) Kinds {
 	// The table is indexed by the shape ID modulo its size. The size is a power of two that is large
 	// enough that no two shapes share an entry.
 	size := 1 << bits.Len(uint(last-first))
-	// The 16 gives small schemas some slack.
-	if size > maxKindBytes*(len(kinds)+16) {
+	// Counting some extra shapes lets small schemas have a sparser table.
+	const extraShapes = 16
+	if size > maxKindBytes*(len(kinds)+extraShapes) {
 		return Kinds{0}
 	}
 	byShape := make(Kinds, size)
@@ -60,7 +63,7 @@ func NewKinds(kinds map[ShapeID]int) Kinds {
 // bit of a ShapeMask.
 type KindMasks [subjectKinds]ShapeMask
 
-// Masks returns the KindMasks of these shapes, nil if two of them share a bit.
+// Masks returns the KindMasks of these shapes, or nil if two of them share a bit.
 func (k Kinds) Masks(shapes []ShapeID) *KindMasks {
 	var masks KindMasks
 	var seen ShapeMask
@@ -77,9 +80,10 @@ func (k Kinds) Masks(shapes []ShapeID) *KindMasks {
 // Of returns the kind of the subjects of a shape.
 func (k Kinds) Of(shape ShapeID) int { return int(k[int(shape)&(len(k)-1)]) }
 
-// Reset empties s but keeps its memory. kinds, which must not be empty, tells the kind of each shape
-// in the next search.
+// Reset empties s but keeps its memory. The next search uses kinds to look up the kind of each shape.
+// kinds must not be empty.
 func (s *Targets) Reset(kinds Kinds) {
+	// Visit the set bits of s.used, clearing the lowest one in each iteration.
 	for ; s.used != 0; s.used &= s.used - 1 {
 		kind := bits.TrailingZeros8(s.used)
 		s.masks[kind] = 0
@@ -106,7 +110,8 @@ func (s *Targets) Add(kind int, obj ObjectID, mask ShapeMask) {
 // Mask returns the shapes to search.
 func (s *Targets) Mask() ShapeMask { return s.mask }
 
-// shapesToSeek returns the shapes in kindMasks for which s has a target of the shape's kind.
+// shapesToSeek returns the shapes in kindMasks that are worth searching. A shape is worth searching if
+// a target of the shape's kind was added for it.
 func (s *Targets) shapesToSeek(kindMasks *KindMasks) (m ShapeMask) {
 	for used := s.used; used != 0; used &= used - 1 {
 		kind := bits.TrailingZeros8(used) & (subjectKinds - 1)
@@ -140,6 +145,6 @@ func (s *objectSet) inList(obj ObjectID) bool {
 	return false
 }
 
-// bit returns the bit that stands for the object in the filter of an objectSet. It selects one of 64
-// bits by multiplicative hashing.
+// bit returns the bit that stands for the object in the filter of an objectSet. It uses Fibonacci
+// hashing: the top 6 bits of the product select one of the 64 bits.
 func (obj ObjectID) bit() uint64 { return 1 << (uint32(obj) * 0x9e3779b1 >> 26) }

@@ -21,7 +21,7 @@ func tenantShard(name string) int {
 	return int(maphash.String(hashSeed, name) & (tenantShards - 1))
 }
 
-// get returns the tenant called name, nil if there is none.
+// get returns the tenant called name, or nil if there is none.
 func (m tenantMap) get(name string) *tenantState {
 	if m.shards == nil {
 		return nil

@@ -42,7 +42,7 @@ type full struct {
 	t   *testing.T
 	dir string
 
-	// addrs holds the client addresses, and ports the addresses of the node ports.
+	// addrs holds the client addresses, and ports holds the addresses of the node ports.
 	addrs []string
 	ports []string
 

@@ -14,7 +14,7 @@ import (
 type model struct {
 	// sides holds the state before the change at index 0, and after it at index 1.
 	sides [2]*side
-	// uses holds the edges by their user, and usedBy holds them by the member that is used.
+	// uses and usedBy hold the same edges. uses is keyed by edge.user, and usedBy by edge.used.
 	uses, usedBy map[Member][]edge
 	// readers holds, for each relation, the expressions that read its tuples.
 	readers map[Member][]reader

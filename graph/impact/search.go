@@ -9,28 +9,39 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// search compares one permission before and after the change. It begins at the causes, and follows tuples
-// towards the permission for as long as the decisions differ.
+// A search compares one permission before and after the change. It starts at the atoms (relations or
+// permissions of single objects) that the change affects directly. From there it follows tuples towards
+// the permission, for as long as the old and the new decision differ.
 type search struct {
 	evaluator
 	out *Permission
-	// dependents holds the edges that lead to the permission, by the member that they use.
+	// dependents maps each member that the permission depends on to the edges that use that member.
 	dependents map[Member][]edge
 	atoms      map[atomKey]*atom
 	groups     []*group
 	// bySource maps a plain subject or a userset to its group, which is nil if it has no subjects.
 	bySource map[tuple.Subject]*group
-	// everybody holds the atoms at which the change may concern any subject.
+	// everybody holds the starting atoms at which the change may affect any subject.
 	everybody group
-	// named holds all starting atoms, at which Question.Subject is compared.
+	// named is the group for Question.Subject. That subject is compared at every starting atom.
 	named group
 	// visit numbers the calls of spread. Each call compares one subject, or the wildcards.
 	visit int
-	// lastVisit holds the last visit that has added to Lost, Uncertain and Gained, in this order.
-	lastVisit [3]int
+	// lastVisit holds, for each category, the last visit that has added an access to it.
+	lastVisit [categoryCount]int
 	random    *rand.Rand
 }
 
+// These constants identify the categories of a result: Permission.Gained, Lost and Uncertain. They
+// are indexes into the array that Permission.categories returns.
+const (
+	categoryGained = iota
+	categoryLost
+	categoryUncertain
+	categoryCount
+)
+
+// atomKey identifies an atom.
 type atomKey struct {
 	object tuple.Object
 	name   string
@@ -46,11 +57,11 @@ type atom struct {
 	// visit is the last search.visit that has reached the atom.
 	visit      int
 	isExpanded bool
-	// isCounted says whether the atom's object has been counted in Lost, Uncertain and Gained, in this order.
-	isCounted [3]bool
+	// isCounted says, for each category, whether the atom's object has been counted in it.
+	isCounted [categoryCount]bool
 }
 
-// group is a set of subjects together with the atoms at which the change may concern them.
+// A group is a set of subjects, together with the starting atoms at which the change may affect them.
 type group struct {
 	subjects []tuple.Subject
 	atoms    []*atom
@@ -80,7 +91,7 @@ func (s *search) run() {
 	s.compareEverybody()
 	s.compareGroups()
 	s.out.IsComplete = s.err == nil && !s.isCut
-	for _, a := range []*Accesses{&s.out.Gained, &s.out.Lost, &s.out.Uncertain} {
+	for _, a := range s.out.categories() {
 		a.finish(s.out.IsComplete)
 	}
 }
@@ -121,6 +132,7 @@ func (s *search) appendAtom(atoms []*atom, k atomKey) []*atom {
 func (s *search) addCause(c *cause) {
 	switch {
 	case c.relation == "":
+		// The cause is the expression "self", so every object of the type is its own subject.
 		s.view.Objects([]store.Sym{s.view.Symbols().Lookup(c.member.Type)}, s.keepScanning, func(_ int, n store.ObjectID) {
 			_, id := s.view.ObjectName(n)
 			s.addStart(atomKey{tuple.Object{Type: c.member.Type, ID: id}, c.member.Name}, tuple.Subject{Type: c.member.Type, ID: id})
@@ -150,7 +162,8 @@ func (s *search) addTuple(c *cause, t tuple.Tuple) {
 	s.addStart(atomKey{t.Object, c.member.Name}, source)
 }
 
-// addStart records a starting point: at this atom, the change may concern source, or its members if it is a userset.
+// addStart makes the atom with this key a starting point. source is the subject whose access may
+// change there. If source is a userset, it stands for its members.
 func (s *search) addStart(key atomKey, source tuple.Subject) {
 	if !s.spend(1) {
 		return
@@ -200,8 +213,9 @@ func (s *search) hasTimeToList() bool {
 	return true
 }
 
-// compareEverybody compares whole lists of subjects, and spreads for as long as a wildcard's decision differs.
-// A named subject that differs becomes a starting point for compareGroups.
+// compareEverybody handles the atoms at which any subject may be affected. It lists the subjects of each
+// atom before and after the change. If the decision for a wildcard differs, it continues with the atoms
+// that use this atom. Any other subject whose decision differs is left to compareGroups.
 func (s *search) compareEverybody() {
 	s.spread([]*group{&s.everybody}, func(current *atom) (differs bool) {
 		if !s.hasTimeToList() {
@@ -222,13 +236,16 @@ func (s *search) compareEverybody() {
 	})
 }
 
-// probeAbove is the number of atoms above which compareGroups first tries each subject of a group on a single atom.
+// probeAbove is the number of atoms above which a group counts as large. compareGroups probes each
+// subject of a large group, which means that it first checks the subject at one atom only.
 const probeAbove = 64
 
 // compareGroups compares the subjects of all groups, one after the other. The search may be cut short, so it
 // does the promising work first: small groups, and those subjects of large groups that differ at the first atom.
 func (s *search) compareGroups() {
-	slices.SortStableFunc(s.groups, func(a, b *group) int { return cmp.Compare(len(a.atoms)*len(a.subjects), len(b.atoms)*len(b.subjects)) })
+	size := func(g *group) int { return len(g.atoms) * len(g.subjects) }
+	slices.SortStableFunc(s.groups, func(a, b *group) int { return cmp.Compare(size(a), size(b)) })
+	// pending maps each subject that has not been compared yet to its groups.
 	pending := map[tuple.Subject][]*group{}
 	for _, g := range s.groups {
 		for _, subject := range g.subjects {
@@ -238,6 +255,7 @@ func (s *search) compareGroups() {
 			pending[subject] = append(pending[subject], g)
 		}
 	}
+	// The first pass skips the subjects whose probe shows no difference. The second pass compares them.
 	for _, isProbing := range []bool{true, false} {
 		for _, g := range s.groups {
 			for _, subject := range g.subjects {
@@ -295,8 +313,8 @@ func (s *search) spread(groups []*group, differs func(*atom) bool) {
 	}
 }
 
-// expand returns the atoms that use a, on the same object or through stored tuples. It need not follow the
-// changed tuples, because they are starting points anyway.
+// expand returns the atoms that use the given atom, on the same object or through stored tuples. It
+// need not follow the changed tuples, because they are starting points anyway.
 func (s *search) expand(a *atom) []*atom {
 	if a.isExpanded {
 		return a.dependents
@@ -317,14 +335,22 @@ func (s *search) expand(a *atom) []*atom {
 	return a.dependents
 }
 
-// count adds a to the result, if current belongs to the permission that is being compared.
+// count adds a changed access to the result. It ignores the access if current, the atom at which it
+// was found, is not the permission that is being compared, or if Question.Counts rejects it.
 func (s *search) count(current *atom, a Access) {
 	if current.member() != s.out.Member || s.Counts != nil && !s.Counts(a) {
 		return
 	}
-	i := a.Direction() + 1
-	to := [...]*Accesses{&s.out.Lost, &s.out.Uncertain, &s.out.Gained}[i]
-	to.add(a, !current.isCounted[i], s.lastVisit[i] != s.visit, s.Examples, s.random)
-	current.isCounted[i] = true
-	s.lastVisit[i] = s.visit
+	category := categoryUncertain
+	switch a.Direction() {
+	case 1:
+		category = categoryGained
+	case -1:
+		category = categoryLost
+	}
+	isNewObject := !current.isCounted[category]
+	isNewSubject := s.lastVisit[category] != s.visit
+	s.out.categories()[category].add(a, isNewObject, isNewSubject, s.Examples, s.random)
+	current.isCounted[category] = true
+	s.lastVisit[category] = s.visit
 }

@@ -48,14 +48,14 @@ func (r *Result) String() string {
 }
 
 // categories returns Gained, Lost and Uncertain. The tables of words in this file rely on that order.
-func (p *Permission) categories() [3]*Accesses {
-	return [...]*Accesses{&p.Gained, &p.Lost, &p.Uncertain}
+func (p *Permission) categories() [categoryCount]*Accesses {
+	return [...]*Accesses{categoryGained: &p.Gained, categoryLost: &p.Lost, categoryUncertain: &p.Uncertain}
 }
 
 // maxNames limits the permissions that one line of text names.
-// names lists the permissions for which selects returns true, separated by commas.
 const maxNames = 10
 
+// names lists the permissions for which selects returns true, separated by commas.
 func (r *Result) names(selects func(*Permission) bool) string {
 	var names []string
 	for i := range r.Permissions {
@@ -74,9 +74,9 @@ func times(n int) string {
 		return "once"
 	}
 	return graph.Thousands(n) + " times"
-	// write writes one line for each access in the sample, and a last line that counts the others.
 }
 
+// write writes one line for each access in the sample, and a last line that counts the others.
 func (a *Accesses) write(out *strings.Builder, sign byte) {
 	for _, x := range a.Sample {
 		fmt.Fprintf(out, "  %c %s %s%s\n", sign, x.Object, x.Subject, x.note(sign))
@@ -89,9 +89,9 @@ func (a *Accesses) write(out *strings.Builder, sign byte) {
 // note returns a remark for the line of a, which begins with sign. It mentions a conditional or failed
 // decision, or that the access changes only later. It is empty for a plain gain or loss.
 func (a *Access) note(sign byte) string {
-	// The decisions are alike, so there is nothing to remark.
 	switch {
 	case a.Direction() == 0:
+		// The decisions are alike, so there is nothing to remark.
 	case sign == '?':
 		return fmt.Sprintf(" (later %v instead of %v)", a.After, a.Before)
 	case isUncertain(a.Before):
@@ -125,9 +125,9 @@ func (r *Result) Summary() string {
 				continue
 			}
 			verb, preposition := [...]string{" would gain ", " would lose ", " may gain or lose "}[i], " on "
-			// Uncertain accesses keep the general wording.
 			switch {
 			case a == &p.Uncertain:
+				// Uncertain accesses keep the general wording.
 			case p.IsRelation:
 				verb, preposition = [...]string{" would be ", " would no longer be "}[i], " of "
 			case IsVerb(p.Name):
@@ -155,9 +155,9 @@ func (r *Result) Summary() string {
 		out.WriteString(joinNames(names[c]) + c.after)
 	}
 	return out.String()
-	// warning returns the summary of an incomplete result.
 }
 
+// warning returns the summary of an incomplete result.
 func (r *Result) warning() string {
 	parts := []string{"warning: not all effects are known"}
 	for i, verb := range []string{"it gives ", "it takes away ", "it may change "} {
@@ -204,9 +204,9 @@ func (a *Accesses) objectsText() string {
 		return "some of " + text
 	}
 	return text
-	// plural returns the regular English plural of a type name.
 }
 
+// plural returns the regular English plural of a type name.
 func plural(noun string) string {
 	if stem, ok := strings.CutSuffix(noun, "y"); ok && !strings.ContainsAny(stem[max(len(stem)-1, 0):], "aeiou") {
 		return stem + "ies"

@@ -98,8 +98,8 @@ func (f *finder) follow(a *Access, s *graph.Step, above []*graph.Step) bool {
 	})
 }
 
-// followExclusion adds to a the paths of the base of the exclusion s, and reports whether there are
-// any. Paths that put the subject on the right side go to a.Excluded.
+// followExclusion records the paths through the base of the exclusion s in the access a. It reports
+// whether there are any. Paths that put the subject on the right side go to a.Excluded.
 func (f *finder) followExclusion(a *Access, s *graph.Step, above []*graph.Step) bool {
 	if !f.follow(a, s.Children[0], above) {
 		return false

@@ -211,7 +211,7 @@ func appendChange(dst []byte, e *store.Effect) []byte {
 	return append(dst, '}', '\n')
 }
 
-// kindOf returns the kind of an effect's record, "" if it needs none.
+// kindOf returns the kind of an effect's record, or "" if it needs none.
 func kindOf(e *store.Effect) Kind {
 	switch c := e.Command; c.Kind {
 	case store.KindInit, store.KindCreateTenant, store.KindOpenTenant:

@@ -26,7 +26,8 @@ const (
 // Retrying returns a service for protocols that have no request IDs. It gives each write a request ID,
 // and repeats the write while its outcome is unknown, until the context ends or 30 seconds have passed.
 // Only then does it report an unknown outcome. After any other error, the write has not taken effect
-// and never will. It also repeats the creation and deletion of stores, but not of other tenants.
+// and never will. It also repeats the creation and deletion of OpenFGA stores, but not of other
+// tenants.
 func (s *Service) Retrying() *Service {
 	return &Service{core: s.core, reservedName: s.reservedName, retries: true}
 }

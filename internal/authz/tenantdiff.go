@@ -106,7 +106,7 @@ func (d *TenantDiff) resume(position []byte) error {
 // comparison has ended when Cursor returns "".
 func (d *TenantDiff) Next(ctx context.Context) ([]Difference, error) {
 	var out []Difference
-	// read counts the tuples that this call has read, and size the bytes of the differences.
+	// read counts the tuples that this call has read. size counts the bytes of the differences.
 	var read, size int
 	for ; d.currentSide < len(d.sides); d.currentSide++ {
 		isNewSide := d.currentSide == 1

@@ -68,8 +68,8 @@ func (c *change) requireRegistrar(service string) error {
 		Metadata: map[string]string{"service": service, "subject": who.String()}}
 }
 
-// requireRegistrarRightsOf returns an error unless the caller may register resources for every
-// service of which account is a registrar.
+// requireRegistrarRightsOf finds the services that have the given account as a registrar. It returns
+// an error unless the caller may register resources for all of them.
 func (c *change) requireRegistrarRightsOf(account Subject) error {
 	all, err := c.registrars()
 	if err != nil {

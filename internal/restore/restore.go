@@ -12,7 +12,7 @@ import (
 )
 
 // CreateDataDir creates the data directory of the first node of a new cluster from an archive. The
-// directory must be new or empty, or that of a node that never belonged to a cluster.
+// directory must be new or empty, or belong to a node that has never been part of a cluster.
 func CreateDataDir(ctx context.Context, a *backup.Archive, dataDir, nodeID string, log *slog.Logger) (cluster.Restored, error) {
 	return cluster.Restore(cluster.Config{DataDir: dataDir, NodeID: nodeID, Logger: log}, loader(ctx, a))
 }

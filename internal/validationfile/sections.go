@@ -46,16 +46,16 @@ func Cut(name string, data []byte) (*Sections, error) {
 		return first
 	}
 	// The content of a mapping alternates between keys and values.
-	keys := root.Content[0].Content
-	for i := 0; i < len(keys); i += 2 {
-		key := keys[i]
+	nodes := root.Content[0].Content
+	for i := 0; i < len(nodes); i += 2 {
+		key, value := nodes[i], nodes[i+1]
 		from, to := begin(key), len(lines)
-		if i+2 < len(keys) {
-			to = begin(keys[i+2])
+		if i+2 < len(nodes) {
+			to = begin(nodes[i+2])
 		}
 		switch key.Value {
 		case "relationships":
-			s.Tuples = keys[i+1].Value
+			s.Tuples = value.Value
 			fallthrough
 		case "schema", "schemaFile":
 			s.Head += strings.Join(lines[from:key.Line-1], "")

@@ -52,7 +52,7 @@ var errorTable = []errorRow{
 	{apierr.CodeDeadlineExceeded, http.StatusGatewayTimeout, 0},
 }
 
-// rowOf returns the row of a code, or that of internal errors if the code is unknown.
+// rowOf returns the row for a code. An unknown code gets the row for internal errors.
 func rowOf(code apierr.Code) errorRow {
 	for _, row := range errorTable {
 		if row.code == code {

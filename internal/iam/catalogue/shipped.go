@@ -93,7 +93,7 @@ func (c *Catalogue) Update(roles, permissions []string) []byte {
 	return marked(Number, added.insertInto(shippedSections()))
 }
 
-// Complete extends source by those of the given kinds and permissions that it lacks. The kinds are
+// Complete adds the given kinds and permissions to source, unless it already has them. The kinds are
 // copied from the built-in catalogue. The added permissions belong to no tier, so no role grants them.
 func Complete(source []byte, kinds, permissions []string) ([]byte, error) {
 	c, err := Parse(source)
