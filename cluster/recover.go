@@ -77,10 +77,10 @@ func (n *Node) recover() (r Recovered, err error) {
 	if id == "" {
 		return r, errors.New("the data directory has no cluster data")
 	}
+	self := n.disk.identity.get()
 	// The new incarnation is the time of the recovery. With a counter, two nodes that are recovered
 	// separately would get the same incarnation and accept each other's tokens. The time is in
 	// microseconds so that it fits a JSON number.
-	self := n.disk.identity.get()
 	incarnation = max(incarnation+1, self.Generation/1000)
 	next := *self.Recovery
 	next.Incarnation = incarnation

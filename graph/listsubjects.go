@@ -344,8 +344,8 @@ func (l *subjectList) followRow(shape, program int32, n store.ObjectID, c certai
 // decideUnnamed evaluates the question for a subject that no tuple names, and lists the
 // wildcard.
 func (l *subjectList) decideUnnamed() {
+	// A wildcard does not match usersets.
 	if l.program >= 0 || !l.canContinue() {
-		// A wildcard does not match usersets.
 		return
 	}
 	a, err := l.decide(&l.unnamed, l.r.Program, l.r.Object, 0)

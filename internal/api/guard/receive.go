@@ -64,10 +64,10 @@ func (c *call) receive(into any) (held int64, err error) {
 		return held, c.decode(data, into)
 	}
 
-	// Count a compressed message at its expanded size before it is expanded.
 	if c.transport.RecvCompress() != gzip.Name {
 		return held, malformed("the message is compressed, but the header grpc-encoding is not gzip")
 	}
+	// Count a compressed message at its expanded size before it is expanded.
 	size, err = expandedSize(data)
 	if err != nil {
 		return held, err

@@ -28,9 +28,9 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 	if n.Kind != iamfile.Federation {
 		return nil, nil
 	}
+	createsProvider := step.Action == iamfile.Create && n.Text("issuer") != ""
 	// changes reports whether the step sets any of the fields. Creating a federation with an issuer sets
 	// all of them.
-	createsProvider := step.Action == iamfile.Create && n.Text("issuer") != ""
 	changes := func(fields ...string) bool {
 		return createsProvider || slices.ContainsFunc(step.Fields, func(field string) bool { return slices.Contains(fields, field) })
 	}

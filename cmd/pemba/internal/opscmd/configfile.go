@@ -46,8 +46,8 @@ func addConfig(cmd *cobra.Command, sources flagSources) {
 				sources[f.Name] = "--" + f.Name
 				return
 			}
-			// previousPreRun has already returned any error of the variable.
 			name := cli.EnvName(f.Name)
+			// previousPreRun has already returned any error of the variable.
 			if value, _ := cli.LookupEnv(name); value != "" {
 				sources[f.Name] = "$" + name
 			}
