@@ -340,8 +340,8 @@ func (v *validator) checkCaveat(c *Caveat) {
 		}
 		return
 	}
-	// An earlier caveat has used up the budget and was reported for it.
 	if v.budget != nil && *v.budget < 0 {
+		// An earlier caveat has used up the budget and was reported for it.
 		return
 	}
 	_, _, ast, errs := checkCaveat(c, v.budget)

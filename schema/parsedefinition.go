@@ -165,8 +165,8 @@ func (p *parser) traits(t *TypeRestriction) {
 		return
 	}
 	t.Caveat, t.CaveatPos = p.name("a caveat")
-	// The parser gets here only if the word was written in backquotes.
 	if t.Caveat == "expiration" && p.flags["expiration"] {
+		// The parser gets here only if the word was written in backquotes.
 		p.fail(ErrorAt(t.CaveatPos, t.Caveat, `a keyword under "use expiration"`))
 	}
 	if p.accept("and") {

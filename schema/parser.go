@@ -155,8 +155,8 @@ func (p *parser) name(what string) (string, Pos) {
 		p.unexpected("the name of %s", what)
 		return "", t.pos
 	}
-	// Most flags of the use directive also reserve their name.
 	isKeyword := t.kind == tokenWord && slices.Contains(keywords, t.text)
+	// Most flags of the use directive also reserve their name.
 	isReservedByFlag := p.flags[t.text] && t.text != "expiration" && t.text != "openfga"
 	if isKeyword || isReservedByFlag {
 		p.fail(ErrorAt(t.pos, t.text, "a keyword cannot be the name of %s", what))

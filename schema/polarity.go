@@ -122,9 +122,9 @@ func (d *Dependencies) classify(permissions map[vertex]Polarity) {
 			}
 		}
 	}
+	excluding = propagate(d.usedBy, excluding)
 	// A permission counts as a ban if others subtract it and it subtracts nothing itself, such as
 	// "blocked = banned + org->banned".
-	excluding = propagate(d.usedBy, excluding)
 	maps.DeleteFunc(permissions, func(n vertex, _ Polarity) bool { return d.polarity[n] != Grants && excluding[n] == 0 })
 	maps.Copy(d.polarity, propagate(d.uses, permissions))
 	// A relation that is only ever subtracted stays a ban, even if a double negation lets it grant

@@ -119,8 +119,8 @@ func (t *idTokens) verify(ctx context.Context, token string) (*oidc.Claims, erro
 	}
 	claims, err := t.verifier.Verify(ctx, t.config.Issuer, []string{t.config.Audience}, token)
 	if rejected, ok := errors.AsType[*oidc.Error](err); ok {
-		// Anybody can send an unsigned token, so the error gives no details.
 		if !rejected.IsSigned {
+			// Anybody can send an unsigned token, so the error gives no details.
 			return nil, invalidIDToken(errors.New("the issuer has not signed it"))
 		}
 		return nil, invalidIDToken(rejected.Err)

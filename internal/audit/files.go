@@ -77,8 +77,8 @@ func (l *log) load() error {
 	if open != nil && open.after >= l.last.at {
 		return l.loadOpen(open)
 	}
-	// A crash happened after the segment was sealed but before its open file was removed.
 	if open != nil && !l.ReadOnly {
+		// A crash happened after the segment was sealed but before its open file was removed.
 		if err := os.Remove(l.openName(open)); err != nil {
 			return err
 		}

@@ -233,8 +233,8 @@ func (g *graphs) add(source []byte, t *schemaText) *graph.Graph {
 		g.size += t.size
 	}
 	for g.size > g.maxBytes && g.order.Len() > 2 {
-		// A schema that was used since it was last considered gets a second chance.
 		oldest := g.order.Front()
+		// A schema that was used since it was last considered gets a second chance.
 		if oldest == newest || oldest.Value.(*tenantSchema).used.Swap(false) {
 			g.order.MoveToBack(oldest)
 		} else {

@@ -41,8 +41,8 @@ func bucketOf(nanoseconds int64) int {
 		return bounds
 	}
 	i := 2 * (octave - minExponent)
-	// The duration is in the lower half of its octave.
 	if us <= 3<<(octave-2) {
+		// The duration is in the lower half of its octave.
 		i--
 	}
 	return i
