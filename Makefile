@@ -85,15 +85,19 @@ race:
 race-all:
 	CGO_ENABLED=1 $(GO) $(GOTEST) -race ./...
 
-LINT := $(CURDIR)/$(TOOLS)/golangci-lint run --config $(CURDIR)/.golangci.yml
+LINT         := $(TOOLS)/golangci-lint run
+IN_WORKSPACE := GOWORK=$(CURDIR)/bin/lint.work
 
+# A temporary workspace joins the modules, so that their common dependencies are analyzed only once.
 # The tag "faults" replaces files instead of adding them, so its packages need a second run.
 .PHONY: lint
 lint: $(TOOLS)/golangci-lint ## Check the Go code of all modules with gofmt, go vet and the linters in .golangci.yml
 	@files=$$($(GOFMT) -l .); \
 	if [ -n "$$files" ]; then echo "run 'make fmt' on:"; echo "$$files"; exit 1; fi
-	for module in . $(MODULES); do (cd $$module && $(LINT) --build-tags external ./...); done
-	$(LINT) --build-tags faults ./store ./cluster ./internal/system/faulty
+	rm -f bin/lint.work bin/lint.work.sum
+	$(IN_WORKSPACE) $(GO) work init . $(MODULES)
+	$(IN_WORKSPACE) $(LINT) --build-tags external ./... $(MODULES:%=./%/...)
+	$(IN_WORKSPACE) $(LINT) --build-tags faults ./store ./cluster ./internal/system/faulty
 
 # tidy updates go.mod and go.sum of the modules after a dependency has changed.
 .PHONY: tidy

@@ -32,7 +32,8 @@ definition folder {
 }
 definition doc {
 	relation folder: folder | folder with over
-	relation viewer: user | user with over | user with inside | user with broken | user with expiration | user with over and expiration | group#member | group#member with over
+	relation viewer: user | user with over | user with inside | user with broken | user with expiration |
+		user with over and expiration | group#member | group#member with over
 	relation banned: user | user with over | user with inside | user with broken
 	permission either = viewer + banned
 	permission both = viewer & banned

@@ -50,6 +50,7 @@ func isGenuine(t testing.TB, r *http.Request) bool {
 	return hex.EncodeToString(mac(key, s.GetStringToSign())) == s.GetSignature()
 }
 
+//nolint:lll // The requests are signed, so their lines cannot be wrapped.
 const (
 	// "Authenticating Requests: Using the Authorization Header" in the documentation of S3.
 	getObject = `GET /test.txt HTTP/1.1

@@ -43,7 +43,8 @@ func (w *world) explain(a oracletest.Asked) explained {
 		got.Err = err.Error()
 	}
 	if w.SearchMode() == graph.SearchRandomly && strings.HasPrefix(a.Answer.Err, "caveat ") && strings.HasPrefix(got.Err, "caveat ") {
-		a.Answer.Err = got.Err // of several tuples whose caveats fail, either may be found first
+		// If the caveats of several tuples fail, either of them may be found first.
+		a.Answer.Err = got.Err
 	}
 	if diff := cmp.Diff(a.Answer, got); diff != "" || x.explanation.Err != got.Err {
 		x.fail("explained (-want from Check +got from Explain), Err %q:\n%s", x.explanation.Err, diff)

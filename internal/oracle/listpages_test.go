@@ -31,7 +31,8 @@ func (l lister) page(t testing.TB, g *graph.Graph, v store.View, prefix string, 
 	t.Helper()
 	p := page{last: skip}
 	err := l(g, v, listPart{prefix: prefix, skip: skip}, func(r graph.Listed) bool {
-		if p.more = len(p.ids) == n; p.more {
+		p.more = len(p.ids) == n
+		if p.more {
 			return false
 		}
 		p.ids, p.answers, p.last = append(p.ids, r.ID), append(p.answers, listedAnswer(r)), r.Position

@@ -68,7 +68,8 @@ func TestCompare(t *testing.T) {
 			if got != want && q.byChecks != nil && got == q.byChecks(b) {
 				q.kind, want = q.kind+" in which OpenFGA contradicts its checks", got
 			}
-			if counts[q.kind]++; got != want {
+			counts[q.kind]++
+			if got != want {
 				fail(q.kind+" "+q.text, got, want)
 				break
 			}
@@ -150,7 +151,8 @@ func (w *world) addTuples(object int, relation string) {
 		userType, userRelation, _ := strings.Cut(kind, "#")
 		for _, user := range slices.Concat(worldUsers, []string{"user:*"}, w.objects[:object]) {
 			fits := strings.HasPrefix(user, userType+":") && user != "user:*" || user == kind
-			if user = strings.TrimSuffix(user+"#"+userRelation, "#"); fits && !seen[user] && w.IntN(5) < 2 {
+			user = strings.TrimSuffix(user+"#"+userRelation, "#")
+			if fits && !seen[user] && w.IntN(5) < 2 {
 				seen[user] = true
 				w.tuples = append(w.tuples, strings.TrimSpace(fmt.Sprintf("%s#%s@%s %s", w.objects[object], relation, user, condition)))
 			}
@@ -162,7 +164,8 @@ func (w *world) addTuples(object int, relation string) {
 type installed struct {
 	*openfgatest.Endpoint
 	store string
-	err   error // of the model
+	// err is the error of writing the model.
+	err error
 }
 
 func number(name string, n int) *structpb.Struct {
@@ -179,7 +182,8 @@ func (w *world) install(e *openfgatest.Endpoint) installed {
 	var keys []*fga.TupleKey
 	for i, text := range w.tuples {
 		text, isConditional := strings.CutSuffix(text, " with small")
-		if keys = append(keys, openfgatest.KeyFrom(text)); isConditional {
+		keys = append(keys, openfgatest.KeyFrom(text))
+		if isConditional {
 			keys[i].Condition = &fga.RelationshipCondition{Name: "small", Context: number("limit", i%3)}
 		}
 	}
@@ -193,7 +197,8 @@ func (w *world) install(e *openfgatest.Endpoint) installed {
 type question struct {
 	kind, text string
 	ask        func(installed) string
-	byChecks   func(installed) string // the answer that checks imply; nil = it is a check
+	// byChecks returns the answer that checks imply. It is nil if the question is itself a check.
+	byChecks func(installed) string
 }
 
 func sorted(items []string, err error) string {

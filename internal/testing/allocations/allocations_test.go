@@ -10,7 +10,8 @@ func TestPerRun_FindsEachAllocation(t *testing.T) {
 	}
 	disturbed := 0
 	if n := PerRun(100, 0, func() {
-		if disturbed++; disturbed < 150 { // another goroutine could do this
+		disturbed++
+		if disturbed < 150 { // another goroutine could do this
 			kept = new([100]int)
 		}
 	}); n != 0 {
