@@ -34,14 +34,14 @@ func (r *checkRequest) prepare() {
 	r.message = r.load.checkMessage(&r.question)
 }
 
-func (r *checkRequest) do(ctx context.Context, due time.Time, t *stats) error {
+func (r *checkRequest) do(ctx context.Context, due time.Time, tally *stats) error {
 	answer, err := r.call(ctx, r.message)
 	if err != nil {
-		return t.checkFailed(&r.question, due, err)
+		return tally.handleCheckError(&r.question, due, err)
 	}
-	t.answered(due, 1)
-	t.checked(&r.question, answer.GetDecision(), answer.GetWork())
-	t.sample.keep(Answered{r.question, t.op, answer.GetDecision()})
+	tally.recordAnswer(due, 1)
+	tally.recordCheck(&r.question, answer.GetDecision(), answer.GetWork())
+	tally.sample.keep(Answered{r.question, tally.op, answer.GetDecision()})
 	return nil
 }
 
@@ -72,12 +72,12 @@ func (r *batchRequest) prepare() {
 	}
 }
 
-func (r *batchRequest) do(ctx context.Context, due time.Time, t *stats) error {
+func (r *batchRequest) do(ctx context.Context, due time.Time, tally *stats) error {
 	answer, err := r.call(ctx, r.message)
 	if err != nil {
 		return err
 	}
-	return t.batch(r.questions, due, answer.GetResults())
+	return tally.recordBatch(r.questions, due, answer.GetResults())
 }
 
 func (l *Load) checkMessage(q *Question) *pb.CheckRequest {
@@ -87,13 +87,13 @@ func (l *Load) checkMessage(q *Question) *pb.CheckRequest {
 }
 
 func (l *Load) batchMessage(questions []Question) *pb.BatchCheckRequest {
-	m := batchMessage(questions, l.Tenant)
+	m := newBatchMessage(questions, l.Tenant)
 	m.Consistency = l.Consistency
 	return m
 }
 
-// batchMessage returns the BatchCheck request that asks the questions.
-func batchMessage(questions []Question, tenant string) *pb.BatchCheckRequest {
+// newBatchMessage returns the BatchCheck request that asks the questions.
+func newBatchMessage(questions []Question, tenant string) *pb.BatchCheckRequest {
 	m := &pb.BatchCheckRequest{Tenant: tenant, Items: make([]*pb.BatchCheckItem, len(questions))}
 	for i := range questions {
 		m.Items[i] = questions[i].item()
@@ -101,9 +101,9 @@ func batchMessage(questions []Question, tenant string) *pb.BatchCheckRequest {
 	return m
 }
 
-// batch records the answer to a batch and offers one of its decisions to the sample. If it returns
+// recordBatch records the answer to a batch and offers one of its decisions to the sample. If it returns
 // an error, it has recorded nothing.
-func (t *stats) batch(questions []Question, due time.Time, results []*pb.BatchCheckResult) error {
+func (t *stats) recordBatch(questions []Question, due time.Time, results []*pb.BatchCheckResult) error {
 	if len(results) != len(questions) {
 		return fmt.Errorf("%d results for a batch of %d", len(results), len(questions))
 	}
@@ -112,12 +112,12 @@ func (t *stats) batch(questions []Question, due time.Time, results []*pb.BatchCh
 			return statusOf(e, questions[i])
 		}
 	}
-	t.answered(due, len(questions))
+	t.recordAnswer(due, len(questions))
 	for i, r := range results {
 		if e := r.GetError(); e != nil {
-			t.rejected(&questions[i], e.GetMessage())
+			t.recordRejection(&questions[i], e.GetMessage())
 		} else {
-			t.checked(&questions[i], r.GetDecision(), r.GetWork())
+			t.recordCheck(&questions[i], r.GetDecision(), r.GetWork())
 		}
 	}
 	i := t.sample.random.IntN(len(results))

@@ -64,14 +64,14 @@ func (r *foreignCheck) prepare() {
 	r.call = r.client.Check(r.questions[0])
 }
 
-func (r *foreignCheck) do(ctx context.Context, due time.Time, t *stats) error {
+func (r *foreignCheck) do(ctx context.Context, due time.Time, tally *stats) error {
 	allowed, err := r.call(ctx)
 	if err != nil {
 		return err
 	}
-	t.answered(due, 1)
-	t.decision(decisionOf(allowed))
-	t.sample.keep(Answered{r.questions[0], t.op, decisionOf(allowed)})
+	tally.recordAnswer(due, 1)
+	tally.countDecision(decisionOf(allowed))
+	tally.sample.keep(Answered{r.questions[0], tally.op, decisionOf(allowed)})
 	return nil
 }
 
@@ -88,7 +88,7 @@ func (r *foreignBatch) prepare() {
 	r.call = r.client.Batch(r.questions)
 }
 
-func (r *foreignBatch) do(ctx context.Context, due time.Time, t *stats) error {
+func (r *foreignBatch) do(ctx context.Context, due time.Time, tally *stats) error {
 	allowed, err := r.call(ctx)
 	if err != nil {
 		return err
@@ -96,12 +96,12 @@ func (r *foreignBatch) do(ctx context.Context, due time.Time, t *stats) error {
 	if len(allowed) != len(r.questions) {
 		return fmt.Errorf("%d answers to a batch of %d", len(allowed), len(r.questions))
 	}
-	t.answered(due, len(r.questions))
+	tally.recordAnswer(due, len(r.questions))
 	for _, a := range allowed {
-		t.decision(decisionOf(a))
+		tally.countDecision(decisionOf(a))
 	}
-	i := t.sample.random.IntN(len(r.questions))
-	t.sample.keep(Answered{r.questions[i], t.op, decisionOf(allowed[i])})
+	i := tally.sample.random.IntN(len(r.questions))
+	tally.sample.keep(Answered{r.questions[i], tally.op, decisionOf(allowed[i])})
 	return nil
 }
 
@@ -121,12 +121,12 @@ func (r *foreignList) prepare() {
 	}
 }
 
-func (r *foreignList) do(ctx context.Context, due time.Time, t *stats) error {
-	slot := r.list.begin(r.questions[0], t)
+func (r *foreignList) do(ctx context.Context, due time.Time, tally *stats) error {
+	slot := r.list.begin(r.questions[0], tally)
 	if err := r.call(ctx, r.list.add); err != nil {
 		return err
 	}
-	return r.list.end(due, slot, t)
+	return r.list.end(due, slot, tally)
 }
 
 // foreignWrite writes tuples through a Client and deletes them again in later requests. The tuples
@@ -163,7 +163,7 @@ func (r *foreignWrite) tuples(n int) []tuple.Tuple {
 	return tuples
 }
 
-func (r *foreignWrite) do(ctx context.Context, due time.Time, t *stats) error {
+func (r *foreignWrite) do(ctx context.Context, due time.Time, tally *stats) error {
 	// Count the request before its outcome is known, because cleanUp must delete every tuple that
 	// may exist.
 	if r.removes {
@@ -174,7 +174,7 @@ func (r *foreignWrite) do(ctx context.Context, due time.Time, t *stats) error {
 	if err := r.call(ctx); err != nil {
 		return err
 	}
-	t.answered(due, r.batch)
+	tally.recordAnswer(due, r.batch)
 	return nil
 }
 

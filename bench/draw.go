@@ -213,7 +213,7 @@ func receiveAll[M any](stream grpc.ServerStreamingClient[M], err error, visit fu
 // classify asks the server and splits the questions into the allowed ones and all others.
 func (d Draw) classify(ctx context.Context, questions []Question) (allowed, others []Question, err error) {
 	for batch := range slices.Chunk(questions, 500) {
-		answer, err := pb.NewPermissionServiceClient(d.Conn).BatchCheck(ctx, batchMessage(batch, d.Tenant))
+		answer, err := pb.NewPermissionServiceClient(d.Conn).BatchCheck(ctx, newBatchMessage(batch, d.Tenant))
 		if err != nil {
 			return nil, nil, err
 		}

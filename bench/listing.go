@@ -23,18 +23,18 @@ type listing struct {
 }
 
 // begin starts a list for q. It returns the list's slot in the sample, or -1 if it is not sampled.
-func (l *listing) begin(q Question, t *stats) int {
+func (l *listing) begin(q Question, tally *stats) int {
 	l.question = q
 	l.results = 0
 	l.first = time.Time{}
 	l.watched = nil
-	slot := t.sample.offer()
+	slot := tally.sample.offer()
 	if slot < 0 {
 		return slot
 	}
 	count, id := l.population.shape.listCandidates(&l.question, l.op)
-	l.watched = make(map[string]int, t.sample.size)
-	for range t.sample.size {
+	l.watched = make(map[string]int, tally.sample.size)
+	for range tally.sample.size {
 		l.watched[id(l.random.IntN(count))] = 0
 	}
 	return slot
@@ -56,17 +56,17 @@ func (l *listing) add(id string) {
 
 // end records the finished list in t. due is when the request was due, and slot is the result of
 // begin.
-func (l *listing) end(due time.Time, slot int, t *stats) error {
+func (l *listing) end(due time.Time, slot int, tally *stats) error {
 	if l.results == 0 {
 		l.first = time.Now()
 	}
-	t.answered(due, l.results)
-	record(t.first, l.first.Sub(due))
+	tally.recordAnswer(due, l.results)
+	record(tally.first, l.first.Sub(due))
 	if slot < 0 {
 		return nil
 	}
 	kept, err := l.sampled()
-	t.sample.groups[slot] = kept
+	tally.sample.groups[slot] = kept
 	return err
 }
 

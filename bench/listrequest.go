@@ -34,14 +34,14 @@ func newListRequest(l *Load, op Op, conn grpc.ClientConnInterface, source *Sourc
 
 func (r *listRequest) prepare() { r.question = r.source.Next() }
 
-func (r *listRequest) do(ctx context.Context, due time.Time, t *stats) error {
+func (r *listRequest) do(ctx context.Context, due time.Time, tally *stats) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the stream after an error
-	slot := r.list.begin(r.question, t)
+	slot := r.list.begin(r.question, tally)
 	if err := r.read(ctx); err != nil {
 		return err
 	}
-	return r.list.end(due, slot, t)
+	return r.list.end(due, slot, tally)
 }
 
 func (r *listRequest) read(ctx context.Context) error {

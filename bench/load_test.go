@@ -270,7 +270,7 @@ func TestEcho_CarriesTheBytesOfACheck(t *testing.T) {
 	answer, err := check.Check(t.Context(), many[0].Request(""))
 	echoed, err2 := echo.Echo(t.Context(), many[0].Request(""))
 	near("check", answer, echoed, errors.Join(err, err2))
-	answers, err := check.BatchCheck(t.Context(), batchMessage(many, ""))
-	echoes, err2 := echo.BatchEcho(t.Context(), batchMessage(many, ""))
+	answers, err := check.BatchCheck(t.Context(), newBatchMessage(many, ""))
+	echoes, err2 := echo.BatchEcho(t.Context(), newBatchMessage(many, ""))
 	near("batch", answers, echoes, errors.Join(err, err2))
 }

@@ -37,15 +37,15 @@ func (r *mergedRequest) prepare() {
 	}
 }
 
-func (r *mergedRequest) do(ctx context.Context, due time.Time, t *stats) error {
+func (r *mergedRequest) do(ctx context.Context, due time.Time, tally *stats) error {
 	answer, err := r.client.Check(ctx, r.request)
 	if err != nil {
-		return t.checkFailed(&r.question, due, err)
+		return tally.handleCheckError(&r.question, due, err)
 	}
-	t.answered(due, 1)
+	tally.recordAnswer(due, 1)
 	decision := mergedDecision(answer.Decision)
-	t.checked(&r.question, decision, &pb.Work{Steps: int32(answer.Steps), Reads: int32(answer.Reads)})
-	t.sample.keep(Answered{r.question, t.op, decision})
+	tally.recordCheck(&r.question, decision, &pb.Work{Steps: int32(answer.Steps), Reads: int32(answer.Reads)})
+	tally.sample.keep(Answered{r.question, tally.op, decision})
 	return nil
 }
 

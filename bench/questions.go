@@ -24,12 +24,12 @@ func (q Question) String() string {
 // Request returns q as a Check request with the default consistency, "any".
 func (q *Question) Request(tenant string) *pb.CheckRequest {
 	return &pb.CheckRequest{
-		Tenant:     tenant,
-		Object:     &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
-		Permission: q.Permission,
-		Subject:    subjectMessage(q.Subject),
-
-		ContextJson: q.context(), ContextualTuples: q.contextualTuples(),
+		Tenant:           tenant,
+		Object:           &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
+		Permission:       q.Permission,
+		Subject:          subjectMessage(q.Subject),
+		ContextJson:      q.context(),
+		ContextualTuples: q.contextualTuples(),
 	}
 }
 

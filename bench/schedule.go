@@ -130,13 +130,13 @@ func (p *schedule) isDone() bool {
 
 // unsent returns the number of requests that were due but never started, and records the time that
 // they waited as latencies in t. Leaving them out would flatter a server that pauses.
-func (p *schedule) unsent(t *stats) int64 {
+func (p *schedule) unsent(tally *stats) int64 {
 	if p.due == nil {
 		return 0
 	}
 	waited, n := time.Since(p.start), p.load.arrivals()
 	for i := p.started.Load(); i < n; i++ {
-		record(t.times, waited-time.Duration(p.load.dueTime(i)))
+		record(tally.times, waited-time.Duration(p.load.dueTime(i)))
 	}
 	return n - p.started.Load()
 }

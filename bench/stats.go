@@ -56,8 +56,8 @@ func newStats(op Op, sample sample) *stats {
 	return t
 }
 
-// answered records that a request with n items has just been answered. Its latency counts from due.
-func (t *stats) answered(due time.Time, n int) {
+// recordAnswer records that a request with n items has just been answered. Its latency counts from due.
+func (t *stats) recordAnswer(due time.Time, n int) {
 	t.latency = time.Since(due)
 	record(t.times, t.latency)
 	t.timeline.record(due, t.latency)
@@ -65,8 +65,8 @@ func (t *stats) answered(due time.Time, n int) {
 	t.items += int64(n)
 }
 
-// decision counts the decision of one check. Echoes decide nothing and are not counted.
-func (t *stats) decision(d pb.Decision) {
+// countDecision counts the decision of one check. Echoes decide nothing and are not counted.
+func (t *stats) countDecision(d pb.Decision) {
 	if t.op.IsEcho() {
 		return
 	}
@@ -76,9 +76,9 @@ func (t *stats) decision(d pb.Decision) {
 	}
 }
 
-// checked records the decision for one question of the most recent answer.
-func (t *stats) checked(q *Question, d pb.Decision, work *pb.Work) {
-	t.decision(d)
+// recordCheck records the decision for one question of the most recent answer.
+func (t *stats) recordCheck(q *Question, d pb.Decision, work *pb.Work) {
+	t.countDecision(d)
 	if t.costs != nil && !t.op.IsEcho() {
 		t.costs.record(q, t.latency, d, q.detail.recordWork(work), "")
 	}
@@ -90,21 +90,21 @@ func (t *stats) tolerates(code codes.Code) bool {
 	return t.costs != nil && (code == codes.InvalidArgument || code == codes.FailedPrecondition)
 }
 
-// rejected records that one question of the most recent answer failed with a tolerated error.
-func (t *stats) rejected(q *Question, message string) {
-	t.decision(pb.Decision_DECISION_UNSPECIFIED)
+// recordRejection records that one question of the most recent answer failed with a tolerated error.
+func (t *stats) recordRejection(q *Question, message string) {
+	t.countDecision(pb.Decision_DECISION_UNSPECIFIED)
 	t.costs.record(q, t.latency, pb.Decision_DECISION_UNSPECIFIED, false, message)
 }
 
-// checkFailed handles the error of a single check. It records a tolerated error as an answer and
+// handleCheckError handles the error of a single check. It records a tolerated error as an answer and
 // returns nil. It returns any other error unchanged.
-func (t *stats) checkFailed(q *Question, due time.Time, err error) error {
+func (t *stats) handleCheckError(q *Question, due time.Time, err error) error {
 	s := failover.Status(err)
 	if !t.tolerates(s.Code()) {
 		return err
 	}
-	t.answered(due, 1)
-	t.rejected(q, s.Message())
+	t.recordAnswer(due, 1)
+	t.recordRejection(q, s.Message())
 	return nil
 }
 

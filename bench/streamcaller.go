@@ -39,8 +39,8 @@ type slot struct {
 	questions []Question
 }
 
-func newStreamCaller(l *Load, conn *grpc.ClientConn, source *Source, t *stats) *streamCaller {
-	c := &streamCaller{load: l, open: pb.NewPermissionServiceClient(conn).StreamCheck, source: source, tally: t}
+func newStreamCaller(l *Load, conn *grpc.ClientConn, source *Source, tally *stats) *streamCaller {
+	c := &streamCaller{load: l, open: pb.NewPermissionServiceClient(conn).StreamCheck, source: source, tally: tally}
 	if l.Op == StreamEcho {
 		c.open = pb.NewBenchServiceClient(conn).StreamEcho
 	}
@@ -173,15 +173,15 @@ func (c *streamCaller) count(answer *pb.StreamCheckResponse, due time.Time) erro
 		if len(questions) > 1 || !c.tally.tolerates(codes.Code(e.GetCode())) {
 			return statusOf(e, questions[0])
 		}
-		c.tally.answered(due, 1)
-		c.tally.rejected(&questions[0], e.GetMessage())
+		c.tally.recordAnswer(due, 1)
+		c.tally.recordRejection(&questions[0], e.GetMessage())
 		return nil
 	}
 	if batch := answer.GetBatch(); batch != nil {
-		return c.tally.batch(questions, due, batch.GetResults())
+		return c.tally.recordBatch(questions, due, batch.GetResults())
 	}
-	c.tally.answered(due, 1)
-	c.tally.checked(&questions[0], answer.GetCheck().GetDecision(), answer.GetCheck().GetWork())
+	c.tally.recordAnswer(due, 1)
+	c.tally.recordCheck(&questions[0], answer.GetCheck().GetDecision(), answer.GetCheck().GetWork())
 	c.tally.sample.keep(Answered{questions[0], c.tally.op, answer.GetCheck().GetDecision()})
 	return nil
 }

@@ -69,7 +69,7 @@ func (r *writeRequest) write(op pb.Update_Operation, n int) *pb.WriteRequest {
 	return m
 }
 
-func (r *writeRequest) do(ctx context.Context, due time.Time, t *stats) error {
+func (r *writeRequest) do(ctx context.Context, due time.Time, tally *stats) error {
 	// Count the request before its outcome is known, because cleanUp must delete every tuple that may
 	// exist.
 	if !r.isSent {
@@ -83,7 +83,7 @@ func (r *writeRequest) do(ctx context.Context, due time.Time, t *stats) error {
 	if _, err := r.client.Write(ctx, r.message); err != nil {
 		return err
 	}
-	t.answered(due, r.batch)
+	tally.recordAnswer(due, r.batch)
 	return nil
 }
 

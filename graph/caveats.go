@@ -33,7 +33,8 @@ const caveatReads = 50
 var unfitContext = value{truth: denied, missing: 1}
 
 // evalCaveat returns the value of the caveat t for a tuple, and charges the question for the work.
-// stored is the tuple's context as JSON. sh, object and subject identify the tuple in an error.
+// The argument stored is the tuple's context as JSON. The remaining arguments identify the tuple in
+// an error.
 func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject store.ObjectID) value {
 	w.caveats.used = true
 	// A caveat costs as much as many reads, and may cost far more.

@@ -63,9 +63,9 @@ func (c *compiler) storedOf(p int32) *storedTerms {
 	return t
 }
 
-// flatten appends the terms of expression e, which occurs in program p. Below an intersection or
-// exclusion, inUnion is false and only stored relations are inlined, so that every recursion passes
-// through an opCall.
+// flatten appends the terms of expression e, which occurs in program p. The argument inUnion is
+// false if e is inside an intersection or exclusion. In that case, only stored relations are inlined.
+// Permissions are called with an opCall instead, because they may refer back to p.
 func (c *compiler) flatten(terms []int32, p int32, e schema.Expr, inUnion bool) ([]int32, error) {
 	var i int32
 	var err error

@@ -2,16 +2,18 @@ package graph
 
 import "maps"
 
-// reverseIndex tells ListObjects how to get from subjects to one program, against the direction of the
-// walk. It contains only the programs that lead to that program, and gives them numbers of its own.
-// Number 0 is the program itself.
+// reverseIndex tells ListObjects how to get from subjects to a goal program, against the direction of
+// the walk. It contains only the programs that lead to the goal, and numbers them in the order in
+// which they were found. The goal has the number 0.
 type reverseIndex struct {
 	// programs maps a number to its program, and numbers is the inverse.
 	programs []int32
 	numbers  map[int32]int32
-	// sameObject holds, for each number, the edges to programs that use it on the same object.
+	// sameObject holds, for each program number, the edges to the programs that use that program on
+	// the same object.
 	sameObject [][]reverseEdge
-	// viaTuples holds, for each number, the edges to programs that use it through a tuple.
+	// viaTuples holds, for each program number, the edges to the programs that use that program
+	// through a tuple.
 	viaTuples [][]reverseEdge
 	// subjects holds, for each type, the edges that start at a plain subject of the type.
 	subjects map[int32][]reverseEdge
@@ -41,23 +43,23 @@ const maxCachedEdges = 1 << 18
 // reverseIndexOf returns the reverse index for program p, and builds it if it is not cached.
 func (g *Graph) reverseIndexOf(p int32) *reverseIndex {
 	known := *g.reverseIndexes.Load()
-	if b := known[p]; b != nil {
-		return b
+	if index := known[p]; index != nil {
+		return index
 	}
-	f := newReverseIndexBuilder(g)
-	f.number(p)
-	f.complete(0)
-	size := f.index.size
-	for _, b := range known {
-		size += b.size
+	builder := newReverseIndexBuilder(g)
+	builder.number(p)
+	builder.complete(0)
+	size := builder.index.size
+	for _, index := range known {
+		size += index.size
 	}
 	// Update a copy of the cache, so that readers never wait.
-	next := map[int32]*reverseIndex{p: f.index}
+	next := map[int32]*reverseIndex{p: builder.index}
 	if size <= maxCachedEdges {
 		maps.Copy(next, known)
 	}
 	g.reverseIndexes.Store(&next)
-	return f.index
+	return builder.index
 }
 
 // reverseIndexBuilder builds a reverseIndex.
@@ -88,8 +90,8 @@ func (f *reverseIndexBuilder) complete(first int) {
 //   - With opMember, index is a program, and the edge starts at its usersets.
 //   - With opCall, index is the number of a program in the reverseIndex.
 type source struct {
-	kind opcode
-	of   int32
+	kind  opcode
+	index int32
 }
 
 type reverseEdgeKey struct {
@@ -124,13 +126,13 @@ func (f *reverseIndexBuilder) add(from source, edge reverseEdge) {
 	edges = append(edges, edge)
 	switch {
 	case from.kind == opProbe:
-		f.index.subjects[from.of] = edges
+		f.index.subjects[from.index] = edges
 	case from.kind == opMember:
-		f.index.usersets[from.of] = edges
+		f.index.usersets[from.index] = edges
 	case edge.shape < 0:
-		f.index.sameObject[from.of] = edges
+		f.index.sameObject[from.index] = edges
 	default:
-		f.index.viaTuples[from.of] = edges
+		f.index.viaTuples[from.index] = edges
 	}
 }
 
@@ -138,21 +140,22 @@ func (f *reverseIndexBuilder) add(from source, edge reverseEdge) {
 func (f *reverseIndexBuilder) edges(from source, shape int32) []reverseEdge {
 	switch {
 	case from.kind == opProbe:
-		return f.index.subjects[from.of]
+		return f.index.subjects[from.index]
 	case from.kind == opMember:
-		return f.index.usersets[from.of]
+		return f.index.usersets[from.index]
 	case shape < 0:
-		return f.index.sameObject[from.of]
+		return f.index.sameObject[from.index]
 	}
-	return f.index.viaTuples[from.of]
+	return f.index.viaTuples[from.index]
 }
 
 // hasEdges reports whether there are edges from program number n.
-func (b *reverseIndex) hasEdges(n int32) bool {
-	return len(b.sameObject[n]) > 0 || len(b.viaTuples[n]) > 0
+func (index *reverseIndex) hasEdges(n int32) bool {
+	return len(index.sameObject[n]) > 0 || len(index.viaTuples[n]) > 0
 }
 
-// addRewrite adds the edges that lead into rewrite i, which is part of the program with the number to.
+// addRewrite adds the edges that lead into rewrite i. The argument to is the number of the program
+// that contains the rewrite.
 //
 // A subject that an intersection allows is allowed by every operand, so following one operand finds it.
 // All operands are needed only if the program can depend on its own negation.

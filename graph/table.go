@@ -33,14 +33,14 @@ func (t *table) reset() {
 }
 
 // find returns the number of a pair. It reports false if there is none.
-func (t *table) find(program int32, n store.ObjectID) (number int32, ok bool) {
-	s := t.slot(program, n)
+func (t *table) find(program int32, object store.ObjectID) (number int32, ok bool) {
+	s := t.slot(program, object)
 	return s.number, s.epoch == t.epoch
 }
 
 // add returns the number of a pair, and assigns the next number if the pair is new.
-func (t *table) add(program int32, n store.ObjectID) (number int32, isNew bool) {
-	s := t.slot(program, n)
+func (t *table) add(program int32, object store.ObjectID) (number int32, isNew bool) {
+	s := t.slot(program, object)
 	if s.epoch == t.epoch {
 		return s.number, false
 	}
@@ -53,20 +53,20 @@ func (t *table) add(program int32, n store.ObjectID) (number int32, isNew bool) 
 				*t.slot(old[i].program, old[i].object) = old[i]
 			}
 		}
-		s = t.slot(program, n)
+		s = t.slot(program, object)
 	}
-	*s = slot{epoch: t.epoch, number: t.n, program: program, object: n}
+	*s = slot{epoch: t.epoch, number: t.n, program: program, object: object}
 	t.n++
 	return s.number, true
 }
 
 // slot returns the slot that holds a pair, or else the empty slot in which to insert it.
-func (t *table) slot(program int32, n store.ObjectID) *slot {
+func (t *table) slot(program int32, object store.ObjectID) *slot {
 	mask := uint64(len(t.slots) - 1)
 	// This is Fibonacci hashing: the multiplier is 2^64 divided by the golden ratio.
-	hash := (uint64(uint32(program))<<32 | uint64(n)) * 0x9e3779b97f4a7c15 >> 32
+	hash := (uint64(uint32(program))<<32 | uint64(object)) * 0x9e3779b97f4a7c15 >> 32
 	for i := hash & mask; ; i = (i + 1) & mask {
-		if s := &t.slots[i]; s.epoch != t.epoch || s.object == n && s.program == program {
+		if s := &t.slots[i]; s.epoch != t.epoch || s.object == object && s.program == program {
 			return s
 		}
 	}

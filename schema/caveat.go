@@ -127,7 +127,7 @@ func (c *CompiledCaveat) Name() string { return c.caveat.Name }
 // Body returns the caveat's expression as written in the schema.
 func (c *CompiledCaveat) Body() string { return c.caveat.Body }
 
-// HasParam reports whether the caveat has a parameter of that name.
+// HasParam reports whether the caveat has a parameter of the given name.
 func (c *CompiledCaveat) HasParam(name string) bool {
 	_, ok := c.params[name]
 	return ok
@@ -145,7 +145,7 @@ func (c *CompiledCaveat) ParamType(name string) string {
 	return ""
 }
 
-// Uses reports whether the expression uses a parameter of that name.
+// Uses reports whether the expression uses a parameter of the given name.
 func (c *CompiledCaveat) Uses(name string) bool {
 	return c.HasParam(name) && !slices.ContainsFunc(c.unused, func(p Param) bool { return p.Name == name })
 }

@@ -191,7 +191,7 @@ func (g *generation) mask(obj ObjectID, dir direction) ShapeMask {
 	return p.mask(at, dir)
 }
 
-// mayHave reports whether obj may have a row of that shape and direction. It can return true for a
+// mayHave reports whether obj may have a row of the given shape and direction. It can return true for a
 // row that does not exist, but never false for a row that does.
 func (g *generation) mayHave(obj ObjectID, shape ShapeID, dir direction) bool {
 	if obj == 0 {

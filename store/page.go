@@ -110,7 +110,7 @@ func (p *page) blockAt(block uint64) (keys, values uint64, rows uint32) {
 	return block + blockHead, block + valuesAt(head&(1<<32-1)), uint32(head >> 32)
 }
 
-// valuesAt returns the offset of the values in a block with that capacity. The
+// valuesAt returns the offset of the values in a block with the given capacity. The
 // keys come first, because they are read first.
 func valuesAt(room uint64) uint64 { return blockHead + (room+1)/2 }
 

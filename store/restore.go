@@ -280,7 +280,8 @@ func (s *section) unpack() {
 func (l *loader) loadSection(s *section) error {
 	l.sections++
 	// The meta section must come first and only once, and nothing may follow the end section.
-	if l.ended || l.hasMeta == (s.kind == sectionMeta) {
+	isMeta := s.kind == sectionMeta
+	if l.ended || isMeta && l.hasMeta || !isMeta && !l.hasMeta {
 		return errors.New("section out of order")
 	}
 	if l.skipsTenant && (s.kind == sectionVersions || s.kind == sectionRecords || s.kind == sectionTimeline) {

@@ -24,7 +24,7 @@ func (v View) Tuples(f tuple.Filter) iter.Seq[tuple.Tuple] {
 
 // Scan calls yield for the tuples that match f, in the order of Tuples, until yield returns false.
 //
-// If after is not nil, the scan resumes after the tuple with that key, without reading the earlier
+// If after is not nil, the scan resumes after the tuple with the given key, without reading the earlier
 // tuples. If v does not show that tuple or f does not match it, Scan does nothing and returns false.
 //
 // If keepGoing is not nil, Scan calls it after every ScanStep tuple versions, whether or not they
@@ -69,7 +69,7 @@ func (v View) position(f tuple.Filter, k tuple.Key) uint32 {
 	return ref
 }
 
-// Stored returns the tuple with that key, which may have expired. The cost does not depend
+// Stored returns the tuple with the given key, which may have expired. The cost does not depend
 // on the number of tuples.
 func (v View) Stored(k tuple.Key) (t tuple.Tuple, ok bool) {
 	ref := v.position(tuple.Filter{}, k)

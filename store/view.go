@@ -115,14 +115,14 @@ type TupleVersion struct {
 	Expires int64
 }
 
-// Find returns the tuple with that object, shape and subject, if it is visible.
+// Find returns the tuple with the given object, shape and subject, if it is visible.
 // The cost does not depend on the length of the object's row.
 func (v View) Find(object ObjectID, shape ShapeID, subject ObjectID) (version TupleVersion, ok bool) {
 	version, ok, _ = v.g.findVisible(object, shape, subject, v.limit, v.rev)
 	return version, ok
 }
 
-// FindCounted returns the tuple with that object, shape and subject, if it is visible. It also returns
+// FindCounted returns the tuple with the given object, shape and subject, if it is visible. It also returns
 // the number of versions of the tuple that it skipped because they are newer than the view, so that
 // callers can account for that work.
 func (v View) FindCounted(object ObjectID, shape ShapeID, subject ObjectID) (version TupleVersion, ok bool, skipped int) {
@@ -150,7 +150,7 @@ func (g *generation) value(ver *storedVersion) TupleVersion {
 	return TupleVersion{Object: ver.object, Subject: ver.subject, Shape: ver.shape, Caveat: meta.caveat, Expires: meta.expires}
 }
 
-// MayHave reports whether object may have tuples of that shape. It can return true although there are
+// MayHave reports whether object may have tuples of the given shape. It can return true although there are
 // none, but never false if there are some. It is cheaper than Forward.
 func (v View) MayHave(object ObjectID, shape ShapeID) bool {
 	return v.g.mayHave(object, shape, forward)
@@ -192,17 +192,17 @@ type Iter struct {
 	skipped uint32
 }
 
-// Forward returns the tuples of that object and shape, newest first.
+// Forward returns the tuples with the given object and shape, newest first.
 func (v View) Forward(object ObjectID, shape ShapeID) Iter {
 	return v.iter(object, keyOf(shape, forward))
 }
 
-// Reverse returns the tuples of that subject and shape, newest first.
+// Reverse returns the tuples with the given subject and shape, newest first.
 func (v View) Reverse(subject ObjectID, shape ShapeID) Iter {
 	return v.iter(subject, keyOf(shape, reverse))
 }
 
-// PlainObjects is a fast path for Reverse. It appends the objects of the tuples with that subject and
+// PlainObjects is a fast path for Reverse. It appends the objects of the tuples with the given subject and
 // shape to out, newest first.
 //
 // ok is false if the row has more than maxCount tuple versions or is too long for a page, or if any

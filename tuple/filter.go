@@ -78,7 +78,10 @@ func cutFilterSubject(s string) (object, subject string, found bool) {
 // at all, or if its object or subject has a type without an ID or an ID without a type. A program
 // that forgets to set a field produces such a filter, so deleting by one requires confirmation.
 func (f Filter) IsBroad() bool {
-	return (f.Type == "") != (f.ID == "") || (f.SubjectType == "") != (f.SubjectID == "") || f.ID == "" && f.SubjectID == ""
+	isObjectPartial := (f.Type == "") != (f.ID == "")
+	isSubjectPartial := (f.SubjectType == "") != (f.SubjectID == "")
+	hasNoID := f.ID == "" && f.SubjectID == ""
+	return isObjectPartial || isSubjectPartial || hasNoID
 }
 
 // Validate checks that the names and IDs in f are valid and that at least one field is set.

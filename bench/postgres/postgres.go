@@ -21,12 +21,14 @@ type Server struct{ dir, bin string }
 // Start creates a database in dir and starts a server with settings such as "fsync=off". The caller
 // must call Stop.
 func Start(dir string, settings ...string) (*Server, error) {
-	// Debian does not put pg_ctl in the PATH.
 	ctl, err := exec.LookPath("pg_ctl")
-	if debian, _ := filepath.Glob("/usr/lib/postgresql/*/bin/pg_ctl"); err != nil && len(debian) > 0 {
-		ctl = debian[len(debian)-1]
-	} else if err != nil {
-		return nil, errors.New("pg_ctl is not in the PATH; install PostgreSQL")
+	if err != nil {
+		// Debian does not put pg_ctl in the PATH.
+		installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/pg_ctl")
+		if len(installed) == 0 {
+			return nil, errors.New("pg_ctl is not in the PATH; install PostgreSQL")
+		}
+		ctl = installed[len(installed)-1]
 	}
 	// Follow symbolic links to the directory that also holds psql.
 	ctl, err = filepath.EvalSymlinks(ctl)

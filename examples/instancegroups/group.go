@@ -188,8 +188,9 @@ func (g *group) balance(ctx context.Context, token string, spec *instancegroup.I
 // switchAll applies action, which is "start" or "stop", to all machines, and then sets the status
 // of the group to finalStatus.
 func (g *group) switchAll(ctx context.Context, token, action string, finalStatus instancegroup.InstanceGroup_Status) error {
+	wantRunning := action == "start"
 	for _, id := range g.machineIDs() {
-		if m, _ := g.cloud.machine(id); m.running == (action == "start") {
+		if m, _ := g.cloud.machine(id); m.running == wantRunning {
 			continue
 		}
 		if err := g.cloud.changeMachine(ctx, token, id, action); err != nil {

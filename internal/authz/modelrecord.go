@@ -82,7 +82,8 @@ type modelChange struct {
 // value. If isCounted is set, the record counts against maxModelsBytes.
 func (c *modelChange) set(key string, value []byte, isCounted bool) {
 	old, _, exists := c.view.Record(key)
-	if exists == (value != nil) && string(old) == string(value) {
+	shouldExist := value != nil
+	if exists == shouldExist && string(old) == string(value) {
 		return
 	}
 	c.records = append(c.records, store.RecordUpdate{Key: key, Value: value, Delete: value == nil})

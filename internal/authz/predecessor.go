@@ -34,7 +34,7 @@ const (
 func provenanceOf(data *store.Store, v store.View, p consistencytoken.Position) provenance {
 	result := unrelated
 	if p.Revision < p.Tenant {
-		// No token has a revision from before its tenant was created.
+		// The position is impossible, because its revision is older than its tenant.
 		return result
 	}
 	for q := range v.Predecessors() {

@@ -221,10 +221,11 @@ func (s *scheduler) handOverLocked(t *task) {
 // compareTasks orders the questions of one caller. Those that have not had a slot come first. Within
 // each group, older questions come first.
 func compareTasks(a, b *task) int {
-	switch isNew := a.sliceEnd == 0; {
-	case isNew == (b.sliceEnd == 0):
+	aIsNew, bIsNew := a.sliceEnd == 0, b.sliceEnd == 0
+	switch {
+	case aIsNew == bIsNew:
 		return cmp.Compare(a.firstPause, b.firstPause)
-	case isNew:
+	case aIsNew:
 		return -1
 	}
 	return 1

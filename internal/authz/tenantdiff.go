@@ -135,7 +135,7 @@ func (d *TenantDiff) Next(ctx context.Context) ([]Difference, error) {
 	return out, nil
 }
 
-// stored returns the tuple with that key, unless it has expired.
+// stored returns the tuple with the given key, unless it has expired.
 func (r *Reading) stored(k tuple.Key) (tuple.Tuple, bool) {
 	t, ok := r.page.view.Stored(k)
 	return t, ok && (t.Expires == 0 || t.Expires > r.page.now)

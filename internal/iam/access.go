@@ -83,7 +83,7 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 	if !hasRole && who == caller.Subject {
 		out.Path = out.Path[:min(len(out.Path), 1)]
 	}
-	if out.Allowed != (len(out.Bindings) > 0) {
+	if hasBindings := len(out.Bindings) > 0; out.Allowed != hasBindings {
 		return nil, internalError("explain a decision", fmt.Errorf("%s has %s on %s: %v, by %d bindings", who, name, resource, out.Allowed, len(out.Bindings)))
 	}
 	return out, nil

@@ -207,7 +207,7 @@ func (s *Service) verifyToken(v *authz.ReservedView, token string) (*credential.
 // requireNotRevoked rejects a revoked token, and makes the caller depend on the token
 // staying unrevoked.
 func (c *Caller) requireNotRevoked(v *authz.ReservedView) error {
-	for _, key := range revocations(c.TokenID) {
+	for _, key := range revocationKeys(c.TokenID) {
 		if _, revoked := v.Record(key); revoked {
 			return newError(apierr.TokenRevoked, "The token has been revoked", "get a new one")
 		}

@@ -27,8 +27,8 @@ const (
 	MaxPage     = 1000
 )
 
-// pageMAC is the length of the MAC in a page token, in bytes.
-const pageMAC = 16
+// pageMACBytes is the length of the MAC in a page token, in bytes.
+const pageMACBytes = 16
 
 // pageToken returns the token of the page that starts at offset. The token contains the revision
 // at which the first page was read, the offset, and a MAC that ties both to the named list.
@@ -43,24 +43,24 @@ func (s *Service) pageSum(list string, raw []byte) []byte {
 	h := hmac.New(sha256.New, s.tenant.Secret())
 	h.Write([]byte("iam page\x00" + list + "\x00"))
 	h.Write(raw)
-	return h.Sum(nil)[:pageMAC]
+	return h.Sum(nil)[:pageMACBytes]
 }
 
 func badPageSize(size int64) *Error {
 	return invalid("page_size", fmt.Sprint(size), "the page size must be between 1 and 1000", "use a smaller page size")
 }
 
-func badPage(token string) *Error {
+func badPageToken(token string) *Error {
 	return invalid("page_token", token, "invalid page token for this list", "send the token exactly as the previous page returned it, with the same request")
 }
 
-// splitPage returns the parts of a token. It does not verify the MAC.
-func splitPage(token string) (raw, sum []byte, revision, offset uint64, ok bool) {
+// splitPageToken returns the parts of a token. It does not verify the MAC.
+func splitPageToken(token string) (raw, sum []byte, revision, offset uint64, ok bool) {
 	data, err := base64.RawURLEncoding.Strict().DecodeString(token)
-	if err != nil || len(data) <= pageMAC {
+	if err != nil || len(data) <= pageMACBytes {
 		return nil, nil, 0, 0, false
 	}
-	raw, sum = data[:len(data)-pageMAC], data[len(data)-pageMAC:]
+	raw, sum = data[:len(data)-pageMACBytes], data[len(data)-pageMACBytes:]
 	revision, n := binary.Uvarint(raw)
 	if n <= 0 {
 		return nil, nil, 0, 0, false
@@ -95,9 +95,9 @@ func (s *Service) list(ctx context.Context, call *Call, p Page, name string) (*l
 	l := &listing{s: s, name: name, size: cmp.Or(int(p.Size), DefaultPage)}
 	var revision uint64
 	if p.Token != "" {
-		raw, sum, firstRevision, offset, ok := splitPage(p.Token)
+		raw, sum, firstRevision, offset, ok := splitPageToken(p.Token)
 		if !ok || offset > math.MaxInt32 || !hmac.Equal(sum, s.pageSum(name, raw)) {
-			return nil, badPage(p.Token)
+			return nil, badPageToken(p.Token)
 		}
 		revision = firstRevision
 		l.offset = int(offset)

@@ -126,9 +126,9 @@ func (s *Service) impersonate(ctx context.Context, v *authz.ReservedView, caller
 	}, nil
 }
 
-// asAccountInactive converts the error that an account cannot authenticate, for requests in which that
-// account is not the caller. The original status code would tell the caller that its own
-// credentials are wrong. Other errors are returned unchanged.
+// asAccountInactive changes the reason of an authentication error to AccountInactive, and returns
+// other errors unchanged. It is for requests that name an account other than the caller's. If that
+// account cannot authenticate, the original error would suggest that the caller's credentials are wrong.
 func asAccountInactive(err error) error {
 	var e *Error
 	if !errors.As(err, &e) || e.Code() != apierr.CodeUnauthenticated {
@@ -140,8 +140,8 @@ func asAccountInactive(err error) error {
 	return &other
 }
 
-// mint signs an IAM token with the given claims. If another token requests the new one, c.ID must
-// be the ID of that token. A nonzero until is the latest allowed expiry, in Unix seconds.
+// mint signs an IAM token with the given claims. For impersonation, c.ID must be the ID of the caller's
+// token. If until is not zero, it is the latest allowed expiry, in Unix seconds.
 func (s *Service) mint(v *authz.ReservedView, c credential.Claims, until int64) (token string, expiresAt int64, consistency string, err error) {
 	if err := s.setLifetime(v, &c, until); err != nil {
 		return "", 0, "", err
@@ -165,9 +165,9 @@ func (s *Service) mint(v *authz.ReservedView, c credential.Claims, until int64) 
 // consists of the requesting token's ID, this separator, and a new random ID.
 const tokenIDSeparator = "."
 
-// revocations returns the keys of the records whose existence revokes a token. A token obtained by
+// revocationKeys returns the keys of the records whose existence revokes a token. A token obtained by
 // impersonation has two, because revoking the token that requested it must revoke it as well.
-func revocations(tokenID string) []string {
+func revocationKeys(tokenID string) []string {
 	keys := []string{revokedKey(tokenID)}
 	if requesterID, _, ok := strings.Cut(tokenID, tokenIDSeparator); ok {
 		keys = append(keys, revokedKey(requesterID))

@@ -15,9 +15,9 @@ import (
 // that the workload is linked to. No other authentication is needed. The token is valid
 // until expiresAt, in Unix seconds. A rejected ID token is an *oidc.Error.
 func (s *Service) workloadToken(ctx context.Context, call *Call, accountID, idToken string) (token string, expiresAt int64, err error) {
+	var linked FederatedCredential
 	// The metrics get empty IDs unless a credential is found.
-	k := &FederatedCredential{}
-	defer func() { s.credentials.count(TokenCreated, federatedCredential, k.AccountID, k.ID, err) }()
+	defer func() { s.credentials.count(TokenCreated, federatedCredential, linked.AccountID, linked.ID, err) }()
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return "", 0, err
@@ -27,8 +27,9 @@ func (s *Service) workloadToken(ctx context.Context, call *Call, accountID, idTo
 	if err != nil {
 		return "", 0, err
 	}
-	k = found
-	token, expiresAt, _, err = s.mint(v, credential.Claims{SubjectType: string(ServiceAccount), SubjectID: accountID, KeyID: k.ID}, 0)
+	linked = *found
+	claims := credential.Claims{SubjectType: string(ServiceAccount), SubjectID: accountID, KeyID: linked.ID}
+	token, expiresAt, _, err = s.mint(v, claims, 0)
 	return token, expiresAt, err
 }
 
@@ -48,9 +49,11 @@ func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView,
 		}
 		tried[k.FederationID] = true
 		var f WorkloadFederation
-		if found, err := load(v, workloadFederationKey(k.FederationID), &f); err != nil {
+		found, err := load(v, workloadFederationKey(k.FederationID), &f)
+		if err != nil {
 			return nil, err
-		} else if !found || f.Issuer != issuer {
+		}
+		if !found || f.Issuer != issuer {
 			continue
 		}
 		workload, err := s.workloadOf(ctx, &f, idToken)

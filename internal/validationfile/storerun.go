@@ -151,7 +151,9 @@ func (r *storeRun) report(line int, question string, err error) {
 // runChecks runs the assertions of c and records those that fail. It returns an error if c itself is
 // malformed.
 func (r *storeRun) runChecks(c checkTest, line int) error {
-	if (c.User == "") == (len(c.Users) == 0) || (c.Object == "") == (len(c.Objects) == 0) {
+	hasOneUserField := (c.User != "") != (len(c.Users) > 0)
+	hasOneObjectField := (c.Object != "") != (len(c.Objects) > 0)
+	if !hasOneUserField || !hasOneObjectField {
 		return errors.New("use exactly one of user and users, and one of object and objects")
 	}
 	values, err := contextValues(c.Context)

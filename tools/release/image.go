@@ -78,9 +78,10 @@ func (r *release) addImage(programs []program, notices []byte) error {
 	}
 	top := b.add(oci.MediaTypeImageIndex, mustJSON(index))
 	top.Annotations = map[string]string{oci.AnnotationRefName: "pemba:v" + r.version}
+	layoutIndex := oci.Index{Versioned: v2, MediaType: oci.MediaTypeImageIndex, Manifests: []oci.Descriptor{top}}
 	entries := []entry{
 		{name: oci.ImageLayoutFile, mode: 0o644, data: mustJSON(oci.ImageLayout{Version: oci.ImageLayoutVersion})},
-		{name: oci.ImageIndexFile, mode: 0o644, data: mustJSON(oci.Index{Versioned: v2, MediaType: oci.MediaTypeImageIndex, Manifests: []oci.Descriptor{top}})},
+		{name: oci.ImageIndexFile, mode: 0o644, data: mustJSON(layoutIndex)},
 	}
 	for _, d := range slices.Sorted(maps.Keys(b)) {
 		entries = append(entries, entry{name: "blobs/sha256/" + d.Encoded(), mode: 0o644, data: b[d]})

@@ -14,8 +14,8 @@ import (
 // an ID token, or the name in the client's certificate. The other argument is "", and both are "" if
 // the request has no credentials. Its errors are of type *authz.Error, such as ErrNoKey.
 //
-// The time that it takes must not reveal which part of a key is right. It must be safe for concurrent
-// use. It must return the same Rights pointer for a caller until that caller's rights change.
+// An Authenticator must be safe for concurrent use, and its running time must not reveal which part of
+// a key is right. It must return the same Rights pointer for a caller until that caller's rights change.
 type Authenticator func(ctx context.Context, token, certificate string) (Caller, error)
 
 // Keys returns an Authenticator that requires a key, and allows everything to callers that have one.
@@ -85,7 +85,8 @@ func (c *call) findShare() (*pool, callerID) {
 		// so a stream counts against its caller if the caller is known.
 		if m.IsStream && s.Authenticator == nil {
 			return s.pools.clients, c.conn.idOf(c.caller.Credential, c.caller.Name)
-		} else if m.IsStream {
+		}
+		if m.IsStream {
 			if client, err := c.authenticate(); err == nil {
 				return s.pools.clients, c.conn.idOf(client.Credential, client.Name)
 			}
@@ -107,8 +108,8 @@ var (
 		Fix: "open the stream again"}
 )
 
-// authenticate passes the request's bearer token to the Authenticator. Only if the request has no
-// authorization header does it pass the name in the client's certificate instead.
+// authenticate passes the request's bearer token to the Authenticator. If the request has no
+// authorization header, it passes the name in the client's certificate instead.
 func (c *call) authenticate() (Caller, error) {
 	values := metadata.ValueFromIncomingContext(c, "authorization")
 	if len(values) == 0 {

@@ -101,7 +101,8 @@ func (s *tenantServer) SetTenantLimit(ctx context.Context, r *pembav1.SetTenantL
 // checkLimitTarget returns an error unless the request either names a tenant or sets default. This
 // keeps an accidentally empty name from selecting the default limit, which applies to all tenants.
 func checkLimitTarget(tenant string, isDefault bool) error {
-	if (tenant == "") != isDefault {
+	hasName := tenant != ""
+	if hasName && isDefault || !hasName && !isDefault {
 		return invalid("tenant", tenant, "either a name or default")
 	}
 	return nil

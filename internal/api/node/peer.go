@@ -18,25 +18,30 @@ type peer struct {
 	addr  string
 }
 
-// invoke sends request to p with the gRPC method call, and returns the response converted by convert.
-// If the call fails with a Failure, invoke returns the error that the Failure describes.
+// invoke calls a gRPC method of p with the request, and passes the response through convert.
+// If the peer answers with a Failure, invoke returns the error that the Failure describes.
 func invoke[Q, R, T any](
-	ctx context.Context, p *peer, call func(nodev1.NodeServiceClient, context.Context, Q, ...grpc.CallOption) (R, error), request Q, convert func(R) T,
+	ctx context.Context,
+	p *peer,
+	method func(nodev1.NodeServiceClient, context.Context, Q, ...grpc.CallOption) (R, error),
+	request Q,
+	convert func(R) T,
 ) (T, error) {
 	var none T
 	c, err := p.peers.conn(p.addr)
 	if err != nil {
 		return none, err
 	}
-	reply, err := call(nodev1.NewNodeServiceClient(c), ctx, request)
+	reply, err := method(nodev1.NewNodeServiceClient(c), ctx, request)
 	if err != nil {
-		return none, errorIn(err)
+		return none, unwrapFailure(err)
 	}
 	return convert(reply), nil
 }
 
-// errorIn returns the Failure that err carries, or err if there is none.
-func errorIn(err error) error {
+// unwrapFailure returns the error described by the Failure in the details of a gRPC status. It
+// returns err unchanged if there is no Failure.
+func unwrapFailure(err error) error {
 	for _, d := range status.Convert(err).Details() {
 		if f, ok := d.(*nodev1.Failure); ok {
 			return failureIn(f)
@@ -49,7 +54,8 @@ func errorIn(err error) error {
 func discardResponse[R any](R) struct{} { return struct{}{} }
 
 func (p *peer) ReadIndex(ctx context.Context, caller cluster.TermReport) (uint64, error) {
-	return invoke(ctx, p, nodev1.NodeServiceClient.ReadIndex, &nodev1.ReadIndexRequest{Caller: termReportOut(caller)}, (*nodev1.ReadIndexResponse).GetRevision)
+	request := &nodev1.ReadIndexRequest{Caller: termReportOut(caller)}
+	return invoke(ctx, p, nodev1.NodeServiceClient.ReadIndex, request, (*nodev1.ReadIndexResponse).GetRevision)
 }
 
 func (p *peer) Term(ctx context.Context) (cluster.TermReport, error) {
@@ -58,7 +64,8 @@ func (p *peer) Term(ctx context.Context) (cluster.TermReport, error) {
 }
 
 func (p *peer) Info(ctx context.Context) (cluster.NodeInfo, error) {
-	return invoke(ctx, p, nodev1.NodeServiceClient.Discover, &nodev1.DiscoverRequest{}, func(r *nodev1.DiscoverResponse) cluster.NodeInfo { return nodeInfoIn(r) })
+	convert := func(r *nodev1.DiscoverResponse) cluster.NodeInfo { return nodeInfoIn(r) }
+	return invoke(ctx, p, nodev1.NodeServiceClient.Discover, &nodev1.DiscoverRequest{}, convert)
 }
 
 func (p *peer) Promise(ctx context.Context, promise cluster.BootstrapPlan) error {
@@ -95,11 +102,12 @@ func (p *peer) Mark(ctx context.Context, marker string) error {
 }
 
 func (p *peer) Hash(ctx context.Context, marker string) (cluster.StateHash, error) {
-	return invoke(ctx, p, nodev1.NodeServiceClient.Hash, &nodev1.HashRequest{Marker: marker}, func(r *nodev1.HashResponse) cluster.StateHash {
+	convert := func(r *nodev1.HashResponse) cluster.StateHash {
 		h := cluster.StateHash{Revision: r.GetRevision()}
 		copy(h.Sum[:], r.GetSum())
 		return h
-	})
+	}
+	return invoke(ctx, p, nodev1.NodeServiceClient.Hash, &nodev1.HashRequest{Marker: marker}, convert)
 }
 
 // maxAuditBytes bounds the compressed records of the audit trail in one message, in bytes.

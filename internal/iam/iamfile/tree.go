@@ -140,9 +140,9 @@ func (t *tree) find(ctx context.Context, parent *Node, k *Kind, name string) *No
 // declared folders first, because the caller may not be allowed to read the others.
 func (t *tree) account(ctx context.Context, cloud *Node, name string) *Node {
 	folders := t.children(ctx, cloud, Folder)
-	for _, declared := range []bool{true, false} {
+	for _, wantDeclared := range []bool{true, false} {
 		for _, f := range folders {
-			if (f.Declared != nil) != declared {
+			if isDeclared := f.Declared != nil; isDeclared != wantDeclared {
 				continue
 			}
 			if n := t.find(ctx, f, Account, name); n != nil {

@@ -115,17 +115,15 @@ func parseConfig(file string, data []byte) ([]setting, error) {
 		// The file is empty or has only comments.
 		return nil, nil
 	}
-	if err == nil {
-		if err := documents.Decode(&second); !errors.Is(err, io.EOF) {
-			return nil, fmt.Errorf("%s: there is more than one YAML document", file)
-		}
-	}
 	if err != nil {
 		line := "1"
 		if m := yamlLine.FindStringSubmatch(err.Error()); m != nil && m[1] != "" {
 			line = m[1]
 		}
 		return nil, fmt.Errorf("%s:%s: not YAML: %s", file, line, yamlLine.ReplaceAllString(err.Error(), ""))
+	}
+	if err := documents.Decode(&second); !errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("%s: there is more than one YAML document", file)
 	}
 	top := root.Content[0]
 	if top.Kind != yaml.MappingNode {

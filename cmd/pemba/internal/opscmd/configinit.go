@@ -68,7 +68,8 @@ a copy of DIR/keys.txt. Both take hosts and names from DIR/cluster.yaml.`,
   pemba config update --dir cluster --add pemba4.example.com,pemba5.example.com`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if dir == "" || renew == (len(add) > 0) {
+			hasOneAction := renew && len(add) == 0 || !renew && len(add) > 0
+			if dir == "" || !hasOneAction {
 				return cli.UsageError(cmd, "--dir is required, and either --renew or --add")
 			}
 			d, err := clusterconfig.Open(dir, days)
