@@ -18,19 +18,19 @@ func newAttributeRand(seed uint64, numbers ...int) attributeRand {
 }
 
 // next returns 64 random bits. The increment is that of SplitMix64.
-func (d *attributeRand) next() uint64 {
-	d.state += 0x9e3779b97f4a7c15
-	return mix(d.state)
+func (r *attributeRand) next() uint64 {
+	r.state += 0x9e3779b97f4a7c15
+	return mix(r.state)
 }
 
 // intN returns a number in [0, n). n must be positive.
-func (d *attributeRand) intN(n int) int {
-	hi, _ := bits.Mul64(d.next(), uint64(n))
+func (r *attributeRand) intN(n int) int {
+	hi, _ := bits.Mul64(r.next(), uint64(n))
 	return int(hi)
 }
 
 // float returns a number in [0, 1).
-func (d *attributeRand) float() float64 { return float64(d.next()>>11) / (1 << 53) }
+func (r *attributeRand) float() float64 { return float64(r.next()>>11) / (1 << 53) }
 
 // oneIn returns true with probability 1/n.
-func (d *attributeRand) oneIn(n int) bool { return d.intN(n) == 0 }
+func (r *attributeRand) oneIn(n int) bool { return r.intN(n) == 0 }

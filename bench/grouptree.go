@@ -21,59 +21,59 @@ func newGroupTree(depth, width, limit int) groupTree {
 }
 
 // widen adds groups to the last level until it has at least minimum groups.
-func (l *groupTree) widen(minimum int) {
-	extra := max(0, minimum-l.sizes[l.lastLevel()])
-	l.sizes[l.lastLevel()] += extra
-	l.groups += extra
+func (t *groupTree) widen(minimum int) {
+	extra := max(0, minimum-t.sizes[t.lastLevel()])
+	t.sizes[t.lastLevel()] += extra
+	t.groups += extra
 }
 
 // lastLevel returns the innermost level, whose groups contain the users.
-func (l *groupTree) lastLevel() int { return len(l.sizes) - 1 }
+func (t *groupTree) lastLevel() int { return len(t.sizes) - 1 }
 
 // leaves returns the number of groups on the last level.
-func (l *groupTree) leaves() int { return l.sizes[l.lastLevel()] }
+func (t *groupTree) leaves() int { return t.sizes[t.lastLevel()] }
 
 // locate returns the level of group g and its index there.
-func (l *groupTree) locate(g int) (level, n int) {
-	level = l.lastLevel()
-	for l.starts[level] > g {
+func (t *groupTree) locate(g int) (level, n int) {
+	level = t.lastLevel()
+	for t.starts[level] > g {
 		level--
 	}
-	return level, g - l.starts[level]
+	return level, g - t.starts[level]
 }
 
 // childRange returns the range of groups on the next level that the n-th group of level
 // contains.
-func (l *groupTree) childRange(level, n int) (from, to int) {
-	above, below := l.sizes[level], l.sizes[level+1]
+func (t *groupTree) childRange(level, n int) (from, to int) {
+	above, below := t.sizes[level], t.sizes[level+1]
 	return (n*below + above - 1) / above, ((n+1)*below + above - 1) / above
 }
 
 // leavesBelow returns the range of groups on the last level below the n-th group of
 // level.
-func (l *groupTree) leavesBelow(level, n int) (from, to int) {
+func (t *groupTree) leavesBelow(level, n int) (from, to int) {
 	from, to = n, n+1
-	for ; level < l.lastLevel(); level++ {
-		from, _ = l.childRange(level, from)
-		_, to = l.childRange(level, to-1)
+	for ; level < t.lastLevel(); level++ {
+		from, _ = t.childRange(level, from)
+		_, to = t.childRange(level, to-1)
 	}
 	return from, to
 }
 
 // leafBelow returns a random group of the last level below group g.
-func (l *groupTree) leafBelow(g int, d *attributeRand) int {
-	from, to := l.leavesBelow(l.locate(g))
+func (t *groupTree) leafBelow(g int, d *attributeRand) int {
+	from, to := t.leavesBelow(t.locate(g))
 	return from + d.intN(to-from)
 }
 
 // eachSubgroup yields the groups that group g directly contains.
-func (l *groupTree) eachSubgroup(g int, yield func(g int)) {
-	level, n := l.locate(g)
-	if level == l.lastLevel() {
+func (t *groupTree) eachSubgroup(g int, yield func(g int)) {
+	level, n := t.locate(g)
+	if level == t.lastLevel() {
 		return
 	}
-	from, to := l.childRange(level, n)
+	from, to := t.childRange(level, n)
 	for i := from; i < to; i++ {
-		yield(l.starts[level+1] + i)
+		yield(t.starts[level+1] + i)
 	}
 }

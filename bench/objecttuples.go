@@ -13,18 +13,18 @@ type objectTuples struct {
 }
 
 // add adds a tuple. The caller must know that it is not a duplicate.
-func (p *objectTuples) add(relation string, subject tuple.Subject) {
-	p.tuples = append(p.tuples, tuple.Tuple{Object: p.object, Relation: relation, Subject: subject})
+func (t *objectTuples) add(relation string, subject tuple.Subject) {
+	t.tuples = append(t.tuples, tuple.Tuple{Object: t.object, Relation: relation, Subject: subject})
 }
 
 // addNew adds a tuple unless it is a duplicate.
-func (p *objectTuples) addNew(relation string, subject tuple.Subject) {
-	for i := range p.tuples {
-		if p.tuples[i].Relation == relation && p.tuples[i].Subject == subject {
+func (t *objectTuples) addNew(relation string, subject tuple.Subject) {
+	for i := range t.tuples {
+		if t.tuples[i].Relation == relation && t.tuples[i].Subject == subject {
 			return
 		}
 	}
-	p.add(relation, subject)
+	t.add(relation, subject)
 }
 
 // parseID splits a generated ID into its part, its letter and its number. For "c12-d345" it returns

@@ -67,29 +67,29 @@ func (l *Load) arrivals() int64 {
 // dueTime returns the due time of the i-th request, in nanoseconds after the start.
 func (l *Load) dueTime(i int64) int64 { return int64(float64(i) / l.Rate * 1e9) }
 
-// feed sends the due times of n requests to p.due, each when its time has come. It stops early if the
+// feed sends the due times of n requests to s.due, each when its time has come. It stops early if the
 // duration ends.
-func (p *schedule) feed(ctx context.Context, n int64) {
-	defer close(p.due)
+func (s *schedule) feed(ctx context.Context, n int64) {
+	defer close(s.due)
 	sleep := newSleep()
 	wasFull := false
 	for i := range n {
-		dueNanos := p.load.dueTime(i)
-		for ctx.Err() == nil && !p.isDone() {
-			wait := time.Duration(dueNanos) - time.Since(p.start)
+		dueNanos := s.load.dueTime(i)
+		for ctx.Err() == nil && !s.isDone() {
+			wait := time.Duration(dueNanos) - time.Since(s.start)
 			if wait <= 0 {
 				break
 			}
 			sleep(wait)
 		}
 		// Once the queue has been full, any lateness is the fault of the callers and is not counted.
-		wasFull = wasFull || len(p.due) == cap(p.due)
-		if !wasFull && time.Since(p.start)-time.Duration(dueNanos) > p.load.lateAfter {
-			p.late.Add(1)
+		wasFull = wasFull || len(s.due) == cap(s.due)
+		if !wasFull && time.Since(s.start)-time.Duration(dueNanos) > s.load.lateAfter {
+			s.late.Add(1)
 		}
 		select {
-		case p.due <- dueNanos:
-		case <-p.end:
+		case s.due <- dueNanos:
+		case <-s.end:
 			return
 		case <-ctx.Done():
 			return
@@ -99,29 +99,29 @@ func (p *schedule) feed(ctx context.Context, n int64) {
 
 // next waits until a request is due and returns that time. It returns false at the
 // end of the run.
-func (p *schedule) next(ctx context.Context) (time.Time, bool) {
-	if p.due == nil {
-		if p.isDone() || ctx.Err() != nil || p.load.Requests > 0 && p.remaining.Add(-1) < 0 {
+func (s *schedule) next(ctx context.Context) (time.Time, bool) {
+	if s.due == nil {
+		if s.isDone() || ctx.Err() != nil || s.load.Requests > 0 && s.remaining.Add(-1) < 0 {
 			return time.Time{}, false
 		}
 		return time.Now(), true
 	}
 	select {
-	case dueNanos, ok := <-p.due:
-		if !ok || p.isDone() {
+	case dueNanos, ok := <-s.due:
+		if !ok || s.isDone() {
 			return time.Time{}, false
 		}
-		p.started.Add(1)
-		p.lag.Store(int64(time.Since(p.start)) - dueNanos)
-		return p.start.Add(time.Duration(dueNanos)), true
+		s.started.Add(1)
+		s.lag.Store(int64(time.Since(s.start)) - dueNanos)
+		return s.start.Add(time.Duration(dueNanos)), true
 	case <-ctx.Done():
 		return time.Time{}, false
 	}
 }
 
-func (p *schedule) isDone() bool {
+func (s *schedule) isDone() bool {
 	select {
-	case <-p.end:
+	case <-s.end:
 		return true
 	default:
 		return false
@@ -130,21 +130,21 @@ func (p *schedule) isDone() bool {
 
 // unsent returns the number of requests that were due but never started, and records the time that
 // they waited as latencies in t. Leaving them out would flatter a server that pauses.
-func (p *schedule) unsent(tally *stats) int64 {
-	if p.due == nil {
+func (s *schedule) unsent(tally *stats) int64 {
+	if s.due == nil {
 		return 0
 	}
-	waited, n := time.Since(p.start), p.load.arrivals()
-	for i := p.started.Load(); i < n; i++ {
-		record(tally.times, waited-time.Duration(p.load.dueTime(i)))
+	waited, n := time.Since(s.start), s.load.arrivals()
+	for i := s.started.Load(); i < n; i++ {
+		record(tally.times, waited-time.Duration(s.load.dueTime(i)))
 	}
-	return n - p.started.Load()
+	return n - s.started.Load()
 }
 
 // behind reports whether the run fell short of the requested rate. It did if more than 1 % of the
 // requests were not sent, or if the last request was late by more than 1 % of the run's length. One
 // unsent request is always tolerated, because the last one may miss the end by chance.
-func (p *schedule) behind(unsent int64) bool {
+func (s *schedule) behind(unsent int64) bool {
 	const onePercentDivisor = 100
-	return unsent > max(1, p.load.arrivals()/onePercentDivisor) || p.lag.Load() > p.load.dueTime(p.load.arrivals())/onePercentDivisor
+	return unsent > max(1, s.load.arrivals()/onePercentDivisor) || s.lag.Load() > s.load.dueTime(s.load.arrivals())/onePercentDivisor
 }

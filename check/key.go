@@ -43,11 +43,11 @@ type lookup struct {
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// release returns the buffer to the pool. Do not use k.rest afterwards.
-func (k *lookup) release() {
-	if k.buffer != nil {
-		*k.buffer = k.rest
-		buffers.Put(k.buffer)
+// release returns the buffer to the pool. Do not use l.rest afterwards.
+func (l *lookup) release() {
+	if l.buffer != nil {
+		*l.buffer = l.rest
+		buffers.Put(l.buffer)
 	}
 }
 
@@ -83,11 +83,11 @@ func (c *Checker) keyOf(g *graph.Graph, v store.View, r *graph.Resolved) (k look
 	return k, true
 }
 
-// equals reports whether k and the key of a cached entry describe the same question.
-func (k *lookup) equals(o *key) bool {
+// equals reports whether l and the key of a cached entry describe the same question.
+func (l *lookup) equals(o *key) bool {
 	stored := *o
 	stored.rest = ""
-	return k.key == stored && string(k.rest) == o.rest
+	return l.key == stored && string(l.rest) == o.rest
 }
 
 // hash returns the hash of a key. Hashes may collide, so find also compares the keys.

@@ -115,11 +115,11 @@ func (b *batcher) join(key batchKey, r *CheckRequest, contextJSON string) (*batc
 	return queue, t, i
 }
 
-// add copies a check into the request of t, and returns its index.
-func (t *batch) add(r *CheckRequest, contextJSON string) int {
-	i := t.size
-	t.size++
-	p := &t.request.parts[i]
+// add copies a check into the request of b, and returns its index.
+func (b *batch) add(r *CheckRequest, contextJSON string) int {
+	i := b.size
+	b.size++
+	p := &b.request.parts[i]
 	p.object.Type, p.object.Id = r.Object.Type, r.Object.ID
 	p.subject.Type, p.subject.Id, p.subject.Relation = r.Subject.Type, r.Subject.ID, r.Subject.Relation
 	p.item.Permission = r.Permission
@@ -193,18 +193,18 @@ func (b *batcher) send(t *batch) {
 	}
 }
 
-// setAnswers copies the answers from p into t and returns p to its pool.
-func (t *batch) setAnswers(p *pb.BatchCheckResponse) {
+// setAnswers copies the answers from p into b and returns p to its pool.
+func (b *batch) setAnswers(p *pb.BatchCheckResponse) {
 	defer p.ReturnToVTPool()
-	t.answers = make([]Answer, t.size)
-	if len(p.GetResults()) != t.size {
+	b.answers = make([]Answer, b.size)
+	if len(p.GetResults()) != b.size {
 		// The reply is malformed. Every answer stays NoDecision, so each check is sent again by itself.
 		return
 	}
 	token, now := p.GetToken(), p.GetDecisionTime().AsTime()
 	for i, r := range p.GetResults() {
 		if r.GetError() == nil {
-			t.answers[i] = Answer{
+			b.answers[i] = Answer{
 				Decision: decisionFrom(r.GetDecision()), Missing: append([]string(nil), r.GetMissingContext()...),
 				Steps: int(r.GetWork().GetSteps()), Reads: int(r.GetWork().GetReads()), Token: token, Time: now,
 			}

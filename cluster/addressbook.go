@@ -26,24 +26,24 @@ type addressBook struct {
 
 // set records that the member with this ID and configured address is reachable
 // at addr.
-func (m *addressBook) set(id raft.ServerID, configured, addr raft.ServerAddress) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.addrs == nil {
-		m.addrs = map[raft.Server]raft.ServerAddress{}
+func (b *addressBook) set(id raft.ServerID, configured, addr raft.ServerAddress) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.addrs == nil {
+		b.addrs = map[raft.Server]raft.ServerAddress{}
 	}
 	key := raft.Server{ID: id, Address: configured}
-	delete(m.addrs, key)
+	delete(b.addrs, key)
 	if addr != configured {
-		m.addrs[key] = addr
+		b.addrs[key] = addr
 	}
 }
 
 // current returns the member's current address.
-func (m *addressBook) current(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return cmp.Or(m.addrs[raft.Server{ID: id, Address: configured}], configured)
+func (b *addressBook) current(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return cmp.Or(b.addrs[raft.Server{ID: id, Address: configured}], configured)
 }
 
 // updateAddresses records the current addresses of this node and of the members in others. It

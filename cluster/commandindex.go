@@ -25,67 +25,67 @@ type commandIndex struct {
 type run struct{ lo, hi uint64 }
 
 // addNonCommands records that the indexes lo to hi hold no commands.
-func (g *commandIndex) addNonCommands(lo, hi uint64) {
+func (c *commandIndex) addNonCommands(lo, hi uint64) {
 	if lo > hi {
 		return
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	// Merge the new run with runs[i:j], which overlap or touch it.
-	i := sort.Search(len(g.runs), func(i int) bool { return g.runs[i].hi+1 >= lo })
+	i := sort.Search(len(c.runs), func(i int) bool { return c.runs[i].hi+1 >= lo })
 	j := i
-	for j < len(g.runs) && g.runs[j].lo <= hi+1 {
-		lo, hi = min(lo, g.runs[j].lo), max(hi, g.runs[j].hi)
+	for j < len(c.runs) && c.runs[j].lo <= hi+1 {
+		lo, hi = min(lo, c.runs[j].lo), max(hi, c.runs[j].hi)
 		j++
 	}
-	g.runs = slices.Replace(g.runs, i, j, run{lo, hi})
+	c.runs = slices.Replace(c.runs, i, j, run{lo, hi})
 }
 
 // restored records that the state was replaced by a snapshot that covers the
 // log up to index, with the last command at command.
-func (g *commandIndex) restored(index, command uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.snapshotIndex, g.snapshotCommand = index, command
+func (c *commandIndex) restored(index, command uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.snapshotIndex, c.snapshotCommand = index, command
 }
 
 // truncate forgets everything from index on, because a follower's log is
 // truncated there.
-func (g *commandIndex) truncate(index uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for n := len(g.runs); n > 0 && g.runs[n-1].hi >= index; n = len(g.runs) {
-		if g.runs[n-1].lo < index {
-			g.runs[n-1].hi = index - 1
+func (c *commandIndex) truncate(index uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for n := len(c.runs); n > 0 && c.runs[n-1].hi >= index; n = len(c.runs) {
+		if c.runs[n-1].lo < index {
+			c.runs[n-1].hi = index - 1
 			return
 		}
-		g.runs = g.runs[:n-1]
+		c.runs = c.runs[:n-1]
 	}
 }
 
 // forgetBefore forgets runs that end below index. Do not call lastCommand for
 // such indexes afterwards.
-func (g *commandIndex) forgetBefore(index uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (c *commandIndex) forgetBefore(index uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	n := 0
-	for n < len(g.runs) && g.runs[n].hi < index {
+	for n < len(c.runs) && c.runs[n].hi < index {
 		n++
 	}
-	g.runs = slices.Delete(g.runs, 0, n)
+	c.runs = slices.Delete(c.runs, 0, n)
 }
 
 // lastCommand returns the highest index up to index that holds a command, 0 if
 // there is none.
-func (g *commandIndex) lastCommand(index uint64) uint64 {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	i := sort.Search(len(g.runs), func(i int) bool { return g.runs[i].hi >= index })
-	if i < len(g.runs) && g.runs[i].lo <= index {
-		index = g.runs[i].lo - 1
+func (c *commandIndex) lastCommand(index uint64) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := sort.Search(len(c.runs), func(i int) bool { return c.runs[i].hi >= index })
+	if i < len(c.runs) && c.runs[i].lo <= index {
+		index = c.runs[i].lo - 1
 	}
-	if index <= g.snapshotIndex {
-		index = min(index, g.snapshotCommand)
+	if index <= c.snapshotIndex {
+		index = min(index, c.snapshotCommand)
 	}
 	return index
 }

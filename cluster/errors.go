@@ -97,5 +97,5 @@ func isExpectedEnd(why error) bool {
 // removed, for example, should not tell its operator that it has failed.
 type expectedEnd struct{ why error }
 
-func (d *expectedEnd) Error() string   { return d.why.Error() }
-func (d *expectedEnd) Unwrap() []error { return []error{ErrFailed, d.why} }
+func (e *expectedEnd) Error() string   { return e.why.Error() }
+func (e *expectedEnd) Unwrap() []error { return []error{ErrFailed, e.why} }

@@ -86,14 +86,14 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 // fsmSnapshot writes a captured state while the store continues.
 type fsmSnapshot struct{ state *store.Capture }
 
-func (c fsmSnapshot) Persist(sink raft.SnapshotSink) error {
-	if _, err := c.state.WriteTo(sink); err != nil {
+func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
+	if _, err := s.state.WriteTo(sink); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	return nil // Raft closes the sink, which syncs it
 }
 
-func (c fsmSnapshot) Release() {}
+func (s fsmSnapshot) Release() {}
 
 // castagnoli is the table for CRC-32C checksums.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -125,28 +125,28 @@ func openIdentity(from IdentityStore, nodeID string) (*nodeIdentity, error) {
 	return s, err
 }
 
-func (s *nodeIdentity) get() identity {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.id
+func (i *nodeIdentity) get() identity {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.id
 }
 
 // change applies f to the identity and saves the result. After an
 // *identityError the stored state is unknown, and the node must stop.
-func (s *nodeIdentity) change(f func(*identity) error) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	next := s.id
+func (i *nodeIdentity) change(f func(*identity) error) error {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	next := i.id
 	if err := f(&next); err != nil {
 		return err
 	}
-	if next == s.id {
+	if next == i.id {
 		return nil
 	}
-	if err := saveIdentity(s.store, next); err != nil {
+	if err := saveIdentity(i.store, next); err != nil {
 		return &identityError{err}
 	}
-	s.id = next
+	i.id = next
 	return nil
 }
 
@@ -157,8 +157,8 @@ func (e *identityError) Error() string { return "write identity: " + e.err.Error
 func (e *identityError) Unwrap() error { return e.err }
 
 // setCluster records the cluster that the node has caught up with.
-func (s *nodeIdentity) setCluster(cluster string) error {
-	return s.change(func(id *identity) error {
+func (i *nodeIdentity) setCluster(cluster string) error {
+	return i.change(func(id *identity) error {
 		if id.ClusterID != "" && id.ClusterID != cluster {
 			return fmt.Errorf("the data dir belongs to cluster %s, its log to cluster %s: %w", id.ClusterID, cluster, ErrForeignDir)
 		}

@@ -157,18 +157,18 @@ type diskWatchdog struct {
 
 // begin starts to watch the operation described by what. The caller must call the returned function
 // with the operation's error. That function fails the node if the error is not nil, and returns it.
-func (g diskWatchdog) begin(what string) func(error) error {
+func (w diskWatchdog) begin(what string) func(error) error {
 	began := time.Now()
-	timer := time.AfterFunc(g.deadline, func() {
-		g.fail(fmt.Errorf("%s: the disk has not responded for %v", what, g.deadline))
+	timer := time.AfterFunc(w.deadline, func() {
+		w.fail(fmt.Errorf("%s: the disk has not responded for %v", what, w.deadline))
 	})
 	return func(err error) error {
 		timer.Stop()
-		if g.observe != nil {
-			g.observe(time.Since(began))
+		if w.observe != nil {
+			w.observe(time.Since(began))
 		}
 		if err != nil {
-			g.fail(fmt.Errorf("%s: %w", what, err))
+			w.fail(fmt.Errorf("%s: %w", what, err))
 		}
 		return err
 	}

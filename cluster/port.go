@@ -311,29 +311,29 @@ func newVirtualListener(addr net.Addr) *virtualListener {
 }
 
 // deliver waits until Accept takes conn. It closes conn if the listener is closed first.
-func (b *virtualListener) deliver(conn net.Conn) {
+func (l *virtualListener) deliver(conn net.Conn) {
 	select {
-	case b.conns <- conn:
-	case <-b.closed:
+	case l.conns <- conn:
+	case <-l.closed:
 		conn.Close()
 	}
 }
 
 // Accept returns the next connection, or net.ErrClosed.
-func (b *virtualListener) Accept() (net.Conn, error) {
+func (l *virtualListener) Accept() (net.Conn, error) {
 	select {
-	case conn := <-b.conns:
+	case conn := <-l.conns:
 		return conn, nil
-	case <-b.closed:
+	case <-l.closed:
 		return nil, net.ErrClosed
 	}
 }
 
 // Close makes Accept return. It may be called more than once.
-func (b *virtualListener) Close() error {
-	b.once.Do(func() { close(b.closed) })
+func (l *virtualListener) Close() error {
+	l.once.Do(func() { close(l.closed) })
 	return nil
 }
 
 // Addr returns the advertised address, which Raft uses as this node's own.
-func (b *virtualListener) Addr() net.Addr { return b.addr }
+func (l *virtualListener) Addr() net.Addr { return l.addr }

@@ -29,8 +29,8 @@ type sample struct {
 
 // step returns the minimum time between two moves of the horizon. It is a sixtieth of the window,
 // but at least a second and at most a minute.
-func (h *retention) step() time.Duration {
-	return max(min(h.window/60, time.Minute), time.Second)
+func (r *retention) step() time.Duration {
+	return max(min(r.window/60, time.Minute), time.Second)
 }
 
 // maxStep bounds the time between two ticks, so that a shorter window takes
@@ -40,27 +40,27 @@ const maxStep = 5 * time.Second
 // tick records that rev is the newest revision at time now. It returns the new horizon, or 0 if the
 // horizon should stay at current. Revisions that only moved the horizon are not recorded, so an idle
 // cluster writes nothing.
-func (h *retention) tick(now int64, rev, current uint64) uint64 {
-	if last := len(h.samples) - 1; rev != h.lastCommand && (last < 0 || h.samples[last].rev < rev) {
-		h.samples = append(h.samples, sample{now, rev})
+func (r *retention) tick(now int64, rev, current uint64) uint64 {
+	if last := len(r.samples) - 1; rev != r.lastCommand && (last < 0 || r.samples[last].rev < rev) {
+		r.samples = append(r.samples, sample{now, rev})
 	}
-	if now-h.movedAt < int64(h.step()) {
+	if now-r.movedAt < int64(r.step()) {
 		return 0
 	}
 	// Consume the samples that are at least window old. The newest of them is the goal.
 	n := 0
-	for n < len(h.samples) && h.samples[n].time <= now-int64(h.window) {
+	for n < len(r.samples) && r.samples[n].time <= now-int64(r.window) {
 		n++
 	}
 	if n == 0 {
 		return 0
 	}
-	goal := h.samples[n-1].rev
-	h.samples = h.samples[n:]
+	goal := r.samples[n-1].rev
+	r.samples = r.samples[n:]
 	if goal <= current {
 		return 0
 	}
-	h.movedAt = now
+	r.movedAt = now
 	return goal
 }
 

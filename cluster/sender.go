@@ -143,27 +143,27 @@ func (n *Node) watchSender(ctx context.Context, l *remoteSender) {
 	}
 }
 
-func (l *remoteSender) send(g Group, n int) func() []Result {
-	if err := l.stream.Send(g); err != nil {
-		l.broken.Store(true)
+func (s *remoteSender) send(g Group, n int) func() []Result {
+	if err := s.stream.Send(g); err != nil {
+		s.broken.Store(true)
 	}
-	return func() []Result { return l.receive(n) }
+	return func() []Result { return s.receive(n) }
 }
 
 // receive returns the results of one send. It must be called once per send, in
 // order.
-func (l *remoteSender) receive(n int) []Result {
-	results, err := l.stream.Recv()
+func (s *remoteSender) receive(n int) []Result {
+	results, err := s.stream.Recv()
 	if err == nil && len(results) != n {
 		err = fmt.Errorf("%d results for %d commands", len(results), n)
 	}
 	if err != nil {
-		l.broken.Store(true)
-		l.cancel()
-		return allFailed(n, unknownOutcome(fmt.Errorf("leader %s at %s: %w", l.route.id, l.route.addr, err)))
+		s.broken.Store(true)
+		s.cancel()
+		return allFailed(n, unknownOutcome(fmt.Errorf("leader %s at %s: %w", s.route.id, s.route.addr, err)))
 	}
 	return results
 }
 
-func (l *remoteSender) isBroken() bool { return l.broken.Load() }
-func (l *remoteSender) close()         { l.cancel() }
+func (s *remoteSender) isBroken() bool { return s.broken.Load() }
+func (s *remoteSender) close()         { s.cancel() }

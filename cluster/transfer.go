@@ -31,37 +31,37 @@ type transferState struct {
 }
 
 // begin marks a transfer as in progress. It returns false if there already is one.
-func (h *transferState) begin() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.busy {
+func (s *transferState) begin() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.busy {
 		return false
 	}
-	h.busy = true
+	s.busy = true
 	return true
 }
 
-func (h *transferState) end() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.busy = false
+func (s *transferState) end() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.busy = false
 }
 
-func (h *transferState) hasFailed(id raft.ServerID, term uint64) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	failedTerm, ok := h.failed[id]
+func (s *transferState) hasFailed(id raft.ServerID, term uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	failedTerm, ok := s.failed[id]
 	return ok && failedTerm == term
 }
 
 // noteFailure records that a transfer to id has failed in term or earlier.
-func (h *transferState) noteFailure(id raft.ServerID, term uint64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.failed == nil {
-		h.failed = map[raft.ServerID]uint64{}
+func (s *transferState) noteFailure(id raft.ServerID, term uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.failed == nil {
+		s.failed = map[raft.ServerID]uint64{}
 	}
-	h.failed[id] = term
+	s.failed[id] = term
 }
 
 // transferLeadership transfers leadership to the voter to, or to the most up-to-date

@@ -93,7 +93,7 @@ func (w *walk) withVisibility(s rowTuple, visible bool) rowTuple {
 }
 
 // isVisible reports whether the tuple counts in a check.
-func (s *rowTuple) isVisible() bool { return !s.notAllowed && !s.expired }
+func (t *rowTuple) isVisible() bool { return !t.notAllowed && !t.expired }
 
 // tupleOf converts s, a tuple of object n and shape sh, from IDs back to names.
 func (w *walk) tupleOf(n store.ObjectID, sh *shape, s *rowTuple) *tuple.Tuple {

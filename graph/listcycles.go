@@ -59,8 +59,8 @@ type cycleMarker struct {
 }
 
 // appendEdges appends an edge for each program that rewrite i uses.
-func (f *cycleMarker) appendEdges(edges *[]cycleEdge, i int32, negative bool) {
-	g, r := f.g, f.g.rewrites[i]
+func (m *cycleMarker) appendEdges(edges *[]cycleEdge, i int32, negative bool) {
+	g, r := m.g, m.g.rewrites[i]
 	switch r.op {
 	case opCall:
 		*edges = append(*edges, cycleEdge{r.from, negative})
@@ -76,36 +76,36 @@ func (f *cycleMarker) appendEdges(edges *[]cycleEdge, i int32, negative bool) {
 		}
 	case opUnion, opIntersection:
 		for _, k := range g.children[r.from:r.to] {
-			f.appendEdges(edges, k, negative)
+			m.appendEdges(edges, k, negative)
 		}
 	case opExclusion:
-		f.appendEdges(edges, r.from, negative)
-		f.appendEdges(edges, r.to, true)
+		m.appendEdges(edges, r.from, negative)
+		m.appendEdges(edges, r.to, true)
 	}
 }
 
 // visit assigns a component to p and to every unvisited program that p leads to.
-func (f *cycleMarker) visit(p int32) {
-	f.visited++
-	f.vertices[p].index, f.vertices[p].low = f.visited, f.visited
-	f.stack = append(f.stack, p)
-	for _, e := range f.edges[p] {
-		switch q := &f.vertices[e.to]; {
+func (m *cycleMarker) visit(p int32) {
+	m.visited++
+	m.vertices[p].index, m.vertices[p].low = m.visited, m.visited
+	m.stack = append(m.stack, p)
+	for _, e := range m.edges[p] {
+		switch q := &m.vertices[e.to]; {
 		case q.index == 0:
-			f.visit(e.to)
-			f.vertices[p].low = min(f.vertices[p].low, f.vertices[e.to].low)
+			m.visit(e.to)
+			m.vertices[p].low = min(m.vertices[p].low, m.vertices[e.to].low)
 		case q.component == 0:
-			f.vertices[p].low = min(f.vertices[p].low, q.index)
+			m.vertices[p].low = min(m.vertices[p].low, q.index)
 		}
 	}
-	if f.vertices[p].low < f.vertices[p].index {
+	if m.vertices[p].low < m.vertices[p].index {
 		return
 	}
-	f.components++
+	m.components++
 	for {
-		last := f.stack[len(f.stack)-1]
-		f.stack = f.stack[:len(f.stack)-1]
-		f.vertices[last].component = f.components
+		last := m.stack[len(m.stack)-1]
+		m.stack = m.stack[:len(m.stack)-1]
+		m.vertices[last].component = m.components
 		if last == p {
 			return
 		}

@@ -78,9 +78,9 @@ func newReverseIndexBuilder(g *Graph) reverseIndexBuilder {
 
 // complete adds the edges into every program whose number is at least first. That includes the programs
 // that get their numbers along the way.
-func (f *reverseIndexBuilder) complete(first int) {
-	for i := first; i < len(f.index.programs); i++ {
-		f.addRewrite(f.g.programs[f.index.programs[i]].body, int32(i), false)
+func (b *reverseIndexBuilder) complete(first int) {
+	for i := first; i < len(b.index.programs); i++ {
+		b.addRewrite(b.g.programs[b.index.programs[i]].body, int32(i), false)
 	}
 }
 
@@ -100,53 +100,53 @@ type reverseEdgeKey struct {
 }
 
 // number returns the number of program p in the index, and assigns one if p is new.
-func (f *reverseIndexBuilder) number(p int32) int32 {
-	n, ok := f.index.numbers[p]
+func (b *reverseIndexBuilder) number(p int32) int32 {
+	n, ok := b.index.numbers[p]
 	if !ok {
-		n = int32(len(f.index.programs))
-		f.index.numbers[p] = n
-		f.index.programs = append(f.index.programs, p)
-		f.index.sameObject = append(f.index.sameObject, nil)
-		f.index.viaTuples = append(f.index.viaTuples, nil)
+		n = int32(len(b.index.programs))
+		b.index.numbers[p] = n
+		b.index.programs = append(b.index.programs, p)
+		b.index.sameObject = append(b.index.sameObject, nil)
+		b.index.viaTuples = append(b.index.viaTuples, nil)
 	}
 	return n
 }
 
 // add adds an edge, unless the index already has it. An edge that is added several times stays guarded
 // only if it is guarded every time.
-func (f *reverseIndexBuilder) add(from source, edge reverseEdge) {
-	edges := f.edges(from, edge.shape)
+func (b *reverseIndexBuilder) add(from source, edge reverseEdge) {
+	edges := b.edges(from, edge.shape)
 	key := reverseEdgeKey{from, edge.target, edge.shape}
-	if i, ok := f.seen[key]; ok {
+	if i, ok := b.seen[key]; ok {
 		edges[i].guarded = edges[i].guarded && edge.guarded
 		return
 	}
-	f.seen[key] = len(edges)
-	f.index.size++
+	b.seen[key] = len(edges)
+	b.index.size++
 	edges = append(edges, edge)
 	switch {
 	case from.kind == opProbe:
-		f.index.subjects[from.index] = edges
+		b.index.subjects[from.index] = edges
 	case from.kind == opMember:
-		f.index.usersets[from.index] = edges
+		b.index.usersets[from.index] = edges
 	case edge.shape < 0:
-		f.index.sameObject[from.index] = edges
+		b.index.sameObject[from.index] = edges
 	default:
-		f.index.viaTuples[from.index] = edges
+		b.index.viaTuples[from.index] = edges
 	}
 }
 
 // edges returns the list of edges from a source in which an edge with the given shape belongs.
-func (f *reverseIndexBuilder) edges(from source, shape int32) []reverseEdge {
+func (b *reverseIndexBuilder) edges(from source, shape int32) []reverseEdge {
 	switch {
 	case from.kind == opProbe:
-		return f.index.subjects[from.index]
+		return b.index.subjects[from.index]
 	case from.kind == opMember:
-		return f.index.usersets[from.index]
+		return b.index.usersets[from.index]
 	case shape < 0:
-		return f.index.sameObject[from.index]
+		return b.index.sameObject[from.index]
 	}
-	return f.index.viaTuples[from.index]
+	return b.index.viaTuples[from.index]
 }
 
 // hasEdges reports whether there are edges from program number n.
@@ -159,26 +159,26 @@ func (index *reverseIndex) hasEdges(n int32) bool {
 //
 // A subject that an intersection allows is allowed by every operand, so following one operand finds it.
 // All operands are needed only if the program can depend on its own negation.
-func (f *reverseIndexBuilder) addRewrite(i, to int32, guarded bool) {
-	g, r := f.g, f.g.rewrites[i]
+func (b *reverseIndexBuilder) addRewrite(i, to int32, guarded bool) {
+	g, r := b.g, b.g.rewrites[i]
 	switch r.op {
 	case opSelf:
-		f.add(source{opProbe, r.from}, reverseEdge{target: to, shape: -1, guarded: guarded})
+		b.add(source{opProbe, r.from}, reverseEdge{target: to, shape: -1, guarded: guarded})
 	case opMember:
-		f.add(source{opMember, r.from}, reverseEdge{target: to, shape: -1, guarded: guarded})
+		b.add(source{opMember, r.from}, reverseEdge{target: to, shape: -1, guarded: guarded})
 	case opProbe:
 		for s := r.from; s < r.to; s++ {
-			f.add(source{opProbe, g.shapes[s].typ}, reverseEdge{target: to, shape: s, guarded: guarded})
+			b.add(source{opProbe, g.shapes[s].typ}, reverseEdge{target: to, shape: s, guarded: guarded})
 		}
 	case opMembers:
 		for s := r.from; s < r.to; s++ {
-			f.add(source{opCall, f.number(g.shapes[s].program)}, reverseEdge{target: to, shape: s, hop: true, guarded: guarded})
+			b.add(source{opCall, b.number(g.shapes[s].program)}, reverseEdge{target: to, shape: s, hop: true, guarded: guarded})
 		}
 	case opCall:
-		f.add(source{opCall, f.number(r.from)}, reverseEdge{target: to, shape: -1, guarded: guarded})
+		b.add(source{opCall, b.number(r.from)}, reverseEdge{target: to, shape: -1, guarded: guarded})
 	case opUnion:
 		for _, k := range g.children[r.from:r.to] {
-			f.addRewrite(k, to, guarded)
+			b.addRewrite(k, to, guarded)
 		}
 	case opIntersection:
 		children := g.children[r.from:r.to]
@@ -187,14 +187,14 @@ func (f *reverseIndexBuilder) addRewrite(i, to int32, guarded bool) {
 			children = children[:1]
 		}
 		for _, k := range children {
-			f.addRewrite(k, to, true)
+			b.addRewrite(k, to, true)
 		}
 	case opExclusion:
-		f.addRewrite(r.from, to, true)
+		b.addRewrite(r.from, to, true)
 	case opArrow, opAll:
 		for _, h := range g.hops[r.from:r.to] {
 			if h.target >= 0 {
-				f.add(source{opCall, f.number(h.target)}, reverseEdge{target: to, shape: h.shape, hop: true, guarded: guarded || r.op == opAll})
+				b.add(source{opCall, b.number(h.target)}, reverseEdge{target: to, shape: h.shape, hop: true, guarded: guarded || r.op == opAll})
 			}
 		}
 	}

@@ -122,8 +122,8 @@ type decisionKey struct {
 }
 
 // equal reports whether two decisions are equal.
-func (a decisionKey) equal(b decisionKey) bool {
-	return a.decision == b.decision && slices.Equal(a.missing, b.missing) && (a.err != nil) == (b.err != nil)
+func (k decisionKey) equal(b decisionKey) bool {
+	return k.decision == b.decision && slices.Equal(k.missing, b.missing) && (k.err != nil) == (b.err != nil)
 }
 
 // runSubjects lists the certain subjects, then the wildcard, and then the subjects that need a check.

@@ -77,17 +77,17 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 type metricWriter struct{ out chan<- prometheus.Metric }
 
 // send sends one sample. labels holds alternating label names and values.
-func (e metricWriter) send(kind prometheus.ValueType, name, help string, value float64, labels ...string) {
+func (w metricWriter) send(kind prometheus.ValueType, name, help string, value float64, labels ...string) {
 	names, values := unzip(labels)
-	e.out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, names, nil), kind, value, values...)
+	w.out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, names, nil), kind, value, values...)
 }
 
-func (e metricWriter) gauge(name, help string, value float64, labels ...string) {
-	e.send(prometheus.GaugeValue, name, help, value, labels...)
+func (w metricWriter) gauge(name, help string, value float64, labels ...string) {
+	w.send(prometheus.GaugeValue, name, help, value, labels...)
 }
 
-func (e metricWriter) counter(name, help string, value uint64, labels ...string) {
-	e.send(prometheus.CounterValue, name, help, float64(value), labels...)
+func (w metricWriter) counter(name, help string, value uint64, labels ...string) {
+	w.send(prometheus.CounterValue, name, help, float64(value), labels...)
 }
 
 // unzip splits a list of alternating label names and values.
@@ -100,14 +100,14 @@ func unzip(labels []string) (names, values []string) {
 }
 
 // requests sends the counters and the latency histogram of each method.
-func (e metricWriter) requests(methods []telemetry.MethodStats) {
+func (w metricWriter) requests(methods []telemetry.MethodStats) {
 	bounds := telemetry.Bounds()
 	for _, m := range methods {
 		service, method := m.Service, m.Method
-		e.gauge("pemba_requests_in_flight", "Requests in progress.", float64(m.InFlight), "service", service, "method", method)
+		w.gauge("pemba_requests_in_flight", "Requests in progress.", float64(m.InFlight), "service", service, "method", method)
 		for code, n := range m.Codes {
 			if n > 0 {
-				e.counter("pemba_requests_total", "Completed requests, by gRPC code.", n,
+				w.counter("pemba_requests_total", "Completed requests, by gRPC code.", n,
 					"service", service, "method", method, "code", codes.Code(code).String())
 			}
 		}
@@ -119,7 +119,7 @@ func (e metricWriter) requests(methods []telemetry.MethodStats) {
 		}
 		desc := prometheus.NewDesc("pemba_request_duration_seconds",
 			"Duration of requests in the server; for streams, until they end.", []string{"service", "method"}, nil)
-		e.out <- prometheus.MustNewConstHistogram(desc, m.Latency.Count(), m.Latency.Sum, cumulative, service, method)
+		w.out <- prometheus.MustNewConstHistogram(desc, m.Latency.Count(), m.Latency.Sum, cumulative, service, method)
 	}
 }
 
@@ -127,53 +127,53 @@ func (e metricWriter) requests(methods []telemetry.MethodStats) {
 var streamKinds = map[string]string{guard.LimitReads: "read", guard.LimitStreams: "lasting"}
 
 // limits sends how much of each limit of g is in use, and what the limits have refused.
-func (e metricWriter) limits(g *guard.Server) {
+func (w metricWriter) limits(g *guard.Server) {
 	for _, u := range g.Usage() {
-		e.gauge("pemba_limit_used", "How much of a limit the callers of a pool hold.", float64(u.Used), "limit", u.Limit, "pool", u.Pool)
-		e.gauge("pemba_limit_max", "The limit for all callers of a pool; each gets a share of it.", float64(u.Max), "limit", u.Limit, "pool", u.Pool)
+		w.gauge("pemba_limit_used", "How much of a limit the callers of a pool hold.", float64(u.Used), "limit", u.Limit, "pool", u.Pool)
+		w.gauge("pemba_limit_max", "The limit for all callers of a pool; each gets a share of it.", float64(u.Max), "limit", u.Limit, "pool", u.Pool)
 		if kind := streamKinds[u.Limit]; kind != "" && u.Pool == guard.ClientPool {
-			e.gauge("pemba_streams", "Open streams, including lists and other reads.", float64(u.Used), "kind", kind)
-			e.gauge("pemba_streams_limit", "Maximum number of open streams; more are refused.", float64(u.Max), "kind", kind)
+			w.gauge("pemba_streams", "Open streams, including lists and other reads.", float64(u.Used), "kind", kind)
+			w.gauge("pemba_streams_limit", "Maximum number of open streams; more are refused.", float64(u.Max), "kind", kind)
 		}
 	}
 	for reason, n := range g.Refusals() {
-		e.counter("pemba_limit_refusals_total", "Requests and connections that a limit has refused or ended, by reason.", n,
+		w.counter("pemba_limit_refusals_total", "Requests and connections that a limit has refused or ended, by reason.", n,
 			"reason", string(reason))
 	}
 }
 
-func (e metricWriter) load(l authz.Load) {
-	e.gauge("pemba_expensive_questions_waiting", "Expensive requests that are waiting for a slot.", float64(l.Waiting))
-	e.counter("pemba_expensive_questions_refused_total", "Expensive requests that were refused with OVERLOADED.", l.Refused)
+func (w metricWriter) load(l authz.Load) {
+	w.gauge("pemba_expensive_questions_waiting", "Expensive requests that are waiting for a slot.", float64(l.Waiting))
+	w.counter("pemba_expensive_questions_refused_total", "Expensive requests that were refused with OVERLOADED.", l.Refused)
 }
 
-func (e metricWriter) decisions(checks map[string]uint64, dropped uint64) {
+func (w metricWriter) decisions(checks map[string]uint64, dropped uint64) {
 	for decision, n := range checks {
-		e.counter("pemba_checks_total", "Checks, also in batches and streams, by decision.", n, "decision", decision)
+		w.counter("pemba_checks_total", "Checks, also in batches and streams, by decision.", n, "decision", decision)
 	}
-	e.counter("pemba_decision_log_dropped_total", "Lines that the decision log has dropped because it was too slow or could not be written.", dropped)
+	w.counter("pemba_decision_log_dropped_total", "Lines that the decision log has dropped because it was too slow or could not be written.", dropped)
 }
 
-func (e metricWriter) replicas(n int, lag time.Duration) {
-	e.gauge("pemba_copies", "Connected replicas: programs that answer checks themselves.", float64(n))
-	e.gauge("pemba_copies_lag_seconds", "How long ago the slowest replica had received everything; about a second without load.", lag.Seconds())
+func (w metricWriter) replicas(n int, lag time.Duration) {
+	w.gauge("pemba_copies", "Connected replicas: programs that answer checks themselves.", float64(n))
+	w.gauge("pemba_copies_lag_seconds", "How long ago the slowest replica had received everything; about a second without load.", lag.Seconds())
 }
 
-func (e metricWriter) foreignTokens(refused, latest uint64) {
+func (w metricWriter) foreignTokens(refused, latest uint64) {
 	const name, help = "pemba_foreign_tokens_total", "Requests with at least whose token is of a lost write, another cluster or SpiceDB, by result."
-	e.counter(name, help, refused, "result", "error")
-	e.counter(name, help, latest, "result", "latest")
+	w.counter(name, help, refused, "result", "error")
+	w.counter(name, help, latest, "result", "latest")
 }
 
 var raftStates = []string{"leader", "follower", "candidate", "shutdown"}
 
 // node sends the state of the node, of its Raft instance, and of its disk and memory.
-func (e metricWriter) node(service *authz.Service, version string) {
+func (w metricWriter) node(service *authz.Service, version string) {
 	s := service.Status()
-	e.gauge("pemba_info", "Information about the node; always 1.", 1, "node_id", s.NodeID, "cluster_id", s.ClusterID, "version", version)
-	e.gauge("pemba_ready", "1 if the node can answer requests.", boolValue(service.Serving()))
+	w.gauge("pemba_info", "Information about the node; always 1.", 1, "node_id", s.NodeID, "cluster_id", s.ClusterID, "version", version)
+	w.gauge("pemba_ready", "1 if the node can answer requests.", boolValue(service.Serving()))
 	for _, state := range raftStates {
-		e.gauge("pemba_raft_state", "1 for the node's current Raft state.", boolValue(strings.EqualFold(s.State, state)), "state", state)
+		w.gauge("pemba_raft_state", "1 for the node's current Raft state.", boolValue(strings.EqualFold(s.State, state)), "state", state)
 	}
 	voters := 0
 	for _, m := range s.Members {
@@ -182,24 +182,24 @@ func (e metricWriter) node(service *authz.Service, version string) {
 		}
 	}
 	const members = "Members of the cluster, as the node sees it."
-	e.gauge("pemba_raft_members", members, float64(voters), "voter", "true")
-	e.gauge("pemba_raft_members", members, float64(len(s.Members)-voters), "voter", "false")
-	e.gauge("pemba_raft_term", "Raft term.", float64(s.Term))
-	e.gauge("pemba_raft_commit_index", "Highest log index known to be committed.", float64(s.CommitIndex))
-	e.gauge("pemba_raft_last_log_index", "Highest index in the log.", float64(s.LastLogIndex))
-	e.gauge("pemba_raft_lag_entries", "Committed log entries that the node has not applied yet; a few of them carry no write.",
+	w.gauge("pemba_raft_members", members, float64(voters), "voter", "true")
+	w.gauge("pemba_raft_members", members, float64(len(s.Members)-voters), "voter", "false")
+	w.gauge("pemba_raft_term", "Raft term.", float64(s.Term))
+	w.gauge("pemba_raft_commit_index", "Highest log index known to be committed.", float64(s.CommitIndex))
+	w.gauge("pemba_raft_last_log_index", "Highest index in the log.", float64(s.LastLogIndex))
+	w.gauge("pemba_raft_lag_entries", "Committed log entries that the node has not applied yet; a few of them carry no write.",
 		float64(s.CommitIndex-min(s.Applied, s.CommitIndex)))
-	e.gauge("pemba_raft_last_contact_seconds", "Time since the last contact with the leader; on the leader, with a majority.", s.LastContact.Seconds())
-	e.gauge("pemba_clock_off_seconds", "How far the node's clock is ahead of the cluster's time (negative: behind); 0 if within the tolerance.",
+	w.gauge("pemba_raft_last_contact_seconds", "Time since the last contact with the leader; on the leader, with a majority.", s.LastContact.Seconds())
+	w.gauge("pemba_clock_off_seconds", "How far the node's clock is ahead of the cluster's time (negative: behind); 0 if within the tolerance.",
 		s.ClockOff.Seconds())
-	e.gauge("pemba_raft_snapshot_index", "Log index of the newest snapshot; 0 = none.", float64(s.SnapshotIndex))
-	e.gauge("pemba_raft_log_bytes", "Size of the log since the newest snapshot.", float64(s.LogBytes))
+	w.gauge("pemba_raft_snapshot_index", "Log index of the newest snapshot; 0 = none.", float64(s.SnapshotIndex))
+	w.gauge("pemba_raft_log_bytes", "Size of the log since the newest snapshot.", float64(s.LogBytes))
 	if s.DiskFree >= 0 {
-		e.gauge("pemba_disk_free_bytes", "Free space on the disk of the data directory.", float64(s.DiskFree))
+		w.gauge("pemba_disk_free_bytes", "Free space on the disk of the data directory.", float64(s.DiskFree))
 	}
-	e.gauge("pemba_audit_gaps", "Places in the node's audit trail where changes are missing.", float64(s.AuditGaps))
-	e.gauge("pemba_memory_used_bytes", "Memory that counts towards the limit.", float64(s.Memory.Used))
-	e.gauge("pemba_memory_limit_bytes", "Maximum memory of the node; from 65 % on, the cluster accepts no new data.", float64(s.Memory.Limit))
+	w.gauge("pemba_audit_gaps", "Places in the node's audit trail where changes are missing.", float64(s.AuditGaps))
+	w.gauge("pemba_memory_used_bytes", "Memory that counts towards the limit.", float64(s.Memory.Used))
+	w.gauge("pemba_memory_limit_bytes", "Maximum memory of the node; from 65 % on, the cluster accepts no new data.", float64(s.Memory.Limit))
 }
 
 func boolValue(b bool) float64 {
@@ -209,47 +209,47 @@ func boolValue(b bool) float64 {
 	return 0
 }
 
-func (e metricWriter) store(s store.Stats) {
-	e.gauge("pemba_store_applied_revision", "Newest readable revision.", float64(s.Revision))
-	e.gauge("pemba_store_horizon_revision", "Oldest readable revision.", float64(s.Horizon))
-	e.gauge("pemba_store_tenants", "Tenants.", float64(s.Tenants))
-	e.gauge("pemba_store_tuples", "Tuples at the newest revision.", float64(s.Tuples))
-	e.gauge("pemba_store_tuple_versions", "Versions of tuples in memory.", float64(s.Versions))
-	e.gauge("pemba_store_fullest_tenant_ratio",
+func (w metricWriter) store(s store.Stats) {
+	w.gauge("pemba_store_applied_revision", "Newest readable revision.", float64(s.Revision))
+	w.gauge("pemba_store_horizon_revision", "Oldest readable revision.", float64(s.Horizon))
+	w.gauge("pemba_store_tenants", "Tenants.", float64(s.Tenants))
+	w.gauge("pemba_store_tuples", "Tuples at the newest revision.", float64(s.Tuples))
+	w.gauge("pemba_store_tuple_versions", "Versions of tuples in memory.", float64(s.Versions))
+	w.gauge("pemba_store_fullest_tenant_ratio",
 		"Tuple versions of the fullest tenant as a share of its limit; from 1 on it accepts only writes that delete tuples.",
 		s.Fullest.Share, "tenant", s.Fullest.Tenant)
-	e.gauge("pemba_store_objects", "Interned objects and subjects.", float64(s.Objects))
-	e.gauge("pemba_store_record_versions", "Versions of records in memory.", float64(s.Records))
-	e.gauge("pemba_store_request_ids", "Request IDs whose outcome is stored.", float64(s.Requests))
-	e.gauge("pemba_store_changes", "Changes stored for watches.", float64(s.Changes))
+	w.gauge("pemba_store_objects", "Interned objects and subjects.", float64(s.Objects))
+	w.gauge("pemba_store_record_versions", "Versions of records in memory.", float64(s.Records))
+	w.gauge("pemba_store_request_ids", "Request IDs whose outcome is stored.", float64(s.Requests))
+	w.gauge("pemba_store_changes", "Changes stored for watches.", float64(s.Changes))
 }
 
-func (e metricWriter) cache(s check.Stats) {
+func (w metricWriter) cache(s check.Stats) {
 	const lookupsHelp = "Cache lookups, by result."
-	e.counter("pemba_cache_lookups_total", lookupsHelp, s.Hits, "result", "hit")
-	e.counter("pemba_cache_lookups_total", lookupsHelp, s.Misses, "result", "miss")
-	e.counter("pemba_cache_lookups_total", lookupsHelp, s.Stale, "result", "stale")
-	e.counter("pemba_cache_sets_total", "Answers added to the cache.", s.Sets)
-	e.counter("pemba_cache_rejected_total", "Answers that the cache dropped because it was busy.", s.Rejected)
-	e.counter("pemba_walks_total", "Questions evaluated without the cache.", s.Walks)
-	e.counter("pemba_walk_steps_total", "Steps of the checks that were evaluated.", s.Steps)
-	e.counter("pemba_walk_reads_total", "Tuple reads of the checks that were evaluated.", s.Reads)
+	w.counter("pemba_cache_lookups_total", lookupsHelp, s.Hits, "result", "hit")
+	w.counter("pemba_cache_lookups_total", lookupsHelp, s.Misses, "result", "miss")
+	w.counter("pemba_cache_lookups_total", lookupsHelp, s.Stale, "result", "stale")
+	w.counter("pemba_cache_sets_total", "Answers added to the cache.", s.Sets)
+	w.counter("pemba_cache_rejected_total", "Answers that the cache dropped because it was busy.", s.Rejected)
+	w.counter("pemba_walks_total", "Questions evaluated without the cache.", s.Walks)
+	w.counter("pemba_walk_steps_total", "Steps of the checks that were evaluated.", s.Steps)
+	w.counter("pemba_walk_reads_total", "Tuple reads of the checks that were evaluated.", s.Reads)
 }
 
-func (e metricWriter) reloadFailed(files string, failed bool) {
-	e.gauge("pemba_reload_failed", "1 while the keys file or the TLS files of a port cannot be loaded completely.", boolValue(failed), "files", files)
+func (w metricWriter) reloadFailed(files string, failed bool) {
+	w.gauge("pemba_reload_failed", "1 while the keys file or the TLS files of a port cannot be loaded completely.", boolValue(failed), "files", files)
 }
 
-func (e metricWriter) certificates(port string, expires, authorityExpires time.Time) {
-	e.gauge("pemba_tls_certificate_expiry_timestamp_seconds", "Expiry of a port's certificate, as Unix time.", float64(expires.Unix()), "port", port)
+func (w metricWriter) certificates(port string, expires, authorityExpires time.Time) {
+	w.gauge("pemba_tls_certificate_expiry_timestamp_seconds", "Expiry of a port's certificate, as Unix time.", float64(expires.Unix()), "port", port)
 	if !authorityExpires.IsZero() {
-		e.gauge("pemba_tls_authority_expiry_timestamp_seconds", "Earliest expiry of the authorities that a port trusts or sends in its chain, as Unix time.",
+		w.gauge("pemba_tls_authority_expiry_timestamp_seconds", "Earliest expiry of the authorities that a port trusts or sends in its chain, as Unix time.",
 			float64(authorityExpires.Unix()), "port", port)
 	}
 }
 
 // keys sends the expiry of each line of the keys file, and the last use of each key.
-func (e metricWriter) keys(t *callerTable) {
+func (w metricWriter) keys(t *callerTable) {
 	// Two lines can have the same label, and a duplicate series would fail the scrape.
 	seen := map[string]bool{}
 	for _, l := range t.lines {
@@ -259,26 +259,26 @@ func (e metricWriter) keys(t *callerTable) {
 		}
 		seen[key] = true
 		if l.rights != nil && !l.rights.Expires.IsZero() {
-			e.gauge("pemba_key_expiry_timestamp_seconds", "Expiry of a line of the keys file, as Unix time.", float64(l.rights.Expires.Unix()), "key", key)
+			w.gauge("pemba_key_expiry_timestamp_seconds", "Expiry of a line of the keys file, as Unix time.", float64(l.rights.Expires.Unix()), "key", key)
 		}
 		if l.kind == guard.CredentialKey {
-			e.gauge("pemba_key_last_use_timestamp_seconds", "When a client last sent a key to this node, as Unix time; 0 = not since the node started.",
+			w.gauge("pemba_key_last_use_timestamp_seconds", "When a client last sent a key to this node, as Unix time; 0 = not since the node started.",
 				float64(l.lastUse.Load()), "key", key)
 		}
 	}
 }
 
 // backups sends the metrics of the cluster's scheduled backups, whichever node made them.
-func (e metricWriter) backups(s backup.State) {
-	e.gauge("pemba_backup_failed", "1 if the last scheduled backup of the cluster failed, also while it is repeated.", boolValue(s.IsFailing()))
+func (w metricWriter) backups(s backup.State) {
+	w.gauge("pemba_backup_failed", "1 if the last scheduled backup of the cluster failed, also while it is repeated.", boolValue(s.IsFailing()))
 	if s.Archive != "" {
-		e.gauge("pemba_backup_last_success_timestamp_seconds", "Time of the data in the newest verified backup, as Unix time.", float64(s.Time.Unix()))
-		e.gauge("pemba_backup_size_bytes", "Size of the last successful scheduled backup.", float64(s.Size))
+		w.gauge("pemba_backup_last_success_timestamp_seconds", "Time of the data in the newest verified backup, as Unix time.", float64(s.Time.Unix()))
+		w.gauge("pemba_backup_size_bytes", "Size of the last successful scheduled backup.", float64(s.Size))
 	}
 }
 
 // credentials sends the uses of IAM credentials. If byKey is set, each key has its own series.
-func (e metricWriter) credentials(all []iam.CredentialCount, byKey bool) {
+func (w metricWriter) credentials(all []iam.CredentialCount, byKey bool) {
 	const created, createdHelp = "pemba_iam_tokens_created_total", "Requests for IAM tokens, by credential and gRPC code."
 	const used, usedHelp = "pemba_iam_authentications_total",
 		"Authenticated requests and refused ones, by credential and gRPC code; an IAM token counts as the credential that it was created with."
@@ -288,9 +288,9 @@ func (e metricWriter) credentials(all []iam.CredentialCount, byKey bool) {
 			labels = append(labels, "service_account", c.AccountID, "key_id", c.KeyID)
 		}
 		if c.Event == iam.TokenCreated {
-			e.counter(created, createdHelp, c.N, labels...)
+			w.counter(created, createdHelp, c.N, labels...)
 		} else {
-			e.counter(used, usedHelp, c.N, labels...)
+			w.counter(used, usedHelp, c.N, labels...)
 		}
 	}
 }

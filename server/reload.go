@@ -99,67 +99,67 @@ func newReloader[T any](log *slog.Logger, parse func([][]byte, *T) (*T, error), 
 }
 
 // current returns the value that was loaded last.
-func (f *reloader[T]) current() *T { return f.value.Load() }
+func (r *reloader[T]) current() *T { return r.value.Load() }
 
 // check reads the files and parses them if their contents have changed. It ignores modification
 // times, which can be misleading. Files that look half-written are parsed only after two periodic
-// checks in a row have found the same contents. check does nothing if f is nil.
-func (f *reloader[T]) check(isPeriodic bool) {
-	if f == nil {
+// checks in a row have found the same contents. check does nothing if r is nil.
+func (r *reloader[T]) check(isPeriodic bool) {
+	if r == nil {
 		return
 	}
-	contents, err := f.read()
+	contents, err := r.read()
 	switch {
 	case err != nil:
-		f.partial = nil
-		f.report(err)
+		r.partial = nil
+		r.report(err)
 		return
-	case equalContents(contents, f.seen):
+	case equalContents(contents, r.seen):
 		// Nothing has changed.
 	case !isComplete(contents) && !isPeriodic:
 		// A requested reload does not count as one of the two checks.
 		return
-	case !isComplete(contents) && !equalContents(contents, f.partial):
-		f.partial = contents
+	case !isComplete(contents) && !equalContents(contents, r.partial):
+		r.partial = contents
 		return
 	default:
 		var value *T
-		value, f.parseErr = f.parse(contents, f.current())
+		value, r.parseErr = r.parse(contents, r.current())
 		if value != nil {
-			f.value.Store(value)
+			r.value.Store(value)
 		}
-		f.seen = contents
-		if f.parseErr == nil {
-			f.log.Info("files were reloaded", "files", f.files)
+		r.seen = contents
+		if r.parseErr == nil {
+			r.log.Info("files were reloaded", "files", r.files)
 		}
 	}
-	f.partial = nil
-	f.report(f.parseErr)
+	r.partial = nil
+	r.report(r.parseErr)
 }
 
-// report updates f.failed and logs err, unless the previous check logged the same error.
-func (f *reloader[T]) report(err error) {
+// report updates r.failed and logs err, unless the previous check logged the same error.
+func (r *reloader[T]) report(err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
 	}
-	if text != "" && text != f.logged {
-		f.log.Error("files cannot be loaded completely; fix them before the node restarts", "files", f.files, "err", err)
+	if text != "" && text != r.logged {
+		r.log.Error("files cannot be loaded completely; fix them before the node restarts", "files", r.files, "err", err)
 	}
-	f.logged = text
-	f.failed.Store(err != nil)
+	r.logged = text
+	r.failed.Store(err != nil)
 }
 
-// read returns the contents of the files, in the order of f.files.
-func (f *reloader[T]) read() ([][]byte, error) {
-	contents := make([][]byte, len(f.files))
-	for i, name := range f.files {
+// read returns the contents of the files, in the order of r.files.
+func (r *reloader[T]) read() ([][]byte, error) {
+	contents := make([][]byte, len(r.files))
+	for i, name := range r.files {
 		if name == "" {
 			continue
 		}
-		if info, err := os.Stat(name); err == nil && info.Mode()&os.ModeNamedPipe != 0 && f.seen != nil {
+		if info, err := os.Stat(name); err == nil && info.Mode()&os.ModeNamedPipe != 0 && r.seen != nil {
 			// A pipe, as in --keys-file <(command), can be read only once.
-			contents[i] = f.seen[i]
+			contents[i] = r.seen[i]
 			continue
 		}
 		data, err := system.ReadFile(name)

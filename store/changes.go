@@ -150,14 +150,14 @@ func (l *changeLog) creationTimes() creationTimes {
 
 // createdAt returns the revision that created the tuple version ref, or 0 if that revision had been trimmed
 // from the log. ref must not be lower than in the previous call.
-func (a *creationTimes) createdAt(ref uint32) uint64 {
-	for a.next < a.creations.n && a.creations.at(a.next).first <= ref {
-		a.next++
+func (t *creationTimes) createdAt(ref uint32) uint64 {
+	for t.next < t.creations.n && t.creations.at(t.next).first <= ref {
+		t.next++
 	}
-	if a.next == 0 {
+	if t.next == 0 {
 		return 0
 	}
-	return a.creations.at(a.next - 1).rev
+	return t.creations.at(t.next - 1).rev
 }
 
 // revChanges holds the changes of one revision. The revision created the tuple versions with the

@@ -77,11 +77,11 @@ func (g *generation) ofTypes(types []string) func(yield func(ShapeTraits, int64)
 }
 
 // hasVersion reports whether the snapshot includes the tuple version ver.
-func (p *selection) hasVersion(ver *storedVersion) bool {
-	return p == nil || p.shapes == nil || p.shapes[ver.shape]
+func (s *selection) hasVersion(ver *storedVersion) bool {
+	return s == nil || s.shapes == nil || s.shapes[ver.shape]
 }
 
 // hasRecord reports whether the snapshot includes a record.
-func (p *selection) hasRecord(key string) bool {
-	return p == nil || key == SchemaRecord || key == PredecessorsRecord
+func (s *selection) hasRecord(key string) bool {
+	return s == nil || key == SchemaRecord || key == PredecessorsRecord
 }

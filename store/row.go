@@ -17,22 +17,22 @@ type postings struct {
 }
 
 // at returns posting i, where 0 is the oldest.
-func (r *postings) at(i int32) posting {
+func (p *postings) at(i int32) posting {
 	switch {
-	case r.list != 0:
-		return posting(load(&r.page.body[r.list+uint32(i)]))
-	case r.big != nil:
-		return posting(load(&(*r.big)[i>>bigBits][i&(bigChunkLen-1)]))
+	case p.list != 0:
+		return posting(load(&p.page.body[p.list+uint32(i)]))
+	case p.big != nil:
+		return posting(load(&(*p.big)[i>>bigBits][i&(bigChunkLen-1)]))
 	}
-	return posting(r.one)
+	return posting(p.one)
 }
 
 // indexOf returns the index of the posting for the tuple version ref, which must be in the row. It
 // uses a binary search, because rows are ordered by reference.
-func (r *postings) indexOf(ref uint32) int32 {
-	from, to := int32(0), r.n-1
+func (p *postings) indexOf(ref uint32) int32 {
+	from, to := int32(0), p.n-1
 	for from < to {
-		if mid := (from + to) / 2; r.at(mid).ref() < ref {
+		if mid := (from + to) / 2; p.at(mid).ref() < ref {
 			from = mid + 1
 		} else {
 			to = mid

@@ -42,18 +42,18 @@ func (s *Store) NextChange(tenant string) (*Signal, uint64) {
 
 // Done returns a channel that is closed when the revision with the change is readable, or when the
 // store's whole state has been replaced.
-func (c *Signal) Done() <-chan struct{} { return c.done }
+func (s *Signal) Done() <-chan struct{} { return s.done }
 
 // Quiet returns a revision up to which the tenant is known not to have changed since the call of
 // NextChange. The revision is 0 if nothing is known. isDone reports whether the signal has fired.
-func (c *Signal) Quiet() (until uint64, isDone bool) {
-	c.store.signals.mu.Lock()
-	defer c.store.signals.mu.Unlock()
+func (s *Signal) Quiet() (until uint64, isDone bool) {
+	s.store.signals.mu.Lock()
+	defer s.store.signals.mu.Unlock()
 	select {
-	case <-c.done:
-		return c.quietUntil, true
+	case <-s.done:
+		return s.quietUntil, true
 	default:
-		return c.store.Revision(), false
+		return s.store.Revision(), false
 	}
 }
 

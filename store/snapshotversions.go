@@ -93,55 +93,55 @@ func newVersionEncoder(g *generation, n uint32, yield func()) *versionEncoder {
 }
 
 // step calls yield once in every versionsPerYield iterations of a loop. i is the loop's counter.
-func (b *versionEncoder) step(i int) {
+func (e *versionEncoder) step(i int) {
 	if i%versionsPerYield == versionsPerYield-1 {
-		b.yield()
+		e.yield()
 	}
 }
 
 // isFull reports whether the section must end, because it has enough versions or enough bytes of
 // caveat contexts. These two limits keep a section below maxSectionBytes.
-func (b *versionEncoder) isFull() bool { return b.n == versionsPerSection || b.size >= bytesPerSection }
+func (e *versionEncoder) isFull() bool { return e.n == versionsPerSection || e.size >= bytesPerSection }
 
 // reset starts the next section.
-func (b *versionEncoder) reset() {
-	b.n = 0
-	b.size = 0
-	b.first = b.known
-	b.objects = b.objects[:0]
-	b.versions = b.versions[:0]
-	b.names, b.shapes, b.caveats = index[Sym]{}, index[ShapeID]{}, index[CaveatRef]{}
+func (e *versionEncoder) reset() {
+	e.n = 0
+	e.size = 0
+	e.first = e.known
+	e.objects = e.objects[:0]
+	e.versions = e.versions[:0]
+	e.names, e.shapes, e.caveats = index[Sym]{}, index[ShapeID]{}, index[CaveatRef]{}
 }
 
 // number returns obj's number in the snapshot. If obj has no number yet, it gets the next one and is
 // listed in the current section.
-func (b *versionEncoder) number(obj ObjectID) uint32 {
-	if b.numbers[obj] == 0 {
-		b.known++
-		b.numbers[obj] = b.known
-		b.objects = append(b.objects, obj)
+func (e *versionEncoder) number(obj ObjectID) uint32 {
+	if e.numbers[obj] == 0 {
+		e.known++
+		e.numbers[obj] = e.known
+		e.objects = append(e.objects, obj)
 	}
-	return b.numbers[obj]
+	return e.numbers[obj]
 }
 
 // add adds a tuple version to the section. created and deleted are the revisions of its creation and
 // deletion. created is 0 if it is at or below the horizon, and deleted is 0 if the version is live.
-func (b *versionEncoder) add(ver *storedVersion, created, deleted uint64) {
-	b.n++
-	meta := b.g.meta(ver)
+func (e *versionEncoder) add(ver *storedVersion, created, deleted uint64) {
+	e.n++
+	meta := e.g.meta(ver)
 	p := pendingVersion{
-		object:  b.number(ver.object),
-		subject: b.number(ver.subject),
-		shape:   uint32(b.shapes.number(ver.shape)),
+		object:  e.number(ver.object),
+		subject: e.number(ver.subject),
+		shape:   uint32(e.shapes.number(ver.shape)),
 		expires: meta.expires,
 		deleted: deleted,
 	}
 	if meta.caveat != 0 {
-		known := len(b.caveats.keys)
-		p.caveat = uint32(b.caveats.number(meta.caveat))
+		known := len(e.caveats.keys)
+		p.caveat = uint32(e.caveats.number(meta.caveat))
 		if isNew := int(p.caveat) == known; isNew {
-			_, context := b.g.caveat(meta.caveat)
-			b.size += len(context)
+			_, context := e.g.caveat(meta.caveat)
+			e.size += len(context)
 		}
 		p.flags |= versionHasCaveat
 	}
@@ -149,51 +149,51 @@ func (b *versionEncoder) add(ver *storedVersion, created, deleted uint64) {
 		p.flags |= versionHasExpiry
 	}
 	if created != 0 {
-		p.created = created - b.created
-		b.created = created
+		p.created = created - e.created
+		e.created = created
 		p.flags |= versionHasCreated
 	}
 	if deleted != 0 {
 		p.flags |= versionHasDeleted
 	}
-	b.versions = append(b.versions, p)
-	b.step(b.n)
+	e.versions = append(e.versions, p)
+	e.step(e.n)
 }
 
 // encode returns the encoding of the current section. The result is valid until the next call.
-func (b *versionEncoder) encode() []byte {
+func (e *versionEncoder) encode() []byte {
 	var shapes, caveats []byte
-	objects := b.objectNames[:0]
-	for _, id := range b.shapes.keys {
-		sh := b.g.syms.Shape(id)
+	objects := e.objectNames[:0]
+	for _, id := range e.shapes.keys {
+		sh := e.g.syms.Shape(id)
 		for _, s := range []Sym{sh.Type, sh.Relation, sh.SubjectType, sh.SubjectRelation} {
-			shapes = binary.AppendUvarint(shapes, b.names.number(s))
+			shapes = binary.AppendUvarint(shapes, e.names.number(s))
 		}
 	}
-	for i, obj := range b.objects {
-		b.step(i)
-		typ, id := b.g.objectName(obj)
-		objects = binary.AppendUvarint(objects, b.names.number(typ))
+	for i, obj := range e.objects {
+		e.step(i)
+		typ, id := e.g.objectName(obj)
+		objects = binary.AppendUvarint(objects, e.names.number(typ))
 		objects = appendString(objects, id)
 	}
-	for _, ref := range b.caveats.keys {
-		name, context := b.g.caveat(ref)
-		caveats = binary.AppendUvarint(caveats, b.names.number(name))
+	for _, ref := range e.caveats.keys {
+		name, context := e.g.caveat(ref)
+		caveats = binary.AppendUvarint(caveats, e.names.number(name))
 		caveats = appendString(caveats, context)
 	}
-	out := binary.AppendUvarint(b.encoded[:0], uint64(len(b.names.keys)))
-	for _, s := range b.names.keys {
-		out = appendString(out, b.g.syms.Name(s))
+	out := binary.AppendUvarint(e.encoded[:0], uint64(len(e.names.keys)))
+	for _, s := range e.names.keys {
+		out = appendString(out, e.g.syms.Name(s))
 	}
-	out = append(binary.AppendUvarint(out, uint64(len(b.shapes.keys))), shapes...)
-	out = append(binary.AppendUvarint(out, uint64(len(b.objects))), objects...)
-	out = append(binary.AppendUvarint(out, uint64(len(b.caveats.keys))), caveats...)
-	out = binary.AppendUvarint(out, uint64(b.n))
-	for i := range b.versions {
-		b.step(i)
-		out = b.versions[i].append(out, b.known)
+	out = append(binary.AppendUvarint(out, uint64(len(e.shapes.keys))), shapes...)
+	out = append(binary.AppendUvarint(out, uint64(len(e.objects))), objects...)
+	out = append(binary.AppendUvarint(out, uint64(len(e.caveats.keys))), caveats...)
+	out = binary.AppendUvarint(out, uint64(e.n))
+	for i := range e.versions {
+		e.step(i)
+		out = e.versions[i].append(out, e.known)
 	}
-	b.objectNames, b.encoded = objects, out
+	e.objectNames, e.encoded = objects, out
 	return out
 }
 

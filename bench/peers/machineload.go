@@ -66,10 +66,10 @@ func readCPUTimes(pids []int) cpuTimes {
 
 // otherShareSince returns the share of processor time that other programs have used since the reading
 // before, or -1 if it is unknown.
-func (u cpuTimes) otherShareSince(before cpuTimes) float64 {
-	all := u.all - before.all
-	if !u.known || !before.known || all <= 0 {
+func (t cpuTimes) otherShareSince(before cpuTimes) float64 {
+	all := t.all - before.all
+	if !t.known || !before.known || all <= 0 {
 		return -1
 	}
-	return max(0, float64(u.busy-before.busy-(u.measured-before.measured))/float64(all))
+	return max(0, float64(t.busy-before.busy-(t.measured-before.measured))/float64(all))
 }

@@ -47,9 +47,9 @@ type installation struct {
 }
 
 // String lists the programs.
-func (s *installation) String() string {
+func (i *installation) String() string {
 	var all []string
-	for _, p := range s.Programs {
+	for _, p := range i.Programs {
 		all = append(all, fmt.Sprintf("%s, `%s`", orUnknown(p.Version), orUnknown(p.Command)))
 	}
 	return orUnknown(strings.Join(all, "; "))

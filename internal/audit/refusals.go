@@ -54,10 +54,10 @@ type refusalKey struct {
 	reason      string
 }
 
-func (c *Refusal) key() refusalKey {
+func (r *Refusal) key() refusalKey {
 	return refusalKey{
-		kind: c.Kind, incarnation: c.Incarnation, caller: c.Caller, tenant: c.Tenant, event: string(c.Event),
-		address: c.Address, method: c.Method, code: c.Code, reason: c.Reason,
+		kind: r.Kind, incarnation: r.Incarnation, caller: r.Caller, tenant: r.Tenant, event: string(r.Event),
+		address: r.Address, method: r.Method, code: r.Code, reason: r.Reason,
 	}
 }
 
@@ -65,11 +65,11 @@ func (c *Refusal) key() refusalKey {
 // is identified by its name, and an anonymous caller by its address.
 type sender struct{ name, address string }
 
-func (c *Refusal) sender() sender {
-	if c.Caller == "" || c.Caller == Anonymous {
-		return sender{address: c.Address}
+func (r *Refusal) sender() sender {
+	if r.Caller == "" || r.Caller == Anonymous {
+		return sender{address: r.Address}
 	}
-	return sender{name: c.Caller}
+	return sender{name: r.Caller}
 }
 
 // refusals records refused calls and merges repetitions. The first occurrence of a refusal is recorded

@@ -50,7 +50,7 @@ type tenantSchema struct {
 	used atomic.Bool
 }
 
-func (c *tenantSchema) size() int64 { return tenantBytes + int64(len(c.source)) }
+func (s *tenantSchema) size() int64 { return tenantBytes + int64(len(s.source)) }
 
 // A schemaText is a schema that has been compiled, or is being compiled, once for all tenants whose
 // schema has this text.

@@ -182,27 +182,27 @@ type checksumReader struct {
 	err error
 }
 
-func (s *checksumReader) Read(p []byte) (int, error) {
-	if s.err != nil || len(p) == 0 {
-		return 0, s.err
+func (r *checksumReader) Read(p []byte) (int, error) {
+	if r.err != nil || len(p) == 0 {
+		return 0, r.err
 	}
 	// Always hold back trailerSize bytes, because they may turn out to be the last line.
-	limit := min(len(p), s.in.Size()-trailerSize)
-	seen, err := s.in.Peek(limit + trailerSize)
+	limit := min(len(p), r.in.Size()-trailerSize)
+	seen, err := r.in.Peek(limit + trailerSize)
 	if n := len(seen) - trailerSize; n > 0 {
 		copy(p, seen[:n])
-		s.sum.Write(seen[:n])
-		_, _ = s.in.Discard(n) // This cannot fail, because the bytes are buffered.
+		r.sum.Write(seen[:n])
+		_, _ = r.in.Discard(n) // This cannot fail, because the bytes are buffered.
 		return n, nil
 	}
-	s.err = err
+	r.err = err
 	switch {
 	case err != io.EOF:
-		// Reading has failed, and s.err says why.
+		// Reading has failed, and r.err says why.
 	case !bytes.HasPrefix(seen, []byte(trailer)) || len(seen) < trailerSize:
-		s.err = corruptionError("it is incomplete")
-	case string(seen) != trailer+hex.EncodeToString(s.sum.Sum(nil))+"\n":
-		s.err = corruptionError("its checksum does not match")
+		r.err = corruptionError("it is incomplete")
+	case string(seen) != trailer+hex.EncodeToString(r.sum.Sum(nil))+"\n":
+		r.err = corruptionError("its checksum does not match")
 	}
-	return 0, s.err
+	return 0, r.err
 }

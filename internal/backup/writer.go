@@ -93,13 +93,13 @@ type checksumWriter struct {
 	sum hash.Hash
 }
 
-func (s *checksumWriter) Write(p []byte) (int, error) {
-	s.sum.Write(p)
-	return s.w.Write(p)
+func (w *checksumWriter) Write(p []byte) (int, error) {
+	w.sum.Write(p)
+	return w.w.Write(p)
 }
 
 // text returns the checksum so far, in hexadecimal.
-func (s *checksumWriter) text() string { return hex.EncodeToString(s.sum.Sum(nil)) }
+func (w *checksumWriter) text() string { return hex.EncodeToString(w.sum.Sum(nil)) }
 
 // plainBody is a body that is not encrypted.
 type plainBody struct{ io.Writer }

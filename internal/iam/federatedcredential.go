@@ -35,11 +35,11 @@ const (
 	maxWorkload = 1000 // characters
 )
 
-func (k *FederatedCredential) resource() Resource { return Resource{FederatedCredentialKind, k.ID} }
+func (c *FederatedCredential) resource() Resource { return Resource{FederatedCredentialKind, c.ID} }
 
 // listEntry returns the tuple that adds the credential to its federation's list of credentials.
-func (k *FederatedCredential) listEntry() tuple.Tuple {
-	return tuple.Tuple{Object: credentialsOf(k.FederationID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: federatedCredentialKey(k.ID)}}
+func (c *FederatedCredential) listEntry() tuple.Tuple {
+	return tuple.Tuple{Object: credentialsOf(c.FederationID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: federatedCredentialKey(c.ID)}}
 }
 
 // federatedCredentialID is the inverse of federatedCredentialKey.

@@ -89,15 +89,15 @@ func Solve(w *World, q *graph.Question) Table {
 
 // leastFixpoint computes one round of Solve. It starts with every atom denied and re-evaluates all
 // atoms until none changes.
-func (s *questionView) leastFixpoint() Table {
+func (q *questionView) leastFixpoint() Table {
 	t := Table{}
-	for _, a := range s.atoms {
+	for _, a := range q.atoms {
 		t[a] = exactly(Denied)
 	}
 	for changed := true; changed; {
 		changed = false
-		for _, a := range s.atoms {
-			if v := s.atom(t, a); v != t[a] {
+		for _, a := range q.atoms {
+			if v := q.atom(t, a); v != t[a] {
 				t[a] = v
 				changed = true
 			}
@@ -107,54 +107,54 @@ func (s *questionView) leastFixpoint() Table {
 }
 
 // atom evaluates a, taking the values of other atoms from t.
-func (s *questionView) atom(t Table, a Atom) Bounds {
-	r := s.relations[a.Object.Type][a.Relation]
+func (q *questionView) atom(t Table, a Atom) Bounds {
+	r := q.relations[a.Object.Type][a.Relation]
 	switch {
-	case s.subjects[tuple.Subject{Type: a.Object.Type, ID: a.Object.ID, Relation: a.Relation}]:
+	case q.subjects[tuple.Subject{Type: a.Object.Type, ID: a.Object.ID, Relation: a.Relation}]:
 		return exactly(Allowed) // a userset is a member of itself
 	case r.Rewrite != nil:
-		return s.eval(t, a, r.Rewrite)
+		return q.eval(t, a, r.Rewrite)
 	}
-	return s.direct(t, a)
+	return q.direct(t, a)
 }
 
 // eval evaluates the expression e on the object of a, taking the values of other atoms from t.
-func (s *questionView) eval(t Table, a Atom, e schema.Expr) Bounds {
+func (q *questionView) eval(t Table, a Atom, e schema.Expr) Bounds {
 	switch e := e.(type) {
 	case *schema.Ref:
 		return t[Atom{a.Object, e.Name}]
 	case *schema.Arrow:
-		return s.arrow(t, a, e)
+		return q.arrow(t, a, e)
 	case *schema.Self:
-		if s.subjects[tuple.Subject{Type: a.Object.Type, ID: a.Object.ID}] {
+		if q.subjects[tuple.Subject{Type: a.Object.Type, ID: a.Object.ID}] {
 			return exactly(Allowed)
 		}
 	case *schema.This:
-		return s.direct(t, a)
+		return q.direct(t, a)
 	case *schema.Union:
 		out := exactly(Denied)
 		for _, c := range e.Children {
-			out = union(out, s.eval(t, a, c))
+			out = union(out, q.eval(t, a, c))
 		}
 		return out
 	case *schema.Intersection:
 		out := exactly(Allowed)
 		for _, c := range e.Children {
-			out = intersect(out, s.eval(t, a, c))
+			out = intersect(out, q.eval(t, a, c))
 		}
 		return out
 	case *schema.Exclusion:
-		return intersect(s.eval(t, a, e.Base), negate(s.eval(s.table, a, e.Minus)))
+		return intersect(q.eval(t, a, e.Base), negate(q.eval(q.table, a, e.Minus)))
 	}
 	return exactly(Denied) // e is the empty set "nil", or "self" did not match
 }
 
 // direct evaluates the tuples that are stored for a, following usersets through t.
-func (s *questionView) direct(t Table, a Atom) Bounds {
+func (q *questionView) direct(t Table, a Atom) Bounds {
 	out := exactly(Denied)
-	for _, f := range s.facts[a] {
+	for _, f := range q.facts[a] {
 		switch {
-		case s.subjects[f.subject], f.subject.IsWildcard() && s.types[f.subject.Type]:
+		case q.subjects[f.subject], f.subject.IsWildcard() && q.types[f.subject.Type]:
 			out = union(out, exactly(f.value))
 		case f.subject.Relation != "":
 			members := t[Atom{f.subject.Object(), f.subject.Relation}]
@@ -167,16 +167,16 @@ func (s *questionView) direct(t Table, a Atom) Bounds {
 // arrow evaluates e.Target on each object that the relation e.Tupleset of a's object points to. It
 // returns the union of the results, or their intersection for .all(). An object whose type lacks
 // the target counts as denied.
-func (s *questionView) arrow(t Table, a Atom, e *schema.Arrow) Bounds {
+func (q *questionView) arrow(t Table, a Atom, e *schema.Arrow) Bounds {
 	some, all := exactly(Denied), exactly(Denied)
-	for i, f := range s.facts[Atom{a.Object, e.Tupleset}] {
+	for i, f := range q.facts[Atom{a.Object, e.Tupleset}] {
 		target := Atom{f.subject.Object(), e.Target}
 		some = union(some, intersect(exactly(f.value), t[target]))
 		// .all() of no objects is denied, so the intersection starts only with the first tuple.
 		if i == 0 {
 			all = exactly(Allowed)
 		}
-		all = intersect(all, intersect(exactly(f.value), s.table[target]))
+		all = intersect(all, intersect(exactly(f.value), q.table[target]))
 	}
 	if e.All {
 		return all

@@ -13,44 +13,44 @@ type kind struct{ typ, relation string }
 
 // upperBound returns the initial upper bound of a. That is Denied if the schema allows no chain of
 // tuples from a to one of the question's subjects, and Allowed otherwise. The first call computes
-// s.admitted.
-func (s *questionView) upperBound(schema *schema.Schema, a Atom) Value {
-	if s.admitted == nil {
-		s.admitted = map[kind]bool{}
-		for sub := range s.subjects {
-			s.admitted[kind{sub.Type, sub.Relation}] = true
+// q.admitted.
+func (q *questionView) upperBound(schema *schema.Schema, a Atom) Value {
+	if q.admitted == nil {
+		q.admitted = map[kind]bool{}
+		for sub := range q.subjects {
+			q.admitted[kind{sub.Type, sub.Relation}] = true
 		}
 		for changed := true; changed; {
 			changed = false
 			for _, d := range schema.Definitions {
 				for _, r := range d.Relations {
-					if k := (kind{d.Name, r.Name}); !s.admitted[k] && s.leadsToSubject(d.Name, r, r.Rewrite) {
-						s.admitted[k] = true
+					if k := (kind{d.Name, r.Name}); !q.admitted[k] && q.leadsToSubject(d.Name, r, r.Rewrite) {
+						q.admitted[k] = true
 						changed = true
 					}
 				}
 			}
 		}
 	}
-	if s.admitted[kind{a.Object.Type, a.Relation}] {
+	if q.admitted[kind{a.Object.Type, a.Relation}] {
 		return Allowed
 	}
 	return Denied
 }
 
 // leadsToSubject reports whether the expression e, which is part of the relation r of type typ, refers to a
-// kind in s.admitted. If e is nil or "_this", it looks at the subject types of r.
-func (s *questionView) leadsToSubject(typ string, r *schema.Relation, e schema.Expr) bool {
-	operandLeads := func(e schema.Expr) bool { return s.leadsToSubject(typ, r, e) }
+// kind in q.admitted. If e is nil or "_this", it looks at the subject types of r.
+func (q *questionView) leadsToSubject(typ string, r *schema.Relation, e schema.Expr) bool {
+	operandLeads := func(e schema.Expr) bool { return q.leadsToSubject(typ, r, e) }
 	switch e := e.(type) {
 	case *schema.Ref:
-		return s.admitted[kind{typ, e.Name}]
+		return q.admitted[kind{typ, e.Name}]
 	case *schema.Arrow:
-		return slices.ContainsFunc(s.relations[typ][e.Tupleset].Types, func(t schema.TypeRestriction) bool {
-			return s.relations[t.Type][e.Target] != nil && s.admitted[kind{t.Type, e.Target}]
+		return slices.ContainsFunc(q.relations[typ][e.Tupleset].Types, func(t schema.TypeRestriction) bool {
+			return q.relations[t.Type][e.Target] != nil && q.admitted[kind{t.Type, e.Target}]
 		})
 	case *schema.Self:
-		return s.admitted[kind{typ, ""}]
+		return q.admitted[kind{typ, ""}]
 	case *schema.Union:
 		return slices.ContainsFunc(e.Children, operandLeads)
 	case *schema.Intersection:
@@ -60,7 +60,7 @@ func (s *questionView) leadsToSubject(typ string, r *schema.Relation, e schema.E
 	case *schema.Nil:
 		return false
 	}
-	return slices.ContainsFunc(r.Types, func(t schema.TypeRestriction) bool { return s.admitted[kind{t.Type, t.Relation}] })
+	return slices.ContainsFunc(r.Types, func(t schema.TypeRestriction) bool { return q.admitted[kind{t.Type, t.Relation}] })
 }
 
 // Objects returns the value of the relation on each object of type typ, omitting denied objects.

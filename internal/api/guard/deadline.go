@@ -23,42 +23,42 @@ type lazyDeadline struct {
 // freePolls is how often Err can be called without starting the timer. A cheap check calls it less often.
 const freePolls = 8
 
-func (c *lazyDeadline) Deadline() (time.Time, bool) { return c.startTimer().Deadline() }
+func (d *lazyDeadline) Deadline() (time.Time, bool) { return d.startTimer().Deadline() }
 
-func (c *lazyDeadline) Done() <-chan struct{} { return c.startTimer().Done() }
+func (d *lazyDeadline) Done() <-chan struct{} { return d.startTimer().Done() }
 
-func (c *lazyDeadline) Err() error {
-	if c.timed.Load() == nil && c.polls.Add(1) <= freePolls {
-		return c.Context.Err()
+func (d *lazyDeadline) Err() error {
+	if d.timed.Load() == nil && d.polls.Add(1) <= freePolls {
+		return d.Context.Err()
 	}
-	return c.startTimer().Err()
+	return d.startTimer().Err()
 }
 
 // Value asks the timed context once that exists, so that context.Cause finds the timeout.
-func (c *lazyDeadline) Value(key any) any { return c.current().Value(key) }
+func (d *lazyDeadline) Value(key any) any { return d.current().Value(key) }
 
 // current returns the context with the timer if the timer has started, and otherwise the parent.
-func (c *lazyDeadline) current() context.Context {
-	if timed := c.timed.Load(); timed != nil {
+func (d *lazyDeadline) current() context.Context {
+	if timed := d.timed.Load(); timed != nil {
 		return *timed
 	}
-	return c.Context
+	return d.Context
 }
 
 // startTimer starts the timer, unless it has started already, and returns the context that has it.
-func (c *lazyDeadline) startTimer() context.Context {
-	if timed := c.timed.Load(); timed != nil {
+func (d *lazyDeadline) startTimer() context.Context {
+	if timed := d.timed.Load(); timed != nil {
 		return *timed
 	}
-	timed, cancel := c.Context, func() {}
-	if _, hasDeadline := timed.Deadline(); !hasDeadline && c.timeout > 0 {
-		timed, cancel = context.WithTimeout(timed, c.timeout)
+	timed, cancel := d.Context, func() {}
+	if _, hasDeadline := timed.Deadline(); !hasDeadline && d.timeout > 0 {
+		timed, cancel = context.WithTimeout(timed, d.timeout)
 	}
 	defer func() {
-		if c.timed.Load() != &timed { // another goroutine was first
+		if d.timed.Load() != &timed { // another goroutine was first
 			cancel()
 		}
 	}()
-	c.timed.CompareAndSwap(nil, &timed)
-	return c.current()
+	d.timed.CompareAndSwap(nil, &timed)
+	return d.current()
 }

@@ -198,54 +198,54 @@ func SetError(w http.ResponseWriter, err *authz.Error) {
 }
 
 // code returns the gRPC code under which metrics count the response.
-func (w *exchange) code() codes.Code {
-	if w.err != nil {
-		return GRPCCode(w.err.Code())
+func (e *exchange) code() codes.Code {
+	if e.err != nil {
+		return GRPCCode(e.err.Code())
 	}
-	return codeOf(w.status)
+	return codeOf(e.status)
 }
 
-func (w *exchange) WriteHeader(status int) {
+func (e *exchange) WriteHeader(status int) {
 	// The Connect protocol has no code for a wrong method, so its writer has chosen another status.
-	if w.err != nil && w.err.Reason == apierr.WrongMethod {
+	if e.err != nil && e.err.Reason == apierr.WrongMethod {
 		status = http.StatusMethodNotAllowed
 	}
-	if status == http.StatusTooManyRequests && w.Header().Get("Retry-After") == "" {
-		retry := time.Duration(w.retry.Load())
-		if w.err != nil {
-			retry = w.err.Retry
+	if status == http.StatusTooManyRequests && e.Header().Get("Retry-After") == "" {
+		retry := time.Duration(e.retry.Load())
+		if e.err != nil {
+			retry = e.err.Retry
 		}
-		w.Header().Set("Retry-After", strconv.Itoa(max(1, int(math.Ceil(retry.Seconds())))))
+		e.Header().Set("Retry-After", strconv.Itoa(max(1, int(math.Ceil(retry.Seconds())))))
 	}
-	if w.status == 0 && status >= http.StatusOK {
-		w.status = status
+	if e.status == 0 && status >= http.StatusOK {
+		e.status = status
 	}
-	w.ResponseWriter.WriteHeader(status)
+	e.ResponseWriter.WriteHeader(status)
 }
 
-func (w *exchange) Write(b []byte) (int, error) {
-	if w.status == 0 {
-		w.status = http.StatusOK
+func (e *exchange) Write(b []byte) (int, error) {
+	if e.status == 0 {
+		e.status = http.StatusOK
 	}
 	// net/http allows twice MaxStall for a whole response. A stream may take longer, so each late write
 	// gets a new deadline.
-	if now := time.Now(); now.Sub(w.begun) > w.call.server.MaxStall {
-		if err := http.NewResponseController(w).SetWriteDeadline(now.Add(w.call.method.maxStall)); err != nil {
+	if now := time.Now(); now.Sub(e.begun) > e.call.server.MaxStall {
+		if err := http.NewResponseController(e).SetWriteDeadline(now.Add(e.call.method.maxStall)); err != nil {
 			return 0, err
 		}
 	}
-	w.call.sends.Add(1)
-	defer w.call.sends.Add(1)
-	return w.ResponseWriter.Write(b)
+	e.call.sends.Add(1)
+	defer e.call.sends.Add(1)
+	return e.ResponseWriter.Write(b)
 }
 
 // FlushError sends buffered data to the client. http.ResponseController calls it.
-func (w *exchange) FlushError() error {
-	w.status = cmp.Or(w.status, http.StatusOK)
-	w.call.sends.Add(1)
-	defer w.call.sends.Add(1)
-	return http.NewResponseController(w.ResponseWriter).Flush()
+func (e *exchange) FlushError() error {
+	e.status = cmp.Or(e.status, http.StatusOK)
+	e.call.sends.Add(1)
+	defer e.call.sends.Add(1)
+	return http.NewResponseController(e.ResponseWriter).Flush()
 }
 
 // Unwrap lets http.ResponseController reach the underlying writer.
-func (w *exchange) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (e *exchange) Unwrap() http.ResponseWriter { return e.ResponseWriter }

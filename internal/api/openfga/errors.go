@@ -114,30 +114,30 @@ func withCode(e *authz.Error, n errorCode) *authz.Error {
 }
 
 // Error returns the name of the code, as it appears in HTTP responses.
-func (n errorCode) Error() string {
-	switch n {
+func (c errorCode) Error() string {
+	switch c {
 	case exhausted:
 		return fga.InternalErrorCode_resource_exhausted.String()
 	case conflict:
 		return codes.Aborted.String()
 	}
-	i := int32(n)
+	i := int32(c)
 	return cmp.Or(fga.AuthErrorCode_name[i], fga.ErrorCode_name[i], fga.InternalErrorCode_name[i], fga.NotFoundErrorCode_name[i])
 }
 
-// standardCode returns the standard gRPC code that has the same HTTP status as n. OpenFGA groups its
+// standardCode returns the standard gRPC code that has the same HTTP status as c. OpenFGA groups its
 // codes in ranges, and each range has one status.
-func (n errorCode) standardCode() codes.Code {
+func (c errorCode) standardCode() codes.Code {
 	switch {
-	case n < noKey:
-		return codes.Code(n)
-	case n < forbidden:
+	case c < noKey:
+		return codes.Code(c)
+	case c < forbidden:
 		return codes.Unauthenticated
-	case n < malformed:
+	case c < malformed:
 		return codes.PermissionDenied
-	case n < internalError:
+	case c < internalError:
 		return codes.InvalidArgument
-	case n < unknownPath:
+	case c < unknownPath:
 		return codes.Internal
 	}
 	return codes.NotFound
@@ -189,7 +189,7 @@ func Status(e *authz.Error) error {
 // HTTPStatus returns the HTTP status that OpenFGA would send for e.
 func HTTPStatus(e *authz.Error) int { return codeOf(e).httpStatus() }
 
-func (n errorCode) httpStatus() int { return guard.HTTPStatus(n.standardCode()) }
+func (c errorCode) httpStatus() int { return guard.HTTPStatus(c.standardCode()) }
 
 // IsNegativeCycle reports whether err says that a decision depends on its own negation. OpenFGA answers
 // such a check with false instead of an error.

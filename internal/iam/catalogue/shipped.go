@@ -114,39 +114,39 @@ func Complete(source []byte, kinds, permissions []string) ([]byte, error) {
 type rowsToAdd map[string]*strings.Builder
 
 // addRow adds a row to a section. Empty fields are written as "-".
-func (s *rowsToAdd) addRow(section string, fields ...string) {
-	if *s == nil {
-		*s = rowsToAdd{}
+func (t *rowsToAdd) addRow(section string, fields ...string) {
+	if *t == nil {
+		*t = rowsToAdd{}
 	}
-	if (*s)[section] == nil {
-		(*s)[section] = &strings.Builder{}
+	if (*t)[section] == nil {
+		(*t)[section] = &strings.Builder{}
 	}
 	for i, f := range fields {
 		fields[i] = orDash(strings.Fields(f))
 	}
-	fmt.Fprintln((*s)[section], strings.Join(fields, "\t"))
+	fmt.Fprintln((*t)[section], strings.Join(fields, "\t"))
 }
 
 // addPermissions adds a row for each of the permissions that c lacks. They belong to no tier.
-func (s *rowsToAdd) addPermissions(c *Catalogue, all []string) {
+func (t *rowsToAdd) addPermissions(c *Catalogue, all []string) {
 	slices.Sort(all)
 	for _, p := range slices.Compact(all) {
 		if parts := strings.Split(p, "."); len(parts) == 3 && !c.HasPermission(p) {
-			s.addRow("verbs", parts[0], parts[1], "apart", parts[2])
+			t.addRow("verbs", parts[0], parts[1], "apart", parts[2])
 		}
 	}
 }
 
 // insertInto returns source with the collected rows inserted at the start of their sections.
-func (s rowsToAdd) insertInto(source []byte) []byte {
-	if len(s) == 0 {
+func (t rowsToAdd) insertInto(source []byte) []byte {
+	if len(t) == 0 {
 		return source
 	}
 	var out bytes.Buffer
 	for line := range bytes.Lines(source) {
 		out.Write(line)
 		if name, ok := strings.CutPrefix(strings.TrimRight(string(line), "\r\n"), "["); ok {
-			if rows := s[strings.TrimSuffix(name, "]")]; rows != nil {
+			if rows := t[strings.TrimSuffix(name, "]")]; rows != nil {
 				out.WriteString(rows.String())
 			}
 		}

@@ -55,25 +55,25 @@ type exporter struct {
 	skipped   []string
 }
 
-func (w *exporter) skip(format string, args ...any) {
-	w.skipped = append(w.skipped, fmt.Sprintf(format, args...))
+func (e *exporter) skip(format string, args ...any) {
+	e.skipped = append(e.skipped, fmt.Sprintf(format, args...))
 }
 
 // load reads everything below n, so that the names of all subjects are known before any is written.
-func (w *exporter) load(ctx context.Context, n *Node) {
+func (e *exporter) load(ctx context.Context, n *Node) {
 	if len(n.Kind.Fields) > 0 {
-		w.complete(ctx, n)
+		e.complete(ctx, n)
 	}
 	for _, k := range n.Kind.Children {
-		for _, c := range w.children(ctx, n, k) {
-			w.load(ctx, c)
+		for _, c := range e.children(ctx, n, k) {
+			e.load(ctx, c)
 		}
 	}
 }
 
 // section returns the YAML section that declares the nodes, sorted by name. It returns nil if the
 // section would be empty.
-func (w *exporter) section(ctx context.Context, k *Kind, nodes []*Node) *yaml.Node {
+func (e *exporter) section(ctx context.Context, k *Kind, nodes []*Node) *yaml.Node {
 	if k.IsList {
 		var names []string
 		for _, n := range sortedByName(nodes) {
@@ -83,46 +83,46 @@ func (w *exporter) section(ctx context.Context, k *Kind, nodes []*Node) *yaml.No
 	}
 	out := mapping()
 	for _, n := range sortedByName(nodes) {
-		if _, ok := w.catalogue.Role(n.Name); ok && k == Role {
-			w.skip("%s: a predefined role has the same name", n)
+		if _, ok := e.catalogue.Role(n.Name); ok && k == Role {
+			e.skip("%s: a predefined role has the same name", n)
 		} else if n.Deleting {
-			w.skip("%s: it will be deleted", n)
+			e.skip("%s: it will be deleted", n)
 		} else {
-			out.Content = append(out.Content, scalar(n.Name), w.declaration(ctx, n))
+			out.Content = append(out.Content, scalar(n.Name), e.declaration(ctx, n))
 		}
 	}
 	return orNil(out)
 }
 
 // declaration returns the YAML mapping that declares n and everything below it.
-func (w *exporter) declaration(ctx context.Context, n *Node) *yaml.Node {
+func (e *exporter) declaration(ctx context.Context, n *Node) *yaml.Node {
 	out := mapping()
 	for _, f := range n.Kind.Fields {
 		addEntry(out, f.Name, fieldNode(n.Current[f.Name]))
 	}
 	if n.Kind == Account {
 		var texts []string
-		for _, c := range w.credentials(ctx, n) {
+		for _, c := range e.credentials(ctx, n) {
 			texts = append(texts, c.textIn(n))
 		}
 		addEntry(out, "federated_credentials", list(slices.Sorted(slices.Values(texts))))
 	}
 	if n.Kind == Federation {
-		w.addGroupMapping(ctx, out, n)
+		e.addGroupMapping(ctx, out, n)
 	}
 	if n.Kind == Group {
 		var names []string
-		for _, who := range w.unmappedMembers(ctx, n) {
-			if w.canName(who) {
+		for _, who := range e.unmappedMembers(ctx, n) {
+			if e.canName(who) {
 				names = append(names, who.textIn(n))
 			} else {
-				w.skip("the member %s:%s of %s", who.Type, who.Raw, n)
+				e.skip("the member %s:%s of %s", who.Type, who.Raw, n)
 			}
 		}
 		addEntry(out, "members", list(slices.Sorted(slices.Values(names))))
 	}
 	if n.Kind.HasBindings {
-		granted := w.bindingsSection(ctx, n)
+		granted := e.bindingsSection(ctx, n)
 		addEntry(out, "bindings", granted)
 		if n.Kind == Cloud && granted != nil {
 			// Without this, the account that creates the cloud from the file would remain an owner too.
@@ -130,14 +130,14 @@ func (w *exporter) declaration(ctx context.Context, n *Node) *yaml.Node {
 		}
 	}
 	for _, k := range n.Kind.Children {
-		addEntry(out, k.Section, w.section(ctx, k, w.children(ctx, n, k)))
+		addEntry(out, k.Section, e.section(ctx, k, e.children(ctx, n, k)))
 	}
 	return out
 }
 
 // canName reports whether a file can refer to the subject. It cannot if the caller may not see the
 // subject, or if the subject is being deleted.
-func (w *exporter) canName(who Subject) bool {
+func (e *exporter) canName(who Subject) bool {
 	for n := who.Node; n != nil; n = n.Parent {
 		if n.Deleting {
 			return false
@@ -148,15 +148,15 @@ func (w *exporter) canName(who Subject) bool {
 
 // bindingsSection returns the access bindings of n as a mapping from roles to subjects, or nil if
 // there are none.
-func (w *exporter) bindingsSection(ctx context.Context, n *Node) *yaml.Node {
+func (e *exporter) bindingsSection(ctx context.Context, n *Node) *yaml.Node {
 	byRole := map[string][]string{}
-	for _, g := range w.bindings(ctx, n) {
-		_, predefined := w.catalogue.Role(g.Role.String())
+	for _, g := range e.bindings(ctx, n) {
+		_, predefined := e.catalogue.Role(g.Role.String())
 		// A file refers to a role by name, so the name must belong to either a predefined role or a
 		// visible custom role, and not to both.
 		custom := g.Role.Node != nil
-		if !w.canName(g.Subject) || predefined == custom {
-			w.skip("the access binding %s on %s for %s", g.Role, n, g.Subject.textIn(n))
+		if !e.canName(g.Subject) || predefined == custom {
+			e.skip("the access binding %s on %s for %s", g.Role, n, g.Subject.textIn(n))
 			continue
 		}
 		byRole[g.Role.String()] = append(byRole[g.Role.String()], g.Subject.textIn(n))

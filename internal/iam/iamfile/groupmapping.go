@@ -181,8 +181,8 @@ func (c *MappingChange) requirements(federation *Node) []requirement {
 }
 
 // addGroupMapping adds the group mapping of a federation to the YAML mapping that declares it.
-func (w *exporter) addGroupMapping(ctx context.Context, declaration *yaml.Node, federation *Node) {
-	m := w.groupMapping(ctx, federation)
+func (e *exporter) addGroupMapping(ctx context.Context, declaration *yaml.Node, federation *Node) {
+	m := e.groupMapping(ctx, federation)
 	if m == nil {
 		return
 	}

@@ -66,8 +66,8 @@ func (c *client) receiveBackup(ctx context.Context, n *node) ([]byte, error) {
 }
 
 // restore restores the backup in data into a new store, checks the store against the backup's
-// manifest, and saves the revision and the tuples in a.
-func (a *backupContent) restore(data []byte) error {
+// manifest, and saves the revision and the tuples in c.
+func (c *backupContent) restore(data []byte) error {
 	r, err := backup.NewReader(bytes.NewReader(data))
 	if err != nil {
 		return err
@@ -83,13 +83,13 @@ func (a *backupContent) restore(data []byte) error {
 	if err != nil {
 		return err
 	}
-	a.rev = s.Revision()
-	a.tuples = map[tuple.Key]content{}
+	c.rev = s.Revision()
+	c.tuples = map[tuple.Key]content{}
 	for t := range v.Tuples(tuple.Filter{}) {
-		a.tuples[t.Key()] = contentOf(t)
+		c.tuples[t.Key()] = contentOf(t)
 	}
-	if a.rev != r.Manifest.Revision || int64(len(a.tuples)) != r.Manifest.Tuples["default"] {
-		return fmt.Errorf("it has %d tuples at revision %d, its manifest says %+v", len(a.tuples), a.rev, r.Manifest)
+	if c.rev != r.Manifest.Revision || int64(len(c.tuples)) != r.Manifest.Tuples["default"] {
+		return fmt.Errorf("it has %d tuples at revision %d, its manifest says %+v", len(c.tuples), c.rev, r.Manifest)
 	}
 	return nil
 }

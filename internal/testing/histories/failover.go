@@ -29,37 +29,37 @@ type failoverResult struct {
 // failoverResults holds the results of several losses of the leader.
 type failoverResults []failoverResult
 
-func (l failoverResults) pauses() []time.Duration {
+func (r failoverResults) pauses() []time.Duration {
 	var out []time.Duration
-	for _, x := range l {
+	for _, x := range r {
 		out = append(out, x.pause)
 	}
 	slices.Sort(out)
 	return out
 }
 
-func (l failoverResults) median() time.Duration  { return l.pauses()[len(l)/2] }
-func (l failoverResults) longest() time.Duration { return l.pauses()[len(l)-1] }
+func (r failoverResults) median() time.Duration  { return r.pauses()[len(r)/2] }
+func (r failoverResults) longest() time.Duration { return r.pauses()[len(r)-1] }
 
-func (l failoverResults) failed() []string {
+func (r failoverResults) failed() []string {
 	var out []string
-	for _, x := range l {
+	for _, x := range r {
 		out = append(out, x.failed...)
 	}
 	return out
 }
 
-func (l failoverResults) String() string {
+func (r failoverResults) String() string {
 	reads := 0
-	for _, x := range l {
+	for _, x := range r {
 		reads += x.reads
 	}
 	var all []string
-	for _, p := range l.pauses() {
+	for _, p := range r.pauses() {
 		all = append(all, p.Round(time.Millisecond).String())
 	}
 	return fmt.Sprintf("%d losses of the leader: writes paused for %v in the median, %v at most (%s); of %d reads at any on the other nodes %d failed",
-		len(l), l.median().Round(time.Millisecond), l.longest().Round(time.Millisecond), strings.Join(all, " "), reads, len(l.failed()))
+		len(r), r.median().Round(time.Millisecond), r.longest().Round(time.Millisecond), strings.Join(all, " "), reads, len(r.failed()))
 }
 
 // writers is the number of clients that write during the loss.

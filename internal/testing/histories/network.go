@@ -73,21 +73,21 @@ func newSwitchedNetwork(n int) (*network, error) {
 }
 
 // attach creates sandbox i and connects it to the switch.
-func (w *network) attach(i int) error {
+func (n *network) attach(i int) error {
 	s, err := newSandbox(fmt.Sprintf("10.9.0.%d", i+1), syscall.CLONE_NEWNET|syscall.CLONE_NEWNS)
 	if err != nil {
 		return err
 	}
-	w.sandboxes = append(w.sandboxes, s)
+	n.sandboxes = append(n.sandboxes, s)
 	err = runAll(s, "ip link set lo up",
-		fmt.Sprintf("ip link add eth0 type veth peer name port%d netns %d", i, w.hub.tid),
+		fmt.Sprintf("ip link add eth0 type veth peer name port%d netns %d", i, n.hub.tid),
 		"ip link set eth0 up", "ip addr add "+s.ip+"/"+netMask+" dev eth0",
 		// Move the rule for local delivery back, so that the rules that drop packets come before it.
 		"ip rule add pref 1000 table local", "ip rule del pref 0")
 	if err != nil {
 		return err
 	}
-	return w.hub.run(fmt.Sprintf("ip link set port%d master hub up", i))
+	return n.hub.run(fmt.Sprintf("ip link set port%d master hub up", i))
 }
 
 func runAll(s *sandbox, commands ...string) error {
@@ -100,20 +100,20 @@ func runAll(s *sandbox, commands ...string) error {
 }
 
 // canCut reports whether sandboxes can be cut off.
-func (w *network) canCut() bool { return w.hub != nil }
+func (n *network) canCut() bool { return n.hub != nil }
 
 // cut starts dropping packets from each sandbox in from to each sandbox in to.
-func (w *network) cut(from, to []int) error {
+func (n *network) cut(from, to []int) error {
 	for _, f := range from {
 		for _, t := range to {
 			c := cut{f, t}
-			if f == t || w.cuts[c] {
+			if f == t || n.cuts[c] {
 				continue
 			}
-			if err := w.sandboxes[t].run(fmt.Sprintf("ip rule add pref %d iif eth0 from %s blackhole", cutPriority+f, w.sandboxes[f].ip)); err != nil {
+			if err := n.sandboxes[t].run(fmt.Sprintf("ip rule add pref %d iif eth0 from %s blackhole", cutPriority+f, n.sandboxes[f].ip)); err != nil {
 				return err
 			}
-			w.cuts[c] = true
+			n.cuts[c] = true
 		}
 	}
 	return nil
@@ -121,12 +121,12 @@ func (w *network) cut(from, to []int) error {
 
 // reject makes connections fail at once, like a firewall that answers with resets. It affects the
 // connections that the sandboxes listed in from open to the sandbox with index to.
-func (w *network) reject(from []int, to int) error {
+func (n *network) reject(from []int, to int) error {
 	for _, f := range from {
-		if err := w.changeReject("add", cut{f, to}); err != nil {
+		if err := n.changeReject("add", cut{f, to}); err != nil {
 			return err
 		}
-		w.rejects[cut{f, to}] = true
+		n.rejects[cut{f, to}] = true
 	}
 	return nil
 }
@@ -134,8 +134,8 @@ func (w *network) reject(from []int, to int) error {
 // changeReject starts (verb "add") or stops (verb "del") refusing the connections described by c.
 // It routes the receiver's address to the sender's own loopback interface, where nothing listens.
 // An additional rule keeps the sender from answering ARP requests for that address.
-func (w *network) changeReject(verb string, c cut) error {
-	from, to := w.sandboxes[c.from], w.sandboxes[c.to]
+func (n *network) changeReject(verb string, c cut) error {
+	from, to := n.sandboxes[c.from], n.sandboxes[c.to]
 	commands := []string{
 		fmt.Sprintf("ip rule %s pref %d iif eth0 to %s blackhole", verb, rejectPriority+c.to, to.ip),
 		fmt.Sprintf("ip route %s local %s dev lo src %s", verb, to.ip, from.ip),
@@ -147,18 +147,18 @@ func (w *network) changeReject(verb string, c cut) error {
 }
 
 // heal ends all cuts and rejects.
-func (w *network) heal() error {
-	for c := range w.rejects {
-		if err := w.changeReject("del", c); err != nil {
+func (n *network) heal() error {
+	for c := range n.rejects {
+		if err := n.changeReject("del", c); err != nil {
 			return err
 		}
-		delete(w.rejects, c)
+		delete(n.rejects, c)
 	}
-	for c := range w.cuts {
-		if err := w.sandboxes[c.to].run(fmt.Sprintf("ip rule del pref %d", cutPriority+c.from)); err != nil {
+	for c := range n.cuts {
+		if err := n.sandboxes[c.to].run(fmt.Sprintf("ip rule del pref %d", cutPriority+c.from)); err != nil {
 			return err
 		}
-		delete(w.cuts, c)
+		delete(n.cuts, c)
 	}
 	return nil
 }
@@ -167,13 +167,13 @@ func (w *network) heal() error {
 const dialTimeout = 2 * time.Second
 
 // dial opens a client connection to addr, from the hub if there is one.
-func (w *network) dial(ctx context.Context, addr string) (net.Conn, error) {
+func (n *network) dial(ctx context.Context, addr string) (net.Conn, error) {
 	d := net.Dialer{Timeout: dialTimeout}
-	if w.hub == nil {
+	if n.hub == nil {
 		return d.DialContext(ctx, "tcp", addr)
 	}
 	var conn net.Conn
-	err := w.hub.do(func() (err error) {
+	err := n.hub.do(func() (err error) {
 		conn, err = d.DialContext(ctx, "tcp", addr)
 		return err
 	})
@@ -181,11 +181,11 @@ func (w *network) dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // close ends the sandboxes' threads and the processes that they have started.
-func (w *network) close() {
-	for _, s := range w.sandboxes {
+func (n *network) close() {
+	for _, s := range n.sandboxes {
 		s.close()
 	}
-	if w.hub != nil {
-		w.hub.close()
+	if n.hub != nil {
+		n.hub.close()
 	}
 }

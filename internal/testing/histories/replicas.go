@@ -101,11 +101,11 @@ type snapshotCount struct {
 }
 
 // intercept is a gRPC stream interceptor that counts the snapshots on each stream.
-func (n *snapshotCount) intercept(
+func (c *snapshotCount) intercept(
 	ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	s, err := open(ctx, d, conn, method, opts...)
-	return countedStream{s, n}, err
+	return countedStream{s, c}, err
 }
 
 type countedStream struct {

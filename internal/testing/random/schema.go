@@ -46,7 +46,7 @@ type generator struct {
 	members map[string]map[string]*schema.Relation
 }
 
-func (m *generator) chance(percent int) bool { return m.IntN(100) < percent }
+func (g *generator) chance(percent int) bool { return g.IntN(100) < percent }
 
 func pick[T any](r *rand.Rand, choices []T) T { return choices[r.IntN(len(choices))] }
 
@@ -79,76 +79,76 @@ func Schema(r *rand.Rand, kinds Kinds) *schema.Schema {
 
 // build builds the schema in three passes. It declares all names, then gives the relations their
 // subject types, and finally generates the expressions, which may refer to any name.
-func (m *generator) build() *schema.Schema {
-	m.schema = &schema.Schema{Uses: []schema.Use{{Flag: "expiration"}, {Flag: "self"}}}
+func (g *generator) build() *schema.Schema {
+	g.schema = &schema.Schema{Uses: []schema.Use{{Flag: "expiration"}, {Flag: "self"}}}
 	header := ""
-	if m.chance(30) {
-		m.schema.Uses = append(m.schema.Uses, schema.Use{Flag: "openfga"})
+	if g.chance(30) {
+		g.schema.Uses = append(g.schema.Uses, schema.Use{Flag: "openfga"})
 		header = "use openfga"
 	}
-	if m.kinds.Traits {
+	if g.kinds.Traits {
 		parsed, err := schema.Parse(header + caveats)
 		if err != nil {
 			panic(err)
 		}
-		m.schema.Caveats = pickSome(m.Rand, parsed.Caveats, 1, 2)
+		g.schema.Caveats = pickSome(g.Rand, parsed.Caveats, 1, 2)
 	}
 	limit := 4
-	if m.kinds.Dense {
+	if g.kinds.Dense {
 		limit = 1
 	}
-	for i, name := range append([]string{"user"}, pickSome(m.Rand, typeNames[1:], 1, limit)...) {
-		m.declare(name, i == 0)
+	for i, name := range append([]string{"user"}, pickSome(g.Rand, typeNames[1:], 1, limit)...) {
+		g.declare(name, i == 0)
 	}
-	for _, d := range m.schema.Definitions {
+	for _, d := range g.schema.Definitions {
 		for _, rel := range d.Relations {
 			if rel.Rewrite == nil {
-				m.restrict(rel)
-				if m.schema.IsOpenFGA() && rel.Name != "parent" && m.chance(50) {
+				g.restrict(rel)
+				if g.schema.IsOpenFGA() && rel.Name != "parent" && g.chance(50) {
 					// The placeholder makes the last pass give this relation an expression.
 					rel.Rewrite = &schema.Nil{}
 				}
 			}
 		}
 	}
-	for _, d := range m.schema.Definitions {
+	for _, d := range g.schema.Definitions {
 		for _, rel := range d.Relations {
 			if rel.Rewrite != nil {
-				rel.Rewrite = m.expr(d, 0)
+				rel.Rewrite = g.expr(d, 0)
 				if !rel.IsPermission() {
-					rel.Rewrite = m.withThis(rel.Rewrite)
+					rel.Rewrite = g.withThis(rel.Rewrite)
 				}
 			}
 		}
 	}
-	return m.schema
+	return g.schema
 }
 
 // declare adds a definition with random relations and permissions that have only names so far. If
 // bare is set, the definition is usually empty, as a user type would be.
-func (m *generator) declare(name string, bare bool) {
+func (g *generator) declare(name string, bare bool) {
 	d := &schema.Definition{Name: name}
-	m.members[name] = map[string]*schema.Relation{}
-	if !bare || m.chance(25) {
-		for _, n := range pickSome(m.Rand, relationNames, 2, 4) {
+	g.members[name] = map[string]*schema.Relation{}
+	if !bare || g.chance(25) {
+		for _, n := range pickSome(g.Rand, relationNames, 2, 4) {
 			d.Relations = append(d.Relations, &schema.Relation{Name: n})
 		}
-		for _, n := range pickSome(m.Rand, permissionNames, 1, 4) {
+		for _, n := range pickSome(g.Rand, permissionNames, 1, 4) {
 			d.Relations = append(d.Relations, &schema.Relation{Name: n, Rewrite: &schema.Nil{}})
 		}
 	}
 	for _, rel := range d.Relations {
-		m.members[name][rel.Name] = rel
+		g.members[name][rel.Name] = rel
 	}
-	m.schema.Definitions = append(m.schema.Definitions, d)
+	g.schema.Definitions = append(g.schema.Definitions, d)
 }
 
 // restrict gives rel one to four random subject types. A relation named parent never gets a
 // wildcard, so that arrows can follow it.
-func (m *generator) restrict(rel *schema.Relation) {
+func (g *generator) restrict(rel *schema.Relation) {
 	seen := map[string]bool{}
-	for range 1 + m.IntN(4) {
-		t := m.restriction(rel)
+	for range 1 + g.IntN(4) {
+		t := g.restriction(rel)
 		if !seen[t.String()] {
 			seen[t.String()] = true
 			rel.Types = append(rel.Types, t)
@@ -157,69 +157,69 @@ func (m *generator) restrict(rel *schema.Relation) {
 }
 
 // restriction returns one random subject type for rel.
-func (m *generator) restriction(rel *schema.Relation) schema.TypeRestriction {
-	d := pick(m.Rand, m.schema.Definitions)
+func (g *generator) restriction(rel *schema.Relation) schema.TypeRestriction {
+	d := pick(g.Rand, g.schema.Definitions)
 	userPercent, usersetPercent := 50, 60
-	if m.kinds.Dense {
+	if g.kinds.Dense {
 		userPercent, usersetPercent = 20, 85
 	}
-	if rel.Name != "parent" && m.chance(userPercent) {
-		d = m.schema.Definitions[0]
+	if rel.Name != "parent" && g.chance(userPercent) {
+		d = g.schema.Definitions[0]
 	}
 	t := schema.TypeRestriction{Type: d.Name}
 	switch {
 	case rel.Name == "parent":
-		if len(d.Relations) > 0 && m.chance(10) {
-			t.Relation = pick(m.Rand, d.Relations).Name
+		if len(d.Relations) > 0 && g.chance(10) {
+			t.Relation = pick(g.Rand, d.Relations).Name
 		}
-	case len(d.Relations) > 0 && m.chance(usersetPercent):
-		t.Relation = pick(m.Rand, d.Relations).Name
-	case m.chance(20):
+	case len(d.Relations) > 0 && g.chance(usersetPercent):
+		t.Relation = pick(g.Rand, d.Relations).Name
+	case g.chance(20):
 		t.Wildcard = true
 	}
-	if m.kinds.Traits && m.chance(35) {
-		t.Caveat = pick(m.Rand, m.schema.Caveats).Name
+	if g.kinds.Traits && g.chance(35) {
+		t.Caveat = pick(g.Rand, g.schema.Caveats).Name
 	}
-	if m.kinds.Traits && m.chance(15) {
+	if g.kinds.Traits && g.chance(15) {
 		t.Expiration = true
 	}
 	return t
 }
 
 // expr returns a random expression for d. The deeper it is nested, the more likely it is a leaf.
-func (m *generator) expr(d *schema.Definition, depth int) schema.Expr {
-	if depth >= 3 || m.chance(25+15*depth) {
-		return m.leaf(d)
+func (g *generator) expr(d *schema.Definition, depth int) schema.Expr {
+	if depth >= 3 || g.chance(25+15*depth) {
+		return g.leaf(d)
 	}
-	first, second := m.expr(d, depth+1), m.expr(d, depth+1)
-	switch n := m.IntN(100); {
+	first, second := g.expr(d, depth+1), g.expr(d, depth+1)
+	switch n := g.IntN(100); {
 	case n < 25:
 		return &schema.Intersection{Children: []schema.Expr{first, second}}
-	case n < 45 && m.kinds.Negation:
+	case n < 45 && g.kinds.Negation:
 		return &schema.Exclusion{Base: first, Minus: second}
 	case n < 60:
-		return &schema.Union{Children: []schema.Expr{first, second, m.expr(d, depth+1)}}
+		return &schema.Union{Children: []schema.Expr{first, second, g.expr(d, depth+1)}}
 	}
 	return &schema.Union{Children: []schema.Expr{first, second}}
 }
 
 // withThis returns e with one occurrence of "_this", which stands for the relation's own tuples.
 // It either replaces an operand of e or forms a union with that operand.
-func (m *generator) withThis(e schema.Expr) schema.Expr {
+func (g *generator) withThis(e schema.Expr) schema.Expr {
 	switch e := e.(type) {
 	case *schema.Union:
-		i := m.IntN(len(e.Children))
-		e.Children[i] = m.withThis(e.Children[i])
+		i := g.IntN(len(e.Children))
+		e.Children[i] = g.withThis(e.Children[i])
 	case *schema.Intersection:
-		e.Children[0] = m.withThis(e.Children[0])
+		e.Children[0] = g.withThis(e.Children[0])
 	case *schema.Exclusion:
-		if m.chance(25) {
-			e.Minus = m.withThis(e.Minus)
+		if g.chance(25) {
+			e.Minus = g.withThis(e.Minus)
 		} else {
-			e.Base = m.withThis(e.Base)
+			e.Base = g.withThis(e.Base)
 		}
 	default:
-		if m.chance(35) {
+		if g.chance(35) {
 			return &schema.This{}
 		}
 		return &schema.Union{Children: []schema.Expr{&schema.This{}, e}}
@@ -228,29 +228,29 @@ func (m *generator) withThis(e schema.Expr) schema.Expr {
 }
 
 // leaf returns a random expression without operands.
-func (m *generator) leaf(d *schema.Definition) schema.Expr {
-	switch n := m.IntN(100); {
+func (g *generator) leaf(d *schema.Definition) schema.Expr {
+	switch n := g.IntN(100); {
 	case n < 3:
 		return &schema.Nil{}
 	case n < 8:
 		return &schema.Self{}
 	case n < 45:
-		if a := m.arrow(d); a != nil {
+		if a := g.arrow(d); a != nil {
 			return a
 		}
 	}
-	return &schema.Ref{Name: pick(m.Rand, d.Relations).Name}
+	return &schema.Ref{Name: pick(g.Rand, d.Relations).Name}
 }
 
 // arrow returns a random arrow that is valid in d, or nil if there is none.
-func (m *generator) arrow(d *schema.Definition) schema.Expr {
+func (g *generator) arrow(d *schema.Definition) schema.Expr {
 	var all []*schema.Arrow
 	for _, tupleset := range d.Relations {
 		if tupleset.Rewrite != nil || slices.ContainsFunc(tupleset.Types, func(t schema.TypeRestriction) bool { return t.Wildcard }) {
 			continue
 		}
 		for _, t := range tupleset.Types {
-			for name := range m.members[t.Type] {
+			for name := range g.members[t.Type] {
 				all = append(all, &schema.Arrow{Tupleset: tupleset.Name, Target: name})
 			}
 		}
@@ -259,8 +259,8 @@ func (m *generator) arrow(d *schema.Definition) schema.Expr {
 		return nil
 	}
 	slices.SortFunc(all, func(a, b *schema.Arrow) int { return strings.Compare(a.String(), b.String()) })
-	a := pick(m.Rand, all)
-	a.All = m.kinds.Negation && m.chance(25)
-	a.Any = !a.All && m.chance(20)
+	a := pick(g.Rand, all)
+	a.All = g.kinds.Negation && g.chance(25)
+	a.Any = !a.All && g.chance(20)
 	return a
 }

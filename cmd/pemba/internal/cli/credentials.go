@@ -26,45 +26,45 @@ type CredentialFlags struct {
 	keyGiven bool
 }
 
-func (o *CredentialFlags) addFlags(cmd *cobra.Command) {
+func (c *CredentialFlags) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.Key, "key", "", "`KEY` for the server; other users of this machine can see it here, so prefer --key-file or the variable")
-	f.StringVar(&o.KeyFile, "key-file", "", "`FILE` with the key")
+	f.StringVar(&c.Key, "key", "", "`KEY` for the server; other users of this machine can see it here, so prefer --key-file or the variable")
+	f.StringVar(&c.KeyFile, "key-file", "", "`FILE` with the key")
 	MarkConnectionFlags(cmd, "key", "key-file")
-	o.AddTLSFlags(cmd)
+	c.AddTLSFlags(cmd)
 	previousPreRun := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		o.keyGiven = f.Changed("key")
+		c.keyGiven = f.Changed("key")
 		if err := previousPreRun(cmd, args); err != nil {
 			return err
 		}
-		if o.keyGiven && !f.Changed("key-file") {
+		if c.keyGiven && !f.Changed("key-file") {
 			// The flag --key overrides a key file that an environment variable names.
-			o.KeyFile = ""
+			c.KeyFile = ""
 		}
 		return nil
 	}
 }
 
 // AddTLSFlags adds the flags for TLS and --insecure, but not the flags for the key.
-func (o *CredentialFlags) AddTLSFlags(cmd *cobra.Command) {
+func (c *CredentialFlags) AddTLSFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.BoolVar(&o.TLS.requested, "tls", false, "use TLS and trust the system's certificate authorities")
-	f.StringVar(&o.TLS.CA, "tls-ca", "", "use TLS and trust the certificate authorities in this `FILE`")
-	f.StringVar(&o.TLS.Cert, "tls-cert", "", "`FILE` with the client certificate")
-	f.StringVar(&o.TLS.Key, "tls-key", "", "`FILE` with the private key of the client certificate")
-	f.BoolVar(&o.insecure, "insecure", false, "allow sending the key without TLS to a non-loopback address")
+	f.BoolVar(&c.TLS.requested, "tls", false, "use TLS and trust the system's certificate authorities")
+	f.StringVar(&c.TLS.CA, "tls-ca", "", "use TLS and trust the certificate authorities in this `FILE`")
+	f.StringVar(&c.TLS.Cert, "tls-cert", "", "`FILE` with the client certificate")
+	f.StringVar(&c.TLS.Key, "tls-key", "", "`FILE` with the private key of the client certificate")
+	f.BoolVar(&c.insecure, "insecure", false, "allow sending the key without TLS to a non-loopback address")
 	MarkConnectionFlags(cmd, "tls", "tls-ca", "tls-cert", "tls-key", "insecure")
 }
 
 // dialOptions returns the gRPC options for TLS and the key. It fails if the key would be sent to one
 // of addrs in plaintext, as CheckTransport describes.
-func (o *CredentialFlags) dialOptions(addrs []string) ([]grpc.DialOption, error) {
-	key, err := o.readKey()
+func (c *CredentialFlags) dialOptions(addrs []string) ([]grpc.DialOption, error) {
+	key, err := c.readKey()
 	if err != nil {
 		return nil, err
 	}
-	config, err := o.TLS.Config()
+	config, err := c.TLS.Config()
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (o *CredentialFlags) dialOptions(addrs []string) ([]grpc.DialOption, error)
 	if key == "" {
 		return options, nil
 	}
-	if err := o.CheckTransport("key", addrs); err != nil {
+	if err := c.CheckTransport("key", addrs); err != nil {
 		return nil, err
 	}
 	return append(options, grpc.WithPerRPCCredentials(Bearer(key))), nil
@@ -84,10 +84,10 @@ func (o *CredentialFlags) dialOptions(addrs []string) ([]grpc.DialOption, error)
 
 // CheckTransport returns an error if a secret would be sent in plaintext to an address that is not
 // loopback, unless --insecure allows it. secret names the kind of secret for the message.
-func (o *CredentialFlags) CheckTransport(secret string, addrs []string) error {
+func (c *CredentialFlags) CheckTransport(secret string, addrs []string) error {
 	for _, addr := range addrs {
 		host, _, _ := net.SplitHostPort(addr)
-		if !o.TLS.isEnabled() && !o.insecure && !system.IsLoopback(host) {
+		if !c.TLS.isEnabled() && !c.insecure && !system.IsLoopback(host) {
 			return fmt.Errorf("refusing to send the %s to %s without TLS; use --tls or --tls-ca, or --insecure to send it in plaintext", secret, addr)
 		}
 	}
@@ -96,22 +96,22 @@ func (o *CredentialFlags) CheckTransport(secret string, addrs []string) error {
 
 // readKey returns the key, or "" if there is none. A key file takes precedence over a key in an
 // environment variable.
-func (o *CredentialFlags) readKey() (string, error) {
-	if o.KeyFile == "" {
-		return CheckKey("the key", strings.TrimSpace(o.Key))
+func (c *CredentialFlags) readKey() (string, error) {
+	if c.KeyFile == "" {
+		return CheckKey("the key", strings.TrimSpace(c.Key))
 	}
-	if o.keyGiven {
+	if c.keyGiven {
 		return "", errors.New("use only one of --key and --key-file")
 	}
-	data, err := system.ReadFile(o.KeyFile)
+	data, err := system.ReadFile(c.KeyFile)
 	if err != nil {
 		return "", err
 	}
 	key := strings.TrimSpace(string(data))
 	if key == "" {
-		return "", fmt.Errorf("--key-file %s is empty", o.KeyFile)
+		return "", fmt.Errorf("--key-file %s is empty", c.KeyFile)
 	}
-	return CheckKey(o.KeyFile, key)
+	return CheckKey(c.KeyFile, key)
 }
 
 // CheckKey returns key if it can be sent in a header. It refuses spaces and other characters that
@@ -151,37 +151,37 @@ type TLSFlags struct {
 }
 
 // isEnabled reports whether connections use TLS.
-func (c TLSFlags) isEnabled() bool { return c.requested || c.CA != "" || c.Cert != "" }
+func (f TLSFlags) isEnabled() bool { return f.requested || f.CA != "" || f.Cert != "" }
 
 // Config reads the files and returns the TLS configuration. It returns nil if TLS is not enabled.
-func (c TLSFlags) Config() (*tls.Config, error) {
-	if (c.Cert == "") != (c.Key == "") {
+func (f TLSFlags) Config() (*tls.Config, error) {
+	if (f.Cert == "") != (f.Key == "") {
 		return nil, errors.New("--tls-cert and --tls-key must be used together")
 	}
-	if !c.isEnabled() {
+	if !f.isEnabled() {
 		return nil, nil
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if c.CA != "" {
-		pem, err := system.ReadFile(c.CA)
+	if f.CA != "" {
+		pem, err := system.ReadFile(f.CA)
 		if err != nil {
 			return nil, err
 		}
-		config.RootCAs, err = system.ParseAuthorities(pem, c.CA)
+		config.RootCAs, err = system.ParseAuthorities(pem, f.CA)
 		if err != nil {
 			return nil, err
 		}
 	}
-	if c.Cert != "" {
-		cert, err := system.ReadFile(c.Cert)
+	if f.Cert != "" {
+		cert, err := system.ReadFile(f.Cert)
 		if err != nil {
 			return nil, err
 		}
-		key, err := system.ReadFile(c.Key)
+		key, err := system.ReadFile(f.Key)
 		if err != nil {
 			return nil, err
 		}
-		pair, err := system.ParseCertificate(cert, key, c.Cert, c.Key)
+		pair, err := system.ParseCertificate(cert, key, f.Cert, f.Key)
 		if err != nil {
 			return nil, err
 		}

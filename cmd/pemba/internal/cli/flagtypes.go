@@ -14,34 +14,34 @@ import (
 // A TimeFlag is the value of a flag that takes a time in RFC 3339 format, or a duration before now.
 type TimeFlag struct{ time.Time }
 
-func (m *TimeFlag) Type() string { return "TIME" }
+func (f *TimeFlag) Type() string { return "TIME" }
 
-func (m *TimeFlag) String() string {
-	if m.IsZero() {
+func (f *TimeFlag) String() string {
+	if f.IsZero() {
 		return ""
 	}
-	return m.Format(time.RFC3339)
+	return f.Format(time.RFC3339)
 }
 
-func (m *TimeFlag) Set(s string) error {
+func (f *TimeFlag) Set(s string) error {
 	if ago, err := time.ParseDuration(s); err == nil && ago >= 0 {
-		m.Time = time.Now().Add(-ago)
+		f.Time = time.Now().Add(-ago)
 		return nil
 	}
 	parsed, err := time.Parse(time.RFC3339, s)
 	if err != nil {
 		return errors.New("expected a duration before now such as 2h, or a time such as 2026-05-04T12:00:00Z")
 	}
-	m.Time = parsed
+	f.Time = parsed
 	return nil
 }
 
 // Proto returns the time as a message, or nil if the flag was not set.
-func (m *TimeFlag) Proto() *timestamppb.Timestamp {
-	if m.IsZero() {
+func (f *TimeFlag) Proto() *timestamppb.Timestamp {
+	if f.IsZero() {
 		return nil
 	}
-	return timestamppb.New(m.Time)
+	return timestamppb.New(f.Time)
 }
 
 // A ByteSize is the value of a flag that takes a number of bytes, such as 64MiB, 1GB or 4096.

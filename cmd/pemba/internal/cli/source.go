@@ -20,9 +20,9 @@ type SourceFlags struct{ credentials CredentialFlags }
 var SourceFlagNames = []string{"from-key-file", "from-tls", "from-tls-ca", "from-insecure"}
 
 // Add adds the flags to cmd.
-func (o *SourceFlags) Add(cmd *cobra.Command) {
+func (s *SourceFlags) Add(cmd *cobra.Command) {
 	f := cmd.Flags()
-	c := &o.credentials
+	c := &s.credentials
 	f.StringVar(&c.KeyFile, "from-key-file", "", "`FILE` with the key of the source")
 	f.BoolVar(&c.TLS.requested, "from-tls", false, "use TLS for the source and trust the system's certificate authorities")
 	f.StringVar(&c.TLS.CA, "from-tls-ca", "", "use TLS for the source and trust the certificate authorities in this `FILE`")
@@ -31,8 +31,8 @@ func (o *SourceFlags) Add(cmd *cobra.Command) {
 
 // Credentials returns the key and the TLS configuration for the source at addr, which is HOST:PORT.
 // The key is empty if none was given, and the configuration is nil for plaintext.
-func (o *SourceFlags) Credentials(addr string) (key string, config *tls.Config, err error) {
-	c := &o.credentials
+func (s *SourceFlags) Credentials(addr string) (key string, config *tls.Config, err error) {
+	c := &s.credentials
 	if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
 		return "", nil, fmt.Errorf("source %q: expected HOST:PORT, for example spicedb.example.com:50051", addr)
 	}
@@ -52,27 +52,27 @@ func (o *SourceFlags) Credentials(addr string) (key string, config *tls.Config, 
 
 // Dial returns the gRPC source at addr, which is HOST:PORT. It uses the timeout of env, but not its
 // credentials.
-func (o *SourceFlags) Dial(env *Env, addr string) (*Servers, error) {
-	if _, _, err := o.Credentials(addr); err != nil {
+func (s *SourceFlags) Dial(env *Env, addr string) (*Servers, error) {
+	if _, _, err := s.Credentials(addr); err != nil {
 		return nil, err
 	}
-	return (&Env{IO: env.IO, Addrs: addr, Timeout: env.Timeout, Dialer: env.Dialer, CredentialFlags: o.credentials}).Dial()
+	return (&Env{IO: env.IO, Addrs: addr, Timeout: env.Timeout, Dialer: env.Dialer, CredentialFlags: s.credentials}).Dial()
 }
 
 // HTTPClient returns a client for the HTTP source at the URL base, and the key to send, which is
 // empty if none was given. The scheme of the URL decides whether TLS is used. The client does not
 // follow redirects.
-func (o *SourceFlags) HTTPClient(base string) (client *http.Client, key string, err error) {
+func (s *SourceFlags) HTTPClient(base string) (client *http.Client, key string, err error) {
 	u, err := url.Parse(base)
 	if err != nil || !isPlainHTTPURL(u) {
 		return nil, "", errors.New("the source must be a URL without a user and a query, for example http://openfga.example.com:8080")
 	}
-	o.credentials.TLS.requested = u.Scheme == "https"
-	if !o.credentials.TLS.requested && o.credentials.TLS.CA != "" {
+	s.credentials.TLS.requested = u.Scheme == "https"
+	if !s.credentials.TLS.requested && s.credentials.TLS.CA != "" {
 		return nil, "", errors.New("--from-tls-ca needs an https URL")
 	}
 	// If the URL has no port, its scheme serves as the name of the port.
-	key, config, err := o.Credentials(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme)))
+	key, config, err := s.Credentials(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme)))
 	// Limit the connections, because a command may read thousands of stores at the same time.
 	const maxConns = 16
 	return &http.Client{

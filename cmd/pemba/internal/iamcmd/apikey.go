@@ -71,11 +71,11 @@ type apiKeyFlags struct {
 	scopes []string
 }
 
-func (o *apiKeyFlags) add(cmd *cobra.Command) {
-	o.cmd = cmd
-	o.addExpiry(cmd)
-	cmd.Flags().StringVar(&o.description, "description", "", "description, up to 256 characters")
-	cmd.Flags().StringSliceVar(&o.scopes, "scopes", nil, "`SCOPE,...` that limit what the key can be used for")
+func (f *apiKeyFlags) add(cmd *cobra.Command) {
+	f.cmd = cmd
+	f.addExpiry(cmd)
+	cmd.Flags().StringVar(&f.description, "description", "", "description, up to 256 characters")
+	cmd.Flags().StringSliceVar(&f.scopes, "scopes", nil, "`SCOPE,...` that limit what the key can be used for")
 }
 
 func newAPIKeyCreateCommand(env *cli.Env) *cobra.Command {

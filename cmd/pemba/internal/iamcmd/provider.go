@@ -117,38 +117,38 @@ type providerFlags struct {
 	noSecret      bool
 }
 
-func (o *providerFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&o.issuer, "issuer", "", "address of the OpenID Connect issuer, exactly as it names itself")
-	cmd.Flags().StringSliceVar(&o.clients, "client-id", nil, "`IDS` of clients at the issuer whose ID tokens are accepted; \"pemba iam login\" uses the first")
-	cmd.Flags().StringVar(&o.nameClaim, "name-claim", "",
+func (f *providerFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.issuer, "issuer", "", "address of the OpenID Connect issuer, exactly as it names itself")
+	cmd.Flags().StringSliceVar(&f.clients, "client-id", nil, "`IDS` of clients at the issuer whose ID tokens are accepted; \"pemba iam login\" uses the first")
+	cmd.Flags().StringVar(&f.nameClaim, "name-claim", "",
 		"`CLAIM` of ID tokens with the user's name (default: sub); email counts only if the issuer has verified it")
-	cmd.Flags().StringVar(&o.groupsClaim, "groups-claim", "", "`CLAIM` with the user's groups, for \"pemba iam group-mapping\" (default: groups)")
-	cmd.Flags().BoolVar(&o.trustEmail, "trust-email", false, "accept email addresses without the claim email_verified; only if users cannot choose theirs")
-	cmd.Flags().StringVar(&o.consoleClient, "console-client-id", "",
+	cmd.Flags().StringVar(&f.groupsClaim, "groups-claim", "", "`CLAIM` with the user's groups, for \"pemba iam group-mapping\" (default: groups)")
+	cmd.Flags().BoolVar(&f.trustEmail, "trust-email", false, "accept email addresses without the claim email_verified; only if users cannot choose theirs")
+	cmd.Flags().StringVar(&f.consoleClient, "console-client-id", "",
 		"`ID` of the client as which the web console signs people in (default: the first --client-id)")
-	cmd.Flags().StringVar(&o.secretFile, "console-client-secret-file", "",
+	cmd.Flags().StringVar(&f.secretFile, "console-client-secret-file", "",
 		"`FILE` with the secret of that client, - for standard input; the server stores it encrypted")
 }
 
 // request returns the request that sets the provider. The caller fills in the federation.
-func (o *providerFlags) request(stdio *cli.IO) (*iamv1.SetIdentityProviderRequest, error) {
+func (f *providerFlags) request(stdio *cli.IO) (*iamv1.SetIdentityProviderRequest, error) {
 	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: &iamv1.IdentityProvider{
-		Issuer: o.issuer, ClientIds: o.clients, NameClaim: o.nameClaim, GroupsClaim: o.groupsClaim, TrustEmail: o.trustEmail, ConsoleClientId: o.consoleClient,
+		Issuer: f.issuer, ClientIds: f.clients, NameClaim: f.nameClaim, GroupsClaim: f.groupsClaim, TrustEmail: f.trustEmail, ConsoleClientId: f.consoleClient,
 	}}
-	if o.noSecret {
+	if f.noSecret {
 		// An empty secret removes the stored secret, whereas nil keeps it.
 		r.ConsoleClientSecret = new(string)
 	}
-	if o.secretFile == "" {
+	if f.secretFile == "" {
 		return r, nil
 	}
-	data, err := stdio.ReadFile(o.secretFile)
+	data, err := stdio.ReadFile(f.secretFile)
 	if err != nil {
 		return nil, fmt.Errorf("--console-client-secret-file: %w", err)
 	}
 	secret := strings.TrimSpace(string(data))
 	if secret == "" {
-		return nil, fmt.Errorf("--console-client-secret-file: %s is empty; omit the flag for a client without a secret", o.secretFile)
+		return nil, fmt.Errorf("--console-client-secret-file: %s is empty; omit the flag for a client without a secret", f.secretFile)
 	}
 	r.ConsoleClientSecret = &secret
 	return r, nil

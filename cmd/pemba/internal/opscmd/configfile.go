@@ -26,7 +26,7 @@ const maxConfigBytes = 1 << 20
 // "FILE:LINE". Flags that have their default value are absent.
 type flagSources map[string]string
 
-func (o flagSources) isSet(flag string) bool { return o[flag] != "" }
+func (s flagSources) isSet(flag string) bool { return s[flag] != "" }
 
 // addConfig adds --config to a command that has flags of a node. Call it after adding all other flags.
 // The command line overrides environment variables, and these override the file. Before the command

@@ -126,8 +126,8 @@ func printValidationResult(stdio *cli.IO, result validationResult) error {
 
 // validate checks one file. Mistakes in the file are reported in the result. The error reports other
 // failures, such as a file that cannot be read.
-func (c *validator) validate(ctx context.Context, name string) (validationResult, error) {
-	data, release, err := c.stdio.OpenRereadable(ctx, name)
+func (v *validator) validate(ctx context.Context, name string) (validationResult, error) {
+	data, release, err := v.stdio.OpenRereadable(ctx, name)
 	if err != nil {
 		return validationResult{}, err
 	}
@@ -135,28 +135,28 @@ func (c *validator) validate(ctx context.Context, name string) (validationResult
 	kind := cli.DetectFileKind(name, data)
 	isModel := filepath.Ext(name) == ".fga" || filepath.Ext(name) == ".mod"
 	if kind == cli.TupleFile && !isModel {
-		return c.validateTuples(ctx, name, data)
+		return v.validateTuples(ctx, name, data)
 	}
 	text, err := cli.ReadAll(name, data)
 	if err != nil {
 		return validationResult{}, err
 	}
 	// Every other kind of file has a schema, which applies to the tuple files that follow it.
-	c.schemaName = name
-	c.schema = nil
-	run := c.runTests
+	v.schemaName = name
+	v.schema = nil
+	run := v.runTests
 	switch {
 	case isModel:
 		source, invalid := modelText(name, text, 1)
 		if invalid != nil {
 			return validationResult{File: name, Errors: []string{cli.OneLine(invalid.Error())}}, nil
 		}
-		c.schema, err = schema.Parse(source)
+		v.schema, err = schema.Parse(source)
 		return validationResult{File: name, OK: true, summary: "model"}, err
 	case kind == cli.SchemaFile:
-		return c.validateSchema(name, string(text)), nil
+		return v.validateSchema(name, string(text)), nil
 	case validationfile.IsStoreFile(name, text):
-		run = c.runStoreTests
+		run = v.runStoreTests
 	}
 	result, err := run(ctx, name, text)
 	if err != nil {
@@ -165,13 +165,13 @@ func (c *validator) validate(ctx context.Context, name string) (validationResult
 	return result, nil
 }
 
-func (c *validator) validateSchema(name, text string) validationResult {
+func (v *validator) validateSchema(name, text string) validationResult {
 	source := validationfile.NewSchema(name, text, 1)
 	if err := source.ResolveImports(); err != nil {
 		return validationResult{File: name, Errors: []string{cli.OneLine(err.Error())}}
 	}
 	parsed, warnings, errs := source.Check()
-	c.schema = parsed
+	v.schema = parsed
 	result := validationResult{File: name, OK: len(errs) == 0, summary: "schema"}
 	for _, e := range errs {
 		result.Errors = append(result.Errors, cli.OneLine(e.Error()))
@@ -187,18 +187,18 @@ const maxTupleErrors = 100
 
 var errTooManyErrors = errors.New("too many errors; the rest of the file was not checked")
 
-func (c *validator) validateTuples(ctx context.Context, name string, data *io.SectionReader) (validationResult, error) {
+func (v *validator) validateTuples(ctx context.Context, name string, data *io.SectionReader) (validationResult, error) {
 	result := validationResult{File: name}
 	// Without a schema, every tuple that can be parsed is valid.
 	check := func(tuple.Tuple) error { return nil }
 	scope := "only the syntax was checked"
-	if c.schema != nil {
-		g, err := graph.Compile(c.schema, store.New(store.Options{}).Symbols())
+	if v.schema != nil {
+		g, err := graph.Compile(v.schema, store.New(store.Options{}).Symbols())
 		if err != nil {
-			return result, fmt.Errorf("%s: %w", c.schemaName, err)
+			return result, fmt.Errorf("%s: %w", v.schemaName, err)
 		}
 		check = g.CheckTuple
-		scope = "allowed by the schema in " + c.schemaName
+		scope = "allowed by the schema in " + v.schemaName
 	}
 	err := checkTupleLines(cli.FileLines(ctx, data, name), check, &result)
 	switch {
@@ -237,7 +237,7 @@ func checkTupleLines(lines iter.Seq2[cli.Input, error], check func(tuple.Tuple) 
 }
 
 // runTests checks a validation file and runs its assertions.
-func (c *validator) runTests(ctx context.Context, name string, data []byte) (validationResult, error) {
+func (v *validator) runTests(ctx context.Context, name string, data []byte) (validationResult, error) {
 	result := validationResult{File: name}
 	f, err := validationfile.Parse(name, data)
 	var invalid *validationfile.Error
@@ -266,19 +266,19 @@ func (c *validator) runTests(ctx context.Context, name string, data []byte) (val
 		result.Assertions = len(f.Assertions)
 		result.Expected = len(f.Expected)
 		result.summary = fmt.Sprintf("%d tuples, %d assertions, %d expected relations", result.Tuples, result.Assertions, result.Expected)
-		c.schema, _, _ = f.Schema.Check()
+		v.schema, _, _ = f.Schema.Check()
 	}
 	result.OK = len(r.Errors) == 0
 	return result, nil
 }
 
 // runStoreTests checks an OpenFGA store file and runs its tests.
-func (c *validator) runStoreTests(ctx context.Context, name string, data []byte) (validationResult, error) {
+func (v *validator) runStoreTests(ctx context.Context, name string, data []byte) (validationResult, error) {
 	r, err := validationfile.ValidateStore(ctx, name, data, modelText)
 	if err != nil {
 		return validationResult{}, err
 	}
-	c.schema = r.Schema
+	v.schema = r.Schema
 	result := validationResult{File: name, OK: len(r.Errors) == 0, Tuples: r.Tuples, Assertions: r.Checks + r.Lists}
 	result.summary = fmt.Sprintf("%d tuples, %d tests, %d checks, %d lists", r.Tuples, r.Tests, r.Checks, r.Lists)
 	for _, e := range r.Errors {
