@@ -22,7 +22,7 @@ func TestAdapters_MeasureEveryGoal(t *testing.T) {
 			defer node.Close()
 			c := &comparison{options: parsed(t, append([]string{"--pemba", node.Addr()}, small...)...), log: io.Discard}
 			c.adapter, c.token = name, ""
-			defer c.end(context.Background())
+			defer func() { _ = c.end(context.Background()) }()
 			var out bytes.Buffer
 			if err = c.open(t.Context()); err == nil {
 				err = c.measureGoals(t.Context(), &out)

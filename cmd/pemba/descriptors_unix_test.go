@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -50,7 +51,7 @@ const (
 	// clientHello is the preface of HTTP/2, followed by a SETTINGS frame.
 	clientHello = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 	// nodeHello begins a connection to the node port. See package cluster.
-	nodeHello = "N"
+	nodeHello = string(rune(member.Protocol)) + "N"
 )
 
 // connect opens a connection that stays open until the test ends, and reports whether the server keeps it.

@@ -66,7 +66,7 @@ func startNode(t *testing.T) *node {
 	go func() { ended <- server.Wait() }()
 	t.Cleanup(func() {
 		_ = server.Process.Signal(os.Interrupt)
-		<-ended
+		<-ended //nolint:errcheck // The exit status of an interrupted server does not matter.
 		if t.Failed() {
 			t.Logf("the server's log:\n%s", log.String())
 		}

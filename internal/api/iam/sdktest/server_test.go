@@ -78,7 +78,7 @@ func start(t *testing.T, flags ...string) *cloud {
 	go func() { ended <- server.Wait() }()
 	t.Cleanup(func() {
 		_ = server.Process.Signal(os.Interrupt)
-		<-ended
+		<-ended //nolint:errcheck // The exit status of an interrupted server does not matter.
 		if t.Failed() {
 			t.Logf("the server said:\n%s", log.String())
 		}
@@ -134,7 +134,7 @@ func (c *cloud) sdk(t *testing.T, creds credentials.Credentials) *ycsdk.SDK {
 		options.WithEndpointsResolver(endpoints.NewSingleEndpointResolver(c.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))),
 	)
 	must(t, err)
-	t.Cleanup(func() { sdk.Shutdown(context.Background()) })
+	t.Cleanup(func() { _ = sdk.Shutdown(context.Background()) })
 	return sdk
 }
 

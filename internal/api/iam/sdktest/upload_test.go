@@ -104,7 +104,7 @@ func TestUploads_ArriveUnchanged(t *testing.T) {
 	ca := filepath.Join(home, "ca.pem")
 	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
 	files := map[string][]byte{"empty": nil, "small": []byte("5\r\nhello\r\n0\r\n\r\n"), "large": make([]byte, 20<<20)}
-	rand.NewChaCha8([32]byte{}).Read(files["large"])
+	_, _ = rand.NewChaCha8([32]byte{}).Read(files["large"])
 	for name, data := range files {
 		must(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
 	}

@@ -69,7 +69,7 @@ func connectV2(t *testing.T, c *cloud, s secret) *vendor {
 		creds, err = credentials.ServiceAccountKeyFile(s.keyFile)
 		must(t, err)
 	case s.refreshToken != "":
-		creds = credentials.OAuthToken(s.refreshToken)
+		creds = credentials.OAuthToken(s.refreshToken) //nolint:staticcheck // Deprecated, but applications still sign in this way.
 	default:
 		creds = credentials.IAMToken(s.iamToken)
 	}
