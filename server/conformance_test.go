@@ -37,7 +37,7 @@ import (
 // their rules. A new API needs no new test. They observe refusals where the guard reports them to the
 // audit trail, so they do not depend on a protocol's format of errors.
 
-// A conformanceNode is a node with keys, the IAM, the playground and trialAPI.
+// A conformanceNode is a node with keys, the IAM, the playground and the API of registerTrialAPI.
 type conformanceNode struct {
 	client
 	*Server
