@@ -66,13 +66,16 @@ BUSY = -p $(shell echo $$(( $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) +
 test: ## Run the short tests, which need only Go
 	$(GO) $(GOTEST) $(BUSY) -short ./...
 
+# The integration tests mostly wait, so the linters run beside them, at the lowest priority.
 .PHONY: ci
-ci: lint test-all integration race ## Run the linters, all tests, the integration tests and the race detector; .ci/run installs what they need
+ci: ## Run the linters, the integration tests, all other tests and the race detector; .ci/run installs what they need
+	nice -n 19 $(MAKE) lint & lint=$$!; status=0; $(MAKE) integration || status=$$?; wait $$lint || status=$$?; exit $$status
+	$(MAKE) test-all race
 
 # test-all also runs what -short leaves out: more seeds, larger sizes, and tests that kill processes.
 .PHONY: test-all
 test-all:
-	$(GO) $(GOTEST) ./...
+	$(GO) $(GOTEST) $(BUSY) ./...
 	$(GO) -C bench/peers $(GOTEST) ./...
 
 # race runs the tests of the concurrent packages under the race detector, which needs a C compiler.

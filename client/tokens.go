@@ -15,14 +15,14 @@ import (
 // A view is the state of a tenant at one revision. Writes and reads return a consistency token, which is
 // an opaque string that identifies their view.
 type Consistency struct {
-	level level
+	mode  consistencyMode
 	token string
 }
 
-type level uint8
+type consistencyMode uint8
 
 const (
-	unset level = iota
+	unset consistencyMode = iota
 	anyView
 	atLeast
 	exactly
@@ -30,24 +30,24 @@ const (
 )
 
 // Any reads the server's current view without waiting. It may miss recent writes.
-func Any() Consistency { return Consistency{level: anyView} }
+func Any() Consistency { return Consistency{mode: anyView} }
 
 // AtLeast reads a view that is at least as new as the view that the consistency token identifies.
-func AtLeast(token string) Consistency { return Consistency{level: atLeast, token: token} }
+func AtLeast(token string) Consistency { return Consistency{mode: atLeast, token: token} }
 
 // Exactly reads the view that the consistency token identifies. The read fails if that view is older
 // than the server's history retention.
-func Exactly(token string) Consistency { return Consistency{level: exactly, token: token} }
+func Exactly(token string) Consistency { return Consistency{mode: exactly, token: token} }
 
 // Latest reads a view that includes all writes that were acknowledged before the request.
-func Latest() Consistency { return Consistency{level: latest} }
+func Latest() Consistency { return Consistency{mode: latest} }
 
 // Token returns the consistency token that was passed to AtLeast or Exactly. For every other
 // Consistency it returns "".
 func (c Consistency) Token() string { return c.token }
 
 func (c Consistency) message() *pb.Consistency {
-	switch c.level {
+	switch c.mode {
 	case atLeast:
 		return &pb.Consistency{Level: &pb.Consistency_AtLeast{AtLeast: c.token}}
 	case exactly:
@@ -69,7 +69,7 @@ func (c *Client) Effective(tenant string, asked Consistency) (string, Consistenc
 // consistency returns asked, or, if asked is unset and Config.ReadYourWrites applies, AtLeast with the
 // token of the tenant's newest write.
 func (c *Client) consistency(tenant string, asked Consistency) Consistency {
-	if asked.level == unset && c.config.ReadYourWrites {
+	if asked.mode == unset && c.config.ReadYourWrites {
 		if token := c.tokens.newest(tenant); token != "" {
 			return AtLeast(token)
 		}
