@@ -248,12 +248,15 @@ func (s *scheduler) removeLocked(t *task) {
 	}
 }
 
-// cancelWait ends the wait of t because its context has ended. If t has just received a slot, release
-// gives that up later.
+// cancelWait removes t from its queue, because its request has ended. If t was given a slot at the
+// same moment, cancelWait passes the slot on: a task that fails to acquire a slot need not release one.
 func (s *scheduler) cancelWait(t *task) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removeLocked(t)
+	if t.hasSlot {
+		s.handOverLocked(t)
+	}
 }
 
 // shedLocked makes room for t when too many questions wait. It refuses the newest question of the

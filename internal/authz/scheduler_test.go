@@ -263,3 +263,22 @@ func TestScheduler_CompilingOtherSchemasNeedsASlot(t *testing.T) {
 		t.Errorf("at the newest view: %s", got)
 	}
 }
+
+// A request can be cancelled at the moment at which its task gets a slot. If that slot were lost,
+// all later expensive questions and writes of schemas would wait for ever.
+func TestScheduler_KeepsASlotThatACancelledTaskWasGiven(t *testing.T) {
+	s := newScheduler(1, nil)
+	running, cancelled := &task{scheduler: s}, &task{scheduler: s}
+	if s.acquire(running) || !s.acquire(cancelled) {
+		t.Fatal("want the first task to get the only slot, and the second one to wait")
+	}
+	running.release()
+	s.cancelWait(cancelled)
+	if s.freeSlots != 1 {
+		t.Errorf("got %d free slots after the cancellation, want 1", s.freeSlots)
+	}
+	cancelled.release()
+	if s.freeSlots != 1 {
+		t.Errorf("got %d free slots after the cancelled task has also released its slot, want 1", s.freeSlots)
+	}
+}
