@@ -171,7 +171,7 @@ func TestLevel_IsHeldWhileANodeIsAlone(t *testing.T) {
 	})
 }
 
-// A member is downgraded while it is down, and the feature level rises meanwhile. It must stop when
+// A member is downgraded while it is down, and the feature level then rises. It must stop when
 // it comes back.
 func TestLevel_EndsAMemberThatGoesBackTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

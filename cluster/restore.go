@@ -206,7 +206,7 @@ func createRestored(cfg *Config, s *store.Store) (err error) {
 		return err
 	}
 	defer func() { _ = dir.close() }()
-	// Check again under the lock, because another process may have used the directory meanwhile.
+	// Check again under the lock, because another process may have used the directory since then.
 	if err := checkEmpty(dir.path); err != nil {
 		return err
 	}

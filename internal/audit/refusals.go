@@ -212,6 +212,6 @@ func (r *refusals) run(stop <-chan struct{}) {
 	}
 }
 
-// summaryReason stands in for the reasons of refused calls that are counted in one record because
+// summaryReason replaces the reasons of refused calls that are counted in one record because
 // there are too many different ones. No error has this reason.
 const summaryReason = "OTHERS"

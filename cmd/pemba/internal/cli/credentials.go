@@ -126,7 +126,7 @@ func CheckKey(source, key string) (string, error) {
 	return key, nil
 }
 
-// A Bearer is a gRPC credential that sends a key or token with each call. It does not insist on TLS,
+// A Bearer is a gRPC credential that sends a key or token with each call. It does not require TLS,
 // so call CheckTransport before using it.
 type Bearer string
 
