@@ -41,6 +41,7 @@ type Node struct {
 	leaderChange signal
 	freshness    freshness
 	clock        *clock
+	alarms       *alarms
 	started      time.Time
 	hashMarkers  hashMarkers
 	// membership is the lock for changes of the members. It is a channel of capacity 1 so that
@@ -189,6 +190,7 @@ func newNode(cfg Config, d *disk) *Node {
 	if d.trail != nil {
 		n.store.OnEffect(d.trail.Changed)
 	}
+	n.alarms = newAlarms(n.log)
 	n.applied = &appliedWaiters{store: n.store}
 	n.clock = &clock{wall: cfg.Now, mono: cfg.Mono}
 	n.started = time.Now()

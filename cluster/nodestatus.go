@@ -36,6 +36,7 @@ func (n *Node) ownStatus() NodeStatus {
 		MaxDepth:      n.cfg.MaxDepth,
 		RoleCatalogue: n.cfg.RoleCatalogue,
 		Memory:        n.memoryUse(),
+		Alarms:        n.alarms.active(),
 	}
 }
 

@@ -23,6 +23,7 @@ func (n *Node) Status() Status {
 		AuditGaps:    n.disk.trail.Gaps(),
 		Level:        n.FeatureLevel(),
 		LevelHeld:    n.isLevelHeld(),
+		Alarms:       n.alarms.active(),
 	}
 	s.ClusterID, s.Incarnation = n.store.Cluster()
 	// After a start, the store may be empty until a leader says what is committed.

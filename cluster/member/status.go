@@ -42,6 +42,9 @@ type Status struct {
 	// negative if it is behind. It is 0 while the difference is tolerable.
 	ClockOff time.Duration
 
+	// Alarms lists what is wrong with this node.
+	Alarms []Alarm
+
 	Members []Member
 }
 
@@ -98,6 +101,9 @@ type NodeStatus struct {
 	Memory        MemoryUse
 	// Lag is the number of revisions that the member is behind the most up-to-date one that answered.
 	Lag uint64
+
+	// Alarms lists what is wrong with the member, according to the member itself.
+	Alarms []Alarm
 
 	// Hash is the hash of the member's state. It is nil if it was not requested or is unknown.
 	Hash *StateHash

@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+)
+
+// alarms holds the active alarms of a node, at most one for each cause. It is safe for concurrent use.
+type alarms struct {
+	log *slog.Logger
+
+	mu sync.Mutex
+	// details holds the text of each active alarm. Guarded by mu.
+	details map[member.AlarmCause]string
+}
+
+func newAlarms(log *slog.Logger) *alarms {
+	return &alarms{log: log, details: map[member.AlarmCause]string{}}
+}
+
+// raise activates the alarm with the given cause, or replaces its text. It logs the alarm unless
+// it was already active, so callers may repeat the call while the cause lasts.
+func (a *alarms) raise(cause member.AlarmCause, detail string) {
+	a.mu.Lock()
+	_, wasActive := a.details[cause]
+	a.details[cause] = strings.ToValidUTF8(detail, "?")
+	a.mu.Unlock()
+	if !wasActive {
+		a.log.Error("an alarm is active", "cause", cause, "detail", detail)
+	}
+}
+
+// clear ends the alarm with the given cause, if it is active.
+func (a *alarms) clear(cause member.AlarmCause) {
+	a.mu.Lock()
+	_, wasActive := a.details[cause]
+	delete(a.details, cause)
+	a.mu.Unlock()
+	if wasActive {
+		a.log.Info("an alarm has ended", "cause", cause)
+	}
+}
+
+// active returns the active alarms, ordered by cause.
+func (a *alarms) active() []member.Alarm {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var list []member.Alarm
+	for _, cause := range slices.Sorted(maps.Keys(a.details)) {
+		list = append(list, member.Alarm{Cause: cause, Detail: a.details[cause]})
+	}
+	return list
+}

@@ -1,0 +1,41 @@
+package member
+
+// An Alarm says that a node is running but unhealthy, and needs an operator's attention.
+type Alarm struct {
+	Cause AlarmCause
+	// Detail says what the node has found and what the operator should do, in whole sentences.
+	Detail string
+}
+
+// AlarmCause is the kind of an Alarm. Its values appear in the cluster's status, in metrics and in the runbook.
+type AlarmCause string
+
+// These are the causes of alarms.
+const (
+	// AlarmClockWrong means that the node's wall clock differs from the cluster's time.
+	AlarmClockWrong AlarmCause = "clock_wrong"
+	// AlarmTimeAhead means that the cluster's time has followed a wrong clock, and has not been corrected yet.
+	AlarmTimeAhead AlarmCause = "time_ahead"
+	// AlarmDamagedFile means that the node has found damage in one of its files.
+	AlarmDamagedFile AlarmCause = "damaged_file"
+	// AlarmSlowDisk means that the node's disk hangs, or syncs far too slowly.
+	AlarmSlowDisk AlarmCause = "slow_disk"
+	// AlarmDiskFull means that the node's free disk space is below its reserve.
+	AlarmDiskFull AlarmCause = "disk_full"
+	// AlarmRolledBack means that the node has forgotten log entries that it had acknowledged.
+	AlarmRolledBack AlarmCause = "rolled_back"
+	// AlarmForeignNode means that a node of another cluster or generation answers at a member's address.
+	AlarmForeignNode AlarmCause = "foreign_node"
+	// AlarmDiverged means that the node's state differs from that of a majority of the voters.
+	AlarmDiverged AlarmCause = "diverged"
+	// AlarmNoAgreement means that the nodes' states differ, and no majority of the voters has the same state.
+	AlarmNoAgreement AlarmCause = "no_agreement"
+)
+
+// AlarmCauses returns all causes of alarms.
+func AlarmCauses() []AlarmCause {
+	return []AlarmCause{
+		AlarmClockWrong, AlarmTimeAhead, AlarmDamagedFile, AlarmSlowDisk, AlarmDiskFull,
+		AlarmRolledBack, AlarmForeignNode, AlarmDiverged, AlarmNoAgreement,
+	}
+}
