@@ -25,6 +25,9 @@ func (n *Node) admitMessage(rpc raft.RPC) error {
 	if err := n.admitStage(id, rpc); err != nil {
 		return err
 	}
+	if err := n.admitTransfer(rpc); err != nil {
+		return err
+	}
 	n.noteRival(rpc)
 	return n.admitEntries(rpc)
 }

@@ -113,6 +113,9 @@ func (n *Node) replaceLeader(ctx context.Context, term uint64) {
 	n.failover.lostTerm.Store(term)
 	// Make Raft forget the leader, so that this node grants the pre-votes of others.
 	n.transport.sendHeartbeat(term)
+	if !n.isEligible() {
+		return
+	}
 	last, err := n.lastEntry()
 	if err != nil {
 		return

@@ -52,6 +52,7 @@ type Node struct {
 	operation   atomic.Pointer[Operation]
 	transfers   transferState
 	failover    failover
+	eligibility eligibility
 	memory      memory
 	invitations invitations
 	// joinErr is the result of the last joinStep.
@@ -238,6 +239,9 @@ func (n *Node) start() error {
 		return errors.Join(err, n.transport.Close())
 	}
 
+	isEligible := n.isEligible
+	n.transport.isEligible.Store(&isEligible)
+
 	// Start the background goroutines.
 	n.proposer = newProposer(n)
 	go func() {
@@ -277,6 +281,7 @@ func (n *Node) start() error {
 		n.loops.Go(n.watchVoteStatus)
 		n.loops.Go(n.reconcile)
 		n.loops.Go(n.monitorLeader)
+		n.loops.Go(n.enforceEligibility)
 	}
 	return nil
 }

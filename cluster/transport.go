@@ -29,6 +29,9 @@ type transport struct {
 	// The leader's silence is then no sign that it is lost.
 	isBacklogged atomic.Bool
 
+	// isEligible reports whether this node may ask for pre-votes. It is nil until Raft has started.
+	isEligible atomic.Pointer[func() bool]
+
 	// The node sets the following functions before Raft starts.
 
 	// admit returns an error if a request must not be passed to Raft.
@@ -99,6 +102,9 @@ func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if isEligible := t.isEligible.Load(); isEligible != nil && !(*isEligible)() {
+		return errIneligible
+	}
 	p, ok := t.Transport.(raft.WithPreVote)
 	if !ok {
 		return errors.New("the transport does not support pre-votes")

@@ -1,0 +1,167 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+)
+
+// eligibility holds the reasons why this node should not lead for now. It is safe for concurrent
+// use, and the zero value has no reasons. Code that finds the node unhealthy calls
+//
+//	n.eligibility.restrict(member.AlarmDiverged, neverLead)
+//
+// and later lift with the same cause. Neither call blocks, so both may be made from Raft's goroutines
+// and before Raft starts. They raise no alarm and write nothing to disk.
+//
+// While there is a reason, the node hands over leadership, starts no election and refuses transfers
+// of leadership to it. It still votes and stores entries. A sole voter always leads.
+//
+// A handover takes time. So eligibility does not prevent wrong answers or the spread of damage: the
+// caller must refuse those itself.
+type eligibility struct {
+	mu sync.Mutex
+	// reasons holds the restriction for each cause. Guarded by mu.
+	reasons map[member.AlarmCause]restriction
+	// restricted is notified when a reason is added.
+	restricted signal
+}
+
+// restriction says how strictly a node is kept from leading. Higher values are stricter.
+type restriction int
+
+const (
+	// unrestricted means that the node may lead.
+	unrestricted restriction = iota
+	// leadAsLastResort means that the node is a better leader than none. It keeps leading until another
+	// voter takes over, and campaigns if the cluster has had no leader for lastResortTimeouts.
+	leadAsLastResort
+	// neverLead means that the node steps down even if no other voter can take over.
+	neverLead
+)
+
+// lastResortTimeouts is how many election timeouts a node with leadAsLastResort leaves to the others.
+const lastResortTimeouts = 3
+
+var errIneligible = errors.New("this node is unhealthy and must not lead for now")
+
+// restrict adds or replaces the reason with the given cause. Callers may repeat the call.
+func (e *eligibility) restrict(cause member.AlarmCause, r restriction) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.reasons[cause] == r {
+		return
+	}
+	if e.reasons == nil {
+		e.reasons = map[member.AlarmCause]restriction{}
+	}
+	e.reasons[cause] = r
+	e.restricted.notify()
+}
+
+// lift removes the reason with the given cause, if there is one.
+func (e *eligibility) lift(cause member.AlarmCause) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.reasons, cause)
+}
+
+// strictest returns the strictest restriction of all reasons.
+func (e *eligibility) strictest() restriction {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	strictest := unrestricted
+	for _, r := range e.reasons {
+		strictest = max(strictest, r)
+	}
+	return strictest
+}
+
+// isEligible reports whether this node may ask for pre-votes now. Raft's timer starts an election
+// only after a majority has granted them.
+func (n *Node) isEligible() bool {
+	switch n.eligibility.strictest() {
+	case unrestricted:
+		return true
+	case leadAsLastResort:
+		return time.Since(n.raft.LastContact()) >= lastResortTimeouts*n.cfg.ElectionTimeout
+	default:
+		return false
+	}
+}
+
+// admitTransfer refuses a transfer of leadership to this node while it should not lead.
+func (n *Node) admitTransfer(rpc raft.RPC) error {
+	_, isTransfer := rpc.Command.(*raft.TimeoutNowRequest)
+	if isTransfer && n.eligibility.strictest() != unrestricted {
+		return errIneligible
+	}
+	return nil
+}
+
+// enforceEligibility runs until the node stops. It gives up leadership while the node should not lead.
+func (n *Node) enforceEligibility() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	n.cancelOnStop(ctx, cancel)
+	for {
+		restricted := n.eligibility.restricted.changed()
+		leaderChanged := n.leaderChange.changed()
+		var retry <-chan time.Time
+		if n.IsLeader() && n.eligibility.strictest() != unrestricted && !n.isSoleVoter() {
+			n.resign(ctx)
+			retry = time.After(n.cfg.ElectionTimeout)
+		}
+		select {
+		case <-restricted:
+		case <-leaderChanged:
+		case <-retry:
+		case <-n.stop:
+			return
+		}
+	}
+}
+
+// resign transfers leadership to a healthy voter. If none takes over and this node must never lead,
+// it steps down.
+func (n *Node) resign(ctx context.Context) {
+	term := n.raft.CurrentTerm()
+	for _, id := range n.healthySuccessors(ctx) {
+		n.log.Warn("transferring leadership because this node is unhealthy", "to", id)
+		err := n.transferLeadership(id)
+		if err == nil || !n.leadsIn(term) {
+			return
+		}
+		n.log.Warn("transfer leadership", "err", err)
+	}
+	if n.eligibility.strictest() == neverLead && n.leadsIn(term) {
+		n.log.Warn("stepping down because this node is unhealthy, although no other voter has taken over")
+		n.transport.sendHeartbeat(term)
+	}
+}
+
+// healthySuccessors returns the other voters that answer and are ready, the most up-to-date one first.
+func (n *Node) healthySuccessors(ctx context.Context) []string {
+	voters := slices.DeleteFunc(slices.Clone(n.members()), func(m raft.Server) bool {
+		return m.Suffrage != raft.Voter || string(m.ID) == n.cfg.NodeID || n.hasFailedTransfer(m) || !n.isReachable(m.ID, n.cfg.HeartbeatTimeout)
+	})
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeout/4)
+	defer cancel()
+	statuses := make([]NodeStatus, len(voters))
+	n.forEachMember(voters, func(i int, p Peer) { statuses[i] = n.statusOf(ctx, voters[i], p) })
+	slices.SortStableFunc(statuses, func(a, b NodeStatus) int { return cmp.Compare(b.LastLogIndex, a.LastLogIndex) })
+	var ids []string
+	for _, s := range statuses {
+		if s.Ready {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}

@@ -1,0 +1,63 @@
+package cluster
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+)
+
+// except returns ids without the given ones.
+func except(ids []string, omitted ...string) []string {
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return slices.Contains(omitted, id) })
+}
+
+func TestEligibility_LeaderHandsOverToTheHealthyVoter(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		old := l.leaderOf(t, ids...)
+		followers := except(ids, old)
+		l.nodes[followers[0]].eligibility.restrict(member.AlarmDiverged, neverLead)
+		l.nodes[old].eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
+		eventually(t, "the healthy voter leads", l.nodes[followers[1]].IsLeader)
+	})
+}
+
+func TestEligibility_LastResortKeepsLeadingWithoutASuccessor(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		leader := l.nodes[l.leaderOf(t, ids...)]
+		term := leader.raft.CurrentTerm()
+		for _, id := range append(except(ids, leader.cfg.NodeID), leader.cfg.NodeID) {
+			l.nodes[id].eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
+		}
+		<-time.After(10 * time.Second)
+		if !leader.leadsIn(term) {
+			t.Fatalf("the node is a %v in term %d, want the leader of term %d", leader.raft.State(), leader.raft.CurrentTerm(), term)
+		}
+		l.kill(leader.cfg.NodeID)
+		l.leaderOf(t, except(ids, leader.cfg.NodeID)...)
+	})
+}
+
+func TestEligibility_NobodyLeadsUntilARestrictionIsLifted(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		old := l.leaderOf(t, ids...)
+		for _, id := range append(except(ids, old), old) {
+			l.nodes[id].eligibility.restrict(member.AlarmDiverged, neverLead)
+		}
+		term := l.nodes[old].raft.CurrentTerm()
+		<-time.After(20 * time.Second)
+		for _, id := range ids {
+			if n := l.nodes[id]; n.IsLeader() || n.raft.CurrentTerm() != term {
+				t.Fatalf("%s is a %v in term %d, want no leader and term %d", id, n.raft.State(), n.raft.CurrentTerm(), term)
+			}
+		}
+		l.nodes[old].eligibility.lift(member.AlarmDiverged)
+		if got := l.leaderOf(t, ids...); got != old {
+			t.Fatalf("%s leads, want %s", got, old)
+		}
+	})
+}
