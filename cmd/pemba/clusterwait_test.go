@@ -52,6 +52,46 @@ func TestStatus_AsksAnotherNodeIfOneHasNoLeader(t *testing.T) {
 	})
 }
 
+func TestStatus_ReportsAlarmsAndUnreachableMembers(t *testing.T) {
+	testserver.InVirtualTime(t, func(t *testing.T) {
+		serve := func(r *pb.StatusResponse) string {
+			l := listen(t)
+			s := grpc.NewServer()
+			pb.RegisterClusterServiceServer(s, statusServer{reply: r})
+			go func() { _ = s.Serve(l) }()
+			t.Cleanup(s.Stop)
+			return l.Addr().String()
+		}
+		alarms := []*pb.Alarm{{Cause: "slow_disk", Detail: "A sync took 3s."}}
+		sick, alone, unreachable := healthyStatus(), healthyStatus(), healthyStatus()
+		sick.Nodes[1].Alarms = alarms
+		alone.Nodes = nil
+		alone.Alarms = alarms
+		unreachable.Nodes[1].Problem = "it is away"
+		for _, c := range []struct {
+			reply       *pb.StatusResponse
+			args        string
+			status      int
+			out, stderr string
+		}{
+			{sick, "", cli.ExitNo, "n2 slow_disk: A sync took 3s.", "node n2 has the alarm slow_disk"},
+			{sick, "--wait", cli.ExitNo, "n2 slow_disk: A sync took 3s.", "node n2 has the alarm slow_disk"},
+			{sick, "--json", cli.ExitNo, `"A sync took 3s."`, "node n2 has the alarm slow_disk"},
+			{sick, "--json --wait", cli.ExitNo, `"slow_disk"`, "node n2 has the alarm slow_disk"},
+			{sick, "--wait --ignore-alarm slow_disk", cli.ExitOK, "n2 slow_disk", ""},
+			{sick, "--ignore-alarm disk_full", cli.ExitNo, "n2 slow_disk", "slow_disk"},
+			{sick, "--ignore-alarm slow", cli.ExitError, "", `no cause "slow"`},
+			{alone, "--alone", cli.ExitNo, "n1 slow_disk: A sync took 3s.", "node n1 has the alarm slow_disk"},
+			{unreachable, "", cli.ExitNo, "it is away", "node n2: it is away"},
+		} {
+			status, out, stderr := pemba("", append([]string{"cluster", "status", "--addr", serve(c.reply)}, strings.Fields(c.args)...)...)
+			if status != c.status || !strings.Contains(out, c.out) || !strings.Contains(stderr, c.stderr) {
+				t.Errorf("%q: got status %d, %q and %q; want %d, %q and %q", c.args, status, out, stderr, c.status, c.out, c.stderr)
+			}
+		}
+	})
+}
+
 // A recoveringServer reports a cluster that becomes healthy after some requests.
 type recoveringServer struct {
 	pb.UnimplementedClusterServiceServer

@@ -25,7 +25,7 @@ func protoNode(n authz.NodeStatus) *pembav1.NodeStatus {
 		Id: n.ID, Address: n.Addr, ClientAddress: n.ClientAddr, Voter: n.Voter, Problem: n.Problem, State: stateOf(n.State),
 		Version: n.Version, Level: clampInt32(n.Level), Ready: n.Ready, Term: n.Term, AppliedRevision: n.Applied,
 		CommitIndex: n.CommitIndex, LastLogIndex: n.LastLogIndex, Lag: n.Lag, LastContact: durationpb.New(n.LastContact),
-		MaxDepth: clampInt32(n.MaxDepth), MemoryUsedBytes: n.Memory.Used, MemoryLimitBytes: n.Memory.Limit,
+		MaxDepth: clampInt32(n.MaxDepth), MemoryUsedBytes: n.Memory.Used, MemoryLimitBytes: n.Memory.Limit, Alarms: protoAlarms(n.Alarms),
 	}
 	if n.Hash != nil {
 		out.Hash, out.HashRevision = n.Hash.String(), n.Hash.Revision

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/backup"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -44,6 +45,7 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 		Level:            clampInt32(st.Level),
 		LevelHeld:        st.LevelHeld,
 		Backup:           s.backupStatus(),
+		Alarms:           protoAlarms(st.Alarms),
 	}
 	for _, m := range st.Members {
 		reply.Members = append(reply.Members, &pembav1.Member{Id: m.ID, Address: m.Addr, Voter: m.Voter})
@@ -73,6 +75,14 @@ func (s *clusterServer) backupStatus() *pembav1.BackupStatus {
 		return &pembav1.BackupStatus{Error: state.Error}
 	}
 	return nil
+}
+
+func protoAlarms(alarms []member.Alarm) []*pembav1.Alarm {
+	var messages []*pembav1.Alarm
+	for _, a := range alarms {
+		messages = append(messages, &pembav1.Alarm{Cause: string(a.Cause), Detail: a.Detail})
+	}
+	return messages
 }
 
 // stateOf converts a state such as "leader" to its API value. An unknown state gets the value 0.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/cluster/member"
 	nodev1 "github.com/pemba-authz/pemba/proto/pemba/node/v1"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -126,6 +127,7 @@ func statusOut(s cluster.NodeStatus) *nodev1.StatusResponse {
 		Ready: s.Ready, Term: s.Term, AppliedRevision: s.Applied, CommitIndex: s.CommitIndex, LastLogIndex: s.LastLogIndex,
 		LastContact: int64(s.LastContact), Clock: s.Clock, DiskFull: s.DiskFull, MaxDepth: int32(s.MaxDepth),
 		RoleCatalogue: int32(s.RoleCatalogue), MemoryUsed: s.Memory.Used, MemoryLimit: s.Memory.Limit,
+		Alarms: alarmsOut(s.Alarms),
 	}
 }
 
@@ -135,5 +137,22 @@ func statusIn(r *nodev1.StatusResponse) cluster.NodeStatus {
 		Ready: r.GetReady(), Term: r.GetTerm(), Applied: r.GetAppliedRevision(), CommitIndex: r.GetCommitIndex(), LastLogIndex: r.GetLastLogIndex(),
 		LastContact: time.Duration(r.GetLastContact()), Clock: r.GetClock(), DiskFull: r.GetDiskFull(), MaxDepth: int(r.GetMaxDepth()),
 		RoleCatalogue: int(r.GetRoleCatalogue()), Memory: cluster.MemoryUse{Used: r.GetMemoryUsed(), Limit: r.GetMemoryLimit()},
+		Alarms: alarmsIn(r.GetAlarms()),
 	}
+}
+
+func alarmsOut(alarms []member.Alarm) []*nodev1.Alarm {
+	var messages []*nodev1.Alarm
+	for _, a := range alarms {
+		messages = append(messages, &nodev1.Alarm{Cause: string(a.Cause), Detail: a.Detail})
+	}
+	return messages
+}
+
+func alarmsIn(messages []*nodev1.Alarm) []member.Alarm {
+	var alarms []member.Alarm
+	for _, m := range messages {
+		alarms = append(alarms, member.Alarm{Cause: member.AlarmCause(m.GetCause()), Detail: m.GetDetail()})
+	}
+	return alarms
 }

@@ -1,9 +1,11 @@
 package node
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -13,6 +15,14 @@ func TestResult_KeepsEveryFieldOfAnOutcome(t *testing.T) {
 		Counts: store.WriteCounts{Created: 1, Changed: 2, Deleted: 3, Unchanged: 4},
 	}
 	if got := resultIn(resultOut(cluster.Result{Outcome: want})); got.Err != nil || got.Outcome != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestStatus_KeepsAlarms(t *testing.T) {
+	want := []member.Alarm{{Cause: member.AlarmSlowDisk, Detail: "A sync took 3s."}, {Cause: "of_a_later_version", Detail: "Details."}}
+	got := statusIn(statusOut(cluster.NodeStatus{Alarms: want})).Alarms
+	if !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -44,7 +44,7 @@ var plan = []row{
 	{"internal/api/node", 7, []string{"internal/audit", "cluster", "cluster/member", "store", "proto"}},
 	{"internal/api/console", 7, []string{"internal/authz", "internal/validationfile", "internal/api/guard"}},
 	{"internal/api", 7, []string{
-		"internal/audit", "internal/authz", "internal/backup", "internal/iam", "tuple", "proto", "internal/telemetry", "internal/api/guard",
+		"internal/audit", "internal/authz", "internal/backup", "internal/iam", "tuple", "proto", "internal/telemetry", "internal/api/guard", "cluster/member",
 	}},
 	{"internal/restore", 6, []string{"internal/iam", "internal/backup", "cluster", "store"}},
 	{"internal/iam/iamfile", 5, []string{"internal/iam"}},

@@ -193,7 +193,9 @@ type StatusResponse struct {
 	// True while HoldLevel keeps the level as it is.
 	LevelHeld bool `protobuf:"varint,22,opt,name=level_held,json=levelHeld,proto3" json:"level_held,omitempty"`
 	// State of the scheduled backups. It is absent until the first scheduled backup has ended.
-	Backup        *BackupStatus `protobuf:"bytes,23,opt,name=backup,proto3" json:"backup,omitempty"`
+	Backup *BackupStatus `protobuf:"bytes,23,opt,name=backup,proto3" json:"backup,omitempty"`
+	// Active alarms of this node. Those of the other members are in nodes.
+	Alarms        []*Alarm `protobuf:"bytes,24,rep,name=alarms,proto3" json:"alarms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -389,6 +391,69 @@ func (x *StatusResponse) GetBackup() *BackupStatus {
 	return nil
 }
 
+func (x *StatusResponse) GetAlarms() []*Alarm {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
+}
+
+// Alarm says that a node is running but unhealthy, and needs an operator's attention.
+type Alarm struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Kind of the alarm, such as slow_disk. The runbook has an entry for each cause. Later versions
+	// may add causes.
+	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	// What the node has found, and what the operator should do.
+	Detail        string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Alarm) Reset() {
+	*x = Alarm{}
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Alarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Alarm) ProtoMessage() {}
+
+func (x *Alarm) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
+func (*Alarm) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Alarm) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Alarm) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 // BackupStatus describes the scheduled backups of the cluster.
 type BackupStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -404,7 +469,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -416,7 +481,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -429,7 +494,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{2}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *BackupStatus) GetTime() *timestamppb.Timestamp {
@@ -499,13 +564,15 @@ type NodeStatus struct {
 	MemoryUsedBytes int64 `protobuf:"varint,19,opt,name=memory_used_bytes,json=memoryUsedBytes,proto3" json:"memory_used_bytes,omitempty"`
 	// Memory that the node may use, in bytes, or 0 for no limit.
 	MemoryLimitBytes int64 `protobuf:"varint,20,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Active alarms of the node, ordered by cause.
+	Alarms        []*Alarm `protobuf:"bytes,21,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -517,7 +584,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -530,7 +597,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{3}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *NodeStatus) GetId() string {
@@ -673,6 +740,13 @@ func (x *NodeStatus) GetMemoryLimitBytes() int64 {
 	return 0
 }
 
+func (x *NodeStatus) GetAlarms() []*Alarm {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
+}
+
 // Member is one node of the cluster.
 type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -688,7 +762,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -700,7 +774,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -713,7 +787,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{4}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Member) GetId() string {
@@ -746,7 +820,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +832,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +845,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{5}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{6}
 }
 
 // DiscoverResponse identifies this node.
@@ -813,7 +887,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -825,7 +899,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -838,7 +912,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{6}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DiscoverResponse) GetNodeId() string {
@@ -943,7 +1017,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1029,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1042,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AddNodeRequest) GetClientAddress() string {
@@ -989,7 +1063,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1001,7 +1075,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1014,7 +1088,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AddNodeResponse) GetId() string {
@@ -1037,7 +1111,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1049,7 +1123,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1062,7 +1136,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RemoveNodeRequest) GetId() string {
@@ -1088,7 +1162,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1174,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1187,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{11}
 }
 
 // PromoteNodeRequest names a nonvoter.
@@ -1127,7 +1201,7 @@ type PromoteNodeRequest struct {
 
 func (x *PromoteNodeRequest) Reset() {
 	*x = PromoteNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1139,7 +1213,7 @@ func (x *PromoteNodeRequest) String() string {
 func (*PromoteNodeRequest) ProtoMessage() {}
 
 func (x *PromoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1152,7 +1226,7 @@ func (x *PromoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*PromoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PromoteNodeRequest) GetId() string {
@@ -1171,7 +1245,7 @@ type PromoteNodeResponse struct {
 
 func (x *PromoteNodeResponse) Reset() {
 	*x = PromoteNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1257,7 @@ func (x *PromoteNodeResponse) String() string {
 func (*PromoteNodeResponse) ProtoMessage() {}
 
 func (x *PromoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1270,7 @@ func (x *PromoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*PromoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{13}
 }
 
 // DemoteNodeRequest names a voter.
@@ -1212,7 +1286,7 @@ type DemoteNodeRequest struct {
 
 func (x *DemoteNodeRequest) Reset() {
 	*x = DemoteNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1224,7 +1298,7 @@ func (x *DemoteNodeRequest) String() string {
 func (*DemoteNodeRequest) ProtoMessage() {}
 
 func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1237,7 +1311,7 @@ func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*DemoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DemoteNodeRequest) GetId() string {
@@ -1263,7 +1337,7 @@ type DemoteNodeResponse struct {
 
 func (x *DemoteNodeResponse) Reset() {
 	*x = DemoteNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1349,7 @@ func (x *DemoteNodeResponse) String() string {
 func (*DemoteNodeResponse) ProtoMessage() {}
 
 func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1362,7 @@ func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*DemoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{15}
 }
 
 // TransferLeadershipRequest selects the new leader.
@@ -1302,7 +1376,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1388,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1401,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -1348,7 +1422,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1434,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,7 +1447,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -1392,7 +1466,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1478,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1491,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{18}
 }
 
 // BackupResponse is the next part of the archive.
@@ -1432,7 +1506,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1518,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1531,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{18}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -1478,7 +1552,7 @@ type HoldLevelRequest struct {
 
 func (x *HoldLevelRequest) Reset() {
 	*x = HoldLevelRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1564,7 @@ func (x *HoldLevelRequest) String() string {
 func (*HoldLevelRequest) ProtoMessage() {}
 
 func (x *HoldLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1577,7 @@ func (x *HoldLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLevelRequest.ProtoReflect.Descriptor instead.
 func (*HoldLevelRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HoldLevelRequest) GetRelease() bool {
@@ -1524,7 +1598,7 @@ type HoldLevelResponse struct {
 
 func (x *HoldLevelResponse) Reset() {
 	*x = HoldLevelResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1536,7 +1610,7 @@ func (x *HoldLevelResponse) String() string {
 func (*HoldLevelResponse) ProtoMessage() {}
 
 func (x *HoldLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1549,7 +1623,7 @@ func (x *HoldLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLevelResponse.ProtoReflect.Descriptor instead.
 func (*HoldLevelResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{20}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HoldLevelResponse) GetLevel() int32 {
@@ -1566,7 +1640,7 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x1epemba/v1/cluster_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"9\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\bR\x05nodes\x12\x12\n" +
-	"\x04hash\x18\x02 \x01(\bR\x04hash\"\xd6\x06\n" +
+	"\x04hash\x18\x02 \x01(\bR\x04hash\"\xff\x06\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12)\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x13.pemba.v1.NodeStateR\x05state\x12\x14\n" +
@@ -1593,12 +1667,16 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x05level\x18\x15 \x01(\x05R\x05level\x12\x1d\n" +
 	"\n" +
 	"level_held\x18\x16 \x01(\bR\tlevelHeld\x12.\n" +
-	"\x06backup\x18\x17 \x01(\v2\x16.pemba.v1.BackupStatusR\x06backup\"s\n" +
+	"\x06backup\x18\x17 \x01(\v2\x16.pemba.v1.BackupStatusR\x06backup\x12'\n" +
+	"\x06alarms\x18\x18 \x03(\v2\x0f.pemba.v1.AlarmR\x06alarms\"5\n" +
+	"\x05Alarm\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\"s\n" +
 	"\fBackupStatus\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x02 \x01(\x03R\tsizeBytes\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\x86\x05\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xaf\x05\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
@@ -1621,7 +1699,8 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\rhash_revision\x18\x11 \x01(\x04R\fhashRevision\x12\x1b\n" +
 	"\tmax_depth\x18\x12 \x01(\x05R\bmaxDepth\x12*\n" +
 	"\x11memory_used_bytes\x18\x13 \x01(\x03R\x0fmemoryUsedBytes\x12,\n" +
-	"\x12memory_limit_bytes\x18\x14 \x01(\x03R\x10memoryLimitBytes\"H\n" +
+	"\x12memory_limit_bytes\x18\x14 \x01(\x03R\x10memoryLimitBytes\x12'\n" +
+	"\x06alarms\x18\x15 \x03(\v2\x0f.pemba.v1.AlarmR\x06alarms\"H\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
@@ -1705,65 +1784,68 @@ func file_pemba_v1_cluster_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_pemba_v1_cluster_service_proto_goTypes = []any{
 	(NodeState)(0),                     // 0: pemba.v1.NodeState
 	(*StatusRequest)(nil),              // 1: pemba.v1.StatusRequest
 	(*StatusResponse)(nil),             // 2: pemba.v1.StatusResponse
-	(*BackupStatus)(nil),               // 3: pemba.v1.BackupStatus
-	(*NodeStatus)(nil),                 // 4: pemba.v1.NodeStatus
-	(*Member)(nil),                     // 5: pemba.v1.Member
-	(*DiscoverRequest)(nil),            // 6: pemba.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 7: pemba.v1.DiscoverResponse
-	(*AddNodeRequest)(nil),             // 8: pemba.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),            // 9: pemba.v1.AddNodeResponse
-	(*RemoveNodeRequest)(nil),          // 10: pemba.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 11: pemba.v1.RemoveNodeResponse
-	(*PromoteNodeRequest)(nil),         // 12: pemba.v1.PromoteNodeRequest
-	(*PromoteNodeResponse)(nil),        // 13: pemba.v1.PromoteNodeResponse
-	(*DemoteNodeRequest)(nil),          // 14: pemba.v1.DemoteNodeRequest
-	(*DemoteNodeResponse)(nil),         // 15: pemba.v1.DemoteNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 16: pemba.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 17: pemba.v1.TransferLeadershipResponse
-	(*BackupRequest)(nil),              // 18: pemba.v1.BackupRequest
-	(*BackupResponse)(nil),             // 19: pemba.v1.BackupResponse
-	(*HoldLevelRequest)(nil),           // 20: pemba.v1.HoldLevelRequest
-	(*HoldLevelResponse)(nil),          // 21: pemba.v1.HoldLevelResponse
-	(*durationpb.Duration)(nil),        // 22: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),      // 23: google.protobuf.Timestamp
+	(*Alarm)(nil),                      // 3: pemba.v1.Alarm
+	(*BackupStatus)(nil),               // 4: pemba.v1.BackupStatus
+	(*NodeStatus)(nil),                 // 5: pemba.v1.NodeStatus
+	(*Member)(nil),                     // 6: pemba.v1.Member
+	(*DiscoverRequest)(nil),            // 7: pemba.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 8: pemba.v1.DiscoverResponse
+	(*AddNodeRequest)(nil),             // 9: pemba.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),            // 10: pemba.v1.AddNodeResponse
+	(*RemoveNodeRequest)(nil),          // 11: pemba.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 12: pemba.v1.RemoveNodeResponse
+	(*PromoteNodeRequest)(nil),         // 13: pemba.v1.PromoteNodeRequest
+	(*PromoteNodeResponse)(nil),        // 14: pemba.v1.PromoteNodeResponse
+	(*DemoteNodeRequest)(nil),          // 15: pemba.v1.DemoteNodeRequest
+	(*DemoteNodeResponse)(nil),         // 16: pemba.v1.DemoteNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 17: pemba.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 18: pemba.v1.TransferLeadershipResponse
+	(*BackupRequest)(nil),              // 19: pemba.v1.BackupRequest
+	(*BackupResponse)(nil),             // 20: pemba.v1.BackupResponse
+	(*HoldLevelRequest)(nil),           // 21: pemba.v1.HoldLevelRequest
+	(*HoldLevelResponse)(nil),          // 22: pemba.v1.HoldLevelResponse
+	(*durationpb.Duration)(nil),        // 23: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),      // 24: google.protobuf.Timestamp
 }
 var file_pemba_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.v1.StatusResponse.state:type_name -> pemba.v1.NodeState
-	22, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
-	5,  // 2: pemba.v1.StatusResponse.members:type_name -> pemba.v1.Member
-	4,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
-	3,  // 4: pemba.v1.StatusResponse.backup:type_name -> pemba.v1.BackupStatus
-	23, // 5: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
-	0,  // 6: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
-	22, // 7: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
-	1,  // 8: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
-	6,  // 9: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
-	8,  // 10: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
-	10, // 11: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
-	12, // 12: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
-	14, // 13: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
-	16, // 14: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
-	18, // 15: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
-	20, // 16: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
-	2,  // 17: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
-	7,  // 18: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
-	9,  // 19: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
-	11, // 20: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
-	13, // 21: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
-	15, // 22: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
-	17, // 23: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
-	19, // 24: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
-	21, // 25: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
-	17, // [17:26] is the sub-list for method output_type
-	8,  // [8:17] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	23, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
+	6,  // 2: pemba.v1.StatusResponse.members:type_name -> pemba.v1.Member
+	5,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
+	4,  // 4: pemba.v1.StatusResponse.backup:type_name -> pemba.v1.BackupStatus
+	3,  // 5: pemba.v1.StatusResponse.alarms:type_name -> pemba.v1.Alarm
+	24, // 6: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
+	0,  // 7: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
+	23, // 8: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
+	3,  // 9: pemba.v1.NodeStatus.alarms:type_name -> pemba.v1.Alarm
+	1,  // 10: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
+	7,  // 11: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
+	9,  // 12: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
+	11, // 13: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
+	13, // 14: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
+	15, // 15: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
+	17, // 16: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
+	19, // 17: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
+	21, // 18: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
+	2,  // 19: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
+	8,  // 20: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
+	10, // 21: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
+	12, // 22: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
+	14, // 23: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
+	16, // 24: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
+	18, // 25: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
+	20, // 26: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
+	22, // 27: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
+	19, // [19:28] is the sub-list for method output_type
+	10, // [10:19] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_cluster_service_proto_init() }
@@ -1777,7 +1859,7 @@ func file_pemba_v1_cluster_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_cluster_service_proto_rawDesc), len(file_pemba_v1_cluster_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

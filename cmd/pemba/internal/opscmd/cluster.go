@@ -29,7 +29,7 @@ func NewClusterCommand(env *cli.Env) *cobra.Command {
 
 func newClusterStatusCommand(env *cli.Env) *cobra.Command {
 	var alone, hash, wait bool
-	var voters int
+	var health healthCriteria
 	cmd := env.ClusterCommand(&cobra.Command{
 		Use:   "status",
 		Short: "Print the state of the cluster and its nodes",
@@ -38,30 +38,38 @@ without a leader may be cut off from the others, so the next one in --addr is as
 With --hash, each node also hashes its data at the same revision; equal hashes mean
 equal data. This reads all data and blocks writes until it is finished.
 
+The exit status is 1 if a member does not answer or has an alarm. An alarm means
+that a node is running but unhealthy; the runbook has an entry for each cause.
+
 With --wait, the command waits for up to --timeout until the cluster is healthy: it
-has a leader, and every member answers, is ready and has caught up. Otherwise the
-exit status is 1. Use it in scripts that restart one node at a time.`,
+has a leader, and every member answers, is ready, has caught up and has no alarm.
+Otherwise the exit status is 1. Use it in scripts that restart one node at a time.
+If the restarts are the remedy for an alarm, name its cause in --ignore-alarm.`,
 		Example: `  pemba cluster status
   pemba cluster status --wait --timeout 1m && systemctl restart pemba`,
 		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		request := &pb.StatusRequest{Nodes: !alone, Hash: hash}
-		if voters != 0 && alone {
+		if health.voters != 0 && alone {
 			return errors.New("--voters cannot be used with --alone")
 		}
+		if err := health.validate(); err != nil {
+			return err
+		}
 		if wait {
-			return waitForCluster(ctx, env, s, request, voters)
+			return waitForCluster(ctx, env, s, request, health)
 		}
 		reply, err := clusterStatus(ctx, s, request)
 		if err != nil {
 			return err
 		}
-		return printStatus(env.IO, reply)
+		return reportStatus(env.IO, reply, "the cluster is not healthy", health.faults(reply))
 	})
 	cmd.Flags().BoolVar(&alone, "alone", false, "ask only one node")
 	cmd.Flags().BoolVar(&hash, "hash", false, "print a hash of each node's data")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until all members are healthy; exit with status 1 after --timeout")
-	cmd.Flags().IntVar(&voters, "voters", 0, "with --wait: also wait for this number of voters")
+	cmd.Flags().IntVar(&health.voters, "voters", 0, "with --wait: also wait for this number of voters")
+	cmd.Flags().StringSliceVar(&health.ignoredAlarms, "ignore-alarm", nil, "print alarms with these `causes`, but do not count them as unhealthy")
 	return cmd
 }
 
@@ -88,15 +96,24 @@ func clusterStatus(ctx context.Context, s *cli.Servers, request *pb.StatusReques
 }
 
 // waitForCluster implements "pemba cluster status --wait".
-func waitForCluster(ctx context.Context, env *cli.Env, s *cli.Servers, request *pb.StatusRequest, voters int) error {
-	reply, why, err := awaitHealthy(ctx, s, request, voters)
+func waitForCluster(ctx context.Context, env *cli.Env, s *cli.Servers, request *pb.StatusRequest, health healthCriteria) error {
+	reply, problems, err := awaitHealthy(ctx, s, request, health)
 	if err != nil {
 		return err
 	}
-	if err := printStatus(env.IO, reply); err != nil || why == "" {
+	return reportStatus(env.IO, reply, fmt.Sprintf("after %v the cluster is not healthy", env.Timeout), problems)
+}
+
+// reportStatus prints a status. If there are problems, it lists them after the verdict on standard
+// error, and returns the exit status 1.
+func reportStatus(stdio *cli.IO, r *pb.StatusResponse, verdict string, problems []string) error {
+	if err := printStatus(stdio, r); err != nil {
 		return err
 	}
-	fmt.Fprintf(env.Err, "pemba: after %v the cluster is not healthy: %s\n", env.Timeout, why)
+	if len(problems) == 0 {
+		return nil
+	}
+	fmt.Fprintf(stdio.Err, "pemba: %s: %s\n", verdict, strings.Join(problems, "; "))
 	return cli.ExitStatus(cli.ExitNo)
 }
 
@@ -157,6 +174,9 @@ func writeStatus(out io.Writer, r *pb.StatusResponse) error {
 			text += ", pemba " + v
 		}
 		fmt.Fprintf(w, "member\t%s\n", text)
+	}
+	for _, a := range alarmsOf(r) {
+		fmt.Fprintf(w, "alarm\t%s %s: %s\n", a.node, cli.OneLine(a.cause), cli.OneLine(a.detail))
 	}
 	return w.Flush()
 }

@@ -7,7 +7,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-func TestClusterProblem_NamesWhatIsMissing(t *testing.T) {
+func TestHealthCriteria_NamesWhatIsMissing(t *testing.T) {
 	for want, change := range map[string]func(*pb.StatusResponse){
 		"":                      func(*pb.StatusResponse) {},
 		"node n1 is not ready":  func(r *pb.StatusResponse) { r.Ready = false },
@@ -25,11 +25,11 @@ func TestClusterProblem_NamesWhatIsMissing(t *testing.T) {
 	} {
 		r := healthyStatus()
 		change(r)
-		if got := clusterProblem(r, 0); got != want {
+		if got := strings.Join(healthCriteria{}.problems(r), "; "); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	if got, want := clusterProblem(healthyStatus(), 3), "the number of voters is 0, not 3"; got != want {
+	if got, want := strings.Join(healthCriteria{voters: 3}.problems(healthyStatus()), "; "), "the number of voters is 0, not 3"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

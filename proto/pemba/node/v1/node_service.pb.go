@@ -1425,6 +1425,8 @@ type StatusResponse struct {
 	MemoryLimit int64 `protobuf:"varint,17,opt,name=memory_limit,json=memoryLimit,proto3" json:"memory_limit,omitempty"`
 	// Version number of its built-in role catalogue, or 0 if it is not reported.
 	RoleCatalogue int32 `protobuf:"varint,18,opt,name=role_catalogue,json=roleCatalogue,proto3" json:"role_catalogue,omitempty"`
+	// Its active alarms.
+	Alarms        []*Alarm `protobuf:"bytes,19,rep,name=alarms,proto3" json:"alarms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1585,6 +1587,68 @@ func (x *StatusResponse) GetRoleCatalogue() int32 {
 	return 0
 }
 
+func (x *StatusResponse) GetAlarms() []*Alarm {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
+}
+
+// Alarm says that a node is running but unhealthy.
+type Alarm struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Kind of the alarm, such as slow_disk.
+	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	// What the node has found, and what the operator should do.
+	Detail        string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Alarm) Reset() {
+	*x = Alarm{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Alarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Alarm) ProtoMessage() {}
+
+func (x *Alarm) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
+func (*Alarm) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Alarm) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Alarm) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 // MarkRequest names a marker that is about to be written.
 type MarkRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1596,7 +1660,7 @@ type MarkRequest struct {
 
 func (x *MarkRequest) Reset() {
 	*x = MarkRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1608,7 +1672,7 @@ func (x *MarkRequest) String() string {
 func (*MarkRequest) ProtoMessage() {}
 
 func (x *MarkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1621,7 +1685,7 @@ func (x *MarkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkRequest.ProtoReflect.Descriptor instead.
 func (*MarkRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{22}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MarkRequest) GetMarker() string {
@@ -1640,7 +1704,7 @@ type MarkResponse struct {
 
 func (x *MarkResponse) Reset() {
 	*x = MarkResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1716,7 @@ func (x *MarkResponse) String() string {
 func (*MarkResponse) ProtoMessage() {}
 
 func (x *MarkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1729,7 @@ func (x *MarkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkResponse.ProtoReflect.Descriptor instead.
 func (*MarkResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 // HashRequest asks for the hash at a marker.
@@ -1679,7 +1743,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1755,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1768,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HashRequest) GetMarker() string {
@@ -1727,7 +1791,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1803,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1816,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HashResponse) GetRevision() uint64 {
@@ -1782,7 +1846,7 @@ type ReadAuditRequest struct {
 
 func (x *ReadAuditRequest) Reset() {
 	*x = ReadAuditRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1794,7 +1858,7 @@ func (x *ReadAuditRequest) String() string {
 func (*ReadAuditRequest) ProtoMessage() {}
 
 func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1807,7 +1871,7 @@ func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditRequest.ProtoReflect.Descriptor instead.
 func (*ReadAuditRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReadAuditRequest) GetRefused() bool {
@@ -1840,7 +1904,7 @@ type ReadAuditResponse struct {
 
 func (x *ReadAuditResponse) Reset() {
 	*x = ReadAuditResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1852,7 +1916,7 @@ func (x *ReadAuditResponse) String() string {
 func (*ReadAuditResponse) ProtoMessage() {}
 
 func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1865,7 +1929,7 @@ func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditResponse.ProtoReflect.Descriptor instead.
 func (*ReadAuditResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReadAuditResponse) GetAfter() uint64 {
@@ -1999,7 +2063,7 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\aaddress\x18\x05 \x01(\tR\aaddress\".\n" +
 	"\x0fOperateResponse\x12\x1b\n" +
 	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\x0f\n" +
-	"\rStatusRequest\"\xa3\x04\n" +
+	"\rStatusRequest\"\xd1\x04\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
@@ -2020,7 +2084,11 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\vmemory_used\x18\x10 \x01(\x03R\n" +
 	"memoryUsed\x12!\n" +
 	"\fmemory_limit\x18\x11 \x01(\x03R\vmemoryLimit\x12%\n" +
-	"\x0erole_catalogue\x18\x12 \x01(\x05R\rroleCatalogue\"%\n" +
+	"\x0erole_catalogue\x18\x12 \x01(\x05R\rroleCatalogue\x12,\n" +
+	"\x06alarms\x18\x13 \x03(\v2\x14.pemba.node.v1.AlarmR\x06alarms\"5\n" +
+	"\x05Alarm\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\"%\n" +
 	"\vMarkRequest\x12\x16\n" +
 	"\x06marker\x18\x01 \x01(\tR\x06marker\"\x0e\n" +
 	"\fMarkResponse\"%\n" +
@@ -2062,7 +2130,7 @@ func file_pemba_node_v1_node_service_proto_rawDescGZIP() []byte {
 	return file_pemba_node_v1_node_service_proto_rawDescData
 }
 
-var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*Failure)(nil),           // 0: pemba.node.v1.Failure
 	(*ProposeRequest)(nil),    // 1: pemba.node.v1.ProposeRequest
@@ -2086,12 +2154,13 @@ var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*OperateResponse)(nil),   // 19: pemba.node.v1.OperateResponse
 	(*StatusRequest)(nil),     // 20: pemba.node.v1.StatusRequest
 	(*StatusResponse)(nil),    // 21: pemba.node.v1.StatusResponse
-	(*MarkRequest)(nil),       // 22: pemba.node.v1.MarkRequest
-	(*MarkResponse)(nil),      // 23: pemba.node.v1.MarkResponse
-	(*HashRequest)(nil),       // 24: pemba.node.v1.HashRequest
-	(*HashResponse)(nil),      // 25: pemba.node.v1.HashResponse
-	(*ReadAuditRequest)(nil),  // 26: pemba.node.v1.ReadAuditRequest
-	(*ReadAuditResponse)(nil), // 27: pemba.node.v1.ReadAuditResponse
+	(*Alarm)(nil),             // 22: pemba.node.v1.Alarm
+	(*MarkRequest)(nil),       // 23: pemba.node.v1.MarkRequest
+	(*MarkResponse)(nil),      // 24: pemba.node.v1.MarkResponse
+	(*HashRequest)(nil),       // 25: pemba.node.v1.HashRequest
+	(*HashResponse)(nil),      // 26: pemba.node.v1.HashResponse
+	(*ReadAuditRequest)(nil),  // 27: pemba.node.v1.ReadAuditRequest
+	(*ReadAuditResponse)(nil), // 28: pemba.node.v1.ReadAuditResponse
 }
 var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.node.v1.ProposeResponse.results:type_name -> pemba.node.v1.Result
@@ -2099,35 +2168,36 @@ var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	4,  // 2: pemba.node.v1.TermResponse.report:type_name -> pemba.node.v1.TermReport
 	4,  // 3: pemba.node.v1.ReadIndexRequest.caller:type_name -> pemba.node.v1.TermReport
 	12, // 4: pemba.node.v1.PromiseRequest.founders:type_name -> pemba.node.v1.Founder
-	1,  // 5: pemba.node.v1.NodeService.Propose:input_type -> pemba.node.v1.ProposeRequest
-	7,  // 6: pemba.node.v1.NodeService.ReadIndex:input_type -> pemba.node.v1.ReadIndexRequest
-	5,  // 7: pemba.node.v1.NodeService.Term:input_type -> pemba.node.v1.TermRequest
-	9,  // 8: pemba.node.v1.NodeService.Discover:input_type -> pemba.node.v1.DiscoverRequest
-	11, // 9: pemba.node.v1.NodeService.Promise:input_type -> pemba.node.v1.PromiseRequest
-	14, // 10: pemba.node.v1.NodeService.Join:input_type -> pemba.node.v1.JoinRequest
-	16, // 11: pemba.node.v1.NodeService.Invite:input_type -> pemba.node.v1.InviteRequest
-	18, // 12: pemba.node.v1.NodeService.Operate:input_type -> pemba.node.v1.OperateRequest
-	20, // 13: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
-	22, // 14: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
-	24, // 15: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
-	26, // 16: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
-	2,  // 17: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
-	8,  // 18: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
-	6,  // 19: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
-	10, // 20: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
-	13, // 21: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
-	15, // 22: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
-	17, // 23: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
-	19, // 24: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
-	21, // 25: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
-	23, // 26: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
-	25, // 27: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
-	27, // 28: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
-	17, // [17:29] is the sub-list for method output_type
-	5,  // [5:17] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	22, // 5: pemba.node.v1.StatusResponse.alarms:type_name -> pemba.node.v1.Alarm
+	1,  // 6: pemba.node.v1.NodeService.Propose:input_type -> pemba.node.v1.ProposeRequest
+	7,  // 7: pemba.node.v1.NodeService.ReadIndex:input_type -> pemba.node.v1.ReadIndexRequest
+	5,  // 8: pemba.node.v1.NodeService.Term:input_type -> pemba.node.v1.TermRequest
+	9,  // 9: pemba.node.v1.NodeService.Discover:input_type -> pemba.node.v1.DiscoverRequest
+	11, // 10: pemba.node.v1.NodeService.Promise:input_type -> pemba.node.v1.PromiseRequest
+	14, // 11: pemba.node.v1.NodeService.Join:input_type -> pemba.node.v1.JoinRequest
+	16, // 12: pemba.node.v1.NodeService.Invite:input_type -> pemba.node.v1.InviteRequest
+	18, // 13: pemba.node.v1.NodeService.Operate:input_type -> pemba.node.v1.OperateRequest
+	20, // 14: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
+	23, // 15: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
+	25, // 16: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
+	27, // 17: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
+	2,  // 18: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
+	8,  // 19: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
+	6,  // 20: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
+	10, // 21: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
+	13, // 22: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
+	15, // 23: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
+	17, // 24: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
+	19, // 25: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
+	21, // 26: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
+	24, // 27: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
+	26, // 28: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
+	28, // 29: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
+	18, // [18:30] is the sub-list for method output_type
+	6,  // [6:18] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_pemba_node_v1_node_service_proto_init() }
@@ -2141,7 +2211,7 @@ func file_pemba_node_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_node_v1_node_service_proto_rawDesc), len(file_pemba_node_v1_node_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
