@@ -46,6 +46,11 @@ type ClusterConfig struct {
 	// The default is 1 s.
 	ElectionTimeout time.Duration
 
+	// DeadVoterAfter is how long a voter may be silent before the leader removes it from the cluster
+	// permanently. At least three voters always remain. The leader's value counts, so it should be the
+	// same on all voters. It must be at least one minute. With the default of 0, no voter is removed.
+	DeadVoterAfter time.Duration
+
 	// TLSCert, TLSKey and TLSCA are the PEM files for TLS between nodes. They hold this node's
 	// certificate, its private key, and the authorities that sign the other nodes' certificates.
 	// The files are reloaded when they change. If all three are empty, nodes use plaintext.
@@ -65,6 +70,8 @@ const (
 	minElectionTimeout = 200 * time.Millisecond
 	// maxElectionTimeout is the time after which followers are too stale to answer requests.
 	maxElectionTimeout = 10 * time.Second
+	// minDeadVoterAfter keeps a short restart from removing a voter.
+	minDeadVoterAfter = time.Minute
 )
 
 // validate returns an error if the fields contradict each other, or if the node port needs TLS and
@@ -80,7 +87,7 @@ func (c *ClusterConfig) validate(requiresAuth bool) error {
 		}
 	}
 	if c.RaftAddr == "" {
-		if c.AdvertiseAddr != "" || len(c.Join) > 0 || c.JoinCA != "" || c.BootstrapExpect > 0 || c.Nonvoter || tlsFlags > 0 {
+		if c.AdvertiseAddr != "" || len(c.Join) > 0 || c.JoinCA != "" || c.BootstrapExpect > 0 || c.Nonvoter || c.DeadVoterAfter != 0 || tlsFlags > 0 {
 			return errors.New("the flags for clusters require --raft-addr, for example 127.0.0.1:7070")
 		}
 		return nil
@@ -95,6 +102,9 @@ func (c *ClusterConfig) validate(requiresAuth bool) error {
 	switch {
 	case c.ElectionTimeout != 0 && (c.ElectionTimeout < minElectionTimeout || c.ElectionTimeout > maxElectionTimeout):
 		return fmt.Errorf("--election-timeout %v: it must be between %v and %v", c.ElectionTimeout, minElectionTimeout, maxElectionTimeout)
+	case c.DeadVoterAfter != 0 && c.DeadVoterAfter < minDeadVoterAfter:
+		return fmt.Errorf("--dead-voter-after %v: it must be at least %v, and longer than any restart of a node; 0 keeps all voters",
+			c.DeadVoterAfter, minDeadVoterAfter)
 	case tlsFlags != 0 && tlsFlags != len(tlsValues):
 		return errors.New("--node-tls-cert, --node-tls-key, --node-tls-ca and --node-names must be used together")
 	case tlsFlags == 0 && !c.Insecure && (requiresAuth || !system.IsLoopback(host)):
@@ -159,6 +169,7 @@ func (s *Server) configureCluster(c *cluster.Config, addr string) error {
 	c.Join = config.Join
 	c.BootstrapExpect = config.BootstrapExpect
 	c.Nonvoter = config.Nonvoter
+	c.DeadVoterAfter = config.DeadVoterAfter
 	c.HeartbeatTimeout = config.ElectionTimeout // Raft's other timeouts are derived from this one.
 	c.ClientAddr = config.reachableAddr(addr)
 	c.Peers = node.New(s.log)

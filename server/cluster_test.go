@@ -33,6 +33,9 @@ func TestClusterConfig_RefusesContradictions(t *testing.T) {
 		{ClusterConfig{RaftAddr: "127.0.0.1:1", ElectionTimeout: 5 * time.Second}, ""},
 		{ClusterConfig{RaftAddr: "127.0.0.1:1", ElectionTimeout: time.Millisecond}, "--election-timeout 1ms"},
 		{ClusterConfig{RaftAddr: "127.0.0.1:1", ElectionTimeout: time.Minute}, "between 200ms and 10s"},
+		{ClusterConfig{RaftAddr: "127.0.0.1:1", DeadVoterAfter: time.Hour}, ""},
+		{ClusterConfig{RaftAddr: "127.0.0.1:1", DeadVoterAfter: time.Second}, "--dead-voter-after 1s"},
+		{ClusterConfig{DeadVoterAfter: time.Hour}, "--raft-addr"},
 		{ClusterConfig{RaftAddr: "10.0.0.1:1"}, "--insecure-nodes"},
 		{ClusterConfig{RaftAddr: "127.0.0.1:1", TLSCert: "cert"}, "must be used together"},
 	} {

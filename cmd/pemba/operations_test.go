@@ -5,6 +5,7 @@ package main
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
@@ -22,6 +24,7 @@ const (
 	operations = "../../docs/operations/cluster.md"
 	runbook    = "../../docs/operations/runbook.md"
 	alerts     = "../../deploy/prometheus/pemba.rules.yml"
+	alertTests = "../../deploy/prometheus/pemba.test.yml"
 )
 
 // blocks returns the code blocks of a language in a page.
@@ -131,6 +134,34 @@ func TestRunbook_HasASectionForEachAlert(t *testing.T) {
 	for _, link := range links {
 		if !anchors[link[1]] {
 			t.Errorf("the runbook has no section %q", link[1])
+		}
+	}
+}
+
+func TestAlarms_EachCauseHasAnAlertATestAndARunbookEntry(t *testing.T) {
+	read := func(file string) string {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	rules, tests, entries := read(alerts), read(alertTests), read(runbook)
+	for _, cause := range member.AlarmCauses() {
+		rule := regexp.MustCompile(`- alert: (\w+)\n +expr: pemba_alarm\{cause="` + string(cause) + `"\} == 1\n(?s:.*?)runbook\.md#(\S+)`)
+		match := rule.FindStringSubmatch(rules)
+		if match == nil {
+			t.Errorf("%s has no alert for the cause %s", alerts, cause)
+			continue
+		}
+		if got, want := match[2], "alarm-"+string(cause); got != want {
+			t.Errorf("the alert %s links to the section %s, want %s", match[1], got, want)
+		}
+		if sample := fmt.Sprintf("{alertname=%q,cause=%q}", match[1], cause); !strings.Contains(tests, sample) {
+			t.Errorf("%s does not expect %s", alertTests, sample)
+		}
+		if heading := "\n## Alarm: " + string(cause) + "\n"; !strings.Contains(entries, heading) {
+			t.Errorf("the runbook has no heading %q", heading)
 		}
 	}
 }

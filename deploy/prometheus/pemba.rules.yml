@@ -109,13 +109,6 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} cannot load its files ({{ $labels.files }}) and would not start again.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-reload-fails
-      - alert: PembaClockOff
-        expr: pemba_clock_off_seconds != 0
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: The clock of node {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-clock-is-wrong
       - alert: PembaAuditGap
         expr: delta(pemba_audit_gaps[6h]) > 0
         for: 10m
@@ -142,3 +135,63 @@ groups:
         annotations:
           summary: The newest backup is {{ $value | humanizeDuration }} old.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#backups-fail
+  # One alert for each cause of an alarm. "pemba cluster status" prints what the node has found.
+  - name: pemba-alarms
+    rules:
+      - alert: PembaClockWrong
+        expr: pemba_alarm{cause="clock_wrong"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of node {{ $labels.instance }} differs from the cluster's time.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-clock_wrong
+      - alert: PembaTimeAhead
+        expr: pemba_alarm{cause="time_ahead"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.instance }} reports that the cluster's time has followed a wrong clock. Bans and grants may expire early.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-time_ahead
+      - alert: PembaDamagedFile
+        expr: pemba_alarm{cause="damaged_file"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.instance }} has found damage in one of its files.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-damaged_file
+      - alert: PembaSlowDisk
+        expr: pemba_alarm{cause="slow_disk"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of node {{ $labels.instance }} hangs or syncs far too slowly.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-slow_disk
+      - alert: PembaDiskFull
+        expr: pemba_alarm{cause="disk_full"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The free disk space of node {{ $labels.instance }} is below its reserve.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-disk_full
+      - alert: PembaRolledBack
+        expr: pemba_alarm{cause="rolled_back"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} has forgotten log entries that it had acknowledged.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-rolled_back
+      - alert: PembaForeignNode
+        expr: pemba_alarm{cause="foreign_node"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} has found a node of another cluster at the address of a member.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-foreign_node
+      - alert: PembaDiverged
+        expr: pemba_alarm{cause="diverged"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The state of node {{ $labels.instance }} differs from that of the majority.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-diverged
+      - alert: PembaNoAgreement
+        expr: pemba_alarm{cause="no_agreement"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.instance }} reports that the states of the nodes differ, and that no majority agrees.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-no_agreement

@@ -26,7 +26,6 @@ tests:
       - {series: 'pemba_tls_authority_expiry_timestamp_seconds{instance="n1",port="node"}', values: 3e6x200}
       - {series: 'pemba_key_expiry_timestamp_seconds{instance="n1",key="app 1a2b3c4d"}', values: 2e6x200}
       - {series: 'pemba_reload_failed{instance="n1",files="keys"}', values: 0x200}
-      - {series: 'pemba_clock_off_seconds{instance="n1"}', values: 0x200}
       - {series: 'pemba_audit_gaps{instance="n1"}', values: 1x200}
       - {series: 'pemba_decision_log_dropped_total{instance="n1"}', values: 5x200}
       - {series: 'pemba_backup_failed{instance="n1"}', values: 0x200}
@@ -55,7 +54,6 @@ tests:
       - {series: 'pemba_tls_authority_expiry_timestamp_seconds{instance="n1",port="node"}', values: 2e6x200}
       - {series: 'pemba_key_expiry_timestamp_seconds{instance="n1",key="app 1a2b3c4d"}', values: 86400x200}
       - {series: 'pemba_reload_failed{instance="n1",files="keys"}', values: 1x200}
-      - {series: 'pemba_clock_off_seconds{instance="n1"}', values: -3x200}
       - {series: 'pemba_audit_gaps{instance="n1"}', values: 0x100 1x100}
       - {series: 'pemba_decision_log_dropped_total{instance="n1"}', values: 0+5x200}
       - {series: 'pemba_backup_failed{instance="n1"}', values: 1x200}
@@ -69,7 +67,6 @@ tests:
           - {labels: '{alertname="PembaBackupFailed"}', value: 1}
           - {labels: '{alertname="PembaBackupOld"}', value: 1}
           - {labels: '{alertname="PembaCertificateExpires"}', value: 1}
-          - {labels: '{alertname="PembaClockOff"}', value: 1}
           - {labels: '{alertname="PembaDecisionsDropped"}', value: 1}
           - {labels: '{alertname="PembaDiskLow"}', value: 1}
           - {labels: '{alertname="PembaElections"}', value: 1}
@@ -85,3 +82,31 @@ tests:
           - {labels: '{alertname="PembaSnapshotsDoNotFinish"}', value: 1}
           - {labels: '{alertname="PembaStoreFull"}', value: 1}
           - {labels: '{alertname="PembaTenantFull"}', value: 1}
+
+  - name: each alarm fires its own alert, and only while it is active
+    interval: 15s
+    input_series:
+      - {series: 'pemba_alarm{instance="n1",cause="clock_wrong"}', values: 0x40 1x40 0x40}
+      - {series: 'pemba_alarm{instance="n1",cause="time_ahead"}', values: 0x40 1x40 0x40}
+      - {series: 'pemba_alarm{instance="n1",cause="damaged_file"}', values: 0x40 1x40 0x40}
+      - {series: 'pemba_alarm{instance="n1",cause="slow_disk"}', values: 0x40 1x40 0x40}
+      - {series: 'pemba_alarm{instance="n1",cause="disk_full"}', values: 0x40 1x40 0x40}
+      - {series: 'pemba_alarm{instance="n1",cause="rolled_back"}', values: 0x40 1x40 0x40}
+      - {series: 'pemba_alarm{instance="n1",cause="foreign_node"}', values: 0x40 1x40 0x40}
+      - {series: 'pemba_alarm{instance="n1",cause="diverged"}', values: 0x40 1x40 0x40}
+      - {series: 'pemba_alarm{instance="n1",cause="no_agreement"}', values: 0x40 1x40 0x40}
+    promql_expr_test:
+      - {expr: 'count(ALERTS)', eval_time: 9m}
+      - {expr: 'count(ALERTS)', eval_time: 25m}
+      - expr: 'count by (alertname, cause) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="PembaClockWrong",cause="clock_wrong"}', value: 1}
+          - {labels: '{alertname="PembaTimeAhead",cause="time_ahead"}', value: 1}
+          - {labels: '{alertname="PembaDamagedFile",cause="damaged_file"}', value: 1}
+          - {labels: '{alertname="PembaSlowDisk",cause="slow_disk"}', value: 1}
+          - {labels: '{alertname="PembaDiskFull",cause="disk_full"}', value: 1}
+          - {labels: '{alertname="PembaRolledBack",cause="rolled_back"}', value: 1}
+          - {labels: '{alertname="PembaForeignNode",cause="foreign_node"}', value: 1}
+          - {labels: '{alertname="PembaDiverged",cause="diverged"}', value: 1}
+          - {labels: '{alertname="PembaNoAgreement",cause="no_agreement"}', value: 1}
