@@ -16,6 +16,10 @@ type WriteSchemaRequest struct {
 	// IfUnchangedSince is an optional consistency token. If it is set and the schema has changed
 	// since that token, nothing is written.
 	IfUnchangedSince string
+
+	// AllowUnusedValues lets a caveat stop using a parameter for which tuples store values. These
+	// values then no longer restrict access, so by default such a schema is refused.
+	AllowUnusedValues bool
 }
 
 // A WriteSchemaResult describes a schema that has been written.
@@ -41,7 +45,7 @@ type SchemaWarning struct {
 // durable. After an error with ReasonUnknownOutcome, the schema may or may not have been
 // written. After any other error it was not.
 func (c *Client) WriteSchema(ctx context.Context, r WriteSchemaRequest) (WriteSchemaResult, error) {
-	request := &pb.WriteSchemaRequest{Tenant: c.tenant(r.Tenant), Schema: r.Schema, IfUnchangedSince: r.IfUnchangedSince}
+	request := &pb.WriteSchemaRequest{Tenant: c.tenant(r.Tenant), Schema: r.Schema, IfUnchangedSince: r.IfUnchangedSince, AllowUnusedValues: r.AllowUnusedValues}
 	reply := new(pb.WriteSchemaResponse)
 	if err := c.change(ctx, pb.SchemaService_WriteSchema_FullMethodName, request, reply); err != nil {
 		return WriteSchemaResult{}, err

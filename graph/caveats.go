@@ -67,7 +67,8 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 				err = mismatch
 			}
 		}
-		return w.fail(&CaveatError{Caveat: t.name, Tuple: w.tupleOf(object, sh, &rowTuple{subject: subject}).String(), Err: err})
+		failed := w.tupleOf(object, sh, &rowTuple{subject: subject})
+		return w.fail(&CaveatError{Caveat: t.name, Tuple: failed.String(), HasContext: stored != "", Err: err})
 	case len(missing) > 0:
 		return value{truth: conditional, missing: w.missingBits(missing)}
 	case holds:

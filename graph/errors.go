@@ -48,7 +48,9 @@ func (e *NegativeCycleError) Error() string {
 type CaveatError struct {
 	Caveat string
 	Tuple  string
-	Err    error
+	// HasContext says that the tuple has a context, whose values Err may quote.
+	HasContext bool
+	Err        error
 }
 
 func (e *CaveatError) Error() string {

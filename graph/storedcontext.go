@@ -16,6 +16,8 @@ type StoredContextError struct {
 	Param string
 	// Problem is a clause such as "which is not a parameter of the caveat".
 	Problem string
+	// IsUnused says that the value fits its parameter, but a new expression would ignore it.
+	IsUnused bool
 }
 
 func (e *StoredContextError) Error() string {
@@ -27,10 +29,10 @@ func (e *StoredContextError) Error() string {
 func checkStored(c *schema.CompiledCaveat, stored map[string]any) *StoredContextError {
 	for _, name := range slices.Sorted(maps.Keys(stored)) {
 		if !c.HasParam(name) {
-			return &StoredContextError{name, "which is not a parameter of the caveat"}
+			return &StoredContextError{Param: name, Problem: "which is not a parameter of the caveat"}
 		}
 		if c.Check(name, stored[name]) != nil {
-			return &StoredContextError{name, "which does not have the type " + c.ParamType(name)}
+			return &StoredContextError{Param: name, Problem: "which does not have the type " + c.ParamType(name)}
 		}
 	}
 	return nil
@@ -45,18 +47,18 @@ type CaveatChange struct {
 	Shapes []store.EmptyShape
 
 	next *schema.CompiledCaveat
-	// dropped lists the parameters that only the old expression uses, and added those that only the new one uses.
+	// dropped lists the parameters that only the old expression uses.
 	dropped []string
-	added   []string
 }
 
 // ChangedCaveats returns the caveats whose stored contexts must be checked before the schema of g is
-// replaced by that of next. They are sorted by name.
-func (g *Graph) ChangedCaveats(next *Graph) []*CaveatChange {
+// replaced by that of next. They are sorted by name. If allowUnused is true, an expression may stop using
+// a parameter for which tuples store values.
+func (g *Graph) ChangedCaveats(next *Graph, allowUnused bool) []*CaveatChange {
 	changes := map[string]*CaveatChange{}
 	for name, old := range g.caveats {
 		if changed := next.caveats[name]; changed != nil {
-			changes[name] = changeOf(old, changed)
+			changes[name] = changeOf(old, changed, allowUnused)
 		}
 	}
 	for names, sh := range g.allShapes {
@@ -78,19 +80,14 @@ func (g *Graph) ChangedCaveats(next *Graph) []*CaveatChange {
 }
 
 // changeOf compares two versions of a caveat. The result has no Shapes yet.
-func changeOf(old, next *schema.CompiledCaveat) *CaveatChange {
+func changeOf(old, next *schema.CompiledCaveat, allowUnused bool) *CaveatChange {
 	c := &CaveatChange{Caveat: old.Name(), next: next}
-	for _, name := range next.Params() {
-		if next.Uses(name) && !old.Uses(name) {
-			c.added = append(c.added, name)
-		}
-	}
 	for _, name := range old.Params() {
-		isDropped := old.Uses(name) && !next.Uses(name)
+		isDropped := old.Uses(name) && !next.Uses(name) && !allowUnused
 		if isDropped {
 			c.dropped = append(c.dropped, name)
 		}
-		if old.ParamType(name) != next.ParamType(name) || isDropped && len(c.added) > 0 {
+		if old.ParamType(name) != next.ParamType(name) || isDropped {
 			c.Params = append(c.Params, name)
 		}
 	}
@@ -99,7 +96,7 @@ func changeOf(old, next *schema.CompiledCaveat) *CaveatChange {
 
 // Check returns an error if the change would invalidate a stored context. That is the case if a stored
 // parameter no longer exists or its value has the wrong type. It is also the case if the expression stops
-// using a stored parameter and starts using one that is not stored, because requests could then choose it.
+// using a stored parameter, because the tuple would then lose the restriction that the value stands for.
 func (c *CaveatChange) Check(context string) *StoredContextError {
 	// Avoid decoding a context that cannot contain an affected parameter.
 	if !slices.ContainsFunc(c.Params, func(name string) bool { return strings.Contains(context, name) }) {
@@ -117,10 +114,8 @@ func (c *CaveatChange) Check(context string) *StoredContextError {
 	if err := checkStored(c.next, stored); err != nil {
 		return err
 	}
-	dropped := slices.IndexFunc(c.dropped, isStored)
-	open := slices.IndexFunc(c.added, func(name string) bool { return !isStored(name) })
-	if dropped >= 0 && open >= 0 {
-		return &StoredContextError{c.dropped[dropped], fmt.Sprintf("which the expression ignores, while requests could choose %q", c.added[open])}
+	if i := slices.IndexFunc(c.dropped, isStored); i >= 0 {
+		return &StoredContextError{Param: c.dropped[i], Problem: "which the new expression does not use", IsUnused: true}
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ type scalar struct {
 type scalarTypes map[string]scalar
 
 var scalars = scalarTypes{
-	"any":       {cel.DynType, "any JSON value", toAny},
+	"any":       {cel.DynType, "a JSON value without rounded numbers; send numbers beyond 2^53 as strings", toAny},
 	"bool":      {cel.BoolType, "a bool, for example true", toBool},
 	"string":    {cel.StringType, "a string", toString},
 	"int":       {cel.IntType, "an int, for example 42 or \"42\"", toInt},
@@ -270,7 +270,8 @@ func toIP(v any) (ref.Val, bool) {
 
 // toAny converts JSON values to the matching CEL types. Numbers become doubles, as
 // CEL specifies for JSON. Integers that a double cannot represent exactly stay
-// integers, so that large IDs never compare equal because of rounding.
+// integers, so that large IDs never compare equal because of rounding. For the same
+// reason, toAny refuses doubles of that size, and integers that exceed 64 bits.
 func toAny(v any) (ref.Val, bool) {
 	switch v := v.(type) {
 	case nil:
@@ -282,7 +283,7 @@ func toAny(v any) (ref.Val, bool) {
 	case json.Number:
 		return anyNumber(v)
 	case float64:
-		return types.Double(v), true
+		return types.Double(v), math.Abs(v) <= maxExact
 	case []any:
 		out := make([]ref.Val, len(v))
 		for i, e := range v {
@@ -316,5 +317,5 @@ func anyNumber(n json.Number) (ref.Val, bool) {
 		return types.Uint(u), true
 	}
 	f, err := n.Float64()
-	return types.Double(f), err == nil
+	return types.Double(f), err == nil && math.Abs(f) <= maxExact
 }

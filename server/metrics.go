@@ -46,6 +46,8 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	e := metricWriter{out}
 	e.requests(m.meter.Stats())
 	e.limits(m.guard)
+	e.counter("pemba_requests_with_ignored_fields_total", "JSON requests to the APIs of SpiceDB and OpenFGA in which unknown fields were ignored.",
+		m.guard.RequestsWithIgnoredFields())
 	e.load(m.service.Load())
 	e.decisions(m.service.Checks(), m.decisions.Dropped())
 	e.replicas(m.service.Replicas())

@@ -373,6 +373,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	}.WithMemory(c.MemoryLimit)
 	if c.Testing {
 		guardConfig.Authenticator = (&testTenants{service: service}).find
+		guardConfig.AcceptsAnyKey = true
 	}
 	guardConfig.MaxConnections = min(guardConfig.MaxConnections, descriptors.MaxClients())
 	guardServer := c.newGuard(guardConfig)

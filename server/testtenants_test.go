@@ -40,3 +40,22 @@ func TestTesting_GivesEachKeyItsOwnTenant(t *testing.T) {
 		t.Errorf("the second key reads %d, %s", code, text)
 	}
 }
+
+// A web page can make its own name resolve to loopback, and any key is valid.
+func TestTesting_RefusesForeignHosts(t *testing.T) {
+	s := open(t, Config{Testing: true})
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+s.Addr()+"/v1/schema/read", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.Host = "attacker.example"
+	request.Header.Set("Authorization", "Bearer one")
+	reply, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reply.Body.Close()
+	if reply.StatusCode != http.StatusForbidden {
+		t.Errorf("got %s, want 403", reply.Status)
+	}
+}

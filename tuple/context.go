@@ -6,7 +6,7 @@ import (
 	"errors"
 )
 
-// OmittedContext stands in for a caveat context that would make an audit record, an expansion or an
+// OmittedContext replaces a caveat context that would make an audit record, an expansion or an
 // explanation too large. "(omitted)" is not a valid parameter name, so a tuple that carries this
 // placeholder cannot be written back by accident.
 const OmittedContext = `{"(omitted)":"too large"}`
@@ -47,7 +47,8 @@ func CanonicalContext(data []byte) (string, error) {
 	return string(bytes.TrimSuffix(b.Bytes(), []byte("\n"))), nil
 }
 
-// DecodeContext decodes a JSON object. Numbers have type json.Number.
+// DecodeContext decodes a JSON object. Numbers have type json.Number. A key that occurs twice in
+// one object is an error, because programs disagree about which of its values counts.
 func DecodeContext(data []byte) (map[string]any, error) {
 	r := jsonReader{rest: string(data)}
 	if !json.Valid(data) || r.peek() != '{' {
@@ -56,6 +57,9 @@ func DecodeContext(data []byte) (map[string]any, error) {
 	context := r.value(0)
 	if r.isTooDeep {
 		return nil, errors.New("a context can have at most 32 levels of nesting")
+	}
+	if r.hasDuplicate {
+		return nil, errors.New("an object in a context must not have the same key twice")
 	}
 	return context.(map[string]any), nil
 }

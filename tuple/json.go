@@ -13,6 +13,8 @@ type jsonReader struct {
 	rest string // the unread input
 	// isTooDeep is set, and reading stops, when the nesting exceeds maxContextDepth.
 	isTooDeep bool
+	// hasDuplicate is set if an object has the same key twice.
+	hasDuplicate bool
 }
 
 // peek skips white space and separators and returns the next byte, which either begins a value or
@@ -58,7 +60,9 @@ func (r *jsonReader) value(depth int) any {
 	object := map[string]any{}
 	for r.next() {
 		key := r.text()
+		size := len(object)
 		object[key] = r.value(depth + 1)
+		r.hasDuplicate = r.hasDuplicate || len(object) == size
 	}
 	return object
 }

@@ -70,7 +70,7 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 			return nil, err
 		}
 		old = current.Schema()
-		change = schemaChangeOf(current, next)
+		change = schemaChangeOf(current, next, false)
 	}
 	t, err := s.acquireSlot(ctx)
 	if err != nil {

@@ -74,7 +74,7 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 			})
 			reads += results[j].Reads
 			if err != nil {
-				e := questionError(err)
+				e := questionErrorFor(ctx, err)
 				if e.Code() != apierr.CodeInvalidArgument && e.Code() != apierr.CodeFailedPrecondition {
 					// An error such as a timeout says nothing about the schema.
 					return nil, e

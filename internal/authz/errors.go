@@ -83,7 +83,17 @@ func truncate(s string) string {
 	return s
 }
 
-// questionError converts an error of the graph about a question.
+// questionErrorFor is like questionError, but also tells a caller who may read tuples why a caveat
+// has failed for a stored context.
+func questionErrorFor(ctx context.Context, err error) *Error {
+	e := questionError(err)
+	if caveat, ok := errors.AsType[*graph.CaveatError](err); ok && e.Reason == apierr.CaveatFailed && RightsOf(ctx).May(ScopeRead) {
+		e.Message = caveat.Error()
+	}
+	return e
+}
+
+// questionError converts an error of the graph about a question. The result quotes no stored context.
 func questionError(err error) *Error {
 	var (
 		field      *tuple.FieldError
@@ -133,12 +143,17 @@ func caveatError(e *graph.CaveatError) *Error {
 			Message: fmt.Sprintf("caveat %s cannot use %s %q", e.Caveat, field.Field, truncate(field.Value)), Fix: field.Hint,
 			Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
 	}
-	fix := "the expression of the caveat fails with these values; correct the expression or the context"
-	if errors.As(e.Err, new(*graph.StoredContextError)) {
-		fix = "the caveat has changed since the tuple was written; write the tuple again with a context that fits"
-	}
-	return &Error{Reason: apierr.CaveatFailed, Message: e.Error(), Fix: fix,
+	out := &Error{Reason: apierr.CaveatFailed, Message: e.Error(),
+		Fix:      "the expression of the caveat fails with these values; correct the expression or the context",
 		Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
+	switch {
+	case errors.As(e.Err, new(*graph.StoredContextError)):
+		out.Fix = "the caveat has changed since the tuple was written; write the tuple again with a context that fits"
+	case e.HasContext:
+		// CEL's errors quote the values that they are about.
+		out.Message = fmt.Sprintf("caveat %s of %s fails for a reason that only callers with the scope read may see", e.Caveat, e.Tuple)
+	}
+	return out
 }
 
 // limitReasons has the reason for exceeding each limit of the graph.

@@ -124,7 +124,7 @@ func (ev *Evaluator) check(ctx context.Context, q *Question, contextual []tuple.
 	a, err := ev.service.checker.Check(ctx, ev.graph, ev.view, buffer.put(0, ev, q, contextual))
 	spendReads(ctx, a.Reads)
 	if err != nil {
-		err = questionError(err)
+		err = questionErrorFor(ctx, err)
 		ev.recordCheck(ctx, q, contextual, &a, err)
 		return Answer{}, err
 	}
@@ -153,7 +153,7 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 		for i := range n {
 			out[i] = BatchResult{Answer: buffer.results[i].Answer}
 			if buffer.results[i].Err != nil {
-				out[i].Err = questionError(buffer.results[i].Err)
+				out[i].Err = questionErrorFor(ctx, buffer.results[i].Err)
 			}
 			reads += out[i].Reads
 		}
@@ -175,7 +175,7 @@ func (ev *Evaluator) trace(ctx context.Context, t *task, q *Question, contextual
 	})
 	spendReads(ctx, e.TotalReads)
 	if err != nil {
-		return Answer{}, nil, questionError(err)
+		return Answer{}, nil, questionErrorFor(ctx, err)
 	}
 	return Answer{Decision: e.Decision, Missing: e.Missing, Steps: e.Steps, Reads: e.Reads, Since: e.Since, Until: e.Until}, e.Root, nil
 }

@@ -72,7 +72,7 @@ func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expa
 		err = t.Pause(ctx)
 	}
 	if err != nil {
-		return questionError(err)
+		return questionErrorFor(ctx, err)
 	}
 	return use(&Expansion{Tree: tree, Cost: cost, Token: ev.Token, Revision: ev.Revision(), Time: ev.Time})
 }
@@ -179,11 +179,11 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	defer func() { spendReads(ctx, why.TotalReads) }()
 	// A failed check can still be explained if it has a root step. Its error is reported below.
 	if why.Root == nil {
-		return nil, questionError(err)
+		return nil, questionErrorFor(ctx, err)
 	}
 	if r.Remedies {
 		if err := why.FindRemedies(ctx, g, v, &q); err != nil {
-			return nil, questionError(err)
+			return nil, questionErrorFor(ctx, err)
 		}
 	}
 	out := &Explained{CheckAnswer: CheckAnswer{Token: s.token(v), Revision: v.Revision(), Time: now}, Why: why}
@@ -194,11 +194,11 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	}
 	out.Answer = Answer{Decision: why.Decision, Missing: why.Missing, Steps: why.Steps, Reads: why.Reads, Since: why.Since, Until: why.Until}
 	if err != nil {
-		out.Err = questionError(err)
+		out.Err = questionErrorFor(ctx, err)
 	} else if r.Sufficient {
 		out.Sufficient, out.IsSufficient, err = why.Sufficient(ctx, g, &q)
 		if err != nil {
-			return nil, questionError(err)
+			return nil, questionErrorFor(ctx, err)
 		}
 	}
 	why.LimitContexts()

@@ -234,7 +234,7 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 		remaining--
 		l.position = r.Position
 		if r.Err != nil {
-			r.Err = questionError(r.Err)
+			r.Err = questionErrorFor(ctx, r.Err)
 		}
 		l.entry.Count++
 		isAbandoned = !yield(r)

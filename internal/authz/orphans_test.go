@@ -45,12 +45,12 @@ func TestWriteSchema_KeepsStoredValues(t *testing.T) {
 		"caveat near(distance int) { distance <= 1000 }":                       "not a parameter",
 		"caveat near(distance string, most string) { distance <= most }":       "the type string",
 		"caveat near(distance int, most list<int>) { distance in most }":       "the type list<int>",
-		"caveat near(distance int, most int, limit int) { distance <= limit }": `could choose "limit"`,
+		"caveat near(distance int, most int, limit int) { distance <= limit }": "does not use",
+		"caveat near(distance int, most int) { false }":                        "--allow-unused-values",
 
 		"caveat near(far int, most int) { far <= most }":                          "",
 		"caveat near(distance double, most double) { distance <= most }":          "",
 		"caveat near(distance int, most int, ok bool) { distance <= most && ok }": "",
-		"caveat near(distance int, most int) { false }":                           "",
 	} {
 		d, err := w.DiffSchema(t.Context(), DiffSchemaRequest{Source: withCaveat(caveat)})
 		if err != nil || (len(d.Orphans) == 0) != (problem == "") {
@@ -62,6 +62,21 @@ func TestWriteSchema_KeepsStoredValues(t *testing.T) {
 		}
 		w.schema(withCaveat(caveat))
 		w.schema(docs)
+	}
+}
+
+func TestWriteSchema_VoidsAStoredValueOnlyOnRequest(t *testing.T) {
+	w := newWorld(t)
+	w.touch(nearTuple)
+	w.schema(withCaveat("caveat near(distance int, most int, limit int) { distance <= most || distance <= limit && false }"))
+	voiding := withCaveat("caveat near(distance int, most int, limit int) { distance <= limit }")
+	w.wantOrphans(w.trySchema(voiding), nearTuple, "--allow-unused-values")
+
+	// The request allows unused values, but not those that no longer fit.
+	_, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: withCaveat(renamedNear), AllowUnusedValues: true})
+	w.wantOrphans(err, "not a parameter")
+	if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: voiding, AllowUnusedValues: true}); err != nil {
+		t.Errorf("got %v, want no error", err)
 	}
 }
 

@@ -21,6 +21,8 @@ type WriteSchemaRequest struct {
 	// SkipUnchanged skips the write if the schema in force has the same text. It is meant for programs
 	// that write their schema whenever they start.
 	SkipUnchanged bool
+	// AllowUnusedValues lets a caveat stop using a parameter for which tuples store values.
+	AllowUnusedValues bool
 }
 
 // A Warning is a possible mistake in a valid schema.
@@ -166,7 +168,7 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 		// The precondition will fail. Report that rather than any orphans.
 		return c, nil
 	}
-	change := schemaChangeOf(old, next)
+	change := schemaChangeOf(old, next, r.AllowUnusedValues)
 	change.require(&c, v.Revision())
 	hadExpired, err := s.clearOrphans(ctx, by, v, change)
 	if err == nil && hadExpired {

@@ -30,6 +30,10 @@ type Config struct {
 	// these methods and do everything.
 	Authenticator Authenticator
 
+	// AcceptsAnyKey says that Authenticator refuses nobody. Like a server without an Authenticator, the
+	// server must then protect itself against web pages by checking the Host header.
+	AcceptsAnyKey bool
+
 	// MaxTokenBytes is extra room in the headers for a long bearer token. Without it, the headers of a
 	// request may have 16 KiB.
 	MaxTokenBytes int

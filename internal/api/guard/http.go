@@ -139,7 +139,7 @@ func (s *Server) checkOrigin(r *http.Request) error {
 		return &authz.Error{Reason: apierr.ForeignOrigin, Message: "the request comes from a web page of another origin",
 			Fix: "send it from a program or from a page of this server, or start the server with --allow-origin; behind a proxy, set --public-url", Err: err}
 	}
-	if s.Authenticator != nil {
+	if s.Authenticator != nil && !s.AcceptsAnyKey {
 		return nil
 	}
 	host := (&url.URL{Host: r.Host}).Hostname() // without port and brackets

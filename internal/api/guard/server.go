@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -65,6 +66,8 @@ type Server struct {
 	conns                      *connTable
 	unauthenticated, overLimit *refusalLog
 	origins                    *http.CrossOriginProtection
+	// withIgnoredFields counts the requests in which a GatewayCodec has ignored unknown fields.
+	withIgnoredFields atomic.Uint64
 
 	port   *port
 	grpc   *grpc.Server

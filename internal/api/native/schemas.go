@@ -27,9 +27,10 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *pembav1.WriteSchemaRe
 		return nil, tooLong("if_unchanged_since", len(since), maxTokenBytes)
 	}
 	token, warnings, err := s.service.WriteSchema(ctx, guard.AuditCaller(ctx), authz.WriteSchemaRequest{
-		Tenant:           r.GetTenant(),
-		Source:           r.GetSchema(),
-		IfUnchangedSince: since,
+		Tenant:            r.GetTenant(),
+		Source:            r.GetSchema(),
+		IfUnchangedSince:  since,
+		AllowUnusedValues: r.GetAllowUnusedValues(),
 	})
 	if err != nil {
 		return nil, err

@@ -11,10 +11,21 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
+
+// fieldPolicy refuses unknown fields in requests that change data, and inside tuples everywhere.
+var fieldPolicy = guard.FieldPolicy{
+	IsStrict: func(d protoreflect.MessageDescriptor) bool {
+		name := string(d.Name())
+		return strings.HasPrefix(name, "Write") || name == "CreateStoreRequest" || strings.Contains(name, "TupleKey")
+	},
+	// Applications often send back what they have read: a tuple to delete it, or a model to copy it.
+	Harmless: []protoreflect.FullName{"openfga.v1.TupleKeyWithoutCondition.condition", "openfga.v1.WriteAuthorizationModelRequest.id"},
+}
 
 // NewMux returns a grpc-gateway router that responds with OpenFGA's HTTP statuses and error format.
 func NewMux(options ...runtime.ServeMuxOption) *runtime.ServeMux {

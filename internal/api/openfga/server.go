@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	fga "github.com/openfga/api/proto/openfga/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -86,7 +87,7 @@ func Register(guarded *guard.Server, c Config) {
 		Services: []string{desc.ServiceName}, Patterns: map[string]guard.Auth{"/stores": guard.AuthKey, "/stores/": guard.AuthKey},
 		Refuse: WriteError, MaxRequestBytes: maxRequestBytes,
 		Handler: func(conn grpc.ClientConnInterface) http.Handler {
-			mux := NewMux()
+			mux := NewMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, guarded.GatewayCodec(fieldPolicy)))
 			_ = fga.RegisterOpenFGAServiceHandlerClient(context.Background(), mux, fga.NewOpenFGAServiceClient(conn)) // never fails
 			_ = mux.HandlePath(http.MethodPatch, "/stores/{store_id}", func(w http.ResponseWriter, _ *http.Request, _ map[string]string) {
 				writeError(w, unimplemented, "UpdateStore is not implemented")

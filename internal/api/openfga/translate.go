@@ -118,7 +118,7 @@ func tupleOf(key *fga.TupleKey) (t tuple.Tuple, err *authz.Error) {
 	if err != nil || values == nil {
 		return t, err
 	}
-	text, encodeErr := json.Marshal(values)
+	text, encodeErr := json.Marshal(authz.MarkRounded(values))
 	if encodeErr == nil {
 		t.Context, encodeErr = tuple.CanonicalContext(text)
 	}

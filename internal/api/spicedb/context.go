@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 
@@ -58,7 +59,7 @@ func jsonOf(s *structpb.Struct) string {
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
 	// Encoding cannot fail, because AsMap returns only values that JSON can represent.
-	_ = encoder.Encode(s.AsMap())
+	_ = encoder.Encode(authz.MarkRounded(s.AsMap()))
 	return strings.TrimSuffix(text.String(), "\n")
 }
 
@@ -109,11 +110,11 @@ func protoValue(v any) *structpb.Value {
 		}
 		return structpb.NewListValue(list)
 	case json.Number:
-		// A Struct stores numbers as doubles. An integer that would lose precision is sent as a string,
+		// A Struct stores numbers as doubles. An integer that could lose precision is sent as a string,
 		// which caveats accept too.
 		f, err := v.Float64()
 		isInteger := !strings.ContainsAny(string(v), ".eE")
-		if err != nil || isInteger && strconv.FormatFloat(f, 'f', -1, 64) != string(v) {
+		if err != nil || isInteger && math.Abs(f) > authz.MaxExactInteger {
 			return structpb.NewStringValue(string(v))
 		}
 		return structpb.NewNumberValue(f)

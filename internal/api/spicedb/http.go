@@ -2,9 +2,7 @@ package spicedb
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
@@ -12,8 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -24,18 +21,20 @@ import (
 func registerHTTP(server *guard.Server, services []string) {
 	// isStream records for each route whether its response is a stream.
 	isStream := map[string]bool{}
+	codec := server.GatewayCodec(guard.FieldPolicy{IsStrict: changesData})
 	server.Gateway(guard.Gateway{
-		Services: services, Patterns: map[string]guard.Auth{"/v1/": guard.AuthKey}, Handler: newGateway,
-		Refuse: func(w http.ResponseWriter, r *http.Request, e *authz.Error) { refuse(w, e, isStream[r.Pattern]) },
+		Services: services, Patterns: map[string]guard.Auth{"/v1/": guard.AuthKey},
+		Handler: func(conn grpc.ClientConnInterface) http.Handler { return newGateway(conn, codec) },
+		Refuse:  func(w http.ResponseWriter, r *http.Request, e *authz.Error) { refuse(w, codec, e, isStream[r.Pattern]) },
 	})
 	for _, m := range server.Methods() {
 		isStream[m.Route] = m.IsStream && !m.ClientStreams
 	}
 }
 
-func newGateway(conn grpc.ClientConnInterface) http.Handler {
+func newGateway(conn grpc.ClientConnInterface, codec runtime.Marshaler) http.Handler {
 	mux := runtime.NewServeMux(
-		runtime.WithMarshalerOption(runtime.MIMEWildcard, jsonCodec),
+		runtime.WithMarshalerOption(runtime.MIMEWildcard, codec),
 		runtime.WithErrorHandler(writeError),
 		// The gateway forwards no headers, because the guard already passes all of them as metadata.
 		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),
@@ -57,28 +56,14 @@ func newGateway(conn grpc.ClientConnInterface) http.Handler {
 	})
 }
 
-// jsonCodec encodes JSON like grpc-gateway's default codec, which SpiceDB uses, but decodes more
-// strictly.
-var jsonCodec = codec{&runtime.JSONPb{MarshalOptions: protojson.MarshalOptions{EmitUnpopulated: true}}}
-
-type codec struct{ *runtime.JSONPb }
-
-// NewDecoder returns a decoder that rejects unknown fields in requests that change data, and ignores
-// them in other requests. If a misspelled caveat, precondition or filter field were ignored, the
-// request would grant or delete more than its sender intended.
-func (codec) NewDecoder(r io.Reader) runtime.Decoder {
-	decoder := json.NewDecoder(r)
-	return runtime.DecoderFunc(func(into any) error {
-		var text json.RawMessage
-		if err := decoder.Decode(&text); err != nil {
-			return err
-		}
-		switch into.(type) {
-		case *v1.WriteRelationshipsRequest, *v1.DeleteRelationshipsRequest, *v1.ImportBulkRelationshipsRequest, *v1.BulkImportRelationshipsRequest:
-			return protojson.Unmarshal(text, into.(proto.Message))
-		}
-		return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, into.(proto.Message))
-	})
+// changesData reports whether a message is a request that changes data. If a misspelled caveat,
+// precondition or filter field were ignored, the request would grant or delete more than its sender intended.
+func changesData(d protoreflect.MessageDescriptor) bool {
+	switch d.Name() {
+	case "WriteRelationshipsRequest", "DeleteRelationshipsRequest", "ImportBulkRelationshipsRequest", "BulkImportRelationshipsRequest":
+		return true
+	}
+	return false
 }
 
 // writeError is the gateway's error handler. The gateway's own errors for unreadable requests have no
@@ -92,7 +77,7 @@ func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler,
 
 // refuse writes the response to a request that the guard has rejected. It uses the same format as the
 // gateway uses for the errors of methods.
-func refuse(w http.ResponseWriter, e *authz.Error, isStream bool) {
+func refuse(w http.ResponseWriter, codec runtime.Marshaler, e *authz.Error, isStream bool) {
 	st := status.Convert(statusOf(e))
 	var body any = st.Proto()
 	if isStream {
@@ -103,5 +88,5 @@ func refuse(w http.ResponseWriter, e *authz.Error, isStream bool) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(runtime.HTTPStatusFromCode(st.Code()))
-	_ = jsonCodec.NewEncoder(w).Encode(body) // fails only if the client is gone
+	_ = codec.NewEncoder(w).Encode(body) // fails only if the client is gone
 }

@@ -292,7 +292,7 @@ func TestWatch_SplitsLargeRevisions(t *testing.T) {
 }
 
 func TestProtoStruct_KeepsLargeIntegers(t *testing.T) {
-	const stored = `{"big":9007199254740993,"exact":1000000000000000000,"list":[1.5,null,true,"<"]}`
+	const stored = `{"big":9007199254740993,"exact":9007199254740991,"list":[1.5,null,true,"<"]}`
 	if got, want := jsonOf(protoStruct(stored)), strings.Replace(stored, "9007199254740993", `"9007199254740993"`, 1); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -98,8 +98,11 @@ type WriteSchemaRequest struct {
 	// A consistency token. If it is set, the schema is replaced only if it has not changed since that
 	// token.
 	IfUnchangedSince string `protobuf:"bytes,3,opt,name=if_unchanged_since,json=ifUnchangedSince,proto3" json:"if_unchanged_since,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Lets a caveat stop using a parameter for which tuples store values. These values then no longer
+	// restrict access, so by default such a schema is refused.
+	AllowUnusedValues bool `protobuf:"varint,4,opt,name=allow_unused_values,json=allowUnusedValues,proto3" json:"allow_unused_values,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *WriteSchemaRequest) Reset() {
@@ -151,6 +154,13 @@ func (x *WriteSchemaRequest) GetIfUnchangedSince() string {
 		return x.IfUnchangedSince
 	}
 	return ""
+}
+
+func (x *WriteSchemaRequest) GetAllowUnusedValues() bool {
+	if x != nil {
+		return x.AllowUnusedValues
+	}
+	return false
 }
 
 // WriteSchemaResponse means that the schema is durable and used.
@@ -1792,11 +1802,12 @@ var File_pemba_v1_schema_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/schema_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"r\n" +
+	"\x1dpemba/v1/schema_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\xa2\x01\n" +
 	"\x12WriteSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06schema\x18\x02 \x01(\tR\x06schema\x12,\n" +
-	"\x12if_unchanged_since\x18\x03 \x01(\tR\x10ifUnchangedSince\"`\n" +
+	"\x12if_unchanged_since\x18\x03 \x01(\tR\x10ifUnchangedSince\x12.\n" +
+	"\x13allow_unused_values\x18\x04 \x01(\bR\x11allowUnusedValues\"`\n" +
 	"\x13WriteSchemaResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x123\n" +
 	"\bwarnings\x18\x02 \x03(\v2\x17.pemba.v1.SchemaWarningR\bwarnings\"i\n" +

@@ -13,13 +13,13 @@ const UnknownSchemaOutcome = "it is unknown whether the schema was written; writ
 
 // WriteSchemaAndPrint replaces the schema of the tenant, and prints the server's warnings and the
 // consistency token.
-func WriteSchemaAndPrint(ctx context.Context, env *Env, s *Servers, source string) error {
+func WriteSchemaAndPrint(ctx context.Context, env *Env, s *Servers, request client.WriteSchemaRequest) error {
 	c, err := env.NewClient(s, FailFast)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	result, err := c.WriteSchema(ctx, client.WriteSchemaRequest{Schema: source})
+	result, err := c.WriteSchema(ctx, request)
 	if err != nil {
 		return c.WrapWriteError(err, UnknownSchemaOutcome)
 	}

@@ -131,7 +131,7 @@ func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	if _, _, errs := source.Check(); len(errs) > 0 {
 		return errs
 	}
-	return cli.WriteSchemaAndPrint(ctx, env, s, source.Text)
+	return cli.WriteSchemaAndPrint(ctx, env, s, client.WriteSchemaRequest{Schema: source.Text})
 }
 
 // readValidationFile checks a validation file, and returns its schema and its tuples.

@@ -25,7 +25,8 @@ func NewSchemaCommand(env *cli.Env) *cobra.Command {
 }
 
 func newSchemaWriteCommand(env *cli.Env) *cobra.Command {
-	return env.TenantCommand(&cobra.Command{
+	var request client.WriteSchemaRequest
+	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "write FILE",
 		Short: "Replace the tenant's schema; print the consistency token",
 		Long: `Replace the tenant's schema with a file in the SpiceDB schema language, with the schema
@@ -36,8 +37,10 @@ Expired tuples that the schema does not allow are deleted. A schema with "use im
 combined with the files that it imports.`,
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		return writeSchemaFile(ctx, env, s, args)
+		return writeSchemaFile(ctx, env, s, args[0], request)
 	})
+	cmd.Flags().BoolVar(&request.AllowUnusedValues, "allow-unused-values", false, "let a caveat stop using a parameter for which tuples store values")
+	return cmd
 }
 
 func newSchemaReadCommand(env *cli.Env) *cobra.Command {
@@ -96,12 +99,14 @@ func schemaForServer(stdio *cli.IO, name string) (string, error) {
 	return source.Text, err
 }
 
-func writeSchemaFile(ctx context.Context, env *cli.Env, s *cli.Servers, args []string) error {
-	source, err := schemaForServer(env.IO, args[0])
+// writeSchemaFile sends request with the schema in the named file.
+func writeSchemaFile(ctx context.Context, env *cli.Env, s *cli.Servers, file string, request client.WriteSchemaRequest) error {
+	source, err := schemaForServer(env.IO, file)
 	if err != nil {
 		return err
 	}
-	return cli.WriteSchemaAndPrint(ctx, env, s, source)
+	request.Schema = source
+	return cli.WriteSchemaAndPrint(ctx, env, s, request)
 }
 
 func readSchema(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli.ConsistencyFlags) error {
