@@ -106,7 +106,7 @@ func (a *applier) openTenant(c *Command) Outcome {
 	}
 	out := a.addTenant(c.Tenant, restored.gen.Load)
 	if out.Code == OK {
-		a.state.tenants = a.state.tenants.withoutTenant(restored.info.Name)
+		a.removeTenant(restored)
 		// A compaction that began under the old name must continue under the new name.
 		a.store.scheduleReclaim(a.state.tenant(c.Tenant))
 	}
@@ -114,12 +114,19 @@ func (a *applier) openTenant(c *Command) Outcome {
 }
 
 func (a *applier) deleteTenant(c *Command) Outcome {
-	if _, fail := a.tenant(c); fail != nil {
+	ts, fail := a.tenant(c)
+	if fail != nil {
 		return *fail
 	}
-	a.state.tenants = a.state.tenants.withoutTenant(c.Tenant)
+	a.removeTenant(ts)
 	a.deletedTenants = append(a.deletedTenants, c.Tenant)
 	return Outcome{Revision: a.rev}
+}
+
+// removeTenant removes a tenant together with the outcomes of its requests.
+func (a *applier) removeTenant(ts *tenantState) {
+	a.state.tenants = a.state.tenants.withoutTenant(ts.info.Name)
+	a.store.requests.dropAll(ts)
 }
 
 // raiseHorizon raises the horizon to h, but not beyond the revision being applied, and starts the
@@ -164,19 +171,19 @@ func (a *applier) write(c *Command) Outcome {
 	if c.RequestID == "" {
 		return a.change(g, c)
 	}
-	key := requestKey{tenant: c.Tenant, incarnation: ts.info.Incarnation, actor: c.Actor, id: c.RequestID}
-	body := c.bodyDigest()
-	if out, done := a.store.requests.check(key, body, a.state.time); done {
+	created, _ := requestTime(c.RequestID) // cannot fail: checkBounds has parsed the ID
+	q := &request{key: requestKey{actor: c.Actor, id: c.RequestID}, created: created, body: c.bodyDigest()}
+	if out, done := a.store.requests.check(ts, q, a.state.time); done {
 		return out
 	}
-	out := a.change(g, c)
+	q.outcome = a.change(g, c)
 	// CodeSchemaChanged is not stored, because the server validates the write against the new schema
 	// and retries it with the same request ID.
-	if out.Code != CodeSchemaChanged {
-		created, _ := requestTime(c.RequestID)
-		a.store.requests.add(request{key: key, created: created, body: body, outcome: out})
+	if q.outcome.Code != CodeSchemaChanged {
+		a.store.requests.add(ts, q)
+		a.store.requests.limit(a.store.opts.MaxRequests)
 	}
-	return out
+	return q.outcome
 }
 
 // bodyDigest returns a digest of what the caller asked for. A request ID may be
@@ -189,14 +196,15 @@ func (c *Command) bodyDigest() [16]byte {
 // RequestOutcome returns the stored outcome of c's request ID, if c has been applied
 // before and the outcome has not expired. It waits for the writer.
 func (s *Store) RequestOutcome(c *Command) (Outcome, bool) {
+	body := c.bodyDigest()
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	ts := s.state.Load().tenant(c.Tenant)
 	if ts == nil {
 		return Outcome{}, false
 	}
-	q := s.requests.find(requestKey{tenant: c.Tenant, incarnation: ts.info.Incarnation, actor: c.Actor, id: c.RequestID})
-	if q == nil || q.body != c.bodyDigest() {
+	q := s.requests.find(ts, requestKey{actor: c.Actor, id: c.RequestID})
+	if q == nil || q.body != body {
 		return Outcome{}, false
 	}
 	return q.outcome, true

@@ -131,9 +131,9 @@ func BenchmarkApply_Import(b *testing.B) {
 func BenchmarkMemory(b *testing.B) {
 	const n = 1_000_000
 	for b.Loop() {
-		before := heap()
+		before := heapBytes()
 		s := filled(b, n)
-		b.ReportMetric(float64(heap()-before)/n, "B/tuple")
+		b.ReportMetric(float64(heapBytes()-before)/n, "B/tuple")
 		m := s.Stats().Memory
 		for part, bytes := range map[string]int64{
 			"versions": m.Versions, "metadata": m.Metadata, "rows": m.Rows, "spare": m.Spare, "names": m.Names, "index": m.Index, "changes": m.Changes,
@@ -143,7 +143,7 @@ func BenchmarkMemory(b *testing.B) {
 	}
 }
 
-func heap() uint64 {
+func heapBytes() uint64 {
 	runtime.GC()
 	// A sync.Pool keeps its content for one collection, so a second one is needed.
 	runtime.GC()

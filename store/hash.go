@@ -29,20 +29,13 @@ func (s *Store) Hash() (rev uint64, sum [32]byte) {
 	for _, ts := range c.tenants {
 		c.hashTenant(&h, ts)
 	}
-	for i := range c.requests {
-		q := c.requests[i]
-		// The wording of messages may change between releases, so it is not hashed.
-		q.outcome.Detail = ""
-		h.add(hashRequest, q.append(h.scratch()))
-	}
 	return c.state.revision, h.sum()
 }
 
-// hashTenant adds a tenant's identity, tuple versions, timeline and records to h.
+// hashTenant adds a tenant's identity, tuple versions, timeline, records and requests to h.
 func (c *Capture) hashTenant(h *hashSum, ts captured) {
+	h.add(hashTenant, ts.header())
 	tenant := appendString(nil, ts.info.Name)
-	tenant = binary.AppendUvarint(tenant, ts.info.Incarnation)
-	h.add(hashTenant, tenant)
 	view := View{g: ts.gen, rev: c.state.revision}
 	for ref := uint32(1); ref <= ts.versions; ref++ {
 		created, deleted, keep := c.lifetime(&ts, ref)
@@ -69,6 +62,14 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		b = append(b, boolByte(v.isDeletion))
 		b = appendString(b, string(v.value))
 		h.add(hashRecord, binary.AppendUvarint(b, v.created))
+	}
+	for _, group := range ts.requests {
+		for _, stored := range group {
+			q := *stored
+			// The wording of messages may change between releases, so it is not hashed.
+			q.outcome.Detail = ""
+			h.add(hashRequest, q.append(append(h.scratch(), tenant...)))
+		}
 	}
 }
 

@@ -12,15 +12,15 @@ import (
 // It separately limits the part that contains pointers, which the garbage collector has to scan.
 func TestMemory_BytesPerTuple(t *testing.T) {
 	const n, maxBytes, maxPointers, maxDeleted = 50_000, 110, 4, 24
-	total, scanned := heap(), scannable()
+	total, scanned := heapBytes(), scannable()
 	s := filled(t, n)
-	if each := (heap() - total) / n; each > maxBytes {
+	if each := (heapBytes() - total) / n; each > maxBytes {
 		t.Errorf("a tuple takes %d bytes, want at most %d", each, maxBytes)
 	}
 	if each := (scannable() - scanned) / n; each > maxPointers {
 		t.Errorf("the garbage collector scans %d bytes per tuple, want at most %d", each, maxPointers)
 	}
-	before, rev := heap(), s.Revision()
+	before, rev := heapBytes(), s.Revision()
 	for i := 0; i < n; i += 1000 {
 		c := Command{Kind: KindWrite, Tenant: "default", Time: int64(rev)}
 		for k := range 1000 {
@@ -29,7 +29,7 @@ func TestMemory_BytesPerTuple(t *testing.T) {
 		rev++
 		apply(t, s, rev, c)
 	}
-	if each := int64(heap()-before) / n; each > maxDeleted {
+	if each := int64(heapBytes()-before) / n; each > maxDeleted {
 		t.Errorf("a deletion above the horizon takes %d bytes, want at most %d", each, maxDeleted)
 	}
 	runtime.KeepAlive(s)

@@ -26,7 +26,8 @@ const (
 	CodeShapeInUse
 	// CodeRequestReused means that the request ID was already used for a different write.
 	CodeRequestReused
-	// CodeRequestTooOld means that the request ID is older than RequestWindow.
+	// CodeRequestTooOld means that the request ID is older than RequestWindow, or that its tenant had
+	// to drop outcomes early. See Options.MaxRequests.
 	CodeRequestTooOld
 	// CodeHorizon means that Preconditions[Index].Since is below the horizon.
 	CodeHorizon

@@ -1,8 +1,10 @@
 package store
 
 import (
+	"container/heap"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pemba-authz/pemba/tuple"
@@ -16,8 +18,7 @@ const RequestWindow = 10 * time.Minute
 // requestSkew is how far in the future the time of a request ID may be.
 const requestSkew = time.Minute
 
-// maxRequests limits the number of stored outcomes. Beyond it, the oldest outcomes are dropped before
-// RequestWindow has passed, and request IDs that are at least as old as theirs are refused.
+// maxRequests is the default of Options.MaxRequests.
 const maxRequests = 2_000_000
 
 // RequestTime returns the creation time of a request ID in Unix nanoseconds.
@@ -47,16 +48,10 @@ func requestTime(id string) (int64, error) {
 	return ms * int64(time.Millisecond), nil
 }
 
-// A requestKey identifies a request. Request IDs need to be unique only for one actor in one
-// incarnation of a tenant.
-type requestKey struct {
-	tenant      string
-	incarnation uint64
-	actor       string
-	id          string
-}
+// A requestKey identifies a request within its tenant. Request IDs need to be unique only for one actor.
+type requestKey struct{ actor, id string }
 
-// request is the stored outcome of a request ID.
+// request is the stored outcome of a request ID. It is immutable.
 type request struct {
 	key requestKey
 	// created is the time in the request ID, in Unix nanoseconds.
@@ -66,75 +61,148 @@ type request struct {
 	outcome Outcome
 }
 
-// requests stores the outcomes of recent requests in the order in which they were applied. Only the
-// writer accesses it, but a Capture shares the elements of entries, so they must never change.
+// bytes estimates the memory of q. The result may differ between releases, so Apply must not depend on it.
+func (q *request) bytes() int64 { return requestBytes + int64(len(q.key.actor)+len(q.outcome.Detail)) }
+
+// requests limits the age and the total number of the outcomes in the request logs of all tenants.
+// Only the writer accesses it.
 type requests struct {
-	// index maps each key to its sequence number, which counts all requests that were ever added.
-	index map[requestKey]uint64
-	// byTenant holds the number of entries of each tenant.
-	byTenant map[string]int
-	entries  []request
-	// first is the sequence number of entries[0].
-	first uint64
-	// floor is a time in Unix nanoseconds. New request IDs created at or before it are refused,
-	// because their outcome may have been dropped.
+	// tenants holds the tenants that have outcomes.
+	tenants byMostRequests
+	// count is the number of outcomes of all tenants, and bytes is the memory that they take.
+	count int
+	bytes int64
+	// floor is a time in Unix nanoseconds. Request IDs created at or before it are refused in all
+	// tenants, because their outcome may have been dropped. It depends only on the time of commands.
 	floor int64
 }
 
-func (r *requests) find(k requestKey) *request {
-	if i, ok := r.index[k]; ok {
-		return &r.entries[i-r.first]
-	}
-	return nil
+// isTooOld reports whether the tenant may have dropped the outcome of an ID with this creation time.
+func (r *requests) isTooOld(ts *tenantState, created int64) bool {
+	return created <= max(r.floor, ts.requests.floor)
 }
 
-func (r *requests) add(q request) {
-	if r.index == nil {
-		r.index, r.byTenant = map[requestKey]uint64{}, map[string]int{}
+// find returns the tenant's request with the key k, or nil if there is none or it has expired.
+func (r *requests) find(ts *tenantState, k requestKey) *request {
+	created, err := requestTime(k.id)
+	if err != nil || r.isTooOld(ts, created) {
+		return nil
 	}
-	r.byTenant[q.key.tenant]++
-	r.index[q.key] = r.first + uint64(len(r.entries))
-	r.entries = append(r.entries, q)
+	return ts.requests.find(k, created)
 }
 
-// expire drops outcomes that are older than RequestWindow or exceed
-// maxRequests, and raises the floor so that their IDs remain refused.
-func (r *requests) expire(now int64) {
-	r.floor = max(r.floor, now-int64(RequestWindow))
-	n := 0
-	for n < len(r.entries) && (r.entries[n].created <= r.floor || len(r.entries)-n > maxRequests) {
-		r.floor = max(r.floor, r.entries[n].created)
-		key := r.entries[n].key
-		delete(r.index, key)
-		r.byTenant[key.tenant]--
-		if r.byTenant[key.tenant] == 0 {
-			delete(r.byTenant, key.tenant)
+// check decides whether the request q must be applied. If it has been applied before, or its ID is not
+// acceptable, check returns the outcome to report and true. Otherwise it returns false.
+func (r *requests) check(ts *tenantState, q *request, now int64) (Outcome, bool) {
+	if r.isTooOld(ts, q.created) {
+		why := fmt.Sprintf("IDs are kept for %s", RequestWindow)
+		if q.created > r.floor {
+			why = fmt.Sprintf("tenant %q has used more than its share of request IDs", ts.info.Name)
 		}
-		n++
+		return Outcome{Code: CodeRequestTooOld, Detail: fmt.Sprintf("created at %s; %s", tuple.FormatTime(q.created), why)}, true
 	}
-	r.first += uint64(n)
-	r.entries = r.entries[n:]
-}
-
-// check decides whether a request must be applied. If the request has been applied before, or its ID
-// is not acceptable, check returns the outcome to report and true. Otherwise it returns false.
-func (r *requests) check(k requestKey, body [16]byte, now int64) (Outcome, bool) {
-	if q := r.find(k); q != nil {
-		if q.body != body {
-			return Outcome{Code: CodeRequestReused, Detail: k.id}, true
-		}
-		out := q.outcome
+	earlier := ts.requests.find(q.key, q.created)
+	switch {
+	case earlier != nil && earlier.body != q.body:
+		return Outcome{Code: CodeRequestReused, Detail: q.key.id}, true
+	case earlier != nil:
+		out := earlier.outcome
 		out.Replayed = true
 		return out, true
-	}
-	created, err := requestTime(k.id)
-	switch {
-	case err != nil:
-		return Outcome{Code: CodeInvalid, Detail: err.Error()}, true
-	case created <= r.floor:
-		return Outcome{Code: CodeRequestTooOld, Detail: fmt.Sprintf("created at %s; IDs are kept for %s", tuple.FormatTime(created), RequestWindow)}, true
-	case created > now+int64(requestSkew):
-		return Outcome{Code: CodeInvalid, Detail: fmt.Sprintf("the time of the request ID, %s, is in the future", tuple.FormatTime(created))}, true
+	case q.created > now+int64(requestSkew):
+		return Outcome{Code: CodeInvalid, Detail: fmt.Sprintf("the time of the request ID, %s, is in the future", tuple.FormatTime(q.created))}, true
 	}
 	return Outcome{}, false
+}
+
+// add stores the outcome of one of the tenant's requests.
+func (r *requests) add(ts *tenantState, q *request) {
+	ts.requests.add(q)
+	r.count++
+	r.bytes += q.bytes()
+	if ts.requests.count == 1 {
+		heap.Push(&r.tenants, ts)
+	} else {
+		heap.Fix(&r.tenants, ts.requests.position)
+	}
+}
+
+// limit drops outcomes until at most maxCount remain. It takes the oldest outcomes of the tenant that has the
+// most, and that tenant then refuses their IDs. A tenant with at most an equal share therefore loses nothing.
+func (r *requests) limit(maxCount int) {
+	for r.count > maxCount {
+		ts := r.tenants[0]
+		dropped := r.dropOldest(ts)
+		ts.requests.floor = max(ts.requests.floor, dropped.newest)
+	}
+}
+
+// expire refuses the IDs that are older than RequestWindow from now on. Once in each requestPeriod, it
+// also visits the tenants that have outcomes, and drops the groups that contain only such IDs.
+func (r *requests) expire(now int64) {
+	before := r.floor
+	r.floor = max(r.floor, now-int64(RequestWindow))
+	if r.floor/int64(requestPeriod) == before/int64(requestPeriod) {
+		return
+	}
+	// Dropping a group reorders r.tenants.
+	for _, ts := range slices.Clone(r.tenants) {
+		for ts.requests.count > 0 && ts.requests.groups[0].newest <= r.floor {
+			r.dropOldest(ts)
+		}
+	}
+}
+
+// dropAll drops the outcomes of a tenant that is being removed.
+func (r *requests) dropAll(ts *tenantState) {
+	for ts.requests.count > 0 {
+		r.dropOldest(ts)
+	}
+}
+
+// dropOldest removes the tenant's oldest group of outcomes and returns it.
+func (r *requests) dropOldest(ts *tenantState) *requestGroup {
+	g := ts.requests.dropOldest()
+	r.count -= len(g.entries)
+	r.bytes -= g.bytes
+	if ts.requests.count == 0 {
+		heap.Remove(&r.tenants, ts.requests.position)
+	} else {
+		heap.Fix(&r.tenants, ts.requests.position)
+	}
+	return g
+}
+
+// byMostRequests is a heap whose first element is the tenant with the most outcomes. Names break ties,
+// so that all nodes choose the same tenant. It implements heap.Interface.
+type byMostRequests []*tenantState
+
+func (h *byMostRequests) Len() int { return len(*h) }
+
+func (h *byMostRequests) Less(i, j int) bool {
+	a, b := (*h)[i], (*h)[j]
+	if a.requests.count != b.requests.count {
+		return a.requests.count > b.requests.count
+	}
+	return a.info.Name < b.info.Name
+}
+
+func (h *byMostRequests) Swap(i, j int) {
+	s := *h
+	s[i], s[j] = s[j], s[i]
+	s[i].requests.position = i
+	s[j].requests.position = j
+}
+
+func (h *byMostRequests) Push(x any) {
+	ts := x.(*tenantState) // requests.add pushes nothing else
+	ts.requests.position = len(*h)
+	*h = append(*h, ts)
+}
+
+func (h *byMostRequests) Pop() any {
+	last := len(*h) - 1
+	ts := (*h)[last]
+	*h = slices.Delete(*h, last, last+1)
+	return ts
 }

@@ -83,6 +83,7 @@ func (s *Store) Drop(keep string) {
 	next.tenants = tenantMap{}
 	for ts := range s.state.Load().tenants.all() {
 		if ts.info.Name != keep {
+			s.requests.dropAll(ts)
 			ts = &tenantState{info: ts.info, isDropped: true}
 			ts.gen.Store(newGeneration(s.syms, next.revision))
 		}
@@ -105,6 +106,8 @@ type loader struct {
 	gotTenants  uint64
 	// cur loads the tenant whose sections are being read. It is nil if that tenant is skipped.
 	cur *tenantLoader
+	// tenant is the tenant that cur loads.
+	tenant *tenantState
 	// onlyTenant is the name of the tenant to load besides SystemTenant. If it is empty, all are loaded.
 	onlyTenant string
 	// skipsTenant is set while the sections of an unwanted tenant are being read.
@@ -284,7 +287,7 @@ func (l *loader) loadSection(s *section) error {
 	if l.ended || isMeta && l.hasMeta || !isMeta && !l.hasMeta {
 		return errors.New("section out of order")
 	}
-	if l.skipsTenant && (s.kind == sectionVersions || s.kind == sectionRecords || s.kind == sectionTimeline) {
+	if l.skipsTenant && (s.kind == sectionVersions || s.kind == sectionRecords || s.kind == sectionTimeline || s.kind == sectionRequests) {
 		return nil
 	}
 	switch s.kind {
@@ -331,7 +334,9 @@ func (l *loader) loadTenant(r *reader) error {
 	if err := l.finishTenant(); err != nil {
 		return err
 	}
-	name, incarnation := r.string(), r.uvarint()
+	name := r.string()
+	ts := &tenantState{info: TenantInfo{Name: name, Incarnation: r.uvarint()}}
+	ts.requests.floor = r.varint()
 	if err := r.end(); err != nil {
 		return err
 	}
@@ -343,7 +348,7 @@ func (l *loader) loadTenant(r *reader) error {
 	if l.skipsTenant {
 		return nil
 	}
-	ts := &tenantState{info: TenantInfo{Name: name, Incarnation: incarnation}}
+	l.tenant = ts
 	l.cur = newTenantLoader(newGeneration(l.syms, l.state.horizon), &l.state)
 	ts.gen.Store(l.cur.g)
 	if l.state.tenant(name) != nil {
@@ -380,14 +385,17 @@ func (l *loader) loadRecords(r *reader) error {
 	return r.end()
 }
 
-// loadRequests adds a section of stored request outcomes.
+// loadRequests adds a section of stored request outcomes to the current tenant.
 func (l *loader) loadRequests(r *reader) error {
+	if l.cur == nil {
+		return errors.New("requests without a tenant")
+	}
 	for len(r.data) > 0 && r.err == nil {
 		q := r.request()
-		if r.err == nil && l.requests.find(q.key) != nil {
+		if r.err == nil && l.tenant.requests.find(q.key, q.created) != nil {
 			return fmt.Errorf("request %s occurs twice", q.key.id)
 		}
-		l.requests.add(q)
+		l.requests.add(l.tenant, q)
 	}
 	return r.end()
 }

@@ -6,7 +6,7 @@ import "unsafe"
 const (
 	versionBytes = 45  // a tuple version with its postings, without names
 	objectBytes  = 40  // an object or subject, without its ID
-	requestBytes = 350 // the outcome of a request ID, with its key and its entry in the index
+	requestBytes = 280 // the outcome of a request ID, with the ID and its entry in the index
 	symbolBytes  = 100 // a name or a shape
 	recordBytes  = int64(unsafe.Sizeof(recordVersion{})) + 16
 	tenantBytes  = int64(unsafe.Sizeof(generation{})) + 512
@@ -20,7 +20,7 @@ func (v *recordVersion) bytes() int64 { return recordBytes + int64(len(v.key)+le
 func (s *Store) Size() int64 {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	size := int64(len(s.requests.entries))*requestBytes + int64(s.syms.len())*symbolBytes
+	size := s.requests.bytes + int64(s.syms.len())*symbolBytes
 	for ts := range s.state.Load().tenants.all() {
 		g := ts.gen.Load()
 		if g.size == 0 {
@@ -46,7 +46,7 @@ func (s *Store) TenantSize(tenant string) int64 {
 		return 0
 	}
 	g := ts.gen.Load()
-	size := g.records.bytes - g.deadRecordBytes + int64(s.requests.byTenant[tenant])*requestBytes
+	size := g.records.bytes - g.deadRecordBytes + ts.requests.bytes
 	if versions := g.versions.len(); versions > 0 {
 		// Each retained version is charged an equal share of the memory for objects and strings.
 		names := float64(g.objects.len())*objectBytes + float64(g.strings.used)*textUnit

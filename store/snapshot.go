@@ -18,11 +18,11 @@ import (
 // compressed with deflate, so sections can be unpacked in parallel.
 //
 // The first section describes the cluster. Then come the sections of each tenant, with its tuple
-// versions in the order of their creation, and then the outcomes of requests. The last section holds
+// versions in the order of their creation and the outcomes of its requests. The last section holds
 // the number of sections before it.
 const (
 	snapshotPrefix = "pemba snapshot "
-	snapshotFormat = 4
+	snapshotFormat = 5
 
 	// A frame header consists of the section's kind (one byte) and three little-endian 32-bit numbers
 	// at these offsets: the uncompressed length, the compressed length, and a CRC-32C of the preceding
@@ -68,9 +68,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // A Capture holds the store's state at one revision, so that a snapshot can be written while the
 // store continues to apply commands. It keeps that state in memory for as long as it is referenced.
 type Capture struct {
-	state    *state
-	tenants  []captured
-	requests []request
+	state   *state
+	tenants []captured
 	// floor is the time at or before which request IDs are refused. See requests.floor.
 	floor int64
 
@@ -91,6 +90,9 @@ type captured struct {
 	tuples            int64
 	creationTimes     creationTimes
 	timeline          *timeline
+	// requests and requestFloor are those of the tenant's requestLog.
+	requests     [][]*request
+	requestFloor int64
 }
 
 // Capture captures the newest revision. Its cost depends on the number of
@@ -103,7 +105,7 @@ func (s *Store) Capture() *Capture {
 
 func (s *Store) captureLocked() *Capture {
 	st := s.state.Load()
-	c := &Capture{state: st, requests: s.requests.entries, floor: s.requests.floor}
+	c := &Capture{state: st, floor: s.requests.floor}
 	for _, ts := range st.sortedTenants() {
 		c.tenants = append(c.tenants, ts.capture())
 	}
@@ -121,6 +123,8 @@ func (ts *tenantState) capture() captured {
 		tuples:        g.tuples(),
 		creationTimes: g.log.creationTimes(),
 		timeline:      g.timeline.clone(),
+		requests:      ts.requests.capture(),
+		requestFloor:  ts.requests.floor,
 	}
 }
 
@@ -165,7 +169,6 @@ func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	for _, ts := range c.tenants {
 		c.writeTenant(sw, ts)
 	}
-	c.writeRequests(sw)
 	sw.section(sectionEnd, binary.AppendUvarint(nil, uint64(sw.sections)))
 	if err := sw.flush(); err != nil {
 		return sw.written, fmt.Errorf("write snapshot at revision %d: %w", c.state.revision, err)
@@ -185,10 +188,16 @@ func (c *Capture) meta() []byte {
 	return binary.AppendUvarint(b, uint64(len(c.tenants)))
 }
 
-// writeTenant writes a tenant's sections: its name, its tuple versions, its records and its timeline.
-func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
+// header encodes the section with which a tenant begins.
+func (ts *captured) header() []byte {
 	b := appendString(nil, ts.info.Name)
-	sw.section(sectionTenant, binary.AppendUvarint(b, ts.info.Incarnation))
+	b = binary.AppendUvarint(b, ts.info.Incarnation)
+	return binary.AppendVarint(b, ts.requestFloor)
+}
+
+// writeTenant writes a tenant's sections: its header, tuple versions, records, timeline and requests.
+func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
+	sw.section(sectionTenant, ts.header())
 	encoder := newVersionEncoder(ts.gen, ts.objects, sw.yield)
 	// Omitting versions changes the references of the others. times is a copy of the timeline that
 	// uses the references that the versions will have after a restore.
@@ -214,6 +223,7 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 	c.writeRecords(sw, ts.gen)
 	if c.selection == nil {
 		writeTimeline(sw, times)
+		writeRequests(sw, ts.requests)
 	}
 }
 
@@ -255,13 +265,15 @@ func (c *Capture) writeRecords(sw *sectionWriter, g *generation) {
 }
 
 // writeRequests writes the stored outcomes of requests, in as many sections as their size requires.
-func (c *Capture) writeRequests(sw *sectionWriter) {
+func writeRequests(sw *sectionWriter, groups [][]*request) {
 	var b []byte
-	for _, q := range c.requests {
-		b = q.append(b)
-		if len(b) >= bytesPerSection {
-			sw.section(sectionRequests, b)
-			b = nil
+	for _, group := range groups {
+		for _, q := range group {
+			b = q.append(b)
+			if len(b) >= bytesPerSection {
+				sw.section(sectionRequests, b)
+				b = nil
+			}
 		}
 	}
 	if len(b) > 0 {
@@ -271,8 +283,6 @@ func (c *Capture) writeRequests(sw *sectionWriter) {
 
 // append appends the snapshot encoding of q to b.
 func (q *request) append(b []byte) []byte {
-	b = appendString(b, q.key.tenant)
-	b = binary.AppendUvarint(b, q.key.incarnation)
 	b = appendString(b, q.key.actor)
 	b = appendString(b, q.key.id)
 	b = append(b, q.body[:]...)
@@ -287,8 +297,8 @@ func (q *request) append(b []byte) []byte {
 }
 
 // request reads what request.append has written.
-func (r *reader) request() request {
-	q := request{key: requestKey{tenant: r.string(), incarnation: r.uvarint(), actor: r.string(), id: r.string()}}
+func (r *reader) request() *request {
+	q := &request{key: requestKey{actor: r.string(), id: r.string()}}
 	for i := range q.body {
 		q.body[i] = r.byte()
 	}

@@ -44,6 +44,10 @@ type Options struct {
 	// one tenant. Default 1<<30. It affects outcomes, so it must be the same on
 	// every node; change it only in tests.
 	MaxVersions int
+	// MaxRequests is the maximum number of stored outcomes of request IDs in all tenants together.
+	// Default 2,000,000. It affects outcomes, so it must be the same on every node; change it only
+	// in tests.
+	MaxRequests int
 	// MaxRestored limits the memory of one tenant's tuples during Restore, in bytes. Beyond it,
 	// Restore fails with ErrTooLarge. If it is 0, there is no limit.
 	MaxRestored int64
@@ -106,6 +110,8 @@ type tenantState struct {
 	isDropped bool
 	// gen is the current generation. The writer replaces it when a compaction finishes.
 	gen atomic.Pointer[generation]
+	// requests holds the outcomes of the tenant's request IDs. Only the writer accesses it.
+	requests requestLog
 }
 
 // TenantInfo identifies a tenant. Incarnation is the revision that created it,
@@ -120,6 +126,7 @@ func New(opts Options) *Store {
 	opts.CollectMin = cmp.Or(opts.CollectMin, 4096)
 	opts.CollectPercent = cmp.Or(opts.CollectPercent, 50)
 	opts.MaxVersions = cmp.Or(opts.MaxVersions, maxVersions)
+	opts.MaxRequests = cmp.Or(opts.MaxRequests, maxRequests)
 	s := &Store{opts: opts, syms: newSymbols(), copyBudget: math.MaxInt64}
 	s.signals.byTenant = map[string]*Signal{}
 	s.state.Store(&state{})
@@ -253,7 +260,7 @@ func (s *Store) Stats() Stats {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	st := s.state.Load()
-	out := Stats{Revision: st.revision, Horizon: st.horizon, Requests: len(s.requests.entries)}
+	out := Stats{Revision: st.revision, Horizon: st.horizon, Requests: s.requests.count}
 	for _, ts := range st.sortedTenants() {
 		g := ts.gen.Load()
 		out.Tenants++

@@ -65,9 +65,9 @@ func smallTenants(tb testing.TB, n int) *Store {
 
 func TestTenants_ManySmallOnesAreCheap(t *testing.T) {
 	const n, maxBytes = 2000, 6 << 10 // bytes
-	before := heap()
+	before := heapBytes()
 	s := smallTenants(t, n)
-	if each := (heap() - before) / n; each > maxBytes {
+	if each := (heapBytes() - before) / n; each > maxBytes {
 		t.Errorf("a tenant of ten tuples takes %d bytes, want at most %d", each, maxBytes)
 	}
 	if got := s.Tenants(); len(got) != n+1 || !slices.IsSortedFunc(got, func(a, b TenantInfo) int { return strings.Compare(a.Name, b.Name) }) {
@@ -79,9 +79,9 @@ func TestTenants_ManySmallOnesAreCheap(t *testing.T) {
 func BenchmarkTenants_Create(b *testing.B) {
 	const n = 10_000
 	for b.Loop() {
-		before := heap()
+		before := heapBytes()
 		s := smallTenants(b, n)
-		b.ReportMetric(float64(heap()-before)/n, "B/tenant")
+		b.ReportMetric(float64(heapBytes()-before)/n, "B/tenant")
 		b.ReportMetric(float64(s.Stats().Tenants), "tenants")
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/tenant")

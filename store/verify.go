@@ -23,13 +23,28 @@ func (s *Store) Verify() error {
 			return fmt.Errorf("verify tenant %q: %w", ts.info.Name, err)
 		}
 	}
-	if len(s.requests.index) != len(s.requests.entries) {
-		return fmt.Errorf("verify: %d request ids indexed, %d kept", len(s.requests.index), len(s.requests.entries))
-	}
-	for i := range s.requests.entries {
-		if q := s.requests.find(s.requests.entries[i].key); q != &s.requests.entries[i] {
-			return fmt.Errorf("verify: request %s is not found by its id", s.requests.entries[i].key.id)
+	return s.requests.verify(st)
+}
+
+// verify checks that each stored request is found by its ID, and that the totals agree with the tenants.
+func (r *requests) verify(st *state) error {
+	count := 0
+	for ts := range st.tenants.all() {
+		l := &ts.requests
+		if l.count > 0 && (l.position >= len(r.tenants) || r.tenants[l.position] != ts) {
+			return fmt.Errorf("verify: the requests of tenant %q are not counted", ts.info.Name)
 		}
+		for _, g := range l.groups {
+			count += len(g.entries)
+			for _, q := range g.entries {
+				if l.find(q.key, q.created) != q {
+					return fmt.Errorf("verify: request %s is not found by its ID", q.key.id)
+				}
+			}
+		}
+	}
+	if count != r.count {
+		return fmt.Errorf("verify: %d request IDs are counted, and %d are kept", r.count, count)
 	}
 	return nil
 }

@@ -76,6 +76,7 @@ var limitSections = []struct {
 		{"tuples that a write replaces", "{store.MaxReplaced}", fixed, TooManyReplaced},
 		{"the metadata of a write", "{bytes internal/authz.MaxMetadataBytes}", fixed, TooLong},
 		{"how long a write can be repeated with its request ID", "{store.RequestWindow}", fixed, RequestIDTooOld},
+		{"request IDs that all tenants together remember; the tenant with the most forgets its oldest", "{store.maxRequests}", fixed, RequestIDTooOld},
 		{"updates in the preview of a write", "{internal/api/native.maxPreviewUpdates}", fixed, TooMany},
 		{"unfinished imports of a tenant", "{internal/authz.maxImports}", fixed, TooManyImports},
 		{"types that a watch selects", "{internal/api/native.maxWatchTypes}", fixed, TooMany},

@@ -385,3 +385,14 @@ func TestReserved_ReachesNoOtherReservedTenant(t *testing.T) {
 	}()
 	w.ReservedTenant("_test", reservedSchema)
 }
+
+// The store shares its room for request IDs among tenants, but all organizations of the IAM are in one
+// tenant. If their commands had request IDs, one organization could make those of another too old.
+func TestReserved_CommitsUseNoRequestIDs(t *testing.T) {
+	w := newWorld(t)
+	rt := newReservedTenant(t, w)
+	commit(t, rt, ReservedWrite{At: reservedView(t, rt), Updates: updates(t, Touch, "thing:a#r.viewer@user:ann")})
+	if got := rt.node.Store().Stats().Requests; got != 0 {
+		t.Errorf("got %d stored request IDs, want none", got)
+	}
+}

@@ -1,0 +1,111 @@
+package store
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// requester applies writes with request IDs to a store that keeps few outcomes.
+type requester struct {
+	t     *testing.T
+	store *Store
+	now   time.Duration
+	ids   uint64
+}
+
+const fewRequests = 100
+
+func newRequester(t *testing.T, tenants ...string) *requester {
+	r := &requester{t: t, store: New(Options{MaxRequests: fewRequests}), now: time.Hour}
+	for _, name := range tenants {
+		r.apply(Command{Kind: KindCreateTenant, Tenant: name})
+	}
+	return r
+}
+
+func (r *requester) apply(c Command) Outcome {
+	c.Time = int64(r.now)
+	return apply(r.t, r.store, r.store.Revision()+1, c)[0]
+}
+
+// request returns a write with a new ID that was created at the given time.
+func (r *requester) request(tenant string, created time.Duration) Command {
+	r.ids++
+	return Command{Kind: KindWrite, Tenant: tenant, Actor: "app", RequestID: uuid7(int64(created), r.ids)}
+}
+
+// restart replaces the store by a copy from a snapshot.
+func (r *requester) restart() {
+	r.t.Helper()
+	_, before := r.store.Hash()
+	r.store = restored(r.t, r.store)
+	r.store.opts.MaxRequests = fewRequests
+	if _, after := r.store.Hash(); after != before {
+		r.t.Fatalf("got the hash %x after a restore, want %x", after, before)
+	}
+	if err := r.store.Verify(); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func TestRequests_AFloodShortensOnlyItsOwnWindow(t *testing.T) {
+	r := newRequester(t, "bank", "shop")
+	var kept []Command
+	for range fewRequests/2 - 1 {
+		kept = append(kept, r.request("bank", r.now-5*time.Minute))
+		r.apply(kept[len(kept)-1])
+	}
+	first := r.request("shop", r.now)
+	r.apply(first)
+	for range 3 * fewRequests {
+		r.now += 100 * time.Millisecond
+		// The IDs lie in the future, so a shared floor would refuse even new IDs of other tenants.
+		r.apply(r.request("shop", r.now+requestSkew))
+		if got := r.store.Stats().Requests; got > fewRequests {
+			t.Fatalf("got %d outcomes, want at most %d", got, fewRequests)
+		}
+	}
+	r.restart()
+	for _, c := range kept {
+		if out := r.apply(c); !out.Replayed {
+			t.Fatalf("a retry in the other tenant: got %+v, want the stored outcome", out)
+		}
+	}
+	if out := r.apply(r.request("bank", r.now-9*time.Minute)); out.Code != OK {
+		t.Errorf("a new ID in the other tenant: got %+v, want OK", out)
+	}
+	if out := r.apply(first); out.Code != CodeRequestTooOld {
+		t.Errorf("a retry whose outcome was dropped: got %+v, want CodeRequestTooOld", out)
+	}
+}
+
+func TestRequests_AreBoundedWithManyTenants(t *testing.T) {
+	r := newRequester(t)
+	for i := range 3 * fewRequests {
+		name := fmt.Sprint("t", i)
+		r.apply(Command{Kind: KindCreateTenant, Tenant: name})
+		r.apply(r.request(name, r.now))
+	}
+	r.restart()
+	if got := r.store.Stats().Requests; got != fewRequests {
+		t.Errorf("got %d outcomes, want %d", got, fewRequests)
+	}
+}
+
+func TestRequests_EndWithTheirTenantOrTheirWindow(t *testing.T) {
+	r := newRequester(t, "deleted", "idle", RestoringPrefix+"opened")
+	for _, name := range []string{"deleted", "idle", RestoringPrefix + "opened", "unknown"} {
+		r.apply(r.request(name, r.now))
+	}
+	r.apply(Command{Kind: KindDeleteTenant, Tenant: "deleted"})
+	r.apply(Command{Kind: KindOpenTenant, Tenant: "opened"})
+	if got := r.store.Stats().Requests; got != 1 {
+		t.Errorf("got %d outcomes, want only that of the idle tenant", got)
+	}
+	r.now += RequestWindow + requestPeriod
+	r.apply(Command{Kind: KindWrite, Tenant: "opened"})
+	if got := r.store.requests; got.count != 0 || got.bytes != 0 || len(got.tenants) != 0 {
+		t.Errorf("got %+v after the window, want no outcomes", got)
+	}
+}
