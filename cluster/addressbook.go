@@ -47,15 +47,15 @@ func (b *addressBook) current(id raft.ServerID, configured raft.ServerAddress) r
 }
 
 // updateAddresses records the current addresses of this node and of the members in others. It
-// accepts an address only if the node there has the member's disk ID and has finished checking
-// that no other process runs on a copy of that disk.
+// accepts an address only if the node there has the member's name and disk ID, and has finished
+// checking that no other process runs on a copy of that disk.
 func (n *Node) updateAddresses(others []NodeInfo) {
 	for _, m := range n.members() {
 		if string(m.ID) == n.cfg.NodeID {
 			n.transport.addresses.set(m.ID, m.Address, raft.ServerAddress(n.addr()))
 		}
 		for _, s := range others {
-			if s.NodeID == string(m.ID) && !s.Starting && s.DiskID == n.diskOf(s.NodeID) {
+			if nameIn(s) == n.nameOf(string(m.ID)) && !s.Starting && s.DiskID == n.diskOf(s.NodeID) {
 				n.transport.addresses.set(m.ID, m.Address, raft.ServerAddress(s.Addr))
 			}
 		}
@@ -64,7 +64,7 @@ func (n *Node) updateAddresses(others []NodeInfo) {
 
 // peer returns the Peer for m at its current address.
 func (n *Node) peer(m raft.Server) Peer {
-	return n.cfg.Peers.Peer(string(n.transport.addresses.current(m.ID, m.Address)))
+	return n.cfg.Peers.Peer(string(n.transport.addresses.current(m.ID, m.Address)), n.nameOf(string(m.ID)))
 }
 
 // diskOf returns the disk ID of the member called id, or "" if it is unknown.

@@ -173,7 +173,7 @@ func diskMismatchError(id string) *RefusedError {
 func (n *Node) checkCopy(ctx context.Context, r *JoinRequest, oldAddr string) error {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.LeaseTimeout)
 	defer cancel()
-	s, err := n.cfg.Peers.Peer(oldAddr).Info(ctx)
+	s, err := n.anyNodeAt(oldAddr).Info(ctx)
 	if err != nil || s.DiskID != r.Disk || s.Process == r.Process {
 		return nil
 	}

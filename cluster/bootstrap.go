@@ -228,7 +228,7 @@ func (n *Node) withdraw(q *BootstrapPlan) error {
 // plan.
 func (n *Node) checkProposer(ctx context.Context, p *BootstrapPlan) error {
 	proposer := p.Founders[0]
-	s, err := n.cfg.Peers.Peer(proposer.Addr).Info(ctx)
+	s, err := n.anyNodeAt(proposer.Addr).Info(ctx)
 	switch {
 	case err != nil || s.DiskID == proposer.Disk && s.ClusterID == p.Cluster:
 		return nil
@@ -251,7 +251,7 @@ func (n *Node) collectPromises(ctx context.Context, p BootstrapPlan) error {
 	var wg sync.WaitGroup
 	for i, f := range p.Founders[1:] {
 		wg.Go(func() {
-			if err := n.cfg.Peers.Peer(f.Addr).Promise(ctx, p); err != nil {
+			if err := n.anyNodeAt(f.Addr).Promise(ctx, p); err != nil {
 				errs[i] = fmt.Errorf("founder %s at %s: %w", f.ID, f.Addr, err)
 			}
 		})

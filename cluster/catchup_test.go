@@ -150,7 +150,7 @@ func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 		if l.nodes["n1"].Ready() {
 			t.Error("a member of before the recovery serves")
 		}
-		_, err = l.nodes["n1"].cfg.Peers.Peer(n.addr()).Join(t.Context(), l.nodes["n1"].joinRequest())
+		_, err = l.nodes["n1"].memberOf(n.Info(), n.addr()).Join(t.Context(), l.nodes["n1"].joinRequest())
 		wantRefusal(t, err, "OTHER_CLUSTER")
 		l.kill("n1")
 		cfg := cfgs["n1"]

@@ -43,13 +43,11 @@ func TestConfirm_CountsTheCallerOnlyIfItsReportProvesAMajority(t *testing.T) {
 			t.Error("the leader and a follower are no majority of three")
 		}
 		for name, change := range map[string]func(*TermReport){
-			"no report":          func(r *TermReport) { *r = TermReport{} },
-			"a later term":       func(r *TermReport) { r.Term++ },
-			"an earlier term":    func(r *TermReport) { r.Term-- },
-			"another cluster":    func(r *TermReport) { r.Cluster = "other" },
-			"another generation": func(r *TermReport) { r.Generation++ },
-			"not a member":       func(r *TermReport) { r.NodeID = "n9" },
-			"the leader's ID":    func(r *TermReport) { r.NodeID = leader.cfg.NodeID },
+			"no report":       func(r *TermReport) { *r = TermReport{} },
+			"a later term":    func(r *TermReport) { r.Term++ },
+			"an earlier term": func(r *TermReport) { r.Term-- },
+			"not a member":    func(r *TermReport) { r.NodeID = "n9" },
+			"the leader's ID": func(r *TermReport) { r.NodeID = leader.cfg.NodeID },
 		} {
 			r := valid
 			change(&r)

@@ -31,7 +31,7 @@ type identity struct {
 	// if there was none. Members of different generations do not exchange Raft messages.
 	//
 	// The value is the time of the recovery in Unix nanoseconds, but at least the previous value plus
-	// one. So later recoveries have higher numbers, and two nodes that were recovered separately have
+	// a random step. So later recoveries have higher numbers, and two nodes that were recovered separately have
 	// different ones.
 	Generation uint64 `json:"generation,omitempty"`
 	// Recovery is the remaining work after an offline recovery.

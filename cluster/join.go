@@ -182,15 +182,12 @@ func checkFresh(infos []NodeInfo) error {
 func (n *Node) askToJoin(ctx context.Context, s NodeInfo) error {
 	r := n.joinRequest()
 	r.Cluster = ""
-	reply, err := n.cfg.Peers.Peer(cmp.Or(s.Leader, s.Addr)).Join(ctx, r)
+	reply, err := n.memberOf(s, cmp.Or(s.Leader, s.Addr)).Join(ctx, r)
 	if s.Leader == "" && errors.Is(err, ErrNotLeader) {
 		return fmt.Errorf("node %s of cluster %s has no leader", s.NodeID, s.ClusterID)
 	}
 	if err != nil {
 		return fmt.Errorf("join cluster %s: %w", s.ClusterID, err)
-	}
-	if reply.Cluster != s.ClusterID {
-		return fmt.Errorf("join cluster %s: its leader belongs to cluster %s", s.ClusterID, reply.Cluster)
 	}
 	return n.failOnIdentityError(n.disk.identity.change(func(id *identity) error {
 		if stage := stageOf(*id, n.hasLog()); stage != Fresh && !n.mayWithdraw(id) {
@@ -275,12 +272,12 @@ func (n *Node) sendJoin(ctx context.Context, r JoinRequest) (Joined, error) {
 	case to.local:
 		return (&Service{n}).Join(ctx, r)
 	case to.addr != "":
-		return n.cfg.Peers.Peer(to.addr).Join(ctx, r)
+		return n.leaderPeer(to).Join(ctx, r)
 	}
 	infos, err := n.discover(ctx)
 	for _, s := range infos {
 		if s.ClusterID == r.Cluster && s.Leader != "" && s.Leader != r.Addr {
-			return n.cfg.Peers.Peer(s.Leader).Join(ctx, r)
+			return n.memberOf(s, s.Leader).Join(ctx, r)
 		}
 	}
 	if absent := n.missingVoters(infos); len(absent) > 0 {
@@ -337,7 +334,7 @@ func (n *Node) askNodes(ctx context.Context, clients, ports []string) ([]NodeInf
 	}
 	for _, addr := range ports {
 		wg.Go(func() {
-			if s, err := n.cfg.Peers.Peer(addr).Info(ctx); err == nil {
+			if s, err := n.anyNodeAt(addr).Info(ctx); err == nil {
 				add([]NodeInfo{s}, nil)
 			}
 		})

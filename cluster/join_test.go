@@ -24,7 +24,7 @@ func TestJoin_MemberIsRefusedWhenToldToJoinAnotherCluster(t *testing.T) {
 		theirs := l.startOtherCluster(t)
 		ids := l.startThree(t, nil)
 		ours, _ := l.nodes["n1"].Store().Cluster()
-		for _, join := range [][]string{{"n9"}, {"nowhere", "n9", "n2"}} {
+		for _, join := range [][]string{{"n9"}, {"nowhere", "n9"}} {
 			cfg := l.nodes["n1"].cfg
 			l.kill("n1")
 			mine := cfg

@@ -197,6 +197,9 @@ type labTransport struct {
 func (w labTransport) InstallSnapshot(
 	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
+	if err := w.handshake(target); err != nil {
+		return err
+	}
 	if before := w.lab.beforeInstall.Load(); before != nil {
 		(*before)()
 	}
@@ -258,6 +261,13 @@ func (w labTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, a
 		return err
 	}
 	return w.InmemTransport.RequestVote(id, target, args, resp)
+}
+
+func (w labTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := w.handshake(target); err != nil {
+		return err
+	}
+	return w.InmemTransport.RequestPreVote(id, target, args, resp)
 }
 
 func (w labTransport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {

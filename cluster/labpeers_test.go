@@ -42,7 +42,7 @@ func (p *labPeers) Serve(s *Service, _ net.Listener, _ DialFunc) {
 	p.lab.services[p.from] = s
 }
 
-func (p *labPeers) Peer(addr string) Peer { return &labPeer{p.lab, p.from, addr} }
+func (p *labPeers) Peer(addr string, name NodeName) Peer { return &labPeer{p.lab, p.from, addr, name} }
 
 func (p *labPeers) Close() error {
 	p.lab.mu.Lock()
@@ -55,12 +55,34 @@ func (p *labPeers) Close() error {
 type labPeer struct {
 	lab      *lab
 	from, to string
+	name     NodeName
 }
 
-// call runs f on the other node. The answer is lost if the link is cut.
+// reach returns the other node's service as lab.reach does, and checks its name as the real node
+// service does.
+func (p *labPeer) reach(isOpen bool) (*Service, chan struct{}, error) {
+	s, changed, err := p.lab.reach(p.from, p.to)
+	if err != nil {
+		return nil, nil, err
+	}
+	if caller, _, err := p.lab.reach(p.to, p.from); err == nil {
+		caller.NoteAnswer(s.Name())
+	}
+	if isOpen {
+		return s, changed, nil
+	}
+	return s, changed, p.name.Check(s.Name())
+}
+
+// call runs f on the other node, if that has the right name.
 func call[T any](ctx context.Context, p *labPeer, f func(context.Context, *Service) (T, error)) (T, error) {
+	return callNode(ctx, p, false, f)
+}
+
+// callNode runs f on the other node. The answer is lost if the link is cut.
+func callNode[T any](ctx context.Context, p *labPeer, isOpen bool, f func(context.Context, *Service) (T, error)) (T, error) {
 	var zero T
-	s, broken, err := p.lab.reach(p.from, p.to)
+	s, broken, err := p.reach(isOpen)
 	if err != nil {
 		return zero, err
 	}
@@ -116,13 +138,13 @@ func (p *labPeer) Term(ctx context.Context) (TermReport, error) {
 }
 
 func (p *labPeer) Info(ctx context.Context) (NodeInfo, error) {
-	return call(ctx, p, func(_ context.Context, s *Service) (NodeInfo, error) {
+	return callNode(ctx, p, true, func(_ context.Context, s *Service) (NodeInfo, error) {
 		return s.Info(), nil
 	})
 }
 
 func (p *labPeer) Promise(ctx context.Context, promise BootstrapPlan) error {
-	_, err := call(ctx, p, func(ctx context.Context, s *Service) (int, error) { return 0, s.Promise(ctx, promise) })
+	_, err := callNode(ctx, p, true, func(ctx context.Context, s *Service) (int, error) { return 0, s.Promise(ctx, promise) })
 	return err
 }
 
@@ -131,7 +153,7 @@ func (p *labPeer) Join(ctx context.Context, r JoinRequest) (Joined, error) {
 }
 
 func (p *labPeer) Invite(ctx context.Context, addr string) error {
-	_, err := call(ctx, p, func(ctx context.Context, s *Service) (int, error) { return 0, s.Invite(ctx, addr) })
+	_, err := callNode(ctx, p, true, func(ctx context.Context, s *Service) (int, error) { return 0, s.Invite(ctx, addr) })
 	return err
 }
 
@@ -161,7 +183,7 @@ func (p *labPeer) Propose(ctx context.Context) (Proposals, error) {
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
 	}
-	s, _, err := p.lab.reach(p.from, p.to)
+	s, _, err := p.reach(false)
 	if err != nil {
 		return nil, err
 	}
@@ -218,7 +240,7 @@ func (d *labDiscovery) Discover(ctx context.Context, addr string) ([]NodeInfo, e
 	d.lab.mu.Unlock()
 	var out []NodeInfo
 	for _, a := range at {
-		if s, err := (&labPeer{d.lab, d.from, a}).Info(ctx); err == nil {
+		if s, err := (&labPeer{d.lab, d.from, a, NodeName{}}).Info(ctx); err == nil {
 			out = append(out, s)
 		}
 	}

@@ -114,7 +114,8 @@ func TestJoin_WipedDiskIsRefusedUntilRemoved(t *testing.T) {
 		if wiped.stage() != Fresh || wiped.Ready() || wiped.raft.LastIndex() > 0 {
 			t.Errorf("stage %s, ready %v, log up to %d", wiped.stage(), wiped.Ready(), wiped.raft.LastIndex())
 		}
-		_, err := l.nodes["n1"].cfg.Peers.Peer(l.nodes[l.leaderOf(t, "n1", "n2")].addr()).Join(t.Context(), wiped.joinRequest())
+		asked := l.nodes[l.leaderOf(t, "n1", "n2")]
+		_, err := wiped.memberOf(asked.Info(), asked.addr()).Join(t.Context(), wiped.joinRequest())
 		wantRefusal(t, err, "OTHER_DISK")
 		if !strings.Contains(fmt.Sprint(err), "pemba cluster remove n3") {
 			t.Errorf("it does not say what to do: %v", err)

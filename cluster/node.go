@@ -55,6 +55,8 @@ type Node struct {
 	eligibility eligibility
 	memory      memory
 	invitations invitations
+	// foreignAnswers wakes watchForeignNodes. Its capacity is 1.
+	foreignAnswers chan struct{}
 	// joinErr is the result of the last joinStep.
 	joinErr atomic.Pointer[error]
 	// process identifies this run of the node. It changes with each start.
@@ -192,6 +194,7 @@ func newNode(cfg Config, d *disk) *Node {
 		n.store.OnEffect(d.trail.Changed)
 	}
 	n.alarms = newAlarms(n.log)
+	n.foreignAnswers = make(chan struct{}, 1)
 	n.applied = &appliedWaiters{store: n.store}
 	n.clock = &clock{wall: cfg.Now, mono: cfg.Mono}
 	n.started = time.Now()
@@ -279,6 +282,7 @@ func (n *Node) start() error {
 		n.servePeers()
 		n.loops.Go(n.joinLoop)
 		n.loops.Go(n.watchVoteStatus)
+		n.loops.Go(n.watchForeignNodes)
 		n.loops.Go(n.reconcile)
 		n.loops.Go(n.monitorLeader)
 		n.loops.Go(n.enforceEligibility)

@@ -93,9 +93,6 @@ func (n *Node) statusOf(ctx context.Context, m raft.Server, p Peer) NodeStatus {
 		err = fmt.Errorf("this node has no port for other nodes")
 	default:
 		s, err = p.Status(ctx)
-		if err == nil && s.ID != string(m.ID) {
-			err = fmt.Errorf("node %q answers there", s.ID)
-		}
 	}
 	if err != nil {
 		s = NodeStatus{Problem: problemText(err)}

@@ -39,7 +39,7 @@ func (n *Node) operateOnce(ctx context.Context, o Operation) (string, error) {
 	if to.addr == "" {
 		return "", notProposed(ErrNotLeader)
 	}
-	peer := n.cfg.Peers.Peer(to.addr)
+	peer := n.leaderPeer(to)
 	// Detect an unreachable leader before the request is sent; afterwards its
 	// outcome would be unknown.
 	if _, err := peer.Info(ctx); err != nil {
@@ -272,7 +272,7 @@ func (n *Node) AddNode(ctx context.Context, clientAddr string) (id string, err e
 		return "", &RefusedError{apierr.NotFresh, fmt.Sprintf("%s resolves to %d nodes", clientAddr, len(infos)), "use the address of one node"}
 	}
 	s := infos[0]
-	if err := n.cfg.Peers.Peer(s.Addr).Invite(ctx, n.addr()); err != nil {
+	if err := n.anyNodeAt(s.Addr).Invite(ctx, n.addr()); err != nil {
 		return "", err
 	}
 	for {

@@ -15,8 +15,10 @@ type Peers interface {
 	// connect to other members. lis and dial are nil if there is no node port.
 	// Serve is called once, before all other methods.
 	Serve(s *Service, lis net.Listener, dial DialFunc)
-	// Peer returns the member whose node port is at addr, without connecting.
-	Peer(addr string) Peer
+	// Peer returns the node called name, whose node port is at addr, without connecting. If
+	// name.Check refuses the node that a call reaches, the call has no effect and returns that error.
+	// Only the methods of OpenPeer are exempt.
+	Peer(addr string, name NodeName) Peer
 	// Close stops serving and closes all connections. Answers in progress get a
 	// moment to complete.
 	Close() error
@@ -25,20 +27,26 @@ type Peers interface {
 // DialFunc connects to the node service of the member at addr.
 type DialFunc func(ctx context.Context, addr string) (net.Conn, error)
 
+// OpenPeer has the methods that nodes need before they are in the same cluster, so any node may call
+// them on any other. Info changes nothing, and only a node without a cluster accepts the other two.
+type OpenPeer interface {
+	Info(ctx context.Context) (NodeInfo, error)
+	// Promise asks the node to commit to the bootstrap plan p. ErrNotProposed means that it refused.
+	Promise(ctx context.Context, p BootstrapPlan) error
+	Invite(ctx context.Context, addr string) error
+}
+
 // Peer is a client for another member's Service. Unless a method says
 // otherwise, the outcome is unknown after an error.
 type Peer interface {
+	OpenPeer
 	// Propose opens an ordered stream of commands, which ends with ctx. After
 	// an error, nothing has been sent.
 	Propose(ctx context.Context) (Proposals, error)
 	ReadIndex(ctx context.Context, caller TermReport) (uint64, error)
 	// Term returns the member's current Raft term.
 	Term(ctx context.Context) (TermReport, error)
-	Info(ctx context.Context) (NodeInfo, error)
-	// Promise asks the node to commit to the bootstrap plan p. ErrNotProposed means that it refused.
-	Promise(ctx context.Context, p BootstrapPlan) error
 	Join(ctx context.Context, r JoinRequest) (Joined, error)
-	Invite(ctx context.Context, addr string) error
 	Operate(ctx context.Context, o Operation) (string, error)
 	Status(ctx context.Context) (NodeStatus, error)
 	Mark(ctx context.Context, marker string) error

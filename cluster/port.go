@@ -56,8 +56,8 @@ const warningInterval = time.Minute
 // handshakeTimeout is how long a new connection may take to send its first bytes.
 const handshakeTimeout = 10 * time.Second
 
-// lineage identifies a cluster and its latest recovery. Members with different
-// known lineages must not exchange Raft messages: one of them has taken over an
+// lineage identifies a cluster and its latest recovery. Nodes with different
+// lineages must not exchange Raft messages: one of them has taken over an
 // address of another cluster, or the cluster was recovered without it.
 type lineage struct {
 	cluster    string // the cluster's ID, or "" if it is unknown
@@ -78,11 +78,11 @@ func (l lineage) append(dst []byte) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, digest[:]...), l.generation)
 }
 
-// matches reports whether a peer with the encoded lineage theirs may belong to
-// the same cluster. That is also true if either side does not know its cluster yet.
+// matches reports whether a peer with the encoded lineage theirs belongs to the same cluster and
+// generation. An unknown lineage matches none, because the connection would outlast the moment at
+// which the node gets its cluster. After that, a lineage that Raft has used never changes.
 func (l lineage) matches(theirs []byte) bool {
-	isPeerKnown := binary.BigEndian.Uint64(theirs) != 0 || binary.BigEndian.Uint64(theirs[8:]) != 0
-	return l.cluster == "" || !isPeerKnown || string(l.append(nil)) == string(theirs)
+	return l.cluster != "" && string(l.append(nil)) == string(theirs)
 }
 
 // listen opens the port and starts to accept connections.
@@ -160,7 +160,7 @@ func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
 	listener, answer := p.node, helloAccepted
 	switch kind[0] {
 	case connNode:
-		// The node service accepts any lineage, because nodes use it to find and join a cluster.
+		// The node service checks each call instead (see NodeName), because nodes also use it to join a cluster.
 	case connRaft:
 		listener = p.raft
 		var theirs [lineageSize]byte
@@ -213,7 +213,7 @@ func (p *port) acceptProtocol(conn net.Conn) error {
 	return errors.Join(err, writeErr)
 }
 
-var errOtherLineage = errors.New("the other node belongs to another cluster or to this cluster before its recovery")
+var errOtherLineage = errors.New("the other node belongs to no cluster, to another one, or to another generation of this one")
 
 // dial connects to a member's port.
 func (p *port) dial(ctx context.Context, addr string, kind byte) (net.Conn, error) {

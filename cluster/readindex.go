@@ -165,7 +165,7 @@ func (n *Node) askLeader(changed <-chan struct{}) (uint64, error) {
 		}
 		cancel()
 	})
-	rev, err := n.cfg.Peers.Peer(to.addr).ReadIndex(ctx, n.termReport())
+	rev, err := n.leaderPeer(to).ReadIndex(ctx, n.termReport())
 	if err != nil {
 		// Not %w: the leader's error may be ErrUnknownOutcome, which is only
 		// meaningful for writes.

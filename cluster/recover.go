@@ -3,7 +3,9 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -113,7 +115,8 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 		}
 		// The repetition of an interrupted attempt keeps that attempt's generation.
 		if id.Recovery == nil || id.Recovery.Incarnation != 0 {
-			id.Generation = max(id.Generation+1, uint64(n.cfg.Now()))
+			// The random step keeps two copies of this directory apart even if their clocks are behind.
+			id.Generation = max(id.Generation+1+rand.Uint64N(uint64(time.Second)), uint64(n.cfg.Now()))
 		}
 		for _, m := range members {
 			if string(m.ID) != id.NodeID {

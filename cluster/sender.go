@@ -102,7 +102,7 @@ func (n *Node) openSender(to route) (commandSender, error) {
 	// The timeout applies only to opening the stream, which lives as long as ctx.
 	opening := time.AfterFunc(n.cfg.HeartbeatTimeout, cancel)
 	var err error
-	l.stream, err = n.cfg.Peers.Peer(to.addr).Propose(ctx)
+	l.stream, err = n.leaderPeer(to).Propose(ctx)
 	if !opening.Stop() && err == nil {
 		err = context.DeadlineExceeded
 	}

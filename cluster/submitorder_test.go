@@ -54,7 +54,9 @@ type slowPeers struct {
 	link *slowLink
 }
 
-func (p slowPeers) Peer(addr string) Peer { return slowPeer{p.labPeers.Peer(addr), p.link, addr} }
+func (p slowPeers) Peer(addr string, name NodeName) Peer {
+	return slowPeer{p.labPeers.Peer(addr, name), p.link, addr}
+}
 
 type slowPeer struct {
 	Peer

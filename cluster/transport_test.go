@@ -17,7 +17,7 @@ func TestTransport_GetsTheVoteOfARestartedMember(t *testing.T) {
 	defer close(stop)
 	open := func() (*transport, *port) {
 		cfg := &Config{RaftAddr: "127.0.0.1:0", ElectionTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler)}
-		tr, p, err := newTransport(cfg, stop, func() lineage { return lineage{} })
+		tr, p, err := newTransport(cfg, stop, func() lineage { return lineage{cluster: "c"} })
 		if err != nil {
 			t.Fatal(err)
 		}

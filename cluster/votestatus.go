@@ -104,25 +104,26 @@ func (n *Node) memberAddrs() []string {
 // checkJoined returns ErrOtherCluster if the addresses to join lead to another
 // cluster than this member's: the operator probably expected an empty data
 // directory. done reports that they lead to this node's cluster.
+//
+// A foreign node that has only taken over an address must not keep a member from starting. So it is
+// ignored if it has a member's address, or if another address leads to this node's cluster.
 func (n *Node) checkJoined(joined []NodeInfo) (done bool, err error) {
 	id := n.disk.identity.get()
 	cluster := id.cluster()
 	if stage := n.stage(); stage == Fresh || stage == Promised || cluster == "" {
 		return false, nil
 	}
+	if slices.ContainsFunc(joined, func(s NodeInfo) bool { return s.Stage == InCluster && s.ClusterID == cluster }) {
+		return true, nil
+	}
 	for _, s := range joined {
-		switch {
-		case s.Stage != InCluster || s.ClusterID == "":
-			// The node does not belong to a cluster yet.
-		case s.ClusterID == cluster:
-			done = true
-		default:
+		if s.Stage == InCluster && s.ClusterID != "" && !slices.Contains(n.memberAddrs(), s.Addr) {
 			return false, fmt.Errorf("%w: node %s belongs to cluster %s, but the --join addresses to cluster %s (node %s at %s); "+
 				"use the addresses of its own cluster, or move its data directory aside to join the other one",
 				ErrOtherCluster, id.NodeID, cluster, s.ClusterID, s.NodeID, s.Addr)
 		}
 	}
-	return done, nil
+	return false, nil
 }
 
 // updateVoteStatus updates this node's voteStatus from the reports of other nodes. It returns an

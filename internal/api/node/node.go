@@ -45,6 +45,8 @@ const (
 type Peers struct {
 	log    *slog.Logger
 	server *grpc.Server
+	// service is set by Serve, before any call is made or answered.
+	service *cluster.Service
 
 	// mu guards the fields below.
 	mu sync.Mutex
@@ -60,17 +62,21 @@ func New(log *slog.Logger) *Peers {
 	if log == nil {
 		log = slog.Default()
 	}
-	return &Peers{log: log, conns: map[string]*grpc.ClientConn{}, server: grpc.NewServer(
+	p := &Peers{log: log, conns: map[string]*grpc.ClientConn{}}
+	p.server = grpc.NewServer(
+		grpc.UnaryInterceptor(p.admitCall), grpc.StreamInterceptor(p.admitStream),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.InitialWindowSize(window), grpc.InitialConnWindowSize(window),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveMinimum, PermitWithoutStream: true}),
-	)}
+	)
+	return p
 }
 
 // Serve implements cluster.Peers.
 func (p *Peers) Serve(s *cluster.Service, lis net.Listener, dial cluster.DialFunc) {
 	p.mu.Lock()
+	p.service = s
 	p.dial = dial
 	p.mu.Unlock()
 	if lis == nil {
@@ -85,12 +91,21 @@ func (p *Peers) Serve(s *cluster.Service, lis net.Listener, dial cluster.DialFun
 }
 
 // Peer implements cluster.Peers.
-func (p *Peers) Peer(addr string) cluster.Peer { return &peer{p, addr} }
+func (p *Peers) Peer(addr string, name cluster.NodeName) cluster.Peer { return &peer{p, addr, name} }
 
 var errClosed = errors.New("this node is shutting down")
 
-// conn returns the connection to addr. It connects on first use.
-func (p *Peers) conn(addr string) (*grpc.ClientConn, error) {
+// conn returns a connection for calls to the node called name at addr.
+func (p *Peers) conn(addr string, name cluster.NodeName) (grpc.ClientConnInterface, error) {
+	c, err := p.connect(addr)
+	if err != nil {
+		return nil, err
+	}
+	return namedConn{conn: c, want: name, noteAnswer: p.service.NoteAnswer}, nil
+}
+
+// connect returns the connection to addr, and opens it on first use. Only conn may call it.
+func (p *Peers) connect(addr string) (*grpc.ClientConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {

@@ -57,11 +57,11 @@ func TestPeers_CarriesTermReports(t *testing.T) {
 	members := bootstrapped(t, nil)
 	asked := members[1]
 	before := asked.Status()
-	got, err := members[0].cfg.Peers.Peer(asked.Info().Addr).Term(deadline(t))
-	if err != nil || got.NodeID != before.NodeID || got.Cluster != before.ClusterID || got.Term < before.Term {
+	got, err := members[0].cfg.Peers.Peer(asked.Info().Addr, asked.name()).Term(deadline(t))
+	if err != nil || got.NodeID != before.NodeID || got.Term < before.Term {
 		t.Errorf("got %+v, %v from %+v", got, err, before)
 	}
-	want := cluster.TermReport{NodeID: "n1", Cluster: "c", Generation: 2, Term: 3}
+	want := cluster.TermReport{NodeID: "n1", Term: 3}
 	if got := termReportIn(termReportOut(want)); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -71,7 +71,7 @@ func TestPeers_ExplainsAMissingNodePort(t *testing.T) {
 	p := New(nil)
 	defer p.Close()
 	p.Serve(nil, nil, func(context.Context, string) (net.Conn, error) { return nil, errors.New("dialled") })
-	if _, err := p.Peer("n1").Info(t.Context()); err == nil || !strings.Contains(err.Error(), "--raft-addr") {
+	if _, err := p.Peer("n1", cluster.NodeName{}).Info(t.Context()); err == nil || !strings.Contains(err.Error(), "--raft-addr") {
 		t.Error(err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 type peer struct {
 	peers *Peers
 	addr  string
+	name  cluster.NodeName
 }
 
 // invoke calls a gRPC method of p with the request, and passes the response through convert.
@@ -28,7 +29,7 @@ func invoke[Q, R, T any](
 	convert func(R) T,
 ) (T, error) {
 	var none T
-	c, err := p.peers.conn(p.addr)
+	c, err := p.peers.conn(p.addr, p.name)
 	if err != nil {
 		return none, err
 	}
@@ -126,10 +127,10 @@ func (p *peer) Audit(ctx context.Context, refused bool, position uint64) (audit.
 	return audit.Part{After: reply.GetAfter(), Until: reply.GetUntil(), Lines: lines}, err
 }
 
-// Propose opens a stream of commands. gRPC connects first and fails fast if it cannot, so no command
-// has been sent if Propose returns an error.
+// Propose opens a stream of commands. It returns once the other node has accepted the stream, so no
+// command has been sent if Propose returns an error.
 func (p *peer) Propose(ctx context.Context) (cluster.Proposals, error) {
-	c, err := p.peers.conn(p.addr)
+	c, err := p.peers.conn(p.addr, p.name)
 	if err != nil {
 		return nil, err
 	}

@@ -44,11 +44,11 @@ func resultIn(r *nodev1.Result) cluster.Result {
 }
 
 func termReportOut(r cluster.TermReport) *nodev1.TermReport {
-	return &nodev1.TermReport{NodeId: r.NodeID, ClusterId: r.Cluster, Generation: r.Generation, Term: r.Term}
+	return &nodev1.TermReport{NodeId: r.NodeID, Term: r.Term}
 }
 
 func termReportIn(r *nodev1.TermReport) cluster.TermReport {
-	return cluster.TermReport{NodeID: r.GetNodeId(), Cluster: r.GetClusterId(), Generation: r.GetGeneration(), Term: r.GetTerm()}
+	return cluster.TermReport{NodeID: r.GetNodeId(), Term: r.GetTerm()}
 }
 
 func nodeInfoOut(s cluster.NodeInfo) *nodev1.DiscoverResponse {

@@ -18,6 +18,7 @@ const (
 	NoWait            = false
 	StaleAny          = false
 	SearchDenies      = false
+	TrustStrangers    = false
 	ReplicaLoses      = false
 )
 

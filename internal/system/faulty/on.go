@@ -39,6 +39,8 @@ var (
 	StaleAny = bug("stale-any")
 	// SearchDenies makes the shortcut for unions deny one check in 10,000.
 	SearchDenies = bug("search-denies")
+	// TrustStrangers makes the node service answer any node, and believe any node's answers.
+	TrustStrangers = bug("trust-strangers")
 	// ReplicaLoses makes replicas miss one change in 10,000.
 	ReplicaLoses = bug("replica-loses")
 )

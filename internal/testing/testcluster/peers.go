@@ -16,7 +16,7 @@ type peers struct {
 
 func (p *peers) Serve(s *cluster.Service, _ net.Listener, _ cluster.DialFunc) { p.lab.serve(p.self, s) }
 
-func (p *peers) Peer(addr string) cluster.Peer { return &peer{p.lab, p.self, addr} }
+func (p *peers) Peer(addr string, _ cluster.NodeName) cluster.Peer { return &peer{p.lab, p.self, addr} }
 
 func (p *peers) Close() error {
 	p.lab.serve(p.self, nil)

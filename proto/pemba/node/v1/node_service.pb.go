@@ -328,12 +328,8 @@ type TermReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ID of the node. It is empty if the node may not vote, and then the report says nothing.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// UUID of its cluster.
-	ClusterId string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Number of the latest recovery of that cluster.
-	Generation uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
 	// The term.
-	Term          uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	Term          uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -373,20 +369,6 @@ func (x *TermReport) GetNodeId() string {
 		return x.NodeId
 	}
 	return ""
-}
-
-func (x *TermReport) GetClusterId() string {
-	if x != nil {
-		return x.ClusterId
-	}
-	return ""
-}
-
-func (x *TermReport) GetGeneration() uint64 {
-	if x != nil {
-		return x.Generation
-	}
-	return 0
 }
 
 func (x *TermReport) GetTerm() uint64 {
@@ -1979,16 +1961,11 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\achanged\x18\b \x01(\x03R\achanged\x12\x18\n" +
 	"\adeleted\x18\t \x01(\x03R\adeleted\x12\x1c\n" +
 	"\tunchanged\x18\n" +
-	" \x01(\x03R\tunchanged\"x\n" +
+	" \x01(\x03R\tunchanged\"9\n" +
 	"\n" +
 	"TermReport\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
-	"\n" +
-	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x1e\n" +
-	"\n" +
-	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\r\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\"\r\n" +
 	"\vTermRequest\"A\n" +
 	"\fTermResponse\x121\n" +
 	"\x06report\x18\x01 \x01(\v2\x19.pemba.node.v1.TermReportR\x06report\"E\n" +

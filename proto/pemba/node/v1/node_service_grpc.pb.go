@@ -40,6 +40,10 @@ const (
 // NodeService is how the nodes of a cluster talk to each other. It shares the node port with Raft.
 // It is not for clients: any caller that reaches it is trusted like a member. Errors carry a
 // Failure as their detail. After an error without one, the outcome of the call is unknown.
+//
+// The metadata pemba-node-bin of a request names the node that the request is for, and that of a
+// response names the node that has received it. Unless they match, only Discover, Promise and
+// Invite are answered.
 type NodeServiceClient interface {
 	// Propose takes groups of commands, and answers them in the order in which they arrive.
 	Propose(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ProposeRequest, ProposeResponse], error)
@@ -207,6 +211,10 @@ func (c *nodeServiceClient) ReadAudit(ctx context.Context, in *ReadAuditRequest,
 // NodeService is how the nodes of a cluster talk to each other. It shares the node port with Raft.
 // It is not for clients: any caller that reaches it is trusted like a member. Errors carry a
 // Failure as their detail. After an error without one, the outcome of the call is unknown.
+//
+// The metadata pemba-node-bin of a request names the node that the request is for, and that of a
+// response names the node that has received it. Unless they match, only Discover, Promise and
+// Invite are answered.
 type NodeServiceServer interface {
 	// Propose takes groups of commands, and answers them in the order in which they arrive.
 	Propose(grpc.BidiStreamingServer[ProposeRequest, ProposeResponse]) error

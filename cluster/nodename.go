@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"fmt"
+
+	"github.com/pemba-authz/pemba/internal/system/faulty"
+)
+
+// NodeName identifies a node among the nodes of all clusters. An address does not, because another
+// process can take it over at any time. So every call between members names the node that it is
+// for, and every answer names the node that gave it.
+type NodeName struct {
+	// Cluster is the ID of the node's cluster, or "" if the node belongs to none.
+	Cluster string
+	// Generation identifies the cluster's latest recovery from a lost quorum.
+	Generation uint64
+	// ID is the node's ID. In the name of a callee, it may be AnyMember.
+	ID string
+}
+
+// AnyMember is the ID in the name of a callee of which the caller knows only the cluster.
+const AnyMember = ""
+
+// String describes the node for an operator.
+func (n NodeName) String() string {
+	node := "node " + n.ID
+	if n.ID == AnyMember {
+		node = "a node"
+	}
+	switch {
+	case n.Cluster == "":
+		return node + " of no cluster"
+	case n.Generation == 0:
+		return fmt.Sprintf("%s of cluster %s", node, n.Cluster)
+	}
+	return fmt.Sprintf("%s of cluster %s (generation %d)", node, n.Cluster, n.Generation)
+}
+
+// Check returns a *WrongNodeError unless the node called got may answer a call for n. It must have
+// the same cluster, generation and ID. A node that belongs to no cluster matches no name.
+func (n NodeName) Check(got NodeName) error {
+	isSameCluster := n.Cluster != "" && n.Cluster == got.Cluster && n.Generation == got.Generation
+	isSameNode := n.ID == AnyMember || n.ID == got.ID
+	if isSameCluster && isSameNode || faulty.TrustStrangers {
+		return nil
+	}
+	return &WrongNodeError{Want: n, Got: got}
+}
+
+// isForeignTo reports whether both nodes belong to a cluster, but not to the same cluster and generation.
+func (n NodeName) isForeignTo(other NodeName) bool {
+	return n.Cluster != "" && other.Cluster != "" && (n.Cluster != other.Cluster || n.Generation != other.Generation)
+}
+
+// WrongNodeError says that a call has reached another node than the one that it was for. That node
+// has refused the call, so the error wraps ErrNotProposed. It also wraps ErrNotLeader, which makes
+// the caller of a leader look for it again.
+type WrongNodeError struct{ Want, Got NodeName }
+
+func (e *WrongNodeError) Error() string {
+	return fmt.Sprintf("%v answers at the address of %v", e.Got, e.Want)
+}
+
+func (e *WrongNodeError) Unwrap() []error { return []error{ErrNotProposed, ErrNotLeader} }
+
+// Name returns this node's name. It changes only while the node has no data.
+func (s *Service) Name() NodeName { return s.node.nameOf(s.node.cfg.NodeID) }
+
+// nameOf returns the name of the member of this node's cluster that has the given ID.
+func (n *Node) nameOf(id string) NodeName {
+	l := n.lineage()
+	return NodeName{Cluster: l.cluster, Generation: l.generation, ID: id}
+}
+
+// nameIn returns the name of the node that s describes.
+func nameIn(s NodeInfo) NodeName {
+	return NodeName{Cluster: s.ClusterID, Generation: s.Generation, ID: s.NodeID}
+}
+
+// leaderPeer returns the Peer for the leader that to leads to, which must be another member.
+func (n *Node) leaderPeer(to route) Peer { return n.cfg.Peers.Peer(to.addr, n.nameOf(to.id)) }
+
+// memberOf returns the Peer for the node at addr, which must be in the same cluster as the node s.
+func (n *Node) memberOf(s NodeInfo, addr string) Peer {
+	name := nameIn(s)
+	name.ID = AnyMember
+	return n.cfg.Peers.Peer(addr, name)
+}
+
+// anyNodeAt returns a client for whichever node runs at addr.
+func (n *Node) anyNodeAt(addr string) OpenPeer { return n.cfg.Peers.Peer(addr, NodeName{}) }

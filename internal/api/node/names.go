@@ -1,0 +1,139 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/cluster"
+	nodev1 "github.com/pemba-authz/pemba/proto/pemba/node/v1"
+)
+
+// This file is the only place where the node service checks whom it talks to. It checks each call,
+// not each connection, because gRPC reconnects by itself and a node's name changes when it joins.
+
+// nameKey is the metadata key of a cluster.NodeName. A request names the node that it is for, and
+// the header of the response names the node that has received it.
+const nameKey = "pemba-node-bin"
+
+// openMethods are the methods of cluster.OpenPeer, which any node may call on any other.
+var openMethods = map[string]bool{
+	nodev1.NodeService_Discover_FullMethodName: true,
+	nodev1.NodeService_Promise_FullMethodName:  true,
+	nodev1.NodeService_Invite_FullMethodName:   true,
+}
+
+func encodeName(n cluster.NodeName) string {
+	return strconv.FormatUint(n.Generation, 10) + " " + n.Cluster + " " + n.ID
+}
+
+// decodeName decodes the values of nameKey. It returns false unless there is exactly one valid name.
+func decodeName(values []string) (cluster.NodeName, bool) {
+	if len(values) != 1 {
+		return cluster.NodeName{}, false
+	}
+	fields := strings.SplitN(values[0], " ", 3)
+	generation, err := strconv.ParseUint(fields[0], 10, 64)
+	if err != nil || len(fields) != 3 {
+		return cluster.NodeName{}, false
+	}
+	return cluster.NodeName{Generation: generation, Cluster: fields[1], ID: fields[2]}, true
+}
+
+// admit returns an error unless the call in ctx is for the node called self, or its method is open.
+func admit(ctx context.Context, method string, self cluster.NodeName) error {
+	if openMethods[method] {
+		return nil
+	}
+	// A call without a valid name has the zero name, which matches no node.
+	want, _ := decodeName(metadata.ValueFromIncomingContext(ctx, nameKey))
+	if err := want.Check(self); err != nil {
+		return status.Error(codes.PermissionDenied, err.Error())
+	}
+	return nil
+}
+
+// admitCall is the server's interceptor for unary methods.
+func (p *Peers) admitCall(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	self := p.service.Name()
+	if err := grpc.SetHeader(ctx, metadata.Pairs(nameKey, encodeName(self))); err != nil {
+		return nil, err
+	}
+	if err := admit(ctx, info.FullMethod, self); err != nil {
+		return nil, err
+	}
+	return handle(ctx, request)
+}
+
+// admitStream is the server's interceptor for streams. It sends the header at once, because the
+// caller waits for it.
+func (p *Peers) admitStream(server any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+	self := p.service.Name()
+	if err := stream.SendHeader(metadata.Pairs(nameKey, encodeName(self))); err != nil {
+		return err
+	}
+	if err := admit(stream.Context(), info.FullMethod, self); err != nil {
+		return err
+	}
+	return handle(server, stream)
+}
+
+// namedConn is a connection on which only the node called want may answer. It is the only kind of
+// connection that Peers hands out.
+type namedConn struct {
+	conn *grpc.ClientConn
+	want cluster.NodeName
+	// noteAnswer receives the name in each response.
+	noteAnswer func(cluster.NodeName)
+}
+
+// Invoke implements grpc.ClientConnInterface.
+func (c namedConn) Invoke(ctx context.Context, method string, request, reply any, opts ...grpc.CallOption) error {
+	var header metadata.MD
+	ctx = metadata.AppendToOutgoingContext(ctx, nameKey, encodeName(c.want))
+	err := c.conn.Invoke(ctx, method, request, reply, append(opts, grpc.Header(&header))...)
+	return c.checkAnswer(method, header, err)
+}
+
+// NewStream implements grpc.ClientConnInterface. It waits for the other node's name, so that no
+// message is sent to the wrong node. After an error, the caller must still end ctx.
+func (c namedConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	ctx = metadata.AppendToOutgoingContext(ctx, nameKey, encodeName(c.want))
+	stream, err := c.conn.NewStream(ctx, desc, method, opts...)
+	if err != nil {
+		return nil, err
+	}
+	header, err := stream.Header()
+	if err := c.checkAnswer(method, header, err); err != nil {
+		return nil, err
+	}
+	return stream, nil
+}
+
+// checkAnswer returns callErr, the error of a call, if the response's header names the right node.
+// Otherwise it returns an error of its own, because even the errors of another node mean nothing.
+func (c namedConn) checkAnswer(method string, header metadata.MD, callErr error) error {
+	got, isNamed := decodeName(header[nameKey])
+	switch {
+	case !isNamed && callErr != nil:
+		// Usually the connection has failed. Drop the details, which could contain a Failure.
+		st := status.Convert(callErr)
+		return status.Error(st.Code(), st.Message())
+	case !isNamed:
+		return status.Error(codes.Unavailable, fmt.Sprintf("the node at the address of %v has not sent its name", c.want))
+	}
+	c.noteAnswer(got)
+	if openMethods[method] {
+		return callErr
+	}
+	if err := c.want.Check(got); err != nil {
+		return err
+	}
+	return callErr
+}
