@@ -73,7 +73,7 @@ func (a *applier) raiseIncarnation(n uint64) Outcome {
 
 func (a *applier) createTenant(c *Command) Outcome {
 	return a.addTenant(c.Tenant, func() *generation {
-		g := newGeneration(a.store.syms, a.state.horizon)
+		g := newGeneration(a.store.Symbols(), a.state.horizon)
 		for _, r := range c.Records {
 			a.writeRecord(g, r)
 		}

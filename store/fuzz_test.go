@@ -82,7 +82,7 @@ func FuzzVersions(f *testing.F) {
 			return
 		}
 		s := ready(t)
-		l := loader{syms: s.syms, state: state{revision: 1 << 40, tenants: s.state.Load().tenants}}
+		l := loader{syms: s.Symbols(), state: state{revision: 1 << 40, tenants: s.state.Load().tenants}}
 		l.cur = newTenantLoader(s.state.Load().tenant("default").gen.Load(), &l.state)
 		if l.loadVersions(&d) != nil || l.finishTenant() != nil {
 			return

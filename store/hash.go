@@ -18,18 +18,23 @@ const (
 // Hash returns a digest of the state above the horizon: tuples and records with
 // their revisions, tenants, stored request outcomes, time and cluster identity.
 // Stores that have applied the same entries have equal hashes, regardless of
-// compactions and restores. It reads all data and blocks the writer while it
-// does.
+// compactions and restores. It reads all data, but does not block the writer.
+//
+// Nodes that differ from the majority in this hash discard their data. So all
+// releases that can run in one cluster must compute the same hash.
 func (s *Store) Hash() (rev uint64, sum [32]byte) {
-	s.writeMu.Lock()
-	defer s.writeMu.Unlock()
-	c := s.captureLocked()
-	var h hashSum
+	c := s.Capture()
+	return c.Revision(), c.hash(unpaced())
+}
+
+// hash returns the digest of the captured state. The result is meaningless if pace has stopped.
+func (c *Capture) hash(pace *pacer) [32]byte {
+	h := hashSum{pace: pace}
 	h.add(hashMeta, c.meta())
 	for _, ts := range c.tenants {
 		c.hashTenant(&h, ts)
 	}
-	return c.state.revision, h.sum()
+	return h.sum()
 }
 
 // hashTenant adds a tenant's identity, tuple versions, timeline, records and requests to h.
@@ -37,7 +42,7 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 	h.add(hashTenant, ts.header())
 	tenant := appendString(nil, ts.info.Name)
 	view := View{g: ts.gen, rev: c.state.revision}
-	for ref := uint32(1); ref <= ts.versions; ref++ {
+	for ref := uint32(1); ref <= ts.versions && h.pace.step(); ref++ {
 		created, deleted, keep := c.lifetime(&ts, ref)
 		if !keep {
 			continue
@@ -50,13 +55,13 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		}
 		h.add(hashVersion, binary.AppendUvarint(b, deleted))
 	}
-	for i := range ts.timeline.seconds.n {
+	for i := 0; i < ts.timeline.seconds.n && h.pace.step(); i++ {
 		m := ts.timeline.seconds.at(i)
 		b := append(h.scratch(), tenant...)
 		b = binary.AppendUvarint(b, m.rev)
 		h.add(hashSecond, binary.AppendVarint(b, m.second))
 	}
-	for _, v := range ts.gen.records.retained(c.state.horizon, c.state.revision) {
+	for v := range ts.gen.records.retainedUnordered(ts.records, c.state.horizon, h.pace) {
 		b := append(h.scratch(), tenant...)
 		b = appendString(b, v.key)
 		b = append(b, boolByte(v.isDeletion))
@@ -64,8 +69,8 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		h.add(hashRecord, binary.AppendUvarint(b, v.created))
 	}
 	for _, group := range ts.requests {
-		for _, stored := range group {
-			q := *stored
+		for i := 0; i < len(group) && h.pace.step(); i++ {
+			q := *group[i]
 			// The wording of messages may change between releases, so it is not hashed.
 			q.outcome.Detail = ""
 			h.add(hashRequest, q.append(append(h.scratch(), tenant...)))
@@ -78,6 +83,8 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 type hashSum struct {
 	words [4]uint64
 	buf   []byte
+	// pace is the pacer of the loops that add parts.
+	pace *pacer
 }
 
 // scratch returns an empty, reused buffer in which to build the next part.
@@ -87,6 +94,11 @@ func (h *hashSum) scratch() []byte { return h.buf[:0] }
 func (h *hashSum) add(kind byte, part []byte) {
 	part = append(part, kind)
 	h.buf = part
+	// Hashing this many bytes takes as long as a step of other work.
+	const bytesPerStep = 256
+	for range len(part) / bytesPerStep {
+		h.pace.step()
+	}
 	d := sha256.Sum256(part)
 	for i := range h.words {
 		h.words[i] += binary.LittleEndian.Uint64(d[8*i:])

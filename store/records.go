@@ -1,7 +1,9 @@
 package store
 
 import (
+	"cmp"
 	"hash/maphash"
+	"iter"
 	"slices"
 	"strings"
 )
@@ -107,42 +109,33 @@ func (r *records) lastChange(key string) uint64 {
 	return 0
 }
 
-// heads returns the reference of the newest version of each key, ordered by key.
-func (r *records) heads() []uint32 {
-	var out []uint32
-	for ref := uint32(1); ref <= r.versions.len(); ref++ {
-		if r.newest(r.versions.at(ref).key) == ref {
-			out = append(out, ref)
-		}
-	}
-	slices.SortFunc(out, func(a, b uint32) int {
-		return strings.Compare(r.versions.at(a).key, r.versions.at(b).key)
+// retained returns the record versions that a snapshot must contain, ordered by key and revision. See
+// retainedUnordered.
+func (r *records) retained(last uint32, horizon uint64) []*recordVersion {
+	return slices.SortedFunc(r.retainedUnordered(last, horizon, unpaced()), func(a, b *recordVersion) int {
+		return cmp.Or(strings.Compare(a.key, b.key), cmp.Compare(a.created, b.created))
 	})
-	return out
 }
 
-// retained returns the record versions that a snapshot at rev must contain, ordered by key and
-// revision. These are the versions that a view between the horizon and rev can see, and the deletions
-// above the horizon. If one revision changed a key several times, only its last change is included.
-func (r *records) retained(horizon, rev uint64) []*recordVersion {
-	var out []*recordVersion
-	for _, ref := range r.heads() {
-		start := len(out)
-		later := uint64(0)
-		for ; ref != 0; ref = r.versions.at(ref).older {
+// retainedUnordered yields those of the versions up to the reference last that a view at or above the
+// horizon can see, and the deletions above the horizon. If one revision changed a key several times, only
+// its last change is included. last must be the newest version at the end of a revision. Later versions
+// and the index are not read, so the result does not depend on what the writer has added since.
+func (r *records) retainedUnordered(last uint32, horizon uint64, pace *pacer) iter.Seq[*recordVersion] {
+	return func(yield func(*recordVersion) bool) {
+		// hidden holds the versions that were superseded at or below the horizon, or within their own revision.
+		hidden := newRefSet(last)
+		for ref := last; ref > 0 && pace.step(); ref-- {
 			v := r.versions.at(ref)
-			if v.created > rev || v.created == later {
+			if v.older != 0 && (v.created <= horizon || v.created == r.versions.at(v.older).created) {
+				hidden.add(v.older)
+			}
+			if hidden.has(ref) || v.isDeletion && v.created <= horizon {
 				continue
 			}
-			later = v.created
-			if v.created > horizon || !v.isDeletion {
-				out = append(out, v)
-			}
-			if v.created <= horizon {
-				break
+			if !yield(v) {
+				return
 			}
 		}
-		slices.Reverse(out[start:])
 	}
-	return out
 }

@@ -26,6 +26,7 @@ func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string
 		return nil, err
 	}
 	c := &Capture{
+		store: s, discards: s.Discards(),
 		state: &state{
 			revision: st.revision, horizon: st.revision, time: st.time, clusterID: st.clusterID, incarnation: st.incarnation,
 		},

@@ -60,7 +60,7 @@ func (s *Store) SetCluster(clusterID string, secret []byte) {
 
 // restore implements Restore and RestoreTenant. If onlyTenant is empty, it loads all tenants.
 func (s *Store) restore(r io.Reader, onlyTenant string) error {
-	l := loader{syms: s.syms, onlyTenant: onlyTenant, maxBytes: s.opts.MaxRestored}
+	l := loader{syms: s.Symbols(), onlyTenant: onlyTenant, maxBytes: s.opts.MaxRestored}
 	if err := l.load(r); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
@@ -78,14 +78,23 @@ func (s *Store) restore(r io.Reader, onlyTenant string) error {
 func (s *Store) Drop(keep string) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
+	for ts := range s.state.Load().tenants.all() {
+		if ts.info.Name != keep {
+			s.requests.dropAll(ts)
+		}
+	}
+	s.dropTenants(keep)
+}
+
+// dropTenants publishes a state in which only the tenant keep has data. The caller must hold writeMu.
+func (s *Store) dropTenants(keep string) {
 	next := *s.state.Load()
 	next.isDropped = true
 	next.tenants = tenantMap{}
 	for ts := range s.state.Load().tenants.all() {
 		if ts.info.Name != keep {
-			s.requests.dropAll(ts)
 			ts = &tenantState{info: ts.info, isDropped: true}
-			ts.gen.Store(newGeneration(s.syms, next.revision))
+			ts.gen.Store(newGeneration(s.Symbols(), next.revision))
 		}
 		next.tenants = next.tenants.withTenant(ts)
 	}

@@ -20,7 +20,7 @@ func (v *recordVersion) bytes() int64 { return recordBytes + int64(len(v.key)+le
 func (s *Store) Size() int64 {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	size := s.requests.bytes + int64(s.syms.len())*symbolBytes
+	size := s.requests.bytes + int64(s.Symbols().len())*symbolBytes
 	for ts := range s.state.Load().tenants.all() {
 		g := ts.gen.Load()
 		if g.size == 0 {

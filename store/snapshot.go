@@ -73,11 +73,15 @@ type Capture struct {
 	// floor is the time at or before which request IDs are refused. See requests.floor.
 	floor int64
 
+	// store is the origin of the capture, and discards is the value of its Discards at that time.
+	store    *Store
+	discards uint64
+
 	// selection restricts the snapshot to a part of the data. If it is nil, everything is included.
 	selection *selection
 
-	// Yield, if not nil, is called by WriteTo after at most about 0.2 ms of work. It can sleep to let
-	// other goroutines run.
+	// Yield, if not nil, is called by WriteTo and VerifiedHash after at most about 0.2 ms of work. It
+	// can sleep to let other goroutines run.
 	Yield func()
 }
 
@@ -87,6 +91,7 @@ type captured struct {
 	info              TenantInfo
 	gen               *generation
 	versions, objects uint32
+	records           uint32
 	tuples            int64
 	creationTimes     creationTimes
 	timeline          *timeline
@@ -105,7 +110,7 @@ func (s *Store) Capture() *Capture {
 
 func (s *Store) captureLocked() *Capture {
 	st := s.state.Load()
-	c := &Capture{state: st, floor: s.requests.floor}
+	c := &Capture{store: s, discards: s.Discards(), state: st, floor: s.requests.floor}
 	for _, ts := range st.sortedTenants() {
 		c.tenants = append(c.tenants, ts.capture())
 	}
@@ -120,6 +125,7 @@ func (ts *tenantState) capture() captured {
 		gen:           g,
 		versions:      g.versions.len(),
 		objects:       g.objects.len(),
+		records:       g.records.versions.len(),
 		tuples:        g.tuples(),
 		creationTimes: g.log.creationTimes(),
 		timeline:      g.timeline.clone(),
@@ -162,12 +168,16 @@ func (c *Capture) Record(tenant, key string) []byte {
 	return nil
 }
 
-// WriteTo writes the snapshot file. It may run concurrently with the writer.
+// WriteTo writes the snapshot file. It may run concurrently with the writer. If the store has
+// discarded the data, the file lacks its last section, and the error wraps ErrDiscarded.
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	sw := newSectionWriter(w, c.Yield)
 	sw.section(sectionMeta, c.meta())
 	for _, ts := range c.tenants {
 		c.writeTenant(sw, ts)
+	}
+	if sw.err == nil && c.store.Discards() != c.discards {
+		sw.err = ErrDiscarded
 	}
 	sw.section(sectionEnd, binary.AppendUvarint(nil, uint64(sw.sections)))
 	if err := sw.flush(); err != nil {
@@ -220,7 +230,7 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 	if encoder.n > 0 {
 		sw.section(sectionVersions, encoder.encode())
 	}
-	c.writeRecords(sw, ts.gen)
+	c.writeRecords(sw, ts)
 	if c.selection == nil {
 		writeTimeline(sw, times)
 		writeRequests(sw, ts.requests)
@@ -243,10 +253,10 @@ func (c *Capture) lifetime(ts *captured, ref uint32) (created, deleted uint64, k
 	return created, deleted, deleted == 0 || deleted > c.state.horizon
 }
 
-// writeRecords writes the retained record versions of g, in as many sections as their size requires.
-func (c *Capture) writeRecords(sw *sectionWriter, g *generation) {
+// writeRecords writes the retained record versions of a tenant, in as many sections as their size requires.
+func (c *Capture) writeRecords(sw *sectionWriter, ts captured) {
 	var b []byte
-	for _, v := range g.records.retained(c.state.horizon, c.state.revision) {
+	for _, v := range ts.gen.records.retained(ts.records, c.state.horizon) {
 		if !c.selection.hasRecord(v.key) {
 			continue
 		}

@@ -66,7 +66,10 @@ type Options struct {
 // number of goroutines may read views at the same time, without locks.
 type Store struct {
 	opts Options
-	syms *Symbols
+	// syms is replaced only by Adopt.
+	syms atomic.Pointer[Symbols]
+	// discards counts the calls of Discard.
+	discards atomic.Uint64
 	// writeMu serializes writers. The goroutine that holds it is called the writer.
 	writeMu sync.Mutex
 	// state is the newest published state. Only the writer replaces it.
@@ -127,14 +130,15 @@ func New(opts Options) *Store {
 	opts.CollectPercent = cmp.Or(opts.CollectPercent, 50)
 	opts.MaxVersions = cmp.Or(opts.MaxVersions, maxVersions)
 	opts.MaxRequests = cmp.Or(opts.MaxRequests, maxRequests)
-	s := &Store{opts: opts, syms: newSymbols(), copyBudget: math.MaxInt64}
+	s := &Store{opts: opts, copyBudget: math.MaxInt64}
+	s.syms.Store(newSymbols())
 	s.signals.byTenant = map[string]*Signal{}
 	s.state.Store(&state{})
 	return s
 }
 
-// Symbols returns the table of names and shapes. It survives Restore.
-func (s *Store) Symbols() *Symbols { return s.syms }
+// Symbols returns the table of names and shapes. It survives Restore, but not Adopt.
+func (s *Store) Symbols() *Symbols { return s.syms.Load() }
 
 // Revision returns the revision of the newest applied entry.
 func (s *Store) Revision() uint64 { return s.state.Load().revision }

@@ -26,8 +26,8 @@ type Shape struct {
 	SubjectRelation Sym
 }
 
-// Symbols assigns consecutive numbers to names and to shapes. A Store has one such table for its
-// whole life, and entries are never removed. The numbers differ between nodes, so neither the state
+// Symbols assigns consecutive numbers to names and to shapes. A Store has one such table until
+// it adopts another state, and entries are never removed. The numbers differ between nodes, so neither the state
 // hash nor snapshots contain them. Symbols is safe for concurrent use.
 type Symbols struct {
 	mu      sync.RWMutex

@@ -17,6 +17,9 @@ func (s *Store) Verify() error {
 	if err := validSecret(st.secret); err != nil || st.clusterID == "" && st.secret != nil {
 		return fmt.Errorf("verify: a secret of %d bytes in cluster %q", len(st.secret), st.clusterID)
 	}
+	if err := s.captureLocked().verifyIndexes(unpaced()); err != nil {
+		return fmt.Errorf("verify: %w", err)
+	}
 	for _, ts := range st.sortedTenants() {
 		v := verifier{g: ts.gen.Load(), st: st}
 		if err := v.run(); err != nil {
@@ -49,41 +52,26 @@ func (r *requests) verify(st *state) error {
 	return nil
 }
 
-// A verifier checks the consistency of one tenant's data for Store.Verify.
+// A verifier checks the consistency of one tenant's data for Store.Verify. It covers what an
+// indexCheck cannot verify beside the writer.
 type verifier struct {
 	g  *generation
 	st *state
 }
 
 func (v *verifier) run() error {
-	return errors.Join(v.objects(), v.versions(), v.rows(), v.counters(), v.records(), v.changes(), v.dead())
+	return errors.Join(v.versions(), v.rows(), v.counters(), v.changes(), v.dead())
 }
 
-// objects checks that the object index finds each object by its name.
-func (v *verifier) objects() error {
-	for ref := uint32(1); ref <= v.g.objects.len(); ref++ {
-		typ, id := v.g.objectName(ObjectID(ref))
-		if got := v.g.lookupObject(typ, id); got != ObjectID(ref) {
-			return fmt.Errorf("object %d (%q) is found as %d", ref, id, got)
-		}
-	}
-	return nil
-}
-
-// versions checks that each tuple version can be found by its key and by its expiry, and that the
+// versions checks that each tuple version can be found by its expiry, and that the
 // versions of one tuple do not overlap in time.
 func (v *verifier) versions() error {
-	// reached marks the versions that a newer version links to. All others must be the newest of their tuple.
-	reached := make([]bool, v.g.versions.len()+1)
 	for ref := v.g.versions.len(); ref > 0; ref-- {
 		ver := v.g.versions.at(ref)
 		meta := v.g.meta(ver)
 		created, d := v.g.log.createdAt(ref), meta.deleted.Load()
 		if d != 0 && d < created || max(created, d) > v.st.revision {
 			return fmt.Errorf("tuple version %d lives from %d to %d", ref, created, d)
-		}
-		if !reached[ref] && v.g.newest(ver.object, ver.shape, ver.subject) != ref {
-			return fmt.Errorf("tuple version %d is not found by its key", ref)
 		}
 		if block := int(ref / expiryBlock); d == 0 && meta.expires != 0 {
 			if due, ok := v.g.expiries.nextExpired(block, meta.expires); !ok || due != block {
@@ -93,61 +81,28 @@ func (v *verifier) versions() error {
 		if meta.older == 0 {
 			continue
 		}
-		if meta.older >= ref {
-			return fmt.Errorf("tuple version %d comes before version %d", ref, meta.older)
+		if created != 0 && v.g.deleted(v.g.versions.at(meta.older)) > created {
+			return fmt.Errorf("tuple version %d overlaps version %d", ref, meta.older)
 		}
-		o := v.g.versions.at(meta.older)
-		olderEnd := v.g.deleted(o)
-		overlaps := olderEnd == 0 || created != 0 && olderEnd > created
-		isSameTuple := o.object == ver.object && o.shape == ver.shape && o.subject == ver.subject
-		if overlaps || !isSameTuple {
-			return fmt.Errorf("tuple version %d does not follow version %d", ref, meta.older)
-		}
-		reached[meta.older] = true
 	}
 	return nil
 }
 
-// rows checks every row, and that the rows together hold two postings for each tuple version.
+// rows checks every row.
 func (v *verifier) rows() error {
-	inRows := 0
 	for obj := ObjectID(1); obj <= ObjectID(v.g.objects.len()); obj++ {
 		p, at := v.g.objects.at(obj)
 		var errs []error
-		p.rows(at, func(key rowKey, value *uint64) {
-			if p.value(at, key) != *value || !v.g.mayHave(obj, key.shape(), key.dir()) || !v.g.mask(obj, key.dir()).Has(key.shape()) {
-				errs = append(errs, fmt.Errorf("the row %d of object %d is not found by its key", key, obj))
-			}
-			r := v.g.postings(p, *value)
-			inRows += int(r.n)
-			errs = append(errs, v.row(obj, key, r))
-		})
+		p.rows(at, func(key rowKey, value *uint64) { errs = append(errs, v.row(obj, key, v.g.postings(p, *value))) })
 		if err := errors.Join(errs...); err != nil {
 			return err
 		}
 	}
-	if inRows != 2*int(v.g.versions.len()) {
-		return fmt.Errorf("%d tuple versions have %d entries in rows, not two each", v.g.versions.len(), inRows)
-	}
 	return nil
 }
 
-// row checks that the postings of one row are in order, belong to that row and agree with its counters.
+// row checks that a row is not empty and agrees with its counters.
 func (v *verifier) row(obj ObjectID, key rowKey, r postings) error {
-	last := uint32(0)
-	for i := range r.n {
-		x := r.at(i)
-		if x.ref() <= last || x.ref() > v.g.versions.len() {
-			return fmt.Errorf("tuple version %d follows %d in its row", x.ref(), last)
-		}
-		last = x.ref()
-		ver := v.g.versions.at(last)
-		owner, ownerKey := ver.row(key.dir())
-		other, _ := ver.row(1 - key.dir())
-		if owner != obj || ownerKey != key || other != x.other() || x.isMarked() != (ver.meta.Load() != 0) {
-			return fmt.Errorf("tuple version %d is in the wrong row", last)
-		}
-	}
 	if r.n == 0 {
 		return fmt.Errorf("the row %d of object %d has no tuple versions", key, obj)
 	}
@@ -190,21 +145,6 @@ func (v *verifier) counters() error {
 		// been removed.
 		if s := v.g.stat(id); s == nil || s.changed.Load() < rev || v.g.changed.Load() < s.changed.Load() {
 			return fmt.Errorf("shape %d changed at revision %d, but an older one is stored", id, rev)
-		}
-	}
-	return nil
-}
-
-// records checks that the versions of each record are linked from newest to oldest.
-func (v *verifier) records() error {
-	for _, ref := range v.g.records.heads() {
-		key := v.g.records.versions.at(ref).key
-		for newer := v.st.revision; ref != 0; {
-			r := v.g.records.versions.at(ref)
-			if r.key != key || r.created > newer {
-				return fmt.Errorf("record %q has a version %q of revision %d out of order", key, r.key, r.created)
-			}
-			newer, ref = r.created, r.older
 		}
 	}
 	return nil

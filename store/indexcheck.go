@@ -1,0 +1,395 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"sync/atomic"
+)
+
+// ErrDamaged is wrapped by the error of Capture.VerifiedHash if the state in memory contradicts itself.
+var ErrDamaged = errors.New("the data in memory is damaged")
+
+// VerifiedHash verifies that everything that readers use to find the captured data agrees with that
+// data, and returns the hash of the data (see Store.Hash). It runs concurrently with the writer, calls
+// c.Yield regularly, and needs one bit of memory for each version of the largest tenant.
+//
+// The error is the cause of ctx, ErrDropped, or an error that wraps ErrDamaged. Damage causes neither
+// a panic nor an endless loop.
+func (c *Capture) VerifiedHash(ctx context.Context) (sum [32]byte, err error) {
+	if c.IsDropped() {
+		return sum, ErrDropped
+	}
+	// A damaged reference leads to an index out of range, and a damaged pointer to a memory fault.
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if r := recover(); r != nil {
+			err = fmt.Errorf("%w: %v", ErrDamaged, r)
+		}
+	}()
+	pace := &pacer{ctx: ctx, yield: c.Yield}
+	// The verification comes first, because the hash relies on valid links and lengths.
+	damage := c.verifyIndexes(pace)
+	if damage == nil {
+		sum = c.hash(pace)
+	}
+	switch {
+	case pace.err != nil:
+		return sum, pace.err
+	case damage != nil:
+		return sum, fmt.Errorf("%w: %w", ErrDamaged, damage)
+	}
+	return sum, nil
+}
+
+// verifyIndexes returns the first contradiction between the captured data and its indexes. The result
+// is meaningless if pace has stopped. Errors name positions, because names and values may be secret.
+func (c *Capture) verifyIndexes(pace *pacer) error {
+	verified := map[*Symbols]bool{}
+	for _, ts := range c.tenants {
+		found := c.state.tenant(ts.info.Name)
+		if found == nil || found.info != ts.info {
+			return fmt.Errorf("the tenant of revision %d is not found by its name", ts.info.Incarnation)
+		}
+		if !verified[ts.gen.syms] {
+			verified[ts.gen.syms] = true
+			if err := ts.gen.syms.verify(pace); err != nil {
+				return err
+			}
+		}
+		x := indexCheck{capture: c, captured: ts, pace: pace}
+		if err := x.run(); err != nil {
+			return fmt.Errorf("tenant %q: %w", ts.info.Name, err)
+		}
+	}
+	return nil
+}
+
+// hasValidLength reports whether a command could have contained s. Copying a string with a damaged
+// length could exhaust the memory.
+func hasValidLength[T string | []byte](s T) bool { return uint(len(s)) <= MaxCommandBytes }
+
+// verify checks that each name and each shape is found under its own number.
+func (y *Symbols) verify(pace *pacer) error {
+	y.mu.RLock()
+	names, shapes := len(y.names), len(y.shapes)
+	y.mu.RUnlock()
+	for id := Sym(1); int(id) < names && pace.step(); id++ {
+		name := y.Name(id)
+		if !hasValidLength(name) || y.Lookup(name) != id {
+			return fmt.Errorf("symbol %d is not found by its name", id)
+		}
+	}
+	for id := ShapeID(1); int(id) < shapes && pace.step(); id++ {
+		if y.LookupShape(y.Shape(id)) != id {
+			return fmt.Errorf("shape %d is not found by its names", id)
+		}
+	}
+	return nil
+}
+
+// An indexCheck verifies one tenant of a capture. Like any reader, it must tolerate what the writer
+// has added since the capture, and may access only what readers may access.
+type indexCheck struct {
+	capture *Capture
+	captured
+	pace *pacer
+}
+
+func (x *indexCheck) run() error {
+	checks := []func() error{x.checkTables, x.checkObjects, x.checkRows, x.checkChains, x.checkChanges, x.checkRecords, x.checkRequests}
+	for _, check := range checks {
+		if err := check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkTables checks that a search ends in each hash table.
+func (x *indexCheck) checkTables() error {
+	g := x.gen
+	if !g.objectIndex.hasFreeSlots() || !g.pairs.hasFreeSlots() || !g.shapeIndex.hasFreeSlot() || !g.records.index.hasFreeSlot() {
+		return errors.New("a hash table has no free slot")
+	}
+	return nil
+}
+
+// hasFreeSlots reports whether every shard has a free slot.
+func (t *shardedTable) hasFreeSlots() bool {
+	shards := t.shards.Load()
+	for i := 0; shards != nil && i < len(*shards); i++ {
+		if !(*shards)[i].hasFreeSlot() {
+			return false
+		}
+	}
+	return true
+}
+
+// hasFreeSlot reports whether the table is empty or has a free slot.
+func (t *table) hasFreeSlot() bool {
+	var slots []atomic.Uint64
+	if p := t.slots.Load(); p != nil {
+		slots = *p
+	}
+	for i := range slots {
+		if slots[i].Load() == 0 {
+			return true
+		}
+	}
+	return len(slots) == 0
+}
+
+// checkObjects checks that the object index finds each object by its name.
+func (x *indexCheck) checkObjects() error {
+	for obj := ObjectID(1); obj <= ObjectID(x.objects) && x.pace.step(); obj++ {
+		if got := x.gen.lookupObject(x.gen.objectName(obj)); got != obj {
+			return fmt.Errorf("the name of object %d leads to object %d", obj, got)
+		}
+	}
+	return nil
+}
+
+// checkRows checks every row, and that the rows together hold two postings for each captured version.
+// A version can be only once in a row, and only in its own two rows, so none is missing then.
+func (x *indexCheck) checkRows() error {
+	total := 0
+	for obj := ObjectID(1); obj <= ObjectID(x.objects) && x.pace.step(); obj++ {
+		n, err := x.checkRowsOf(obj)
+		if err != nil {
+			return fmt.Errorf("object %d: %w", obj, err)
+		}
+		total += n
+	}
+	if total != 2*int(x.versions) {
+		return fmt.Errorf("%d tuple versions have %d entries in rows, not two each", x.versions, total)
+	}
+	return nil
+}
+
+// checkRowsOf checks the rows of obj, and returns the number of their postings for captured versions.
+func (x *indexCheck) checkRowsOf(obj ObjectID) (total int, err error) {
+	p, at := x.gen.objects.at(obj)
+	second := load(&p.headers[at+wordSecond])
+	if second>>tagShift != isBlock>>tagShift {
+		keys := load(&p.headers[at+wordKeys])
+		inFirst, firstErr := x.checkRow(obj, p, rowKey(keys), load(&p.headers[at+wordFirst]))
+		inSecond, secondErr := x.checkRow(obj, p, rowKey(keys>>32), second)
+		return inFirst + inSecond, errors.Join(firstErr, secondErr)
+	}
+	block := uint64(uint32(second))
+	keys, values, rows := p.blockAt(block)
+	if capacity := uint32(load(&p.body[block])); rows > capacity {
+		return 0, fmt.Errorf("its block has %d rows, but room for %d", rows, capacity)
+	}
+	for i := range uint64(rows) {
+		key := rowKey(load(&p.body[keys+i>>1]) >> (32 * (i & 1)))
+		n, err := x.checkRow(obj, p, key, load(&p.body[values+i]))
+		if err != nil {
+			return 0, err
+		}
+		total += n
+	}
+	return total, nil
+}
+
+// checkRow checks the row with the given key and row value in p, and returns the number of its postings
+// for captured versions. The key or the value is 0 if the row does not exist, or is just being added.
+func (x *indexCheck) checkRow(obj ObjectID, p *page, key rowKey, value uint64) (n int, err error) {
+	if key == 0 {
+		return 0, nil
+	}
+	g := x.gen
+	row := g.postings(p, value)
+	last := uint32(0)
+	for i := int32(0); i < row.n && x.pace.step(); i++ {
+		y := row.at(i)
+		if y.ref() <= last || y.ref() > g.versions.len() {
+			return 0, fmt.Errorf("tuple version %d follows %d in row %d", y.ref(), last, key)
+		}
+		last = y.ref()
+		if !x.isPostingOf(y, obj, key) {
+			return 0, fmt.Errorf("row %d disagrees with tuple version %d", key, last)
+		}
+		if last <= x.versions {
+			n++
+		}
+	}
+	if n == 0 {
+		return 0, nil
+	}
+	found := g.row(obj, key)
+	if found.n < row.n || found.at(0).ref() != row.at(0).ref() || !g.mask(obj, key.dir()).Has(key.shape()) {
+		return 0, fmt.Errorf("row %d is not found by its key", key)
+	}
+	return n, nil
+}
+
+// isPostingOf reports whether y is a correct element of obj's row with the given key.
+func (x *indexCheck) isPostingOf(y posting, obj ObjectID, key rowKey) bool {
+	ver := x.gen.versions.at(y.ref())
+	owner, ownerKey := ver.row(key.dir())
+	other, _ := ver.row(1 - key.dir())
+	if owner != obj || ownerKey != key || other != y.other() {
+		return false
+	}
+	meta := x.gen.meta(ver)
+	if y.isMarked() {
+		return meta != &noMeta
+	}
+	// The writer may have deleted the version after the capture, and not have marked this posting.
+	return meta.expires == 0 && meta.caveat == 0 && !hasEnded(meta, x.capture.state.revision)
+}
+
+// checkChains checks that each tuple's newest version is found by its key, and that the links to its
+// older versions are complete and lead back in time.
+func (x *indexCheck) checkChains() error {
+	g := x.gen
+	// reached holds the versions that a newer version links to. All others must be the newest of their tuple.
+	reached := newRefSet(x.versions)
+	for ref := x.versions; ref > 0 && x.pace.step(); ref-- {
+		ver := g.versions.at(ref)
+		if !reached.has(ref) && x.newestCaptured(ver) != ref {
+			return fmt.Errorf("tuple version %d is not found by its key", ref)
+		}
+		older := g.meta(ver).older
+		if older == 0 {
+			continue
+		}
+		if older >= ref {
+			return fmt.Errorf("tuple version %d comes before version %d", ref, older)
+		}
+		o := g.versions.at(older)
+		isSameTuple := o.object == ver.object && o.shape == ver.shape && o.subject == ver.subject
+		if !isSameTuple || !g.hasEndedBy(o, x.capture.state.revision) {
+			return fmt.Errorf("tuple version %d does not follow version %d", ref, older)
+		}
+		reached.add(older)
+	}
+	return nil
+}
+
+// newestCaptured looks up ver's tuple as a reader does, and returns its newest captured version, or 0.
+func (x *indexCheck) newestCaptured(ver *storedVersion) uint32 {
+	g := x.gen
+	return x.firstCaptured(g.newest(ver.object, ver.shape, ver.subject), x.versions, func(ref uint32) uint32 {
+		return g.meta(g.versions.at(ref)).older
+	})
+}
+
+// firstCaptured follows a chain of versions from ref, and returns the first one that is at most limit.
+// It returns 0 if there is none, or if a link does not lead to an older version.
+func (x *indexCheck) firstCaptured(ref, limit uint32, olderOf func(uint32) uint32) uint32 {
+	for ref > limit && x.pace.step() {
+		older := olderOf(ref)
+		if older >= ref {
+			return 0
+		}
+		ref = older
+	}
+	return ref
+}
+
+// checkChanges checks what tells readers when tuples have changed: the newest version of a view, the
+// last change of each shape, which validates cached answers, and the deletions that watches report.
+func (x *indexCheck) checkChanges() error {
+	g := x.gen
+	limit, ok := g.limit(x.capture.state.revision)
+	if ok && limit != x.versions {
+		return fmt.Errorf("a view ends with tuple version %d, not %d", limit, x.versions)
+	}
+	var live int64
+	deletions := 0
+	for ref := uint32(1); ref <= x.versions && x.pace.step(); ref++ {
+		created, deleted, keep := x.capture.lifetime(&x.captured, ref)
+		switch {
+		case !keep:
+			continue
+		case deleted == 0:
+			live++
+		default:
+			deletions++
+		}
+		changed := max(created, deleted)
+		stat := g.stat(g.versions.at(ref).shape)
+		if stat == nil || stat.changed.Load() < changed || g.changed.Load() < changed {
+			return fmt.Errorf("the change of tuple version %d at revision %d is not noted for its shape", ref, changed)
+		}
+	}
+	if live != x.tuples {
+		return fmt.Errorf("%d tuples are live, but %d are counted", live, x.tuples)
+	}
+	return x.checkDeletions(deletions)
+}
+
+// checkDeletions checks that the change log lists the deletions above the horizon, whose number is want.
+func (x *indexCheck) checkDeletions(want int) error {
+	g, st := x.gen, x.capture.state
+	got := 0
+	for after, more := st.horizon, true; more && x.pace.step(); {
+		var batch []revChanges
+		var ok bool
+		batch, more, ok = g.changesBetween(after, st.revision, maxChangesRead)
+		if !ok {
+			// The horizon has risen since the capture, and the rest of the log is gone.
+			return nil
+		}
+		for _, rc := range batch {
+			if rc.rev <= after {
+				return fmt.Errorf("revision %d follows %d in the change log", rc.rev, after)
+			}
+			after = rc.rev
+			for _, c := range rc.changes {
+				if c.kind != changeDelete || !x.pace.step() {
+					continue
+				}
+				if g.deleted(g.versions.at(c.ref)) != c.rev {
+					return fmt.Errorf("the change log disagrees with tuple version %d", c.ref)
+				}
+				got++
+			}
+		}
+	}
+	if got != want {
+		return fmt.Errorf("the change log lists %d deletions, not %d", got, want)
+	}
+	return nil
+}
+
+// checkRecords checks that each record's newest version is found by its key, and that its versions are
+// linked from newest to oldest.
+func (x *indexCheck) checkRecords() error {
+	records := &x.gen.records
+	olderOf := func(ref uint32) uint32 { return records.versions.at(ref).older }
+	reached := newRefSet(x.records)
+	for ref := x.records; ref > 0 && x.pace.step(); ref-- {
+		v := records.versions.at(ref)
+		if !hasValidLength(v.key) || !hasValidLength(v.value) || v.created > x.capture.state.revision || v.older >= ref {
+			return fmt.Errorf("record version %d is not valid", ref)
+		}
+		if !reached.has(ref) && x.firstCaptured(records.newest(v.key), x.records, olderOf) != ref {
+			return fmt.Errorf("record version %d is not found by its key", ref)
+		}
+		if v.older == 0 {
+			continue
+		}
+		if o := records.versions.at(v.older); o.key != v.key || o.created > v.created {
+			return fmt.Errorf("record version %d does not follow version %d", ref, v.older)
+		}
+		reached.add(v.older)
+	}
+	return nil
+}
+
+// checkRequests checks that the stored outcomes of requests can be hashed.
+func (x *indexCheck) checkRequests() error {
+	for _, group := range x.requests {
+		for i := 0; i < len(group) && x.pace.step(); i++ {
+			if !hasValidLength(group[i].key.actor) || !hasValidLength(group[i].key.id) {
+				return errors.New("the key of a request is too long")
+			}
+		}
+	}
+	return nil
+}
