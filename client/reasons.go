@@ -279,6 +279,9 @@ const (
 	// ReasonHeirFailed has the code FAILED_PRECONDITION. An earlier transfer of leadership to this
 	// node failed. Choose another voter, or try again later.
 	ReasonHeirFailed Reason = "HEIR_FAILED"
+	// ReasonNodeUnhealthy has the code FAILED_PRECONDITION. The node that should become the leader
+	// has an alarm and must not lead for now. Choose another voter, or repair the node.
+	ReasonNodeUnhealthy Reason = "NODE_UNHEALTHY"
 	// ReasonOperationRefused has the code FAILED_PRECONDITION. The leader has refused the operation
 	// for a reason that this node's version does not know. Do what the message says.
 	ReasonOperationRefused Reason = "OPERATION_REFUSED"

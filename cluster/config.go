@@ -167,6 +167,8 @@ type Disk struct {
 	Snapshots raft.SnapshotStore
 	// Identity stores the node's identity. If it is nil, each Node gets a new identity.
 	Identity IdentityStore
+	// Probe takes as long as a synced write does. By default it returns at once.
+	Probe func() error
 }
 
 const (

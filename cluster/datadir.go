@@ -16,6 +16,7 @@ import (
 //	LOCK         flock, held by the running process
 //	node.json    identity of the node
 //	raft.db      the Raft log, term and vote (bbolt)
+//	probe        written to measure the disk; holds no data
 //	snapshots/   Raft snapshots
 //	audit/       the audit trail
 type dataDir struct {

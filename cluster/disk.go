@@ -25,6 +25,8 @@ type disk struct {
 	stable   raft.StableStore
 	snaps    *snapshotStore
 	trail    *audit.Trail // nil if the node has no audit trail
+	// probe makes a synced write that changes no data, to measure the disk.
+	probe func() error
 }
 
 // diskKey is the key under which raft.db stores the disk ID. It must match the ID in node.json.
@@ -59,7 +61,7 @@ func openState(cfg *Config) (*disk, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &disk{dir: dir}
+	d := &disk{dir: dir, probe: dir.probe}
 	if err := d.openFiles(cfg); err != nil {
 		_ = d.close()
 		return nil, err
@@ -78,8 +80,12 @@ func openConfigured(cfg *Config) (*disk, error) {
 	if err != nil {
 		return nil, err
 	}
+	probe := cfg.Disk.Probe
+	if probe == nil {
+		probe = func() error { return nil }
+	}
 	return &disk{
-		identity: self, log: cfg.Disk.Log, stable: cfg.Disk.Stable,
+		identity: self, log: cfg.Disk.Log, stable: cfg.Disk.Stable, probe: probe,
 		snaps: &snapshotStore{SnapshotStore: cfg.Disk.Snapshots},
 	}, nil
 }

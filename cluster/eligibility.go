@@ -132,6 +132,9 @@ func (n *Node) enforceEligibility() {
 // resign transfers leadership to a healthy voter. If none takes over and this node must never lead,
 // it steps down.
 func (n *Node) resign(ctx context.Context) {
+	if n.isDiskHanging() {
+		return // Raft cannot act now; see requestTakeover
+	}
 	term := n.raft.CurrentTerm()
 	for _, id := range n.healthySuccessors(ctx) {
 		n.log.Warn("transferring leadership because this node is unhealthy", "to", id)

@@ -145,7 +145,7 @@ func (n *Node) replaceLeader(ctx context.Context, term uint64) {
 func (n *Node) requestPreVotes(ctx context.Context, term uint64, last logPosition) (hasMajority func() bool) {
 	self := raft.ServerID(n.cfg.NodeID)
 	request := &raft.RequestPreVoteRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: n.transport.EncodePeer(self, n.transport.LocalAddr())},
+		RPCHeader: n.rpcHeader(),
 		Term:      term, LastLogIndex: last.index, LastLogTerm: last.term,
 	}
 	voters := slices.DeleteFunc(slices.Clone(n.members()), func(m raft.Server) bool { return m.Suffrage != raft.Voter })

@@ -104,7 +104,9 @@ func saveIdentity(to IdentityStore, id identity) error {
 type nodeIdentity struct {
 	store IdentityStore
 
-	// mu guards id, and is held while a change is saved.
+	// changing is held while a change is made and saved.
+	changing sync.Mutex
+	// mu guards id. It is never held while the disk is written.
 	mu sync.Mutex
 	// id is the saved identity. The Plan and Recovery that it points to are never modified.
 	id identity
@@ -134,18 +136,20 @@ func (i *nodeIdentity) get() identity {
 // change applies f to the identity and saves the result. After an
 // *identityError the stored state is unknown, and the node must stop.
 func (i *nodeIdentity) change(f func(*identity) error) error {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	next := i.id
+	i.changing.Lock()
+	defer i.changing.Unlock()
+	next := i.get()
 	if err := f(&next); err != nil {
 		return err
 	}
-	if next == i.id {
+	if next == i.get() {
 		return nil
 	}
 	if err := saveIdentity(i.store, next); err != nil {
 		return &identityError{err}
 	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
 	i.id = next
 	return nil
 }

@@ -11,3 +11,6 @@ func withFaults(c Config) Config { return c }
 func transportWithFaults(t *raft.NetworkTransport) raft.Transport { return t }
 
 func (n *Node) moveHorizonLocally(uint64) {}
+
+// delayDisk does nothing without the build tag "faults".
+func delayDisk() {}

@@ -51,6 +51,22 @@ func withFaults(c Config) Config {
 	return c
 }
 
+// delayDisk delays a synced write for the duration in the control file "slow", and for as long as the
+// control file "hang" exists.
+func delayDisk() {
+	if text, slow := faulty.Control("slow"); slow {
+		if d, err := time.ParseDuration(text); err == nil {
+			time.Sleep(d)
+		}
+	}
+	for {
+		if _, hangs := faulty.Control("hang"); !hangs {
+			return
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
 // faultyLog simulates a slow disk, or one whose sync fails.
 type faultyLog struct{ raft.LogStore }
 
@@ -58,11 +74,7 @@ func (l *faultyLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log
 
 // StoreLogs may return an error although it has written the entries.
 func (l *faultyLog) StoreLogs(logs []*raft.Log) error {
-	if text, slow := faulty.Control("slow"); slow {
-		if d, err := time.ParseDuration(text); err == nil {
-			time.Sleep(d)
-		}
-	}
+	delayDisk()
 	_, fails := faulty.Control("sync-error")
 	// Half of the failing calls write nothing, and the others write the entries.
 	if fails && rand.IntN(2) == 0 {

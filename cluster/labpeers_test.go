@@ -161,6 +161,10 @@ func (p *labPeer) Operate(ctx context.Context, o Operation) (string, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (string, error) { return s.Operate(ctx, o) })
 }
 
+func (p *labPeer) Disk(ctx context.Context, probe bool) (DiskReport, error) {
+	return call(ctx, p, func(ctx context.Context, s *Service) (DiskReport, error) { return s.Disk(ctx, probe) })
+}
+
 func (p *labPeer) Status(ctx context.Context) (NodeStatus, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (NodeStatus, error) { return s.Status(ctx) })
 }

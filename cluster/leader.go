@@ -179,9 +179,9 @@ func isLeadershipLost(err error) bool {
 	return errors.Is(err, ErrNotLeader) || errors.Is(err, ErrClosed) || errors.Is(err, raft.ErrLeadershipLost)
 }
 
-// IsLeader reports whether Raft believes that this node leads. Another node may
+// IsLeader reports whether this node believes that it leads. Another node may
 // lead already.
-func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader }
+func (n *Node) IsLeader() bool { return n.state() == raft.Leader }
 
 // setReady marks the node as ready, after saving which cluster it belongs to.
 func (n *Node) setReady() {

@@ -58,6 +58,9 @@ func (n *Node) watchLeader() {
 
 // leader returns the ID and node port of the leader, or empty strings if this node knows of none.
 func (n *Node) leader() (id, addr string) {
+	if announced, ok := n.announcedLeader(); ok {
+		return announced.id, announced.addr
+	}
 	a, i := n.raft.LeaderWithID()
 	return string(i), string(a)
 }

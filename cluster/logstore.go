@@ -153,19 +153,21 @@ type diskWatchdog struct {
 	deadline time.Duration
 	fail     func(error)         // may be called from any goroutine and more than once
 	observe  func(time.Duration) // receives the duration of each operation; may be nil
+	meter    *diskMeter
 }
 
 // begin starts to watch the operation described by what. The caller must call the returned function
 // with the operation's error. That function fails the node if the error is not nil, and returns it.
 func (w diskWatchdog) begin(what string) func(error) error {
-	began := time.Now()
+	began := w.meter.begin()
 	timer := time.AfterFunc(w.deadline, func() {
 		w.fail(fmt.Errorf("%s: the disk has not responded for %v", what, w.deadline))
 	})
 	return func(err error) error {
 		timer.Stop()
+		took := w.meter.end(began)
 		if w.observe != nil {
-			w.observe(time.Since(began))
+			w.observe(took)
 		}
 		if err != nil {
 			w.fail(fmt.Errorf("%s: %w", what, err))

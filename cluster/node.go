@@ -37,6 +37,8 @@ type Node struct {
 	// leaderTerm is the term in which this node leads, or nil if it does not lead. Only
 	// watchLeadership writes it.
 	leaderTerm atomic.Pointer[leaderTerm]
+	// lastHeartbeat is the sender of the heartbeat with the highest term, or nil if there has been none.
+	lastHeartbeat atomic.Pointer[route]
 	// leaderChange is notified when the known leader or this node's own role changes.
 	leaderChange signal
 	freshness    freshness
@@ -53,6 +55,7 @@ type Node struct {
 	transfers   transferState
 	failover    failover
 	eligibility eligibility
+	diskSpeed   diskSpeed
 	memory      memory
 	invitations invitations
 	// foreignAnswers wakes watchForeignNodes. Its capacity is 1.
@@ -178,6 +181,7 @@ func newNode(cfg Config, d *disk) *Node {
 		store:       store.New(cfg.Store),
 		process:     newProcessID(),
 		reads:       readIndex{wake: make(chan struct{}, 1)},
+		diskSpeed:   diskSpeed{probes: make(chan chan<- error)},
 		membership:  make(chan struct{}, 1),
 		stop:        make(chan struct{}),
 		resultsDone: make(chan struct{}),
@@ -204,7 +208,7 @@ func newNode(cfg Config, d *disk) *Node {
 	}
 	n.logs = &logStore{
 		LogStore:      inner,
-		watchdog:      diskWatchdog{deadline: cfg.WriteDeadline, fail: n.fail, observe: cfg.OnSync},
+		watchdog:      diskWatchdog{deadline: cfg.WriteDeadline, fail: n.fail, observe: cfg.OnSync, meter: &n.diskSpeed.meter},
 		onFull:        make(chan struct{}, 1),
 		snapshotBytes: cfg.SnapshotBytes,
 		trailing:      trailingLog{keep: cfg.TrailingBytes},
@@ -234,6 +238,7 @@ func (n *Node) start() error {
 		return err
 	}
 	n.transport.admit = n.admitMessage
+	n.transport.answerHeartbeat = n.answerHeartbeat
 	n.transport.isInstalled = n.hasInstalled
 	n.transport.isCommitted = n.hasCommitted
 	n.transport.sendCommits = n.sendCommits
@@ -263,6 +268,8 @@ func (n *Node) start() error {
 	}
 	n.loops.Go(n.watchClock)
 	n.loops.Go(n.watchLeader)
+	n.loops.Go(n.watchDiskSpeed)
+	n.loops.Go(n.probeDisk)
 	n.loops.Go(n.transport.forwardRequests)
 	n.loops.Go(n.proposer.propose)
 	if !n.isStandalone() {

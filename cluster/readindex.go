@@ -121,7 +121,7 @@ func (n *Node) runRound() (uint64, error) {
 	}
 	changed := n.leaderChange.changed()
 	t := n.leaderTerm.Load()
-	if t == nil {
+	if t == nil || !n.IsLeader() {
 		return n.askLeader(changed)
 	}
 	// A new leader does not know which entries of its predecessors are

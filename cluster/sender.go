@@ -43,12 +43,12 @@ func (n *Node) route() route {
 }
 
 // localSender proposes to this node's Raft.
-type localSender struct{ raft *raft.Raft }
+type localSender struct{ node *Node }
 
 func (l localSender) send(g Group, n int) func() []Result {
-	future := l.raft.ApplyLog(raft.Log{Data: g.Entry, Extensions: checksumOf(raft.LogCommand, g.Entry)}, 0)
+	future := l.node.raft.ApplyLog(raft.Log{Data: g.Entry, Extensions: checksumOf(raft.LogCommand, g.Entry)}, 0)
 	return func() []Result {
-		if err := future.Error(); err != nil {
+		if err := l.await(future); err != nil {
 			return allFailed(n, proposeError(err))
 		}
 		outs, _ := future.Response().([]store.Outcome)
@@ -61,6 +61,27 @@ func (l localSender) send(g Group, n int) func() []Result {
 			}
 		}
 		return results
+	}
+}
+
+// await returns the error of future. It gives up if another node has taken over while Raft waits for
+// the disk, so that later commands can be forwarded to that node.
+func (l localSender) await(future raft.Future) error {
+	if !l.node.hasPeers() {
+		return future.Error()
+	}
+	done := make(chan error, 1)
+	go func() { done <- future.Error() }() // ends when the disk responds
+	for {
+		changed := l.node.leaderChange.changed()
+		if _, isReplaced := l.node.announcedLeader(); isReplaced {
+			return raft.ErrLeadershipLost
+		}
+		select {
+		case err := <-done:
+			return err
+		case <-changed:
+		}
 	}
 }
 
@@ -91,7 +112,7 @@ type remoteSender struct {
 // openSender connects to the leader. After an error, nothing has been sent.
 func (n *Node) openSender(to route) (commandSender, error) {
 	if to.local {
-		return localSender{n.raft}, nil
+		return localSender{n}, nil
 	}
 	if to.id == "" {
 		return nil, ErrNotLeader

@@ -1,15 +1,17 @@
 package cluster
 
 import (
+	"strconv"
+
 	"github.com/hashicorp/raft"
 )
 
-// Status returns the node's status.
+// Status returns the node's status. It also works while the disk hangs.
 func (n *Node) Status() Status {
 	leader, _ := n.leader()
 	s := Status{
 		NodeID:       n.cfg.NodeID,
-		State:        n.raft.State().String(),
+		State:        n.state().String(),
 		Ready:        n.Ready(),
 		Leader:       leader,
 		Term:         n.raft.CurrentTerm(),
@@ -28,15 +30,27 @@ func (n *Node) Status() Status {
 	s.ClusterID, s.Incarnation = n.store.Cluster()
 	// After a start, the store may be empty until a leader says what is committed.
 	setDefault(&s.ClusterID, n.disk.identity.get().ClusterID)
-	if index, err := n.disk.snaps.newest(); err == nil {
-		s.SnapshotIndex = index
-	}
-	s.DiskFree = -1 // unknown
-	if free, _, err := n.freeDisk(); err == nil {
-		s.DiskFree = free
-	}
+	s.SnapshotIndex, s.DiskFree = n.diskStatus()
 	for _, m := range n.members() {
 		s.Members = append(s.Members, Member{ID: string(m.ID), Addr: string(m.Address), Voter: m.Suffrage == raft.Voter})
 	}
 	return s
+}
+
+// diskStatus returns the index of the newest snapshot, and the free bytes or -1 if they are unknown.
+// It does not access a disk that hangs.
+func (n *Node) diskStatus() (snapshotIndex uint64, free int64) {
+	if n.isDiskHanging() {
+		// Raft has formatted the number itself, so it is valid.
+		snapshotIndex, _ = strconv.ParseUint(n.raft.Stats()["last_snapshot_index"], 10, 64)
+		return snapshotIndex, -1
+	}
+	if index, err := n.disk.snaps.newest(); err == nil {
+		snapshotIndex = index
+	}
+	free, _, err := n.freeDisk()
+	if err != nil {
+		return snapshotIndex, -1
+	}
+	return snapshotIndex, free
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -77,9 +78,22 @@ func (n *Node) transferLeadership(to string) error {
 		return err
 	}
 	err = n.transferTo(target)
+	var unhealthy []raft.ServerID
+	for to == "" && isRefusedAsIneligible(err) {
+		unhealthy = append(unhealthy, target.ID)
+		next, noneLeft := n.bestSuccessor(unhealthy...)
+		if noneLeft != nil {
+			break
+		}
+		target = next
+		err = n.transferTo(target)
+	}
 	switch {
 	case err == nil:
 		return nil
+	case isRefusedAsIneligible(err):
+		return &RefusedError{apierr.NodeUnhealthy, fmt.Sprintf("node %s is unhealthy and must not lead for now", target.ID),
+			"choose another node, or repair this one; \"pemba cluster status\" shows its alarm"}
 	case errors.Is(err, raft.ErrNotLeader):
 		return notProposed(fmt.Errorf("%w: %w", ErrNotLeader, err))
 	case isTransferring(err):
@@ -122,6 +136,12 @@ func isHarmless(err error) bool {
 	return strings.Contains(err.Error(), "failed to make TimeoutNow RPC")
 }
 
+// isRefusedAsIneligible reports whether the target of a transfer has answered with errIneligible.
+// Raft passes that error on only as text.
+func isRefusedAsIneligible(err error) bool {
+	return err != nil && strings.Contains(err.Error(), errIneligible.Error())
+}
+
 func transferInProgressError() error {
 	return &RefusedError{apierr.Transferring, "a transfer of leadership is already in progress", "wait a second and check who is the leader"}
 }
@@ -147,8 +167,8 @@ func (n *Node) successor(to string) (raft.Server, error) {
 	return m, nil
 }
 
-// bestSuccessor returns the most up-to-date voter that answers.
-func (n *Node) bestSuccessor() (raft.Server, error) {
+// bestSuccessor returns the most up-to-date voter that answers and is not excluded.
+func (n *Node) bestSuccessor(excluded ...raft.ServerID) (raft.Server, error) {
 	var best raft.Server
 	if len(n.voters()) < 2 {
 		return best, &RefusedError{apierr.LastVoter, fmt.Sprintf("node %s is the only voter", n.cfg.NodeID), "promote or add another node first"}
@@ -156,7 +176,7 @@ func (n *Node) bestSuccessor() (raft.Server, error) {
 	hasFailed := false
 	for _, m := range n.members() {
 		switch {
-		case m.Suffrage != raft.Voter, string(m.ID) == n.cfg.NodeID, !n.isReachable(m.ID, n.cfg.HeartbeatTimeout):
+		case m.Suffrage != raft.Voter, string(m.ID) == n.cfg.NodeID, slices.Contains(excluded, m.ID), !n.isReachable(m.ID, n.cfg.HeartbeatTimeout):
 			// The member cannot take over.
 		case n.hasFailedTransfer(m):
 			hasFailed = true

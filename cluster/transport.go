@@ -7,6 +7,7 @@ import (
 	"iter"
 	"net"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,6 +37,8 @@ type transport struct {
 
 	// admit returns an error if a request must not be passed to Raft.
 	admit func(raft.RPC) error
+	// answerHeartbeat answers a request if it is a heartbeat that need not wait for Raft, and reports whether it did.
+	answerHeartbeat func(raft.RPC) bool
 	// isInstalled reports whether this node already has everything that a snapshot contains.
 	isInstalled func(*raft.InstallSnapshotRequest) bool
 	// isCommitted reports whether this node leads in term and has committed the entry at index.
@@ -66,6 +69,7 @@ func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*tra
 		// Raft sends ten heartbeats per timeout.
 		heartbeatInterval: cfg.HeartbeatTimeout / 10,
 		admit:             func(raft.RPC) error { return nil },
+		answerHeartbeat:   func(raft.RPC) bool { return false },
 		isInstalled:       func(*raft.InstallSnapshotRequest) bool { return false },
 	}
 	switch {
@@ -89,8 +93,7 @@ func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*tra
 	return t, nil, nil
 }
 
-// SetHeartbeatHandler does nothing, so heartbeats are queued like all other
-// messages.
+// SetHeartbeatHandler does nothing, so only Raft's main loop changes its state. See also answerHeartbeat.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	if faulty.HeartbeatFastPath {
 		t.Transport.SetHeartbeatHandler(handle)
@@ -179,7 +182,10 @@ func (t *transport) Close() error {
 // forwardRequests runs until the node stops and passes the requests of other members to
 // Raft.
 func (t *transport) forwardRequests() {
-	in := t.Transport.Consumer()
+	in := make(chan raft.RPC, maxQueuedRequests)
+	var receiver sync.WaitGroup
+	defer receiver.Wait()
+	receiver.Go(func() { t.receive(in) })
 	for {
 		select {
 		case rpc := <-in:
@@ -351,7 +357,8 @@ func (t *transport) appendEntries(id raft.ServerID, target raft.ServerAddress, a
 	}
 	if err == nil {
 		t.followers.noteContact(id, resp.LastLog)
-		if resp.Success {
+		// A follower that must not confirm reads still accepts entries, but no heartbeats.
+		if resp.Success && isHeartbeat(args) {
 			t.followers.noteAck(id, sent, args.Term)
 		}
 	}

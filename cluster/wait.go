@@ -63,7 +63,8 @@ func (a *appliedWaiters) advance() {
 }
 
 // Wait returns once the store has applied rev. The error is the context's
-// error, ErrFailed or ErrClosed.
+// error, ErrFailed or ErrClosed. It is ErrNotLeader if this node's disk hangs
+// and other nodes can answer instead.
 func (n *Node) Wait(ctx context.Context, rev uint64) error {
 	done, cancel := n.applied.wait(rev)
 	if done == nil {
@@ -75,6 +76,8 @@ func (n *Node) Wait(ctx context.Context, rev uint64) error {
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
+	case <-n.diskSpeed.stalled.changed():
+		return errDiskHangs
 	case <-n.failed:
 		return failedBy(n.Err())
 	case <-n.closed:

@@ -279,6 +279,9 @@ const (
 	// HeirFailed has the code FAILED_PRECONDITION. An earlier transfer of leadership to this node
 	// failed. Choose another voter, or try again later.
 	HeirFailed Reason = "HEIR_FAILED"
+	// NodeUnhealthy has the code FAILED_PRECONDITION. The node that should become the leader has an
+	// alarm and must not lead for now. Choose another voter, or repair the node.
+	NodeUnhealthy Reason = "NODE_UNHEALTHY"
 	// OperationRefused has the code FAILED_PRECONDITION. The leader has refused the operation for a
 	// reason that this node's version does not know. Do what the message says.
 	OperationRefused Reason = "OPERATION_REFUSED"

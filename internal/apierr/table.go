@@ -187,6 +187,8 @@ var sections = []Section{
 			"The node that should become the leader does not answer. Restart it, or choose another voter."},
 		{"HEIR_FAILED", CodeFailedPrecondition,
 			"An earlier transfer of leadership to this node failed. Choose another voter, or try again later."},
+		{"NODE_UNHEALTHY", CodeFailedPrecondition,
+			"The node that should become the leader has an alarm and must not lead for now. Choose another voter, or repair the node."},
 		{"OPERATION_REFUSED", CodeFailedPrecondition,
 			"The leader has refused the operation for a reason that this node's version does not know. Do what the message says."},
 	}},

@@ -49,6 +49,9 @@ type log struct {
 	// failing is true if the last save failed.
 	failing bool
 
+	// waitingSince is when waitForRoom began to wait, or nil if it does not wait.
+	waitingSince atomic.Pointer[time.Time]
+
 	// wake tells run that there is something to save, and full tells it to save without delay because
 	// a segment is finished. Both have a capacity of 1.
 	wake chan struct{}
@@ -114,6 +117,9 @@ func (l *log) append(p position, recordTime time.Time, line []byte) {
 // waitForRoom waits until another segment fits into memory. It returns false if there is no room and
 // the disk is failing. l.mu must be held.
 func (l *log) waitForRoom() bool {
+	began := time.Now()
+	l.waitingSince.Store(&began)
+	defer l.waitingSince.Store(nil)
 	for {
 		unsaved := 0
 		for _, s := range l.segments {

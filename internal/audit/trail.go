@@ -180,6 +180,19 @@ func (t *Trail) Gaps() int {
 	return len(t.changes.gaps())
 }
 
+// Waiting returns how long the current call of Changed or Restored has waited for the disk. It returns
+// 0 if there is no such call, and for a nil Trail.
+func (t *Trail) Waiting() time.Duration {
+	if t == nil {
+		return 0
+	}
+	since := t.changes.waitingSince.Load()
+	if since == nil {
+		return 0
+	}
+	return time.Since(*since)
+}
+
 // GapFound returns a channel that receives a value when a gap is found. The receiver should call Fill.
 func (t *Trail) GapFound() <-chan struct{} { return t.gapFound }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -62,7 +63,9 @@ func (rt *ReservedTenant) Follow(ctx context.Context) {
 		waitCtx, cancel := context.WithTimeout(ctx, maxFollowInterval)
 		err := rt.node.Wait(waitCtx, upTo+1)
 		cancel()
-		if err != nil && !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+		// The node reports a missing leader while its disk hangs, and may recover from that.
+		isTemporary := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, member.ErrNotLeader)
+		if err != nil && !isTemporary || ctx.Err() != nil {
 			return
 		}
 	}

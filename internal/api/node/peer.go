@@ -93,6 +93,10 @@ func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error)
 	return leader, err
 }
 
+func (p *peer) Disk(ctx context.Context, probe bool) (cluster.DiskReport, error) {
+	return invoke(ctx, p, nodev1.NodeServiceClient.Disk, &nodev1.DiskRequest{Probe: probe}, diskReportIn)
+}
+
 func (p *peer) Status(ctx context.Context) (cluster.NodeStatus, error) {
 	return invoke(ctx, p, nodev1.NodeServiceClient.Status, &nodev1.StatusRequest{}, statusIn)
 }

@@ -127,6 +127,11 @@ func (s *server) Operate(ctx context.Context, r *nodev1.OperateRequest) (*nodev1
 	return responseOrStatus(leader, err, func(id string) *nodev1.OperateResponse { return &nodev1.OperateResponse{LeaderId: id} })
 }
 
+func (s *server) Disk(ctx context.Context, r *nodev1.DiskRequest) (*nodev1.DiskResponse, error) {
+	report, err := s.service.Disk(ctx, r.GetProbe())
+	return responseOrStatus(report, err, diskReportOut)
+}
+
 func (s *server) Status(ctx context.Context, _ *nodev1.StatusRequest) (*nodev1.StatusResponse, error) {
 	st, err := s.service.Status(ctx)
 	return responseOrStatus(st, err, statusOut)

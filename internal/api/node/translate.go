@@ -51,6 +51,14 @@ func termReportIn(r *nodev1.TermReport) cluster.TermReport {
 	return cluster.TermReport{NodeID: r.GetNodeId(), Term: r.GetTerm()}
 }
 
+func diskReportOut(r cluster.DiskReport) *nodev1.DiskResponse {
+	return &nodev1.DiskResponse{Member: termReportOut(r.Member), LastLogIndex: r.LastIndex, Latency: int64(r.Latency)}
+}
+
+func diskReportIn(r *nodev1.DiskResponse) cluster.DiskReport {
+	return cluster.DiskReport{Member: termReportIn(r.GetMember()), LastIndex: r.GetLastLogIndex(), Latency: time.Duration(r.GetLatency())}
+}
+
 func nodeInfoOut(s cluster.NodeInfo) *nodev1.DiscoverResponse {
 	return &nodev1.DiscoverResponse{
 		NodeId: s.NodeID, DiskId: s.DiskID, Address: s.Addr, Stage: string(s.Stage), ClusterId: s.ClusterID,

@@ -19,6 +19,13 @@ func TestResult_KeepsEveryFieldOfAnOutcome(t *testing.T) {
 	}
 }
 
+func TestDiskReport_KeepsEveryField(t *testing.T) {
+	want := cluster.DiskReport{Member: cluster.TermReport{NodeID: "n1", Term: 2}, LastIndex: 3, Latency: 4}
+	if got := diskReportIn(diskReportOut(want)); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 func TestStatus_KeepsAlarms(t *testing.T) {
 	want := []member.Alarm{{Cause: member.AlarmSlowDisk, Detail: "A sync took 3s."}, {Cause: "of_a_later_version", Detail: "Details."}}
 	got := statusIn(statusOut(cluster.NodeStatus{Alarms: want})).Alarms

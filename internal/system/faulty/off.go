@@ -14,6 +14,7 @@ const (
 	CacheForEver      = false
 	SnapshotDrops     = false
 	HeartbeatFastPath = false
+	KeepSlowLeader    = false
 	LocalHorizon      = false
 	NoWait            = false
 	StaleAny          = false

@@ -31,6 +31,8 @@ var (
 	SnapshotDrops = bug("snapshot-drops")
 	// HeartbeatFastPath lets heartbeats bypass Raft's main loop (hashicorp/raft #695).
 	HeartbeatFastPath = bug("heartbeat-fast-path")
+	// KeepSlowLeader makes a leader keep leading although its disk is slow or hangs.
+	KeepSlowLeader = bug("keep-slow-leader")
 	// LocalHorizon makes each node decide by its own clock how much history it keeps.
 	LocalHorizon = bug("local-horizon")
 	// NoWait makes a node answer a request without waiting for the revision that it needs.

@@ -158,3 +158,18 @@ func TestHistory_SlowFollowers(t *testing.T) {
 	runPlan(t, plan{setup: setup{program: buildProgram(t, true), nodes: 3, cut: true}, seed: seed,
 		length: max(roundTime, length/4), faults: []string{"lag", "slow network", "cut incoming", "suspend", "restart"}})
 }
+
+// TestHistory_SickDisks requires that leaders with slow or hanging disks are replaced. It then mixes
+// sick disks with crashes.
+func TestHistory_SickDisks(t *testing.T) {
+	seed, length := simulation(t)
+	if length == 0 {
+		t.Skip("takes a minute; set PEMBA_SIM")
+	}
+	p := plan{setup: setup{program: buildProgram(t, true), nodes: 3, cut: true}, seed: seed, length: max(roundTime, length/8)}
+	p.faults = []string{"sick disk until the leader is replaced"}
+	runPlan(t, p)
+	p.nodes = 3 + 2*int(seed%2)
+	p.faults = []string{"slow disks", "hanging disk", "hanging disk of the leader", "kill", "terminate the leader"}
+	runPlan(t, p)
+}

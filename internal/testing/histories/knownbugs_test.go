@@ -44,6 +44,8 @@ var knownBugs = []knownBug{
 	{name: "stale-any", faults: []string{"freeze"}, timeout: 2 * time.Minute, length: 30 * time.Second, askConstantly: true, symptoms: []string{"staleness: "}},
 	{name: "stale-any of watches", faults: []string{"cut one from the leader"}, timeout: 3 * time.Minute, length: 50 * time.Second, checkWatchDelay: true,
 		symptoms: []string{"late watch: "}},
+	{name: "keep-slow-leader", faults: []string{"sick disk until the leader is replaced"}, timeout: time.Minute, length: 3 * time.Second,
+		symptoms: []string{"the leader is not replaced"}},
 	{name: "heartbeat-fast-path", timeout: 30 * time.Minute, length: time.Minute, faults: []string{"slow network", "restart the leader"},
 		symptoms: []string{"two leaders: ", "acknowledged write: ", "has a history that differs", "the state of "}},
 }

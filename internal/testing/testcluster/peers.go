@@ -104,6 +104,10 @@ func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error)
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (string, error) { return s.Operate(ctx, o) })
 }
 
+func (p *peer) Disk(ctx context.Context, probe bool) (cluster.DiskReport, error) {
+	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.DiskReport, error) { return s.Disk(ctx, probe) })
+}
+
 func (p *peer) Status(ctx context.Context) (cluster.NodeStatus, error) {
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.NodeStatus, error) { return s.Status(ctx) })
 }

@@ -1331,6 +1331,116 @@ func (x *OperateResponse) GetLeaderId() string {
 	return ""
 }
 
+// DiskRequest asks about the disk of a node.
+type DiskRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Make a synced write first, so that the latency is current.
+	Probe         bool `protobuf:"varint,1,opt,name=probe,proto3" json:"probe,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskRequest) Reset() {
+	*x = DiskRequest{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskRequest) ProtoMessage() {}
+
+func (x *DiskRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskRequest.ProtoReflect.Descriptor instead.
+func (*DiskRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *DiskRequest) GetProbe() bool {
+	if x != nil {
+		return x.Probe
+	}
+	return false
+}
+
+// DiskResponse describes the disk of a node.
+type DiskResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node and its term.
+	Member *TermReport `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	// Highest index in its log.
+	LastLogIndex uint64 `protobuf:"varint,2,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
+	// Nanoseconds that a synced write takes.
+	Latency       int64 `protobuf:"varint,3,opt,name=latency,proto3" json:"latency,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskResponse) Reset() {
+	*x = DiskResponse{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskResponse) ProtoMessage() {}
+
+func (x *DiskResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskResponse.ProtoReflect.Descriptor instead.
+func (*DiskResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *DiskResponse) GetMember() *TermReport {
+	if x != nil {
+		return x.Member
+	}
+	return nil
+}
+
+func (x *DiskResponse) GetLastLogIndex() uint64 {
+	if x != nil {
+		return x.LastLogIndex
+	}
+	return 0
+}
+
+func (x *DiskResponse) GetLatency() int64 {
+	if x != nil {
+		return x.Latency
+	}
+	return 0
+}
+
 // StatusRequest has no settings.
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1340,7 +1450,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1462,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1475,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{20}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{22}
 }
 
 // StatusResponse is the state of a node.
@@ -1415,7 +1525,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1427,7 +1537,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1440,7 +1550,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{21}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StatusResponse) GetId() string {
@@ -1589,7 +1699,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1601,7 +1711,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1614,7 +1724,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{22}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Alarm) GetCause() string {
@@ -1642,7 +1752,7 @@ type MarkRequest struct {
 
 func (x *MarkRequest) Reset() {
 	*x = MarkRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1764,7 @@ func (x *MarkRequest) String() string {
 func (*MarkRequest) ProtoMessage() {}
 
 func (x *MarkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1777,7 @@ func (x *MarkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkRequest.ProtoReflect.Descriptor instead.
 func (*MarkRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MarkRequest) GetMarker() string {
@@ -1686,7 +1796,7 @@ type MarkResponse struct {
 
 func (x *MarkResponse) Reset() {
 	*x = MarkResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1698,7 +1808,7 @@ func (x *MarkResponse) String() string {
 func (*MarkResponse) ProtoMessage() {}
 
 func (x *MarkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1711,7 +1821,7 @@ func (x *MarkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkResponse.ProtoReflect.Descriptor instead.
 func (*MarkResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 // HashRequest asks for the hash at a marker.
@@ -1725,7 +1835,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1847,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1860,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HashRequest) GetMarker() string {
@@ -1773,7 +1883,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1895,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1908,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HashResponse) GetRevision() uint64 {
@@ -1828,7 +1938,7 @@ type ReadAuditRequest struct {
 
 func (x *ReadAuditRequest) Reset() {
 	*x = ReadAuditRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +1950,7 @@ func (x *ReadAuditRequest) String() string {
 func (*ReadAuditRequest) ProtoMessage() {}
 
 func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +1963,7 @@ func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditRequest.ProtoReflect.Descriptor instead.
 func (*ReadAuditRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReadAuditRequest) GetRefused() bool {
@@ -1886,7 +1996,7 @@ type ReadAuditResponse struct {
 
 func (x *ReadAuditResponse) Reset() {
 	*x = ReadAuditResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2008,7 @@ func (x *ReadAuditResponse) String() string {
 func (*ReadAuditResponse) ProtoMessage() {}
 
 func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2021,7 @@ func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditResponse.ProtoReflect.Descriptor instead.
 func (*ReadAuditResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReadAuditResponse) GetAfter() uint64 {
@@ -2039,7 +2149,13 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x06caller\x18\x04 \x01(\tR\x06caller\x12\x18\n" +
 	"\aaddress\x18\x05 \x01(\tR\aaddress\".\n" +
 	"\x0fOperateResponse\x12\x1b\n" +
-	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\x0f\n" +
+	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"#\n" +
+	"\vDiskRequest\x12\x14\n" +
+	"\x05probe\x18\x01 \x01(\bR\x05probe\"\x81\x01\n" +
+	"\fDiskResponse\x121\n" +
+	"\x06member\x18\x01 \x01(\v2\x19.pemba.node.v1.TermReportR\x06member\x12$\n" +
+	"\x0elast_log_index\x18\x02 \x01(\x04R\flastLogIndex\x12\x18\n" +
+	"\alatency\x18\x03 \x01(\x03R\alatency\"\x0f\n" +
 	"\rStatusRequest\"\xd1\x04\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
@@ -2080,7 +2196,7 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x11ReadAuditResponse\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x14\n" +
-	"\x05lines\x18\x03 \x01(\fR\x05lines2\xee\x06\n" +
+	"\x05lines\x18\x03 \x01(\fR\x05lines2\xaf\a\n" +
 	"\vNodeService\x12L\n" +
 	"\aPropose\x12\x1d.pemba.node.v1.ProposeRequest\x1a\x1e.pemba.node.v1.ProposeResponse(\x010\x01\x12N\n" +
 	"\tReadIndex\x12\x1f.pemba.node.v1.ReadIndexRequest\x1a .pemba.node.v1.ReadIndexResponse\x12?\n" +
@@ -2091,6 +2207,7 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x06Invite\x12\x1c.pemba.node.v1.InviteRequest\x1a\x1d.pemba.node.v1.InviteResponse\x12H\n" +
 	"\aOperate\x12\x1d.pemba.node.v1.OperateRequest\x1a\x1e.pemba.node.v1.OperateResponse\x12E\n" +
 	"\x06Status\x12\x1c.pemba.node.v1.StatusRequest\x1a\x1d.pemba.node.v1.StatusResponse\x12?\n" +
+	"\x04Disk\x12\x1a.pemba.node.v1.DiskRequest\x1a\x1b.pemba.node.v1.DiskResponse\x12?\n" +
 	"\x04Mark\x12\x1a.pemba.node.v1.MarkRequest\x1a\x1b.pemba.node.v1.MarkResponse\x12?\n" +
 	"\x04Hash\x12\x1a.pemba.node.v1.HashRequest\x1a\x1b.pemba.node.v1.HashResponse\x12N\n" +
 	"\tReadAudit\x12\x1f.pemba.node.v1.ReadAuditRequest\x1a .pemba.node.v1.ReadAuditResponseB9Z7github.com/pemba-authz/pemba/proto/pemba/node/v1;nodev1b\x06proto3"
@@ -2107,7 +2224,7 @@ func file_pemba_node_v1_node_service_proto_rawDescGZIP() []byte {
 	return file_pemba_node_v1_node_service_proto_rawDescData
 }
 
-var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*Failure)(nil),           // 0: pemba.node.v1.Failure
 	(*ProposeRequest)(nil),    // 1: pemba.node.v1.ProposeRequest
@@ -2129,15 +2246,17 @@ var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*InviteResponse)(nil),    // 17: pemba.node.v1.InviteResponse
 	(*OperateRequest)(nil),    // 18: pemba.node.v1.OperateRequest
 	(*OperateResponse)(nil),   // 19: pemba.node.v1.OperateResponse
-	(*StatusRequest)(nil),     // 20: pemba.node.v1.StatusRequest
-	(*StatusResponse)(nil),    // 21: pemba.node.v1.StatusResponse
-	(*Alarm)(nil),             // 22: pemba.node.v1.Alarm
-	(*MarkRequest)(nil),       // 23: pemba.node.v1.MarkRequest
-	(*MarkResponse)(nil),      // 24: pemba.node.v1.MarkResponse
-	(*HashRequest)(nil),       // 25: pemba.node.v1.HashRequest
-	(*HashResponse)(nil),      // 26: pemba.node.v1.HashResponse
-	(*ReadAuditRequest)(nil),  // 27: pemba.node.v1.ReadAuditRequest
-	(*ReadAuditResponse)(nil), // 28: pemba.node.v1.ReadAuditResponse
+	(*DiskRequest)(nil),       // 20: pemba.node.v1.DiskRequest
+	(*DiskResponse)(nil),      // 21: pemba.node.v1.DiskResponse
+	(*StatusRequest)(nil),     // 22: pemba.node.v1.StatusRequest
+	(*StatusResponse)(nil),    // 23: pemba.node.v1.StatusResponse
+	(*Alarm)(nil),             // 24: pemba.node.v1.Alarm
+	(*MarkRequest)(nil),       // 25: pemba.node.v1.MarkRequest
+	(*MarkResponse)(nil),      // 26: pemba.node.v1.MarkResponse
+	(*HashRequest)(nil),       // 27: pemba.node.v1.HashRequest
+	(*HashResponse)(nil),      // 28: pemba.node.v1.HashResponse
+	(*ReadAuditRequest)(nil),  // 29: pemba.node.v1.ReadAuditRequest
+	(*ReadAuditResponse)(nil), // 30: pemba.node.v1.ReadAuditResponse
 }
 var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.node.v1.ProposeResponse.results:type_name -> pemba.node.v1.Result
@@ -2145,36 +2264,39 @@ var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	4,  // 2: pemba.node.v1.TermResponse.report:type_name -> pemba.node.v1.TermReport
 	4,  // 3: pemba.node.v1.ReadIndexRequest.caller:type_name -> pemba.node.v1.TermReport
 	12, // 4: pemba.node.v1.PromiseRequest.founders:type_name -> pemba.node.v1.Founder
-	22, // 5: pemba.node.v1.StatusResponse.alarms:type_name -> pemba.node.v1.Alarm
-	1,  // 6: pemba.node.v1.NodeService.Propose:input_type -> pemba.node.v1.ProposeRequest
-	7,  // 7: pemba.node.v1.NodeService.ReadIndex:input_type -> pemba.node.v1.ReadIndexRequest
-	5,  // 8: pemba.node.v1.NodeService.Term:input_type -> pemba.node.v1.TermRequest
-	9,  // 9: pemba.node.v1.NodeService.Discover:input_type -> pemba.node.v1.DiscoverRequest
-	11, // 10: pemba.node.v1.NodeService.Promise:input_type -> pemba.node.v1.PromiseRequest
-	14, // 11: pemba.node.v1.NodeService.Join:input_type -> pemba.node.v1.JoinRequest
-	16, // 12: pemba.node.v1.NodeService.Invite:input_type -> pemba.node.v1.InviteRequest
-	18, // 13: pemba.node.v1.NodeService.Operate:input_type -> pemba.node.v1.OperateRequest
-	20, // 14: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
-	23, // 15: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
-	25, // 16: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
-	27, // 17: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
-	2,  // 18: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
-	8,  // 19: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
-	6,  // 20: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
-	10, // 21: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
-	13, // 22: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
-	15, // 23: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
-	17, // 24: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
-	19, // 25: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
-	21, // 26: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
-	24, // 27: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
-	26, // 28: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
-	28, // 29: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
-	18, // [18:30] is the sub-list for method output_type
-	6,  // [6:18] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	4,  // 5: pemba.node.v1.DiskResponse.member:type_name -> pemba.node.v1.TermReport
+	24, // 6: pemba.node.v1.StatusResponse.alarms:type_name -> pemba.node.v1.Alarm
+	1,  // 7: pemba.node.v1.NodeService.Propose:input_type -> pemba.node.v1.ProposeRequest
+	7,  // 8: pemba.node.v1.NodeService.ReadIndex:input_type -> pemba.node.v1.ReadIndexRequest
+	5,  // 9: pemba.node.v1.NodeService.Term:input_type -> pemba.node.v1.TermRequest
+	9,  // 10: pemba.node.v1.NodeService.Discover:input_type -> pemba.node.v1.DiscoverRequest
+	11, // 11: pemba.node.v1.NodeService.Promise:input_type -> pemba.node.v1.PromiseRequest
+	14, // 12: pemba.node.v1.NodeService.Join:input_type -> pemba.node.v1.JoinRequest
+	16, // 13: pemba.node.v1.NodeService.Invite:input_type -> pemba.node.v1.InviteRequest
+	18, // 14: pemba.node.v1.NodeService.Operate:input_type -> pemba.node.v1.OperateRequest
+	22, // 15: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
+	20, // 16: pemba.node.v1.NodeService.Disk:input_type -> pemba.node.v1.DiskRequest
+	25, // 17: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
+	27, // 18: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
+	29, // 19: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
+	2,  // 20: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
+	8,  // 21: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
+	6,  // 22: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
+	10, // 23: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
+	13, // 24: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
+	15, // 25: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
+	17, // 26: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
+	19, // 27: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
+	23, // 28: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
+	21, // 29: pemba.node.v1.NodeService.Disk:output_type -> pemba.node.v1.DiskResponse
+	26, // 30: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
+	28, // 31: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
+	30, // 32: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
+	20, // [20:33] is the sub-list for method output_type
+	7,  // [7:20] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_pemba_node_v1_node_service_proto_init() }
@@ -2188,7 +2310,7 @@ func file_pemba_node_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_node_v1_node_service_proto_rawDesc), len(file_pemba_node_v1_node_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

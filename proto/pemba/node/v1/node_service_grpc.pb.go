@@ -28,6 +28,7 @@ const (
 	NodeService_Invite_FullMethodName    = "/pemba.node.v1.NodeService/Invite"
 	NodeService_Operate_FullMethodName   = "/pemba.node.v1.NodeService/Operate"
 	NodeService_Status_FullMethodName    = "/pemba.node.v1.NodeService/Status"
+	NodeService_Disk_FullMethodName      = "/pemba.node.v1.NodeService/Disk"
 	NodeService_Mark_FullMethodName      = "/pemba.node.v1.NodeService/Mark"
 	NodeService_Hash_FullMethodName      = "/pemba.node.v1.NodeService/Hash"
 	NodeService_ReadAudit_FullMethodName = "/pemba.node.v1.NodeService/ReadAudit"
@@ -65,6 +66,8 @@ type NodeServiceClient interface {
 	Operate(ctx context.Context, in *OperateRequest, opts ...grpc.CallOption) (*OperateResponse, error)
 	// Status returns the state of the node.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
+	// Disk describes the node's disk.
+	Disk(ctx context.Context, in *DiskRequest, opts ...grpc.CallOption) (*DiskResponse, error)
 	// Mark tells the node to hash its state when it applies a marker.
 	Mark(ctx context.Context, in *MarkRequest, opts ...grpc.CallOption) (*MarkResponse, error)
 	// Hash waits for the hash that Mark has asked for.
@@ -174,6 +177,16 @@ func (c *nodeServiceClient) Status(ctx context.Context, in *StatusRequest, opts 
 	return out, nil
 }
 
+func (c *nodeServiceClient) Disk(ctx context.Context, in *DiskRequest, opts ...grpc.CallOption) (*DiskResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiskResponse)
+	err := c.cc.Invoke(ctx, NodeService_Disk_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) Mark(ctx context.Context, in *MarkRequest, opts ...grpc.CallOption) (*MarkResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MarkResponse)
@@ -236,6 +249,8 @@ type NodeServiceServer interface {
 	Operate(context.Context, *OperateRequest) (*OperateResponse, error)
 	// Status returns the state of the node.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
+	// Disk describes the node's disk.
+	Disk(context.Context, *DiskRequest) (*DiskResponse, error)
 	// Mark tells the node to hash its state when it applies a marker.
 	Mark(context.Context, *MarkRequest) (*MarkResponse, error)
 	// Hash waits for the hash that Mark has asked for.
@@ -278,6 +293,9 @@ func (UnimplementedNodeServiceServer) Operate(context.Context, *OperateRequest) 
 }
 func (UnimplementedNodeServiceServer) Status(context.Context, *StatusRequest) (*StatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
+}
+func (UnimplementedNodeServiceServer) Disk(context.Context, *DiskRequest) (*DiskResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Disk not implemented")
 }
 func (UnimplementedNodeServiceServer) Mark(context.Context, *MarkRequest) (*MarkResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Mark not implemented")
@@ -460,6 +478,24 @@ func _NodeService_Status_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_Disk_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiskRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).Disk(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_Disk_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).Disk(ctx, req.(*DiskRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_Mark_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(MarkRequest)
 	if err := dec(in); err != nil {
@@ -552,6 +588,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Status",
 			Handler:    _NodeService_Status_Handler,
+		},
+		{
+			MethodName: "Disk",
+			Handler:    _NodeService_Disk_Handler,
 		},
 		{
 			MethodName: "Mark",

@@ -1,0 +1,104 @@
+package cluster
+
+import (
+	"github.com/hashicorp/raft"
+)
+
+// Raft's main loop answers nothing while it waits for the disk, loads a snapshot or replays a long
+// log. If that happened on most followers, the leader would step down although it is healthy. So the
+// node answers the heartbeats of its leader itself. Unlike Raft's unsafe fast path, this only reads
+// Raft's state. The answer proves no more than Service.Term does.
+
+// maxQueuedRequests limits the requests that wait for Raft's main loop. A connection has only one at a time.
+const maxQueuedRequests = 32
+
+// receive runs until the node stops. It moves the requests of other members to queue, and answers
+// heartbeats at once where that is possible.
+func (t *transport) receive(queue chan<- raft.RPC) {
+	in := t.Transport.Consumer()
+	for {
+		var rpc raft.RPC
+		select {
+		case rpc = <-in:
+		case <-t.stop:
+			return
+		}
+		if t.answerHeartbeat(rpc) {
+			if len(queue) > 0 {
+				continue
+			}
+			// Raft still needs heartbeats to restart its election timer.
+			rpc.RespChan = make(chan raft.RPCResponse, 1)
+		}
+		select {
+		case queue <- rpc:
+		case <-t.stop:
+			return
+		}
+	}
+}
+
+// answerHeartbeat answers rpc if it is a heartbeat for which Raft is not needed, and reports whether it did.
+func (n *Node) answerHeartbeat(rpc raft.RPC) bool {
+	r, ok := rpc.Command.(*raft.AppendEntriesRequest)
+	if !ok || !isHeartbeat(r) || n.admitMessage(rpc) != nil {
+		return false
+	}
+	response := &raft.AppendEntriesResponse{RPCHeader: n.rpcHeader(), Term: n.raft.CurrentTerm(), LastLog: n.raft.LastIndex()}
+	if n.termReport() == (TermReport{}) {
+		// The leader would count a success as a confirmation for reads, which this node must not give.
+		rpc.Respond(response, nil)
+		return true
+	}
+	n.noteLeader(r)
+	_, leader := n.raft.LeaderWithID()
+	if r.Term != response.Term || leader == "" || string(leader) != string(r.ID) {
+		return false
+	}
+	response.Success = true
+	rpc.Respond(response, nil)
+	return true
+}
+
+// rpcHeader returns the header of the Raft messages that this node creates itself.
+func (n *Node) rpcHeader() raft.RPCHeader {
+	self := raft.ServerID(n.cfg.NodeID)
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: n.transport.EncodePeer(self, n.transport.LocalAddr())}
+}
+
+// noteLeader records the sender of a heartbeat if its term is the highest so far. Only the goroutine
+// of transport.receive calls it.
+func (n *Node) noteLeader(r *raft.AppendEntriesRequest) {
+	last := n.lastHeartbeat.Load()
+	if last != nil && last.term >= r.Term {
+		return
+	}
+	n.lastHeartbeat.Store(&route{id: string(r.ID), addr: string(n.transport.DecodePeer(r.Addr)), term: r.Term})
+	if n.diskSpeed.isSlow.Load() {
+		n.leaderChange.notify()
+	}
+}
+
+// announcedLeader returns a leader that has sent heartbeats, but of which Raft may not know because
+// it waits for a slow disk. Raft may even believe that this node still leads. ok is false if Raft's
+// own view is current.
+func (n *Node) announcedLeader() (leader route, ok bool) {
+	if !n.diskSpeed.isSlow.Load() {
+		return route{}, false
+	}
+	last := n.lastHeartbeat.Load()
+	if last == nil {
+		return route{}, false
+	}
+	// After Raft has stored the new term, it may still have to store its vote.
+	term := n.raft.CurrentTerm()
+	return *last, last.term > term || last.term == term && n.diskSpeed.meter.read().isWriting
+}
+
+// state returns this node's role. A leader whose successor has announced itself counts as a follower.
+func (n *Node) state() raft.RaftState {
+	if _, ok := n.announcedLeader(); ok {
+		return raft.Follower
+	}
+	return n.raft.State()
+}

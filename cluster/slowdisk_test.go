@@ -1,0 +1,311 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+)
+
+// hanging is a latency that outlasts every test, but not the node's WriteDeadline.
+const hanging = 25 * time.Second
+
+// slowDisk delays all synced writes of a node.
+type slowDisk struct {
+	// latency is the duration of a write, in nanoseconds.
+	latency atomic.Int64
+	// changed is notified when latency changes. That also affects the running writes.
+	changed signal
+}
+
+func (d *slowDisk) set(latency time.Duration) {
+	d.latency.Store(int64(latency))
+	d.changed.notify()
+}
+
+func (d *slowDisk) sync() error {
+	began := time.Now()
+	for {
+		changed := d.changed.changed()
+		remaining := time.Duration(d.latency.Load()) - time.Since(began)
+		if remaining <= 0 {
+			return nil
+		}
+		select {
+		case <-time.After(remaining):
+		case <-changed:
+		}
+	}
+}
+
+type slowDiskLog struct {
+	raft.LogStore
+	disk *slowDisk
+}
+
+func (l slowDiskLog) StoreLogs(logs []*raft.Log) error {
+	return errors.Join(l.disk.sync(), l.LogStore.StoreLogs(logs))
+}
+
+type slowDiskStable struct {
+	raft.StableStore
+	disk *slowDisk
+}
+
+func (s slowDiskStable) Set(key, val []byte) error {
+	return errors.Join(s.disk.sync(), s.StableStore.Set(key, val))
+}
+
+func (s slowDiskStable) SetUint64(key []byte, val uint64) error {
+	return errors.Join(s.disk.sync(), s.StableStore.SetUint64(key, val))
+}
+
+// slowCluster is a cluster whose disks a test can slow down.
+type slowCluster struct {
+	*lab
+	// leader is the first leader, and followers are the other nodes.
+	leader    string
+	followers []string
+	disks     map[string]*slowDisk
+}
+
+// slowClusterTest runs f with a cluster of the given size. All disks recover afterwards.
+func slowClusterTest(t *testing.T, size int, f func(t *testing.T, c *slowCluster)) {
+	t.Helper()
+	labTest(t, func(t *testing.T, l *lab) {
+		c := &slowCluster{lab: l, disks: map[string]*slowDisk{}}
+		var ids []string
+		for i := range size {
+			ids = append(ids, fmt.Sprint("n", i+1))
+		}
+		for _, id := range ids {
+			cfg := l.config(id, ids...)
+			cfg.BootstrapExpect = size
+			d := &slowDisk{}
+			c.disks[id] = d
+			cfg.Disk.Log, cfg.Disk.Stable, cfg.Disk.Probe = slowDiskLog{cfg.Disk.Log, d}, slowDiskStable{cfg.Disk.Stable, d}, d.sync
+			l.start(t, cfg)
+		}
+		l.awaitReady(t, ids...)
+		c.leader = l.leaderOf(t, ids...)
+		c.followers = except(ids, c.leader)
+		defer c.setAll(0)
+		f(t, c)
+	})
+}
+
+func (c *slowCluster) setAll(latency time.Duration) {
+	for _, d := range c.disks {
+		d.set(latency)
+	}
+}
+
+// longestPause writes through the node id for the given time, and returns the longest time without a
+// successful write.
+func (c *slowCluster) longestPause(t *testing.T, id string, length time.Duration) time.Duration {
+	ctx, cancel := context.WithTimeout(t.Context(), length)
+	defer cancel()
+	var longest time.Duration
+	last := time.Now()
+	for i := 0; sleep(ctx, 50*time.Millisecond); i++ {
+		if _, err := c.nodes[id].Propose(ctx, write(i)); err == nil {
+			longest = max(longest, time.Since(last))
+			last = time.Now()
+		}
+	}
+	return max(longest, time.Since(last))
+}
+
+// requireSameLeader fails the test unless the first leader still leads in term.
+func (c *slowCluster) requireSameLeader(t *testing.T, term uint64) {
+	t.Helper()
+	if n := c.nodes[c.leader]; !n.leadsIn(term) {
+		t.Errorf("%s is a %v in term %d, want the leader of term %d", c.leader, n.state(), n.raft.CurrentTerm(), term)
+	}
+}
+
+func isAlarmActive(n *Node, cause member.AlarmCause) bool {
+	return slices.ContainsFunc(n.Status().Alarms, func(a member.Alarm) bool { return a.Cause == cause })
+}
+
+func TestSlowDisk_LeaderIsReplaced(t *testing.T) {
+	for _, size := range []int{3, 5} {
+		for _, latency := range []time.Duration{hanging, 6 * time.Second, 2 * time.Second, time.Second, 400 * time.Millisecond} {
+			t.Run(fmt.Sprint(size, " nodes, ", latency), func(t *testing.T) {
+				slowClusterTest(t, size, func(t *testing.T, c *slowCluster) {
+					if size == 5 {
+						c.kill(c.followers[1])
+					}
+					sick := c.nodes[c.leader].Node
+					c.disks[c.leader].set(latency)
+					// Unless the disk counts as hanging, a write can wait for several others and for the transfer.
+					want := 5 * time.Second
+					if latency >= 2*time.Second {
+						want = 2500 * time.Millisecond
+					}
+					var writers sync.WaitGroup
+					for _, id := range []string{c.leader, c.followers[0]} {
+						writers.Go(func() {
+							if got := c.longestPause(t, id, 12*time.Second); got > want {
+								t.Errorf("writes through %s paused for %v, want at most %v", id, got, want)
+							}
+						})
+					}
+					writers.Wait()
+					if sick.IsLeader() || !isAlarmActive(sick, member.AlarmSlowDisk) {
+						t.Errorf("got the status %+v, want a follower with an alarm", sick.Status())
+					}
+					c.disks[c.leader].set(0)
+					eventually(t, "the alarm ends", func() bool { return !isAlarmActive(sick, member.AlarmSlowDisk) })
+					if got := sick.eligibility.strictest(); got != unrestricted {
+						t.Errorf("got the restriction %v after the recovery, want none", got)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestSlowDisk_WritesResumeWithinTwoSecondsOfAHang(t *testing.T) {
+	slowClusterTest(t, 3, func(t *testing.T, c *slowCluster) {
+		c.disks[c.leader].set(hanging)
+		if got := c.longestPause(t, c.followers[0], 5*time.Second); got > 2*time.Second {
+			t.Errorf("writes paused for %v, want at most 2s", got)
+		}
+	})
+}
+
+func TestSlowDisk_IdleLeaderIsReplaced(t *testing.T) {
+	for _, latency := range []time.Duration{hanging, time.Second} {
+		slowClusterTest(t, 3, func(t *testing.T, c *slowCluster) {
+			c.disks[c.leader].set(latency)
+			<-time.After(16 * time.Second)
+			if c.nodes[c.leader].IsLeader() {
+				t.Errorf("a leader whose writes take %v still leads, want another one", latency)
+			}
+		})
+	}
+}
+
+func TestSlowDisk_ReadsOnAHangingNodeFailQuickly(t *testing.T) {
+	slowClusterTest(t, 3, func(t *testing.T, c *slowCluster) {
+		sick := c.nodes[c.leader].Node
+		c.disks[c.leader].set(hanging)
+		c.longestPause(t, c.followers[0], 3*time.Second)
+		written := propose(t, c.nodes[c.followers[0]].Node, write(1))
+		ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
+		defer cancel()
+		rev, err := sick.ReadIndex(ctx)
+		if err != nil || rev < written.Revision {
+			t.Fatalf("got the read index %d and %v, want at least %d", rev, err, written.Revision)
+		}
+		if err := sick.Wait(ctx, rev); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("got %v, want ErrNotLeader", err)
+		}
+	})
+}
+
+func TestSlowDisk_LeaderStaysIfAllDisksAreSlow(t *testing.T) {
+	for _, latency := range []time.Duration{6 * time.Second, time.Second, 400 * time.Millisecond} {
+		slowClusterTest(t, 3, func(t *testing.T, c *slowCluster) {
+			term := c.nodes[c.leader].raft.CurrentTerm()
+			c.setAll(latency)
+			if got, want := c.longestPause(t, c.followers[0], 40*time.Second), 4*latency; got > want {
+				t.Errorf("writes paused for %v, want at most %v", got, want)
+			}
+			c.requireSameLeader(t, term)
+		})
+	}
+}
+
+// Without the slow leader there would be no majority, so an election could not help.
+func TestSlowDisk_LeaderStaysIfItIsNeeded(t *testing.T) {
+	for _, size := range []int{1, 3} {
+		slowClusterTest(t, size, func(t *testing.T, c *slowCluster) {
+			if size == 3 {
+				c.kill(c.followers[0])
+			}
+			term := c.nodes[c.leader].raft.CurrentTerm()
+			c.disks[c.leader].set(2 * time.Second)
+			if got := c.longestPause(t, c.leader, 15*time.Second); got > 5*time.Second {
+				t.Errorf("writes paused for %v, want at most 5s", got)
+			}
+			c.requireSameLeader(t, term)
+			if n := c.nodes[c.leader].Node; !isAlarmActive(n, member.AlarmSlowDisk) {
+				t.Errorf("got the alarms %v, want %s", n.Status().Alarms, member.AlarmSlowDisk)
+			}
+		})
+	}
+}
+
+func TestSlowDisk_RareSlowWritesCauseNoElection(t *testing.T) {
+	slowClusterTest(t, 3, func(t *testing.T, c *slowCluster) {
+		n := c.nodes[c.leader].Node
+		term := n.raft.CurrentTerm()
+		for i := range 60 {
+			switch i % 6 {
+			case 0, 1:
+				c.disks[c.leader].set(1200 * time.Millisecond)
+			case 5:
+				c.setAll(0)
+				<-time.After(time.Second)
+			default:
+				c.setAll(0)
+			}
+			propose(t, n, write(i))
+			if alarms := n.Status().Alarms; len(alarms) > 0 {
+				t.Fatalf("got the alarms %v after write %d, want none", alarms, i)
+			}
+		}
+		// The disks of all nodes stall together, as they do on one machine.
+		c.setAll(hanging)
+		time.AfterFunc(4*time.Second, func() { c.setAll(0) })
+		propose(t, n, write(0))
+		<-time.After(3 * time.Second)
+		c.requireSameLeader(t, term)
+	})
+}
+
+func TestSlowDisk_FollowerDoesNotBecomeLeader(t *testing.T) {
+	slowClusterTest(t, 5, func(t *testing.T, c *slowCluster) {
+		// The follower with the lowest ID would otherwise win.
+		sick := c.nodes[c.followers[0]].Node
+		c.disks[c.followers[0]].set(300 * time.Millisecond)
+		eventually(t, "the follower is restricted", func() bool { return sick.eligibility.strictest() != unrestricted })
+		_, err := c.nodes[c.leader].TransferLeadership(t.Context(), c.followers[0])
+		if !errors.As(err, new(*RefusedError)) || !isAlarmActive(sick, member.AlarmSlowDisk) {
+			t.Errorf("got %v and the alarms %v, want a refused transfer and an alarm", err, sick.Status().Alarms)
+		}
+		c.kill(c.leader)
+		if got := c.leaderOf(t, c.followers...); got == c.followers[0] {
+			t.Errorf("%s leads, want a node with a fast disk", got)
+		}
+	})
+}
+
+func TestSlowDisk_StatusDoesNotWaitForTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &slowDisk{}
+		defer d.set(0)
+		n, _ := gated(t, func(c *Config) {
+			c.Disk.Probe = d.sync
+			c.FreeDisk = func() (free, size int64, err error) { return 1 << 40, 1 << 40, d.sync() }
+		})
+		d.set(hanging)
+		<-time.After(10 * time.Second)
+		began := time.Now()
+		nodes, err := n.Nodes(t.Context(), false)
+		if err != nil || len(nodes[0].Alarms) != 1 || !isAlarmActive(n, member.AlarmSlowDisk) || time.Since(began) > 0 {
+			t.Errorf("got %+v and %v after %v, want an alarm at once", nodes, err, time.Since(began))
+		}
+	})
+}

@@ -1,0 +1,57 @@
+//go:build linux
+
+package histories
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// hangDisk makes the synced writes of n hang for a while. That is shorter than the time after which
+// the node would exit.
+func (m *nemesis) hangDisk(ctx context.Context, n *node) error {
+	if err := m.enableFault(n, "hang", ""); err != nil {
+		return err
+	}
+	pause(ctx, m.randomDuration(1000, 6000))
+	return m.disableFault(n, "hang")
+}
+
+// slowAllDisks slows down the disks of all nodes by the same amount for a while.
+func (m *nemesis) slowAllDisks(ctx context.Context, _ *node) error {
+	delay := m.randomDuration(200, 1200).String()
+	var err error
+	for _, n := range m.cluster.nodes {
+		err = errors.Join(err, m.enableFault(n, "slow", delay))
+	}
+	m.hold(ctx)
+	for _, n := range m.cluster.nodes {
+		err = errors.Join(err, m.disableFault(n, "slow"))
+	}
+	return err
+}
+
+// replacementTimeout is how long a leader with a sick disk may keep leading. It is generous because
+// test machines can be busy.
+const replacementTimeout = 15 * time.Second
+
+// requireReplacement makes the disk of the leader n hang or take a second for each write, until
+// another node leads. It fails if none does. It must not be mixed with other faults, which could keep
+// the other nodes from taking over.
+func (m *nemesis) requireReplacement(ctx context.Context, n *node) error {
+	hook := []string{"hang", "slow"}[m.rand.IntN(2)]
+	if err := m.enableFault(n, hook, "1s"); err != nil {
+		return err
+	}
+	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), replacementTimeout)
+	defer cancel()
+	err := retryUntil(wait, func() error {
+		if leader := m.cluster.leader(wait); leader == nil || leader == n {
+			return fmt.Errorf("the leader is not replaced within %v of the fault %q", replacementTimeout, hook)
+		}
+		return nil
+	})
+	return errors.Join(err, m.disableFault(n, hook))
+}
