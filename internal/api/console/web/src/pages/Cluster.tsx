@@ -1,4 +1,4 @@
-// The Cluster page shows the nodes, the leader, replication lag, memory and the last backup. It changes nothing.
+// The Cluster page shows the nodes, the leader, alarms, replication lag, memory and the last backup. It changes nothing.
 
 import { Crown } from "lucide-react";
 import { api } from "../api/engine";
@@ -19,9 +19,10 @@ export function Cluster() {
 
 function Status({ status: s }: { status: StatusResponse }) {
   const ready = s.nodes.filter((n) => n.ready && !n.problem).length;
+  const alarms = s.nodes.flatMap((n) => n.alarms.map((alarm) => ({ node: n.id, alarm })));
   const health = !s.leaderId
     ? (["bad", "No leader"] as const)
-    : ready < s.nodes.length
+    : ready < s.nodes.length || alarms.length > 0
       ? (["warn", "Degraded"] as const)
       : (["good", "Healthy"] as const);
   const tiles = {
@@ -33,6 +34,14 @@ function Status({ status: s }: { status: StatusResponse }) {
   return (
     <>
       {s.backup?.error && <Alert tone="bad">The last backup failed. {sentence(s.backup.error)}</Alert>}
+      {alarms.map(({ node, alarm }) => (
+        <Alert key={`${node} ${alarm.cause}`} tone="bad">
+          <b>
+            {visible(node)} has the alarm {visible(alarm.cause)}:
+          </b>{" "}
+          {visible(alarm.detail)}
+        </Alert>
+      ))}
       {s.nodes
         .filter((n) => n.problem)
         .map((n) => (
@@ -94,7 +103,7 @@ function Role({ node: n }: { node: NodeStatus }) {
       ) : (
         <Badge>{roles[n.state] ?? "Unknown"}</Badge>
       )}{" "}
-      {!n.ready && <Badge tone="warn">Catching up</Badge>}
+      {n.alarms.length > 0 ? <Badge tone="bad">Alarm</Badge> : !n.ready && <Badge tone="warn">Catching up</Badge>}
     </>
   );
 }
