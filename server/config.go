@@ -52,6 +52,12 @@ type Config struct {
 	// behind a proxy. By default, each node uses its own address.
 	PublicURL string
 
+	// TrustedProxies lists the IP addresses and networks, such as 10.0.1.0/24, of the proxies that append
+	// their client's address to the header X-Forwarded-For. For their requests, the limits and the audit
+	// trail use the last address in that header that is not a trusted proxy. By default, the header is
+	// ignored.
+	TrustedProxies []string
+
 	// OpenFGAListLimit is the maximum number of results of OpenFGA's ListObjects and ListUsers. The
 	// default is 1,000.
 	OpenFGAListLimit int
@@ -203,6 +209,9 @@ func (c *Config) validate() error {
 	}
 	if _, err := parsePublicURL(c.PublicURL); err != nil {
 		return err
+	}
+	if _, err := guard.ParseProxies(c.TrustedProxies); err != nil {
+		return fmt.Errorf("--trusted-proxies %w", err)
 	}
 	if c.OpenFGAListLimit < 0 {
 		return fmt.Errorf("--openfga-list-limit %d: expected a positive number", c.OpenFGAListLimit)

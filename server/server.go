@@ -371,6 +371,10 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		LogSlow:       c.LogSlow,
 		MaxTokenBytes: c.OIDC.maxTokenBytes(),
 	}.WithMemory(c.MemoryLimit)
+	guardConfig.TrustedProxies, err = guard.ParseProxies(c.TrustedProxies)
+	if err != nil {
+		return fmt.Errorf("--trusted-proxies %w", err)
+	}
 	if c.Testing {
 		guardConfig.Authenticator = (&testTenants{service: service}).find
 		guardConfig.AcceptsAnyKey = true

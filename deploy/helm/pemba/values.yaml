@@ -60,6 +60,10 @@ restore:
   # A Secret with the identity.txt of age, for an encrypted archive.
   identitySecret: ""
 
+# Addresses or networks of the proxies that append to X-Forwarded-For, such as an ingress controller. Every pod in
+# these networks can claim any address, so narrow them, or let networkPolicy.clients admit only the proxies.
+trustedProxies: []
+
 # More arguments of "pemba serve", such as --history-retention=2h.
 extraArgs: []
 extraEnv: []

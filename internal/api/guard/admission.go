@@ -43,7 +43,7 @@ func (c *call) authorize() (err error) {
 	}
 	c.caller, err = c.authenticate()
 	if err != nil {
-		s.unauthenticated.add(c.conn.address, m.Name, DomainError(err))
+		s.unauthenticated.add(c.source().address, m.Name, DomainError(err))
 		return err
 	}
 	if m.isBridge { // the inner call checks the scopes and counts the request
@@ -73,27 +73,27 @@ func (c *call) findShare() (*pool, callerID) {
 	s, m := c.server, c.method
 	switch {
 	case m.Auth == AuthKey:
-		return s.pools.clients, c.conn.idOf(c.caller.Credential, c.caller.Name)
+		return s.pools.clients, c.idOf(c.caller.Credential, c.caller.Name)
 	case m.Auth == AuthFrontDoor && m.subject != nil:
 		if subject, group := m.subject(c); subject != "" {
-			return s.pools.clients, c.conn.idInGroup(group, "subject", subject)
+			return s.pools.clients, c.idInGroup(group, "subject", subject)
 		}
 	case m.Auth == AuthLogin:
-		return s.pools.logins, c.conn.idOf("", "")
+		return s.pools.logins, c.idOf("", "")
 	case m.Auth == AuthProbe:
 		// Many clients behind one proxy may watch health. That would exhaust the share of their address,
 		// so a stream counts against its caller if the caller is known.
 		if m.IsStream && s.Authenticator == nil {
-			return s.pools.clients, c.conn.idOf(c.caller.Credential, c.caller.Name)
+			return s.pools.clients, c.idOf(c.caller.Credential, c.caller.Name)
 		}
 		if m.IsStream {
 			if client, err := c.authenticate(); err == nil {
-				return s.pools.clients, c.conn.idOf(client.Credential, client.Name)
+				return s.pools.clients, c.idOf(client.Credential, client.Name)
 			}
 		}
-		return s.pools.probes, c.conn.idOf("", "")
+		return s.pools.probes, c.idOf("", "")
 	}
-	return s.pools.anonymous, c.conn.idOf("", "")
+	return s.pools.anonymous, c.idOf("", "")
 }
 
 var (

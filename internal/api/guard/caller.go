@@ -54,22 +54,29 @@ type cachedID struct {
 	id         callerID
 }
 
-// idOf returns the ID of a caller on this connection, given the kind of its credential and its name.
-// A caller without a name is identified by its address.
-func (c *conn) idOf(kind, name string) callerID { return c.idInGroup("", kind, name) }
+// kindAddress is the kind of a caller that has no name, and is identified by its network.
+const kindAddress = "address"
 
-// idInGroup returns the ID of a caller on this connection that belongs to a group. It avoids interning if
-// the previous call on the connection had the same caller.
-func (c *conn) idInGroup(group, kind, name string) callerID {
-	if last := c.lastCaller.Load(); last != nil && last.kind == kind && last.name == name && last.id.Value().group == group {
+// idOf returns the ID of the call's sender, given the kind of its credential and its name. A caller
+// without a name is identified by its address.
+func (c *call) idOf(kind, name string) callerID { return c.idInGroup("", kind, name) }
+
+// idInGroup returns the ID of a sender that belongs to a group. It avoids interning if the previous call
+// on the connection had the same caller.
+func (c *call) idInGroup(group, kind, name string) callerID {
+	if name == "" {
+		kind = kindAddress
+		name = c.source().network
+	}
+	if last := c.conn.lastCaller.Load(); last != nil && last.kind == kind && last.name == name && last.id.Value().group == group {
 		return last.id
 	}
-	text := c.network
-	if name != "" {
+	text := name
+	if kind != kindAddress {
 		text = kind + " " + name
 	}
 	id := unique.Make(callerIdentity{text, group})
-	c.lastCaller.Store(&cachedID{kind, name, id})
+	c.conn.lastCaller.Store(&cachedID{kind, name, id})
 	return id
 }
 
@@ -83,7 +90,8 @@ func CallerOf(ctx context.Context) Caller {
 }
 
 // AuditCaller returns the name and the address that the audit trail records for the request of ctx.
-// The name is that of the caller's key or ID token, or else that of its certificate.
+// The name is that of the caller's key or ID token, or else that of its certificate. Behind a trusted
+// proxy, the address is that of the proxy's client. Front doors must not use the address of the peer.
 func AuditCaller(ctx context.Context) authz.Caller {
 	if c := callOf(ctx); c != nil {
 		return c.auditCaller()
@@ -92,7 +100,7 @@ func AuditCaller(ctx context.Context) authz.Caller {
 }
 
 func (c *call) auditCaller() authz.Caller {
-	return authz.Caller{Name: cmp.Or(c.caller.Name, c.conn.certificate.Name, audit.Anonymous), Address: c.conn.address}
+	return authz.Caller{Name: cmp.Or(c.caller.Name, c.conn.certificate.Name, audit.Anonymous), Address: c.source().address}
 }
 
 // callerName returns the name of the caller for the log.
@@ -100,7 +108,7 @@ func (c *call) callerName() string {
 	if c.pool != nil {
 		return c.id.Value().name
 	}
-	return c.conn.idOf(c.caller.Credential, c.caller.Name).Value().name
+	return c.idOf(c.caller.Credential, c.caller.Name).Value().name
 }
 
 // SchedulingCaller implements authz.Options.Caller. It returns the name under which the request of ctx

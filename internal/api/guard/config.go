@@ -50,6 +50,10 @@ type Config struct {
 	// server's own. It may be nil.
 	PublicURL *url.URL
 
+	// TrustedProxies lists the peers whose X-Forwarded-For header says where a request comes from. The
+	// header of any other peer is ignored.
+	TrustedProxies Proxies
+
 	// Recheck is how often the guard verifies the credentials of open streams and the certificates of
 	// connections again. A stream ends with UNAUTHENTICATED if its key has been revoked, and with
 	// UNAVAILABLE if its caller's rights have changed but still allow it. The default is 1 s.

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
+	"unique"
 
 	"google.golang.org/grpc/peer"
 
@@ -30,11 +30,10 @@ type conn struct {
 	// served is closed when the HTTP server has finished with the connection.
 	served chan struct{}
 
-	// address is the client's IP address, without the port.
-	address string
-	// network identifies a client without credentials. For IPv4, it is the address. For IPv6, it is the
-	// /64 prefix, because one machine can use all of its addresses.
-	network string
+	// peer is the other end of the socket, and isProxy says whether it is a trusted proxy. For the
+	// address of a request, use call.source.
+	peer    source
+	isProxy bool
 	// certificate is the caller that the client's verified certificate identifies. It is zero if the
 	// client has none.
 	certificate Caller
@@ -43,8 +42,8 @@ type conn struct {
 
 	// lastCaller caches the ID of the most recent caller. Most connections have only one.
 	lastCaller atomic.Pointer[cachedID]
-	// owner is the caller that the connection counts against, which is the first verified one. It is nil
-	// while the connection is anonymous.
+	// owner is the caller that the connection counts against, which is the first verified one, or
+	// proxiesID. It is nil while the connection is anonymous.
 	owner atomic.Pointer[callerID]
 
 	mu       sync.Mutex
@@ -143,11 +142,16 @@ const sweepInterval = 250 * time.Millisecond
 // A connTable counts and limits connections. A connection is anonymous until a verified caller uses it.
 // If there are too many anonymous connections, the table closes an old one. Refusing the new one would
 // also lock out callers that are about to show credentials.
+//
+// The connections of a trusted proxy carry the requests of many clients, so the limit for one address
+// does not suit them. All trusted proxies together count as one verified caller instead. Connections
+// beyond that caller's share are treated like any other.
 type connTable struct {
 	// clients divides the connections that have an owner among their owners.
 	clients *limiter
 	// maxAnonymous limits anonymous connections. One network may have half of them.
 	maxAnonymous int
+	proxies      Proxies
 	refusals     *refusalLog
 
 	// mu guards the fields below.
@@ -160,41 +164,31 @@ type connTable struct {
 	isSweeping bool
 }
 
+// proxiesID is the owner of the connections of trusted proxies.
+var proxiesID = unique.Make(callerIdentity{name: "trusted proxies"})
+
 var connectionResource = resource{"connections", apierr.TooManyConnections, "connections"}
 
 // newConnTable returns a table for limit connections, of which a quarter may be anonymous.
-func newConnTable(limit int, refusals *refusalLog) *connTable {
+func newConnTable(limit int, proxies Proxies, refusals *refusalLog) *connTable {
 	anonymous := max(limit/4, 2)
 	return &connTable{
 		clients: newLimiter(connectionResource, ClientPool, limit-anonymous, clientShare), maxAnonymous: anonymous, refusals: refusals,
-		open: map[*conn]struct{}{}, anonymous: map[string][]*conn{},
+		proxies: proxies, open: map[*conn]struct{}{}, anonymous: map[string][]*conn{},
 	}
 }
 
-// add counts a new connection as anonymous. If that exceeds a limit, add closes an older one.
+// add counts a new connection. If that exceeds a limit, add closes an older one.
 func (t *connTable) add(raw net.Conn) *conn {
 	c := &conn{Conn: raw, raw: raw, table: t, served: make(chan struct{})}
-	c.address, c.network = splitAddress(raw.RemoteAddr())
+	c.peer, c.isProxy = t.proxies.peer(raw.RemoteAddr())
 	if victim := t.insert(c); victim != nil {
 		victim.raw.Close()
 		t.remove(victim)
-		t.refusals.add(victim.address, "", &authz.Error{Reason: connectionResource.reason,
+		t.refusals.add(victim.peer.address, "", &authz.Error{Reason: connectionResource.reason,
 			Message: fmt.Sprintf("closed the oldest connection without credentials; this node's limit is %d, and half of that for one address", t.maxAnonymous)})
 	}
 	return c
-}
-
-// splitAddress returns the values of conn.address and conn.network for a client's address.
-func splitAddress(a net.Addr) (address, network string) {
-	parsed, err := netip.ParseAddrPort(a.String())
-	if err != nil {
-		return a.String(), a.String()
-	}
-	ip := parsed.Addr().Unmap()
-	if ip.Is4() || ip.IsLoopback() {
-		return ip.String(), ip.String()
-	}
-	return ip.String(), netip.PrefixFrom(ip, 64).Masked().String()
 }
 
 // insert adds c to the table. If another connection must make room, insert removes and returns it. That
@@ -203,7 +197,16 @@ func splitAddress(a net.Addr) (address, network string) {
 func (t *connTable) insert(c *conn) (victim *conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if sameNetwork := t.anonymous[c.network]; len(sameNetwork) >= t.maxAnonymous/2 {
+	t.open[c] = struct{}{}
+	if !t.isSweeping {
+		t.isSweeping = true
+		time.AfterFunc(sweepInterval, t.sweep)
+	}
+	if c.isProxy && t.clients.acquire(proxiesID, 1) == nil {
+		c.owner.Store(&proxiesID)
+		return nil
+	}
+	if sameNetwork := t.anonymous[c.peer.network]; len(sameNetwork) >= t.maxAnonymous/2 {
 		victim = sameNetwork[0]
 	} else if t.nAnonymous >= t.maxAnonymous {
 		victim = slices.MaxFunc(slices.Collect(maps.Values(t.anonymous)), func(a, b []*conn) int { return len(a) - len(b) })[0]
@@ -211,13 +214,8 @@ func (t *connTable) insert(c *conn) (victim *conn) {
 	if victim != nil {
 		t.removeLocked(victim)
 	}
-	t.open[c] = struct{}{}
-	t.anonymous[c.network] = append(t.anonymous[c.network], c)
+	t.anonymous[c.peer.network] = append(t.anonymous[c.peer.network], c)
 	t.nAnonymous++
-	if !t.isSweeping {
-		t.isSweeping = true
-		time.AfterFunc(sweepInterval, t.sweep)
-	}
 	return victim
 }
 
@@ -262,9 +260,9 @@ func (t *connTable) removeLocked(c *conn) {
 
 func (t *connTable) removeAnonymousLocked(c *conn) {
 	t.nAnonymous--
-	t.anonymous[c.network] = slices.DeleteFunc(t.anonymous[c.network], func(other *conn) bool { return other == c })
-	if len(t.anonymous[c.network]) == 0 {
-		delete(t.anonymous, c.network)
+	t.anonymous[c.peer.network] = slices.DeleteFunc(t.anonymous[c.peer.network], func(other *conn) bool { return other == c })
+	if len(t.anonymous[c.peer.network]) == 0 {
+		delete(t.anonymous, c.peer.network)
 	}
 }
 

@@ -70,8 +70,8 @@ func TestConnections_CountAgainstTheirCaller(t *testing.T) {
 
 func TestConnections_OneIPv6NetworkIsOneCaller(t *testing.T) {
 	for from, want := range map[string]string{"[2001:db8::1:2]:1": "2001:db8::/64", "[::ffff:10.0.0.1]:1": "10.0.0.1"} {
-		if _, got := splitAddress(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from))); got != want {
-			t.Errorf("%s: got %s, want %s", from, got, want)
+		if got, _ := (Proxies{}).peer(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from))); got.network != want {
+			t.Errorf("%s: got %s, want %s", from, got.network, want)
 		}
 	}
 }

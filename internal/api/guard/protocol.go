@@ -29,7 +29,7 @@ func (p *port) refuseGRPC(next http.Handler) http.Handler {
 		}
 		e := errGRPCOverHTTP1
 		h := w.Header()
-		p.wrongProtocol.add(connOf(r.Context()).address, "", e)
+		p.wrongProtocol.add(connOf(r.Context()).peer.address, "", e)
 		// Unless the connection closes, net/http would wait for the end of a client's stream.
 		h.Set("Connection", "close")
 		// A proxy that drops this header would not pass on a gRPC status either. But clients quote the body

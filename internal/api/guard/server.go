@@ -91,7 +91,7 @@ func New(c Config) *Server {
 	s.pools = newPools(c)
 	s.unauthenticated = newRefusalLog(c.Log, "refused requests without a valid key")
 	s.overLimit = newRefusalLog(c.Log, "refused requests above a limit")
-	s.conns = newConnTable(c.MaxConnections, s.overLimit)
+	s.conns = newConnTable(c.MaxConnections, c.TrustedProxies, s.overLimit)
 	s.SlowLog = newSlowLog(c.Log, c.LogSlow)
 	s.port = newPort(c, s.conns, s.stopping)
 

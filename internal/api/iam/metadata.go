@@ -4,12 +4,11 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"net"
 	"strings"
 
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
@@ -48,7 +47,7 @@ func (in *incoming) isUnauthenticated() bool {
 func readMetadata(ctx context.Context) incoming {
 	md, _ := metadata.FromIncomingContext(ctx)
 	in := incoming{call: core.Call{
-		RequestID: firstValue(md, requestIDHeader), UserAgent: firstValue(md, "user-agent"), Address: addressOf(ctx),
+		RequestID: firstValue(md, requestIDHeader), UserAgent: firstValue(md, "user-agent"), Address: guard.AuditCaller(ctx).Address,
 		Idempotency: firstValue(md, idempotencyHeader),
 	}}
 	if !isPrintableID(in.call.RequestID) {
@@ -120,16 +119,4 @@ func (in *incoming) readConsistency(values []string) error {
 		return nil
 	}
 	return invalid(consistencyHeader, "invalid consistency", `send "latest", "any" or "at-least TOKEN" with the `+tokenHeader+" of a response")
-}
-
-// addressOf returns the client's network address without the port, or "" if it is unknown.
-func addressOf(ctx context.Context) string {
-	p, ok := peer.FromContext(ctx)
-	if !ok {
-		return ""
-	}
-	if host, _, err := net.SplitHostPort(p.Addr.String()); err == nil {
-		return host
-	}
-	return p.Addr.String()
 }

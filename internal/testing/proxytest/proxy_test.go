@@ -4,15 +4,22 @@ package proxytest
 
 import (
 	"bufio"
+	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"regexp"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/replica"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -161,5 +168,47 @@ func TestConsole_WorksUnderAPath(t *testing.T) {
 		// The API stays reachable outside the console's path, as the documentation of auth_request warns.
 		s.expect(s.request(root+"/pemba.v1.PermissionService/Check",
 			`{"object":{"type":"doc","id":"d"},"permission":"viewer","subject":{"type":"user","id":"eve"}}`), http.StatusOK, "DECISION_DENIED")
+	})
+}
+
+// The client connects from 127.0.0.2 and claims another address. The proxy connects from 127.0.0.1.
+func TestAuditTrail_HasTheAddressOfTheClient(t *testing.T) {
+	s := newSite(t, 1, "--trusted-proxies", "127.0.0.1")
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP("127.0.0.2")}}
+	const claimed = "6.6.6.6"
+	forEachProxy(t, func(t *testing.T, program string) {
+		s := s.with(t)
+		addr := s.proxy(program)
+
+		dial := func(ctx context.Context, addr string) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", addr) }
+		conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(credentials.NewTLS(s.tls)), grpc.WithContextDialer(dial))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		ctx := metadata.AppendToOutgoingContext(t.Context(), "x-forwarded-for", claimed)
+		if _, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: program + "-grpc"}); err != nil {
+			t.Fatal(err)
+		}
+
+		body := strings.NewReader(`{"name":"` + program + `-http"}`)
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+addr+"/pemba.v1.TenantService/CreateTenant", body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Content-Type", "application/json")
+		r.Header.Set("X-Forwarded-For", claimed)
+		response, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: s.tls.Clone(), DialContext: dialer.DialContext}}).Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		s.expect(response, http.StatusOK, "token")
+
+		for _, tenant := range []string{program + "-grpc", program + "-http"} {
+			if got := s.mustRun(addr, "audit", "--tenant", tenant); !strings.Contains(got, "from 127.0.0.2") {
+				t.Errorf("got the audit trail %q for %s, want a record from 127.0.0.2", got, tenant)
+			}
+		}
 	})
 }

@@ -136,6 +136,9 @@ spec:
             {{- with $v.backup.encryptTo }}
             - {{ print "--backup-encrypt-to=" (join "," .) | quote }}
             {{- end }}
+            {{- with $v.trustedProxies }}
+            - {{ print "--trusted-proxies=" (join "," .) | quote }}
+            {{- end }}
             {{- range $v.extraArgs }}
             - {{ quote . }}
             {{- end }}
