@@ -387,9 +387,6 @@ const (
 	// ReasonModelConflict has the code FAILED_PRECONDITION. The store has another model with this
 	// ID, or a later one. Write models in the order of their IDs.
 	ReasonModelConflict Reason = "MODEL_CONFLICT"
-	// ReasonModelsFull has the code FAILED_PRECONDITION. The models of the store have reached their
-	// total size limit. Move the tuples to a new store.
-	ReasonModelsFull Reason = "MODELS_FULL"
 	// ReasonNoModel has the code FAILED_PRECONDITION. The store has no model. Write one first.
 	ReasonNoModel Reason = "NO_MODEL"
 	// ReasonUnknownModel has the code NOT_FOUND. The store has no model with this ID. Check the ID,

@@ -17,6 +17,9 @@ type Tenant struct {
 	// StoreName is the name of the tenant as an OpenFGA store. It is empty for other tenants.
 	StoreName string
 
+	// Size estimates the memory that the tenant holds on the node that has answered, in bytes.
+	Size int64
+
 	// IsRestoring reports that a restore of the tenant has begun and not finished. Such a tenant
 	// answers no requests, and only its Name is known.
 	IsRestoring bool
@@ -61,7 +64,7 @@ func (c *Client) ListTenants(ctx context.Context) iter.Seq2[Tenant, error] {
 				}
 			}
 			for _, t := range page.GetTenants() {
-				if !yield(Tenant{Name: t.GetName(), Incarnation: t.GetIncarnation(), StoreName: t.GetStoreName()}, nil) {
+				if !yield(Tenant{Name: t.GetName(), Incarnation: t.GetIncarnation(), StoreName: t.GetStoreName(), Size: t.GetSizeBytes()}, nil) {
 					return
 				}
 			}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -13,11 +14,11 @@ type Failure struct {
 	// Certain says that the command was certainly not applied (ErrNotProposed). If it is false, the
 	// outcome is unknown (ErrUnknownOutcome).
 	Certain bool
-	// Reason names the cause: one of the reasons listed below, or the Reason of a RefusedError. It is
+	// Reason names the cause: one of the reasons listed below, STORE_FULL, or the Reason of a RefusedError. It is
 	// empty for other errors.
 	Reason  string
 	Message string
-	// Fix is set only for a RefusedError, and says what to do about it.
+	// Fix is set only for a RefusedError or a member.StoreFullError, and says what to do about it.
 	Fix string
 }
 
@@ -35,7 +36,6 @@ var reasons = []struct {
 	{"OVERLOADED", ErrOverloaded, ErrOverloaded},
 	{"TOO_LARGE", ErrTooLarge, ErrTooLarge},
 	{"DISK_FULL", ErrDiskFull, ErrDiskFull},
-	{"STORE_FULL", ErrStoreFull, ErrStoreFull},
 	{"FUTURE", ErrFuture, ErrFuture},
 	{"LEVEL", ErrLevel, ErrLevel},
 	{"INVALID", store.ErrInvalidCommand, store.ErrInvalidCommand},
@@ -47,6 +47,9 @@ func FailureOf(err error) Failure {
 	var refused *RefusedError
 	if errors.As(err, &refused) {
 		return Failure{Certain: true, Reason: string(refused.Reason), Message: refused.Message, Fix: refused.Fix}
+	}
+	if full, ok := errors.AsType[*member.StoreFullError](err); ok {
+		return Failure{Certain: true, Reason: string(apierr.StoreFull), Message: full.Message, Fix: full.Fix}
 	}
 	for _, r := range reasons {
 		if errors.Is(err, r.sent) {
@@ -60,6 +63,9 @@ func FailureOf(err error) Failure {
 // Err returns the error that f describes: a *RefusedError, or an error that
 // wraps ErrNotProposed or ErrUnknownOutcome and the original cause.
 func (f Failure) Err() error {
+	if f.Reason == string(apierr.StoreFull) {
+		return notProposed(&member.StoreFullError{Message: f.Message, Fix: f.Fix})
+	}
 	if f.Fix != "" {
 		return &RefusedError{apierr.Reason(f.Reason), f.Message, f.Fix}
 	}

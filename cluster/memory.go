@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,8 @@ import (
 // voter's memory does not fit into the others' either, and crashes them again
 // when they replay the log. So voters report their memory use to the leader,
 // which refuses to add data while one of them is full. The remaining memory is
-// a reserve for deletions, compactions, snapshots and restarts.
+// a reserve for deletions, compactions, snapshots and restarts. MEMORY.md explains
+// how the owners of the data share the store.
 
 const (
 	// These thresholds are shares of a voter's memory limit. As its data grows past them, the leader
@@ -28,7 +30,7 @@ const (
 	shortMemory      = 0.5  // the history retention begins to shrink
 	minHistoryMemory = 0.6  // the history retention has shrunk to minRetention
 	fullMemory       = 0.65 // new data is refused unless it revokes access
-	exhaustedMemory  = 0.7  // data that revokes access is refused, too
+	exhaustedMemory  = 0.7  // the reserve for revocations ends
 
 	// maxMemory is the share of the limit that data and unfinished compactions may use together.
 	maxMemory = 0.85
@@ -50,6 +52,8 @@ type memory struct {
 	// fullest is the report of the voter that uses the largest share of its limit. It is nil unless
 	// this node leads.
 	fullest atomic.Pointer[voterMemory]
+	// ledger decides, on a leader, which commands fit into the store.
+	ledger memoryLedger
 	// isLoading is true while a snapshot is being loaded.
 	isLoading atomic.Bool
 	// reload asks the next fsm.Snapshot to reload the state, to reclaim memory.
@@ -80,8 +84,13 @@ func (n *Node) watchMemory() {
 	tick := time.NewTicker(memoryInterval)
 	defer tick.Stop()
 	for {
+		settled := n.memory.ledger.settledBytes()
 		n.measureMemory()
-		n.memory.fullest.Store(n.fullestVoter())
+		local := voterMemory{MemoryUse: n.memoryUse(), id: n.cfg.NodeID}
+		fullest := n.fullestVoter()
+		n.memory.fullest.Store(fullest)
+		// A follower reports its own use, so that the ledger is ready if this node becomes the leader.
+		n.memory.ledger.report(*cmp.Or(fullest, &local), local.Used, settled)
 		select {
 		case <-tick.C:
 		case <-n.stop:
@@ -115,12 +124,23 @@ func (n *Node) measureMemory() {
 	}
 	m.hasGarbage = copies > 0
 	switch {
-	case isStuck && share >= fullMemory:
+	case isStuck && n.refusesData(n.memoryUse()):
 		n.reloadIfFirst()
 	case copies == 0 && share >= fullMemory:
 		// If checkFit returns an error, it has already failed the node.
 		_ = n.checkFit()
 	}
+}
+
+// refusesData reports whether the leader may refuse new data because of a voter that uses u. It does so
+// before the limit is reached, for a command that would exceed it.
+func (n *Node) refusesData(u MemoryUse) bool {
+	threshold := fullMemory
+	if newShares(n.store.Holdings()).owners > 1 {
+		threshold = openPart * fullMemory
+	}
+	u.Used += min(2*store.MaxCommandBytes, u.Limit/16)
+	return u.Share() >= threshold
 }
 
 // checkFit fails a nonvoter that has too little memory for the data. The
@@ -234,14 +254,9 @@ func (n *Node) fullestVoter() *voterMemory {
 	return fullest
 }
 
-// checkMemory returns ErrStoreFull if a voter uses at least the share limit of its memory. It is
-// called for every command and must be fast.
-func (n *Node) checkMemory(limit float64) error {
-	r := n.memory.fullest.Load()
-	if r == nil || r.Share() < limit {
-		return nil
-	}
-	return fmt.Errorf("%w: node %s uses %d of %d MiB, and needs the rest to work", ErrStoreFull, r.id, r.Used>>20, r.Limit>>20)
+// sizeAndHoldings measures the replicated state and the part of each owner.
+func (n *Node) sizeAndHoldings() (int64, []store.Holding) {
+	return n.cfg.stateSize(n.store), n.store.Holdings()
 }
 
 // retention returns the effective history retention. Old versions take memory, so while a voter is
@@ -253,16 +268,6 @@ func (m *memory) retention(configured time.Duration) time.Duration {
 	}
 	fraction := (minHistoryMemory - r.Share()) / (minHistoryMemory - shortMemory)
 	return max(min(configured, minRetention), time.Duration(fraction*float64(configured)))
-}
-
-// addsData reports whether c adds data. The cluster's own records do not count.
-func addsData(c *store.Command) bool {
-	if c.Tenant == systemTenant {
-		return false
-	}
-	return c.Kind == store.KindCreateTenant ||
-		slices.ContainsFunc(c.Updates, func(u store.Update) bool { return u.Op != store.OpDelete }) ||
-		slices.ContainsFunc(c.Records, func(r store.RecordUpdate) bool { return !r.Delete })
 }
 
 // heapUse returns the live heap bytes as of the last garbage collection. If collect is true, it

@@ -213,6 +213,7 @@ func newNode(cfg Config, d *disk) *Node {
 		snapshotBytes: cfg.SnapshotBytes,
 		trailing:      trailingLog{keep: cfg.TrailingBytes},
 	}
+	n.memory.ledger.measure = n.sizeAndHoldings
 	d.snaps.log = n.logs
 	d.snaps.stop = n.stop
 	// Snapshots may use up most of the disk's reserve, because they allow the log to be deleted.

@@ -44,7 +44,7 @@ func (n *Node) mayReload() bool {
 		if !s.Voter || s.ID == n.cfg.NodeID {
 			continue
 		}
-		goesFirst := s.Memory.Share() >= fullMemory && (leads || s.ID < n.cfg.NodeID && s.State != raft.Leader.String())
+		goesFirst := n.refusesData(s.Memory) && (leads || s.ID < n.cfg.NodeID && s.State != raft.Leader.String())
 		if s.Problem != "" || !s.Ready || goesFirst {
 			return false
 		}

@@ -16,20 +16,20 @@ func TestInstall_WithoutMemoryForBoth(t *testing.T) {
 		var late atomic.Pointer[Node]
 		var dropped atomic.Bool
 		ids := l.startThree(t, func(c *Config) {
-			c.TrailingBytes, c.SnapshotBytes, c.MemoryLimit = 1, 100_000, 100
+			c.TrailingBytes, c.SnapshotBytes, c.MemoryLimit = 1, 100_000, 100<<20
 			id := c.NodeID
 			c.MemoryUsed = func(collect bool) int64 {
 				n := late.Load()
 				switch {
 				case n == nil || n.cfg.NodeID != id:
-					return 50
+					return 50 << 20
 				case !n.store.IsDropped():
-					return 70
+					return 70 << 20
 				case n.Ready():
 					t.Error("it says that it is ready without its data")
 				}
 				dropped.Store(true)
-				return 40
+				return 40 << 20
 			}
 		})
 		leader := l.leaderOf(t, ids...)

@@ -73,9 +73,10 @@ func (a *applier) raiseIncarnation(n uint64) Outcome {
 
 func (a *applier) createTenant(c *Command) Outcome {
 	return a.addTenant(c.Tenant, func() *generation {
-		g := newGeneration(a.store.Symbols(), a.state.horizon)
+		g := newGeneration(a.store.Symbols().NewUser(), a.state.horizon)
+		g.creator = c.Actor
 		for _, r := range c.Records {
-			a.writeRecord(g, r)
+			a.writeRecord(g, r, c.Owner)
 		}
 		return g
 	})
@@ -239,7 +240,7 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 	if out.Code != OK {
 		return out
 	}
-	if !a.hasCapacity(g, c, len(replaced) > 0) {
+	if !a.hasCapacity(g, c) {
 		return a.fail(CodeExhausted, 0, fmt.Sprintf("this tenant has %d tuple versions above the horizon", g.retainedVersions()))
 	}
 
@@ -253,6 +254,10 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 	for _, u := range c.Updates {
 		a.update(g, u, &counts)
 	}
+	owner := g.syms.Intern(c.Owner)
+	for ref := first; ref <= g.versions.len(); ref++ {
+		g.chargeVersion(ref, owner)
+	}
 	if counts.Created+counts.Changed+counts.Deleted > 0 && g.records.at(StoreRecord, a.rev) != nil {
 		g.timeline.noteChange(a.rev, a.state.time)
 		if first <= g.versions.len() {
@@ -260,10 +265,10 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 		}
 	}
 	for _, r := range c.Records {
-		a.writeRecord(g, r)
+		a.writeRecord(g, r, c.Owner)
 	}
 	for _, r := range counted {
-		a.writeRecord(g, r)
+		a.writeRecord(g, r, c.Owner)
 	}
 	return Outcome{Revision: a.rev, Counts: counts}
 }
@@ -332,12 +337,12 @@ func (a *applier) update(g *generation, u Update, counts *WriteCounts) {
 }
 
 // writeRecord writes or deletes a record. Deleting a record that does not exist changes nothing.
-func (a *applier) writeRecord(g *generation, u RecordUpdate) {
+func (a *applier) writeRecord(g *generation, u RecordUpdate, owner string) {
 	old := g.records.at(u.Key, a.rev)
 	if u.Delete && old == nil {
 		return
 	}
-	ref := g.records.put(recordVersion{key: u.Key, value: u.Value, created: a.rev, isDeletion: u.Delete})
+	ref := g.putRecord(recordVersion{key: u.Key, value: u.Value, created: a.rev, isDeletion: u.Delete, owner: g.syms.Intern(owner)})
 	g.log.add(change{rev: a.rev, ref: ref, kind: changeRecord})
 }
 

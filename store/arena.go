@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/bits"
+	"sync/atomic"
 	"unsafe"
 )
 
@@ -15,6 +16,8 @@ import (
 // been published.
 type arena struct {
 	chunks[byte]
+	// overflow holds the chunks from the index firstOverflow on. It is nil if there are none.
+	overflow atomic.Pointer[[][]byte]
 	// used is the position of the last unit in use. Only the writer accesses it.
 	used uint64
 }
@@ -29,13 +32,17 @@ const (
 	textBits = 40
 	// maxText is the maximum length of one string, in bytes.
 	maxText = 1<<20 - 1
+	// maxChunkBits limits a chunk to 1<<maxChunkBits units, or 2 MiB. Strings can make up almost all
+	// data of a node, so chunks that kept growing would exceed its memory limit in one step.
+	maxChunkBits  = 18
+	firstOverflow = inlineChunks + outerChunks
 )
 
 // locate returns the index of the chunk that contains t, the offset of t in that chunk, and the
 // size of the chunk. The offset and the size are in units. slab.at explains the arithmetic.
 func (t textRef) locate() (chunk int, unit, units uint64) {
 	x := uint64(t) + 4*firstChunk - 1
-	b := bits.Len64(x) - 3
+	b := min(bits.Len64(x)-3, maxChunkBits)
 	top := x >> b
 	return int(top) + 4*b - 12, x - top<<b, 1 << b
 }
@@ -59,10 +66,29 @@ func (a *arena) add(head uint32, s string) textRef {
 	if t>>textBits != 0 {
 		panic("store: the string arena is full")
 	}
-	b := a.chunks.add(chunk, int(units*textUnit))[unit*textUnit:]
+	b := a.chunk(chunk, int(units*textUnit))[unit*textUnit:]
 	copy(b[copy(b, f):], s)
 	a.used = uint64(t) + need - 1
 	return t
+}
+
+// chunk returns chunk i, and allocates it with size bytes if it does not exist. Every string fits into
+// a chunk of the largest size, so no overflow chunk is ever skipped.
+func (a *arena) chunk(i, size int) []byte {
+	if i < firstOverflow {
+		return a.chunks.add(i, size)
+	}
+	var overflow [][]byte
+	if known := a.overflow.Load(); known != nil {
+		overflow = *known
+	}
+	if i-firstOverflow < len(overflow) {
+		return overflow[i-firstOverflow]
+	}
+	// Appending changes no element that a reader of the shorter slice can see.
+	longer := append(overflow, make([]byte, size))
+	a.overflow.Store(&longer)
+	return longer[i-firstOverflow]
 }
 
 // at returns the bytes from position t to the end of its chunk.
@@ -71,7 +97,10 @@ func (a *arena) at(t textRef) []byte {
 	if i < inlineChunks {
 		return a.inner[i][unit*textUnit:]
 	}
-	return a.outer.Load()[i-inlineChunks][unit*textUnit:]
+	if i < firstOverflow {
+		return a.outer.Load()[i-inlineChunks][unit*textUnit:]
+	}
+	return (*a.overflow.Load())[i-firstOverflow][unit*textUnit:]
 }
 
 // hasEncodedPrefix reports whether c starts with head and s, encoded as arena.add encodes them.

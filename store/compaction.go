@@ -19,7 +19,9 @@ type compaction struct {
 }
 
 func newCompaction(from *generation) *compaction {
-	return &compaction{from: from, to: newGeneration(from.syms, from.floor), changes: from.log.changes.first}
+	to := newGeneration(from.syms, from.floor)
+	to.creator = from.creator
+	return &compaction{from: from, to: to, changes: from.log.changes.first}
 }
 
 // step copies up to n tuple versions, record versions and changes, and reports whether the copy has
@@ -69,6 +71,7 @@ func (h *compaction) copyVersion(horizon uint64) {
 		v.created = created
 	}
 	*copied = h.to.load(v, h.copiedOlder(meta), meta.deleted.Load())
+	h.to.chargeVersion(*copied, h.from.owners.ownerOf(ref))
 	h.to.timeline.noteVersion(*copied, h.from.timeline.hourOf(ref))
 }
 
@@ -131,7 +134,11 @@ func (h *compaction) copyRecord(horizon uint64) {
 		}
 	}
 	if v.created > horizon || !v.isDeletion || h.to.records.newest(v.key) != 0 {
-		*copied = h.to.records.put(recordVersion{key: v.key, value: v.value, created: v.created, isDeletion: v.isDeletion})
+		*copied = h.to.putRecord(recordVersion{key: v.key, value: v.value, created: v.created, isDeletion: v.isDeletion, owner: v.owner})
+	}
+	if *copied != 0 && v.created <= horizon {
+		// An older version may have been copied before the horizon rose.
+		h.to.creditRecord(*copied)
 	}
 }
 

@@ -46,7 +46,10 @@ type generation struct {
 	// floor is the oldest revision that can be read from this generation. It does not change once
 	// readers can reach the generation.
 	floor uint64
-	syms  *Symbols
+	// syms holds the names and shapes that the tenant has used. All its generations share it.
+	syms *Symbols
+	// creator is the actor that created the tenant.
+	creator string
 
 	// strings holds the names of objects and the contexts of caveats.
 	strings arena
@@ -79,6 +82,7 @@ type generation struct {
 	traits     slab[traitCount]
 	traitIndex table
 
+	owners  ownership
 	records records
 	log     changeLog
 	// timeline is empty unless the tenant is an OpenFGA store.

@@ -49,6 +49,7 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		}
 		b := append(h.scratch(), tenant...)
 		b = appendTuple(b, view.Tuple(ts.gen.value(ts.gen.versions.at(ref))))
+		b = appendString(b, ts.gen.syms.Name(ts.gen.owners.ownerOf(ref)))
 		b = binary.AppendUvarint(b, created)
 		if hour := ts.timeline.hourOf(ref); hour != 0 {
 			b = binary.AppendUvarint(b, uint64(hour))
@@ -66,6 +67,7 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		b = appendString(b, v.key)
 		b = append(b, boolByte(v.isDeletion))
 		b = appendString(b, string(v.value))
+		b = appendString(b, ts.gen.syms.Name(v.owner))
 		h.add(hashRecord, binary.AppendUvarint(b, v.created))
 	}
 	for _, group := range ts.requests {

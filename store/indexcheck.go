@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"runtime"
 	"runtime/debug"
 	"sync/atomic"
 )
@@ -46,17 +48,13 @@ func (c *Capture) VerifiedHash(ctx context.Context) (sum [32]byte, err error) {
 // verifyIndexes returns the first contradiction between the captured data and its indexes. The result
 // is meaningless if pace has stopped. Errors name positions, because names and values may be secret.
 func (c *Capture) verifyIndexes(pace *pacer) error {
-	verified := map[*Symbols]bool{}
 	for _, ts := range c.tenants {
 		found := c.state.tenant(ts.info.Name)
 		if found == nil || found.info != ts.info {
 			return fmt.Errorf("the tenant of revision %d is not found by its name", ts.info.Incarnation)
 		}
-		if !verified[ts.gen.syms] {
-			verified[ts.gen.syms] = true
-			if err := ts.gen.syms.verify(pace); err != nil {
-				return err
-			}
+		if err := ts.gen.syms.verify(pace); err != nil {
+			return err
 		}
 		x := indexCheck{capture: c, captured: ts, pace: pace}
 		if err := x.run(); err != nil {
@@ -70,22 +68,29 @@ func (c *Capture) verifyIndexes(pace *pacer) error {
 // length could exhaust the memory.
 func hasValidLength[T string | []byte](s T) bool { return uint(len(s)) <= MaxCommandBytes }
 
-// verify checks that each name and each shape is found under its own number.
+// verify checks that y and the shared tables agree on the number of each of y's names and shapes.
 func (y *Symbols) verify(pace *pacer) error {
+	// Copy the maps, because a step may sleep.
 	y.mu.RLock()
-	names, shapes := len(y.names), len(y.shapes)
+	names, shapes := maps.Clone(y.names), maps.Clone(y.shapes)
 	y.mu.RUnlock()
-	for id := Sym(1); int(id) < names && pace.step(); id++ {
-		name := y.Name(id)
-		if !hasValidLength(name) || y.Lookup(name) != id {
+	for name, id := range names {
+		if !pace.step() {
+			return nil
+		}
+		if !hasValidLength(name) || y.Name(id) != name || y.Lookup(name) != id || y.allNames.number(name) != uint32(id) {
 			return fmt.Errorf("symbol %d is not found by its name", id)
 		}
 	}
-	for id := ShapeID(1); int(id) < shapes && pace.step(); id++ {
-		if y.LookupShape(y.Shape(id)) != id {
+	for shape, id := range shapes {
+		if !pace.step() {
+			return nil
+		}
+		if y.Shape(id) != shape || y.LookupShape(shape) != id || y.allShapes.number(shape) != uint32(id) {
 			return fmt.Errorf("shape %d is not found by its names", id)
 		}
 	}
+	runtime.KeepAlive(y)
 	return nil
 }
 

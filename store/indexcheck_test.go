@@ -42,8 +42,8 @@ func TestVerifiedHash_FindsDamage(t *testing.T) {
 		}
 	}
 	for name, damage := range map[string]func(*Store, *generation){
-		"symbol":      func(s *Store, _ *generation) { s.Symbols().ids["viewer"]++ },
-		"shape":       func(s *Store, _ *generation) { s.Symbols().shapes[1].Relation++ },
+		"symbol":      func(s *Store, _ *generation) { s.Symbols().allNames.numbers["viewer"]++ },
+		"shape":       func(s *Store, _ *generation) { s.Symbols().allShapes.entries[1].key.Relation++ },
 		"tenant name": func(s *Store, _ *generation) { s.state.Load().tenant("default").info.Name = "defaulu" },
 		"object name": func(_ *Store, g *generation) { g.nameBytes(1)[2] ^= 1 },
 		"pair index":  func(_ *Store, g *generation) { g.pairs.shards.Store(nil) },
@@ -198,7 +198,7 @@ func TestVerifiedHash_StopsWithItsContext(t *testing.T) {
 func TestAdopt_ReplacesDiscardedDataAndSymbols(t *testing.T) {
 	s, sound := indexedStore(t, 5), indexedStore(t, 5)
 	_, want := sound.Hash()
-	s.Symbols().ids["viewer"]++
+	s.Symbols().allNames.numbers["viewer"]++
 	captures := []*Capture{s.Capture(), must[*Capture](t)(s.CaptureReplica("default", 0, nil))}
 	s.Discard(SystemTenant)
 	if _, err := s.View("default", 0); !errors.Is(err, ErrDropped) {

@@ -36,7 +36,7 @@ const wordBytes = 8
 // add adds the memory of g to m.
 func (m *Memory) add(g *generation) {
 	m.Versions += g.versions.bytes()
-	m.Metadata += g.metas.bytes() + g.counts.bytes() + g.caveats.bytes()
+	m.Metadata += g.metas.bytes() + g.counts.bytes() + g.caveats.bytes() + g.owners.marks.bytes()
 	m.Rows += g.objects.bytes() + g.bigRows.bytes()
 	for i := uint32(1); i <= g.bigRows.len(); i++ {
 		m.Rows += int64(len(*g.bigRows.at(i).chunks.Load())) * int64(unsafe.Sizeof(bigChunk{}))
@@ -70,6 +70,30 @@ func (c *chunks[T]) bytes() (n int64) {
 		}
 	}
 	return n * int64(unsafe.Sizeof(e))
+}
+
+// unusedBytes returns the size of the part of the last chunk that has no elements yet.
+func (s *slab[T]) unusedBytes() int64 {
+	var e T
+	return s.bytes() - int64(s.len())*int64(unsafe.Sizeof(e))
+}
+
+// bytes returns the allocated size.
+func (a *arena) bytes() int64 {
+	n := a.chunks.bytes()
+	if overflow := a.overflow.Load(); overflow != nil {
+		n += int64(len(*overflow)) * textUnit << maxChunkBits
+	}
+	return n
+}
+
+// unusedBytes returns the size of the part of the last chunk that has no strings yet.
+func (a *arena) unusedBytes() int64 {
+	if a.used == 0 {
+		return 0
+	}
+	_, unit, units := textRef(a.used).locate()
+	return int64(units-unit-1) * textUnit
 }
 
 func (t *objectTable) bytes() (n int64) {

@@ -83,7 +83,7 @@ func (m *model) expect(c Command, horizon uint64, now int64) Code {
 			return CodeAlreadyExists
 		}
 	}
-	if !m.hasCapacity(c, horizon, now) {
+	if !m.hasCapacity(c, horizon) {
 		return CodeExhausted
 	}
 	return OK
@@ -92,28 +92,19 @@ func (m *model) expect(c Command, horizon uint64, now int64) Code {
 // modelVersions is the tests' value for Options.MaxVersions. It is so low that tenants are sometimes full.
 const modelVersions = reservedShare
 
-func (m *model) hasCapacity(c Command, horizon uint64, now int64) bool {
-	versions, creates, deletes := m.created, 0, false
+func (m *model) hasCapacity(c Command, horizon uint64) bool {
+	versions, creates := m.created, 0
 	for _, rev := range m.ended {
 		if rev <= horizon {
 			versions--
 		}
-	}
-	after := maps.Clone(m.now)
-	updateAll(after, c.Updates, now)
-	for k := range m.now {
-		_, stays := after[k]
-		deletes = deletes || !stays
 	}
 	for _, u := range c.Updates {
 		if u.Op != OpDelete {
 			creates++
 		}
 	}
-	for _, r := range c.Records {
-		deletes = deletes || r.Delete && m.record(r.Key, now64).value != nil
-	}
-	if deletes {
+	if c.Revokes {
 		return versions+creates <= modelVersions || creates == 0
 	}
 	return versions+creates <= modelVersions-1 || creates == 0

@@ -117,12 +117,11 @@ func (g *generation) countDead(c change) {
 	switch c.kind {
 	case changeDelete:
 		g.deadVersions++
+		g.creditVersion(c.ref)
 	case changeRecord:
 		if v := g.records.versions.at(c.ref); v.older != 0 || v.isDeletion {
 			g.deadRecords++
-			if v.older != 0 {
-				g.deadRecordBytes += g.records.versions.at(v.older).bytes()
-			}
+			g.creditRecord(c.ref)
 		}
 	}
 }

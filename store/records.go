@@ -9,7 +9,7 @@ import (
 )
 
 // A recordVersion is one version of a record. A record is a value that a tenant stores under a key,
-// such as its schema. All fields except newer are immutable once the version has been published.
+// such as its schema. All fields except newer and isDead are immutable once the version has been published.
 type recordVersion struct {
 	key   string
 	value []byte
@@ -17,6 +17,10 @@ type recordVersion struct {
 	created uint64
 	// isDeletion is set if this version records the deletion of the key.
 	isDeletion bool
+	// isDead is set once the version's memory counts as dead. Only the writer accesses it.
+	isDead bool
+	// owner is the named owner that wrote this version, or 0.
+	owner Sym
 	// older is the reference of the previous version of the key, or 0 if there is none.
 	older uint32
 	// newer is the reference of the next version of the key, or 0 if there is none. Only the writer

@@ -38,6 +38,10 @@ func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string
 		c.tenants = append(c.tenants, system.capture())
 		slices.SortFunc(c.tenants, func(a, b captured) int { return strings.Compare(a.info.Name, b.info.Name) })
 	}
+	for i := range c.tenants {
+		// A replica must not learn the name of another key.
+		c.tenants[i].creator = ""
+	}
 	if types != nil {
 		c.selection.shapes = map[ShapeID]bool{}
 		for t := range ts.gen.Load().ofTypes(types) {

@@ -94,7 +94,7 @@ func (s *Store) dropTenants(keep string) {
 	for ts := range s.state.Load().tenants.all() {
 		if ts.info.Name != keep {
 			ts = &tenantState{info: ts.info, isDropped: true}
-			ts.gen.Store(newGeneration(s.Symbols(), next.revision))
+			ts.gen.Store(newGeneration(s.Symbols().NewUser(), next.revision))
 		}
 		next.tenants = next.tenants.withTenant(ts)
 	}
@@ -296,7 +296,8 @@ func (l *loader) loadSection(s *section) error {
 	if l.ended || isMeta && l.hasMeta || !isMeta && !l.hasMeta {
 		return errors.New("section out of order")
 	}
-	if l.skipsTenant && (s.kind == sectionVersions || s.kind == sectionRecords || s.kind == sectionTimeline || s.kind == sectionRequests) {
+	isTenantData := s.kind == sectionVersions || s.kind == sectionOwners || s.kind == sectionRecords || s.kind == sectionTimeline || s.kind == sectionRequests
+	if l.skipsTenant && isTenantData {
 		return nil
 	}
 	switch s.kind {
@@ -308,6 +309,8 @@ func (l *loader) loadSection(s *section) error {
 		return l.loadVersions(&s.versions)
 	case sectionRecords:
 		return l.loadRecords(&s.body)
+	case sectionOwners:
+		return l.loadOwners(&s.body)
 	case sectionTimeline:
 		return l.loadTimeline(&s.body)
 	case sectionRequests:
@@ -346,6 +349,7 @@ func (l *loader) loadTenant(r *reader) error {
 	name := r.string()
 	ts := &tenantState{info: TenantInfo{Name: name, Incarnation: r.uvarint()}}
 	ts.requests.floor = r.varint()
+	creator := r.string()
 	if err := r.end(); err != nil {
 		return err
 	}
@@ -358,7 +362,8 @@ func (l *loader) loadTenant(r *reader) error {
 		return nil
 	}
 	l.tenant = ts
-	l.cur = newTenantLoader(newGeneration(l.syms, l.state.horizon), &l.state)
+	l.cur = newTenantLoader(newGeneration(l.syms.NewUser(), l.state.horizon), &l.state)
+	l.cur.g.creator = creator
 	ts.gen.Store(l.cur.g)
 	if l.state.tenant(name) != nil {
 		return fmt.Errorf("tenant %q occurs twice", name)
@@ -386,10 +391,11 @@ func (l *loader) loadRecords(r *reader) error {
 		v := recordVersion{key: r.string(), isDeletion: r.byte() == 1}
 		v.value = append([]byte(nil), r.bytes()...)
 		v.created = r.uvarint()
+		v.owner = l.cur.g.syms.Intern(r.string())
 		if r.err == nil && (v.created > l.state.revision || l.cur.g.records.lastChange(v.key) >= v.created) {
 			return fmt.Errorf("record %q: version %d out of order", v.key, v.created)
 		}
-		l.cur.g.records.put(v)
+		l.cur.g.putRecord(v)
 	}
 	return r.end()
 }

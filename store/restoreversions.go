@@ -310,5 +310,6 @@ func (t *tenantLoader) finish() error {
 		return err
 	}
 	t.g.rebuildChanges(t.st.horizon)
+	t.g.chargeLoadedVersions()
 	return nil
 }

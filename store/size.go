@@ -1,70 +1,168 @@
 package store
 
-import "unsafe"
+import (
+	"strings"
+	"unsafe"
+)
 
 // These constants estimate the memory that one item takes, in bytes.
 const (
 	versionBytes = 45  // a tuple version with its postings, without names
 	objectBytes  = 40  // an object or subject, without its ID
 	requestBytes = 280 // the outcome of a request ID, with the ID and its entry in the index
-	symbolBytes  = 100 // a name or a shape
-	recordBytes  = int64(unsafe.Sizeof(recordVersion{})) + 16
-	tenantBytes  = int64(unsafe.Sizeof(generation{})) + 512
+	classBytes   = 48  // the counter of a shape or of a class of tuples, with its entry in the index
+	caveatBytes  = 24  // a caveat's entry in the list and the index, without its context
+	metaBytes    = int64(unsafe.Sizeof(versionMeta{}))
+	changeBytes  = int64(unsafe.Sizeof(change{}))
+	recordBytes  = int64(unsafe.Sizeof(recordVersion{})) + 32
+	tenantBytes  = int64(unsafe.Sizeof(generation{})) + 1024
 )
 
-func (v *recordVersion) bytes() int64 { return recordBytes + int64(len(v.key)+len(v.value)) }
+// maxCountedAhead limits how much of the memory that a tenant's arrays have allocated ahead of its
+// use counts towards the size. Otherwise one tuple could add a fifth to the size of a large tenant.
+const maxCountedAhead = 64 << 10
 
-// Size returns the memory of the replicated state in bytes: the tuples, history and records of all tenants, and
-// the outcomes of requests. Unfinished compactions do not count. It blocks the writer for a time proportional to
-// the number of tenants.
+// tupleBytes estimates the memory of a tuple version whose object and subject are new.
+func tupleBytes(objectID, subjectID, context string) int64 {
+	return versionBytes + objectBytes + int64(len(objectID)+len(subjectID)+len(context))
+}
+
+// bytesOfRecord estimates the memory of a record version. The allocator rounds sizes up by as much
+// as an eighth.
+func bytesOfRecord(key string, value []byte) int64 {
+	return recordBytes + int64(len(key)+len(value))*9/8
+}
+
+func (v *recordVersion) bytes() int64 { return bytesOfRecord(v.key, v.value) }
+
+// fixedBytes returns the part of a tenant's memory that does not depend on its tuple versions and
+// records: its header, its names and shapes, and their counters.
+func (g *generation) fixedBytes() int64 {
+	return tenantBytes + g.syms.Bytes() + int64(g.shapes.len()+g.traits.len())*classBytes
+}
+
+// heldBytes returns the memory of g, including dead versions but not an unfinished compaction.
+func (g *generation) heldBytes() int64 {
+	if g.size != 0 {
+		return g.size
+	}
+	var m Memory
+	m.add(g)
+	ahead := g.versions.unusedBytes() + g.metas.unusedBytes() + g.strings.unusedBytes()
+	g.size = m.Total() - m.Copies - max(0, ahead-maxCountedAhead) + g.records.bytes + g.fixedBytes()
+	return g.size
+}
+
+// Size returns the memory of the replicated state in bytes: the tuples, history, records and symbols
+// of all tenants, and the outcomes of requests. Unfinished compactions do not count. It blocks the
+// writer for a time proportional to the number of tenants.
 func (s *Store) Size() int64 {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	size := s.requests.bytes + int64(s.Symbols().len())*symbolBytes
+	size := int64(0)
 	for ts := range s.state.Load().tenants.all() {
-		g := ts.gen.Load()
-		if g.size == 0 {
-			var m Memory
-			m.add(g)
-			g.size = m.Total() - m.Copies + g.records.bytes + tenantBytes
-		}
-		size += g.size
+		size += ts.gen.Load().heldBytes() + ts.requests.bytes
 	}
 	return size
 }
 
-// TenantSize estimates the memory, in bytes, of a tenant's retained tuples and records and of the
-// outcomes of its requests. Unlike Size, it falls as soon as the horizon passes a deletion, without
-// waiting for a compaction. It returns 0 if the tenant does not exist.
-//
-// The result may differ between nodes. TenantSize waits until no write is in progress.
-func (s *Store) TenantSize(tenant string) int64 {
+// A Holding is the part of Store.Size that one owner holds.
+type Holding struct {
+	Owner Owner
+	// Creator is the Command.Actor that created the tenant. For a named owner, it is the tenant's name.
+	Creator string
+	Bytes   int64
+	// HasData is false for a tenant without tuples and records, and for what a reserved tenant holds
+	// apart from its named owners.
+	HasData bool
+}
+
+// Holdings divides Size among the owners, in no particular order. It blocks the writer for a time
+// proportional to their number.
+func (s *Store) Holdings() []Holding {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	ts := s.state.Load().tenant(tenant)
+	var all []Holding
+	for ts := range s.state.Load().tenants.all() {
+		g, name := ts.gen.Load(), ts.info.Name
+		rest := g.heldBytes() + ts.requests.bytes
+		for owner, account := range g.owners.accounts {
+			named := Owner{Tenant: name, Name: g.syms.Name(owner)}
+			all = append(all, Holding{Owner: named, Creator: name, Bytes: account.held, HasData: account.held > account.dead})
+			rest -= account.held
+		}
+		isReserved := strings.HasPrefix(strings.TrimPrefix(name, RestoringPrefix), "_")
+		hasData := !isReserved && (g.versions.len() > 0 || g.records.bytes > 0)
+		all = append(all, Holding{Owner: Owner{Tenant: name}, Creator: g.creator, Bytes: max(rest, 0), HasData: hasData})
+	}
+	return all
+}
+
+// OwnerSize estimates the memory, in bytes, of an owner's tuples and records with their history. The
+// size of a tenant includes its symbols, the outcomes of its requests, and its named owners. Unlike
+// Size, the result falls as soon as the horizon passes a deletion, without waiting for a compaction.
+// It is 0 if the owner does not exist.
+//
+// The result may differ between nodes. OwnerSize waits until no write is in progress.
+func (s *Store) OwnerSize(owner Owner) int64 {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	ts := s.state.Load().tenant(owner.Tenant)
 	if ts == nil {
 		return 0
 	}
 	g := ts.gen.Load()
-	size := g.records.bytes - g.deadRecordBytes + ts.requests.bytes
+	if owner.Name != "" {
+		account := g.owners.accounts[g.syms.Lookup(owner.Name)]
+		return account.held - account.dead
+	}
+	size := g.fixedBytes() + g.records.bytes - g.deadRecordBytes + int64(g.log.len())*changeBytes + ts.requests.bytes
 	if versions := g.versions.len(); versions > 0 {
-		// Each retained version is charged an equal share of the memory for objects and strings.
-		names := float64(g.objects.len())*objectBytes + float64(g.strings.used)*textUnit
-		size += int64(float64(g.retainedVersions()) * (versionBytes + names/float64(versions)))
+		// Each retained version is charged an equal share of the memory for objects, strings and metadata.
+		shared := int64(g.objects.len())*objectBytes + int64(g.strings.used)*textUnit + int64(g.metas.len())*metaBytes + int64(g.caveats.len())*caveatBytes
+		size += int64(float64(g.retainedVersions()) * (versionBytes + float64(shared)/float64(versions)))
 	}
 	return size
 }
 
-// Growth estimates the number of bytes that c adds to TenantSize. It is 0 if c only deletes.
+// Growth estimates the number of bytes that c adds to its owner's size. It is 0 if c only deletes
+// and has no request ID.
 func (c *Command) Growth() int64 {
-	size := 0
+	size := int64(0)
+	if c.Kind == KindCreateTenant {
+		size += tenantBytes
+	}
+	if c.RequestID != "" {
+		size += requestBytes + int64(len(c.Actor))
+	}
 	for i := range c.Updates {
 		if u := &c.Updates[i]; u.Op != OpDelete {
-			size += versionBytes + objectBytes + len(u.Tuple.Object.ID) + len(u.Tuple.Subject.ID) + len(u.Tuple.Context)
+			size += tupleBytes(u.Tuple.Object.ID, u.Tuple.Subject.ID, u.Tuple.Context)
 		}
 	}
 	for _, r := range c.Records {
-		size += len(r.Value)
+		if !r.Delete {
+			size += bytesOfRecord(r.Key, r.Value)
+		}
 	}
-	return int64(size)
+	for _, n := range c.Counts {
+		size += bytesOfRecord(n.Record, nil)
+	}
+	return size
+}
+
+// AddsData reports whether c creates a tenant or writes a tuple or a record. A command that only
+// deletes may still take memory for the outcome of its request ID.
+func (c *Command) AddsData() bool {
+	for i := range c.Updates {
+		if c.Updates[i].Op != OpDelete {
+			return true
+		}
+	}
+	for _, r := range c.Records {
+		if !r.Delete {
+			return true
+		}
+	}
+	return c.Kind == KindCreateTenant
 }

@@ -30,28 +30,62 @@ func (s sizedStore) apply(c Command) {
 	}
 }
 
-// Any kind of replicated data can fill the memory, so Size must account for every kind.
-func TestSize_FollowsTheHeap(t *testing.T) {
-	if testing.Short() {
-		t.Skip("applies 90,000 commands")
+// isCollected collects garbage until isFree returns true, and reports whether that has happened.
+// Symbols are freed by cleanups, which run some time after a collection.
+func isCollected(isFree func() bool) bool {
+	for range 200 {
+		runtime.GC()
+		if isFree() {
+			return true
+		}
 	}
-	for name, command := range map[string]func(i int) Command{
-		"tuples": func(i int) Command {
-			c := Command{}
-			for k := range 10 {
-				o := tuple.Object{Type: "doc", ID: fmt.Sprint(i, "-", k)}
-				c.Updates = append(c.Updates, Update{OpTouch, tuple.Tuple{Object: o, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: fmt.Sprint(k)}}})
-			}
-			return c
-		},
-		"versions of a record": func(int) Command { return Command{Records: []RecordUpdate{{Key: "r", Value: make([]byte, 500)}}} },
-		"outcomes": func(i int) Command {
+	return false
+}
+
+// touching returns a command that writes 100 tuples. edit makes each of them unique.
+func touching(i int, edit func(t *tuple.Tuple, unique string)) Command {
+	var c Command
+	for k := range 100 {
+		t := tuple.Tuple{Object: tuple.Object{Type: "doc", ID: "a"}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "ann"}}
+		edit(&t, fmt.Sprint("x", i*100+k))
+		c.Updates = append(c.Updates, Update{OpTouch, t})
+	}
+	return c
+}
+
+// Any kind of replicated data can fill the memory, so the sizes must account for every kind, and
+// deleting the tenant must free it.
+func TestSize_FollowsTheHeap(t *testing.T) {
+	tuples := func(edit func(*tuple.Tuple, string)) func(int) Command {
+		return func(i int) Command { return touching(i, edit) }
+	}
+	long := strings.Repeat("y", 900)
+	for name, test := range map[string]struct {
+		commands int
+		command  func(i int) Command
+	}{
+		"tuples":   {200, tuples(func(t *tuple.Tuple, u string) { t.Object.ID = u })},
+		"long IDs": {20, tuples(func(t *tuple.Tuple, u string) { t.Object.ID, t.Subject.ID = u+long, long+u })},
+		"contexts": {100, tuples(func(t *tuple.Tuple, u string) { t.Object.ID, t.Caveat, t.Context = u, "c", `{"a":"`+u+`"}` })},
+		"names":    {40, tuples(func(t *tuple.Tuple, u string) { t.Object.Type, t.Relation, t.Caveat = u+long[:50], "r"+u, "c"+u })},
+		"shapes":   {100, tuples(func(t *tuple.Tuple, u string) { t.Object.Type, t.Relation = u[:len(u)/2+1], "r"+u[len(u)/2+1:] })},
+		"history": {200, tuples(func(t *tuple.Tuple, u string) {
+			t.Object.ID, t.Expires = u[max(0, len(u)-2):], int64(tuple.Hash(0, u)>>2)+1
+		})},
+		"metadata": {4000, func(int) Command {
+			return Command{Records: []RecordUpdate{{Key: MetadataRecord, Value: make([]byte, 520)}}}
+		}},
+		"records": {10_000, func(i int) Command {
+			return Command{Records: []RecordUpdate{{Key: fmt.Sprint("key/", i), Value: []byte("v")}}}
+		}},
+		"outcomes": {5000, func(i int) Command {
 			return Command{Actor: "app", RequestID: fmt.Sprintf("00000000-0001-7000-8000-%012d", i)}
-		},
+		}},
 	} {
-		before, s := liveHeap(), newSizedStore()
-		for i := range 30_000 {
-			c := command(i)
+		s := newSizedStore()
+		before := liveHeap()
+		for i := range test.commands {
+			c := test.command(i)
 			c.Kind, c.Tenant = KindWrite, "t"
 			s.apply(c)
 			if i == 10 {
@@ -60,8 +94,29 @@ func TestSize_FollowsTheHeap(t *testing.T) {
 			}
 		}
 		heap := liveHeap() - before
-		if size, tenant := s.Size(), s.TenantSize("t"); size < heap*3/4 || size > heap*3/2 || tenant < heap/2 || tenant > heap*3/2 {
-			t.Errorf("%s: got Size %d and TenantSize %d, want both near the heap's growth of %d bytes", name, size, tenant, heap)
+		size, tenant := s.Size(), s.OwnerSize(Owner{Tenant: "t"})
+		t.Logf("%s: heap %d, Size %.2f, OwnerSize %.2f", name, heap, float64(size)/float64(heap), float64(tenant)/float64(heap))
+		if size < heap*4/5 || size > heap*3/2 || tenant < heap*2/3 || tenant > heap*3/2 {
+			t.Errorf("%s: got Size %d and OwnerSize %d, want both near the heap's growth of %d bytes", name, size, tenant, heap)
+		}
+		s.apply(Command{Kind: KindDeleteTenant, Tenant: "t"})
+		if !isCollected(func() bool { return liveHeap()-before < heap/20 }) || s.Size() != 0 {
+			t.Errorf("%s: after the deletion, got %d of %d bytes on the heap and Size %d, want none", name, liveHeap()-before, heap, s.Size())
+		}
+	}
+}
+
+// A large tenant's size must grow in small steps, although its arrays allocate ahead.
+func TestSize_GrowsWithTheData(t *testing.T) {
+	s := newSizedStore()
+	long := strings.Repeat("y", 900)
+	for i := range 200 {
+		c := touching(i, func(t *tuple.Tuple, u string) { t.Object.ID = u + long })
+		c.Kind, c.Tenant = KindWrite, "t"
+		before := s.Size()
+		s.apply(c)
+		if grown := s.Size() - before; grown > 4*c.Growth() {
+			t.Fatalf("write %d: the size has grown by %d bytes, want at most 4 times the estimate of %d", i, grown, c.Growth())
 		}
 	}
 }

@@ -13,8 +13,7 @@ const (
 	// inlineChunks is the number of chunks that can be reached without loading another pointer.
 	// Together they hold 48 elements.
 	inlineChunks = 8
-	// outerChunks is the maximum number of further chunks. It suffices for a slab of 1<<31 elements
-	// and for an arena of 1<<41 bytes.
+	// outerChunks is the maximum number of further chunks. It suffices for a slab of 1<<31 elements.
 	outerChunks = 136
 )
 

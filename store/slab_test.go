@@ -103,3 +103,22 @@ func TestArena_TakesALongTextFirst(t *testing.T) {
 		t.Fatalf("got %.80q, want %.80q", x, short)
 	}
 }
+
+// Beyond a certain size, an arena grows by chunks of a fixed size, which it keeps in another list.
+func TestArena_Overflows(t *testing.T) {
+	// Skip most of the earlier chunks, which need not exist.
+	a := arena{used: (firstOverflow - 4*maxChunkBits + 11) << maxChunkBits}
+	var refs []textRef
+	textOf := func(i int) string { return strings.Repeat(string(rune('a'+i)), maxText-i*1000) }
+	for i := range 10 {
+		refs = append(refs, a.add(uint32(i), textOf(i)))
+	}
+	for i, ref := range refs {
+		if head, text := a.get(ref); head != uint32(i) || text != textOf(i) {
+			t.Errorf("string %d: got the head %d and %d bytes, want %d bytes", i, head, len(text), len(textOf(i)))
+		}
+	}
+	if a.overflow.Load() == nil || a.bytes() > 14<<20 {
+		t.Errorf("got %d bytes and the overflow %v, want an overflow and at most 14 MiB", a.bytes(), a.overflow.Load() != nil)
+	}
+}

@@ -53,10 +53,11 @@ const (
 	sectionRequests
 	sectionEnd
 	sectionTimeline
+	sectionOwners
 )
 
 func (k sectionKind) String() string {
-	names := [...]string{"", "meta", "tenant", "tuples", "records", "requests", "end", "timeline"}
+	names := [...]string{"", "meta", "tenant", "tuples", "records", "requests", "end", "timeline", "owners"}
 	if int(k) < len(names) {
 		return names[k]
 	}
@@ -89,6 +90,7 @@ type Capture struct {
 // fields record what existed at the captured revision.
 type captured struct {
 	info              TenantInfo
+	creator           string
 	gen               *generation
 	versions, objects uint32
 	records           uint32
@@ -122,6 +124,7 @@ func (ts *tenantState) capture() captured {
 	g := ts.gen.Load()
 	return captured{
 		info:          ts.info,
+		creator:       g.creator,
 		gen:           g,
 		versions:      g.versions.len(),
 		objects:       g.objects.len(),
@@ -202,15 +205,17 @@ func (c *Capture) meta() []byte {
 func (ts *captured) header() []byte {
 	b := appendString(nil, ts.info.Name)
 	b = binary.AppendUvarint(b, ts.info.Incarnation)
-	return binary.AppendVarint(b, ts.requestFloor)
+	b = binary.AppendVarint(b, ts.requestFloor)
+	return appendString(b, ts.creator)
 }
 
-// writeTenant writes a tenant's sections: its header, tuple versions, records, timeline and requests.
+// writeTenant writes a tenant's sections: its header, tuple versions, owners, records, timeline and requests.
 func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 	sw.section(sectionTenant, ts.header())
 	encoder := newVersionEncoder(ts.gen, ts.objects, sw.yield)
-	// Omitting versions changes the references of the others. times is a copy of the timeline that
-	// uses the references that the versions will have after a restore.
+	// Omitting versions changes the references of the others. times and owners are copies that use
+	// the references that the versions will have after a restore.
+	owners := &ownership{}
 	times := &timeline{seconds: ts.timeline.seconds}
 	written := uint32(0)
 	for ref := uint32(1); ref <= ts.versions && sw.err == nil; ref++ {
@@ -221,6 +226,7 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 		}
 		encoder.add(ver, created, deleted)
 		written++
+		owners.mark(written, ts.gen.owners.ownerOf(ref))
 		times.noteVersion(written, ts.timeline.hourOf(ref))
 		if encoder.isFull() {
 			sw.section(sectionVersions, encoder.encode())
@@ -230,6 +236,7 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 	if encoder.n > 0 {
 		sw.section(sectionVersions, encoder.encode())
 	}
+	writeOwners(sw, owners, ts.gen.syms)
 	c.writeRecords(sw, ts)
 	if c.selection == nil {
 		writeTimeline(sw, times)
@@ -264,6 +271,7 @@ func (c *Capture) writeRecords(sw *sectionWriter, ts captured) {
 		b = append(b, boolByte(v.isDeletion))
 		b = appendString(b, string(v.value))
 		b = binary.AppendUvarint(b, v.created)
+		b = appendString(b, ts.gen.syms.Name(v.owner))
 		if len(b) >= bytesPerSection {
 			sw.section(sectionRecords, b)
 			b = nil

@@ -8,6 +8,7 @@
 //   - The horizon is the oldest revision that can still be read.
 //   - An incarnation distinguishes a tenant from a deleted tenant of the same name ([TenantInfo]), or
 //     a cluster from the same cluster before a recovery.
+//   - An owner is whoever memory is charged to: a tenant, or a named party within one ([Owner]).
 //   - A record is a value that a tenant stores under a key, such as its schema (recordVersion).
 //   - A shape is the object type, relation and kind of subject of a tuple ([Shape]).
 //   - An object ID is the number of an interned object or subject ([ObjectID]).
@@ -137,7 +138,8 @@ func New(opts Options) *Store {
 	return s
 }
 
-// Symbols returns the table of names and shapes. It survives Restore, but not Adopt.
+// Symbols returns the user of names and shapes that belongs to the store. It survives Restore, but not
+// Adopt. What it interns is never freed, so a server interns only through the result of Symbols.NewUser.
 func (s *Store) Symbols() *Symbols { return s.syms.Load() }
 
 // Revision returns the revision of the newest applied entry.
@@ -255,7 +257,7 @@ type Stats struct {
 type TenantFill struct {
 	Tenant string
 	// Share is the number of retained tuple versions divided by the limit for ordinary writes. Once it
-	// reaches 1, the tenant accepts only writes that delete something or revoke access.
+	// reaches 1, the tenant accepts only deletions and writes that revoke access.
 	Share float64
 }
 

@@ -219,7 +219,7 @@ func TestApply_LimitsCountRetainedHistory(t *testing.T) {
 }
 
 func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
-	// With this limit, two versions are reserved for writes that delete or revoke.
+	// With this limit, two versions are reserved for writes that revoke access.
 	s := New(Options{MaxVersions: 2 * reservedShare})
 	apply(t, s, 1, Command{Kind: KindInit, ClusterID: "c", Tenant: "default"})
 	rev := uint64(1)
@@ -236,22 +236,20 @@ func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
 	const room = 2*reservedShare - 2
 	plain := write(t, OpTouch, "doc:b#viewer@user:x")
 	swap := write(t, OpDelete, "doc:a#viewer@user:0", "doc:a#viewer@user:gone")
-	drop := write(t, OpTouch, "doc:b#viewer@user:z")
+	bans := write(t, OpTouch, "doc:b#banned@user:y", "doc:b#banned@user:z")
+	bans.Revokes = true
 	swap.Updates = append(swap.Updates, write(t, OpTouch, "doc:b#viewer@user:y").Updates...)
-	drop.Records = []RecordUpdate{{Key: "k", Delete: true}}
 	for i, step := range []struct {
 		c    Command
 		want Code
 	}{
-		{Command{Kind: KindWrite, Tenant: "default", Records: []RecordUpdate{{Key: "k"}}}, OK},
 		{write(t, OpTouch, users(0, room)...), OK},
 		{plain, CodeExhausted},
-		{swap, OK},
-		{swap, CodeExhausted}, // no tuple is left to delete
-		{drop, OK},
-		{drop, CodeExhausted},
-		{write(t, OpReplace, "doc:a#viewer@user:x"), CodeExhausted}, // the reserve is used up
-		{write(t, OpDelete, users(1, 3)...), OK},
+		{swap, CodeExhausted}, // a deletion does not open the reserve to a grant
+		{write(t, OpReplace, "doc:a#viewer@user:x"), CodeExhausted},
+		{bans, OK},
+		{bans, CodeExhausted}, // the reserve is used up
+		{write(t, OpDelete, users(0, 3)...), OK},
 		{plain, CodeExhausted}, // views can still see the deleted tuples
 		{Command{Kind: KindHorizon, Horizon: 100}, OK},
 		{plain, OK},

@@ -1,10 +1,12 @@
 package store
 
 import (
-	"maps"
-	"slices"
+	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
+
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // Sym identifies a name: a type, a relation or a caveat. 0 means none.
@@ -26,99 +28,166 @@ type Shape struct {
 	SubjectRelation Sym
 }
 
-// Symbols assigns consecutive numbers to names and to shapes. A Store has one such table until
-// it adopts another state, and entries are never removed. The numbers differ between nodes, so neither the state
-// hash nor snapshots contain them. Symbols is safe for concurrent use.
+// Symbols gives one user, such as a tenant or a compiled schema, access to the store's numbers for
+// names and shapes. All users of a store get the same number for the same name, which lets tenants
+// share a compiled schema. A number is valid as long as the Symbols that returned it is reachable.
+// When no user is left, the garbage collector frees the name, and the number is used again.
+//
+// The numbers differ between nodes, so neither the state hash nor snapshots contain them. Symbols is
+// safe for concurrent use.
 type Symbols struct {
-	mu      sync.RWMutex
-	ids     map[string]Sym
-	names   []string // indexed by Sym
-	shapes  []Shape  // indexed by ShapeID
-	shapeID map[Shape]ShapeID
+	*heldSymbols
+	// isStoreWide is set in the result of Store.Symbols, whose lookups find the symbols of all users.
+	isStoreWide bool
 }
 
+// heldSymbols lists the names and shapes that one Symbols has interned. It is a separate object, so
+// that it can be released after that Symbols has become unreachable.
+type heldSymbols struct {
+	// allNames and allShapes are shared by all users of a store, and tableID identifies them.
+	allNames  *numbering[string]
+	allShapes *numbering[Shape]
+	tableID   uint64
+
+	// mu guards the fields below.
+	mu     sync.RWMutex
+	names  map[string]Sym
+	shapes map[Shape]ShapeID
+	// nameBytes is the total length of the names.
+	nameBytes int64
+}
+
+// These constants estimate the memory of a name without its text, and of a shape, in bytes. They
+// include the entries in the shared tables, even if another user has the same symbol.
+const (
+	symbolBytes = 130
+	shapeBytes  = 100
+)
+
+// newSymbols returns the first user of new tables.
 func newSymbols() *Symbols {
-	return &Symbols{
-		ids:     map[string]Sym{"*": SymWildcard},
-		names:   []string{"", "*"},
-		shapes:  make([]Shape, 1),
-		shapeID: map[Shape]ShapeID{},
+	y := &Symbols{heldSymbols: &heldSymbols{allNames: newNumbering[string](), allShapes: newNumbering[Shape]()}, isStoreWide: true}
+	y.tableID = tableCount.Add(1)
+	// The first name gets the number SymWildcard, and keeps it because y is never released.
+	y.Intern(tuple.Wildcard)
+	return y
+}
+
+// NewUser returns another user of the same numbers, which has not interned anything yet.
+func (y *Symbols) NewUser() *Symbols {
+	user := &Symbols{heldSymbols: &heldSymbols{allNames: y.allNames, allShapes: y.allShapes, tableID: y.tableID}}
+	runtime.AddCleanup(user, (*heldSymbols).release, user.heldSymbols)
+	return user
+}
+
+var tableCount atomic.Uint64
+
+// TableID is equal for two Symbols exactly if they use the same numbers. It is unique in the process.
+func (y *Symbols) TableID() uint64 { return y.tableID }
+
+// release gives up all names and shapes. Shapes go first, because they refer to names.
+func (h *heldSymbols) release() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, id := range h.shapes {
+		h.allShapes.release(uint32(id))
+	}
+	for _, id := range h.names {
+		h.allNames.release(uint32(id))
 	}
 }
 
-// Clone returns an independent copy of the table. Compiling a draft schema with the copy keeps the
-// draft's names out of the store. That schema can be used only with views taken before the call.
-func (y *Symbols) Clone() *Symbols {
+// Bytes estimates the memory of the names and shapes that y has interned.
+func (y *Symbols) Bytes() int64 {
 	y.mu.RLock()
 	defer y.mu.RUnlock()
-	return &Symbols{ids: maps.Clone(y.ids), names: slices.Clone(y.names), shapes: slices.Clone(y.shapes), shapeID: maps.Clone(y.shapeID)}
-}
-
-// len returns the number of names and shapes.
-func (y *Symbols) len() int {
-	y.mu.RLock()
-	defer y.mu.RUnlock()
-	return len(y.names) + len(y.shapes)
+	return int64(len(y.names))*symbolBytes + y.nameBytes + int64(len(y.shapes))*shapeBytes
 }
 
 // Intern returns the Sym of name and adds it if necessary. The empty name is 0.
 func (y *Symbols) Intern(name string) Sym {
-	if id := y.Lookup(name); id != 0 || name == "" {
+	if id := y.heldName(name); id != 0 || name == "" {
 		return id
 	}
+	defer runtime.KeepAlive(y)
 	y.mu.Lock()
 	defer y.mu.Unlock()
-	if id, ok := y.ids[name]; ok {
+	if id, ok := y.names[name]; ok {
 		return id
 	}
-	id := Sym(len(y.names))
+	if y.names == nil {
+		y.names = map[string]Sym{}
+	}
 	// Copy the name, so that the table does not keep a whole log entry in memory.
 	name = strings.Clone(name)
-	y.names = append(y.names, name)
-	y.ids[name] = id
+	id := Sym(y.allNames.acquire(name))
+	y.names[name] = id
+	y.nameBytes += int64(len(name))
 	return id
 }
 
-// Lookup returns the Sym of name, or 0 if it has none.
+// Lookup returns the Sym of name, or 0 if y has not interned it. The number that another user has
+// for the name would be useless, because it may be freed at any time.
 func (y *Symbols) Lookup(name string) Sym {
-	y.mu.RLock()
-	defer y.mu.RUnlock()
-	return y.ids[name]
+	switch {
+	case name == tuple.Wildcard:
+		return SymWildcard
+	case y.isStoreWide:
+		return Sym(y.allNames.number(name))
+	}
+	return y.heldName(name)
 }
 
-// Name returns the name of id, or "" for 0.
+func (h *heldSymbols) heldName(name string) Sym {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return h.names[name]
+}
+
+// Name returns the name of id, or "" for 0. id may come from any user that is still reachable.
 func (y *Symbols) Name(id Sym) string {
-	y.mu.RLock()
-	defer y.mu.RUnlock()
-	return y.names[id]
+	name := y.allNames.key(uint32(id))
+	runtime.KeepAlive(y)
+	return name
 }
 
-// InternShape returns the ID of sh and adds it if necessary.
+// InternShape returns the ID of sh and adds it if necessary. y must have interned the names in sh.
 func (y *Symbols) InternShape(sh Shape) ShapeID {
-	if id := y.LookupShape(sh); id != 0 {
+	if id := y.heldShape(sh); id != 0 {
 		return id
 	}
+	defer runtime.KeepAlive(y)
 	y.mu.Lock()
 	defer y.mu.Unlock()
-	if id, ok := y.shapeID[sh]; ok {
+	if id, ok := y.shapes[sh]; ok {
 		return id
 	}
-	id := ShapeID(len(y.shapes))
-	y.shapes = append(y.shapes, sh)
-	y.shapeID[sh] = id
+	if y.shapes == nil {
+		y.shapes = map[Shape]ShapeID{}
+	}
+	id := ShapeID(y.allShapes.acquire(sh))
+	y.shapes[sh] = id
 	return id
 }
 
-// LookupShape returns the ID of sh, or 0 if it has none.
+// LookupShape returns the ID of sh, or 0 if y has not interned it.
 func (y *Symbols) LookupShape(sh Shape) ShapeID {
-	y.mu.RLock()
-	defer y.mu.RUnlock()
-	return y.shapeID[sh]
+	if y.isStoreWide {
+		return ShapeID(y.allShapes.number(sh))
+	}
+	return y.heldShape(sh)
 }
 
-// Shape returns the shape of id, or the zero Shape for 0.
+func (h *heldSymbols) heldShape(sh Shape) ShapeID {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return h.shapes[sh]
+}
+
+// Shape returns the shape of id, or the zero Shape for 0. id may come from any user that is still
+// reachable.
 func (y *Symbols) Shape(id ShapeID) Shape {
-	y.mu.RLock()
-	defer y.mu.RUnlock()
-	return y.shapes[id]
+	sh := y.allShapes.key(uint32(id))
+	runtime.KeepAlive(y)
+	return sh
 }

@@ -86,7 +86,7 @@ func (v View) Tenant() string { return v.tenant }
 // Incarnation returns the tenant's incarnation, which is the revision that created the tenant.
 func (v View) Incarnation() uint64 { return v.incarnation }
 
-// Symbols returns the store's table of names.
+// Symbols returns the names and shapes of the tenant's tuples. They are freed with the tenant.
 func (v View) Symbols() *Symbols { return v.g.syms }
 
 // Generation identifies the copy of the tenant's data that v reads. A compaction makes a new copy and

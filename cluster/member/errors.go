@@ -31,8 +31,7 @@ var (
 	ErrOverloaded = errors.New("too many commands are waiting")
 	ErrTooLarge   = errors.New("the command is too large")
 	ErrDiskFull   = errors.New("the disk is almost full")
-	// ErrStoreFull means that a voter has almost no memory left. Only commands that add no data are
-	// accepted.
+	// ErrStoreFull means that a voter has no memory left for the command's owner. See StoreFullError.
 	ErrStoreFull = errors.New("the store is full")
 	ErrFuture    = errors.New("the revision is newer than the cluster's newest")
 	ErrClosed    = errors.New("the node is closed")
@@ -47,3 +46,14 @@ type Pending interface {
 	// Wait returns the command's outcome, like Propose.
 	Wait(ctx context.Context) (store.Outcome, error)
 }
+
+// A StoreFullError says why the leader has no memory for a command. It wraps ErrStoreFull.
+type StoreFullError struct {
+	// Message names the command's owner and the limit that it has reached.
+	Message string
+	// Fix says how to get more room.
+	Fix string
+}
+
+func (e *StoreFullError) Error() string { return e.Message + "; " + e.Fix }
+func (e *StoreFullError) Unwrap() error { return ErrStoreFull }

@@ -187,7 +187,7 @@ func TestStore_ToolsUseTheNewestModel(t *testing.T) {
 		t.Helper()
 		expectCommand(t, s.addr, status, text, append(strings.Fields(line), "--tenant", s.id)...)
 	}
-	expectCommand(t, s.addr, cli.ExitOK, s.id+"\tmy shop\n", "tenant", "list")
+	expectCommand(t, s.addr, cli.ExitOK, "B\tmy shop\n", "tenant", "list")
 	expect(cli.ExitOK, "doc:a#viewer@user:ann", "why doc:a viewer user:ann")
 	expect(cli.ExitNo, "no path", "why doc:a viewer user:bob")
 	expect(cli.ExitNo, "no path", "why doc:a viewer user:cat")

@@ -386,9 +386,6 @@ const (
 	// ModelConflict has the code FAILED_PRECONDITION. The store has another model with this ID, or
 	// a later one. Write models in the order of their IDs.
 	ModelConflict Reason = "MODEL_CONFLICT"
-	// ModelsFull has the code FAILED_PRECONDITION. The models of the store have reached their total
-	// size limit. Move the tuples to a new store.
-	ModelsFull Reason = "MODELS_FULL"
 	// NoModel has the code FAILED_PRECONDITION. The store has no model. Write one first.
 	NoModel Reason = "NO_MODEL"
 	// UnknownModel has the code NOT_FOUND. The store has no model with this ID. Check the ID, or

@@ -242,8 +242,8 @@ var sections = []Section{
 		{"TENANT_FULL", CodeResourceExhausted,
 			"The tenant has reached its limit. Delete tuples, or raise the limit with TenantService.SetTenantLimit."},
 		{"STORE_FULL", CodeResourceExhausted,
-			"A voter's memory is almost full, or the tenant has as many tuple versions as it can hold. Delete tuples, or give the nodes more memory. " +
-				"Deleted tuples count until they leave the history."},
+			"A voter's memory is almost full and the tenant or organization has used its share, or the tenant has as many tuple versions as it can hold. " +
+				"Delete tuples, or give the nodes more memory. Deleted tuples count until they leave the history."},
 	}},
 	{Source: SourceServer, Title: "Only in the APIs of SpiceDB and OpenFGA", Entries: []Entry{
 		{"TOO_MANY_MATCHES", CodeInvalidArgument,
@@ -258,8 +258,6 @@ var sections = []Section{
 			"The model is empty or has too many bytes. Send a model within the limit that the error names."},
 		{"MODEL_CONFLICT", CodeFailedPrecondition,
 			"The store has another model with this ID, or a later one. Write models in the order of their IDs."},
-		{"MODELS_FULL", CodeFailedPrecondition,
-			"The models of the store have reached their total size limit. Move the tuples to a new store."},
 		{"NO_MODEL", CodeFailedPrecondition,
 			"The store has no model. Write one first."},
 		{"UNKNOWN_MODEL", CodeNotFound,
@@ -441,7 +439,7 @@ var sections = []Section{
 		{"TOO_MANY_REGISTRARS", CodeResourceExhausted,
 			"The service has too many registrars. Remove some of them."},
 		{"TOO_MANY_REVOCATIONS", CodeResourceExhausted,
-			"The node has revoked too many tokens of the account or its organization in this hour. Try again later."},
+			"The node has revoked too many tokens of the account in this hour. Try again later."},
 		{"TOO_MANY_SIGN_INS", CodeResourceExhausted,
 			"There are too many sign-ins from this address. Try again in a few seconds."},
 	}},

@@ -243,8 +243,11 @@ func nodeError(err error) *Error {
 		return &Error{Reason: apierr.DiskFull, Message: "the node accepts no writes because its disk is almost full",
 			Fix: "free space on the disk of the data directory", Err: err}
 	case is(member.ErrStoreFull):
-		return &Error{Reason: apierr.StoreFull, Message: "a node's memory is almost full, so the cluster takes no new data",
-			Fix: "delete data, or give the nodes more memory", Err: err}
+		e := &Error{Reason: apierr.StoreFull, Message: "the cluster's memory is almost full", Fix: "delete data, or raise --memory-limit", Err: err}
+		if full, ok := errors.AsType[*member.StoreFullError](err); ok {
+			e.Message, e.Fix = full.Message, full.Fix
+		}
+		return e
 	case is(member.ErrFuture):
 		return &Error{Reason: apierr.TokenAhead, Message: "the token is ahead of the cluster",
 			Fix: "use a token from this cluster", Err: err}

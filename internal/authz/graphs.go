@@ -70,6 +70,8 @@ type schemaText struct {
 // So the key of a reserved tenant's schema is the recordID of its record.
 type textKey struct {
 	digest [sha256.Size]byte
+	// table is the store.Symbols.TableID that the text is compiled for.
+	table uint64
 	// record is set only for reserved tenants.
 	record *byte
 }
@@ -97,7 +99,7 @@ func (s *Service) graphOfText(ctx context.Context, v store.View, source []byte) 
 	if g := s.graphs.find(source); g != nil {
 		return g, nil
 	}
-	var key textKey
+	key := textKey{table: v.Symbols().TableID()}
 	reserved := s.reservedTenant(v.Tenant())
 	if reserved != nil {
 		key.record = recordID(source)
@@ -139,14 +141,14 @@ func (s *Service) isCurrentSchema(v store.View, source []byte) bool {
 // text. rt is nil unless the tenant is reserved, in which case rt generates the text.
 func compileAt(v store.View, rt *ReservedTenant, source []byte) (*graph.Graph, int, error) {
 	if rt == nil {
-		g, err := compile(string(source), schema.MaxSource, v.Symbols(), schema.ValidateStored)
+		g, err := compile(string(source), schema.MaxSource, v.Symbols().NewUser(), schema.ValidateStored)
 		return g, len(source), err
 	}
 	text, err := rt.generateSchema(rt.viewWithoutSchema(v))
 	if err != nil {
 		return nil, 0, err
 	}
-	g, err := compileGenerated(text, v.Symbols())
+	g, err := compileGenerated(text, v.Symbols().NewUser())
 	return g, len(text), err
 }
 

@@ -72,10 +72,8 @@ func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, c
 		if err := change(collected); err != nil || len(collected.records) == 0 {
 			return err
 		}
-		c, err := collected.command(by)
-		if err == nil {
-			err = s.checkTenantLimit(&c, true)
-		}
+		c := collected.command(by)
+		err = s.checkTenantLimit(&c)
 		if err == nil {
 			_, err = s.propose(ctx, c)
 		}

@@ -2,14 +2,12 @@ package authz
 
 import (
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"iter"
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -28,18 +26,8 @@ const (
 	assertionsKey = "openfga/assertions/"
 )
 
-const (
-	// digestLen is the length of a SHA-256 digest in hex.
-	digestLen = 2 * sha256.Size
-	// recordOverhead is added to the size of each record that counts against maxModelsBytes.
-	recordOverhead = 200
-)
-
-const defaultModelsBytes = 128 << 20
-
-// maxModelsBytes is the maximum size of all models and assertions of a store.
-// It is a variable so that tests can lower it.
-var maxModelsBytes int64 = defaultModelsBytes
+// digestLen is the length of a SHA-256 digest in hex.
+const digestLen = 2 * sha256.Size
 
 // A Model is one version of a store's schema. It never changes.
 type Model struct {
@@ -56,18 +44,12 @@ type Model struct {
 type modelIndex struct {
 	// newest is the ID of the newest model. It is empty if the store has no model.
 	newest string
-	// bytes is the total size of all models and assertions.
-	bytes int64
 }
 
-// modelIndexAt returns the index of the store at v. Its record holds the size in 8 big-endian bytes,
-// followed by the ID of the newest model.
+// modelIndexAt returns the index of the store at v. Its record holds the ID of the newest model.
 func modelIndexAt(v store.View) modelIndex {
-	value, _, ok := v.Record(modelsKey)
-	if !ok {
-		return modelIndex{}
-	}
-	return modelIndex{newest: string(value[8:]), bytes: int64(binary.BigEndian.Uint64(value))}
+	value, _, _ := v.Record(modelsKey)
+	return modelIndex{newest: string(value)}
 }
 
 // A modelChange collects the record updates of one command that changes models or assertions.
@@ -79,32 +61,26 @@ type modelChange struct {
 }
 
 // set writes a record, or deletes it if value is nil. It does nothing if the record already has that
-// value. If isCounted is set, the record counts against maxModelsBytes.
-func (c *modelChange) set(key string, value []byte, isCounted bool) {
+// value.
+func (c *modelChange) set(key string, value []byte) {
 	old, _, exists := c.view.Record(key)
 	shouldExist := value != nil
 	if exists == shouldExist && string(old) == string(value) {
 		return
 	}
 	c.records = append(c.records, store.RecordUpdate{Key: key, Value: value, Delete: value == nil})
-	if isCounted && exists {
-		c.index.bytes -= int64(recordOverhead + len(old))
-	}
-	if isCounted && value != nil {
-		c.index.bytes += int64(recordOverhead + len(value))
-	}
 }
 
 // addModel makes m the newest model.
 func (c *modelChange) addModel(m Model) {
 	text := []byte(m.Schema)
 	textDigest, originalDigest := contentDigest(text), contentDigest(m.Original)
-	c.set(contentKey+textDigest, text, true)
+	c.set(contentKey+textDigest, text)
 	if originalDigest != textDigest {
-		c.set(contentKey+originalDigest, m.Original, true)
+		c.set(contentKey+originalDigest, m.Original)
 	}
-	c.set(modelKey+m.ID, []byte(textDigest+originalDigest+c.index.newest), true)
-	c.set(store.SchemaRecord, text, false)
+	c.set(modelKey+m.ID, []byte(textDigest+originalDigest+c.index.newest))
+	c.set(store.SchemaRecord, text)
 	c.index.newest = m.ID
 }
 
@@ -113,23 +89,17 @@ func (c *modelChange) setAssertions(model string, data []byte) {
 	if len(data) == 0 {
 		data = nil
 	}
-	c.set(assertionsKey+model, data, true)
+	c.set(assertionsKey+model, data)
 }
 
 // command returns the command that makes the change. The command fails if the models have changed
 // since c.view.
-func (c *modelChange) command(by Caller) (store.Command, error) {
-	if c.index.bytes > maxModelsBytes {
-		return store.Command{}, &Error{Reason: apierr.ModelsFull,
-			Message: fmt.Sprintf("the models and assertions of this store would exceed %d MiB", maxModelsBytes>>20),
-			Fix:     "models are never deleted; move the tuples and the models in use to a new store"}
-	}
-	index := append(binary.BigEndian.AppendUint64(nil, uint64(c.index.bytes)), c.index.newest...)
+func (c *modelChange) command(by Caller) store.Command {
 	return store.Command{
 		Kind: store.KindWrite, Tenant: c.view.Tenant(), Incarnation: c.view.Incarnation(), Actor: by.Name, Address: by.Address,
-		Records:       append(c.records, store.RecordUpdate{Key: modelsKey, Value: index}),
+		Records:       append(c.records, store.RecordUpdate{Key: modelsKey, Value: []byte(c.index.newest)}),
 		Preconditions: []store.Precondition{{Kind: store.PreRecordUnchanged, Record: modelsKey, Since: c.view.Revision()}},
-	}, nil
+	}
 }
 
 func contentDigest(content []byte) string {

@@ -89,7 +89,7 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 // storedRelations returns a map whose keys are the relations that have tuples. The value reports
 // whether any tuple of the relation has a caveat or an expiry.
 func (s *Service) storedRelations(v store.View) map[schema.TupleChange]bool {
-	symbols := s.node.Store().Symbols()
+	symbols := v.Symbols()
 	stored := map[schema.TupleChange]bool{}
 	for traits := range v.Shapes() {
 		shape := symbols.Shape(traits.Shape)

@@ -50,6 +50,11 @@ func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome
 		c.RequestID = s.newRequestID()
 		out, err = s.replicateOnce(ctx, c)
 	}
+	if errors.Is(err, member.ErrStoreFull) && !c.AddsData() {
+		// Without a request ID, a deletion needs no memory. It cannot be repeated then.
+		c.RequestID = ""
+		return s.replicateOnce(ctx, c)
+	}
 	if errors.Is(err, member.ErrUnknownOutcome) {
 		return s.retry(ctx, c, err)
 	}

@@ -140,7 +140,7 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 	if isStore(v) {
 		return c, tenantHasModels(tenant)
 	}
-	if err := s.checkTenantLimit(&c, true); err != nil {
+	if err := s.checkTenantLimit(&c); err != nil {
 		return c, err
 	}
 	c.Incarnation = v.Incarnation()

@@ -195,7 +195,7 @@ func TestSchema_NotInForceLeavesNoNames(t *testing.T) {
 		t.Fatal(got)
 	}
 	for _, name := range []string{"compared", "refused"} {
-		if w.node.Store().Symbols().Lookup(name) != 0 {
+		if !isCollected(func() bool { return w.node.Store().Symbols().Lookup(name) == 0 }) {
 			t.Errorf("the store keeps the name %q", name)
 		}
 	}

@@ -181,7 +181,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	w.want("import", "ok", importFuture())
 	large := Model{Original: make([]byte, MaxModelBytes), Schema: firstModel + "\n//" + strings.Repeat("x", 50_000)}
 	must[string](t)(w.WriteModel(ctx, ann, w.id, large))
-	before := w.node.Store().TenantSize(w.id)
+	before := w.node.Store().OwnerSize(store.Owner{Tenant: w.id})
 	ids := make([]string, 20)
 	var wg sync.WaitGroup
 	for i := range ids {
@@ -193,7 +193,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if grown := w.node.Store().TenantSize(w.id) - before; grown > 20_000 {
+	if grown := w.node.Store().OwnerSize(store.Owner{Tenant: w.id}) - before; grown > 20_000 {
 		t.Errorf("20 equal models take %d bytes", grown)
 	}
 	var listed []string
@@ -219,8 +219,6 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 }
 
 func TestWriteModel_HasLimits(t *testing.T) {
-	defer func(n int64) { maxModelsBytes = n }(maxModelsBytes)
-	maxModelsBytes = 10_000
 	w, ctx := newStoreWorld(t), t.Context()
 	id := w.model(firstModel)
 	write := func(m Model) string {
@@ -236,9 +234,9 @@ func TestWriteModel_HasLimits(t *testing.T) {
 	w.want("assertions", "ok", assert(id, 6000))
 	w.want("assertions again", "ok", assert(id, 7000))
 	w.want("read", 7000, len(must[[]byte](t)(w.Assertions(ctx, w.id, id))))
-	w.want("full", "MODELS_FULL", write(Model{Original: make([]byte, 5000), Schema: firstModel}))
 	w.want("no assertions", "ok", assert(id, 0))
-	w.want("room again", "ok", write(Model{Original: make([]byte, 5000), Schema: firstModel}))
+	w.setLimit(w.id, 200<<10)
+	w.want("full", "TENANT_FULL tenant", write(Model{Original: make([]byte, MaxModelBytes), Schema: firstModel}))
 }
 
 // With a cache that keeps every answer, questions that differ only in their model, context or

@@ -93,7 +93,7 @@ func (s *Service) writeToStore(
 		if err := validate(v, &c); err != nil {
 			return c, err
 		}
-		return c, s.checkTenantLimit(&c, c.Revokes)
+		return c, s.checkTenantLimit(&c)
 	}, 0)
 }
 

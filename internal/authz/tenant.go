@@ -17,6 +17,8 @@ type Tenant struct {
 	store.TenantInfo
 	// StoreName is the name of the OpenFGA store, or "" if the tenant is not a store.
 	StoreName string
+	// Size estimates the memory that the tenant holds on this node, in bytes.
+	Size int64
 }
 
 // CreateTenant creates an empty tenant and returns the token of its first view. It fails while a
@@ -165,7 +167,7 @@ func (s *Service) Tenants(ctx context.Context, after string, limit int) (tenants
 				if err != nil {
 					return nil, false, err
 				}
-				tenants = append(tenants, Tenant{t, st.Name})
+				tenants = append(tenants, Tenant{t, st.Name, s.tenantSize(t.Name)})
 			}
 		}
 		after = part[len(part)-1].Name

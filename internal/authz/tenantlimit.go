@@ -20,7 +20,7 @@ const (
 	maxSizeKey = "max-size/"
 	// minTenantLimit is the smallest limit that can be set, in bytes.
 	minTenantLimit = 64 << 10
-	// minLimitReserve is the smallest reserve for revocations. See checkTenantLimit.
+	// minLimitReserve is the smallest reserve for revocations. See reserveStarts.allows.
 	minLimitReserve = 1 << 20
 )
 
@@ -32,7 +32,7 @@ const (
 
 // A TenantLimit says how much memory a tenant uses, and how much it may use.
 type TenantLimit struct {
-	// Size is the tenant's size in bytes, as store.Store.TenantSize counts it.
+	// Size is the tenant's size in bytes, as tenantSize counts it.
 	Size int64
 	// MaxSize is the limit in bytes, or NoLimit.
 	MaxSize int64
@@ -60,7 +60,7 @@ func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, 
 	}
 	c.Kind = store.KindWrite
 	c.Records = []store.RecordUpdate{{Key: maxSizeKey + tenant, Value: strconv.AppendInt(nil, maxSize, 10), Delete: maxSize == DefaultLimit}}
-	// Use the store's reserve, because operators need to set limits most when the store is full.
+	// Bypass the store's limits, because operators need to set limits most when the store is full.
 	out, err := s.replicateReserved(ctx, c)
 	if err != nil {
 		return TenantLimit{}, proposeError(err)
@@ -83,7 +83,7 @@ func (s *Service) TenantLimit(ctx context.Context, tenant string) (TenantLimit, 
 		return TenantLimit{}, err
 	}
 	limit := s.limitOf(v.Tenant())
-	limit.Size = s.node.Store().TenantSize(v.Tenant())
+	limit.Size = s.tenantSize(v.Tenant())
 	return limit, nil
 }
 
@@ -109,37 +109,50 @@ func (s *Service) limitOf(tenant string) TenantLimit {
 	return unlimited
 }
 
-// reserveStarts remembers, for each tenant that is at its limit, the size from which this node counts
-// the tenant's reserve. That size is above the limit if an operator has lowered the limit.
-type reserveStarts struct {
-	// byTenant maps the name of a tenant to an int64.
-	byTenant sync.Map
+// tenantSize estimates the memory that a tenant holds on this node, in bytes.
+func (s *Service) tenantSize(tenant string) int64 {
+	return s.node.Store().OwnerSize(store.Owner{Tenant: tenant})
 }
 
-// checkTenantLimit refuses a command that would make its tenant larger than its limit. It always accepts
-// deletions. A command that may take access away, such as a ban or a new schema, sets canUseReserve and
-// may exceed the limit by an eighth, or by minLimitReserve if that is more. Concurrent writes are checked
-// against the same size, so together they can exceed the limit.
-func (s *Service) checkTenantLimit(c *store.Command, canUseReserve bool) error {
+// reserveStarts remembers, for each owner that is at its limit, the size from which this node counts
+// the owner's reserve. That size is above the limit if an operator has lowered the limit.
+type reserveStarts struct {
+	// byOwner maps a store.Owner to an int64.
+	byOwner sync.Map
+}
+
+// allows reports whether c keeps its owner, which has the given size, within limit. A command that takes
+// no memory is always allowed. One that only takes access away or only deletes may exceed the limit by
+// an eighth, or by minLimitReserve if that is more. Concurrent writes are checked against the same size,
+// so together they can exceed the limit.
+func (r *reserveStarts) allows(c *store.Command, size, limit int64) bool {
+	owner := store.Owner{Tenant: c.Tenant, Name: c.Owner}
+	if size < limit {
+		r.byOwner.Delete(owner)
+	}
+	growth := c.Growth()
+	if growth == 0 || size+growth <= limit {
+		return true
+	}
+	if c.AddsData() && !c.Revokes {
+		return false
+	}
+	start, _ := r.byOwner.LoadOrStore(owner, max(size, limit))
+	return size+growth <= max(start.(int64), limit)+max(limit/8, minLimitReserve)
+}
+
+// checkTenantLimit refuses a command that would make its tenant larger than its limit.
+func (s *Service) checkTenantLimit(c *store.Command) error {
 	name := strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
 	limit := s.limitOf(name).MaxSize
 	if limit == NoLimit || strings.HasPrefix(name, "_") {
 		return nil
 	}
-	size, growth := s.node.Store().TenantSize(c.Tenant), c.Growth()
-	if size < limit {
-		s.reserves.byTenant.Delete(name)
-	}
-	if growth == 0 || size+growth <= limit {
+	size := s.tenantSize(c.Tenant)
+	if s.reserves.allows(c, size, limit) {
 		return nil
-	}
-	if canUseReserve {
-		start, _ := s.reserves.byTenant.LoadOrStore(name, max(size, limit))
-		if size+growth <= max(start.(int64), limit)+max(limit/8, minLimitReserve) {
-			return nil
-		}
 	}
 	return &Error{Reason: apierr.TenantFull, Field: "tenant", Value: name,
 		Message: fmt.Sprintf("tenant %q uses %d KiB, and this write would exceed its limit of %d KiB", name, size>>10, limit>>10),
-		Fix:     `delete tuples, whose space is free once they have left the history, or ask the operator to raise the limit with "pemba tenant limit"`}
+		Fix:     `delete tuples by filter, whose space is free once they have left the history, or ask the operator to raise the limit with "pemba tenant limit"`}
 }

@@ -225,7 +225,7 @@ func (s *Service) setSuspended(ctx context.Context, call *Call, id string, suspe
 			return err
 		}
 		a.Suspended = suspend
-		c.write.UseMemoryReserve = suspend
+		c.write.Revokes = suspend
 		c.putAccount(a)
 		c.op.Resource = a.resource()
 		c.op.Account = a

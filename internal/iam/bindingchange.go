@@ -267,7 +267,7 @@ func (b *bindingsChange) remove(binding Binding) error {
 
 // finish checks the limit on the number of bindings, and that the resource keeps an owner.
 func (b *bindingsChange) finish() error {
-	b.c.write.UseMemoryReserve = !b.adds
+	b.c.write.Revokes = !b.adds
 	// Concurrent updates can leave a resource over the limit, so reject only changes that
 	// increase the number.
 	if b.count > MaxBindings && b.count > len(b.before) {

@@ -21,7 +21,7 @@ func (s *Service) CancelOperation(ctx context.Context, call *Call, id string) (*
 		if err != nil {
 			return nil, err
 		}
-		op.Token, err = s.tenant.Commit(ctx, c.auditCaller(), c.write)
+		op.Token, err = c.commit(c.auditCaller())
 		if !isConflict(err) {
 			return op, err
 		}

@@ -31,6 +31,8 @@ type change struct {
 
 	// requiredTuples holds the tuples that write already requires, to avoid duplicates.
 	requiredTuples map[tuple.Key]bool
+	// organizations holds the IDs of the organizations that the change's event concerns. See commit.
+	organizations []string
 	// operationBytes is the approximate stored size of op.
 	operationBytes int64
 	// reportedUsers is the number of users in op that the audit events of earlier batches of
@@ -68,14 +70,14 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 			return nil, err
 		}
 		c.setEvent(e)
-		c.op.Token, commitErr = s.tenant.Commit(ctx, c.auditCaller(), c.write)
+		c.op.Token, commitErr = c.commit(c.auditCaller())
 		if commitErr == nil {
 			s.operations.count(c.operationBytes)
 			call.Seen = c.op.Token
 			return c.op, nil
 		}
 		if !isConflict(commitErr) {
-			return nil, c.overLimit(commitErr)
+			return nil, commitErr
 		}
 	}
 	return nil, &Error{Reason: apierr.TooBusy, Message: "the data that this change depends on keeps changing", Fix: "try again later", Err: commitErr}

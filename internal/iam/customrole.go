@@ -130,7 +130,7 @@ func (s *Service) DeleteRole(ctx context.Context, call *Call, id string) (*Opera
 		c.drop(roleKey(id))
 		c.put(customRolesKey, slices.DeleteFunc(ids, func(other string) bool { return other == id }))
 		c.write.WriteSchema = true
-		c.write.UseMemoryReserve = true
+		c.write.Revokes = true
 		c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
 		c.op.Resource = r.resource()
 		c.op.Parent = organization
@@ -263,7 +263,7 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 		}
 	}
 	r.Permissions = sorted
-	c.write.UseMemoryReserve = len(added) == 0
+	c.write.Revokes = len(added) == 0
 	return c.countGrants(len(sorted) - oldCount)
 }
 

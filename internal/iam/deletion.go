@@ -59,7 +59,7 @@ func (c *change) saveJob(d *deletion) {
 // given status. deleteAfter is in Unix nanoseconds, and 0 selects the default delay. It returns the
 // new status of the resource and the time of the deletion.
 func (c *change) deleteLater(r Resource, status Status, deleteAfter int64) (Status, int64, error) {
-	c.write.UseMemoryReserve = true
+	c.write.Revokes = true
 	switch now := c.view.Time; {
 	case deleteAfter == 0:
 		deleteAfter = now + int64(defaultDeleteDelay)
@@ -212,7 +212,11 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 	if err := c.setJobEvent(&d, status); err != nil {
 		return false, err
 	}
-	_, err = s.tenant.Commit(ctx, maintenanceCaller, c.write)
+	_, err = c.commit(maintenanceCaller)
+	if err == nil && status == EventDone && d.Resource.Kind == OrganizationKind && d.Subject == (Subject{}) {
+		// Trigger a cleanup, which deletes the operations of the deleted organization.
+		s.operations.count(s.operations.bytes)
+	}
 	return more || marked, err
 }
 
@@ -272,12 +276,12 @@ func (c *change) endJob(d *deletion, canceled bool) error {
 	return nil
 }
 
-// systemChange starts a change that the server makes on its own behalf. The change may use the
-// store's memory reserve, so that it also succeeds when the store is full.
+// systemChange starts a change that the server makes on its own behalf. No limit on memory
+// applies to it, so a change that a caller can repeat must reset write.IsMaintenance.
 func (s *Service) systemChange(ctx context.Context, v *authz.ReservedView) *change {
 	return &change{
 		ctx: ctx, s: s, call: &Call{}, view: v, caller: &Caller{}, requiredTuples: map[tuple.Key]bool{},
-		write: authz.ReservedWrite{At: v, UseMemoryReserve: true},
+		write: authz.ReservedWrite{At: v, IsMaintenance: true},
 	}
 }
 

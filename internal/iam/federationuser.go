@@ -199,7 +199,7 @@ func (s *Service) DeleteFederationUsers(ctx context.Context, call *Call, federat
 			if err := c.authorizeUserRemoval(f.OrganizationID, isOneOf(users)); err != nil {
 				return err
 			}
-			c.write.UseMemoryReserve = true
+			c.write.Revokes = true
 			w := newCascade(c)
 			for _, u := range users {
 				if err := w.deleteUser(u.ID); err != nil {
@@ -223,7 +223,7 @@ func (s *Service) SuspendFederationUsers(ctx context.Context, call *Call, federa
 			if err := c.authorizeUserRemoval(f.OrganizationID, isOneOf(users)); err != nil {
 				return err
 			}
-			c.write.UseMemoryReserve = true
+			c.write.Revokes = true
 			c.op.Reason = reason
 			for _, u := range users {
 				c.put(disabledKey(u.ID), disabledRecord{Suspended: true})

@@ -58,13 +58,13 @@ func newEmptyIAMWith(t testing.TB, c cluster.Config) *testIAM {
 	s.clock.Store(time.Date(2026, 3, 14, 15, 9, 26, 0, time.UTC).UnixNano())
 	used := func(bool) int64 {
 		if s.full.Load() {
-			return 100
+			return 67 << 20
 		}
 		return 1
 	}
 	c.MinFreeDisk = -1
 	c.Now = s.clock.Load
-	c.MemoryLimit, c.MemoryUsed = 100, used
+	c.MemoryLimit, c.MemoryUsed = 100<<20, used
 	s.node = testnode.Open(t, c)
 	s.check = testnode.Checker(t, check.Options{})
 	t.Cleanup(func() {

@@ -98,7 +98,7 @@ func (s *Service) writeUses(ctx context.Context, used map[string]int64) error {
 	}
 	c := s.systemChange(ctx, v)
 	// These times are not important enough to be written when the store is full.
-	c.write.UseMemoryReserve = false
+	c.write.IsMaintenance = false
 	for id, ns := range used {
 		last, err := lastUse(v, id)
 		if err != nil {
@@ -113,6 +113,6 @@ func (s *Service) writeUses(ctx context.Context, used map[string]int64) error {
 	if len(c.write.Records) == 0 {
 		return nil
 	}
-	_, err = s.tenant.Commit(ctx, maintenanceCaller, c.write)
+	_, err = c.commit(maintenanceCaller)
 	return err
 }

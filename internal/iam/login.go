@@ -166,16 +166,15 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		if err != nil {
 			return nil, err
 		}
-		// A system change may use the memory reserve. When the store is full, people must still be
-		// able to sign in and delete data.
 		c := s.systemChange(ctx, v)
+		c.write.IsMaintenance = false
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(federationID)})
 		claims.TrustEmail = p.TrustEmail
 		l, refreshToken, err := c.login(call, federationID, &p, claims)
 		if err != nil {
 			return nil, asSignedTokenError(err)
 		}
-		token, err := s.tenant.Commit(ctx, authz.Caller{Name: l.subject().String(), Address: call.Address}, c.write)
+		token, err := c.commit(authz.Caller{Name: l.subject().String(), Address: call.Address})
 		if isConflict(err) {
 			continue
 		}
@@ -344,8 +343,6 @@ func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (
 	if _, err := c.activeOrganization(f.OrganizationID); err != nil {
 		return nil, err
 	}
-	// A sign-in may use the memory reserve, but not in order to create a user.
-	c.write.UseMemoryReserve = false
 	return c.createFederatedUser(f, name, verifiedEmail(claims))
 }
 

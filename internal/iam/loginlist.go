@@ -90,7 +90,7 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 		} else {
 			c.op.Organizations = scope.organizations
 		}
-		c.write.UseMemoryReserve = true
+		c.write.Revokes = true
 		c.op.SubjectIDs = []string{userID}
 		for _, l := range selected {
 			c.revokeLogin(l, &u, scope)

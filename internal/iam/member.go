@@ -105,7 +105,7 @@ func (c *change) updateMembers(id string, deltas []MemberDelta, last map[Subject
 	c.op.Resource = g.resource()
 	c.op.Group = g
 	if !adds {
-		c.write.UseMemoryReserve = true
+		c.write.Revokes = true
 		return nil
 	}
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: departuresKey(g.OrganizationID)})

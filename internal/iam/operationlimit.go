@@ -89,7 +89,7 @@ func (s *Service) deleteOldOperations(ctx context.Context) error {
 		// A finished operation does not change, so the command has no requirements, and two
 		// nodes may delete the same one.
 		if len(w.c.write.Updates) > 0 {
-			if _, err := s.tenant.Commit(ctx, maintenanceCaller, w.c.write); err != nil {
+			if _, err := w.c.commit(maintenanceCaller); err != nil {
 				return err
 			}
 		}
@@ -100,9 +100,9 @@ func (s *Service) deleteOldOperations(ctx context.Context) error {
 
 // deleteOldOperations adds the deletion of old operations to the command, and reports whether more
 // remain than the command can hold. It walks the expiry buckets from newest to oldest, keeps the
-// operations that fit into limit bytes, and deletes the finished ones beyond that. It skips the
-// buckets that expire within about a day, because maintenance deletes those soon and they also
-// hold idempotency keys.
+// operations that fit into limit bytes, and deletes the finished ones beyond that and those of deleted
+// organizations. It skips the buckets that expire within about a day, because maintenance deletes
+// those soon and they also hold idempotency keys.
 func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
 	c := w.c
 	now := c.view.Time
@@ -114,9 +114,11 @@ func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
 			if !found || !strings.HasPrefix(key, "operation/") {
 				continue
 			}
-			limit -= int64(len(record)) + operationOverhead
-			if limit >= 0 {
-				continue
+			if !isOwnerDeleted(c.view, key) {
+				limit -= int64(len(record)) + operationOverhead
+				if limit >= 0 {
+					continue
+				}
 			}
 			if len(c.write.Records) == maxDeletedOperations {
 				return true, nil

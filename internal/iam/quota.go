@@ -13,11 +13,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// quota counts the resources of a kind in a cloud or an organization.
+// quota counts the resources of a kind in a cloud or an organization, or the memory of an organization.
 type quota struct {
-	// id is the quota's ID in the API, of the form SERVICE.RESOURCES.count.
+	// id is the quota's ID in the API, of the form SERVICE.RESOURCES.count or .size.
 	id string
-	// kind is the kind of the resources that are counted.
+	// kind is the kind of the resources that are counted. It is empty for memoryQuota.
 	kind string
 	// scope is the kind of the resource that has the limit: CloudKind or OrganizationKind.
 	scope string
@@ -32,10 +32,17 @@ var quotas = []quota{
 	{"iam.saFederatedCredentials.count", FederatedCredentialKind, CloudKind},
 	{"resource-manager.folders.count", FolderKind, CloudKind},
 	{"resource-manager.clouds.count", CloudKind, OrganizationKind},
+	memoryQuota,
 }
 
-// maxQuotaLimit is the highest limit of a quota.
-const maxQuotaLimit = 1_000_000_000
+// memoryQuota limits the bytes that the store holds for an organization. See change.commit.
+var memoryQuota = quota{id: "resource-manager.memory.size", scope: OrganizationKind}
+
+// These are the highest limits of a quota that counts resources, and of memoryQuota.
+const (
+	maxQuotaLimit  = 1_000_000_000
+	maxMemoryLimit = 1 << 50
+)
 
 func (q *quota) service() string { return serviceOf(q.id) }
 
@@ -89,7 +96,7 @@ func (s *Service) Quota(ctx context.Context, call *Call, resource Resource, id s
 	if err := caller.authorizeGetQuotas(ctx, v, q.service(), resource); err != nil {
 		return nil, err
 	}
-	return q.stateAt(v, resource.ID), nil
+	return s.quotaAt(v, q, resource), nil
 }
 
 // Quotas lists the quotas of one service in a cloud or an organization.
@@ -114,7 +121,7 @@ func (s *Service) Quotas(ctx context.Context, call *Call, resource Resource, ser
 	var all []*Quota
 	for _, q := range quotas {
 		if q.scope == resource.Kind && q.service() == service {
-			all = append(all, q.stateAt(l.view, resource.ID))
+			all = append(all, s.quotaAt(l.view, &q, resource))
 		}
 	}
 	from, to, next := l.pageBounds(len(all))
@@ -160,11 +167,16 @@ func (c *Caller) authorizeGetQuotas(ctx context.Context, v *authz.ReservedView, 
 	return c.requirePermission(ctx, v, "quota-manager.quotaLimits.get", resource)
 }
 
-// stateAt returns the usage and limit of the quota in the cloud or organization with the ID scope.
-func (q *quota) stateAt(v *authz.ReservedView, scope string) *Quota {
+// quotaAt returns the usage and limit of a quota in a cloud or an organization. The usage of memory is
+// always this node's current one.
+func (s *Service) quotaAt(v *authz.ReservedView, q *quota, scope Resource) *Quota {
 	out := &Quota{ID: q.id}
-	out.Usage, _ = numberAt(v, q.usageKey(scope))
-	if limit, found := numberAt(v, q.limitKey(scope)); found {
+	if *q == memoryQuota {
+		out.Usage = s.tenant.OwnerSize(scope.String())
+	} else {
+		out.Usage, _ = numberAt(v, q.usageKey(scope.ID))
+	}
+	if limit, found := numberAt(v, q.limitKey(scope.ID)); found {
 		out.Limit = &limit
 	}
 	return out
@@ -187,7 +199,7 @@ func (s *Service) SetQuotaLimit(ctx context.Context, call *Call, resource Resour
 	if err != nil {
 		return nil, err
 	}
-	if err := checkQuotaLimit(limit); err != nil {
+	if err := q.checkLimit(limit); err != nil {
 		return nil, err
 	}
 	return s.change(ctx, call, "SetQuotaLimit", "Set quota limit", func(c *change) error {
@@ -209,6 +221,8 @@ func (s *Service) SetQuotaLimit(ctx context.Context, call *Call, resource Resour
 			c.putBytes(q.limitKey(resource.ID), strconv.AppendInt(nil, *limit, 10))
 		}
 		c.op.Resource = resource
+		// Operators need to set limits most when the store is full or the organization is at its limit.
+		c.write.IsMaintenance = true
 		return nil
 	})
 }
@@ -250,7 +264,7 @@ func (c *change) count(t tuple.Tuple, delta int64) {
 // cloud or organization that it is counted in. The quota is nil if the resource is not counted.
 func (c *change) quotaFor(t tuple.Tuple) (*quota, string) {
 	kind := resourceOf(t.Object.ID).Kind
-	i := slices.IndexFunc(quotas, func(q quota) bool { return q.kind == kind })
+	i := slices.IndexFunc(quotas, func(q quota) bool { return q.kind == kind && q != memoryQuota })
 	if i < 0 {
 		return nil, ""
 	}
@@ -314,9 +328,14 @@ func (c *change) overLimit(err error) error {
 		Err:      &LimitError{Name: id, Limit: e.Limit, Usage: e.Current, Required: e.Current + n.Add}}
 }
 
-func checkQuotaLimit(limit *int64) error {
-	if limit != nil && (*limit < 0 || *limit > maxQuotaLimit) {
-		return invalid("limit", strconv.FormatInt(*limit, 10), "invalid limit", "use 0 to 1,000,000,000, or none")
+// checkLimit returns an error if limit is out of range.
+func (q *quota) checkLimit(limit *int64) error {
+	highest, fix := int64(maxQuotaLimit), "use 0 to 1,000,000,000, or none"
+	if *q == memoryQuota {
+		highest, fix = maxMemoryLimit, "use a number of bytes up to 1 PiB, or none"
+	}
+	if limit != nil && (*limit < 0 || *limit > highest) {
+		return invalid("limit", strconv.FormatInt(*limit, 10), "invalid limit", fix)
 	}
 	return nil
 }
@@ -325,8 +344,9 @@ func checkQuotaLimit(limit *int64) error {
 // limit is out of range.
 func CheckQuota(kind, id string, limit *int64) error {
 	// Only the kind matters here, so a placeholder stands in for the ID.
-	if _, err := quotaOf(Resource{kind, "any"}, id); err != nil {
+	q, err := quotaOf(Resource{kind, "any"}, id)
+	if err != nil {
 		return err
 	}
-	return checkQuotaLimit(limit)
+	return q.checkLimit(limit)
 }

@@ -72,7 +72,7 @@ func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, ac
 		}
 		c.op.Resource = r
 		c.op.Parent = parent
-		c.write.UseMemoryReserve = next == RunsAs{}
+		c.write.Revokes = next == RunsAs{}
 		return c.setAccounts(kind, r, path, old, next)
 	})
 }

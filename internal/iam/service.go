@@ -103,7 +103,7 @@ func New(c Config) *Service {
 		trailSlot:  make(chan struct{}, 1),
 	}
 	s.operations.init(maxOperationBytes)
-	s.revocations = revocationLimit{subjectLimit: maxSubjectRevocations, organizationLimit: maxOrganizationRevocations, counts: map[string]int{}}
+	s.revocations = revocationLimit{subjectLimit: maxSubjectRevocations, counts: map[Subject]int{}}
 	s.signInLog.Rate = authz.NewLimit(1)
 	s.callers.seed = maphash.MakeSeed()
 	s.credentials.byKey = c.CountKeys

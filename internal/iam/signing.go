@@ -122,7 +122,7 @@ func (s *Service) retireKeys(ctx context.Context) error {
 	r.Keys = kept
 	c.put(signingKey, &r)
 	c.setEvent(&Event{Kind: deleteSigningKeysEvent})
-	if _, err = s.tenant.Commit(ctx, maintenanceCaller, c.write); isConflict(err) {
+	if _, err = c.commit(maintenanceCaller); isConflict(err) {
 		// The next round of maintenance tries again.
 		return nil
 	}
@@ -165,7 +165,7 @@ func (s *Service) changeKeys(ctx context.Context, caller, event string, do func(
 
 // commitAndWait commits a change and waits until this node has applied it.
 func (s *Service) commitAndWait(ctx context.Context, caller authz.Caller, c *change) error {
-	token, err := s.tenant.Commit(ctx, caller, c.write)
+	token, err := c.commit(caller)
 	if err != nil {
 		return err
 	}

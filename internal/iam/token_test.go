@@ -171,10 +171,10 @@ func TestRevokeToken_IsPermanent(t *testing.T) {
 	}
 }
 
-// Revocations are stored even if the store is full, so they need a limit of their own.
+// One account must not be able to use up its organization's memory by revoking tokens.
 func TestRevokeToken_IsLimited(t *testing.T) {
 	s := newTestIAM(t)
-	s.revocations.subjectLimit, s.revocations.organizationLimit = 2, 3
+	s.revocations.subjectLimit = 2
 	// Move to the start of an hour, so that the hourly limit is not reset during the test.
 	s.pass(time.Hour - time.Duration(s.now().Time)%time.Hour)
 	in := s.newFolder("f")
@@ -196,7 +196,6 @@ func TestRevokeToken_IsLimited(t *testing.T) {
 	if err := revoke(ofOther[0]); err != nil {
 		t.Error(err)
 	}
-	s.refuses("TOO_MANY_REVOCATIONS", revoke(ofOther[1]))
 	s.pass(time.Hour)
 	if err := revoke(ofFlooder[2]); err != nil {
 		t.Error(err)

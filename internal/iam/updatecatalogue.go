@@ -42,7 +42,7 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 		return err
 	}
 	c.setEvent(&Event{Kind: updateCatalogueEvent})
-	_, err = s.tenant.Commit(ctx, maintenanceCaller, c.write)
+	_, err = c.commit(maintenanceCaller)
 	if isConflict(err) {
 		// The next round of maintenance tries again.
 		return nil

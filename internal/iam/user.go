@@ -421,7 +421,7 @@ func (c *change) leaveOrganization(u *User, organization Resource) error {
 	for _, l := range logins {
 		c.revokeLogin(l, u, loginScope{organizations: []string{organization.ID}})
 	}
-	c.write.UseMemoryReserve = true
+	c.write.Revokes = true
 	c.put(userKey(u.ID), u)
 	c.remove(userTuple(organization, who))
 	c.put(departuresKey(organization.ID), c.op.ID)

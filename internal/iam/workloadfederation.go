@@ -207,7 +207,7 @@ func (s *Service) UpdateWorkloadFederation(ctx context.Context, call *Call, u Wo
 		if err := c.rename(Resource{FolderKind, f.FolderID}, WorkloadFederationKind, old.Name, f.Name, f.ID); err != nil {
 			return err
 		}
-		c.write.UseMemoryReserve = f.Disabled && !old.Disabled
+		c.write.Revokes = f.Disabled && !old.Disabled
 		c.put(workloadFederationKey(f.ID), f)
 		c.op.Resource = f.resource()
 		c.op.WorkloadFederation = f

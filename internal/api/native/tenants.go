@@ -48,7 +48,7 @@ func (s *tenantServer) ListTenants(ctx context.Context, r *pembav1.ListTenantsRe
 		reply.Restoring = s.service.Restoring(ctx)
 	}
 	for _, t := range tenants {
-		reply.Tenants = append(reply.Tenants, &pembav1.Tenant{Name: t.Name, Incarnation: t.Incarnation, StoreName: t.StoreName})
+		reply.Tenants = append(reply.Tenants, &pembav1.Tenant{Name: t.Name, Incarnation: t.Incarnation, StoreName: t.StoreName, SizeBytes: t.Size})
 	}
 	if more {
 		reply.NextPageToken = tenants[len(tenants)-1].Name

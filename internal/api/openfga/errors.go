@@ -75,7 +75,6 @@ var (
 		apierr.MessageTooLarge: overLimit,
 		apierr.TooLarge:        overLimit,
 		apierr.ModelTooLarge:   overLimit,
-		apierr.ModelsFull:      overLimit,
 		apierr.InvalidSchema:   invalidModel,
 	}
 	byCode = map[apierr.Code]errorCode{

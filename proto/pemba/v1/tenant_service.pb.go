@@ -244,7 +244,9 @@ type Tenant struct {
 	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Name of the tenant as an OpenFGA store. It is empty for other tenants. The schema of a store is
 	// its newest model.
-	StoreName     string `protobuf:"bytes,3,opt,name=store_name,json=storeName,proto3" json:"store_name,omitempty"`
+	StoreName string `protobuf:"bytes,3,opt,name=store_name,json=storeName,proto3" json:"store_name,omitempty"`
+	// Estimated memory of the tenant on the node that answers, as in TenantLimit.
+	SizeBytes     int64 `protobuf:"varint,4,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +300,13 @@ func (x *Tenant) GetStoreName() string {
 		return x.StoreName
 	}
 	return ""
+}
+
+func (x *Tenant) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
 }
 
 // DeleteTenantRequest names a tenant.
@@ -386,7 +395,8 @@ func (*DeleteTenantResponse) Descriptor() ([]byte, []int) {
 // TenantLimit says how much memory a tenant uses, and how much it may use.
 type TenantLimit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Estimated size of the tenant's tuples, schema, history and recent request IDs.
+	// Estimated memory of the tenant's tuples, names, history, metadata, recent request IDs, and
+	// schemas as text and in compiled form.
 	SizeBytes int64 `protobuf:"varint,1,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// The limit, or 0 if there is none.
 	MaxSizeBytes int64 `protobuf:"varint,2,opt,name=max_size_bytes,json=maxSizeBytes,proto3" json:"max_size_bytes,omitempty"`
@@ -1344,12 +1354,14 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\x13ListTenantsResponse\x12*\n" +
 	"\atenants\x18\x01 \x03(\v2\x10.pemba.v1.TenantR\atenants\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1c\n" +
-	"\trestoring\x18\x03 \x03(\tR\trestoring\"]\n" +
+	"\trestoring\x18\x03 \x03(\tR\trestoring\"|\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1d\n" +
 	"\n" +
-	"store_name\x18\x03 \x01(\tR\tstoreName\")\n" +
+	"store_name\x18\x03 \x01(\tR\tstoreName\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x04 \x01(\x03R\tsizeBytes\")\n" +
 	"\x13DeleteTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
 	"\x14DeleteTenantResponse\"l\n" +

@@ -43,8 +43,9 @@ func newTenantListCommand(env *cli.Env) *cobra.Command {
 	return env.ClusterCommand(&cobra.Command{
 		Use:   "list",
 		Short: "List the tenants, one per line",
-		Long:  "List the tenants, one per line. The ID of an OpenFGA store is followed by a tab and its name.",
-		Args:  cli.ExactArgs(0),
+		Long: `List the tenants, one per line. Each name is followed by a tab and the memory that the tenant
+holds, as "pemba tenant limit" counts it. An OpenFGA store has its name in a third column.`,
+		Args: cli.ExactArgs(0),
 	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, _ []string) error {
 		for t, err := range c.ListTenants(ctx) {
 			if err != nil {
@@ -62,6 +63,7 @@ func newTenantListCommand(env *cli.Env) *cobra.Command {
 type tenantJSON struct {
 	Name        string `json:"name"`
 	Incarnation uint64 `json:"incarnation"`
+	SizeBytes   int64  `json:"size_bytes"`
 	StoreName   string `json:"store_name,omitempty"`
 }
 
@@ -70,11 +72,11 @@ func printTenant(stdio *cli.IO, t client.Tenant) (err error) {
 	case t.IsRestoring:
 		fmt.Fprintf(stdio.Err, "note: tenant %s is being restored; if that was interrupted, repeat it or delete the tenant\n", t.Name)
 	case stdio.JSON:
-		err = cli.PrintJSON(stdio.Out, tenantJSON{t.Name, t.Incarnation, t.StoreName})
+		err = cli.PrintJSON(stdio.Out, tenantJSON{t.Name, t.Incarnation, t.Size, t.StoreName})
 	case t.StoreName != "":
-		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\n", t.Name, t.StoreName)
+		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\t%s\n", t.Name, cli.BytesText(t.Size), t.StoreName)
 	default:
-		_, err = fmt.Fprintln(stdio.Out, t.Name)
+		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\n", t.Name, cli.BytesText(t.Size))
 	}
 	return err
 }

@@ -25,9 +25,10 @@ func newTenantLimitCommand(env *cli.Env) *cobra.Command {
 cannot fill the store. --default shows or sets the limit of all tenants without their own;
 initially there is none.
 
-The size is an estimate of the memory for the tenant's tuples, schema, history and recent
-request IDs. At its limit, writes that add data fail with TENANT_FULL. Deletions still work,
-and there is a reserve for bans and schemas.`,
+The size is an estimate of the memory for the tenant's tuples, names, history, metadata,
+recent request IDs and compiled schemas. At its limit, writes that add data fail with
+TENANT_FULL. Deletions still work, and there is a reserve for bans. For an organization of
+the IAM, set the quota resource-manager.memory.size with "pemba iam quota set".`,
 		Example: `  pemba tenant limit acme --max-size 500MiB
   pemba tenant limit --default --max-size 100MiB
   pemba tenant limit acme --max-size default`,

@@ -81,7 +81,10 @@ func newQuotaSetCommand(env *cli.Env) *cobra.Command {
 		Use: "set RESOURCE QUOTA LIMIT", Short: "Limit how many resources a cloud or an organization contains",
 		Long: `Limit how many resources of a kind a cloud or an organization contains. "none" removes the
 limit. If there are more resources than the limit allows, they stay, but no others can be
-created. Only operators, the owners of the first organization, may do this.`,
+created. Only operators, the owners of the first organization, may do this.
+
+The quota resource-manager.memory.size limits the memory of an organization, in bytes, as
+"pemba tenant limit" does for a tenant.`,
 		Example: "  pemba iam quota set cloud/b1g0123456789abcdefg iam.serviceAccounts.count 100",
 		Args:    cli.ExactArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {

@@ -28,6 +28,7 @@ const titles: Record<string, string> = {
   "iam.saFederatedCredentials.count": "Federated credentials",
   "resource-manager.folders.count": "Folders",
   "resource-manager.clouds.count": "Clouds",
+  "resource-manager.memory.size": "Memory in bytes",
 };
 const titleOf = (q: Quota) => titles[q.quotaId] ?? q.quotaId;
 

@@ -1,0 +1,198 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// sharedLimit is the memory limit of a sharedStore.
+const sharedLimit = 16 << 20
+
+// A sharedStore is a node with little memory, which several owners fill. Virtual time stands still while
+// they do, so the periodic measurement never helps the leader.
+type sharedStore struct {
+	t *testing.T
+	*Node
+	written int
+}
+
+func withSharedStore(t *testing.T, test func(s *sharedStore)) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := gated(t, func(c *Config) {
+			c.MemoryLimit = sharedLimit
+			c.MemoryUsed = func(bool) int64 { return 0 }
+			c.stateSize = (*store.Store).Size
+		})
+		synctest.Wait()
+		test(&sharedStore{t: t, Node: n})
+		closed(t, n)
+	})
+}
+
+// create creates a tenant with a little data.
+func (s *sharedStore) create(creator, tenant string) {
+	propose(s.t, s.Node, store.Command{Kind: store.KindCreateTenant, Tenant: tenant, Actor: creator, Records: []store.RecordUpdate{{Key: "k"}}})
+}
+
+// command returns a write of new tuples, of about a kilobyte each.
+func (s *sharedStore) command(owner store.Owner, tuples int, revokes bool) store.Command {
+	c := store.Command{Kind: store.KindWrite, Tenant: owner.Tenant, Owner: owner.Name, Revokes: revokes}
+	for range tuples {
+		s.written++
+		object := tuple.Object{Type: "doc", ID: fmt.Sprintf("%0900d", s.written)}
+		c.Updates = append(c.Updates, store.Update{Op: store.OpTouch, Tuple: tuple.Tuple{Object: object, Relation: "r", Subject: tuple.Subject{Type: "u", ID: "a"}}})
+	}
+	return c
+}
+
+// try proposes c, and returns the leader's refusal or nil.
+func (s *sharedStore) try(c store.Command) *member.StoreFullError {
+	out, err := s.Propose(s.t.Context(), c)
+	full, isFull := errors.AsType[*member.StoreFullError](err)
+	if !isFull && (err != nil || out.Err() != nil) {
+		s.t.Errorf("got %v and %v, want success or a full store", err, out.Err())
+	}
+	return full
+}
+
+// fill writes until the leader refuses, and returns the refusal.
+func (s *sharedStore) fill(owner store.Owner, revokes bool) *member.StoreFullError {
+	for _, tuples := range []int{50, 1} {
+		for s.store.Size() < 2*sharedLimit && s.try(s.command(owner, tuples, revokes)) == nil {
+		}
+	}
+	full := s.try(s.command(owner, 1, revokes))
+	if full == nil {
+		s.t.Fatalf("%s has written %d bytes, want a refusal", owner, s.store.Size())
+	}
+	return full
+}
+
+// wantFilled checks which share of the memory limit is in use.
+func (s *sharedStore) wantFilled(what string, want float64) {
+	s.t.Helper()
+	if got := float64(s.store.Size()) / sharedLimit; got < want-0.012 || got > want+0.012 {
+		s.t.Errorf("%s: got %.3f of the memory in use, want %.3f", what, got, want)
+	}
+}
+
+func (s *sharedStore) wantRoom(owner store.Owner, revokes bool) {
+	s.t.Helper()
+	if full := s.try(s.command(owner, 1, revokes)); full != nil {
+		s.t.Errorf("%s, with Revokes %v: got %v, want success", owner, revokes, full)
+	}
+}
+
+var hog, bank = store.Owner{Tenant: "hog"}, store.Owner{Tenant: "bank"}
+
+// Empty and reserved tenants are not owners.
+func TestMemory_ASingleOwnerCanUseAll(t *testing.T) {
+	withSharedStore(t, func(s *sharedStore) {
+		s.create("ops", "hog")
+		s.create("ops", "_limits")
+		s.fill(hog, false)
+		s.wantFilled("grants", fullMemory)
+		s.fill(hog, true)
+		s.wantFilled("bans", exhaustedMemory)
+	})
+}
+
+func TestMemory_OneOwnerLeavesRoomForOthers(t *testing.T) {
+	organization := func(name string) store.Owner { return store.Owner{Tenant: "_iam", Name: name} }
+	for _, owners := range [][3]store.Owner{{hog, bank, organization("small")}, {organization("large"), organization("small"), bank}} {
+		withSharedStore(t, func(s *sharedStore) {
+			large, second, third := owners[0], owners[1], owners[2]
+			for _, tenant := range []string{"hog", "bank", "_iam"} {
+				s.create("ops", tenant)
+			}
+			s.wantRoom(organization("small"), false)
+			full := s.fill(large, false)
+			s.wantFilled("grants", openPart*fullMemory)
+			if text := full.Error(); !strings.Contains(text, large.String()) || !strings.Contains(text, "share") || !strings.Contains(text, "--memory-limit") {
+				t.Errorf("got %q, want the owner, its share and the flag", text)
+			}
+			s.fill(large, true)
+			s.wantFilled("bans", openPart*fullMemory+(exhaustedMemory-fullMemory)/2)
+			s.wantRoom(second, false)
+			s.wantRoom(third, false)
+
+			// Even two owners cannot prevent the revocations of a third.
+			s.fill(second, false)
+			s.fill(second, true)
+			s.wantRoom(third, true)
+		})
+	}
+}
+
+// Deleted tuples stay in the history, and deletions leave the outcomes of their request IDs.
+func TestMemory_DeletionsDoNotRenewTheReserve(t *testing.T) {
+	withSharedStore(t, func(s *sharedStore) {
+		s.create("ops", "hog")
+		s.create("ops", "bank")
+		s.fill(hog, false)
+		bans := s.command(hog, 20, true)
+		deletion := store.Command{Kind: store.KindWrite, Tenant: hog.Tenant}
+		for _, u := range bans.Updates {
+			deletion.Updates = append(deletion.Updates, store.Update{Op: store.OpDelete, Tuple: u.Tuple})
+		}
+		for s.store.Size() < sharedLimit && s.try(bans) == nil {
+			propose(s.t, s.Node, deletion)
+		}
+		repeatable := store.Command{Kind: store.KindWrite, Tenant: hog.Tenant, Updates: deletion.Updates[:1]}
+		for i := 0; s.store.Size() < sharedLimit; i++ {
+			ms := s.Now().UnixMilli()
+			repeatable.RequestID = fmt.Sprintf("%08x-%04x-7000-8000-%012d", ms>>16, ms&0xffff, i)
+			if s.try(repeatable) != nil {
+				break
+			}
+		}
+		s.wantFilled("rewritten bans", openPart*fullMemory+(exhaustedMemory-fullMemory)/2)
+		propose(s.t, s.Node, deletion)
+		s.wantRoom(bank, false)
+	})
+}
+
+func TestMemory_ManyTenantsOfOneCallerLeaveRoomForOthers(t *testing.T) {
+	withSharedStore(t, func(s *sharedStore) {
+		s.create("ops", "bank")
+		s.try(s.command(bank, 500, false))
+		var many []store.Owner
+		for i := range 40 {
+			many = append(many, store.Owner{Tenant: fmt.Sprint("t", i)})
+			s.create("mallory", many[i].Tenant)
+		}
+		for _, owner := range many {
+			s.fill(owner, false)
+		}
+		s.wantFilled("grants", crowdedPart*fullMemory)
+		s.wantRoom(bank, false)
+		for _, owner := range many {
+			s.fill(owner, true)
+		}
+		s.wantRoom(bank, true)
+	})
+}
+
+func TestMemory_WritesInFlightCount(t *testing.T) {
+	withSharedStore(t, func(s *sharedStore) {
+		s.create("ops", "hog")
+		s.create("ops", "bank")
+		var writers sync.WaitGroup
+		for range 24 {
+			c := s.command(hog, 1000, false)
+			writers.Go(func() { s.try(c) })
+		}
+		writers.Wait()
+		if got := float64(s.store.Size()) / sharedLimit; got > openPart*fullMemory || got < 0.3 {
+			t.Errorf("got %.3f of the memory in use, want 0.3 to %.3f", got, openPart*fullMemory)
+		}
+	})
+}

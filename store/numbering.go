@@ -1,0 +1,101 @@
+package store
+
+import (
+	"maps"
+	"slices"
+	"sync"
+)
+
+// A numbering assigns small positive numbers to keys, and counts the users of each key. A key that
+// loses its last user is removed, and its number is assigned again. It is safe for concurrent use.
+type numbering[K comparable] struct {
+	// mu guards all other fields.
+	mu      sync.RWMutex
+	numbers map[K]uint32
+	// entries is indexed by the number. The first element is never used.
+	entries []numberedKey[K]
+	// firstFree is a lower bound for the numbers that are not in use.
+	firstFree int
+	// peak is the largest size that the map numbers has had.
+	peak int
+}
+
+// A numberedKey is the key of one number. The number is free if users is 0.
+type numberedKey[K comparable] struct {
+	key   K
+	users uint32
+}
+
+func newNumbering[K comparable]() *numbering[K] {
+	return &numbering[K]{numbers: map[K]uint32{}, entries: make([]numberedKey[K], 1), firstFree: 1}
+}
+
+// acquire adds a user to key and returns the key's number. A new key gets the lowest free number,
+// because tables that are indexed by these numbers should stay small.
+func (t *numbering[K]) acquire(key K) uint32 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	number, isKnown := t.numbers[key]
+	if isKnown {
+		t.entries[number].users++
+		return number
+	}
+	for t.firstFree < len(t.entries) && t.entries[t.firstFree].users > 0 {
+		t.firstFree++
+	}
+	if t.firstFree == len(t.entries) {
+		t.entries = append(t.entries, numberedKey[K]{})
+	}
+	number = uint32(t.firstFree)
+	t.entries[number] = numberedKey[K]{key: key, users: 1}
+	t.numbers[key] = number
+	t.peak = max(t.peak, len(t.numbers))
+	return number
+}
+
+// release removes a user from the key with this number.
+func (t *numbering[K]) release(number uint32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	entry := &t.entries[number]
+	entry.users--
+	if entry.users > 0 {
+		return
+	}
+	delete(t.numbers, entry.key)
+	*entry = numberedKey[K]{}
+	t.firstFree = min(t.firstFree, int(number))
+	t.shrink()
+}
+
+// shrink returns unused memory, which neither maps nor slices do by themselves. Its amortized cost is
+// constant. The caller must hold mu.
+func (t *numbering[K]) shrink() {
+	for len(t.entries) > 1 && t.entries[len(t.entries)-1].users == 0 {
+		t.entries = t.entries[:len(t.entries)-1]
+	}
+	if len(t.entries) < cap(t.entries)/4 {
+		t.entries = slices.Clone(t.entries)
+	}
+	if len(t.numbers) < t.peak/4 {
+		t.numbers = maps.Collect(maps.All(t.numbers))
+		t.peak = len(t.numbers)
+	}
+}
+
+// number returns the number of key, or 0 if it has none.
+func (t *numbering[K]) number(key K) uint32 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.numbers[key]
+}
+
+// key returns the key with this number, or the zero key if the number is 0 or free.
+func (t *numbering[K]) key(number uint32) (key K) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if int(number) < len(t.entries) {
+		key = t.entries[number].key
+	}
+	return key
+}

@@ -1,0 +1,192 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sort"
+)
+
+// MaxOwnerName limits Command.Owner, in bytes.
+const MaxOwnerName = 128
+
+// An Owner is whoever memory is charged to: a tenant, or one of several parties that share a tenant,
+// such as an organization of the IAM.
+type Owner struct {
+	Tenant string
+	// Name is the Command.Owner of the writes. It is empty for the tenant itself.
+	Name string
+}
+
+// String returns the owner as error messages name it.
+func (o Owner) String() string {
+	if o.Name != "" {
+		return o.Name
+	}
+	return fmt.Sprintf("tenant %q", o.Tenant)
+}
+
+// RecordOwner returns the Command.Owner that has written the record key, or "" if there is no such record.
+func (v View) RecordOwner(key string) string {
+	record := v.g.records.at(key, v.rev)
+	if record == nil {
+		return ""
+	}
+	return v.g.syms.Name(record.owner)
+}
+
+// ownership records which named owner has written each tuple version of a generation, and how much
+// memory each has. A version stays charged to its writer, whoever deletes it. In a tenant whose
+// commands name no owner, the ownership stays empty.
+type ownership struct {
+	// marks ascends by reference. The versions before the first mark have no named owner.
+	marks slab[ownerMark]
+	// accounts holds the memory of each owner. Only the writer accesses it.
+	accounts map[Sym]ownerAccount
+}
+
+// An ownerMark says that owner has written the tuple versions from the reference first up to the
+// next mark. The owner 0 is the tenant itself.
+type ownerMark struct {
+	first uint32
+	owner Sym
+}
+
+// An ownerAccount is the estimated memory of one owner's tuple versions and record versions, in bytes.
+type ownerAccount struct {
+	// held includes dead versions, which stay in memory until the next compaction.
+	held, dead int64
+}
+
+// ownerOf returns the owner of the tuple version ref. Readers may call it.
+func (o *ownership) ownerOf(ref uint32) Sym {
+	n := sort.Search(int(o.marks.len()), func(i int) bool { return o.marks.at(uint32(i+1)).first > ref })
+	if n == 0 {
+		return 0
+	}
+	return o.marks.at(uint32(n)).owner
+}
+
+// mark records that owner has written the tuple versions from ref on. ref must be greater than in
+// all earlier calls.
+func (o *ownership) mark(ref uint32, owner Sym) {
+	last := Sym(0)
+	if n := o.marks.len(); n > 0 {
+		last = o.marks.at(n).owner
+	}
+	if owner == last {
+		return
+	}
+	_, mark := o.marks.next()
+	*mark = ownerMark{first: ref, owner: owner}
+	o.marks.publish()
+}
+
+// charge adds to the account of a named owner. It does nothing for the owner 0.
+func (o *ownership) charge(owner Sym, change ownerAccount) {
+	if owner == 0 {
+		return
+	}
+	if o.accounts == nil {
+		o.accounts = map[Sym]ownerAccount{}
+	}
+	account := o.accounts[owner]
+	o.accounts[owner] = ownerAccount{held: account.held + change.held, dead: account.dead + change.dead}
+}
+
+// chargeVersion charges the tuple version ref to owner. Calls must be in ascending order of ref.
+func (g *generation) chargeVersion(ref uint32, owner Sym) {
+	g.owners.mark(ref, owner)
+	if owner != 0 {
+		g.owners.charge(owner, ownerAccount{held: g.bytesOfVersion(ref)})
+	}
+}
+
+// creditVersion counts the tuple version ref as dead in its owner's account.
+func (g *generation) creditVersion(ref uint32) {
+	owner := g.owners.ownerOf(ref)
+	if owner != 0 {
+		g.owners.charge(owner, ownerAccount{dead: g.bytesOfVersion(ref)})
+	}
+}
+
+// bytesOfVersion estimates the memory of a tuple version as if it shared no name with another.
+func (g *generation) bytesOfVersion(ref uint32) int64 {
+	ver := g.versions.at(ref)
+	_, object := g.objectName(ver.object)
+	_, subject := g.objectName(ver.subject)
+	_, context := g.caveat(g.meta(ver).caveat)
+	return tupleBytes(object, subject, context)
+}
+
+// putRecord adds a record version, charges it to its owner, and returns its reference.
+func (g *generation) putRecord(v recordVersion) uint32 {
+	g.owners.charge(v.owner, ownerAccount{held: v.bytes()})
+	return g.records.put(v)
+}
+
+// creditRecord is called when the horizon has reached the record version ref. It counts the memory of
+// the key's previous version as dead, and also that of ref if it is a deletion. It may be repeated.
+func (g *generation) creditRecord(ref uint32) {
+	credit := func(v *recordVersion) {
+		if v.isDead {
+			return
+		}
+		v.isDead = true
+		g.deadRecordBytes += v.bytes()
+		g.owners.charge(v.owner, ownerAccount{dead: v.bytes()})
+	}
+	v := g.records.versions.at(ref)
+	if v.older != 0 {
+		credit(g.records.versions.at(v.older))
+	}
+	if v.isDeletion {
+		credit(v)
+	}
+}
+
+// writeOwners writes the marks of owners, if there are any, in as many sections as their size requires.
+func writeOwners(sw *sectionWriter, owners *ownership, syms *Symbols) {
+	var b []byte
+	for i := uint32(1); i <= owners.marks.len(); i++ {
+		mark := owners.marks.at(i)
+		b = binary.AppendUvarint(b, uint64(mark.first))
+		b = appendString(b, syms.Name(mark.owner))
+		if len(b) >= bytesPerSection || i == owners.marks.len() {
+			sw.section(sectionOwners, b)
+			b = nil
+		}
+	}
+}
+
+// loadOwners reads a section that writeOwners has written. It follows the tenant's tuple versions.
+func (l *loader) loadOwners(r *reader) error {
+	if l.cur == nil {
+		return errors.New("owners without a tenant")
+	}
+	g := l.cur.g
+	for len(r.data) > 0 && r.err == nil {
+		first, name := r.uvarint(), r.string()
+		previous := uint64(0)
+		if n := g.owners.marks.len(); n > 0 {
+			previous = uint64(g.owners.marks.at(n).first)
+		}
+		if r.err == nil && (first <= previous || first > uint64(g.versions.len())) {
+			return fmt.Errorf("an owner from tuple version %d on, after one from %d on, of %d versions", first, previous, g.versions.len())
+		}
+		g.owners.mark(uint32(first), g.syms.Intern(name))
+	}
+	return r.end()
+}
+
+// chargeLoadedVersions charges the tuple versions of a restored generation according to its marks.
+func (g *generation) chargeLoadedVersions() {
+	end := g.versions.len() + 1
+	for i := g.owners.marks.len(); i > 0; i-- {
+		mark := g.owners.marks.at(i)
+		for ref := mark.first; ref < end; ref++ {
+			g.owners.charge(mark.owner, ownerAccount{held: g.bytesOfVersion(ref)})
+		}
+		end = mark.first
+	}
+}
