@@ -300,8 +300,9 @@ const (
 	ReasonNoLeader Reason = "NO_LEADER"
 	// ReasonShuttingDown has the code UNAVAILABLE. The node is shutting down. Try another node.
 	ReasonShuttingDown Reason = "SHUTTING_DOWN"
-	// ReasonDiskFull has the code UNAVAILABLE. The node accepts no writes because its disk is
-	// almost full. Free space on the disk of the data directory.
+	// ReasonDiskFull has the code UNAVAILABLE. The disks are almost full. Changes that take access
+	// away still work until half of the reserve is used. Free space on the disk of the data
+	// directory.
 	ReasonDiskFull Reason = "DISK_FULL"
 	// ReasonSchemaBusy has the code UNAVAILABLE. The schema kept changing during the request. Try
 	// again later.

@@ -22,6 +22,9 @@ func (n *Node) admitMessage(rpc raft.RPC) error {
 		}
 	}
 	id := n.disk.identity.get()
+	if id.isRolledBack() && isElection(rpc) {
+		return errRolledBack
+	}
 	if err := n.admitStage(id, rpc); err != nil {
 		return err
 	}

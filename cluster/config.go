@@ -85,8 +85,8 @@ type Config struct {
 	// MaxQueued limits the commands that wait to be proposed. Beyond it, Propose returns
 	// ErrOverloaded. The default is 8,192.
 	MaxQueued int
-	// MinFreeDisk is the free disk space, in bytes, below which writes fail with ErrDiskFull. The
-	// default is 64 MiB. A negative value turns the check off.
+	// MinFreeDisk is the free disk space, in bytes, below which writes fail with ErrDiskFull. Writes that
+	// take access away may use half of it. The default is 64 MiB. A negative value turns the check off.
 	MinFreeDisk int64
 	// MemoryLimit is the number of bytes that the process may use. When the data of a voter comes
 	// close to its limit, writes that add data fail with ErrStoreFull. By default there is no limit.

@@ -18,6 +18,10 @@ type DiskReport struct {
 	LastIndex uint64
 	// Latency is how long a synced write takes on the member.
 	Latency time.Duration
+	// IsLow says that the member has less free space than its reserve.
+	IsLow bool
+	// Room is how many bytes of entries or snapshots the member accepts. It is negative if it accepts none.
+	Room int64
 }
 
 // Disk reports on this node's disk. If probe is true, it first makes a synced write, so that the
@@ -32,7 +36,13 @@ func (s *Service) Disk(ctx context.Context, probe bool) (DiskReport, error) {
 		}
 		took = time.Since(began)
 	}
-	return DiskReport{Member: n.termReport(), LastIndex: n.raft.LastIndex(), Latency: max(took, n.diskTimes().latency())}, nil
+	room, err := n.diskRoom()
+	if err != nil {
+		return DiskReport{}, err
+	}
+	return DiskReport{
+		Member: n.termReport(), LastIndex: n.raft.LastIndex(), Latency: max(took, n.diskTimes().latency()), IsLow: n.isDiskLow(), Room: room,
+	}, nil
 }
 
 // requestProbe makes probeDisk run a probe that begins after the call, and waits for its result.

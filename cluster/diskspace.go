@@ -1,24 +1,28 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/store"
 )
 
-// The disk must never be full, because a failed write of the log ends the
-// process. So each node keeps a reserve for snapshots and log maintenance.
-// Below MinFreeDisk, a leader refuses writes; below half of it, a follower
-// refuses entries; below a quarter, snapshots are abandoned.
+// The disk must never be full, because a failed write of the log ends the process. So each node
+// keeps a reserve of MinFreeDisk. Below that, a leader accepts only commands that take access away or
+// free space. Below half of it, a node accepts no entries. Below a quarter, snapshots are abandoned.
+
+// diskSpaceInterval is how often a node checks its free disk space, and a leader that of the voters.
+const diskSpaceInterval = 500 * time.Millisecond
 
 // checkDisk returns ErrDiskFull if less than reserve bytes would be free after
 // writing size bytes.
@@ -36,38 +40,129 @@ func (n *Node) checkDisk(size, reserve int64) error {
 	return nil
 }
 
-// admitWrites returns ErrDiskFull if this leader's disk is almost full, or if so many voters have
-// full disks that nothing can be committed.
-func (n *Node) admitWrites() error {
-	if err := n.checkDisk(0, n.cfg.MinFreeDisk); err != nil {
-		return err
-	}
-	return n.checkQuorumDisks()
+// diskShortage says which commands must be refused for lack of disk space. The zero value refuses none.
+type diskShortage struct {
+	// ordinary is the error for commands that must not use the reserve.
+	ordinary error
+	// reserved is the error for commands that may use it. If it is set, ordinary is set, too.
+	reserved error
 }
 
-// checkQuorumDisks returns an error if nothing can be committed because the
-// disks of too many voters are full. It is called for every command and must be
-// fast.
-func (n *Node) checkQuorumDisks() error {
-	full := n.transport.fullDisks.recent(time.Now())
-	if len(full) == 0 {
-		return nil
+// refusal returns the error for p, or nil if there is room for it. The same commands may use the
+// reserves of the disk and of the memory.
+func (s diskShortage) refusal(p *proposal) error {
+	if p.reserved || p.claim.mayUseReserve {
+		return s.reserved
 	}
-	voters := n.voters()
-	var names []string
-	for _, v := range voters {
-		if slices.Contains(full, v) {
-			names = append(names, string(v))
+	return s.ordinary
+}
+
+// diskShortage returns which commands this leader must refuse, because its own disk or those of too
+// many voters are almost full.
+func (n *Node) diskShortage() diskShortage {
+	voters := n.voterShortage()
+	low := n.checkDisk(0, n.cfg.MinFreeDisk)
+	if low == nil {
+		return voters
+	}
+	return diskShortage{ordinary: low, reserved: cmp.Or(n.checkDisk(0, n.cfg.MinFreeDisk/2), voters.reserved)}
+}
+
+// voterShortage returns which commands this leader must refuse because of the other voters' disks. It
+// is called for every command and must be fast.
+func (n *Node) voterShortage() diskShortage {
+	if s := n.voterDisks.Load(); s != nil {
+		return *s
+	}
+	return diskShortage{}
+}
+
+// withinDiskSpace returns the commands of group for which the disks have room, and refuses the others.
+func (n *Node) withinDiskSpace(group []*proposal) []*proposal {
+	shortage := n.diskShortage()
+	return slices.DeleteFunc(group, func(p *proposal) bool {
+		err := shortage.refusal(p)
+		if err != nil {
+			p.finish(store.Outcome{}, notProposed(err))
+		}
+		return err != nil
+	})
+}
+
+// watchDiskSpace runs until the node stops. It raises an alarm while this node's disk is almost full
+// and, on a leader, finds out whether those of the other voters are.
+func (n *Node) watchDiskSpace() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	n.cancelOnStop(ctx, cancel)
+	for {
+		if n.isDiskLow() {
+			n.alarms.raise(member.AlarmDiskFull, fmt.Sprintf("The disk of the data directory has less than %d MiB free, which is the reserve for "+
+				"changes that take access away. Delete other files, or enlarge the disk.", n.cfg.MinFreeDisk>>20))
+		} else {
+			n.alarms.clear(member.AlarmDiskFull)
+		}
+		var shortage diskShortage
+		if n.IsLeader() {
+			shortage = n.askVoterShortage(ctx)
+		}
+		n.voterDisks.Store(&shortage)
+		if !sleep(ctx, diskSpaceInterval) {
+			return
 		}
 	}
-	if len(names) > (len(voters)-1)/2 {
-		return fmt.Errorf("%w: on %s, so there is no majority", ErrDiskFull, strings.Join(names, ", "))
+}
+
+// isDiskLow reports whether this node has begun to use its reserve.
+func (n *Node) isDiskLow() bool { return errors.Is(n.checkDisk(0, n.cfg.MinFreeDisk), ErrDiskFull) }
+
+// diskRoom returns how many bytes of entries or snapshots this node accepts. It is negative if the node accepts none.
+func (n *Node) diskRoom() (int64, error) {
+	if n.cfg.MinFreeDisk < 0 {
+		return math.MaxInt64, nil
 	}
-	return nil
+	free, _, err := n.freeDisk()
+	if err != nil {
+		return 0, fmt.Errorf("check free disk space: %w", err)
+	}
+	return free - n.cfg.MinFreeDisk/2, nil
+}
+
+// askVoterShortage asks the other voters for their disk space. Ordinary commands must stop as soon as
+// the majority depends on a voter's reserve, or they would leave no room for revocations.
+func (n *Node) askVoterShortage(ctx context.Context) diskShortage {
+	ctx, cancel := context.WithTimeout(ctx, diskSpaceInterval)
+	defer cancel()
+	answers, count := n.askVoterDisks(ctx, false)
+	var answered, low, full []string
+	for range count {
+		a := <-answers
+		if !a.isValid {
+			continue
+		}
+		id := string(a.voter.ID)
+		answered = append(answered, id)
+		if a.IsLow {
+			low = append(low, id)
+		}
+		if a.Room < 0 {
+			full = append(full, id)
+		}
+	}
+	refusalWithout := func(ids []string) error {
+		// This leader is a voter, too.
+		if len(ids) == 0 || 1+len(answered)-len(ids) > (1+count)/2 {
+			return nil
+		}
+		slices.Sort(ids)
+		return fmt.Errorf("%w: on %s, so there is no majority", ErrDiskFull, strings.Join(ids, ", "))
+	}
+	reserved := refusalWithout(full)
+	return diskShortage{ordinary: cmp.Or(refusalWithout(low), reserved), reserved: reserved}
 }
 
 // admitEntries refuses entries and snapshots for which this follower has no
-// disk space. The leader records the refusal in fullDisks and sends them again later.
+// disk space. The leader sends them again when there is room; see awaitRoom.
 func (n *Node) admitEntries(rpc raft.RPC) error {
 	switch r := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -122,42 +217,29 @@ func (n *Node) transferIfFull(ctx context.Context) error {
 	return nil
 }
 
-// fullDisks records which followers have refused entries because their disks
-// are full.
-type fullDisks struct {
-	mu   sync.Mutex
-	last map[raft.ServerID]time.Time // guarded by mu
+// isDiskFullRefusal reports whether err is a follower's answer from withDiskFullReason.
+func isDiskFullRefusal(err error) bool {
+	return err != nil && strings.Contains(err.Error(), string(apierr.DiskFull))
 }
 
-// diskFullTTL is how long a follower's disk counts as full after it has refused entries. It is
-// longer than the roughly 10 seconds that Raft may wait before it retries.
-const diskFullTTL = 15 * time.Second
-
-// note records the result of sending entries to id. Errors of remote nodes are
-// only text, so it searches for the reason that withDiskFullReason adds.
-func (f *fullDisks) note(id raft.ServerID, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	switch {
-	case err == nil:
-		delete(f.last, id)
-	case strings.Contains(err.Error(), string(apierr.DiskFull)):
-		if f.last == nil {
-			f.last = map[raft.ServerID]time.Time{}
+// awaitRoom blocks while the follower id reports that it has no room for size bytes, and this node
+// leads in term. Like awaitFollower, it delays an error, so that Raft's pauses do not grow.
+func (n *Node) awaitRoom(id raft.ServerID, term uint64, size int64) {
+	for n.hasPeers() && n.leadsIn(term) {
+		select {
+		case <-time.After(n.transport.heartbeatInterval):
+		case <-n.stop:
+			return
 		}
-		f.last[id] = time.Now()
-	}
-}
-
-// recent returns the followers that have refused entries within diskFullTTL before now.
-func (f *fullDisks) recent(now time.Time) []raft.ServerID {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	var ids []raft.ServerID
-	for id, refusedAt := range f.last {
-		if now.Sub(refusedAt) < diskFullTTL {
-			ids = append(ids, id)
+		m, isMember := n.member(string(id))
+		if !isMember {
+			return
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), n.cfg.HeartbeatTimeout)
+		r, err := n.peer(m).Disk(ctx, false)
+		cancel()
+		if err != nil || r.Room >= size {
+			return
 		}
 	}
-	return ids
 }

@@ -8,6 +8,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/store"
 )
 
 // disks contains the free bytes of each node's disk.
@@ -119,7 +122,8 @@ func TestDiskSpace_FullLeaderTransfersLeadership(t *testing.T) {
 		target := followers(old, ids)[1]
 		eventually(t, "another one leads", func() bool { return l.nodes[target].IsLeader() })
 		l.leaderOf(t, ids...)
-		propose(t, l.nodes[old].Node, write(1)) // every node accepts writes
+		// The majority depends on a voter's reserve, so only revocations are accepted, but on every node.
+		propose(t, l.nodes[old].Node, revocations(l.nodes[old].Node)["ban"])
 		<-time.After(10 * time.Second)
 		if now := l.leaderOf(t, ids...); now != target {
 			t.Errorf("%s leads, want the member with free space", now)
@@ -149,5 +153,91 @@ func TestDiskSpace_SnapshotGivesUpBeforeTheDiskIsFull(t *testing.T) {
 	propose(t, n, write(2))
 	if err := n.Snapshot(); err != nil {
 		t.Error(err)
+	}
+}
+
+// revocations returns commands that take access away or free space.
+func revocations(n *Node) map[string]store.Command {
+	deletion, ban := write(1), write(2)
+	deletion.Updates[0].Op = store.OpDelete
+	deletion.Actor = "with a name"
+	ban.Revokes = true
+	return map[string]store.Command{
+		"deletion": deletion,
+		"ban":      ban,
+		"horizon":  {Kind: store.KindHorizon, Horizon: n.store.Revision(), Actor: actor},
+	}
+}
+
+func TestDiskSpace_ReserveIsKeptForRevocations(t *testing.T) {
+	for _, low := range []string{"all nodes", "the followers"} {
+		labTest(t, func(t *testing.T, l *lab) {
+			ids, free := l.startWithDisks(t)
+			leader := l.leaderOf(t, ids...)
+			follower := l.nodes[followers(leader, ids)[0]].Node
+			propose(t, follower, write(1))
+			setFree := func(bytes int64) {
+				for _, id := range ids {
+					if id != leader || low == "all nodes" {
+						free[id].Store(bytes)
+					}
+				}
+				<-time.After(time.Second)
+			}
+			setFree(50 << 20)
+			if _, err := follower.Propose(t.Context(), write(3)); !errors.Is(err, ErrDiskFull) || !errors.Is(err, ErrNotProposed) {
+				t.Errorf("%s low, a grant: got %v, want ErrDiskFull and ErrNotProposed", low, err)
+			}
+			for name, c := range revocations(follower) {
+				if _, err := follower.Propose(t.Context(), c); err != nil {
+					t.Errorf("%s low, %s: got %v, want no error", low, name, err)
+				}
+			}
+			if !isAlarmActive(follower, member.AlarmDiskFull) {
+				t.Errorf("%s low: got the alarms %v on a follower, want %s", low, follower.Status().Alarms, member.AlarmDiskFull)
+			}
+			setFree(31 << 20)
+			if _, err := follower.Propose(t.Context(), revocations(follower)["ban"]); !errors.Is(err, ErrDiskFull) {
+				t.Errorf("%s full, a ban: got %v, want ErrDiskFull", low, err)
+			}
+			setFree(1 << 40)
+			propose(t, follower, write(3))
+			if alarms := follower.Status().Alarms; len(alarms) > 0 {
+				t.Errorf("got the alarms %v with free space, want none", alarms)
+			}
+		})
+	}
+}
+
+func TestDiskSpace_FollowerCatchesUpAtOnce(t *testing.T) {
+	for _, needsSnapshot := range []bool{false, true} {
+		labTest(t, func(t *testing.T, l *lab) {
+			ids, free := l.startWithDisks(t)
+			leader := l.nodes[l.leaderOf(t, ids...)].Node
+			full := followers(leader.cfg.NodeID, ids)[0]
+			free[full].Store(1 << 20)
+			last := 0
+			if needsSnapshot {
+				// The follower has room for entries, but the leader has only a snapshot for it.
+				l.cut(full)
+				free[full].Store(32<<20 + 1)
+				leader.logs.trailing.keep = 1
+				last = 2 * minTrailingLogs
+			}
+			for i := range last + 1 {
+				propose(t, leader, write(i))
+			}
+			must(0, leader.Snapshot())
+			l.reconnect(full)
+			<-time.After(32 * time.Second)
+			if has(t, l.nodes[full].Node, last) {
+				t.Fatal("the follower has caught up without disk space")
+			}
+			free[full].Store(1 << 40)
+			<-time.After(300 * time.Millisecond)
+			if !has(t, l.nodes[full].Node, last) {
+				t.Errorf("the follower has not caught up after 300ms; it needs a snapshot: %v", needsSnapshot)
+			}
+		})
 	}
 }

@@ -36,6 +36,8 @@ type identity struct {
 	Generation uint64 `json:"generation,omitempty"`
 	// Recovery is the remaining work after an offline recovery.
 	Recovery *recovery `json:"recovery,omitempty"`
+	// Rollback is the leader's notice that this node has forgotten entries. It is cleared when the node has caught up.
+	Rollback Rollback `json:"rollback,omitzero"`
 }
 
 // identityFormat is the format version of the whole data directory, including the log, the

@@ -161,6 +161,11 @@ func (p *labPeer) Operate(ctx context.Context, o Operation) (string, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (string, error) { return s.Operate(ctx, o) })
 }
 
+func (p *labPeer) ReportRollback(ctx context.Context, r Rollback) error {
+	_, err := call(ctx, p, func(_ context.Context, s *Service) (int, error) { return 0, s.ReportRollback(r) })
+	return err
+}
+
 func (p *labPeer) Disk(ctx context.Context, probe bool) (DiskReport, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (DiskReport, error) { return s.Disk(ctx, probe) })
 }

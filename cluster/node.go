@@ -56,6 +56,9 @@ type Node struct {
 	failover    failover
 	eligibility eligibility
 	diskSpeed   diskSpeed
+	rollback    rollbackState
+	// voterDisks says, on a leader, what the disks of the other voters have no room for. It is nil before the first check.
+	voterDisks  atomic.Pointer[diskShortage]
 	memory      memory
 	invitations invitations
 	// foreignAnswers wakes watchForeignNodes. Its capacity is 1.
@@ -244,6 +247,10 @@ func (n *Node) start() error {
 	n.transport.isCommitted = n.hasCommitted
 	n.transport.sendCommits = n.sendCommits
 	n.transport.replicatesTo = n.replicatesTo
+	n.transport.admitAck = n.admitAck
+	n.transport.noteRollback = n.noteRollback
+	n.transport.awaitRoom = n.awaitRoom
+	n.publishRollback()
 	if err := n.startRaft(stable); err != nil {
 		return errors.Join(err, n.transport.Close())
 	}
@@ -271,6 +278,7 @@ func (n *Node) start() error {
 	n.loops.Go(n.watchLeader)
 	n.loops.Go(n.watchDiskSpeed)
 	n.loops.Go(n.probeDisk)
+	n.loops.Go(n.watchDiskSpace)
 	n.loops.Go(n.transport.forwardRequests)
 	n.loops.Go(n.proposer.propose)
 	if !n.isStandalone() {
@@ -294,6 +302,7 @@ func (n *Node) start() error {
 		n.loops.Go(n.reconcile)
 		n.loops.Go(n.monitorLeader)
 		n.loops.Go(n.enforceEligibility)
+		n.loops.Go(n.watchRollback)
 	}
 	return nil
 }

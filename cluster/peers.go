@@ -49,6 +49,7 @@ type Peer interface {
 	Join(ctx context.Context, r JoinRequest) (Joined, error)
 	Operate(ctx context.Context, o Operation) (string, error)
 	Status(ctx context.Context) (NodeStatus, error)
+	ReportRollback(ctx context.Context, r Rollback) error
 	Disk(ctx context.Context, probe bool) (DiskReport, error)
 	Mark(ctx context.Context, marker string) error
 	Hash(ctx context.Context, marker string) (StateHash, error)

@@ -22,6 +22,8 @@ type pipeline struct {
 
 	// isCommitted reports whether this node leads in term and has committed the entry at index.
 	isCommitted func(index, term uint64) bool
+	// admitAck is transport.admitAck.
+	admitAck func(id raft.ServerID, term uint64, last logPosition) bool
 
 	// sending is the lock that guards next. It is a channel of capacity 1, and is held while a request
 	// is sent, which may block.
@@ -31,10 +33,12 @@ type pipeline struct {
 	next raft.AppendEntriesRequest
 }
 
-func newPipeline(inner raft.AppendPipeline, id raft.ServerID, isCommitted func(index, term uint64) bool) *pipeline {
+func newPipeline(
+	inner raft.AppendPipeline, id raft.ServerID, isCommitted func(index, term uint64) bool, admitAck func(raft.ServerID, uint64, logPosition) bool,
+) *pipeline {
 	p := &pipeline{
 		AppendPipeline: inner, id: id, responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
-		isCommitted: isCommitted, sending: make(chan struct{}, 1),
+		isCommitted: isCommitted, admitAck: admitAck, sending: make(chan struct{}, 1),
 	}
 	go p.forwardResponses()
 	return p
@@ -119,6 +123,9 @@ func (p *pipeline) forwardResponses() {
 			if checkSender(p.id, f.Response().RPCHeader) != nil {
 				f = rejectedFuture{f}
 			}
+			if f.Response().Success && !p.admitAck(p.id, f.Request().Term, lastPosition(f.Request())) {
+				f = rejectedFuture{f}
+			}
 			select {
 			case p.responses <- f:
 			case <-p.closed:
@@ -140,7 +147,7 @@ func (p *pipeline) Close() error {
 	return p.AppendPipeline.Close()
 }
 
-// rejectedFuture replaces an answer that came from another node than the follower.
+// rejectedFuture replaces an answer that Raft must not count, such as one from another node than the follower.
 type rejectedFuture struct{ raft.AppendFuture }
 
 // Response returns the answer of a follower that has accepted nothing.

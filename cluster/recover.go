@@ -127,6 +127,8 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 		slices.Sort(next.Lost)
 		next.Lost = slices.Compact(next.Lost)
 		id.Recovery = &next
+		// The operator has accepted that the entries which this node lacks are lost.
+		id.Rollback = Rollback{}
 		return nil
 	})
 }

@@ -168,7 +168,7 @@ func (n *Node) fasterMajority(ctx context.Context) []voterDisk {
 	var faster []voterDisk
 	for range count {
 		a := <-answers
-		if a.isValid && fasterFactor*a.Latency <= n.diskTimes().latency() {
+		if a.isValid && a.Room >= 0 && fasterFactor*a.Latency <= n.diskTimes().latency() {
 			faster = append(faster, a)
 		}
 		if len(faster) == majority {

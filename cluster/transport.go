@@ -47,6 +47,12 @@ type transport struct {
 	sendCommits func(*pipeline)
 	// replicatesTo reports whether this node leads in term and has a member with this ID and address.
 	replicatesTo func(id raft.ServerID, addr raft.ServerAddress, term uint64) bool
+	// admitAck records that a follower has the entries up to last, and reports whether Raft may count that. It may block.
+	admitAck func(id raft.ServerID, term uint64, last logPosition) bool
+	// noteRollback handles a follower that has forgotten the entries up to acked.
+	noteRollback func(id raft.ServerID, term uint64, acked logPosition)
+	// awaitRoom blocks while a follower has no disk space for size bytes.
+	awaitRoom func(id raft.ServerID, term uint64, size int64)
 
 	// heartbeatInterval is how often awaitFollower tries to reach a follower.
 	heartbeatInterval time.Duration
@@ -55,7 +61,7 @@ type transport struct {
 
 	addresses addressBook // current addresses of members that have moved
 	followers followerStates
-	fullDisks fullDisks // followers that had no disk space for entries
+	acks      ackLedger
 }
 
 // newTransport listens on cfg.RaftAddr. Without an address, it returns an
@@ -160,11 +166,17 @@ func (t *transport) InstallSnapshot(
 	done := t.followers.sendSnapshot(id, args.LastLogIndex)
 	err := t.Transport.InstallSnapshot(id, t.addresses.current(id, target), args, resp, data)
 	done(err)
+	if err == nil && resp.Success {
+		resp.Success = t.admitAck(id, args.Term, logPosition{term: args.LastLogTerm, index: args.LastLogIndex})
+	}
 	if err != nil {
 		if file, ok := data.(io.Closer); ok {
 			// awaitFollower may wait for long. An open file would keep its disk space even after a newer
 			// snapshot has replaced it.
 			file.Close()
+		}
+		if isDiskFullRefusal(err) {
+			t.awaitRoom(id, args.Term, args.Size)
 		}
 		t.awaitFollower(id, target, args.RPCHeader, args.Term)
 	}
@@ -284,6 +296,9 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 			break
 		}
 	}
+	if isDiskFullRefusal(err) {
+		t.awaitRoom(id, args.Term, 0)
+	}
 	if err != nil && !isHeartbeat(args) {
 		t.awaitFollower(id, target, args.RPCHeader, args.Term)
 	}
@@ -348,21 +363,28 @@ func (n *Node) replicatesTo(id raft.ServerID, addr raft.ServerAddress, term uint
 // appendEntries sends a request and records which followers answer.
 func (t *transport) appendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent := t.followers.tick()
+	acked := t.acks.acked(id, args.Term)
 	err := t.Transport.AppendEntries(id, t.addresses.current(id, target), args, resp)
 	if err == nil {
 		err = checkSender(id, resp.RPCHeader)
 	}
-	if len(args.Entries) > 0 {
-		t.fullDisks.note(id, err)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		t.followers.noteContact(id, resp.LastLog)
-		// A follower that must not confirm reads still accepts entries, but no heartbeats.
-		if resp.Success && isHeartbeat(args) {
-			t.followers.noteAck(id, sent, args.Term)
-		}
+	t.followers.noteContact(id, resp.LastLog)
+	isRolledBack := showsRollback(acked, args, resp)
+	if isRolledBack {
+		t.noteRollback(id, args.Term, acked)
 	}
-	return err
+	switch {
+	case !resp.Success:
+	case !isHeartbeat(args):
+		resp.Success = t.admitAck(id, args.Term, lastPosition(args))
+	case !isRolledBack:
+		// Only heartbeats confirm reads, because a follower that must not confirm them still accepts entries.
+		t.followers.noteAck(id, sent, args.Term)
+	}
+	return nil
 }
 
 // TimeoutNow asks the target of a leadership transfer to start an election. It
@@ -387,7 +409,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
-	p := newPipeline(inner, id, t.isCommitted)
+	p := newPipeline(inner, id, t.isCommitted, t.admitAck)
 	go t.sendCommits(p)
 	return p, nil
 }

@@ -299,8 +299,8 @@ const (
 	NoLeader Reason = "NO_LEADER"
 	// ShuttingDown has the code UNAVAILABLE. The node is shutting down. Try another node.
 	ShuttingDown Reason = "SHUTTING_DOWN"
-	// DiskFull has the code UNAVAILABLE. The node accepts no writes because its disk is almost
-	// full. Free space on the disk of the data directory.
+	// DiskFull has the code UNAVAILABLE. The disks are almost full. Changes that take access away
+	// still work until half of the reserve is used. Free space on the disk of the data directory.
 	DiskFull Reason = "DISK_FULL"
 	// SchemaBusy has the code UNAVAILABLE. The schema kept changing during the request. Try again
 	// later.

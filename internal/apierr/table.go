@@ -202,7 +202,7 @@ var sections = []Section{
 		{"SHUTTING_DOWN", CodeUnavailable,
 			"The node is shutting down. Try another node."},
 		{"DISK_FULL", CodeUnavailable,
-			"The node accepts no writes because its disk is almost full. Free space on the disk of the data directory."},
+			"The disks are almost full. Changes that take access away still work until half of the reserve is used. Free space on the disk of the data directory."},
 		{"SCHEMA_BUSY", CodeUnavailable,
 			"The schema kept changing during the request. Try again later."},
 		{"RIGHTS_CHANGED", CodeUnavailable,

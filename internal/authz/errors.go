@@ -240,7 +240,7 @@ func nodeError(err error) *Error {
 		return &Error{Reason: apierr.TooLarge, Field: "updates", Message: fmt.Sprintf("the write is larger than %d bytes", store.MaxCommandBytes),
 			Fix: "send fewer or smaller tuples at a time", Err: err}
 	case is(member.ErrDiskFull):
-		return &Error{Reason: apierr.DiskFull, Message: "the node accepts no writes because its disk is almost full",
+		return &Error{Reason: apierr.DiskFull, Message: "the write was refused because a node's disk is almost full",
 			Fix: "free space on the disk of the data directory", Err: err}
 	case is(member.ErrStoreFull):
 		e := &Error{Reason: apierr.StoreFull, Message: "the cluster's memory is almost full", Fix: "delete data, or raise --memory-limit", Err: err}

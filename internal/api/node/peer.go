@@ -93,6 +93,11 @@ func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error)
 	return leader, err
 }
 
+func (p *peer) ReportRollback(ctx context.Context, r cluster.Rollback) error {
+	_, err := invoke(ctx, p, nodev1.NodeServiceClient.ReportRollback, rollbackOut(r), discardResponse[*nodev1.ReportRollbackResponse])
+	return err
+}
+
 func (p *peer) Disk(ctx context.Context, probe bool) (cluster.DiskReport, error) {
 	return invoke(ctx, p, nodev1.NodeServiceClient.Disk, &nodev1.DiskRequest{Probe: probe}, diskReportIn)
 }

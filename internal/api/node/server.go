@@ -127,6 +127,11 @@ func (s *server) Operate(ctx context.Context, r *nodev1.OperateRequest) (*nodev1
 	return responseOrStatus(leader, err, func(id string) *nodev1.OperateResponse { return &nodev1.OperateResponse{LeaderId: id} })
 }
 
+func (s *server) ReportRollback(_ context.Context, r *nodev1.ReportRollbackRequest) (*nodev1.ReportRollbackResponse, error) {
+	err := s.service.ReportRollback(rollbackIn(r))
+	return responseOrStatus(0, err, func(int) *nodev1.ReportRollbackResponse { return &nodev1.ReportRollbackResponse{} })
+}
+
 func (s *server) Disk(ctx context.Context, r *nodev1.DiskRequest) (*nodev1.DiskResponse, error) {
 	report, err := s.service.Disk(ctx, r.GetProbe())
 	return responseOrStatus(report, err, diskReportOut)

@@ -52,11 +52,21 @@ func termReportIn(r *nodev1.TermReport) cluster.TermReport {
 }
 
 func diskReportOut(r cluster.DiskReport) *nodev1.DiskResponse {
-	return &nodev1.DiskResponse{Member: termReportOut(r.Member), LastLogIndex: r.LastIndex, Latency: int64(r.Latency)}
+	return &nodev1.DiskResponse{Member: termReportOut(r.Member), LastLogIndex: r.LastIndex, Latency: int64(r.Latency), Low: r.IsLow, Room: r.Room}
 }
 
 func diskReportIn(r *nodev1.DiskResponse) cluster.DiskReport {
-	return cluster.DiskReport{Member: termReportIn(r.GetMember()), LastIndex: r.GetLastLogIndex(), Latency: time.Duration(r.GetLatency())}
+	return cluster.DiskReport{
+		Member: termReportIn(r.GetMember()), LastIndex: r.GetLastLogIndex(), Latency: time.Duration(r.GetLatency()), IsLow: r.GetLow(), Room: r.GetRoom(),
+	}
+}
+
+func rollbackOut(r cluster.Rollback) *nodev1.ReportRollbackRequest {
+	return &nodev1.ReportRollbackRequest{AckedTerm: r.AckedTerm, AckedIndex: r.AckedIndex, GoalTerm: r.GoalTerm, GoalIndex: r.GoalIndex}
+}
+
+func rollbackIn(r *nodev1.ReportRollbackRequest) cluster.Rollback {
+	return cluster.Rollback{AckedTerm: r.GetAckedTerm(), AckedIndex: r.GetAckedIndex(), GoalTerm: r.GetGoalTerm(), GoalIndex: r.GetGoalIndex()}
 }
 
 func nodeInfoOut(s cluster.NodeInfo) *nodev1.DiscoverResponse {

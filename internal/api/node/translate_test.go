@@ -20,8 +20,15 @@ func TestResult_KeepsEveryFieldOfAnOutcome(t *testing.T) {
 }
 
 func TestDiskReport_KeepsEveryField(t *testing.T) {
-	want := cluster.DiskReport{Member: cluster.TermReport{NodeID: "n1", Term: 2}, LastIndex: 3, Latency: 4}
+	want := cluster.DiskReport{Member: cluster.TermReport{NodeID: "n1", Term: 2}, LastIndex: 3, Latency: 4, IsLow: true, Room: -5}
 	if got := diskReportIn(diskReportOut(want)); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestRollback_KeepsEveryField(t *testing.T) {
+	want := cluster.Rollback{AckedTerm: 1, AckedIndex: 2, GoalTerm: 3, GoalIndex: 4}
+	if got := rollbackIn(rollbackOut(want)); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

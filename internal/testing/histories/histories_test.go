@@ -170,6 +170,6 @@ func TestHistory_SickDisks(t *testing.T) {
 	p.faults = []string{"sick disk until the leader is replaced"}
 	runPlan(t, p)
 	p.nodes = 3 + 2*int(seed%2)
-	p.faults = []string{"slow disks", "hanging disk", "hanging disk of the leader", "kill", "terminate the leader"}
+	p.faults = []string{"slow disks", "hanging disk", "hanging disk of the leader", "rolled-back directory", "kill", "terminate the leader"}
 	runPlan(t, p)
 }

@@ -88,6 +88,7 @@ var faults = []fault{
 	{name: "power loss", inject: (*nemesis).losePower, possible: (*cluster).hasDisks},
 	{name: "power loss of all", inject: (*nemesis).losePowerOfAll, possible: (*cluster).hasDisks},
 	{name: "torn log", inject: (*nemesis).tearLog, possible: canJoin},
+	{name: "rolled-back directory", inject: (*nemesis).rollBack, possible: canJoin},
 	{name: "transfer", inject: (*nemesis).transfer, possible: canJoin},
 	{name: "demote", inject: (*nemesis).demoteFor, possible: canJoin},
 	{name: "demote the leader", inject: (*nemesis).demoteFor, leader: true, possible: canJoin},

@@ -104,6 +104,11 @@ func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error)
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (string, error) { return s.Operate(ctx, o) })
 }
 
+func (p *peer) ReportRollback(ctx context.Context, r cluster.Rollback) error {
+	_, err := call(ctx, p, func(_ context.Context, s *cluster.Service) (int, error) { return 0, s.ReportRollback(r) })
+	return err
+}
+
 func (p *peer) Disk(ctx context.Context, probe bool) (cluster.DiskReport, error) {
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.DiskReport, error) { return s.Disk(ctx, probe) })
 }

@@ -1385,7 +1385,11 @@ type DiskResponse struct {
 	// Highest index in its log.
 	LastLogIndex uint64 `protobuf:"varint,2,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
 	// Nanoseconds that a synced write takes.
-	Latency       int64 `protobuf:"varint,3,opt,name=latency,proto3" json:"latency,omitempty"`
+	Latency int64 `protobuf:"varint,3,opt,name=latency,proto3" json:"latency,omitempty"`
+	// True if it has less free space than its reserve.
+	Low bool `protobuf:"varint,4,opt,name=low,proto3" json:"low,omitempty"`
+	// Bytes of entries or snapshots that it accepts. The number is negative if it accepts none.
+	Room          int64 `protobuf:"varint,5,opt,name=room,proto3" json:"room,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1441,6 +1445,130 @@ func (x *DiskResponse) GetLatency() int64 {
 	return 0
 }
 
+func (x *DiskResponse) GetLow() bool {
+	if x != nil {
+		return x.Low
+	}
+	return false
+}
+
+func (x *DiskResponse) GetRoom() int64 {
+	if x != nil {
+		return x.Room
+	}
+	return 0
+}
+
+// ReportRollbackRequest says what a follower has forgotten.
+type ReportRollbackRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Term of the last entry that the follower has acknowledged.
+	AckedTerm uint64 `protobuf:"varint,1,opt,name=acked_term,json=ackedTerm,proto3" json:"acked_term,omitempty"`
+	// Index of that entry.
+	AckedIndex uint64 `protobuf:"varint,2,opt,name=acked_index,json=ackedIndex,proto3" json:"acked_index,omitempty"`
+	// Term of the leader's last entry, which the follower needs before it votes again.
+	GoalTerm uint64 `protobuf:"varint,3,opt,name=goal_term,json=goalTerm,proto3" json:"goal_term,omitempty"`
+	// Index of that entry.
+	GoalIndex     uint64 `protobuf:"varint,4,opt,name=goal_index,json=goalIndex,proto3" json:"goal_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportRollbackRequest) Reset() {
+	*x = ReportRollbackRequest{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportRollbackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportRollbackRequest) ProtoMessage() {}
+
+func (x *ReportRollbackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportRollbackRequest.ProtoReflect.Descriptor instead.
+func (*ReportRollbackRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ReportRollbackRequest) GetAckedTerm() uint64 {
+	if x != nil {
+		return x.AckedTerm
+	}
+	return 0
+}
+
+func (x *ReportRollbackRequest) GetAckedIndex() uint64 {
+	if x != nil {
+		return x.AckedIndex
+	}
+	return 0
+}
+
+func (x *ReportRollbackRequest) GetGoalTerm() uint64 {
+	if x != nil {
+		return x.GoalTerm
+	}
+	return 0
+}
+
+func (x *ReportRollbackRequest) GetGoalIndex() uint64 {
+	if x != nil {
+		return x.GoalIndex
+	}
+	return 0
+}
+
+// ReportRollbackResponse means that the follower has the entries, or has saved the request durably.
+type ReportRollbackResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportRollbackResponse) Reset() {
+	*x = ReportRollbackResponse{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportRollbackResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportRollbackResponse) ProtoMessage() {}
+
+func (x *ReportRollbackResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportRollbackResponse.ProtoReflect.Descriptor instead.
+func (*ReportRollbackResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
+}
+
 // StatusRequest has no settings.
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1450,7 +1578,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1590,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1603,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{22}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 // StatusResponse is the state of a node.
@@ -1525,7 +1653,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1665,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1678,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StatusResponse) GetId() string {
@@ -1699,7 +1827,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +1839,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +1852,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Alarm) GetCause() string {
@@ -1752,7 +1880,7 @@ type MarkRequest struct {
 
 func (x *MarkRequest) Reset() {
 	*x = MarkRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1764,7 +1892,7 @@ func (x *MarkRequest) String() string {
 func (*MarkRequest) ProtoMessage() {}
 
 func (x *MarkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1777,7 +1905,7 @@ func (x *MarkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkRequest.ProtoReflect.Descriptor instead.
 func (*MarkRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MarkRequest) GetMarker() string {
@@ -1796,7 +1924,7 @@ type MarkResponse struct {
 
 func (x *MarkResponse) Reset() {
 	*x = MarkResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1808,7 +1936,7 @@ func (x *MarkResponse) String() string {
 func (*MarkResponse) ProtoMessage() {}
 
 func (x *MarkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1821,7 +1949,7 @@ func (x *MarkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkResponse.ProtoReflect.Descriptor instead.
 func (*MarkResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{28}
 }
 
 // HashRequest asks for the hash at a marker.
@@ -1835,7 +1963,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +1975,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +1988,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HashRequest) GetMarker() string {
@@ -1883,7 +2011,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1895,7 +2023,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1908,7 +2036,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HashResponse) GetRevision() uint64 {
@@ -1938,7 +2066,7 @@ type ReadAuditRequest struct {
 
 func (x *ReadAuditRequest) Reset() {
 	*x = ReadAuditRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1950,7 +2078,7 @@ func (x *ReadAuditRequest) String() string {
 func (*ReadAuditRequest) ProtoMessage() {}
 
 func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1963,7 +2091,7 @@ func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditRequest.ProtoReflect.Descriptor instead.
 func (*ReadAuditRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{29}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReadAuditRequest) GetRefused() bool {
@@ -1996,7 +2124,7 @@ type ReadAuditResponse struct {
 
 func (x *ReadAuditResponse) Reset() {
 	*x = ReadAuditResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +2136,7 @@ func (x *ReadAuditResponse) String() string {
 func (*ReadAuditResponse) ProtoMessage() {}
 
 func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +2149,7 @@ func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditResponse.ProtoReflect.Descriptor instead.
 func (*ReadAuditResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{30}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReadAuditResponse) GetAfter() uint64 {
@@ -2151,11 +2279,22 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x0fOperateResponse\x12\x1b\n" +
 	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"#\n" +
 	"\vDiskRequest\x12\x14\n" +
-	"\x05probe\x18\x01 \x01(\bR\x05probe\"\x81\x01\n" +
+	"\x05probe\x18\x01 \x01(\bR\x05probe\"\xa7\x01\n" +
 	"\fDiskResponse\x121\n" +
 	"\x06member\x18\x01 \x01(\v2\x19.pemba.node.v1.TermReportR\x06member\x12$\n" +
 	"\x0elast_log_index\x18\x02 \x01(\x04R\flastLogIndex\x12\x18\n" +
-	"\alatency\x18\x03 \x01(\x03R\alatency\"\x0f\n" +
+	"\alatency\x18\x03 \x01(\x03R\alatency\x12\x10\n" +
+	"\x03low\x18\x04 \x01(\bR\x03low\x12\x12\n" +
+	"\x04room\x18\x05 \x01(\x03R\x04room\"\x93\x01\n" +
+	"\x15ReportRollbackRequest\x12\x1d\n" +
+	"\n" +
+	"acked_term\x18\x01 \x01(\x04R\tackedTerm\x12\x1f\n" +
+	"\vacked_index\x18\x02 \x01(\x04R\n" +
+	"ackedIndex\x12\x1b\n" +
+	"\tgoal_term\x18\x03 \x01(\x04R\bgoalTerm\x12\x1d\n" +
+	"\n" +
+	"goal_index\x18\x04 \x01(\x04R\tgoalIndex\"\x18\n" +
+	"\x16ReportRollbackResponse\"\x0f\n" +
 	"\rStatusRequest\"\xd1\x04\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
@@ -2196,7 +2335,7 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x11ReadAuditResponse\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x14\n" +
-	"\x05lines\x18\x03 \x01(\fR\x05lines2\xaf\a\n" +
+	"\x05lines\x18\x03 \x01(\fR\x05lines2\x8e\b\n" +
 	"\vNodeService\x12L\n" +
 	"\aPropose\x12\x1d.pemba.node.v1.ProposeRequest\x1a\x1e.pemba.node.v1.ProposeResponse(\x010\x01\x12N\n" +
 	"\tReadIndex\x12\x1f.pemba.node.v1.ReadIndexRequest\x1a .pemba.node.v1.ReadIndexResponse\x12?\n" +
@@ -2207,7 +2346,8 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x06Invite\x12\x1c.pemba.node.v1.InviteRequest\x1a\x1d.pemba.node.v1.InviteResponse\x12H\n" +
 	"\aOperate\x12\x1d.pemba.node.v1.OperateRequest\x1a\x1e.pemba.node.v1.OperateResponse\x12E\n" +
 	"\x06Status\x12\x1c.pemba.node.v1.StatusRequest\x1a\x1d.pemba.node.v1.StatusResponse\x12?\n" +
-	"\x04Disk\x12\x1a.pemba.node.v1.DiskRequest\x1a\x1b.pemba.node.v1.DiskResponse\x12?\n" +
+	"\x04Disk\x12\x1a.pemba.node.v1.DiskRequest\x1a\x1b.pemba.node.v1.DiskResponse\x12]\n" +
+	"\x0eReportRollback\x12$.pemba.node.v1.ReportRollbackRequest\x1a%.pemba.node.v1.ReportRollbackResponse\x12?\n" +
 	"\x04Mark\x12\x1a.pemba.node.v1.MarkRequest\x1a\x1b.pemba.node.v1.MarkResponse\x12?\n" +
 	"\x04Hash\x12\x1a.pemba.node.v1.HashRequest\x1a\x1b.pemba.node.v1.HashResponse\x12N\n" +
 	"\tReadAudit\x12\x1f.pemba.node.v1.ReadAuditRequest\x1a .pemba.node.v1.ReadAuditResponseB9Z7github.com/pemba-authz/pemba/proto/pemba/node/v1;nodev1b\x06proto3"
@@ -2224,39 +2364,41 @@ func file_pemba_node_v1_node_service_proto_rawDescGZIP() []byte {
 	return file_pemba_node_v1_node_service_proto_rawDescData
 }
 
-var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_pemba_node_v1_node_service_proto_goTypes = []any{
-	(*Failure)(nil),           // 0: pemba.node.v1.Failure
-	(*ProposeRequest)(nil),    // 1: pemba.node.v1.ProposeRequest
-	(*ProposeResponse)(nil),   // 2: pemba.node.v1.ProposeResponse
-	(*Result)(nil),            // 3: pemba.node.v1.Result
-	(*TermReport)(nil),        // 4: pemba.node.v1.TermReport
-	(*TermRequest)(nil),       // 5: pemba.node.v1.TermRequest
-	(*TermResponse)(nil),      // 6: pemba.node.v1.TermResponse
-	(*ReadIndexRequest)(nil),  // 7: pemba.node.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil), // 8: pemba.node.v1.ReadIndexResponse
-	(*DiscoverRequest)(nil),   // 9: pemba.node.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),  // 10: pemba.node.v1.DiscoverResponse
-	(*PromiseRequest)(nil),    // 11: pemba.node.v1.PromiseRequest
-	(*Founder)(nil),           // 12: pemba.node.v1.Founder
-	(*PromiseResponse)(nil),   // 13: pemba.node.v1.PromiseResponse
-	(*JoinRequest)(nil),       // 14: pemba.node.v1.JoinRequest
-	(*JoinResponse)(nil),      // 15: pemba.node.v1.JoinResponse
-	(*InviteRequest)(nil),     // 16: pemba.node.v1.InviteRequest
-	(*InviteResponse)(nil),    // 17: pemba.node.v1.InviteResponse
-	(*OperateRequest)(nil),    // 18: pemba.node.v1.OperateRequest
-	(*OperateResponse)(nil),   // 19: pemba.node.v1.OperateResponse
-	(*DiskRequest)(nil),       // 20: pemba.node.v1.DiskRequest
-	(*DiskResponse)(nil),      // 21: pemba.node.v1.DiskResponse
-	(*StatusRequest)(nil),     // 22: pemba.node.v1.StatusRequest
-	(*StatusResponse)(nil),    // 23: pemba.node.v1.StatusResponse
-	(*Alarm)(nil),             // 24: pemba.node.v1.Alarm
-	(*MarkRequest)(nil),       // 25: pemba.node.v1.MarkRequest
-	(*MarkResponse)(nil),      // 26: pemba.node.v1.MarkResponse
-	(*HashRequest)(nil),       // 27: pemba.node.v1.HashRequest
-	(*HashResponse)(nil),      // 28: pemba.node.v1.HashResponse
-	(*ReadAuditRequest)(nil),  // 29: pemba.node.v1.ReadAuditRequest
-	(*ReadAuditResponse)(nil), // 30: pemba.node.v1.ReadAuditResponse
+	(*Failure)(nil),                // 0: pemba.node.v1.Failure
+	(*ProposeRequest)(nil),         // 1: pemba.node.v1.ProposeRequest
+	(*ProposeResponse)(nil),        // 2: pemba.node.v1.ProposeResponse
+	(*Result)(nil),                 // 3: pemba.node.v1.Result
+	(*TermReport)(nil),             // 4: pemba.node.v1.TermReport
+	(*TermRequest)(nil),            // 5: pemba.node.v1.TermRequest
+	(*TermResponse)(nil),           // 6: pemba.node.v1.TermResponse
+	(*ReadIndexRequest)(nil),       // 7: pemba.node.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),      // 8: pemba.node.v1.ReadIndexResponse
+	(*DiscoverRequest)(nil),        // 9: pemba.node.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),       // 10: pemba.node.v1.DiscoverResponse
+	(*PromiseRequest)(nil),         // 11: pemba.node.v1.PromiseRequest
+	(*Founder)(nil),                // 12: pemba.node.v1.Founder
+	(*PromiseResponse)(nil),        // 13: pemba.node.v1.PromiseResponse
+	(*JoinRequest)(nil),            // 14: pemba.node.v1.JoinRequest
+	(*JoinResponse)(nil),           // 15: pemba.node.v1.JoinResponse
+	(*InviteRequest)(nil),          // 16: pemba.node.v1.InviteRequest
+	(*InviteResponse)(nil),         // 17: pemba.node.v1.InviteResponse
+	(*OperateRequest)(nil),         // 18: pemba.node.v1.OperateRequest
+	(*OperateResponse)(nil),        // 19: pemba.node.v1.OperateResponse
+	(*DiskRequest)(nil),            // 20: pemba.node.v1.DiskRequest
+	(*DiskResponse)(nil),           // 21: pemba.node.v1.DiskResponse
+	(*ReportRollbackRequest)(nil),  // 22: pemba.node.v1.ReportRollbackRequest
+	(*ReportRollbackResponse)(nil), // 23: pemba.node.v1.ReportRollbackResponse
+	(*StatusRequest)(nil),          // 24: pemba.node.v1.StatusRequest
+	(*StatusResponse)(nil),         // 25: pemba.node.v1.StatusResponse
+	(*Alarm)(nil),                  // 26: pemba.node.v1.Alarm
+	(*MarkRequest)(nil),            // 27: pemba.node.v1.MarkRequest
+	(*MarkResponse)(nil),           // 28: pemba.node.v1.MarkResponse
+	(*HashRequest)(nil),            // 29: pemba.node.v1.HashRequest
+	(*HashResponse)(nil),           // 30: pemba.node.v1.HashResponse
+	(*ReadAuditRequest)(nil),       // 31: pemba.node.v1.ReadAuditRequest
+	(*ReadAuditResponse)(nil),      // 32: pemba.node.v1.ReadAuditResponse
 }
 var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.node.v1.ProposeResponse.results:type_name -> pemba.node.v1.Result
@@ -2265,7 +2407,7 @@ var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	4,  // 3: pemba.node.v1.ReadIndexRequest.caller:type_name -> pemba.node.v1.TermReport
 	12, // 4: pemba.node.v1.PromiseRequest.founders:type_name -> pemba.node.v1.Founder
 	4,  // 5: pemba.node.v1.DiskResponse.member:type_name -> pemba.node.v1.TermReport
-	24, // 6: pemba.node.v1.StatusResponse.alarms:type_name -> pemba.node.v1.Alarm
+	26, // 6: pemba.node.v1.StatusResponse.alarms:type_name -> pemba.node.v1.Alarm
 	1,  // 7: pemba.node.v1.NodeService.Propose:input_type -> pemba.node.v1.ProposeRequest
 	7,  // 8: pemba.node.v1.NodeService.ReadIndex:input_type -> pemba.node.v1.ReadIndexRequest
 	5,  // 9: pemba.node.v1.NodeService.Term:input_type -> pemba.node.v1.TermRequest
@@ -2274,26 +2416,28 @@ var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	14, // 12: pemba.node.v1.NodeService.Join:input_type -> pemba.node.v1.JoinRequest
 	16, // 13: pemba.node.v1.NodeService.Invite:input_type -> pemba.node.v1.InviteRequest
 	18, // 14: pemba.node.v1.NodeService.Operate:input_type -> pemba.node.v1.OperateRequest
-	22, // 15: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
+	24, // 15: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
 	20, // 16: pemba.node.v1.NodeService.Disk:input_type -> pemba.node.v1.DiskRequest
-	25, // 17: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
-	27, // 18: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
-	29, // 19: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
-	2,  // 20: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
-	8,  // 21: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
-	6,  // 22: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
-	10, // 23: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
-	13, // 24: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
-	15, // 25: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
-	17, // 26: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
-	19, // 27: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
-	23, // 28: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
-	21, // 29: pemba.node.v1.NodeService.Disk:output_type -> pemba.node.v1.DiskResponse
-	26, // 30: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
-	28, // 31: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
-	30, // 32: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
-	20, // [20:33] is the sub-list for method output_type
-	7,  // [7:20] is the sub-list for method input_type
+	22, // 17: pemba.node.v1.NodeService.ReportRollback:input_type -> pemba.node.v1.ReportRollbackRequest
+	27, // 18: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
+	29, // 19: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
+	31, // 20: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
+	2,  // 21: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
+	8,  // 22: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
+	6,  // 23: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
+	10, // 24: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
+	13, // 25: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
+	15, // 26: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
+	17, // 27: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
+	19, // 28: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
+	25, // 29: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
+	21, // 30: pemba.node.v1.NodeService.Disk:output_type -> pemba.node.v1.DiskResponse
+	23, // 31: pemba.node.v1.NodeService.ReportRollback:output_type -> pemba.node.v1.ReportRollbackResponse
+	28, // 32: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
+	30, // 33: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
+	32, // 34: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
+	21, // [21:35] is the sub-list for method output_type
+	7,  // [7:21] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
 	7,  // [7:7] is the sub-list for extension extendee
 	0,  // [0:7] is the sub-list for field type_name
@@ -2310,7 +2454,7 @@ func file_pemba_node_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_node_v1_node_service_proto_rawDesc), len(file_pemba_node_v1_node_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   31,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

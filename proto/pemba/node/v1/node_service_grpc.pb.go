@@ -19,19 +19,20 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	NodeService_Propose_FullMethodName   = "/pemba.node.v1.NodeService/Propose"
-	NodeService_ReadIndex_FullMethodName = "/pemba.node.v1.NodeService/ReadIndex"
-	NodeService_Term_FullMethodName      = "/pemba.node.v1.NodeService/Term"
-	NodeService_Discover_FullMethodName  = "/pemba.node.v1.NodeService/Discover"
-	NodeService_Promise_FullMethodName   = "/pemba.node.v1.NodeService/Promise"
-	NodeService_Join_FullMethodName      = "/pemba.node.v1.NodeService/Join"
-	NodeService_Invite_FullMethodName    = "/pemba.node.v1.NodeService/Invite"
-	NodeService_Operate_FullMethodName   = "/pemba.node.v1.NodeService/Operate"
-	NodeService_Status_FullMethodName    = "/pemba.node.v1.NodeService/Status"
-	NodeService_Disk_FullMethodName      = "/pemba.node.v1.NodeService/Disk"
-	NodeService_Mark_FullMethodName      = "/pemba.node.v1.NodeService/Mark"
-	NodeService_Hash_FullMethodName      = "/pemba.node.v1.NodeService/Hash"
-	NodeService_ReadAudit_FullMethodName = "/pemba.node.v1.NodeService/ReadAudit"
+	NodeService_Propose_FullMethodName        = "/pemba.node.v1.NodeService/Propose"
+	NodeService_ReadIndex_FullMethodName      = "/pemba.node.v1.NodeService/ReadIndex"
+	NodeService_Term_FullMethodName           = "/pemba.node.v1.NodeService/Term"
+	NodeService_Discover_FullMethodName       = "/pemba.node.v1.NodeService/Discover"
+	NodeService_Promise_FullMethodName        = "/pemba.node.v1.NodeService/Promise"
+	NodeService_Join_FullMethodName           = "/pemba.node.v1.NodeService/Join"
+	NodeService_Invite_FullMethodName         = "/pemba.node.v1.NodeService/Invite"
+	NodeService_Operate_FullMethodName        = "/pemba.node.v1.NodeService/Operate"
+	NodeService_Status_FullMethodName         = "/pemba.node.v1.NodeService/Status"
+	NodeService_Disk_FullMethodName           = "/pemba.node.v1.NodeService/Disk"
+	NodeService_ReportRollback_FullMethodName = "/pemba.node.v1.NodeService/ReportRollback"
+	NodeService_Mark_FullMethodName           = "/pemba.node.v1.NodeService/Mark"
+	NodeService_Hash_FullMethodName           = "/pemba.node.v1.NodeService/Hash"
+	NodeService_ReadAudit_FullMethodName      = "/pemba.node.v1.NodeService/ReadAudit"
 )
 
 // NodeServiceClient is the client API for NodeService service.
@@ -68,6 +69,8 @@ type NodeServiceClient interface {
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// Disk describes the node's disk.
 	Disk(ctx context.Context, in *DiskRequest, opts ...grpc.CallOption) (*DiskResponse, error)
+	// ReportRollback tells a follower that it has forgotten log entries that it had acknowledged.
+	ReportRollback(ctx context.Context, in *ReportRollbackRequest, opts ...grpc.CallOption) (*ReportRollbackResponse, error)
 	// Mark tells the node to hash its state when it applies a marker.
 	Mark(ctx context.Context, in *MarkRequest, opts ...grpc.CallOption) (*MarkResponse, error)
 	// Hash waits for the hash that Mark has asked for.
@@ -187,6 +190,16 @@ func (c *nodeServiceClient) Disk(ctx context.Context, in *DiskRequest, opts ...g
 	return out, nil
 }
 
+func (c *nodeServiceClient) ReportRollback(ctx context.Context, in *ReportRollbackRequest, opts ...grpc.CallOption) (*ReportRollbackResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportRollbackResponse)
+	err := c.cc.Invoke(ctx, NodeService_ReportRollback_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) Mark(ctx context.Context, in *MarkRequest, opts ...grpc.CallOption) (*MarkResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MarkResponse)
@@ -251,6 +264,8 @@ type NodeServiceServer interface {
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// Disk describes the node's disk.
 	Disk(context.Context, *DiskRequest) (*DiskResponse, error)
+	// ReportRollback tells a follower that it has forgotten log entries that it had acknowledged.
+	ReportRollback(context.Context, *ReportRollbackRequest) (*ReportRollbackResponse, error)
 	// Mark tells the node to hash its state when it applies a marker.
 	Mark(context.Context, *MarkRequest) (*MarkResponse, error)
 	// Hash waits for the hash that Mark has asked for.
@@ -296,6 +311,9 @@ func (UnimplementedNodeServiceServer) Status(context.Context, *StatusRequest) (*
 }
 func (UnimplementedNodeServiceServer) Disk(context.Context, *DiskRequest) (*DiskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Disk not implemented")
+}
+func (UnimplementedNodeServiceServer) ReportRollback(context.Context, *ReportRollbackRequest) (*ReportRollbackResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportRollback not implemented")
 }
 func (UnimplementedNodeServiceServer) Mark(context.Context, *MarkRequest) (*MarkResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Mark not implemented")
@@ -496,6 +514,24 @@ func _NodeService_Disk_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_ReportRollback_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportRollbackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).ReportRollback(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_ReportRollback_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).ReportRollback(ctx, req.(*ReportRollbackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_Mark_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(MarkRequest)
 	if err := dec(in); err != nil {
@@ -592,6 +628,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Disk",
 			Handler:    _NodeService_Disk_Handler,
+		},
+		{
+			MethodName: "ReportRollback",
+			Handler:    _NodeService_ReportRollback_Handler,
 		},
 		{
 			MethodName: "Mark",
