@@ -33,7 +33,10 @@ func (a *applier) command(c *Command) Outcome {
 	if err := c.checkBounds(); err != nil {
 		return a.fail(CodeInvalid, 0, err.Error())
 	}
-	a.state.time = max(a.state.time, c.Time)
+	// A command that was proposed before a correction must not bring back the wrong time.
+	if c.TimeEpoch == a.state.clock.Epoch {
+		a.state.time = max(a.state.time, c.Time)
+	}
 	switch c.Kind {
 	case KindInit:
 		return a.init(c)
@@ -47,6 +50,8 @@ func (a *applier) command(c *Command) Outcome {
 		return a.raiseHorizon(c.Horizon)
 	case KindIncarnation:
 		return a.raiseIncarnation(c.NewIncarnation)
+	case KindTime:
+		return a.changeTime(c.TimeChange)
 	}
 	return a.write(c)
 }
@@ -182,7 +187,7 @@ func (a *applier) write(c *Command) Outcome {
 	// and retries it with the same request ID.
 	if q.outcome.Code != CodeSchemaChanged {
 		a.store.requests.add(ts, q)
-		a.store.requests.limit(a.store.opts.MaxRequests)
+		a.store.requests.limit(a.store.opts.MaxRequests, a.state.time)
 	}
 	return q.outcome
 }

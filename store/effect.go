@@ -12,7 +12,7 @@ type Effect struct {
 	Index int
 	// Incarnation is the incarnation of the cluster.
 	Incarnation uint64
-	// Time is the latest time of any command applied so far, in Unix nanoseconds.
+	// Time is the store's time after the command, in Unix nanoseconds.
 	Time    int64
 	Command *Command
 

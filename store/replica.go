@@ -14,7 +14,8 @@ type selection struct {
 // CaptureReplica captures one tenant at the newest revision for a replica outside the cluster. The
 // capture contains the tenant's schema, its tuples with the given object types, and the predecessors
 // of the tenant and of the cluster. If types is nil, it contains all tuples. It never contains
-// history, request IDs, other records or the cluster's secret.
+// history, request IDs, other records or the cluster's secret. It has no time either, because a replica
+// must take the time from the server in order to follow corrections.
 //
 // The error is a *TenantError or ErrDropped.
 func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string) (*Capture, error) {
@@ -28,7 +29,7 @@ func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string
 	c := &Capture{
 		store: s, discards: s.Discards(),
 		state: &state{
-			revision: st.revision, horizon: st.revision, time: st.time, clusterID: st.clusterID, incarnation: st.incarnation,
+			revision: st.revision, horizon: st.revision, clusterID: st.clusterID, incarnation: st.incarnation,
 		},
 		tenants:   []captured{ts.capture()},
 		selection: &selection{},

@@ -73,13 +73,16 @@ type requests struct {
 	count int
 	bytes int64
 	// floor is a time in Unix nanoseconds. Request IDs created at or before it are refused in all
-	// tenants, because their outcome may have been dropped. It depends only on the time of commands.
+	// tenants. It follows the reliable time (see Clock.Reliable), so it can decrease.
 	floor int64
+	// forgotten contains the creation times of the IDs whose outcomes have expired. Such IDs are refused
+	// even after floor has decreased.
+	forgotten timeRanges
 }
 
 // isTooOld reports whether the tenant may have dropped the outcome of an ID with this creation time.
 func (r *requests) isTooOld(ts *tenantState, created int64) bool {
-	return created <= max(r.floor, ts.requests.floor)
+	return created <= max(r.floor, ts.requests.floor) || r.forgotten.contains(created)
 }
 
 // find returns the tenant's request with the key k, or nil if there is none or it has expired.
@@ -96,7 +99,7 @@ func (r *requests) find(ts *tenantState, k requestKey) *request {
 func (r *requests) check(ts *tenantState, q *request, now int64) (Outcome, bool) {
 	if r.isTooOld(ts, q.created) {
 		why := fmt.Sprintf("IDs are kept for %s", RequestWindow)
-		if q.created > r.floor {
+		if q.created > r.floor && q.created <= ts.requests.floor {
 			why = fmt.Sprintf("tenant %q has used more than its share of request IDs", ts.info.Name)
 		}
 		return Outcome{Code: CodeRequestTooOld, Detail: fmt.Sprintf("created at %s; %s", tuple.FormatTime(q.created), why)}, true
@@ -129,26 +132,48 @@ func (r *requests) add(ts *tenantState, q *request) {
 
 // limit drops outcomes until at most maxCount remain. It takes the oldest outcomes of the tenant that has the
 // most, and that tenant then refuses their IDs. A tenant with at most an equal share therefore loses nothing.
-func (r *requests) limit(maxCount int) {
+func (r *requests) limit(maxCount int, now int64) {
 	for r.count > maxCount {
 		ts := r.tenants[0]
-		dropped := r.dropOldest(ts)
+		last := len(ts.requests.groups) - 1
+		if ts.requests.groups[last].newest > now+int64(RequestWindow) {
+			// These IDs are from a jump that was taken back. They must not displace current IDs.
+			r.drop(ts, last)
+			continue
+		}
+		dropped := r.drop(ts, 0)
 		ts.requests.floor = max(ts.requests.floor, dropped.newest)
 	}
 }
 
-// expire refuses the IDs that are older than RequestWindow from now on. Once in each requestPeriod, it
+// expire refuses the IDs that are older than RequestWindow at the reliable time. Once in each requestPeriod, it
 // also visits the tenants that have outcomes, and drops the groups that contain only such IDs.
-func (r *requests) expire(now int64) {
+func (r *requests) expire(reliable int64) {
 	before := r.floor
-	r.floor = max(r.floor, now-int64(RequestWindow))
+	r.floor = reliable - int64(RequestWindow)
 	if r.floor/int64(requestPeriod) == before/int64(requestPeriod) {
 		return
 	}
 	// Dropping a group reorders r.tenants.
 	for _, ts := range slices.Clone(r.tenants) {
 		for ts.requests.count > 0 && ts.requests.groups[0].newest <= r.floor {
-			r.dropOldest(ts)
+			dropped := r.drop(ts, 0)
+			r.forgotten.add(dropped.period * int64(requestPeriod))
+			r.forgotten.add(dropped.newest)
+		}
+	}
+}
+
+// setBack notes that the time has been set back to now. New IDs must be accepted from then on, although
+// outcomes of IDs with the same times may have been dropped during the jump.
+func (r *requests) setBack(now int64, tenants *tenantMap) {
+	// Expired outcomes were older than RequestWindow, so their requests are no longer being retried.
+	r.floor = min(r.floor, now-int64(RequestWindow))
+	r.forgotten.removeAfter(now - int64(RequestWindow))
+	for ts := range tenants.all() {
+		// Outcomes that were dropped early may still be needed, unless their IDs are now far in the future.
+		if ts.requests.floor > now+int64(RequestWindow) {
+			ts.requests.floor = now + int64(requestSkew)
 		}
 	}
 }
@@ -156,13 +181,13 @@ func (r *requests) expire(now int64) {
 // dropAll drops the outcomes of a tenant that is being removed.
 func (r *requests) dropAll(ts *tenantState) {
 	for ts.requests.count > 0 {
-		r.dropOldest(ts)
+		r.drop(ts, 0)
 	}
 }
 
-// dropOldest removes the tenant's oldest group of outcomes and returns it.
-func (r *requests) dropOldest(ts *tenantState) *requestGroup {
-	g := ts.requests.dropOldest()
+// drop removes the tenant's group of outcomes with the index i, and returns it.
+func (r *requests) drop(ts *tenantState, i int) *requestGroup {
+	g := ts.requests.drop(i)
 	r.count -= len(g.entries)
 	r.bytes -= g.bytes
 	if ts.requests.count == 0 {

@@ -109,3 +109,22 @@ func TestRequests_EndWithTheirTenantOrTheirWindow(t *testing.T) {
 		t.Errorf("got %+v after the window, want no outcomes", got)
 	}
 }
+
+func TestRequests_OfAJumpDoNotDisplaceLaterOnes(t *testing.T) {
+	r := newRequester(t, "shop")
+	r.apply(Command{Kind: KindTime, TimeChange: TimeChange{Kind: TimeJump, By: testYear}})
+	for i := range 3 * fewRequests {
+		r.apply(r.request("shop", r.now+testYear+time.Duration(i)*150*time.Millisecond))
+	}
+	r.apply(Command{Kind: KindTime, TimeChange: TimeChange{Kind: TimeCorrect, By: testYear, Version: 1}})
+	r.restart()
+	r.now += requestSkew + time.Second
+	for i := range fewRequests {
+		c := r.request("shop", r.now)
+		c.Time, c.TimeEpoch = int64(r.now), 1
+		outs := apply(t, r.store, r.store.Revision()+1, c, c)
+		if outs[0].Code != OK || !outs[1].Replayed {
+			t.Fatalf("request %d and its retry: got %+v, want OK and a replay", i, outs)
+		}
+	}
+}

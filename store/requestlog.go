@@ -68,10 +68,10 @@ func (l *requestLog) add(q *request) {
 	l.bytes += q.bytes()
 }
 
-// dropOldest removes the oldest group and returns it.
-func (l *requestLog) dropOldest() *requestGroup {
-	g := l.groups[0]
-	l.groups = slices.Delete(l.groups, 0, 1)
+// drop removes the group with the index i and returns it.
+func (l *requestLog) drop(i int) *requestGroup {
+	g := l.groups[i]
+	l.groups = slices.Delete(l.groups, i, i+1)
 	l.count -= len(g.entries)
 	l.bytes -= g.bytes
 	return g

@@ -331,6 +331,8 @@ func (l *loader) loadMeta(r *reader) error {
 	l.state.secret = r.clone()
 	l.state.incarnation = r.uvarint()
 	l.requests.floor = r.varint()
+	l.requests.forgotten = r.timeRanges()
+	l.state.clock = r.clock()
 	l.wantTenants = r.uvarint()
 	if r.err == nil && l.state.horizon > l.state.revision {
 		return errors.New("the horizon is above the revision")

@@ -73,6 +73,8 @@ type Capture struct {
 	tenants []captured
 	// floor is the time at or before which request IDs are refused. See requests.floor.
 	floor int64
+	// forgotten is a copy of requests.forgotten.
+	forgotten timeRanges
 
 	// store is the origin of the capture, and discards is the value of its Discards at that time.
 	store    *Store
@@ -112,7 +114,7 @@ func (s *Store) Capture() *Capture {
 
 func (s *Store) captureLocked() *Capture {
 	st := s.state.Load()
-	c := &Capture{store: s, discards: s.Discards(), state: st, floor: s.requests.floor}
+	c := &Capture{store: s, discards: s.Discards(), state: st, floor: s.requests.floor, forgotten: slices.Clone(s.requests.forgotten)}
 	for _, ts := range st.sortedTenants() {
 		c.tenants = append(c.tenants, ts.capture())
 	}
@@ -198,6 +200,8 @@ func (c *Capture) meta() []byte {
 	b = appendString(b, string(c.state.secret))
 	b = binary.AppendUvarint(b, c.state.incarnation)
 	b = binary.AppendVarint(b, c.floor)
+	b = c.forgotten.append(b)
+	b = c.state.clock.append(b)
 	return binary.AppendUvarint(b, uint64(len(c.tenants)))
 }
 

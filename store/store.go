@@ -96,8 +96,10 @@ type Store struct {
 type state struct {
 	revision uint64
 	horizon  uint64
-	// time is the latest time of any applied command, in Unix nanoseconds. It never decreases.
+	// time is the latest time of any applied command, in Unix nanoseconds. Only a correction
+	// decreases it; see Clock.
 	time      int64
+	clock     Clock
 	clusterID string
 	// secret is the cluster's secret. See Store.Secret.
 	secret      []byte
@@ -224,7 +226,8 @@ func (s *Store) Apply(rev uint64, entry []byte) []Outcome {
 		outcomes[i] = a.command(&e.Commands[i])
 		a.report(i, &e.Commands[i], outcomes[i])
 	}
-	s.requests.expire(next.time)
+	next.clock.advance(next.time)
+	s.requests.expire(next.clock.Reliable(next.time))
 	s.publish(&next, e.Commands)
 	if s.opts.copyStep > 0 {
 		s.reclaim(s.opts.copyStep)

@@ -40,7 +40,7 @@ type hourMark struct {
 }
 
 // noteChange records that revision rev changed tuples at the time now, in Unix nanoseconds. The time
-// must not decrease from one call to the next.
+// must not decrease from one call to the next, unless setBack is called in between.
 func (t *timeline) noteChange(rev uint64, now int64) {
 	second := now / int64(time.Second)
 	if n := t.seconds.n; n == 0 || t.seconds.at(n-1).second < second {
@@ -76,6 +76,22 @@ func (t *timeline) trim(horizon uint64) {
 	for t.seconds.n > 1 && t.seconds.at(1).rev <= horizon {
 		t.seconds.drop()
 	}
+}
+
+// setBack changes all times after now to now, so that the marks still ascend after a correction of the
+// time. It builds new lists, because clones share the old ones.
+func (t *timeline) setBack(now int64) {
+	var changed timeline
+	for i := range t.seconds.n {
+		m := t.seconds.at(i)
+		changed.noteChange(m.rev, min(m.second*int64(time.Second), now))
+	}
+	for _, m := range t.hours {
+		changed.noteVersion(m.first, min(m.hour, uint32(now/int64(time.Hour))))
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.seconds, t.hours = changed.seconds, changed.hours
 }
 
 // clone returns a copy that remains valid while the original changes. Only the writer may call it.
