@@ -22,8 +22,6 @@ const (
 	// maxHopUses limits the hops when every occurrence of an arrow is counted. A schema with more is
 	// rejected.
 	maxHopUses = 1 << 23
-	// maxTerms is the total number of operands after which only stored relations are inlined.
-	maxTerms = 1 << 22
 	// maxVisits is the number of visited expressions and shapes after which only small stored relations
 	// are inlined.
 	maxVisits = 1 << 23
@@ -51,6 +49,7 @@ func (g *Graph) Recompile(symbols *store.Symbols) (*Graph, error) {
 		return c.compile()
 	}
 	c.g.tables = g.tables
+	c.g.compiledBytes = g.compiledBytes
 	return c.g, nil
 }
 
@@ -72,6 +71,10 @@ func newCompiler(s *schema.Schema, symbols *store.Symbols) (*compiler, error) {
 	g.depends.Store(&map[dependsKey]dependsOn{})
 	g.reverseIndexes.Store(&map[int32]*reverseIndex{})
 	c := &compiler{g: g, arrows: map[arrowID]span{}, shared: map[sharedRewrite]int32{}}
+	parts := s.Parts()
+	g.allowance = allowanceOf(parts)
+	g.compiledBytes = parts.TreeBytes + parts.CaveatBytes
+	c.ownBytes = (parts.Relations+parts.Terms)*ownTermBytes + parts.Uses*useBytes
 	if err := c.declare(); err != nil {
 		return nil, err
 	}
@@ -99,6 +102,7 @@ func (c *compiler) compile() (*Graph, error) {
 	c.g.numberKinds()
 	c.g.findFamilies(users)
 	c.g.findSearches(users)
+	c.g.compiledBytes += c.g.tables.bytes() + c.g.syms.Bytes()
 	return c.g, nil
 }
 
@@ -122,6 +126,8 @@ type compiler struct {
 	// hopUses and visits count towards maxHopUses and maxVisits.
 	hopUses int
 	visits  int
+	// ownBytes is the part of the rewrites' memory that the schema needs without inlining.
+	ownBytes int64
 
 	// inclusion caches the result of included for each program.
 	inclusion [][]int32
@@ -150,6 +156,7 @@ func (c *compiler) declare() error {
 			return fmt.Errorf("compile caveat %s: %w", cav.Name, err)
 		}
 		g.caveats[cav.Name] = compiled
+		g.compiledBytes += schema.PatternBytes(cav)
 	}
 	for i, d := range g.schema.Definitions {
 		g.typeIndex[d.Name] = int32(i)

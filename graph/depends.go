@@ -69,11 +69,19 @@ func (g *Graph) dependsOn(key dependsKey) dependsOn {
 	f.visitProgram(key.program)
 	found := dependsOn{slices.Sorted(maps.Keys(f.shapes)), f.caveats}
 	next := map[dependsKey]dependsOn{}
-	if len(known) < maxDepends {
+	size := found.bytes()
+	for _, entry := range known {
+		size += entry.bytes()
+	}
+	if len(known) < maxDepends && size <= g.allowance {
 		maps.Copy(next, known)
+	} else {
+		size = found.bytes()
 	}
 	next[key] = found
 	g.depends.Store(&next)
+	g.dependsBytes.Store(size)
+	g.noteResize()
 	return found
 }
 
@@ -179,7 +187,14 @@ func (g *Graph) Dependencies() *schema.Dependencies {
 	d := g.polarities.Load()
 	if d == nil {
 		d = schema.NewDependencies(g.schema)
-		g.polarities.Store(d)
+		g.keepDependencies(d)
 	}
 	return d
+}
+
+// keepDependencies caches d.
+func (g *Graph) keepDependencies(d *schema.Dependencies) {
+	g.polarities.Store(d)
+	g.polarityBytes.Store(d.Bytes())
+	g.noteResize()
 }

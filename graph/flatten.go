@@ -112,7 +112,7 @@ func (c *compiler) inline(terms []int32, p int32, e *schema.Ref, inUnion bool) (
 	if isStored {
 		canInline = !isSpent || len(c.g.shapesOf(q)) <= maxInlined
 	} else {
-		isFull := isSpent || c.inlines >= maxInlined || len(c.g.children)+len(terms) >= maxTerms
+		isFull := isSpent || c.inlines >= maxInlined || c.isAllowanceSpent()
 		canInline = inUnion && c.isUnion(q) && !isFull
 	}
 	if !canInline {

@@ -62,8 +62,8 @@ func TestCompile_SharedUnionsStaySmall(t *testing.T) {
 	}
 	b.WriteString("\n}")
 	w := newWorld(t, b.String(), "doc:a#r2999@user:ann\ndoc:b#parent@doc:a\ndoc:c#parent@doc:b")
-	if children := len(w.graph.children); children > maxTerms+10*n {
-		t.Errorf("got %d terms, want at most %d", children, maxTerms+10*n)
+	if size, estimate := w.graph.Size(), Estimate(w.graph.schema); size > estimate {
+		t.Errorf("got %d bytes, want at most the estimate of %d", size, estimate)
 	}
 	w.expect(`
 		doc:a#p0@user:ann = allowed

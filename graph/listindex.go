@@ -37,9 +37,6 @@ type reverseEdge struct {
 	guarded bool
 }
 
-// maxCachedEdges limits the total number of edges in the reverse indexes that a graph caches.
-const maxCachedEdges = 1 << 18
-
 // reverseIndexOf returns the reverse index for program p, and builds it if it is not cached.
 func (g *Graph) reverseIndexOf(p int32) *reverseIndex {
 	known := *g.reverseIndexes.Load()
@@ -49,16 +46,20 @@ func (g *Graph) reverseIndexOf(p int32) *reverseIndex {
 	builder := newReverseIndexBuilder(g)
 	builder.number(p)
 	builder.complete(0)
-	size := builder.index.size
+	size := builder.index.bytes()
 	for _, index := range known {
-		size += index.size
+		size += index.bytes()
 	}
 	// Update a copy of the cache, so that readers never wait.
 	next := map[int32]*reverseIndex{p: builder.index}
-	if size <= maxCachedEdges {
+	if size <= g.allowance {
 		maps.Copy(next, known)
+	} else {
+		size = builder.index.bytes()
 	}
 	g.reverseIndexes.Store(&next)
+	g.reverseBytes.Store(size)
+	g.noteResize()
 	return builder.index
 }
 

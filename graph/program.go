@@ -41,6 +41,14 @@ type Graph struct {
 	polarities     atomic.Pointer[schema.Dependencies]
 
 	searchMode atomic.Int32
+
+	// allowance limits, in bytes, each of the optimizations and caches. See memory.go.
+	allowance int64
+	// compiledBytes is the memory of the graph without its caches, and the next fields are that of each cache.
+	compiledBytes                             int64
+	dependsBytes, reverseBytes, polarityBytes atomic.Int64
+	// resized is the function that OnResize has set, or nil.
+	resized func()
 }
 
 // tables holds the output of the compiler. It does not change after compilation, and depends only

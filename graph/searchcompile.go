@@ -8,14 +8,12 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A graph whose searches would exceed one of these limits has no searches, and always uses the walk.
+// A graph whose searches would exceed its allowance or one of these limits has no searches, and always uses the walk.
 const (
 	// maxSearches limits the average number of searches per program.
 	maxSearches = 4
 	// spareSearches is the number of searches that are allowed in addition, for the sake of small schemas.
 	spareSearches = 64
-	// maxRoles limits the memory of the roles of all searches, in bytes.
-	maxRoles = 64 << 20
 	// maxSearchSteps limits the work of compiling the searches.
 	maxSearchSteps = 1 << 25
 )
@@ -40,8 +38,8 @@ func (g *Graph) findSearches(users [][]int32) {
 	for i := 0; i < len(g.searches); i++ {
 		s := g.searches[i]
 		f.computeRoles(&s)
-		f.size += s.roles.size()
-		if f.size > maxRoles || f.steps > maxSearchSteps || len(g.searches) > maxSearches*len(g.programs)+spareSearches {
+		f.size += s.bytes()
+		if f.size > g.allowance || f.steps > maxSearchSteps || len(g.searches) > maxSearches*len(g.programs)+spareSearches {
 			f.removeAll()
 			return
 		}
@@ -100,8 +98,8 @@ type searchFinder struct {
 	visited, named []int32
 	round          int32
 
-	// size and steps count towards maxRoles and maxSearchSteps.
-	size  int
+	// size and steps count towards Graph.allowance and maxSearchSteps.
+	size  int64
 	steps int
 }
 

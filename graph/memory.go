@@ -1,0 +1,112 @@
+package graph
+
+import (
+	"unsafe"
+
+	"github.com/pemba-authz/pemba/schema"
+)
+
+// A graph has three kinds of memory. What every compilation needs follows from the parts of the schema.
+// Inlining and searches are optional, and each stops when it has used the graph's allowance. Caches are
+// filled by questions, and each is emptied when it has used the allowance.
+
+// minAllowance is the smallest allowance in bytes, so that small schemas get every optimization.
+const minAllowance = 1 << 20
+
+// useBytes is the memory for one use of a shape or a hop, in the dependents, outlines and reverse indexes.
+const useBytes = 32
+
+// ownTermBytes is the memory for the rewrites of one relation or one node of an expression.
+const ownTermBytes = 300
+
+// Estimate returns an upper bound, in bytes, of the memory that validating and compiling s take at any
+// moment. It includes the syntax tree and the schema's Dependencies, but not schema.PatternBytes. s need
+// not be valid. Estimate itself needs little memory.
+func Estimate(s *schema.Schema) int64 {
+	parts := s.Parts()
+	return neededBytes(parts) + parts.CaveatBytes + 2*allowanceOf(parts)
+}
+
+// neededBytes estimates the memory for a schema without its caveats and without optimizations.
+func neededBytes(p schema.Parts) int64 {
+	const definitionBytes, relationBytes, typeBytes, hopBytes = 1000, 1300, 400, 400
+	return p.TreeBytes + p.NameBytes + p.Definitions*definitionBytes + p.Relations*relationBytes + p.Types*typeBytes +
+		p.Terms*ownTermBytes + p.Hops*hopBytes + p.Uses*useBytes
+}
+
+func allowanceOf(p schema.Parts) int64 { return max(minAllowance, neededBytes(p)/2) }
+
+// isAllowanceSpent reports whether the rewrites so far take so much memory that the compiler must stop
+// inlining permissions.
+func (c *compiler) isAllowanceSpent() bool {
+	// A rewrite has a set of kinds, and an entry in compiler.shared.
+	const rewriteBytes, childBytes = maxKinds/8 + 64, 8
+	size := len(c.g.rewrites)*rewriteBytes + len(c.g.children)*childBytes + (c.visits+c.hopUses)*useBytes
+	return int64(size) > c.g.allowance+c.ownBytes
+}
+
+// Size estimates the memory that g holds now, in bytes. It includes the syntax tree, the symbols and
+// the caches, but not the text of the schema.
+func (g *Graph) Size() int64 {
+	return g.compiledBytes + g.dependsBytes.Load() + g.reverseBytes.Load() + g.polarityBytes.Load()
+}
+
+// OnResize makes g call resized after one of its caches has changed its Size. It must be called before
+// other goroutines use g.
+func (g *Graph) OnResize(resized func()) { g.resized = resized }
+
+// noteResize reports a change of Size to the function that OnResize has set, if any.
+func (g *Graph) noteResize() {
+	if g.resized != nil {
+		g.resized()
+	}
+}
+
+// bytesOf returns the memory of the array behind a slice.
+func bytesOf[T any](s []T) int64 {
+	var element T
+	return int64(cap(s)) * int64(unsafe.Sizeof(element))
+}
+
+// bytes estimates the memory of the tables.
+func (t *tables) bytes() int64 {
+	// These are the sizes of an empty map and of an entry of a map from names to indexes.
+	const mapBytes, entryBytes = 300, 56
+	size := bytesOf(t.types) + bytesOf(t.programs) + bytesOf(t.rewrites) + bytesOf(t.children) + bytesOf(t.shapes) + bytesOf(t.hops) +
+		bytesOf(t.searches) + bytesOf(t.subjectKinds) + bytesOf(t.shapeAt) + bytesOf(t.reach) + bytesOf(t.programReach) + bytesOf(t.cyclic) +
+		int64(len(t.types))*(mapBytes+entryBytes) + int64(len(t.programs))*entryBytes
+	for i := range t.programs {
+		size += bytesOf(t.programs[i].family) + bytesOf(t.programs[i].nesting)
+	}
+	for i := range t.shapes {
+		size += bytesOf(t.shapes[i].caveats)
+	}
+	for i := range t.searches {
+		size += t.searches[i].bytes()
+	}
+	return size
+}
+
+// bytes estimates the memory that s refers to.
+func (s *search) bytes() int64 {
+	size := int64(s.roles.size()) + bytesOf(s.programs) + bytesOf(s.families)
+	if len(s.programs) > 1 {
+		size += int64(len(s.reach)) * int64(unsafe.Sizeof(s.reach[0]))
+	}
+	if s.masks != nil {
+		size += int64(unsafe.Sizeof(*s.masks))
+	}
+	return size
+}
+
+// bytes estimates the memory of x.
+func (x *reverseIndex) bytes() int64 {
+	const overhead, programBytes, sourceBytes, edgeBytes = 600, 100, 80, 20
+	return overhead + int64(len(x.programs))*programBytes + int64(len(x.subjects)+len(x.usersets))*sourceBytes + int64(x.size)*edgeBytes
+}
+
+// bytes estimates the memory of d as an entry of its cache.
+func (d dependsOn) bytes() int64 {
+	const entryBytes = 100
+	return entryBytes + bytesOf(d.shapes)
+}

@@ -1,0 +1,217 @@
+package schema
+
+import (
+	"regexp/syntax"
+	"strings"
+	"unsafe"
+
+	"cel.dev/cel-go/common/ast"
+	"cel.dev/cel-go/common/overloads"
+	"cel.dev/cel-go/common/types"
+)
+
+// A short text can take thousands of times its size in memory, through partials, arrows and regular
+// expressions. This file estimates that memory before it is allocated. All results are in bytes. The
+// constants are fitted to measurements, which TestEstimate_BoundsTheHeap of package graph repeats.
+
+// ParseBytes returns an upper bound of the memory that parsing source takes.
+func ParseBytes(source string) int64 {
+	// A word can become a TypeRestriction in a slice that is growing, and a slash can begin a comment.
+	const wordBytes, slashBytes, includedBytes = 2 * int64(unsafe.Sizeof(TypeRestriction{})), 48, 16
+	words := int64(0)
+	isInWord := false
+	for _, c := range []byte(source) {
+		isLetter := c == '_' || c >= 'A' && c <= 'Z' || c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '`'
+		if isLetter && !isInWord {
+			words++
+		}
+		isInWord = isLetter
+	}
+	size := int64(len(source)) + words*wordBytes + int64(strings.Count(source, "/"))*slashBytes
+	if strings.Contains(source, "...") {
+		size += maxIncluded * includedBytes
+	}
+	return size
+}
+
+// Parts counts the parts of a schema, with its partials expanded.
+type Parts struct {
+	Definitions, Relations int64
+	// Types counts the subject types of all relations, and Terms the nodes of all expressions.
+	Types, Terms int64
+	// Hops counts, for each distinct arrow of a definition, the subject types of its tupleset.
+	Hops int64
+	// Uses counts, for each reference and each arrow, the subject types of the relation that it names.
+	Uses int64
+	// NameBytes is the total length of the names that compiling and analyzing the schema may copy.
+	NameBytes int64
+
+	// TreeBytes estimates the memory of the syntax tree, without the text that it refers to.
+	TreeBytes int64
+	// CaveatBytes estimates the memory of the compiled caveats, without their PatternBytes.
+	CaveatBytes int64
+}
+
+// Parts counts the parts of s, which need not be valid. Its time is proportional to their number.
+func (s *Schema) Parts() Parts {
+	parts := Parts{Definitions: int64(len(s.Definitions)), TreeBytes: commentBytes(s.Trailing)}
+	for _, p := range s.Partials {
+		parts.addTree((*Definition)(p))
+	}
+	for _, d := range s.Definitions {
+		parts.addTree(d)
+		parts.addDefinition(d)
+	}
+	for _, c := range s.Caveats {
+		// A caveat has four programs. Each may have a node for every second byte.
+		const caveatBytes, paramBytes, bodyByteBytes = 12 << 10, 600, 600
+		parts.CaveatBytes += caveatBytes + int64(len(c.Params))*paramBytes + int64(len(c.Body))*bodyByteBytes
+		parts.TreeBytes += commentBytes(c.Doc)
+	}
+	return parts
+}
+
+func commentBytes(lines []string) int64 { return int64(cap(lines)) * int64(unsafe.Sizeof("")) }
+
+// addTree adds the memory of the lines of d. The relations of a partial count only in that partial.
+func (p *Parts) addTree(d *Definition) {
+	const definitionBytes, memberBytes, relationBytes, termBytes = 200, 80, 144, 80
+	p.TreeBytes += definitionBytes + commentBytes(d.Doc) + commentBytes(d.Trailing) + int64(cap(d.Relations))*int64(unsafe.Sizeof(&Relation{}))
+	for _, m := range d.sourceMembers() {
+		r := m.Relation
+		if r == nil {
+			p.TreeBytes += memberBytes + commentBytes(m.Spread.Doc)
+			continue
+		}
+		p.TreeBytes += relationBytes + commentBytes(r.Doc) + int64(exprSize(r.Rewrite)+len(r.Expected))*termBytes
+		p.TreeBytes += int64(cap(r.Types)) * int64(unsafe.Sizeof(TypeRestriction{}))
+	}
+}
+
+// addDefinition counts the relations of d and their parts.
+func (p *Parts) addDefinition(d *Definition) {
+	typesOf := make(map[string]int64, len(d.Relations))
+	for _, r := range d.Relations {
+		typesOf[r.Name] += int64(len(r.Types))
+	}
+	arrows := map[[2]string]bool{}
+	var addExpr func(r *Relation, e Expr)
+	addExpr = func(r *Relation, e Expr) {
+		p.Terms++
+		switch e := e.(type) {
+		case *This:
+			p.Uses += int64(len(r.Types))
+		case *Ref:
+			p.Uses += typesOf[e.Name]
+		case *Arrow:
+			p.Uses += typesOf[e.Tupleset]
+			if key := [2]string{e.Tupleset, e.Target}; !arrows[key] {
+				arrows[key] = true
+				p.Hops += 1 + typesOf[e.Tupleset]
+				p.NameBytes += int64(len(e.Tupleset) + len(e.Target))
+			}
+		}
+		for _, child := range Children(e) {
+			addExpr(r, child)
+		}
+	}
+	p.NameBytes += int64(len(d.Name))
+	for _, r := range d.Relations {
+		p.Relations++
+		p.Types += int64(len(r.Types))
+		p.NameBytes += int64(len(r.Name))
+		addExpr(r, r.Expr())
+	}
+}
+
+// Bytes estimates the memory of d.
+func (d *Dependencies) Bytes() int64 {
+	const listBytes, polarityBytes = 130, 80
+	size := int64(len(d.uses)+len(d.usedBy))*listBytes + int64(len(d.polarity))*polarityBytes + int64(cap(d.checked))*int64(unsafe.Sizeof(vertex{}))
+	for _, edges := range []map[vertex][]dependency{d.uses, d.usedBy} {
+		for _, list := range edges {
+			size += int64(cap(list)) * int64(unsafe.Sizeof(dependency{}))
+		}
+	}
+	return size
+}
+
+// PatternBytes estimates the memory of the constant regular expressions of c once it is compiled. The
+// caveat must be valid, because only validation limits the work of parsing it.
+func PatternBytes(c *Caveat) int64 {
+	if !strings.Contains(c.Body, overloads.Matches) {
+		return 0
+	}
+	dialects := []*dialect{plainCEL, optionalCEL}
+	if c.OpenFGA {
+		dialects = []*dialect{openfgaCEL}
+	}
+	for _, d := range dialects {
+		env, err := d.env()
+		if err != nil {
+			continue
+		}
+		parsed, issues := env.Parse(c.Body)
+		if issues.Err() == nil {
+			return patternBytesIn(parsed.NativeRep().Expr())
+		}
+	}
+	return 0
+}
+
+// patternBytesIn adds up the memory of the constant patterns in all calls of matches in root.
+func patternBytesIn(root ast.Expr) (size int64) {
+	addLiteral := ast.NewExprVisitor(func(e ast.Expr) {
+		switch v := e.AsLiteral().(type) {
+		case types.String:
+			size += patternBytes(string(v))
+		case types.Bytes:
+			size += patternBytes(string(v))
+		}
+	})
+	ast.PreOrderVisit(root, ast.NewExprVisitor(func(e ast.Expr) {
+		if call := e.AsCall(); e.Kind() == ast.CallKind && call.FunctionName() == overloads.Matches && len(call.Args()) > 0 {
+			ast.PreOrderVisit(call.Args()[len(call.Args())-1], addLiteral)
+		}
+	}))
+	return size
+}
+
+// patternBytes estimates the memory of a regular expression in the four programs of a caveat.
+func patternBytes(pattern string) int64 {
+	const programs, patternOverhead, instructionBytes, runeBytes = 4, 1024, 200, 8
+	parsed, err := syntax.Parse(pattern, syntax.Perl)
+	if err != nil {
+		// CEL cannot compile it either.
+		return 0
+	}
+	instructions, runes := regexpSize(parsed)
+	// CEL refuses to compile longer programs.
+	instructions = min(instructions, maxRegexSize)
+	if strings.Contains(pattern, "^") || strings.Contains(pattern, `\A`) {
+		// In an anchored pattern, each instruction may get its own copy of the character classes.
+		runes *= instructions
+	}
+	return programs * (patternOverhead + instructions*instructionBytes + runes*runeBytes)
+}
+
+// regexpSize estimates the instructions that re compiles to, and counts the runes that delimit the ranges
+// of its character classes. A literal counts as one range.
+func regexpSize(re *syntax.Regexp) (instructions, runes int64) {
+	switch re.Op {
+	case syntax.OpLiteral:
+		return int64(len(re.Rune)), 2
+	case syntax.OpCharClass:
+		return 1, int64(len(re.Rune))
+	}
+	for _, sub := range re.Sub {
+		subInstructions, subRunes := regexpSize(sub)
+		instructions += subInstructions
+		runes += subRunes
+	}
+	if re.Op == syntax.OpRepeat {
+		// Each optional repetition needs a branch.
+		instructions = instructions*int64(max(re.Min, re.Max, 1)) + int64(max(re.Max-re.Min, 0))
+	}
+	return instructions + int64(1+len(re.Sub)), runes
+}
