@@ -61,6 +61,9 @@ func (n *Node) Refused(r audit.Refusal) {
 	n.disk.trail.Refused(r)
 }
 
+// AuditShortfalls says for each log of the audit trail how much shorter than Config.AuditKeep it is.
+func (n *Node) AuditShortfalls() map[string]audit.Shortfall { return n.disk.trail.Shortfalls() }
+
 // KeysChanged records a change of the keys file in the audit trail.
 func (n *Node) KeysChanged(change string) { n.disk.trail.KeysChanged(change) }
 

@@ -2,10 +2,15 @@ package server
 
 import (
 	"errors"
+	"fmt"
 	"io"
+	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -63,5 +68,136 @@ func TestAudit_RecordsExportsBackupsAndCallsForForeignTenants(t *testing.T) {
 	}
 	if calls["KIND_REFUSED limited mine "+export+" TENANT_OUT_OF_SCOPE"] {
 		t.Error("a call for the caller's own tenant is recorded")
+	}
+}
+
+func TestAudit_ShowsATenantTheCallsThatLackAScope(t *testing.T) {
+	k := &keys{file: filepath.Join(t.TempDir(), "keys"), of: map[string]string{}}
+	k.add(t, "all")
+	k.add(t, "auditor", "may=audit", "tenants=mine")
+	k.add(t, "other-auditor", "may=audit", "tenants=theirs")
+	k.add(t, "limited", "may=schema", "tenants=mine")
+	k.add(t, "shared", "may=backup")
+	k.add(t, "json", "may=backup")
+	k.add(t, "silent", "may=backup")
+	k.add(t, "reader", "may=read")
+	k.write(t, "")
+	s := open(t, Config{KeysFile: k.file})
+	c := dial(t, s)
+	for _, tenant := range []string{"mine", "theirs"} {
+		c.about(tenant, k.of["all"], pb.TenantService_CreateTenant_FullMethodName)
+	}
+	var want []string
+	expect := func(caller, method string) {
+		want = append(want, "KIND_REFUSED "+caller+" mine "+method+" MISSING_SCOPE")
+	}
+
+	// Every refusal of a key of one tenant concerns that tenant, unless the request names another.
+	for _, method := range c.methods(k.of["all"]) {
+		if reason, _ := c.about("mine", k.of["limited"], method); reason == "MISSING_SCOPE" {
+			expect("limited", method)
+		}
+	}
+	if len(want) < 20 {
+		t.Fatalf("too few methods are refused: %q", want)
+	}
+	// For other keys, only the request says which tenant is concerned.
+	for _, method := range []string{pb.PermissionService_Check_FullMethodName, pb.TupleService_Import_FullMethodName, pb.TupleService_Watch_FullMethodName} {
+		c.about("mine", k.of["shared"], method)
+		expect("shared", method)
+	}
+	for path, method := range map[string]string{
+		pb.TupleService_Write_FullMethodName: pb.TupleService_Write_FullMethodName,
+		pb.TupleService_Read_FullMethodName:  pb.TupleService_Read_FullMethodName,
+		"/v1/schema/read":                    "/authzed.api.v1.SchemaService/ReadSchema",
+		"/stores/mine/check":                 "/openfga.v1.OpenFGAService/Check",
+		"/stores/mine/streamed-list-objects": "/openfga.v1.OpenFGAService/StreamedListObjects",
+	} {
+		body := "{}"
+		if path == method {
+			body = `{"tenant":"mine"}`
+		}
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+s.Addr()+path, strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header = http.Header{"Authorization": {"Bearer " + k.of["json"]}, "Content-Type": {"application/json"}}
+		if strings.HasPrefix(path, "/v1/") {
+			r.Header.Set("Pemba-Tenant", "mine")
+		}
+		response, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		expect("json", method)
+	}
+	// Here the handler finds that a scope is missing.
+	explain := plausibleRequest(t, pb.PermissionService_Explain_FullMethodName[1:], "mine").ProtoReflect()
+	explain.Set(explain.Descriptor().Fields().ByName("audit"), protoreflect.ValueOfBool(true))
+	if _, err := c.send(k.of["reader"], pb.PermissionService_Explain_FullMethodName, explain.Interface()); err == nil {
+		t.Error("an explanation with the audit trail has succeeded, want MISSING_SCOPE")
+	}
+	expect("reader", pb.PermissionService_Explain_FullMethodName)
+
+	calls := c.recordedCalls(k.of["auditor"])
+	for _, call := range want {
+		if !calls[call] {
+			t.Errorf("the auditor sees no record %q", call)
+		}
+	}
+	for call := range c.recordedCalls(k.of["other-auditor"]) {
+		if strings.Contains(call, "MISSING_SCOPE") {
+			t.Errorf("the auditor of another tenant sees %q", call)
+		}
+	}
+
+	// A client that sends no message is refused, too.
+	stream, err := pb.NewPermissionServiceClient(c.conn).StreamCheck(c.as(k.of["silent"]))
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	if got := infoOf(err).GetReason(); got != "MISSING_SCOPE" {
+		t.Errorf("a stream without messages: got %v, want MISSING_SCOPE", err)
+	}
+}
+
+func TestDecisionLog_DropsOnlyTheLinesOfAFlood(t *testing.T) {
+	k := &keys{file: filepath.Join(t.TempDir(), "keys"), of: map[string]string{}}
+	k.add(t, "all")
+	k.add(t, "greedy", "tenants=greedy-*")
+	k.write(t, "")
+	file := filepath.Join(t.TempDir(), "decisions")
+	s := open(t, Config{KeysFile: k.file, DecisionLog: DecisionLogConfig{File: file, Size: 256 << 10}})
+	c := dial(t, s)
+	c.about("quiet", k.of["all"], pb.TenantService_CreateTenant_FullMethodName)
+	c.about("quiet", k.of["all"], pb.PermissionService_Check_FullMethodName)
+	// Naming many tenants gives the caller no further shares.
+	for i := range 30 {
+		batch := &pb.BatchCheckRequest{Tenant: fmt.Sprint("greedy-", i)}
+		for range 200 {
+			batch.Items = append(batch.Items, &pb.BatchCheckItem{
+				Object: &pb.Object{Type: "doc", Id: "d"}, Permission: "view", Subject: &pb.Subject{Type: "user", Id: "u"},
+			})
+		}
+		if _, err := c.send(k.of["greedy"], pb.PermissionService_BatchCheck_FullMethodName, batch); err == nil {
+			t.Fatal("a batch for a missing tenant has succeeded")
+		}
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	text := ""
+	for _, name := range []string{file + ".1", file} {
+		data, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text += string(data)
+	}
+	for _, want := range []string{`"tenant":"quiet"`, `"tenant":"greedy-*","dropped":`} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the log has no line with %s", want)
+		}
 	}
 }

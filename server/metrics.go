@@ -11,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/backup"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
@@ -31,6 +32,8 @@ type metricSources struct {
 	iamLayer *iamLayer
 	// backups returns the encoded state of scheduled backups, or nil if there has been none.
 	backups func() []byte
+	// auditShortfalls returns how much too short each log of the audit trail is.
+	auditShortfalls func() map[string]audit.Shortfall
 	// joining returns the reason why the node has not joined its cluster yet.
 	joining func() error
 
@@ -53,6 +56,7 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	e.replicas(m.service.Replicas())
 	e.foreignTokens(m.service.ForeignTokens())
 	e.node(m.service, m.version)
+	e.audit(m.auditShortfalls())
 	e.store(m.store.Stats())
 	e.cache(m.checker.Stats())
 	if text := m.backups(); text != nil {
@@ -155,7 +159,8 @@ func (w metricWriter) decisions(checks map[string]uint64, dropped uint64) {
 	for decision, n := range checks {
 		w.counter("pemba_checks_total", "Checks, also in batches and streams, by decision.", n, "decision", decision)
 	}
-	w.counter("pemba_decision_log_dropped_total", "Lines that the decision log has dropped because it was too slow or could not be written.", dropped)
+	w.counter("pemba_decision_log_dropped_total",
+		"Lines that the decision log has dropped: it was too slow, could not be written, or a tenant exceeded its share.", dropped)
 }
 
 func (w metricWriter) replicas(n int, lag time.Duration) {
@@ -212,6 +217,13 @@ func (w metricWriter) alarms(active []member.Alarm) {
 	for _, cause := range member.AlarmCauses() {
 		isActive := slices.ContainsFunc(active, func(a member.Alarm) bool { return a.Cause == cause })
 		w.gauge("pemba_alarm", "1 while the node has an alarm with this cause; the runbook has an entry for each.", boolValue(isActive), "cause", string(cause))
+	}
+}
+
+func (w metricWriter) audit(shortfalls map[string]audit.Shortfall) {
+	for log, s := range shortfalls {
+		w.gauge("pemba_audit_shortfall_seconds", "How much shorter than --audit-keep a log of the audit trail is because of its size, and who writes most of it.",
+			s.Missing.Seconds(), "log", log, "tenant", s.Tenant, "caller", s.Caller)
 	}
 }
 

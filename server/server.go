@@ -408,6 +408,8 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		backups:   node.BackupRecord,
 		joining:   node.JoinError,
 		decisions: s.decisions,
+
+		auditShortfalls: node.AuditShortfalls,
 	})
 	s.jobs.every(healthInterval, updateHealth(service, guardServer))
 

@@ -26,6 +26,7 @@ tests:
       - {series: 'pemba_tls_authority_expiry_timestamp_seconds{instance="n1",port="node"}', values: 3e6x200}
       - {series: 'pemba_key_expiry_timestamp_seconds{instance="n1",key="app 1a2b3c4d"}', values: 2e6x200}
       - {series: 'pemba_reload_failed{instance="n1",files="keys"}', values: 0x200}
+      - {series: 'pemba_audit_shortfall_seconds{instance="n1",log="changes"}', values: 0x200}
       - {series: 'pemba_audit_gaps{instance="n1"}', values: 1x200}
       - {series: 'pemba_decision_log_dropped_total{instance="n1"}', values: 5x200}
       - {series: 'pemba_backup_failed{instance="n1"}', values: 0x200}
@@ -110,3 +111,16 @@ tests:
           - {labels: '{alertname="PembaForeignNode",cause="foreign_node"}', value: 1}
           - {labels: '{alertname="PembaDiverged",cause="diverged"}', value: 1}
           - {labels: '{alertname="PembaNoAgreement",cause="no_agreement"}', value: 1}
+
+  - name: the alert about a short audit trail names the tenant
+    interval: 15s
+    input_series:
+      - {series: 'pemba_audit_shortfall_seconds{instance="n1",log="changes",tenant="shop",caller="sync"}', values: 90000x10}
+    alert_rule_test:
+      - alertname: PembaAuditTrailShort
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: n1, log: changes, tenant: shop, caller: sync}
+            exp_annotations:
+              summary: The audit trail (changes) of node n1 is 1d 1h 0m 0s too short. Tenant shop writes most, as sync.
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-audit-trail-is-too-short

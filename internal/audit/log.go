@@ -37,7 +37,7 @@ type log struct {
 	// file is the newest segment's file, or nil if it has not been created yet. Guarded by saving.
 	file *os.File
 
-	// mu guards segments, last and failing.
+	// mu guards segments, last, failing and shortfall.
 	mu sync.Mutex
 	// saved is broadcast after each save, and whenever revisions are marked complete. It uses mu.
 	saved *sync.Cond
@@ -47,7 +47,8 @@ type log struct {
 	// replaying the Raft log is harmless.
 	last position
 	// failing is true if the last save failed.
-	failing bool
+	failing   bool
+	shortfall shortfallState
 
 	// waitingSince is when waitForRoom began to wait, or nil if it does not wait.
 	waitingSince atomic.Pointer[time.Time]
@@ -223,6 +224,7 @@ func (l *log) run(stop <-chan struct{}, now *atomic.Int64) {
 		case <-tick.C:
 			if nanos := now.Load(); nanos > 0 {
 				l.expire(time.Unix(0, nanos))
+				l.measureShortfall(time.Unix(0, nanos))
 			}
 		case <-stop:
 			return
@@ -365,6 +367,7 @@ func (l *log) expire(now time.Time) {
 	for s := l.segments[0]; s.data == nil && (size > l.Size || now.Sub(s.last) > l.Keep); s = l.segments[0] {
 		size -= s.size
 		expired = append(expired, s)
+		l.shortfall.deletedUntil = s.last
 		l.segments = l.segments[1:]
 	}
 	l.mu.Unlock()

@@ -136,7 +136,7 @@ func (s *Service) historyChanges(v store.View, after, until uint64) (part Change
 
 // auditedChanges reads the changes in (after, next] from the audit trail, where next <= until.
 func (s *Service) auditedChanges(ctx context.Context, v store.View, after, until uint64) (part Changes, next uint64, err error) {
-	if err := RightsOf(ctx).Require(ScopeAudit, "reading changes that are older than the history"); err != nil {
+	if err := RightsOf(ctx).requireIn(v.Tenant(), ScopeAudit, "reading changes that are older than the history"); err != nil {
 		return part, 0, err
 	}
 	records, next, err := s.node.AuditedWrites(ctx, v.Tenant(), after, until)

@@ -161,7 +161,7 @@ func (s *Service) TraceBatch(ctx context.Context, r BatchRequest, use func(Trace
 		ev.recordFailures(ctx, &r, 0, err)
 		return BatchAnswer{}, err
 	}
-	if err := RightsOf(ctx).Require(ScopeRead, "the trace of a check"); err != nil {
+	if err := RightsOf(ctx).requireIn(ev.view.Tenant(), ScopeRead, "the trace of a check"); err != nil {
 		return BatchAnswer{}, err
 	}
 	CountChecks(ctx, len(r.Questions))

@@ -32,6 +32,9 @@ type Error struct {
 	// Retry is how long the caller should wait before it repeats the request. Zero selects the
 	// default of the status code, and a negative value means that repeating does not help.
 	Retry time.Duration
+	// Tenant, if it is known, is the tenant of a request that lacks a scope. It is for the audit trail,
+	// and is never shown to clients.
+	Tenant string
 	// Err is the cause of the error. It is never shown to clients.
 	Err error
 }

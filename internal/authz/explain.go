@@ -153,7 +153,7 @@ type ExplainRequest struct {
 // all of r.Model but the ID, which may be combined with any consistency.
 func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, error) {
 	if r.Audit {
-		if err := RightsOf(ctx).Require(ScopeAudit, "the audit trail"); err != nil {
+		if err := RightsOf(ctx).requireIn(cmp.Or(r.Tenant, DefaultTenant), ScopeAudit, "the audit trail"); err != nil {
 			return nil, err
 		}
 	}

@@ -102,7 +102,7 @@ func (s *Service) storedRelations(v store.View) map[schema.TupleChange]bool {
 // nextSchema compiles source. If compare is set, it also returns the names of the parts that differ
 // from the schema in force.
 func (s *Service) nextSchema(ctx context.Context, v store.View, source string, compare bool) (next *graph.Graph, changed []string, err error) {
-	if err := RightsOf(ctx).Require(ScopeSchema, "ordering updates for a new schema"); err != nil {
+	if err := RightsOf(ctx).requireIn(v.Tenant(), ScopeSchema, "ordering updates for a new schema"); err != nil {
 		return nil, nil, err
 	}
 	next, _, err = s.compileStandalone(ctx, source, schema.MaxSource)

@@ -77,13 +77,16 @@ func (r *Rights) May(s Scopes) bool { return r == nil || r.Scopes&s == s }
 
 // Require returns an error that names the scopes in need which the caller lacks. what describes the
 // operation for the error message.
-func (r *Rights) Require(need Scopes, what string) error {
+func (r *Rights) Require(need Scopes, what string) error { return r.requireIn("", need, what) }
+
+// requireIn is Require for an operation on a tenant, whose auditors then see the refusal.
+func (r *Rights) requireIn(tenant string, need Scopes, what string) error {
 	if r.May(need) {
 		return nil
 	}
 	missing := strings.Join((need &^ r.Scopes).Names(), ", ")
 	return &Error{Reason: apierr.MissingScope, Message: fmt.Sprintf("%s requires the scope %s, which the caller does not have", what, missing),
-		Fix: `use another key, or add the scope to "may=" in the server's keys file`, Metadata: map[string]string{"scope": missing}}
+		Fix: `use another key, or add the scope to "may=" in the server's keys file`, Metadata: map[string]string{"scope": missing}, Tenant: tenant}
 }
 
 // Reaches reports whether the caller may use a tenant. If not, the tenant appears not to exist.

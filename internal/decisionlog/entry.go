@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 	"unicode/utf8"
+	"unique"
 
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -20,6 +21,8 @@ type Request struct {
 	Token       string
 	Consistency string
 	TraceID     string
+	// Owner is not part of the lines. It says whose share of the log they use.
+	Owner Owner
 }
 
 // An Entry is one check or list with its outcome. It becomes one line, in which empty fields are omitted.
@@ -49,7 +52,8 @@ type Entry struct {
 
 // A Batch collects the lines of one request and adds them to a Log. It is not safe for concurrent use.
 type Batch struct {
-	log *Log
+	log   *Log
+	owner ownerID
 	// prefix holds the encoded Request, with which each line begins.
 	prefix []byte
 	// data holds the complete lines that have not been passed to the Log yet.
@@ -71,6 +75,7 @@ func (l *Log) Begin(r *Request) *Batch {
 	p = appendField(p, `,"token":"`, r.Token)
 	p = appendField(p, `,"consistency":"`, r.Consistency)
 	b.log = l
+	b.owner = unique.Make(r.Owner)
 	b.prefix = appendField(p, `,"trace_id":"`, r.TraceID)
 	return b
 }
@@ -104,7 +109,7 @@ func (b *Batch) Add(e *Entry) {
 	}
 	b.data = append(d, "}\n"...)
 	if len(b.data) >= flushBytes {
-		b.log.put(b.data)
+		b.log.put(b.owner, b.data)
 		b.data = b.data[:0]
 	}
 }
@@ -112,7 +117,7 @@ func (b *Batch) Add(e *Entry) {
 // End passes the remaining lines to the Log. b must not be used afterwards.
 func (b *Batch) End() {
 	if len(b.data) > 0 {
-		b.log.put(b.data)
+		b.log.put(b.owner, b.data)
 	}
 	b.log = nil
 	b.data = b.data[:0]

@@ -24,9 +24,10 @@ func Open(name string, size int64, c Config) (*Log, error) {
 		if err != nil {
 			return nil, err
 		}
-		return start(f, c, maxContextBytes, func() { f.Close() }), nil
+		return start(f, c, newFileShares(neverRotated), func() { f.Close() }), nil
 	}
-	r := &rotatingFile{name: name, limit: size / 2}
+	shares := newFileShares(size / 2)
+	r := &rotatingFile{name: name, limit: shares.limit, onRotate: shares.rotate}
 	err := r.open()
 	if err == nil {
 		// Resolve symbolic links, so that rotation renames the file and not the link.
@@ -36,7 +37,7 @@ func Open(name string, size int64, c Config) (*Log, error) {
 		r.close()
 		return nil, err
 	}
-	return start(r, c, int(min(maxContextBytes, size/4)), r.close), nil
+	return start(r, c, shares, r.close), nil
 }
 
 // A rotatingFile is a log file that is rotated when it is full, but never in the middle of a line.
@@ -44,6 +45,8 @@ type rotatingFile struct {
 	name string
 	// limit is the maximum size of one file, in bytes.
 	limit int64
+	// onRotate is called when the file has replaced its predecessor.
+	onRotate func()
 	// file is nil if the next write must open the file.
 	file *os.File
 	// isCut is true if a failed write has left the last line incomplete.
@@ -133,9 +136,11 @@ func (r *rotatingFile) writeOrRotate(lines []byte) (int, error) {
 	}
 	if end == 0 {
 		r.close()
-		if err := os.Rename(r.name, r.name+".1"); !errors.Is(err, fs.ErrNotExist) {
+		err := os.Rename(r.name, r.name+".1")
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, err
 		}
+		r.onRotate()
 		return 0, nil
 	}
 	n, err := r.file.Write(lines[:end])

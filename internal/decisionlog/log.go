@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,9 @@ const (
 	largeWrite    = 256 << 10
 	writeInterval = 10 * time.Millisecond
 
+	// reportInterval is the shortest time between two reports of dropped lines, so that these do not fill the log.
+	reportInterval = time.Second
+
 	// closeTimeout is how long Close waits for the last writes.
 	closeTimeout = 5 * time.Second
 )
@@ -35,8 +39,10 @@ type Config struct {
 	OnError func(error)
 }
 
-// A Log writes lines in a background goroutine. Adding a line never waits for a write. Lines that do
-// not fit into the buffer or cannot be written are dropped. A Log is safe for concurrent use.
+// A Log writes lines in a background goroutine. Adding a line never waits for a write. Lines that
+// cannot be written are dropped, and so are those beyond their Owner's share of the buffer or of the file.
+// In the buffer, that is three quarters of what the other owners leave free. For the file, see fileShares.
+// A Log is safe for concurrent use.
 type Log struct {
 	config Config
 	// outcomes holds the encoded "decision" and "share" fields for each outcome.
@@ -44,12 +50,18 @@ type Log struct {
 	// maxContext limits the context of a line, in bytes. If it is 0, contexts are omitted.
 	maxContext int
 
-	// mu guards buffer and isClosed.
+	// mu guards the fields from buffer to isClosed.
 	mu sync.Mutex
 	// buffer holds the complete lines that wait to be written. Other goroutines only append to it, so
 	// run can write its beginning without holding mu.
-	buffer   []byte
-	isClosed bool
+	buffer []byte
+	// runs gives the owners of the lines in buffer that run has not begun to write.
+	runs []run
+	// held has the bytes of each owner in buffer. It has no entries that are zero.
+	held map[ownerID]int
+	// unreported counts the dropped lines that no "dropped" line has reported yet.
+	unreported tally
+	isClosed   bool
 
 	dropped atomic.Uint64
 	// wake tells run that there is something to write. Its capacity is 1.
@@ -58,30 +70,36 @@ type Log struct {
 	done    chan struct{} // closed when run has returned
 
 	// The remaining fields belong to the goroutine of run.
-	out io.Writer
+	out    io.Writer
+	shares *fileShares
+	// spareRuns is the memory that runs uses after the next flush.
+	spareRuns []run
 	// rest is the unwritten end of a line that a failed write has cut.
 	rest []byte
-	// reported is the number of dropped lines that "dropped" lines have already reported.
-	reported uint64
 	// err is the result of the last write.
 	err error
 }
 
 // New returns a Log that writes whole lines to w, from one goroutine. The caller closes it.
-func New(w io.Writer, c Config) *Log { return start(w, c, maxContextBytes, func() {}) }
+func New(w io.Writer, c Config) *Log {
+	return start(w, c, newFileShares(neverRotated), func() {})
+}
 
 // start creates a Log and starts its goroutine, which calls atEnd after its last write.
-func start(w io.Writer, c Config, maxContext int, atEnd func()) *Log {
+func start(w io.Writer, c Config, shares *fileShares, atEnd func()) *Log {
 	l := &Log{
-		config:  c,
-		out:     w,
-		buffer:  make([]byte, 0, bufferBytes),
-		wake:    make(chan struct{}, 1),
-		closing: make(chan struct{}),
-		done:    make(chan struct{}),
+		config:     c,
+		out:        w,
+		shares:     shares,
+		held:       map[ownerID]int{},
+		unreported: tally{},
+		buffer:     make([]byte, 0, bufferBytes),
+		wake:       make(chan struct{}, 1),
+		closing:    make(chan struct{}),
+		done:       make(chan struct{}),
 	}
 	if c.Context {
-		l.maxContext = maxContext
+		l.maxContext = int(min(maxContextBytes, shares.limit/2))
 	}
 	for o := range numOutcomes {
 		l.outcomes[o] = c.Sample.fields(o)
@@ -125,21 +143,40 @@ func (l *Log) Close() error {
 	}
 }
 
-// put adds whole lines to the buffer, or drops them.
-func (l *Log) put(lines []byte) {
+// put adds whole lines of one owner to the buffer, or drops them.
+func (l *Log) put(owner ownerID, lines []byte) {
 	l.mu.Lock()
 	used := len(l.buffer)
-	fits := !l.isClosed && used+len(lines) <= bufferBytes
+	held := l.held[owner]
+	leftByOthers := bufferBytes - (used - held)
+	fits := !l.isClosed && int64(held+len(lines)) <= shareOf(int64(leftByOthers))
 	if fits {
-		l.buffer = append(l.buffer, lines...)
+		l.appendLocked(owner, lines)
 	}
 	l.mu.Unlock()
 	if !fits {
-		l.dropped.Add(countLines(lines))
+		l.drop(owner, countLines(lines))
 	}
 	if used == 0 || !fits {
 		l.signal()
 	}
+}
+
+func (l *Log) appendLocked(owner ownerID, lines []byte) {
+	l.buffer = append(l.buffer, lines...)
+	l.held[owner] += len(lines)
+	if len(l.runs) == 0 || l.runs[len(l.runs)-1].owner != owner {
+		l.runs = append(l.runs, run{owner: owner})
+	}
+	l.runs[len(l.runs)-1].bytes += len(lines)
+}
+
+// drop counts n dropped lines of owner.
+func (l *Log) drop(owner ownerID, n uint64) {
+	l.dropped.Add(n)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.unreported.add(owner, int64(n))
 }
 
 // signal wakes run without blocking.
@@ -150,16 +187,27 @@ func (l *Log) signal() {
 	}
 }
 
-// run writes the buffered lines until the Log is closed.
+// run writes the buffered lines, and reports the dropped ones, until the Log is closed.
 func (l *Log) run() {
-	for {
+	isReportDue := true
+	reportTimer := time.NewTimer(reportInterval)
+	defer reportTimer.Stop()
+	for isClosing := false; !isClosing; {
 		select {
 		case <-l.wake:
+		case <-reportTimer.C:
+			isReportDue = true
 		case <-l.closing:
-			l.flush()
-			return
+			isClosing = true
 		}
-		if l.flush() < largeWrite {
+		size, lost := l.flush()
+		if lost > 0 {
+			l.drop(unknownOwner, lost)
+		} else if (isReportDue || isClosing) && l.reportDropped() {
+			isReportDue = false
+			reportTimer.Reset(reportInterval)
+		}
+		if size < largeWrite {
 			select {
 			case <-time.After(writeInterval):
 			case <-l.closing:
@@ -168,26 +216,84 @@ func (l *Log) run() {
 	}
 }
 
-// flush writes the buffered lines. If lines were dropped since the last report, it then writes a line
-// with their number. It returns the number of bytes that it removed from the buffer.
-func (l *Log) flush() int {
+// flush writes the buffered lines. It returns the number of bytes that it removed from the buffer, and the
+// number of lines that were lost to an error.
+func (l *Log) flush() (size int, lost uint64) {
 	l.mu.Lock()
-	lines := l.buffer
+	lines, runs := l.buffer, l.runs
+	l.runs = l.spareRuns[:0]
 	l.mu.Unlock()
-	lost := l.write(lines)
+
+	lost = l.writeAdmitted(lines, runs)
+
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.buffer = l.buffer[:copy(l.buffer, l.buffer[len(lines):])]
+	for _, r := range runs {
+		l.held[r.owner] -= r.bytes
+		if l.held[r.owner] == 0 {
+			delete(l.held, r.owner)
+		}
+	}
+	l.spareRuns = runs
 	if len(l.buffer) > 0 {
 		l.signal()
 	}
-	l.mu.Unlock()
-	if dropped := l.dropped.Add(lost); dropped > l.reported && lost == 0 {
-		notice := fmt.Appendf(appendTime(nil, time.Now()), `,"dropped":%d}`+"\n", dropped-l.reported)
-		if l.write(notice) == 0 {
-			l.reported = dropped
+	return len(lines), lost
+}
+
+// writeAdmitted writes the lines that fit into their owner's share of the file, and drops the others. runs
+// gives the owners of lines. It returns the number of lines that were lost to an error.
+func (l *Log) writeAdmitted(lines []byte, runs []run) (lost uint64) {
+	step := l.shares.step()
+	// lines[start:end] has been admitted but not written.
+	start, end := 0, 0
+	for _, r := range runs {
+		for runEnd := end + r.bytes; end < runEnd; {
+			piece := firstLines(lines[end:runEnd], step)
+			if !l.shares.admit(r.owner, len(piece)) {
+				l.drop(r.owner, countLines(piece))
+				lost += l.write(lines[start:end])
+				start = end + len(piece)
+			}
+			end += len(piece)
+			if end-start >= step {
+				lost += l.write(lines[start:end])
+				start = end
+			}
 		}
 	}
-	return len(lines)
+	return lost + l.write(lines[start:end])
+}
+
+// firstLines returns the shortest run of whole lines at the beginning of lines that has more than n bytes,
+// or all of lines if there is none.
+func firstLines(lines []byte, n int) []byte {
+	if len(lines) <= n {
+		return lines
+	}
+	return lines[:n+bytes.IndexByte(lines[n:], '\n')+1]
+}
+
+// reportDropped writes a line for each owner whose lines were dropped since the last report. It returns
+// false if there is no such owner.
+func (l *Log) reportDropped() bool {
+	l.mu.Lock()
+	counts := maps.Clone(l.unreported)
+	clear(l.unreported)
+	l.mu.Unlock()
+	for owner, n := range counts {
+		notice := appendTime(nil, time.Now())
+		notice = appendField(notice, `,"caller":"`, owner.Value().Caller)
+		notice = appendField(notice, `,"tenant":"`, owner.Value().Tenant)
+		notice = fmt.Appendf(notice, `,"dropped":%d}`+"\n", n)
+		if l.write(notice) > 0 {
+			l.mu.Lock()
+			l.unreported.add(owner, n)
+			l.mu.Unlock()
+		}
+	}
+	return len(counts) > 0
 }
 
 // write writes lines and returns the number of lines that were lost to an error. A line that was

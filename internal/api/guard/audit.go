@@ -28,6 +28,9 @@ func (c *call) record(ctx context.Context, e *authz.Error) {
 		r.Code = apierr.CodePermissionDenied.String()
 		r.Reason = string(apierr.TenantOutOfScope)
 		r.Message = "the caller may not use the tenant " + tenant
+	case e.Reason == apierr.MissingScope:
+		r.Code = e.Code().String()
+		r.Tenant = cmp.Or(r.Tenant, c.auditedTenant(e.Tenant))
 	case e.Code() == apierr.CodeUnauthenticated, e.Code() == apierr.CodePermissionDenied, authz.IsOverLimit(e):
 		r.Code = e.Code().String()
 	default:

@@ -46,6 +46,8 @@ type call struct {
 	protocol protocol
 	// transport is gRPC's stream. It is set if protocol.hasTransport.
 	transport transportStream
+	// receiveDirect reads the next request. It is set in protocolDirect.
+	receiveDirect func(into any) error
 	// http is the HTTP request and its response. It is set in every protocol but protocolGRPC.
 	http *exchange
 	// outer is the call of the HTTP request. It is set if protocol.isInner.
@@ -171,7 +173,7 @@ func (c *call) admit() (ctx context.Context, err error) {
 		}
 	}
 	if err := c.authorize(); err != nil {
-		return ctx, err
+		return c.describeMissingScope(ctx, err), err
 	}
 	if c.caller.Rights != nil {
 		ctx = authz.WithRights(ctx, c.caller.Rights)

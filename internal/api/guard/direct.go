@@ -51,13 +51,14 @@ func asMessage(v any) proto.Message { return v.(proto.Message) }
 func (s *Server) callDirect(ctx context.Context, m *method, request any) (proto.Message, error) {
 	headers := responseHeaders{path: m.path, header: callOf(ctx).http.Header()}
 	c := s.newCall(grpc.NewContextWithServerTransportStream(ctx, headers), m, protocolDirect)
+	c.receiveDirect = func(into any) error {
+		proto.Merge(asMessage(into), asMessage(request))
+		c.noteTenant(into)
+		return nil
+	}
 	var response any
 	err := c.dispatch(func(ctx context.Context) (err error) {
-		response, err = c.callUnary(ctx, func(into any) error {
-			proto.Merge(asMessage(into), asMessage(request))
-			c.noteTenant(into)
-			return nil
-		})
+		response, err = c.callUnary(ctx, c.receiveDirect)
 		return err
 	})
 	if err != nil {
@@ -86,6 +87,7 @@ func (d directConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, path stri
 		defer close(p.done)
 		defer p.start()
 		c := d.server.newCall(grpc.NewContextWithServerTransportStream(ctx, p.headers), m, protocolDirect)
+		c.receiveDirect = (&pipeServer{pipe: p, ctx: c, call: c}).RecvMsg
 		p.err = c.dispatch(func(ctx context.Context) error {
 			return m.streamHandler(m.impl, &pipeServer{pipe: p, ctx: ctx, call: c})
 		})

@@ -26,8 +26,13 @@ func Tenant(ctx context.Context) string {
 		// An empty or repeated header becomes a name that no tenant can have.
 		return cmp.Or(strings.Join(values, ","), "(empty)")
 	}
-	if r := CallerOf(ctx).Rights; r != nil && len(r.Tenants) == 1 && !strings.HasSuffix(r.Tenants[0], "*") {
+	return cmp.Or(onlyTenant(CallerOf(ctx).Rights), authz.DefaultTenant)
+}
+
+// onlyTenant returns the tenant that r is limited to, or "" if r allows more than one.
+func onlyTenant(r *authz.Rights) string {
+	if r != nil && len(r.Tenants) == 1 && !strings.HasSuffix(r.Tenants[0], "*") {
 		return r.Tenants[0]
 	}
-	return authz.DefaultTenant
+	return ""
 }

@@ -35,7 +35,7 @@ var plan = []row{
 	}},
 	{"internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
 	{"server", 8, []string{everything}},
-	{"internal/api/guard", 6, []string{"internal/audit", "internal/authz", "proto", "schema", "internal/telemetry", "internal/system"}},
+	{"internal/api/guard", 6, []string{"store", "internal/audit", "internal/authz", "proto", "schema", "internal/telemetry", "internal/system"}},
 	{"internal/api/spicedb", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard"}},
 	{"internal/api/openfga", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard"}},
 	// AuthZEN reports errors in the same way as OpenFGA.

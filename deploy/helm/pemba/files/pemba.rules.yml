@@ -116,6 +116,12 @@ groups:
         annotations:
           summary: Changes are missing in the audit trail of node {{ $labels.instance }}.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-audit-trail-has-a-gap
+      - alert: PembaAuditTrailShort
+        expr: pemba_audit_shortfall_seconds > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The audit trail ({{ $labels.log }}) of node {{ $labels.instance }} is {{ $value | humanizeDuration }} too short. Tenant {{ $labels.tenant }} writes most, as {{ $labels.caller }}.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-audit-trail-is-too-short
       - alert: PembaDecisionsDropped
         expr: increase(pemba_decision_log_dropped_total[10m]) > 0
         labels: {severity: warning}
