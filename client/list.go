@@ -141,9 +141,13 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 // A ReadRequest asks for the stored tuples that match a Filter.
 type ReadRequest struct {
 	// Tenant is the tenant to read. The default is Config.Tenant.
-	Tenant      string
-	Filter      tuple.Filter
-	Consistency Consistency
+	Tenant string
+	Filter tuple.Filter
+	// IDs, SubjectIDs and Relations narrow Filter to up to 1,000 objects, 1,000 subjects and 100 relations.
+	// Each list requires the matching type in Filter, and replaces its single ID or relation. An empty
+	// list selects everything, so make no request if you have no IDs to ask for.
+	IDs, SubjectIDs, Relations []string
+	Consistency                Consistency
 	// Limit is the maximum number of tuples. If it is 0, there is no limit.
 	Limit int
 	// Cursor is the Page.Cursor of an earlier page of the same request. The list then continues at that
@@ -156,11 +160,16 @@ type ReadRequest struct {
 // ReadTuples yields the stored tuples that match a filter. If a server fails, the list resumes on another
 // server at the same revision. An error is an *Error and ends the list, which is then incomplete.
 func (c *Client) ReadTuples(ctx context.Context, r ReadRequest) iter.Seq2[tuple.Tuple, error] {
+	filter := filterMessage(r.Filter)
+	filter.Ids, filter.Relations = r.IDs, r.Relations
+	if len(r.SubjectIDs) > 0 {
+		filter.Subject = &pb.SubjectFilter{Type: r.Filter.SubjectType, Id: r.Filter.SubjectID, Relation: r.Filter.SubjectRelation, Ids: r.SubjectIDs}
+	}
 	return list(ctx, c, listStream[pb.ReadResponse, tuple.Tuple]{
 		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
 			return pb.NewTupleServiceClient(conn).Read(ctx, &pb.ReadRequest{
-				Tenant: c.tenant(r.Tenant), Filter: filterMessage(r.Filter),
+				Tenant: c.tenant(r.Tenant), Filter: filter,
 				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},

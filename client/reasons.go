@@ -131,6 +131,25 @@ const (
 	// ReasonUnknownTenant has the code NOT_FOUND. There is no such tenant, or the caller may not
 	// use it. "pemba whoami" shows which tenants the caller may use.
 	ReasonUnknownTenant Reason = "UNKNOWN_TENANT"
+	// ReasonManagedRelation has the code FAILED_PRECONDITION. A sync copies these tuples from a
+	// database, so nobody else may write them. Change that database. In an emergency, "pemba sync
+	// release" allows other writes.
+	ReasonManagedRelation Reason = "MANAGED_RELATION"
+	// ReasonSyncFenced has the code FAILED_PRECONDITION. The write is not the next one of its
+	// sync's current registration. Register again, and compare all tuples.
+	ReasonSyncFenced Reason = "SYNC_FENCED"
+	// ReasonSyncReleased has the code FAILED_PRECONDITION. The sync has been released. It can
+	// register again after "pemba sync resume".
+	ReasonSyncReleased Reason = "SYNC_RELEASED"
+	// ReasonSyncConflict has the code FAILED_PRECONDITION. Another sync manages one of the shapes.
+	// Remove the shape from one of the syncs, or release the other sync.
+	ReasonSyncConflict Reason = "SYNC_CONFLICT"
+	// ReasonSyncSourceChanged has the code FAILED_PRECONDITION. The sync last copied from another
+	// database. Connect to the right database, or confirm that the sync has moved.
+	ReasonSyncSourceChanged Reason = "SYNC_SOURCE_CHANGED"
+	// ReasonUnknownSync has the code NOT_FOUND. The tenant has no such sync. "pemba sync list"
+	// shows its syncs.
+	ReasonUnknownSync Reason = "UNKNOWN_SYNC"
 	// ReasonNoSchema has the code FAILED_PRECONDITION. The tenant has no schema. Write one first.
 	ReasonNoSchema Reason = "NO_SCHEMA"
 	// ReasonTupleExists has the code ALREADY_EXISTS. A tuple that the write creates exists already.
@@ -362,9 +381,10 @@ const (
 	// ReasonTenantFull has the code RESOURCE_EXHAUSTED. The tenant has reached its limit. Delete
 	// tuples, or raise the limit with TenantService.SetTenantLimit.
 	ReasonTenantFull Reason = "TENANT_FULL"
-	// ReasonStoreFull has the code RESOURCE_EXHAUSTED. A voter's memory is almost full, or the
-	// tenant has as many tuple versions as it can hold. Delete tuples, or give the nodes more
-	// memory. Deleted tuples count until they leave the history.
+	// ReasonStoreFull has the code RESOURCE_EXHAUSTED. A voter's memory is almost full and the
+	// tenant or organization has used its share, or the tenant has as many tuple versions as it can
+	// hold. Delete tuples, or give the nodes more memory. Deleted tuples count until they leave the
+	// history.
 	ReasonStoreFull Reason = "STORE_FULL"
 )
 
@@ -669,7 +689,7 @@ const (
 	// Remove some of them.
 	ReasonTooManyRegistrars Reason = "TOO_MANY_REGISTRARS"
 	// ReasonTooManyRevocations has the code RESOURCE_EXHAUSTED. The node has revoked too many
-	// tokens of the account or its organization in this hour. Try again later.
+	// tokens of the account in this hour. Try again later.
 	ReasonTooManyRevocations Reason = "TOO_MANY_REVOCATIONS"
 	// ReasonTooManySignIns has the code RESOURCE_EXHAUSTED. There are too many sign-ins from this
 	// address. Try again in a few seconds.

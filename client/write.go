@@ -80,6 +80,10 @@ type WriteRequest struct {
 	// process may have to repeat the write.
 	RequestID string
 
+	// Sync is the fence of a write by a sync, and zero for other writes. If it is not the next fence of
+	// the sync's current registration, the write fails with ReasonSyncFenced. See Client.RegisterSync.
+	Sync SyncFence
+
 	// WaitForRateLimit makes Write wait, until its timeout, while the caller is over its rate limit.
 	// By default, Write fails at once.
 	WaitForRateLimit bool
@@ -135,6 +139,9 @@ func (c *Client) writeMessage(r *WriteRequest) (*pb.WriteRequest, error) {
 	m := &pb.WriteRequest{Tenant: c.tenant(r.Tenant), RequestId: r.RequestID, MetadataJson: r.Metadata, Updates: updateMessages(r.Updates)}
 	for _, p := range r.Preconditions {
 		m.Preconditions = append(m.Preconditions, p.message)
+	}
+	if r.Sync != (SyncFence{}) {
+		m.Sync = &pb.SyncFence{Name: r.Sync.Name, Registration: r.Sync.Registration, Sequence: r.Sync.Sequence}
 	}
 	if m.RequestId == "" {
 		id, err := uuid.NewV7()

@@ -219,6 +219,11 @@ func (s *Store) RequestOutcome(c *Command) (Outcome, bool) {
 // change applies the write c to a tenant's data. It makes every check before it changes anything,
 // so a command takes effect completely or not at all.
 func (a *applier) change(g *generation, c *Command) Outcome {
+	if c.SyncsCheckedAt != 0 {
+		if r := g.records.at(SyncsRecord, a.rev); r != nil && r.created > c.SyncsCheckedAt {
+			return a.fail(CodeSchemaChanged, 0, "")
+		}
+	}
 	if c.SchemaRevision != 0 {
 		if r := g.records.at(SchemaRecord, a.rev); r == nil || r.created != c.SchemaRevision {
 			return a.fail(CodeSchemaChanged, 0, "")

@@ -20,7 +20,8 @@ const (
 	CodeAlreadyExists
 	// CodePrecondition means that Preconditions[Index] does not hold.
 	CodePrecondition
-	// CodeSchemaChanged means that Command.SchemaRevision is not the revision of the current schema.
+	// CodeSchemaChanged means that Command.SchemaRevision is not the revision of the current schema, or
+	// that the syncs have changed after Command.SyncsCheckedAt. The command must be validated again.
 	CodeSchemaChanged
 	// CodeShapeInUse means that tuples of the shape Empty[Index] are stored.
 	CodeShapeInUse

@@ -131,6 +131,25 @@ const (
 	// UnknownTenant has the code NOT_FOUND. There is no such tenant, or the caller may not use it.
 	// "pemba whoami" shows which tenants the caller may use.
 	UnknownTenant Reason = "UNKNOWN_TENANT"
+	// ManagedRelation has the code FAILED_PRECONDITION. A sync copies these tuples from a database,
+	// so nobody else may write them. Change that database. In an emergency, "pemba sync release"
+	// allows other writes.
+	ManagedRelation Reason = "MANAGED_RELATION"
+	// SyncFenced has the code FAILED_PRECONDITION. The write is not the next one of its sync's
+	// current registration. Register again, and compare all tuples.
+	SyncFenced Reason = "SYNC_FENCED"
+	// SyncReleased has the code FAILED_PRECONDITION. The sync has been released. It can register
+	// again after "pemba sync resume".
+	SyncReleased Reason = "SYNC_RELEASED"
+	// SyncConflict has the code FAILED_PRECONDITION. Another sync manages one of the shapes. Remove
+	// the shape from one of the syncs, or release the other sync.
+	SyncConflict Reason = "SYNC_CONFLICT"
+	// SyncSourceChanged has the code FAILED_PRECONDITION. The sync last copied from another
+	// database. Connect to the right database, or confirm that the sync has moved.
+	SyncSourceChanged Reason = "SYNC_SOURCE_CHANGED"
+	// UnknownSync has the code NOT_FOUND. The tenant has no such sync. "pemba sync list" shows its
+	// syncs.
+	UnknownSync Reason = "UNKNOWN_SYNC"
 	// NoSchema has the code FAILED_PRECONDITION. The tenant has no schema. Write one first.
 	NoSchema Reason = "NO_SCHEMA"
 	// TupleExists has the code ALREADY_EXISTS. A tuple that the write creates exists already. Touch
@@ -360,9 +379,10 @@ const (
 	// TenantFull has the code RESOURCE_EXHAUSTED. The tenant has reached its limit. Delete tuples,
 	// or raise the limit with TenantService.SetTenantLimit.
 	TenantFull Reason = "TENANT_FULL"
-	// StoreFull has the code RESOURCE_EXHAUSTED. A voter's memory is almost full, or the tenant has
-	// as many tuple versions as it can hold. Delete tuples, or give the nodes more memory. Deleted
-	// tuples count until they leave the history.
+	// StoreFull has the code RESOURCE_EXHAUSTED. A voter's memory is almost full and the tenant or
+	// organization has used its share, or the tenant has as many tuple versions as it can hold.
+	// Delete tuples, or give the nodes more memory. Deleted tuples count until they leave the
+	// history.
 	StoreFull Reason = "STORE_FULL"
 )
 
@@ -660,7 +680,7 @@ const (
 	// Remove some of them.
 	TooManyRegistrars Reason = "TOO_MANY_REGISTRARS"
 	// TooManyRevocations has the code RESOURCE_EXHAUSTED. The node has revoked too many tokens of
-	// the account or its organization in this hour. Try again later.
+	// the account in this hour. Try again later.
 	TooManyRevocations Reason = "TOO_MANY_REVOCATIONS"
 	// TooManySignIns has the code RESOURCE_EXHAUSTED. There are too many sign-ins from this
 	// address. Try again in a few seconds.

@@ -15,6 +15,8 @@ import (
 type ReadRequest struct {
 	Tenant string
 	Filter tuple.Filter
+	// Selection narrows Filter. Export does not accept it.
+	Selection Selection
 	// Consistency is ignored if Cursor is set.
 	Consistency Consistency
 	// Limit is the maximum number of tuples. Zero means no limit.
@@ -32,10 +34,11 @@ type Reading struct {
 	Token  string
 	Schema string // set by Export
 
-	page   *page
-	task   task
-	filter tuple.Filter
-	limit  int
+	page      *page
+	task      task
+	filter    tuple.Filter
+	selection Selection
+	limit     int
 	// includeExpired makes Each yield expired tuples, too.
 	includeExpired bool
 	// last is the key of the last tuple that was yielded. It is valid if hasLast is set.
@@ -50,6 +53,7 @@ func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 	d := newDigest("read")
 	d.add(r.Tenant)
 	d.addFilter(r.Filter)
+	r.Selection.addTo(d)
 	reading, err := s.openReading(ctx, &r, d.sum())
 	if err != nil {
 		return nil, err
@@ -57,6 +61,10 @@ func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 	if err := checkReadFilter(reading.page.view, reading.page.graph, r.Filter); err != nil {
 		return nil, err
 	}
+	if err := r.Selection.check(reading.page.view, reading.page.graph, r.Filter); err != nil {
+		return nil, err
+	}
+	reading.selection = r.Selection.normalized()
 	return reading, nil
 }
 
@@ -127,7 +135,7 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 		pauseErr = r.task.Pause(ctx)
 		return pauseErr == nil
 	}
-	found := r.page.view.Scan(r.filter, after, canContinue, func(t tuple.Tuple) bool {
+	found := r.selection.scan(r.page.view, r.filter, after, canContinue, func(t tuple.Tuple) bool {
 		reads++
 		if !r.includeExpired && t.Expires != 0 && t.Expires <= r.page.now {
 			return true

@@ -93,6 +93,9 @@ func (s *Service) writeToStore(
 		if err := validate(v, &c); err != nil {
 			return c, err
 		}
+		if err := requireWriter(v, &c, ""); err != nil {
+			return c, err
+		}
 		return c, s.checkTenantLimit(&c)
 	}, 0)
 }

@@ -25,7 +25,8 @@ func (c jsonCodec) Unmarshal(text []byte, m proto.Message) error {
 		return err
 	}
 	d := m.ProtoReflect().Descriptor()
-	if d.ParentFile().Package() != "pemba.v1" || !bytes.Contains(text, []byte(`""`)) {
+	mayHaveEmptySelector := bytes.Contains(text, []byte(`""`)) || d.Name() == "ReadRequest"
+	if d.ParentFile().Package() != "pemba.v1" || !mayHaveEmptySelector {
 		return nil
 	}
 	var value any
@@ -58,9 +59,15 @@ func findEmptySelector(value any, d protoreflect.MessageDescriptor) error {
 			if err := findEmptySelector(value, f.Message()); err != nil {
 				return err
 			}
-		case value == "" && (slices.Contains(selectors, f.Name()) || slices.Contains(filters, d.Name())):
+		case isEmpty(value) && (slices.Contains(selectors, f.Name()) || slices.Contains(filters, d.Name())):
 			return fmt.Errorf("empty field %q", name)
 		}
 	}
 	return nil
+}
+
+// isEmpty reports whether a decoded JSON value is an empty string or an empty list.
+func isEmpty(value any) bool {
+	list, isList := value.([]any)
+	return isList && len(list) == 0 || value == ""
 }

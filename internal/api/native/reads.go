@@ -33,11 +33,12 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 	if r.GetFilter() == nil {
 		return missing("filter", "set at least the type of the objects or a subject")
 	}
-	filter, err := filterOf("filter", r.GetFilter())
+	filter, err := filterWithoutListsOf("filter", r.GetFilter())
 	if err != nil {
 		return err
 	}
 	request := authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Limit: int(r.GetLimit())}
+	request.Selection = authz.Selection{IDs: r.GetFilter().GetIds(), SubjectIDs: r.GetFilter().GetSubject().GetIds(), Relations: r.GetFilter().GetRelations()}
 	request.Cursor, err = cursorOf(r.GetCursor())
 	if err != nil {
 		return err

@@ -60,6 +60,13 @@ var (
 		"FinishRestore":  {Kind: guard.KindWrite, Scopes: restoreScopes, Tenant: "tenant"},
 	}
 
+	syncRules = guard.Rules{
+		"ListSyncs":    {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"RegisterSync": {Kind: guard.KindWrite, Scopes: authz.ScopeRead | authz.ScopeWrite, Tenant: "tenant"},
+		"ReleaseSync":  {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
+		"ResumeSync":   {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
+	}
+
 	clusterRules = guard.Rules{
 		// Discover needs no API key, because a node that is looking for its cluster has none.
 		"Discover":           {Kind: guard.KindCheck, Auth: guard.AuthProbe, MaxRequestBytes: 1 << 10},

@@ -119,6 +119,14 @@ func contextOf(field, text string) (map[string]any, error) {
 
 // filterOf converts and validates a filter. field is the filter's path in the request, for errors.
 func filterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
+	if len(p.GetIds())+len(p.GetRelations())+len(p.GetSubject().GetIds()) > 0 {
+		return tuple.Filter{}, invalid(field, "", "only Read accepts lists of IDs or relations; use id and relation")
+	}
+	return filterWithoutListsOf(field, p)
+}
+
+// filterWithoutListsOf is like filterOf, but ignores the lists of IDs and relations.
+func filterWithoutListsOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
 	f := tuple.Filter{
 		Type:            p.GetType(),
 		ID:              p.GetId(),

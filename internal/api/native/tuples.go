@@ -20,6 +20,10 @@ func (s *tupleServer) Write(ctx context.Context, r *pembav1.WriteRequest) (*pemb
 	if err != nil {
 		return nil, err
 	}
+	request.Sync, err = fenceOf(r.GetSync())
+	if err != nil {
+		return nil, err
+	}
 	result, err := s.service.Write(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return nil, withPreconditionField(err, r.GetPreconditions())

@@ -67,6 +67,7 @@ var (
 		apierr.DuplicateUpdate: duplicateTuple,
 		apierr.TupleExists:     writeFailed,
 		apierr.TupleMissing:    writeFailed,
+		apierr.ManagedRelation: writeFailed,
 		apierr.TupleDiffers:    conflict,
 		apierr.OtherType:       tokenOfOtherType,
 		apierr.StartTooOld:     invalidStartTime,

@@ -304,7 +304,13 @@ type TupleFilter struct {
 	// Conditions on the subject.
 	Subject *SubjectFilter `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The ID of the object must begin with this prefix. It cannot be combined with id.
-	IdPrefix      string `protobuf:"bytes,5,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
+	IdPrefix string `protobuf:"bytes,5,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
+	// Up to 1,000 IDs, of which the object must have one. It requires type, and replaces id. Only
+	// TupleService.Read accepts it.
+	Ids []string `protobuf:"bytes,6,rep,name=ids,proto3" json:"ids,omitempty"`
+	// Up to 100 relations, of which the tuple must have one. It requires type, and replaces relation.
+	// Only TupleService.Read accepts it.
+	Relations     []string `protobuf:"bytes,7,rep,name=relations,proto3" json:"relations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -374,6 +380,20 @@ func (x *TupleFilter) GetIdPrefix() string {
 	return ""
 }
 
+func (x *TupleFilter) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *TupleFilter) GetRelations() []string {
+	if x != nil {
+		return x.Relations
+	}
+	return nil
+}
+
 // SubjectFilter selects subjects. Every field that is set must match.
 type SubjectFilter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -382,7 +402,10 @@ type SubjectFilter struct {
 	// ID of the subject, or "*" for the wildcard.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// Relation of a userset. The value "..." selects the subjects that are not usersets.
-	Relation      string `protobuf:"bytes,3,opt,name=relation,proto3" json:"relation,omitempty"`
+	Relation string `protobuf:"bytes,3,opt,name=relation,proto3" json:"relation,omitempty"`
+	// Up to 1,000 IDs, of which the subject must have one. It requires type, and replaces id. Only
+	// TupleService.Read accepts it.
+	Ids           []string `protobuf:"bytes,4,rep,name=ids,proto3" json:"ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -436,6 +459,13 @@ func (x *SubjectFilter) GetRelation() string {
 		return x.Relation
 	}
 	return ""
+}
+
+func (x *SubjectFilter) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
 }
 
 // TupleDifference is a tuple that differs between an older and a newer state, such as two
@@ -514,17 +544,20 @@ const file_pemba_v1_tuple_proto_rawDesc = "" +
 	"\brelation\x18\x02 \x01(\tR\brelation\x12+\n" +
 	"\asubject\x18\x03 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12(\n" +
 	"\x06caveat\x18\x04 \x01(\v2\x10.pemba.v1.CaveatR\x06caveat\x124\n" +
-	"\aexpires\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x9d\x01\n" +
+	"\aexpires\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xcd\x01\n" +
 	"\vTupleFilter\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
 	"\brelation\x18\x03 \x01(\tR\brelation\x121\n" +
 	"\asubject\x18\x04 \x01(\v2\x17.pemba.v1.SubjectFilterR\asubject\x12\x1b\n" +
-	"\tid_prefix\x18\x05 \x01(\tR\bidPrefix\"O\n" +
+	"\tid_prefix\x18\x05 \x01(\tR\bidPrefix\x12\x10\n" +
+	"\x03ids\x18\x06 \x03(\tR\x03ids\x12\x1c\n" +
+	"\trelations\x18\a \x03(\tR\trelations\"a\n" +
 	"\rSubjectFilter\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
-	"\brelation\x18\x03 \x01(\tR\brelation\"W\n" +
+	"\brelation\x18\x03 \x01(\tR\brelation\x12\x10\n" +
+	"\x03ids\x18\x04 \x03(\tR\x03ids\"W\n" +
 	"\x0fTupleDifference\x12!\n" +
 	"\x03old\x18\x01 \x01(\v2\x0f.pemba.v1.TupleR\x03old\x12!\n" +
 	"\x03new\x18\x02 \x01(\v2\x0f.pemba.v1.TupleR\x03newB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"

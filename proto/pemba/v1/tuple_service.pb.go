@@ -157,7 +157,10 @@ type WriteRequest struct {
 	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// An optional JSON object of up to 65,000 bytes, which watches return with the changes. A write
 	// with metadata shares its revision with no other write of its tenant.
-	MetadataJson  string `protobuf:"bytes,5,opt,name=metadata_json,json=metadataJson,proto3" json:"metadata_json,omitempty"`
+	MetadataJson string `protobuf:"bytes,5,opt,name=metadata_json,json=metadataJson,proto3" json:"metadata_json,omitempty"`
+	// Set by a sync, which may write only the shapes that it has registered. If the fence is not the
+	// next one, nothing is written and the error has the reason SYNC_FENCED. See SyncService.
+	Sync          *SyncFence `protobuf:"bytes,6,opt,name=sync,proto3" json:"sync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -225,6 +228,13 @@ func (x *WriteRequest) GetMetadataJson() string {
 		return x.MetadataJson
 	}
 	return ""
+}
+
+func (x *WriteRequest) GetSync() *SyncFence {
+	if x != nil {
+		return x.Sync
+	}
+	return nil
 }
 
 // Update is one change of one tuple.
@@ -2234,14 +2244,15 @@ var File_pemba_v1_tuple_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x18pemba/v1/replicate.proto\x1a\x14pemba/v1/tuple.proto\"\xd4\x01\n" +
+	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x18pemba/v1/replicate.proto\x1a\x1bpemba/v1/sync_service.proto\x1a\x14pemba/v1/tuple.proto\"\xfd\x01\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
 	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12<\n" +
 	"\rpreconditions\x18\x03 \x03(\v2\x16.pemba.v1.PreconditionR\rpreconditions\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x04 \x01(\tR\trequestId\x12#\n" +
-	"\rmetadata_json\x18\x05 \x01(\tR\fmetadataJson\"\xe9\x01\n" +
+	"\rmetadata_json\x18\x05 \x01(\tR\fmetadataJson\x12'\n" +
+	"\x04sync\x18\x06 \x01(\v2\x13.pemba.v1.SyncFenceR\x04sync\"\xe9\x01\n" +
 	"\x06Update\x128\n" +
 	"\toperation\x18\x01 \x01(\x0e2\x1a.pemba.v1.Update.OperationR\toperation\x12%\n" +
 	"\x05tuple\x18\x02 \x01(\v2\x0f.pemba.v1.TupleR\x05tuple\"~\n" +
@@ -2439,75 +2450,77 @@ var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(*WatchResponse)(nil),             // 27: pemba.v1.WatchResponse
 	(*TupleChange)(nil),               // 28: pemba.v1.TupleChange
 	(*Precondition_RowUnchanged)(nil), // 29: pemba.v1.Precondition.RowUnchanged
-	(*Tuple)(nil),                     // 30: pemba.v1.Tuple
-	(*TupleFilter)(nil),               // 31: pemba.v1.TupleFilter
-	(*PermissionImpact)(nil),          // 32: pemba.v1.PermissionImpact
-	(*Consistency)(nil),               // 33: pemba.v1.Consistency
-	(*Object)(nil),                    // 34: pemba.v1.Object
-	(*TupleDifference)(nil),           // 35: pemba.v1.TupleDifference
-	(*ReplicateRequest)(nil),          // 36: pemba.v1.ReplicateRequest
-	(*ReplicateResponse)(nil),         // 37: pemba.v1.ReplicateResponse
+	(*SyncFence)(nil),                 // 30: pemba.v1.SyncFence
+	(*Tuple)(nil),                     // 31: pemba.v1.Tuple
+	(*TupleFilter)(nil),               // 32: pemba.v1.TupleFilter
+	(*PermissionImpact)(nil),          // 33: pemba.v1.PermissionImpact
+	(*Consistency)(nil),               // 34: pemba.v1.Consistency
+	(*Object)(nil),                    // 35: pemba.v1.Object
+	(*TupleDifference)(nil),           // 36: pemba.v1.TupleDifference
+	(*ReplicateRequest)(nil),          // 37: pemba.v1.ReplicateRequest
+	(*ReplicateResponse)(nil),         // 38: pemba.v1.ReplicateResponse
 }
 var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteRequest.updates:type_name -> pemba.v1.Update
 	4,  // 1: pemba.v1.WriteRequest.preconditions:type_name -> pemba.v1.Precondition
-	0,  // 2: pemba.v1.Update.operation:type_name -> pemba.v1.Update.Operation
-	30, // 3: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
-	31, // 4: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
-	31, // 5: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
-	29, // 6: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
-	6,  // 7: pemba.v1.WriteResponse.counts:type_name -> pemba.v1.WriteCounts
-	3,  // 8: pemba.v1.PreviewWriteRequest.updates:type_name -> pemba.v1.Update
-	32, // 9: pemba.v1.PreviewWriteResponse.permissions:type_name -> pemba.v1.PermissionImpact
-	33, // 10: pemba.v1.CompleteIdRequest.consistency:type_name -> pemba.v1.Consistency
-	34, // 11: pemba.v1.CompleteIdResponse.objects:type_name -> pemba.v1.Object
-	3,  // 12: pemba.v1.OrderUpdatesRequest.updates:type_name -> pemba.v1.Update
-	13, // 13: pemba.v1.OrderUpdatesResponse.updates:type_name -> pemba.v1.OrderedUpdate
-	31, // 14: pemba.v1.ReadChangesRequest.filter:type_name -> pemba.v1.TupleFilter
-	35, // 15: pemba.v1.ReadChangesResponse.changes:type_name -> pemba.v1.TupleDifference
-	31, // 16: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
-	33, // 17: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
-	30, // 18: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
-	31, // 19: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
-	21, // 20: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
-	22, // 21: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
-	30, // 22: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
-	6,  // 23: pemba.v1.ImportResponse.counts:type_name -> pemba.v1.WriteCounts
-	33, // 24: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
-	31, // 25: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
-	30, // 26: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
-	31, // 27: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
-	28, // 28: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
-	1,  // 29: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
-	30, // 30: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
-	34, // 31: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
-	2,  // 32: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
-	7,  // 33: pemba.v1.TupleService.PreviewWrite:input_type -> pemba.v1.PreviewWriteRequest
-	9,  // 34: pemba.v1.TupleService.CompleteId:input_type -> pemba.v1.CompleteIdRequest
-	16, // 35: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
-	18, // 36: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
-	20, // 37: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
-	11, // 38: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
-	14, // 39: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
-	24, // 40: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
-	26, // 41: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
-	36, // 42: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
-	5,  // 43: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
-	8,  // 44: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
-	10, // 45: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
-	17, // 46: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
-	19, // 47: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
-	23, // 48: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
-	12, // 49: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
-	15, // 50: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
-	25, // 51: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
-	27, // 52: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
-	37, // 53: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
-	43, // [43:54] is the sub-list for method output_type
-	32, // [32:43] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	30, // 2: pemba.v1.WriteRequest.sync:type_name -> pemba.v1.SyncFence
+	0,  // 3: pemba.v1.Update.operation:type_name -> pemba.v1.Update.Operation
+	31, // 4: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
+	32, // 5: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
+	32, // 6: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
+	29, // 7: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
+	6,  // 8: pemba.v1.WriteResponse.counts:type_name -> pemba.v1.WriteCounts
+	3,  // 9: pemba.v1.PreviewWriteRequest.updates:type_name -> pemba.v1.Update
+	33, // 10: pemba.v1.PreviewWriteResponse.permissions:type_name -> pemba.v1.PermissionImpact
+	34, // 11: pemba.v1.CompleteIdRequest.consistency:type_name -> pemba.v1.Consistency
+	35, // 12: pemba.v1.CompleteIdResponse.objects:type_name -> pemba.v1.Object
+	3,  // 13: pemba.v1.OrderUpdatesRequest.updates:type_name -> pemba.v1.Update
+	13, // 14: pemba.v1.OrderUpdatesResponse.updates:type_name -> pemba.v1.OrderedUpdate
+	32, // 15: pemba.v1.ReadChangesRequest.filter:type_name -> pemba.v1.TupleFilter
+	36, // 16: pemba.v1.ReadChangesResponse.changes:type_name -> pemba.v1.TupleDifference
+	32, // 17: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
+	34, // 18: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
+	31, // 19: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
+	32, // 20: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
+	21, // 21: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
+	22, // 22: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
+	31, // 23: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
+	6,  // 24: pemba.v1.ImportResponse.counts:type_name -> pemba.v1.WriteCounts
+	34, // 25: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
+	32, // 26: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
+	31, // 27: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
+	32, // 28: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
+	28, // 29: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
+	1,  // 30: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
+	31, // 31: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
+	35, // 32: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
+	2,  // 33: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
+	7,  // 34: pemba.v1.TupleService.PreviewWrite:input_type -> pemba.v1.PreviewWriteRequest
+	9,  // 35: pemba.v1.TupleService.CompleteId:input_type -> pemba.v1.CompleteIdRequest
+	16, // 36: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
+	18, // 37: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
+	20, // 38: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
+	11, // 39: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
+	14, // 40: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
+	24, // 41: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
+	26, // 42: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
+	37, // 43: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
+	5,  // 44: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
+	8,  // 45: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
+	10, // 46: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
+	17, // 47: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
+	19, // 48: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
+	23, // 49: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
+	12, // 50: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
+	15, // 51: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
+	25, // 52: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
+	27, // 53: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
+	38, // 54: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
+	44, // [44:55] is the sub-list for method output_type
+	33, // [33:44] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tuple_service_proto_init() }
@@ -2518,6 +2531,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 	file_pemba_v1_consistency_proto_init()
 	file_pemba_v1_permission_proto_init()
 	file_pemba_v1_replicate_proto_init()
+	file_pemba_v1_sync_service_proto_init()
 	file_pemba_v1_tuple_proto_init()
 	file_pemba_v1_tuple_service_proto_msgTypes[2].OneofWrappers = []any{
 		(*Precondition_TuplesMatch)(nil),

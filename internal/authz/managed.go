@@ -1,0 +1,127 @@
+package authz
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// fencePrefix begins the key of the record that holds a sync's registration and the sequence number
+// of its last write.
+const fencePrefix = "sync/"
+
+func fenceKey(name string) string { return fencePrefix + name }
+
+// A SyncFence proves that a write is the next one of a sync's current registration. A follower that was
+// paused or replaced, or whose writes were lost in a restore, cannot have a valid one.
+type SyncFence struct {
+	Name, Registration string
+	// Sequence is 1 for the first write of a registration, and one more for each successful write after it.
+	Sequence uint64
+}
+
+// value returns the value that the fence record has after the write with the fence f.
+func (f SyncFence) value() []byte { return fmt.Appendf(nil, "%d %s", f.Sequence, f.Registration) }
+
+// fenceIn returns the fence of a sync's last write in v. Only its Name is set if the sync has no registration.
+func fenceIn(v store.View, name string) SyncFence {
+	value, _, _ := v.Record(fenceKey(name))
+	number, registration, _ := strings.Cut(string(value), " ")
+	sequence, _ := strconv.ParseUint(number, 10, 64) // 0 if there is no record
+	return SyncFence{Name: name, Registration: registration, Sequence: sequence}
+}
+
+// addTo makes c fail unless f is the next fence, and otherwise advance the sequence number.
+func (f SyncFence) addTo(c *store.Command) {
+	previous := f
+	previous.Sequence--
+	c.Preconditions = append(c.Preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: fenceKey(f.Name), Value: previous.value()})
+	c.Records = append(c.Records, store.RecordUpdate{Key: fenceKey(f.Name), Value: f.value()})
+}
+
+// fencedError returns the error for a write whose fence is not the next one of the named sync.
+func fencedError(name string) *Error {
+	return &Error{Reason: apierr.SyncFenced, Field: "sync", Value: name,
+		Message: fmt.Sprintf("this write is not the next one of the current registration of the sync %q", truncate(name)),
+		Fix:     "register again and compare all tuples"}
+}
+
+// managers says which sync manages each shape of a tenant. The zero value says that none does.
+type managers struct {
+	byShape map[tuple.Shape]string
+	// byRelation has one managed shape for each relation that has any. Its keys have only a type and a relation.
+	byRelation map[tuple.Shape]tuple.Shape
+}
+
+// managersOf returns the managers in v.
+func managersOf(v store.View) (managers, error) {
+	table, err := syncsOf(v)
+	if len(table) == 0 {
+		return managers{}, err
+	}
+	m := managers{byShape: map[tuple.Shape]string{}, byRelation: map[tuple.Shape]tuple.Shape{}}
+	for name, entry := range table {
+		if entry.IsReleased {
+			continue
+		}
+		for _, text := range entry.Shapes {
+			shape, err := tuple.ParseShape(text)
+			if err != nil {
+				return managers{}, internal(fmt.Errorf("read the shapes of the sync %s: %w", name, err))
+			}
+			m.byShape[shape] = name
+			m.byRelation[tuple.Shape{Type: shape.Type, Relation: shape.Relation}] = shape
+		}
+	}
+	return m, nil
+}
+
+// requireUnmanaged returns an error if u may change a tuple that a sync manages.
+func (m managers) requireUnmanaged(u *Update) *Error {
+	shape := u.Tuple.Shape()
+	if u.Op == Replace {
+		// A replacement deletes tuples with every kind of subject.
+		shape = m.byRelation[tuple.Shape{Type: shape.Type, Relation: shape.Relation}]
+	}
+	name, isManaged := m.byShape[shape]
+	if !isManaged {
+		return nil
+	}
+	return &Error{Reason: apierr.ManagedRelation, Value: u.Tuple.Key().String(),
+		Message:  fmt.Sprintf("the sync %q manages %s", name, shape),
+		Fix:      fmt.Sprintf(`change the database that it copies; in an emergency, "pemba sync release %s" allows other writes`, name),
+		Metadata: map[string]string{"sync": name, "shape": shape.String()}}
+}
+
+// requireWriter returns an error unless writer may make all updates of c, according to v. A sync may write
+// only its own shapes. The writer "" is everybody else, who may write only shapes that no sync manages.
+// requireWriter also makes c fail with store.CodeSchemaChanged if the syncs change after v.
+func requireWriter(v store.View, c *store.Command, writer string) error {
+	c.SyncsCheckedAt = v.Revision()
+	m, err := managersOf(v)
+	if err != nil || writer == "" && len(m.byShape) == 0 {
+		return err
+	}
+	for i := range c.Updates {
+		u := &c.Updates[i]
+		var refused *Error
+		switch {
+		case writer == "":
+			refused = m.requireUnmanaged(u)
+		case u.Op == Replace:
+			refused = &Error{Reason: apierr.InvalidWrite, Message: "a sync cannot replace tuples", Fix: "delete and write them in the same request"}
+		case m.byShape[u.Tuple.Shape()] != writer:
+			e := fencedError(writer)
+			e.Message = fmt.Sprintf("the sync %q does not manage %s", truncate(writer), u.Tuple.Shape())
+			return e
+		}
+		if refused != nil {
+			return refused.underField(fmt.Sprintf("updates[%d].tuple", i))
+		}
+	}
+	return nil
+}

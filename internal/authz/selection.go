@@ -1,0 +1,142 @@
+package authz
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// These constants limit the lists of a Selection.
+const (
+	maxSelectedIDs       = 1_000
+	maxSelectedRelations = 100
+)
+
+// A Selection narrows the filter of a read to several objects, subjects or relations. A tuple must
+// match the filter, and one element of each list that is not empty.
+type Selection struct {
+	// IDs requires Filter.Type, and excludes Filter.ID and Filter.IDPrefix.
+	IDs []string
+	// SubjectIDs requires Filter.SubjectType, and excludes Filter.SubjectID.
+	SubjectIDs []string
+	// Relations requires Filter.Type, and excludes Filter.Relation.
+	Relations []string
+}
+
+// normalized returns a copy of s whose lists are sorted and have no duplicates.
+func (s Selection) normalized() Selection {
+	set := func(list []string) []string { return slices.Compact(slices.Sorted(slices.Values(list))) }
+	return Selection{IDs: set(s.IDs), SubjectIDs: set(s.SubjectIDs), Relations: set(s.Relations)}
+}
+
+// addTo adds s to the digest of a request.
+func (s Selection) addTo(d digest) {
+	for _, list := range [][]string{s.IDs, s.SubjectIDs, s.Relations} {
+		d.add(fmt.Sprint(len(list)))
+		d.add(list...)
+	}
+}
+
+// check returns an error unless s can narrow the valid filter f in the view v, which has the schema g.
+func (s Selection) check(v store.View, g *graph.Graph, f tuple.Filter) *Error {
+	isValidSubject := func(id string) bool { return id == tuple.Wildcard || tuple.ValidID(id) }
+	for _, list := range []struct {
+		field    string
+		elements []string
+		limit    int
+		isValid  func(string) bool
+		// fits says that f has the fields that the list requires, and none that it excludes.
+		fits bool
+		rule string
+	}{
+		{"filter.ids", s.IDs, maxSelectedIDs, tuple.ValidID, f.Type != "" && f.ID == "" && f.IDPrefix == "", "set type, and neither id nor id_prefix"},
+		{"filter.subject.ids", s.SubjectIDs, maxSelectedIDs, isValidSubject, f.SubjectType != "" && f.SubjectID == "", "set subject.type, and not subject.id"},
+		{"filter.relations", s.Relations, maxSelectedRelations, tuple.ValidName, f.Type != "" && f.Relation == "", "set type, and not relation"},
+	} {
+		if len(list.elements) > list.limit {
+			return &Error{Reason: apierr.TooMany, Field: list.field,
+				Message: fmt.Sprintf("%s has %d elements", list.field, len(list.elements)), Fix: fmt.Sprintf("the limit is %d", list.limit)}
+		}
+		if len(list.elements) > 0 && !list.fits {
+			return &Error{Reason: apierr.InvalidField, Field: list.field, Message: list.field + " does not fit the rest of the filter", Fix: list.rule}
+		}
+		for _, element := range list.elements {
+			if !list.isValid(element) {
+				return fieldError(&tuple.FieldError{Field: list.field, Value: element, Hint: "no tuple can contain it"})
+			}
+		}
+	}
+	for _, relation := range s.Relations {
+		f.Relation = relation
+		if err := checkReadFilter(v, g, f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// matches reports whether t has an element of each list of the normalized selection s.
+func (s Selection) matches(t *tuple.Tuple) bool {
+	has := func(list []string, value string) bool {
+		_, found := slices.BinarySearch(list, value)
+		return found || len(list) == 0
+	}
+	return has(s.IDs, t.Object.ID) && has(s.SubjectIDs, t.Subject.ID) && has(s.Relations, t.Relation)
+}
+
+// scans returns the filters with which to read the tuples that f and the normalized selection s select. No
+// tuple matches two of them, and no two of them read the same row of the store. They may select more than s.
+func (s Selection) scans(f tuple.Filter) iter.Seq[tuple.Filter] {
+	ids, subjects, relations := []string{f.ID}, []string{f.SubjectID}, []string{f.Relation}
+	namesObject := f.Type != "" && f.ID != ""
+	switch {
+	case len(s.IDs) > 0:
+		ids = s.IDs
+	case len(s.SubjectIDs) > 0 && !namesObject:
+		subjects = s.SubjectIDs
+	}
+	// Without an ID, each scan would read the whole tenant.
+	if readsRows := f.Type != "" && ids[0] != "" || f.SubjectType != "" && subjects[0] != ""; readsRows && len(s.Relations) > 0 {
+		relations = s.Relations
+	}
+	return func(yield func(tuple.Filter) bool) {
+		scan := f
+		for _, scan.ID = range ids {
+			for _, scan.SubjectID = range subjects {
+				for _, scan.Relation = range relations {
+					if !yield(scan) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// scan is like store.View.Scan for the tuples that f and the normalized selection s select. It also calls
+// keepGoing between two scans of the store.
+func (s Selection) scan(v store.View, f tuple.Filter, after *tuple.Key, keepGoing func() bool, yield func(tuple.Tuple) bool) (found bool) {
+	isRunning := true
+	for part := range s.scans(f) {
+		if after != nil && !part.Matches(tuple.Tuple{Object: after.Object, Relation: after.Relation, Subject: after.Subject}) {
+			continue
+		}
+		found = v.Scan(part, after, func() bool {
+			isRunning = keepGoing()
+			return isRunning
+		}, func(t tuple.Tuple) bool {
+			isRunning = !s.matches(&t) || yield(t)
+			return isRunning
+		})
+		after = nil
+		if !found || !isRunning || !keepGoing() {
+			break
+		}
+	}
+	return found
+}

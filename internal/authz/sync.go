@@ -1,0 +1,266 @@
+package authz
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	// maxSyncShapes limits the shapes of all syncs of a tenant together, and thereby the number of syncs.
+	maxSyncShapes = 1_000
+	// maxSyncSource limits the text that identifies a sync's database, in bytes.
+	maxSyncSource = 256
+)
+
+// A Sync is a program that copies tuples from another database. Unless it has been released, it is the
+// only writer of its shapes.
+type Sync struct {
+	Name string `json:"-"`
+	// Shapes holds the sorted texts of the shapes of the last registration. See tuple.Shape.
+	Shapes []string `json:"shapes"`
+	// Source identifies the database of the last registration.
+	Source     string `json:"source,omitempty"`
+	IsReleased bool   `json:"released,omitempty"`
+
+	// Registration is the ID of the current registration, and Sequence counts its writes. They change
+	// with each write, so they are stored in a record of their own. See SyncFence.
+	Registration string `json:"-"`
+	Sequence     uint64 `json:"-"`
+}
+
+// syncTable holds the syncs of a tenant by name. Its JSON is the value of store.SyncsRecord.
+type syncTable map[string]Sync
+
+// syncsOf returns the syncs in v. The result is nil if the tenant has never had one.
+func syncsOf(v store.View) (syncTable, error) {
+	value, _, ok := v.Record(store.SyncsRecord)
+	if !ok {
+		return nil, nil
+	}
+	var table syncTable
+	if err := json.Unmarshal(value, &table); err != nil {
+		return nil, internal(fmt.Errorf("decode the syncs of tenant %s: %w", v.Tenant(), err))
+	}
+	return table, nil
+}
+
+// A RegisterSyncRequest describes a sync.
+type RegisterSyncRequest struct {
+	Tenant, Name string
+	// Shapes holds the texts of the shapes to manage.
+	Shapes []string
+	Source string
+	// AllowNewSource accepts another Source than that of the sync's earlier registration.
+	AllowNewSource bool
+}
+
+// RegisterSync makes a new registration the only writer of some shapes, and ends the earlier registration
+// of the same sync. It returns the registration's random ID, and the token of the first view with it.
+func (s *Service) RegisterSync(ctx context.Context, by Caller, r RegisterSyncRequest) (registration, token string, err error) {
+	if err := r.validate(); err != nil {
+		return "", "", err
+	}
+	first := SyncFence{Name: r.Name, Registration: rand.Text()}
+	token, err = s.changeSync(ctx, by, syncChange{
+		tenant: r.Tenant, name: r.Name, action: "register", fence: first.value(), edit: func(t syncTable) error { return t.register(&r) },
+	})
+	if err != nil {
+		return "", "", err
+	}
+	return first.Registration, token, nil
+}
+
+func (r *RegisterSyncRequest) validate() error {
+	switch {
+	case len(r.Shapes) == 0:
+		return &Error{Reason: apierr.MissingField, Field: "shapes", Message: "the sync has no shapes", Fix: "name at least one, such as doc#viewer@user"}
+	case len(r.Shapes) > maxSyncShapes:
+		return tooManyShapes(len(r.Shapes))
+	case len(r.Source) > maxSyncSource || !utf8.ValidString(r.Source):
+		return &Error{Reason: apierr.InvalidField, Field: "source", Message: "the source is not valid",
+			Fix: fmt.Sprintf("use a text of at most %d bytes", maxSyncSource)}
+	}
+	for i, text := range r.Shapes {
+		if _, err := tuple.ParseShape(text); err != nil {
+			e := tupleError(err)
+			e.Field = fmt.Sprintf("shapes[%d]", i)
+			return e
+		}
+	}
+	return nil
+}
+
+func tooManyShapes(n int) *Error {
+	return &Error{Reason: apierr.TooMany, Field: "shapes", Message: fmt.Sprintf("the syncs of this tenant would have %d shapes", n),
+		Fix: fmt.Sprintf(`the limit is %d; "pemba sync release" and then "pemba sync resume" remove a sync that is no longer used`, maxSyncShapes)}
+}
+
+// register enters the sync that r describes into t, unless that conflicts with what t holds.
+func (t syncTable) register(r *RegisterSyncRequest) error {
+	old, exists := t[r.Name]
+	if old.IsReleased {
+		return &Error{Reason: apierr.SyncReleased, Field: "name", Value: r.Name, Message: fmt.Sprintf("the sync %q has been released", r.Name),
+			Fix: fmt.Sprintf(`let it manage its relations again with "pemba sync resume %s"`, r.Name)}
+	}
+	if exists && old.Source != r.Source && !r.AllowNewSource {
+		return &Error{Reason: apierr.SyncSourceChanged, Field: "source", Value: r.Source,
+			Message: fmt.Sprintf("the sync %q last copied from the database %q, not from %q", r.Name, old.Source, r.Source),
+			Fix:     "connect to the right database, or confirm that the sync has moved"}
+	}
+	shapes := slices.Compact(slices.Sorted(slices.Values(r.Shapes)))
+	total := len(shapes)
+	for name, other := range t {
+		if name == r.Name {
+			continue
+		}
+		total += len(other.Shapes)
+		for _, shape := range other.Shapes {
+			if _, isWanted := slices.BinarySearch(shapes, shape); isWanted && !other.IsReleased {
+				return &Error{Reason: apierr.SyncConflict, Field: "shapes", Value: shape, Message: fmt.Sprintf("the sync %q already manages %s", name, shape),
+					Fix: fmt.Sprintf(`remove the shape from one of the syncs, or end the other one with "pemba sync release %s"`, name)}
+			}
+		}
+	}
+	if total > maxSyncShapes {
+		return tooManyShapes(total)
+	}
+	t[r.Name] = Sync{Shapes: shapes, Source: r.Source}
+	return nil
+}
+
+// ReleaseSync ends the registration of a sync, and prevents new ones until ResumeSync is called.
+// Everybody may then write its shapes. Releasing a sync twice is not an error.
+func (s *Service) ReleaseSync(ctx context.Context, by Caller, tenant, name string) error {
+	_, err := s.changeSync(ctx, by, syncChange{tenant: tenant, name: name, action: "release", edit: func(t syncTable) error {
+		entry, exists := t[name]
+		if !exists {
+			return unknownSync(name)
+		}
+		entry.IsReleased = true
+		t[name] = entry
+		return nil
+	}})
+	return err
+}
+
+// ResumeSync forgets a released sync, so that it can register again.
+func (s *Service) ResumeSync(ctx context.Context, by Caller, tenant, name string) error {
+	_, err := s.changeSync(ctx, by, syncChange{tenant: tenant, name: name, action: "resume", edit: func(t syncTable) error {
+		if !t[name].IsReleased {
+			e := unknownSync(name)
+			e.Message = fmt.Sprintf("there is no released sync %q", name)
+			return e
+		}
+		delete(t, name)
+		return nil
+	}})
+	return err
+}
+
+func unknownSync(name string) *Error {
+	return &Error{Reason: apierr.UnknownSync, Field: "name", Value: name,
+		Message: fmt.Sprintf("there is no sync %q", name), Fix: `"pemba sync list" shows the syncs of a tenant`}
+}
+
+// A syncChange changes the state of one sync.
+type syncChange struct {
+	tenant, name string
+	// action names the change in the audit trail.
+	action string
+	// fence is the new value of the sync's fence record. If it is empty, the record is deleted.
+	fence []byte
+	// edit changes the tenant's syncs, or refuses the change. It may be called several times.
+	edit func(syncTable) error
+}
+
+// changeSync applies a change to the latest syncs of a tenant, and returns the token of the first view with it.
+func (s *Service) changeSync(ctx context.Context, by Caller, change syncChange) (token string, err error) {
+	if !store.ValidTenant(change.name) {
+		return "", &Error{Reason: apierr.InvalidField, Field: "name", Value: change.name,
+			Message: fmt.Sprintf("%q is not a valid name of a sync", truncate(change.name)), Fix: "use a name that a tenant could have, such as shop"}
+	}
+	for range maxRevalidations {
+		v, err := s.view(ctx, change.tenant, Consistency{Mode: Latest})
+		if err != nil {
+			return "", err
+		}
+		c, err := change.command(v, by)
+		if err != nil {
+			return "", err
+		}
+		if err := s.checkTenantLimit(&c); err != nil {
+			return "", err
+		}
+		out, err := s.replicate(ctx, c)
+		switch {
+		case err != nil:
+			return "", proposeError(err)
+		case out.Code == store.OK:
+			return s.tokenAt(c.Incarnation, out.Revision), nil
+		case out.Code != store.CodePrecondition:
+			return "", outcomeError(out, &c)
+		}
+	}
+	return "", &Error{Reason: apierr.SchemaBusy, Message: "the syncs of the tenant keep changing", Fix: "try again later"}
+}
+
+// command returns a command that makes the change, provided that the syncs are still those in v.
+func (change *syncChange) command(v store.View, by Caller) (store.Command, error) {
+	stored, err := syncsOf(v)
+	if err != nil {
+		return store.Command{}, err
+	}
+	table := syncTable{}
+	maps.Copy(table, stored)
+	if err := change.edit(table); err != nil {
+		return store.Command{}, err
+	}
+	before, _, _ := v.Record(store.SyncsRecord)
+	after, err := json.Marshal(table)
+	if err != nil {
+		return store.Command{}, internal(err)
+	}
+	c := store.Command{
+		Kind: store.KindWrite, Tenant: v.Tenant(), Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address,
+		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: store.SyncsRecord, Value: before}},
+		Records: []store.RecordUpdate{
+			// The audit trail lists the keys that a command names. This record never exists; its key says what has happened.
+			{Key: fenceKey(change.name) + "/" + change.action, Delete: true},
+			{Key: fenceKey(change.name), Value: change.fence, Delete: len(change.fence) == 0},
+		},
+		// A full store must accept revocations, and they may need a registration or a release first. A new
+		// sync, or one with more shapes, is ordinary growth.
+		Revokes: len(change.fence) == 0 || len(after) <= len(before),
+	}
+	if !slices.Equal(before, after) {
+		c.Records = append(c.Records, store.RecordUpdate{Key: store.SyncsRecord, Value: after})
+	}
+	return c, nil
+}
+
+// ListSyncs returns the syncs of a tenant at the latest revision, ordered by name, and the token of that view.
+func (s *Service) ListSyncs(ctx context.Context, tenant string) (syncs []Sync, token string, err error) {
+	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
+	if err != nil {
+		return nil, "", err
+	}
+	table, err := syncsOf(v)
+	if err != nil {
+		return nil, "", err
+	}
+	for _, name := range slices.Sorted(maps.Keys(table)) {
+		entry, fence := table[name], fenceIn(v, name)
+		entry.Name, entry.Registration, entry.Sequence = name, fence.Registration, fence.Sequence
+		syncs = append(syncs, entry)
+	}
+	return syncs, s.token(v), nil
+}

@@ -1,0 +1,102 @@
+package authz
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// register registers the sync "shop" for the plain viewers of documents, and returns the fence of its first write.
+func (w *world) register() SyncFence {
+	w.t.Helper()
+	registration, _, err := w.RegisterSync(w.t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: []string{"doc#viewer@user"}, Source: "main"})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return SyncFence{Name: "shop", Registration: registration, Sequence: 1}
+}
+
+// wantReason fails the test unless err has the reason want. The reason "" stands for no error.
+func (w *world) wantReason(err error, want string) {
+	w.t.Helper()
+	if (err == nil) != (want == "") || err != nil && reasonOf(w.t, err) != want {
+		w.t.Errorf("got %v, want the reason %q", err, want)
+	}
+}
+
+func (w *world) writeAs(fence SyncFence, op Op, text string) error {
+	_, err := w.Write(w.t.Context(), ann, WriteRequest{Updates: updates(w.t, op, text), Sync: fence})
+	return err
+}
+
+func TestSync_OthersCannotWriteItsShapes(t *testing.T) {
+	w := newWorld(t)
+	const expired = "doc:old#viewer@user:ann[expiration:2001-01-01T00:00:00Z]"
+	w.touch("doc:a#viewer@user:ann", "doc:a#banned@user:ann", expired)
+	w.register()
+	others := SyncFence{}
+	w.wantReason(w.writeAs(others, Touch, "doc:a#viewer@user:bob[near]"), "MANAGED_RELATION")
+	w.wantReason(w.writeAs(others, Delete, "doc:a#viewer@user:ann"), "MANAGED_RELATION")
+	w.wantReason(w.writeAs(others, Replace, "doc:a#viewer@group:g#member"), "MANAGED_RELATION")
+	w.wantReason(w.writeAs(others, Touch, "doc:a#viewer@user:*"), "")
+	w.wantReason(w.writeAs(others, Touch, "doc:a#viewer@group:g#member"), "")
+
+	deletion := DeleteMatchingRequest{Filter: tuple.Filter{SubjectType: "user", SubjectID: "ann"}}
+	ignore := func(Deletion) error { return nil }
+	w.wantReason(w.DeleteMatching(t.Context(), ann, deletion, ignore), "MANAGED_RELATION")
+	deletion.Expired = true
+	w.wantReason(w.DeleteMatching(t.Context(), ann, deletion, ignore), "")
+	if got := w.all(); !slices.Contains(got, "doc:a#banned@user:ann") || !slices.Contains(got, "doc:a#viewer@user:ann") {
+		t.Errorf("got %v, want both of Ann's live tuples", got)
+	}
+}
+
+func TestSync_AWriteThatRacesWithTheRegistrationIsRefused(t *testing.T) {
+	w := newWorld(t)
+	w.node = &racingNode{w.node, func() { w.register() }}
+	w.wantReason(w.writeAs(SyncFence{}, Touch, "doc:a#viewer@user:ann"), "MANAGED_RELATION")
+}
+
+func TestSync_OnlyTheNextFenceWrites(t *testing.T) {
+	w := newWorld(t)
+	const viewer = "doc:a#viewer@user:ann"
+	first := w.register()
+	second := SyncFence{Name: first.Name, Registration: first.Registration, Sequence: 2}
+	w.wantReason(w.writeAs(second, Touch, viewer), "SYNC_FENCED")
+	w.wantReason(w.writeAs(first, Touch, "doc:a#banned@user:ann"), "SYNC_FENCED")
+	w.wantReason(w.writeAs(first, Touch, viewer), "")
+	w.wantReason(w.writeAs(first, Delete, viewer), "SYNC_FENCED")
+	if syncs, _, err := w.ListSyncs(t.Context(), ""); err != nil || len(syncs) != 1 || syncs[0].Registration != first.Registration || syncs[0].Sequence != 1 {
+		t.Errorf("got %+v, %v; want the registration %s with one write", syncs, err, first.Registration)
+	}
+
+	successor := w.register()
+	w.wantReason(w.writeAs(second, Delete, viewer), "SYNC_FENCED")
+	w.wantReason(w.writeAs(successor, Delete, viewer), "")
+}
+
+func TestSync_ReleaseAndResume(t *testing.T) {
+	w := newWorld(t)
+	fence := w.register()
+	register := func(name, source string, allowNewSource bool) error {
+		request := RegisterSyncRequest{Name: name, Shapes: []string{"doc#viewer@user"}, Source: source, AllowNewSource: allowNewSource}
+		_, _, err := w.RegisterSync(t.Context(), ann, request)
+		return err
+	}
+	w.wantReason(register("other", "main", false), "SYNC_CONFLICT")
+	w.wantReason(register("shop", "staging", false), "SYNC_SOURCE_CHANGED")
+	w.wantReason(register(strings.Repeat("x", 100), "main", false), "INVALID_FIELD")
+	w.wantReason(w.ResumeSync(t.Context(), ann, "", "shop"), "UNKNOWN_SYNC")
+	w.wantReason(w.ReleaseSync(t.Context(), ann, "", "shops"), "UNKNOWN_SYNC")
+
+	w.wantReason(w.ReleaseSync(t.Context(), ann, "", "shop"), "")
+	w.wantReason(w.writeAs(fence, Touch, "doc:a#viewer@user:ann"), "SYNC_FENCED")
+	w.wantReason(w.writeAs(SyncFence{}, Touch, "doc:a#viewer@user:ann"), "")
+	w.wantReason(register("shop", "main", false), "SYNC_RELEASED")
+
+	w.wantReason(w.ResumeSync(t.Context(), ann, "", "shop"), "")
+	w.wantReason(register("shop", "main", false), "")
+	w.wantReason(register("shop", "staging", true), "")
+}
