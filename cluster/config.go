@@ -154,6 +154,9 @@ type Config struct {
 	level         int
 	requiredLevel func(*store.Command) int
 
+	// hashInterval is the time between two comparisons of the members' states. The default is 1 hour.
+	hashInterval time.Duration
+
 	// CommitTimeout is how often an idle leader sends its commit index to the followers. The default
 	// is 50 milliseconds.
 	CommitTimeout time.Duration
@@ -221,6 +224,7 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.TrailingBytes, 16<<20)
 	setDefault(&c.HistoryRetention, DefaultHistoryRetention)
 	setDefault(&c.DeadNonvoterAfter, 72*time.Hour)
+	setDefault(&c.hashInterval, defaultHashInterval)
 	setDefault(&c.level, store.FeatureLevel)
 	c.Store.FeatureLevel = c.level
 	if c.requiredLevel == nil {

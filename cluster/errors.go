@@ -20,6 +20,7 @@ var (
 	ErrFuture         = member.ErrFuture
 	ErrClosed         = member.ErrClosed
 	ErrFailed         = member.ErrFailed
+	ErrDiverged       = member.ErrDiverged
 	ErrLevel          = member.ErrLevel
 	ErrNoTrail        = member.ErrNoTrail
 )

@@ -17,12 +17,13 @@ import (
 // fsm applies committed entries to the store. Raft calls ApplyBatch, Apply,
 // Snapshot and Restore from one goroutine. Only Restore may wait for the disk.
 type fsm struct {
-	store       *store.Store
-	applied     *appliedWaiters
-	log         *logStore
-	snaps       *snapshotStore
-	hashMarkers *hashMarkers
-	clock       *clock
+	store      *store.Store
+	applied    *appliedWaiters
+	log        *logStore
+	snaps      *snapshotStore
+	hashRounds *hashRounds
+	gate       *applyGate
+	clock      *clock
 	// isLive reports whether entries are being applied right after they are committed, so that their
 	// timestamps are current.
 	isLive func() bool
@@ -37,9 +38,15 @@ type fsm struct {
 
 // ApplyBatch returns a []store.Outcome for each command and nil for other
 // entries. It panics on a damaged entry: skipping it would make members
-// diverge.
+// diverge. While the gate is closed, commands have no outcomes.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
+	f.gate.mu.Lock()
+	defer f.gate.mu.Unlock()
+	f.gate.delivered.Store(logs[len(logs)-1].Index)
+	if f.gate.isClosed {
+		return results
+	}
 	for i, l := range logs {
 		if l.Type != raft.LogCommand {
 			continue
@@ -48,7 +55,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			panic(fmt.Errorf("apply entry: %w", err))
 		}
 		results[i] = f.store.Apply(l.Index, l.Data)
-		f.hashMarkers.observe(l, f.store)
+		f.hashRounds.observe(l, f.store)
 	}
 	f.trail.Applied(f.store.Revision(), f.store.Time())
 	f.clock.observe(f.store.Time(), f.isLive())
@@ -62,6 +69,11 @@ func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 // Snapshot captures the state. Its cost does not depend on the number of
 // tuples.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
+	f.gate.mu.Lock()
+	defer f.gate.mu.Unlock()
+	if f.gate.isClosed {
+		return nil, ErrDiverged
+	}
 	f.beforeCapture()
 	f.snaps.mark(f.log.bytes.Load())
 	return fsmSnapshot{f.store.Capture()}, nil
@@ -70,17 +82,32 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 // Restore replaces the store's state by the snapshot that was opened last.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
+	f.gate.mu.Lock()
+	defer f.gate.mu.Unlock()
+	index := f.snaps.lastOpened()
+	if f.gate.isClosed {
+		// The snapshot's last command is unknown. A repair replaces this estimate.
+		f.log.commands.restored(index, index)
+		f.gate.delivered.Store(index)
+		return nil
+	}
 	if err := f.load(r); err != nil {
 		if errors.Is(err, ErrTooSmall) {
 			return err
 		}
 		return f.snaps.corrupt(err)
 	}
-	f.log.commands.restored(f.snaps.lastOpened(), f.store.Revision())
+	f.gate.delivered.Store(index)
+	f.log.commands.restored(index, f.store.Revision())
+	f.replaced()
+	return nil
+}
+
+// replaced updates what depends on the store after its whole state has been replaced.
+func (f *fsm) replaced() {
 	f.trail.Restored(f.store.Revision())
 	f.clock.observe(f.store.Time(), false)
 	f.applied.advance()
-	return nil
 }
 
 // fsmSnapshot writes a captured state while the store continues.

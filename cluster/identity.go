@@ -38,6 +38,8 @@ type identity struct {
 	Recovery *recovery `json:"recovery,omitempty"`
 	// Rollback is the leader's notice that this node has forgotten entries. It is cleared when the node has caught up.
 	Rollback Rollback `json:"rollback,omitzero"`
+	// Diverged is set while the node is isolated. Its snapshots must not be trusted then.
+	Diverged *divergence `json:"diverged,omitempty"`
 }
 
 // identityFormat is the format version of the whole data directory, including the log, the
@@ -110,7 +112,7 @@ type nodeIdentity struct {
 	changing sync.Mutex
 	// mu guards id. It is never held while the disk is written.
 	mu sync.Mutex
-	// id is the saved identity. The Plan and Recovery that it points to are never modified.
+	// id is the saved identity. The values that it points to are never modified.
 	id identity
 }
 

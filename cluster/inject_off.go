@@ -14,3 +14,5 @@ func (n *Node) moveHorizonLocally(uint64) {}
 
 // delayDisk does nothing without the build tag "faults".
 func delayDisk() {}
+
+func (n *Node) injectMemoryFaults() {}

@@ -209,3 +209,29 @@ func (s *slowNetwork) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 // moveHorizonLocally is a deliberate bug that the fault harness must detect. It discards the history
 // before goal on this node only, instead of through the log.
 func (n *Node) moveHorizonLocally(goal uint64) { n.store.MoveHorizon(goal) }
+
+// injectMemoryFaults runs until the node stops. Whenever the control file "flip" has a new text, it flips
+// a bit in the store. The text is "data" or "index", a tenant's name, and a number that makes it unique.
+func (n *Node) injectMemoryFaults() {
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	var last string
+	for {
+		select {
+		case <-tick.C:
+		case <-n.stop:
+			return
+		}
+		text, _ := faulty.Control("flip")
+		fields := strings.Fields(text)
+		if text == last || len(fields) != 3 {
+			continue
+		}
+		last = text
+		if fields[0] == "index" {
+			n.store.FlipIndexBit(fields[1])
+		} else {
+			n.store.FlipDataBit(fields[1])
+		}
+	}
+}

@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 
 	"github.com/pemba-authz/pemba/internal/audit"
@@ -179,8 +181,15 @@ func (p *labPeer) Mark(ctx context.Context, marker string) error {
 	return err
 }
 
-func (p *labPeer) Hash(ctx context.Context, marker string) (StateHash, error) {
-	return call(ctx, p, func(ctx context.Context, s *Service) (StateHash, error) { return s.Hash(ctx, marker) })
+func (p *labPeer) Hash(ctx context.Context, request HashRequest) (HashReport, error) {
+	return call(ctx, p, func(ctx context.Context, s *Service) (HashReport, error) { return s.Hash(ctx, request) })
+}
+
+func (p *labPeer) ReadState(ctx context.Context) (io.Reader, error) {
+	return call(ctx, p, func(_ context.Context, s *Service) (io.Reader, error) {
+		var state bytes.Buffer
+		return &state, s.WriteState(&state)
+	})
 }
 
 func (p *labPeer) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, error) {

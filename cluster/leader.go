@@ -52,6 +52,10 @@ func (n *Node) watchLeadership() {
 // becomeLeader waits until this leader has applied everything that earlier
 // leaders committed, and then completes the setup of the cluster.
 func (n *Node) becomeLeader(t *leaderTerm) {
+	// An isolated node has no state from which it could continue. Only a sole voter stays the leader.
+	if !n.awaitIsolation(false, t.ended) {
+		return
+	}
 	asked, err := n.barrier(t)
 	if err != nil || n.raft.CurrentTerm() != t.term {
 		// Leadership has changed again, and watchLeadership handles that.
@@ -214,7 +218,7 @@ func (n *Node) awaitCatchUp() {
 		if goal == 0 {
 			goal = n.transport.committed.Load()
 		}
-		if goal == 0 || !n.caughtUp(goal) {
+		if goal == 0 || !n.caughtUp(goal) || n.isIsolated() {
 			continue
 		}
 		if hasReadIndex := n.freshness.since.Load() > 0; hasReadIndex || !n.hasPeers() {
@@ -228,11 +232,11 @@ func (n *Node) awaitCatchUp() {
 // Ready reports whether the node has caught up with a leader since it started,
 // and has its data. Before that, its views may be arbitrarily old. A ready node
 // can become unready while it loads a snapshot for which it had to drop the old
-// data.
+// data, and while it replaces data that has diverged.
 func (n *Node) Ready() bool {
 	select {
 	case <-n.ready:
-		return !n.store.IsDropped()
+		return !n.store.IsDropped() && !n.isIsolated()
 	default:
 		return false
 	}

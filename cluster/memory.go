@@ -173,6 +173,7 @@ func (n *Node) hasVote() bool {
 // both states, it drops the old one first; the node is then not ready until the
 // new one is complete.
 func (n *Node) load(snapshot io.Reader) error {
+	n.hashRounds.cancelAll(errLoading)
 	n.memory.isLoading.Store(true)
 	defer n.memory.isLoading.Store(false)
 	err := n.store.Restore(&checkedReader{Reader: snapshot, check: n.dropIfFull})

@@ -45,7 +45,11 @@ type Node struct {
 	clock        *clock
 	alarms       *alarms
 	started      time.Time
-	hashMarkers  hashMarkers
+	hashRounds   *hashRounds
+	isolation    isolation
+	gate         applyGate
+	// isSendingState is true during a call of Service.WriteState.
+	isSendingState atomic.Bool
 	// membership is the lock for changes of the members. It is a channel of capacity 1 so that
 	// lockMembership can give up waiting.
 	membership chan struct{}
@@ -205,6 +209,7 @@ func newNode(cfg Config, d *disk) *Node {
 	n.applied = &appliedWaiters{store: n.store}
 	n.clock = &clock{wall: cfg.Now, mono: cfg.Mono}
 	n.started = time.Now()
+	n.hashRounds = newHashRounds(n.started.Add(cfg.hashInterval))
 	inner := d.log
 	if cfg.WrapLog != nil {
 		inner = cfg.WrapLog(inner)
@@ -234,6 +239,7 @@ func (n *Node) start() error {
 	n.loggedDisks = s.disks
 	n.memory.isVoter = isVoter(s.members, n.cfg.NodeID)
 	n.freshness.began = time.Now()
+	n.resumeIsolation()
 
 	// Connect the transport to the node, and start Raft.
 	var err error
@@ -243,6 +249,7 @@ func (n *Node) start() error {
 	}
 	n.transport.admit = n.admitMessage
 	n.transport.answerHeartbeat = n.answerHeartbeat
+	n.transport.admitSnapshot = n.refuseIfIsolated
 	n.transport.isInstalled = n.hasInstalled
 	n.transport.isCommitted = n.hasCommitted
 	n.transport.sendCommits = n.sendCommits
@@ -276,6 +283,10 @@ func (n *Node) start() error {
 	}
 	n.loops.Go(n.watchClock)
 	n.loops.Go(n.watchLeader)
+	n.loops.Go(n.runHashRounds)
+	n.loops.Go(n.scheduleHashRounds)
+	n.loops.Go(n.repairDivergence)
+	n.loops.Go(n.injectMemoryFaults)
 	n.loops.Go(n.watchDiskSpeed)
 	n.loops.Go(n.probeDisk)
 	n.loops.Go(n.watchDiskSpace)
@@ -372,7 +383,8 @@ func (n *Node) newFSM() *fsm {
 		applied:       n.applied,
 		log:           n.logs,
 		snaps:         n.disk.snaps,
-		hashMarkers:   &n.hashMarkers,
+		hashRounds:    n.hashRounds,
+		gate:          &n.gate,
 		clock:         n.clock,
 		isLive:        n.isFollowing,
 		load:          n.load,
@@ -531,6 +543,11 @@ func (n *Node) voters() []raft.ServerID {
 		}
 	}
 	return ids
+}
+
+// votingMembers returns the voters in the latest configuration, with their addresses.
+func (n *Node) votingMembers() []raft.Server {
+	return slices.DeleteFunc(slices.Clone(n.members()), func(m raft.Server) bool { return m.Suffrage != raft.Voter })
 }
 
 // isVoter reports whether the node called id is a voter in c.

@@ -2,7 +2,7 @@ package cluster
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +13,8 @@ import (
 
 // statusTimeout is how long a member may take to report its status.
 const statusTimeout = time.Second
+
+var errNoPeers = errors.New("this node has no port for other nodes")
 
 // Status returns this node's status.
 func (s *Service) Status(context.Context) (NodeStatus, error) { return s.node.ownStatus(), nil }
@@ -42,15 +44,20 @@ func (n *Node) ownStatus() NodeStatus {
 
 // Nodes returns the status of all members, ordered by ID. It takes up to a second if a member does
 // not answer. If hash is true, it also returns the hash of each member's state at one common
-// revision. A member applies no writes while it computes its hash.
+// revision. The members then read all their data, while writes continue, and those that have diverged
+// are isolated before Nodes returns.
 func (n *Node) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
 	members := slices.SortedFunc(slices.Values(n.members()), func(a, b raft.Server) int { return strings.Compare(string(a.ID), string(b.ID)) })
-	nodes := make([]NodeStatus, len(members))
-	n.forEachMember(members, func(i int, p Peer) {
-		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-		defer cancel()
-		nodes[i] = n.statusOf(ctx, members[i], p)
-	})
+	var reports []HashReport
+	if hash {
+		// The hashes come first, so that the statuses show what the members have concluded from them.
+		var err error
+		reports, err = n.collectHashes(ctx, members)
+		if err != nil {
+			return nil, err
+		}
+	}
+	nodes := n.statusesOf(ctx, members)
 	var newest uint64
 	for _, s := range nodes {
 		newest = max(newest, s.Applied)
@@ -60,10 +67,22 @@ func (n *Node) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
 			nodes[i].Lag = newest - s.Applied
 		}
 	}
-	if !hash {
-		return nodes, nil
+	for i, r := range reports {
+		nodes[i].HashProblem = r.Problem
+		if r.Problem == "" {
+			nodes[i].Hash = &r.Hash
+		}
 	}
-	return nodes, n.collectHashes(ctx, members, nodes)
+	return nodes, nil
+}
+
+// statusesOf returns the status of each member. It takes up to statusTimeout.
+func (n *Node) statusesOf(ctx context.Context, members []raft.Server) []NodeStatus {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	nodes := make([]NodeStatus, len(members))
+	n.forEachMember(members, func(i int, p Peer) { nodes[i] = n.statusOf(ctx, members[i], p) })
+	return nodes
 }
 
 // forEachMember calls f concurrently for all members and waits for the calls. p is nil for this
@@ -90,7 +109,7 @@ func (n *Node) statusOf(ctx context.Context, m raft.Server, p Peer) NodeStatus {
 	case string(m.ID) == n.cfg.NodeID:
 		s = n.ownStatus()
 	case p == nil:
-		err = fmt.Errorf("this node has no port for other nodes")
+		err = errNoPeers
 	default:
 		s, err = p.Status(ctx)
 	}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"io"
 	"net"
 
 	"github.com/pemba-authz/pemba/internal/audit"
@@ -52,7 +53,9 @@ type Peer interface {
 	ReportRollback(ctx context.Context, r Rollback) error
 	Disk(ctx context.Context, probe bool) (DiskReport, error)
 	Mark(ctx context.Context, marker string) error
-	Hash(ctx context.Context, marker string) (StateHash, error)
+	Hash(ctx context.Context, request HashRequest) (HashReport, error)
+	// ReadState returns what Service.WriteState writes. The caller must end ctx when it is done.
+	ReadState(ctx context.Context) (io.Reader, error)
 	Audit(ctx context.Context, refused bool, position uint64) (audit.Part, error)
 }
 

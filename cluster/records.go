@@ -23,7 +23,7 @@ const (
 	levelKey = "level"
 	// heldKey exists while the feature level must not rise (see HoldLevel).
 	heldKey = "held"
-	// markKey is written to make all members hash their state at one revision (see hashMarkers).
+	// markKey is written to make all members hash their state at one revision (see hashRounds).
 	markKey = "mark"
 )
 

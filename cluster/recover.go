@@ -61,6 +61,9 @@ func Recover(cfg Config) (Recovered, error) {
 
 // recover implements Recover. The node must not have been started.
 func (n *Node) recover() (r Recovered, err error) {
+	if n.disk.identity.get().Diverged != nil {
+		return r, errRecoverDiverged
+	}
 	stable := stableStore{n.disk.stable, n.logs.watchdog}
 	s := &scanner{log: n.logs, stable: stable, store: n.store, nodeID: n.cfg.NodeID, file: n.disk.logName(), alone: true}
 	if err := s.scan(n.disk.snaps); err != nil {

@@ -77,6 +77,8 @@ func (n *Node) reload() error {
 	if err := n.checkDisk(n.memory.used.Load(), n.cfg.MinFreeDisk); err != nil {
 		return err
 	}
+	// A capture that is being hashed would keep the old state in memory.
+	n.hashRounds.cancelAll(errLoading)
 	file, err := os.CreateTemp(n.cfg.DataDir, "reload-*")
 	if err != nil {
 		return err

@@ -169,6 +169,25 @@ func (s *snapshotStore) newestMeta() (raft.SnapshotMeta, error) {
 	return *all[0], nil
 }
 
+// removeOlder removes all snapshots but the newest.
+func (s *snapshotStore) removeOlder() error {
+	all, err := s.SnapshotStore.List()
+	if err != nil || len(all) < 2 || s.dir == "" {
+		return err
+	}
+	for _, meta := range all[1:] {
+		// After a crash, the next start removes what is left under this name.
+		path := filepath.Join(s.dir, meta.ID)
+		if err := os.Rename(path, path+".tmp"); err != nil {
+			return err
+		}
+		if err := os.RemoveAll(path + ".tmp"); err != nil {
+			return err
+		}
+	}
+	return system.SyncDir(s.dir)
+}
+
 // Open opens a snapshot and verifies its checksum.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, r, err := s.SnapshotStore.Open(id)

@@ -4,178 +4,215 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
-	"sync/atomic"
+	"math/rand/v2"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/internal/system/throttle"
 	"github.com/pemba-authz/pemba/store"
 )
 
-// hashMarkers lets all members hash their state at the same revision while
-// writes continue: each member is told to wait for a marker, then the marker is
-// written as a record, and each member hashes its state right after applying
-// that write.
-type hashMarkers struct {
-	// waiting is the number of markers. While it is 0, observe does not have to decode entries.
-	waiting atomic.Int32
-
-	mu      sync.Mutex
-	markers map[string]*hashMarker // keyed by marker; guarded by mu
-}
-
-// A hashMarker is one request for a hash of this node's state.
-type hashMarker struct {
-	// once ensures that only the first write of the marker sets hash. A proposal that was retried
-	// can be in the log twice, and all members must hash at the same revision.
-	once sync.Once
-	done chan struct{} // closed after hash is set
-	hash StateHash
-}
-
 const (
-	// maxHashMarkers limits the markers that a node waits for at the same time.
-	maxHashMarkers = 8
-	// hashMarkerTimeout is the time after which a node stops waiting for a marker.
-	hashMarkerTimeout = time.Minute
+	// defaultHashInterval is the time between two rounds of hashes.
+	defaultHashInterval = time.Hour
+	// hashRetries is how many rounds fit into the interval while they fail or find no majority.
+	hashRetries = 12
+	// hashPolls is how often in the interval a node checks whether a round is due.
+	hashPolls = 60
 )
+
+// A HashRequest asks a member for its hash in the round with the given marker.
+type HashRequest struct {
+	Marker string
+	// AfterVerdict delays the answer until the member has compared its hash with those of the voters. If
+	// the member has diverged, it has then stopped answering requests.
+	AfterVerdict bool
+}
+
+// A HashReport is a member's hash in one round.
+type HashReport struct {
+	// Hash is valid only if Problem is empty.
+	Hash StateHash
+	// Problem says why the member has no hash.
+	Problem string
+}
 
 // Mark makes this node hash its state when it applies the write of marker. Repeating the call
 // has no effect.
-func (s *Service) Mark(_ context.Context, marker string) error {
-	m := &s.node.hashMarkers
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.markers[marker] != nil {
-		return nil
-	}
-	if len(m.markers) >= maxHashMarkers {
-		return notProposed(ErrOverloaded)
-	}
-	if m.markers == nil {
-		m.markers = map[string]*hashMarker{}
-	}
-	m.markers[marker] = &hashMarker{done: make(chan struct{})}
-	m.waiting.Add(1)
-	time.AfterFunc(hashMarkerTimeout, func() { m.drop(marker) })
-	return nil
-}
+func (s *Service) Mark(_ context.Context, marker string) error { return s.node.hashRounds.add(marker) }
 
-// drop stops waiting for marker.
-func (m *hashMarkers) drop(marker string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if _, ok := m.markers[marker]; ok {
-		delete(m.markers, marker)
-		m.waiting.Add(-1)
+// Hash waits until this node has hashed its state for a marker that was passed to Mark.
+func (s *Service) Hash(ctx context.Context, request HashRequest) (HashReport, error) {
+	r := s.node.hashRounds.find(request.Marker)
+	if r == nil {
+		return HashReport{Problem: errUnknownRound.Error()}, nil
 	}
-}
-
-// Hash waits until the marker has been applied and returns the hash.
-func (s *Service) Hash(ctx context.Context, marker string) (StateHash, error) {
-	m := &s.node.hashMarkers
-	defer m.drop(marker)
-	m.mu.Lock()
-	request := m.markers[marker]
-	m.mu.Unlock()
-	if request == nil {
-		return StateHash{}, errors.New("this hash was not requested, or too long ago")
+	done := r.hashed
+	if request.AfterVerdict {
+		done = r.done
 	}
 	select {
-	case <-request.done:
-		return request.hash, nil
+	case <-done:
+		return r.report, nil
 	case <-ctx.Done():
-		return StateHash{}, context.Cause(ctx)
+		return HashReport{}, context.Cause(ctx)
 	case <-s.node.stop:
-		return StateHash{}, ErrClosed
+		return HashReport{}, ErrClosed
 	}
 }
 
-// observe hashes s if the entry just applied writes a marker that this node
-// waits for.
-func (m *hashMarkers) observe(e *raft.Log, s *store.Store) {
-	if m.waiting.Load() == 0 {
-		return
-	}
-	entry, err := s.DecodeEntry(e.Data)
-	if err != nil {
-		return // cannot happen: the entry has been applied
-	}
-	for _, c := range entry.Commands {
-		if c.Tenant == systemTenant && len(c.Records) == 1 && c.Records[0].Key == markKey {
-			m.hashAt(string(c.Records[0].Value), s)
+// runHashRounds runs until the node stops, and takes part in the rounds that Mark announces.
+func (n *Node) runHashRounds() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	for {
+		select {
+		case r := <-n.hashRounds.added:
+			n.loops.Go(func() { n.takePart(ctx, r) })
+		case <-n.stop:
+			n.hashRounds.cancelAll(ErrClosed)
+			return
 		}
 	}
 }
 
-// hashAt hashes s for marker, unless this node does not wait for the marker or has already hashed.
-func (m *hashMarkers) hashAt(marker string, s *store.Store) {
-	m.mu.Lock()
-	request := m.markers[marker]
-	m.mu.Unlock()
-	if request == nil {
+// takePart hashes this node's state for the round r, and isolates the node if the state is wrong.
+func (n *Node) takePart(ctx context.Context, r *hashRound) {
+	defer n.hashRounds.end(r)
+	discards := n.store.Discards()
+	if n.isIsolated() {
+		r.publish(StateHash{}, ErrDiverged)
 		return
 	}
-	request.once.Do(func() {
-		request.hash.Revision, request.hash.Sum = s.Hash()
-		close(request.done)
+	capture, err := r.awaitCapture()
+	if err != nil {
+		r.publish(StateHash{}, err)
+		return
+	}
+	began := time.Now()
+	hash, err := n.hashCapture(r.ctx, capture)
+	r.publish(hash, err)
+	switch {
+	case faulty.IgnoresDivergence:
+		// This deliberate bug removes the defence. The fault harness must detect it.
+	case errors.Is(err, store.ErrDamaged):
+		n.isolate(discards, divergence{Detail: fmt.Sprintf("At revision %d, %s.", capture.Revision(), problemText(err))})
+	case err == nil && n.judge(discards, hash, n.pollVoters(ctx, r.marker)):
+		n.hashRounds.schedule(began.Add(n.cfg.hashInterval))
+		return
+	}
+	n.hashRounds.schedule(time.Now().Add(n.cfg.hashInterval / hashRetries))
+}
+
+// hashCapture verifies the indexes of a captured state and hashes it, with pauses for other work.
+func (n *Node) hashCapture(ctx context.Context, c *store.Capture) (StateHash, error) {
+	select {
+	case n.hashRounds.hashing <- struct{}{}:
+		defer func() { <-n.hashRounds.hashing }()
+	case <-ctx.Done():
+		return StateHash{}, context.Cause(ctx)
+	}
+	c.Yield = new(throttle.Throttle).Yield
+	sum, err := c.VerifiedHash(ctx)
+	return StateHash{Revision: c.Revision(), Sum: sum}, err
+}
+
+// scheduleHashRounds runs until the node stops, and starts a round whenever one is due. All members do
+// so, because a leader may change or be the one that is wrong. The first member's round postpones the others'.
+func (n *Node) scheduleHashRounds() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	n.cancelOnStop(ctx, cancel)
+	for sleep(ctx, 1+rand.N(n.cfg.hashInterval/hashPolls)) {
+		if !n.Ready() || !n.hashRounds.isDue() {
+			continue
+		}
+		n.hashRounds.schedule(time.Now().Add(n.cfg.hashInterval / hashRetries))
+		if _, _, err := n.startRound(ctx, n.members()); err != nil && !n.isStopping() {
+			n.log.Warn("compare the state with the other members", "err", err)
+		}
+	}
+}
+
+// startRound makes the members hash their state at one revision. It returns the round's marker, and for
+// each member the error that keeps it from taking part, or nil.
+func (n *Node) startRound(ctx context.Context, members []raft.Server) (marker string, absent []error, err error) {
+	marker = newUUID()
+	absent = make([]error, len(members))
+	n.forEachMember(members, func(i int, _ Peer) {
+		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+		defer cancel()
+		absent[i] = n.hasherOf(members[i]).Mark(ctx, marker)
 	})
+	if !n.hasPeers() {
+		// No other node has to find the same revision.
+		n.hashRounds.capture(marker, n.store)
+		return marker, absent, nil
+	}
+	if err := n.writeSystemRecord(ctx, markKey, marker); err != nil {
+		return "", nil, fmt.Errorf("mark a revision: %w", err)
+	}
+	return marker, absent, nil
+}
+
+// collectHashes runs a round, and returns the report of each member. Members that have diverged have
+// stopped answering requests by then.
+func (n *Node) collectHashes(ctx context.Context, members []raft.Server) ([]HashReport, error) {
+	marker, absent, err := n.startRound(ctx, members)
+	if err != nil {
+		return nil, err
+	}
+	reports := make([]HashReport, len(members))
+	n.forEachMember(members, func(i int, _ Peer) {
+		err := absent[i]
+		if err == nil {
+			reports[i], err = n.hasherOf(members[i]).Hash(ctx, HashRequest{Marker: marker, AfterVerdict: true})
+		}
+		if err != nil {
+			reports[i] = HashReport{Problem: problemText(err)}
+		}
+	})
+	return reports, context.Cause(ctx)
 }
 
 // hasher is a member that can hash its state: a Peer or this node's Service.
 type hasher interface {
 	Mark(ctx context.Context, marker string) error
-	Hash(ctx context.Context, marker string) (StateHash, error)
+	Hash(ctx context.Context, request HashRequest) (HashReport, error)
 }
 
-// collectHashes makes all members hash their state at one revision, and stores each hash in the member's
-// element of nodes. It skips members that have a Problem.
-func (n *Node) collectHashes(ctx context.Context, members []raft.Server, nodes []NodeStatus) error {
-	if !n.hasPeers() {
-		i := slices.IndexFunc(nodes, func(s NodeStatus) bool { return s.ID == n.cfg.NodeID })
-		rev, sum := n.store.Hash()
-		nodes[i].Hash = &StateHash{Revision: rev, Sum: sum}
-		return nil
+// hasherOf returns the hasher of the member m.
+func (n *Node) hasherOf(m raft.Server) hasher {
+	switch {
+	case string(m.ID) == n.cfg.NodeID:
+		return &Service{n}
+	case !n.hasPeers():
+		return unreachableHasher{}
 	}
-	marker := newUUID()
-	n.forEachHasher(members, nodes, func(h hasher, _ *NodeStatus) error { return h.Mark(ctx, marker) })
-	if err := n.writeMarker(ctx, marker); err != nil {
-		return fmt.Errorf("mark a revision: %w", err)
-	}
-	n.forEachHasher(members, nodes, func(h hasher, s *NodeStatus) error {
-		hash, err := h.Hash(ctx, marker)
-		if err == nil {
-			s.Hash = &hash
-		}
+	return n.peer(m)
+}
+
+// unreachableHasher stands for another member on a node without Config.Peers.
+type unreachableHasher struct{}
+
+func (unreachableHasher) Mark(context.Context, string) error { return errNoPeers }
+
+func (unreachableHasher) Hash(context.Context, HashRequest) (HashReport, error) {
+	return HashReport{}, errNoPeers
+}
+
+// writeSystemRecord writes a record of systemTenant. It works on any member.
+func (n *Node) writeSystemRecord(ctx context.Context, key, value string) error {
+	ctx, cancel := context.WithTimeout(ctx, hashMarkerTimeout)
+	defer cancel()
+	if err := n.ensureSystemTenant(ctx); err != nil {
 		return err
-	})
-	return nil
-}
-
-// forEachHasher calls f concurrently for each member whose status has no Problem. If f fails, its error
-// becomes that member's Problem.
-func (n *Node) forEachHasher(members []raft.Server, nodes []NodeStatus, f func(hasher, *NodeStatus) error) {
-	n.forEachMember(members, func(i int, p Peer) {
-		var h hasher = &Service{n}
-		if p != nil {
-			h = p
-		}
-		if nodes[i].Problem != "" {
-			return
-		}
-		if err := f(h, &nodes[i]); err != nil {
-			nodes[i].Problem = problemText(err)
-		}
-	})
-}
-
-// writeMarker proposes the write at which the members that wait for marker hash their state.
-func (n *Node) writeMarker(ctx context.Context, marker string) error {
+	}
 	out, err := n.Propose(ctx, store.Command{
 		Kind: store.KindWrite, Tenant: systemTenant, Actor: actor,
-		Records: []store.RecordUpdate{{Key: markKey, Value: []byte(marker)}},
+		Records: []store.RecordUpdate{{Key: key, Value: []byte(value)}},
 	})
 	if err != nil {
 		return err

@@ -16,17 +16,18 @@ func TestHash_IsTakenAtTheFirstWriteOfItsMarker(t *testing.T) {
 			if err := s.Mark(ctx, "marker"); err != nil {
 				t.Fatal(err)
 			}
-			if err := n.writeMarker(ctx, "marker"); err != nil {
+			if err := n.writeSystemRecord(ctx, markKey, "marker"); err != nil {
 				t.Fatal(err)
 			}
 			if i == 0 {
 				first = n.store.Revision()
 			}
 		}
-		if hash, err := s.Hash(ctx, "marker"); err != nil || hash.Revision > first {
-			t.Errorf("got a hash at revision %d and the error %v, want a hash at revision %d or before", hash.Revision, err, first)
+		r, err := s.Hash(ctx, HashRequest{Marker: "marker"})
+		if err != nil || r.Problem != "" || r.Hash.Revision > first {
+			t.Errorf("got %+v and the error %v, want a hash at revision %d or before", r, err, first)
 		}
-		if got := n.hashMarkers.waiting.Load(); got != 0 {
+		if got := n.hashRounds.waiting.Load(); got != 0 {
 			t.Errorf("the node waits for %d markers, want 0", got)
 		}
 	})

@@ -39,6 +39,8 @@ type transport struct {
 	admit func(raft.RPC) error
 	// answerHeartbeat answers a request if it is a heartbeat that need not wait for Raft, and reports whether it did.
 	answerHeartbeat func(raft.RPC) bool
+	// admitSnapshot returns an error if this node must not send a snapshot.
+	admitSnapshot func() error
 	// isInstalled reports whether this node already has everything that a snapshot contains.
 	isInstalled func(*raft.InstallSnapshotRequest) bool
 	// isCommitted reports whether this node leads in term and has committed the entry at index.
@@ -76,6 +78,7 @@ func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*tra
 		heartbeatInterval: cfg.HeartbeatTimeout / 10,
 		admit:             func(raft.RPC) error { return nil },
 		answerHeartbeat:   func(raft.RPC) bool { return false },
+		admitSnapshot:     func() error { return nil },
 		isInstalled:       func(*raft.InstallSnapshotRequest) bool { return false },
 	}
 	switch {
@@ -163,6 +166,9 @@ func isBroken(err error) bool {
 func (t *transport) InstallSnapshot(
 	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
+	if err := t.admitSnapshot(); err != nil {
+		return err
+	}
 	done := t.followers.sendSnapshot(id, args.LastLogIndex)
 	err := t.Transport.InstallSnapshot(id, t.addresses.current(id, target), args, resp, data)
 	done(err)

@@ -206,6 +206,7 @@ func (w metricWriter) node(service *authz.Service, version string) {
 	if s.DiskFree >= 0 {
 		w.gauge("pemba_disk_free_bytes", "Free space on the disk of the data directory.", float64(s.DiskFree))
 	}
+	w.counter("pemba_divergences_total", "Times that the node has found its data to be wrong, and has discarded it.", s.Divergences)
 	w.gauge("pemba_audit_gaps", "Places in the node's audit trail where changes are missing.", float64(s.AuditGaps))
 	w.gauge("pemba_memory_used_bytes", "Memory that counts towards the limit.", float64(s.Memory.Used))
 	w.gauge("pemba_memory_limit_bytes", "Maximum memory of the node; from 65 % on, the cluster accepts no new data.", float64(s.Memory.Limit))

@@ -444,10 +444,11 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 func (s *Server) acceptRequests(ctx context.Context, guardServer *guard.Server, node *cluster.Node, listener net.Listener, start func() error) error {
 	served := make(chan error, 1)
 	go func() { served <- guardServer.Serve(listener) }()
-	if err := node.AwaitReady(ctx); err != nil && node.Err() == nil && ctx.Err() == nil {
+	err := node.AwaitReady(ctx)
+	if err != nil && node.Err() == nil && ctx.Err() == nil {
 		return err
 	}
-	if node.Ready() {
+	if err == nil {
 		if err := start(); err != nil && ctx.Err() == nil {
 			return err
 		}

@@ -13,3 +13,39 @@ func (s *Store) MoveHorizon(h uint64) {
 		s.state.Store(&next)
 	}
 }
+
+// FlipDataBit flips a bit in the expiry of a tenant's newest tuple version, which must have one. The
+// tuple then seems to have expired long ago. No index contradicts the result.
+func (s *Store) FlipDataBit(tenant string) {
+	s.withNewestVersion(tenant, func(g *generation, ver *storedVersion) {
+		if meta := g.meta(ver); meta.expires != 0 {
+			meta.expires ^= 1 << 60
+		}
+	})
+}
+
+// FlipIndexBit flips a bit in the row through which checks find a tenant's newest tuple version, which
+// must be the only one in that row. The data and its hash stay the same.
+func (s *Store) FlipIndexBit(tenant string) {
+	s.withNewestVersion(tenant, func(g *generation, ver *storedVersion) {
+		obj, key := ver.row(forward)
+		p, at := g.objects.at(obj)
+		if value := p.row(at, key); *value < isList {
+			store(value, *value^1<<32)
+		}
+	})
+}
+
+// withNewestVersion calls f as the writer, if the tenant exists and has a tuple version.
+func (s *Store) withNewestVersion(tenant string, f func(*generation, *storedVersion)) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	ts := s.state.Load().tenant(tenant)
+	if ts == nil {
+		return
+	}
+	g := ts.gen.Load()
+	if ver := g.versionOrNil(g.versions.len()); ver != nil {
+		f(g, ver)
+	}
+}

@@ -14,6 +14,10 @@ const (
 	// the record lists the predecessors of the whole cluster. See AppendPredecessor.
 	PredecessorsRecord = "predecessors"
 
+	// DivergenceRecord is the key of a record in SystemTenant. A node that has found its data to be wrong
+	// writes its ID there. Copies of data that were made before that revision may be wrong, too.
+	DivergenceRecord = "diverged"
+
 	// MaxPredecessors limits the length of a list of predecessors. Beyond it, the oldest are dropped.
 	MaxPredecessors = 1_000
 

@@ -26,7 +26,7 @@ const (
 	AlarmRolledBack AlarmCause = "rolled_back"
 	// AlarmForeignNode means that a node of another cluster or generation answers at a member's address.
 	AlarmForeignNode AlarmCause = "foreign_node"
-	// AlarmDiverged means that the node's state differs from that of a majority of the voters.
+	// AlarmDiverged means that the node's state differs from that of a majority of the voters, or contradicts itself.
 	AlarmDiverged AlarmCause = "diverged"
 	// AlarmNoAgreement means that the nodes' states differ, and no majority of the voters has the same state.
 	AlarmNoAgreement AlarmCause = "no_agreement"

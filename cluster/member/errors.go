@@ -37,6 +37,8 @@ var (
 	ErrClosed    = errors.New("the node is closed")
 	ErrFailed    = errors.New("the node has failed")
 	ErrLevel     = errors.New("not every member of the cluster supports this yet; upgrade all members")
+	// ErrDiverged means that the node has found its data to be wrong, and has not replaced it yet.
+	ErrDiverged = errors.New("the data of this node has diverged, and is being replaced")
 	// ErrNoTrail is returned by nodes without an audit trail.
 	ErrNoTrail = errors.New("this node has no audit trail")
 )

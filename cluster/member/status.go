@@ -32,6 +32,8 @@ type Status struct {
 	Memory   MemoryUse
 	// AuditGaps is the number of places in the audit trail where changes are missing.
 	AuditGaps int
+	// Divergences is how often the node has discarded wrong data since it was started.
+	Divergences uint64
 
 	// Level is the cluster's feature level.
 	Level int
@@ -107,6 +109,8 @@ type NodeStatus struct {
 
 	// Hash is the hash of the member's state. It is nil if it was not requested or is unknown.
 	Hash *StateHash
+	// HashProblem says why a member that answers has no hash, although one was requested.
+	HashProblem string
 }
 
 // StateHash is the hash of a store's state at a revision; see store.Hash.

@@ -18,7 +18,7 @@ type NodeStatus = member.NodeStatus
 func (s *Service) NodeInfo() NodeInfo { return s.node.Info() }
 
 // Nodes returns the status of all members. If hash is set, each member also hashes its state at one
-// common revision, and applies no writes while it does so.
+// common revision, and replaces its state if it has diverged.
 func (s *Service) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
 	nodes, err := s.node.Nodes(ctx, hash)
 	if err != nil {

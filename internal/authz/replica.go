@@ -219,6 +219,11 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 		if err != nil {
 			return ReplicaPart{}, err
 		}
+		// This check comes late for the same reason.
+		if rs.sentRevision < lastDivergence(rs.service.node.Store()) {
+			rs.needsSnapshot = true
+			continue
+		}
 		if changes != nil {
 			rs.needsSnapshot, err = rs.needsMoreTypes(ctx, changes)
 			if err != nil {
@@ -249,6 +254,21 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 			return ReplicaPart{}, contextError(context.Cause(ctx))
 		}
 	}
+}
+
+// lastDivergence returns the revision at which a node has last reported that its data was wrong, or 0.
+// Nobody knows which replicas have received data from that node, so all that are older must start again.
+func lastDivergence(data *store.Store) uint64 {
+	if _, exists := data.Tenant(store.SystemTenant); !exists {
+		return 0
+	}
+	v, err := data.View(store.SystemTenant, 0)
+	if err != nil {
+		// The tenant is never deleted or dropped.
+		return 0
+	}
+	_, rev, _ := v.Record(store.DivergenceRecord)
+	return rev
 }
 
 // addTupleCount adds the number of tuples to part, if it is due. The feed adds the number only to

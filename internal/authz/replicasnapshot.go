@@ -181,7 +181,8 @@ func (reg *replicas) snapshot(data *store.Store, key snapshotKey, types []string
 	defer reg.mu.Unlock()
 	for _, s := range reg.recent {
 		// A snapshot from before the horizon is useless, because the changes that follow it are gone.
-		if s.key == key && s.revision >= data.Horizon() && s.join() {
+		// One from before a divergence may be wrong.
+		if s.key == key && s.revision >= max(data.Horizon(), lastDivergence(data)) && s.join() {
 			return s, nil
 		}
 	}

@@ -27,6 +27,7 @@ func protoNode(n authz.NodeStatus) *pembav1.NodeStatus {
 		CommitIndex: n.CommitIndex, LastLogIndex: n.LastLogIndex, Lag: n.Lag, LastContact: durationpb.New(n.LastContact),
 		MaxDepth: clampInt32(n.MaxDepth), MemoryUsedBytes: n.Memory.Used, MemoryLimitBytes: n.Memory.Limit, Alarms: protoAlarms(n.Alarms),
 	}
+	out.HashProblem = n.HashProblem
 	if n.Hash != nil {
 		out.Hash, out.HashRevision = n.Hash.String(), n.Hash.Revision
 	}

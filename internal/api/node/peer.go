@@ -111,13 +111,13 @@ func (p *peer) Mark(ctx context.Context, marker string) error {
 	return err
 }
 
-func (p *peer) Hash(ctx context.Context, marker string) (cluster.StateHash, error) {
-	convert := func(r *nodev1.HashResponse) cluster.StateHash {
-		h := cluster.StateHash{Revision: r.GetRevision()}
-		copy(h.Sum[:], r.GetSum())
-		return h
+func (p *peer) Hash(ctx context.Context, request cluster.HashRequest) (cluster.HashReport, error) {
+	convert := func(r *nodev1.HashResponse) cluster.HashReport {
+		report := cluster.HashReport{Hash: cluster.StateHash{Revision: r.GetRevision()}, Problem: r.GetProblem()}
+		copy(report.Hash.Sum[:], r.GetSum())
+		return report
 	}
-	return invoke(ctx, p, nodev1.NodeServiceClient.Hash, &nodev1.HashRequest{Marker: marker}, convert)
+	return invoke(ctx, p, nodev1.NodeServiceClient.Hash, &nodev1.HashRequest{Marker: request.Marker, AfterVerdict: request.AfterVerdict}, convert)
 }
 
 // maxAuditBytes bounds the compressed records of the audit trail in one message, in bytes.

@@ -148,9 +148,9 @@ func (s *server) Mark(ctx context.Context, r *nodev1.MarkRequest) (*nodev1.MarkR
 }
 
 func (s *server) Hash(ctx context.Context, r *nodev1.HashRequest) (*nodev1.HashResponse, error) {
-	hash, err := s.service.Hash(ctx, r.GetMarker())
-	return responseOrStatus(hash, err, func(h cluster.StateHash) *nodev1.HashResponse {
-		return &nodev1.HashResponse{Revision: h.Revision, Sum: h.Sum[:]}
+	report, err := s.service.Hash(ctx, cluster.HashRequest{Marker: r.GetMarker(), AfterVerdict: r.GetAfterVerdict()})
+	return responseOrStatus(report, err, func(r cluster.HashReport) *nodev1.HashResponse {
+		return &nodev1.HashResponse{Revision: r.Hash.Revision, Sum: r.Hash.Sum[:], Problem: r.Problem}
 	})
 }
 

@@ -18,6 +18,7 @@ const (
 	LocalHorizon      = false
 	NoWait            = false
 	StaleAny          = false
+	IgnoresDivergence = false
 	SearchDenies      = false
 	TrustStrangers    = false
 	ReplicaLoses      = false

@@ -39,6 +39,8 @@ var (
 	NoWait = bug("no-wait")
 	// StaleAny makes a node ignore how long it has had no contact with a leader.
 	StaleAny = bug("stale-any")
+	// IgnoresDivergence makes a node continue although its hash or its indexes are wrong.
+	IgnoresDivergence = bug("ignores-divergence")
 	// SearchDenies makes the shortcut for unions deny one check in 10,000.
 	SearchDenies = bug("search-denies")
 	// TrustStrangers makes the node service answer any node, and believe any node's answers.

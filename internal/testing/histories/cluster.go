@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -51,6 +52,8 @@ type cluster struct {
 	mu    sync.Mutex
 	names int // number of IDs used so far; guarded by mu
 	conns []*grpc.ClientConn
+	// flips counts the beginnings and the ends of faults in memory, so it is odd during one.
+	flips atomic.Int64
 }
 
 // launch starts a cluster and waits until all nodes are ready.

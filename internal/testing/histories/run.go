@@ -360,8 +360,13 @@ func (r *run) compareHashes(ctx context.Context) error {
 			return err
 		}
 		for _, n := range reply.GetNodes() {
+			if isDamaged(n) {
+				// The node repairs itself, so the next attempt would hide the damage.
+				r.history.violation("the state of %s contradicts itself: %s", n.GetId(), n.GetHashProblem())
+				return nil
+			}
 			if n.GetHash() == "" {
-				return fmt.Errorf("no hash of %s: %s", n.GetId(), n.GetProblem())
+				return fmt.Errorf("no hash of %s: %s", n.GetId(), n.GetHashProblem())
 			}
 		}
 		if len(reply.GetNodes()) != len(r.cluster.nodes) {

@@ -1,7 +1,9 @@
 package testcluster
 
 import (
+	"bytes"
 	"context"
+	"io"
 	"net"
 
 	"github.com/pemba-authz/pemba/cluster"
@@ -122,8 +124,15 @@ func (p *peer) Mark(ctx context.Context, marker string) error {
 	return err
 }
 
-func (p *peer) Hash(ctx context.Context, marker string) (cluster.StateHash, error) {
-	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.StateHash, error) { return s.Hash(ctx, marker) })
+func (p *peer) Hash(ctx context.Context, request cluster.HashRequest) (cluster.HashReport, error) {
+	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.HashReport, error) { return s.Hash(ctx, request) })
+}
+
+func (p *peer) ReadState(ctx context.Context) (io.Reader, error) {
+	return call(ctx, p, func(_ context.Context, s *cluster.Service) (io.Reader, error) {
+		var state bytes.Buffer
+		return &state, s.WriteState(&state)
+	})
 }
 
 func (p *peer) Audit(ctx context.Context, refused bool, position uint64) (audit.Part, error) {

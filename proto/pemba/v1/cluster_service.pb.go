@@ -89,8 +89,9 @@ type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also ask every member for its state, for up to one second.
 	Nodes bool `protobuf:"varint,1,opt,name=nodes,proto3" json:"nodes,omitempty"`
-	// Also let every member hash its data at the same revision. This reads all data
-	// and blocks writes until it is finished.
+	// Also let every member hash its data at the same revision. This reads all data,
+	// while writes continue. A member that differs from a majority of the voters stops answering
+	// and replaces its data.
 	Hash          bool `protobuf:"varint,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -565,7 +566,9 @@ type NodeStatus struct {
 	// Memory that the node may use, in bytes, or 0 for no limit.
 	MemoryLimitBytes int64 `protobuf:"varint,20,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`
 	// Active alarms of the node, ordered by cause.
-	Alarms        []*Alarm `protobuf:"bytes,21,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	Alarms []*Alarm `protobuf:"bytes,21,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	// Why the node has no hash, although one was requested.
+	HashProblem   string `protobuf:"bytes,22,opt,name=hash_problem,json=hashProblem,proto3" json:"hash_problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -745,6 +748,13 @@ func (x *NodeStatus) GetAlarms() []*Alarm {
 		return x.Alarms
 	}
 	return nil
+}
+
+func (x *NodeStatus) GetHashProblem() string {
+	if x != nil {
+		return x.HashProblem
+	}
+	return ""
 }
 
 // Member is one node of the cluster.
@@ -1676,7 +1686,7 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x02 \x01(\x03R\tsizeBytes\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xaf\x05\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xd2\x05\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
@@ -1700,7 +1710,8 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\tmax_depth\x18\x12 \x01(\x05R\bmaxDepth\x12*\n" +
 	"\x11memory_used_bytes\x18\x13 \x01(\x03R\x0fmemoryUsedBytes\x12,\n" +
 	"\x12memory_limit_bytes\x18\x14 \x01(\x03R\x10memoryLimitBytes\x12'\n" +
-	"\x06alarms\x18\x15 \x03(\v2\x0f.pemba.v1.AlarmR\x06alarms\"H\n" +
+	"\x06alarms\x18\x15 \x03(\v2\x0f.pemba.v1.AlarmR\x06alarms\x12!\n" +
+	"\fhash_problem\x18\x16 \x01(\tR\vhashProblem\"H\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +

@@ -30,13 +30,17 @@ func NewClusterCommand(env *cli.Env) *cobra.Command {
 func newClusterStatusCommand(env *cli.Env) *cobra.Command {
 	var alone, hash, wait bool
 	var health healthCriteria
-	cmd := env.ClusterCommand(&cobra.Command{
+	var cmd *cobra.Command
+	cmd = env.ClusterCommand(&cobra.Command{
 		Use:   "status",
 		Short: "Print the state of the cluster and its nodes",
 		Long: `Print the cluster as one node sees it, and the state that each node reports. A node
 without a leader may be cut off from the others, so the next one in --addr is asked.
-With --hash, each node also hashes its data at the same revision; equal hashes mean
-equal data. This reads all data and blocks writes until it is finished.
+
+With --hash, each node also verifies its indexes and hashes its data at the same
+revision, as it does every hour. Writes continue. A node that differs from a majority
+stops answering and replaces its data. The exit status is 1 unless all hashes are
+equal. The nodes read all their data, so the default timeout for the hashes is 1h.
 
 The exit status is 1 if a member does not answer or has an alarm. An alarm means
 that a node is running but unhealthy; the runbook has an entry for each cause.
@@ -49,24 +53,35 @@ If the restarts are the remedy for an alarm, name its cause in --ignore-alarm.`,
   pemba cluster status --wait --timeout 1m && systemctl restart pemba`,
 		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		request := &pb.StatusRequest{Nodes: !alone, Hash: hash}
+		request := &pb.StatusRequest{Nodes: !alone}
 		if health.voters != 0 && alone {
 			return errors.New("--voters cannot be used with --alone")
 		}
 		if err := health.validate(); err != nil {
 			return err
 		}
-		if wait {
-			return waitForCluster(ctx, env, s, request, health)
-		}
-		reply, err := clusterStatus(ctx, s, request)
+		reply, problems, err := examineCluster(ctx, s, request, health, wait)
 		if err != nil {
 			return err
 		}
-		return reportStatus(env.IO, reply, "the cluster is not healthy", health.faults(reply))
+		if wait && len(problems) > 0 {
+			return reportStatus(env.IO, reply, fmt.Sprintf("after %v the cluster is not healthy", env.Timeout), problems)
+		}
+		if hash {
+			if !cmd.Flags().Changed("timeout") {
+				s.Timeout = hashTimeout
+			}
+			// The first request has found a server that answers, and which is now the current one.
+			reply, err = clusterStatus(ctx, s, &pb.StatusRequest{Nodes: true, Hash: true})
+			if err != nil {
+				return err
+			}
+			problems = append(hashFaults(reply.GetNodes()), health.faults(reply)...)
+		}
+		return reportStatus(env.IO, reply, "the cluster is not healthy", problems)
 	})
 	cmd.Flags().BoolVar(&alone, "alone", false, "ask only one node")
-	cmd.Flags().BoolVar(&hash, "hash", false, "print a hash of each node's data")
+	cmd.Flags().BoolVar(&hash, "hash", false, "compare the data of all nodes; exit with status 1 if it differs")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until all members are healthy; exit with status 1 after --timeout")
 	cmd.Flags().IntVar(&health.voters, "voters", 0, "with --wait: also wait for this number of voters")
 	cmd.Flags().StringSliceVar(&health.ignoredAlarms, "ignore-alarm", nil, "print alarms with these `causes`, but do not count them as unhealthy")
@@ -95,13 +110,17 @@ func clusterStatus(ctx context.Context, s *cli.Servers, request *pb.StatusReques
 	return first, nil
 }
 
-// waitForCluster implements "pemba cluster status --wait".
-func waitForCluster(ctx context.Context, env *cli.Env, s *cli.Servers, request *pb.StatusRequest, health healthCriteria) error {
-	reply, problems, err := awaitHealthy(ctx, s, request, health)
-	if err != nil {
-		return err
+// examineCluster returns the status of the cluster and its problems. If wait is set, it waits for up to
+// --timeout until there are none.
+func examineCluster(ctx context.Context, s *cli.Servers, request *pb.StatusRequest, health healthCriteria, wait bool) (*pb.StatusResponse, []string, error) {
+	if wait {
+		return awaitHealthy(ctx, s, request, health)
 	}
-	return reportStatus(env.IO, reply, fmt.Sprintf("after %v the cluster is not healthy", env.Timeout), problems)
+	reply, err := clusterStatus(ctx, s, request)
+	if err != nil {
+		return nil, nil, err
+	}
+	return reply, health.faults(reply), nil
 }
 
 // reportStatus prints a status. If there are problems, it lists them after the verdict on standard
@@ -235,6 +254,9 @@ func nodeText(n *pb.NodeStatus) string {
 	}
 	if n.GetHash() != "" {
 		text += fmt.Sprintf(", hash %.16s at %d", n.GetHash(), n.GetHashRevision())
+	}
+	if n.GetHashProblem() != "" {
+		text += ", no hash"
 	}
 	return text
 }

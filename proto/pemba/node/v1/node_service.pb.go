@@ -1956,7 +1956,9 @@ func (*MarkResponse) Descriptor() ([]byte, []int) {
 type HashRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The marker.
-	Marker        string `protobuf:"bytes,1,opt,name=marker,proto3" json:"marker,omitempty"`
+	Marker string `protobuf:"bytes,1,opt,name=marker,proto3" json:"marker,omitempty"`
+	// Answer only after the node has compared its hash with those of the voters.
+	AfterVerdict  bool `protobuf:"varint,2,opt,name=after_verdict,json=afterVerdict,proto3" json:"after_verdict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1998,13 +2000,22 @@ func (x *HashRequest) GetMarker() string {
 	return ""
 }
 
+func (x *HashRequest) GetAfterVerdict() bool {
+	if x != nil {
+		return x.AfterVerdict
+	}
+	return false
+}
+
 // HashResponse is the hash.
 type HashResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Revision of the state.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// SHA-256 of the state.
-	Sum           []byte `protobuf:"bytes,2,opt,name=sum,proto3" json:"sum,omitempty"`
+	// Digest of the state, with 32 bytes.
+	Sum []byte `protobuf:"bytes,2,opt,name=sum,proto3" json:"sum,omitempty"`
+	// Why the node has no hash. The other fields are valid only if it is empty.
+	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2053,6 +2064,96 @@ func (x *HashResponse) GetSum() []byte {
 	return nil
 }
 
+func (x *HashResponse) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+// ReadStateRequest has no settings.
+type ReadStateRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadStateRequest) Reset() {
+	*x = ReadStateRequest{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadStateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadStateRequest) ProtoMessage() {}
+
+func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadStateRequest.ProtoReflect.Descriptor instead.
+func (*ReadStateRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{31}
+}
+
+// ReadStateResponse is a part of the state.
+type ReadStateResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next bytes of the snapshot.
+	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadStateResponse) Reset() {
+	*x = ReadStateResponse{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadStateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadStateResponse) ProtoMessage() {}
+
+func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadStateResponse.ProtoReflect.Descriptor instead.
+func (*ReadStateResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *ReadStateResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 // ReadAuditRequest selects a part of the audit trail.
 type ReadAuditRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2066,7 +2167,7 @@ type ReadAuditRequest struct {
 
 func (x *ReadAuditRequest) Reset() {
 	*x = ReadAuditRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2179,7 @@ func (x *ReadAuditRequest) String() string {
 func (*ReadAuditRequest) ProtoMessage() {}
 
 func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2192,7 @@ func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditRequest.ProtoReflect.Descriptor instead.
 func (*ReadAuditRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{31}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReadAuditRequest) GetRefused() bool {
@@ -2124,7 +2225,7 @@ type ReadAuditResponse struct {
 
 func (x *ReadAuditResponse) Reset() {
 	*x = ReadAuditResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2136,7 +2237,7 @@ func (x *ReadAuditResponse) String() string {
 func (*ReadAuditResponse) ProtoMessage() {}
 
 func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2149,7 +2250,7 @@ func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditResponse.ProtoReflect.Descriptor instead.
 func (*ReadAuditResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{32}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReadAuditResponse) GetAfter() uint64 {
@@ -2323,19 +2424,24 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\"%\n" +
 	"\vMarkRequest\x12\x16\n" +
 	"\x06marker\x18\x01 \x01(\tR\x06marker\"\x0e\n" +
-	"\fMarkResponse\"%\n" +
+	"\fMarkResponse\"J\n" +
 	"\vHashRequest\x12\x16\n" +
-	"\x06marker\x18\x01 \x01(\tR\x06marker\"<\n" +
+	"\x06marker\x18\x01 \x01(\tR\x06marker\x12#\n" +
+	"\rafter_verdict\x18\x02 \x01(\bR\fafterVerdict\"V\n" +
 	"\fHashResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x10\n" +
-	"\x03sum\x18\x02 \x01(\fR\x03sum\"H\n" +
+	"\x03sum\x18\x02 \x01(\fR\x03sum\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\"\x12\n" +
+	"\x10ReadStateRequest\"'\n" +
+	"\x11ReadStateResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"H\n" +
 	"\x10ReadAuditRequest\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\bR\arefused\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\"U\n" +
 	"\x11ReadAuditResponse\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x14\n" +
-	"\x05lines\x18\x03 \x01(\fR\x05lines2\x8e\b\n" +
+	"\x05lines\x18\x03 \x01(\fR\x05lines2\xe0\b\n" +
 	"\vNodeService\x12L\n" +
 	"\aPropose\x12\x1d.pemba.node.v1.ProposeRequest\x1a\x1e.pemba.node.v1.ProposeResponse(\x010\x01\x12N\n" +
 	"\tReadIndex\x12\x1f.pemba.node.v1.ReadIndexRequest\x1a .pemba.node.v1.ReadIndexResponse\x12?\n" +
@@ -2349,7 +2455,8 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x04Disk\x12\x1a.pemba.node.v1.DiskRequest\x1a\x1b.pemba.node.v1.DiskResponse\x12]\n" +
 	"\x0eReportRollback\x12$.pemba.node.v1.ReportRollbackRequest\x1a%.pemba.node.v1.ReportRollbackResponse\x12?\n" +
 	"\x04Mark\x12\x1a.pemba.node.v1.MarkRequest\x1a\x1b.pemba.node.v1.MarkResponse\x12?\n" +
-	"\x04Hash\x12\x1a.pemba.node.v1.HashRequest\x1a\x1b.pemba.node.v1.HashResponse\x12N\n" +
+	"\x04Hash\x12\x1a.pemba.node.v1.HashRequest\x1a\x1b.pemba.node.v1.HashResponse\x12P\n" +
+	"\tReadState\x12\x1f.pemba.node.v1.ReadStateRequest\x1a .pemba.node.v1.ReadStateResponse0\x01\x12N\n" +
 	"\tReadAudit\x12\x1f.pemba.node.v1.ReadAuditRequest\x1a .pemba.node.v1.ReadAuditResponseB9Z7github.com/pemba-authz/pemba/proto/pemba/node/v1;nodev1b\x06proto3"
 
 var (
@@ -2364,7 +2471,7 @@ func file_pemba_node_v1_node_service_proto_rawDescGZIP() []byte {
 	return file_pemba_node_v1_node_service_proto_rawDescData
 }
 
-var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*Failure)(nil),                // 0: pemba.node.v1.Failure
 	(*ProposeRequest)(nil),         // 1: pemba.node.v1.ProposeRequest
@@ -2397,8 +2504,10 @@ var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*MarkResponse)(nil),           // 28: pemba.node.v1.MarkResponse
 	(*HashRequest)(nil),            // 29: pemba.node.v1.HashRequest
 	(*HashResponse)(nil),           // 30: pemba.node.v1.HashResponse
-	(*ReadAuditRequest)(nil),       // 31: pemba.node.v1.ReadAuditRequest
-	(*ReadAuditResponse)(nil),      // 32: pemba.node.v1.ReadAuditResponse
+	(*ReadStateRequest)(nil),       // 31: pemba.node.v1.ReadStateRequest
+	(*ReadStateResponse)(nil),      // 32: pemba.node.v1.ReadStateResponse
+	(*ReadAuditRequest)(nil),       // 33: pemba.node.v1.ReadAuditRequest
+	(*ReadAuditResponse)(nil),      // 34: pemba.node.v1.ReadAuditResponse
 }
 var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.node.v1.ProposeResponse.results:type_name -> pemba.node.v1.Result
@@ -2421,23 +2530,25 @@ var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	22, // 17: pemba.node.v1.NodeService.ReportRollback:input_type -> pemba.node.v1.ReportRollbackRequest
 	27, // 18: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
 	29, // 19: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
-	31, // 20: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
-	2,  // 21: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
-	8,  // 22: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
-	6,  // 23: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
-	10, // 24: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
-	13, // 25: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
-	15, // 26: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
-	17, // 27: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
-	19, // 28: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
-	25, // 29: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
-	21, // 30: pemba.node.v1.NodeService.Disk:output_type -> pemba.node.v1.DiskResponse
-	23, // 31: pemba.node.v1.NodeService.ReportRollback:output_type -> pemba.node.v1.ReportRollbackResponse
-	28, // 32: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
-	30, // 33: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
-	32, // 34: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
-	21, // [21:35] is the sub-list for method output_type
-	7,  // [7:21] is the sub-list for method input_type
+	31, // 20: pemba.node.v1.NodeService.ReadState:input_type -> pemba.node.v1.ReadStateRequest
+	33, // 21: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
+	2,  // 22: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
+	8,  // 23: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
+	6,  // 24: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
+	10, // 25: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
+	13, // 26: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
+	15, // 27: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
+	17, // 28: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
+	19, // 29: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
+	25, // 30: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
+	21, // 31: pemba.node.v1.NodeService.Disk:output_type -> pemba.node.v1.DiskResponse
+	23, // 32: pemba.node.v1.NodeService.ReportRollback:output_type -> pemba.node.v1.ReportRollbackResponse
+	28, // 33: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
+	30, // 34: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
+	32, // 35: pemba.node.v1.NodeService.ReadState:output_type -> pemba.node.v1.ReadStateResponse
+	34, // 36: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
+	22, // [22:37] is the sub-list for method output_type
+	7,  // [7:22] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
 	7,  // [7:7] is the sub-list for extension extendee
 	0,  // [0:7] is the sub-list for field type_name
@@ -2454,7 +2565,7 @@ func file_pemba_node_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_node_v1_node_service_proto_rawDesc), len(file_pemba_node_v1_node_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   33,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -32,6 +32,7 @@ const (
 	NodeService_ReportRollback_FullMethodName = "/pemba.node.v1.NodeService/ReportRollback"
 	NodeService_Mark_FullMethodName           = "/pemba.node.v1.NodeService/Mark"
 	NodeService_Hash_FullMethodName           = "/pemba.node.v1.NodeService/Hash"
+	NodeService_ReadState_FullMethodName      = "/pemba.node.v1.NodeService/ReadState"
 	NodeService_ReadAudit_FullMethodName      = "/pemba.node.v1.NodeService/ReadAudit"
 )
 
@@ -75,6 +76,9 @@ type NodeServiceClient interface {
 	Mark(ctx context.Context, in *MarkRequest, opts ...grpc.CallOption) (*MarkResponse, error)
 	// Hash waits for the hash that Mark has asked for.
 	Hash(ctx context.Context, in *HashRequest, opts ...grpc.CallOption) (*HashResponse, error)
+	// ReadState returns the node's newest state in the format of a snapshot. A node that has diverged
+	// replaces its own state by it.
+	ReadState(ctx context.Context, in *ReadStateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadStateResponse], error)
 	// ReadAudit returns a part of the node's audit trail.
 	ReadAudit(ctx context.Context, in *ReadAuditRequest, opts ...grpc.CallOption) (*ReadAuditResponse, error)
 }
@@ -220,6 +224,25 @@ func (c *nodeServiceClient) Hash(ctx context.Context, in *HashRequest, opts ...g
 	return out, nil
 }
 
+func (c *nodeServiceClient) ReadState(ctx context.Context, in *ReadStateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadStateResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &NodeService_ServiceDesc.Streams[1], NodeService_ReadState_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ReadStateRequest, ReadStateResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type NodeService_ReadStateClient = grpc.ServerStreamingClient[ReadStateResponse]
+
 func (c *nodeServiceClient) ReadAudit(ctx context.Context, in *ReadAuditRequest, opts ...grpc.CallOption) (*ReadAuditResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReadAuditResponse)
@@ -270,6 +293,9 @@ type NodeServiceServer interface {
 	Mark(context.Context, *MarkRequest) (*MarkResponse, error)
 	// Hash waits for the hash that Mark has asked for.
 	Hash(context.Context, *HashRequest) (*HashResponse, error)
+	// ReadState returns the node's newest state in the format of a snapshot. A node that has diverged
+	// replaces its own state by it.
+	ReadState(*ReadStateRequest, grpc.ServerStreamingServer[ReadStateResponse]) error
 	// ReadAudit returns a part of the node's audit trail.
 	ReadAudit(context.Context, *ReadAuditRequest) (*ReadAuditResponse, error)
 	mustEmbedUnimplementedNodeServiceServer()
@@ -320,6 +346,9 @@ func (UnimplementedNodeServiceServer) Mark(context.Context, *MarkRequest) (*Mark
 }
 func (UnimplementedNodeServiceServer) Hash(context.Context, *HashRequest) (*HashResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Hash not implemented")
+}
+func (UnimplementedNodeServiceServer) ReadState(*ReadStateRequest, grpc.ServerStreamingServer[ReadStateResponse]) error {
+	return status.Error(codes.Unimplemented, "method ReadState not implemented")
 }
 func (UnimplementedNodeServiceServer) ReadAudit(context.Context, *ReadAuditRequest) (*ReadAuditResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadAudit not implemented")
@@ -568,6 +597,17 @@ func _NodeService_Hash_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_ReadState_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ReadStateRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(NodeServiceServer).ReadState(m, &grpc.GenericServerStream[ReadStateRequest, ReadStateResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type NodeService_ReadStateServer = grpc.ServerStreamingServer[ReadStateResponse]
+
 func _NodeService_ReadAudit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReadAuditRequest)
 	if err := dec(in); err != nil {
@@ -652,6 +692,11 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _NodeService_Propose_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "ReadState",
+			Handler:       _NodeService_ReadState_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "pemba/node/v1/node_service.proto",

@@ -1,0 +1,203 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/store"
+)
+
+const (
+	// maxOpenRounds limits the rounds in which a node takes part at the same time.
+	maxOpenRounds = 32
+	// maxKeptRounds is the number of rounds whose results a node keeps for slower members.
+	maxKeptRounds = 64
+	// hashMarkerTimeout is the time after which a node stops waiting for a marker.
+	hashMarkerTimeout = time.Minute
+)
+
+var (
+	errUnknownRound = errors.New("this hash was not requested, or too long ago")
+	errNoMarker     = fmt.Errorf("the node has not reached the revision of the hash within %v", hashMarkerTimeout)
+	errLoading      = errors.New("the node has loaded a snapshot since the hash was requested")
+)
+
+// hashRounds holds the rounds in which this node hashes its state. In a round, each member is told to
+// wait for a marker. The marker is then written as a record, and each member captures its state right
+// after applying that write. See DIVERGENCE.md. It is safe for concurrent use.
+type hashRounds struct {
+	// added passes new rounds to runHashRounds. Its capacity is maxOpenRounds.
+	added chan *hashRound
+	// hashing is a semaphore of capacity 1, so that hashes use at most one processor.
+	hashing chan struct{}
+	// waiting is the number of rounds that wait for their marker. While it is 0, observe does nothing.
+	waiting atomic.Int32
+
+	// mu guards the fields below.
+	mu sync.Mutex
+	// open holds the rounds that have not ended, and ended holds the newest of the others.
+	open, ended []*hashRound
+	// dueAt is when this node should start a round, unless another member does so first.
+	dueAt time.Time
+}
+
+// A hashRound is this node's part in one round.
+type hashRound struct {
+	marker string
+	// ctx ends when the hash is no longer wanted. Its cause says why.
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	// isWaiting says that the marker has not been applied yet. Guarded by hashRounds.mu.
+	isWaiting bool
+	// captured receives the state at the marker. Its capacity is 1.
+	captured chan *store.Capture
+
+	// hashed is closed after report is set.
+	hashed chan struct{}
+	report HashReport
+	// done is closed after the node has compared its hash with those of the voters, and acted on that.
+	done chan struct{}
+}
+
+func newHashRounds(dueAt time.Time) *hashRounds {
+	return &hashRounds{added: make(chan *hashRound, maxOpenRounds), hashing: make(chan struct{}, 1), dueAt: dueAt}
+}
+
+// add begins to wait for marker, unless the marker is already known.
+func (h *hashRounds) add(marker string) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.findLocked(marker) != nil {
+		return nil
+	}
+	if len(h.open) == maxOpenRounds {
+		return notProposed(fmt.Errorf("%w: the node is busy with %d other hashes", ErrOverloaded, maxOpenRounds))
+	}
+	r := &hashRound{marker: marker, isWaiting: true, captured: make(chan *store.Capture, 1), hashed: make(chan struct{}), done: make(chan struct{})}
+	r.ctx, r.cancel = context.WithCancelCause(context.Background())
+	h.open = append(h.open, r)
+	h.waiting.Add(1)
+	// This does not block, because the channel has room for all open rounds.
+	h.added <- r
+	return nil
+}
+
+// find returns the round with the given marker, or nil if there is none.
+func (h *hashRounds) find(marker string) *hashRound {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.findLocked(marker)
+}
+
+func (h *hashRounds) findLocked(marker string) *hashRound {
+	for _, r := range slices.Concat(h.open, h.ended) {
+		if r.marker == marker {
+			return r
+		}
+	}
+	return nil
+}
+
+// observe captures s if the entry that was just applied writes a marker that this node waits for.
+func (h *hashRounds) observe(e *raft.Log, s *store.Store) {
+	if h.waiting.Load() == 0 {
+		return
+	}
+	entry, err := s.DecodeEntry(e.Data)
+	if err != nil {
+		return // cannot happen: the entry has been applied
+	}
+	for _, c := range entry.Commands {
+		if c.Tenant == systemTenant && len(c.Records) == 1 && c.Records[0].Key == markKey {
+			h.capture(string(c.Records[0].Value), s)
+		}
+	}
+}
+
+// capture captures s for the round that waits for marker, if there is one. Only the first call for a
+// marker counts, because a proposal that was retried can be in the log twice.
+func (h *hashRounds) capture(marker string, s *store.Store) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r := h.findLocked(marker)
+	if r != nil && r.isWaiting {
+		h.stopWaitingLocked(r)
+		r.captured <- s.Capture()
+	}
+}
+
+func (h *hashRounds) stopWaitingLocked(r *hashRound) {
+	if r.isWaiting {
+		r.isWaiting = false
+		h.waiting.Add(-1)
+	}
+}
+
+// cancelAll gives up the hashes that are not finished, so that their captures can be freed.
+func (h *hashRounds) cancelAll(why error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, r := range h.open {
+		h.stopWaitingLocked(r)
+		r.cancel(why)
+	}
+}
+
+// end closes the round r, but keeps its report.
+func (h *hashRounds) end(r *hashRound) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.stopWaitingLocked(r)
+	r.cancel(nil)
+	r.captured = nil
+	h.open = slices.DeleteFunc(h.open, func(other *hashRound) bool { return other == r })
+	if len(h.ended) == maxKeptRounds {
+		h.ended = slices.Delete(h.ended, 0, 1)
+	}
+	h.ended = append(h.ended, r)
+	close(r.done)
+}
+
+// schedule sets the time at which the next round is due.
+func (h *hashRounds) schedule(at time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.dueAt = at
+}
+
+// isDue reports whether this node should start a round now.
+func (h *hashRounds) isDue() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.open) == 0 && !time.Now().Before(h.dueAt)
+}
+
+// awaitCapture waits until the node has applied the round's marker, and returns the state at that moment.
+func (r *hashRound) awaitCapture() (*store.Capture, error) {
+	timer := time.NewTimer(hashMarkerTimeout)
+	defer timer.Stop()
+	select {
+	case c := <-r.captured:
+		return c, nil
+	case <-timer.C:
+		return nil, errNoMarker
+	case <-r.ctx.Done():
+		return nil, context.Cause(r.ctx)
+	}
+}
+
+// publish makes the hash, or the reason why there is none, available to the members.
+func (r *hashRound) publish(hash StateHash, err error) {
+	r.report = HashReport{Hash: hash}
+	if err != nil {
+		r.report = HashReport{Problem: problemText(err)}
+	}
+	close(r.hashed)
+}

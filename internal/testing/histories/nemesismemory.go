@@ -1,0 +1,193 @@
+//go:build linux
+
+package histories
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A node gives wrong answers between a flipped bit and the next comparison of hashes. So the nemesis
+// damages a tenant of its own, which the clients do not use. It flips a bit in a ban, asks for hashes,
+// and injects no other fault into processes or disks until all nodes agree on the ban again.
+
+const (
+	flippedTenant = "flipped"
+	flippedSchema = `use expiration
+definition user {}
+definition doc {
+	relation banned: user with expiration
+}`
+	// repairTimeout is how long a repair may still take after all other faults have ended.
+	repairTimeout = 20 * time.Second
+)
+
+// canOutvote reports whether the other nodes are a majority against one that has wrong data.
+func canOutvote(c *cluster) bool { return hasFaultHooks(c) && len(c.nodes) >= 3 }
+
+func (m *nemesis) flipData(ctx context.Context, n *node) error  { return m.flipBit(ctx, n, "data") }
+func (m *nemesis) flipIndex(ctx context.Context, n *node) error { return m.flipBit(ctx, n, "index") }
+
+// flipBit writes a ban, flips a bit of the given kind in n's copy of it, and waits for the repair.
+func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
+	c := m.cluster
+	doc := fmt.Sprint(m.rand.Uint64())
+	err := retryUntil(ctx, func() error {
+		if err := errors.Join(c.checkHealthy(ctx), c.writeBan(ctx, n, doc)); err != nil {
+			return err
+		}
+		// The check makes sure that n has applied the ban.
+		_, err := c.isBanned(ctx, n, doc)
+		return err
+	})
+	if err != nil {
+		// The run has ended.
+		return nil
+	}
+	c.flips.Add(1)
+	defer c.flips.Add(1)
+	if err := m.enableFault(n, "flip", kind+" "+flippedTenant+" "+doc); err != nil {
+		return err
+	}
+
+	wait, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(repairTimeout, cancel) })
+	defer stop()
+	c.awaitFlip(wait, n, doc)
+	if err := m.disableFault(n, "flip"); err != nil {
+		return err
+	}
+	var last error
+	err = retryUntil(wait, func() error {
+		err := c.checkAgreement(wait, doc)
+		if wait.Err() == nil {
+			last = err
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("flipped bit: the cluster has not healed: %w", errors.Join(last, err))
+	}
+	return nil
+}
+
+// writeBan bans a user from doc in flippedTenant, and creates that tenant if necessary.
+func (c *cluster) writeBan(ctx context.Context, n *node, doc string) error {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	conn := c.conns[n.index]
+	_, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: flippedTenant})
+	if err != nil && reasonOf(err) != apierr.TenantExists {
+		return err
+	}
+	_, err = pb.NewSchemaServiceClient(conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: flippedTenant, Schema: flippedSchema})
+	if err != nil {
+		return err
+	}
+	// All attempts write the same expiry, so that the ban has only one version.
+	ban := &pb.Tuple{
+		Object: &pb.Object{Type: "doc", Id: doc}, Relation: "banned", Subject: &pb.Subject{Type: "user", Id: "eve"},
+		Expires: timestamppb.New(time.Date(2043, time.January, 1, 0, 0, 0, 0, time.UTC)),
+	}
+	_, err = pb.NewTupleServiceClient(conn).Write(ctx, &pb.WriteRequest{
+		Tenant: flippedTenant, Updates: []*pb.Update{{Operation: pb.Update_OPERATION_TOUCH, Tuple: ban}},
+	})
+	return err
+}
+
+// isBanned asks n about the ban that writeBan has written.
+func (c *cluster) isBanned(ctx context.Context, n *node, doc string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	reply, err := pb.NewPermissionServiceClient(c.conns[n.index]).Check(ctx, &pb.CheckRequest{
+		Tenant: flippedTenant, Object: &pb.Object{Type: "doc", Id: doc}, Permission: "banned", Subject: &pb.Subject{Type: "user", Id: "eve"},
+		Consistency: consistency(latest, ""),
+	})
+	return reply.GetDecision() == pb.Decision_DECISION_ALLOWED, err
+}
+
+// awaitFlip waits until n has lost the ban. It gives up after a few seconds, because n may be cut off,
+// or may already have been repaired.
+func (c *cluster) awaitFlip(ctx context.Context, n *node, doc string) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	for pause(ctx, 20*time.Millisecond) {
+		if isBanned, err := c.isBanned(ctx, n, doc); err == nil && !isBanned {
+			return
+		}
+	}
+}
+
+// checkAgreement makes the nodes compare their states. It returns an error unless all have the same hash
+// and give the same answer about the ban. That answer may be wrong, because a leader can pass the damage
+// to a majority in snapshots before any comparison has succeeded.
+func (c *cluster) checkAgreement(ctx context.Context, doc string) error {
+	nodes, err := c.hashes(ctx, c.nodes[0])
+	if err != nil {
+		return err
+	}
+	var answers []bool
+	for _, n := range c.nodes {
+		isBanned, err := c.isBanned(ctx, n, doc)
+		if err != nil {
+			return err
+		}
+		answers = append(answers, isBanned)
+	}
+	if slices.Contains(answers, !answers[0]) {
+		return fmt.Errorf("the nodes disagree about a ban: %v", answers)
+	}
+	for _, s := range nodes {
+		if s.GetHash() == "" || s.GetHash() != nodes[0].GetHash() {
+			return fmt.Errorf("node %s has the hash %q, and node %s has %q", s.GetId(), s.GetHash(), nodes[0].GetId(), nodes[0].GetHash())
+		}
+	}
+	return nil
+}
+
+// hashes asks n for the hashes of all nodes.
+func (c *cluster) hashes(ctx context.Context, n *node) ([]*pb.NodeStatus, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	reply, err := pb.NewClusterServiceClient(c.conns[n.index]).Status(ctx, &pb.StatusRequest{Nodes: true, Hash: true})
+	return reply.GetNodes(), err
+}
+
+// isDamaged reports whether a node has found that its indexes contradict its data.
+func isDamaged(s *pb.NodeStatus) bool {
+	return strings.Contains(s.GetHashProblem(), store.ErrDamaged.Error())
+}
+
+// requestHashes makes the nodes compare their states in the middle of other faults. It returns an error
+// if they find a difference although no bit has been flipped.
+func (m *nemesis) requestHashes(ctx context.Context, n *node) error {
+	flips := m.cluster.flips.Load()
+	nodes, err := m.cluster.hashes(ctx, n)
+	if err != nil || flips%2 == 1 || flips != m.cluster.flips.Load() {
+		// The request may fail because of other faults.
+		return nil
+	}
+	byRevision := map[uint64]*pb.NodeStatus{}
+	for _, s := range nodes {
+		if isDamaged(s) {
+			return fmt.Errorf("the state of %s contradicts itself: %s", s.GetId(), s.GetHashProblem())
+		}
+		other := byRevision[s.GetHashRevision()]
+		if other != nil && other.GetHash() != s.GetHash() {
+			return fmt.Errorf("the state of %s differs from that of %s at revision %d", s.GetId(), other.GetId(), s.GetHashRevision())
+		}
+		byRevision[s.GetHashRevision()] = s
+	}
+	return nil
+}
