@@ -105,7 +105,7 @@ func (n *Node) advanceHorizon(h *retention) {
 	if goal == 0 || !n.IsLeader() {
 		return
 	}
-	out, err := n.proposeLocal(store.Command{Kind: store.KindHorizon, Horizon: goal, Actor: actor})
+	out, err := n.raiseHorizon(goal)
 	if err != nil {
 		n.log.Warn("move horizon", "to", goal, "err", err)
 		// Put the sample back, so that a later tick tries again.
@@ -113,4 +113,16 @@ func (n *Node) advanceHorizon(h *retention) {
 		return
 	}
 	h.lastCommand = out.Revision
+}
+
+// raiseHorizon raises the horizon to goal, and returns the outcome of its last command. If that discards
+// much history, it uses several commands, so that other writes can be applied between them.
+func (n *Node) raiseHorizon(goal uint64) (store.Outcome, error) {
+	for {
+		step := n.store.HorizonStep(goal)
+		out, err := n.proposeLocal(store.Command{Kind: store.KindHorizon, Horizon: step, Actor: actor})
+		if err != nil || out.Code != store.OK || step == goal {
+			return out, err
+		}
+	}
 }

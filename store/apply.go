@@ -101,6 +101,7 @@ func (a *applier) addTenant(name string, newData func() *generation) Outcome {
 	ts := &tenantState{info: TenantInfo{Name: name, Incarnation: a.rev}}
 	ts.gen.Store(newData())
 	a.state.tenants = a.state.tenants.withTenant(ts)
+	a.store.active[ts] = struct{}{}
 	return Outcome{Revision: a.rev}
 }
 
@@ -133,22 +134,7 @@ func (a *applier) deleteTenant(c *Command) Outcome {
 func (a *applier) removeTenant(ts *tenantState) {
 	a.state.tenants = a.state.tenants.withoutTenant(ts.info.Name)
 	a.store.requests.dropAll(ts)
-}
-
-// raiseHorizon raises the horizon to h, but not beyond the revision being applied, and starts the
-// compactions that have become worthwhile. It never lowers the horizon.
-func (a *applier) raiseHorizon(h uint64) Outcome {
-	h = min(h, a.rev)
-	if h <= a.state.horizon {
-		return Outcome{Revision: a.rev}
-	}
-	a.state.horizon = h
-	for ts := range a.state.tenants.all() {
-		if a.store.startCompaction(ts, h, a.store.opts.CollectPercent) {
-			a.store.scheduleReclaim(ts)
-		}
-	}
-	return Outcome{Revision: a.rev}
+	delete(a.store.active, ts)
 }
 
 // tenant returns the tenant that c addresses. If that tenant does not exist or has another
@@ -172,6 +158,7 @@ func (a *applier) write(c *Command) Outcome {
 	if fail != nil {
 		return *fail
 	}
+	a.store.active[ts] = struct{}{}
 	g := ts.ensureRefs(c.creations(), a.state.horizon)
 	g.size = 0
 	if c.RequestID == "" {
@@ -237,6 +224,7 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 		return out
 	}
 	for i, e := range c.Empty {
+		g.steps++
 		if n := g.countClass(g.class(e)); n > 0 {
 			return a.fail(CodeShapeInUse, i, fmt.Sprintf("%d tuples %s", n, e))
 		}
@@ -268,6 +256,7 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 	for ref := first; ref <= g.versions.len(); ref++ {
 		g.chargeVersion(ref, owner)
 	}
+	g.addScanCredit(g.versions.len() + 1 - first)
 	if counts.Created+counts.Changed+counts.Deleted > 0 && g.records.at(StoreRecord, a.rev) != nil {
 		g.timeline.noteChange(a.rev, a.state.time)
 		if first <= g.versions.len() {
@@ -343,7 +332,7 @@ func (a *applier) update(g *generation, u Update, counts *WriteCounts) {
 	}
 	*count++
 	a.noteWritten(u.Tuple)
-	g.create(v)
+	g.create(v, ref)
 }
 
 // writeRecord writes or deletes a record. Deleting a record that does not exist changes nothing.
@@ -365,8 +354,9 @@ func (g *generation) versionOrNil(ref uint32) *storedVersion {
 }
 
 // newestOf returns the reference of the newest version of the tuple with t's key, or 0 if there is
-// none. That version may have been deleted.
+// none. That version may have been deleted. Only the writer may call it.
 func (g *generation) newestOf(t tuple.Tuple) uint32 {
+	g.steps++
 	o, sh, s := g.parts(t)
 	if o == 0 || sh == 0 || s == 0 {
 		return 0

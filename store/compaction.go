@@ -16,7 +16,14 @@ type compaction struct {
 	versions, objects, records slab[uint32]
 	// changes is the sequence number, in from.log.changes, of the next change to copy.
 	changes uint64
+	// shapes is the number of elements of from.shapes that have been copied.
+	shapes uint32
+	// work counts the copied elements. Long names and contexts count as several.
+	work int
 }
+
+// bytesPerElement is the length of the text that takes about as long to copy as one element.
+const bytesPerElement = 256
 
 func newCompaction(from *generation) *compaction {
 	to := newGeneration(from.syms, from.floor)
@@ -24,21 +31,34 @@ func newCompaction(from *generation) *compaction {
 	return &compaction{from: from, to: to, changes: from.log.changes.first}
 }
 
-// step copies up to n tuple versions, record versions and changes, and reports whether the copy has
-// caught up with the original.
+// step copies about n shapes, tuple versions, record versions and changes, and reports whether the copy
+// has caught up with the original.
 func (h *compaction) step(n int, horizon uint64) (done bool) {
-	for ; n > 0 && h.versions.len() < h.from.versions.len(); n-- {
-		h.copyVersion(horizon)
-	}
-	for ; n > 0 && h.records.len() < h.from.records.versions.len(); n-- {
-		h.copyRecord(horizon)
-	}
 	log := &h.from.log.changes
-	for ; n > 0 && h.changes < log.first+uint64(log.n); n-- {
-		h.copyChange(log.at(int(h.changes - log.first)))
-		h.changes++
+	for start := h.work; h.work-start < n; h.work++ {
+		switch {
+		case h.shapes < h.from.shapes.len():
+			h.shapes++
+			s := h.from.shapes.at(h.shapes)
+			h.noteChanged(s.shape, s.changed.Load())
+		case h.versions.len() < h.from.versions.len():
+			h.copyVersion(horizon)
+		case h.records.len() < h.from.records.versions.len():
+			h.copyRecord(horizon)
+		case h.changes < log.first+uint64(log.n):
+			h.copyChange(log.at(int(h.changes - log.first)))
+			h.changes++
+		default:
+			return true
+		}
 	}
-	return n > 0
+	return false
+}
+
+// noteChanged records in the new generation that a tuple with the given shape has changed at rev. The
+// writer must call it for every change, because the tuple's version may never be copied.
+func (h *compaction) noteChanged(shape ShapeID, rev uint64) {
+	storeMax(&h.to.internStat(shape).changed, rev)
 }
 
 // finish completes the copy and returns it, so that it can replace the original. Call it after step
@@ -47,10 +67,7 @@ func (h *compaction) finish(horizon uint64) *generation {
 	to := h.to
 	to.floor = horizon
 	to.timeline.seconds = h.from.timeline.seconds.clone()
-	for i := uint32(1); i <= h.from.shapes.len(); i++ {
-		s := h.from.shapes.at(i)
-		storeMax(&to.internStat(s.shape).changed, s.changed.Load())
-	}
+	to.scanCredit = h.from.scanCredit
 	storeMax(&to.changed, h.from.changed.Load())
 	to.trim(horizon)
 	return to
@@ -62,30 +79,34 @@ func (h *compaction) copyVersion(horizon uint64) {
 	defer h.versions.publish()
 	ver := h.from.versions.at(ref)
 	meta := h.from.meta(ver)
+	// The map of objects also grows for dead versions, so that no single step has to extend it far.
+	for h.objects.len() < uint32(max(ver.object, ver.subject)) {
+		h.objects.next()
+		h.objects.publish()
+	}
 	if hasEnded(meta, horizon) {
 		return
 	}
 	v := versionData{object: h.copyObject(ver.object), subject: h.copyObject(ver.subject), shape: ver.shape, expires: meta.expires}
-	v.caveat = h.to.internCaveat(h.from.caveat(meta.caveat))
+	caveat, context := h.from.caveat(meta.caveat)
+	v.caveat = h.to.internCaveat(caveat, context)
+	h.work += len(context) / bytesPerElement
 	if created := h.createdAt(ref); created > horizon {
 		v.created = created
 	}
-	*copied = h.to.load(v, h.copiedOlder(meta), meta.deleted.Load())
+	*copied = h.to.load(v, h.copiedOlder(&v, meta), meta.deleted.Load())
 	h.to.chargeVersion(*copied, h.from.owners.ownerOf(ref))
 	h.to.timeline.noteVersion(*copied, h.from.timeline.hourOf(ref))
 }
 
-// copiedOlder follows the chain of older versions that starts at meta. It returns the reference, in
-// the new generation, of the first version that has been copied, or 0 if there is none. The chain
-// can have gaps, because the horizon may rise while the compaction runs.
-func (h *compaction) copiedOlder(meta *versionMeta) uint32 {
-	for meta.older != 0 && *h.versions.at(meta.older) == 0 {
-		meta = h.from.meta(h.from.versions.at(meta.older))
-	}
+// copiedOlder returns the reference, in the new generation, of the version that precedes v, or 0 if
+// there is none. meta is the metadata of the original of v. The original's predecessor may have been
+// left out although an even older version was copied, because the horizon may rise in between.
+func (h *compaction) copiedOlder(v *versionData, meta *versionMeta) uint32 {
 	if meta.older == 0 {
 		return 0
 	}
-	return *h.versions.at(meta.older)
+	return h.to.newest(v.object, v.shape, v.subject)
 }
 
 // createdAt returns the revision that created the tuple version ref, or 0 if that revision has been
@@ -106,14 +127,11 @@ func (h *compaction) createdAt(ref uint32) uint64 {
 // copyObject returns the ID that obj has in the new generation. The first call for an object copies
 // its name.
 func (h *compaction) copyObject(obj ObjectID) ObjectID {
-	for h.objects.len() < uint32(obj) {
-		h.objects.next()
-		h.objects.publish()
-	}
 	copied := h.objects.at(uint32(obj))
 	if *copied == 0 {
 		typ, id := h.from.objectName(obj)
 		*copied = uint32(h.to.addObject(hashName(typ, id), typ, id))
+		h.work += len(id) / bytesPerElement
 	}
 	return ObjectID(*copied)
 }
@@ -167,9 +185,7 @@ func (h *compaction) copyOf(c change) uint32 {
 // already been copied. The writer must call it for every version that it deletes.
 func (h *compaction) noteDeleted(ref uint32, rev uint64) {
 	if copied := h.copyOf(change{ref: ref, kind: changeDelete}); copied != 0 {
-		ver := h.to.versions.at(copied)
-		h.to.end(copied, ver, rev)
-		h.to.account(ver, h.to.countersOf(ver), -1, rev)
+		h.to.endVersion(copied, rev)
 	}
 }
 

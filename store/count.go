@@ -9,6 +9,9 @@ import (
 // counter and its limit.
 const countDetail = "%d of %d"
 
+// maxCountBytes is the length of the longest number in a counter.
+const maxCountBytes = len("-9223372036854775808")
+
 // ExceededCount returns the value and the limit of the counter that a command would have taken
 // beyond its limit. It returns an error unless o has CodeCount.
 func (o Outcome) ExceededCount() (value, limit int64, err error) {
@@ -40,7 +43,7 @@ func (a *applier) updateCounts(g *generation, counts []Count) ([]RecordUpdate, O
 // not exist or does not contain a number.
 func (a *applier) readCount(g *generation, key string) (int64, bool) {
 	r := g.records.at(key, a.rev)
-	if r == nil {
+	if r == nil || len(r.value) > maxCountBytes {
 		return 0, false
 	}
 	n, err := strconv.ParseInt(string(r.value), 10, 64)

@@ -93,17 +93,33 @@ func (g *generation) account(ver *storedVersion, rows [2]uint32, delta int, rev 
 		}
 		c.changed = max(c.changed, rev)
 	}
-	c := g.internTraits(g.traitsOf(ver))
-	c.live.Add(int64(delta))
-	c.maxExpiry = max(c.maxExpiry, meta.expires)
-	storeMax(&g.internStat(ver.shape).changed, rev)
-	storeMax(&g.changed, rev)
+	g.count(g.internTraits(g.traitsOf(ver)), g.internStat(ver.shape), int64(delta), rev)
 }
 
-// tuples returns the number of tuples that have not been deleted, including expired tuples.
-func (g *generation) tuples() (n int64) {
-	for i := uint32(1); i <= g.traits.len(); i++ {
-		n += g.traits.at(i).live.Load()
+// count adds delta, which is 1 or -1, to the live tuples of a class, of its shape, of its object type
+// and of the tenant. It also records that they have changed at rev.
+func (g *generation) count(class *traitCount, stat *shapeStat, delta int64, rev uint64) {
+	g.steps++
+	class.live.Add(delta)
+	*stat.ofType += delta
+	g.liveTuples += delta
+	if class.traits.Expiring {
+		stat.expiring.Add(delta)
+	} else {
+		switch stat.permanent.Add(delta) {
+		case 0:
+			g.indexShape(stat.shape, permanent, 0)
+		case delta:
+			g.indexShape(stat.shape, permanent, forever)
+		}
 	}
-	return n
+	storeMax(&stat.changed, rev)
+	storeMax(&g.changed, rev)
+	if g.compaction != nil {
+		g.compaction.noteChanged(stat.shape, rev)
+	}
 }
+
+// tuples returns the number of tuples that have not been deleted, including expired tuples. Only the
+// writer may call it.
+func (g *generation) tuples() int64 { return g.liveTuples }

@@ -7,17 +7,43 @@ import "github.com/pemba-authz/pemba/tuple"
 // the estimate reaches limit, and then returns limit. Below limit, the estimate is never too low.
 func (v View) DeletedBytes(updates []Update, limit int) int {
 	size := 0
-	add := func(n int) bool {
-		size += n
-		return size < limit
-	}
 	for i := 0; i < len(updates) && size < limit; i++ {
 		if t := &updates[i].Tuple; updates[i].Op == OpReplace {
-			row := tuple.Filter{Type: t.Object.Type, ID: t.Object.ID, Relation: t.Relation}
-			v.Scan(row, nil, func() bool { return add(ScanStep) }, func(t tuple.Tuple) bool { return add(t.Size()) })
+			size += v.replacedBytes(t, limit-size)
 		} else if old, ok := v.Stored(t.Key()); ok {
-			add(old.Size())
+			size += old.Size()
 		}
 	}
 	return min(size, limit)
+}
+
+// bytesPerVisit is what DeletedBytes adds for each overflow row, and each version that the view does not
+// show. This makes the limit on the estimate a limit on its work, too.
+const bytesPerVisit = 32
+
+// replacedBytes estimates the size of the tuples with t's object and relation. It stops reading when
+// the estimate reaches limit.
+func (v View) replacedBytes(t *tuple.Tuple, limit int) int {
+	object := v.FindObject(v.g.syms.Lookup(t.Object.Type), t.Object.ID)
+	if object == 0 {
+		return 0
+	}
+	p, at := v.g.objects.at(object)
+	size := bytesPerVisit * max(p.rowCount(at)-scannedRows, 0)
+	if size >= limit {
+		return limit
+	}
+	for _, shape := range v.g.rowsOf(object, forward, tuple.Filter{Relation: t.Relation}) {
+		it := v.Forward(object, shape)
+		for more := true; more && size < limit; {
+			var found bool
+			found, more = it.NextWithin(ScanStep)
+			size += bytesPerVisit * it.Skipped()
+			if found {
+				old := v.Tuple(it.Version())
+				size += old.Size()
+			}
+		}
+	}
+	return size
 }

@@ -33,6 +33,6 @@ func (s *Store) Adopt(from *Store) {
 	s.requests = from.requests
 	// Background work must not continue under the lock of from. It resumes when the horizon rises.
 	from.reclaiming = nil
-	s.reclaiming = nil
+	s.resetTenants(from.state.Load())
 	s.publish(from.state.Load(), nil)
 }

@@ -73,7 +73,7 @@ type generation struct {
 
 	// caveats holds each distinct combination of a caveat's name and context.
 	caveats     slab[textRef]
-	caveatIndex table
+	caveatIndex shardedTable
 
 	// shapes has an element for each shape that the tenant's tuples have or had.
 	shapes     slab[shapeStat]
@@ -92,6 +92,21 @@ type generation struct {
 
 	// Only the writer accesses the remaining fields.
 
+	// live finds the live tuples that match a filter. See liveindex.go.
+	live *maxTree
+	// liveTuples is the number of live tuples, and liveOfType holds that number for each object type.
+	liveTuples int64
+	liveOfType map[Sym]*int64
+	// params holds, for each parameter of a caveat, the newest revision that stored a value for it. It
+	// may lack revisions at or below the horizon.
+	params map[storedParam]uint64
+	// scanCredit is the number of tuple versions that preconditions may still read. It is the same on
+	// every node. See lastWritten.
+	scanCredit int
+	// steps counts the lookups, rows and versions that the writer has visited. Tests use it, together with
+	// live.steps and Store.steps, to bound the work of Apply.
+	steps int
+
 	// deadVersions and deadRecords count the tuple versions and record versions that ended at or
 	// below the horizon. deadRecordBytes is the size of those record versions.
 	deadVersions, deadRecords int
@@ -102,10 +117,15 @@ type generation struct {
 	size int64
 }
 
-// A shapeStat holds the revision of the newest change to any tuple of one shape.
+// A shapeStat describes the tuples of one shape.
 type shapeStat struct {
-	shape   ShapeID
+	shape ShapeID
+	// changed is the revision of the newest change to any of the tuples.
 	changed atomic.Uint64
+	// permanent and expiring count the live tuples without and with an expiry.
+	permanent, expiring atomic.Int64
+	// ofType is the element of generation.liveOfType for the shape's object type.
+	ofType *int64
 }
 
 // ShapeTraits identifies a class of tuples: those with the same shape and the same caveat name that
@@ -120,13 +140,10 @@ type ShapeTraits struct {
 type traitCount struct {
 	traits ShapeTraits
 	live   atomic.Int64
-	// maxExpiry is an upper bound of the tuples' expiry times, or 0 if they do not expire. Only the
-	// writer accesses it.
-	maxExpiry int64
 }
 
 func newGeneration(syms *Symbols, floor uint64) *generation {
-	return &generation{id: generationCount.Add(1), floor: floor, syms: syms}
+	return &generation{id: generationCount.Add(1), floor: floor, syms: syms, live: &maxTree{}}
 }
 
 func hashName(typ Sym, id string) uint64 {
@@ -223,18 +240,38 @@ func (g *generation) internStat(shape ShapeID) *shapeStat {
 	}
 	ref, s := g.shapes.next()
 	s.shape = shape
+	s.ofType = g.typeCounter(g.syms.Shape(shape).Type)
 	g.shapes.publish()
 	g.shapeIndex.insert(mix(mixSeed, uint64(shape), 0), ref)
 	return s
 }
 
-// internTraits returns the counter of the class t, and adds it if necessary.
-func (g *generation) internTraits(t ShapeTraits) *traitCount {
+// typeCounter returns the element of liveOfType for an object type, and adds it if necessary.
+func (g *generation) typeCounter(typ Sym) *int64 {
+	if g.liveOfType == nil {
+		g.liveOfType = map[Sym]*int64{}
+	}
+	if g.liveOfType[typ] == nil {
+		g.liveOfType[typ] = new(int64)
+	}
+	return g.liveOfType[typ]
+}
+
+// findTraits returns the counter of the class t, or nil if the generation has none.
+func (g *generation) findTraits(t ShapeTraits) *traitCount {
 	p := g.traitIndex.probe(hashTraits(t))
 	for ref := p.next(); ref != 0; ref = p.next() {
 		if c := g.traits.at(ref); c.traits == t {
 			return c
 		}
+	}
+	return nil
+}
+
+// internTraits returns the counter of the class t, and adds it if necessary.
+func (g *generation) internTraits(t ShapeTraits) *traitCount {
+	if c := g.findTraits(t); c != nil {
+		return c
 	}
 	ref, c := g.traits.next()
 	c.traits = t

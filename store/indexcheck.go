@@ -115,7 +115,7 @@ func (x *indexCheck) run() error {
 // checkTables checks that a search ends in each hash table.
 func (x *indexCheck) checkTables() error {
 	g := x.gen
-	if !g.objectIndex.hasFreeSlots() || !g.pairs.hasFreeSlots() || !g.shapeIndex.hasFreeSlot() || !g.records.index.hasFreeSlot() {
+	if !g.objectIndex.hasFreeSlots() || !g.pairs.hasFreeSlots() || !g.shapeIndex.hasFreeSlot() || !g.records.index.hasFreeSlots() {
 		return errors.New("a hash table has no free slot")
 	}
 	return nil

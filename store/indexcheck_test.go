@@ -52,7 +52,7 @@ func TestVerifiedHash_FindsDamage(t *testing.T) {
 		"subject":     func(_ *Store, g *generation) { g.versions.at(1).subject ^= 1 << 20 },
 		"cycle":       func(_ *Store, g *generation) { g.meta(g.versions.at(g.versions.len())).older = g.versions.len() },
 		"lost link":   func(_ *Store, g *generation) { g.meta(g.versions.at(g.versions.len() - 1)).older = 0 },
-		"full table":  func(_ *Store, g *generation) { fill(&g.records.index) },
+		"full table":  func(_ *Store, g *generation) { fill(&(*g.records.index.shards.Load())[0]) },
 		"last change": func(_ *Store, g *generation) { g.shapes.at(1).changed.Store(2) },
 		"newest":      func(_ *Store, g *generation) { g.log.newest.Load().rev++ },
 		"deletion":    func(_ *Store, g *generation) { g.log.changes.chunks[0][2].ref = 1 },

@@ -16,8 +16,8 @@ type Memory struct {
 	Spare int64
 	// Names is the memory of the ID strings and the caveat contexts.
 	Names int64
-	// Index is the memory of the indexes that find objects by name, tuples in long rows, and
-	// expired tuples.
+	// Index is the memory of the indexes that find objects by name, tuples in long rows, live
+	// tuples and expired tuples.
 	Index int64
 	// Changes is the memory of the change logs and timelines.
 	Changes int64
@@ -44,6 +44,7 @@ func (m *Memory) add(g *generation) {
 	m.Spare += wordBytes * int64(g.objects.unused)
 	m.Names += g.strings.bytes()
 	m.Index += g.objectIndex.bytes() + g.pairs.bytes() + wordBytes*int64(cap(g.expiries))
+	m.Index += g.live.nodes.bytes() + paramBytes*int64(len(g.params))
 	m.Changes += g.log.creations.bytes() + g.log.changes.bytes()
 	m.Changes += g.timeline.seconds.bytes() + int64(unsafe.Sizeof(hourMark{}))*int64(cap(g.timeline.hours))
 	if h := g.compaction; h != nil {

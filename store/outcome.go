@@ -30,7 +30,8 @@ const (
 	// CodeRequestTooOld means that the request ID is older than RequestWindow, or that its tenant had
 	// to drop outcomes early. See Options.MaxRequests.
 	CodeRequestTooOld
-	// CodeHorizon means that Preconditions[Index].Since is below the horizon.
+	// CodeHorizon means that Preconditions[Index].Since is below the horizon, or too far back for
+	// PreNoneWritten.
 	CodeHorizon
 	// CodeExhausted means that the tenant has no room for more tuple versions.
 	CodeExhausted

@@ -13,7 +13,7 @@ import "sync/atomic"
 //
 //	header  the name's textRef and a filter of the row keys | two row keys | two row values
 //	block   the number of rows and the capacity | a ShapeMask for each direction |
-//	        the row keys, two per word | the row values
+//	        the row keys, two per word | the row values | a hash table, if the block is large
 //	list    the reference of the row's counters, the capacity and the length | the postings
 //
 // A row value is either the row's only posting, or a tag (isList or bigList) combined with the
@@ -150,6 +150,13 @@ func (p *page) blockValue(block uint64, key rowKey) uint64 {
 // such row.
 func (p *page) blockRow(block uint64, key rowKey) uint64 {
 	keys, values, rows := p.blockAt(block)
+	if rows > maxSearchedRows {
+		_, content := p.slotOf(block, key)
+		if content == 0 {
+			return 0
+		}
+		return values + uint64(uint32(content))
+	}
 	for i := uint32(0); i < rows; i++ {
 		if rowKey(load(&p.body[keys+uint64(i>>1)])>>(32*(i&1))) == key {
 			return values + uint64(i)
@@ -169,6 +176,40 @@ func (p *page) mask(at int, dir direction) (m ShapeMask) {
 		m |= rowKey(k).maskIn(dir)
 	}
 	return m
+}
+
+// rowCount returns the number of rows of the object whose header is at the index at.
+func (p *page) rowCount(at int) (n int) {
+	second := load(&p.headers[at+wordSecond])
+	if second>>tagShift == isBlock>>tagShift {
+		return int(load(&p.body[uint32(second)]) >> 32)
+	}
+	for k := load(&p.headers[at+wordKeys]); k != 0; k >>= 32 {
+		n++
+	}
+	return n
+}
+
+// keyAt returns the key of an object's row number i, which must be below an earlier result of rowCount.
+// A row keeps its number when it moves into a block or another page.
+func (p *page) keyAt(at, i int) rowKey {
+	word := &p.headers[at+wordKeys]
+	if second := load(&p.headers[at+wordSecond]); second>>tagShift == isBlock>>tagShift {
+		word = &p.body[int(uint32(second))+blockHead+i/2]
+	}
+	return rowKey(load(word) >> (32 * (i & 1)))
+}
+
+// isOverflow reports whether an object has a row with the given key that is not among its first
+// scannedRows rows. Only the writer may call it.
+func (p *page) isOverflow(at int, key rowKey) bool {
+	second := p.headers[at+wordSecond]
+	if second>>tagShift != isBlock>>tagShift {
+		return false
+	}
+	block := uint64(uint32(second))
+	_, values, rows := p.blockAt(block)
+	return rows > scannedRows && p.blockRow(block, key) >= values+scannedRows
 }
 
 // rows calls yield for each row of the object whose header is at the index at. Only the writer may

@@ -97,8 +97,11 @@ func (p *page) addToBlock(r []uint64, key rowKey, value uint64) (missing int) {
 	}
 	from, to := p.body[old:old+blockWords(capacity)], p.body[block:block+blockWords(bigger)]
 	copy(to, from[:valuesAt(uint64(capacity))])
-	copy(to[valuesAt(uint64(bigger)):], from[valuesAt(uint64(capacity)):])
+	copy(to[valuesAt(uint64(bigger)):], from[valuesAt(uint64(capacity)):][:capacity])
 	to[0] = rows<<32 | uint64(bigger)
+	for i := 0; bigger > maxSearchedRows && i < capacity; i++ {
+		p.putInIndex(block, rowKey(to[blockHead+i/2]>>(32*(i&1))), i)
+	}
 	p.putInBlock(block, key, value)
 	store(&r[wordSecond], blockOf(block, bigger))
 	p.garbage += blockWords(capacity)
@@ -115,7 +118,9 @@ func blockOf(block, capacity int) uint64 {
 const maxBlockCapacity = 1<<16 - 1
 
 // blockWords returns the size, in words, of a block with room for capacity rows.
-func blockWords(capacity int) int { return blockHead + capacity + (capacity+1)/2 }
+func blockWords(capacity int) int {
+	return blockHead + capacity + (capacity+1)/2 + indexWords(capacity)
+}
 
 // putInBlock adds a row to a block that is not full. It stores the new number of rows last, which
 // publishes the row to readers.
@@ -126,6 +131,9 @@ func (p *page) putInBlock(block int, key rowKey, value uint64) {
 	store(keys, *keys|uint64(key)<<(32*(rows&1)))
 	mask := &p.body[block+1+int(key.dir())]
 	store(mask, *mask|uint64(key.shape().Mask()))
+	if capacity > maxSearchedRows {
+		p.putInIndex(block, key, rows)
+	}
 	store(&p.body[block], uint64(rows+1)<<32|uint64(capacity))
 }
 

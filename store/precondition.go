@@ -3,8 +3,6 @@ package store
 import (
 	"bytes"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -12,40 +10,57 @@ import (
 // preconditions checks c's preconditions in order. It returns the failed outcome for the first one
 // that does not hold, or an outcome with the code OK.
 func (a *applier) preconditions(g *generation, c *Command) Outcome {
-	// Filters can be expensive, so each distinct filter is evaluated only once.
-	asked := map[tuple.Filter]bool{}
+	updates := updateChanges{g: g, updates: c.Updates}
 	for i := range c.Preconditions {
 		p := &c.Preconditions[i]
 		violation := ""
+		if p.hasSince() && p.Since < a.state.horizon {
+			return a.fail(CodeHorizon, i, fmt.Sprintf("revision %d lies below the horizon %d", p.Since, a.state.horizon))
+		}
 		switch p.Kind {
-		case PreTuplesMatch, PreTuplesAbsent:
-			matches, known := asked[p.Filter]
-			if !known {
-				matches = a.matches(g, p.Filter)
-				asked[p.Filter] = matches
-			}
-			if matches && p.Kind == PreTuplesAbsent {
-				violation = "a tuple matches the filter"
-			} else if !matches && p.Kind == PreTuplesMatch {
+		case PreTuplesMatch:
+			if !g.hasLive(&p.Filter, a.state.time) {
 				violation = "no tuple matches the filter"
 			}
-		case PreRecordUnchanged, PreRowUnchanged, PreParamsUnwritten, PreUpdatesUnchanged, PreNoneWritten:
-			if p.Since < a.state.horizon {
-				return a.fail(CodeHorizon, i, fmt.Sprintf("revision %d lies below the horizon %d", p.Since, a.state.horizon))
-			}
-			if p.Kind == PreUpdatesUnchanged {
-				violation = g.changedUpdate(c.Updates, p.Since)
-			} else if changed := g.lastChange(p); changed > p.Since {
-				violation = fmt.Sprintf("changed at revision %d", changed)
+		case PreTuplesAbsent:
+			if g.hasLive(&p.Filter, a.state.time) {
+				violation = "a tuple matches the filter"
 			}
 		case PreRecordEquals:
 			violation = a.recordMismatch(g, p)
+		case PreRecordUnchanged:
+			violation = p.changedSince(g.records.lastChange(p.Record))
+		case PreRowUnchanged:
+			violation = p.changedSince(g.lastRowChange(p.Object, p.Relation))
+		case PreParamsUnwritten:
+			violation = p.changedSince(g.lastParamWrite(p.Params))
+		case PreUpdatesUnchanged:
+			violation = updates.changedSince(p.Since)
+		case PreNoneWritten:
+			written, ok := g.lastWritten(&p.Filter, p.Since, len(c.Updates))
+			if !ok {
+				return a.fail(CodeHorizon, i, fmt.Sprintf("too many tuples were written after revision %d", p.Since))
+			}
+			violation = p.changedSince(written)
 		}
 		if violation != "" {
 			return a.fail(CodePrecondition, i, violation)
 		}
 	}
 	return Outcome{}
+}
+
+// hasSince reports whether p's kind uses the field Since.
+func (p *Precondition) hasSince() bool {
+	return p.Kind != PreTuplesMatch && p.Kind != PreTuplesAbsent && p.Kind != PreRecordEquals
+}
+
+// changedSince describes a change at the revision changed, or returns "" if it is not after p.Since.
+func (p *Precondition) changedSince(changed uint64) string {
+	if changed <= p.Since {
+		return ""
+	}
+	return fmt.Sprintf("changed at revision %d", changed)
 }
 
 // recordMismatch describes how the stored record differs from p.Value, or returns "" if they are
@@ -64,66 +79,36 @@ func (a *applier) recordMismatch(g *generation, p *Precondition) string {
 	return ""
 }
 
-// changedUpdate describes the first update whose tuple was written or deleted after the revision
-// since. It returns "" if there is no such update.
-func (g *generation) changedUpdate(updates []Update, since uint64) string {
-	for i := range updates {
-		if ref := g.newestOf(updates[i].Tuple); ref != 0 {
-			if changed := max(g.log.createdAt(ref), g.deleted(g.versions.at(ref))); changed > since {
-				return fmt.Sprintf("%s changed at revision %d", updates[i].Tuple.Key(), changed)
-			}
-		}
+// updateChanges evaluates the PreUpdatesUnchanged preconditions of one command. It reads the tuples at
+// most twice, however many such preconditions there are.
+type updateChanges struct {
+	g       *generation
+	updates []Update
+	// last is the revision of the newest change to any of the tuples. It is valid if hasLast is set.
+	last    uint64
+	hasLast bool
+}
+
+// changedSince describes the first update whose tuple was written or deleted after the revision since.
+// It returns "" if there is no such update.
+func (u *updateChanges) changedSince(since uint64) string {
+	if u.hasLast && u.last <= since {
+		return ""
 	}
+	g := u.g
+	for i := range u.updates {
+		ref := g.newestOf(u.updates[i].Tuple)
+		if ref == 0 {
+			continue
+		}
+		changed := max(g.log.createdAt(ref), g.deleted(g.versions.at(ref)))
+		if changed > since {
+			return fmt.Sprintf("%s changed at revision %d", u.updates[i].Tuple.Key(), changed)
+		}
+		u.last = max(u.last, changed)
+	}
+	u.hasLast = true
 	return ""
-}
-
-// lastChange returns the revision of the newest change to the data that p guards: a record, a row,
-// or the tuples that match p's parameters or filter. It may return 0 if that change is not after p.Since.
-func (g *generation) lastChange(p *Precondition) uint64 {
-	switch p.Kind {
-	case PreRecordUnchanged:
-		return g.records.lastChange(p.Record)
-	case PreParamsUnwritten:
-		return g.lastWritten(p.Since, g.storesOneOf(p.Params))
-	case PreNoneWritten:
-		return g.lastWritten(p.Since, func(ver *storedVersion) bool { return p.Filter.Matches(View{g: g}.Tuple(g.value(ver))) })
-	}
-	last := uint64(0)
-	if obj := g.lookupObject(g.syms.Lookup(p.Object.Type), p.Object.ID); obj != 0 {
-		for id := range g.rowsOf(obj, forward, tuple.Filter{Type: p.Object.Type, Relation: p.Relation}) {
-			c, _ := g.countersOfRow(obj, keyOf(id, forward))
-			last = max(last, c.changed)
-		}
-	}
-	return last
-}
-
-// lastWritten finds the newest live tuple version that was created after the revision since and that
-// satisfies isWanted. It returns the revision that created the version, or 0 if there is none.
-func (g *generation) lastWritten(since uint64, isWanted func(*storedVersion) bool) uint64 {
-	// limit cannot fail here, because the caller has checked that since is not below the horizon.
-	old, _ := g.limit(since)
-	for ref := g.versions.len(); ref > old; ref-- {
-		if ver := g.versions.at(ref); g.deleted(ver) == 0 && isWanted(ver) {
-			return g.log.createdAt(ref)
-		}
-	}
-	return 0
-}
-
-// storesOneOf returns a function that reports whether a tuple version's caveat context has a value
-// for one of params. Contexts are canonical JSON, so a substring search finds the keys. A JSON
-// decoder is avoided because it might behave differently on different nodes.
-func (g *generation) storesOneOf(params []Param) func(*storedVersion) bool {
-	keys := map[Sym][]string{}
-	for _, p := range params {
-		caveat := g.syms.Lookup(p.Caveat)
-		keys[caveat] = append(keys[caveat], `"`+p.Name+`":`)
-	}
-	return func(ver *storedVersion) bool {
-		caveat, context := g.caveat(g.meta(ver).caveat)
-		return context != "" && slices.ContainsFunc(keys[caveat], func(key string) bool { return strings.Contains(context, key) })
-	}
 }
 
 // A shapeFilter is the part of a tuple.Filter that selects shapes, with the names converted to
@@ -161,6 +146,19 @@ func (s *shapeFilter) selects(sh Shape) bool {
 		(s.subjectRelation == 0 || sh.SubjectRelation == s.subjectRelation)
 }
 
+// shapeOfKey returns the only shape that s selects for a subject with the given ID. s must come from a
+// filter that names a complete tuple key.
+func (s *shapeFilter) shapeOfKey(subjectID string) Shape {
+	sh := Shape{Type: s.typ, Relation: s.relation, SubjectType: s.subjectType, SubjectRelation: s.subjectRelation}
+	if s.noUsersets {
+		sh.SubjectRelation = 0
+		if subjectID == tuple.Wildcard {
+			sh.SubjectRelation = SymWildcard
+		}
+	}
+	return sh
+}
+
 // shapesOf yields each shape that matches f and that the tenant's tuples have or once had.
 func (g *generation) shapesOf(f tuple.Filter) func(yield func(ShapeID) bool) {
 	return func(yield func(ShapeID) bool) {
@@ -176,136 +174,21 @@ func (g *generation) shapesOf(f tuple.Filter) func(yield func(ShapeID) bool) {
 	}
 }
 
-// rowsOf yields the shapes of obj's rows in the direction dir that match f. It visits only the rows
-// that obj has, so its cost does not depend on the size of the schema. Only the writer may call it.
-func (g *generation) rowsOf(obj ObjectID, dir direction, f tuple.Filter) func(yield func(ShapeID) bool) {
-	return func(yield func(ShapeID) bool) {
-		s, ok := g.shapeFilter(f)
-		if !ok {
-			return
-		}
-		p, at := g.objects.at(obj)
-		more := true
-		p.rows(at, func(key rowKey, _ *uint64) {
-			if more && key.dir() == dir && s.selects(g.syms.Shape(key.shape())) {
-				more = yield(key.shape())
-			}
-		})
-	}
-}
-
-// matches reports whether f matches a live tuple that has not expired. If f is a complete tuple key,
-// matches looks the tuple up. If f names an object or a subject, it checks their rows. Otherwise it
-// uses the counters of the shapes, and reads tuples only if all candidates have an expiry.
-func (a *applier) matches(g *generation, f tuple.Filter) bool {
-	obj, sub := ObjectID(0), ObjectID(0)
-	if f.ID != "" {
-		obj = g.lookupObject(g.syms.Lookup(f.Type), f.ID)
-		if obj == 0 {
-			return false
-		}
-	}
-	if f.SubjectID != "" {
-		sub = g.lookupObject(g.syms.Lookup(f.SubjectType), f.SubjectID)
-		if sub == 0 {
-			return false
-		}
-	}
-	switch {
-	case obj != 0 && sub != 0 && f.Relation != "" && f.SubjectRelation != "":
-		id := g.shapeOfKey(f)
-		return id != 0 && a.tupleMatches(g, obj, id, sub)
-	case obj != 0:
-		for id := range g.rowsOf(obj, forward, f) {
-			if sub == 0 && a.anyLive(g, obj, keyOf(id, forward)) || sub != 0 && a.tupleMatches(g, obj, id, sub) {
-				return true
-			}
-		}
-	case sub != 0:
-		for id := range g.rowsOf(sub, reverse, f) {
-			if a.anyLive(g, sub, keyOf(id, reverse)) {
-				return true
-			}
-		}
-	default:
-		for id := range g.shapesOf(f) {
-			if a.shapeHasLive(g, id) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// shapeOfKey returns the only shape that can match f, or 0 if that shape is unknown. f must name a
-// complete tuple key.
-func (g *generation) shapeOfKey(f tuple.Filter) ShapeID {
+// rowsOf returns the shapes of obj's rows in the direction dir that match f. It visits all rows of obj,
+// so Apply must not call it. The result may include rows that are newer than the caller's view.
+func (g *generation) rowsOf(obj ObjectID, dir direction, f tuple.Filter) (shapes []ShapeID) {
 	s, ok := g.shapeFilter(f)
-	if !ok {
-		return 0
+	if !ok || obj == 0 {
+		return nil
 	}
-	sh := Shape{Type: s.typ, Relation: s.relation, SubjectType: s.subjectType, SubjectRelation: s.subjectRelation}
-	if s.noUsersets {
-		sh.SubjectRelation = 0
-		if f.SubjectID == tuple.Wildcard {
-			sh.SubjectRelation = SymWildcard
+	p, at := g.objects.at(obj)
+	for i := range p.rowCount(at) {
+		key := p.keyAt(at, i)
+		if key.dir() == dir && s.selects(g.syms.Shape(key.shape())) {
+			shapes = append(shapes, key.shape())
 		}
 	}
-	return g.syms.LookupShape(sh)
-}
-
-// tupleMatches reports whether the tuple with this object, shape and subject is live and has not expired.
-func (a *applier) tupleMatches(g *generation, obj ObjectID, id ShapeID, sub ObjectID) bool {
-	ver := g.versionOrNil(g.newest(obj, id, sub))
-	return ver != nil && g.deleted(ver) == 0 && !a.isExpired(g, ver)
-}
-
-// anyLive reports whether one of obj's rows contains a live tuple that has not expired. The row's
-// counters usually give the answer. The row is read only if all of its live tuples have an expiry.
-func (a *applier) anyLive(g *generation, obj ObjectID, key rowKey) bool {
-	c, r := g.countersOfRow(obj, key)
-	if c.live > c.expiring {
-		return true
-	}
-	if c.live == 0 || !a.mayHaveUnexpired(g, key.shape()) {
-		return false
-	}
-	for i := range r.n {
-		if ver := g.versions.at(r.at(i).ref()); g.deleted(ver) == 0 && !a.isExpired(g, ver) {
-			return true
-		}
-	}
-	return false
-}
-
-// mayHaveUnexpired reports whether the shape may have a live tuple whose expiry is still in the future.
-func (a *applier) mayHaveUnexpired(g *generation, id ShapeID) bool {
-	for i := uint32(1); i <= g.traits.len(); i++ {
-		if c := g.traits.at(i); c.traits.Shape == id && c.live.Load() > 0 && c.maxExpiry > a.state.time {
-			return true
-		}
-	}
-	return false
-}
-
-// shapeHasLive reports whether any live tuple of the shape has not expired. The counters usually give
-// the answer. If all live tuples of the shape have an expiry, it may have to read all tuple versions.
-func (a *applier) shapeHasLive(g *generation, id ShapeID) bool {
-	for i := uint32(1); i <= g.traits.len(); i++ {
-		if c := g.traits.at(i); c.traits.Shape == id && c.live.Load() > 0 && !c.traits.Expiring {
-			return true
-		}
-	}
-	if !a.mayHaveUnexpired(g, id) {
-		return false
-	}
-	for ref := g.versions.len(); ref > 0; ref-- {
-		ver := g.versions.at(ref)
-		if ver.shape == id && g.deleted(ver) == 0 && !a.isExpired(g, ver) {
-			return true
-		}
-	}
-	return false
+	return shapes
 }
 
 // A class is the set of tuples that an EmptyShape selects, with the names converted to IDs.
@@ -340,11 +223,22 @@ func (c *class) contains(t ShapeTraits) bool {
 
 // countClass returns the number of live tuples in c. Expired tuples count, because they are still
 // stored and the schema must therefore allow them.
-func (g *generation) countClass(c class) int64 {
-	n := int64(0)
-	for i := uint32(1); c.shape != 0 && i <= g.traits.len(); i++ {
-		if t := g.traits.at(i); c.contains(t.traits) {
-			n += t.live.Load()
+func (g *generation) countClass(c class) (n int64) {
+	stat := g.stat(c.shape)
+	if stat == nil {
+		return 0
+	}
+	for _, expiring := range [...]bool{false, true} {
+		switch {
+		case !c.AnyExpiring && c.Expiring != expiring:
+		case c.AnyCaveat && expiring:
+			n += stat.expiring.Load()
+		case c.AnyCaveat:
+			n += stat.permanent.Load()
+		default:
+			if t := g.findTraits(ShapeTraits{Shape: c.shape, Caveat: c.caveat, Expiring: expiring}); t != nil {
+				n += t.live.Load()
+			}
 		}
 	}
 	return n

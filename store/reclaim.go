@@ -1,35 +1,57 @@
 package store
 
-import "math"
+import (
+	"iter"
+	"math"
+)
 
-// maxImmediateCopy is the number of versions up to which a tenant is compacted in a single step
-// instead of in the background. Such a step takes a few milliseconds.
-const maxImmediateCopy = 8192
+const (
+	// maxImmediateCopy is the number of versions up to which a tenant is compacted in a single step
+	// instead of in the background.
+	maxImmediateCopy = 8192
+	// maxImmediateWork limits the elements that such steps copy for all tenants together, which takes
+	// a few milliseconds. It has to cover the versions and also the changes that refer to them.
+	maxImmediateWork = 3 * maxImmediateCopy
+)
 
-// startCompaction trims the tenant's change log at the horizon. It then starts a compaction if dead
-// versions make up at least the given percentage of all versions, or dead records that percentage of
-// the memory. It reports whether background work remains, in which case the caller must call
-// scheduleReclaim.
+// startCompactions trims the change logs of the tenants at the horizon. It compacts each tenant in which
+// dead versions make up at least the given percentage of all versions, or dead records that percentage
+// of the memory. Most of that work happens in the background.
 //
 // Compaction does not change any answer, so nodes may compact at different times.
-func (s *Store) startCompaction(ts *tenantState, horizon uint64, percent int) (worthwhile bool) {
-	g := ts.gen.Load()
-	g.trim(horizon)
-	dead := g.deadVersions + g.deadRecords
-	total := int(g.versions.len() + g.records.versions.len())
+func (s *Store) startCompactions(tenants iter.Seq[*tenantState], horizon uint64, percent int) {
+	work := 0
+	for ts := range tenants {
+		g := ts.gen.Load()
+		s.steps += 1 + g.trim(horizon)
+		dead := g.deadVersions + g.deadRecords
+		total := int(g.versions.len() + g.records.versions.len())
+		isWasteful := s.isWasteful(g, dead, total, percent)
+		if g.compaction == nil && isWasteful && s.reserveCopy(g, dead, total) {
+			h := newCompaction(g)
+			g.compaction = h
+			if total <= maxImmediateCopy && s.opts.copyStep == 0 && work < maxImmediateWork {
+				ts.reclaim(maxImmediateWork-work, horizon)
+				work += h.work
+				g = ts.gen.Load()
+			}
+		}
+		switch {
+		case g.compaction != nil || g.objects.needsRepack():
+			s.scheduleReclaim(ts)
+		case !isWasteful && g.log.len() == 0:
+			delete(s.active, ts)
+		}
+	}
+	s.steps += work
+}
+
+// isWasteful reports whether g should be compacted, given its dead and total versions.
+func (s *Store) isWasteful(g *generation, dead, total, percent int) bool {
 	hasManyDead := dead >= s.opts.CollectMin && 100*dead >= percent*total
 	hasLargeDead := g.deadRecordBytes >= int64(s.opts.CollectMin)*versionBytes &&
 		100*g.deadRecordBytes >= int64(percent)*(g.records.bytes+int64(total)*versionBytes)
-	isWasteful := hasManyDead || hasLargeDead
-	if g.compaction == nil && isWasteful && s.reserveCopy(g, dead, total) {
-		g.compaction = newCompaction(g)
-		if total <= maxImmediateCopy && s.opts.copyStep == 0 {
-			// The step has to cover the versions and also the changes that refer to them.
-			ts.reclaim(3*maxImmediateCopy, horizon)
-			g = ts.gen.Load()
-		}
-	}
-	return g.compaction != nil || g.objects.needsRepack()
+	return hasManyDead || hasLargeDead
 }
 
 // reserveCopy estimates the memory for a compacted copy of g, given its total and dead versions. If
@@ -64,11 +86,7 @@ func (s *Store) SetCopyBudget(budget int64, isShort bool) (taken int64, lacksBud
 	s.lacksBudget = false
 	st := s.state.Load()
 	if isShort && len(s.reclaiming) == 0 {
-		for ts := range st.tenants.all() {
-			if s.startCompaction(ts, st.horizon, eagerPercent) {
-				s.scheduleReclaim(ts)
-			}
-		}
+		s.startCompactions(st.tenants.all(), st.horizon, eagerPercent)
 	}
 	for _, ts := range s.reclaiming {
 		if h := ts.gen.Load().compaction; h != nil {
@@ -97,9 +115,10 @@ func (ts *tenantState) reclaim(n int, horizon uint64) (more bool) {
 	return compacted.objects.needsRepack()
 }
 
-// trim removes the changes at or below the horizon.
-func (g *generation) trim(horizon uint64) {
+// trim removes the changes at or below the horizon, and returns their number.
+func (g *generation) trim(horizon uint64) (n int) {
 	g.log.trim(horizon, func(number uint64, c change) {
+		n++
 		g.countDead(c)
 		g.size = 0
 		if g.compaction != nil {
@@ -109,6 +128,7 @@ func (g *generation) trim(horizon uint64) {
 	// The timeline must be trimmed after the change log. A reader that no longer finds the time of a
 	// revision must also fail to read that revision's changes.
 	g.timeline.trim(horizon)
+	return n
 }
 
 // countDead counts the version that the change c deleted or superseded as dead. It is called when
@@ -158,12 +178,9 @@ func (g *generation) load(v versionData, older uint32, deleted uint64) uint32 {
 	if v.created != 0 {
 		g.log.created(v.created, g.versions.len()+1)
 	}
-	ref, counters := g.addVersionAfter(v, older)
-	ver := g.versions.at(ref)
-	g.account(ver, counters, 1, v.created)
+	ref := g.addVersion(v, older)
 	if deleted != 0 {
-		g.end(ref, ver, deleted)
-		g.account(ver, g.countersOf(ver), -1, deleted)
+		g.endVersion(ref, deleted)
 	}
 	return ref
 }

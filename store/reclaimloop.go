@@ -1,9 +1,6 @@
 package store
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
 // copyBatch is the number of elements that a background compaction copies in one step. The writer is
 // blocked during a step, which takes about half a millisecond.
@@ -12,9 +9,10 @@ const copyBatch = 512
 // scheduleReclaim queues a tenant for compaction or repacking in the background, and starts the
 // background goroutine if the queue was empty. The caller must hold writeMu.
 func (s *Store) scheduleReclaim(ts *tenantState) {
-	if slices.Contains(s.reclaiming, ts) {
+	if ts.isQueued {
 		return
 	}
+	ts.isQueued = true
 	s.reclaiming = append(s.reclaiming, ts)
 	if s.opts.copyStep == 0 && len(s.reclaiming) == 1 {
 		go s.reclaimAll()
@@ -37,16 +35,18 @@ func (s *Store) reclaimAll() {
 	}
 }
 
-// reclaim copies about n elements for the first queued tenant that needs it, and reports whether work
-// remains. It removes finished and deleted tenants from the queue. The caller must hold writeMu.
+// reclaim copies about n elements for the first queued tenant, and reports whether work remains. It
+// removes finished and deleted tenants from the queue. The caller must hold writeMu.
 func (s *Store) reclaim(n int) (more bool) {
+	if len(s.reclaiming) == 0 {
+		return false
+	}
 	st := s.state.Load()
-	for len(s.reclaiming) > 0 {
-		ts := s.reclaiming[0]
-		if st.tenant(ts.info.Name) == ts && ts.reclaim(n, st.horizon) {
-			return true
-		}
+	ts := s.reclaiming[0]
+	if st.tenant(ts.info.Name) != ts || !ts.reclaim(n, st.horizon) {
+		ts.isQueued = false
+		s.reclaiming[0] = nil
 		s.reclaiming = s.reclaiming[1:]
 	}
-	return false
+	return len(s.reclaiming) > 0
 }

@@ -32,7 +32,7 @@ type recordVersion struct {
 type records struct {
 	versions slab[recordVersion]
 	// index maps each key to the reference of its newest version.
-	index table
+	index shardedTable
 	// bytes is the memory that all versions take. Only the writer accesses it.
 	bytes int64
 }

@@ -3,6 +3,8 @@ package store
 import (
 	"slices"
 	"strings"
+
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // A selection restricts a Capture to the data that a replica needs. A nil *selection includes everything.
@@ -19,12 +21,31 @@ type selection struct {
 //
 // The error is a *TenantError or ErrDropped.
 func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string) (*Capture, error) {
+	c, g, err := s.captureReplica(tenant, incarnation)
+	if err != nil {
+		return nil, err
+	}
+	// This visits all shapes of the tenant, so it must not block the writer.
+	if types != nil {
+		c.selection.shapes = map[ShapeID]bool{}
+		wanted := g.symbolSet(types)
+		for id := range g.shapesOf(tuple.Filter{}) {
+			if wanted[g.syms.Shape(id).Type] {
+				c.selection.shapes[id] = true
+			}
+		}
+	}
+	return c, nil
+}
+
+// captureReplica does the part of CaptureReplica that blocks the writer. It also returns the tenant's data.
+func (s *Store) captureReplica(tenant string, incarnation uint64) (*Capture, *generation, error) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	st := s.state.Load()
 	ts, err := st.find(tenant, incarnation)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	c := &Capture{
 		store: s, discards: s.Discards(),
@@ -43,13 +64,7 @@ func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string
 		// A replica must not learn the name of another key.
 		c.tenants[i].creator = ""
 	}
-	if types != nil {
-		c.selection.shapes = map[ShapeID]bool{}
-		for t := range ts.gen.Load().ofTypes(types) {
-			c.selection.shapes[t.Shape] = true
-		}
-	}
-	return c, nil
+	return c, ts.gen.Load(), nil
 }
 
 // CountTuples returns the number of a tenant's stored tuples with the given object types, and the
@@ -63,23 +78,25 @@ func (s *Store) CountTuples(tenant string, incarnation uint64, types []string) (
 	if err != nil {
 		return 0, 0, err
 	}
-	for _, live := range ts.gen.Load().ofTypes(types) {
-		n += live
+	g := ts.gen.Load()
+	if types == nil {
+		return g.tuples(), st.revision, nil
+	}
+	for typ := range g.symbolSet(types) {
+		if live := g.liveOfType[typ]; live != nil {
+			n += *live
+		}
 	}
 	return n, st.revision, nil
 }
 
-// ofTypes yields each class of tuples whose object type is in types, with its number of live tuples.
-// If types is nil, it yields all classes.
-func (g *generation) ofTypes(types []string) func(yield func(ShapeTraits, int64) bool) {
-	return func(yield func(ShapeTraits, int64) bool) {
-		for t, live := range (View{g: g}).Shapes() {
-			isWanted := types == nil || slices.Contains(types, g.syms.Name(g.syms.Shape(t.Shape).Type))
-			if isWanted && !yield(t, live) {
-				return
-			}
-		}
+// symbolSet returns the symbols of the names. An unknown name has the symbol 0, which is no type.
+func (g *generation) symbolSet(names []string) map[Sym]bool {
+	set := make(map[Sym]bool, len(names))
+	for _, name := range names {
+		set[g.syms.Lookup(name)] = true
 	}
+	return set
 }
 
 // hasVersion reports whether the snapshot includes the tuple version ver.

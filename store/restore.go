@@ -67,7 +67,7 @@ func (s *Store) restore(r io.Reader, onlyTenant string) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	s.requests = l.requests
-	s.reclaiming = nil
+	s.resetTenants(&l.state)
 	s.publish(&l.state, nil)
 	return nil
 }
@@ -98,8 +98,18 @@ func (s *Store) dropTenants(keep string) {
 		}
 		next.tenants = next.tenants.withTenant(ts)
 	}
-	s.reclaiming = nil
+	s.resetTenants(&next)
 	s.publish(&next, nil)
+}
+
+// resetTenants forgets the background work for the current tenants, because st is about to replace them.
+func (s *Store) resetTenants(st *state) {
+	s.reclaiming = nil
+	clear(s.active)
+	for ts := range st.tenants.all() {
+		ts.isQueued = false
+		s.active[ts] = struct{}{}
+	}
 }
 
 // IsDropped reports whether Drop has removed data that Restore has not yet replaced.
@@ -351,6 +361,7 @@ func (l *loader) loadTenant(r *reader) error {
 	name := r.string()
 	ts := &tenantState{info: TenantInfo{Name: name, Incarnation: r.uvarint()}}
 	ts.requests.floor = r.varint()
+	scanCredit := min(r.uvarint(), maxScanCredit)
 	creator := r.string()
 	if err := r.end(); err != nil {
 		return err
@@ -366,6 +377,7 @@ func (l *loader) loadTenant(r *reader) error {
 	l.tenant = ts
 	l.cur = newTenantLoader(newGeneration(l.syms.NewUser(), l.state.horizon), &l.state)
 	l.cur.g.creator = creator
+	l.cur.g.scanCredit = int(scanCredit)
 	ts.gen.Store(l.cur.g)
 	if l.state.tenant(name) != nil {
 		return fmt.Errorf("tenant %q occurs twice", name)

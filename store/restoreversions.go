@@ -261,6 +261,7 @@ func (t *tenantLoader) addVersion(v versionData, sh *Shape, d *decodedVersion) e
 		t.ended[endedKey{v.object, v.subject, v.shape}] = ref
 	}
 	t.account(ver, v.created, d.deleted)
+	g.noteParams(v.caveat, v.created)
 	return nil
 }
 
@@ -279,9 +280,7 @@ func (t *tenantLoader) account(ver *storedVersion, created, deleted uint64) {
 		c = &shapeCounters{traits: g.internTraits(g.traitsOf(ver)), stat: g.internStat(ver.shape)}
 		t.plain[ver.shape] = c
 	}
-	c.traits.live.Add(1)
-	storeMax(&c.stat.changed, created)
-	storeMax(&g.changed, created)
+	g.count(c.traits, c.stat, 1, created)
 }
 
 // check returns an error for a version that a valid snapshot cannot contain: its object or subject
@@ -304,11 +303,12 @@ func (t *tenantLoader) check(v *versionData, sh *Shape, d *decodedVersion) error
 	return nil
 }
 
-// finish builds the rows and the change log.
+// finish builds the rows, the index of live tuples and the change log.
 func (t *tenantLoader) finish() error {
 	if err := t.g.buildRows(); err != nil {
 		return err
 	}
+	t.g.buildLiveIndex()
 	t.g.rebuildChanges(t.st.horizon)
 	t.g.chargeLoadedVersions()
 	return nil

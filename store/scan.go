@@ -138,18 +138,10 @@ func (v View) yieldRow(it Iter, f tuple.Filter, sink *scanSink) bool {
 	}
 }
 
-// rowShapes returns the shapes that match f and for which obj may have a row in the direction dir,
+// rowShapes returns the shapes that match f and for which obj has a row in the direction dir,
 // ordered by their names.
 func (v View) rowShapes(obj ObjectID, dir direction, f tuple.Filter) []ShapeID {
-	var out []ShapeID
-	if obj == 0 {
-		return nil
-	}
-	for id := range v.g.shapesOf(f) {
-		if v.g.mayHave(obj, id, dir) {
-			out = append(out, id)
-		}
-	}
+	out := v.g.rowsOf(obj, dir, f)
 	y := v.g.syms
 	slices.SortFunc(out, func(a, b ShapeID) int {
 		s, t := y.Shape(a), y.Shape(b)

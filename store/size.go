@@ -10,12 +10,12 @@ const (
 	versionBytes = 45  // a tuple version with its postings, without names
 	objectBytes  = 40  // an object or subject, without its ID
 	requestBytes = 280 // the outcome of a request ID, with the ID and its entry in the index
-	classBytes   = 48  // the counter of a shape or of a class of tuples, with its entry in the index
+	classBytes   = 56  // the counter of a shape or of a class of tuples, with its entry in the index
 	caveatBytes  = 24  // a caveat's entry in the list and the index, without its context
 	metaBytes    = int64(unsafe.Sizeof(versionMeta{}))
 	changeBytes  = int64(unsafe.Sizeof(change{}))
 	recordBytes  = int64(unsafe.Sizeof(recordVersion{})) + 32
-	tenantBytes  = int64(unsafe.Sizeof(generation{})) + 1024
+	tenantBytes  = int64(unsafe.Sizeof(generation{})+unsafe.Sizeof(maxTree{})) + 1024
 )
 
 // maxCountedAhead limits how much of the memory that a tenant's arrays have allocated ahead of its
@@ -48,7 +48,7 @@ func (g *generation) heldBytes() int64 {
 	}
 	var m Memory
 	m.add(g)
-	ahead := g.versions.unusedBytes() + g.metas.unusedBytes() + g.strings.unusedBytes()
+	ahead := g.versions.unusedBytes() + g.metas.unusedBytes() + g.strings.unusedBytes() + g.live.nodes.unusedBytes()
 	g.size = m.Total() - m.Copies - max(0, ahead-maxCountedAhead) + g.records.bytes + g.fixedBytes()
 	return g.size
 }
@@ -117,6 +117,7 @@ func (s *Store) OwnerSize(owner Owner) int64 {
 		return account.held - account.dead
 	}
 	size := g.fixedBytes() + g.records.bytes - g.deadRecordBytes + int64(g.log.len())*changeBytes + ts.requests.bytes
+	size += int64(g.live.len)*int64(unsafe.Sizeof(treeNode{})) + paramBytes*int64(len(g.params))
 	if versions := g.versions.len(); versions > 0 {
 		// Each retained version is charged an equal share of the memory for objects, strings and metadata.
 		shared := int64(g.objects.len())*objectBytes + int64(g.strings.used)*textUnit + int64(g.metas.len())*metaBytes + int64(g.caveats.len())*caveatBytes

@@ -97,6 +97,7 @@ type captured struct {
 	versions, objects uint32
 	records           uint32
 	tuples            int64
+	scanCredit        int
 	creationTimes     creationTimes
 	timeline          *timeline
 	// requests and requestFloor are those of the tenant's requestLog.
@@ -132,6 +133,7 @@ func (ts *tenantState) capture() captured {
 		objects:       g.objects.len(),
 		records:       g.records.versions.len(),
 		tuples:        g.tuples(),
+		scanCredit:    g.scanCredit,
 		creationTimes: g.log.creationTimes(),
 		timeline:      g.timeline.clone(),
 		requests:      ts.requests.capture(),
@@ -210,6 +212,7 @@ func (ts *captured) header() []byte {
 	b := appendString(nil, ts.info.Name)
 	b = binary.AppendUvarint(b, ts.info.Incarnation)
 	b = binary.AppendVarint(b, ts.requestFloor)
+	b = binary.AppendUvarint(b, uint64(ts.scanCredit))
 	return appendString(b, ts.creator)
 }
 

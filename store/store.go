@@ -83,6 +83,11 @@ type Store struct {
 	// onEffect and effects are nil unless OnEffect has been called.
 	onEffect func(*Effect)
 	effects  *effects
+	// active holds the tenants that a move of the horizon must visit: at least those with changes above
+	// the horizon, and those that wait for a compaction.
+	active map[*tenantState]struct{}
+	// steps counts the work of moving the horizon. See generation.steps.
+	steps int
 	// reclaiming queues the tenants that are being compacted or repacked.
 	reclaiming []*tenantState
 	// copyBudget is the number of bytes that new compactions may allocate.
@@ -118,6 +123,8 @@ type tenantState struct {
 	gen atomic.Pointer[generation]
 	// requests holds the outcomes of the tenant's request IDs. Only the writer accesses it.
 	requests requestLog
+	// isQueued is set while the tenant is in Store.reclaiming. Only the writer accesses it.
+	isQueued bool
 }
 
 // TenantInfo identifies a tenant. Incarnation is the revision that created it,
@@ -133,7 +140,7 @@ func New(opts Options) *Store {
 	opts.CollectPercent = cmp.Or(opts.CollectPercent, 50)
 	opts.MaxVersions = cmp.Or(opts.MaxVersions, maxVersions)
 	opts.MaxRequests = cmp.Or(opts.MaxRequests, maxRequests)
-	s := &Store{opts: opts, copyBudget: math.MaxInt64}
+	s := &Store{opts: opts, copyBudget: math.MaxInt64, active: map[*tenantState]struct{}{}}
 	s.syms.Store(newSymbols())
 	s.signals.byTenant = map[string]*Signal{}
 	s.state.Store(&state{})
@@ -264,24 +271,32 @@ type TenantFill struct {
 	Share float64
 }
 
-// Stats returns the totals over all tenants. It blocks the writer while it visits them.
+// Stats returns the totals over all tenants. It blocks the writer while it visits one tenant, so
+// concurrent writes may be counted in part.
 func (s *Store) Stats() Stats {
 	s.writeMu.Lock()
-	defer s.writeMu.Unlock()
 	st := s.state.Load()
 	out := Stats{Revision: st.revision, Horizon: st.horizon, Requests: s.requests.count}
+	s.writeMu.Unlock()
 	for _, ts := range st.sortedTenants() {
-		g := ts.gen.Load()
-		out.Tenants++
-		out.Tuples += g.tuples()
-		out.Versions += int64(g.versions.len())
-		out.Objects += int64(g.objects.len())
-		out.Records += int64(g.records.versions.len())
-		out.Changes += int64(g.log.len())
-		if share := float64(g.retainedVersions()) / float64(s.opts.softLimit()); out.Fullest.Tenant == "" || share > out.Fullest.Share {
-			out.Fullest = TenantFill{Tenant: ts.info.Name, Share: share}
-		}
-		out.Memory.add(g)
+		s.addStats(&out, ts)
 	}
 	return out
+}
+
+// addStats adds one tenant to out.
+func (s *Store) addStats(out *Stats, ts *tenantState) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	g := ts.gen.Load()
+	out.Tenants++
+	out.Tuples += g.tuples()
+	out.Versions += int64(g.versions.len())
+	out.Objects += int64(g.objects.len())
+	out.Records += int64(g.records.versions.len())
+	out.Changes += int64(g.log.len())
+	if share := float64(g.retainedVersions()) / float64(s.opts.softLimit()); out.Fullest.Tenant == "" || share > out.Fullest.Share {
+		out.Fullest = TenantFill{Tenant: ts.info.Name, Share: share}
+	}
+	out.Memory.add(g)
 }

@@ -64,7 +64,7 @@ func smallTenants(tb testing.TB, n int) *Store {
 }
 
 func TestTenants_ManySmallOnesAreCheap(t *testing.T) {
-	const n, maxBytes = 2000, 7 << 10 // bytes
+	const n, maxBytes = 2000, 8 << 10 // bytes
 	before := heapBytes()
 	s := smallTenants(t, n)
 	if each := (heapBytes() - before) / n; each > maxBytes {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -60,7 +61,7 @@ type verifier struct {
 }
 
 func (v *verifier) run() error {
-	return errors.Join(v.versions(), v.rows(), v.counters(), v.changes(), v.dead())
+	return errors.Join(v.versions(), v.rows(), v.counters(), v.changes(), v.dead(), v.totals(), v.liveIndex())
 }
 
 // versions checks that each tuple version can be found by its expiry, and that the
@@ -132,7 +133,7 @@ func (v *verifier) counters() error {
 	}
 	for i := uint32(1); i <= v.g.traits.len(); i++ {
 		c := v.g.traits.at(i)
-		if c.live.Load() != counts[c.traits] || (c.maxExpiry != 0) != c.traits.Expiring {
+		if c.live.Load() != counts[c.traits] {
 			return fmt.Errorf("shape %d counts %d live tuples, has %d", c.traits.Shape, c.live.Load(), counts[c.traits])
 		}
 		delete(counts, c.traits)
@@ -146,6 +147,60 @@ func (v *verifier) counters() error {
 		if s := v.g.stat(id); s == nil || s.changed.Load() < rev || v.g.changed.Load() < s.changed.Load() {
 			return fmt.Errorf("shape %d changed at revision %d, but an older one is stored", id, rev)
 		}
+	}
+	return nil
+}
+
+// totals checks the counters of shapes, of object types and of the tenant against those of the classes.
+func (v *verifier) totals() error {
+	var total int64
+	ofType := map[Sym]int64{}
+	// ofShape has one key for each shape's tuples with an expiry, and one for those without.
+	ofShape := map[ShapeTraits]int64{}
+	for t, n := range (View{g: v.g}).Shapes() {
+		total += n
+		ofType[v.g.syms.Shape(t.Shape).Type] += n
+		ofShape[ShapeTraits{Shape: t.Shape, Expiring: t.Expiring}] += n
+	}
+	for i := uint32(1); i <= v.g.shapes.len(); i++ {
+		s := v.g.shapes.at(i)
+		isRight := s.permanent.Load() == ofShape[ShapeTraits{Shape: s.shape}] && s.expiring.Load() == ofShape[ShapeTraits{Shape: s.shape, Expiring: true}]
+		if !isRight || *s.ofType != ofType[v.g.syms.Shape(s.shape).Type] {
+			return fmt.Errorf("the live tuples of shape %d or its type are counted wrongly", s.shape)
+		}
+	}
+	if total != v.g.liveTuples {
+		return fmt.Errorf("%d tuples are live, but %d are counted", total, v.g.liveTuples)
+	}
+	return nil
+}
+
+// liveIndex builds the index of live tuples again, and compares it with the one that the writer has maintained.
+func (v *verifier) liveIndex() error {
+	g := v.g
+	kept := g.live
+	defer func() { g.live = kept }()
+	g.live = &maxTree{}
+	for i := uint32(1); i <= g.shapes.len(); i++ {
+		if s := g.shapes.at(i); s.permanent.Load() > 0 {
+			g.indexShape(s.shape, permanent, forever)
+		}
+	}
+	g.buildLiveIndex()
+	entries := func(t *maxTree) map[treeKey]int64 {
+		out := map[treeKey]int64{}
+		t.each(nil, 0, func(n *treeNode) bool {
+			// Changes at or below the horizon may have been forgotten.
+			if n.key[0] != uint32(keyChanged) || uint64(n.value) > v.st.horizon {
+				out[n.key] = n.value
+			}
+			return true
+		})
+		return out
+	}
+	got, want := entries(kept), entries(g.live)
+	if !maps.Equal(got, want) {
+		return fmt.Errorf("the index of live tuples, with %d keys, differs from a new one with %d", len(got), len(want))
 	}
 	return nil
 }

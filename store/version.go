@@ -211,15 +211,28 @@ func hasEnded(meta *versionMeta, rev uint64) bool {
 	return d != 0 && d <= rev
 }
 
-// addVersion stores a version and adds it to its two rows. It returns the references of the version
-// and of the rows' counters. The caller must update the counters and the change log.
-func (g *generation) addVersion(v versionData) (ref uint32, counters [2]uint32) {
-	return g.addVersionAfter(v, g.newest(v.object, v.shape, v.subject))
+// addVersion stores a live version and returns its reference. older is the reference of the tuple's
+// previous version, or 0 if there is none. The caller must update the change log.
+func (g *generation) addVersion(v versionData, older uint32) uint32 {
+	ref, counters := g.linkVersion(v, older)
+	g.account(g.versions.at(ref), counters, 1, v.created)
+	g.indexVersion(ref, counters, v.created)
+	g.noteParams(v.caveat, v.created)
+	return ref
 }
 
-// addVersionAfter does the work of addVersion. older is the reference of the tuple's previous
-// version, or 0 if there is none. The version is published before any index or row refers to it.
-func (g *generation) addVersionAfter(v versionData, older uint32) (ref uint32, counters [2]uint32) {
+// endVersion ends the live version ref at rev. The caller must update the change log.
+func (g *generation) endVersion(ref uint32, rev uint64) {
+	ver := g.versions.at(ref)
+	g.end(ref, ver, rev)
+	counters := g.countersOf(ver)
+	g.account(ver, counters, -1, rev)
+	g.indexVersion(ref, counters, rev)
+}
+
+// linkVersion stores a version and adds it to its two rows. It returns the references of the version and
+// of the rows' counters. The version is published before any index or row refers to it.
+func (g *generation) linkVersion(v versionData, older uint32) (ref uint32, counters [2]uint32) {
 	metaRef := g.addMeta(v, older)
 	ref, ver := g.versions.next()
 	ver.object, ver.subject, ver.shape = v.object, v.subject, v.shape
@@ -269,18 +282,16 @@ func (g *generation) addMeta(v versionData, older uint32) uint32 {
 	return ref
 }
 
-// create stores a live version and updates the counters and the change log.
-func (g *generation) create(v versionData) {
+// create stores a live version and updates the counters and the change log. older is the reference of the
+// tuple's previous version, or 0 if there is none.
+func (g *generation) create(v versionData, older uint32) {
 	g.log.created(v.created, g.versions.len()+1)
-	ref, counters := g.addVersion(v)
-	g.account(g.versions.at(ref), counters, 1, v.created)
+	g.addVersion(v, older)
 }
 
 // delete ends the live version ref at rev and updates the counters and the change log.
 func (g *generation) delete(ref uint32, rev uint64) {
-	ver := g.versions.at(ref)
-	g.end(ref, ver, rev)
-	g.account(ver, g.countersOf(ver), -1, rev)
+	g.endVersion(ref, rev)
 	g.log.add(change{rev: rev, ref: ref, kind: changeDelete})
 	if g.compaction != nil {
 		g.compaction.noteDeleted(ref, rev)

@@ -77,7 +77,6 @@ var limitSections = []struct {
 		{"updates in a write, or tuples in a batch of an import", "{internal/api/native.maxUpdates}", fixed, TooMany},
 		{"the encoded size of a write", "{bytes store.MaxCommandBytes}", fixed, TooLarge},
 		{"preconditions of a write", "{internal/api/native.maxPreconditions}", fixed, TooMany},
-		{"different preconditions without the ID of an object", "{store.MaxWideFilters}", fixed, InvalidWrite},
 		{"tuples that a write replaces", "{store.MaxReplaced}", fixed, TooManyReplaced},
 		{"the metadata of a write", "{bytes internal/authz.MaxMetadataBytes}", fixed, TooLong},
 		{"how long a write can be repeated with its request ID", "{store.RequestWindow}", fixed, RequestIDTooOld},

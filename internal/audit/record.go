@@ -262,8 +262,10 @@ func appendTuples(dst []byte, name string, tuples []tuple.Tuple, sorted bool) []
 		return dst
 	}
 	if sorted {
+		// The keys are distinct, so the contexts, which may be long, need not be compared.
 		var x, y []byte
 		slices.SortFunc(tuples, func(a, b tuple.Tuple) int {
+			a.Context, b.Context = "", ""
 			x, y = a.Append(x[:0]), b.Append(y[:0])
 			return bytes.Compare(x, y)
 		})

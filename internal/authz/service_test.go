@@ -172,14 +172,14 @@ func TestDeleteMatching_KeepsATenantCreatedAgain(t *testing.T) {
 func TestWrite_RefusedByTheCommandsBounds(t *testing.T) {
 	w := newWorld(t)
 	r := WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:ann")}
-	for i := range store.MaxWideFilters + 1 {
+	for i := range store.MaxPreconditions + 1 {
 		r.Preconditions = append(r.Preconditions, Precondition{
 			Kind: TuplesAbsent, Filter: tuple.Filter{Type: "doc", SubjectType: "user", SubjectID: fmt.Sprintf("u%d", i)},
 		})
 	}
 	_, err := w.Write(t.Context(), ann, r)
 	if got := reasonOf(t, err); got != "INVALID_WRITE" {
-		t.Errorf("too many wide filters: %s", got)
+		t.Errorf("too many preconditions: %s", got)
 	}
 }
 

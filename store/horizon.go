@@ -1,0 +1,53 @@
+package store
+
+import "maps"
+
+// maxTrimmed is the number of entries that one move of the horizon should remove from the change logs.
+// Removing them takes a few milliseconds.
+const maxTrimmed = 1 << 18
+
+// raiseHorizon raises the horizon to h, but not beyond the revision being applied, and starts the
+// compactions that have become worthwhile. It never lowers the horizon.
+func (a *applier) raiseHorizon(h uint64) Outcome {
+	h = min(h, a.rev)
+	if h > a.state.horizon {
+		a.state.horizon = h
+		a.store.startCompactions(maps.Keys(a.store.active), h, a.store.opts.CollectPercent)
+	}
+	return Outcome{Revision: a.rev}
+}
+
+// HorizonStep returns the horizon to propose next on the way to goal. That is goal itself, unless the
+// move would discard so much history that it would delay other commands. The result is above the
+// current horizon if goal is. It may differ between nodes.
+func (s *Store) HorizonStep(goal uint64) uint64 { return s.horizonStep(goal, maxTrimmed) }
+
+// horizonStep implements HorizonStep. The step removes at most maxCount entries from the change logs,
+// unless a single revision has more.
+func (s *Store) horizonStep(goal uint64, maxCount int) uint64 {
+	s.writeMu.Lock()
+	horizon := s.state.Load().horizon
+	logs := make([]*changeLog, 0, len(s.active))
+	for ts := range s.active {
+		logs = append(logs, &ts.gen.Load().log)
+	}
+	s.writeMu.Unlock()
+	for goal > horizon+1 {
+		n := 0
+		for _, l := range logs {
+			n += l.countUntil(goal)
+		}
+		if n <= maxCount {
+			break
+		}
+		goal = horizon + (goal-horizon)/2
+	}
+	return goal
+}
+
+// countUntil returns the number of creations and changes at or below rev.
+func (l *changeLog) countUntil(rev uint64) int {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.creations.search(func(c creation) bool { return c.rev > rev }) + l.changes.search(func(c change) bool { return c.rev > rev })
+}

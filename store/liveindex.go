@@ -1,0 +1,222 @@
+package store
+
+import (
+	"math"
+	"slices"
+)
+
+// This file maintains generation.live, the index with which the writer finds live tuples without
+// reading dead versions, expired tuples or unrelated rows. APPLY.md explains the design. The index
+// does not depend on the time. Its keys differ between nodes, but the results of searches do not.
+
+const (
+	// segmentLen is the number of consecutive postings, or tuple versions, that share a key in the index.
+	segmentLen = 32
+	// scannedRows is the number of an object's rows that a search visits one by one. The later rows
+	// are called overflow rows, and are found through the index.
+	scannedRows = 32
+	// forever stands for the expiry of a tuple that has none.
+	forever = math.MaxInt64
+)
+
+// expiryOf returns the expiry in meta, or forever if it has none.
+func expiryOf(meta *versionMeta) int64 {
+	if meta.expires == 0 {
+		return forever
+	}
+	return meta.expires
+}
+
+// liveUntil returns the time at which the version ref expires, or 0 if it has been deleted.
+func (g *generation) liveUntil(ref uint32) int64 {
+	g.steps++
+	meta := g.meta(g.versions.at(ref))
+	if meta.deleted.Load() != 0 {
+		return 0
+	}
+	return expiryOf(meta)
+}
+
+// segmentUntil returns the latest liveUntil of the postings in one segment of a row.
+func (g *generation) segmentUntil(row *postings, segment int32) (until int64) {
+	first := segment * segmentLen
+	for i := min(first+segmentLen, row.n) - 1; i >= first && until != forever; i-- {
+		x := row.at(i)
+		if !x.isMarked() {
+			return forever
+		}
+		until = max(until, g.liveUntil(x.ref()))
+	}
+	return until
+}
+
+// setAll sets the value of p's key in each of the orders.
+func (g *generation) setAll(orders []keyOrder, p pattern, suffix uint32, until int64) {
+	for i := range orders {
+		g.live.set(orders[i].key(&p, suffix), until)
+	}
+}
+
+// indexVersion updates the index after the version ref was added to its rows or deleted at rev. rev may
+// be 0 if it is at or below the horizon. counters holds the references of the rows' counters.
+func (g *generation) indexVersion(ref uint32, counters [2]uint32, rev uint64) {
+	ver := g.versions.at(ref)
+	var isOverflow [2]bool
+	for _, dir := range [...]direction{forward, reverse} {
+		obj, key := ver.row(dir)
+		p, at := g.objects.at(obj)
+		isOverflow[dir] = p.isOverflow(at, key)
+		// A row without counters is shorter than a segment.
+		if isOverflow[dir] || counters[dir] != 0 {
+			row := g.postings(p, p.value(at, key))
+			g.indexPosting(ref, &row, dir, isOverflow[dir])
+		}
+	}
+	if isOverflow[forward] {
+		g.indexChange(ver.object, ver.shape, rev)
+	}
+	if isOverflow[forward] && isOverflow[reverse] {
+		g.indexPair(ref)
+	}
+	meta := g.meta(ver)
+	segment := (ref - 1) / segmentLen
+	switch isDeleted := meta.deleted.Load() != 0; {
+	case !isDeleted && ref%segmentLen == 0:
+		g.indexExpiring(segment)
+	case isDeleted && meta.expires != 0 && segment < g.versions.len()/segmentLen:
+		until := g.expiringUntil(ver.shape, segment)
+		if until < meta.expires {
+			g.indexShape(ver.shape, segment+1, until)
+		}
+	}
+}
+
+// indexPosting updates the key of the segment of row that lists the version ref, which has just been
+// added or deleted. Only overflow rows have a key for an incomplete segment.
+func (g *generation) indexPosting(ref uint32, row *postings, dir direction, isOverflow bool) {
+	meta := g.meta(g.versions.at(ref))
+	if meta.deleted.Load() == 0 {
+		last := row.n - 1
+		// If the previous posting of the segment is unmarked, the segment's value is already forever.
+		isKnown := last%segmentLen > 0 && !row.at(last-1).isMarked()
+		if isOverflow && !isKnown || !isOverflow && row.n%segmentLen == 0 {
+			g.indexSegment(row, dir, isOverflow, last/segmentLen)
+		}
+		return
+	}
+	segment := row.indexOf(ref) / segmentLen
+	hasKey := isOverflow || segment < row.n/segmentLen
+	if hasKey && g.segmentUntil(row, segment) < expiryOf(meta) {
+		g.indexSegment(row, dir, isOverflow, segment)
+	}
+}
+
+// indexSegment sets the keys of one segment of a row.
+func (g *generation) indexSegment(row *postings, dir direction, isOverflow bool, segment int32) {
+	until := g.segmentUntil(row, segment)
+	first := row.at(segment * segmentLen).ref()
+	ver := g.versions.at(first)
+	if isOverflow {
+		g.setAll(rowOrders[dir], g.patternOf(ver.shape, ver.object, ver.subject), first, until)
+		return
+	}
+	obj, key := ver.row(dir)
+	g.live.set(treeKey{uint32(keyLongRow), uint32(obj), uint32(key), uint32(segment)}, until)
+}
+
+// indexPair sets the keys of a version whose two rows are both overflow rows.
+func (g *generation) indexPair(ref uint32) {
+	ver := g.versions.at(ref)
+	g.setAll(pairOrders, g.patternOf(ver.shape, ver.object, ver.subject), ref, g.liveUntil(ref))
+}
+
+func changedKey(object ObjectID, relation Sym) treeKey {
+	return treeKey{uint32(keyChanged), uint32(object), uint32(relation)}
+}
+
+// indexChange records that a forward overflow row has changed at rev.
+func (g *generation) indexChange(object ObjectID, shape ShapeID, rev uint64) {
+	key := changedKey(object, g.syms.Shape(shape).Relation)
+	if g.live.get(key) < int64(rev) {
+		g.live.set(key, int64(rev))
+	}
+}
+
+// permanent is the group of indexShape for the tuples without an expiry.
+const permanent = 0
+
+// indexShape sets the keys of a group of tuples with one shape. The group is either permanent, or 1 plus
+// the number of a segment of generation.versions, and then consists of its tuples that have an expiry.
+func (g *generation) indexShape(id ShapeID, group uint32, until int64) {
+	g.setAll(shapeOrders, g.patternOf(id, 0, 0), shapeSuffix(g.syms.Shape(id), group), until)
+}
+
+// shapeSuffix returns a number that differs between groups, and between the plain and the wildcard
+// shape that share a pattern.
+func shapeSuffix(sh Shape, group uint32) uint32 {
+	return group<<1 | uint32(boolByte(sh.SubjectRelation == SymWildcard))
+}
+
+// expiringUntil returns the latest expiry of the live versions with a shape in a complete segment of
+// generation.versions, or 0 if none of them has an expiry.
+func (g *generation) expiringUntil(shape ShapeID, segment uint32) (until int64) {
+	for ref := segment*segmentLen + 1; ref <= (segment+1)*segmentLen; ref++ {
+		ver := g.versions.at(ref)
+		if ver.shape == shape && g.meta(ver).expires != 0 {
+			until = max(until, g.liveUntil(ref))
+		}
+	}
+	return until
+}
+
+// indexExpiring adds the tuples with an expiry in a complete segment of generation.versions.
+func (g *generation) indexExpiring(segment uint32) {
+	done := make([]ShapeID, 0, segmentLen)
+	for ref := segment*segmentLen + 1; ref <= (segment+1)*segmentLen; ref++ {
+		ver := g.versions.at(ref)
+		if g.meta(ver).expires != 0 && !slices.Contains(done, ver.shape) {
+			done = append(done, ver.shape)
+			g.indexShape(ver.shape, segment+1, g.expiringUntil(ver.shape, segment))
+		}
+	}
+}
+
+// buildLiveIndex completes the index of a restored generation, whose rows must have been built. So far
+// the index has only the keys that generation.count maintains.
+func (g *generation) buildLiveIndex() {
+	for segment := range g.versions.len() / segmentLen {
+		g.indexExpiring(segment)
+	}
+	for obj := ObjectID(1); obj <= ObjectID(g.objects.len()); obj++ {
+		p, at := g.objects.at(obj)
+		position := 0
+		p.rows(at, func(key rowKey, value *uint64) {
+			if position >= scannedRows || *value >= isList {
+				g.indexRow(obj, key, g.postings(p, *value), position >= scannedRows)
+			}
+			position++
+		})
+	}
+}
+
+// indexRow adds all keys of one of obj's rows.
+func (g *generation) indexRow(obj ObjectID, key rowKey, row postings, isOverflow bool) {
+	segments := row.n / segmentLen
+	if isOverflow && row.n%segmentLen > 0 {
+		segments++
+	}
+	for segment := range segments {
+		g.indexSegment(&row, key.dir(), isOverflow, segment)
+	}
+	if !isOverflow || key.dir() == reverse {
+		return
+	}
+	c, _ := g.countersOfRow(obj, key)
+	g.indexChange(obj, key.shape(), c.changed)
+	for i := range row.n {
+		p, at := g.objects.at(row.at(i).other())
+		if p.isOverflow(at, keyOf(key.shape(), reverse)) {
+			g.indexPair(row.at(i).ref())
+		}
+	}
+}

@@ -1,0 +1,212 @@
+package store
+
+import (
+	"iter"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// isIndexed reports whether a liveSearch can serve f. That is true for each filter that
+// tuple.Filter.ValidatePrecondition accepts.
+func isIndexed(f *tuple.Filter) bool {
+	hasValidObject := f.IDPrefix == "" && (f.Type != "" || f.ID == "" && f.SubjectID != "")
+	hasValidSubject := f.SubjectRelation != tuple.Wildcard && (f.SubjectType != "" || f.SubjectID == "" && f.SubjectRelation == "")
+	return hasValidObject && hasValidSubject
+}
+
+// A liveSearch finds the live tuples that match a filter and expire after a given time. It visits at most
+// scannedRows rows for each ID in the filter, and one segment in each. Beyond that, it takes logarithmic
+// time for each tuple that it finds. Only the writer may use it, and must not change tuples while it does.
+type liveSearch struct {
+	g               *generation
+	shapes          shapeFilter
+	object, subject ObjectID
+	// after is a time in Unix nanoseconds. If it is 0, the search also finds expired tuples.
+	after int64
+}
+
+// searchLive prepares a search. isIndexed must be true for f. ok is false if f has an unknown name or
+// ID, and therefore matches nothing.
+func (g *generation) searchLive(f *tuple.Filter, after int64) (s liveSearch, ok bool) {
+	g.steps++
+	s = liveSearch{g: g, after: after}
+	s.shapes, ok = g.shapeFilter(*f)
+	if ok && f.ID != "" {
+		s.object = g.lookupObject(s.shapes.typ, f.ID)
+		ok = s.object != 0
+	}
+	if ok && f.SubjectID != "" {
+		s.subject = g.lookupObject(s.shapes.subjectType, f.SubjectID)
+		ok = s.subject != 0
+	}
+	return s, ok
+}
+
+// hasLive reports whether f matches a live tuple that has not expired by now. isIndexed must be true for f.
+func (g *generation) hasLive(f *tuple.Filter, now int64) bool {
+	s, ok := g.searchLive(f, now)
+	switch {
+	case !ok:
+		return false
+	case s.object == 0 && s.subject == 0:
+		return s.hasShape()
+	case s.object != 0 && s.subject != 0 && f.Relation != "" && f.SubjectRelation != "":
+		id := g.syms.LookupShape(s.shapes.shapeOfKey(f.SubjectID))
+		return id != 0 && s.pairRef(id) != 0
+	}
+	return !s.each(func(uint32) bool { return false })
+}
+
+// liveRefs yields the reference of each live tuple that matches f and expires after the given time. The
+// order differs between nodes. isIndexed must be true for f, and f must have an ID or a subject ID.
+func (g *generation) liveRefs(f *tuple.Filter, after int64) iter.Seq[uint32] {
+	return func(yield func(uint32) bool) {
+		if s, ok := g.searchLive(f, after); ok {
+			s.each(yield)
+		}
+	}
+}
+
+// isWanted reports whether the version ref is live and expires late enough. A tuple without an expiry
+// always does, because the time of a command is at most maxTime.
+func (s *liveSearch) isWanted(ref uint32) bool { return s.g.liveUntil(ref) > s.after }
+
+// eachKey calls yield with the suffix of each key in one of the orders that has a tuple for the search.
+// It returns false if yield has done so, and so do the other methods that call a function.
+func (s *liveSearch) eachKey(orders []keyOrder, yield func(suffix uint32) bool) bool {
+	p := pattern{
+		partObject: uint32(s.object), partSubject: uint32(s.subject), partType: uint32(s.shapes.typ), partRelation: uint32(s.shapes.relation),
+		partSubjectType: uint32(s.shapes.subjectType), partSubjectRelation: uint32(s.shapes.subjectRelation),
+	}
+	if s.shapes.noUsersets {
+		p[partSubjectRelation] = uint32(SymWildcard)
+	}
+	return s.g.live.each(prefixOf(orders, &p), s.after, func(n *treeNode) bool { return yield(n.key.suffix()) })
+}
+
+// hasShape reports whether a search without IDs finds a tuple.
+func (s *liveSearch) hasShape() bool {
+	g := s.g
+	if !s.eachKey(shapeOrders, func(uint32) bool { return false }) {
+		return true
+	}
+	// The index lacks the expiring tuples of the last, incomplete segment.
+	for ref := g.versions.len(); ref%segmentLen != 0; ref-- {
+		if s.isWanted(ref) && s.shapes.selects(g.syms.Shape(g.versions.at(ref).shape)) {
+			return true
+		}
+	}
+	return false
+}
+
+// each calls yield once for each tuple of a search with at least one ID.
+func (s *liveSearch) each(yield func(ref uint32) bool) bool {
+	switch {
+	case s.subject == 0:
+		return s.eachOf(s.object, forward, yield)
+	case s.object == 0:
+		return s.eachOf(s.subject, reverse, yield)
+	}
+	return s.eachOfPair(yield)
+}
+
+// eachScannedRow calls yield for the matching rows of obj in the direction dir, except for overflow rows.
+func (s *liveSearch) eachScannedRow(obj ObjectID, dir direction, yield func(rowKey) bool) bool {
+	p, at := s.g.objects.at(obj)
+	for i := range min(p.rowCount(at), scannedRows) {
+		s.g.steps++
+		key := p.keyAt(at, i)
+		if key.dir() == dir && s.shapes.selects(s.g.syms.Shape(key.shape())) && !yield(key) {
+			return false
+		}
+	}
+	return true
+}
+
+// eachOf calls yield for the wanted tuples in obj's rows with the direction dir.
+func (s *liveSearch) eachOf(obj ObjectID, dir direction, yield func(ref uint32) bool) bool {
+	g := s.g
+	more := s.eachScannedRow(obj, dir, func(key rowKey) bool {
+		row := g.row(obj, key)
+		// The index lacks the last, incomplete segment.
+		if !s.eachInSegment(&row, row.n/segmentLen, yield) {
+			return false
+		}
+		prefix := []uint32{uint32(keyLongRow), uint32(obj), uint32(key)}
+		return row.n < segmentLen || g.live.each(prefix, s.after, func(n *treeNode) bool {
+			return s.eachInSegment(&row, int32(n.key[len(prefix)]), yield)
+		})
+	})
+	if !more || !g.hasOverflow(obj) {
+		return more
+	}
+	return s.eachKey(rowOrders[dir], func(first uint32) bool {
+		row := g.row(g.versions.at(first).row(dir))
+		return s.eachInSegment(&row, row.indexOf(first)/segmentLen, yield)
+	})
+}
+
+// eachInSegment calls yield for the wanted tuples in one segment of a row, newest first.
+func (s *liveSearch) eachInSegment(row *postings, segment int32, yield func(ref uint32) bool) bool {
+	first := segment * segmentLen
+	for i := min(first+segmentLen, row.n) - 1; i >= first; i-- {
+		ref := row.at(i).ref()
+		if s.isWanted(ref) && !yield(ref) {
+			return false
+		}
+	}
+	return true
+}
+
+// eachOfPair calls yield for the wanted tuples between s.object and s.subject. Each of them is in a
+// scanned row of the object, or else in a scanned row of the subject, or else in the index.
+func (s *liveSearch) eachOfPair(yield func(ref uint32) bool) bool {
+	visit := func(key rowKey) bool {
+		ref := s.pairRef(key.shape())
+		return ref == 0 || yield(ref)
+	}
+	more := s.eachScannedRow(s.object, forward, visit)
+	if !more || !s.g.hasOverflow(s.object) {
+		return more
+	}
+	p, at := s.g.objects.at(s.object)
+	more = s.eachScannedRow(s.subject, reverse, func(key rowKey) bool {
+		return !p.isOverflow(at, keyOf(key.shape(), forward)) || visit(key)
+	})
+	return more && s.eachKey(pairOrders, yield)
+}
+
+// pairRef returns the reference of the wanted tuple with the given shape between s.object and s.subject,
+// or 0 if there is none.
+func (s *liveSearch) pairRef(shape ShapeID) uint32 {
+	ref := s.g.newest(s.object, shape, s.subject)
+	if ref == 0 || !s.isWanted(ref) {
+		return 0
+	}
+	return ref
+}
+
+// hasOverflow reports whether obj has overflow rows.
+func (g *generation) hasOverflow(obj ObjectID) bool {
+	p, at := g.objects.at(obj)
+	return p.rowCount(at) > scannedRows
+}
+
+// lastRowChange returns the revision of the newest change to a tuple with the given object and relation.
+// It may return 0 if that change is at or below the horizon.
+func (g *generation) lastRowChange(object tuple.Object, relation string) uint64 {
+	if object.ID == "" || relation == "" {
+		return 0
+	}
+	s, ok := g.searchLive(&tuple.Filter{Type: object.Type, ID: object.ID, Relation: relation}, 0)
+	if !ok {
+		return 0
+	}
+	last := uint64(g.live.get(changedKey(s.object, s.shapes.relation)))
+	s.eachScannedRow(s.object, forward, func(key rowKey) bool {
+		c, _ := g.countersOfRow(s.object, key)
+		last = max(last, c.changed)
+		return true
+	})
+	return last
+}

@@ -1,0 +1,119 @@
+package store
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// These constants limit the tuple versions that PreNoneWritten reads. A command may read freeScan of
+// them, and scanPerUpdate more for each of its updates. It takes the rest from its tenant's scan
+// credit, to which each new version adds scanPerUpdate, up to maxScanCredit.
+const (
+	freeScan      = 256
+	scanPerUpdate = 8
+	maxScanCredit = 1 << 20
+)
+
+// addScanCredit adds the credit for n new tuple versions.
+func (g *generation) addScanCredit(n uint32) {
+	g.scanCredit = min(g.scanCredit+scanPerUpdate*int(n), maxScanCredit)
+}
+
+// lastWritten returns the revision that created the newest live tuple that matches f, or 0 if that
+// revision is not after since. since must not be below the horizon. updates is the number of the
+// command's updates. ok is false if the tenant lacks the scan credit.
+//
+// The credit is replicated state. It is safe to decide by it, because it counts only live tuples and
+// versions above the horizon, which all nodes have.
+func (g *generation) lastWritten(f *tuple.Filter, since uint64, updates int) (rev uint64, ok bool) {
+	old, _ := g.limit(since) // cannot fail above the horizon
+	excess := int(g.versions.len()-old) - freeScan - scanPerUpdate*updates
+	newest, isKnown := uint32(0), false
+	if excess > 0 {
+		// A deletion by filter names the tuples that match, so they are rarely many more than its updates.
+		newest, isKnown = g.newestAmongFew(f, freeScan+updates)
+	}
+	if !isKnown {
+		if excess > g.scanCredit {
+			return 0, false
+		}
+		g.scanCredit -= max(excess, 0)
+		g.steps += int(g.versions.len() - old)
+		newest = g.newestMatch(f, old, g.versions.len(), newestRevision)
+	}
+	if newest <= old {
+		return 0, true
+	}
+	return g.log.createdAt(newest), true
+}
+
+// newestRevision is later than every revision that can be applied.
+const newestRevision = ^uint64(0)
+
+// newestAmongFew returns the reference of the newest live tuple that matches f, or 0 if there is none. ok
+// is false if the index cannot list these tuples, or if there are more than maxCount of them.
+func (g *generation) newestAmongFew(f *tuple.Filter, maxCount int) (newest uint32, ok bool) {
+	if !isIndexed(f) || f.ID == "" && f.SubjectID == "" {
+		return 0, false
+	}
+	for ref := range g.liveRefs(f, 0) {
+		maxCount--
+		if maxCount < 0 {
+			return 0, false
+		}
+		newest = max(newest, ref)
+	}
+	return newest, true
+}
+
+// newestMatch returns the highest reference in (after, until] whose version matches f and has not ended
+// by rev, or 0 if there is none. Readers may call it.
+func (g *generation) newestMatch(f *tuple.Filter, after, until uint32, rev uint64) uint32 {
+	shapes, ok := g.shapeFilter(*f)
+	// Neighboring versions often have the same shape.
+	shape, isSelected := ShapeID(0), false
+	for ref := until; ok && ref > after; ref-- {
+		ver := g.versions.at(ref)
+		if ver.shape != shape {
+			shape = ver.shape
+			isSelected = shapes.selects(g.syms.Shape(shape))
+		}
+		if isSelected && !g.hasEndedBy(ver, rev) && g.matchesIDs(f, ver) {
+			return ref
+		}
+	}
+	return 0
+}
+
+// matchesIDs reports whether the IDs of ver's object and subject match f.
+func (g *generation) matchesIDs(f *tuple.Filter, ver *storedVersion) bool {
+	_, object := g.objectName(ver.object)
+	if f.ID != "" && f.ID != object || !strings.HasPrefix(object, f.IDPrefix) {
+		return false
+	}
+	_, subject := g.objectName(ver.subject)
+	return f.SubjectID == "" || f.SubjectID == subject
+}
+
+// HasWritten reports whether v shows a tuple that matches f and was written after the revision since.
+// If it does not, a PreNoneWritten can use v's revision in place of since, and has less to read.
+//
+// HasWritten reads all tuple versions after since. It calls pause before every ScanStep of them, and
+// stops if pause returns an error. The error is that of pause, or wraps ErrHorizon.
+func (v View) HasWritten(f tuple.Filter, since uint64, pause func() error) (bool, error) {
+	old, ok := v.g.limit(since)
+	if !ok || since < v.horizon {
+		return false, fmt.Errorf("%w: %d", ErrHorizon, since)
+	}
+	for ; old < v.limit; old += ScanStep {
+		if err := pause(); err != nil {
+			return false, err
+		}
+		if v.g.newestMatch(&f, old, min(old+ScanStep, v.limit), v.rev) != 0 {
+			return true, nil
+		}
+	}
+	return false, nil
+}
