@@ -299,7 +299,7 @@ const (
 	// node failed. Choose another voter, or try again later.
 	ReasonHeirFailed Reason = "HEIR_FAILED"
 	// ReasonNodeUnhealthy has the code FAILED_PRECONDITION. The node that should become the leader
-	// has an alarm and must not lead for now. Choose another voter, or repair the node.
+	// has an alarm, or still replays its log. Choose another voter, or try again later.
 	ReasonNodeUnhealthy Reason = "NODE_UNHEALTHY"
 	// ReasonOperationRefused has the code FAILED_PRECONDITION. The leader has refused the operation
 	// for a reason that this node's version does not know. Do what the message says.

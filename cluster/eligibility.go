@@ -50,7 +50,7 @@ const (
 // lastResortTimeouts is how many election timeouts a node with leadAsLastResort leaves to the others.
 const lastResortTimeouts = 3
 
-var errIneligible = errors.New("this node is unhealthy and must not lead for now")
+var errIneligible = errors.New("this node must not lead for now")
 
 // restrict adds or replaces the reason with the given cause. Callers may repeat the call.
 func (e *eligibility) restrict(cause member.AlarmCause, r restriction) {
@@ -97,10 +97,17 @@ func (n *Node) isEligible() bool {
 	}
 }
 
-// admitTransfer refuses a transfer of leadership to this node while it should not lead.
+// maxSuccessorBacklog is how many committed entries a node may still have to apply when leadership is
+// transferred to it. A new leader accepts no writes until it has applied them.
+const maxSuccessorBacklog = 2048
+
+// admitTransfer refuses a transfer of leadership to this node while it should not lead, or replays a long log.
 func (n *Node) admitTransfer(rpc raft.RPC) error {
 	_, isTransfer := rpc.Command.(*raft.TimeoutNowRequest)
-	if isTransfer && n.eligibility.strictest() != unrestricted {
+	if !isTransfer {
+		return nil
+	}
+	if n.eligibility.strictest() != unrestricted || n.CommittedCommand() > n.store.Revision()+maxSuccessorBacklog {
 		return errIneligible
 	}
 	return nil

@@ -479,11 +479,7 @@ func (n *Node) Close() error {
 }
 
 func (n *Node) close() error {
-	if n.IsLeader() && len(n.voters()) > 1 {
-		if err := n.transferLeadership(""); err != nil {
-			n.log.Warn("transfer leadership", "err", err)
-		}
-	}
+	n.handOver()
 	close(n.stop)
 	// Raft never answers requests that are pending when it shuts down, so
 	// everything that waits for it must end first.

@@ -92,8 +92,8 @@ func (n *Node) transferLeadership(to string) error {
 	case err == nil:
 		return nil
 	case isRefusedAsIneligible(err):
-		return &RefusedError{apierr.NodeUnhealthy, fmt.Sprintf("node %s is unhealthy and must not lead for now", target.ID),
-			"choose another node, or repair this one; \"pemba cluster status\" shows its alarm"}
+		return &RefusedError{apierr.NodeUnhealthy, fmt.Sprintf("node %s must not lead for now, because it has an alarm or still replays its log", target.ID),
+			"choose another node; \"pemba cluster status\" shows the alarms"}
 	case errors.Is(err, raft.ErrNotLeader):
 		return notProposed(fmt.Errorf("%w: %w", ErrNotLeader, err))
 	case isTransferring(err):

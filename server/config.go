@@ -116,6 +116,7 @@ type Config struct {
 	AuditSize int64
 
 	// ShutdownTimeout is how long open requests may take to finish when the server closes. The
+	// rest of that time may be used for a snapshot, which shortens the next start. The
 	// default is 10 s. With a negative value, they are canceled at once.
 	ShutdownTimeout time.Duration
 

@@ -306,11 +306,19 @@ func startNode(ctx context.Context, c cluster.Config, start func(cluster.Config)
 // serve closes the node, unless the node has failed, because closing a failed node could hang.
 func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, listener net.Listener) (err error) {
 	c := &s.config
+	stoppedAt := make(chan time.Time, 1)
+	forgetStop := context.AfterFunc(ctx, func() { stoppedAt <- time.Now() })
+	defer forgetStop()
 	defer func() {
 		if errors.Is(err, ErrFailed) {
 			return
 		}
-		if closeErr := node.Close(); err == nil && closeErr != nil {
+		// After an orderly stop, the node may use the rest of the shutdown timeout for a snapshot.
+		deadline := time.Now()
+		if err == nil && ctx.Err() != nil {
+			deadline = (<-stoppedAt).Add(c.ShutdownTimeout)
+		}
+		if closeErr := node.Shutdown(deadline); err == nil && closeErr != nil {
 			err = fmt.Errorf("close %s: %w", c.DataDir, closeErr)
 		}
 	}()

@@ -299,7 +299,7 @@ const (
 	// failed. Choose another voter, or try again later.
 	HeirFailed Reason = "HEIR_FAILED"
 	// NodeUnhealthy has the code FAILED_PRECONDITION. The node that should become the leader has an
-	// alarm and must not lead for now. Choose another voter, or repair the node.
+	// alarm, or still replays its log. Choose another voter, or try again later.
 	NodeUnhealthy Reason = "NODE_UNHEALTHY"
 	// OperationRefused has the code FAILED_PRECONDITION. The leader has refused the operation for a
 	// reason that this node's version does not know. Do what the message says.

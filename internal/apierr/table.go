@@ -201,7 +201,7 @@ var sections = []Section{
 		{"HEIR_FAILED", CodeFailedPrecondition,
 			"An earlier transfer of leadership to this node failed. Choose another voter, or try again later."},
 		{"NODE_UNHEALTHY", CodeFailedPrecondition,
-			"The node that should become the leader has an alarm and must not lead for now. Choose another voter, or repair the node."},
+			"The node that should become the leader has an alarm, or still replays its log. Choose another voter, or try again later."},
 		{"OPERATION_REFUSED", CodeFailedPrecondition,
 			"The leader has refused the operation for a reason that this node's version does not know. Do what the message says."},
 	}},

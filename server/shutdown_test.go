@@ -1,0 +1,42 @@
+package server
+
+import (
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestServer_TakesASnapshotWhenItCloses(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s, err := Open(t.Context(), Config{DataDir: dir, Log: discard, ShutdownTimeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	send := func(method, body string) {
+		t.Helper()
+		response, err := http.Post("http://"+s.Addr()+"/pemba.v1."+method, "application/json", strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		if response.StatusCode != http.StatusOK {
+			t.Fatalf("%s: got %s, want 200 OK", method, response.Status)
+		}
+	}
+	// Each schema adds 128 KiB to the log.
+	for i := range 10 {
+		send("SchemaService/WriteSchema", fmt.Sprintf(`{"schema": "// %s %d\ndefinition user {}"}`, strings.Repeat("x", 128<<10), i))
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	got, err := filepath.Glob(filepath.Join(dir, "snapshots", "*", "state.bin"))
+	if err != nil || len(got) != 1 {
+		t.Errorf("got the snapshots %v and %v, want one", got, err)
+	}
+}
