@@ -24,7 +24,6 @@ import (
 // counters directly.
 type metricSources struct {
 	version  string
-	meter    *telemetry.Meter
 	guard    *guard.Server
 	service  *authz.Service
 	checker  *check.Checker
@@ -38,6 +37,7 @@ type metricSources struct {
 	joining func() error
 
 	// Each of the following fields is nil if its feature is not configured.
+	meter     *telemetry.Meter
 	tls       *reloader[tlsServer]
 	nodeTLS   *reloader[nodeTLS]
 	callers   *callers
@@ -47,7 +47,9 @@ type metricSources struct {
 // collect reads all counters.
 func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	e := metricWriter{out}
-	e.requests(m.meter.Stats())
+	if m.meter != nil {
+		e.requests(m.meter.Stats())
+	}
 	e.limits(m.guard)
 	e.counter("pemba_requests_with_ignored_fields_total", "JSON requests to the APIs of SpiceDB and OpenFGA in which unknown fields were ignored.",
 		m.guard.RequestsWithIgnoredFields())

@@ -391,7 +391,9 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	guardServer := c.newGuard(guardConfig)
 	guardServer.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(guardServer.ServeHealth),
 		Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
-	native.Register(guardServer, native.Config{Service: service, Version: c.Version, BackupRecord: node.BackupRecord})
+	native.Register(guardServer, native.Config{
+		Service: service, Version: c.Version, BackupRecord: node.BackupRecord, Diagnose: diagnostics{c, m.metrics}.diagnose,
+	})
 	spicedb.Register(guardServer, spicedb.Config{Service: service, Version: c.Version})
 	openfga.Register(guardServer, openfga.Config{Service: service, ListLimit: c.OpenFGAListLimit})
 	authzen.Register(guardServer, authzen.Config{Service: service, PublicURL: c.publicURL()})

@@ -54,6 +54,8 @@ type monitor struct {
 	log *slog.Logger
 	// syncs measures the disk syncs of the Raft log.
 	syncs prometheus.Histogram
+	// metrics gathers all metrics, for the admin listener and for diagnostics.
+	metrics *prometheus.Registry
 
 	// admin serves metrics and probes, and meter measures requests. Both are nil if there is no
 	// admin listener.
@@ -79,6 +81,8 @@ func (s *Server) openMonitor(ctx context.Context) (*monitor, error) {
 		Name: "pemba_disk_sync_duration_seconds", Help: "Time to write and sync log entries, the term or the vote.",
 		Buckets: prometheus.ExponentialBuckets(0.000125, 2, 17), // up to 8 s
 	})
+	m.metrics = prometheus.NewRegistry()
+	m.metrics.MustRegister(m, m.syncs, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if c.OTLPEndpoint != "" {
 		var err error
 		m.tracer, m.flush, err = telemetry.Export(context.Background(), telemetry.ExportConfig{
@@ -95,9 +99,7 @@ func (s *Server) openMonitor(ctx context.Context) (*monitor, error) {
 	}
 	if listener != nil {
 		m.meter = &telemetry.Meter{}
-		metrics := prometheus.NewRegistry()
-		metrics.MustRegister(m, m.syncs, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-		m.admin = serveAdmin(listener, metrics, m.notReady, s.log)
+		m.admin = serveAdmin(listener, m.metrics, m.notReady, s.log)
 		s.adminAddr = listener.Addr().String()
 		s.log.Info("serving metrics and probes", "addr", s.adminAddr)
 	}

@@ -46,6 +46,7 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 		opscmd.NewConfigCommand(env.IO),
 		opscmd.NewHealthCommand(env.IO),
 		opscmd.NewClusterCommand(env),
+		opscmd.NewDebugCommand(env),
 		opscmd.NewBackupCommand(env),
 		opscmd.NewRestoreCommand(env),
 		benchcmd.NewBenchCommand(env))

@@ -18,6 +18,9 @@ type Config struct {
 	// scheduled.
 	BackupRecord func() []byte
 
+	// Diagnose answers ClusterService.Diagnose. Without it, that method is not implemented.
+	Diagnose DiagnoseFunc
+
 	// Heartbeat is the time after which a watch without changes sends its token.
 	// The default is 5 seconds.
 	Heartbeat time.Duration

@@ -76,6 +76,7 @@ var jsonRequests = map[string]string{
 	"TenantService/DiffTenants":         `{}`,
 	"AuditService/ReadAuditTrail":       `{"from": "no token"}`,
 	"ClusterService/Status":             `{}`,
+	"ClusterService/Diagnose":           `{}`,
 	"ClusterService/Discover":           `{}`,
 	"ClusterService/Backup":             `{}`,
 	"ClusterService/AddNode":            `{}`,

@@ -77,6 +77,8 @@ var (
 		"DemoteNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"TransferLeadership": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"HoldLevel":          {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		// Diagnose has a longer deadline, because a CPU profile takes time.
+		"Diagnose": {Kind: guard.KindRead, Scopes: authz.ScopeCluster, TimeoutFactor: 2},
 		// Backup has a longer deadline, because its client may be uploading to slow remote storage.
 		"Backup": {Kind: guard.KindRead, Scopes: authz.ScopeBackup, Interruptible: true, TimeoutFactor: 4},
 	}

@@ -18,6 +18,7 @@ type clusterServer struct {
 	base
 	version      string
 	backupRecord func() []byte // see Config.BackupRecord
+	diagnose     DiagnoseFunc  // see Config.Diagnose
 }
 
 // Status describes the cluster as this node sees it.

@@ -132,6 +132,7 @@ var homes = []home{
 	{"github.com/planetscale/vtprotobuf", []string{"proto"}}, // encodes checks faster than the protobuf library
 	{"go.opentelemetry.io/otel", []string{"internal/telemetry"}},
 	{"github.com/prometheus/client_golang", []string{"server"}},
+	{"github.com/prometheus/common", []string{"server"}}, // writes metrics as text
 	{"github.com/google/uuid", []string{"cluster", "internal/authz", "internal/validationfile", "client", "cmd", "bench", "internal/testing"}},
 	{"github.com/oklog/ulid", []string{"internal/authz"}},                          // generates the IDs of OpenFGA stores and models
 	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}},      // reads the memory limit of a container

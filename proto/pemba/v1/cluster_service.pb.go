@@ -84,6 +84,71 @@ func (NodeState) EnumDescriptor() ([]byte, []int) {
 	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{0}
 }
 
+// Diagnostic is a kind of information about a node.
+type Diagnostic int32
+
+const (
+	// Not valid.
+	Diagnostic_DIAGNOSTIC_UNSPECIFIED Diagnostic = 0
+	// The settings as text, one on each line. Texts that may be secret are omitted.
+	Diagnostic_DIAGNOSTIC_SETTINGS Diagnostic = 1
+	// The metrics in Prometheus's text format. Numbers replace the names of tenants, keys and callers.
+	Diagnostic_DIAGNOSTIC_METRICS Diagnostic = 2
+	// The stacks of all goroutines, in the format of pprof.
+	Diagnostic_DIAGNOSTIC_GOROUTINE_PROFILE Diagnostic = 3
+	// Where memory was allocated, in the format of pprof. It does not have the contents of the memory.
+	Diagnostic_DIAGNOSTIC_HEAP_PROFILE Diagnostic = 4
+	// Where processor time is spent, in the format of pprof. A node measures only one at a time.
+	Diagnostic_DIAGNOSTIC_CPU_PROFILE Diagnostic = 5
+)
+
+// Enum value maps for Diagnostic.
+var (
+	Diagnostic_name = map[int32]string{
+		0: "DIAGNOSTIC_UNSPECIFIED",
+		1: "DIAGNOSTIC_SETTINGS",
+		2: "DIAGNOSTIC_METRICS",
+		3: "DIAGNOSTIC_GOROUTINE_PROFILE",
+		4: "DIAGNOSTIC_HEAP_PROFILE",
+		5: "DIAGNOSTIC_CPU_PROFILE",
+	}
+	Diagnostic_value = map[string]int32{
+		"DIAGNOSTIC_UNSPECIFIED":       0,
+		"DIAGNOSTIC_SETTINGS":          1,
+		"DIAGNOSTIC_METRICS":           2,
+		"DIAGNOSTIC_GOROUTINE_PROFILE": 3,
+		"DIAGNOSTIC_HEAP_PROFILE":      4,
+		"DIAGNOSTIC_CPU_PROFILE":       5,
+	}
+)
+
+func (x Diagnostic) Enum() *Diagnostic {
+	p := new(Diagnostic)
+	*p = x
+	return p
+}
+
+func (x Diagnostic) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Diagnostic) Descriptor() protoreflect.EnumDescriptor {
+	return file_pemba_v1_cluster_service_proto_enumTypes[1].Descriptor()
+}
+
+func (Diagnostic) Type() protoreflect.EnumType {
+	return &file_pemba_v1_cluster_service_proto_enumTypes[1]
+}
+
+func (x Diagnostic) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Diagnostic.Descriptor instead.
+func (Diagnostic) EnumDescriptor() ([]byte, []int) {
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{1}
+}
+
 // StatusRequest selects what Status returns.
 type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1643,6 +1708,108 @@ func (x *HoldLevelResponse) GetLevel() int32 {
 	return 0
 }
 
+// DiagnoseRequest selects what Diagnose returns.
+type DiagnoseRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What to return. It is required.
+	Diagnostic Diagnostic `protobuf:"varint,1,opt,name=diagnostic,proto3,enum=pemba.v1.Diagnostic" json:"diagnostic,omitempty"`
+	// How long to measure, at most 30 seconds. It is required for DIAGNOSTIC_CPU_PROFILE, and must be
+	// absent otherwise.
+	Duration      *durationpb.Duration `protobuf:"bytes,2,opt,name=duration,proto3" json:"duration,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnoseRequest) Reset() {
+	*x = DiagnoseRequest{}
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnoseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnoseRequest) ProtoMessage() {}
+
+func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
+func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *DiagnoseRequest) GetDiagnostic() Diagnostic {
+	if x != nil {
+		return x.Diagnostic
+	}
+	return Diagnostic_DIAGNOSTIC_UNSPECIFIED
+}
+
+func (x *DiagnoseRequest) GetDuration() *durationpb.Duration {
+	if x != nil {
+		return x.Duration
+	}
+	return nil
+}
+
+// DiagnoseResponse is the requested information.
+type DiagnoseResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The content of a file.
+	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnoseResponse) Reset() {
+	*x = DiagnoseResponse{}
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnoseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnoseResponse) ProtoMessage() {}
+
+func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
+func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *DiagnoseResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 var File_pemba_v1_cluster_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_cluster_service_proto_rawDesc = "" +
@@ -1762,13 +1929,28 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x10HoldLevelRequest\x12\x18\n" +
 	"\arelease\x18\x01 \x01(\bR\arelease\")\n" +
 	"\x11HoldLevelResponse\x12\x14\n" +
-	"\x05level\x18\x01 \x01(\x05R\x05level*\x8a\x01\n" +
+	"\x05level\x18\x01 \x01(\x05R\x05level\"~\n" +
+	"\x0fDiagnoseRequest\x124\n" +
+	"\n" +
+	"diagnostic\x18\x01 \x01(\x0e2\x14.pemba.v1.DiagnosticR\n" +
+	"diagnostic\x125\n" +
+	"\bduration\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bduration\"&\n" +
+	"\x10DiagnoseResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data*\x8a\x01\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13NODE_STATE_FOLLOWER\x10\x01\x12\x18\n" +
 	"\x14NODE_STATE_CANDIDATE\x10\x02\x12\x15\n" +
 	"\x11NODE_STATE_LEADER\x10\x03\x12\x17\n" +
-	"\x13NODE_STATE_SHUTDOWN\x10\x042\x94\x05\n" +
+	"\x13NODE_STATE_SHUTDOWN\x10\x04*\xb4\x01\n" +
+	"\n" +
+	"Diagnostic\x12\x1a\n" +
+	"\x16DIAGNOSTIC_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13DIAGNOSTIC_SETTINGS\x10\x01\x12\x16\n" +
+	"\x12DIAGNOSTIC_METRICS\x10\x02\x12 \n" +
+	"\x1cDIAGNOSTIC_GOROUTINE_PROFILE\x10\x03\x12\x1b\n" +
+	"\x17DIAGNOSTIC_HEAP_PROFILE\x10\x04\x12\x1a\n" +
+	"\x16DIAGNOSTIC_CPU_PROFILE\x10\x052\xd7\x05\n" +
 	"\x0eClusterService\x12;\n" +
 	"\x06Status\x12\x17.pemba.v1.StatusRequest\x1a\x18.pemba.v1.StatusResponse\x12A\n" +
 	"\bDiscover\x12\x19.pemba.v1.DiscoverRequest\x1a\x1a.pemba.v1.DiscoverResponse\x12>\n" +
@@ -1780,7 +1962,8 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"DemoteNode\x12\x1b.pemba.v1.DemoteNodeRequest\x1a\x1c.pemba.v1.DemoteNodeResponse\x12_\n" +
 	"\x12TransferLeadership\x12#.pemba.v1.TransferLeadershipRequest\x1a$.pemba.v1.TransferLeadershipResponse\x12=\n" +
 	"\x06Backup\x12\x17.pemba.v1.BackupRequest\x1a\x18.pemba.v1.BackupResponse0\x01\x12D\n" +
-	"\tHoldLevel\x12\x1a.pemba.v1.HoldLevelRequest\x1a\x1b.pemba.v1.HoldLevelResponseB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
+	"\tHoldLevel\x12\x1a.pemba.v1.HoldLevelRequest\x1a\x1b.pemba.v1.HoldLevelResponse\x12A\n" +
+	"\bDiagnose\x12\x19.pemba.v1.DiagnoseRequest\x1a\x1a.pemba.v1.DiagnoseResponseB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
 	file_pemba_v1_cluster_service_proto_rawDescOnce sync.Once
@@ -1794,69 +1977,76 @@ func file_pemba_v1_cluster_service_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_cluster_service_proto_rawDescData
 }
 
-var file_pemba_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_pemba_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_pemba_v1_cluster_service_proto_goTypes = []any{
 	(NodeState)(0),                     // 0: pemba.v1.NodeState
-	(*StatusRequest)(nil),              // 1: pemba.v1.StatusRequest
-	(*StatusResponse)(nil),             // 2: pemba.v1.StatusResponse
-	(*Alarm)(nil),                      // 3: pemba.v1.Alarm
-	(*BackupStatus)(nil),               // 4: pemba.v1.BackupStatus
-	(*NodeStatus)(nil),                 // 5: pemba.v1.NodeStatus
-	(*Member)(nil),                     // 6: pemba.v1.Member
-	(*DiscoverRequest)(nil),            // 7: pemba.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 8: pemba.v1.DiscoverResponse
-	(*AddNodeRequest)(nil),             // 9: pemba.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),            // 10: pemba.v1.AddNodeResponse
-	(*RemoveNodeRequest)(nil),          // 11: pemba.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 12: pemba.v1.RemoveNodeResponse
-	(*PromoteNodeRequest)(nil),         // 13: pemba.v1.PromoteNodeRequest
-	(*PromoteNodeResponse)(nil),        // 14: pemba.v1.PromoteNodeResponse
-	(*DemoteNodeRequest)(nil),          // 15: pemba.v1.DemoteNodeRequest
-	(*DemoteNodeResponse)(nil),         // 16: pemba.v1.DemoteNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 17: pemba.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 18: pemba.v1.TransferLeadershipResponse
-	(*BackupRequest)(nil),              // 19: pemba.v1.BackupRequest
-	(*BackupResponse)(nil),             // 20: pemba.v1.BackupResponse
-	(*HoldLevelRequest)(nil),           // 21: pemba.v1.HoldLevelRequest
-	(*HoldLevelResponse)(nil),          // 22: pemba.v1.HoldLevelResponse
-	(*durationpb.Duration)(nil),        // 23: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),      // 24: google.protobuf.Timestamp
+	(Diagnostic)(0),                    // 1: pemba.v1.Diagnostic
+	(*StatusRequest)(nil),              // 2: pemba.v1.StatusRequest
+	(*StatusResponse)(nil),             // 3: pemba.v1.StatusResponse
+	(*Alarm)(nil),                      // 4: pemba.v1.Alarm
+	(*BackupStatus)(nil),               // 5: pemba.v1.BackupStatus
+	(*NodeStatus)(nil),                 // 6: pemba.v1.NodeStatus
+	(*Member)(nil),                     // 7: pemba.v1.Member
+	(*DiscoverRequest)(nil),            // 8: pemba.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 9: pemba.v1.DiscoverResponse
+	(*AddNodeRequest)(nil),             // 10: pemba.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),            // 11: pemba.v1.AddNodeResponse
+	(*RemoveNodeRequest)(nil),          // 12: pemba.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 13: pemba.v1.RemoveNodeResponse
+	(*PromoteNodeRequest)(nil),         // 14: pemba.v1.PromoteNodeRequest
+	(*PromoteNodeResponse)(nil),        // 15: pemba.v1.PromoteNodeResponse
+	(*DemoteNodeRequest)(nil),          // 16: pemba.v1.DemoteNodeRequest
+	(*DemoteNodeResponse)(nil),         // 17: pemba.v1.DemoteNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 18: pemba.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 19: pemba.v1.TransferLeadershipResponse
+	(*BackupRequest)(nil),              // 20: pemba.v1.BackupRequest
+	(*BackupResponse)(nil),             // 21: pemba.v1.BackupResponse
+	(*HoldLevelRequest)(nil),           // 22: pemba.v1.HoldLevelRequest
+	(*HoldLevelResponse)(nil),          // 23: pemba.v1.HoldLevelResponse
+	(*DiagnoseRequest)(nil),            // 24: pemba.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),           // 25: pemba.v1.DiagnoseResponse
+	(*durationpb.Duration)(nil),        // 26: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),      // 27: google.protobuf.Timestamp
 }
 var file_pemba_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.v1.StatusResponse.state:type_name -> pemba.v1.NodeState
-	23, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
-	6,  // 2: pemba.v1.StatusResponse.members:type_name -> pemba.v1.Member
-	5,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
-	4,  // 4: pemba.v1.StatusResponse.backup:type_name -> pemba.v1.BackupStatus
-	3,  // 5: pemba.v1.StatusResponse.alarms:type_name -> pemba.v1.Alarm
-	24, // 6: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
+	26, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
+	7,  // 2: pemba.v1.StatusResponse.members:type_name -> pemba.v1.Member
+	6,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
+	5,  // 4: pemba.v1.StatusResponse.backup:type_name -> pemba.v1.BackupStatus
+	4,  // 5: pemba.v1.StatusResponse.alarms:type_name -> pemba.v1.Alarm
+	27, // 6: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
 	0,  // 7: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
-	23, // 8: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
-	3,  // 9: pemba.v1.NodeStatus.alarms:type_name -> pemba.v1.Alarm
-	1,  // 10: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
-	7,  // 11: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
-	9,  // 12: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
-	11, // 13: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
-	13, // 14: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
-	15, // 15: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
-	17, // 16: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
-	19, // 17: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
-	21, // 18: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
-	2,  // 19: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
-	8,  // 20: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
-	10, // 21: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
-	12, // 22: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
-	14, // 23: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
-	16, // 24: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
-	18, // 25: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
-	20, // 26: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
-	22, // 27: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
-	19, // [19:28] is the sub-list for method output_type
-	10, // [10:19] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	26, // 8: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
+	4,  // 9: pemba.v1.NodeStatus.alarms:type_name -> pemba.v1.Alarm
+	1,  // 10: pemba.v1.DiagnoseRequest.diagnostic:type_name -> pemba.v1.Diagnostic
+	26, // 11: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
+	2,  // 12: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
+	8,  // 13: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
+	10, // 14: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
+	12, // 15: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
+	14, // 16: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
+	16, // 17: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
+	18, // 18: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
+	20, // 19: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
+	22, // 20: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
+	24, // 21: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
+	3,  // 22: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
+	9,  // 23: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
+	11, // 24: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
+	13, // 25: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
+	15, // 26: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
+	17, // 27: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
+	19, // 28: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
+	21, // 29: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
+	23, // 30: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
+	25, // 31: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
+	22, // [22:32] is the sub-list for method output_type
+	12, // [12:22] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_cluster_service_proto_init() }
@@ -1869,8 +2059,8 @@ func file_pemba_v1_cluster_service_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_cluster_service_proto_rawDesc), len(file_pemba_v1_cluster_service_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   22,
+			NumEnums:      2,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,7 @@ const (
 	ClusterService_TransferLeadership_FullMethodName = "/pemba.v1.ClusterService/TransferLeadership"
 	ClusterService_Backup_FullMethodName             = "/pemba.v1.ClusterService/Backup"
 	ClusterService_HoldLevel_FullMethodName          = "/pemba.v1.ClusterService/HoldLevel"
+	ClusterService_Diagnose_FullMethodName           = "/pemba.v1.ClusterService/Diagnose"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -59,6 +60,9 @@ type ClusterServiceClient interface {
 	// HoldLevel stops the cluster's feature level from rising until the hold is released. While the
 	// level is held, upgraded members can go back to the previous version.
 	HoldLevel(ctx context.Context, in *HoldLevelRequest, opts ...grpc.CallOption) (*HoldLevelResponse, error)
+	// Diagnose returns the settings, the metrics or a profile of this node. The result contains no
+	// tuples, no IDs from requests and no secrets. It works even if the node is not ready.
+	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -168,6 +172,16 @@ func (c *clusterServiceClient) HoldLevel(ctx context.Context, in *HoldLevelReque
 	return out, nil
 }
 
+func (c *clusterServiceClient) Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiagnoseResponse)
+	err := c.cc.Invoke(ctx, ClusterService_Diagnose_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -197,6 +211,9 @@ type ClusterServiceServer interface {
 	// HoldLevel stops the cluster's feature level from rising until the hold is released. While the
 	// level is held, upgraded members can go back to the previous version.
 	HoldLevel(context.Context, *HoldLevelRequest) (*HoldLevelResponse, error)
+	// Diagnose returns the settings, the metrics or a profile of this node. The result contains no
+	// tuples, no IDs from requests and no secrets. It works even if the node is not ready.
+	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -233,6 +250,9 @@ func (UnimplementedClusterServiceServer) Backup(*BackupRequest, grpc.ServerStrea
 }
 func (UnimplementedClusterServiceServer) HoldLevel(context.Context, *HoldLevelRequest) (*HoldLevelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method HoldLevel not implemented")
+}
+func (UnimplementedClusterServiceServer) Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Diagnose not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -410,6 +430,24 @@ func _ClusterService_HoldLevel_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_Diagnose_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiagnoseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).Diagnose(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_Diagnose_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).Diagnose(ctx, req.(*DiagnoseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -448,6 +486,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "HoldLevel",
 			Handler:    _ClusterService_HoldLevel_Handler,
+		},
+		{
+			MethodName: "Diagnose",
+			Handler:    _ClusterService_Diagnose_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

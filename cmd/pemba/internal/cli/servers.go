@@ -39,6 +39,9 @@ type Servers struct {
 	// tls is set if the connections use TLS.
 	tls bool
 
+	// checkAddr returns an error if the key must not be sent to an address.
+	checkAddr func(addr string) error
+
 	// age records whether an answer came from stale data.
 	age dataAge
 }
@@ -67,11 +70,33 @@ func (env *Env) Dial() (*Servers, error) {
 	}
 	s.Options = append(s.Options, grpc.WithStatsHandler(&s.age))
 	s.tls = env.TLS.isEnabled()
+	s.checkAddr = func(addr string) error {
+		if env.Key == "" && env.KeyFile == "" {
+			return nil
+		}
+		return env.CheckTransport("key", []string{addr})
+	}
 	s.pool, err = failover.Open(failover.Config{Addrs: s.Addrs, DialOptions: s.Options})
 	if err != nil {
 		return nil, fmt.Errorf("--addr: %w", err)
 	}
 	return s, nil
+}
+
+// DialOnly returns Servers with the options of s that send all requests to addr, which need not be in
+// --addr. It may be called concurrently. The caller must call Close.
+func (s *Servers) DialOnly(addr string) (*Servers, error) {
+	if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
+		return nil, fmt.Errorf("the address %q is not HOST:PORT", addr)
+	}
+	if err := s.checkAddr(addr); err != nil {
+		return nil, err
+	}
+	pool, err := failover.Open(failover.Config{Addrs: []string{addr}, DialOptions: s.Options})
+	if err != nil {
+		return nil, err
+	}
+	return &Servers{Addrs: []string{addr}, Options: s.Options, Timeout: s.Timeout, pool: pool, tls: s.tls, checkAddr: s.checkAddr}, nil
 }
 
 // Close closes the connections.

@@ -1,0 +1,221 @@
+package opscmd
+
+import (
+	"archive/tar"
+	"cmp"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A bundle is the content of the archive of "pemba debug bundle". Its exported fields form bundle.json.
+type bundle struct {
+	Time time.Time `json:"time"`
+	// Version is the version of the program that has collected the bundle.
+	Version string `json:"version"`
+	// Missing says what could not be collected, and why.
+	Missing []string `json:"missing"`
+
+	// files maps paths in the archive to their contents.
+	files map[string][]byte
+}
+
+// A bundleNode collects the files of one node. It is not safe for concurrent use.
+type bundleNode struct {
+	addr string
+	// server is nil if the node cannot be asked.
+	server *cli.Servers
+	// status is nil if the node has not reported one.
+	status  *pb.StatusResponse
+	files   map[string][]byte
+	missing []string
+}
+
+// collect asks the nodes in --addr and, unless o.alone is set, the other members that they name.
+func (b *bundle) collect(ctx context.Context, s *cli.Servers, o bundleOptions) {
+	b.Missing = []string{}
+	b.files = map[string][]byte{}
+	nodes := openBundleNodes(ctx, s, s.Addrs)
+	if !o.alone {
+		addrs, missing := otherMembers(nodes)
+		b.Missing = append(b.Missing, missing...)
+		nodes = append(nodes, openBundleNodes(ctx, s, addrs)...)
+	}
+
+	var wg sync.WaitGroup
+	// Several addresses may lead to one node, which cannot measure two CPU profiles at once.
+	isAsked := map[string]bool{}
+	for _, n := range nodes {
+		if n.server == nil {
+			continue
+		}
+		defer n.server.Close()
+		id := n.status.GetClusterId() + " " + n.status.GetNodeId()
+		if n.status == nil || !isAsked[id] {
+			wg.Go(func() { n.collectDiagnostics(ctx, o.cpuProfile) })
+		}
+		isAsked[id] = true
+	}
+	wg.Wait()
+
+	for _, n := range nodes {
+		b.Missing = append(b.Missing, n.missing...)
+		for name, data := range n.files {
+			b.files[n.directory()+"/"+name] = data
+		}
+	}
+}
+
+// openBundleNodes connects to the nodes at addrs, and collects their status.
+func openBundleNodes(ctx context.Context, s *cli.Servers, addrs []string) []*bundleNode {
+	var nodes []*bundleNode
+	var wg sync.WaitGroup
+	for _, addr := range addrs {
+		n := &bundleNode{addr: addr, files: map[string][]byte{}}
+		nodes = append(nodes, n)
+		wg.Go(func() { n.open(ctx, s) })
+	}
+	wg.Wait()
+	return nodes
+}
+
+// otherMembers returns the client addresses of the members that the status of nodes names, and that are
+// not among nodes. It also describes the members whose address is unknown.
+func otherMembers(nodes []*bundleNode) (addrs, missing []string) {
+	others := map[string]*pb.NodeStatus{}
+	for _, n := range nodes {
+		for _, m := range n.status.GetNodes() {
+			if others[m.GetId()].GetClientAddress() == "" {
+				others[m.GetId()] = m
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(others)) {
+		addr := others[id].GetClientAddress()
+		switch {
+		case slices.ContainsFunc(nodes, func(n *bundleNode) bool { return n.status.GetNodeId() == id || n.addr == addr }):
+			// It has been asked already.
+		case addr == "":
+			missing = append(missing, fmt.Sprintf("node %s: the other nodes cannot tell its client address: %s", id, problemText(others[id].GetProblem())))
+		default:
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs, missing
+}
+
+// open connects to the node and collects its status. It leaves n.server nil if further requests are pointless.
+func (n *bundleNode) open(ctx context.Context, s *cli.Servers) {
+	server, err := s.DialOnly(n.addr)
+	if err != nil {
+		n.noteMissing("all files", err)
+		return
+	}
+	status, err := cli.Call(ctx, server.Once, pb.NewClusterServiceClient, pb.ClusterServiceClient.Status, &pb.StatusRequest{Nodes: true})
+	if slices.Contains([]codes.Code{codes.Unavailable, codes.Unauthenticated, codes.PermissionDenied}, cli.CodeOf(err)) {
+		n.noteMissing("all files", err)
+		server.Close()
+		return
+	}
+	// A node whose status hangs may still return the stacks that show why.
+	n.server = server
+	if err != nil {
+		n.noteMissing("status.json", err)
+		return
+	}
+	n.status = status
+	if status.GetBackup().GetError() != "" {
+		// The error may quote the URL or the credentials of the storage.
+		status.Backup.Error = "(omitted)"
+	}
+	text, err := protojson.MarshalOptions{Multiline: true, UseProtoNames: true, EmitDefaultValues: true}.Marshal(status)
+	if err != nil {
+		n.noteMissing("status.json", err)
+		return
+	}
+	n.files["status.json"] = text
+}
+
+// bundleFiles lists the diagnostics of a node in the order of their collection.
+var bundleFiles = []struct {
+	name string
+	kind pb.Diagnostic
+}{
+	{"goroutine.pprof", pb.Diagnostic_DIAGNOSTIC_GOROUTINE_PROFILE},
+	{"settings.txt", pb.Diagnostic_DIAGNOSTIC_SETTINGS},
+	{"metrics.txt", pb.Diagnostic_DIAGNOSTIC_METRICS},
+	{"heap.pprof", pb.Diagnostic_DIAGNOSTIC_HEAP_PROFILE},
+	{"cpu.pprof", pb.Diagnostic_DIAGNOSTIC_CPU_PROFILE},
+}
+
+// collectDiagnostics requests each of bundleFiles by itself, so that one that hangs costs no others.
+func (n *bundleNode) collectDiagnostics(ctx context.Context, cpuProfile time.Duration) {
+	for _, f := range bundleFiles {
+		request := &pb.DiagnoseRequest{Diagnostic: f.kind}
+		if f.kind == pb.Diagnostic_DIAGNOSTIC_CPU_PROFILE {
+			if cpuProfile == 0 {
+				continue
+			}
+			request.Duration = durationpb.New(cpuProfile)
+			n.server.Timeout += cpuProfile
+		}
+		reply, err := cli.Call(ctx, n.server.Once, pb.NewClusterServiceClient, pb.ClusterServiceClient.Diagnose, request)
+		switch {
+		case err == nil:
+			n.files[f.name] = reply.GetData()
+		case len(n.files) == 0 && cli.IsUnreachable(err):
+			n.noteMissing("all other files", err)
+			return
+		default:
+			n.noteMissing(f.name, err)
+		}
+	}
+}
+
+func (n *bundleNode) noteMissing(what string, err error) {
+	n.missing = append(n.missing, fmt.Sprintf("%s of %s: %s", what, n.addr, cli.OneLine(cli.FormatError(err))))
+}
+
+var unsafeInPath = regexp.MustCompile(`[^a-zA-Z0-9._-]+`)
+
+// directory returns the name of the node's directory in the archive. A server chooses its ID and the
+// addresses of other members, so the name must not trust them.
+func (n *bundleNode) directory() string {
+	return unsafeInPath.ReplaceAllString(cmp.Or(n.status.GetNodeId(), "unknown")+"-at-"+n.addr, "_")
+}
+
+// writeArchive writes bundle.json and the files of the nodes in the format tar.gz.
+func (b *bundle) writeArchive(out io.Writer) error {
+	manifest, err := json.MarshalIndent(b, "", "  ")
+	if err != nil {
+		return err
+	}
+	b.files["bundle.json"] = append(manifest, '\n')
+	compressed := gzip.NewWriter(out)
+	archive := tar.NewWriter(compressed)
+	for _, name := range slices.Sorted(maps.Keys(b.files)) {
+		data := b.files[name]
+		if err := archive.WriteHeader(&tar.Header{Name: "pemba-debug/" + name, Mode: 0o600, Size: int64(len(data)), ModTime: b.Time}); err != nil {
+			return err
+		}
+		if _, err := archive.Write(data); err != nil {
+			return err
+		}
+	}
+	return errors.Join(archive.Close(), compressed.Close())
+}

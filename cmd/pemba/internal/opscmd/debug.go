@@ -1,0 +1,93 @@
+package opscmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/api/native"
+)
+
+// NewDebugCommand returns the command "pemba debug" with its subcommands.
+func NewDebugCommand(env *cli.Env) *cobra.Command {
+	cmd := cli.Group("debug", "Collect information for finding faults")
+	cmd.AddCommand(newBundleCommand(env))
+	return cmd
+}
+
+type bundleOptions struct {
+	out string
+	// alone limits the bundle to the nodes in --addr.
+	alone bool
+	// cpuProfile is how long each node measures its processor time, or 0 for no CPU profile.
+	cpuProfile time.Duration
+}
+
+func newBundleCommand(env *cli.Env) *cobra.Command {
+	var o bundleOptions
+	cmd := env.ClusterCommand(&cobra.Command{
+		Use:   "bundle",
+		Short: "Collect the status, settings, metrics and profiles of the nodes in one archive",
+		Long: `Collect the status, the settings, the metrics and the profiles of the nodes in a tar.gz
+file, and print its name. The command asks the nodes in --addr, and all members that
+these can reach. It needs the scope "cluster", but neither a leader nor ready nodes.
+
+The archive contains no tuples, no IDs from requests, no secrets and no logs. It does
+contain the IDs, addresses and data directories of the nodes.
+
+If something cannot be collected, the command says why, and so does bundle.json in the
+archive. The exit status is then 1, or 2 if no node has answered at all.`,
+		Example: `  pemba debug bundle
+  pemba debug bundle --alone --addr n2:50051 --cpu-profile 30s --out n2.tar.gz`,
+		Args: cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return runBundle(ctx, env.IO, s, o) })
+	cmd.Flags().StringVar(&o.out, "out", "", "write the archive to this `FILE` (default: pemba-debug-TIME.tar.gz)")
+	cmd.Flags().BoolVar(&o.alone, "alone", false, "ask only the nodes in --addr")
+	cmd.Flags().DurationVar(&o.cpuProfile, "cpu-profile", 5*time.Second, "how long the nodes measure their processor time, at most 30s; 0 = not at all")
+	return cmd
+}
+
+func runBundle(ctx context.Context, stdio *cli.IO, s *cli.Servers, o bundleOptions) error {
+	if o.cpuProfile < 0 || o.cpuProfile > native.MaxProfileDuration {
+		return fmt.Errorf("--cpu-profile %v: it must be between 0 and %v", o.cpuProfile, native.MaxProfileDuration)
+	}
+	b := &bundle{Time: time.Now().UTC(), Version: cli.VersionText()}
+	name := cmp.Or(o.out, "pemba-debug-"+b.Time.Format("20060102T150405Z")+".tar.gz")
+	file, err := cli.NewAtomicFile(name)
+	if err != nil {
+		return err
+	}
+	defer file.Discard()
+
+	b.collect(ctx, s, o)
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if len(b.files) == 0 {
+		return fmt.Errorf("nothing was collected: %s", strings.Join(b.Missing, "; "))
+	}
+	if err := b.writeArchive(file); err != nil {
+		return file.WrapError(err)
+	}
+	if err := file.Commit(); err != nil {
+		return err
+	}
+
+	for _, problem := range b.Missing {
+		fmt.Fprintln(stdio.Err, "pemba: not collected:", problem)
+	}
+	if stdio.JSON {
+		err = cli.PrintJSON(stdio.Out, map[string]any{"file": name, "missing": b.Missing})
+	} else {
+		_, err = fmt.Fprintln(stdio.Out, name)
+	}
+	if err == nil && len(b.Missing) > 0 {
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	return err
+}

@@ -1,0 +1,110 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/expfmt"
+	"google.golang.org/protobuf/proto"
+
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// diagnostics supplies the files of "pemba debug bundle". Operators pass these on to strangers. So every
+// text is omitted unless it is listed here as harmless, which also covers settings and labels that are
+// added later. The command line, the environment and the log are never read.
+type diagnostics struct {
+	config  *Config
+	metrics prometheus.Gatherer
+}
+
+// diagnose implements native.DiagnoseFunc.
+func (d diagnostics) diagnose(ctx context.Context, kind pembav1.Diagnostic, duration time.Duration) ([]byte, error) {
+	switch kind {
+	case pembav1.Diagnostic_DIAGNOSTIC_SETTINGS:
+		return appendSettings(nil, "", reflect.ValueOf(*d.config)), nil
+	case pembav1.Diagnostic_DIAGNOSTIC_METRICS:
+		return d.metricsText()
+	case pembav1.Diagnostic_DIAGNOSTIC_GOROUTINE_PROFILE:
+		return namedProfile("goroutine")
+	case pembav1.Diagnostic_DIAGNOSTIC_HEAP_PROFILE:
+		return namedProfile("heap")
+	case pembav1.Diagnostic_DIAGNOSTIC_CPU_PROFILE:
+		return cpuProfile(ctx, duration)
+	}
+	return nil, fmt.Errorf("diagnose: %v is not implemented", kind)
+}
+
+// harmlessSettings lists the fields of Config whose texts are shown. URLs are not among them, because they
+// may contain passwords.
+var harmlessSettings = []string{
+	"Addr", "DataDir", "ForeignTokens", "MinReplicaVersion", "NodeID", "TrustedProxies", "Version",
+	"Cluster.AdvertiseAddr", "Cluster.Join", "Cluster.Names", "Cluster.RaftAddr",
+	"DecisionLog.Sample", "Restore.Node", "Telemetry.AdminAddr",
+}
+
+// appendSettings appends a line for each exported field of the struct config, and of the structs in it.
+// prefix is the path of config.
+func appendSettings(text []byte, prefix string, config reflect.Value) []byte {
+	for i := range config.NumField() {
+		field, value := config.Type().Field(i), config.Field(i)
+		name := prefix + field.Name
+		isText := !value.CanInt() && !value.CanUint() && !value.CanFloat() && value.Kind() != reflect.Bool
+		switch {
+		case !field.IsExported():
+			// It is not a setting.
+		case value.Kind() == reflect.Struct:
+			text = appendSettings(text, name+".", value)
+		case isText && value.IsZero():
+			text = fmt.Appendf(text, "%s: (not set)\n", name)
+		case isText && !slices.Contains(harmlessSettings, name):
+			text = fmt.Appendf(text, "%s: (set, but omitted)\n", name)
+		default:
+			text = fmt.Appendf(text, "%s: %v\n", name, value.Interface())
+		}
+	}
+	return text
+}
+
+// harmlessLabels lists the labels of metrics whose values come from the program, or name the node.
+var harmlessLabels = []string{
+	"cause", "cluster_id", "code", "credential", "decision", "files", "kind", "limit", "log", "method", "node_id",
+	"pool", "port", "reason", "result", "service", "state", "version", "voter",
+}
+
+// metricsText returns the metrics in Prometheus's text format. It replaces the values of other labels than
+// harmlessLabels with numbered placeholders. Equal values get the same one.
+func (d diagnostics) metricsText() ([]byte, error) {
+	families, err := d.metrics.Gather()
+	if err != nil {
+		return nil, fmt.Errorf("gather the metrics: %w", err)
+	}
+	placeholders := map[string]string{}
+	var text bytes.Buffer
+	for _, family := range families {
+		for _, sample := range family.GetMetric() {
+			// A collector may share its labels between scrapes, so change only copies.
+			sample.Label = slices.Clone(sample.GetLabel())
+			for i, label := range sample.GetLabel() {
+				value := label.GetValue()
+				if value == "" || slices.Contains(harmlessLabels, label.GetName()) {
+					continue
+				}
+				if placeholders[value] == "" {
+					placeholders[value] = fmt.Sprint("omitted-", len(placeholders)+1)
+				}
+				sample.Label[i] = proto.CloneOf(label)
+				sample.Label[i].Value = new(placeholders[value])
+			}
+		}
+		if _, err := expfmt.MetricFamilyToText(&text, family); err != nil {
+			return nil, fmt.Errorf("write the metrics: %w", err)
+		}
+	}
+	return text.Bytes(), nil
+}

@@ -1,0 +1,143 @@
+package server
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"runtime/pprof"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// namedProfile returns one of the runtime's profiles, such as "heap", in the compressed format of pprof. The
+// text formats would show labels and the arguments of functions.
+func namedProfile(name string) ([]byte, error) {
+	var profile bytes.Buffer
+	if err := pprof.Lookup(name).WriteTo(&profile, 0); err != nil {
+		return nil, fmt.Errorf("write the %s profile: %w", name, err)
+	}
+	return withoutLabels(&profile)
+}
+
+// cpuProfile measures the process for the duration d. It fails if ctx ends first, or if another CPU profile is running.
+func cpuProfile(ctx context.Context, d time.Duration) ([]byte, error) {
+	var profile bytes.Buffer
+	if err := pprof.StartCPUProfile(&profile); err != nil {
+		return nil, &authz.Error{Reason: apierr.Overloaded, Message: "another CPU profile is running", Fix: "try again when it has ended", Err: err}
+	}
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	pprof.StopCPUProfile()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return withoutLabels(&profile)
+}
+
+// withoutLabels returns a compressed profile in which the texts of all labels are empty. pemba sets no
+// labels, but a library or a program that embeds a node may label goroutines with data of requests.
+func withoutLabels(compressed io.Reader) ([]byte, error) {
+	r, err := gzip.NewReader(compressed)
+	if err != nil {
+		return nil, fmt.Errorf("read a profile: %w", err)
+	}
+	profile, err := io.ReadAll(r)
+	if err != nil {
+		return nil, fmt.Errorf("read a profile: %w", err)
+	}
+	profile, err = eraseLabels(profile)
+	if err != nil {
+		return nil, fmt.Errorf("read a profile: %w", err)
+	}
+	var out bytes.Buffer
+	w := gzip.NewWriter(&out)
+	_, err = w.Write(profile)
+	if err := errors.Join(err, w.Close()); err != nil {
+		return nil, fmt.Errorf("compress a profile: %w", err)
+	}
+	return out.Bytes(), nil
+}
+
+// stringTableField is the field of a profile that holds its texts. All other fields refer to them by index.
+// See profile.proto in github.com/google/pprof.
+const stringTableField = 6
+
+// harmlessStrings maps the fields of a profile that describe the program to the fields in them that refer to texts.
+var harmlessStrings = map[protowire.Number][]protowire.Number{
+	1:  {1, 2},    // sample_type: type, unit
+	3:  {5, 6},    // mapping: filename, build_id
+	5:  {2, 3, 4}, // function: name, system_name, filename
+	11: {1, 2},    // period_type: type, unit
+}
+
+// eraseLabels returns an encoded profile in which all texts but harmlessStrings are empty.
+func eraseLabels(profile []byte) ([]byte, error) {
+	fields, err := splitFields(profile)
+	if err != nil {
+		return nil, err
+	}
+	isHarmless := map[uint64]bool{}
+	for _, f := range fields {
+		references := harmlessStrings[f.number]
+		if len(references) == 0 {
+			continue
+		}
+		message, _ := protowire.ConsumeBytes(f.value) // splitFields has checked the length
+		innerFields, err := splitFields(message)
+		if err != nil {
+			return nil, err
+		}
+		for _, inner := range innerFields {
+			if slices.Contains(references, inner.number) {
+				index, _ := protowire.ConsumeVarint(inner.value)
+				isHarmless[index] = true
+			}
+		}
+	}
+
+	var erased []byte
+	var index uint64
+	for _, f := range fields {
+		value := f.value
+		if f.number == stringTableField {
+			if !isHarmless[index] {
+				value = protowire.AppendString(nil, "")
+			}
+			index++
+		}
+		erased = protowire.AppendTag(erased, f.number, f.wireType)
+		erased = append(erased, value...)
+	}
+	return erased, nil
+}
+
+// A wireField is a field of an encoded protobuf message. value is encoded, too.
+type wireField struct {
+	number   protowire.Number
+	wireType protowire.Type
+	value    []byte
+}
+
+func splitFields(message []byte) ([]wireField, error) {
+	var fields []wireField
+	for len(message) > 0 {
+		number, wireType, size := protowire.ConsumeField(message)
+		if size < 0 {
+			return nil, protowire.ParseError(size)
+		}
+		_, _, tagSize := protowire.ConsumeTag(message)
+		fields = append(fields, wireField{number: number, wireType: wireType, value: message[tagSize:size]})
+		message = message[size:]
+	}
+	return fields, nil
+}
