@@ -17,10 +17,12 @@ type alarms struct {
 	mu sync.Mutex
 	// details holds the text of each active alarm. Guarded by mu.
 	details map[member.AlarmCause]string
+	// raised counts how often each alarm has become active. Guarded by mu.
+	raised map[member.AlarmCause]uint64
 }
 
 func newAlarms(log *slog.Logger) *alarms {
-	return &alarms{log: log, details: map[member.AlarmCause]string{}}
+	return &alarms{log: log, details: map[member.AlarmCause]string{}, raised: map[member.AlarmCause]uint64{}}
 }
 
 // raise activates the alarm with the given cause, or replaces its text. It logs the alarm unless
@@ -29,6 +31,9 @@ func (a *alarms) raise(cause member.AlarmCause, detail string) {
 	a.mu.Lock()
 	_, wasActive := a.details[cause]
 	a.details[cause] = strings.ToValidUTF8(detail, "?")
+	if !wasActive {
+		a.raised[cause]++
+	}
 	a.mu.Unlock()
 	if !wasActive {
 		a.log.Error("an alarm is active", "cause", cause, "detail", detail)
@@ -55,4 +60,11 @@ func (a *alarms) active() []member.Alarm {
 		list = append(list, member.Alarm{Cause: cause, Detail: a.details[cause]})
 	}
 	return list
+}
+
+// timesRaised returns how often each alarm has become active since the node started.
+func (a *alarms) timesRaised() map[member.AlarmCause]uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return maps.Clone(a.raised)
 }

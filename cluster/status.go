@@ -27,6 +27,7 @@ func (n *Node) Status() Status {
 		Level:        n.FeatureLevel(),
 		LevelHeld:    n.isLevelHeld(),
 		Alarms:       n.alarms.active(),
+		AlarmsRaised: n.alarms.timesRaised(),
 	}
 	s.ClusterID, s.Incarnation = n.store.Cluster()
 	// After a start, the store may be empty until a leader says what is committed.

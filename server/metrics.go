@@ -212,14 +212,15 @@ func (w metricWriter) node(service *authz.Service, version string) {
 	w.gauge("pemba_audit_gaps", "Places in the node's audit trail where changes are missing.", float64(s.AuditGaps))
 	w.gauge("pemba_memory_used_bytes", "Memory that counts towards the limit.", float64(s.Memory.Used))
 	w.gauge("pemba_memory_limit_bytes", "Maximum memory of the node; from 65 % on, the cluster accepts no new data.", float64(s.Memory.Limit))
-	w.alarms(s.Alarms)
+	w.alarms(s.Alarms, s.AlarmsRaised)
 }
 
 // alarms sends a sample for every cause, so that an alert can tell a healthy node from a missing metric.
-func (w metricWriter) alarms(active []member.Alarm) {
+func (w metricWriter) alarms(active []member.Alarm, raised map[member.AlarmCause]uint64) {
 	for _, cause := range member.AlarmCauses() {
 		isActive := slices.ContainsFunc(active, func(a member.Alarm) bool { return a.Cause == cause })
 		w.gauge("pemba_alarm", "1 while the node has an alarm with this cause; the runbook has an entry for each.", boolValue(isActive), "cause", string(cause))
+		w.counter("pemba_alarms_raised_total", "Alarms that have become active, also those that ended between two scrapes.", raised[cause], "cause", string(cause))
 	}
 }
 

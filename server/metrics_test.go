@@ -12,20 +12,22 @@ import (
 func TestMetrics_HaveASampleForEachCauseOfAnAlarm(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
-		metricWriter{out}.alarms([]member.Alarm{{Cause: member.AlarmSlowDisk}})
+		metricWriter{out}.alarms([]member.Alarm{{Cause: member.AlarmSlowDisk}}, map[member.AlarmCause]uint64{member.AlarmSlowDisk: 1, member.AlarmRolledBack: 2})
 	}))
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, want := map[string]float64{}, map[string]float64{}
-	for _, sample := range families[0].GetMetric() {
-		got[sample.GetLabel()[0].GetValue()] = sample.GetGauge().GetValue()
+	// The gauge comes first, because families are ordered by name.
+	got, want := map[string][2]float64{}, map[string][2]float64{}
+	for i, sample := range families[0].GetMetric() {
+		got[sample.GetLabel()[0].GetValue()] = [2]float64{sample.GetGauge().GetValue(), families[1].GetMetric()[i].GetCounter().GetValue()}
 	}
 	for _, cause := range member.AlarmCauses() {
-		want[string(cause)] = 0
+		want[string(cause)] = [2]float64{}
 	}
-	want["slow_disk"] = 1
+	want["slow_disk"] = [2]float64{1, 1}
+	want["rolled_back"] = [2]float64{0, 2}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -46,6 +46,8 @@ type Status struct {
 
 	// Alarms lists what is wrong with this node.
 	Alarms []Alarm
+	// AlarmsRaised says how often each alarm has become active since the node started.
+	AlarmsRaised map[AlarmCause]uint64
 
 	Members []Member
 }

@@ -172,10 +172,12 @@ func TestBundle_SaysWhatASickClusterDoesNotReturn(t *testing.T) {
 		closed.Close()
 		down := closed.Addr().String()
 		hanging := serve(nil)
+		alarms := []*pb.Alarm{{Cause: "diverged", Detail: `The tenant "planted" is damaged. Run "pemba cluster status".`}}
 		first := serve(&pb.StatusResponse{
-			NodeId: "../n1", Backup: &pb.BackupStatus{Error: "put s3://user:planted@bucket: denied"},
+			NodeId: "../n1", Alarms: alarms, Backup: &pb.BackupStatus{Error: "put s3://user:planted@bucket: denied"},
 			Nodes: []*pb.NodeStatus{
-				{Id: "../n1"}, {Id: "n2", ClientAddress: hanging}, {Id: "n3", Problem: "it is away"}, {Id: "n4", ClientAddress: "192.0.2.1:50051"},
+				{Id: "../n1", Alarms: alarms}, {Id: "n2", ClientAddress: hanging},
+				{Id: "n3", Problem: "it is away"}, {Id: "n4", ClientAddress: "192.0.2.1:50051"},
 			},
 		})
 		out := filepath.Join(t.TempDir(), "bundle.tar.gz")
@@ -198,8 +200,8 @@ func TestBundle_SaysWhatASickClusterDoesNotReturn(t *testing.T) {
 				t.Errorf("the output or bundle.json lacks %q:\n%s", want, stderr)
 			}
 		}
-		if got := files[".._n1/status.json"]; strings.Contains(got, "planted") {
-			t.Errorf("the status has the password of the storage: %s", got)
+		if got := files[".._n1/status.json"]; strings.Contains(got, "planted") || !strings.Contains(got, "pemba cluster status") {
+			t.Errorf("got the status %s, want the alarm's advice, but neither its tenant nor the password of the storage", got)
 		}
 
 		_, _, stderr = pemba("", "debug", "bundle", "--out", out, "--addr", first, "--alone")

@@ -148,7 +148,7 @@ func TestAlarms_EachCauseHasAnAlertATestAndARunbookEntry(t *testing.T) {
 	}
 	rules, tests, entries := read(alerts), read(alertTests), read(runbook)
 	for _, cause := range member.AlarmCauses() {
-		rule := regexp.MustCompile(`- alert: (\w+)\n +expr: pemba_alarm\{cause="` + string(cause) + `"\} == 1\n(?s:.*?)runbook\.md#(\S+)`)
+		rule := regexp.MustCompile(`- alert: (\w+)\n +expr: pemba_alarm\{cause="` + string(cause) + `"\} == 1\b(?s:.*?)runbook\.md#(\S+)`)
 		match := rule.FindStringSubmatch(rules)
 		if match == nil {
 			t.Errorf("%s has no alert for the cause %s", alerts, cause)

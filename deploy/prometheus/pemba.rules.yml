@@ -158,7 +158,7 @@ groups:
           summary: Node {{ $labels.instance }} reports that the cluster's time has followed a wrong clock. Bans and grants may expire early.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-time_ahead
       - alert: PembaDamagedFile
-        expr: pemba_alarm{cause="damaged_file"} == 1
+        expr: pemba_alarm{cause="damaged_file"} == 1 or increase(pemba_alarms_raised_total{cause="damaged_file"}[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.instance }} has found damage in one of its files.
@@ -177,7 +177,7 @@ groups:
           summary: The free disk space of node {{ $labels.instance }} is below its reserve.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-disk_full
       - alert: PembaRolledBack
-        expr: pemba_alarm{cause="rolled_back"} == 1
+        expr: pemba_alarm{cause="rolled_back"} == 1 or increase(pemba_alarms_raised_total{cause="rolled_back"}[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} has forgotten log entries that it had acknowledged.

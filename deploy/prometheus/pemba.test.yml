@@ -127,3 +127,17 @@ tests:
             exp_annotations:
               summary: The audit trail (changes) of node n1 is 1d 1h 0m 0s too short. Tenant shop writes most, as sync.
               runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-audit-trail-is-too-short
+
+  - name: an alarm that ends between two scrapes fires its alert if it is about lost or damaged data
+    interval: 15s
+    input_series:
+      - {series: 'pemba_alarms_raised_total{instance="n1",cause="damaged_file"}', values: 0x10 1x300}
+      - {series: 'pemba_alarms_raised_total{instance="n1",cause="rolled_back"}', values: 0x10 1x300}
+      - {series: 'pemba_alarms_raised_total{instance="n1",cause="slow_disk"}', values: 0x10 1x300}
+    promql_expr_test:
+      - {expr: 'count(ALERTS)', eval_time: 70m}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="PembaDamagedFile"}', value: 1}
+          - {labels: '{alertname="PembaRolledBack"}', value: 1}

@@ -12,6 +12,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -139,16 +140,36 @@ func (n *bundleNode) open(ctx context.Context, s *cli.Servers) {
 		return
 	}
 	n.status = status
-	if status.GetBackup().GetError() != "" {
-		// The error may quote the URL or the credentials of the storage.
-		status.Backup.Error = "(omitted)"
-	}
+	omitPrivateTexts(status)
 	text, err := protojson.MarshalOptions{Multiline: true, UseProtoNames: true, EmitDefaultValues: true}.Marshal(status)
 	if err != nil {
 		n.noteMissing("status.json", err)
 		return
 	}
 	n.files["status.json"] = text
+}
+
+var quotedText = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+
+// omitPrivateTexts removes from a status the texts that may come from requests or credentials.
+func omitPrivateTexts(status *pb.StatusResponse) {
+	if status.GetBackup().GetError() != "" {
+		// The error may quote the URL or the credentials of the storage.
+		status.Backup.Error = "(omitted)"
+	}
+	alarms := slices.Clone(status.GetAlarms())
+	for _, n := range status.GetNodes() {
+		alarms = append(alarms, n.GetAlarms()...)
+	}
+	// The details of an alarm quote commands, and may quote the name of a damaged tenant.
+	for _, a := range alarms {
+		a.Detail = quotedText.ReplaceAllStringFunc(a.GetDetail(), func(quoted string) string {
+			if strings.HasPrefix(quoted, `"pemba `) {
+				return quoted
+			}
+			return "(omitted)"
+		})
+	}
 }
 
 // bundleFiles lists the diagnostics of a node in the order of their collection.
