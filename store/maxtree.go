@@ -75,10 +75,16 @@ func (t *maxTree) setIn(ref uint32, key *treeKey, value int64) uint32 {
 	if order > 0 {
 		side = right
 	}
+	before := t.maxOf(n.children[side])
 	child := t.setIn(n.children[side], key, value)
 	if child == n.children[side] || child == 0 || priority(child) <= priority(ref) {
 		n.children[side] = child
-		t.update(n)
+		after := t.maxOf(child)
+		n.max = max(n.max, after)
+		// Reading the other child is usually a cache miss, and is needed only if the maximum may have fallen.
+		if after < before {
+			t.update(n)
+		}
 		return ref
 	}
 	// Rotate the new child above n.
@@ -137,12 +143,15 @@ func (t *maxTree) merge(low, high uint32) uint32 {
 
 // update computes n.max from n's value and children.
 func (t *maxTree) update(n *treeNode) {
-	n.max = n.value
-	for _, child := range n.children {
-		if child != 0 {
-			n.max = max(n.max, t.nodes.at(child).max)
-		}
+	n.max = max(n.value, t.maxOf(n.children[left]), t.maxOf(n.children[right]))
+}
+
+// maxOf returns the largest value in the subtree ref, or 0 if it is empty.
+func (t *maxTree) maxOf(ref uint32) int64 {
+	if ref == 0 {
+		return 0
 	}
+	return t.nodes.at(ref).max
 }
 
 // each calls yield for the keys that begin with prefix and whose value exceeds threshold, in descending

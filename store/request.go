@@ -154,13 +154,18 @@ func (r *requests) expire(reliable int64) {
 	if r.floor/int64(requestPeriod) == before/int64(requestPeriod) {
 		return
 	}
+	var times []int64
 	// Dropping a group reorders r.tenants.
 	for _, ts := range slices.Clone(r.tenants) {
 		for ts.requests.count > 0 && ts.requests.groups[0].newest <= r.floor {
 			dropped := r.drop(ts, 0)
-			r.forgotten.add(dropped.period * int64(requestPeriod))
-			r.forgotten.add(dropped.newest)
+			times = append(times, dropped.period*int64(requestPeriod), dropped.newest)
 		}
+	}
+	// The order of r.tenants differs between nodes, and the ranges depend on the order of additions.
+	slices.Sort(times)
+	for _, t := range times {
+		r.forgotten.add(t)
 	}
 }
 

@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 )
@@ -126,5 +127,29 @@ func TestRequests_OfAJumpDoNotDisplaceLaterOnes(t *testing.T) {
 		if outs[0].Code != OK || !outs[1].Replayed {
 			t.Fatalf("request %d and its retry: got %+v, want OK and a replay", i, outs)
 		}
+	}
+}
+
+// A restore changes the order in which the store holds its tenants.
+func TestRequests_ExpireAlikeInAnyOrderOfTenants(t *testing.T) {
+	ages := map[string]time.Duration{"a": RequestWindow - time.Second, "b": RequestWindow / 2, "c": -requestSkew}
+	forgotten := func(order ...string) timeRanges {
+		r := newRequester(t, "a", "b", "c")
+		// With one more range, the store has to join two of these.
+		for range maxTimeRanges - 1 {
+			r.apply(r.request("a", r.now))
+			r.now += RequestWindow + 3*requestPeriod
+			r.apply(Command{Kind: KindWrite, Tenant: "a"})
+		}
+		r.now += time.Hour
+		for _, name := range order {
+			r.apply(r.request(name, r.now-ages[name]))
+		}
+		r.now += time.Hour
+		r.apply(Command{Kind: KindWrite, Tenant: "a"})
+		return r.store.requests.forgotten
+	}
+	if got, want := forgotten("a", "c", "b"), forgotten("a", "b", "c"); !slices.Equal(got, want) {
+		t.Errorf("got the forgotten times %v, want %v", got, want)
 	}
 }
