@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -35,7 +36,7 @@ func BenchmarkBatch(b *testing.B) {
 					readQuestion(&questions[from+i])
 				}
 				start := time.Now()
-				w.graph.ResolveAll(view, questions[from:from+n], out, errs)
+				w.graph.ResolveAll(context.Background(), view, questions[from:from+n], out, errs)
 				w.graph.CheckAll(ctx, view, walks, answers, failed)
 				spent += time.Since(start)
 				for i := range n {

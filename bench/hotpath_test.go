@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"context"
 	"fmt"
 	"iter"
 	"strings"
@@ -99,7 +100,7 @@ func hotVariants(t testing.TB, i int, g *graph.Graph, view store.View, services 
 	subject := tuple.Subject{Type: "user", ID: h.subject}
 	q := &graph.Question{Object: object, Permission: h.permission, Subjects: []tuple.Subject{subject},
 		Context: given, Now: time.Now().UnixNano()}
-	resolved, err := g.Resolve(view, q)
+	resolved, err := g.Resolve(context.Background(), view, q)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
@@ -16,7 +17,7 @@ func BenchmarkResolve(b *testing.B) {
 		b.ReportAllocs()
 		i := 0
 		for b.Loop() {
-			if _, err := w.graph.Resolve(view, &questions[i%ringSize]); err != nil {
+			if _, err := w.graph.Resolve(context.Background(), view, &questions[i%ringSize]); err != nil {
 				b.Fatal(err)
 			}
 			i++
@@ -30,7 +31,7 @@ func BenchmarkResolve(b *testing.B) {
 			for b.Loop() {
 				if i%n == 0 {
 					at := i % ringSize
-					w.graph.ResolveAll(view, questions[at:at+n], out, errs)
+					w.graph.ResolveAll(context.Background(), view, questions[at:at+n], out, errs)
 				}
 				i++
 			}

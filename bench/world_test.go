@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"context"
 	"os"
 	"slices"
 	"strconv"
@@ -147,7 +148,7 @@ func (w *world) resolve(b *testing.B, view store.View, questions []graph.Questio
 	out := make([]graph.Resolved, len(questions))
 	for i := range questions {
 		var err error
-		if out[i], err = w.graph.Resolve(view, &questions[i]); err != nil {
+		if out[i], err = w.graph.Resolve(context.Background(), view, &questions[i]); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -125,7 +125,7 @@ func (c *Checker) Check(ctx context.Context, g *graph.Graph, v store.View, q *gr
 		limited.Limits = c.limits
 		q = &limited
 	}
-	r, err := g.Resolve(v, q)
+	r, err := g.Resolve(ctx, v, q)
 	if err != nil {
 		return a, err
 	}
@@ -287,7 +287,7 @@ func (c *Checker) Batch(ctx context.Context, g *graph.Graph, v store.View, qs []
 				qs[i].Limits = c.limits
 			}
 		}
-		g.ResolveAll(v, qs[:n], resolved[:n], errs[:n])
+		g.ResolveAll(ctx, v, qs[:n], resolved[:n], errs[:n])
 		c.checkResolved(ctx, g, v, resolved[:n], errs[:n], out[:n], &done)
 		qs, out = qs[n:], out[n:]
 	}

@@ -82,7 +82,7 @@ type Config struct {
 	// half of HeartbeatTimeout.
 	LeaseTimeout time.Duration
 
-	// MaxQueued limits the commands that wait to be proposed. Beyond it, Propose returns
+	// MaxQueued limits the commands that wait to be proposed. Beyond its share of it, an owner gets
 	// ErrOverloaded. The default is 8,192.
 	MaxQueued int
 	// MinFreeDisk is the free disk space, in bytes, below which writes fail with ErrDiskFull. Writes that

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // signal notifies goroutines that wait for a change.
@@ -94,6 +96,7 @@ func (n *Node) searchLeader() leaderSearch {
 // try again. It returns false if ctx has ended, the deadline of s has passed or the node stops. The
 // caller must get changed from leaderChange before its attempt, so that it misses no change.
 func (n *Node) retry(ctx context.Context, s *leaderSearch, changed <-chan struct{}) bool {
+	defer work.Suspend(ctx).Resume(ctx)
 	if s.deadline.IsZero() {
 		*s = n.searchLeader()
 	}

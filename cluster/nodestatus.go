@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // statusTimeout is how long a member may take to report its status.
@@ -47,6 +49,7 @@ func (n *Node) ownStatus() NodeStatus {
 // revision. The members then read all their data, while writes continue, and those that have diverged
 // are isolated before Nodes returns.
 func (n *Node) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
+	defer work.Suspend(ctx).Resume(ctx)
 	members := slices.SortedFunc(slices.Values(n.members()), func(a, b raft.Server) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	var reports []HashReport
 	if hash {

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -20,6 +21,7 @@ import (
 // reachable voters would not be a majority. ErrNotLeader means that there is no leader, and
 // ErrUnknownOutcome means that the operation may have taken effect.
 func (n *Node) Operate(ctx context.Context, o Operation) (string, error) {
+	defer work.Suspend(ctx).Resume(ctx)
 	var s leaderSearch
 	for {
 		changed := n.leaderChange.changed()
@@ -254,6 +256,7 @@ func (n *Node) transfer(ctx context.Context, to string) (string, error) {
 // AddNode asks the fresh node at a client address to join this cluster. It
 // returns the node's ID once the node is a member.
 func (n *Node) AddNode(ctx context.Context, clientAddr string) (id string, err error) {
+	defer work.Suspend(ctx).Resume(ctx)
 	if n.cfg.Discovery == nil || !n.hasPeers() {
 		return "", &RefusedError{apierr.NoNodePort, "this node has no port for other nodes", "start it with --raft-addr"}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // readIndex finds the revision up to which a linearizable read must wait (Raft
@@ -60,6 +61,7 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	if n.isIsolated() {
 		return 0, ErrDiverged
 	}
+	defer work.Suspend(ctx).Resume(ctx)
 	s := n.searchLeader()
 	if !n.IsLeader() {
 		// Several rounds with a leader that does not answer could take much longer.

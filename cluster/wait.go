@@ -5,6 +5,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -70,6 +71,7 @@ func (n *Node) Wait(ctx context.Context, rev uint64) error {
 	if done == nil {
 		return nil
 	}
+	defer work.Suspend(ctx).Resume(ctx)
 	defer cancel()
 	select {
 	case <-done:

@@ -66,7 +66,7 @@ func BenchmarkCheckResolved(b *testing.B) {
 	for _, h := range hot {
 		b.Run(h.name, func(b *testing.B) {
 			q := w.question(h.question)
-			r, err := w.graph.Resolve(v, q)
+			r, err := w.graph.Resolve(context.Background(), v, q)
 			if got := outcome(w.ask(q)); err != nil || got != h.want {
 				b.Fatal(got, err)
 			}

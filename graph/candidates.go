@@ -26,7 +26,7 @@ type Candidate struct {
 // list matches a candidate, but other objects may match too. q.Prefix applies only to candidates without
 // a Relation, and q.Skip and q.NoIDs are ignored. The limit of reads applies to the whole call.
 func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQuestion, through []string, yield func(Candidate) bool) (Cost, error) {
-	r, err := g.resolveObjects(v, q)
+	r, err := g.resolveObjects(ctx, v, q)
 	if err != nil {
 		return Cost{}, err
 	}

@@ -82,7 +82,7 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, err error) {
 	args := w.caveats.context
 	if stored != "" {
-		args, err = tuple.DecodeContext([]byte(stored))
+		args, err = w.contextual.decode(stored)
 		if err != nil {
 			return false, nil, err
 		}

@@ -41,7 +41,7 @@ type Answer struct {
 // Check answers q from the tuples in v. If it returns an error, only Steps and Reads of the answer
 // are valid.
 func (g *Graph) Check(ctx context.Context, v store.View, q *Question) (Answer, error) {
-	r, err := g.Resolve(v, q)
+	r, err := g.Resolve(ctx, v, q)
 	if err != nil {
 		return Answer{}, err
 	}

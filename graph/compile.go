@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -30,18 +31,28 @@ const (
 // Compile turns a validated schema into a graph. It adds the names and shapes of the schema to
 // symbols.
 func Compile(s *schema.Schema, symbols *store.Symbols) (*Graph, error) {
-	c, err := newCompiler(s, symbols)
-	if err != nil {
-		return nil, err
-	}
-	return c.compile()
+	return CompileWithPauses(pace.Never, s, symbols)
+}
+
+// CompileWithPauses works like Compile, and calls pause as a schema.Pauser does. If pause returns an
+// error, the compilation stops with that error.
+func CompileWithPauses(pause schema.Pauser, s *schema.Schema, symbols *store.Symbols) (g *Graph, err error) {
+	err = pace.Run(pause, func(pacer *pace.Pacer) error {
+		c, err := newCompiler(pacer, s, symbols)
+		if err != nil {
+			return err
+		}
+		g, err = c.compile()
+		return err
+	})
+	return g, err
 }
 
 // Recompile compiles the schema of g for another symbol table. The result is equivalent to that
 // of Compile. If symbols gives the names and shapes of the schema the numbers that they have in g,
 // the two graphs share their memory, and Recompile skips most of the work.
 func (g *Graph) Recompile(symbols *store.Symbols) (*Graph, error) {
-	c, err := newCompiler(g.schema, symbols)
+	c, err := newCompiler(pace.Unpaced(), g.schema, symbols)
 	if err != nil {
 		return nil, err
 	}
@@ -64,13 +75,13 @@ func (g *Graph) hasSameSymbols(other *Graph) bool {
 
 // newCompiler declares the types, relations and shapes of s. This is the only step of the
 // compilation that uses the symbol table.
-func newCompiler(s *schema.Schema, symbols *store.Symbols) (*compiler, error) {
+func newCompiler(pacer *pace.Pacer, s *schema.Schema, symbols *store.Symbols) (*compiler, error) {
 	g := &Graph{id: graphCount.Add(1), schema: s, syms: symbols}
 	g.typeIndex = map[string]int32{}
 	g.caveats = map[string]*schema.CompiledCaveat{}
 	g.depends.Store(&map[dependsKey]dependsOn{})
 	g.reverseIndexes.Store(&map[int32]*reverseIndex{})
-	c := &compiler{g: g, arrows: map[arrowID]span{}, shared: map[sharedRewrite]int32{}}
+	c := &compiler{g: g, pacer: pacer, arrows: map[arrowID]span{}, shared: map[sharedRewrite]int32{}}
 	parts := s.Parts()
 	g.allowance = allowanceOf(parts)
 	g.compiledBytes = parts.TreeBytes + parts.CaveatBytes
@@ -96,19 +107,22 @@ func (c *compiler) compile() (*Graph, error) {
 			return nil, err
 		}
 	}
-	users := c.g.dependents()
-	c.g.computeReach(users)
-	c.g.computeCycles()
+	users := c.g.dependents(c.pacer)
+	c.g.computeReach(c.pacer, users)
+	c.g.computeCycles(c.pacer)
+	c.pacer.Pause()
 	c.g.numberKinds()
-	c.g.findFamilies(users)
-	c.g.findSearches(users)
+	c.pacer.Pause()
+	c.g.findFamilies(c.pacer, users)
+	c.g.findSearches(c.pacer, users)
 	c.g.compiledBytes += c.g.tables.bytes() + c.g.syms.Bytes()
 	return c.g, nil
 }
 
 // compiler holds the temporary state of one compilation.
 type compiler struct {
-	g *Graph
+	g     *Graph
+	pacer *pace.Pacer
 	// arrows maps each distinct arrow to its range of Graph.hops.
 	arrows map[arrowID]span
 	// shared maps each rewrite that can be reused to its index in Graph.rewrites.
@@ -141,6 +155,12 @@ type compiler struct {
 	unions int32
 }
 
+// pause is the pause function for package schema. An error of the pacer unwinds that package, too.
+func (c *compiler) pause() error {
+	c.pacer.Pause()
+	return nil
+}
+
 // arrowID identifies an arrow. In parent->view, the tupleset is parent and the target is view.
 type arrowID struct {
 	tupleset int32
@@ -151,7 +171,7 @@ type arrowID struct {
 func (c *compiler) declare() error {
 	g := c.g
 	for _, cav := range g.schema.Caveats {
-		compiled, err := schema.CompileCaveat(cav)
+		compiled, err := schema.Pauser(c.pause).CompileCaveat(cav)
 		if err != nil {
 			return fmt.Errorf("compile caveat %s: %w", cav.Name, err)
 		}
@@ -159,9 +179,11 @@ func (c *compiler) declare() error {
 		g.compiledBytes += schema.PatternBytes(cav)
 	}
 	for i, d := range g.schema.Definitions {
+		c.pacer.Step(1)
 		g.typeIndex[d.Name] = int32(i)
 		t := typeInfo{name: d.Name, sym: g.syms.Intern(d.Name), relations: map[string]int32{}}
 		for _, r := range d.Relations {
+			c.pacer.Step(1)
 			t.relations[r.Name] = int32(len(g.programs))
 			g.programs = append(g.programs, program{typ: int32(i), name: r.Name, source: r})
 		}
@@ -176,6 +198,7 @@ func (c *compiler) declareShapes(p int32) error {
 	var shapes []shape
 	index := map[store.ShapeID]int{} // position in shapes
 	for _, t := range r.Types {
+		c.pacer.Step(1)
 		sh, err := c.newShape(p, t)
 		if err != nil {
 			return err
@@ -389,6 +412,7 @@ func (c *compiler) arrow(p int32, e *schema.Arrow) (int32, error) {
 		hops.to = int32(len(g.hops))
 		c.arrows[id] = hops
 	}
+	c.pacer.Step(int(hops.to - hops.from))
 	c.hopUses += int(hops.to - hops.from)
 	if len(g.hops) > maxHops || c.hopUses > maxHopUses {
 		return 0, schema.Errors{schema.ErrorAt(e.Pos, e.Tupleset, "the arrows up to this one lead to too many types (more than %d in total)", maxHops)}

@@ -1,6 +1,10 @@
 package graph
 
 import (
+	"context"
+	"maps"
+	"slices"
+
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -60,6 +64,33 @@ type contextual struct {
 	order []contextualKey
 	// shapes contains the shapes of all the tuples.
 	shapes store.ShapeMask
+	// decoded maps the text of a context to its values. decodedBytes is the total size of those texts.
+	decoded      map[string]map[string]any
+	decodedBytes int
+}
+
+// maxDecodedBytes limits contextual.decodedBytes, because values take far more memory than their text.
+const maxDecodedBytes = 2 * tuple.MaxContextLen
+
+// decode returns the values of a tuple's context, in a map that the caller may change. It remembers the
+// first contexts that it decodes, because the questions of a batch meet the same tuples. c may be nil.
+func (c *contextual) decode(text string) (map[string]any, error) {
+	if c == nil {
+		return tuple.DecodeContext([]byte(text))
+	}
+	if values, ok := c.decoded[text]; ok {
+		return maps.Clone(values), nil
+	}
+	values, err := tuple.DecodeContext([]byte(text))
+	if err != nil || c.decodedBytes+len(text) > maxDecodedBytes {
+		return values, err
+	}
+	if c.decoded == nil {
+		c.decoded = map[string]map[string]any{}
+	}
+	c.decoded[text] = values
+	c.decodedBytes += len(text)
+	return maps.Clone(values), nil
 }
 
 // contextualRow identifies a row: the tuples of one object that have one shape.
@@ -96,8 +127,44 @@ func (c *contextual) row(object store.ObjectID, shape store.ShapeID) []contextua
 // hasContextual reports whether q has contextual tuples or overrides.
 func (q *Question) hasContextual() bool { return len(q.Contextual) > 0 || len(q.Overrides) > 0 }
 
+// SharedContextual holds contextual tuples that have been validated and resolved once for many questions.
+// These questions must not be answered concurrently.
+type SharedContextual struct {
+	contextual *contextual
+	locals     locals
+	// err is the error of every question that is otherwise valid.
+	err error
+}
+
+// ShareContextual resolves the contextual tuples of q, for use as Question.Shared. If they are invalid, each
+// question that uses the result reports that.
+func (g *Graph) ShareContextual(ctx context.Context, v store.View, q *Question) *SharedContextual {
+	r := Resolved{Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
+	err := g.resolveContextual(ctx, v, q, &r)
+	// A question that adds a local object must get its own copy.
+	r.locals.overflow = slices.Clip(r.locals.overflow)
+	return &SharedContextual{contextual: r.contextual, locals: r.locals, err: err}
+}
+
+// resolveObject adds the shared tuples to r, and resolves the object of the question, whose type is sym.
+func (s *SharedContextual) resolveObject(v store.View, sym store.Sym, object tuple.Object, r *Resolved) error {
+	r.isSpilled = true
+	r.contextual = s.contextual
+	r.locals = s.locals
+	r.Object = r.idOf(v, sym, object)
+	if isLocal(r.Object) || object.ID == tuple.Wildcard {
+		if err := object.Validate("object"); err != nil {
+			return err
+		}
+	}
+	return s.err
+}
+
+// maxUnpausedContext is the size of a contextual tuple's context, in bytes, that is validated without a pause.
+const maxUnpausedContext = 256
+
 // resolveContextual validates the contextual tuples and the overrides of q, and adds them to r.
-func (g *Graph) resolveContextual(v store.View, q *Question, r *Resolved) error {
+func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question, r *Resolved) error {
 	if limit := r.limits.Contextual; len(q.Contextual) > limit {
 		return &LimitError{Limit: LimitContextual, Max: limit, Used: len(q.Contextual)}
 	}
@@ -116,6 +183,11 @@ func (g *Graph) resolveContextual(v store.View, q *Question, r *Resolved) error 
 			return &ContextualError{Index: i, Err: err}
 		}
 		seen[o.Key()] = true
+		if len(o.Context) > maxUnpausedContext && r.Scheduler != nil {
+			if err := r.Scheduler.Pause(ctx); err != nil {
+				return err
+			}
+		}
 		if err := g.addContextual(v, o, r); err != nil {
 			return &ContextualError{Index: i, Err: err}
 		}

@@ -198,3 +198,16 @@ func (g *Graph) keepDependencies(d *schema.Dependencies) {
 	g.polarityBytes.Store(d.Bytes())
 	g.noteResize()
 }
+
+// HasDependencies reports whether the result of Dependencies has been computed.
+func (g *Graph) HasDependencies() bool { return g.polarities.Load() != nil }
+
+// PrepareDependencies computes what Dependencies returns. Unlike Dependencies, it can be stopped: it returns
+// the first error of pause.
+func (g *Graph) PrepareDependencies(pause schema.Pauser) error {
+	d, err := pause.Dependencies(g.schema)
+	if err == nil {
+		g.keepDependencies(d)
+	}
+	return err
+}

@@ -47,7 +47,7 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuestion) (*T
 	asked := Question{Object: q.Object, Permission: q.Permission, Context: q.Context,
 		Contextual: q.Contextual, Now: q.Now, Limits: q.Limits}
 	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
-	if err := g.resolveObject(v, &asked, &r); err != nil {
+	if err := g.resolveObject(ctx, v, &asked, &r); err != nil {
 		return nil, Cost{}, err
 	}
 	w := walks.Get().(*walk)

@@ -45,7 +45,7 @@ type Explanation struct {
 // which is shortened if it exceeds them.
 func (g *Graph) Explain(ctx context.Context, v store.View, q *Question) (*Explanation, error) {
 	// Resolve would give unknown subjects the ID 0, but the explanation needs their names.
-	r, err := g.resolve(v, q)
+	r, err := g.resolve(ctx, v, q)
 	if err != nil {
 		return &Explanation{}, err
 	}

@@ -32,6 +32,7 @@ func (c *compiler) direct(terms []int32, p int32) []int32 {
 	t := c.storedOf(p)
 	// Later passes visit the shapes once for each use.
 	c.visits += len(c.g.shapesOf(p))
+	c.pacer.Step(1 + len(c.g.shapesOf(p)))
 	if t.probe > 0 {
 		terms = append(terms, t.probe-1)
 	}
@@ -70,6 +71,7 @@ func (c *compiler) flatten(terms []int32, p int32, e schema.Expr, inUnion bool) 
 	var i int32
 	var err error
 	c.visits++
+	c.pacer.Step(1)
 	switch e := e.(type) {
 	case *schema.Ref:
 		return c.inline(terms, p, e, inUnion)
@@ -157,6 +159,7 @@ func (c *compiler) included(p int32) []int32 {
 // addRefs adds to found the programs that e, an expression in p, refers to through unions alone.
 func (c *compiler) addRefs(p int32, e schema.Expr, found *[]int32) {
 	c.visits++
+	c.pacer.Step(1)
 	switch e := e.(type) {
 	case *schema.Ref:
 		q, err := c.relation(p, e.Name)
@@ -222,6 +225,7 @@ func (c *compiler) isCovered(i int32, terms []int32) bool {
 
 // covers reports whether the arrow with the hops wide allows everything that the hops narrow allow.
 func (c *compiler) covers(wide, narrow span) bool {
+	c.pacer.Step(1 + int(wide.to-wide.from))
 	w, n := c.g.hops[wide.from:wide.to], c.g.hops[narrow.from:narrow.to]
 	if len(w) != len(n) {
 		return false

@@ -3,6 +3,7 @@ package graph
 import (
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -51,7 +52,7 @@ type membership struct {
 
 // findFamilies finds the group relations and computes their families. It starts with all stored
 // relations without caveats and expiries, and removes those that take members from any other relation.
-func (g *Graph) findFamilies(users [][]int32) {
+func (g *Graph) findFamilies(pacer *pace.Pacer, users [][]int32) {
 	allowsTraits := func(s shape) bool { return !s.bare || s.expiring || len(s.caveats) > 0 }
 	isGroup := make([]bool, len(g.programs))
 	for p := range g.programs {
@@ -69,7 +70,7 @@ func (g *Graph) findFamilies(users [][]int32) {
 	}
 	for p := range g.programs {
 		if isGroup[p] {
-			family := g.familyOf(int32(p))
+			family := g.familyOf(pacer, int32(p))
 			g.programs[p].family = family
 			g.programs[p].nests = slices.ContainsFunc(family, func(q int32) bool { return len(g.programs[q].nesting) > 0 })
 		}
@@ -81,9 +82,10 @@ func (g *Graph) findFamilies(users [][]int32) {
 const maxFamily = 16
 
 // familyOf returns the family of the group relation p, or nil if it is larger than maxFamily.
-func (g *Graph) familyOf(p int32) []int32 {
+func (g *Graph) familyOf(pacer *pace.Pacer, p int32) []int32 {
 	family := []int32{p}
 	for i := 0; i < len(family); i++ {
+		pacer.Step(1 + len(g.shapesOf(family[i])))
 		for _, s := range g.shapesOf(family[i]) {
 			if s.form == userset && !slices.Contains(family, s.program) {
 				if len(family) == maxFamily {

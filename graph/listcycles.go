@@ -1,6 +1,7 @@
 package graph
 
 import (
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -8,8 +9,8 @@ import (
 // computeCycles fills g.cyclic. It marks the rewrites of every program that depends on itself through
 // the right side of an exclusion or through .all(). A check of such a program can fail even if one
 // operand seems to deny it, so lists must follow all operands there.
-func (g *Graph) computeCycles() {
-	f := &cycleMarker{g: g, edges: make([][]cycleEdge, len(g.programs)), vertices: make([]cycleVertex, len(g.programs))}
+func (g *Graph) computeCycles(pacer *pace.Pacer) {
+	f := &cycleMarker{g: g, pacer: pacer, edges: make([][]cycleEdge, len(g.programs)), vertices: make([]cycleVertex, len(g.programs))}
 	for p := range g.programs {
 		f.appendEdges(&f.edges[p], g.programs[p].body, false)
 	}
@@ -21,6 +22,7 @@ func (g *Graph) computeCycles() {
 	g.cyclic = make([]bool, len(g.rewrites))
 	negative := map[int32]bool{} // the components that contain a negative edge
 	for p := range g.programs {
+		pacer.Step(1 + len(f.edges[p]))
 		for _, e := range f.edges[p] {
 			if e.negative && f.vertices[p].component == f.vertices[e.to].component {
 				negative[f.vertices[p].component] = true
@@ -50,6 +52,7 @@ type cycleVertex struct {
 
 // cycleMarker finds the strongly connected components among the programs, with Tarjan's algorithm.
 type cycleMarker struct {
+	pacer      *pace.Pacer
 	g          *Graph
 	edges      [][]cycleEdge
 	vertices   []cycleVertex
@@ -61,6 +64,7 @@ type cycleMarker struct {
 // appendEdges appends an edge for each program that rewrite i uses.
 func (m *cycleMarker) appendEdges(edges *[]cycleEdge, i int32, negative bool) {
 	g, r := m.g, m.g.rewrites[i]
+	m.pacer.Step(r.size())
 	switch r.op {
 	case opCall:
 		*edges = append(*edges, cycleEdge{r.from, negative})
@@ -86,6 +90,7 @@ func (m *cycleMarker) appendEdges(edges *[]cycleEdge, i int32, negative bool) {
 
 // visit assigns a component to p and to every unvisited program that p leads to.
 func (m *cycleMarker) visit(p int32) {
+	m.pacer.Step(1 + len(m.edges[p]))
 	m.visited++
 	m.vertices[p].index, m.vertices[p].low = m.visited, m.visited
 	m.stack = append(m.stack, p)

@@ -18,7 +18,7 @@ import (
 // is invalid, a limit of the whole list is exceeded, or ctx ends. The results that were yielded before
 // such an error are correct.
 func (g *Graph) ListObjects(ctx context.Context, v store.View, q *ObjectsQuestion, yield func(Listed) bool) (Cost, error) {
-	r, err := g.resolveObjects(v, q)
+	r, err := g.resolveObjects(ctx, v, q)
 	if err != nil {
 		return Cost{}, err
 	}
@@ -49,13 +49,13 @@ func (g *Graph) listObjects(ctx context.Context, v store.View, r Resolved, s sel
 	return a, err
 }
 
-func (g *Graph) resolveObjects(v store.View, q *ObjectsQuestion) (Resolved, error) {
+func (g *Graph) resolveObjects(ctx context.Context, v store.View, q *ObjectsQuestion) (Resolved, error) {
 	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
 	if _, err := g.resolvePermission(q.Type, q.Permission, &r); err != nil {
 		return r, err
 	}
 	if len(q.Contextual) > 0 || len(q.Overrides) > 0 {
-		if err := g.resolveContextual(v, &Question{Contextual: q.Contextual, Overrides: q.Overrides}, &r); err != nil {
+		if err := g.resolveContextual(ctx, v, &Question{Contextual: q.Contextual, Overrides: q.Overrides}, &r); err != nil {
 			return r, err
 		}
 	}

@@ -19,7 +19,7 @@ import (
 // the decision of "*", or is denied if "*" is not listed. Lists of usersets never contain "*".
 func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuestion, yield func(Listed) bool) (Cost, error) {
 	l := subjectLists.Get().(*subjectList)
-	if err := l.resolve(g, v, q); err != nil {
+	if err := l.resolve(ctx, g, v, q); err != nil {
 		l.r = Resolved{}
 		subjectLists.Put(l)
 		return Cost{}, err
@@ -44,10 +44,10 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 
 // resolve resolves q into l.r. As the subject it uses a placeholder with an empty ID, which stands for
 // the subjects that no tuple names.
-func (l *subjectList) resolve(g *Graph, v store.View, q *SubjectsQuestion) error {
+func (l *subjectList) resolve(ctx context.Context, g *Graph, v store.View, q *SubjectsQuestion) error {
 	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
 	asked := Question{Object: q.Object, Permission: q.Permission, Contextual: q.Contextual, Overrides: q.Overrides}
-	if err := g.resolveObject(v, &asked, &r); err != nil {
+	if err := g.resolveObject(ctx, v, &asked, &r); err != nil {
 		return err
 	}
 	s, err := g.resolveKind(q.Type, q.Relation)

@@ -168,6 +168,15 @@ type rewrite struct {
 	span
 }
 
+// size returns the number of shapes, children or hops of r, plus one.
+func (r rewrite) size() int {
+	switch r.op {
+	case opProbe, opMembers, opUnion, opIntersection, opArrow, opAll:
+		return 1 + int(r.to-r.from)
+	}
+	return 1
+}
+
 // form says how a tuple names its subject.
 type form uint8
 

@@ -1,5 +1,9 @@
 package graph
 
+import (
+	"github.com/pemba-authz/pemba/internal/system/pace"
+)
+
 // This file computes which kinds of subjects each program and rewrite can allow according to the
 // schema. The kind of a subject is its type, together with its relation if it is a userset. Questions
 // use these bit sets to skip branches without reading tuples.
@@ -50,12 +54,13 @@ func (g *Graph) programRow(p int32) []uint64 {
 
 // dependents returns, for each program, the programs that use it directly. Uses on the right side of an
 // exclusion do not count.
-func (g *Graph) dependents() [][]int32 {
+func (g *Graph) dependents(pacer *pace.Pacer) [][]int32 {
 	users := make([][]int32, len(g.programs))
 	// lastUser avoids duplicates. It holds the latest user of each program, plus one.
 	lastUser := make([]int32, len(g.programs))
 	for p := range g.programs {
 		g.eachPart(g.programs[p].body, false, func(_ int32, r rewrite) {
+			pacer.Step(r.size())
 			g.eachTarget(r, func(q int32) {
 				if lastUser[q] != int32(p)+1 {
 					lastUser[q] = int32(p) + 1
@@ -107,7 +112,7 @@ func (g *Graph) eachTarget(r rewrite, yield func(q int32)) {
 // computeReach computes the set of kinds for every program and rewrite. It propagates each program's
 // set to the programs that use it, until nothing changes. An intersection is treated like a union,
 // because different subjects of one question may satisfy its operands.
-func (g *Graph) computeReach(users [][]int32) {
+func (g *Graph) computeReach(pacer *pace.Pacer, users [][]int32) {
 	g.words = (min(len(g.types)+len(g.programs), maxKinds) + 63) / 64
 	g.reach = make([]uint64, len(g.rewrites)*g.words)
 	g.programReach = make([]uint64, len(g.programs)*g.words)
@@ -117,7 +122,10 @@ func (g *Graph) computeReach(users [][]int32) {
 	for p := range g.programs {
 		row := g.programRow(int32(p))
 		setBit(row, g.usersetKind(int32(p)))
-		g.eachPart(g.programs[p].body, false, func(_ int32, r rewrite) { g.reachDirectly(row, r) })
+		g.eachPart(g.programs[p].body, false, func(_ int32, r rewrite) {
+			pacer.Step(r.size())
+			g.reachDirectly(row, r)
+		})
 		todo[p], waiting[p] = int32(p), true
 	}
 
@@ -126,6 +134,7 @@ func (g *Graph) computeReach(users [][]int32) {
 		p := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
 		waiting[p] = false
+		pacer.Step(1 + len(users[p]))
 		for _, q := range users[p] {
 			if merge(g.programRow(q), g.programRow(p)) && !waiting[q] {
 				todo = append(todo, q)
@@ -136,6 +145,7 @@ func (g *Graph) computeReach(users [][]int32) {
 
 	// Derive the sets of the rewrites. Children come before their parents.
 	for i, r := range g.rewrites {
+		pacer.Step(r.size())
 		row := g.rewriteRow(int32(i))
 		g.reachDirectly(row, r)
 		g.eachTarget(r, func(q int32) { merge(row, g.programRow(q)) })

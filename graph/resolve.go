@@ -63,6 +63,9 @@ type Question struct {
 	// Contextual holds tuples that exist only for this question. They replace stored tuples with the
 	// same key.
 	Contextual []tuple.Tuple
+	// Shared, if set, is the result of ShareContextual for Contextual, with the same graph and view.
+	// Overrides must then be empty.
+	Shared *SharedContextual
 	// Overrides write, hide or assume further tuples. No key may occur twice in Contextual and
 	// Overrides together.
 	Overrides []Override
@@ -75,7 +78,7 @@ type Question struct {
 
 // A Scheduler lets a long question give way to others. Only the question's goroutine calls it.
 type Scheduler interface {
-	// Pause is called every few hundred reads, and may block while other questions run. If it returns
+	// Pause is called every few hundred reads and before other long steps, and may block while other questions run. If it returns
 	// an error, the question ends with that error. Once ctx has ended, it must return the cause.
 	Pause(ctx context.Context) error
 
@@ -174,14 +177,14 @@ func (r *Resolved) idOf(v store.View, sym store.Sym, o tuple.Object) store.Objec
 }
 
 // Resolve replaces the names in q by numbers. The error is a *schema.UnknownError, a
-// *tuple.FieldError, a *ContextualError or a *LimitError.
-func (g *Graph) Resolve(v store.View, q *Question) (r Resolved, err error) {
+// *tuple.FieldError, a *ContextualError, a *LimitError, or an error of q.Scheduler.
+func (g *Graph) Resolve(ctx context.Context, v store.View, q *Question) (r Resolved, err error) {
 	var keys [1 + maxInline]store.ObjectKey
 	var ids [1 + maxInline]store.ObjectID
 	n := g.seek(&v, q, &r, keys[:])
 	v.FindObjects(keys[:n], ids[:n])
 	if n == 0 || !g.finishResolve(&v, q, &r, ids[:n]) {
-		r, err = g.resolve(v, q)
+		r, err = g.resolve(ctx, v, q)
 	}
 	return r, err
 }
@@ -192,9 +195,9 @@ const resolveBatch = 32
 // ResolveAll resolves each question qs[i] and stores the result in out[i] and errs[i]. It is much
 // faster than many calls of Resolve, because it looks up names together. out and errs must have the
 // length of qs. out[i] is undefined if errs[i] is not nil.
-func (g *Graph) ResolveAll(v store.View, qs []Question, out []Resolved, errs []error) {
+func (g *Graph) ResolveAll(ctx context.Context, v store.View, qs []Question, out []Resolved, errs []error) {
 	for len(qs) > 0 {
-		n := g.resolveChunk(&v, qs, out, errs)
+		n := g.resolveChunk(ctx, &v, qs, out, errs)
 		qs, out, errs = qs[n:], out[n:], errs[n:]
 	}
 }
@@ -204,7 +207,7 @@ func (r *Resolved) Limits() Limits { return r.limits }
 
 // resolveChunk resolves as many questions from the start of qs as fit into one batch of lookups, and
 // returns their number.
-func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs []error) int {
+func (g *Graph) resolveChunk(ctx context.Context, v *store.View, qs []Question, out []Resolved, errs []error) int {
 	var (
 		keys [resolveBatch]store.ObjectKey
 		ids  [resolveBatch]store.ObjectID
@@ -226,7 +229,7 @@ func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs 
 	for i, end := range ends[:n] {
 		errs[i] = nil
 		if begin == end || !g.finishResolve(v, &qs[i], &out[i], ids[begin:end]) {
-			out[i], errs[i] = g.resolve(*v, &qs[i])
+			out[i], errs[i] = g.resolve(ctx, *v, &qs[i])
 		}
 		begin = end
 	}
@@ -321,19 +324,22 @@ func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, ids []sto
 
 // resolve is the slow path of Resolve. It looks up one name at a time, handles every question, and
 // says what is wrong with an invalid one.
-func (g *Graph) resolve(v store.View, q *Question) (Resolved, error) {
+func (g *Graph) resolve(ctx context.Context, v store.View, q *Question) (Resolved, error) {
 	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
-	if err := g.resolveObject(v, q, &r); err != nil {
+	if err := g.resolveObject(ctx, v, q, &r); err != nil {
 		return r, err
 	}
 	return r, g.resolveSubjects(v, q.Subjects, &r)
 }
 
 // resolveObject resolves everything except the subjects.
-func (g *Graph) resolveObject(v store.View, q *Question, r *Resolved) error {
+func (g *Graph) resolveObject(ctx context.Context, v store.View, q *Question, r *Resolved) error {
 	typ, err := g.resolvePermission(q.Object.Type, q.Permission, r)
 	if err != nil {
 		return err
+	}
+	if q.Shared != nil {
+		return q.Shared.resolveObject(v, g.types[typ].sym, q.Object, r)
 	}
 	r.Object = v.FindObject(g.types[typ].sym, q.Object.ID)
 	if r.Object == 0 || q.Object.ID == tuple.Wildcard {
@@ -343,7 +349,7 @@ func (g *Graph) resolveObject(v store.View, q *Question, r *Resolved) error {
 		r.Object = r.local(q.Object)
 	}
 	if q.hasContextual() {
-		return g.resolveContextual(v, q, r)
+		return g.resolveContextual(ctx, v, q, r)
 	}
 	return nil
 }

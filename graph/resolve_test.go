@@ -1,6 +1,7 @@
 package graph
 
 import (
+	"context"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -44,12 +45,12 @@ func TestResolveAll_AgreesWithResolve(t *testing.T) {
 	}
 	v := w.view()
 	out, errs := make([]Resolved, len(qs)), make([]error, len(qs))
-	w.graph.ResolveAll(v, qs, out, errs)
+	w.graph.ResolveAll(context.Background(), v, qs, out, errs)
 	resolved := 0
 	for i := range qs {
-		want, wantErr := w.graph.resolve(v, &qs[i])
+		want, wantErr := w.graph.resolve(context.Background(), v, &qs[i])
 		want = unnamed(want)
-		one, oneErr := w.graph.Resolve(v, &qs[i])
+		one, oneErr := w.graph.Resolve(context.Background(), v, &qs[i])
 		if !reflect.DeepEqual(oneErr, wantErr) || !reflect.DeepEqual(errs[i], wantErr) {
 			t.Fatalf("%+v: %v alone, %v together, want %v", qs[i], oneErr, errs[i], wantErr)
 		}
@@ -65,7 +66,7 @@ func TestResolveAll_AgreesWithResolve(t *testing.T) {
 		t.Errorf("got %d valid questions, want at least 100", resolved)
 	}
 	slices.Reverse(qs)
-	w.graph.ResolveAll(v, qs, out, errs)
+	w.graph.ResolveAll(context.Background(), v, qs, out, errs)
 	for i := range qs {
 		expectEquivalent(t, w, &qs[i], &out[i], errs[i])
 	}
@@ -97,7 +98,7 @@ func isSame(a, b *Resolved) bool {
 func expectEquivalent(t *testing.T, w *world, q *Question, r *Resolved, err error) {
 	t.Helper()
 	v := w.view()
-	named, wantErr := w.graph.resolve(v, q)
+	named, wantErr := w.graph.resolve(context.Background(), v, q)
 	want := unnamed(named)
 	if !reflect.DeepEqual(err, wantErr) {
 		t.Fatalf("%+v: %v, want %v", q, err, wantErr)

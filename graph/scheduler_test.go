@@ -69,7 +69,7 @@ definition doc {
 		"check by a walk":   check("over"),
 		"check by a search": check("under"),
 		"several checks": func(scheduler Scheduler) (int, error) {
-			r, err := w.graph.Resolve(w.view(), &Question{Object: all, Permission: "over", Subjects: nobody, Now: noon, Scheduler: scheduler})
+			r, err := w.graph.Resolve(context.Background(), w.view(), &Question{Object: all, Permission: "over", Subjects: nobody, Now: noon, Scheduler: scheduler})
 			if err != nil {
 				t.Fatal(err)
 			}

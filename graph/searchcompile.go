@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -19,14 +20,14 @@ const (
 )
 
 // findSearches compiles a search for each program that depends on nothing but unions.
-func (g *Graph) findSearches(users [][]int32) {
-	isUnion := g.unions(users)
-	outlines, ok := g.outlines(isUnion)
+func (g *Graph) findSearches(pacer *pace.Pacer, users [][]int32) {
+	isUnion := g.unions(pacer, users)
+	outlines, ok := g.outlines(pacer, isUnion)
 	if !ok {
 		return
 	}
 	f := searchFinder{
-		g: g, outlines: outlines, equivalent: g.equivalent(outlines, isUnion), known: map[string]int32{},
+		g: g, pacer: pacer, outlines: outlines, equivalent: g.equivalent(pacer, outlines, isUnion), known: map[string]int32{},
 		visited: make([]int32, len(g.rewrites)), named: make([]int32, len(g.shapes)),
 	}
 	for p := range g.programs {
@@ -38,6 +39,7 @@ func (g *Graph) findSearches(users [][]int32) {
 	for i := 0; i < len(g.searches); i++ {
 		s := g.searches[i]
 		f.computeRoles(&s)
+		pacer.Step(1 + int(s.bytes())/16)
 		f.size += s.bytes()
 		if f.size > g.allowance || f.steps > maxSearchSteps || len(g.searches) > maxSearches*len(g.programs)+spareSearches {
 			f.removeAll()
@@ -49,16 +51,20 @@ func (g *Graph) findSearches(users [][]int32) {
 
 // unions reports for each program whether a search can evaluate it and all programs that it leads to.
 // It also resets the search of every program to -1.
-func (g *Graph) unions(users [][]int32) []bool {
+func (g *Graph) unions(pacer *pace.Pacer, users [][]int32) []bool {
 	isSearchable := make([]bool, len(g.rewrites))
 	for i, r := range g.rewrites {
+		pacer.Step(r.size())
 		isSearchable[i] = g.canSearch(r)
 	}
 	isUnion := make([]bool, len(g.programs))
 	for p := range g.programs {
 		g.programs[p].search = -1
 		isUnion[p] = true
-		g.eachPart(g.programs[p].body, true, func(i int32, _ rewrite) { isUnion[p] = isUnion[p] && isSearchable[i] })
+		g.eachPart(g.programs[p].body, true, func(i int32, _ rewrite) {
+			pacer.Step(1)
+			isUnion[p] = isUnion[p] && isSearchable[i]
+		})
 	}
 	spreadFalse(isUnion, users)
 	return isUnion
@@ -85,7 +91,8 @@ func (g *Graph) namesGroups(s *shape) bool {
 
 // searchFinder holds the temporary state for compiling the searches of a graph.
 type searchFinder struct {
-	g *Graph
+	pacer *pace.Pacer
+	g     *Graph
 	// outlines holds the outline of each program.
 	outlines []outline
 	// equivalent maps each program to the first program that can share its search.
@@ -112,6 +119,7 @@ func (f *searchFinder) search(programs []int32) int32 {
 	for i := 0; i < len(programs) && f.steps <= maxSearchSteps; i++ {
 		for _, l := range f.outlines[programs[i]].edges {
 			f.steps++
+			f.pacer.Step(1)
 			if l.shape < 0 {
 				programs = f.appendNew(programs, f.equivalent[l.target])
 			}
@@ -142,6 +150,7 @@ func (f *searchFinder) search(programs []int32) int32 {
 // appendNew appends p to programs, unless it is already there or maxSearchSteps has been exceeded.
 func (f *searchFinder) appendNew(programs []int32, p int32) []int32 {
 	f.steps += 1 + len(programs)/8
+	f.pacer.Step(1 + len(programs)/8)
 	if f.steps > maxSearchSteps || slices.Contains(programs, p) {
 		return programs
 	}
@@ -165,6 +174,7 @@ func (f *searchFinder) computeRoles(s *search) {
 	for _, p := range s.programs {
 		o := &f.outlines[p]
 		f.steps += 1 + len(o.named)
+		f.pacer.Step(1 + len(o.named))
 		for _, i := range o.named {
 			if f.visited[i] == f.round {
 				continue

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"encoding/binary"
 	"slices"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
 // outline summarizes a program for the compiler of searches.
@@ -26,7 +28,7 @@ const maxOutlineEdges = 1 << 21
 
 // outlines returns the outline of each program for which isUnion is true. It reports false if the
 // outlines exceed maxOutlineEdges.
-func (g *Graph) outlines(isUnion []bool) ([]outline, bool) {
+func (g *Graph) outlines(pacer *pace.Pacer, isUnion []bool) ([]outline, bool) {
 	all, edgeCount := make([]outline, len(g.programs)), 0
 	for p := range all {
 		if !isUnion[p] {
@@ -34,6 +36,7 @@ func (g *Graph) outlines(isUnion []bool) ([]outline, bool) {
 		}
 		o := &all[p]
 		g.eachPart(g.programs[p].body, true, func(i int32, r rewrite) {
+			pacer.Step(r.size())
 			switch r.op {
 			case opProbe, opMembers:
 				o.named = append(o.named, i)
@@ -66,9 +69,10 @@ const maxRefinements = 16
 // It computes the coarsest bisimulation by partition refinement. Programs start in one class if the same
 // tuples name their subjects. Each round then splits the classes whose members lead to different
 // classes. If the classes still change after maxRefinements rounds, no programs share a search.
-func (g *Graph) equivalent(outlines []outline, isUnion []bool) []int32 {
+func (g *Graph) equivalent(pacer *pace.Pacer, outlines []outline, isUnion []bool) []int32 {
 	class, next := make([]int32, len(g.programs)), make([]int32, len(g.programs))
 	count := classify(class, isUnion, func(key []byte, p int32) []byte {
+		pacer.Step(1 + len(outlines[p].named))
 		key = binary.LittleEndian.AppendUint32(key, uint32(g.programs[p].typ))
 		for _, i := range outlines[p].named {
 			key = binary.LittleEndian.AppendUint32(key, uint32(i))
@@ -78,6 +82,7 @@ func (g *Graph) equivalent(outlines []outline, isUnion []bool) []int32 {
 	var edges []outlineEdge
 	for range maxRefinements {
 		n := classify(next, isUnion, func(key []byte, p int32) []byte {
+			pacer.Step(1 + len(outlines[p].edges))
 			edges = edges[:0]
 			for _, l := range outlines[p].edges {
 				edges = append(edges, outlineEdge{l.shape, class[l.target]})

@@ -27,7 +27,7 @@ type Session struct {
 func (g *Graph) OpenSession(ctx context.Context, v store.View, q *Question) (*Session, error) {
 	s := &Session{ctx: ctx, g: g, view: v, r: Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}}
 	if q.hasContextual() {
-		if err := g.resolveContextual(v, q, &s.r); err != nil {
+		if err := g.resolveContextual(ctx, v, q, &s.r); err != nil {
 			return nil, err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -51,18 +52,20 @@ type CaveatChange struct {
 	dropped []string
 }
 
-// ChangedCaveats returns the caveats whose stored contexts must be checked before the schema of g is
+// changedCaveats returns the caveats whose stored contexts must be checked before the schema of g is
 // replaced by that of next. They are sorted by name. If allowUnused is true, an expression may stop using
 // a parameter for which tuples store values.
-func (g *Graph) ChangedCaveats(next *Graph, allowUnused bool) []*CaveatChange {
+func (g *Graph) changedCaveats(pacer *pace.Pacer, next *Graph, allowUnused bool) []*CaveatChange {
 	changes := map[string]*CaveatChange{}
 	for name, old := range g.caveats {
 		if changed := next.caveats[name]; changed != nil {
+			pacer.Pause()
 			changes[name] = changeOf(old, changed, allowUnused)
 		}
 	}
 	for names, sh := range g.allShapes {
 		kept := next.shapeLike(names)
+		pacer.Step(next.stepsToCompare(names, sh, kept))
 		for _, t := range sh.caveats {
 			if kept != nil && kept.hasTrait(t) {
 				names.Caveat, names.Expiring = t.name, t.expiring

@@ -3,6 +3,7 @@ package graph
 import (
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -87,12 +88,43 @@ func checkContext(tr *trait, context string) error {
 
 // Removed returns the shapes of tuples that g allows and next does not. A schema write must
 // check that there are no such tuples.
-func (g *Graph) Removed(next *Graph) []store.EmptyShape {
+func (g *Graph) Removed(next *Graph) []store.EmptyShape { return g.removed(pace.Unpaced(), next) }
+
+// Conflicts returns the result of Removed, and the caveats whose stored contexts must be checked, sorted by
+// name. If allowUnused is true, an expression may stop using a parameter for which tuples store values.
+// Conflicts calls pause as a schema.Pauser does, and stops at its first error.
+func (g *Graph) Conflicts(pause schema.Pauser, next *Graph, allowUnused bool) (removed []store.EmptyShape, changed []*CaveatChange, err error) {
+	err = pace.Run(pause, func(pacer *pace.Pacer) error {
+		removed = g.removed(pacer, next)
+		changed = g.changedCaveats(pacer, next, allowUnused)
+		return nil
+	})
+	return removed, changed, err
+}
+
+func (g *Graph) removed(pacer *pace.Pacer, next *Graph) []store.EmptyShape {
 	var out []store.EmptyShape
 	for names, sh := range g.allShapes {
-		out = append(out, removedTraits(names, sh, next.shapeLike(names))...)
+		kept := next.shapeLike(names)
+		pacer.Step(next.stepsToCompare(names, sh, kept))
+		out = append(out, removedTraits(names, sh, kept)...)
 	}
 	return out
+}
+
+// stepsToCompare estimates the work of finding kept, which is g's shape with these names or nil, and of
+// comparing its traits with those of sh.
+func (g *Graph) stepsToCompare(names store.EmptyShape, sh, kept *shape) int {
+	steps := 1
+	if typ, ok := g.typeIndex[names.Type]; ok {
+		if p, ok := g.types[typ].relations[names.Relation]; ok {
+			steps += len(g.shapesOf(p)) / 16
+		}
+	}
+	if kept != nil {
+		steps += len(sh.caveats) * len(kept.caveats) / 16
+	}
+	return steps
 }
 
 // allShapes yields each shape that g allows, both by its names and in compiled form.

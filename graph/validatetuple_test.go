@@ -1,6 +1,7 @@
 package graph
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -140,7 +141,7 @@ func TestDepends_FollowsTheKindsOfSubject(t *testing.T) {
 	// The second round is answered from the cache.
 	for range 2 {
 		for _, tc := range tests {
-			r, err := w.graph.Resolve(w.view(), w.question(tc.question))
+			r, err := w.graph.Resolve(context.Background(), w.view(), w.question(tc.question))
 			if err != nil {
 				t.Fatal(err)
 			}

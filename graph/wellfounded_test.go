@@ -1,6 +1,7 @@
 package graph
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -267,7 +268,7 @@ func TestCheck_AgreesWithTheWellFoundedModel(t *testing.T) {
 		}
 		for _, s := range []tuple.Subject{{Type: "user", ID: "ann"}, {Type: "node", ID: "n0"}, {Type: "node", ID: "n1", Relation: "p0"}} {
 			m.subject = s
-			q, err := w.graph.Resolve(w.view(), &Question{Object: m.objects[0], Permission: "r0", Subjects: []tuple.Subject{s}})
+			q, err := w.graph.Resolve(context.Background(), w.view(), &Question{Object: m.objects[0], Permission: "r0", Subjects: []tuple.Subject{s}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -14,6 +14,7 @@ import (
 	"cel.dev/cel-go/common/types/ref"
 	"cel.dev/cel-go/interpreter"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -71,11 +72,14 @@ type programs struct {
 
 // CompileCaveat type-checks c and prepares it for evaluation. The result refers to c but never
 // modifies it. An error has the type Errors, with positions in the schema's text.
-func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
-	d, env, ast, errs := checkCaveat(c, nil)
+func CompileCaveat(c *Caveat) (*CompiledCaveat, error) { return newCompiledCaveat(pace.Unpaced(), c) }
+
+func newCompiledCaveat(pacer *pace.Pacer, c *Caveat) (*CompiledCaveat, error) {
+	d, env, ast, errs := checkCaveat(pacer, c, nil)
 	if len(errs) > 0 {
 		return nil, errs
 	}
+	pacer.Pause()
 	quick, err := planCaveat(env, ast, maxQuickCost)
 	if err != nil {
 		return nil, Errors{ErrorAt(c.BodyPos, "", "%v", err)}
@@ -84,7 +88,7 @@ func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
 		caveat: c, dialect: d, unused: unusedParams(c, ast), matches: usesPatterns(ast), quick: quick,
 		unrestricted: sync.OnceValues(func() (programs, error) {
 			// Most caveats never get here, so checking again is cheaper than keeping env and ast.
-			env, ast, errs := d.check(c, nil)
+			env, ast, errs := d.check(pace.Unpaced(), c, nil)
 			if len(errs) > 0 {
 				return programs{}, errs
 			}
@@ -344,7 +348,7 @@ func (v *validator) checkCaveat(c *Caveat) {
 		// An earlier caveat has used up the budget and was reported for it.
 		return
 	}
-	_, _, ast, errs := checkCaveat(c, v.budget)
+	_, _, ast, errs := checkCaveat(v.pacer, c, v.budget)
 	for _, err := range errs {
 		v.report(err, nil)
 	}

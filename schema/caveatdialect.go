@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"cel.dev/cel-go/cel"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
 // A dialect is a variant of CEL. It determines the syntax, the functions and the types of parameters.
@@ -43,7 +45,7 @@ func newEnv(extensions ...cel.EnvOption) func() (*cel.Env, error) {
 // checkCaveat type-checks c and returns the dialect in which it compiles. If budget is not nil,
 // checkCaveat subtracts the estimated work from it, and fails instead of starting work that would
 // exceed it.
-func checkCaveat(c *Caveat, budget *float64) (*dialect, *cel.Env, *cel.Ast, Errors) {
+func checkCaveat(pacer *pace.Pacer, c *Caveat, budget *float64) (*dialect, *cel.Env, *cel.Ast, Errors) {
 	errs := checkParams(c)
 	if len(errs) > 0 {
 		return nil, nil, nil, errs
@@ -58,7 +60,7 @@ func checkCaveat(c *Caveat, budget *float64) (*dialect, *cel.Env, *cel.Ast, Erro
 		dialects = append(dialects, signedCEL)
 	}
 	for _, d := range dialects {
-		env, ast, found := d.check(c, budget)
+		env, ast, found := d.check(pacer, c, budget)
 		if len(found) == 0 || budget != nil && *budget < 0 {
 			return d, env, ast, found
 		}
@@ -72,13 +74,17 @@ func checkCaveat(c *Caveat, budget *float64) (*dialect, *cel.Env, *cel.Ast, Erro
 
 // check parses and type-checks c in the dialect d, and charges the work to budget if that is not nil.
 // The parameters of c must be valid.
-func (d *dialect) check(c *Caveat, budget *float64) (*cel.Env, *cel.Ast, Errors) {
+func (d *dialect) check(pacer *pace.Pacer, c *Caveat, budget *float64) (*cel.Env, *cel.Ast, Errors) {
+	pacer.Pause()
 	env, err := d.envWith(c.Params)
 	if err != nil {
 		return nil, nil, Errors{ErrorAt(c.Pos, c.Name, "%v", err)}
 	}
 	spend := func(work float64) bool {
 		*budget -= work
+		if work > maxStepWork {
+			*budget = -1
+		}
 		return *budget >= 0
 	}
 	if budget != nil && !spend(parseWork(c.Body)) {
@@ -89,6 +95,7 @@ func (d *dialect) check(c *Caveat, budget *float64) (*cel.Env, *cel.Ast, Errors)
 		if budget != nil && !spend(checkWork(c, ast)) {
 			return nil, nil, tooComplex(c)
 		}
+		pacer.Pause()
 		ast, issues = env.Check(ast)
 	}
 	if issues.Err() != nil {

@@ -21,6 +21,10 @@ import (
 // maxCompileWork limits the estimated work for all caveats of a schema together.
 const maxCompileWork = float64(2 * time.Second)
 
+// maxStepWork limits the estimated work of parsing one caveat, and that of checking and planning it.
+// These steps are the longest for which a cancelled request can keep a processor.
+const maxStepWork = float64(200 * time.Millisecond)
+
 var macroCall = regexp.MustCompile(`\b(?:has|all|exists|exists_one|map|filter|optMap)\b`)
 
 // parseWork estimates the work of parsing an expression. Macros are expensive, because the parser

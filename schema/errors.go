@@ -76,18 +76,24 @@ func ErrorAt(pos Pos, word, format string, args ...any) *Error {
 }
 
 // DidYouMean returns a hint such as `did you mean "viewer"?` with the candidate that is most similar to
-// word. It returns "" if no candidate is close. It limits the number and length of the names that it
-// compares, so that a hostile schema cannot make errors expensive.
+// word. It returns "" if no candidate is close. It compares names for at most about a millisecond, so
+// that a hostile schema cannot make errors expensive.
 func DidYouMean(word string, candidates []string) string {
-	const maxNames, maxLen = 10_000, 64
+	const maxLen = 64
+	// budget counts the pairs of bytes that may still be compared.
+	budget := 200_000
 	if len(word) > maxLen {
 		return ""
 	}
 	// A candidate is close if it needs at most one edit for every three bytes of word, or a single edit.
 	best, bestDistance := "", 1+max(1, len(word)/3)
-	for _, c := range candidates[:min(len(candidates), maxNames)] {
+	for _, c := range candidates {
 		if len(c) > maxLen || abs(len(c)-len(word)) > bestDistance {
 			continue
+		}
+		budget -= (len(word) + 4) * (len(c) + 4)
+		if budget < 0 {
+			break
 		}
 		// Of two equally similar names, prefer the longer one: typing errors often
 		// drop letters.

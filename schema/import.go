@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
 // Import is a directive of the form import "path", which includes another file. This package reads no
@@ -45,7 +47,7 @@ func (p *parser) importFile() {
 // directives are replaced by spaces. To combine several files into one schema, write the use directives
 // of all files and then the rest of each.
 func CutDirectives(source string) (s *Schema, rest string, err error) {
-	p, err := parse(source, MaxSource)
+	p, err := parse(pace.Unpaced(), source, MaxSource)
 	if err != nil {
 		return nil, "", err
 	}

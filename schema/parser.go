@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
 // Limits on a schema's text.
@@ -35,16 +37,12 @@ func Parse(source string) (*Schema, error) { return ParseLimit(source, MaxSource
 // ParseLimit parses a schema as Parse does, but accepts up to maxBytes of text instead of MaxSource. It
 // is meant for generated schemas, which can be larger.
 func ParseLimit(source string, maxBytes int) (*Schema, error) {
-	p, err := parse(source, maxBytes)
-	if err != nil {
-		return nil, err
-	}
-	return p.schema, nil
+	return Pauser(pace.Never).Parse(source, maxBytes)
 }
 
 // parse parses source and returns the finished parser, which holds the schema and its directives.
-func parse(source string, maxBytes int) (*parser, error) {
-	p := &parser{lex: newLexer(source), schema: &Schema{}, flags: map[string]bool{}}
+func parse(pacer *pace.Pacer, source string, maxBytes int) (*parser, error) {
+	p := &parser{pacer: pacer, lex: newLexer(source), schema: &Schema{}, flags: map[string]bool{}}
 	p.err = checkSource(source, maxBytes)
 	p.advance()
 	p.file()
@@ -81,6 +79,7 @@ func checkSource(source string, maxBytes int) *Error {
 // parser is a recursive-descent parser with one token of lookahead. After the first
 // error, it treats the rest of the text as empty, so all loops terminate.
 type parser struct {
+	pacer  *pace.Pacer
 	lex    *lexer
 	tok    token // the current token
 	schema *Schema
@@ -96,6 +95,7 @@ type parser struct {
 
 // advance consumes the current token.
 func (p *parser) advance() {
+	p.pacer.Step(1)
 	for _, c := range p.tok.comments {
 		p.pendingComments = append(p.pendingComments, c.text)
 	}

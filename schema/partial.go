@@ -152,6 +152,7 @@ func (v *validator) checkDuplicates(d *Definition) {
 	for _, m := range d.sourceMembers() {
 		reported := false
 		for _, r := range v.included(m) {
+			v.pacer.Step(1)
 			switch prev := first[r.Name]; {
 			case prev == nil:
 				first[r.Name] = r

@@ -3,6 +3,8 @@ package schema
 import (
 	"maps"
 	"slices"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
 // Polarity says how adding tuples to a relation can change access.
@@ -76,7 +78,9 @@ type dependency struct {
 }
 
 // NewDependencies analyzes a valid schema, in time proportional to its size.
-func NewDependencies(s *Schema) *Dependencies {
+func NewDependencies(s *Schema) *Dependencies { return newDependencies(pace.Unpaced(), s) }
+
+func newDependencies(pacer *pace.Pacer, s *Schema) *Dependencies {
 	d := &Dependencies{uses: map[vertex][]dependency{}, usedBy: map[vertex][]dependency{}}
 	permissions := map[vertex]Polarity{}
 	var relations []vertex
@@ -88,16 +92,16 @@ func NewDependencies(s *Schema) *Dependencies {
 		for _, r := range def.Relations {
 			n := vertex{member: member{def.Name, r.Name}}
 			if r.Rewrite == nil {
-				d.addExpr(n, byName, &This{}, Grants)
+				d.addExpr(pacer, n, byName, &This{}, Grants)
 				relations = append(relations, n)
 			} else {
-				d.addExpr(n, byName, r.Rewrite, Grants)
+				d.addExpr(pacer, n, byName, r.Rewrite, Grants)
 				permissions[n] = Grants
 				d.checked = append(d.checked, n)
 			}
 		}
 	}
-	d.classify(permissions)
+	d.classify(pacer, permissions)
 	for _, n := range relations {
 		if d.Polarity(n.typ, n.name) != Denies {
 			d.checked = append(d.checked, n)
@@ -108,12 +112,13 @@ func NewDependencies(s *Schema) *Dependencies {
 
 // classify computes the polarities. A schema does not say which permissions mean access and which mean
 // a ban, so classify guesses that from their structure.
-func (d *Dependencies) classify(permissions map[vertex]Polarity) {
-	d.polarity = propagate(d.uses, permissions)
+func (d *Dependencies) classify(pacer *pace.Pacer, permissions map[vertex]Polarity) {
+	d.polarity = propagate(pacer, d.uses, permissions)
 	excluding := map[vertex]Polarity{}
 	granting := map[vertex][]dependency{}
 	for n, uses := range d.uses {
 		for _, e := range uses {
+			pacer.Step(1)
 			if e.polarity&Denies != 0 {
 				excluding[n] = Grants
 			}
@@ -122,14 +127,14 @@ func (d *Dependencies) classify(permissions map[vertex]Polarity) {
 			}
 		}
 	}
-	excluding = propagate(d.usedBy, excluding)
+	excluding = propagate(pacer, d.usedBy, excluding)
 	// A permission counts as a ban if others subtract it and it subtracts nothing itself, such as
 	// "blocked = banned + org->banned".
 	maps.DeleteFunc(permissions, func(n vertex, _ Polarity) bool { return d.polarity[n] != Grants && excluding[n] == 0 })
-	maps.Copy(d.polarity, propagate(d.uses, permissions))
+	maps.Copy(d.polarity, propagate(pacer, d.uses, permissions))
 	// A relation that is only ever subtracted stays a ban, even if a double negation lets it grant
 	// something. For example, "banned" stays a ban in "view = viewer - banned; request = member - view".
-	granted := propagate(granting, permissions)
+	granted := propagate(pacer, granting, permissions)
 	for n, p := range d.polarity {
 		if p == Mixed && granted[n] == 0 {
 			d.polarity[n] = Denies
@@ -143,7 +148,8 @@ func (d *Dependencies) add(from, to vertex, p Polarity) {
 }
 
 // addExpr records that n depends on e with polarity p. relations holds the members of n's definition.
-func (d *Dependencies) addExpr(n vertex, relations map[string]*Relation, e Expr, p Polarity) {
+func (d *Dependencies) addExpr(pacer *pace.Pacer, n vertex, relations map[string]*Relation, e Expr, p Polarity) {
+	pacer.Step(1)
 	switch e := e.(type) {
 	case *Nil:
 		// The expression depends on nothing.
@@ -152,6 +158,7 @@ func (d *Dependencies) addExpr(n vertex, relations map[string]*Relation, e Expr,
 	case *This:
 		d.add(n, vertex{member: n.member, isStored: true}, p)
 		for _, t := range relations[n.name].Types {
+			pacer.Step(1)
 			if t.Relation != "" {
 				d.add(n, vertex{member: member{t.Type, t.Relation}}, p)
 			}
@@ -172,14 +179,15 @@ func (d *Dependencies) addExpr(n vertex, relations map[string]*Relation, e Expr,
 		}
 		d.add(arrow, vertex{member: member{n.typ, e.Tupleset}, isStored: true}, tuples)
 		for _, t := range relations[e.Tupleset].Types {
+			pacer.Step(1)
 			d.add(arrow, vertex{member: member{t.Type, e.Target}}, Grants)
 		}
 	case *Exclusion:
-		d.addExpr(n, relations, e.Base, p)
-		d.addExpr(n, relations, e.Minus, p.times(Denies))
+		d.addExpr(pacer, n, relations, e.Base, p)
+		d.addExpr(pacer, n, relations, e.Minus, p.times(Denies))
 	case *Union, *Intersection:
 		for _, child := range Children(e) {
-			d.addExpr(n, relations, child, p)
+			d.addExpr(pacer, n, relations, child, p)
 		}
 	default:
 		panic("schema: NewDependencies does not handle an expression")
@@ -188,13 +196,14 @@ func (d *Dependencies) addExpr(n vertex, relations map[string]*Relation, e Expr,
 
 // propagate follows edges from the vertices in start. For each vertex that it reaches, it returns the
 // union of the polarities of all paths there.
-func propagate(edges map[vertex][]dependency, start map[vertex]Polarity) map[vertex]Polarity {
+func propagate(pacer *pace.Pacer, edges map[vertex][]dependency, start map[vertex]Polarity) map[vertex]Polarity {
 	reached := maps.Clone(start)
 	work := slices.Collect(maps.Keys(start))
 	for len(work) > 0 {
 		n := work[len(work)-1]
 		work = work[:len(work)-1]
 		for _, e := range edges[n] {
+			pacer.Step(1)
 			if p := reached[e.to] | reached[n].times(e.polarity); p != reached[e.to] {
 				reached[e.to] = p
 				work = append(work, e.to)
@@ -244,6 +253,10 @@ func (d *Dependencies) Step(c TupleChange) Step {
 // The order is safe for a permission if all changes that can take it away come before all changes that
 // can give it. Access then only shrinks from the old state, and afterwards only grows to the new state.
 func (d *Dependencies) Unsafe(changes []TupleChange, isFirstSchema bool) []string {
+	return d.unsafe(pace.Unpaced(), changes, isFirstSchema)
+}
+
+func (d *Dependencies) unsafe(pacer *pace.Pacer, changes []TupleChange, isFirstSchema bool) []string {
 	// Compute how each step changes each vertex.
 	effects := [StepGrant + 1]map[vertex]Polarity{{}, {}, {}}
 	if isFirstSchema {
@@ -253,12 +266,13 @@ func (d *Dependencies) Unsafe(changes []TupleChange, isFirstSchema bool) []strin
 		effects[d.Step(c)][c.vertex()] |= c.direction()
 	}
 	for step := range effects {
-		effects[step] = propagate(d.usedBy, effects[step])
+		effects[step] = propagate(pacer, d.usedBy, effects[step])
 	}
 
 	// A checked vertex is exposed if a step may give it, and the same or a later step may take it away.
 	exposed := map[vertex]Polarity{}
 	for _, n := range d.checked {
+		pacer.Step(1)
 		isRaised := false
 		for _, effect := range effects {
 			isRaised = isRaised || effect[n]&Grants != 0
@@ -269,7 +283,7 @@ func (d *Dependencies) Unsafe(changes []TupleChange, isFirstSchema bool) []strin
 	}
 
 	// Name the changed relations that an exposed vertex depends on.
-	involved := propagate(d.uses, exposed)
+	involved := propagate(pacer, d.uses, exposed)
 	var all, mixed []string
 	for _, c := range changes {
 		if involved[c.vertex()] == 0 {

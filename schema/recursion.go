@@ -31,6 +31,7 @@ func (v *validator) findCycles() {
 		for _, r := range def.Relations {
 			rel := v.defs[def.Name].rels[r.Name]
 			v.addEdges(rel)
+			v.pacer.Step(1 + len(rel.edges))
 			v.rels = append(v.rels, rel)
 		}
 	}

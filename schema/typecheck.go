@@ -47,6 +47,7 @@ func (v *validator) checkExpectedTypes() {
 		}
 		var missing []string
 		for _, t := range v.reached[rel.component] {
+			v.pacer.Step(1 + len(rel.Expected)/16)
 			if !rel.expects(t) {
 				missing = append(missing, t)
 			}
@@ -129,6 +130,7 @@ func (v *validator) reachedTypes() [][]string {
 	reached := make([][]string, components+1)
 	steps := 0
 	for c := 1; c <= components; c++ {
+		v.pacer.Step(1 + len(direct[c]) + len(edges[c]))
 		set := map[string]bool{}
 		seen := map[int]bool{c: true}
 		for _, t := range direct[c] {
@@ -142,6 +144,7 @@ func (v *validator) reachedTypes() [][]string {
 			for _, t := range reached[e.to.component] {
 				set[t] = true
 			}
+			v.pacer.Step(1 + len(reached[e.to.component]))
 			steps += len(reached[e.to.component])
 			if steps > maxTypeSteps {
 				return nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -18,24 +19,19 @@ import (
 //
 // Validate refuses caveats that could take more than a few seconds to compile, so it is safe to call
 // on untrusted input.
-func Validate(s *Schema) ([]Warning, error) {
-	budget := maxCompileWork
-	return validate(s, &budget)
-}
+func Validate(s *Schema) ([]Warning, error) { return Pauser(pace.Never).Validate(s) }
 
 // ValidateStored validates a schema that was accepted and stored earlier. It does not limit the work of
 // compiling caveats, so that a stored schema stays usable if the estimate of that work changes.
-func ValidateStored(s *Schema) error {
-	_, err := validate(s, nil)
-	return err
-}
+func ValidateStored(s *Schema) error { return Pauser(pace.Never).ValidateStored(s) }
 
 // validate implements Validate and ValidateStored. If budget is nil, compiling caveats is not limited.
-func validate(s *Schema, budget *float64) ([]Warning, error) {
+func validate(pacer *pace.Pacer, s *Schema, budget *float64) ([]Warning, error) {
 	if err := refuseImports(s); err != nil {
 		return nil, Errors{err}
 	}
 	v := &validator{
+		pacer:      pacer,
 		budget:     budget,
 		schema:     s,
 		defs:       map[string]*definitionInfo{},
@@ -75,6 +71,7 @@ func validate(s *Schema, budget *float64) ([]Warning, error) {
 
 // A validator holds the state of one validation.
 type validator struct {
+	pacer *pace.Pacer
 	// budget is the work that remains for compiling caveats. It is nil if there is no limit.
 	budget  *float64
 	schema  *Schema
@@ -143,6 +140,7 @@ func (v *validator) report(err *Error, candidates func() []string) {
 		return
 	}
 	if candidates != nil && err.Hint == "" {
+		v.pacer.Pause()
 		names := candidates()
 		slices.Sort(names)
 		err.Hint = DidYouMean(err.Word, names)
@@ -222,6 +220,7 @@ func (v *validator) declareRelations(d *Definition) *definitionInfo {
 // ^[a-z][a-z0-9_]{1,62}[a-z0-9]$, except that caveats may have capitals. pemba also accepts shorter
 // names, and names with dots. Names with dots may contain capitals, as in iam.serviceAccounts.list.
 func (v *validator) checkName(name string, pos Pos, kind string) {
+	v.pacer.Step(1)
 	maxLen, checked := tuple.MaxNameLen, name
 	if kind == "caveat" {
 		checked = strings.ToLower(name)
@@ -312,6 +311,7 @@ func isThis(e Expr) bool {
 func (v *validator) checkRestrictions(rel *relationInfo) {
 	seen := map[string]bool{}
 	for i, t := range rel.Types {
+		v.pacer.Step(1)
 		if t.Relation != "" && rel.userset == nil {
 			rel.userset = &rel.Types[i]
 		}
@@ -363,6 +363,7 @@ func (v *validator) checkTraits(t TypeRestriction) {
 
 // checkExpr validates the rewrite of rel or a part of it.
 func (v *validator) checkExpr(rel *relationInfo, e Expr) {
+	v.pacer.Step(1)
 	switch e := e.(type) {
 	case *Ref:
 		if rel.owner.rels[e.Name] == nil {
@@ -419,6 +420,7 @@ func (v *validator) arrowTargets(tupleset *relationInfo, target string) *arrowIn
 	}
 	found := &arrowInfo{}
 	add := func(info *definitionInfo) {
+		v.pacer.Step(1)
 		if r := info.rels[target]; r != nil && tupleset.types[info.def.Name] == info {
 			found.targets = append(found.targets, r)
 			found.edges = append(found.edges, edge{to: &r.node})

@@ -93,7 +93,9 @@ func isIgnored(doc []string, name string) bool {
 func (v *validator) allWarnings() []Warning {
 	v.negativeRecursion()
 	for _, rel := range v.rels {
+		v.pacer.Step(1 + len(rel.Types) + len(rel.Expected))
 		for _, e := range operands(rel.Rewrite) {
+			v.pacer.Step(1)
 			if a, ok := e.(*Arrow); ok {
 				v.arrowWarnings(rel, a)
 			}

@@ -48,6 +48,9 @@ type conformanceNode struct {
 	refused map[string]int // guarded by mu; by "METHOD REASON"
 }
 
+// shopKeys names several keys that are limited to the tenant "shop".
+var shopKeys = []string{"shop1", "shop2", "shop3", "shop4"}
+
 func openConformance(t *testing.T, setLimits func(*guard.Config)) *conformanceNode {
 	t.Helper()
 	n := &conformanceNode{keys: &keys{file: filepath.Join(t.TempDir(), "keys"), of: map[string]string{}}, refused: map[string]int{}}
@@ -60,6 +63,9 @@ func openConformance(t *testing.T, setLimits func(*guard.Config)) *conformanceNo
 	}
 	n.keys.add(t, "expired", "may=all", "expires=2020-01-01")
 	n.keys.add(t, "tenant", "tenants=mine")
+	for _, name := range shopKeys {
+		n.keys.add(t, name, "may=check,read,write,schema", "tenants=shop")
+	}
 	n.keys.add(t, "slow", "may=all", "rate=1")
 	n.keys.write(t, "")
 	playground, err := console.NewPlayground()

@@ -93,7 +93,7 @@ func message(flags byte, size int, data []byte) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{flags}, uint32(size)), data...)
 }
 
-func completeAttack(t *testing.T, request proto.Message, compress bool) attack {
+func completeAttack(t testing.TB, request proto.Message, compress bool) attack {
 	data, err := proto.Marshal(request)
 	if err != nil {
 		t.Fatal(err)
@@ -288,10 +288,31 @@ func TestConformance_FloodsHoldLittleMemory(t *testing.T) {
 		a, before := n.newAttacker(), liveHeap()
 		a.flood(c.method, c.token, 1000, c.how)
 		n.expectService(c.method)
-		if grown := liveHeap() - before; grown > 64<<20 {
+		// Calls that have waited for a turn may still be running. Their garbage would count as live.
+		var grown int64
+		for charged := time.Duration(-1); charged != n.guard.Scheduler.Load().Charged; {
+			charged = n.guard.Scheduler.Load().Charged
+			grown = liveHeap() - before
+		}
+		if grown > 64<<20 {
 			t.Errorf("%s holds %d MiB", c.method, grown>>20)
 		}
 		a.conn.Close() // without resets
 		n.awaitIdle()
 	}
+}
+
+func TestConformance_KeysOfATenantShareItsPart(t *testing.T) {
+	const limit = 64
+	n := openConformance(t, func(c *guard.Config) { c.MaxRequests, c.MaxStall = limit, time.Hour })
+	n.createTenant("bank")
+	a := n.newAttacker()
+	for _, key := range shopKeys {
+		a.flood(pb.PermissionService_Check_FullMethodName[1:], n.keys.of[key], limit, attack{})
+	}
+	n.expectService("four keys of one tenant")
+	if _, text := n.about("shop", n.keys.of[shopKeys[0]], pb.PermissionService_Check_FullMethodName); !strings.Contains(text, "tenant shop") {
+		t.Errorf("got %q, want a refusal that names the tenant", text)
+	}
+	a.reset()
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/telemetry"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -53,7 +54,7 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	e.limits(m.guard)
 	e.counter("pemba_requests_with_ignored_fields_total", "JSON requests to the APIs of SpiceDB and OpenFGA in which unknown fields were ignored.",
 		m.guard.RequestsWithIgnoredFields())
-	e.load(m.service.Load())
+	e.load(m.service.Scheduler().Load())
 	e.decisions(m.service.Checks(), m.decisions.Dropped())
 	e.replicas(m.service.Replicas())
 	e.foreignTokens(m.service.ForeignTokens())
@@ -152,9 +153,15 @@ func (w metricWriter) limits(g *guard.Server) {
 	}
 }
 
-func (w metricWriter) load(l authz.Load) {
+func (w metricWriter) load(l work.Load) {
 	w.gauge("pemba_expensive_questions_waiting", "Expensive requests that are waiting for a slot.", float64(l.Waiting))
 	w.counter("pemba_expensive_questions_refused_total", "Expensive requests that were refused with OVERLOADED.", l.Refused)
+	w.counter("pemba_work_delayed_total", "Requests that waited for a turn, because their owner had much short work while others were served.", l.Delayed)
+	const help = "Processor time that was charged to a tenant, an organization or a caller that has used at least a second."
+	w.send(prometheus.CounterValue, "pemba_work_seconds_total", "Processor time that was charged to all owners together.", l.Charged.Seconds())
+	for owner, charged := range l.ChargedTo {
+		w.send(prometheus.CounterValue, "pemba_work_owner_seconds_total", help, charged.Seconds(), "owner", owner.String())
+	}
 }
 
 func (w metricWriter) decisions(checks map[string]uint64, dropped uint64) {

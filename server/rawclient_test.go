@@ -58,20 +58,22 @@ func headersFrame(path, token string, more ...[2]string) []byte {
 }
 
 // newFlood connects to a server. ended is called after n calls have ended, and may send others.
-func newFlood(b *testing.B, addr, key, method string, message proto.Message, ended func(f *flood, n int)) *flood {
+func newFlood(b testing.TB, addr, key, method string, message proto.Message, ended func(f *flood, n int)) *flood {
 	b.Helper()
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		b.Fatal(err)
 	}
-	text, err := proto.Marshal(message)
-	if err != nil {
-		b.Fatal(err)
-	}
 	call := headersFrame(method, key)
+	// The message must fit into one frame.
+	isLarge := proto.Size(message) > 1<<10
+	if isLarge {
+		call = headersFrame(method, key, [2]string{"grpc-encoding", "gzip"})
+	}
 	f := &flood{conn: conn, data: len(call), next: 1}
-	f.call = append(call, frame(frameData, flagEndStream, append([]byte{0, 0, 0, 0, byte(len(text))}, text...))...)
-	hello := append([]byte(http2Preface), frame(frameSettings, 0, nil)...)
+	f.call = append(call, frame(frameData, flagEndStream, completeAttack(b, message, isLarge).data)...)
+	const largeStreamWindow = "\x00\x04\x10\x00\x00\x00"
+	hello := append([]byte(http2Preface), frame(frameSettings, 0, []byte(largeStreamWindow))...)
 	hello = append(hello, frame(frameWindowUpdate, 0, binary.BigEndian.AppendUint32(nil, 1<<30))...)
 	if _, err := conn.Write(hello); err != nil {
 		b.Fatal(err)

@@ -8,6 +8,7 @@ package member
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/pemba-authz/pemba/store"
 )
@@ -59,3 +60,19 @@ type StoreFullError struct {
 
 func (e *StoreFullError) Error() string { return e.Message + "; " + e.Fix }
 func (e *StoreFullError) Unwrap() error { return ErrStoreFull }
+
+// A QueueFullError refuses a command because its owner has used up its share of the commands that may wait
+// to be proposed. It wraps ErrOverloaded.
+type QueueFullError struct {
+	// Owner is a tenant or an organization, such as "tenant shop".
+	Owner string
+	// Unit is "writes" or "bytes of writes". Waiting, Share and Max are in this unit.
+	Unit                string
+	Waiting, Share, Max int
+}
+
+func (e *QueueFullError) Error() string {
+	return fmt.Sprintf("%s has %d %s waiting, and its share is %d of this node's limit of %d", e.Owner, e.Waiting, e.Unit, e.Share, e.Max)
+}
+
+func (e *QueueFullError) Unwrap() error { return ErrOverloaded }

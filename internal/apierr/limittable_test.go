@@ -70,7 +70,8 @@ var limitSections = []struct {
 		{"candidates of a search that a request may ask for", "{internal/authz.maxCandidates}", fixed, InvalidField},
 		{"relations through which a search finds candidates", "{internal/authz.maxThrough}", fixed, InvalidField},
 		{"checks that are compared between two schemas in one request", "{internal/api/native.maxDiffChecks}", fixed, TooMany},
-		{"expensive requests that wait for a processor", "{internal/authz.maxWaiting}", fixed, Overloaded},
+		{"writes that wait to be proposed", "8,192, or {bytes cluster.maxQueuedBytes}; a tenant gets three quarters of what others leave", fixed, Overloaded},
+		{"expensive requests that wait for a processor", "{internal/work.MaxWaiting}", fixed, Overloaded},
 		{"how long a node without a leader answers", "{internal/authz.DefaultMaxStaleness}", "`--max-staleness`", Stale},
 	}},
 	{"Writes and watches", "", []limit{

@@ -103,6 +103,23 @@ func (r *BatchRequest) contextualOf(i int) []tuple.Tuple {
 	return r.Contextual
 }
 
+// chunkAt returns how many questions, from index first on, are answered before the next pause. A caveat
+// context is encoded for the cache without a pause, so few questions with one are answered together.
+func (r *BatchRequest) chunkAt(first int) int {
+	const maxContexts = 4
+	qs := r.Questions[first:min(first+checkBatchSize, len(r.Questions))]
+	contexts := 0
+	for i := range qs {
+		if len(qs[i].Context) > 0 {
+			contexts++
+		}
+		if contexts == maxContexts {
+			return i + 1
+		}
+	}
+	return len(qs)
+}
+
 // A BatchResult is the answer to one question of a batch, or its error.
 type BatchResult struct {
 	Answer
@@ -122,7 +139,7 @@ type BatchAnswer struct {
 // returns an error only if there is no view to answer from. The error of a single question is in
 // its result, and does not affect the others.
 //
-// The batch is scheduled as a whole. If it gets no slot, its cheap questions are still answered.
+// The batch is scheduled as a whole. If it is cancelled or refused, its remaining questions get that error.
 func (s *Service) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
 	var ev Evaluator
 	if err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {

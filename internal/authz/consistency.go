@@ -61,6 +61,7 @@ func (s *Service) view(ctx context.Context, tenant string, c Consistency) (store
 	if err != nil {
 		return v, s.viewError(err)
 	}
+	s.serve(ctx, name)
 	return v, nil
 }
 
@@ -154,6 +155,7 @@ func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency)
 		// The tenant was deleted and created again during the wait.
 		return v, otherTenant(tokenField, c.Token)
 	}
+	s.serve(ctx, tenant)
 	return v, nil
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/system/stripe"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -181,10 +182,9 @@ func (ev *Evaluator) ownerOfLines(ctx context.Context, r *decisionlog.Request) d
 	rights := RightsOf(ctx)
 	isLimited := rights != nil && rights.Tenants != nil
 	switch {
-	case s.reservedName != "" && s.opts.Caller != nil:
+	case s.reservedName != "":
 		// All organizations of the IAM share one tenant.
-		name, _ := s.opts.Caller(ctx)
-		return decisionlog.Owner{Tenant: r.Tenant, Caller: name}
+		return decisionlog.Owner{Tenant: r.Tenant, Caller: work.Of(ctx).Owner().String()}
 	case isLimited && len(rights.Tenants) == 1:
 		return decisionlog.Owner{Tenant: rights.Tenants[0]}
 	case isLimited:

@@ -70,7 +70,10 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 			return nil, err
 		}
 		old = current.Schema()
-		change = schemaChangeOf(current, next, false)
+		change, err = s.schemaChangeOf(ctx, current, next, false)
+		if err != nil {
+			return nil, err
+		}
 	}
 	t, err := s.acquireSlot(ctx)
 	if err != nil {

@@ -29,10 +29,14 @@ func (s *Service) ValidateSchema(ctx context.Context, source string) (*Draft, er
 	}
 	defer t.release()
 	d := &Draft{}
-	ast, err := schema.Parse(source)
+	pause := schema.Pauser(t.pauser(ctx))
+	ast, err := pause.Parse(source, schema.MaxSource)
 	if err == nil {
 		var found []schema.Warning
-		found, err = schema.Validate(ast)
+		found, err = pause.Validate(ast)
+		if ctx.Err() != nil {
+			return nil, contextError(context.Cause(ctx))
+		}
 		d.Formatted = schema.Print(ast)
 		d.Warnings = warningsOf(found)
 	}
@@ -40,7 +44,7 @@ func (s *Service) ValidateSchema(ctx context.Context, source string) (*Draft, er
 		return d, nil
 	}
 	if err != nil {
-		return nil, internal(err)
+		return nil, contextError(err)
 	}
 	if fitsInDraft(ast.Definitions) {
 		d.Types = ast.Definitions

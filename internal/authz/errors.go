@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -210,10 +211,17 @@ func tupleError(err error) *Error {
 // because a front door is shutting down, contextError returns that *Error. Any other error that is
 // not a deadline or a cancellation becomes an internal error.
 func contextError(err error) *Error {
-	var known *Error
+	var (
+		known    *Error
+		overload *work.OverloadError
+	)
 	switch {
 	case errors.As(err, &known):
 		return known
+	case errors.As(err, &overload):
+		return overloaded(overload)
+	case errors.Is(err, work.ErrExpensive):
+		return errExpensive
 	case errors.Is(err, context.DeadlineExceeded):
 		return &Error{Reason: apierr.DeadlineExceeded, Message: "the deadline passed before the request was finished",
 			Fix: "use a longer deadline", Err: err}
@@ -239,8 +247,7 @@ func nodeError(err error) *Error {
 		return &Error{Reason: apierr.Level, Message: "not every member of the cluster supports this yet",
 			Fix: "upgrade all members", Err: err}
 	case is(member.ErrOverloaded):
-		return &Error{Reason: apierr.Overloaded, Message: "too many writes are waiting",
-			Fix: "send fewer writes at a time and try again", Err: err}
+		return writesOverloaded(err)
 	case is(member.ErrTooLarge):
 		return &Error{Reason: apierr.TooLarge, Field: "updates", Message: fmt.Sprintf("the write is larger than %d bytes", store.MaxCommandBytes),
 			Fix: "send fewer or smaller tuples at a time", Err: err}
@@ -283,4 +290,15 @@ func unknownTenant(name string) *Error {
 	name = strings.TrimPrefix(strings.TrimPrefix(name, hiddenPrefix), store.RestoringPrefix)
 	return &Error{Reason: apierr.UnknownTenant, Field: "tenant", Value: name,
 		Message: fmt.Sprintf("there is no tenant %q", truncate(name)), Fix: "use an existing tenant; \"pemba whoami\" shows which ones the caller may use"}
+}
+
+// writesOverloaded converts member.ErrOverloaded. Only a refusal by this node names the owner.
+func writesOverloaded(err error) *Error {
+	e := &Error{Reason: apierr.Overloaded, Message: "too many writes of this tenant or organization are waiting",
+		Fix: "send fewer writes at a time and try again; the limit is fixed, but faster disks shorten the queue", Err: err}
+	if full, ok := errors.AsType[*member.QueueFullError](err); ok {
+		e.Message = full.Error()
+		e.Metadata = map[string]string{"owner": full.Owner}
+	}
+	return e
 }

@@ -108,10 +108,10 @@ func (ev *Evaluator) Schema() *schema.Schema { return ev.graph.Schema() }
 
 // Validate checks that the schema allows the question and the contextual tuples. If not, it returns
 // the error that Service.Check would return.
-func (ev *Evaluator) Validate(q *Question, contextual []tuple.Tuple) error {
+func (ev *Evaluator) Validate(ctx context.Context, q *Question, contextual []tuple.Tuple) error {
 	buffer := newQuestionBuffer(ev)
 	defer buffer.release(1)
-	if _, err := ev.graph.Resolve(ev.view, buffer.put(0, ev, q, contextual)); err != nil {
+	if _, err := ev.graph.Resolve(ctx, ev.view, buffer.put(0, ev, q, contextual)); err != nil {
 		return questionError(err)
 	}
 	return nil
@@ -142,12 +142,17 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 	buffer := newQuestionBuffer(ev)
 	defer buffer.release(min(len(qs), checkBatchSize))
 	CountChecks(ctx, len(qs))
+	var shared *graph.SharedContextual
+	if r.ContextualEach == nil && len(r.Contextual) > 0 {
+		shared = ev.graph.ShareContextual(ctx, ev.view, buffer.put(0, ev, &qs[0], r.Contextual))
+	}
 	reads := 0
-	for first := 0; len(qs) > 0; first += checkBatchSize {
-		n := min(len(qs), checkBatchSize)
+	defer func() { spendReads(ctx, reads) }()
+	for first := 0; len(qs) > 0; {
+		n := r.chunkAt(first)
 		buffer.subjects = buffer.subjects[:0]
 		for i := range n {
-			buffer.put(i, ev, &qs[i], r.contextualOf(first+i))
+			buffer.put(i, ev, &qs[i], r.contextualOf(first+i)).Shared = shared
 		}
 		ev.service.checker.Batch(ctx, ev.graph, ev.view, buffer.questions[:n], buffer.results[:n])
 		for i := range n {
@@ -157,14 +162,18 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 			}
 			reads += out[i].Reads
 		}
+		first += n
 		qs, out = qs[n:], out[n:]
-		if len(qs) > 0 {
-			// If the pause fails, cheap questions can still be answered. Each expensive question gets the
-			// error when it pauses.
-			_ = buffer.task.Pause(ctx)
+		if len(qs) == 0 {
+			return
+		}
+		if err := ev.taskOr(&buffer.task).yield(ctx); err != nil {
+			for i := range out {
+				out[i] = BatchResult{Err: err}
+			}
+			return
 		}
 	}
-	spendReads(ctx, reads)
 }
 
 // trace answers one question without the cache, and also returns the steps of its evaluation.

@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -62,6 +64,8 @@ type schemaText struct {
 	size  int64
 	err   error
 
+	// waiters counts the calls of get that wait for done.
+	waiters atomic.Int32
 	tenants int // number of entries in graphs.order; guarded by graphs.mu
 }
 
@@ -106,26 +110,52 @@ func (s *Service) graphOfText(ctx context.Context, v store.View, source []byte) 
 	} else {
 		key.digest = sha256.Sum256(source)
 	}
-	if !s.isCurrentSchema(v, source) {
-		// The schema in force is compiled without a slot, because cheap questions
-		// wait for it. Older schemas need a slot, because one caller can request
-		// many of them.
+	isCurrent := s.isCurrentSchema(v, source)
+	if !isCurrent {
+		// A request that wants only cheap answers must not start the compilation of an older schema.
 		t, err := s.acquireSlot(ctx)
 		if err != nil {
 			return nil, err
 		}
-		defer t.release()
-		ctx = context.WithoutCancel(ctx)
+		t.release()
 	}
-	g, err := s.graphs.get(ctx, source, key, func() (*graph.Graph, int, error) { return compileAt(v, reserved, source) })
+	defer work.Suspend(ctx).Resume(ctx)
+	g, err := s.graphs.get(ctx, source, key, func(isAwaited func() bool) (*graph.Graph, int, error) {
+		// The compilation serves all requests of the tenant, so it has its own task and no deadline.
+		ctx := context.Background()
+		var t work.Task
+		t.Init(s.scheduler, work.Caller{Owner: work.Tenant(v.Tenant()), IsUrgent: isCurrent})
+		t.Begin(ctx)
+		defer t.End()
+		return compileAt(v, reserved, source, func() error {
+			// The schema in force is finished even if nobody waits. Otherwise questions with a short
+			// deadline would never be answered.
+			if !isAwaited() && !s.isCurrentSchema(v, source) {
+				return errUnawaited
+			}
+			if err := t.Pause(ctx); err != nil {
+				return contextError(err)
+			}
+			return nil
+		})
+	})
 	switch {
 	case err == nil:
 		return g, nil
+	case hasReason(err, apierr.Overloaded):
+		return nil, err
 	case ctx.Err() != nil:
 		return nil, contextError(context.Cause(ctx))
 	}
 	return nil, internal(fmt.Errorf("compile a schema at revision %d: %w", v.Revision(), err))
 }
+
+// errUnawaited stops the compilation of a schema that is not in force when no request waits for it.
+var errUnawaited = errors.New("no request waits for the schema")
+
+// A compileFunc compiles a schema, and also returns the length of its text. isAwaited reports whether a
+// request waits for the result.
+type compileFunc func(isAwaited func() bool) (*graph.Graph, int, error)
 
 // isCurrentSchema reports whether source is the current schema record of v's tenant.
 func (s *Service) isCurrentSchema(v store.View, source []byte) bool {
@@ -139,16 +169,16 @@ func (s *Service) isCurrentSchema(v store.View, source []byte) bool {
 
 // compileAt compiles the schema whose record in v is source, and also returns the length of its
 // text. rt is nil unless the tenant is reserved, in which case rt generates the text.
-func compileAt(v store.View, rt *ReservedTenant, source []byte) (*graph.Graph, int, error) {
+func compileAt(v store.View, rt *ReservedTenant, source []byte, pause schema.Pauser) (*graph.Graph, int, error) {
 	if rt == nil {
-		g, err := compile(string(source), schema.MaxSource, v.Symbols().NewUser(), schema.ValidateStored)
+		g, err := compile(pause, string(source), schema.MaxSource, v.Symbols().NewUser(), pause.ValidateStored)
 		return g, len(source), err
 	}
 	text, err := rt.generateSchema(rt.viewWithoutSchema(v))
 	if err != nil {
 		return nil, 0, err
 	}
-	g, err := compileGenerated(text, v.Symbols().NewUser())
+	g, err := compileGenerated(pause, text, v.Symbols().NewUser())
 	return g, len(text), err
 }
 
@@ -175,37 +205,48 @@ func (g *graphs) lookup(source []byte) *tenantSchema {
 
 // get returns the graph of a schema record. If the text is not cached, get calls compile once for
 // all concurrent callers. It returns the error of compile or, if ctx ends first, the cause of ctx.
-func (g *graphs) get(ctx context.Context, source []byte, key textKey, compile func() (*graph.Graph, int, error)) (*graph.Graph, error) {
-	t := g.textOf(source, key, compile)
-	select {
-	case <-t.done:
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+func (g *graphs) get(ctx context.Context, source []byte, key textKey, compile compileFunc) (*graph.Graph, error) {
+	for {
+		t := g.textOf(source, key, compile)
+		select {
+		case <-t.done:
+		case <-ctx.Done():
+			t.waiters.Add(-1)
+			return nil, context.Cause(ctx)
+		}
+		t.waiters.Add(-1)
+		switch {
+		case t.err == nil:
+			return g.add(source, t), nil
+		case !errors.Is(t.err, errUnawaited):
+			return nil, t.err
+		}
+		// This caller has arrived just as the compilation was being given up, so it starts another one.
 	}
-	if t.err != nil {
-		return nil, t.err
-	}
-	return g.add(source, t), nil
 }
 
-// textOf returns the text for key and starts to compile it if it is new.
-func (g *graphs) textOf(source []byte, key textKey, compile func() (*graph.Graph, int, error)) *schemaText {
+// textOf returns the text for key and starts to compile it if it is new. It counts the caller as a waiter.
+func (g *graphs) textOf(source []byte, key textKey, compile compileFunc) *schemaText {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	t := g.texts[key]
-	if t == nil {
-		t = &schemaText{key: key, done: make(chan struct{})}
-		g.texts[key] = t
-		go g.compile(source, t, compile)
+	if t != nil {
+		t.waiters.Add(1)
+		return t
 	}
+	t = &schemaText{key: key, done: make(chan struct{})}
+	t.waiters.Add(1)
+	g.texts[key] = t
+	go g.compile(source, t, compile)
 	return t
 }
 
-// compile runs the compilation and stores its result in t. It finishes even if all callers have
-// given up, so that the next caller finds the graph. Errors are not cached.
-func (g *graphs) compile(source []byte, t *schemaText, compile func() (*graph.Graph, int, error)) {
+// compile runs the compilation and stores its result in t. Errors are not cached.
+func (g *graphs) compile(source []byte, t *schemaText, compile compileFunc) {
 	defer close(t.done)
-	compiled, size, err := recoverCompile(compile)
+	compiled, size, err := recoverCompile(func() (*graph.Graph, int, error) {
+		return compile(func() bool { return t.waiters.Load() > 0 })
+	})
 	if err != nil {
 		t.err = err
 		g.mu.Lock()

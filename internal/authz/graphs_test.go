@@ -232,7 +232,7 @@ func TestGraphs_ATextIsCompiledOnceForAllWhoWait(t *testing.T) {
 		g, made := newGraphs(), new(graph.Graph)
 		var compiles atomic.Int32
 		open := make(chan struct{})
-		compile := func() (*graph.Graph, int, error) {
+		compile := func(func() bool) (*graph.Graph, int, error) {
 			compiles.Add(1)
 			<-open
 			return made, 1, nil
@@ -249,7 +249,7 @@ func TestGraphs_ATextIsCompiledOnceForAllWhoWait(t *testing.T) {
 		}
 		synctest.Wait()
 		// The compilation of another text does not wait for the first.
-		if got, err := g.get(t.Context(), []byte("three"), textKey{digest: [32]byte{1}}, func() (*graph.Graph, int, error) {
+		if got, err := g.get(t.Context(), []byte("three"), textKey{digest: [32]byte{1}}, func(func() bool) (*graph.Graph, int, error) {
 			return new(graph.Graph), 1, nil
 		}); got == nil || err != nil {
 			t.Error(got, err)
@@ -267,8 +267,8 @@ func TestGraphs_CancelingOneWaiterKeepsTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, record := newGraphs(), []byte("schema")
 		open := make(chan struct{})
-		first := func() (*graph.Graph, int, error) { <-open; return new(graph.Graph), 1, nil }
-		again := func() (*graph.Graph, int, error) { t.Error("compiled again"); return nil, 0, nil }
+		first := func(func() bool) (*graph.Graph, int, error) { <-open; return new(graph.Graph), 1, nil }
+		again := func(func() bool) (*graph.Graph, int, error) { t.Error("compiled again"); return nil, 0, nil }
 
 		leaver, leave := context.WithCancelCause(t.Context())
 		left := make(chan error, 1)
@@ -290,17 +290,52 @@ func TestGraphs_CancelingOneWaiterKeepsTheOthers(t *testing.T) {
 	})
 }
 
+// A compilation learns when its last caller has left. A caller that arrives while it is being given up
+// gets a new one.
+func TestGraphs_AnUnawaitedCompilationIsStartedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, record := newGraphs(), []byte("schema")
+		step := make(chan struct{})
+		first := func(isAwaited func() bool) (*graph.Graph, int, error) {
+			before := isAwaited()
+			<-step
+			if after := isAwaited(); !before || after {
+				t.Errorf("awaited: got %v and then %v, want true and then false", before, after)
+			}
+			<-step
+			return nil, 0, errUnawaited
+		}
+		leaver, leave := context.WithCancel(t.Context())
+		go func() { _, _ = g.get(leaver, record, textKey{}, first) }()
+		synctest.Wait()
+		leave()
+		synctest.Wait()
+		step <- struct{}{}
+		synctest.Wait()
+		second := make(chan error)
+		go func() {
+			_, err := g.get(t.Context(), record, textKey{}, func(func() bool) (*graph.Graph, int, error) { return new(graph.Graph), 1, nil })
+			second <- err
+		}()
+		synctest.Wait()
+		step <- struct{}{}
+		if err := <-second; err != nil {
+			t.Errorf("the later caller: got %v, want a graph", err)
+		}
+	})
+}
+
 func TestGraphs_AnErrorIsForThoseWhoWaitedOnly(t *testing.T) {
 	g := newGraphs()
-	for _, fails := range []func() (*graph.Graph, int, error){
-		func() (*graph.Graph, int, error) { return nil, 0, errors.New("of no use") },
-		func() (*graph.Graph, int, error) { panic("of no use") },
+	for _, fails := range []compileFunc{
+		func(func() bool) (*graph.Graph, int, error) { return nil, 0, errors.New("of no use") },
+		func(func() bool) (*graph.Graph, int, error) { panic("of no use") },
 	} {
 		if _, err := g.get(t.Context(), []byte("schema"), textKey{}, fails); err == nil || !strings.Contains(err.Error(), "of no use") {
 			t.Error(err)
 		}
 	}
-	if got, err := g.get(t.Context(), []byte("schema"), textKey{}, func() (*graph.Graph, int, error) {
+	if got, err := g.get(t.Context(), []byte("schema"), textKey{}, func(func() bool) (*graph.Graph, int, error) {
 		return new(graph.Graph), 1, nil
 	}); got == nil || err != nil {
 		t.Error(got, err)
@@ -317,7 +352,8 @@ func TestGraphs_AccountForWhatTheyHold(t *testing.T) {
 			rng := rand.New(rand.NewPCG(1, uint64(k)))
 			for range 2000 {
 				text := byte(rng.IntN(8))
-				got, err := g.get(t.Context(), []byte{text}, textKey{digest: [32]byte{text}}, func() (*graph.Graph, int, error) { return new(graph.Graph), 10, nil })
+				key := textKey{digest: [32]byte{text}}
+				got, err := g.get(t.Context(), []byte{text}, key, func(func() bool) (*graph.Graph, int, error) { return new(graph.Graph), 10, nil })
 				if got == nil || err != nil {
 					t.Error(got, err)
 				}
@@ -339,7 +375,7 @@ func TestGraphs_KeepTwo(t *testing.T) {
 		made := 0
 		record := []byte{byte(i)}
 		for range 2 {
-			if _, err := g.get(t.Context(), record, textKey{digest: [32]byte{byte(i)}}, func() (*graph.Graph, int, error) {
+			if _, err := g.get(t.Context(), record, textKey{digest: [32]byte{byte(i)}}, func(func() bool) (*graph.Graph, int, error) {
 				made++
 				return new(graph.Graph), 1 << 20, nil
 			}); err != nil {
@@ -357,7 +393,7 @@ func TestGraphs_KeepTwo(t *testing.T) {
 func TestGraphs_EvictTheLeastRecentlyUsed(t *testing.T) {
 	g := newGraphs()
 	get := func(record []byte) (made bool) {
-		if _, err := g.get(t.Context(), record, textKey{digest: [32]byte{record[0]}}, func() (*graph.Graph, int, error) {
+		if _, err := g.get(t.Context(), record, textKey{digest: [32]byte{record[0]}}, func(func() bool) (*graph.Graph, int, error) {
 			made = true
 			return new(graph.Graph), 1, nil
 		}); err != nil {

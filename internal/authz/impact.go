@@ -42,7 +42,7 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 	if err != nil {
 		return nil, err
 	}
-	if err := checkUpdates(g, updates); err != nil {
+	if err := s.checkUpdates(ctx, g, updates); err != nil {
 		return nil, err
 	}
 	out := &WritePreview{Token: s.token(v)}

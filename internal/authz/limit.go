@@ -130,10 +130,8 @@ func (r *Rights) await(ctx context.Context) error {
 		if over == nil {
 			return nil
 		}
-		select {
-		case <-time.After(over.Retry):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := sleep(ctx, over.Retry); err != nil {
+			return err
 		}
 	}
 }

@@ -219,7 +219,7 @@ func (ev *Evaluator) openPage(
 }
 
 // Each yields every result once, until the limit is reached or yield returns false.
-// Errors have type *Error. yield must call ReleaseSlot before it blocks.
+// Errors have type *Error. yield must call ReleaseSlot before it blocks, except in a stream of the guard.
 func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 	defer l.ReleaseSlot()
 	remaining := l.limit

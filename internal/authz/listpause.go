@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // A cursor holds only a position in a list, so a page that starts from it repeats all the work before
@@ -30,8 +31,8 @@ type listWalk struct {
 	context.Context
 
 	key listKey
-	// caller identifies who requested the last page.
-	caller string
+	// owner is who was charged for the last page.
+	owner work.Owner
 	// position is the position of the last result that a page has taken.
 	position uint64
 	task     *task
@@ -118,9 +119,7 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	}
 	w.position = l.position
 	w.charged = w.progress.Reads
-	if callerOf := l.page.service.opts.Caller; callerOf != nil {
-		w.caller, _ = callerOf(ctx)
-	}
+	w.owner = work.Of(ctx).Owner()
 	l.page.service.pausedWalks.put(w)
 	return nil
 }
@@ -170,22 +169,22 @@ func (p *pausedWalks) put(w *listWalk) {
 }
 
 // excessLocked returns the next walk to evict, or nil if the walks are within the limits. It chooses
-// the oldest walk of the caller who uses the largest share of the exceeded limit.
+// the oldest walk of the owner who uses the largest share of the exceeded limit.
 func (p *pausedWalks) excessLocked() *listWalk {
 	bytes := 0
-	shares := map[string]int{}
+	shares := map[work.Owner]int{}
 	for _, w := range p.all {
 		bytes += w.progress.Bytes
 		if len(p.all) > maxPausedWalks {
-			shares[w.caller]++
+			shares[w.owner]++
 		} else {
-			shares[w.caller] += w.progress.Bytes
+			shares[w.owner] += w.progress.Bytes
 		}
 	}
 	if len(p.all) <= maxPausedWalks && bytes <= maxPausedBytes {
 		return nil
 	}
-	return slices.MaxFunc(p.all, func(a, b *listWalk) int { return shares[a.caller] - shares[b.caller] })
+	return slices.MaxFunc(p.all, func(a, b *listWalk) int { return shares[a.owner] - shares[b.owner] })
 }
 
 // removeLocked removes w, and reports whether it was present.

@@ -7,11 +7,11 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 	w := newWorld(t)
-	slots := w.scheduler.freeSlots
 	var texts []string
 	for i := range 3 * minPausePosition {
 		texts = append(texts, fmt.Sprintf("doc:%d#viewer@user:ann", i))
@@ -66,17 +66,18 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 	for range maxPausedWalks + 2 {
 		page("", 0, minPausePosition)
 	}
-	if n := len(w.pausedWalks.all); n != maxPausedWalks || w.scheduler.freeSlots != slots {
-		t.Errorf("%d walks are paused, and %d slots are free", n, w.scheduler.freeSlots)
+	if n := len(w.pausedWalks.all); n != maxPausedWalks || w.scheduler.Load().Running != 0 {
+		t.Errorf("%d walks are paused, and %d slots are held", n, w.scheduler.Load().Running)
 	}
 }
 
 func TestPausedWalks_ACallerEvictsItsOwn(t *testing.T) {
 	for _, bytes := range []int{1, maxPausedBytes / 3, maxPausedBytes + 1} {
 		var paused pausedWalks
-		paused.put(&listWalk{caller: "ann", progress: &graph.Progress{Bytes: 100}, stop: func() { t.Errorf("walks of %d bytes evict another caller's", bytes) }})
+		paused.put(&listWalk{owner: work.Tenant("ann"), progress: &graph.Progress{Bytes: 100},
+			stop: func() { t.Errorf("walks of %d bytes evict another caller's", bytes) }})
 		for range 2 * maxPausedWalks {
-			paused.put(&listWalk{caller: "eve", progress: &graph.Progress{Bytes: bytes}, stop: func() {}})
+			paused.put(&listWalk{owner: work.Tenant("eve"), progress: &graph.Progress{Bytes: bytes}, stop: func() {}})
 		}
 		kept := 0
 		for paused.take(listKey{}, 0) != nil {

@@ -59,13 +59,21 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	} else {
 		g, order.SchemaChanges, err = s.nextSchema(ctx, v, r.Schema, len(stored) > 0)
 	}
+	if err == nil {
+		err = s.prepareDependencies(ctx, g)
+	}
 	if err != nil {
 		return nil, err
 	}
+	t := &task{scheduler: s.scheduler}
+	defer t.release()
 	changes := make([]schema.TupleChange, len(r.Updates))
 	now := s.timeOf(v)
 	check := updateCheck(v)
 	for i, u := range r.Updates {
+		if err := t.yield(ctx); err != nil {
+			return nil, err
+		}
 		if u.Op == Replace {
 			return nil, &Error{Reason: apierr.InvalidField, Field: fmt.Sprintf("updates[%d].operation", i),
 				Message: "a replacement cannot be split into several writes", Fix: "send it as one write"}
@@ -82,8 +90,21 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		}
 		order.Updates = append(order.Updates, o)
 	}
-	order.Unsafe = g.Dependencies().Unsafe(changes, r.Schema != "" && len(stored) == 0)
+	order.Unsafe, err = schema.Pauser(t.pauser(ctx)).Unsafe(g.Dependencies(), changes, r.Schema != "" && len(stored) == 0)
+	if err != nil {
+		return nil, err
+	}
 	return order, nil
+}
+
+// prepareDependencies does the work of the first call of g.Dependencies under the scheduler.
+func (s *Service) prepareDependencies(ctx context.Context, g *graph.Graph) error {
+	if g.HasDependencies() {
+		return nil
+	}
+	t := &task{scheduler: s.scheduler}
+	defer t.release()
+	return g.PrepareDependencies(t.pauser(ctx))
 }
 
 // storedRelations returns a map whose keys are the relations that have tuples. The value reports

@@ -35,10 +35,13 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 	definition := ev.graph.Schema().Definition(r.Object.Type)
 	if definition == nil {
 		// Validate returns the error for the unknown type.
-		return nil, ev.Validate(&r.Question, r.Contextual)
+		return nil, ev.Validate(ctx, &r.Question, r.Contextual)
 	}
 	names := definition.Permissions()
 	results := ev.checkPermissions(ctx, r.Question, names, r.Contextual)
+	if ctx.Err() != nil {
+		return nil, contextError(context.Cause(ctx))
+	}
 	isValid := func(r BatchResult) bool {
 		e, ok := errors.AsType[*Error](r.Err)
 		return !ok || e.Code() != apierr.CodeInvalidArgument
@@ -71,7 +74,11 @@ func (s *Service) ListActions(ctx context.Context, r CheckRequest, after string)
 		}
 		names = names[last+1:]
 	}
-	return withoutDenied(names, ev.checkPermissions(ctx, r.Question, names, r.Contextual)), nil
+	results := ev.checkPermissions(ctx, r.Question, names, r.Contextual)
+	if ctx.Err() != nil {
+		return nil, contextError(context.Cause(ctx))
+	}
+	return withoutDenied(names, results), nil
 }
 
 // actionsOf returns the sorted names of the actions on a type.

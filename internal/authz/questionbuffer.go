@@ -45,7 +45,7 @@ func (buf *questionBuffer) put(i int, ev *Evaluator, q *Question, contextual []t
 
 // release clears the first n questions and returns the buffer to the pool.
 func (buf *questionBuffer) release(n int) {
-	if buf.task.firstPause != 0 {
+	if buf.task.joined != nil {
 		// The task has been used. Otherwise it is still zero, apart from its scheduler.
 		buf.task.release()
 		buf.task = task{}

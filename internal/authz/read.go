@@ -116,7 +116,8 @@ func (s *Service) readingOf(p *page, f tuple.Filter, limit int) (*Reading, error
 }
 
 // Each yields tuples until the limit is reached, yield returns false or ctx ends. It checks ctx
-// regularly even if the filter selects nothing. yield must call ReleaseSlot before it blocks.
+// regularly even if the filter selects nothing. yield must call ReleaseSlot before it blocks, except in a
+// stream of the guard.
 //
 // Errors have type *Error. After an error, Cursor continues after the last tuple that was yielded.
 func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error {

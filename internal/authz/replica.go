@@ -11,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -34,7 +35,7 @@ type ReplicaRequest struct {
 // concurrently with other methods.
 type ReplicaStream struct {
 	service            *Service
-	caller             string // see Options.Caller
+	owner              work.Owner // see Options.Caller
 	tenant             string
 	incarnation        uint64
 	clusterIncarnation uint64
@@ -116,7 +117,7 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 		return nil, err
 	}
 	rs := &ReplicaStream{service: s, tenant: name, permissions: r.Permissions, needsSnapshot: r.From == "", pinged: make(chan struct{}, 1)}
-	rs.caller, _ = s.scheduler.caller(ctx)
+	rs.owner = work.Tenant(name)
 	_, rs.clusterIncarnation = s.clusterIncarnation()
 	if r.From != "" {
 		rs.sentRevision, err = s.revisionOfToken(ctx, name, r.From, "from")
@@ -289,6 +290,7 @@ func (rs *ReplicaStream) addTupleCount(part *ReplicaPart) {
 // sleep waits for d, which may be negative. It returns an error if ctx has ended by then.
 func sleep(ctx context.Context, d time.Duration) error {
 	if d > 0 {
+		defer work.Suspend(ctx).Resume(ctx)
 		timer := time.NewTimer(d)
 		defer timer.Stop()
 		select {

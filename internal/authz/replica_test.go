@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -182,7 +183,7 @@ func TestReplica_SharesSnapshots(t *testing.T) {
 		t.Error("a snapshot with an old schema")
 	}
 	for range maxSnapshots {
-		w.replicas.sending = append(w.replicas.sending, &ReplicaStream{caller: "other"})
+		w.replicas.sending = append(w.replicas.sending, &ReplicaStream{owner: work.Tenant("other")})
 	}
 	c := w.openReplica(ReplicaRequest{})
 	if part, err := c.Next(t.Context()); err != nil || part.First || part.Snapshot != nil {

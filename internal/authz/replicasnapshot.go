@@ -333,7 +333,7 @@ func (reg *replicas) trySlot(stream *ReplicaStream) (acquired bool, freed <-chan
 	available := maxSnapshots
 	ofTenant := 0
 	for _, other := range reg.sending {
-		if other.caller == stream.caller {
+		if other.owner == stream.owner {
 			available = maxSnapshots - 1
 		}
 		if other.tenant == stream.tenant {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -123,7 +124,7 @@ func TestReplica_StalledClientsLeaveSlotsForOthers(t *testing.T) {
 		{"mallory", "outlet", true}, {"mallory", "third", false},
 		{"ops", "bank", true}, {"late", "other", false},
 	} {
-		if got, _ := all.trySlot(&ReplicaStream{caller: c.caller, tenant: c.tenant}); got != c.want {
+		if got, _ := all.trySlot(&ReplicaStream{owner: work.Tenant(c.caller), tenant: c.tenant}); got != c.want {
 			t.Errorf("replica %d: %+v", i, c)
 		}
 	}

@@ -24,12 +24,12 @@ var lastGenerated atomic.Pointer[generatedSchema]
 
 // compileGenerated compiles the schema of a reserved tenant. If the previous call had the same
 // text, compileGenerated reuses its work.
-func compileGenerated(text string, syms *store.Symbols) (*graph.Graph, error) {
+func compileGenerated(pause schema.Pauser, text string, syms *store.Symbols) (*graph.Graph, error) {
 	digest := sha256.Sum256([]byte(text))
 	if last := lastGenerated.Load(); last != nil && last.digest == digest {
 		return last.graph.Recompile(syms)
 	}
-	g, err := compile(text, maxReservedSchema, syms, schema.ValidateStored)
+	g, err := compile(pause, text, maxReservedSchema, syms, pause.ValidateStored)
 	if err != nil {
 		return nil, err
 	}

@@ -3,175 +3,32 @@ package authz
 import (
 	"context"
 	"errors"
+	"fmt"
+	"runtime"
 	"slices"
-	"sync"
+	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
-	"time"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// asker is the context key under which tests store the caller's name.
-type asker struct{}
-
-func by(ctx context.Context, caller string) context.Context {
-	return context.WithValue(ctx, asker{}, caller)
-}
-
-func newTestScheduler(processors int) *scheduler {
-	return newScheduler(processors, func(ctx context.Context) (string, bool) {
-		name, _ := ctx.Value(asker{}).(string)
-		return name, name == "hedge"
-	})
-}
-
-// work simulates a question that runs for length and pauses every 100 µs of a
-// virtual clock.
-func (s *scheduler) work(ctx context.Context, length time.Duration) error {
-	t := &task{scheduler: s}
-	defer t.release()
-	for range length / (100 * time.Microsecond) {
-		<-time.After(100 * time.Microsecond)
-		if err := t.Pause(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (s *scheduler) load() Load {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return Load{s.waiting, s.refused}
-}
-
-func TestScheduler_CheapQuestionsNeitherWaitNorLookUpTheCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newScheduler(2, func(context.Context) (string, bool) { panic("asked who it is") })
-		s.freeSlots = 0
-		if err := s.work(t.Context(), maxWorkWithoutSlot); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
-// However many questions one caller asks, another caller's question takes at most
-// about twice as long as alone.
-func TestScheduler_IsRoundRobinAmongCallers(t *testing.T) {
-	for processors, slots := range map[int]int{1: 1, 2: 1, 5: 2, 8: 4} {
-		synctest.Test(t, func(t *testing.T) {
-			s := newTestScheduler(processors)
-			ctx, cancel := context.WithCancel(t.Context())
-			var busy sync.WaitGroup
-			for range 64 {
-				busy.Go(func() { _ = s.work(by(ctx, "busy"), time.Hour) })
-			}
-			<-time.After(time.Second)
-			if got := s.load().Waiting; got != 64-slots {
-				t.Errorf("%d processors: %d questions wait, want %d", processors, got, 64-slots)
-			}
-			const alone = 100 * time.Millisecond
-			firstPause := time.Now()
-			if err := s.work(by(ctx, "other"), alone); err != nil {
-				t.Error(err)
-			}
-			if took := time.Since(firstPause); took > 2*alone+2*timeSlice {
-				t.Errorf("%d processors: it took %v beside 64 questions of another caller, %v alone", processors, took, alone)
-			}
-			cancel()
-			busy.Wait()
-			if got := s.load(); s.freeSlots != slots || got != (Load{}) || len(s.queues) != 0 {
-				t.Errorf("%d processors: at the end %d slots are free, %+v", processors, s.freeSlots, got)
-			}
-		})
-	}
-}
-
-// Among one caller's questions, short ones do not wait for long ones, and long ones
-// finish one after the other.
-func TestScheduler_OfOneCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newTestScheduler(2)
-		const n, length = 10, 100 * time.Millisecond
-		var long sync.WaitGroup
-		var done atomic.Int64
-		for range n {
-			long.Go(func() {
-				_ = s.work(t.Context(), length)
-				done.Add(1)
-			})
-			<-time.After(time.Microsecond)
-		}
-		<-time.After(n / 2 * length)
-		if got := done.Load(); got < n/2-2 {
-			t.Errorf("%d of %d long questions are answered after half of their time", got, n)
-		}
-		firstPause := time.Now()
-		if err := s.work(t.Context(), 5*time.Millisecond); err != nil {
-			t.Error(err)
-		}
-		if took := time.Since(firstPause); took > 5*time.Millisecond+timeSlice {
-			t.Errorf("the short one took %v", took)
-		}
-		long.Wait()
-	})
-}
-
-func TestScheduler_ShedsTheBusiestCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newTestScheduler(2)
-		ctx, cancel := context.WithCancel(t.Context())
-		var mu sync.Mutex
-		refused := map[string]int{}
-		var all sync.WaitGroup
-		ask := func(caller string, n int) {
-			for range n {
-				all.Go(func() {
-					if err := s.work(by(ctx, caller), time.Hour); errors.Is(err, errOverloaded) {
-						mu.Lock()
-						defer mu.Unlock()
-						refused[caller]++
-					}
-				})
-			}
-			<-time.After(10 * maxWorkWithoutSlot)
-		}
-		ask("busy", 1+maxWaiting)
-		ask("other", 100)
-		ask("busy", 10)
-		ask("third", 1)
-		ask("other", 100)
-		got := s.load()
-		cancel()
-		all.Wait()
-		// Two callers compete for the 256 places in the queue, and a third caller needs one place.
-		if refused["third"] != 0 || refused["busy"] < 137 || refused["busy"] > 140 || got.Waiting != maxWaiting ||
-			got.Refused != uint64(refused["busy"]+refused["other"]) || refused["other"]+refused["busy"] != 211 {
-			t.Errorf("%+v, refused: %v", got, refused)
-		}
-	})
-}
-
-func TestScheduler_CheapOnlyCallersDoNotWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newTestScheduler(2)
-		firstPause := time.Now()
-		if err := s.work(by(t.Context(), "hedge"), time.Hour); !errors.Is(err, errExpensive) || time.Since(firstPause) > 2*maxWorkWithoutSlot {
-			t.Errorf("after %v: %v", time.Since(firstPause), err)
-		}
-		if s.freeSlots != 1 {
-			t.Error("it has a slot")
-		}
-	})
+// request returns the context of a request of a caller, as the guard makes it.
+func (w *world) request(ctx context.Context, caller work.Caller) context.Context {
+	task := new(work.Task)
+	task.Init(w.scheduler, caller)
+	task.Begin(ctx)
+	w.t.Cleanup(task.End)
+	return work.With(ctx, task)
 }
 
 // A list gives up its slot while its reader is slow, and when it ends for any reason.
 func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
-	slots := w.scheduler.freeSlots
+	held := func() int { return w.scheduler.Load().Running }
 	request := ListObjectsRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}}
 	for name, at := range map[string]func(l *List){
 		"rest":  func(l *List) { l.ReleaseSlot() },
@@ -185,23 +42,23 @@ func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 		func() {
 			defer func() { _ = recover() }()
 			err = l.Each(t.Context(), func(Listed) bool {
-				if err := l.task.Acquire(t.Context()); err != nil || w.scheduler.freeSlots != slots-1 {
-					t.Errorf("%s: %d slots are free, %v", name, w.scheduler.freeSlots, err)
+				if err := l.task.Acquire(t.Context()); err != nil || held() != 1 {
+					t.Errorf("%s: %d slots are held, %v", name, held(), err)
 				}
 				at(l)
-				if name == "rest" && w.scheduler.freeSlots != slots {
-					t.Errorf("%d slots are free while the list rests", w.scheduler.freeSlots)
+				if name == "rest" && held() != 0 {
+					t.Errorf("%d slots are held while the list rests", held())
 				}
 				return true
 			})
 		}()
-		if err != nil || w.scheduler.freeSlots != slots {
-			t.Errorf("%s: %d of %d slots are free, %v", name, w.scheduler.freeSlots, slots, err)
+		if err != nil || held() != 0 {
+			t.Errorf("%s: %d slots are held, %v", name, held(), err)
 		}
 	}
 }
 
-// If a batch gets no slot, only its expensive questions fail.
+// If a batch wants only cheap answers, only its expensive questions fail.
 func TestBatchCheck_AnswersCheapQuestionsWithoutASlot(t *testing.T) {
 	w := newWorld(t)
 	w.schema(`
@@ -209,7 +66,7 @@ caveat loops(l list<int>) { l.all(x, l.all(y, x + y < 3)) }
 definition user {}
 definition doc { relation viewer: user | user with loops }`)
 	w.touch("doc:a#viewer@user:ann", "doc:a#viewer@user:bob[loops]")
-	w.scheduler.caller = func(context.Context) (string, bool) { return "hedge", true }
+	ctx := w.request(t.Context(), work.Caller{IsCheapOnly: func(context.Context) bool { return true }})
 	r := BatchRequest{Questions: make([]Question, 3*checkBatchSize)}
 	for i := range r.Questions {
 		r.Questions[i] = ask("doc:a", "viewer", "user:ann").Question
@@ -218,7 +75,7 @@ definition doc { relation viewer: user | user with loops }`)
 			r.Questions[i].Context = map[string]any{"l": slices.Repeat([]any{1.0}, 100)}
 		}
 	}
-	answer, err := w.BatchCheck(t.Context(), r)
+	answer, err := w.BatchCheck(ctx, r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,56 +86,151 @@ definition doc { relation viewer: user | user with loops }`)
 	}
 }
 
-// The schema in force is compiled without a slot, because all questions wait for it.
-// Schemas of old views and schemas that are only compared need one.
-func TestScheduler_CompilingOtherSchemasNeedsASlot(t *testing.T) {
-	w := newWorld(t)
-	before := w.schema(docs + "\ndefinition a {}")
-	w.schema(docs + "\ndefinition b {}")
-	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "denied" {
-		t.Fatal(got)
-	}
-	w.touch("doc:a#viewer@user:ann")
-	forget := func() {
-		w.graphs.mu.Lock()
-		defer w.graphs.mu.Unlock()
-		for w.graphs.order.Len() > 0 {
-			w.graphs.evict(w.graphs.order.Front())
-		}
-	}
-	forget()
+// countedContext is cancelled once its error has been asked for a number of times. So it ends in the middle
+// of an operation, regardless of the speed of the machine.
+type countedContext struct {
+	context.Context
+	cancel context.CancelFunc
+	left   atomic.Int64
+}
 
-	w.scheduler.freeSlots, w.scheduler.waiting = 0, maxWaiting
-	w.scheduler.queues = []*queue{{questions: make([]*task, maxWaiting)}}
-	old := ask("doc:a", "view", "user:ann")
-	old.Consistency = Consistency{Exactly, before}
-	if got := w.decide(old); got != "OVERLOADED" {
-		t.Errorf("at an old view: %s", got)
+func cancelAfter(t *testing.T, polls int64) *countedContext {
+	c := &countedContext{}
+	c.Context, c.cancel = context.WithCancel(t.Context())
+	t.Cleanup(c.cancel)
+	c.left.Store(polls)
+	return c
+}
+
+func (c *countedContext) Err() error {
+	if c.left.Add(-1) < 0 {
+		c.cancel()
 	}
-	if _, err := w.DiffSchema(t.Context(), DiffSchemaRequest{Source: docs}); !errors.Is(err, errOverloaded) {
-		t.Errorf("diff: %v", err)
+	return c.Context.Err()
+}
+
+// wideSchema returns a schema with n types that each have 50 relations from a partial.
+func wideSchema(n int) string {
+	var text strings.Builder
+	text.WriteString("use partial\ndefinition user {}\npartial common {\n")
+	for i := range 50 {
+		fmt.Fprintf(&text, "relation r%d: user\n", i)
 	}
-	forget()
-	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "allowed" {
-		t.Errorf("at the newest view: %s", got)
+	text.WriteString("}\n")
+	for i := range n {
+		fmt.Fprintf(&text, "definition t%d {\n...common\n}\n", i)
+	}
+	return text.String()
+}
+
+func TestCompile_EndsWithItsRequest(t *testing.T) {
+	w := newWorld(t)
+	source := wideSchema(100)
+	whole := cancelAfter(t, 1<<30)
+	if _, _, err := w.compileStandalone(whole, source, len(source)); err != nil {
+		t.Fatal(err)
+	}
+	pauses := 1<<30 - whole.left.Load()
+	if pauses < 50 {
+		t.Fatalf("got %d pauses for 5,000 relations, want at least 50", pauses)
+	}
+	for _, polls := range []int64{2, pauses / 4, pauses / 2, pauses - 5} {
+		ctx := cancelAfter(t, polls)
+		_, _, err := w.compileStandalone(ctx, source, len(source))
+		if err == nil || reasonOf(t, err) != "CANCELED" || ctx.left.Load() < -3 || w.scheduler.Load().Running != 0 {
+			t.Errorf("cancelled at pause %d: got %v after %d more pauses, want CANCELED at once, and no slot held", polls, err, -ctx.left.Load())
+		}
 	}
 }
 
-// A request can be cancelled at the moment at which its task gets a slot. If that slot were lost,
-// all later expensive questions and writes of schemas would wait for ever.
-func TestScheduler_KeepsASlotThatACancelledTaskWasGiven(t *testing.T) {
-	s := newScheduler(1, nil)
-	running, cancelled := &task{scheduler: s}, &task{scheduler: s}
-	if s.acquire(running) || !s.acquire(cancelled) {
-		t.Fatal("want the first task to get the only slot, and the second one to wait")
+// The schema in force is compiled at its tenant's expense, whoever asks for it.
+func TestCompile_TheSchemaInForceNeedsASlotOfItsTenant(t *testing.T) {
+	w := newWorld(t)
+	w.schema(wideSchema(400))
+	// Other owners take all slots, including the spare one.
+	var others []*work.Task
+	for i := range max(runtime.GOMAXPROCS(0)/2, 1) + 1 {
+		ctx := w.request(t.Context(), work.Caller{Owner: work.Tenant(fmt.Sprint("other", i))})
+		if err := work.Of(ctx).Acquire(ctx); err != nil {
+			t.Fatal(err)
+		}
+		others = append(others, work.Of(ctx))
 	}
-	running.release()
-	s.cancelWait(cancelled)
-	if s.freeSlots != 1 {
-		t.Errorf("got %d free slots after the cancellation, want 1", s.freeSlots)
+	decided := make(chan string)
+	go func() { decided <- w.decide(ask("t1:a", "r1", "user:ann")) }()
+	harness.Eventually(t, "the compilation waits for a slot", func() bool { return w.scheduler.Load().Waiting == 1 })
+	for _, other := range others {
+		other.End()
 	}
-	cancelled.release()
-	if s.freeSlots != 1 {
-		t.Errorf("got %d free slots after the cancelled task has also released its slot, want 1", s.freeSlots)
+	if got := <-decided; got != "denied" {
+		t.Errorf("got %s, want denied", got)
+	}
+}
+
+func TestServe_ChargesTheTenantOnlyIfItExists(t *testing.T) {
+	w := newWorld(t)
+	gateway := work.Owner{Kind: "caller", Name: "gateway"}
+	for tenant, want := range map[string]work.Owner{DefaultTenant: work.Tenant(DefaultTenant), "absent": gateway} {
+		ctx := w.request(t.Context(), work.Caller{Owner: gateway, HasManyTenants: true})
+		r := ask("doc:a", "view", "user:ann")
+		r.Tenant = tenant
+		_, _ = w.Check(ctx, r) // fails for the absent tenant
+		if got := work.Of(ctx).Owner(); got != want {
+			t.Errorf("a check of tenant %s: got the owner %v, want %v", tenant, got, want)
+		}
+	}
+}
+
+// sharingBatch returns a batch of n checks that share contextual tuples, one of which has a large context.
+func (w *world) sharingBatch(n int) BatchRequest {
+	w.schema(`
+caveat net(ip string, allowed list<string>) { ip in allowed }
+definition user {}
+definition doc { relation viewer: user | user with net }`)
+	large := tuple.Tuple{Object: tuple.Object{Type: "doc", ID: "other"}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "ann"},
+		Caveat: "net", Context: `{"allowed":["a"` + strings.Repeat(`,"a"`, 1000) + `]}`}
+	plain := tuple.Tuple{Object: tuple.Object{Type: "doc", ID: "0"}, Relation: "viewer", Subject: large.Subject}
+	r := BatchRequest{Contextual: []tuple.Tuple{large, plain}}
+	for i := range n {
+		r.Questions = append(r.Questions, ask(fmt.Sprint("doc:", i%3), "viewer", "user:ann").Question)
+	}
+	return r
+}
+
+func TestBatchCheck_DecodesWhatItSharesOnce(t *testing.T) {
+	w := newWorld(t)
+	r := w.sharingBatch(200)
+	allocations := func(n int) float64 {
+		r := BatchRequest{Questions: r.Questions[:n], Contextual: r.Contextual}
+		return testing.AllocsPerRun(3, func() {
+			answer, err := w.BatchCheck(t.Context(), r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i, got := range answer.Results {
+				if got.Err != nil || (got.Decision == Allowed) != (i%3 == 0) {
+					t.Fatalf("question %d: got %v, %v, want allowed only for doc:0", i, got.Decision, got.Err)
+				}
+			}
+		})
+	}
+	if one, all := allocations(1), allocations(200); all > 5*one {
+		t.Errorf("got %v allocations for 200 questions and %v for one, want at most five times as many", all, one)
+	}
+}
+
+func TestBatchCheck_EndsWithItsRequest(t *testing.T) {
+	w := newWorld(t)
+	r := w.sharingBatch(1000)
+	if _, err := w.BatchCheck(t.Context(), r); err != nil {
+		t.Fatal(err)
+	}
+	ctx := cancelAfter(t, 100)
+	answer, err := w.BatchCheck(ctx, r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if last := answer.Results[999]; last.Err == nil || reasonOf(t, last.Err) != "CANCELED" || ctx.left.Load() < -3*checkBatchSize {
+		t.Errorf("got %v after %d more polls, want CANCELED within one chunk", last.Err, -ctx.left.Load())
 	}
 }

@@ -53,6 +53,9 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 	if err != nil {
 		return "", nil, err
 	}
+	if _, err := s.latestView(name); err == nil {
+		s.serve(ctx, name)
+	}
 	next, found, err := s.compileStandalone(ctx, r.Source, schema.MaxSource)
 	if err != nil {
 		return "", nil, err
@@ -168,7 +171,10 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 		// The precondition will fail. Report that rather than any orphans.
 		return c, nil
 	}
-	change := schemaChangeOf(old, next, r.AllowUnusedValues)
+	change, err := s.schemaChangeOf(ctx, old, next, r.AllowUnusedValues)
+	if err != nil {
+		return c, err
+	}
 	change.require(&c, v.Revision())
 	hadExpired, err := s.clearOrphans(ctx, by, v, change)
 	if err == nil && hadExpired {

@@ -18,6 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -41,10 +42,6 @@ type Options struct {
 	SchemaCache int64
 	// Now is the node's clock, in Unix nanoseconds. The default is the system clock.
 	Now func() int64
-	// Caller identifies the caller of a question, for example by the name of an API key. It is called
-	// only when a question becomes expensive. If it returns true for cheapOnly, the question fails at
-	// that point. If Caller is nil, all questions have the same caller.
-	Caller func(ctx context.Context) (name string, cheapOnly bool)
 	// MinReplicaVersion is the oldest version of pemba that a replica may have, such as v1.2.3. By
 	// default every version is accepted.
 	MinReplicaVersion string
@@ -81,7 +78,7 @@ type core struct {
 	node        Node
 	checker     *check.Checker
 	opts        Options
-	scheduler   *scheduler
+	scheduler   *work.Scheduler
 	graphs      graphs
 	reserves    reserveStarts
 	replicas    replicas
@@ -118,7 +115,7 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 		checker:    checker,
 		opts:       opts,
 		checks:     new(checkCounts),
-		scheduler:  newScheduler(runtime.GOMAXPROCS(0), opts.Caller),
+		scheduler:  work.NewScheduler(runtime.GOMAXPROCS(0)),
 		graphs:     graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
 		watchSlots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
 		replicas:   replicas{slotFreed: make(chan struct{}), open: map[*ReplicaStream]struct{}{}, feeds: map[snapshotKey]*replicaFeed{}},

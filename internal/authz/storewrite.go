@@ -43,13 +43,16 @@ func (s *Service) WriteStore(ctx context.Context, by Caller, r StoreWrite) (mode
 		case err != nil:
 			return err
 		case len(r.Writes) > 0:
+			if err := s.prepareDependencies(ctx, g); err != nil {
+				return err
+			}
 			c.Revokes = onlyRevokes(g, v, updates)
 			if r.Model == "" {
 				// The write must fail, and be validated again, if a newer model arrives first.
 				_, c.SchemaRevision, _ = v.Record(store.SchemaRecord)
 			}
 		}
-		return checkEach(g, updates, checkStoreUpdate)
+		return s.checkEach(ctx, g, updates, checkStoreUpdate)
 	})
 	if err != nil {
 		return "", storeWriteError(err, len(r.Deletes))
@@ -89,6 +92,7 @@ func (s *Service) writeToStore(
 		if err != nil {
 			return store.Command{}, err
 		}
+		s.serve(ctx, name)
 		c := store.Command{Kind: store.KindWrite, Tenant: name, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Updates: updates}
 		if err := validate(v, &c); err != nil {
 			return c, err
@@ -184,6 +188,8 @@ func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) (to
 	if len(updates) == 0 {
 		return "", nil
 	}
-	result, err := s.writeToStore(ctx, by, name, updates, func(store.View, *store.Command) error { return checkEach(nil, updates, checkImported) })
+	result, err := s.writeToStore(ctx, by, name, updates, func(store.View, *store.Command) error {
+		return s.checkEach(ctx, nil, updates, checkImported)
+	})
 	return result.Token, storeWriteError(err, len(r.Deletes))
 }

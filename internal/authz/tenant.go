@@ -83,7 +83,7 @@ func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string
 	for i, t := range tuples {
 		updates[i] = Update{Op: Touch, Tuple: t}
 	}
-	if err := checkUpdates(g, updates); err != nil {
+	if err := s.checkUpdates(ctx, g, updates); err != nil {
 		return false, err
 	}
 	v, err := s.latestView(name)

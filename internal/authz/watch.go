@@ -7,6 +7,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -150,7 +151,7 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 			}
 			return WatchedRevision{Token: w.Token()}, nil
 		}
-		if err := w.read(); err != nil {
+		if err := w.read(ctx); err != nil {
 			return WatchedRevision{}, err
 		}
 	}
@@ -194,8 +195,11 @@ func (w *Watch) selects(t tuple.Tuple) bool {
 
 // read reads newly applied revisions into w.ready. Only a few watches read at a time. Otherwise a write
 // could wake thousands of them at once, and checks would have to wait for all of them.
-func (w *Watch) read() error {
+func (w *Watch) read(ctx context.Context) error {
 	s := w.service
+	ctx, t := work.Fork(ctx)
+	t.Begin(ctx)
+	defer t.End()
 	s.watchSlots <- struct{}{}
 	defer func() { <-s.watchSlots }()
 	if _, current := s.clusterIncarnation(); current != w.clusterIncarnation {

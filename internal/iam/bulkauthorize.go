@@ -29,6 +29,9 @@ const (
 // MaxActions is the maximum number of actions in one BulkRequest.
 const MaxActions = 1000
 
+// actionsPerPause is the number of actions that are decided between two pauses.
+const actionsPerPause = 16
+
 // BulkRequest asks about many actions of one caller at a single view.
 type BulkRequest struct {
 	// Token, APIKey, Signature and Subject identify the caller, as in AuthorizeRequest.
@@ -103,6 +106,11 @@ func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (_ *BulkAns
 	defer v.ShareTurn()()
 	out := &BulkAnswer{Caller: caller, Token: v.Token}
 	for i, a := range actions {
+		if i%actionsPerPause == actionsPerPause-1 {
+			if err := v.Yield(ctx); err != nil {
+				return nil, err
+			}
+		}
 		result, err := s.answer(ctx, v, caller, a, r.Explain)
 		if err != nil {
 			return nil, atField(fmt.Sprintf("%s[%d]", field, i), err)

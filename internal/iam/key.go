@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // Key is an authorized key, an RSA key with which a service account signs its requests for IAM
@@ -121,6 +122,7 @@ func (c *change) keyAccount(accountID, permission string) (*Account, error) {
 // acquire waits for a slot in a semaphore. It returns the error busy if the deadline of ctx
 // passes first.
 func acquire(ctx context.Context, semaphore chan struct{}, busy *Error) error {
+	defer work.Suspend(ctx).Resume(ctx)
 	select {
 	case semaphore <- struct{}{}:
 		return nil
@@ -140,6 +142,10 @@ func (s *Service) generateKey(ctx context.Context, bits int) (private, public st
 		return "", "", err
 	}
 	defer func() { <-s.keyGenSlot }()
+	// Generating a key cannot be interrupted, so it does not begin for a caller that has left.
+	if err := authz.Yield(ctx); err != nil {
+		return "", "", err
+	}
 	private, public, err = credential.GenerateKey(bits)
 	if err != nil {
 		return "", "", internalError("generate a key", err)

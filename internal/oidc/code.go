@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"golang.org/x/oauth2"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // Code is an authorization code, together with the values that are needed to redeem it (RFC 6749,
@@ -61,7 +63,9 @@ func (v *Verifier) Redeem(ctx context.Context, issuer string, client Client, cod
 	// Do not follow redirects, which would send the secret and the code to another address.
 	direct := *v.keys.client
 	direct.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	suspended := work.Suspend(ctx)
 	token, err := config.Exchange(context.WithValue(ctx, oauth2.HTTPClient, &direct), code.Value, oauth2.VerifierOption(code.Verifier))
+	suspended.Resume(ctx)
 	// The library's error quotes the response body, which may echo the secret.
 	var refused *oauth2.RetrieveError
 	if errors.As(err, &refused) {

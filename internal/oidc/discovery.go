@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // Metadata is the configuration that an issuer publishes.
@@ -55,6 +57,7 @@ func discover(ctx context.Context, client *http.Client, check func(*http.Request
 // getJSON fetches a JSON document of at most maxReply bytes and decodes it. It first passes the
 // request to check, which may refuse it. A non-empty accessToken is sent as a bearer token.
 func getJSON(ctx context.Context, client *http.Client, check func(*http.Request) error, url, accessToken string, out any) error {
+	defer work.Suspend(ctx).Resume(ctx)
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 const (
@@ -128,6 +130,7 @@ func (c *keyCache) refresh(ctx context.Context, i *issuer, hasNeededKeys func() 
 	i.mu.Unlock()
 	// Wait even if an old copy of the key is cached. The key may have been stolen and withdrawn.
 	if fetching != nil {
+		defer work.Suspend(ctx).Resume(ctx)
 		select {
 		case <-fetching:
 		case <-ctx.Done():

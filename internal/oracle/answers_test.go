@@ -192,7 +192,7 @@ func (w *world) dependsOn(rev uint64, q *graph.Question, shapes map[store.ShapeI
 	if err != nil {
 		w.T.Fatal(err)
 	}
-	r, err := w.Graph.Resolve(v, q)
+	r, err := w.Graph.Resolve(context.Background(), v, q)
 	if err != nil {
 		w.T.Fatal(err)
 	}

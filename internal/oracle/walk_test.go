@@ -89,7 +89,7 @@ func (w *world) compareTogether(rev uint64, qs []graph.Question) {
 	w.Graph.SetSearchMode(graph.SearchAlways) // so that repeated questions have equal costs
 	defer w.Graph.SetSearchMode(w.SearchMode())
 	resolved, errs := make([]graph.Resolved, len(qs)), make([]error, len(qs))
-	w.Graph.ResolveAll(v, qs, resolved, errs)
+	w.Graph.ResolveAll(context.Background(), v, qs, resolved, errs)
 	rs := make([]*graph.Resolved, len(qs))
 	for i := range rs {
 		if errs[i] == nil && w.Rand.IntN(8) > 0 {

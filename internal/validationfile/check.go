@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/system/pace"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -30,8 +32,16 @@ func (f *File) Check() (tuples []tuple.Tuple, warnings Errors, err error) {
 // CheckTuples checks the file's tuples against the compiled schema g. It returns the valid tuples,
 // and an error for each invalid or duplicate tuple.
 func (f *File) CheckTuples(g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
+	return f.checkTuples(pace.Never, g)
+}
+
+// checkTuples implements CheckTuples. It stops early if pause fails.
+func (f *File) checkTuples(pause schema.Pauser, g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
 	lineOf := make(map[tuple.Key]int)
 	for _, source := range f.Tuples {
+		if pause() != nil {
+			break
+		}
 		t, err := tuple.ParseTuple(source.Text)
 		if err == nil {
 			err = g.CheckTuple(t)

@@ -20,12 +20,14 @@ type evaluator struct {
 	view  store.View
 	// now is the time at which all questions are evaluated, in Unix nanoseconds.
 	now int64
+	// scheduler is that of all checks.
+	scheduler graph.Scheduler
 }
 
 // newEvaluator writes the tuples to the empty store s. The graph g must have been compiled with the
 // symbols of s, and must allow the tuples.
 func newEvaluator(s *store.Store, g *graph.Graph, tuples []tuple.Tuple) (*evaluator, error) {
-	ev := &evaluator{graph: g, now: time.Now().UnixNano()}
+	ev := &evaluator{graph: g, scheduler: unscheduled{}, now: time.Now().UnixNano()}
 	load := loader{store: s, now: ev.now}
 	// A new store must be initialized before it accepts writes. This store never issues tokens, so its
 	// secret can be all zeros.
@@ -53,7 +55,7 @@ func (ev *evaluator) check(ctx context.Context, q tuple.Key, caveatContext map[s
 func (ev *evaluator) question(q tuple.Key, caveatContext map[string]any) *graph.Question {
 	return &graph.Question{
 		Object: q.Object, Permission: q.Relation, Subjects: []tuple.Subject{q.Subject},
-		Context: caveatContext, Now: ev.now,
+		Context: caveatContext, Now: ev.now, Scheduler: ev.scheduler,
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
 )
 
@@ -86,11 +87,14 @@ func (s Schema) Errors(err error) (errs Errors) {
 }
 
 // Check parses and validates the schema.
-func (s Schema) Check() (parsed *schema.Schema, warnings, errs Errors) {
-	parsed, err := schema.Parse(s.Text)
+func (s Schema) Check() (parsed *schema.Schema, warnings, errs Errors) { return s.check(pace.Never) }
+
+// check implements Check. If pause fails, the results are meaningless.
+func (s Schema) check(pause schema.Pauser) (parsed *schema.Schema, warnings, errs Errors) {
+	parsed, err := pause.Parse(s.Text, schema.MaxSource)
 	var found []schema.Warning
 	if err == nil {
-		found, err = schema.Validate(parsed)
+		found, err = pause.Validate(parsed)
 	}
 	if err != nil {
 		return nil, nil, s.Errors(err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -35,25 +36,48 @@ type Result struct {
 // the file and failed assertions are reported in the result. The error reports other failures, such
 // as the cancellation of ctx.
 func (f *File) Validate(ctx context.Context) (*Result, error) {
-	parsed, _, errs := f.Schema.Check()
+	return f.ValidateScheduled(ctx, unscheduled{})
+}
+
+// unscheduled is the graph.Scheduler of a program that has the processors for itself.
+type unscheduled struct{}
+
+func (unscheduled) Pause(ctx context.Context) error   { return context.Cause(ctx) }
+func (unscheduled) Acquire(ctx context.Context) error { return context.Cause(ctx) }
+
+// ValidateScheduled works like Validate, but shares the processors with other work. If the scheduler fails,
+// ValidateScheduled returns its error.
+func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler) (*Result, error) {
+	pause := schema.Pauser(func() error { return scheduler.Pause(ctx) })
+	parsed, _, errs := f.Schema.check(pause)
+	if err := pause(); err != nil {
+		return nil, err
+	}
 	if len(errs) > 0 {
 		return &Result{Errors: errs}, nil
 	}
 	s := store.New(store.Options{})
-	g, err := graph.Compile(parsed, s.Symbols())
+	g, err := graph.CompileWithPauses(pause, parsed, s.Symbols())
 	if err != nil {
 		return nil, err
 	}
 	r := &Result{IsSchemaValid: true}
-	r.Tuples, r.Errors = f.CheckTuples(g)
+	r.Tuples, r.Errors = f.checkTuples(pause, g)
+	if err := pause(); err != nil {
+		return nil, err
+	}
 	ev, err := newEvaluator(s, g, r.Tuples)
 	if err != nil {
 		return nil, err
 	}
+	ev.scheduler = scheduler
 
 	// Run the assertions and the expectations. lines collects the line of each.
 	var lines []int
 	for _, a := range f.Assertions {
+		if err := pause(); err != nil {
+			return nil, err
+		}
 		errs := ev.assert(ctx, f.Name, a)
 		// A failed assertion needs no warning, because its reason already names unknown IDs.
 		if q, _, err := a.Question(); err == nil && errs == nil {
@@ -63,6 +87,9 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 		lines = append(lines, a.Line)
 	}
 	for _, e := range f.Expected {
+		if err := pause(); err != nil {
+			return nil, err
+		}
 		r.Errors = append(r.Errors, ev.expect(ctx, f.Name, e)...)
 		object, _, _ := strings.Cut(e.Target.Text, "#")
 		if o, err := tuple.ParseObject(object); err == nil {
@@ -72,7 +99,7 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 			lines = append(lines, subject.Line)
 		}
 	}
-	if err := context.Cause(ctx); err != nil {
+	if err := pause(); err != nil {
 		return nil, err
 	}
 	slices.SortStableFunc(r.Errors, func(a, b *Error) int { return a.Line - b.Line })

@@ -62,11 +62,9 @@ func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb
 	return &pb.EvaluationsResponse{Evaluations: out}, nil
 }
 
-// withDefaults fills the missing parts of each item of r from the request's defaults. The completed
-// items must fit into maxRequestBytes, so that a large default cannot multiply the server's work.
+// withDefaults fills the missing parts of each item of r from the request's defaults.
 func withDefaults(r *pb.EvaluationsRequest) ([]*pb.EvaluationsItemRequest, error) {
 	items := r.GetEvaluations()
-	size := 0
 	if len(items) > maxItems {
 		return nil, openfga.TooMany("evaluations", len(items), maxItems)
 	}
@@ -75,13 +73,51 @@ func withDefaults(r *pb.EvaluationsRequest) ([]*pb.EvaluationsItemRequest, error
 		item.Action = cmp.Or(item.GetAction(), r.GetAction())
 		item.Resource = cmp.Or(item.GetResource(), r.GetResource())
 		item.Context = cmp.Or(item.GetContext(), r.GetContext())
-		size += proto.Size(item)
-		if size > maxRequestBytes {
-			return nil, &authz.Error{Reason: apierr.TooLong, Field: "evaluations",
-				Message: fmt.Sprintf("with their defaults, the evaluations have more than %d bytes", maxRequestBytes), Fix: "send fewer at a time"}
-		}
 	}
 	return items, nil
+}
+
+// contextSources holds the parts of an item from which its caveat context is made.
+type contextSources struct{ subject, action, resource, context *structpb.Struct }
+
+func (c contextSources) size() int {
+	return proto.Size(c.subject) + proto.Size(c.action) + proto.Size(c.resource) + proto.Size(c.context)
+}
+
+// A decodedContext is the caveat context of an item, or the reason why that is invalid.
+type decodedContext struct {
+	values map[string]any
+	err    *authz.Error
+}
+
+// batchContexts decodes the caveat contexts of a batch. Items that have the same sources, because they use
+// the defaults, share one context.
+type batchContexts struct {
+	decoded map[contextSources]decodedContext
+	// size is the total size of the sources in decoded, in bytes.
+	size int
+}
+
+// of returns the caveat context of an item. Its error ends the whole batch. An item that adds its own
+// properties to a default needs a copy of that default, so all contexts together must fit into
+// maxRequestBytes.
+func (b *batchContexts) of(ctx context.Context, item *pb.EvaluationsItemRequest) (decodedContext, error) {
+	sources := contextSources{item.GetSubject().GetProperties(), item.GetAction().GetProperties(), item.GetResource().GetProperties(), item.GetContext()}
+	if found, ok := b.decoded[sources]; ok || sources == (contextSources{}) {
+		return found, nil
+	}
+	if err := authz.Yield(ctx); err != nil {
+		return decodedContext{}, err
+	}
+	b.size += sources.size()
+	if b.size > maxRequestBytes {
+		return decodedContext{}, &authz.Error{Reason: apierr.TooLong, Field: "evaluations",
+			Message: fmt.Sprintf("with their defaults, the evaluations have more than %d bytes of different contexts", maxRequestBytes), Fix: "send fewer at a time"}
+	}
+	var q authz.Question
+	err := addContexts(&q, sources)
+	b.decoded[sources] = decodedContext{q.Context, err}
+	return b.decoded[sources], nil
 }
 
 // evaluate checks the valid items as one batch and returns a response for every item, in order. An
@@ -89,10 +125,18 @@ func withDefaults(r *pb.EvaluationsRequest) ([]*pb.EvaluationsItemRequest, error
 func (s *server) evaluate(ctx context.Context, store string, items []*pb.EvaluationsItemRequest) ([]*pb.EvaluationResponse, error) {
 	out := make([]*pb.EvaluationResponse, len(items))
 	var questions []authz.Question
+	contexts := batchContexts{decoded: map[contextSources]decodedContext{}}
 	for i, item := range items {
-		if q, err := questionOf(item.GetSubject(), item.GetAction(), item.GetResource(), item.GetContext(), nothing); err != nil {
-			out[i] = newResponse(authz.Answer{}, err)
+		decoded, err := contexts.of(ctx, item)
+		if err != nil {
+			return nil, err
+		}
+		q, invalid := namesOf(item.GetSubject(), item.GetAction(), item.GetResource(), nothing)
+		invalid = cmp.Or(invalid, decoded.err)
+		if invalid != nil {
+			out[i] = newResponse(authz.Answer{}, invalid)
 		} else {
+			q.Context = decoded.values
 			questions = append(questions, q)
 		}
 	}

@@ -33,7 +33,16 @@ const (
 
 // questionOf converts the parts of a request to a question. Every part except sought is required. The
 // properties of the subject, resource and action become caveat context, with prefixed names.
-func questionOf(subject entity, action *pb.Action, resource entity, context *structpb.Struct, sought part) (q authz.Question, err *authz.Error) {
+func questionOf(subject entity, action *pb.Action, resource entity, context *structpb.Struct, sought part) (authz.Question, *authz.Error) {
+	q, err := namesOf(subject, action, resource, sought)
+	if err == nil {
+		err = addContexts(&q, contextSources{subject.GetProperties(), action.GetProperties(), resource.GetProperties(), context})
+	}
+	return q, err
+}
+
+// namesOf works like questionOf, but returns a question without caveat context.
+func namesOf(subject entity, action *pb.Action, resource entity, sought part) (q authz.Question, err *authz.Error) {
 	switch {
 	case subject.GetType() == "":
 		return q, openfga.Missing("subject.type")
@@ -53,12 +62,17 @@ func questionOf(subject entity, action *pb.Action, resource entity, context *str
 	if q.Subject.IsWildcard() {
 		q.Subject.ID = authz.UnnamedID
 	}
-	return q, cmp.Or(
-		addContext(&q, "subject.properties", "subject_", subject.GetProperties()),
-		addContext(&q, "resource.properties", "resource_", resource.GetProperties()),
-		addContext(&q, "action.properties", "action_", action.GetProperties()),
+	return q, nil
+}
+
+// addContexts adds all sources to the caveat context of q.
+func addContexts(q *authz.Question, sources contextSources) *authz.Error {
+	return cmp.Or(
+		addContext(q, "subject.properties", "subject_", sources.subject),
+		addContext(q, "resource.properties", "resource_", sources.resource),
+		addContext(q, "action.properties", "action_", sources.action),
 		// The request's context is added last, so it overrides properties with the same name.
-		addContext(&q, "context", "", context),
+		addContext(q, "context", "", sources.context),
 	)
 }
 

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/validationfile"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 const (
@@ -46,8 +46,8 @@ type Playground struct {
 	// files is the JSON list of examples. It is served in place of the bundle's empty files.json.
 	files   []byte
 	service *authz.Service
-	// mu is held while a file is checked and loaded.
-	mu sync.Mutex
+	// loading is a semaphore of capacity 1, which is held while a file is checked and loaded.
+	loading chan struct{}
 }
 
 // NewPlayground returns a playground that offers files as examples and opens the first one. It returns
@@ -65,7 +65,7 @@ func NewPlayground(files ...File) (*Playground, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode the files: %w", err)
 	}
-	return &Playground{files: text}, nil
+	return &Playground{files: text, loading: make(chan struct{}, 1)}, nil
 }
 
 // Register adds the playground to a server on which the console is registered. Users of the playground
@@ -128,14 +128,19 @@ func asDomainError(err error) *authz.Error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return &authz.Error{Reason: apierr.DeadlineExceeded, Message: fmt.Sprintf("the assertions take more than %s", maxPlayTime), Fix: "remove some of them"}
 	}
+	if e := authz.WorkError(err); e.Reason != apierr.Internal {
+		return e
+	}
 	// The text of an internal error may be shown, because playground users run their own server.
 	return &authz.Error{Reason: apierr.Internal, Message: err.Error(), Err: err}
 }
 
 // load checks a validation file and, if its schema is valid, replaces the default tenant.
 func (p *Playground) load(ctx context.Context, text []byte) (*result, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	if err := p.lock(ctx); err != nil {
+		return nil, err
+	}
+	defer func() { <-p.loading }()
 	ctx, cancel := context.WithTimeout(ctx, maxPlayTime)
 	defer cancel()
 	f, err := validationfile.ParseText(text)
@@ -149,7 +154,7 @@ func (p *Playground) load(ctx context.Context, text []byte) (*result, error) {
 		invalid := &validationfile.Error{Line: f.Tuples[maxTuples].Line, Text: fmt.Sprintf("the playground takes at most %d tuples", maxTuples)}
 		return resultOf(&validationfile.Result{Errors: validationfile.Errors{invalid}}), nil
 	}
-	r, err := f.Validate(ctx)
+	r, err := f.ValidateScheduled(ctx, work.Of(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -159,6 +164,17 @@ func (p *Playground) load(ctx context.Context, text []byte) (*result, error) {
 		}
 	}
 	return resultOf(r, f.Assertions...), nil
+}
+
+// lock waits until no other file is being loaded.
+func (p *Playground) lock(ctx context.Context) error {
+	defer work.Suspend(ctx).Resume(ctx)
+	select {
+	case p.loading <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // replace loads schema and the tuples of r into the default tenant. It deletes and recreates the tenant

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // An Authenticator identifies the sender of a request. It gets either a bearer token, which is a key or
@@ -73,10 +74,16 @@ func (c *call) findShare() (*pool, callerID) {
 	s, m := c.server, c.method
 	switch {
 	case m.Auth == AuthKey:
-		return s.pools.clients, c.idOf(c.caller.Credential, c.caller.Name)
+		return s.pools.clients, c.idOfCaller(&c.caller)
 	case m.Auth == AuthFrontDoor && m.subject != nil:
-		if subject, group := m.subject(c); subject != "" {
-			return s.pools.clients, c.idInGroup(group, "subject", subject)
+		subject, organization := m.subject(c)
+		switch {
+		case subject == "":
+			// The caller is anonymous.
+		case organization == "":
+			return s.pools.clients, c.idOf("subject", subject)
+		default:
+			return s.pools.clients, c.idInGroup(work.Owner{Kind: work.KindOrganization, Name: organization}, "subject", subject)
 		}
 	case m.Auth == AuthLogin:
 		return s.pools.logins, c.idOf("", "")
@@ -84,11 +91,11 @@ func (c *call) findShare() (*pool, callerID) {
 		// Many clients behind one proxy may watch health. That would exhaust the share of their address,
 		// so a stream counts against its caller if the caller is known.
 		if m.IsStream && s.Authenticator == nil {
-			return s.pools.clients, c.idOf(c.caller.Credential, c.caller.Name)
+			return s.pools.clients, c.idOfCaller(&c.caller)
 		}
 		if m.IsStream {
 			if client, err := c.authenticate(); err == nil {
-				return s.pools.clients, c.idOf(client.Credential, client.Name)
+				return s.pools.clients, c.idOfCaller(&client)
 			}
 		}
 		return s.pools.probes, c.idOf("", "")

@@ -15,9 +15,11 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	"github.com/pemba-authz/pemba/internal/telemetry/recorded"
 	"github.com/pemba-authz/pemba/internal/testing/allocations"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // findKey knows one key, "right", which belongs to the caller "app".
@@ -79,7 +81,7 @@ func TestAdmission_AllocatesLittleForChecks(t *testing.T) {
 
 func TestAdmission_FindsTheShare(t *testing.T) {
 	subject := func(ctx context.Context) (subject, group string) {
-		return strings.Join(metadata.ValueFromIncomingContext(ctx, "subject"), ""), "acme/"
+		return strings.Join(metadata.ValueFromIncomingContext(ctx, "subject"), ""), "acme"
 	}
 	for _, c := range []struct {
 		clients       Authenticator
@@ -87,18 +89,19 @@ func TestAdmission_FindsTheShare(t *testing.T) {
 		header, value string
 		want          string
 	}{
-		{Keys(findKey), AuthKey, "authorization", "Bearer right", "clients: key app: key app"},
-		{nil, AuthKey, "a", "b", "clients: 127.0.0.1: 127.0.0.1"},
-		{Keys(findKey), AuthFrontDoor, "subject", "ann", "clients: acme/subject ann: subject ann"},
-		{Keys(findKey), AuthFrontDoor, "a", "b", "anonymous: 127.0.0.1: anonymous"},
-		{Keys(findKey), AuthNone, "subject", "ann", "anonymous: 127.0.0.1: anonymous"},
-		{Keys(findKey), AuthLogin, "a", "b", "logins: 127.0.0.1: logins"},
-		{Keys(findKey), AuthProbe, "a", "b", "probes: 127.0.0.1: probes"},
+		{Keys(findKey), AuthKey, "authorization", "Bearer right", "clients: key app: caller key app"},
+		{limitedTo("shop"), AuthKey, "a", "b", "clients: key app of tenant shop: tenant shop"},
+		{limitedTo("shop-*", "bank"), AuthKey, "a", "b", "clients: key app of tenants shop-*,bank: tenants shop-*,bank"},
+		{nil, AuthKey, "a", "b", "clients: 127.0.0.1: caller 127.0.0.1"},
+		{Keys(findKey), AuthFrontDoor, "subject", "ann", "clients: subject ann of organization acme: organization acme"},
+		{Keys(findKey), AuthFrontDoor, "a", "b", "anonymous: 127.0.0.1: pool anonymous"},
+		{Keys(findKey), AuthNone, "subject", "ann", "anonymous: 127.0.0.1: pool anonymous"},
+		{Keys(findKey), AuthLogin, "a", "b", "logins: 127.0.0.1: pool logins"},
+		{Keys(findKey), AuthProbe, "a", "b", "probes: 127.0.0.1: pool probes"},
 	} {
 		service := withAuth(c.auth, serviceWith("a.Service", func(ctx context.Context) error {
-			name, _ := SchedulingCaller(ctx)
-			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).id.Value().group+callOf(ctx).id.Value().name, name); got != c.want {
-				t.Errorf("pool, caller and queue for processors are %q, want %q", got, c.want)
+			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).id.Value(), work.Of(ctx).Owner()); got != c.want {
+				t.Errorf("pool, caller and owner of the work are %q, want %q", got, c.want)
 			}
 			return nil
 		}))
@@ -130,4 +133,10 @@ func TestCertificateClient_RequiresAVerifiedCertificate(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
+}
+
+// limitedTo returns an Authenticator whose only caller may use these tenants.
+func limitedTo(tenants ...string) Authenticator {
+	caller := Caller{Name: "app", Credential: CredentialKey, Rights: &authz.Rights{Scopes: authz.AllScopes, Tenants: tenants}}
+	return func(context.Context, string, string) (Caller, error) { return caller, nil }
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/telemetry"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // A protocol says how a call has reached the guard.
@@ -60,6 +61,9 @@ type call struct {
 	// slots is the limiter of reads or of streams in which the call holds a slot, if it holds one.
 	slots *limiter
 
+	// task is the work of the call. It is prepared once the call has been admitted. See beginWork.
+	task work.Task
+
 	measured telemetry.Call
 	span     telemetry.Span
 	slow     *SlowCall
@@ -97,8 +101,15 @@ type call struct {
 type callKey struct{}
 
 func (c *call) Value(key any) any {
-	if key == (callKey{}) {
+	switch key.(type) {
+	case callKey:
 		return c
+	case work.ContextKey:
+		if c.pool == nil {
+			// Authentication is not scheduled, because its owner is not known yet.
+			return nil
+		}
+		return &c.task
 	}
 	return c.lazyDeadline.Value(key)
 }
@@ -188,8 +199,10 @@ func (c *call) acquire() error {
 	if c.protocol.isInner() {
 		c.pool = c.outer.pool
 		c.id = c.outer.id
+		c.task.Init(c.server.Scheduler, c.workCaller())
 	} else {
 		c.pool, c.id = c.findShare()
+		c.task.Init(c.server.Scheduler, c.workCaller())
 		if c.pool == c.server.pools.clients {
 			if err := c.server.conns.assign(c.conn, c.id); err != nil {
 				return err
@@ -243,6 +256,7 @@ func (c *call) end(ctx context.Context, code codes.Code, err *authz.Error) {
 // release returns the resources that the handler has held. If responses are unsent, the call lingers:
 // it keeps their bytes and its open request until gRPC frees them.
 func (c *call) release() {
+	c.task.End()
 	if c.method.IsStream {
 		c.cancel(nil)
 	}

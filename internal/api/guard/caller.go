@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"strings"
 	"time"
 	"unique"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // cheapOnlyHeader marks a request that must fail instead of doing expensive work.
@@ -44,8 +46,32 @@ type callerIdentity struct {
 	// name is the kind of the caller's credential and its name, such as "key billing". For a caller
 	// without a name, it is the network address.
 	name string
-	// group is the group whose share the caller divides with others, or "". See SubjectFunc.
-	group string
+	// group is the tenant, list of tenants or organization whose share the caller divides with others. It
+	// is the zero value if the caller has its own share.
+	group work.Owner
+}
+
+// kindTenants is the kind of the group of all callers that are limited to the same list of tenants.
+const kindTenants = "tenants"
+
+// groupOf returns the group of a caller with these rights. More credentials for the same tenants give no
+// larger share.
+func groupOf(r *authz.Rights) work.Owner {
+	switch {
+	case r == nil || r.Tenants == nil:
+		return work.Owner{}
+	case len(r.Tenants) == 1 && !strings.HasSuffix(r.Tenants[0], "*"):
+		return work.Tenant(r.Tenants[0])
+	}
+	return work.Owner{Kind: kindTenants, Name: strings.Join(r.Tenants, ",")}
+}
+
+// String names the caller and its group, such as "key billing of tenant shop".
+func (id callerIdentity) String() string {
+	if id.group == (work.Owner{}) {
+		return id.name
+	}
+	return id.name + " of " + id.group.String()
 }
 
 // A cachedID remembers the arguments from which a callerID was made.
@@ -59,11 +85,16 @@ const kindAddress = "address"
 
 // idOf returns the ID of the call's sender, given the kind of its credential and its name. A caller
 // without a name is identified by its address.
-func (c *call) idOf(kind, name string) callerID { return c.idInGroup("", kind, name) }
+func (c *call) idOf(kind, name string) callerID { return c.idInGroup(work.Owner{}, kind, name) }
+
+// idOfCaller returns the ID of a sender with credentials.
+func (c *call) idOfCaller(caller *Caller) callerID {
+	return c.idInGroup(groupOf(caller.Rights), caller.Credential, caller.Name)
+}
 
 // idInGroup returns the ID of a sender that belongs to a group. It avoids interning if the previous call
 // on the connection had the same caller.
-func (c *call) idInGroup(group, kind, name string) callerID {
+func (c *call) idInGroup(group work.Owner, kind, name string) callerID {
 	if name == "" {
 		kind = kindAddress
 		name = c.source().network
@@ -111,19 +142,26 @@ func (c *call) callerName() string {
 	return c.idOf(c.caller.Credential, c.caller.Name).Value().name
 }
 
-// SchedulingCaller implements authz.Options.Caller. It returns the name under which the request of ctx
-// gets processor time, and whether the request has asked not to do expensive work. All callers without
-// verified credentials share the name of their pool, unless the server requires no credentials.
-func SchedulingCaller(ctx context.Context) (name string, isCheapOnly bool) {
-	switch c := callOf(ctx); {
-	case c == nil || c.pool == nil:
-		// The request has not been admitted by the guard, so it has no name.
-	case c.pool == c.server.pools.clients:
-		name = c.id.Value().name
-	default:
-		name = c.pool.name
+// workCaller returns on whose behalf an admitted call uses processor time. All callers without verified
+// credentials share the time of their pool, unless the server requires no credentials.
+func (c *call) workCaller() work.Caller {
+	id := c.id.Value()
+	caller := work.Caller{Owner: id.group, IsCheapOnly: isCheapOnly}
+	switch {
+	case c.pool != c.server.pools.clients:
+		caller.Owner = work.Owner{Kind: "pool", Name: c.pool.name}
+	case id.group == work.Owner{}:
+		caller.Owner = work.Owner{Kind: "caller", Name: id.name}
+		caller.HasManyTenants = true
+	case id.group.Kind == kindTenants:
+		caller.HasManyTenants = true
 	}
-	return name, len(metadata.ValueFromIncomingContext(ctx, cheapOnlyHeader)) > 0
+	return caller
+}
+
+// isCheapOnly reports whether the request of ctx has asked not to do expensive work.
+func isCheapOnly(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, cheapOnlyHeader)) > 0
 }
 
 // certificateCaller returns the caller that a connection's verified certificate identifies. It returns

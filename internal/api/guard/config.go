@@ -6,10 +6,12 @@ import (
 	"crypto/x509"
 	"log/slog"
 	"net/url"
+	"runtime"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/telemetry"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // Config configures a Server. The zero value is valid, and a limit of 0 selects its default.
@@ -61,6 +63,10 @@ type Config struct {
 
 	// LogSlow is the duration from which a request is logged as slow. If it is 0, no request is.
 	LogSlow time.Duration
+
+	// Scheduler divides the processors among the owners of requests. It should be that of the
+	// authz.Service. The default is a new one.
+	Scheduler *work.Scheduler
 
 	// Meter counts requests. It may be nil.
 	Meter *telemetry.Meter
@@ -139,6 +145,9 @@ const (
 // withDefaults returns a copy of c in which defaults replace the zero values.
 func (c Config) withDefaults() Config {
 	c.Log = cmp.Or(c.Log, slog.Default())
+	if c.Scheduler == nil {
+		c.Scheduler = work.NewScheduler(runtime.GOMAXPROCS(0))
+	}
 	c.Recheck = cmp.Or(c.Recheck, time.Second)
 	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, defaultRequestBytes)
 	c.MaxRequests = cmp.Or(c.MaxRequests, defaultRequests)

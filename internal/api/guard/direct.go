@@ -52,6 +52,7 @@ func (s *Server) callDirect(ctx context.Context, m *method, request any) (proto.
 	headers := responseHeaders{path: m.path, header: callOf(ctx).http.Header()}
 	c := s.newCall(grpc.NewContextWithServerTransportStream(ctx, headers), m, protocolDirect)
 	c.receiveDirect = func(into any) error {
+		defer c.endDecoding(c.beginWork())
 		proto.Merge(asMessage(into), asMessage(request))
 		c.noteTenant(into)
 		return nil
@@ -61,6 +62,8 @@ func (s *Server) callDirect(ctx context.Context, m *method, request any) (proto.
 		response, err = c.callUnary(ctx, c.receiveDirect)
 		return err
 	})
+	// The outer call encodes the response.
+	c.outer.task.Resume(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -184,13 +187,16 @@ func (s *pipeServer) SendHeader(md metadata.MD) error { return s.SetHeader(md) }
 func (s *pipeServer) SetTrailer(metadata.MD) {}
 
 func (s *pipeServer) RecvMsg(into any) error {
+	c := s.call
+	defer c.task.Suspend().Resume(c)
 	select {
 	case request, ok := <-s.pipe.requests:
 		if !ok {
 			return io.EOF
 		}
+		defer c.endDecoding(c.beginWork())
 		proto.Merge(asMessage(into), request)
-		s.call.noteTenant(into)
+		c.noteTenant(into)
 		return nil
 	case <-s.ctx.Done():
 		return status.FromContextError(s.ctx.Err()).Err()
@@ -210,6 +216,12 @@ func (s *pipeServer) SendMsg(m any) error {
 	// The count of sends is odd while this one is in progress. That lets the watchdog detect a stall.
 	c.sends.Add(1)
 	defer c.sends.Add(1)
+	return c.task.Send(c, func() error { return s.pass(m, held) })
+}
+
+// pass waits until the gateway asks for a response, and gives it m, for which the call holds held bytes.
+func (s *pipeServer) pass(m any, held int64) error {
+	c := s.call
 	select {
 	case into := <-s.pipe.targets:
 		// The gateway asks for the next response only after it has written the previous one.

@@ -35,6 +35,10 @@ func (c *call) dispatch(handler func(context.Context) error) (err error) {
 			err = c.endRPC(ctx, err)
 		}
 	}()
+	if c.protocol.isInner() {
+		// The outer call has decoded the request, and now waits for this call.
+		c.outer.task.Suspend()
+	}
 	ctx, err = c.begin()
 	if err != nil {
 		return err

@@ -114,6 +114,13 @@ func (c *call) serveHTTP(ctx context.Context) error {
 		disableBuffering(x)
 		defer c.startWatchdog()()
 	}
+	t := c.beginWork()
+	if !c.method.isBridge {
+		c.endDecoding(t)
+	} else if err := c.prepareDecoding(t, len(body)); err != nil {
+		// A bridge decodes the body before it makes the inner call, which takes the slot away.
+		return err
+	}
 	return x.route.serve(x, r)
 }
 
@@ -224,6 +231,8 @@ func (e *exchange) WriteHeader(status int) {
 }
 
 func (e *exchange) Write(b []byte) (int, error) {
+	// The response is ready, and from now on the client may be slow.
+	e.call.task.End()
 	if e.status == 0 {
 		e.status = http.StatusOK
 	}

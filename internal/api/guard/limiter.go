@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // A limiter divides a resource among callers. A caller may hold a fixed fraction of what the other
@@ -27,7 +28,7 @@ type limiter struct {
 	used   int64
 	usedBy map[callerID]int64
 	// usedByGroup has the total of each group's callers.
-	usedByGroup map[string]int64
+	usedByGroup map[work.Owner]int64
 	// waiters has a queue for each caller, oldest first.
 	waiters map[callerID][]*waiter
 }
@@ -51,7 +52,7 @@ type waiter struct {
 
 func newLimiter(r resource, pool string, limit int, eighths int64) *limiter {
 	return &limiter{resource: r, pool: pool, max: int64(max(limit, 1)), eighths: eighths,
-		usedBy: map[callerID]int64{}, usedByGroup: map[string]int64{}, waiters: map[callerID][]*waiter{}}
+		usedBy: map[callerID]int64{}, usedByGroup: map[work.Owner]int64{}, waiters: map[callerID][]*waiter{}}
 }
 
 // smallMessage is the size in bytes up to which a message does not count against a byte budget. The
@@ -71,7 +72,7 @@ func (l *limiter) weight(n int) int64 {
 
 // shareLocked returns how much a caller may hold in total, given how much it holds now.
 func (l *limiter) shareLocked(id callerID, held int64) int64 {
-	if group := id.Value().group; group != "" {
+	if group := id.Value().group; group != (work.Owner{}) {
 		heldByGroup := l.usedByGroup[group]
 		groupShare := l.fraction(l.max - (l.used - heldByGroup))
 		return l.fraction(groupShare - (heldByGroup - held))
@@ -87,7 +88,7 @@ func (l *limiter) fraction(free int64) int64 { return max(free*l.eighths/8, min(
 func (l *limiter) addLocked(id callerID, held, n int64) {
 	l.used += n
 	setCount(l.usedBy, id, held+n)
-	if group := id.Value().group; group != "" {
+	if group := id.Value().group; group != (work.Owner{}) {
 		setCount(l.usedByGroup, group, l.usedByGroup[group]+n)
 	}
 }
@@ -165,6 +166,7 @@ func (l *limiter) await(ctx context.Context, id callerID, n, maxQueued int64, ti
 	if w == nil {
 		return err
 	}
+	defer work.Suspend(ctx).Resume(ctx)
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
@@ -212,9 +214,17 @@ func (l *limiter) enqueue(id callerID, n, maxQueued int64) (*waiter, error) {
 func (l *limiter) refusalLocked(id callerID) *authz.Error {
 	held := l.usedBy[id]
 	return &authz.Error{Reason: l.reason,
-		Message: fmt.Sprintf("the caller has %d %s, and its share is %d of this node's limit of %d for %s",
-			held, l.unit, l.shareLocked(id, held), l.max, l.pool),
-		Fix: "try again later, with fewer at a time", Metadata: map[string]string{"limit": l.name, "pool": l.pool}}
+		Message: fmt.Sprintf("the caller (%s) has %d %s, and its share is %d of this node's limit of %d for %s",
+			id.Value(), held, l.unit, l.shareLocked(id, held), l.max, l.pool),
+		Fix: "try again later, with fewer at a time; " + l.howToRaise(), Metadata: map[string]string{"limit": l.name, "pool": l.pool}}
+}
+
+// howToRaise says what gives callers more of the resource. See Config.WithMemory.
+func (l *limiter) howToRaise() string {
+	if l.name == LimitReads {
+		return "each further node adds to the limit"
+	}
+	return "each further node adds to the limit, and so does a higher --memory-limit on a small node"
 }
 
 func (l *limiter) usage() Usage {

@@ -12,6 +12,7 @@ import (
 	"unique"
 
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // otherCaller is a caller that differs from every client in the tests.
@@ -52,7 +53,7 @@ func TestLimiter_AGroupHasTheShareOfOneCaller(t *testing.T) {
 	for range 2 {
 		held := map[callerID]int64{}
 		for i, want := range []int64{36, 9, 2, 1, 0, 9} {
-			id := unique.Make(callerIdentity{fmt.Sprint(i), fmt.Sprint("group ", i/5)})
+			id := unique.Make(callerIdentity{fmt.Sprint(i), work.Tenant(fmt.Sprint(i / 5))})
 			for l.acquire(id, 1) == nil {
 				held[id]++
 			}

@@ -46,6 +46,9 @@ func (c *call) startArrivalTimer() *time.Timer {
 // receive reads the next message, or returns io.EOF. held is what the call now holds of the byte budget
 // for this message.
 func (c *call) receive(into any) (held int64, err error) {
+	if c.method.isUpload {
+		defer c.task.Suspend().Resume(c)
+	}
 	if err := c.transport.ReadMessageHeader(c.frameHeader[:]); err != nil {
 		return 0, transportError(err)
 	}
@@ -61,6 +64,11 @@ func (c *call) receive(into any) (held int64, err error) {
 	}
 	defer data.Free()
 	if !isCompressed {
+		t := c.beginWork()
+		defer c.endDecoding(t)
+		if err := c.prepareDecoding(t, size); err != nil {
+			return held, err
+		}
 		return held, c.decode(data, into)
 	}
 
@@ -81,7 +89,15 @@ func (c *call) receive(into any) (held int64, err error) {
 			return 0, err
 		}
 	}
+	t := c.beginWork()
+	defer c.endDecoding(t)
+	if err := c.prepareDecoding(t, size); err != nil {
+		return held, err
+	}
 	expanded, err := gunzip(data, size)
+	if err == nil {
+		err = c.prepareDecoding(t, size)
+	}
 	if err != nil {
 		return held, err
 	}

@@ -64,7 +64,7 @@ func (s *Server) Refusals() map[apierr.Reason]uint64 {
 	// does not start at 0.
 	counts := map[apierr.Reason]uint64{
 		apierr.TooManyConnections: 0, apierr.TooManyRequests: 0, apierr.TooManyReads: 0, apierr.TooManyStreams: 0, apierr.TooManyBytes: 0,
-		apierr.StoreFull: 0, apierr.TenantFull: 0, apierr.QuotaExceeded: 0,
+		apierr.StoreFull: 0, apierr.TenantFull: 0, apierr.QuotaExceeded: 0, apierr.Overloaded: 0,
 	}
 	maps.Copy(counts, s.overLimit.byReason)
 	return counts

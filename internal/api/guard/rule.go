@@ -84,9 +84,9 @@ const (
 // A SubjectFunc verifies the credentials in a request's headers and returns their subject, or "" if there
 // are no valid ones. It is called before the request is read, and must not wait for other nodes.
 //
-// If one party can create any number of subjects, the function returns the same group for all of them.
-// A group gets the share of one caller. The group is "" for a subject that belongs to none.
-type SubjectFunc func(context.Context) (subject, group string)
+// An organization can create any number of subjects, so all of them together get the share of one caller.
+// The organization is "" for a subject that belongs to none.
+type SubjectFunc func(context.Context) (subject, organization string)
 
 // A Method is a registered gRPC method or HTTP route.
 type Method struct {

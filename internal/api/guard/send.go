@@ -48,7 +48,7 @@ func (outgoingCodec) Marshal(v any) (mem.BufferSlice, error) {
 // encode encodes a response and counts it against the caller's share. The result must be passed to gRPC
 // or freed.
 func (c *call) encode(response any) (*outgoing, error) {
-	data, err := codec.Codec{}.Marshal(response) // returns exactly one buffer
+	data, err := c.marshal(response)
 	if err != nil {
 		return nil, err
 	}
@@ -83,6 +83,15 @@ func (c *call) encode(response any) (*outgoing, error) {
 	o.refs.Store(1)
 	data[0] = o
 	return o, nil
+}
+
+// marshal encodes a response into exactly one buffer. A watch has no active task, and its responses can be
+// much larger than its request, so marshal charges their encoding itself.
+func (c *call) marshal(response any) (mem.BufferSlice, error) {
+	if c.method.Kind == KindLongStream && c.method.Scopes&authz.ScopeWatch != 0 {
+		defer c.beginWork().End()
+	}
+	return codec.Codec{}.Marshal(response)
 }
 
 // acquireResponse counts a response of size bytes against the caller's share, and returns the amount that

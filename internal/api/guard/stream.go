@@ -86,7 +86,7 @@ func (s *serverStream) SendMsg(m any) error {
 		return err
 	}
 	c.sends.Add(1)
-	err = s.ServerStream.SendMsg(response)
+	err = c.task.Send(c, func() error { return s.ServerStream.SendMsg(response) })
 	c.sends.Add(1)
 	if n := s.answered.Load(); n < s.received.Load() {
 		s.answered.Store(n + 1)
@@ -213,21 +213,4 @@ func (c *call) withResumeToken(err *authz.Error) *authz.Error {
 	maps.Copy(e.Metadata, err.Metadata)
 	e.Metadata["token"] = *token
 	return &e
-}
-
-// SendReleasingSlot sends a response of an expensive request, which holds a slot of the scheduler in
-// package authz. If sending takes more than a millisecond, SendReleasingSlot calls release, so that a slow
-// client does not keep other requests from a processor.
-func SendReleasingSlot(stream grpc.ServerStream, response any, release func()) error {
-	released := make(chan struct{})
-	timer := time.AfterFunc(time.Millisecond, func() {
-		defer close(released)
-		release()
-	})
-	defer func() {
-		if !timer.Stop() {
-			<-released
-		}
-	}()
-	return stream.SendMsg(response)
 }

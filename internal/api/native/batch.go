@@ -37,10 +37,10 @@ func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheck
 	defer r.ReturnToVTPool()
 	buffer := batchBuffers.Get().(*batchBuffer)
 	defer buffer.release()
-	if err := buffer.translate(r.GetItems()); err != nil {
+	if err := buffer.translate(ctx, r.GetItems()); err != nil {
 		return nil, err
 	}
-	contextual, err := contextualTuplesOf(r.GetContextualTuples())
+	contextual, err := contextualTuplesOf(ctx, r.GetContextualTuples())
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheck
 }
 
 // translate converts items into b.questions and makes room in b.results for one result per item.
-func (b *batchBuffer) translate(items []*pembav1.BatchCheckItem) error {
+func (b *batchBuffer) translate(ctx context.Context, items []*pembav1.BatchCheckItem) error {
 	n := len(items)
 	if n == 0 {
 		return missing("items", "send at least one check")
@@ -74,15 +74,24 @@ func (b *batchBuffer) translate(items []*pembav1.BatchCheckItem) error {
 	}
 	b.questions = slices.Grow(b.questions[:0], n)
 	b.results = slices.Grow(b.results[:0], n)[:n]
+	// contexts maps the text of a caveat context to its values, so that equal contexts are decoded once.
+	var contexts map[string]map[string]any
 	for i, item := range items {
-		// The path is needed only for errors in the context, and building it allocates.
-		field := ""
-		if item.GetContextJson() != "" {
-			field = elementPath("items", i) + ".context_json"
-		}
-		question, err := questionOf(field, item)
-		if err != nil {
-			return err
+		question := authz.Question{Object: objectOf(item.GetObject()), Permission: item.GetPermission(), Subject: subjectOf(item.GetSubject())}
+		text := item.GetContextJson()
+		question.Context = contexts[text]
+		if text != "" && question.Context == nil {
+			err := authz.Yield(ctx)
+			if err == nil {
+				question.Context, err = contextOf(elementPath("items", i)+".context_json", text)
+			}
+			if err != nil {
+				return err
+			}
+			if contexts == nil {
+				contexts = map[string]map[string]any{}
+			}
+			contexts[text] = question.Context
 		}
 		b.questions = append(b.questions, question)
 	}

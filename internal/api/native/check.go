@@ -11,7 +11,7 @@ import (
 
 // Check reports whether a subject has a permission on an object.
 func (s *permissionServer) Check(ctx context.Context, r *pembav1.CheckRequest) (*pembav1.CheckResponse, error) {
-	request, err := checkRequestOf(r)
+	request, err := checkRequestOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -26,7 +26,7 @@ func (s *permissionServer) Check(ctx context.Context, r *pembav1.CheckRequest) (
 	return newCheckResponse(&answer.Answer, answer.Token, answer.Time), nil
 }
 
-func checkRequestOf(r *pembav1.CheckRequest) (request authz.CheckRequest, err error) {
+func checkRequestOf(ctx context.Context, r *pembav1.CheckRequest) (request authz.CheckRequest, err error) {
 	switch {
 	case r.GetObject() == nil:
 		return request, missing("object", "set it to the object to check")
@@ -40,7 +40,7 @@ func checkRequestOf(r *pembav1.CheckRequest) (request authz.CheckRequest, err er
 	if err != nil {
 		return request, err
 	}
-	request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
 	if err != nil {
 		return request, err
 	}

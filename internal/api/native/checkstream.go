@@ -15,6 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -193,6 +194,9 @@ func (s *permissionServer) streamAnswer(ctx context.Context, request *pembav1.St
 		meter, name = s.batches, "StreamCheck/BatchCheck"
 	}
 	measurement := meter.Begin()
+	ctx, task := work.Fork(ctx)
+	task.Begin(ctx)
+	defer task.End()
 	ctx, span := s.tracer.Sample(ctx, pembav1.PermissionService_ServiceDesc.ServiceName, name)
 	ctx, slow := s.slow.Begin(ctx)
 	if slow != nil {

@@ -19,7 +19,7 @@ const (
 // DiffChecks evaluates the given checks under the current schema and under a proposed schema, and
 // returns the checks whose decisions differ.
 func (s *schemaServer) DiffChecks(ctx context.Context, r *pembav1.DiffChecksRequest) (*pembav1.DiffChecksResponse, error) {
-	request, err := diffChecksRequestOf(r)
+	request, err := diffChecksRequestOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (s *schemaServer) DiffChecks(ctx context.Context, r *pembav1.DiffChecksRequ
 	return reply, nil
 }
 
-func diffChecksRequestOf(r *pembav1.DiffChecksRequest) (request authz.DiffChecksRequest, err error) {
+func diffChecksRequestOf(ctx context.Context, r *pembav1.DiffChecksRequest) (request authz.DiffChecksRequest, err error) {
 	switch size, n := len(r.GetSchema()), len(r.GetChecks()); {
 	case size == 0:
 		return request, missing("schema", "send the text of a schema")
@@ -59,11 +59,14 @@ func diffChecksRequestOf(r *pembav1.DiffChecksRequest) (request authz.DiffChecks
 		if c.GetItem() == nil {
 			return request, missing(elementPath("checks", i)+".item", "set it to the question")
 		}
+		if err := authz.Yield(ctx); err != nil {
+			return request, err
+		}
 		q, err := questionOf("item.context_json", c.GetItem())
 		if err != nil {
 			return request, withFieldPrefix(elementPath("checks", i), err)
 		}
-		contextual, err := contextualTuplesOf(c.GetContextualTuples())
+		contextual, err := contextualTuplesOf(ctx, c.GetContextualTuples())
 		if err != nil {
 			return request, withFieldPrefix(elementPath("checks", i), err)
 		}

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"context"
 	"errors"
 	"io"
 	"runtime"
@@ -13,14 +12,15 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 const cheap, expensive = "doc:cheap#viewer@user:ann", "doc:expensive#viewer@user:ann"
 
 // withExpensive returns a server whose data makes one check cheap and another check expensive.
-func withExpensive(t *testing.T, caller func(context.Context) (string, bool)) *fixture {
-	f, _ := serverWith(t, t.TempDir(), guard.Config{}, func(*Config) {}, authz.Options{Caller: caller})
+func withExpensive(t *testing.T, scheduler *work.Scheduler) *fixture {
+	f, _ := serverWith(t, t.TempDir(), guard.Config{Scheduler: scheduler}, func(*Config) {}, authz.Options{})
 	schema := `
 caveat loops(l list<int>) { l.all(x, l.all(y, x + y < 3)) }
 definition user {}
@@ -35,7 +35,7 @@ definition doc { relation viewer: user | user with loops }`
 // With the header pemba-cheap-only, an expensive check fails immediately. In a batch, the other checks
 // are still answered.
 func TestCheapOnly_RefusesExpensiveQuestions(t *testing.T) {
-	f := withExpensive(t, guard.SchedulingCaller)
+	f := withExpensive(t, work.NewScheduler(2))
 	if got := f.ask(t, expensive, nil); got.GetDecision() != allowed {
 		t.Fatalf("without the header: got %v, want allowed", got)
 	}
@@ -74,17 +74,18 @@ func TestCheapOnly_RefusesExpensiveQuestions(t *testing.T) {
 
 // An expensive check that is waiting for its turn must not block later checks on the same stream.
 func TestStreamCheck_AnswersBehindExpensiveQuestions(t *testing.T) {
-	turn, ready := make(chan struct{}), false // ready is set before the questions are sent
-	f := withExpensive(t, func(ctx context.Context) (string, bool) {
-		if ready {
-			select {
-			case <-turn:
-			case <-ctx.Done():
-			}
+	scheduler := work.NewScheduler(2)
+	f := withExpensive(t, scheduler)
+	f.ask(t, cheap, nil)
+	// Two other tenants take the only slot and the spare one.
+	var others [2]work.Task
+	for i := range others {
+		others[i].Init(scheduler, work.Caller{Owner: work.Tenant(strings.Repeat("x", i+1))})
+		others[i].Begin(t.Context())
+		if err := others[i].Acquire(t.Context()); err != nil {
+			t.Fatal(err)
 		}
-		return "", false
-	})
-	ready = true
+	}
 	stream, err := f.permissions.StreamCheck(deadline(t))
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +102,8 @@ func TestStreamCheck_AnswersBehindExpensiveQuestions(t *testing.T) {
 	if got, err := stream.Recv(); err != nil || got.GetId() != last {
 		t.Fatalf("the first answer is %v, %v, want that of the cheap question", got, err)
 	}
-	close(turn)
+	others[0].End()
+	others[1].End()
 	if err := stream.CloseSend(); err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ const (
 
 // Expand returns the tree of relations and tuples that make up a permission on an object.
 func (s *permissionServer) Expand(ctx context.Context, r *pembav1.ExpandRequest) (*pembav1.ExpandResponse, error) {
-	request, err := expandRequestOf(r)
+	request, err := expandRequestOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (s *permissionServer) Expand(ctx context.Context, r *pembav1.ExpandRequest)
 	return reply, nil
 }
 
-func expandRequestOf(r *pembav1.ExpandRequest) (request authz.ExpandRequest, err error) {
+func expandRequestOf(ctx context.Context, r *pembav1.ExpandRequest) (request authz.ExpandRequest, err error) {
 	switch {
 	case r.GetObject() == nil:
 		return request, missing("object", "set it to an object")
@@ -64,7 +64,7 @@ func expandRequestOf(r *pembav1.ExpandRequest) (request authz.ExpandRequest, err
 	if err != nil {
 		return request, err
 	}
-	request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
 	if err != nil {
 		return request, err
 	}
@@ -96,7 +96,7 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	if r.GetCheck() == nil {
 		return nil, missing("check", "send a valid check request")
 	}
-	request, err := checkRequestOf(r.GetCheck())
+	request, err := checkRequestOf(ctx, r.GetCheck())
 	if err != nil {
 		return nil, withFieldPrefix("check", err)
 	}

@@ -188,7 +188,7 @@ func (f *fixture) read(t testing.TB, filter string, at *pembav1.Consistency) (tu
 		}
 		token = reply.GetToken()
 		for _, p := range reply.GetTuples() {
-			parsed, err := tupleOf("read", p)
+			parsed, err := tupleOf(t.Context(), "read", p)
 			if err != nil {
 				t.Fatal(err)
 			}

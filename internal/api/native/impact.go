@@ -40,7 +40,7 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 	if n := len(r.GetUpdates()); n > maxPreviewUpdates {
 		return nil, tooMany("updates", n, maxPreviewUpdates)
 	}
-	write, err := writeRequestOf(&pembav1.WriteRequest{Updates: r.GetUpdates()})
+	write, err := writeRequestOf(ctx, &pembav1.WriteRequest{Updates: r.GetUpdates()})
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -106,7 +107,7 @@ func receiveBatches(ctx context.Context, stream importStream, run *authz.Import)
 		if err != nil {
 			return err
 		}
-		tuples, err := batchOf(request)
+		tuples, err := batchOf(ctx, request)
 		if err != nil {
 			return err
 		}
@@ -116,7 +117,11 @@ func receiveBatches(ctx context.Context, stream importStream, run *authz.Import)
 	}
 }
 
-func batchOf(r *pembav1.ImportRequest) ([]tuple.Tuple, error) {
+// batchOf translates a batch. The stream has no active task, so batchOf begins one.
+func batchOf(ctx context.Context, r *pembav1.ImportRequest) ([]tuple.Tuple, error) {
+	ctx, task := work.Fork(ctx)
+	task.Begin(ctx)
+	defer task.End()
 	switch n := len(r.GetBatch().GetTuples()); {
 	case r.GetBatch() == nil:
 		return nil, missing("batch", "after the start, send batches")
@@ -127,7 +132,7 @@ func batchOf(r *pembav1.ImportRequest) ([]tuple.Tuple, error) {
 	}
 	tuples := make([]tuple.Tuple, len(r.GetBatch().GetTuples()))
 	for i, p := range r.GetBatch().GetTuples() {
-		t, err := tupleOf(elementPath("batch.tuples", i), p)
+		t, err := tupleOf(ctx, elementPath("batch.tuples", i), p)
 		if err != nil {
 			return nil, err
 		}

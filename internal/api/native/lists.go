@@ -1,19 +1,19 @@
 package native
 
 import (
+	"context"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // ListObjects streams the objects of a type on which a subject has a permission.
 func (s *permissionServer) ListObjects(r *pembav1.ListObjectsRequest, stream grpc.ServerStreamingServer[pembav1.ListObjectsResponse]) error {
-	request, err := listObjectsOf(r)
+	request, err := listObjectsOf(stream.Context(), r)
 	if err != nil {
 		return err
 	}
@@ -27,14 +27,14 @@ func (s *permissionServer) ListObjects(r *pembav1.ListObjectsRequest, stream grp
 	}
 	now := timestamppb.New(time.Unix(0, list.Time))
 	return sendList(stream.Context(), list, r.GetCountOnly(), s.fillObject, func(results []*pembav1.ListedObject, n authz.ListCount) error {
-		return guard.SendReleasingSlot(stream, &pembav1.ListObjectsResponse{
+		return stream.Send(&pembav1.ListObjectsResponse{
 			Objects: results, Cursor: list.Cursor(), Token: list.Token, DecisionTime: now,
 			Count: n.Results, ConditionalCount: n.Conditional, UndecidedCount: n.Undecided,
-		}, list.ReleaseSlot)
+		})
 	})
 }
 
-func listObjectsOf(r *pembav1.ListObjectsRequest) (request authz.ListObjectsRequest, err error) {
+func listObjectsOf(ctx context.Context, r *pembav1.ListObjectsRequest) (request authz.ListObjectsRequest, err error) {
 	switch {
 	case r.GetType() == "":
 		return request, missing("type", "set it to the type of the objects")
@@ -51,7 +51,7 @@ func listObjectsOf(r *pembav1.ListObjectsRequest) (request authz.ListObjectsRequ
 	if err != nil {
 		return request, err
 	}
-	request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
 	if err != nil {
 		return request, err
 	}
@@ -65,7 +65,7 @@ func listObjectsOf(r *pembav1.ListObjectsRequest) (request authz.ListObjectsRequ
 
 // ListSubjects streams the subjects of a type that have a permission on an object.
 func (s *permissionServer) ListSubjects(r *pembav1.ListSubjectsRequest, stream grpc.ServerStreamingServer[pembav1.ListSubjectsResponse]) error {
-	request, err := listSubjectsOf(r)
+	request, err := listSubjectsOf(stream.Context(), r)
 	if err != nil {
 		return err
 	}
@@ -76,14 +76,14 @@ func (s *permissionServer) ListSubjects(r *pembav1.ListSubjectsRequest, stream g
 	}
 	now := timestamppb.New(time.Unix(0, list.Time))
 	return sendList(stream.Context(), list, r.GetCountOnly(), s.fillSubject, func(results []*pembav1.ListedSubject, n authz.ListCount) error {
-		return guard.SendReleasingSlot(stream, &pembav1.ListSubjectsResponse{
+		return stream.Send(&pembav1.ListSubjectsResponse{
 			Subjects: results, Cursor: list.Cursor(), Token: list.Token, DecisionTime: now,
 			Count: n.Results, ConditionalCount: n.Conditional, UndecidedCount: n.Undecided, ExceptedCount: n.Excepted,
-		}, list.ReleaseSlot)
+		})
 	})
 }
 
-func listSubjectsOf(r *pembav1.ListSubjectsRequest) (request authz.ListSubjectsRequest, err error) {
+func listSubjectsOf(ctx context.Context, r *pembav1.ListSubjectsRequest) (request authz.ListSubjectsRequest, err error) {
 	switch {
 	case r.GetObject() == nil:
 		return request, missing("object", "set it to the object to check")
@@ -100,7 +100,7 @@ func listSubjectsOf(r *pembav1.ListSubjectsRequest) (request authz.ListSubjectsR
 	if err != nil {
 		return request, err
 	}
-	request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
 	if err != nil {
 		return request, err
 	}

@@ -26,7 +26,7 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 	if err != nil {
 		return nil, err
 	}
-	request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
 	if err != nil {
 		return nil, err
 	}

@@ -53,7 +53,7 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 		return withConsistencyField(err, request.Consistency)
 	}
 	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
-		return guard.SendReleasingSlot(stream, &pembav1.ReadResponse{Tuples: tuples, Token: reading.Token, Cursor: cursor}, reading.ReleaseSlot)
+		return stream.Send(&pembav1.ReadResponse{Tuples: tuples, Token: reading.Token, Cursor: cursor})
 	})
 }
 
@@ -82,7 +82,7 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
 		reply := &pembav1.ExportResponse{Schema: schema, Tuples: tuples, Token: reading.Token, Cursor: cursor}
 		schema = ""
-		return guard.SendReleasingSlot(stream, reply, reading.ReleaseSlot)
+		return stream.Send(reply)
 	})
 }
 

@@ -44,14 +44,14 @@ func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRe
 		request.Model = &authz.Model{ID: m.GetId(), Original: m.GetOriginal(), Schema: m.GetSchema()}
 	}
 	for i, p := range r.GetWrites() {
-		t, err := tupleOf(elementPath("writes", i), p)
+		t, err := tupleOf(ctx, elementPath("writes", i), p)
 		if err != nil {
 			return nil, err
 		}
 		request.Writes = append(request.Writes, t)
 	}
 	for i, p := range r.GetDeletes() {
-		t, err := tupleOf(elementPath("deletes", i), p)
+		t, err := tupleOf(ctx, elementPath("deletes", i), p)
 		if err != nil {
 			return nil, err
 		}

@@ -1,11 +1,13 @@
 package native
 
 import (
+	"context"
 	"strconv"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -42,7 +44,7 @@ func plainSubject(typ, id, relation string) tuple.Subject {
 }
 
 // tupleOf converts and validates a tuple. field is the tuple's path in the request, for errors.
-func tupleOf(field string, p *pembav1.Tuple) (tuple.Tuple, error) {
+func tupleOf(ctx context.Context, field string, p *pembav1.Tuple) (tuple.Tuple, error) {
 	t := tuple.Tuple{
 		Object:   objectOf(p.GetObject()),
 		Relation: p.GetRelation(),
@@ -52,6 +54,9 @@ func tupleOf(field string, p *pembav1.Tuple) (tuple.Tuple, error) {
 		return tuple.Tuple{}, tupleFieldError(field, err)
 	}
 	if c := p.GetCaveat(); c != nil {
+		if err := authz.Yield(ctx); err != nil {
+			return tuple.Tuple{}, err
+		}
 		context, err := tuple.CanonicalContext([]byte(c.GetContextJson()))
 		if err != nil {
 			return tuple.Tuple{}, tupleFieldError(field, err)
@@ -83,7 +88,7 @@ func expiryOf(field string, p *timestamppb.Timestamp) (int64, error) {
 }
 
 // contextualTuplesOf converts and validates the contextual tuples of a request.
-func contextualTuplesOf(ps []*pembav1.Tuple) ([]tuple.Tuple, error) {
+func contextualTuplesOf(ctx context.Context, ps []*pembav1.Tuple) ([]tuple.Tuple, error) {
 	const field = "contextual_tuples"
 	if len(ps) == 0 {
 		return nil, nil
@@ -93,7 +98,7 @@ func contextualTuplesOf(ps []*pembav1.Tuple) ([]tuple.Tuple, error) {
 	}
 	ts := make([]tuple.Tuple, len(ps))
 	for i, p := range ps {
-		t, err := tupleOf(elementPath(field, i), p)
+		t, err := tupleOf(ctx, elementPath(field, i), p)
 		if err != nil {
 			return nil, err
 		}

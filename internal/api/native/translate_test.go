@@ -31,7 +31,7 @@ func TestTuple_TranslatesBothWays(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := tupleOf("tuple", protoTuple(want))
+		got, err := tupleOf(t.Context(), "tuple", protoTuple(want))
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
@@ -62,7 +62,7 @@ func TestTuple_NamesTheInvalidField(t *testing.T) {
 	} {
 		p := good()
 		spoil(p)
-		_, err := tupleOf("t", p)
+		_, err := tupleOf(t.Context(), "t", p)
 		var e *authz.Error
 		if !errors.As(err, &e) {
 			t.Errorf("%s: got %v, want a domain error", field, err)
@@ -143,18 +143,18 @@ func FuzzTranslate(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var check pembav1.CheckRequest
 		if proto.Unmarshal(data, &check) == nil {
-			request, err := checkRequestOf(&check)
+			request, err := checkRequestOf(t.Context(), &check)
 			requireTranslation(t, err, request.Contextual)
 		}
 		var batch pembav1.BatchCheckRequest
 		if proto.Unmarshal(data, &batch) == nil {
-			if err := new(batchBuffer).translate(batch.GetItems()); err != nil {
+			if err := new(batchBuffer).translate(t.Context(), batch.GetItems()); err != nil {
 				requireTranslation(t, err, nil)
 			}
 		}
 		var write pembav1.WriteRequest
 		if proto.Unmarshal(data, &write) == nil {
-			request, err := writeRequestOf(&write)
+			request, err := writeRequestOf(t.Context(), &write)
 			var tuples []tuple.Tuple
 			for _, u := range request.Updates {
 				tuples = append(tuples, u.Tuple)
@@ -178,7 +178,7 @@ func requireTranslation(t *testing.T, err error, tuples []tuple.Tuple) {
 		if err := tup.Validate(); err != nil {
 			t.Errorf("let through %v: %v", tup, err)
 		}
-		again, err := tupleOf("again", protoTuple(tup))
+		again, err := tupleOf(t.Context(), "again", protoTuple(tup))
 		if err != nil || again != tup {
 			t.Errorf("%v translates back to %v, %v", tup, again, err)
 		}

@@ -16,7 +16,7 @@ type tupleServer struct {
 
 // Write applies a list of tuple updates atomically, provided that all preconditions hold.
 func (s *tupleServer) Write(ctx context.Context, r *pembav1.WriteRequest) (*pembav1.WriteResponse, error) {
-	request, err := writeRequestOf(r)
+	request, err := writeRequestOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +38,7 @@ func protoCounts(n authz.WriteCounts) *pembav1.WriteCounts {
 // OrderUpdates assigns each update to a step, so that a client can split a large change into several
 // writes and apply them in a safe order. It writes nothing.
 func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesRequest) (*pembav1.OrderUpdatesResponse, error) {
-	write, err := writeRequestOf(&pembav1.WriteRequest{Updates: r.GetUpdates()})
+	write, err := writeRequestOf(ctx, &pembav1.WriteRequest{Updates: r.GetUpdates()})
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesR
 	return reply, nil
 }
 
-func writeRequestOf(r *pembav1.WriteRequest) (authz.WriteRequest, error) {
+func writeRequestOf(ctx context.Context, r *pembav1.WriteRequest) (authz.WriteRequest, error) {
 	request := authz.WriteRequest{Tenant: r.GetTenant(), RequestID: r.GetRequestId(), Metadata: r.GetMetadataJson()}
 	switch updates, preconditions := len(r.GetUpdates()), len(r.GetPreconditions()); {
 	case updates == 0:
@@ -65,7 +65,7 @@ func writeRequestOf(r *pembav1.WriteRequest) (authz.WriteRequest, error) {
 	}
 	request.Updates = make([]authz.Update, len(r.GetUpdates()))
 	for i, p := range r.GetUpdates() {
-		update, err := updateOf(elementPath("updates", i), p)
+		update, err := updateOf(ctx, elementPath("updates", i), p)
 		if err != nil {
 			return request, err
 		}
@@ -81,7 +81,7 @@ func writeRequestOf(r *pembav1.WriteRequest) (authz.WriteRequest, error) {
 	return request, nil
 }
 
-func updateOf(field string, p *pembav1.Update) (authz.Update, error) {
+func updateOf(ctx context.Context, field string, p *pembav1.Update) (authz.Update, error) {
 	var update authz.Update
 	switch p.GetOperation() {
 	case pembav1.Update_OPERATION_CREATE:
@@ -99,7 +99,7 @@ func updateOf(field string, p *pembav1.Update) (authz.Update, error) {
 		return update, missing(field+".tuple", "an update needs a tuple")
 	}
 	var err error
-	update.Tuple, err = tupleOf(field+".tuple", p.GetTuple())
+	update.Tuple, err = tupleOf(ctx, field+".tuple", p.GetTuple())
 	return update, err
 }
 

@@ -17,7 +17,7 @@ import (
 
 // Check reports whether a user has a relation with an object.
 func (s *server) Check(ctx context.Context, r *fga.CheckRequest) (*fga.CheckResponse, error) {
-	q, contextual, e := checkOf(r)
+	q, contextual, e := checkOf(ctx, r)
 	if e != nil {
 		return nil, e
 	}
@@ -42,7 +42,7 @@ type checkMessage interface {
 	GetContext() *structpb.Struct
 }
 
-func checkOf(m checkMessage) (q authz.Question, contextual []tuple.Tuple, err *authz.Error) {
+func checkOf(ctx context.Context, m checkMessage) (q authz.Question, contextual []tuple.Tuple, err *authz.Error) {
 	if m.GetTupleKey() == nil {
 		return q, nil, Missing("tuple_key")
 	}
@@ -50,7 +50,7 @@ func checkOf(m checkMessage) (q authz.Question, contextual []tuple.Tuple, err *a
 	if err != nil {
 		return q, nil, err
 	}
-	contextual, err = contextualOf(m.GetContextualTuples().GetTupleKeys())
+	contextual, err = contextualOf(ctx, m.GetContextualTuples().GetTupleKeys())
 	return q, contextual, err
 }
 
@@ -102,7 +102,12 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 			return nil, inItem(invalid("correlation_id", id, "use 1 to 36 letters, digits, '_' and '-', and another ID for each check"), "checks", i)
 		}
 		byID[id] = &results[i]
-		if q, tuples, err := checkOf(item); err != nil {
+		if item.GetContext() != nil || item.GetContextualTuples() != nil {
+			if err := authz.Yield(ctx); err != nil {
+				return nil, err
+			}
+		}
+		if q, tuples, err := checkOf(ctx, item); err != nil {
 			results[i].CheckResult = newItemError(err)
 		} else {
 			questions = append(questions, q)

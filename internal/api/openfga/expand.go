@@ -26,7 +26,7 @@ func (s *server) Expand(ctx context.Context, r *fga.ExpandRequest) (*fga.ExpandR
 	if e != nil {
 		return nil, e
 	}
-	q.Contextual, e = contextualOf(r.GetContextualTuples().GetTupleKeys())
+	q.Contextual, e = contextualOf(ctx, r.GetContextualTuples().GetTupleKeys())
 	if e != nil {
 		return nil, e
 	}

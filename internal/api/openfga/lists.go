@@ -90,7 +90,7 @@ func (s *server) listObjects(ctx context.Context, r objectsMessage) (*authz.List
 	if e != nil {
 		return nil, e
 	}
-	q.Contextual, e = contextualOf(r.GetContextualTuples().GetTupleKeys())
+	q.Contextual, e = contextualOf(ctx, r.GetContextualTuples().GetTupleKeys())
 	if e != nil {
 		return nil, e
 	}
@@ -107,7 +107,7 @@ func (s *server) listObjects(ctx context.Context, r objectsMessage) (*authz.List
 // Config.ListLimit of them. The API cannot express "everyone except these users", so the users that
 // are excluded from a wildcard are not reported.
 func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.ListUsersResponse, error) {
-	q, e := listUsersOf(r)
+	q, e := listUsersOf(ctx, r)
 	if e != nil {
 		return nil, e
 	}
@@ -138,8 +138,8 @@ func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.L
 	return out, listError(err)
 }
 
-func listUsersOf(r *fga.ListUsersRequest) (q authz.ListSubjectsRequest, err *authz.Error) {
-	q.Contextual, err = contextualOf(r.GetContextualTuples())
+func listUsersOf(ctx context.Context, r *fga.ListUsersRequest) (q authz.ListSubjectsRequest, err *authz.Error) {
+	q.Contextual, err = contextualOf(ctx, r.GetContextualTuples())
 	if err != nil {
 		return q, err
 	}

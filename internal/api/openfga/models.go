@@ -36,7 +36,10 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 		}
 		return nil, e
 	}
-	text, err := model.Text(m)
+	text, err := model.TextWithPauses(func() error { return authz.Yield(ctx) }, m)
+	if stopped, ok := errors.AsType[*authz.Error](err); ok {
+		return nil, stopped
+	}
 	if err != nil {
 		return nil, modelError(err.Error())
 	}
@@ -77,6 +80,9 @@ func (s *server) ReadAuthorizationModels(ctx context.Context, r *fga.ReadAuthori
 	}
 	out := &fga.ReadAuthorizationModelsResponse{ContinuationToken: next}
 	for _, stored := range models {
+		if err := authz.Yield(ctx); err != nil {
+			return nil, err
+		}
 		m, err := newModel(stored)
 		if err != nil {
 			return nil, err
@@ -107,7 +113,10 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 		return nil, err
 	}
 	for i, a := range r.GetAssertions() {
-		if e := checkAssertion(&evaluator, a); e != nil {
+		if err := authz.Yield(ctx); err != nil {
+			return nil, err
+		}
+		if e := checkAssertion(ctx, &evaluator, a); e != nil {
 			return nil, inItem(e, "assertions", i)
 		}
 	}
@@ -118,16 +127,16 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 	return &fga.WriteAssertionsResponse{}, s.service.WriteAssertions(ctx, guard.AuditCaller(ctx), r.GetStoreId(), evaluator.Model, data)
 }
 
-func checkAssertion(evaluator *authz.Evaluator, a *fga.Assertion) *authz.Error {
+func checkAssertion(ctx context.Context, evaluator *authz.Evaluator, a *fga.Assertion) *authz.Error {
 	q, e := questionOf(a.GetTupleKey(), a.GetContext())
 	if e != nil {
 		return e
 	}
-	contextual, e := contextualOf(a.GetContextualTuples())
+	contextual, e := contextualOf(ctx, a.GetContextualTuples())
 	if e != nil {
 		return e
 	}
-	if err := evaluator.Validate(&q, contextual); err != nil {
+	if err := evaluator.Validate(ctx, &q, contextual); err != nil {
 		return guard.DomainError(err)
 	}
 	return nil

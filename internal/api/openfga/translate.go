@@ -1,6 +1,7 @@
 package openfga
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	fga "github.com/openfga/api/proto/openfga/v1"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -99,7 +101,7 @@ func questionOf(key keyMessage, context *structpb.Struct) (q authz.Question, err
 }
 
 // tupleOf converts and validates a tuple with its condition.
-func tupleOf(key *fga.TupleKey) (t tuple.Tuple, err *authz.Error) {
+func tupleOf(ctx context.Context, key *fga.TupleKey) (t tuple.Tuple, err *authz.Error) {
 	t.Relation = key.GetRelation()
 	t.Caveat = key.GetCondition().GetName()
 	t.Object, err = objectOf(key.GetObject())
@@ -112,6 +114,9 @@ func tupleOf(key *fga.TupleKey) (t tuple.Tuple, err *authz.Error) {
 	}
 	if t.Caveat == "" {
 		return t, Missing("condition.name")
+	}
+	if err := authz.Yield(ctx); err != nil {
+		return t, authz.WorkError(err)
 	}
 	const field = "condition.context"
 	values, err := contextOf(field, key.GetCondition().GetContext())
@@ -130,14 +135,18 @@ func tupleOf(key *fga.TupleKey) (t tuple.Tuple, err *authz.Error) {
 
 // contextualOf converts and validates contextual tuples. If several have the same key, it keeps the
 // first.
-func contextualOf(keys []*fga.TupleKey) (tuples []tuple.Tuple, err *authz.Error) {
+func contextualOf(ctx context.Context, keys []*fga.TupleKey) (tuples []tuple.Tuple, err *authz.Error) {
 	const field = "contextual_tuples"
 	if len(keys) > maxContextual {
 		return nil, TooMany(field, len(keys), maxContextual)
 	}
 	for i, key := range keys {
-		t, err := tupleOf(key)
+		t, err := tupleOf(ctx, key)
 		if err != nil {
+			if err.Code() != apierr.CodeInvalidArgument && err.Field == "" {
+				// The request was cancelled or refused.
+				return nil, err
+			}
 			// An error in the condition keeps its general code.
 			if !strings.HasPrefix(err.Field, "condition") {
 				err = withCode(err, invalidTuple)

@@ -17,7 +17,7 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 	if err := checkIDs(r.GetStoreId(), r.GetAuthorizationModelId()); err != nil {
 		return nil, err
 	}
-	w, e := writeOf(r)
+	w, e := writeOf(ctx, r)
 	if e != nil {
 		return nil, e
 	}
@@ -28,7 +28,7 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 	return &fga.WriteResponse{}, err
 }
 
-func writeOf(r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {
+func writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {
 	w.Store, w.Model = r.GetStoreId(), r.GetAuthorizationModelId()
 	writes, deletes := r.GetWrites().GetTupleKeys(), r.GetDeletes().GetTupleKeys()
 	switch n := len(writes) + len(deletes); {
@@ -50,7 +50,7 @@ func writeOf(r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {
 		return w, err
 	}
 	for i, key := range writes {
-		t, err := tupleOf(key)
+		t, err := tupleOf(ctx, key)
 		if err == nil && t.Subject.Object() == t.Object && t.Subject.Relation == t.Relation {
 			err = invalid("user", key.GetUser(), "the tuple is implicit, because a userset always contains itself")
 		}

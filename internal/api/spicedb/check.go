@@ -111,6 +111,11 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 	}
 	questions := make([]authz.Question, len(items))
 	for i, item := range items {
+		if item.GetContext() != nil {
+			if err := authz.Yield(ctx); err != nil {
+				return nil, err
+			}
+		}
 		var err error
 		questions[i], err = questionOf(item)
 		if err != nil {
@@ -133,6 +138,10 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 	}
 	if err != nil {
 		return nil, err
+	}
+	if ctx.Err() != nil {
+		// Nobody would read the errors of the items, which take long to build.
+		return nil, context.Cause(ctx)
 	}
 	return &v1.CheckBulkPermissionsResponse{CheckedAt: &v1.ZedToken{Token: answer.Token}, Pairs: s.pairsOf(items, answer.Results, traces)}, nil
 }

@@ -63,7 +63,7 @@ func open(t *testing.T, now func() int64, limits guard.Config) *fixture {
 	f := &fixture{t: t, ctx: metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer all")}
 	f.node = &lossyNode{Node: testnode.Open(t, cluster.Config{HeartbeatTimeout: 10 * time.Millisecond, HistoryRetention: -1, Now: now})}
 	checker := testnode.Checker(t, check.Options{})
-	f.service = authz.New(f.node, checker, authz.Options{Now: now, Caller: guard.SchedulingCaller})
+	f.service = authz.New(f.node, checker, authz.Options{Now: now})
 	limits.Log, limits.Authenticator = harness.Discard, newClients()
 	f.guard = guard.New(limits)
 	Register(f.guard, Config{Service: f.service, Version: "v1.2.3+dirty", Checkpoints: 20 * time.Millisecond})

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -54,13 +53,12 @@ func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream 
 		return err
 	}
 	reply := &v1.LookupResourcesResponse{LookedUpAt: &v1.ZedToken{Token: list.Token}, AfterResultCursor: &v1.Cursor{}}
-	release := list.ReleaseSlot
 	return eachListed(stream, list, func(r authz.Listed) error {
 		reply.ResourceObjectId = r.ID
 		reply.AfterResultCursor.Token = list.CursorAfter()
 		reply.Permissionship = lookupPermissionship(r.Decision)
 		reply.PartialCaveatInfo = partialInfo(r.Decision, r.Missing)
-		return guard.SendReleasingSlot(stream, reply, release)
+		return stream.Send(reply)
 	})
 }
 
@@ -72,7 +70,7 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 		return err
 	}
 	send := func(r authz.Listed, excluded []*v1.ResolvedSubject) error {
-		return guard.SendReleasingSlot(stream, subjectResponse(list.Token, resolvedSubject(r), excluded), list.ReleaseSlot)
+		return stream.Send(subjectResponse(list.Token, resolvedSubject(r), excluded))
 	}
 	var (
 		wildcard      authz.Listed // stays Denied unless the list contains the wildcard

@@ -29,11 +29,10 @@ func (s *permissionServer) ReadRelationships(r *v1.ReadRelationshipsRequest, str
 	}
 	var sendErr error
 	reply := &v1.ReadRelationshipsResponse{ReadAt: &v1.ZedToken{Token: reading.Token}, AfterResultCursor: &v1.Cursor{}}
-	release := reading.ReleaseSlot
 	err = reading.Each(ctx, func(t tuple.Tuple) bool {
 		reply.Relationship = protoTuple(t)
 		reply.AfterResultCursor.Token = reading.CursorAfter()
-		sendErr = guard.SendReleasingSlot(stream, reply, release)
+		sendErr = stream.Send(reply)
 		return sendErr == nil
 	})
 	return cmp.Or(sendErr, err)
@@ -74,7 +73,7 @@ func (s *permissionServer) export(r exportMessage, stream grpc.ServerStream, res
 		sendErr error
 	)
 	send := func() {
-		sendErr = guard.SendReleasingSlot(stream, response(page, &v1.Cursor{Token: reading.CursorAfter()}), reading.ReleaseSlot)
+		sendErr = stream.SendMsg(response(page, &v1.Cursor{Token: reading.CursorAfter()}))
 		page, bytes = page[:0], 0
 	}
 	limit := cmp.Or(int(r.GetOptionalLimit()), defaultPage)

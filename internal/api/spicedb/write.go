@@ -26,7 +26,7 @@ const (
 
 func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRelationshipsRequest) (_ *v1.WriteRelationshipsResponse, err error) {
 	request := authz.WriteRequest{Tenant: s.begin(ctx), Metadata: jsonOf(r.GetOptionalTransactionMetadata())}
-	request.Updates, err = updatesOf(r.GetUpdates())
+	request.Updates, err = updatesOf(ctx, r.GetUpdates())
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRe
 	return &v1.WriteRelationshipsResponse{WrittenAt: &v1.ZedToken{Token: result.Token}}, nil
 }
 
-func updatesOf(messages []*v1.RelationshipUpdate) (updates []authz.Update, err error) {
+func updatesOf(ctx context.Context, messages []*v1.RelationshipUpdate) (updates []authz.Update, err error) {
 	if len(messages) > maxUpdates {
 		return nil, tooMany(tooManyUpdates, "update", len(messages), maxUpdates)
 	}
@@ -58,12 +58,23 @@ func updatesOf(messages []*v1.RelationshipUpdate) (updates []authz.Update, err e
 		default:
 			return nil, invalid(elementPath("updates", i), "the operation is missing or unknown", "use CREATE, TOUCH or DELETE")
 		}
+		if err := yieldBefore(ctx, u.GetRelationship()); err != nil {
+			return nil, err
+		}
 		updates[i].Tuple, err = tupleOf("updates", i, u.GetRelationship())
 		if err != nil {
 			return nil, err
 		}
 	}
 	return updates, nil
+}
+
+// yieldBefore calls authz.Yield if r has a caveat context, which may take long to convert.
+func yieldBefore(ctx context.Context, r *v1.Relationship) error {
+	if r.GetOptionalCaveat().GetContext() == nil {
+		return nil
+	}
+	return authz.Yield(ctx)
 }
 
 var preconditionKinds = map[v1.Precondition_Operation]authz.PreconditionKind{
@@ -183,7 +194,7 @@ func (s *permissionServer) ImportBulkRelationships(
 
 // importedTuples returns an iterator over the relationships that receive returns, until receive returns
 // io.EOF. The iterator ends after it has yielded an error.
-func importedTuples(receive func() ([]*v1.Relationship, error)) func(yield func(tuple.Tuple, error) bool) {
+func importedTuples(ctx context.Context, receive func() ([]*v1.Relationship, error)) func(yield func(tuple.Tuple, error) bool) {
 	return func(yield func(tuple.Tuple, error) bool) {
 		for i := 0; ; {
 			batch, err := receive()
@@ -194,6 +205,10 @@ func importedTuples(receive func() ([]*v1.Relationship, error)) func(yield func(
 				return
 			}
 			for _, r := range batch {
+				if err := yieldBefore(ctx, r); err != nil {
+					yield(tuple.Tuple{}, err)
+					return
+				}
 				if t, err := tupleOf("relationships", i, r); !yield(t, err) || err != nil {
 					return
 				}
@@ -206,7 +221,7 @@ func importedTuples(receive func() ([]*v1.Relationship, error)) func(yield func(
 // createAll creates the relationships that receive returns, until receive returns io.EOF. A large import
 // takes several writes, so after an error the first created relationships remain stored.
 func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.Relationship, error)) (created uint64, err error) {
-	created, err = s.service.CreateAll(ctx, guard.AuditCaller(ctx), s.begin(ctx), importedTuples(receive))
+	created, err = s.service.CreateAll(ctx, guard.AuditCaller(ctx), s.begin(ctx), importedTuples(ctx, receive))
 	cause, ok := errors.AsType[*authz.Error](err)
 	if !ok {
 		return created, err

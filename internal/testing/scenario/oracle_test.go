@@ -32,7 +32,7 @@ func (unlimited) Skips(d *datadriven.TestData) bool {
 // askOracle answers q with the oracle. It uses package graph only to validate the question and to
 // name the missing context of a conditional answer.
 func askOracle(g *graph.Graph, v store.View, q *graph.Question) (graph.Answer, error) {
-	if _, err := g.Resolve(v, q); err != nil {
+	if _, err := g.Resolve(context.Background(), v, q); err != nil {
 		return graph.Answer{}, err
 	}
 	var tuples []tuple.Tuple

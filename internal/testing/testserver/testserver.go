@@ -25,7 +25,7 @@ type Node struct {
 // Open starts a node. It closes when the test ends.
 func Open(t testing.TB) *Node {
 	t.Helper()
-	return &Node{testnode.Service(t, authz.Options{Caller: guard.SchedulingCaller}), t}
+	return &Node{testnode.Service(t, authz.Options{}), t}
 }
 
 // WriteSchema writes the schema of the default tenant.

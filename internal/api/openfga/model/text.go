@@ -11,6 +11,7 @@ import (
 
 	openfgav1 "github.com/openfga/api/proto/openfga/v1"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -20,14 +21,22 @@ import (
 //
 // Text does not compile the expressions of conditions, because that can take seconds. The caller must
 // pass the text to schema.Validate to find errors in them.
-func Text(m *openfgav1.AuthorizationModel) (string, error) {
-	s, err := translate(m)
+func Text(m *openfgav1.AuthorizationModel) (string, error) { return TextWithPauses(pace.Never, m) }
+
+// TextWithPauses works like Text, and calls pause as a schema.Pauser does. It returns or wraps the first
+// error of pause.
+func TextWithPauses(pause schema.Pauser, m *openfgav1.AuthorizationModel) (string, error) {
+	var s *schema.Schema
+	err := pace.Run(pause, func(pacer *pace.Pacer) (err error) {
+		s, err = translate(pacer, m)
+		return err
+	})
 	if err != nil {
 		return "", err
 	}
 	text := schema.Print(s)
 	// Parse the text again, to be sure that no name or expression in the model has changed its structure.
-	parsed, err := schema.Parse(text)
+	parsed, err := pause.Parse(text, schema.MaxSource)
 	if err != nil {
 		return "", fmt.Errorf("the model cannot be written as a schema: %w", err)
 	}
@@ -58,11 +67,11 @@ func sameCaveat(a, b *schema.Caveat) bool {
 }
 
 // translate validates m and returns its syntax tree.
-func translate(m *openfgav1.AuthorizationModel) (*schema.Schema, error) {
+func translate(pacer *pace.Pacer, m *openfgav1.AuthorizationModel) (*schema.Schema, error) {
 	if v := m.GetSchemaVersion(); v != "1.1" && v != "1.2" {
 		return nil, fmt.Errorf("invalid schema version %s; use 1.1 or 1.2", schema.QuoteWord(v))
 	}
-	types, err := validate(m)
+	types, err := validate(pacer, m)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	openfgav1 "github.com/openfga/api/proto/openfga/v1"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -73,6 +74,7 @@ func (r *relation) wrap(err error) error {
 
 // A validator holds the state of validating one model.
 type validator struct {
+	pacer *pace.Pacer
 	model *openfgav1.AuthorizationModel
 	types map[string]*objectType
 	// steps counts the work so far. See maxSteps.
@@ -87,6 +89,7 @@ var errTooComplex = fmt.Errorf("validating it takes more than %d steps; use shor
 
 // spend adds n to the steps taken, and returns errTooComplex once they exceed maxSteps.
 func (v *validator) spend(n int) error {
+	v.pacer.Step(n)
 	v.steps += n
 	if v.steps > maxSteps {
 		return errTooComplex
@@ -95,8 +98,8 @@ func (v *validator) spend(n int) error {
 }
 
 // validate checks the type definitions of m and returns them, resolved, in their original order.
-func validate(m *openfgav1.AuthorizationModel) ([]*objectType, error) {
-	v := &validator{model: m, types: map[string]*objectType{}}
+func validate(pacer *pace.Pacer, m *openfgav1.AuthorizationModel) ([]*objectType, error) {
+	v := &validator{pacer: pacer, model: m, types: map[string]*objectType{}}
 	var types []*objectType
 	for _, d := range m.GetTypeDefinitions() {
 		t, err := v.declare(d)
@@ -119,6 +122,7 @@ func validate(m *openfgav1.AuthorizationModel) ([]*objectType, error) {
 	} {
 		for _, t := range types {
 			for _, r := range t.sorted {
+				pacer.Step(1)
 				if err := check(r); err != nil {
 					return nil, r.wrap(err)
 				}

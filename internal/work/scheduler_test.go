@@ -1,0 +1,320 @@
+package work
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// step is how long simulated work runs between two pauses, by the virtual clock.
+const step = 100 * time.Microsecond
+
+func (s *Scheduler) begin(ctx context.Context, c Caller) *Task {
+	t := new(Task)
+	t.Init(s, c)
+	t.Begin(ctx)
+	return t
+}
+
+func of(tenant string) Caller { return Caller{Owner: Tenant(tenant)} }
+
+// work simulates a request that runs for length.
+func (s *Scheduler) work(ctx context.Context, c Caller, length time.Duration) error {
+	t := s.begin(ctx, c)
+	defer t.End()
+	t.Serve(ctx, "")
+	for range length / step {
+		<-time.After(step)
+		if err := t.Pause(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// simulate runs a test with a scheduler and a virtual clock. spawn starts n goroutines that repeat a
+// function until the test ends. At the end, nothing may be held.
+func simulate(t *testing.T, processors int, test func(t *testing.T, s *Scheduler, spawn func(n int, repeated func(context.Context)))) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewScheduler(processors)
+		ctx, cancel := context.WithCancel(t.Context())
+		var all sync.WaitGroup
+		test(t, s, func(n int, repeated func(context.Context)) {
+			for range n {
+				all.Go(func() {
+					for ctx.Err() == nil {
+						repeated(ctx)
+					}
+				})
+			}
+		})
+		cancel()
+		all.Wait()
+		<-time.After(maxTurnTime)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for owner, a := range s.accounts {
+			if !a.isIdle() {
+				t.Errorf("%v still holds or awaits something: %+v", owner, a)
+			}
+		}
+		if got := s.slots; got.free != max(processors/2, 1) || got.isSpareUsed || got.waiting != 0 {
+			t.Errorf("got the slots %+v at the end, want all free", got)
+		}
+	})
+}
+
+func TestTask_CheapWorkTakesNoLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewScheduler(2)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		task := s.begin(t.Context(), Caller{HasManyTenants: true, IsCheapOnly: func(context.Context) bool { panic("asked for headers") }})
+		task.Serve(t.Context(), "shop")
+		<-time.After(minCharge - 1)
+		if err := task.Pause(t.Context()); err != nil {
+			t.Error(err)
+		}
+		task.End()
+	})
+}
+
+func TestTask_IsChargedForItsTimeButNotForWaiting(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
+		ctx, gateway := t.Context(), Owner{"caller", "gateway"}
+		task := s.begin(ctx, Caller{Owner: gateway, HasManyTenants: true})
+		<-time.After(time.Second)
+		task.Serve(ctx, "shop")
+		<-time.After(2 * time.Second)
+		suspended := task.Suspend()
+		<-time.After(time.Minute)
+		suspended.Resume(ctx)
+		if err := task.Acquire(ctx); err != nil {
+			t.Fatal(err)
+		}
+		_ = task.Send(ctx, func() error {
+			<-time.After(time.Minute)
+			if got := s.Load().Running; got != 0 {
+				t.Errorf("got %d held slots beside a slow client, want 0", got)
+			}
+			return nil
+		})
+		task.End()
+		got := s.Load().ChargedTo
+		if want := 2*time.Second + maxSendWithSlot; got[gateway] != time.Second || got[Tenant("shop")] != want {
+			t.Errorf("got the charges %v, want 1s for the gateway and %v for the tenant", got, want)
+		}
+	})
+}
+
+// An owner gets no more time with more requests, nor with work that overruns its time slices.
+func TestSlots_FollowTheTimeUsed(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
+		spawn(64, func(ctx context.Context) { _ = s.work(ctx, of("many"), time.Hour) })
+		spawn(2, func(ctx context.Context) { _ = s.work(ctx, of("few"), time.Hour) })
+		spawn(8, func(ctx context.Context) {
+			task := s.begin(ctx, of("overruns"))
+			defer task.End()
+			if task.Acquire(ctx) == nil {
+				<-time.After(5 * timeSlice)
+			}
+		})
+		<-time.After(6 * time.Second)
+		charged := s.Load().ChargedTo
+		for _, name := range []string{"many", "few", "overruns"} {
+			if got := charged[Tenant(name)]; got < 1600*time.Millisecond || got > 2400*time.Millisecond {
+				t.Errorf("%s got %v, want about a third of 6s: %v", name, got, charged)
+			}
+		}
+	})
+}
+
+func TestSlots_ALightOwnerDoesNotWaitForWorkThatCannotPause(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
+		spawn(8, func(ctx context.Context) {
+			task := s.begin(ctx, of("heavy"))
+			defer task.End()
+			if task.Acquire(ctx) == nil {
+				<-time.After(time.Second)
+			}
+		})
+		<-time.After(2500 * time.Millisecond)
+		if got := s.Load().Running; got != 1 {
+			t.Errorf("the heavy owner holds %d slots, want 1", got)
+		}
+		const length = 15 * time.Millisecond
+		begun := time.Now()
+		if err := s.work(t.Context(), of("light"), length); err != nil || time.Since(begun) != length {
+			t.Errorf("got %v after %v, want no error after %v", err, time.Since(begun), length)
+		}
+	})
+}
+
+// Among one owner's tasks, short ones do not wait for long ones, and long ones finish one after the other.
+func TestSlots_OfOneOwner(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
+		const n, length = 10, 100 * time.Millisecond
+		var long sync.WaitGroup
+		var done atomic.Int64
+		for range n {
+			long.Go(func() {
+				_ = s.work(t.Context(), of("shop"), length)
+				done.Add(1)
+			})
+			<-time.After(time.Microsecond)
+		}
+		<-time.After(n / 2 * length)
+		if got := done.Load(); got < n/2-2 {
+			t.Errorf("%d of %d long tasks have ended after half of their time, want at least %d", got, n, n/2-2)
+		}
+		begun := time.Now()
+		if err := s.work(t.Context(), of("shop"), 5*time.Millisecond); err != nil || time.Since(begun) > 5*time.Millisecond+timeSlice {
+			t.Errorf("the short task: got %v after %v, want it to wait for at most one time slice", err, time.Since(begun))
+		}
+		long.Wait()
+	})
+}
+
+func TestSlots_RefuseTheOwnerWithTheMostTasks(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
+		var mu sync.Mutex
+		refused := map[string]int{}
+		ask := func(c Caller, n int) {
+			spawn(n, func(ctx context.Context) {
+				if e, ok := errors.AsType[*OverloadError](s.work(ctx, c, time.Hour)); ok {
+					mu.Lock()
+					refused[e.Owner.Name]++
+					mu.Unlock()
+					if c.IsUrgent || !strings.Contains(e.Error(), c.Owner.String()) {
+						t.Errorf("%+v: got %v", c, e)
+					}
+				}
+				<-ctx.Done()
+			})
+			<-time.After(10 * maxWorkWithoutSlot)
+		}
+		ask(of("busy"), 1+MaxWaiting)
+		ask(of("other"), 100)
+		ask(of("third"), 2)
+		ask(Caller{Owner: Tenant("busy"), IsUrgent: true}, 5)
+		mu.Lock()
+		defer mu.Unlock()
+		if got := s.Load(); len(refused) != 1 || got.Waiting > MaxWaiting+1 || got.Refused != uint64(refused["busy"]) {
+			t.Errorf("got %+v and the refusals %v, want a full queue and only refusals of busy", got, refused)
+		}
+	})
+}
+
+// A request can be cancelled at the moment at which its task gets a slot. That slot must not be lost.
+func TestSlots_KeepASlotThatACancelledTaskWasGiven(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
+		running, cancelled := s.begin(t.Context(), of("shop")), s.begin(t.Context(), of("shop"))
+		s.requestSlot(running, s.now())
+		s.requestSlot(cancelled, s.now())
+		running.End()
+		s.cancelSlot(cancelled)
+		cancelled.End()
+	})
+}
+
+func TestTask_CheapOnlyWorkFailsOrIsScheduled(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
+		hedge := Caller{IsCheapOnly: func(context.Context) bool { return true }}
+		begun := time.Now()
+		if err := s.work(t.Context(), hedge, time.Hour); !errors.Is(err, ErrExpensive) || time.Since(begun) > 2*maxWorkWithoutSlot {
+			t.Errorf("got %v after %v, want ErrExpensive after a millisecond", err, time.Since(begun))
+		}
+		// The header is no way around the slots for a long batch of cheap questions.
+		task := s.begin(t.Context(), hedge)
+		defer task.End()
+		for _, want := range []int{0, 0, 1} {
+			if err := task.Yield(t.Context()); err != nil || s.Load().Running != want {
+				t.Errorf("got %v with %d slots held, want no error and %d", err, s.Load().Running, want)
+			}
+			<-time.After(timeSlice * 2 / 3)
+		}
+	})
+}
+
+// shortWork counts the requests that run at the same time. Each is too short for a slot.
+type shortWork struct{ running, most atomic.Int64 }
+
+func (w *shortWork) run(ctx context.Context, s *Scheduler) {
+	task := s.begin(ctx, of("flood"))
+	defer task.End()
+	task.Serve(ctx, "")
+	w.most.Store(max(w.most.Load(), w.running.Add(1)))
+	<-time.After(maxWorkWithoutSlot / 2)
+	w.running.Add(-1)
+}
+
+// mostDuring returns the most requests that run at the same time, after a moment to adapt.
+func (w *shortWork) mostDuring(d time.Duration) int64 {
+	<-time.After(50 * time.Millisecond)
+	w.most.Store(0)
+	<-time.After(d)
+	return w.most.Load()
+}
+
+func TestTurns_LimitShortWorkOnlyWhileOthersAreServed(t *testing.T) {
+	simulate(t, 4, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
+		var flood shortWork
+		spawn(8, func(ctx context.Context) { flood.run(ctx, s) })
+		if got := flood.mostDuring(50 * time.Millisecond); got <= 3 || s.Load().Delayed != 0 {
+			t.Errorf("alone: got %d at a time and %d delays, want no limit", got, s.Load().Delayed)
+		}
+		begun := time.Now()
+		if err := s.work(t.Context(), of("other"), step); err != nil || time.Since(begun) != step {
+			t.Errorf("another tenant: got %v after %v, want no delay", err, time.Since(begun))
+		}
+		if got := flood.mostDuring(200 * time.Millisecond); got > 3 || got == 0 {
+			t.Errorf("beside another tenant: got %d at a time, want at most 3 of 4 processors", got)
+		}
+		<-time.After(activityWindow + activityPrecision)
+		if got := flood.mostDuring(50 * time.Millisecond); got <= 3 {
+			t.Errorf("alone again: got %d at a time, want no limit", got)
+		}
+	})
+}
+
+// An owner's short requests continue beside its long ones, and beside one that blocks with a turn.
+func TestTurns_AreNotHeldForGood(t *testing.T) {
+	for name, hog := range map[string]func(context.Context, *Scheduler){
+		"long": func(ctx context.Context, s *Scheduler) { _ = s.work(ctx, of("flood"), time.Hour) },
+		"blocked": func(ctx context.Context, s *Scheduler) {
+			defer s.begin(ctx, of("flood")).End()
+			<-ctx.Done()
+		},
+	} {
+		simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
+			var flood shortWork
+			spawn(8, func(ctx context.Context) { flood.run(ctx, s) })
+			_ = s.work(t.Context(), of("other"), step)
+			<-time.After(100 * time.Millisecond)
+			spawn(1, func(ctx context.Context) { hog(ctx, s) })
+			window := 2 * timeSlice
+			if name == "blocked" {
+				window = maxTurnTime
+			}
+			if got := flood.mostDuring(window); got != 1 {
+				t.Errorf("beside a %s request: got %d short ones at a time, want 1", name, got)
+			}
+		})
+	}
+}
+
+func TestScheduler_ForgetsIdleOwners(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
+		_ = s.work(t.Context(), of("early"), step)
+		<-time.After(2 * accountLifetime)
+		_ = s.work(t.Context(), of("late"), step)
+		if len(s.accounts) != 1 {
+			t.Errorf("got %d accounts, want 1", len(s.accounts))
+		}
+	})
+}

@@ -1,0 +1,382 @@
+package work
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+const (
+	// maxWorkWithoutSlot is how long a task may run without a slot, counted from its first pause.
+	maxWorkWithoutSlot = time.Millisecond
+	// minCharge is the time below which a task is not charged. Such a request costs about as much as its
+	// transport, and charging it would take a lock.
+	minCharge = 50 * time.Microsecond
+	// maxSendWithSlot is how long a task keeps its slot while it waits for its client.
+	maxSendWithSlot = time.Millisecond
+)
+
+// A Caller says on whose behalf a task works.
+type Caller struct {
+	Owner Owner
+	// HasManyTenants says that the caller may use more than one tenant. Its work is charged to Owner only
+	// until Task.Serve names the tenant.
+	HasManyTenants bool
+	// IsUrgent marks work that other requests of the owner wait for. It comes before the owner's other
+	// tasks, and is never refused.
+	IsUrgent bool
+	// IsCheapOnly, if set, reports whether the request of a context must fail rather than do expensive
+	// work. It is called only when a task becomes expensive.
+	IsCheapOnly func(context.Context) bool
+}
+
+// A taskState says whether the clock of a task runs.
+type taskState uint8
+
+const (
+	// inactive is the state before Begin and after End.
+	inactive taskState = iota
+	running
+	suspended
+)
+
+// A Task is the work for one request, or for one message of a long stream. Its clock runs from Begin to
+// End, except while it is suspended or waits for the scheduler. That time is charged to its owner.
+//
+// A Task is safe for concurrent use, but it measures only one goroutine's work at a time. A task that is
+// nil or not active is not scheduled: its methods only report the end of their context. Task implements
+// graph.Scheduler.
+type Task struct {
+	scheduler *Scheduler
+	caller    Caller
+
+	// mu guards the fields below. It stays locked while the task waits for the scheduler, which then
+	// reads the fields and sets slot, turnOf, turnRound and refusal under its own lock.
+	mu    sync.Mutex
+	owner Owner
+	progress
+}
+
+// progress is the state of a task between Begin and End. Its times are those of the scheduler's clock.
+type progress struct {
+	state taskState
+	// isServing is set by the first call of Serve.
+	isServing bool
+	// isCheapOnly is valid if knowsCheapOnly is set.
+	knowsCheapOnly, isCheapOnly bool
+
+	slot slotKind
+	// turnOf is the account whose turn the task holds, or nil. turnRound is the round of that turn.
+	turnRound uint32
+	turnOf    *account
+
+	// ran is how long the clock has run until the time read. uncharged is the part that has not been charged.
+	ran, uncharged, read time.Duration
+	// firstPause is the time of the first pause, or zero. ranBeforePause is the value of ran at that time.
+	firstPause, ranBeforePause time.Duration
+	// sliceEnd is the end of the current or last time slice, or zero if the task has had none.
+	sliceEnd time.Duration
+
+	// ready is closed when a wait for the scheduler ends.
+	ready chan struct{}
+	// refusal is the *OverloadError with which the scheduler has refused the task, if it has.
+	refusal error
+}
+
+// Init prepares an unused task to work for a caller. It does not begin the task.
+func (t *Task) Init(s *Scheduler, c Caller) {
+	t.scheduler = s
+	t.caller = c
+	t.owner = c.Owner
+}
+
+// InitFrom prepares an unused task to work for the current owner of parent, which need not be active.
+func (t *Task) InitFrom(parent *Task) {
+	t.Init(parent.scheduler, parent.caller)
+	t.owner = parent.Owner()
+}
+
+// Begin starts the task. If its owner needs turns, Begin first waits for one, or for the end of ctx. The
+// caller must call End, and may then begin the task again.
+func (t *Task) Begin(ctx context.Context) {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.progress = progress{}
+	t.run(ctx, t.scheduler.now())
+}
+
+// End charges the task and frees what it holds. Calling it again does no harm.
+func (t *Task) End() {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.state == running {
+		t.settle()
+	}
+	t.state = inactive
+}
+
+// IsActive reports whether the task has begun and not ended.
+func (t *Task) IsActive() bool {
+	if t == nil {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.state != inactive
+}
+
+// Owner returns the owner that the task is charged to.
+func (t *Task) Owner() Owner {
+	if t == nil {
+		return Owner{}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.owner
+}
+
+// Serve says that the task is about to use the data of a tenant that exists. If the caller has many
+// tenants, the rest of the task is charged to this one. tenant is "" for data that belongs to no single
+// tenant. Only the first call has an effect.
+func (t *Task) Serve(ctx context.Context, tenant string) {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.isServing {
+		return
+	}
+	t.isServing = true
+	changesOwner := t.caller.HasManyTenants && tenant != "" && t.owner != Tenant(tenant)
+	switch {
+	case t.state != running && changesOwner:
+		t.owner = Tenant(tenant)
+	case changesOwner:
+		t.settle()
+		t.owner = Tenant(tenant)
+		t.scheduler.noteServed(t, t.read)
+		t.run(ctx, t.read)
+	case t.state == running:
+		t.scheduler.noteServed(t, t.read)
+	}
+}
+
+// Suspend stops the clock and frees what the task holds. Call it before waiting for a client, another
+// node or another task. It returns the task to resume afterwards, which is nil if t was not running:
+//
+//	defer task.Suspend().Resume(ctx)
+func (t *Task) Suspend() *Task {
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.state != running {
+		return nil
+	}
+	t.settle()
+	t.state = suspended
+	return t
+}
+
+// Resume starts the clock of a suspended task again. Like Begin, it may first wait for a turn.
+func (t *Task) Resume(ctx context.Context) {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.state == suspended {
+		t.run(ctx, t.scheduler.now())
+	}
+}
+
+// Send calls send, which passes a response to a client that may be slow, and suspends the task during the
+// call. A task with a slot is suspended only if the call takes more than a millisecond, so that it keeps
+// its place while its client keeps up.
+func (t *Task) Send(ctx context.Context, send func() error) error {
+	if !t.hasSlot() {
+		defer t.Suspend().Resume(ctx)
+		return send()
+	}
+	stopped := make(chan *Task, 1)
+	timer := time.AfterFunc(maxSendWithSlot, func() { stopped <- t.Suspend() })
+	defer func() {
+		if !timer.Stop() {
+			(<-stopped).Resume(ctx)
+		}
+	}()
+	return send()
+}
+
+func (t *Task) hasSlot() bool {
+	if t == nil {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.slot != noSlot
+}
+
+// ReleaseSlot gives up the task's slot, if it has one. The clock continues to run, and the task acquires
+// another slot at its next pause.
+func (t *Task) ReleaseSlot() {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.slot != noSlot {
+		t.settle()
+	}
+}
+
+// Pause waits for a slot if the task has run too long without one, or if its time slice is over. Long
+// work calls it at least once a millisecond. The error is the cause of ctx, ErrExpensive or an
+// *OverloadError, and the work must then end.
+func (t *Task) Pause(ctx context.Context) error {
+	return t.pause(ctx, maxWorkWithoutSlot, refuseCheapOnly)
+}
+
+// Acquire works like Pause, but always needs a slot. Call it before long work that cannot pause.
+func (t *Task) Acquire(ctx context.Context) error { return t.pause(ctx, 0, refuseCheapOnly) }
+
+// Yield works like Pause, but never returns ErrExpensive. It is for work between questions, such as the
+// items of a batch, of which each may be cheap.
+func (t *Task) Yield(ctx context.Context) error {
+	return t.pause(ctx, maxWorkWithoutSlot, delayCheapOnly)
+}
+
+// AcquireToDecode works like Acquire, but never returns ErrExpensive. It is for decoding a large request.
+func (t *Task) AcquireToDecode(ctx context.Context) error { return t.pause(ctx, 0, ignoreCheapOnly) }
+
+// A cheapOnlyRule says what happens to a task that needs a slot although its caller wants only cheap answers.
+type cheapOnlyRule uint8
+
+const (
+	// refuseCheapOnly ends the work with ErrExpensive.
+	refuseCheapOnly cheapOnlyRule = iota
+	// delayCheapOnly lets the task run for one time slice, after which it needs a slot.
+	delayCheapOnly
+	// ignoreCheapOnly treats the task like any other.
+	ignoreCheapOnly
+)
+
+// pause waits for a slot if the time slice is over, or if the task has no slot and has run for allowance
+// since its first pause.
+func (t *Task) pause(ctx context.Context, allowance time.Duration, rule cheapOnlyRule) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.state == inactive:
+		return nil
+	case t.refusal != nil:
+		return t.refusal
+	case t.state == suspended:
+		t.run(ctx, t.scheduler.now())
+	}
+	now := t.readClock()
+	if t.firstPause == 0 {
+		t.firstPause = now
+		t.ranBeforePause = t.ran
+	}
+	ran := t.ran - t.ranBeforePause
+	switch {
+	case t.slot == noSlot && ran < allowance:
+		return nil
+	case rule == refuseCheapOnly && t.wantsCheapOnly(ctx):
+		return ErrExpensive
+	case t.slot != noSlot && now < t.sliceEnd:
+		return nil
+	case rule == delayCheapOnly && ran < timeSlice && t.wantsCheapOnly(ctx):
+		return nil
+	}
+	return t.awaitSlot(ctx, now)
+}
+
+func (t *Task) wantsCheapOnly(ctx context.Context) bool {
+	if !t.knowsCheapOnly {
+		t.knowsCheapOnly = true
+		t.isCheapOnly = t.caller.IsCheapOnly != nil && t.caller.IsCheapOnly(ctx)
+	}
+	return t.isCheapOnly
+}
+
+// awaitSlot acquires a slot for the next time slice.
+func (t *Task) awaitSlot(ctx context.Context, now time.Duration) error {
+	s := t.scheduler
+	s.requestSlot(t, now)
+	isReady := t.await(ctx)
+	if !isReady {
+		s.cancelSlot(t)
+	}
+	t.read = s.now()
+	t.sliceEnd = t.read + timeSlice
+	if !isReady {
+		return context.Cause(ctx)
+	}
+	return t.refusal
+}
+
+// run starts the clock at the time now, or after the task has got a turn if it needs one. If ctx ends
+// first, the task runs without a turn until it notices that.
+func (t *Task) run(ctx context.Context, now time.Duration) {
+	s := t.scheduler
+	t.state = running
+	t.read = now
+	if !s.mayNeedTurn(t.owner, now) {
+		return
+	}
+	if place := s.requestTurn(t, now); place != nil {
+		if !t.await(ctx) {
+			s.cancelTurn(t, place)
+		}
+		t.read = s.now()
+	}
+}
+
+// await waits until t.ready is closed, and returns false if ctx ends first.
+func (t *Task) await(ctx context.Context) bool {
+	// Asking a request's context for its channel starts a timer, so first see whether that is necessary.
+	select {
+	case <-t.ready:
+		return true
+	default:
+	}
+	select {
+	case <-t.ready:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// readClock adds the time since the last reading to the task, and returns the current time.
+func (t *Task) readClock() time.Duration {
+	now := t.scheduler.now()
+	t.ran += now - t.read
+	t.uncharged += now - t.read
+	t.read = now
+	return now
+}
+
+// settle charges a running task and frees what it holds. It takes no lock if the task is cheap.
+func (t *Task) settle() {
+	now := t.readClock()
+	if t.ran >= minCharge || t.slot != noSlot || t.turnOf != nil {
+		t.scheduler.settle(t, now)
+	}
+}
