@@ -124,7 +124,7 @@ func TestReplay_FollowerAnswersHeartbeatsAndRefusesToLead(t *testing.T) {
 		isSlow.Store(true)
 		n := l.start(t, cfg)
 		eventually(t, "the replay begins", func() bool { return n.raft.CommitIndex() > 0 })
-		if err := n.admitMessage(raft.RPC{Command: &raft.TimeoutNowRequest{}}); !errors.Is(err, errIneligible) {
+		if err := n.admitTransfer(raft.RPC{Command: &raft.TimeoutNowRequest{}}); !errors.Is(err, errIneligible) {
 			t.Errorf("a transfer during the replay: got %v, want errIneligible", err)
 		}
 		<-time.After(time.Second)
