@@ -2,6 +2,7 @@ package authz
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/audit"
@@ -30,4 +31,13 @@ func (s *Service) Backup(ctx context.Context, by Caller) (*Backup, error) {
 	}
 	s.recordCall(audit.Backup, by, "", "pemba.v1.ClusterService/Backup")
 	return &Backup{Data: capture, Time: s.node.Now().UTC().Truncate(time.Second), Level: s.node.FeatureLevel()}, nil
+}
+
+// WriteError converts an error of writing b.Data for the caller of Backup. If the node has discarded the
+// data in the meantime, the caller should ask another node. Other errors, and nil, are returned unchanged.
+func (b *Backup) WriteError(err error) error {
+	if errors.Is(err, store.ErrDiscarded) {
+		return notReady()
+	}
+	return err
 }

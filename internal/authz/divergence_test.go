@@ -2,6 +2,7 @@ package authz
 
 import (
 	"fmt"
+	"io"
 	"testing"
 	"time"
 	"unsafe"
@@ -79,6 +80,20 @@ func TestDivergence_EndsExports(t *testing.T) {
 		return true
 	})
 	if err == nil || reasonOf(t, err) != "NOT_READY" {
+		t.Errorf("got the error %v, want NOT_READY", err)
+	}
+}
+
+func TestDivergence_EndsBackups(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:report#viewer@user:eve")
+	b, err := w.Backup(t.Context(), ann)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.damageAndRepair("viewer")
+	_, err = b.Data.WriteTo(io.Discard)
+	if err == nil || reasonOf(t, b.WriteError(err)) != "NOT_READY" {
 		t.Errorf("got the error %v, want NOT_READY", err)
 	}
 }

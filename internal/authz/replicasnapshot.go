@@ -287,6 +287,8 @@ func (s *replicaSnapshot) read(ctx context.Context, i int) (part []byte, isLast 
 		}
 		s.mu.Unlock()
 		switch {
+		case errors.Is(err, store.ErrDiscarded):
+			return nil, false, notReady()
 		case err != nil:
 			return nil, false, internal(err)
 		case i+1 < n, i < n && ended:

@@ -21,7 +21,7 @@ func (s *clusterServer) Backup(_ *pembav1.BackupRequest, stream grpc.ServerStrea
 		return err
 	}
 	source := backup.NewSource(b.Data, backup.Manifest{Time: b.Time, Level: b.Level, Version: s.version})
-	return source.Write(backupStream{stream})
+	return b.WriteError(source.Write(backupStream{stream}))
 }
 
 // A backupStream is an io.Writer that sends its input to the client as BackupResponse messages.

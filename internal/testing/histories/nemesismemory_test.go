@@ -12,7 +12,7 @@ import (
 func TestHistory_FlippedBits(t *testing.T) {
 	seed, length := simulation(t)
 	if length == 0 {
-		t.Skip("TestHistory_Cluster has these faults, too; set PEMBA_SIM")
+		t.Skip("takes half a minute; set PEMBA_SIM")
 	}
 	runPlan(t, plan{
 		setup: setup{program: buildProgram(t, true), nodes: 3, cut: true, env: []string{"PEMBA_FAULT_SNAPSHOT_BYTES=32768"}},
