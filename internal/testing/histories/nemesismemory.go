@@ -28,6 +28,8 @@ definition user {}
 definition doc {
 	relation banned: user with expiration
 }`
+	// flipDelay is the time that a node gets to notice the control file.
+	flipDelay = 300 * time.Millisecond
 	// repairTimeout is how long a repair may still take after all other faults have ended.
 	repairTimeout = 20 * time.Second
 )
@@ -46,8 +48,9 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 		if err := errors.Join(c.checkHealthy(ctx), c.writeBan(ctx, n, doc)); err != nil {
 			return err
 		}
-		// The check makes sure that n has applied the ban.
-		_, err := c.isBanned(ctx, n, doc)
+		// A check at latest makes sure that n has applied the ban. It is about another document, because
+		// a cached answer would hide the flipped bit.
+		_, err := c.isBanned(ctx, n, "other")
 		return err
 	})
 	if err != nil {
@@ -64,7 +67,7 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(repairTimeout, cancel) })
 	defer stop()
-	c.awaitFlip(wait, n, doc)
+	pause(wait, flipDelay)
 	if err := m.disableFault(n, "flip"); err != nil {
 		return err
 	}
@@ -117,18 +120,6 @@ func (c *cluster) isBanned(ctx context.Context, n *node, doc string) (bool, erro
 	return reply.GetDecision() == pb.Decision_DECISION_ALLOWED, err
 }
 
-// awaitFlip waits until n has lost the ban. It gives up after a few seconds, because n may be cut off,
-// or may already have been repaired.
-func (c *cluster) awaitFlip(ctx context.Context, n *node, doc string) {
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
-	defer cancel()
-	for pause(ctx, 20*time.Millisecond) {
-		if isBanned, err := c.isBanned(ctx, n, doc); err == nil && !isBanned {
-			return
-		}
-	}
-}
-
 // checkAgreement makes the nodes compare their states. It returns an error unless all have the same hash
 // and give the same answer about the ban. That answer may be wrong, because a leader can pass the damage
 // to a majority in snapshots before any comparison has succeeded.
@@ -150,7 +141,8 @@ func (c *cluster) checkAgreement(ctx context.Context, doc string) error {
 	}
 	for _, s := range nodes {
 		if s.GetHash() == "" || s.GetHash() != nodes[0].GetHash() {
-			return fmt.Errorf("node %s has the hash %q, and node %s has %q", s.GetId(), s.GetHash(), nodes[0].GetId(), nodes[0].GetHash())
+			return fmt.Errorf("node %s has the hash %.16q, node %s has %.16q, and all see the ban: %v",
+				s.GetId(), s.GetHash(), nodes[0].GetId(), nodes[0].GetHash(), answers[0])
 		}
 	}
 	return nil
