@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unsafe"
 
@@ -210,6 +211,7 @@ func TestDivergence_IsFoundWithoutARequest(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		nodes := l.startWithCanary(t, func(c *Config) { c.hashInterval = 10 * time.Second })
 		<-time.After(15 * time.Second)
+		synctest.Wait()
 		flipRecord(nodes[2], 0)
 		awaitRepair(t, nodes[2])
 	})
