@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/pemba-authz/pemba/store"
 )
@@ -12,10 +11,6 @@ import (
 // backupKey is the key of the record through which members coordinate scheduled backups. Package
 // backup defines its content.
 const backupKey = "backup"
-
-// Now returns the cluster's time. It is within seconds of the other members' even if this node's
-// clock is not.
-func (n *Node) Now() time.Time { return time.Unix(0, n.clock.now()) }
 
 // BackupRecord returns the replicated record through which members coordinate scheduled backups,
 // or nil if there is none.

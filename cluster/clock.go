@@ -2,140 +2,214 @@ package cluster
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/store"
 )
 
 const (
-	// maxClockLead is how far the cluster's time follows forward jumps of the wall clock, in total,
-	// without confirmation from other voters. The allowance refills by one part in clockDrift of the
-	// time that passes.
-	maxClockLead = int64(10 * time.Second)
-	// clockDrift bounds the relative rate difference of two clocks: one part in
-	// 1,000.
-	clockDrift = 1000
+	// slewRate limits how fast a clock makes up a small difference: by one part in 1,000.
+	slewRate = 1000
+	// maxApplyDelay is the time that a command usually needs at most to be committed and applied.
+	maxApplyDelay = 250 * time.Millisecond
 )
 
-// clock provides the timestamps of commands.
-//
-// A timestamp that is too far ahead does lasting harm: tuples that have expired stay expired. So
-// clock does not follow the wall clock blindly. It starts from the newest time that it has returned
-// or seen in the log, and measures the time since then with the monotonic clock. The result follows
-// the wall clock only within bounds: it advances at about the monotonic rate even if the wall clock
-// is set back, and it gains at most maxClockLead if the wall clock jumps ahead.
+// clock is a node's copy of the cluster's time; see TIME.md. It advances with the monotonic clock, and
+// changes otherwise only through the log, or when the leader or the voters say so. It is safe for
+// concurrent use, and reading it takes no lock.
 type clock struct {
-	// wall returns the wall clock in Unix nanoseconds.
-	wall func() int64
-	// mono returns nanoseconds since an arbitrary start. If it is nil, wall is trusted, except that
-	// the time never goes backwards.
-	mono func() int64
+	// wall returns the wall clock in Unix nanoseconds, and mono the nanoseconds since an arbitrary start.
+	wall, mono func() int64
+	// lost receives a value when the time becomes unknown. Its capacity is 1.
+	lost chan struct{}
 
-	// mu guards the fields below.
-	mu sync.Mutex
-	// base is the newest time that was returned or seen in the log. It never decreases.
-	base int64
-	// baseMono is the value that mono had when the time was base.
-	baseMono int64
-	// slack is the part of maxClockLead that was still unused at baseMono.
-	slack int64
-	// known says that base was the current time at baseMono, and not the time of an old log entry.
-	known bool
+	// wasKnown is set once the time has been known.
+	wasKnown atomic.Bool
+
+	// mu serializes the changes of setting.
+	mu      sync.Mutex
+	setting atomic.Pointer[clockSetting]
 }
 
-// bounds returns the range of valid times and the remaining slack. The caller
-// must hold mu.
-func (c *clock) bounds() (earliest, latest, slack int64) {
-	elapsed := c.mono() - c.baseMono
-	drift := elapsed / clockDrift
-	slack = min(c.slack+drift, maxClockLead)
-	return c.base + elapsed - drift, c.base + elapsed + slack, slack
+// A clockSetting ties the cluster's time to the monotonic clock. It is immutable once published.
+type clockSetting struct {
+	// time is the cluster's time, in Unix nanoseconds, at which the monotonic clock showed mono.
+	time, mono int64
+	// slew is a difference, in nanoseconds, that is added gradually.
+	slew int64
+	// version and epoch are those of the store.Clock to which time belongs.
+	version uint64
+	epoch   uint32
+	// isKnown says that time was current. Otherwise it only continues from a command, which may be old.
+	isKnown bool
 }
 
-// now returns the time for a command. It never goes backwards.
-func (c *clock) now() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mono == nil {
-		c.base = max(c.base, c.wall())
-		return c.base
+// at returns the cluster's time at which the monotonic clock shows mono.
+func (s *clockSetting) at(mono int64) int64 {
+	elapsed := max(mono-s.mono, 0)
+	limit := elapsed / slewRate
+	return s.time + elapsed + min(max(s.slew, -limit), limit)
+}
+
+// newClock returns a clock that does not know the time yet. If mono is nil, the wall clock replaces it,
+// so that jumps are not detected.
+func newClock(wall, mono func() int64) *clock {
+	if mono == nil {
+		mono = neverDecreasing(wall)
 	}
-	earliest, latest, slack := c.bounds()
-	now := min(max(c.wall(), earliest), latest)
-	c.base = now
-	c.baseMono = c.mono()
-	c.slack = min(slack, latest-now)
+	c := &clock{wall: wall, mono: mono, lost: make(chan struct{}, 1)}
+	c.setting.Store(&clockSetting{mono: mono()})
+	return c
+}
+
+// neverDecreasing returns a function that returns the highest result of now so far.
+func neverDecreasing(now func() int64) func() int64 {
+	var mu sync.Mutex
+	var highest int64
+	return func() int64 {
+		mu.Lock()
+		defer mu.Unlock()
+		highest = max(highest, now())
+		return highest
+	}
+}
+
+// read returns the cluster's time in Unix nanoseconds, and the setting from which it was computed.
+func (c *clock) read() (int64, *clockSetting) {
+	s := c.setting.Load()
+	return s.at(c.mono()), s
+}
+
+// now returns the cluster's time in Unix nanoseconds.
+func (c *clock) now() int64 {
+	now, _ := c.read()
 	return now
 }
 
-// observe records that a command with time t has been applied. live says that
-// it was committed only a moment ago, so that t is the current time.
-func (c *clock) observe(t int64, live bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.raiseBase(t)
-	c.known = c.known || live
+// nowOrWall returns the cluster's time, or the wall clock until that time has become known.
+func (c *clock) nowOrWall() time.Time {
+	if !c.wasKnown.Load() {
+		return time.Unix(0, c.wall())
+	}
+	return time.Unix(0, c.now())
 }
 
-// advance moves the time forward to t, which comes from a better source than the wall clock, such
-// as the median of the voters' clocks. If the time is already known, advance ignores a t that is
-// within the bounds.
-func (c *clock) advance(t int64) {
+func (c *clock) isKnown() bool { return c.setting.Load().isKnown }
+
+// observe follows the store, which has the given record of jumps and the time t.
+func (c *clock) observe(record *store.Clock, t int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.known && c.mono != nil {
-		if _, latest, _ := c.bounds(); t <= latest {
-			// Accepting t would let the slack be used again and again.
-			return
+	old := c.setting.Load()
+	mono := c.mono()
+	now := old.at(mono)
+	if record.Version == old.version && t <= now {
+		return
+	}
+	next := &clockSetting{time: max(now, t), mono: mono, version: record.Version, epoch: record.Epoch, isKnown: old.isKnown}
+	if record.Epoch != old.epoch {
+		// The time was set back, and this node cannot tell how long ago.
+		next.time = t
+		next.isKnown = false
+	}
+	if old.isKnown && record.Version != old.version {
+		// If the wall clock agrees, it also accounts for the time that the command has taken.
+		wall := c.wall()
+		if time.Duration(wall-t).Abs() <= maxApplyDelay {
+			next.time = max(next.time, wall)
+			next.isKnown = true
 		}
 	}
-	c.raiseBase(t)
-	c.known = true
+	c.setting.Store(next)
+	if old.isKnown && !next.isKnown {
+		select {
+		case c.lost <- struct{}{}:
+		default:
+		}
+	}
 }
 
-// raiseBase sets base to t if that is later. The caller must hold mu.
-func (c *clock) raiseBase(t int64) {
-	if c.mono == nil {
-		c.base = max(c.base, t)
-		return
-	}
-	earliest, _, slack := c.bounds()
-	switch {
-	case !c.known && t > c.base:
-		// The clock only continued from an old log entry, so it starts over with the full slack.
-		c.slack = maxClockLead
-	case t > earliest:
-		c.slack = slack
-	default:
-		return
-	}
-	c.base = t
-	c.baseMono = c.mono()
-}
-
-// isKnown reports whether now returns the current time. Otherwise it only
-// continues from the newest command in the log, which may be old.
-func (c *clock) isKnown() bool {
+// adjust moves the time forward to at least t, makes it known, and then adds slew gradually. It does
+// nothing if the store.Clock no longer has the given version.
+func (c *clock) adjust(version uint64, t int64, slew time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.known || c.mono == nil
+	old := c.setting.Load()
+	if old.version != version {
+		return
+	}
+	mono := c.mono()
+	c.setting.Store(&clockSetting{time: max(old.at(mono), t), mono: mono, slew: int64(slew), version: version, epoch: old.epoch, isKnown: true})
+	c.wasKnown.Store(true)
 }
 
-// offset returns how far the wall clock is outside the bounds of valid times. The result is
-// positive if the wall clock is ahead and negative if it is behind. It is 0 if the current time is
-// not known. Being up to twice maxClockLead behind is tolerated, because other leaders may have
-// moved the time ahead.
+// setBack replaces the time by the earlier time t. It does nothing if the store.Clock no longer has the
+// given version.
+func (c *clock) setBack(version uint64, t int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	old := c.setting.Load()
+	if old.version == version {
+		c.setting.Store(&clockSetting{time: t, mono: c.mono(), version: version, epoch: old.epoch, isKnown: old.isKnown})
+	}
+}
+
+// offsetOf returns how far another clock is ahead of this one. The other clock showed t at some moment
+// after this one showed asked. Of the possible offsets, it returns the closest to zero, so a delay never
+// looks like a wrong clock.
+func (c *clock) offsetOf(t, asked int64) time.Duration {
+	return time.Duration(t - min(max(t, asked), c.now()))
+}
+
+// wallOffset returns how far the wall clock is ahead of the cluster's time.
+func (c *clock) wallOffset() time.Duration {
+	asked := c.now()
+	return c.offsetOf(c.wall(), asked)
+}
+
+// offset returns the result of wallOffset, or 0 if that is within store.ClockTolerance or the time is
+// unknown.
 func (c *clock) offset() time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mono == nil || !c.known {
+	offset := c.wallOffset()
+	if !c.isKnown() || offset.Abs() <= store.ClockTolerance {
 		return 0
 	}
-	wall := c.wall()
-	earliest, latest, _ := c.bounds()
-	switch {
-	case wall > latest:
-		return time.Duration(wall - latest)
-	case wall < earliest-2*maxClockLead:
-		return time.Duration(wall - earliest)
+	return offset
+}
+
+// Now returns the cluster's time, whatever this node's clock shows. A starting node returns its wall clock
+// until it has learned the time. The time decreases if a jump is taken back.
+func (n *Node) Now() time.Time { return n.clock.nowOrWall() }
+
+// TimeOf returns the time at which to evaluate expiries in v, in Unix nanoseconds. It belongs to v's
+// epoch, and is not before v.Time.
+func (n *Node) TimeOf(v store.View) int64 {
+	if faulty.ReadsUseWallClock {
+		return max(n.cfg.Now(), v.Time())
 	}
-	return 0
+	now, s := n.clock.read()
+	if s.epoch != v.TimeEpoch() {
+		// The time is being set back at this moment.
+		return v.Time()
+	}
+	return max(now, v.Time())
+}
+
+// ReliableTime returns the cluster's time without the jumps that may still be taken back, in Unix
+// nanoseconds. Base every step that cannot be undone on this time.
+func (n *Node) ReliableTime() int64 {
+	record, t := n.store.Clock()
+	now, s := n.clock.read()
+	if s.version == record.Version {
+		t = max(t, now)
+	}
+	return record.Reliable(t)
+}
+
+// IsTimeReliable reports whether no jump of the time is pending, and the voters' clocks agree with the time.
+func (n *Node) IsTimeReliable() bool {
+	record, _ := n.store.Clock()
+	return record.Ahead == 0 && len(record.Pending(n.clock.now())) == 0
 }

@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"os"
 	"testing"
 	"time"
+
+	"github.com/pemba-authz/pemba/store"
 )
 
 // fakeClocks are the wall and the monotonic clock, set by the test.
@@ -10,115 +13,120 @@ type fakeClocks struct{ wall, mono int64 }
 
 func (f *fakeClocks) advance(d time.Duration) { f.wall += int64(d); f.mono += int64(d) }
 
-// newClock returns a clock that knows the time, one hour after the epoch.
-func newClock() (*clock, *fakeClocks) {
-	f := &fakeClocks{wall: int64(time.Hour), mono: 7}
-	c := &clock{wall: func() int64 { return f.wall }, mono: func() int64 { return f.mono }}
-	c.advance(f.wall)
+// knownClock returns a clock that knows the time, one year after the epoch.
+func knownClock() (*clock, *fakeClocks) {
+	f := &fakeClocks{wall: int64(year), mono: 7}
+	c := newClock(func() int64 { return f.wall }, func() int64 { return f.mono })
+	c.adjust(0, f.wall, 0)
 	return c, f
 }
 
-func TestClock_FollowsAClockThatIsRight(t *testing.T) {
-	c, f := newClock()
-	for range 1000 {
-		f.advance(37 * time.Millisecond)
-		if got := c.now(); got != f.wall || c.offset() != 0 {
-			t.Fatalf("%v, off by %v; want %v", got, c.offset(), f.wall)
+func TestClock_IgnoresTheWallClock(t *testing.T) {
+	for _, wrong := range []time.Duration{0, time.Hour, -time.Hour} {
+		c, f := knownClock()
+		f.wall += int64(wrong)
+		f.advance(time.Minute)
+		if got := time.Duration(c.now()); got != year+time.Minute || c.offset() != wrong {
+			t.Errorf("got the time %v and the offset %v, want %v and %v", got, c.offset(), year+time.Minute, wrong)
 		}
 	}
 }
 
-func TestClock_SetAheadLeadsByTheLimitOnce(t *testing.T) {
-	c, f := newClock()
-	right := f.wall
-	f.wall += int64(10 * 365 * 24 * time.Hour)
-	for range 1000 { // slack must not add up over many commands
+func TestClock_SlewsWithoutGoingBack(t *testing.T) {
+	c, f := knownClock()
+	c.adjust(0, 0, -time.Second)
+	last := c.now()
+	for range 2 * slewRate {
 		f.advance(time.Second)
-		right += int64(time.Second)
-		if got := time.Duration(c.now() - right); got < 0 || got > 10*time.Second+time.Second {
-			t.Fatalf("the time is %v ahead, want 0 to 11s", got)
-		}
-	}
-	if c.offset() < 9*365*24*time.Hour {
-		t.Errorf("got offset %v, want at least nine years", c.offset())
-	}
-}
-
-func TestClock_SetBackKeepsAdvancing(t *testing.T) {
-	c, f := newClock()
-	right, last := f.wall, c.now()
-	f.wall -= int64(30 * time.Minute)
-	for range 1000 {
-		f.advance(time.Second)
-		right += int64(time.Second)
 		now := c.now()
-		if now <= last || now > right || time.Duration(right-now) > 2*time.Second {
-			t.Fatalf("%v after %v, %v behind", now, last, time.Duration(right-now))
+		if now <= last {
+			t.Fatalf("got %d after %d, want a later time", now, last)
 		}
 		last = now
 	}
-	if c.offset() > -29*time.Minute {
-		t.Errorf("got offset %v, want at least 29m behind", c.offset())
+	if got := time.Duration(last - f.wall); got != -time.Second {
+		t.Errorf("the time differs by %v, want -1s", got)
 	}
 }
 
-// If the wall clock is set back because it was ahead, the time returns to it
-// eventually.
-func TestClock_SlightlyAheadComesBack(t *testing.T) {
-	c, f := newClock()
-	f.wall += int64(5 * time.Second)
-	c.now()
-	f.wall -= int64(5 * time.Second)
-	for range 2 * 5 * clockDrift {
-		f.advance(time.Second)
-		c.now()
-	}
-	if got := c.now(); got != f.wall {
-		t.Errorf("the time is %v ahead of the wall clock, want 0", time.Duration(got-f.wall))
+func TestClock_AsksAgainAfterACorrectionOfUnknownAge(t *testing.T) {
+	c, f := knownClock()
+	c.observe(&store.Clock{Version: 1}, f.wall+int64(time.Hour))
+	jumped := c.now()
+	c.observe(&store.Clock{Version: 2, Epoch: 1}, f.wall-int64(time.Minute))
+	// An answer from before the correction must not bring the jump back.
+	c.adjust(1, jumped, 0)
+	if c.isKnown() || len(c.lost) != 1 || c.now() > f.wall {
+		t.Errorf("got known %v, %d signals and a lead of %v; want false, 1 and none", c.isKnown(), len(c.lost), time.Duration(c.now()-f.wall))
 	}
 }
 
-func TestClock_TakesWhatTheLogSays(t *testing.T) {
-	c, f := newClock()
-	c.observe(f.wall-int64(time.Minute), true)
-	if got := c.now(); got != f.wall {
-		t.Errorf("a command of the past sets it back by %v", time.Duration(f.wall-got))
-	}
-	c.observe(f.wall+int64(time.Hour), true)
-	if got := c.now(); got != f.wall+int64(time.Hour) {
-		t.Errorf("%v behind what is in the log", time.Duration(f.wall+int64(time.Hour)-got))
-	}
-}
-
-func TestClock_OldCommandsDoNotTellTheTime(t *testing.T) {
-	f := &fakeClocks{wall: int64(100 * time.Hour), mono: 5}
-	c := &clock{wall: func() int64 { return f.wall }, mono: func() int64 { return f.mono }}
-	c.observe(int64(time.Hour), false) // replayed
-	if c.isKnown() || c.offset() != 0 {
-		t.Errorf("got known %v and offset %v, want false and 0", c.isKnown(), c.offset())
-	}
-	c.advance(f.wall)
-	if got := c.now(); !c.isKnown() || got != f.wall {
-		t.Errorf("the time is %v behind the wall clock, want 0 and a known time", time.Duration(f.wall-got))
-	}
-}
-
-// The time that a majority reports is used only if it is ahead of the clock. Otherwise it must not
-// refill the allowance for jumps of the wall clock.
-func TestClock_MajorityMovesItOnlyAhead(t *testing.T) {
-	c, f := newClock()
-	right := f.wall
-	f.wall += int64(time.Hour)
-	for range 100 {
-		f.advance(time.Second)
-		right += int64(time.Second)
-		c.advance(right)
-		if got := time.Duration(c.now() - right); got > 11*time.Second {
-			t.Fatalf("the time is %v ahead, want at most 11s", got)
+func TestNextTimeChange(t *testing.T) {
+	const now, h = int64(10 * year), time.Hour
+	recent := []store.Jump{{To: now - int64(2*h), By: h}, {To: now, By: 2 * h}}
+	for _, tc := range []struct {
+		name    string
+		record  store.Clock
+		offsets []time.Duration
+		want    store.TimeChange
+	}{
+		{name: "one clock ahead, one behind", offsets: []time.Duration{-h, 0, h}},
+		{name: "one of two answers ahead", offsets: []time.Duration{0, h}},
+		{name: "a majority ahead", offsets: []time.Duration{0, h, 2 * h}, want: store.TimeChange{Kind: store.TimeJump, By: h}},
+		{name: "a majority behind", offsets: []time.Duration{-2 * h, -h, 0}, want: store.TimeChange{Kind: store.TimeAhead, By: h}},
+		{name: "still behind", record: store.Clock{Ahead: h}, offsets: []time.Duration{-h, -h, 0}},
+		{name: "no majority has caught up", record: store.Clock{Ahead: h}, offsets: []time.Duration{-h, 0}},
+		{name: "caught up", record: store.Clock{Ahead: h}, offsets: []time.Duration{-h, 0, 0}, want: store.TimeChange{Kind: store.TimeAhead}},
+		{name: "back from one jump", record: store.Clock{Jumps: recent}, offsets: []time.Duration{-2 * h, -2 * h, 0},
+			want: store.TimeChange{Kind: store.TimeCorrect, By: 2 * h}},
+		{name: "back from both jumps", record: store.Clock{Jumps: recent}, offsets: []time.Duration{-3 * h, -3*h + time.Second},
+			want: store.TimeChange{Kind: store.TimeCorrect, By: 3 * h}},
+		{name: "one clock back", record: store.Clock{Jumps: recent}, offsets: []time.Duration{-3 * h, 0, 0}},
+		{name: "further back than the jumps", record: store.Clock{Jumps: recent}, offsets: []time.Duration{-4 * h, -4 * h},
+			want: store.TimeChange{Kind: store.TimeAhead, By: 4 * h}},
+		{name: "back too late", record: store.Clock{Ahead: h, Jumps: []store.Jump{{To: now - int64(h), By: h}}}, offsets: []time.Duration{-h, -h}},
+		{name: "back after a restart", record: store.Clock{Ahead: h, Jumps: []store.Jump{{To: now, By: h, NeedsOperator: true}}},
+			offsets: []time.Duration{-h, -h}},
+	} {
+		got, isDue := nextTimeChange(tc.record, now, &voterClocks{offsets: tc.offsets, quorum: 2})
+		if got != tc.want || isDue != (tc.want.Kind != 0) {
+			t.Errorf("%s: got %+v, due %v; want %+v", tc.name, got, isDue, tc.want)
 		}
 	}
-	c.advance(f.wall)
-	if got := c.now(); got != f.wall {
-		t.Errorf("the time is %v behind the wall clock, want 0", time.Duration(f.wall-got))
+}
+
+// An idle node writes no commands, so only its time file knows how far the time had come.
+func TestTimeFile_KeepsTheTimeAcrossARestart(t *testing.T) {
+	f := &fakeClocks{wall: int64(year)}
+	cfg := testConfig(fastDir(t))
+	run := func(wall int64) *Node {
+		cfg.Now = func() int64 { return wall }
+		return open(t, cfg)
+	}
+	n := run(f.wall)
+	f.advance(time.Hour)
+	n.clock.adjust(0, f.wall, 0)
+	if err := n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	n = run(int64(year - time.Hour))
+	if got := n.Now().UnixNano(); got != f.wall {
+		t.Errorf("the time is off by %v after a restart with a clock that is behind, want 0", time.Duration(got-f.wall))
+	}
+
+	dir := &dataDir{path: t.TempDir()}
+	if err := dir.saveTime(3, f.wall); err != nil {
+		t.Fatal(err)
+	}
+	if got := dir.savedTime(4); got != 0 {
+		t.Errorf("got %d from the file of another version, want 0", got)
+	}
+	damaged := must(os.ReadFile(dir.file(timeFile)))
+	damaged[timeFileSumAt-1] ^= 1
+	if err := os.WriteFile(dir.file(timeFile), damaged, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := dir.savedTime(3); got != 0 {
+		t.Errorf("got %d from a damaged file, want 0", got)
 	}
 }

@@ -2,133 +2,289 @@ package cluster
 
 import (
 	"context"
-	"slices"
+	"fmt"
 	"time"
 
-	"github.com/hashicorp/raft"
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/store"
 )
 
 const (
-	// clockCheckInterval is how often a node compares its clock with the cluster's time.
+	// clockCheckInterval is how often the leader compares the cluster's time with the voters' clocks, and
+	// how often the other members compare their copies with the leader's.
 	clockCheckInterval = time.Second
-	// clockWarnInterval is the minimum time between two log messages about a wrong clock.
-	clockWarnInterval = time.Minute
+	// clockRetryInterval replaces clockCheckInterval while a node does not know the time.
+	clockRetryInterval = 20 * time.Millisecond
+	// initClockTimeout is how long a new leader that does not know the time tries to reach a majority.
+	initClockTimeout = 2 * time.Second
 
-	// A sole voter cannot ask others for the time. If its clock jumps ahead by at most
-	// maxSoloClockJump, the machine may have been suspended, and the node accepts the new time after
-	// soloClockDelay.
-	soloClockDelay   = time.Minute
-	maxSoloClockJump = 24 * time.Hour
+	// maxSlew is the largest difference that the cluster's time makes up gradually. A larger one is a jump.
+	maxSlew = 2 * time.Second
+	// soloClockDelay is how long a sole voter waits before it follows a jump of more than
+	// store.ClockTolerance, because no other clock can confirm it.
+	soloClockDelay = time.Minute
+	// clockAlarmDelay is how long after its start a node raises no alarm about the time, because NTP often
+	// sets the clock only a moment after a machine has started.
+	clockAlarmDelay = 5 * time.Second
 )
 
-// watchClock runs until the node stops. It reports a wrong clock and, on a
-// leader, corrects the cluster's time.
+// clockWatch keeps a node's clock in agreement with the cluster; see TIME.md. Only the goroutine of
+// watchClock uses it.
+type clockWatch struct {
+	node *Node
+	// aheadSince is when a sole voter first found its clock far ahead. It is zero otherwise.
+	aheadSince time.Time
+}
+
+// watchClock runs until the node stops.
 func (n *Node) watchClock() {
-	tick := time.NewTicker(clockCheckInterval)
-	defer tick.Stop()
-	// since is when the clock became wrong, and reported is when that was last logged. Both are zero
-	// while the clock is right.
-	var since, reported time.Time
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	n.cancelOnStop(ctx, cancel)
+	w := &clockWatch{node: n}
 	for {
+		t := n.leaderTerm.Load()
+		if t == nil {
+			w.follow(ctx)
+		} else if t.isReady() {
+			w.lead(ctx)
+		}
+		interval := clockRetryInterval
+		if n.clock.isKnown() {
+			w.updateAlarms()
+			interval = clockCheckInterval
+		}
 		select {
-		case <-tick.C:
+		case <-time.After(interval):
+		case <-n.clock.lost:
 		case <-n.stop:
 			return
 		}
-		off := n.clock.offset()
-		switch {
-		case off == 0 && !since.IsZero():
-			n.log.Info("this node's clock agrees with the cluster's time again")
-			since, reported = time.Time{}, time.Time{}
-			continue
-		case off == 0:
-			continue
-		case since.IsZero():
-			since = time.Now()
-		}
-		if time.Since(reported) >= clockWarnInterval {
-			reported = time.Now()
-			n.log.Error("this node's clock differs from the cluster's time; correct the clock or, if it is right, restart the node",
-				"clock_is_ahead_by", off, "leads", n.IsLeader())
-		}
-		if off > 0 && n.IsLeader() {
-			n.correctClock(time.Since(since))
-		}
 	}
 }
 
-// correctClock runs on a leader whose wall clock has been ahead of the cluster's time for aheadFor.
-// It advances the cluster's time to the median of the voters' clocks. A sole voter accepts its own
-// clock after soloClockDelay.
-func (n *Node) correctClock(aheadFor time.Duration) {
-	if n.isSoleVoter() {
-		if aheadFor >= soloClockDelay && n.clock.offset() <= maxSoloClockJump {
-			n.clock.advance(n.cfg.Now())
-			n.log.Warn("the cluster's time now follows this node's clock, which was changed a while ago")
+// follow adjusts this node's clock to the leader's copy of the cluster's time.
+func (w *clockWatch) follow(ctx context.Context) {
+	n := w.node
+	id, _ := n.leader()
+	leader, ok := n.member(id)
+	if !ok || id == n.cfg.NodeID {
+		return
+	}
+	asked, setting := n.clock.read()
+	if !n.hasPeers() {
+		// The leader cannot be asked, so only the wall clock is left.
+		if !setting.isKnown {
+			n.clock.adjust(setting.version, n.cfg.Now(), 0)
 		}
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), clockCheckInterval)
+	ctx, cancel := context.WithTimeout(ctx, clockCheckInterval)
 	defer cancel()
-	if t, ok := n.votersTime(ctx); ok {
-		n.clock.advance(t)
-	}
-}
-
-// initClock sets the time on a new leader. A process that has just started
-// knows only its own clock, which may be wrong, so it asks the other voters. If
-// too few answer, it uses its own clock.
-func (n *Node) initClock() {
-	if n.clock.isKnown() {
+	s := n.statusOf(ctx, leader, n.peer(leader))
+	if s.Time == 0 || s.TimeVersion != setting.version {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.LeaseTimeout)
-	defer cancel()
-	t, ok := n.votersTime(ctx)
-	if !ok {
-		n.log.Warn("no majority reports its time; using this node's clock as the cluster's time")
-		t = n.cfg.Now()
+	// If the wall clock is among the times that the answer allows, it is the best estimate.
+	t := s.Time
+	wall := n.cfg.Now()
+	if t < wall && wall-t <= min(n.clock.now()-asked, int64(maxApplyDelay)) {
+		t = wall
 	}
-	n.clock.advance(t)
+	offset := n.clock.offsetOf(s.Time, asked)
+	if offset < -store.ClockTolerance && time.Duration(wall-t).Abs() <= maxSlew {
+		// Both the leader and the wall clock contradict this copy, which may come from damaged state.
+		n.clock.setBack(setting.version, t)
+		offset = 0
+	}
+	n.clock.adjust(setting.version, t, min(offset, 0))
 }
 
-// votersTime returns the lower median of the voters' clocks, including this
-// node's, so that a minority of fast clocks has no effect. ok is false if no
-// majority answers before ctx ends.
-func (n *Node) votersTime(ctx context.Context) (t int64, ok bool) {
-	voters := n.voters()
-	need := len(voters)/2 + 1
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	// Ask the other voters in parallel. An answer of 0 means that a voter's clock is unknown.
-	answers := make(chan int64, len(voters))
-	asked := 0
-	for _, m := range n.members() {
-		if m.Suffrage == raft.Voter && string(m.ID) != n.cfg.NodeID && n.hasPeers() {
-			asked++
-			n.loops.Go(func() {
-				s, err := n.peer(m).Status(ctx)
-				if err != nil {
-					s.Clock = 0
-				}
-				answers <- s.Clock
-			})
-		}
+// lead compares the cluster's time with the voters' clocks, and changes it if a majority calls for that.
+func (w *clockWatch) lead(ctx context.Context) {
+	n := w.node
+	record, _ := n.store.Clock()
+	if !n.clock.isKnown() {
+		// This leader has just applied its own correction, so the time continues from there.
+		n.clock.adjust(record.Version, 0, 0)
 	}
-	clocks := []int64{n.cfg.Now()}
-	for ; asked > 0; asked-- {
+	clocks := n.readVoterClocks(ctx, record.Version)
+	if !clocks.hasQuorum() {
+		return
+	}
+	change, isDue := nextTimeChange(record, n.clock.now(), &clocks)
+	if w.delays(change) {
+		return
+	}
+	if isDue {
+		err := n.changeTime(change, n.clock.now(), record.Epoch)
+		if err != nil && !isLeadershipLost(err) {
+			n.log.Warn("change the cluster's time", "err", err)
+		}
+		return
+	}
+	// Clocks that are far behind must not slow the time down.
+	if offset := clocks.offset(); offset >= -store.ClockTolerance {
+		n.clock.adjust(record.Version, 0, offset)
+	}
+}
+
+// nextTimeChange returns the change that the clocks of a majority call for at the time now, if any.
+func nextTimeChange(record store.Clock, now int64, clocks *voterClocks) (change store.TimeChange, isDue bool) {
+	// Ahead keeps jumps pending, but must not extend the time in which they are taken back automatically.
+	recent := store.Clock{Jumps: record.Jumps}
+	returned := clocks.returnedFrom(recent.Pending(now))
+	offset := clocks.offset()
+	change.Version = record.Version
+	switch {
+	case offset > maxSlew:
+		change.Kind, change.By = store.TimeJump, offset
+	case returned > 0 && !faulty.TimeStaysAhead:
+		change.Kind, change.By = store.TimeCorrect, returned
+	case offset < -store.ClockTolerance && (offset+record.Ahead).Abs() > store.ClockTolerance:
+		change.Kind, change.By = store.TimeAhead, -offset
+	case record.Ahead > 0 && clocks.atLeast() >= -store.ClockTolerance/2:
+		change.Kind = store.TimeAhead
+	default:
+		return store.TimeChange{}, false
+	}
+	return change, true
+}
+
+// delays reports whether change is a large jump that a sole voter must not follow yet.
+func (w *clockWatch) delays(change store.TimeChange) bool {
+	if change.Kind != store.TimeJump || change.By <= store.ClockTolerance || !w.node.isSoleVoter() {
+		w.aheadSince = time.Time{}
+		return false
+	}
+	if w.aheadSince.IsZero() {
+		w.aheadSince = time.Now()
+	}
+	return time.Since(w.aheadSince) < soloClockDelay
+}
+
+// updateAlarms raises or clears the alarms about the time.
+func (w *clockWatch) updateAlarms() {
+	n := w.node
+	if time.Since(n.started) < clockAlarmDelay {
+		return
+	}
+	record, _ := n.store.Clock()
+	if record.Ahead > 0 {
+		n.alarms.raise(member.AlarmTimeAhead, fmt.Sprintf("The cluster's time is %v ahead of the clocks of most voters. "+
+			`If these clocks are right, tuples and credentials expire too early: run "pemba cluster reset-time". Otherwise correct the clocks.`,
+			record.Ahead.Round(time.Second)))
+	} else {
+		n.alarms.clear(member.AlarmTimeAhead)
+	}
+
+	// A clock that agrees with the majority is not reported, even if the cluster's time does not.
+	offset := n.clock.offset()
+	if offset == 0 || (offset+record.Ahead).Abs() <= 2*store.ClockTolerance && record.Ahead > 0 {
+		n.alarms.clear(member.AlarmClockWrong)
+		return
+	}
+	direction := "ahead of"
+	if offset < 0 {
+		direction = "behind"
+	}
+	n.alarms.raise(member.AlarmClockWrong, fmt.Sprintf("The node's clock is %v %s the cluster's time. Repair the machine's time synchronization (NTP).",
+		offset.Abs().Round(time.Second), direction))
+}
+
+// awaitClock calls initClock until it succeeds. It reports false if the term ends or the node stops first.
+func (n *Node) awaitClock(t *leaderTerm) bool {
+	for {
+		err := n.initClock(t)
+		if err == nil {
+			return true
+		}
+		n.log.Debug("set the cluster's time", "err", err)
 		select {
-		case c := <-answers:
-			if c > 0 {
-				clocks = append(clocks, c)
-			}
-		case <-ctx.Done():
-			// Stop waiting: this makes the current iteration the last one.
-			asked = 1
+		case <-time.After(clockRetryInterval):
+		case <-t.ended:
+			return false
 		case <-n.stop:
-			return 0, false
+			return false
 		}
 	}
-	slices.Sort(clocks)
-	return clocks[(len(clocks)-1)/2], len(clocks) >= need
+}
+
+// initClock sets the time on a new leader that does not know it. The leader takes it from another
+// voter. If no voter knows it, all have restarted, and the time jumps to that of their clocks.
+func (n *Node) initClock(t *leaderTerm) error {
+	if n.clock.isKnown() {
+		return nil
+	}
+	record, logged := n.store.Clock()
+	clocks := n.awaitVoterClocks(t, record.Version)
+	if clocks.known > 0 {
+		n.clock.adjust(record.Version, clocks.known, 0)
+		return nil
+	}
+	stopped := max(logged, n.disk.dir.savedTime(record.Version))
+	now := max(n.clock.now()+int64(clocks.downtime()), stopped)
+	began := n.clock.mono()
+	jumped := time.Duration(now - stopped)
+	isNewCluster := logged == 0
+	if !isNewCluster && (jumped > maxSlew || len(record.Jumps) > 0) {
+		change := store.TimeChange{Kind: store.TimeRestart, By: jumped, Version: record.Version}
+		if err := n.changeTime(change, stopped, record.Epoch); err != nil {
+			return err
+		}
+		record.Version++
+	}
+	now += n.clock.mono() - began
+	// If the wall clock agrees, it also accounts for the time that the answers have taken.
+	wall := n.cfg.Now()
+	if time.Duration(wall-now).Abs() <= maxApplyDelay {
+		now = max(now, wall)
+	}
+	n.clock.adjust(record.Version, now, 0)
+	return nil
+}
+
+// awaitVoterClocks reads the voters' clocks until a majority answers or one voter knows the time. It gives
+// up after initClockTimeout or at the end of the term, and then returns the answers that it has.
+func (n *Node) awaitVoterClocks(t *leaderTerm, version uint64) voterClocks {
+	ctx, cancel := context.WithTimeout(context.Background(), initClockTimeout)
+	defer cancel()
+	n.cancelOnStop(ctx, cancel)
+	for {
+		// A voter that hangs must not delay the first writes for long.
+		attempt, endAttempt := context.WithTimeout(ctx, n.cfg.LeaseTimeout)
+		clocks := n.readVoterClocks(attempt, version)
+		endAttempt()
+		if clocks.hasQuorum() || clocks.known > 0 || !n.hasPeers() {
+			return clocks
+		}
+		select {
+		case <-time.After(clockRetryInterval):
+		case <-t.ended:
+			return clocks
+		case <-ctx.Done():
+			n.log.Warn("no majority of the voters reports its clock; the cluster's time follows those that do")
+			return clocks
+		}
+	}
+}
+
+// changeTime commits a change of the time on the leader. from is the time before the change, and belongs to
+// epoch. It bypasses the proposer, so that neither a full queue nor a nearly full disk can hold the change back.
+func (n *Node) changeTime(change store.TimeChange, from int64, epoch uint32) error {
+	c := store.Command{Kind: store.KindTime, TimeChange: change, Time: from, TimeEpoch: epoch, Actor: actor}
+	if err := n.setLevel(&c); err != nil {
+		return err
+	}
+	entry := store.Entry{Commands: []store.Command{c}}
+	results := localSender{n}.send(Group{Entry: entry.Append(nil)}, 1)
+	result := results()[0]
+	if result.Err != nil {
+		return result.Err
+	}
+	if result.Outcome.Code == store.OK {
+		n.log.Info("the cluster's time has changed", "change", change.String())
+	}
+	return result.Outcome.Err()
 }

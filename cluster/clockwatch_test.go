@@ -2,11 +2,11 @@ package cluster
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -17,12 +17,11 @@ const year = 365 * 24 * time.Hour
 func ahead(n *Node) time.Duration { return time.Duration(n.Store().Time() - time.Now().UnixNano()) }
 
 // writeAndCheckTime proposes one command on n and checks that its timestamp is close to the real time.
-// wrong is the number of wrong clocks, each of which may have moved the time ahead by maxClockLead.
-func writeAndCheckTime(t *testing.T, n *Node, wrong int) {
+func writeAndCheckTime(t *testing.T, n *Node) {
 	t.Helper()
 	last := n.Store().Time()
 	propose(t, n, write(1))
-	if d := ahead(n); d > time.Duration(wrong)*(time.Duration(maxClockLead)+time.Second)+time.Second || d < -time.Minute || n.Store().Time() < last {
+	if d := ahead(n); d.Abs() > time.Second || n.Store().Time() < last {
 		t.Errorf("a command on %s is %v ahead of the truth", n.cfg.NodeID, d)
 	}
 }
@@ -32,17 +31,17 @@ func TestTime_LeaderWhoseClockJumpsAhead(t *testing.T) {
 		l := newLab(t)
 		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
-		writeAndCheckTime(t, l.nodes[leader].Node, 1)
+		writeAndCheckTime(t, l.nodes[leader].Node)
 		l.setClock(leader, year)
-		for range 120 {
+		for range 20 {
 			<-time.After(time.Second)
-			writeAndCheckTime(t, l.nodes[leader].Node, 1)
+			writeAndCheckTime(t, l.nodes[leader].Node)
 		}
 		if off := l.nodes[leader].Status().ClockOff; off < year-time.Hour {
 			t.Errorf("got ClockOff %v, want about a year", off)
 		}
 		l.setClock(leader, 0)
-		writeAndCheckTime(t, l.nodes[leader].Node, 1)
+		writeAndCheckTime(t, l.nodes[leader].Node)
 		if off := l.nodes[leader].Status().ClockOff; off != 0 {
 			t.Errorf("after the clock is right again, its status says %v", off)
 		}
@@ -55,11 +54,11 @@ func TestTime_LeaderWhoseClockJumpsBackKeepsAdvancing(t *testing.T) {
 		l := newLab(t)
 		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
-		writeAndCheckTime(t, l.nodes[leader].Node, 1)
+		writeAndCheckTime(t, l.nodes[leader].Node)
 		l.setClock(leader, -time.Hour)
 		for range 20 {
 			<-time.After(time.Second)
-			writeAndCheckTime(t, l.nodes[leader].Node, 1)
+			writeAndCheckTime(t, l.nodes[leader].Node)
 			if d := ahead(l.nodes[leader].Node); d < -time.Second {
 				t.Fatalf("the time stands still: %v behind", -d)
 			}
@@ -74,7 +73,7 @@ func TestTime_LeadersWithSkewedClocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		ids := l.startThree(t, nil)
-		l.setClock("n1", 8*time.Second)
+		l.setClock("n1", 800*time.Millisecond)
 		l.setClock("n2", -40*time.Minute)
 		l.setClock("n3", 3*year)
 		var last int64
@@ -85,7 +84,7 @@ func TestTime_LeadersWithSkewedClocks(t *testing.T) {
 			}
 			<-time.After(5 * time.Second)
 			l.leaderOf(t, ids...)
-			writeAndCheckTime(t, l.nodes[to].Node, 2)
+			writeAndCheckTime(t, l.nodes[to].Node)
 			rev := l.nodes[to].Store().Revision()
 			now := l.nodes[to].Store().Time()
 			if now <= last {
@@ -113,7 +112,7 @@ func TestTime_FreshLeaderAsksTheOthers(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := newLab(t)
 				ids := l.startThree(t, nil)
-				writeAndCheckTime(t, l.nodes["n1"].Node, 1)
+				writeAndCheckTime(t, l.nodes["n1"].Node)
 				cfgs := map[string]Config{}
 				for _, id := range ids {
 					cfgs[id] = l.nodes[id].cfg
@@ -129,7 +128,7 @@ func TestTime_FreshLeaderAsksTheOthers(t *testing.T) {
 					t.Fatal(err)
 				}
 				l.leaderOf(t, ids...)
-				writeAndCheckTime(t, l.nodes["n2"].Node, 1)
+				writeAndCheckTime(t, l.nodes["n2"].Node)
 				l.end(t)
 			})
 		})
@@ -142,7 +141,7 @@ func TestTime_FollowsTheMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		ids := l.startThree(t, nil)
-		writeAndCheckTime(t, l.nodes["n1"].Node, 1)
+		writeAndCheckTime(t, l.nodes["n1"].Node)
 		for _, id := range ids {
 			l.setClock(id, time.Hour)
 		}
@@ -161,37 +160,21 @@ func TestTime_FollowsTheMajority(t *testing.T) {
 	})
 }
 
-// A single node has no other clock to compare with. It accepts a jump after a
-// while, but one of more than a day only after a restart.
+// A single node has no other clock to compare with. It accepts a jump after a while, and takes it back.
 func TestTime_SingleNodeWaitsBeforeItAcceptsAJump(t *testing.T) {
-	for _, jump := range []time.Duration{8 * time.Hour, year} {
-		t.Run(fmt.Sprint(jump), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t)
-				cfg := l.config("n1")
-				n := l.start(t, cfg)
-				l.awaitReady(t, "n1")
-				writeAndCheckTime(t, n, 1)
-				l.setClock("n1", jump)
-				<-time.After(45 * time.Second)
-				writeAndCheckTime(t, n, 1)
-				<-time.After(5 * time.Minute)
-				propose(t, n, write(1))
-				believed := ahead(n) > jump-time.Second
-				if want := jump < 24*time.Hour; believed != want {
-					t.Errorf("%v ahead of the truth, the clock %v", ahead(n), jump)
-				}
-				l.stop("n1")
-				n = l.start(t, cfg)
-				l.awaitReady(t, "n1")
-				propose(t, n, write(1))
-				if ahead(n) < jump-time.Second {
-					t.Errorf("%v ahead of the truth after a restart, the clock %v", ahead(n), jump)
-				}
-				l.end(t)
-			})
-		})
-	}
+	labTest(t, func(t *testing.T, l *lab) {
+		l.start(t, l.config("n1"))
+		l.awaitReady(t, "n1")
+		l.setClocks(year, "n1")
+		<-time.After(soloClockDelay / 2)
+		l.wantTime(t, 0, "n1")
+		l.wantTimeAlarms(t, []string{"n1"}, member.AlarmClockWrong)
+		<-time.After(soloClockDelay / 2)
+		l.wantTime(t, year, "n1")
+		l.setClocks(0, "n1")
+		l.wantTime(t, 0, "n1")
+		l.wantTimeAlarms(t, []string{"n1"})
+	})
 }
 
 // Request IDs must remain valid, and take effect once, in spite of a wrong
@@ -213,29 +196,6 @@ func TestTime_RequestIDsSurviveAWrongClock(t *testing.T) {
 		l.leaderOf(t, ids...)
 		if again := propose(t, l.nodes[next].Node, c); !again.Replayed || again.Revision != first.Revision {
 			t.Errorf("the retry returned %+v, want a replay of %+v", again, first)
-		}
-		l.end(t)
-	})
-}
-
-func TestTime_WrongClockIsLoggedAsAnError(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		var out lines
-		cfg := l.config("n1")
-		cfg.Logger = out.logger()
-		l.start(t, cfg)
-		l.awaitReady(t, "n1")
-		l.setClock("n1", year)
-		<-time.After(3 * time.Minute)
-		l.setClock("n1", 0)
-		<-time.After(3 * time.Second)
-		said := out.matching("differs from the cluster's time")
-		if len(said) < 2 || len(said) > 5 || !strings.Contains(said[0], "level=ERROR") {
-			t.Errorf("logged %q in 3 minutes, want 2 to 5 errors", said)
-		}
-		if len(out.matching("agrees with the cluster's time again")) != 1 {
-			t.Error("that it is right again is not logged")
 		}
 		l.end(t)
 	})

@@ -153,6 +153,8 @@ type Config struct {
 	// tests can simulate a later version with a feature of its own.
 	level         int
 	requiredLevel func(*store.Command) int
+	// clock is the node's copy of the cluster's time. withDefaults creates it from Now and Mono.
+	clock *clock
 
 	// hashInterval is the time between two comparisons of the members' states. The default is 1 hour.
 	hashInterval time.Duration
@@ -247,6 +249,7 @@ func (c Config) withDefaults() (Config, error) {
 			c.Mono = func() int64 { return int64(time.Since(start)) }
 		}
 	}
+	c.clock = newClock(c.Now, c.Mono)
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}

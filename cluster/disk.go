@@ -43,7 +43,7 @@ func openDisk(cfg *Config) (*disk, error) {
 		dir = d.dir.file("audit")
 	}
 	d.trail, err = audit.Open(dir, audit.Options{
-		Node: cfg.NodeID, Keep: cfg.AuditKeep, Size: cfg.AuditSize, Log: cfg.Logger, Now: func() time.Time { return time.Unix(0, cfg.Now()) },
+		Node: cfg.NodeID, Keep: cfg.AuditKeep, Size: cfg.AuditSize, Log: cfg.Logger, Now: cfg.clock.nowOrWall,
 	})
 	if err != nil {
 		return nil, errors.Join(err, d.close())

@@ -19,7 +19,7 @@ const (
 
 // deleteExpired runs until the node stops. On the leader, it deletes the tuples that have been
 // expired for longer than the history retention. They are kept that long so that the explanation
-// of a denied check can name them.
+// of a denied check can name them. A pending jump of the time does not count.
 func (n *Node) deleteExpired() {
 	tick := time.NewTicker(expiryInterval)
 	defer tick.Stop()
@@ -44,7 +44,7 @@ func (n *Node) deleteExpired() {
 // deleteSomeExpired deletes up to maxExpiredTuples expired tuples of each tenant, so that a large
 // tenant does not delay the others. It reports whether it has made progress and more may remain.
 func (n *Node) deleteSomeExpired() (more bool, err error) {
-	before := n.clock.now() - int64(n.memory.retention(n.cfg.HistoryRetention))
+	before := n.ReliableTime() - int64(n.memory.retention(n.cfg.HistoryRetention))
 	var commands []store.Command
 	var tuples int
 	var hitLimit, progressed bool

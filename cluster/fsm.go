@@ -24,9 +24,6 @@ type fsm struct {
 	hashRounds *hashRounds
 	gate       *applyGate
 	clock      *clock
-	// isLive reports whether entries are being applied right after they are committed, so that their
-	// timestamps are current.
-	isLive func() bool
 	// load restores the store from a snapshot.
 	load func(io.Reader) error
 	// beforeCapture is called before the state is captured for a snapshot, while no entry is being applied.
@@ -57,8 +54,10 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		results[i] = f.store.Apply(l.Index, l.Data)
 		f.hashRounds.observe(l, f.store)
 	}
-	f.trail.Applied(f.store.Revision(), f.store.Time())
-	f.clock.observe(f.store.Time(), f.isLive())
+	record, now := f.store.Clock()
+	f.clock.observe(&record, now)
+	f.trail.SetCorrections(record.Corrections)
+	f.trail.Applied(f.store.Revision(), record.Reliable(now))
 	f.applied.advance()
 	return results
 }
@@ -106,7 +105,9 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 // replaced updates what depends on the store after its whole state has been replaced.
 func (f *fsm) replaced() {
 	f.trail.Restored(f.store.Revision())
-	f.clock.observe(f.store.Time(), false)
+	record, now := f.store.Clock()
+	f.clock.observe(&record, now)
+	f.trail.SetCorrections(record.Corrections)
 	f.applied.advance()
 }
 

@@ -62,7 +62,9 @@ func (n *Node) becomeLeader(t *leaderTerm) {
 		return
 	}
 	n.freshness.confirm(asked)
-	n.initClock()
+	if !n.awaitClock(t) {
+		return
+	}
 	close(t.ready)
 	n.transport.followers.reset(n.members())
 	if err := n.prepareCluster(); err != nil {
@@ -218,7 +220,7 @@ func (n *Node) awaitCatchUp() {
 		if goal == 0 {
 			goal = n.transport.committed.Load()
 		}
-		if goal == 0 || !n.caughtUp(goal) || n.isIsolated() {
+		if goal == 0 || !n.caughtUp(goal) || n.isIsolated() || !n.clock.isKnown() {
 			continue
 		}
 		if hasReadIndex := n.freshness.since.Load() > 0; hasReadIndex || !n.hasPeers() {
@@ -232,19 +234,16 @@ func (n *Node) awaitCatchUp() {
 // Ready reports whether the node has caught up with a leader since it started,
 // and has its data. Before that, its views may be arbitrarily old. A ready node
 // can become unready while it loads a snapshot for which it had to drop the old
-// data, and while it replaces data that has diverged.
+// data, while it replaces data that has diverged, and while it asks the leader for
+// the time after a correction.
 func (n *Node) Ready() bool {
 	select {
 	case <-n.ready:
-		return !n.store.IsDropped() && !n.isIsolated()
+		return !n.store.IsDropped() && !n.isIsolated() && n.clock.isKnown()
 	default:
 		return false
 	}
 }
-
-// isFollowing reports whether the node keeps up with a leader, so that entries
-// are applied right after they are committed.
-func (n *Node) isFollowing() bool { return n.Ready() && n.LastContact() < n.cfg.HeartbeatTimeout }
 
 // caughtUp reports whether the store has applied all commands up to a log
 // index.

@@ -207,7 +207,7 @@ func newNode(cfg Config, d *disk) *Node {
 	n.alarms = newAlarms(n.log)
 	n.foreignAnswers = make(chan struct{}, 1)
 	n.applied = &appliedWaiters{store: n.store}
-	n.clock = &clock{wall: cfg.Now, mono: cfg.Mono}
+	n.clock = cfg.clock
 	n.started = time.Now()
 	n.hashRounds = newHashRounds(n.started.Add(cfg.hashInterval))
 	inner := d.log
@@ -282,6 +282,9 @@ func (n *Node) start() error {
 		n.loops.Go(n.deleteExpired)
 	}
 	n.loops.Go(n.watchClock)
+	if n.disk.dir != nil {
+		n.loops.Go(n.keepTimeFile)
+	}
 	n.loops.Go(n.watchLeader)
 	n.loops.Go(n.runHashRounds)
 	n.loops.Go(n.scheduleHashRounds)
@@ -386,7 +389,6 @@ func (n *Node) newFSM() *fsm {
 		hashRounds:    n.hashRounds,
 		gate:          &n.gate,
 		clock:         n.clock,
-		isLive:        n.isFollowing,
 		load:          n.load,
 		beforeCapture: n.reloadIfAsked,
 		trail:         n.disk.trail,

@@ -184,7 +184,7 @@ func TestRestore_CanBeRepeatedAfterACrash(t *testing.T) {
 		for _, e := range entries {
 			names = append(names, e.Name())
 		}
-		if diff := cmp.Diff([]string{"LOCK", "audit", "node.json", "raft.db", "snapshots"}, names); diff != "" {
+		if diff := cmp.Diff([]string{"LOCK", "audit", "node.json", "raft.db", "snapshots", timeFile}, names); diff != "" {
 			t.Error(diff)
 		}
 	}

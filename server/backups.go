@@ -242,7 +242,8 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	s.Archive = storage.Path(m.Name())
 	s.Time = m.Time
 	s.Size = size
-	if b.config.Keep < 0 {
+	// A jump of the time causes additional backups, which must not push out the older ones.
+	if b.config.Keep < 0 || !b.node.IsTimeReliable() {
 		return nil
 	}
 	deleted, err := backup.Prune(ctx, storage, m, b.config.Keep)

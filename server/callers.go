@@ -19,6 +19,8 @@ import (
 type callers struct {
 	table  *reloader[callerTable]
 	tokens *idTokens // nil if ID tokens are not accepted
+	// now returns the time with which expiries are compared.
+	now func() time.Time
 }
 
 // openCallers loads the keys file of c. It returns nil if there is no keys file, in which case
@@ -35,7 +37,19 @@ func openCallers(log *slog.Logger, c *Config) (*callers, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &callers{table: table, tokens: newIDTokens(log, c.OIDC)}, nil
+	return &callers{table: table, tokens: newIDTokens(log, c.OIDC), now: time.Now}, nil
+}
+
+// useTime makes keys and ID tokens expire by now instead of the wall clock. Call it before the first client
+// is authenticated.
+func (c *callers) useTime(now func() time.Time) {
+	if c == nil {
+		return
+	}
+	c.now = now
+	if c.tokens != nil {
+		c.tokens.now = now
+	}
 }
 
 // reload reads the keys file again, if there is one, and passes each change to record.
@@ -98,7 +112,7 @@ func (c *callers) find(ctx context.Context, token, certificate string) (guard.Ca
 			return client, unlistedCallerError("the certificate", certificate, "cert:"+escapeName(certificate))
 		}
 	}
-	if r := client.Rights; r != nil && !r.Expires.IsZero() && !time.Now().Before(r.Expires) {
+	if r := client.Rights; r != nil && !r.Expires.IsZero() && !c.now().Before(r.Expires) {
 		return client, errExpired
 	}
 	return client, nil

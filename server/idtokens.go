@@ -68,6 +68,8 @@ type idTokens struct {
 	clients  []string // accepted client IDs, including the audience
 	verifier *oidc.Verifier
 	log      *slog.Logger
+	// now returns the time with which the lifetimes of tokens are compared.
+	now func() time.Time
 
 	// mu guards the fields below.
 	mu sync.RWMutex
@@ -104,7 +106,10 @@ func newIDTokens(log *slog.Logger, c OIDCConfig) *idTokens {
 		// OIDCConfig.validate accepts plain HTTP only for a loopback address.
 		config.AllowHosts = []string{u.Hostname()}
 	}
-	return &idTokens{config: c, clients: append([]string{c.Audience}, c.Clients...), verifier: oidc.New(config), log: log}
+	t := &idTokens{config: c, clients: append([]string{c.Audience}, c.Clients...), log: log, now: time.Now}
+	config.TokenTime = func() time.Time { return t.now() }
+	t.verifier = oidc.New(config)
+	return t
 }
 
 // verify verifies token and returns its claims. The claims are shared and must not be modified.
@@ -114,7 +119,7 @@ func (t *idTokens) verify(ctx context.Context, token string) (*oidc.Claims, erro
 	claims := t.valid[token]
 	isFresh := now.Sub(t.emptiedAt) < verifyAfter
 	t.mu.RUnlock()
-	if claims != nil && isFresh && now.Before(claims.Expiry) {
+	if claims != nil && isFresh && t.now().Before(claims.Expiry) {
 		return claims, nil
 	}
 	claims, err := t.verifier.Verify(ctx, t.config.Issuer, []string{t.config.Audience}, token)

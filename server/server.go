@@ -322,6 +322,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 			err = fmt.Errorf("close %s: %w", c.DataDir, closeErr)
 		}
 	}()
+	s.callers.useTime(node.Now)
 	stopWatching := s.watchFiles(node.KeysChanged)
 	defer stopWatching()
 

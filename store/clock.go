@@ -163,7 +163,6 @@ func (c *Clock) advance(now int64) {
 
 // jump records a jump that ends at the time to.
 func (c *Clock) jump(to int64, change TimeChange) {
-	c.Ahead = 0
 	c.Jumps = slices.Clone(c.Jumps)
 	if change.By > 0 {
 		c.Jumps = append(c.Jumps, Jump{To: to, By: change.By})
@@ -172,6 +171,9 @@ func (c *Clock) jump(to int64, change TimeChange) {
 		for i := range c.Jumps {
 			c.Jumps[i].NeedsOperator = true
 		}
+	} else {
+		// The voters' clocks have overtaken the time.
+		c.Ahead = 0
 	}
 	if len(c.Jumps) > maxJumps {
 		c.Jumps[1].By += c.Jumps[0].By

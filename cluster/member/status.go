@@ -96,6 +96,10 @@ type NodeStatus struct {
 	LastContact time.Duration
 	// Clock is the member's wall clock in Unix nanoseconds, or 0 if it was not reported.
 	Clock int64
+	// Time is the member's copy of the cluster's time in Unix nanoseconds, or 0 if it does not know the
+	// time. TimeVersion is the version of the store.Clock to which Time belongs.
+	Time        int64
+	TimeVersion uint64
 	// DiskFull says that the member has too little free disk space to accept writes as a leader.
 	DiskFull bool
 	// MaxDepth is the member's depth limit for checks, or 0 if it was not reported.

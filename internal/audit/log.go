@@ -95,7 +95,9 @@ func (l *log) append(p position, recordTime time.Time, line []byte) {
 	isNext := p.at > l.last.at
 	// isGap is true if lines were dropped since the newest segment was last extended.
 	isGap := s.until < l.last.at
-	isFinished := isNext && len(s.data) > 0 && (len(s.data)+len(line) > segmentBytes || s.isOld(recordTime))
+	// isCorrected is true if the segment began during a jump of the time, so that it would not become old.
+	isCorrected := s.first.Sub(recordTime) > segmentAge
+	isFinished := isNext && len(s.data) > 0 && (len(s.data)+len(line) > segmentBytes || s.isOld(recordTime) || isCorrected)
 	if isGap || isFinished {
 		if !isNext || !l.waitForRoom() {
 			l.last = p
@@ -364,7 +366,7 @@ func (l *log) expire(now time.Time) {
 		size += s.size
 	}
 	var expired []*segment
-	for s := l.segments[0]; s.data == nil && (size > l.Size || now.Sub(s.last) > l.Keep); s = l.segments[0] {
+	for s := l.segments[0]; s.data == nil && (size > l.Size || l.isOldestExpired(now)); s = l.segments[0] {
 		size -= s.size
 		expired = append(expired, s)
 		l.shortfall.deletedUntil = s.last
@@ -376,6 +378,13 @@ func (l *log) expire(now time.Time) {
 			l.Log.Error("delete old records of the audit trail", "err", err)
 		}
 	}
+}
+
+// isOldestExpired reports whether the oldest segment is older than l.Keep. A segment that ends in the
+// future was written during a jump of the time, and expires with the next segment. l.mu must be held.
+func (l *log) isOldestExpired(now time.Time) bool {
+	i := slices.IndexFunc(l.segments, func(s *segment) bool { return !s.last.After(now) })
+	return i >= 0 && !l.segments[i].last.IsZero() && now.Sub(l.segments[i].last) > l.Keep
 }
 
 // A Part is a piece of a log. It holds all records whose positions are in (After, Until]. Positions

@@ -106,11 +106,12 @@ type reverseCursor struct {
 func (t *Trail) newestChanges(q *Query, from bookmark) *reverseCursor {
 	c := &reverseCursor{since: q.Since, isFilling: t.isFilling.Load, unread: position{math.MaxUint64, lastIndex}}
 	c.read = func(_ context.Context, at uint64) (Part, error) { return t.changes.part(at, true) }
+	end := t.searchEnd(q.Until)
 	if q.From != "" {
 		c.unread = position{from.Revision, from.Index}
-	} else if !q.Until.IsZero() {
+	} else if !end.IsZero() {
 		// Skip the segments that are entirely newer than q.Until.
-		if p, err := t.changes.part(t.changes.revisionBefore(q.Until), false); err == nil && p.Until > 0 {
+		if p, err := t.changes.part(t.changes.revisionBefore(end), false); err == nil && p.Until > 0 {
 			c.unread.at = p.Until
 		}
 	}
@@ -120,19 +121,36 @@ func (t *Trail) newestChanges(q *Query, from bookmark) *reverseCursor {
 
 // newestRefused returns a reverse cursor over the refused calls of node, which read reads forwards.
 func (t *Trail) newestRefused(q *Query, from bookmark, node string, read Reader) *reverseCursor {
+	positionAfter := func(t time.Time) uint64 { return uint64(max(t.Add(maxClockSkew).UnixNano(), 0)) }
+	soon := positionAfter(t.refused.Now())
 	at, ok := from.Refused[node]
 	if !ok {
-		end := t.refused.Now()
-		if !q.Until.IsZero() && q.Until.Before(end) {
-			end = q.Until
+		at = math.MaxInt64
+		end := t.searchEnd(q.Until)
+		if !end.IsZero() && end.Before(t.refused.Now()) {
+			at = positionAfter(end)
 		}
-		at = uint64(max(end.Add(maxClockSkew).UnixNano(), 0))
 	}
 	var floor uint64
 	if !q.Since.IsZero() {
 		floor = uint64(max(q.Since.UnixNano()-1, 0))
 	}
-	return &reverseCursor{node: node, read: backwards(read, floor), unread: position{at, lastIndex}, nextEnd: at}
+	readBack := backwards(read, floor)
+	skipFuture := func(ctx context.Context, until uint64) (Part, error) {
+		// Positions never decrease, so they stay in the future after a clock was ahead. That is rare, and
+		// a search of the future takes many reads, so first find out whether it is needed.
+		if until == math.MaxInt64 {
+			p, err := read(ctx, soon)
+			if err != nil {
+				return Part{}, err
+			}
+			if p.Until <= soon {
+				until = soon
+			}
+		}
+		return readBack(ctx, until)
+	}
+	return &reverseCursor{node: node, read: skipFuture, unread: position{at, lastIndex}, nextEnd: at}
 }
 
 // backwards turns a Reader that reads forwards, as other nodes do, into one that returns the last part

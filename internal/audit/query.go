@@ -111,9 +111,9 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 	}
 	cursors := []*cursor{t.changesCursor(&q, from)}
 	for node, read := range others {
-		cursors = append(cursors, refusedCursor(&q, from, node, read))
+		cursors = append(cursors, t.refusedCursor(&q, from, node, read))
 	}
-	cursors = append(cursors, refusedCursor(&q, from, t.node, t.RefusedPart))
+	cursors = append(cursors, t.refusedCursor(&q, from, t.node, t.RefusedPart))
 	var firstReads sync.WaitGroup
 	for _, c := range cursors {
 		firstReads.Go(func() { c.next(ctx) })
@@ -258,11 +258,13 @@ type cursor struct {
 	err  error
 }
 
-// newCursor returns a cursor at the beginning of the log that read reads. It stops at q.Until.
-func newCursor(q *Query, node string, read Reader) *cursor {
+// newCursor returns a cursor at the beginning of the log that read reads. It stops once no
+// more records can be before q.Until.
+func (t *Trail) newCursor(q *Query, node string, read Reader) *cursor {
+	end := t.searchEnd(q.Until)
 	return &cursor{
 		node: node, read: read, isFilling: func() bool { return false },
-		stopsBefore: func(r *Record) bool { return !q.Until.IsZero() && !r.Time.Before(q.Until) },
+		stopsBefore: func(r *Record) bool { return !end.IsZero() && !r.Time.Before(end) },
 	}
 }
 
@@ -293,7 +295,7 @@ func (c *cursor) skipTo(at uint64) {
 
 // changesCursor returns a cursor over the log of changes, positioned where q begins or continues.
 func (t *Trail) changesCursor(q *Query, from bookmark) *cursor {
-	c := newCursor(q, "", t.ChangesPart)
+	c := t.newCursor(q, "", t.ChangesPart)
 	c.isFilling = t.isFilling.Load
 	switch {
 	case q.From != "":
@@ -305,8 +307,8 @@ func (t *Trail) changesCursor(q *Query, from bookmark) *cursor {
 }
 
 // refusedCursor returns a cursor over the refused calls of node, positioned where q begins or continues.
-func refusedCursor(q *Query, from bookmark, node string, read Reader) *cursor {
-	c := newCursor(q, node, read)
+func (t *Trail) refusedCursor(q *Query, from bookmark, node string, read Reader) *cursor {
+	c := t.newCursor(q, node, read)
 	if at, ok := from.Refused[node]; ok {
 		c.resume(position{at, lastIndex})
 	} else if !from.Since.IsZero() {

@@ -28,6 +28,8 @@ const (
 	DeleteTenant Kind = "delete_tenant"
 	// Recover is the recovery of the cluster from one node, which may have lost the latest writes.
 	Recover Kind = "recover"
+	// TimeChange is a jump or a correction of the cluster's time. Record.Message describes it.
+	TimeChange Kind = "time_change"
 	// Refused stands for calls that lacked valid credentials or rights, or exceeded a limit.
 	Refused Kind = "refused"
 	// KeysFile means that Record.Node loaded its keys file. Record.Message says what changed.
@@ -53,8 +55,8 @@ type Record struct {
 	// ID is unique in the cluster, and the same on all nodes.
 	ID   string `json:"id"`
 	Kind Kind   `json:"kind"`
-	// Time is the cluster's time for a change, so it never decreases from one change to the next.
-	// For a call, it is the time of the node that handled the call.
+	// Time is the cluster's time for a change, so it decreases only at a correction of that time.
+	// For a call, it is the cluster's time according to the node that handled the call.
 	Time time.Time `json:"time"`
 
 	// Revision is the revision of a change, or the last revision of a gap.
@@ -204,6 +206,9 @@ func appendChange(dst []byte, e *store.Effect) []byte {
 	dst = appendTuples(dst, `,"deleted":[`, deleted, hasReplacement)
 	dst = appendTuples(dst, `,"written":[`, e.Written, false)
 	dst = appendRecords(dst, c.Records, strings.HasPrefix(c.Tenant, "_"))
+	if kind == TimeChange {
+		dst = appendText(append(dst, `,"message":`...), c.TimeChange.String())
+	}
 	if len(c.Event) > 0 {
 		dst = base64.StdEncoding.AppendEncode(append(dst, `,"event":"`...), c.Event)
 		dst = append(dst, '"')
@@ -220,6 +225,8 @@ func kindOf(e *store.Effect) Kind {
 		return DeleteTenant
 	case store.KindIncarnation:
 		return Recover
+	case store.KindTime:
+		return TimeChange
 	case store.KindWrite:
 		if len(e.Deleted)+len(e.Written)+len(c.Records)+len(c.Event) > 0 {
 			return Write

@@ -55,7 +55,7 @@ func (o Options) withDefaults() Options {
 // on the node that refused it.
 //
 // A Trail is safe for concurrent use, except where a method says otherwise. Refused, KeysChanged,
-// Applied, Restored and Sync do nothing on a nil Trail.
+// Applied, SetCorrections, Restored and Sync do nothing on a nil Trail.
 type Trail struct {
 	node     string
 	changes  *log
@@ -66,8 +66,9 @@ type Trail struct {
 
 	// line is a buffer that Changed reuses.
 	line []byte
-	// now is the cluster's time in Unix nanoseconds, or 0 while that is unknown.
-	now atomic.Int64
+	// now is the cluster's reliable time in Unix nanoseconds, or 0 while that is unknown.
+	now         atomic.Int64
+	corrections corrections
 	// isFilling is true from the discovery of a gap until Fill has had an answer from another member.
 	isFilling atomic.Bool
 	// gapFound is the channel that GapFound returns. Its capacity is 1.
@@ -140,7 +141,7 @@ func (t *Trail) Changed(e *store.Effect) {
 }
 
 // Applied tells the trail that all commands up to revision have been passed to Changed. now is the
-// cluster's time in Unix nanoseconds. The trail uses it instead of the local clock to expire records,
+// cluster's reliable time (see store.Clock) in Unix nanoseconds. The trail uses it instead of the local clock to expire records,
 // so that a wrong clock cannot delete them.
 func (t *Trail) Applied(revision uint64, now int64) {
 	if t != nil {

@@ -74,10 +74,6 @@ func (s *Service) Check(ctx context.Context, r CheckRequest) (CheckAnswer, error
 	return CheckAnswer{Answer: a, Token: ev.Token, Revision: ev.Revision(), Time: ev.Time}, nil
 }
 
-// timeOf returns the time at which questions at v are evaluated: the node's clock or
-// the time of the newest applied command, whichever is later.
-func (s *Service) timeOf(v store.View) int64 { return max(s.opts.Now(), v.Time()) }
-
 // A BatchRequest holds questions that are answered at one view and time.
 type BatchRequest struct {
 	Tenant      string

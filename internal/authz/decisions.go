@@ -162,7 +162,7 @@ func (ev *Evaluator) beginLines(ctx context.Context) *decisionlog.Batch {
 	r := decisionlog.Request{Time: ev.Time, Tenant: cmp.Or(ev.tenant, DefaultTenant), Token: ev.Token, Consistency: modeNames[ev.mode]}
 	if ev.Token == "" {
 		// The request failed before it had a view.
-		r.Time = o.Now()
+		r.Time = ev.service.now()
 		r.Tenant = strings.TrimPrefix(r.Tenant, hiddenPrefix)
 	} else if ev.Model != "" && ev.Model != modelIndexAt(ev.view).newest {
 		// The log names the model only if it is not the newest one.

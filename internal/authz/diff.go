@@ -80,7 +80,7 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 		return nil, err
 	}
 	defer t.release()
-	d.Orphans, _, err = change.orphans(ctx, t, v, s.timeOf(v))
+	d.Orphans, _, err = change.orphans(ctx, t, v, s.reliableTime(s.timeOf(v)))
 	if err != nil {
 		return nil, err
 	}

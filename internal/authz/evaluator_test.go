@@ -75,7 +75,7 @@ func (s sourceOf) LastContact() time.Duration {
 func TestRefresh_ViewsAreNotOlderThanTheAgeThatWasChecked(t *testing.T) {
 	w := newWorld(t)
 	asked := func() {}
-	r := NewReader(sourceOf{w.node, func() { asked() }}, w.checker, Options{})
+	r := NewReader(sourceOf{w.node, func() { asked() }}, w.checker, Options{Now: w.now})
 	if err := r.Refresh(t.Context(), DefaultTenant); err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestRefresh_ViewsAreNotOlderThanTheAgeThatWasChecked(t *testing.T) {
 // A program that is older than the cluster may get a schema that it cannot compile.
 func TestRefresh_CompilesABadSchemaOnce(t *testing.T) {
 	w := newWorld(t)
-	r := NewReader(w.node, w.checker, Options{})
+	r := NewReader(w.node, w.checker, Options{Now: w.now})
 	write := func(text string) {
 		records := []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(text)}}
 		if text == "" {

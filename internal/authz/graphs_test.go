@@ -127,7 +127,7 @@ func TestGraphs_TenantsShareNoAnswers(t *testing.T) {
 	decide := func(tenant string, user int) Decision {
 		t.Helper()
 		q := graph.Question{
-			Object: tuple.Object{Type: "doc", ID: "d"}, Permission: "view", Subjects: []tuple.Subject{{Type: "user", ID: fmt.Sprint("u", user)}}, Now: w.opts.Now(),
+			Object: tuple.Object{Type: "doc", ID: "d"}, Permission: "view", Subjects: []tuple.Subject{{Type: "user", ID: fmt.Sprint("u", user)}}, Now: w.now(),
 		}
 		if user == 0 {
 			q.Subjects = append(q.Subjects, tuple.Subject{Type: "user", ID: "u1"})

@@ -56,7 +56,7 @@ func parseImportRecord(value []byte) (r importRecord, err error) {
 
 // record returns the record's value for the progress up to sequence.
 func (i *Import) record(sequence uint64) []byte {
-	return importRecord{sequence: sequence, nonce: i.nonce, time: i.service.opts.Now() / int64(time.Second)}.value()
+	return importRecord{sequence: sequence, nonce: i.nonce, time: i.service.now() / int64(time.Second)}.value()
 }
 
 // recordCommand returns a command that sets the progress record to value, or deletes the record if
@@ -78,7 +78,7 @@ func (i *Import) deleteAbandoned(ctx context.Context, v store.View) error {
 	cleanup := i.recordCommand(nil)
 	cleanup.Records = nil
 	unfinished := 0
-	cutoff := v.Time()/int64(time.Second) - int64(importTTL/time.Second)
+	cutoff := min(v.Time(), i.service.node.ReliableTime())/int64(time.Second) - int64(importTTL/time.Second)
 	for key, value := range v.Records(importKey) {
 		r, err := parseImportRecord(value)
 		switch {

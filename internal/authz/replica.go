@@ -193,7 +193,7 @@ func (rs *ReplicaStream) Ping(n uint64) {
 	// Read the age before the revision, so that the revision is at least as new as the age says.
 	p := &replicaPing{number: n, age: node.LastContact()}
 	p.revision = node.Store().Revision()
-	p.time = max(rs.service.opts.Now(), node.Store().Time())
+	p.time = rs.service.now()
 	rs.ping.Store(p)
 	select {
 	case rs.pinged <- struct{}{}:

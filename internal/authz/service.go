@@ -17,7 +17,6 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
-	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -40,7 +39,7 @@ type Options struct {
 	// SchemaCache limits the memory for compiled schemas, in bytes, as estimated from their texts. The
 	// default is DefaultSchemaCache.
 	SchemaCache int64
-	// Now is the node's clock, in Unix nanoseconds. The default is the system clock.
+	// Now replaces the cluster's time, for replicas and tests. It returns Unix nanoseconds.
 	Now func() int64
 	// MinReplicaVersion is the oldest version of pemba that a replica may have, such as v1.2.3. By
 	// default every version is accepted.
@@ -106,10 +105,6 @@ type core struct {
 func New(node Node, checker *check.Checker, opts Options) *Service {
 	opts.MaxStaleness = cmp.Or(opts.MaxStaleness, DefaultMaxStaleness)
 	opts.SchemaCache = cmp.Or(opts.SchemaCache, DefaultSchemaCache)
-	if opts.Now == nil {
-		opts.Now = func() int64 { return time.Now().UnixNano() }
-	}
-	opts.Now = faulty.Clock(opts.Now)
 	return &Service{core: &core{
 		node:       node,
 		checker:    checker,

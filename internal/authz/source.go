@@ -41,6 +41,8 @@ type operator interface {
 	FeatureLevel() int
 	// Now returns the cluster's time.
 	Now() time.Time
+	TimeOf(v store.View) int64
+	ReliableTime() int64
 	// Retention returns the history retention. It is negative if the history is kept forever.
 	Retention() time.Duration
 	Propose(ctx context.Context, c store.Command) (store.Outcome, error)
@@ -53,6 +55,8 @@ type operator interface {
 	AddNode(ctx context.Context, clientAddr string) (id string, err error)
 	Operate(ctx context.Context, o member.Operation) (string, error)
 	HoldLevel(ctx context.Context, hold bool, caller, address string) (level int, err error)
+	TimeAhead(ctx context.Context) (time.Duration, error)
+	ResetTime(ctx context.Context, confirmed time.Duration, caller, address string) error
 	Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 	Written(
 		ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool,
@@ -70,7 +74,8 @@ type Reader struct {
 	err     error
 }
 
-// NewReader returns a Reader. The caller must close checker after the last call of the Reader has returned.
+// NewReader returns a Reader. opts.Now is required. The caller must close checker after the last call of the
+// Reader has returned.
 func NewReader(source Source, checker *check.Checker, opts Options) *Reader {
 	// The operator stays nil, because no method of a Reader uses it.
 	s := New(struct {

@@ -78,7 +78,8 @@ func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes
 	if err != nil {
 		return nil, "", err
 	}
-	age := now.Sub(time.Unix(0, c.page.now))
+	// The difference is negative if the time has been set back.
+	age := now.Sub(time.Unix(0, c.page.now)).Abs()
 	isTokenFresh := age < renewAfter && (retention < 0 || age < retention/4)
 	if len(c.out.tuples) == 0 && (r.Token == "" || isTokenFresh) {
 		return nil, r.Token, nil

@@ -77,6 +77,9 @@ func (s *State) IsDue(now time.Time, every time.Duration, isReachable func(node 
 		return now.Sub(s.Due) > max(2*every, maxRunning) || !isReachable(s.Node)
 	case s.Due.Before(now.Truncate(every)):
 		return true
+	case s.Ended.Sub(now) > time.Minute:
+		// The last backup was made during a jump of the time that has been taken back.
+		return true
 	}
 	return s.Outcome == Failed && now.Sub(s.Ended) >= min(retryAfter, every)
 }

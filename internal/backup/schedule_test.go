@@ -16,6 +16,7 @@ func TestState_IsDue(t *testing.T) {
 		"the first one":                      {State{}, time.Hour, true, true},
 		"done in this period":                {State{Due: noon, Outcome: Succeeded}, time.Hour, true, false},
 		"done in the last period":            {State{Due: noon.Add(-time.Hour), Outcome: Succeeded}, time.Hour, true, true},
+		"done during a jump of the time":     {State{Due: noon.Add(48 * time.Hour), Outcome: Succeeded, Ended: noon.Add(48 * time.Hour)}, time.Hour, true, true},
 		"running":                            {State{Due: noon, Outcome: Running}, time.Hour, true, false},
 		"running on a node that is gone":     {State{Due: noon, Outcome: Running}, time.Hour, false, true},
 		"running for longer than the period": {State{Due: noon.Add(-10 * time.Minute), Outcome: Running}, time.Minute, true, false},

@@ -78,6 +78,10 @@ func (c *change) deleteLater(r Resource, status Status, deleteAfter int64) (Stat
 	}
 	d.Operations = append(d.Operations, c.op.ID)
 	d.DeleteAfter = deleteAfter
+	if d.isDue(c.view.Time) {
+		// An immediate deletion does not depend on the time, so it need not wait for a pending jump.
+		d.DeleteAfter = 0
+	}
 	c.saveJob(&d)
 	c.op.Resource = r
 	c.op.Done = false
@@ -181,7 +185,7 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 	}
 	c := s.systemChange(ctx, v)
 	var d deletion
-	if found, err := c.load(key, &d); err != nil || !found || !d.isDue(v.Time) {
+	if found, err := c.load(key, &d); err != nil || !found || !d.isDue(v.ReliableTime()) {
 		return false, err
 	}
 

@@ -38,7 +38,7 @@ func (s *Service) Exchange(ctx context.Context, call *Call, audience, idToken st
 		if err != nil {
 			return nil, asSignedTokenError(asUnverifiedTokenError(err))
 		}
-		return &Session{Token: token, ExpiresAt: expiresAt}, nil
+		return &Session{Token: token, ExpiresAt: expiresAt, ExpiresIn: expiresAt - s.tenant.Now()/1e9}, nil
 	}
 	return s.login(ctx, call, audience, idToken)
 }

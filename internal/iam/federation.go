@@ -230,7 +230,7 @@ func (s *Service) UpdateFederation(ctx context.Context, call *Call, u Federation
 		}
 		maxAge := f.SAML.CookieMaxAge
 		f.SAML.update(&u.SAML, u.Fields)
-		f.Provider.endOldLogins(time.Duration(maxAge), time.Duration(f.SAML.CookieMaxAge), c.view.Time)
+		f.Provider.endOldLogins(time.Duration(maxAge), time.Duration(f.SAML.CookieMaxAge), c.view)
 		if err := c.rename(Resource{OrganizationKind, f.OrganizationID}, FederationKind, name, f.Name, f.ID); err != nil {
 			return err
 		}

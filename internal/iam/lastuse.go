@@ -62,8 +62,11 @@ func (u *lastUses) take(n int) map[string]int64 {
 	return out
 }
 
-// isLaterHour reports whether ns is in a later clock hour than last. Both are Unix nanoseconds.
-func isLaterHour(last, ns int64) bool { return ns/int64(time.Hour) > last/int64(time.Hour) }
+// isLaterHour reports whether ns is in a later clock hour than last. Both are Unix nanoseconds. If last
+// is hours after ns, it is from a jump of the time that was taken back, so ns counts as later.
+func isLaterHour(last, ns int64) bool {
+	return ns/int64(time.Hour) > last/int64(time.Hour) || last-ns > int64(2*time.Hour)
+}
 
 // lastUse returns when a credential was last used, in Unix nanoseconds, or 0 if it never was.
 func lastUse(v *authz.ReservedView, id string) (ns int64, err error) {

@@ -36,6 +36,8 @@ type Login struct {
 	Restored  string `json:"restored,omitempty"`
 	UserAgent string `json:"userAgent,omitempty"`
 	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
+	// TimeEpoch is the epoch of the cluster's time to which CreatedAt belongs.
+	TimeEpoch uint32 `json:"timeEpoch,omitempty"`
 	// ExpiresAt is the latest time at which the login ends, in Unix nanoseconds. Changes of
 	// the provider can end it earlier. The method end returns the actual time.
 	ExpiresAt int64 `json:"expiresAt"`
@@ -82,8 +84,9 @@ func (l *Login) subject() Subject {
 	return Subject{FederatedUser, l.UserID}
 }
 
-// loginsAt returns the logins of a user that have not ended, oldest first.
-func loginsAt(v *authz.ReservedView, userID string) ([]*Login, error) {
+// loginsAt returns the logins of a user that have not ended by now, oldest first. To end logins, pass
+// v.ReliableTime, because a login that has ended only by a pending jump of the time may become valid again.
+func loginsAt(v *authz.ReservedView, userID string, now int64) ([]*Login, error) {
 	var out []*Login
 	o := loginsOf(userID)
 	for t := range v.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
@@ -97,7 +100,7 @@ func loginsAt(v *authz.ReservedView, userID string) ([]*Login, error) {
 		if l.ExpiresAt, err = l.end(v); err != nil {
 			return nil, err
 		}
-		if l.ExpiresAt <= v.Time {
+		if l.ExpiresAt <= now {
 			continue
 		}
 		if l.LastUsedAt, err = lastUse(v, l.ID); err != nil {
@@ -138,6 +141,8 @@ type Session struct {
 	Token string
 	// ExpiresAt is the expiry of Token in Unix seconds.
 	ExpiresAt int64
+	// ExpiresIn is the number of seconds for which Token is valid.
+	ExpiresIn int64
 	// RefreshToken is set only if the call has started a new login that can be refreshed.
 	RefreshToken string
 }
@@ -258,7 +263,7 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	l := &Login{
 		ID: credential.NewID(loginPrefix), UserID: u.ID, FederationID: federationID,
 		Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, Restored: restoredClusterID(c.view),
-		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now,
+		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now, TimeEpoch: c.view.TimeEpoch(),
 	}
 	var token string
 	if call.codeVerifier == "" {
@@ -270,7 +275,7 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	l.ExpiresAt = now + int64(age)
 
 	// Make room among the user's logins of the same type, and store the new one.
-	all, err := loginsAt(c.view, u.ID)
+	all, err := loginsAt(c.view, u.ID, c.view.ReliableTime())
 	if err != nil {
 		return nil, "", err
 	}
@@ -381,7 +386,7 @@ func (s *Service) session(v *authz.ReservedView, call *Call, l *Login) (*Session
 	}
 	call.Seen = seen
 	s.uses.record(l.ID, v.Time)
-	return &Session{Token: token, ExpiresAt: expiresAt}, nil
+	return &Session{Token: token, ExpiresAt: expiresAt, ExpiresIn: expiresAt - v.Time/1e9}, nil
 }
 
 func loginEnded() *Error {

@@ -21,23 +21,25 @@ func (p *Provider) maxLoginAge() time.Duration { return cmp.Or(p.MaxLoginAge, De
 
 // endOldLogins must be called when the maximum login age changes. It permanently ends the logins
 // that are already older than the previous maximum, from. Otherwise raising the maximum would
-// make them valid again. The time now is in Unix nanoseconds.
-func (p *Provider) endOldLogins(from, to time.Duration, now int64) {
+// make them valid again.
+func (p *Provider) endOldLogins(from, to time.Duration, v *authz.ReservedView) {
 	if from != to {
-		p.LoginsSince = max(p.LoginsSince, now-int64(cmp.Or(from, DefaultLoginAge)))
+		p.LoginsSince = max(min(p.LoginsSince, v.Time), v.Time-int64(cmp.Or(from, DefaultLoginAge)))
+		p.LoginsSinceEpoch = v.TimeEpoch()
 	}
 }
 
 // end returns when the login ends, in Unix nanoseconds. The provider's current maximum age applies
 // even if it was higher at sign-in. The result is 0 if the login has already been invalidated by
-// a change of the provider or by a restore from a backup.
+// a change of the provider, a restore from a backup, or a correction of the cluster's time.
 func (l *Login) end(v *authz.ReservedView) (int64, error) {
 	p, err := providerAt(v, l.FederationID)
 	if err != nil {
 		return 0, err
 	}
 	providerChanged := p.Issuer != l.Issuer || p.Restricted != l.Restricted
-	if providerChanged || l.CreatedAt <= p.LoginsSince || l.Restored != restoredClusterID(v) {
+	isTooOld := l.CreatedAt <= p.LoginsSince && l.TimeEpoch <= p.LoginsSinceEpoch
+	if providerChanged || isTooOld || l.Restored != restoredClusterID(v) || v.IsVoid(l.TimeEpoch, l.CreatedAt) {
 		return 0, nil
 	}
 	if l.isConsole() && l.ClientID != p.consoleClient() {

@@ -33,7 +33,7 @@ func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page)
 			return nil, "", err
 		}
 	}
-	all, err := loginsAt(l.view, userID)
+	all, err := loginsAt(l.view, userID, l.view.Time)
 	if err != nil {
 		return nil, "", err
 	}
@@ -111,7 +111,7 @@ func (c *change) selectLogins(f *LoginFilter) (userID string, selected []*Login,
 		if userID == "" {
 			userID = c.caller.Subject.ID
 		}
-		all, err := loginsAt(c.view, userID)
+		all, err := loginsAt(c.view, userID, c.view.ReliableTime())
 		return userID, slices.DeleteFunc(all, func(l *Login) bool {
 			otherClient := f.ClientID != "" && l.ClientID != f.ClientID
 			otherAgent := f.UserAgent != "" && l.UserAgent != f.UserAgent

@@ -111,6 +111,7 @@ func New(c Config) *Service {
 	s.credentials.other.account = otherKeysLabel
 	s.credentials.other.key = otherKeysLabel
 	s.tenant = c.Service.ReservedTenant(Tenant, s.schema)
+	s.tenant.OnTimeReset(countExpired)
 	return s
 }
 

@@ -114,14 +114,23 @@ func (s *Service) retireKeys(ctx context.Context) error {
 		return err
 	}
 	kept := slices.DeleteFunc(slices.Clone(r.Keys), func(k sealedKey) bool {
-		return k.ID != r.Current && k.RetiredAt+int64(retiredTTL) <= v.Time
+		return k.ID != r.Current && k.RetiredAt+int64(retiredTTL) <= v.ReliableTime()
 	})
-	if len(kept) == len(r.Keys) {
+	// A key that was retired during a jump of the time must not stay until the time gets there again.
+	isCorrected := false
+	for i := range kept {
+		if kept[i].RetiredAt > v.Time+int64(time.Minute) {
+			kept[i].RetiredAt = v.Time
+			isCorrected = true
+		}
+	}
+	if len(kept) < len(r.Keys) {
+		c.setEvent(&Event{Kind: deleteSigningKeysEvent})
+	} else if !isCorrected {
 		return nil
 	}
 	r.Keys = kept
 	c.put(signingKey, &r)
-	c.setEvent(&Event{Kind: deleteSigningKeysEvent})
 	if _, err = c.commit(maintenanceCaller); isConflict(err) {
 		// The next round of maintenance tries again.
 		return nil

@@ -413,7 +413,7 @@ func (c *change) leaveOrganization(u *User, organization Resource) error {
 	if err := c.keepOwners(owned); err != nil {
 		return err
 	}
-	logins, err := loginsAt(c.view, u.ID)
+	logins, err := loginsAt(c.view, u.ID, c.view.ReliableTime())
 	if err != nil {
 		return err
 	}

@@ -62,6 +62,9 @@ type Config struct {
 
 	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
+	// TokenTime returns the time with which the lifetimes of tokens are compared. Unlike Now, by which
+	// cached keys age, it may decrease. The default is Now.
+	TokenTime func() time.Time
 }
 
 // New returns a Verifier.
@@ -69,7 +72,10 @@ func New(c Config) *Verifier {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	return &Verifier{now: c.Now, keys: newKeyCache(newClient(c.AllowHosts, c.AnyAddress), c.AllowHosts, c.Now), clientAsSubject: c.ClientAsSubject}
+	if c.TokenTime == nil {
+		c.TokenTime = c.Now
+	}
+	return &Verifier{now: c.TokenTime, keys: newKeyCache(newClient(c.AllowHosts, c.AnyAddress), c.AllowHosts, c.Now), clientAsSubject: c.ClientAsSubject}
 }
 
 // Verify returns the claims of a token if the issuer has signed it for one of the audiences and it

@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
-	"time"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -181,7 +180,7 @@ func (ic *interceptor) token(r *http.Request, call *core.Call) (*tokenReply, err
 	}
 	reply.AccessToken = session.Token
 	reply.RefreshToken = session.RefreshToken
-	reply.ExpiresIn = max(0, session.ExpiresAt-time.Now().Unix())
+	reply.ExpiresIn = max(0, session.ExpiresIn)
 	return reply, nil
 }
 

@@ -163,6 +163,7 @@ var auditKinds = map[audit.Kind]pembav1.AuditRecord_Kind{
 	audit.CreateTenant: pembav1.AuditRecord_KIND_CREATE_TENANT,
 	audit.DeleteTenant: pembav1.AuditRecord_KIND_DELETE_TENANT,
 	audit.Recover:      pembav1.AuditRecord_KIND_RECOVER,
+	audit.TimeChange:   pembav1.AuditRecord_KIND_TIME_CHANGE,
 	audit.Refused:      pembav1.AuditRecord_KIND_REFUSED,
 	audit.Gap:          pembav1.AuditRecord_KIND_GAP,
 	audit.Replica:      pembav1.AuditRecord_KIND_REPLICATE,
@@ -183,6 +184,9 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 		if !r.Last.IsZero() {
 			out.Refused.LastTime = timestamppb.New(r.Last)
 		}
+	}
+	if r.Kind == audit.TimeChange {
+		out.TimeChange = r.Message
 	}
 	if r.Kind == audit.KeysFile {
 		out.KeysFile = &pembav1.KeysFileChange{NodeId: r.Node, Message: r.Message}

@@ -84,6 +84,7 @@ var jsonRequests = map[string]string{
 	"ClusterService/PromoteNode":        `{"id": "none"}`,
 	"ClusterService/DemoteNode":         `{"id": "none"}`,
 	"ClusterService/TransferLeadership": `{"id": "none"}`,
+	"ClusterService/ResetTime":          `{}`,
 	"ClusterService/HoldLevel":          `{"release": true}`,
 }
 

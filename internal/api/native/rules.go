@@ -76,6 +76,7 @@ var (
 		"PromoteNode":        {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"DemoteNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"TransferLeadership": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"ResetTime":          {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"HoldLevel":          {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		// Diagnose has a longer deadline, because a CPU profile takes time.
 		"Diagnose": {Kind: guard.KindRead, Scopes: authz.ScopeCluster, TimeoutFactor: 2},

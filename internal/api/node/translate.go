@@ -145,6 +145,7 @@ func statusOut(s cluster.NodeStatus) *nodev1.StatusResponse {
 		Ready: s.Ready, Term: s.Term, AppliedRevision: s.Applied, CommitIndex: s.CommitIndex, LastLogIndex: s.LastLogIndex,
 		LastContact: int64(s.LastContact), Clock: s.Clock, DiskFull: s.DiskFull, MaxDepth: int32(s.MaxDepth),
 		RoleCatalogue: int32(s.RoleCatalogue), MemoryUsed: s.Memory.Used, MemoryLimit: s.Memory.Limit,
+		Time: s.Time, TimeVersion: s.TimeVersion,
 		Alarms: alarmsOut(s.Alarms),
 	}
 }
@@ -155,6 +156,7 @@ func statusIn(r *nodev1.StatusResponse) cluster.NodeStatus {
 		Ready: r.GetReady(), Term: r.GetTerm(), Applied: r.GetAppliedRevision(), CommitIndex: r.GetCommitIndex(), LastLogIndex: r.GetLastLogIndex(),
 		LastContact: time.Duration(r.GetLastContact()), Clock: r.GetClock(), DiskFull: r.GetDiskFull(), MaxDepth: int(r.GetMaxDepth()),
 		RoleCatalogue: int(r.GetRoleCatalogue()), Memory: cluster.MemoryUse{Used: r.GetMemoryUsed(), Limit: r.GetMemoryLimit()},
+		Time: r.GetTime(), TimeVersion: r.GetTimeVersion(),
 		Alarms: alarmsIn(r.GetAlarms()),
 	}
 }

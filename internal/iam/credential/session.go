@@ -9,7 +9,7 @@ import (
 
 const (
 	sessionPrefix  = "s1."
-	sessionVersion = 1
+	sessionVersion = 2
 )
 
 // A Session is the content of a session token. It describes an ephemeral access key and the IAM
@@ -34,7 +34,7 @@ func (s *Session) texts() []*string {
 // SignSession returns a session token for s and the secret of its access key. The secret need not be
 // stored, because the holder of this data key, and nobody else, can derive it from the token.
 func (k *DataKey) SignSession(s *Session) (token, secret string) {
-	raw := encodeTexts(sessionVersion, s.IssuedAt, s.ExpiresAt, s.texts())
+	raw := encodeTexts(sessionVersion, &s.Claims, s.texts())
 	signed := append(raw, macOf(k.tokens(), raw)...)
 	return sessionPrefix + base64.RawURLEncoding.EncodeToString(signed), k.sessionSecret(raw)
 }
@@ -55,6 +55,6 @@ func (k *DataKey) OpenSession(token string) (s Session, secret string, ok bool) 
 	}
 	raw, mac := raw[:len(raw)-sha256.Size], raw[len(raw)-sha256.Size:]
 	ok = hmac.Equal(mac, macOf(k.tokens(), raw))
-	ok = decodeTexts(raw, sessionVersion, &s.IssuedAt, &s.ExpiresAt, s.texts()) && ok
+	ok = decodeTexts(raw, sessionVersion, &s.Claims, s.texts()) && ok
 	return s, k.sessionSecret(raw), ok
 }

@@ -27,13 +27,13 @@ const (
 	MaxClaimLen = 255
 
 	tokenPrefix    = "t1."
-	tokenVersion   = 1
+	tokenVersion   = 2
 	signatureChars = 86 // base64 of 64 bytes without padding
 	// claimTexts is the number of string fields in Claims.
 	claimTexts = 7
-	// textsOffset is where the strings begin in encoded claims. They follow a version byte and two
-	// times of eight bytes each.
-	textsOffset = 1 + 8 + 8
+	// textsOffset is where the strings begin in encoded claims. They follow a version byte, two
+	// times of eight bytes each, and an epoch of four bytes.
+	textsOffset = 1 + 8 + 8 + 4
 )
 
 // strictBase64 accepts only one spelling of each value, except that it skips newlines. Callers rule
@@ -57,6 +57,9 @@ type Claims struct {
 	IssuedAt     int64  // Unix seconds
 	ExpiresAt    int64  // Unix seconds; at most MaxTokenLife after IssuedAt
 	SigningKeyID string // set by Sign
+
+	// TimeEpoch is the number of times that the cluster's time had been set back when the token was issued.
+	TimeEpoch uint32
 }
 
 // Expired reports whether the token has expired at now.
@@ -108,15 +111,16 @@ func (c *Claims) texts() [claimTexts]*string {
 // encodings.
 func (c *Claims) encode() []byte {
 	texts := c.texts()
-	return encodeTexts(tokenVersion, c.IssuedAt, c.ExpiresAt, texts[:])
+	return encodeTexts(tokenVersion, c, texts[:])
 }
 
-// encodeTexts encodes a version byte, two times and a list of strings. Each string is preceded by
-// one byte that holds its length.
-func encodeTexts(version byte, issuedAt, expiresAt int64, texts []*string) []byte {
+// encodeTexts encodes a version byte, the times and the epoch of c, and a list of strings. Each string is
+// preceded by one byte that holds its length.
+func encodeTexts(version byte, c *Claims, texts []*string) []byte {
 	raw := append(make([]byte, 0, 256), version)
-	raw = binary.BigEndian.AppendUint64(raw, uint64(issuedAt))
-	raw = binary.BigEndian.AppendUint64(raw, uint64(expiresAt))
+	raw = binary.BigEndian.AppendUint64(raw, uint64(c.IssuedAt))
+	raw = binary.BigEndian.AppendUint64(raw, uint64(c.ExpiresAt))
+	raw = binary.BigEndian.AppendUint32(raw, c.TimeEpoch)
 	for _, text := range texts {
 		raw = append(raw, byte(len(*text)))
 		raw = append(raw, *text...)
@@ -128,20 +132,21 @@ func encodeTexts(version byte, issuedAt, expiresAt int64, texts []*string) []byt
 // claims.
 func decodeClaims(raw []byte) (c Claims, ok bool) {
 	texts := c.texts()
-	if !decodeTexts(raw, tokenVersion, &c.IssuedAt, &c.ExpiresAt, texts[:]) {
+	if !decodeTexts(raw, tokenVersion, &c, texts[:]) {
 		return Claims{}, false
 	}
 	return c, c.invalidReason() == ""
 }
 
-// decodeTexts decodes the result of encodeTexts into issuedAt, expiresAt and texts. It reports
+// decodeTexts decodes the result of encodeTexts into c and texts. It reports
 // whether raw has the expected version and exactly the expected fields.
-func decodeTexts(raw []byte, version byte, issuedAt, expiresAt *int64, texts []*string) bool {
+func decodeTexts(raw []byte, version byte, c *Claims, texts []*string) bool {
 	if len(raw) < textsOffset || raw[0] != version {
 		return false
 	}
-	*issuedAt = int64(binary.BigEndian.Uint64(raw[1:]))
-	*expiresAt = int64(binary.BigEndian.Uint64(raw[1+8:]))
+	c.IssuedAt = int64(binary.BigEndian.Uint64(raw[1:]))
+	c.ExpiresAt = int64(binary.BigEndian.Uint64(raw[1+8:]))
+	c.TimeEpoch = binary.BigEndian.Uint32(raw[1+8+8:])
 	rest := string(raw[textsOffset:])
 	for _, text := range texts {
 		if rest == "" {

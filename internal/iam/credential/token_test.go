@@ -45,9 +45,9 @@ func TestSign_StaysTheSame(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "t1.AQAAAABptXomAAAAAGm2IuYQRTU0NVFPWkxWSkZ5SUlqWhR0b2swMDAwMDAwMDAwMDAwMDAwMQ5zZXJ2aWNlQWNjb3VudBRhamUwMDAwMDA" +
-		"wMDAwMDAwMDAwMRRhamswMDAwMDAwMDAwMDAwMDAwMQt1c2VyQWNjb3VudBRhanUwMDAwMDAwMDAwMDAwMDAwMQ.t2o0LvytRDb5YtGGq4X1h-" +
-		"yJOVv7nQA8Sqm30gwkH7pKkPXoeYCzQqz4g8BfFvQIv-nAnjzSj571g_wxi064CQ"
+	const want = "t1.AgAAAABptXomAAAAAGm2IuYAAAAAEEU1NDVRT1pMVkpGeUlJaloUdG9rMDAwMDAwMDAwMDAwMDAwMDEOc2VydmljZUFjY291bnQUYWplMDA" +
+		"wMDAwMDAwMDAwMDAwMDEUYWprMDAwMDAwMDAwMDAwMDAwMDELdXNlckFjY291bnQUYWp1MDAwMDAwMDAwMDAwMDAwMDE.ijtz7xFdhI9JjGzbx" +
+		"7XAOt0sDE3rRH-REkPkjEjBuU3HNyxS4439vpchfJ3mwFdub43knQ2WL32JPFUV86WgCg"
 	if got := key.Sign(someClaims()); got != want {
 		t.Errorf("\n%s, was\n%s: a cluster of two versions would refuse it", got, want)
 	}
@@ -140,7 +140,7 @@ func TestVerify_RefusesOtherPayloads(t *testing.T) {
 		return changed.encode()
 	}
 	for name, raw := range map[string][]byte{
-		"other version":   append([]byte{2}, good[1:]...),
+		"other version":   append([]byte{tokenVersion + 1}, good[1:]...),
 		"a byte more":     append(bytes.Clone(good), 0),
 		"a text more":     append(bytes.Clone(good), 1, 'a'),
 		"no subject":      change(func(c *Claims) { c.SubjectID = "" }),

@@ -16,6 +16,8 @@ const (
 	HeartbeatFastPath = false
 	KeepSlowLeader    = false
 	LocalHorizon      = false
+	TimeStaysAhead    = false
+	ReadsUseWallClock = false
 	NoWait            = false
 	StaleAny          = false
 	IgnoresDivergence = false

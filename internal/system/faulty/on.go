@@ -35,6 +35,10 @@ var (
 	KeepSlowLeader = bug("keep-slow-leader")
 	// LocalHorizon makes each node decide by its own clock how much history it keeps.
 	LocalHorizon = bug("local-horizon")
+	// TimeStaysAhead keeps the leader from taking back a jump of the time.
+	TimeStaysAhead = bug("time-stays-ahead")
+	// ReadsUseWallClock makes a node evaluate expiries by its own clock instead of the cluster's time.
+	ReadsUseWallClock = bug("reads-use-wall-clock")
 	// NoWait makes a node answer a request without waiting for the revision that it needs.
 	NoWait = bug("no-wait")
 	// StaleAny makes a node ignore how long it has had no contact with a leader.

@@ -49,6 +49,8 @@ var knownBugs = []knownBug{
 		symptoms: []string{"late watch: "}},
 	{name: "keep-slow-leader", faults: []string{"sick disk until the leader is replaced"}, timeout: time.Minute, length: 3 * time.Second,
 		symptoms: []string{"the leader is not replaced"}},
+	{name: "time-stays-ahead", faults: []string{"all clocks jump ahead"}, timeout: time.Minute, length: 3 * time.Second, symptoms: []string{"time: it stays"}},
+	{name: "reads-use-wall-clock", faults: []string{"clocks jump"}, timeout: 2 * time.Minute, symptoms: []string{"time: a minority"}},
 	{name: "heartbeat-fast-path", timeout: 30 * time.Minute, length: time.Minute, faults: []string{"slow network", "restart the leader"},
 		symptoms: []string{"two leaders: ", "acknowledged write: ", "has a history that differs", "the state of "}},
 }

@@ -79,6 +79,8 @@ var faults = []fault{
 	{name: "lag", inject: (*nemesis).lag, possible: hasFaultHooks, net: true},
 	{name: "wrong clock", inject: (*nemesis).setClock, possible: hasFaultHooks, net: true},
 	{name: "wrong clock of the leader", inject: (*nemesis).setClock, leader: true, possible: hasFaultHooks, net: true},
+	{name: "clocks jump", inject: (*nemesis).jumpClocks, possible: hasFaultHooks, net: true},
+	{name: "all clocks jump ahead", inject: (*nemesis).jumpAllClocksAhead, possible: hasFaultHooks, net: true},
 	{name: "sync error", inject: (*nemesis).breakDisk, possible: hasFaultHooks},
 	{name: "sync error of the leader", inject: (*nemesis).breakDisk, leader: true, possible: hasFaultHooks},
 	{name: "full disk", inject: (*nemesis).fillDisk, possible: (*cluster).hasDisks},

@@ -26,10 +26,11 @@ type node struct {
 	sandbox *sandbox
 	// grpc is the address for clients and raft is the address for other nodes, as first assigned.
 	// The method currentAddr returns the current addresses.
-	grpc  string
-	raft  string
-	dir   string       // holds the data, the log and the control files
-	moves atomic.Int64 // the number of address changes
+	grpc   string
+	raft   string
+	dir    string       // holds the data, the log and the control files
+	moves  atomic.Int64 // the number of address changes
+	starts atomic.Int64 // the number of calls of start
 
 	// program is the path of the node's binary, if it differs from that of the cluster.
 	program string
@@ -81,6 +82,7 @@ func (n *node) control() string { return filepath.Join(n.dir, "control") }
 
 // start runs binary in the node's sandbox and appends its output to the node's log file.
 func (n *node) start(binary string, args, env []string) error {
+	n.starts.Add(1)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.process != nil {

@@ -55,6 +55,8 @@ const (
 	// A caller got an IAM token or an ephemeral key of another account. The field "refused"
 	// describes the call, although the call was accepted.
 	AuditRecord_KIND_CREDENTIAL AuditRecord_Kind = 11
+	// The cluster's time jumped, was set back, or was found to be ahead of the voters' clocks.
+	AuditRecord_KIND_TIME_CHANGE AuditRecord_Kind = 12
 )
 
 // Enum value maps for AuditRecord_Kind.
@@ -72,6 +74,7 @@ var (
 		9:  "KIND_EXPORT",
 		10: "KIND_BACKUP",
 		11: "KIND_CREDENTIAL",
+		12: "KIND_TIME_CHANGE",
 	}
 	AuditRecord_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":   0,
@@ -86,6 +89,7 @@ var (
 		"KIND_EXPORT":        9,
 		"KIND_BACKUP":        10,
 		"KIND_CREDENTIAL":    11,
+		"KIND_TIME_CHANGE":   12,
 	}
 )
 
@@ -368,7 +372,9 @@ type AuditRecord struct {
 	// revision.
 	TokenAfter string `protobuf:"bytes,21,opt,name=token_after,json=tokenAfter,proto3" json:"token_after,omitempty"`
 	// The change of a keys file.
-	KeysFile      *KeysFileChange `protobuf:"bytes,16,opt,name=keys_file,json=keysFile,proto3" json:"keys_file,omitempty"`
+	KeysFile *KeysFileChange `protobuf:"bytes,16,opt,name=keys_file,json=keysFile,proto3" json:"keys_file,omitempty"`
+	// A description of the change of the cluster's time.
+	TimeChange    string `protobuf:"bytes,17,opt,name=time_change,json=timeChange,proto3" json:"time_change,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -541,6 +547,13 @@ func (x *AuditRecord) GetKeysFile() *KeysFileChange {
 		return x.KeysFile
 	}
 	return nil
+}
+
+func (x *AuditRecord) GetTimeChange() string {
+	if x != nil {
+		return x.TimeChange
+	}
+	return ""
 }
 
 // KeysFileChange describes a change of the keys file of one node.
@@ -722,7 +735,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x03(\v2\x15.pemba.v1.AuditRecordR\arecords\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\x12\x1a\n" +
-	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xb0\a\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xe7\a\n" +
 	"\vAuditRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.pemba.v1.AuditRecord.KindR\x04kind\x12.\n" +
@@ -747,7 +760,9 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\ftoken_before\x18\x14 \x01(\tR\vtokenBefore\x12\x1f\n" +
 	"\vtoken_after\x18\x15 \x01(\tR\n" +
 	"tokenAfter\x125\n" +
-	"\tkeys_file\x18\x10 \x01(\v2\x18.pemba.v1.KeysFileChangeR\bkeysFile\"\xed\x01\n" +
+	"\tkeys_file\x18\x10 \x01(\v2\x18.pemba.v1.KeysFileChangeR\bkeysFile\x12\x1f\n" +
+	"\vtime_change\x18\x11 \x01(\tR\n" +
+	"timeChange\"\x83\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -762,7 +777,8 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\vKIND_EXPORT\x10\t\x12\x0f\n" +
 	"\vKIND_BACKUP\x10\n" +
 	"\x12\x13\n" +
-	"\x0fKIND_CREDENTIAL\x10\v\"C\n" +
+	"\x0fKIND_CREDENTIAL\x10\v\x12\x14\n" +
+	"\x10KIND_TIME_CHANGE\x10\f\"C\n" +
 	"\x0eKeysFileChange\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"\xd3\x01\n" +

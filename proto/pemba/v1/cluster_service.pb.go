@@ -1810,6 +1810,200 @@ func (x *DiagnoseResponse) GetData() []byte {
 	return nil
 }
 
+// ResetTimeRequest asks what a reset of the time would do, or confirms the reset.
+type ResetTimeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The field "ahead" of an earlier response. If it is set, the time is set back, provided that it is
+	// still that far ahead. Otherwise nothing changes.
+	Confirm       *durationpb.Duration `protobuf:"bytes,1,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetTimeRequest) Reset() {
+	*x = ResetTimeRequest{}
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetTimeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetTimeRequest) ProtoMessage() {}
+
+func (x *ResetTimeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetTimeRequest.ProtoReflect.Descriptor instead.
+func (*ResetTimeRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ResetTimeRequest) GetConfirm() *durationpb.Duration {
+	if x != nil {
+		return x.Confirm
+	}
+	return nil
+}
+
+// ResetTimeResponse describes a reset of the time, as of just before the reset.
+type ResetTimeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster's time.
+	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// How far the time is ahead of the voters' clocks. If it is zero, there is nothing to reset.
+	Ahead *durationpb.Duration `protobuf:"bytes,2,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	// True if expired data may already have been deleted. The reset then ends all IAM tokens and logins.
+	// Otherwise it ends only those that were issued while the time was ahead.
+	Late bool `protobuf:"varint,3,opt,name=late,proto3" json:"late,omitempty"`
+	// What counts as expired, and is valid again after the reset.
+	Revived       []*Revived `protobuf:"bytes,4,rep,name=revived,proto3" json:"revived,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetTimeResponse) Reset() {
+	*x = ResetTimeResponse{}
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetTimeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetTimeResponse) ProtoMessage() {}
+
+func (x *ResetTimeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetTimeResponse.ProtoReflect.Descriptor instead.
+func (*ResetTimeResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ResetTimeResponse) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *ResetTimeResponse) GetAhead() *durationpb.Duration {
+	if x != nil {
+		return x.Ahead
+	}
+	return nil
+}
+
+func (x *ResetTimeResponse) GetLate() bool {
+	if x != nil {
+		return x.Late
+	}
+	return false
+}
+
+func (x *ResetTimeResponse) GetRevived() []*Revived {
+	if x != nil {
+		return x.Revived
+	}
+	return nil
+}
+
+// Revived counts the things of one kind that a reset of the time makes valid again.
+type Revived struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the tenant. The IAM's data is in "_iam".
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// What is counted, such as "tuples of document#viewer" or "API keys".
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// How many there are.
+	Count uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// True if counting stopped early, so that there may be more.
+	Partial       bool `protobuf:"varint,4,opt,name=partial,proto3" json:"partial,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Revived) Reset() {
+	*x = Revived{}
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Revived) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Revived) ProtoMessage() {}
+
+func (x *Revived) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Revived.ProtoReflect.Descriptor instead.
+func (*Revived) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Revived) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *Revived) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Revived) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Revived) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
 var File_pemba_v1_cluster_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_cluster_service_proto_rawDesc = "" +
@@ -1936,7 +2130,19 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"diagnostic\x125\n" +
 	"\bduration\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bduration\"&\n" +
 	"\x10DiagnoseResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data*\x8a\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"G\n" +
+	"\x10ResetTimeRequest\x123\n" +
+	"\aconfirm\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\aconfirm\"\xb5\x01\n" +
+	"\x11ResetTimeResponse\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12/\n" +
+	"\x05ahead\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05ahead\x12\x12\n" +
+	"\x04late\x18\x03 \x01(\bR\x04late\x12+\n" +
+	"\arevived\x18\x04 \x03(\v2\x11.pemba.v1.RevivedR\arevived\"e\n" +
+	"\aRevived\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x18\n" +
+	"\apartial\x18\x04 \x01(\bR\apartial*\x8a\x01\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13NODE_STATE_FOLLOWER\x10\x01\x12\x18\n" +
@@ -1950,7 +2156,7 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x12DIAGNOSTIC_METRICS\x10\x02\x12 \n" +
 	"\x1cDIAGNOSTIC_GOROUTINE_PROFILE\x10\x03\x12\x1b\n" +
 	"\x17DIAGNOSTIC_HEAP_PROFILE\x10\x04\x12\x1a\n" +
-	"\x16DIAGNOSTIC_CPU_PROFILE\x10\x052\xd7\x05\n" +
+	"\x16DIAGNOSTIC_CPU_PROFILE\x10\x052\x9d\x06\n" +
 	"\x0eClusterService\x12;\n" +
 	"\x06Status\x12\x17.pemba.v1.StatusRequest\x1a\x18.pemba.v1.StatusResponse\x12A\n" +
 	"\bDiscover\x12\x19.pemba.v1.DiscoverRequest\x1a\x1a.pemba.v1.DiscoverResponse\x12>\n" +
@@ -1963,7 +2169,8 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x12TransferLeadership\x12#.pemba.v1.TransferLeadershipRequest\x1a$.pemba.v1.TransferLeadershipResponse\x12=\n" +
 	"\x06Backup\x12\x17.pemba.v1.BackupRequest\x1a\x18.pemba.v1.BackupResponse0\x01\x12D\n" +
 	"\tHoldLevel\x12\x1a.pemba.v1.HoldLevelRequest\x1a\x1b.pemba.v1.HoldLevelResponse\x12A\n" +
-	"\bDiagnose\x12\x19.pemba.v1.DiagnoseRequest\x1a\x1a.pemba.v1.DiagnoseResponseB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
+	"\bDiagnose\x12\x19.pemba.v1.DiagnoseRequest\x1a\x1a.pemba.v1.DiagnoseResponse\x12D\n" +
+	"\tResetTime\x12\x1a.pemba.v1.ResetTimeRequest\x1a\x1b.pemba.v1.ResetTimeResponseB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
 	file_pemba_v1_cluster_service_proto_rawDescOnce sync.Once
@@ -1978,7 +2185,7 @@ func file_pemba_v1_cluster_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_pemba_v1_cluster_service_proto_goTypes = []any{
 	(NodeState)(0),                     // 0: pemba.v1.NodeState
 	(Diagnostic)(0),                    // 1: pemba.v1.Diagnostic
@@ -2006,47 +2213,56 @@ var file_pemba_v1_cluster_service_proto_goTypes = []any{
 	(*HoldLevelResponse)(nil),          // 23: pemba.v1.HoldLevelResponse
 	(*DiagnoseRequest)(nil),            // 24: pemba.v1.DiagnoseRequest
 	(*DiagnoseResponse)(nil),           // 25: pemba.v1.DiagnoseResponse
-	(*durationpb.Duration)(nil),        // 26: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),      // 27: google.protobuf.Timestamp
+	(*ResetTimeRequest)(nil),           // 26: pemba.v1.ResetTimeRequest
+	(*ResetTimeResponse)(nil),          // 27: pemba.v1.ResetTimeResponse
+	(*Revived)(nil),                    // 28: pemba.v1.Revived
+	(*durationpb.Duration)(nil),        // 29: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),      // 30: google.protobuf.Timestamp
 }
 var file_pemba_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.v1.StatusResponse.state:type_name -> pemba.v1.NodeState
-	26, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
+	29, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
 	7,  // 2: pemba.v1.StatusResponse.members:type_name -> pemba.v1.Member
 	6,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
 	5,  // 4: pemba.v1.StatusResponse.backup:type_name -> pemba.v1.BackupStatus
 	4,  // 5: pemba.v1.StatusResponse.alarms:type_name -> pemba.v1.Alarm
-	27, // 6: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
+	30, // 6: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
 	0,  // 7: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
-	26, // 8: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
+	29, // 8: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
 	4,  // 9: pemba.v1.NodeStatus.alarms:type_name -> pemba.v1.Alarm
 	1,  // 10: pemba.v1.DiagnoseRequest.diagnostic:type_name -> pemba.v1.Diagnostic
-	26, // 11: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
-	2,  // 12: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
-	8,  // 13: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
-	10, // 14: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
-	12, // 15: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
-	14, // 16: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
-	16, // 17: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
-	18, // 18: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
-	20, // 19: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
-	22, // 20: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
-	24, // 21: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
-	3,  // 22: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
-	9,  // 23: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
-	11, // 24: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
-	13, // 25: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
-	15, // 26: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
-	17, // 27: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
-	19, // 28: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
-	21, // 29: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
-	23, // 30: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
-	25, // 31: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
-	22, // [22:32] is the sub-list for method output_type
-	12, // [12:22] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	29, // 11: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
+	29, // 12: pemba.v1.ResetTimeRequest.confirm:type_name -> google.protobuf.Duration
+	30, // 13: pemba.v1.ResetTimeResponse.time:type_name -> google.protobuf.Timestamp
+	29, // 14: pemba.v1.ResetTimeResponse.ahead:type_name -> google.protobuf.Duration
+	28, // 15: pemba.v1.ResetTimeResponse.revived:type_name -> pemba.v1.Revived
+	2,  // 16: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
+	8,  // 17: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
+	10, // 18: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
+	12, // 19: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
+	14, // 20: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
+	16, // 21: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
+	18, // 22: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
+	20, // 23: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
+	22, // 24: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
+	24, // 25: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
+	26, // 26: pemba.v1.ClusterService.ResetTime:input_type -> pemba.v1.ResetTimeRequest
+	3,  // 27: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
+	9,  // 28: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
+	11, // 29: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
+	13, // 30: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
+	15, // 31: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
+	17, // 32: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
+	19, // 33: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
+	21, // 34: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
+	23, // 35: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
+	25, // 36: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
+	27, // 37: pemba.v1.ClusterService.ResetTime:output_type -> pemba.v1.ResetTimeResponse
+	27, // [27:38] is the sub-list for method output_type
+	16, // [16:27] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_cluster_service_proto_init() }
@@ -2060,7 +2276,7 @@ func file_pemba_v1_cluster_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_cluster_service_proto_rawDesc), len(file_pemba_v1_cluster_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -29,6 +29,7 @@ const (
 	ClusterService_Backup_FullMethodName             = "/pemba.v1.ClusterService/Backup"
 	ClusterService_HoldLevel_FullMethodName          = "/pemba.v1.ClusterService/HoldLevel"
 	ClusterService_Diagnose_FullMethodName           = "/pemba.v1.ClusterService/Diagnose"
+	ClusterService_ResetTime_FullMethodName          = "/pemba.v1.ClusterService/ResetTime"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -63,6 +64,9 @@ type ClusterServiceClient interface {
 	// Diagnose returns the settings, the metrics or a profile of this node. The result contains no
 	// tuples, no IDs from requests and no secrets. It works even if the node is not ready.
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
+	// ResetTime sets the cluster's time back to the clocks of a majority of the voters, after it has
+	// followed clocks that were ahead. Without "confirm", it only says what that would revive.
+	ResetTime(ctx context.Context, in *ResetTimeRequest, opts ...grpc.CallOption) (*ResetTimeResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -182,6 +186,16 @@ func (c *clusterServiceClient) Diagnose(ctx context.Context, in *DiagnoseRequest
 	return out, nil
 }
 
+func (c *clusterServiceClient) ResetTime(ctx context.Context, in *ResetTimeRequest, opts ...grpc.CallOption) (*ResetTimeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResetTimeResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ResetTime_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -214,6 +228,9 @@ type ClusterServiceServer interface {
 	// Diagnose returns the settings, the metrics or a profile of this node. The result contains no
 	// tuples, no IDs from requests and no secrets. It works even if the node is not ready.
 	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
+	// ResetTime sets the cluster's time back to the clocks of a majority of the voters, after it has
+	// followed clocks that were ahead. Without "confirm", it only says what that would revive.
+	ResetTime(context.Context, *ResetTimeRequest) (*ResetTimeResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -253,6 +270,9 @@ func (UnimplementedClusterServiceServer) HoldLevel(context.Context, *HoldLevelRe
 }
 func (UnimplementedClusterServiceServer) Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Diagnose not implemented")
+}
+func (UnimplementedClusterServiceServer) ResetTime(context.Context, *ResetTimeRequest) (*ResetTimeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResetTime not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -448,6 +468,24 @@ func _ClusterService_Diagnose_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_ResetTime_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResetTimeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ResetTime(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ResetTime_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ResetTime(ctx, req.(*ResetTimeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -490,6 +528,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Diagnose",
 			Handler:    _ClusterService_Diagnose_Handler,
+		},
+		{
+			MethodName: "ResetTime",
+			Handler:    _ClusterService_ResetTime_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

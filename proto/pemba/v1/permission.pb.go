@@ -2872,8 +2872,7 @@ type CheckResponse struct {
 	Work *Work `protobuf:"bytes,3,opt,name=work,proto3" json:"work,omitempty"`
 	// Token of the revision that was read.
 	Token string `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
-	// The time for which expiries were evaluated: the node's clock or the time of the
-	// newest write, whichever is later.
+	// The time for which expiries were evaluated, which is the cluster's time.
 	DecisionTime  *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=decision_time,json=decisionTime,proto3" json:"decision_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -218,6 +218,10 @@ func recordText(record *audit.Record) string {
 	if r.Address != "" {
 		b.WriteString(" from " + r.Address)
 	}
+	if r.Kind == audit.TimeChange {
+		fmt.Fprintf(&b, ": %s, revision %d\n", r.Message, r.Revision)
+		return b.String()
+	}
 	fmt.Fprintf(&b, ": %s %s, revision %d\n", kindTexts[r.Kind], r.Tenant, r.Revision)
 	if r.TokenAfter != "" {
 		fmt.Fprintf(&b, "  tokens %s %s\n", r.TokenBefore, r.TokenAfter)
@@ -252,6 +256,7 @@ var recordKinds = map[pb.AuditRecord_Kind]audit.Kind{
 	pb.AuditRecord_KIND_CREATE_TENANT: audit.CreateTenant,
 	pb.AuditRecord_KIND_DELETE_TENANT: audit.DeleteTenant,
 	pb.AuditRecord_KIND_RECOVER:       audit.Recover,
+	pb.AuditRecord_KIND_TIME_CHANGE:   audit.TimeChange,
 	pb.AuditRecord_KIND_REFUSED:       audit.Refused,
 	pb.AuditRecord_KIND_GAP:           audit.Gap,
 	pb.AuditRecord_KIND_REPLICATE:     audit.Replica,
@@ -266,7 +271,7 @@ func recordFrom(p *pb.AuditRecord) audit.Record {
 	r := audit.Record{
 		ID: p.GetId(), Kind: recordKinds[p.GetKind()], Time: p.GetTime().AsTime(), Revision: p.GetRevision(), Tenant: p.GetTenant(), Caller: p.GetCaller(),
 		Address: p.GetAddress(), RequestID: p.GetRequestId(), Records: p.GetRecordKeys(), Schema: p.GetSchema(), Event: p.GetEvent(), After: p.GetAfterRevision(),
-		TokenBefore: p.GetTokenBefore(), TokenAfter: p.GetTokenAfter(),
+		TokenBefore: p.GetTokenBefore(), TokenAfter: p.GetTokenAfter(), Message: p.GetTimeChange(),
 	}
 	for _, t := range p.GetDeleted() {
 		r.Deleted = append(r.Deleted, cli.TupleFrom(t).String())

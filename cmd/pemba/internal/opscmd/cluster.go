@@ -22,7 +22,7 @@ func NewClusterCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("cluster", "Show the state of the cluster and change its members")
 	cmd.AddCommand(newClusterStatusCommand(env))
 	cmd.AddCommand(newClusterChangeCommands(env)...)
-	cmd.AddCommand(newUpgradeCheckCommand(env), newHoldLevelCommand(env))
+	cmd.AddCommand(newUpgradeCheckCommand(env), newHoldLevelCommand(env), newResetTimeCommand(env))
 	cmd.AddCommand(newClusterRecoverCommand(env.IO))
 	return cmd
 }

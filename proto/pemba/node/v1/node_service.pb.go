@@ -1646,7 +1646,11 @@ type StatusResponse struct {
 	// Version number of its built-in role catalogue, or 0 if it is not reported.
 	RoleCatalogue int32 `protobuf:"varint,18,opt,name=role_catalogue,json=roleCatalogue,proto3" json:"role_catalogue,omitempty"`
 	// Its active alarms.
-	Alarms        []*Alarm `protobuf:"bytes,19,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	Alarms []*Alarm `protobuf:"bytes,19,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	// Its copy of the cluster's time, in nanoseconds since 1970, or 0 if it does not know the time.
+	Time int64 `protobuf:"varint,30,opt,name=time,proto3" json:"time,omitempty"`
+	// Number of changes of the cluster's time that it has applied.
+	TimeVersion   uint64 `protobuf:"varint,31,opt,name=time_version,json=timeVersion,proto3" json:"time_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1812,6 +1816,20 @@ func (x *StatusResponse) GetAlarms() []*Alarm {
 		return x.Alarms
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetTimeVersion() uint64 {
+	if x != nil {
+		return x.TimeVersion
+	}
+	return 0
 }
 
 // Alarm says that a node is running but unhealthy.
@@ -2396,7 +2414,7 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\n" +
 	"goal_index\x18\x04 \x01(\x04R\tgoalIndex\"\x18\n" +
 	"\x16ReportRollbackResponse\"\x0f\n" +
-	"\rStatusRequest\"\xd1\x04\n" +
+	"\rStatusRequest\"\x88\x05\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
@@ -2418,7 +2436,9 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"memoryUsed\x12!\n" +
 	"\fmemory_limit\x18\x11 \x01(\x03R\vmemoryLimit\x12%\n" +
 	"\x0erole_catalogue\x18\x12 \x01(\x05R\rroleCatalogue\x12,\n" +
-	"\x06alarms\x18\x13 \x03(\v2\x14.pemba.node.v1.AlarmR\x06alarms\"5\n" +
+	"\x06alarms\x18\x13 \x03(\v2\x14.pemba.node.v1.AlarmR\x06alarms\x12\x12\n" +
+	"\x04time\x18\x1e \x01(\x03R\x04time\x12!\n" +
+	"\ftime_version\x18\x1f \x01(\x04R\vtimeVersion\"5\n" +
 	"\x05Alarm\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\"%\n" +

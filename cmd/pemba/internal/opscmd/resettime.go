@@ -1,0 +1,111 @@
+package opscmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// resetTimeOptions holds the flags of "cluster reset-time".
+type resetTimeOptions struct {
+	yes    bool
+	dryRun bool
+}
+
+func newResetTimeCommand(env *cli.Env) *cobra.Command {
+	var o resetTimeOptions
+	cmd := env.ClusterCommand(&cobra.Command{
+		Use:   "reset-time",
+		Short: "Set the cluster's time back after clocks were ahead",
+		Long: `Set the cluster's time back to the clocks of a majority of the voters. Run the command
+if "pemba cluster status" shows the alarm time_ahead, and you have checked that the clocks are right.
+
+The command first shows what counts as expired now and would be valid again, and asks for
+confirmation. If the clocks are wrong, the reset revives access that has really ended. IAM tokens
+and logins that were issued while the time was ahead end. The audit trail records the reset.`,
+		Example: `  pemba cluster reset-time --dry-run
+  pemba cluster reset-time --yes`,
+		Args: cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		return resetTime(ctx, env.IO, s, o)
+	})
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show what would happen, and change nothing")
+	return cmd
+}
+
+func resetTime(ctx context.Context, stdio *cli.IO, s *cli.Servers, o resetTimeOptions) error {
+	plan, err := changeMembers(ctx, s, pb.ClusterServiceClient.ResetTime, &pb.ResetTimeRequest{})
+	if err != nil {
+		return err
+	}
+	ahead := plan.GetAhead().AsDuration()
+	resets := ahead > 0 && !o.dryRun
+	if !stdio.JSON {
+		printTimeReset(stdio.Out, plan)
+	} else if resets && !o.yes {
+		printTimeReset(stdio.Err, plan)
+	}
+	if resets && !o.yes {
+		if err := stdio.Confirm(ctx, "Set the time back? [y/N] "); err != nil {
+			return err
+		}
+	}
+	if resets {
+		if _, err := changeMembers(ctx, s, pb.ClusterServiceClient.ResetTime, &pb.ResetTimeRequest{Confirm: plan.GetAhead()}); err != nil {
+			return err
+		}
+	}
+	if stdio.JSON {
+		return printTimeResetJSON(stdio.Out, plan, resets)
+	}
+	if resets {
+		fmt.Fprintf(stdio.Out, "the time was set back by %v\n", ahead.Round(time.Second))
+	}
+	return nil
+}
+
+// printTimeReset says what a reset of the time would do.
+func printTimeReset(w io.Writer, plan *pb.ResetTimeResponse) {
+	now, ahead := plan.GetTime().AsTime(), plan.GetAhead().AsDuration()
+	if ahead == 0 {
+		fmt.Fprintln(w, "the cluster's time is not ahead of the voters' clocks, so there is nothing to reset")
+		return
+	}
+	fmt.Fprintf(w, "The cluster's time is %s, which is %v ahead of the voters' clocks (%s).\n",
+		now.Format(time.RFC3339), ahead.Round(time.Second), now.Add(-ahead).Format(time.RFC3339))
+	if len(plan.GetRevived()) == 0 {
+		fmt.Fprintln(w, "No stored tuple, key or login expires between these times.")
+	} else {
+		fmt.Fprintln(w, "These count as expired now, and would be valid again:")
+	}
+	for _, r := range plan.GetRevived() {
+		count := fmt.Sprint(r.GetCount())
+		if r.GetPartial() {
+			count = "at least " + count
+		}
+		fmt.Fprintf(w, "  %s in tenant %s: %s\n", r.GetKind(), r.GetTenant(), count)
+	}
+	if plan.GetLate() {
+		fmt.Fprintln(w, "Expired tuples may already have been deleted, and do not come back; the audit trail lists them. All IAM tokens and logins would end.")
+	} else {
+		fmt.Fprintln(w, "IAM tokens from before the jump would be valid until they really expire. Tokens and logins that were issued since would end.")
+	}
+}
+
+func printTimeResetJSON(w io.Writer, plan *pb.ResetTimeResponse, isReset bool) error {
+	revived := []map[string]any{}
+	for _, r := range plan.GetRevived() {
+		revived = append(revived, map[string]any{"tenant": r.GetTenant(), "kind": r.GetKind(), "count": r.GetCount(), "partial": r.GetPartial()})
+	}
+	return cli.PrintJSON(w, map[string]any{
+		"time": plan.GetTime().AsTime().Format(time.RFC3339), "ahead_seconds": plan.GetAhead().AsDuration().Round(time.Second).Seconds(),
+		"late": plan.GetLate(), "revived": revived, "reset": isReset,
+	})
+}

@@ -1,0 +1,54 @@
+package audit
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/store"
+)
+
+func TestRead_FindsRecordsBehindAJump(t *testing.T) {
+	const year = int64(365 * 24 * time.Hour)
+	var now atomic.Int64
+	trail := open(t, t.TempDir(), Options{Now: func() time.Time { return time.Unix(0, now.Load()) }})
+	defer closed(t, trail)
+	write(t, trail, 1)
+	now.Store(year)
+	jump := &store.Command{Kind: store.KindTime, TimeChange: store.TimeChange{Kind: store.TimeJump, By: time.Duration(year)}}
+	trail.Changed(&store.Effect{Revision: 2, Incarnation: 1, Time: year, Command: jump})
+	trail.Applied(2, 2e9)
+	trail.Refused(Refusal{Reason: "during"})
+	trail.SetCorrections([]store.Correction{{From: year, To: 2e9}})
+	write(t, trail, 3)
+	now.Store(35e8)
+	trail.Refused(Refusal{Reason: "after"})
+
+	isChange := func(r *Record) bool { return r.Kind != Refused }
+	isRefusal := func(r *Record) bool { return r.Kind == Refused }
+	until := time.Unix(4, 0)
+	for _, tc := range []struct {
+		query Query
+		want  string
+	}{
+		{Query{Until: until, Match: isChange}, "1 3"},
+		{Query{Until: until, Match: isChange, NewestFirst: true}, "3 1"},
+		{Query{Until: until, Match: isRefusal}, "after×1"},
+		{Query{Match: isRefusal, NewestFirst: true}, "after×1 during×1"},
+		{Query{Match: func(r *Record) bool { return r.Kind == TimeChange && r.Message == jump.TimeChange.String() }}, "2"},
+	} {
+		if got := read(t, trail, tc.query, nil); got != tc.want {
+			t.Errorf("%+v: got %q, want %q", tc.query, got, tc.want)
+		}
+	}
+}
+
+func TestLog_SegmentOfAJumpExpiresWithTheNext(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	for next, want := range map[time.Duration]bool{time.Minute: false, 2 * time.Hour: true} {
+		l := &log{Options: Options{Keep: time.Hour}, segments: []*segment{{last: now.AddDate(1, 0, 0)}, {last: now.Add(-next)}}}
+		if got := l.isOldestExpired(now); got != want {
+			t.Errorf("the next segment is %v old: got expired %v, want %v", next, got, want)
+		}
+	}
+}

@@ -1,0 +1,131 @@
+package authz
+
+import (
+	"bytes"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A timedWorld is a world whose monotonic clock stands still, and whose wall clock the test sets.
+type timedWorld struct {
+	*world
+	wall atomic.Int64
+}
+
+// newTimedWorld returns a world at noon, in which ann may view two documents until 12:30.
+func newTimedWorld(t *testing.T) *timedWorld {
+	w := &timedWorld{}
+	w.wall.Store(time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC).UnixNano())
+	w.world = newWorldOf(t, cluster.Config{Now: w.wall.Load, Mono: func() int64 { return 0 }})
+	w.touch("doc:a#viewer@user:ann[expiration:2030-01-01T12:30:00Z]", "doc:b#viewer@user:ann[expiration:2030-01-01T12:30:00Z]")
+	return w
+}
+
+// restartAhead moves the time an hour ahead, as a restart with a wrong clock does. The wall clock stays right.
+func (w *timedWorld) restartAhead() {
+	w.t.Helper()
+	for {
+		clock, _ := w.node.Store().Clock()
+		change := store.TimeChange{Kind: store.TimeRestart, By: time.Hour, Version: clock.Version}
+		out, err := w.node.Propose(w.t.Context(), store.Command{Kind: store.KindTime, TimeChange: change})
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		if out.Code == store.OK {
+			return
+		}
+	}
+}
+
+// reset takes restartAhead back. It retries, because the node may record at any moment that the time is ahead.
+func (w *timedWorld) reset() {
+	w.t.Helper()
+	if w.ResetTime(w.t.Context(), ann, time.Hour) == nil {
+		return
+	}
+	if err := w.ResetTime(w.t.Context(), ann, time.Hour); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func TestTime_ReadsIgnoreTheWallClock(t *testing.T) {
+	w := newTimedWorld(t)
+	w.wall.Add(int64(time.Hour))
+	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "allowed" {
+		t.Errorf("got %s with a clock that is ahead, want allowed", got)
+	}
+}
+
+func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
+	w := newTimedWorld(t)
+	w.touch("doc:c#viewer@user:ann[expiration:2030-01-01T11:59:00Z]", "doc:d#viewer@user:bob", "doc:e#viewer@user:bob")
+	w.restartAhead()
+	// The cache now holds a denial.
+	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "denied" {
+		t.Fatalf("got %s during the jump, want denied", got)
+	}
+	w.checker.Wait()
+	request := ListObjectsRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "bob"}, Limit: 1}
+	list, err := w.ListObjects(t.Context(), request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := list.Each(t.Context(), func(Listed) bool { return true }); err != nil {
+		t.Fatal(err)
+	}
+	capture, err := w.node.Store().CaptureReplica(DefaultTenant, 0, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	onlyExpired := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a"}, Expired: true}
+	if done, reason := deleteBy(t, w.Service, onlyExpired); done.Deleted != 0 || reason != "" {
+		t.Errorf("deleting expired tuples: got %d and %q, want none and no error", done.Deleted, reason)
+	}
+	onlyLive := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "b"}, SkipExpired: true}
+	if done, reason := deleteBy(t, w.Service, onlyLive); done.Deleted != 1 {
+		t.Errorf("deleting unexpired tuples: got %d and %q, want the one that may become valid again", done.Deleted, reason)
+	}
+
+	plan, err := w.PlanTimeReset(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := TimeReset{Time: plan.Time, Ahead: time.Hour, Revived: []Revived{{Tenant: DefaultTenant, Kind: "tuples of doc#viewer", Count: 1}}}
+	if diff := cmp.Diff(want, plan); diff != "" {
+		t.Error(diff)
+	}
+	w.reset()
+	for object, want := range map[string]string{"doc:a": "allowed", "doc:c": "denied"} {
+		if got := w.decide(ask(object, "view", "user:ann")); got != want {
+			t.Errorf("%s: got %s after the reset, want %s", object, got, want)
+		}
+	}
+	request.Cursor = list.Cursor()
+	if _, err := w.ListObjects(t.Context(), request); reasonOf(t, err) != "CURSOR_TOO_OLD" {
+		t.Errorf("a cursor from the jump: got %v, want CURSOR_TOO_OLD", err)
+	}
+
+	// A replica that was loaded during the jump takes its time from the next ping alone.
+	var snapshot bytes.Buffer
+	if _, err := capture.WriteTo(&snapshot); err != nil {
+		t.Fatal(err)
+	}
+	replica := store.New(store.Options{})
+	if err := replica.Restore(&snapshot); err != nil {
+		t.Fatal(err)
+	}
+	stream := w.openReplica(ReplicaRequest{})
+	stream.Ping(1)
+	stream.load(t)
+	part := stream.next(t, func(p ReplicaPart) bool { return p.Ping == 1 })
+	if got := max(part.Time, replica.Time()); got != w.wall.Load() {
+		t.Errorf("the replica's time is %v ahead, want 0", time.Duration(got-w.wall.Load()))
+	}
+}

@@ -1,0 +1,159 @@
+package iam
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// timedStaff is a staff whose node can tell a jump of its clock from the passing of time.
+type timedStaff struct {
+	*staff
+	mono atomic.Int64
+}
+
+const testJump = 48 * time.Hour
+
+func newTimedStaff(t *testing.T) *timedStaff {
+	w := &timedStaff{}
+	s := newEmptyIAMWith(t, cluster.Config{Mono: w.mono.Load})
+	s.found()
+	w.staff = &staff{s, s.newFederation(Federation{CreateUsers: true}), oidctest.NewProvider(t)}
+	s.done(s.SetProvider(t.Context(), s.owner, w.ID, w.provider("")))
+	return w
+}
+
+// changeTime changes the cluster's time by testJump. It retries if the node has changed the record itself.
+func (w *timedStaff) changeTime(kind store.TimeChangeKind) {
+	w.t.Helper()
+	for {
+		clock, _ := w.node.Store().Clock()
+		change := store.TimeChange{Kind: kind, By: testJump, Version: clock.Version}
+		out, err := w.node.Propose(w.t.Context(), store.Command{Kind: store.KindTime, TimeChange: change})
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		if out.Code == store.OK {
+			return
+		}
+	}
+}
+
+// jump moves the clock and the cluster's time ahead, as a restart with a wrong clock does.
+func (w *timedStaff) jump() {
+	w.clock.Add(int64(testJump))
+	w.changeTime(store.TimeRestart)
+	w.pass(0)
+	w.renew()
+}
+
+func (w *timedStaff) reset() {
+	w.clock.Add(-int64(testJump))
+	w.changeTime(store.TimeReset)
+	w.renew()
+}
+
+// run lets time really pass. The wall clock moves first, because the node waits before it follows it.
+func (w *timedStaff) run(d time.Duration) {
+	w.clock.Add(int64(d))
+	w.mono.Add(int64(d))
+	w.pass(0)
+}
+
+func TestTimeReset_RevivesOnlyWhatWasValid(t *testing.T) {
+	w := newTimedStaff(t)
+	kept, revokedBefore, revokedDuring, loggedOut := w.signIn("ann"), w.signIn("bob"), w.signIn("cy"), w.signIn("dee")
+	dee, err := w.whoIs(loggedOut.Token)
+	if err != nil {
+		t.Fatal(err)
+	}
+	revoke := func(s *Session) {
+		if _, _, err := w.RevokeToken(t.Context(), &Call{}, s.Token); err != nil {
+			t.Fatal(err)
+		}
+	}
+	revoke(revokedBefore)
+	if _, _, err := w.CreateAPIKey(t.Context(), w.owner, APIKey{AccountID: w.AccountID, ExpiresAt: w.clock.Load() + int64(time.Hour)}); err != nil {
+		t.Fatal(err)
+	}
+	folder := w.newFolder("later")
+	if _, err := w.DeleteFolder(t.Context(), w.owner, folder.ID, w.clock.Load()+int64(time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+
+	w.run(time.Minute)
+	w.jump()
+	revoke(revokedDuring)
+	w.done(w.RevokeLogins(t.Context(), w.owner, LoginFilter{UserID: dee.ID}))
+	w.clock.Add(-int64(testJump))
+	plan, err := w.tenant.PlanTimeReset(t.Context())
+	want := []authz.Revived{{Tenant: Tenant, Kind: "API keys", Count: 1}, {Tenant: Tenant, Kind: "logins", Count: 3}}
+	if diff := cmp.Diff(want, plan.Revived); err != nil || diff != "" {
+		t.Errorf("got the error %v and this difference, want neither: %s", err, diff)
+	}
+	w.clock.Add(int64(testJump))
+
+	w.reset()
+	if w.hasEnded(kept) || !w.hasEnded(loggedOut) {
+		t.Error("want only the login that was not revoked to work again")
+	}
+	for _, s := range []*Session{revokedBefore, revokedDuring} {
+		_, err := w.whoIs(s.Token)
+		w.refuses("TOKEN_REVOKED", err)
+	}
+	if f, err := w.Folder(t.Context(), w.owner, folder.ID); err != nil || f.Status != PendingDeletion {
+		t.Errorf("got %+v and %v, want a folder whose deletion is still pending", f, err)
+	}
+}
+
+func TestTimeReset_VoidsTheCredentialsOfTheJump(t *testing.T) {
+	w := newTimedStaff(t)
+	w.jump()
+	session := w.signIn("ann")
+	key := w.newEphemeralKey(w.owner, EphemeralKeyRequest{})
+	// Changing the maximum age ends the logins before a time, which is now in the future.
+	update := FederationUpdate{Federation{ID: w.ID, SAML: SAMLSettings{CookieMaxAge: int64(time.Hour)}}, []string{FieldCookieMaxAge}}
+	w.done(w.UpdateFederation(t.Context(), w.owner, update))
+	if _, err := w.signer(w.sign(key.ID, key.Secret, key.SessionToken)); err != nil || w.hasEnded(session) {
+		t.Fatalf("the credentials do not work during the jump: %v", err)
+	}
+	w.reset()
+	if w.hasEnded(w.signIn("bob")) {
+		t.Error("a login from after the reset has ended, want it to work")
+	}
+	for _, wait := range []time.Duration{0, testJump} {
+		w.run(wait)
+		_, err := w.signer(w.sign(key.ID, key.Secret, key.SessionToken))
+		w.refuses("TOKEN_EXPIRED", err)
+		if !w.hasEnded(session) {
+			t.Errorf("a login from the jump works %v after the reset, want it to have ended", wait)
+		}
+	}
+}
+
+func TestTimeReset_AfterTheWaitVoidsAllTokens(t *testing.T) {
+	w := newTimedStaff(t)
+	token := w.owner.Token
+	if _, _, err := w.RevokeToken(t.Context(), &Call{}, token); err != nil {
+		t.Fatal(err)
+	}
+	w.jump()
+	// Maintenance deletes the revocation.
+	w.run(store.JumpWait)
+	w.reset()
+	_, err := w.whoIs(token)
+	w.refuses("TOKEN_EXPIRED", err)
+
+	w.pass(0)
+	var progress maintenanceRecord
+	if _, err := load(w.now(), maintenanceKey, &progress); err != nil || progress.Hour > lastExpiredHour(w.clock.Load()) {
+		t.Errorf("maintenance is at hour %d (%v), want at most %d", progress.Hour, err, lastExpiredHour(w.clock.Load()))
+	}
+}
