@@ -50,7 +50,8 @@ const (
 	// Change or split it as the message says.
 	ReasonInvalidWrite Reason = "INVALID_WRITE"
 	// ReasonTooLarge has the code INVALID_ARGUMENT. The write or the schema does not fit into one
-	// command. Send fewer or smaller tuples at a time, or shorten the schema.
+	// command, or the schema needs too much memory. Send fewer or smaller tuples at a time, or
+	// shorten the schema.
 	ReasonTooLarge Reason = "TOO_LARGE"
 	// ReasonBroadFilter has the code INVALID_ARGUMENT. The filter of a deletion has a type but no
 	// ID. Narrow the filter, or set "all" to confirm it.
@@ -372,8 +373,8 @@ const (
 	// ReasonTooManyBytes has the code RESOURCE_EXHAUSTED. The caller has used up its share of the
 	// node's memory for requests or responses. Send fewer or smaller requests at a time.
 	ReasonTooManyBytes Reason = "TOO_MANY_BYTES"
-	// ReasonOverloaded has the code RESOURCE_EXHAUSTED. Too many writes or expensive requests are
-	// waiting. Send fewer at a time, and try again.
+	// ReasonOverloaded has the code RESOURCE_EXHAUSTED. Too many writes or expensive requests of
+	// the tenant or organization are waiting. Send fewer at a time, and try again.
 	ReasonOverloaded Reason = "OVERLOADED"
 	// ReasonSlowReader has the code RESOURCE_EXHAUSTED. The stream ended because its client read
 	// too slowly. Read faster. For a Watch, the metadata has the token to resume from.

@@ -165,6 +165,13 @@ func NewPlayground(files ...PlaygroundFile) (*Playground, error) {
 	return console.NewPlayground(files...)
 }
 
+// Compiling one schema may take the memory limit divided by schemaMemoryDivisor, or minSchemaMemory bytes
+// if that is more.
+const (
+	schemaMemoryDivisor = 32
+	minSchemaMemory     = 8 << 20
+)
+
 // withDefaults returns c with the defaults of this package in its zero fields.
 func (c Config) withDefaults() Config {
 	c.NodeID = cmp.Or(c.NodeID, "n1")

@@ -341,6 +341,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	service := authz.New(node, checker, authz.Options{
 		StartSpan:           m.spanStarter(node),
 		SchemaCache:         c.SchemaCacheSize,
+		MaxSchemaMemory:     max(minSchemaMemory, c.MemoryLimit/schemaMemoryDivisor),
 		Limits:              graph.Limits{Depth: c.MaxDepth},
 		MaxStaleness:        c.MaxStaleness,
 		ReportAge:           guard.ReportAge,

@@ -54,11 +54,13 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	if err != nil {
 		return nil, err
 	}
-	next, found, err := s.compileStandalone(ctx, r.Source, schema.MaxSource)
+	compiled, err := s.compileStandalone(ctx, r.Source, schema.MaxSource)
 	if err != nil {
 		return nil, err
 	}
-	d := &SchemaDiff{Warnings: warningsOf(found), Token: s.token(v)}
+	defer compiled.release()
+	next := compiled.graph
+	d := &SchemaDiff{Warnings: warningsOf(compiled.warnings), Token: s.token(v)}
 
 	// A tenant without a schema is compared as if its schema were empty.
 	old := &schema.Schema{}

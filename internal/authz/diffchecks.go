@@ -46,10 +46,11 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 	if err != nil {
 		return nil, err
 	}
-	next, _, err := s.compileStandalone(ctx, r.Source, schema.MaxSource)
+	compiled, err := s.compileStandalone(ctx, r.Source, schema.MaxSource)
 	if err != nil {
 		return nil, err
 	}
+	defer compiled.release()
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
 	out := &ChecksDiff{Token: ev.Token}
@@ -67,7 +68,7 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 			q.Subject.ID = UnnamedID
 		}
 		var results [2]BatchResult
-		for j, g := range [...]*graph.Graph{ev.graph, next} {
+		for j, g := range [...]*graph.Graph{ev.graph, compiled.graph} {
 			results[j].Answer, err = g.Check(ctx, ev.view, &graph.Question{
 				Object: q.Object, Permission: q.Permission, Subjects: []tuple.Subject{q.Subject},
 				Context: q.Context, Contextual: r.Contextual[i], Now: ev.Time, Limits: s.opts.Limits, Scheduler: t,

@@ -23,19 +23,27 @@ type Draft struct {
 // ValidateSchema checks the text of a schema without regard to any tenant. Mistakes in the text are
 // reported in Draft.Errors, not as an error.
 func (s *Service) ValidateSchema(ctx context.Context, source string) (*Draft, error) {
-	t, err := s.acquireSlot(ctx)
+	var d *Draft
+	reserved, err := s.withDraftMemory(ctx, func(pause schema.Pauser, reserve reserveFunc) (err error) {
+		d, err = describeDraft(ctx, pause, reserve, source)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	defer t.release()
+	reserved.release()
+	return d, nil
+}
+
+// describeDraft does the work of ValidateSchema. Its error is that of pause or reserve, or the cause of ctx.
+func describeDraft(ctx context.Context, pause schema.Pauser, reserve reserveFunc, source string) (*Draft, error) {
 	d := &Draft{}
-	pause := schema.Pauser(t.pauser(ctx))
-	ast, err := pause.Parse(source, schema.MaxSource)
+	ast, _, err := parse(pause, reserve, source, schema.MaxSource)
 	if err == nil {
 		var found []schema.Warning
 		found, err = pause.Validate(ast)
 		if ctx.Err() != nil {
-			return nil, contextError(context.Cause(ctx))
+			return nil, context.Cause(ctx)
 		}
 		d.Formatted = schema.Print(ast)
 		d.Warnings = warningsOf(found)
@@ -44,7 +52,7 @@ func (s *Service) ValidateSchema(ctx context.Context, source string) (*Draft, er
 		return d, nil
 	}
 	if err != nil {
-		return nil, contextError(err)
+		return nil, err
 	}
 	if fitsInDraft(ast.Definitions) {
 		d.Types = ast.Definitions

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"unsafe"
+	"weak"
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -17,7 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// graphs caches the compiled schemas of tenants and evicts the least recently used.
+// graphs caches the compiled schemas of tenants and evicts them as grapheviction.go describes.
 // Tenants whose schemas have the same text share one graph.
 type graphs struct {
 	// inUse maps the recordID of a schema record to its *tenantSchema.
@@ -30,24 +31,23 @@ type graphs struct {
 	// order holds every *tenantSchema, with the next candidate for eviction first.
 	order list.List
 	texts map[textKey]*schemaText
+	// byTenant holds the elements of order for each tenant that has had any.
+	byTenant map[tenantID][]*tenantSchema
 	// size estimates the memory of order and texts, in bytes.
 	size int64
 }
 
-// These constants estimate the memory of cached schemas. They were measured with the schemas in the
-// examples directory.
-const (
-	// graphBytes is the size of a compiled graph for each byte of its text.
-	graphBytes = 25
-	// tenantBytes is the size of a tenant's entry, without its schema record.
-	tenantBytes = 512
-)
+// tenantBytes is the size of a tenant's entry, without its schema record.
+const tenantBytes = 512
 
 // A tenantSchema is one version of one tenant's schema.
 type tenantSchema struct {
 	// source is the schema record itself, not a copy. See recordID.
 	source []byte
 	text   *schemaText
+	origin schemaOrigin
+	// element is the position of the schema in graphs.order.
+	element *list.Element
 	// used reports that the schema was used since eviction last considered it.
 	used atomic.Bool
 }
@@ -61,12 +61,14 @@ type schemaText struct {
 	done chan struct{} // closed when the next three fields are set
 
 	graph *graph.Graph
-	size  int64
-	err   error
+	// textBytes is the length of the copy of the text that graph refers to.
+	textBytes int64
+	err       error
 
 	// waiters counts the calls of get that wait for done.
 	waiters atomic.Int32
-	tenants int // number of entries in graphs.order; guarded by graphs.mu
+	size    int64 // memory of the graph and its text, in bytes; guarded by graphs.mu
+	tenants int   // number of entries in graphs.order; guarded by graphs.mu
 }
 
 // A textKey identifies the text of a schema, normally by its digest. The schema record of a reserved
@@ -104,9 +106,11 @@ func (s *Service) graphOfText(ctx context.Context, v store.View, source []byte) 
 		return g, nil
 	}
 	key := textKey{table: v.Symbols().TableID()}
+	origin := schemaOrigin{tenant: tenantIDOf(v)}
 	reserved := s.reservedTenant(v.Tenant())
 	if reserved != nil {
 		key.record = recordID(source)
+		_, origin.reservedRevision, _ = v.Record(store.SchemaRecord)
 	} else {
 		key.digest = sha256.Sum256(source)
 	}
@@ -120,14 +124,14 @@ func (s *Service) graphOfText(ctx context.Context, v store.View, source []byte) 
 		t.release()
 	}
 	defer work.Suspend(ctx).Resume(ctx)
-	g, err := s.graphs.get(ctx, source, key, func(isAwaited func() bool) (*graph.Graph, int, error) {
+	g, err := s.graphs.get(ctx, origin, source, key, func(isAwaited func() bool) (*graph.Graph, int, error) {
 		// The compilation serves all requests of the tenant, so it has its own task and no deadline.
-		ctx := context.Background()
 		var t work.Task
+		ctx := work.With(context.Background(), &t)
 		t.Init(s.scheduler, work.Caller{Owner: work.Tenant(v.Tenant()), IsUrgent: isCurrent})
 		t.Begin(ctx)
 		defer t.End()
-		return compileAt(v, reserved, source, func() error {
+		return s.compileAt(ctx, v, reserved, source, func() error {
 			// The schema in force is finished even if nobody waits. Otherwise questions with a short
 			// deadline would never be answered.
 			if !isAwaited() && !s.isCurrentSchema(v, source) {
@@ -169,9 +173,9 @@ func (s *Service) isCurrentSchema(v store.View, source []byte) bool {
 
 // compileAt compiles the schema whose record in v is source, and also returns the length of its
 // text. rt is nil unless the tenant is reserved, in which case rt generates the text.
-func compileAt(v store.View, rt *ReservedTenant, source []byte, pause schema.Pauser) (*graph.Graph, int, error) {
+func (s *Service) compileAt(ctx context.Context, v store.View, rt *ReservedTenant, source []byte, pause schema.Pauser) (*graph.Graph, int, error) {
 	if rt == nil {
-		g, err := compile(pause, string(source), schema.MaxSource, v.Symbols().NewUser(), pause.ValidateStored)
+		g, err := s.compileStored(ctx, v, source, pause)
 		return g, len(source), err
 	}
 	text, err := rt.generateSchema(rt.viewWithoutSchema(v))
@@ -180,6 +184,24 @@ func compileAt(v store.View, rt *ReservedTenant, source []byte, pause schema.Pau
 	}
 	g, err := compileGenerated(pause, text, v.Symbols().NewUser())
 	return g, len(text), err
+}
+
+// compileStored compiles a schema record of v within the budget for stored schemas.
+func (s *Service) compileStored(ctx context.Context, v store.View, source []byte, pause schema.Pauser) (g *graph.Graph, err error) {
+	reserved, err := s.compiling.run(ctx, work.Tenant(v.Tenant()), func(reserve reserveFunc) error {
+		compiled, err := compile(pause, reserve, string(source), schema.MaxSource, v.Symbols().NewUser(), pause.ValidateStored)
+		if err == nil && !s.isReader {
+			// Otherwise each of many concurrent writes would compute its own copy, outside the budget.
+			err = compiled.PrepareDependencies(pause)
+		}
+		g = compiled
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	reserved.release()
+	return g, nil
 }
 
 // find returns the cached graph of a schema record, or nil. It takes no lock.
@@ -205,9 +227,9 @@ func (g *graphs) lookup(source []byte) *tenantSchema {
 
 // get returns the graph of a schema record. If the text is not cached, get calls compile once for
 // all concurrent callers. It returns the error of compile or, if ctx ends first, the cause of ctx.
-func (g *graphs) get(ctx context.Context, source []byte, key textKey, compile compileFunc) (*graph.Graph, error) {
+func (g *graphs) get(ctx context.Context, origin schemaOrigin, source []byte, key textKey, compile compileFunc) (*graph.Graph, error) {
 	for {
-		t := g.textOf(source, key, compile)
+		t := g.textOf(origin, source, key, compile)
 		select {
 		case <-t.done:
 		case <-ctx.Done():
@@ -217,7 +239,7 @@ func (g *graphs) get(ctx context.Context, source []byte, key textKey, compile co
 		t.waiters.Add(-1)
 		switch {
 		case t.err == nil:
-			return g.add(source, t), nil
+			return g.add(origin, source, t), nil
 		case !errors.Is(t.err, errUnawaited):
 			return nil, t.err
 		}
@@ -226,7 +248,7 @@ func (g *graphs) get(ctx context.Context, source []byte, key textKey, compile co
 }
 
 // textOf returns the text for key and starts to compile it if it is new. It counts the caller as a waiter.
-func (g *graphs) textOf(source []byte, key textKey, compile compileFunc) *schemaText {
+func (g *graphs) textOf(origin schemaOrigin, source []byte, key textKey, compile compileFunc) *schemaText {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	t := g.texts[key]
@@ -237,12 +259,12 @@ func (g *graphs) textOf(source []byte, key textKey, compile compileFunc) *schema
 	t = &schemaText{key: key, done: make(chan struct{})}
 	t.waiters.Add(1)
 	g.texts[key] = t
-	go g.compile(source, t, compile)
+	go g.compile(origin, source, t, compile)
 	return t
 }
 
 // compile runs the compilation and stores its result in t. Errors are not cached.
-func (g *graphs) compile(source []byte, t *schemaText, compile compileFunc) {
+func (g *graphs) compile(origin schemaOrigin, source []byte, t *schemaText, compile compileFunc) {
 	defer close(t.done)
 	compiled, size, err := recoverCompile(func() (*graph.Graph, int, error) {
 		return compile(func() bool { return t.waiters.Load() > 0 })
@@ -254,20 +276,29 @@ func (g *graphs) compile(source []byte, t *schemaText, compile compileFunc) {
 		delete(g.texts, t.key)
 		return
 	}
-	t.graph, t.size = compiled, int64(size)*graphBytes
-	g.add(source, t)
+	t.graph, t.textBytes = compiled, int64(size)
+	// The graph may outlive the cache, and must not keep it alive. See lastGenerated.
+	cache := weak.Make(g)
+	compiled.OnResize(func() {
+		if g := cache.Value(); g != nil {
+			g.resize(t)
+		}
+	})
+	g.resize(t)
+	g.add(origin, source, t)
 }
 
 // add caches a compiled text as a tenant's schema and evicts others if necessary.
-func (g *graphs) add(source []byte, t *schemaText) *graph.Graph {
+func (g *graphs) add(origin schemaOrigin, source []byte, t *schemaText) *graph.Graph {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if found := g.lookup(source); found != nil {
 		return found.text.graph
 	}
-	c := &tenantSchema{source: source, text: t}
+	c := &tenantSchema{source: source, text: t, origin: origin}
 	g.inUse.Store(recordID(source), c)
-	newest := g.order.PushBack(c)
+	c.element = g.order.PushBack(c)
+	g.remember(c)
 	g.size += c.size()
 	t.tenants++
 	if t.tenants == 1 {
@@ -275,30 +306,6 @@ func (g *graphs) add(source []byte, t *schemaText) *graph.Graph {
 		g.texts[t.key] = t
 		g.size += t.size
 	}
-	for g.size > g.maxBytes && g.order.Len() > 2 {
-		oldest := g.order.Front()
-		// A schema that was used since it was last considered gets a second chance.
-		if oldest == newest || oldest.Value.(*tenantSchema).used.Swap(false) {
-			g.order.MoveToBack(oldest)
-		} else {
-			g.evict(oldest)
-		}
-	}
+	g.trim(c)
 	return c.text.graph
-}
-
-// evict removes a tenant's schema, and its text if no other tenant uses it. The
-// caller holds g.mu.
-func (g *graphs) evict(e *list.Element) {
-	c := g.order.Remove(e).(*tenantSchema)
-	g.inUse.CompareAndDelete(recordID(c.source), c)
-	g.size -= c.size()
-	c.text.tenants--
-	if c.text.tenants > 0 {
-		return
-	}
-	g.size -= c.text.size
-	if g.texts[c.text.key] == c.text {
-		delete(g.texts, c.text.key)
-	}
 }

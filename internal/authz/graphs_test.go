@@ -181,7 +181,10 @@ func TestGraphs_TenantsShareNoAnswers(t *testing.T) {
 // Tenants with different texts are evicted when memory is short, and compiled again.
 func TestGraphs_AreBoundedAndFoundAgain(t *testing.T) {
 	w := newWorld(t)
-	w.graphs.maxBytes = 4 * (tenantBytes + int64(len(docs)+10)*(1+graphBytes))
+	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "denied" {
+		t.Fatal(got)
+	}
+	w.graphs.maxBytes = w.graphs.size * 9 / 2
 	var tokens []string
 	for i := range 10 {
 		tokens = append(tokens, w.schema(docs+strings.Repeat("\n", i)))
@@ -242,14 +245,14 @@ func TestGraphs_ATextIsCompiledOnceForAllWhoWait(t *testing.T) {
 		for i := range 8 {
 			record := [][]byte{[]byte("one"), []byte("two")}[i%2]
 			all.Go(func() {
-				if got, err := g.get(t.Context(), record, textKey{}, compile); got == nil || err != nil {
+				if got, err := g.get(t.Context(), schemaOrigin{}, record, textKey{}, compile); got == nil || err != nil {
 					t.Error(got, err)
 				}
 			})
 		}
 		synctest.Wait()
 		// The compilation of another text does not wait for the first.
-		if got, err := g.get(t.Context(), []byte("three"), textKey{digest: [32]byte{1}}, func(func() bool) (*graph.Graph, int, error) {
+		if got, err := g.get(t.Context(), schemaOrigin{}, []byte("three"), textKey{digest: [32]byte{1}}, func(func() bool) (*graph.Graph, int, error) {
 			return new(graph.Graph), 1, nil
 		}); got == nil || err != nil {
 			t.Error(got, err)
@@ -272,10 +275,10 @@ func TestGraphs_CancelingOneWaiterKeepsTheOthers(t *testing.T) {
 
 		leaver, leave := context.WithCancelCause(t.Context())
 		left := make(chan error, 1)
-		go func() { _, err := g.get(leaver, record, textKey{}, first); left <- err }()
+		go func() { _, err := g.get(leaver, schemaOrigin{}, record, textKey{}, first); left <- err }()
 		synctest.Wait()
 		stayed := make(chan *graph.Graph, 1)
-		go func() { got, _ := g.get(t.Context(), record, textKey{}, again); stayed <- got }()
+		go func() { got, _ := g.get(t.Context(), schemaOrigin{}, record, textKey{}, again); stayed <- got }()
 		synctest.Wait()
 		why := errors.New("in a hurry")
 		leave(why)
@@ -306,7 +309,7 @@ func TestGraphs_AnUnawaitedCompilationIsStartedAgain(t *testing.T) {
 			return nil, 0, errUnawaited
 		}
 		leaver, leave := context.WithCancel(t.Context())
-		go func() { _, _ = g.get(leaver, record, textKey{}, first) }()
+		go func() { _, _ = g.get(leaver, schemaOrigin{}, record, textKey{}, first) }()
 		synctest.Wait()
 		leave()
 		synctest.Wait()
@@ -314,7 +317,7 @@ func TestGraphs_AnUnawaitedCompilationIsStartedAgain(t *testing.T) {
 		synctest.Wait()
 		second := make(chan error)
 		go func() {
-			_, err := g.get(t.Context(), record, textKey{}, func(func() bool) (*graph.Graph, int, error) { return new(graph.Graph), 1, nil })
+			_, err := g.get(t.Context(), schemaOrigin{}, record, textKey{}, func(func() bool) (*graph.Graph, int, error) { return new(graph.Graph), 1, nil })
 			second <- err
 		}()
 		synctest.Wait()
@@ -331,11 +334,11 @@ func TestGraphs_AnErrorIsForThoseWhoWaitedOnly(t *testing.T) {
 		func(func() bool) (*graph.Graph, int, error) { return nil, 0, errors.New("of no use") },
 		func(func() bool) (*graph.Graph, int, error) { panic("of no use") },
 	} {
-		if _, err := g.get(t.Context(), []byte("schema"), textKey{}, fails); err == nil || !strings.Contains(err.Error(), "of no use") {
+		if _, err := g.get(t.Context(), schemaOrigin{}, []byte("schema"), textKey{}, fails); err == nil || !strings.Contains(err.Error(), "of no use") {
 			t.Error(err)
 		}
 	}
-	if got, err := g.get(t.Context(), []byte("schema"), textKey{}, func(func() bool) (*graph.Graph, int, error) {
+	if got, err := g.get(t.Context(), schemaOrigin{}, []byte("schema"), textKey{}, func(func() bool) (*graph.Graph, int, error) {
 		return new(graph.Graph), 1, nil
 	}); got == nil || err != nil {
 		t.Error(got, err)
@@ -353,7 +356,7 @@ func TestGraphs_AccountForWhatTheyHold(t *testing.T) {
 			for range 2000 {
 				text := byte(rng.IntN(8))
 				key := textKey{digest: [32]byte{text}}
-				got, err := g.get(t.Context(), []byte{text}, key, func(func() bool) (*graph.Graph, int, error) { return new(graph.Graph), 10, nil })
+				got, err := g.get(t.Context(), schemaOrigin{}, []byte{text}, key, func(func() bool) (*graph.Graph, int, error) { return new(graph.Graph), 10, nil })
 				if got == nil || err != nil {
 					t.Error(got, err)
 				}
@@ -375,7 +378,7 @@ func TestGraphs_KeepTwo(t *testing.T) {
 		made := 0
 		record := []byte{byte(i)}
 		for range 2 {
-			if _, err := g.get(t.Context(), record, textKey{digest: [32]byte{byte(i)}}, func(func() bool) (*graph.Graph, int, error) {
+			if _, err := g.get(t.Context(), schemaOrigin{}, record, textKey{digest: [32]byte{byte(i)}}, func(func() bool) (*graph.Graph, int, error) {
 				made++
 				return new(graph.Graph), 1 << 20, nil
 			}); err != nil {
@@ -393,7 +396,7 @@ func TestGraphs_KeepTwo(t *testing.T) {
 func TestGraphs_EvictTheLeastRecentlyUsed(t *testing.T) {
 	g := newGraphs()
 	get := func(record []byte) (made bool) {
-		if _, err := g.get(t.Context(), record, textKey{digest: [32]byte{record[0]}}, func(func() bool) (*graph.Graph, int, error) {
+		if _, err := g.get(t.Context(), schemaOrigin{}, record, textKey{digest: [32]byte{record[0]}}, func(func() bool) (*graph.Graph, int, error) {
 			made = true
 			return new(graph.Graph), 1, nil
 		}); err != nil {

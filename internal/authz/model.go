@@ -34,13 +34,14 @@ func (s *Service) WriteModel(ctx context.Context, by Caller, storeID string, m M
 	if _, err := s.storeView(ctx, storeID, Any); err != nil {
 		return "", err
 	}
-	if err := s.checkModel(ctx, m); err != nil {
+	size, err := s.checkModel(ctx, m)
+	if err != nil {
 		return "", err
 	}
 	err = s.changeModels(ctx, by, storeID, func(c *modelChange) (err error) {
 		m.ID, err = nextModelID(ulid.Timestamp(s.node.Now()), c.index.newest)
 		if err == nil {
-			c.addModel(m)
+			c.addModel(m, size)
 		}
 		return err
 	})
@@ -51,13 +52,13 @@ func (s *Service) WriteModel(ctx context.Context, by Caller, storeID string, m M
 }
 
 // checkModel returns an error if m's original has an invalid size or its schema does not compile.
-func (s *Service) checkModel(ctx context.Context, m Model) error {
+// Otherwise it returns the size of the compiled schema in bytes.
+func (s *Service) checkModel(ctx context.Context, m Model) (int64, error) {
 	if len(m.Original) == 0 || len(m.Original) > MaxModelBytes {
-		return &Error{Reason: apierr.ModelTooLarge, Field: "model",
+		return 0, &Error{Reason: apierr.ModelTooLarge, Field: "model",
 			Message: fmt.Sprintf("the model has %d bytes", len(m.Original)), Fix: fmt.Sprintf("use 1 to %d bytes", MaxModelBytes)}
 	}
-	_, _, err := s.compileStandalone(ctx, m.Schema, schema.MaxSource)
-	return err
+	return s.compiledSize(ctx, m.Schema, schema.MaxSource)
 }
 
 // changeModels calls change at the latest view, and proposes the records that it has collected. If
@@ -73,7 +74,7 @@ func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, c
 			return err
 		}
 		c := collected.command(by)
-		err = s.checkTenantLimit(&c)
+		err = s.checkSchemaLimit(&c, collected.compiledSize)
 		if err == nil {
 			_, err = s.propose(ctx, c)
 		}
@@ -93,14 +94,15 @@ func (s *Service) importModel(ctx context.Context, by Caller, storeID string, m 
 	if err := checkAssertions(assertions); err != nil {
 		return err
 	}
-	if err := s.checkModel(ctx, m); err != nil {
+	size, err := s.checkModel(ctx, m)
+	if err != nil {
 		return err
 	}
 	return s.changeModels(ctx, by, storeID, func(c *modelChange) error {
 		old, _, exists := modelAt(c.view, m.ID)
 		switch {
 		case m.ID > c.index.newest:
-			c.addModel(m)
+			c.addModel(m, size)
 		case !exists || !bytes.Equal(old.Original, m.Original):
 			return &Error{Reason: apierr.ModelConflict, Field: "model.id", Value: m.ID,
 				Message: fmt.Sprintf("the store already has another model with the ID %s or a later one", m.ID),

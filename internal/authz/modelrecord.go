@@ -58,6 +58,8 @@ type modelChange struct {
 	// index is the index as it will be after the change.
 	index   modelIndex
 	records []store.RecordUpdate
+	// compiledSize is the size of the added model's compiled schema in bytes, or 0 if no model is added.
+	compiledSize int64
 }
 
 // set writes a record, or deletes it if value is nil. It does nothing if the record already has that
@@ -72,7 +74,8 @@ func (c *modelChange) set(key string, value []byte) {
 }
 
 // addModel makes m the newest model.
-func (c *modelChange) addModel(m Model) {
+func (c *modelChange) addModel(m Model, compiledSize int64) {
+	c.compiledSize = compiledSize
 	text := []byte(m.Schema)
 	textDigest, originalDigest := contentDigest(text), contentDigest(m.Original)
 	c.set(contentKey+textDigest, text)

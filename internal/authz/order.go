@@ -57,7 +57,19 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if r.Schema == "" {
 		g, _, err = s.graphOf(ctx, v)
 	} else {
-		g, order.SchemaChanges, err = s.nextSchema(ctx, v, r.Schema, len(stored) > 0)
+		if err := RightsOf(ctx).requireIn(v.Tenant(), ScopeSchema, "ordering updates for a new schema"); err != nil {
+			return nil, err
+		}
+		var next *standalone
+		next, err = s.compileStandalone(ctx, r.Schema, schema.MaxSource)
+		if err != nil {
+			return nil, err
+		}
+		defer next.release()
+		g = next.graph
+		if len(stored) > 0 {
+			order.SchemaChanges, err = s.changedParts(ctx, v, g)
+		}
 	}
 	if err == nil {
 		err = s.prepareDependencies(ctx, g)
@@ -120,34 +132,26 @@ func (s *Service) storedRelations(v store.View) map[schema.TupleChange]bool {
 	return stored
 }
 
-// nextSchema compiles source. If compare is set, it also returns the names of the parts that differ
-// from the schema in force.
-func (s *Service) nextSchema(ctx context.Context, v store.View, source string, compare bool) (next *graph.Graph, changed []string, err error) {
-	if err := RightsOf(ctx).requireIn(v.Tenant(), ScopeSchema, "ordering updates for a new schema"); err != nil {
-		return nil, nil, err
-	}
-	next, _, err = s.compileStandalone(ctx, source, schema.MaxSource)
-	if err != nil || !compare {
-		return next, nil, err
-	}
+// changedParts returns the names of the parts in which next differs from the schema in force.
+func (s *Service) changedParts(ctx context.Context, v store.View, next *graph.Graph) (changed []string, err error) {
 	old, _, err := s.graphOf(ctx, v)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	t, err := s.acquireSlot(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	defer t.release()
 	changes, err := schema.Diff(func() error { return t.Pause(ctx) }, old.Schema(), next.Schema())
 	if err != nil {
-		return nil, nil, contextError(err)
+		return nil, contextError(err)
 	}
 	for _, c := range changes {
 		changed = append(changed, strings.Trim(c.Type+"#"+c.Name, "#"))
 	}
 	slices.Sort(changed)
-	return next, slices.Compact(changed), nil
+	return slices.Compact(changed), nil
 }
 
 // changeOf returns the type, relation and direction of u, which determine its step.

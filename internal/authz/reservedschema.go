@@ -29,7 +29,8 @@ func compileGenerated(pause schema.Pauser, text string, syms *store.Symbols) (*g
 	if last := lastGenerated.Load(); last != nil && last.digest == digest {
 		return last.graph.Recompile(syms)
 	}
-	g, err := compile(pause, text, maxReservedSchema, syms, pause.ValidateStored)
+	// All organizations depend on this schema, so it never waits for memory. Its generator limits its size.
+	g, err := compile(pause, func(int64) error { return nil }, text, maxReservedSchema, syms, pause.ValidateStored)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +43,7 @@ func compileGenerated(pause schema.Pauser, text string, syms *store.Symbols) (*g
 // schema cannot be read at all. It takes as long as compiling: half a second for a
 // large schema.
 func (rt *ReservedTenant) CheckSchema(ctx context.Context, text string) error {
-	_, _, err := rt.compileStandalone(ctx, text, maxReservedSchema)
+	_, err := rt.compiledSize(ctx, text, maxReservedSchema)
 	return err
 }
 

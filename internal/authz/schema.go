@@ -56,11 +56,12 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 	if _, err := s.latestView(name); err == nil {
 		s.serve(ctx, name)
 	}
-	next, found, err := s.compileStandalone(ctx, r.Source, schema.MaxSource)
+	compiled, err := s.compileStandalone(ctx, r.Source, schema.MaxSource)
 	if err != nil {
 		return "", nil, err
 	}
-	warnings = warningsOf(found)
+	defer compiled.release()
+	warnings = warningsOf(compiled.warnings)
 
 	// Each attempt validates against this node's data, and is repeated if that data was outdated.
 	// caughtUp says that the node has caught up after a refusal, which it does only once. raced says
@@ -73,7 +74,7 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 			}
 		}
 		seen := s.node.Store().Revision()
-		c, err := s.schemaCommand(ctx, name, by, &r, next)
+		c, err := s.schemaCommand(ctx, name, by, &r, compiled.graph)
 		if errors.Is(err, errDeletedExpired) {
 			raced = true
 			continue
@@ -143,7 +144,7 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 	if isStore(v) {
 		return c, tenantHasModels(tenant)
 	}
-	if err := s.checkTenantLimit(&c); err != nil {
+	if err := s.checkSchemaLimit(&c, next.Size()); err != nil {
 		return c, err
 	}
 	c.Incarnation = v.Incarnation()

@@ -36,9 +36,12 @@ type Options struct {
 	ForeignTokensLatest bool
 	// Limits bounds the work of one question. Zero fields have the defaults of package graph.
 	Limits graph.Limits
-	// SchemaCache limits the memory for compiled schemas, in bytes, as estimated from their texts. The
-	// default is DefaultSchemaCache.
+	// SchemaCache limits the memory for compiled schemas, in bytes. The default is DefaultSchemaCache.
 	SchemaCache int64
+	// MaxSchemaMemory is the memory, in bytes, that compiling one schema may take. Larger schemas are refused
+	// unless they are already stored. Drafts together may take twice as much, and so may stored schemas
+	// while they are compiled. The default is DefaultMaxSchemaMemory.
+	MaxSchemaMemory int64
 	// Now replaces the cluster's time, for replicas and tests. It returns Unix nanoseconds.
 	Now func() int64
 	// MinReplicaVersion is the oldest version of pemba that a replica may have, such as v1.2.3. By
@@ -60,6 +63,9 @@ const DefaultMaxStaleness = 10 * time.Second
 
 // DefaultSchemaCache is the default of Options.SchemaCache.
 const DefaultSchemaCache = 256 << 20
+
+// DefaultMaxSchemaMemory is the default of Options.MaxSchemaMemory.
+const DefaultMaxSchemaMemory = 1 << 30
 
 // A Service answers questions and accepts writes. It is safe for concurrent use.
 type Service struct {
@@ -85,6 +91,9 @@ type core struct {
 	cluster     atomic.Pointer[clusterName]
 	pausedWalks pausedWalks
 	checks      *checkCounts
+	// drafts limits the memory of schemas that are not in force, and compiling that of stored schemas on
+	// their way into graphs. They are separate, because a request may need a stored schema while it holds a draft.
+	drafts, compiling *schemaBudget
 	// isReader reports that the service belongs to a Reader.
 	isReader bool
 	// issued caches recent tokens. The index is the tenant's incarnation modulo the length.
@@ -105,6 +114,7 @@ type core struct {
 func New(node Node, checker *check.Checker, opts Options) *Service {
 	opts.MaxStaleness = cmp.Or(opts.MaxStaleness, DefaultMaxStaleness)
 	opts.SchemaCache = cmp.Or(opts.SchemaCache, DefaultSchemaCache)
+	opts.MaxSchemaMemory = cmp.Or(opts.MaxSchemaMemory, DefaultMaxSchemaMemory)
 	return &Service{core: &core{
 		node:       node,
 		checker:    checker,
@@ -112,6 +122,8 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 		checks:     new(checkCounts),
 		scheduler:  work.NewScheduler(runtime.GOMAXPROCS(0)),
 		graphs:     graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
+		drafts:     newSchemaBudget(opts.MaxSchemaMemory),
+		compiling:  newSchemaBudget(opts.MaxSchemaMemory),
 		watchSlots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
 		replicas:   replicas{slotFreed: make(chan struct{}), open: map[*ReplicaStream]struct{}{}, feeds: map[snapshotKey]*replicaFeed{}},
 	}}

@@ -75,15 +75,16 @@ func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string
 	if err != nil {
 		return false, err
 	}
-	g, _, err := s.compileStandalone(ctx, source, schema.MaxSource)
+	compiled, err := s.compileStandalone(ctx, source, schema.MaxSource)
 	if err != nil {
 		return false, err
 	}
+	defer compiled.release()
 	updates := make([]Update, len(tuples))
 	for i, t := range tuples {
 		updates[i] = Update{Op: Touch, Tuple: t}
 	}
-	if err := s.checkUpdates(ctx, g, updates); err != nil {
+	if err := s.checkUpdates(ctx, compiled.graph, updates); err != nil {
 		return false, err
 	}
 	v, err := s.latestView(name)

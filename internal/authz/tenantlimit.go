@@ -111,7 +111,11 @@ func (s *Service) limitOf(tenant string) TenantLimit {
 
 // tenantSize estimates the memory that a tenant holds on this node, in bytes.
 func (s *Service) tenantSize(tenant string) int64 {
-	return s.node.Store().OwnerSize(store.Owner{Tenant: tenant})
+	size := s.node.Store().OwnerSize(store.Owner{Tenant: tenant})
+	if v, err := s.node.Store().View(tenant, 0); err == nil {
+		size += s.graphs.sizeOf(tenantIDOf(v))
+	}
+	return size
 }
 
 // reserveStarts remembers, for each owner that is at its limit, the size from which this node counts
@@ -142,15 +146,34 @@ func (r *reserveStarts) allows(c *store.Command, size, limit int64) bool {
 }
 
 // checkTenantLimit refuses a command that would make its tenant larger than its limit.
-func (s *Service) checkTenantLimit(c *store.Command) error {
+func (s *Service) checkTenantLimit(c *store.Command) error { return s.checkSchemaLimit(c, 0) }
+
+// checkSchemaLimit works like checkTenantLimit for a command that may replace the schema. compiledSize is
+// the size of the new compiled schema in bytes, or 0 if the schema stays.
+func (s *Service) checkSchemaLimit(c *store.Command, compiledSize int64) error {
 	name := strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
 	limit := s.limitOf(name).MaxSize
 	if limit == NoLimit || strings.HasPrefix(name, "_") {
 		return nil
 	}
 	size := s.tenantSize(c.Tenant)
+	v, err := s.node.Store().View(c.Tenant, 0)
+	if err == nil && size+compiledSize+c.Growth() > limit {
+		// Older schemas can be compiled again, so they make room first.
+		inForce, _, _ := v.Record(store.SchemaRecord)
+		s.graphs.evictOthers(tenantIDOf(v), inForce)
+		size = s.tenantSize(c.Tenant)
+	}
+	if compiledSize > 0 {
+		size = s.node.Store().OwnerSize(store.Owner{Tenant: c.Tenant}) + compiledSize
+	}
 	if s.reserves.allows(c, size, limit) {
 		return nil
+	}
+	if compiledSize > 0 {
+		return &Error{Reason: apierr.TenantFull, Field: "tenant", Value: name,
+			Message: fmt.Sprintf("the compiled schema takes %d KiB, with which tenant %q would exceed its limit of %d KiB", compiledSize>>10, name, limit>>10),
+			Fix:     `write a smaller schema, or ask the operator to raise the limit with "pemba tenant limit"`}
 	}
 	return &Error{Reason: apierr.TenantFull, Field: "tenant", Value: name,
 		Message: fmt.Sprintf("tenant %q uses %d KiB, and this write would exceed its limit of %d KiB", name, size>>10, limit>>10),

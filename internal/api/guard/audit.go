@@ -13,7 +13,8 @@ import (
 // caller was not allowed to make the call, record adds it to the audit trail. It ignores other errors.
 // A Check that answers "denied" has not failed.
 func (c *call) record(ctx context.Context, e *authz.Error) {
-	isLimit := e.Code() == apierr.CodeResourceExhausted || e.Reason == apierr.TooLong || e.Reason == apierr.TooMany || e == errArrivalTimeout
+	isTooBig := e.Reason == apierr.TooLong || e.Reason == apierr.TooLarge || e.Reason == apierr.TooMany
+	isLimit := e.Code() == apierr.CodeResourceExhausted || isTooBig || e == errArrivalTimeout
 	if isLimit {
 		c.server.overLimit.add(c.callerName(), c.method.Name, e)
 	}

@@ -1,0 +1,167 @@
+package authz
+
+import (
+	"container/list"
+	"runtime"
+	"slices"
+	"weak"
+
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A tenantID identifies the data of a tenant without keeping it in memory. It stays the same across
+// compactions and renaming, and changes when a snapshot is restored.
+type tenantID = weak.Pointer[store.Symbols]
+
+func tenantIDOf(v store.View) tenantID { return weak.Make(v.Symbols()) }
+
+// A schemaOrigin says which tenant a cached schema belongs to.
+type schemaOrigin struct {
+	tenant tenantID
+	// reservedRevision is the revision of the schema if the tenant is reserved, and otherwise 0. The newest
+	// schema of a reserved tenant is never evicted, because all organizations of the IAM depend on it.
+	reservedRevision uint64
+}
+
+// remember adds c to the schemas of its tenant, all of which leave the cache when the tenant's data has
+// been garbage collected. The caller of this and the following methods must hold g.mu.
+func (g *graphs) remember(c *tenantSchema) {
+	tenant := c.origin.tenant
+	schemas, isKnown := g.byTenant[tenant]
+	if g.byTenant == nil {
+		g.byTenant = map[tenantID][]*tenantSchema{}
+	}
+	g.byTenant[tenant] = append(schemas, c)
+	if data := tenant.Value(); data != nil && !isKnown {
+		// The cleanup must not keep the cache alive, which would keep the whole store alive.
+		cache := weak.Make(g)
+		runtime.AddCleanup(data, func(tenant tenantID) {
+			if g := cache.Value(); g != nil {
+				g.forget(tenant)
+			}
+		}, tenant)
+	}
+}
+
+// trim evicts schemas until the cache is within its limit. It never evicts keep, and it takes only from
+// tenants that hold more than an equal share. Among their schemas, the least recently used go first.
+func (g *graphs) trim(keep *tenantSchema) {
+	if g.size <= g.maxBytes {
+		return
+	}
+	held, room := g.holdings()
+	share := room / int64(max(1, len(held)))
+	// A schema that was used since it was last considered gets a second chance, so two rounds are needed.
+	next := g.order.Front()
+	for visits := 2 * g.order.Len(); visits > 0 && g.size > g.maxBytes && g.order.Len() > 2; visits-- {
+		e := next
+		next = g.after(e)
+		c := e.Value.(*tenantSchema)
+		switch {
+		case c == keep || held[c.origin.tenant] <= share || g.isPinned(c):
+			// The schema stays.
+		case c.used.Swap(false):
+			g.order.MoveToBack(e)
+		default:
+			held[c.origin.tenant] -= c.sharedSize()
+			g.evict(c)
+		}
+	}
+}
+
+// after returns the element that follows e in g.order, or the first element if e is the last.
+func (g *graphs) after(e *list.Element) *list.Element {
+	if next := e.Next(); next != nil {
+		return next
+	}
+	return g.order.Front()
+}
+
+// holdings returns the bytes that each tenant holds in schemas that can be evicted, and the part of
+// maxBytes that is left for such schemas.
+func (g *graphs) holdings() (held map[tenantID]int64, room int64) {
+	held, room = map[tenantID]int64{}, g.maxBytes
+	for e := g.order.Front(); e != nil; e = e.Next() {
+		if c := e.Value.(*tenantSchema); g.isPinned(c) {
+			room -= c.sharedSize()
+		} else {
+			held[c.origin.tenant] += c.sharedSize()
+		}
+	}
+	return held, room
+}
+
+// sharedSize returns the size of s with an equal part of its compiled text, rounded up.
+func (s *tenantSchema) sharedSize() int64 { return s.size() + s.text.size/int64(s.text.tenants) + 1 }
+
+// isPinned reports whether c is the newest schema of a reserved tenant.
+func (g *graphs) isPinned(c *tenantSchema) bool {
+	isNewer := func(other *tenantSchema) bool { return other.origin.reservedRevision > c.origin.reservedRevision }
+	return c.origin.reservedRevision != 0 && !slices.ContainsFunc(g.byTenant[c.origin.tenant], isNewer)
+}
+
+// evict removes a tenant's schema, and its text if no other tenant uses it.
+func (g *graphs) evict(c *tenantSchema) {
+	g.order.Remove(c.element)
+	g.inUse.CompareAndDelete(recordID(c.source), c)
+	g.byTenant[c.origin.tenant] = slices.DeleteFunc(g.byTenant[c.origin.tenant], func(other *tenantSchema) bool { return other == c })
+	g.size -= c.size()
+	c.text.tenants--
+	if c.text.tenants > 0 {
+		return
+	}
+	g.size -= c.text.size
+	if g.texts[c.text.key] == c.text {
+		delete(g.texts, c.text.key)
+	}
+}
+
+// resize takes note of the current size of t's graph. This and the following methods lock g.mu.
+func (g *graphs) resize(t *schemaText) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	growth := t.graph.Size() + t.textBytes - t.size
+	t.size += growth
+	if t.tenants > 0 {
+		g.size += growth
+		g.trim(nil)
+	}
+}
+
+// forget evicts all schemas of a tenant whose data is gone.
+func (g *graphs) forget(tenant tenantID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, c := range slices.Clone(g.byTenant[tenant]) {
+		g.evict(c)
+	}
+	delete(g.byTenant, tenant)
+}
+
+// evictOthers evicts all schemas of a tenant except the one whose record is source.
+func (g *graphs) evictOthers(tenant tenantID, source []byte) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, c := range slices.Clone(g.byTenant[tenant]) {
+		if recordID(c.source) != recordID(source) {
+			g.evict(c)
+		}
+	}
+}
+
+// sizeOf returns the memory of a tenant's compiled schemas, in bytes. A text that other tenants share
+// counts fully, so that the result says nothing about them.
+func (g *graphs) sizeOf(tenant tenantID) int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	size := int64(0)
+	counted := map[*schemaText]bool{}
+	for _, c := range g.byTenant[tenant] {
+		size += tenantBytes
+		if !counted[c.text] {
+			counted[c.text] = true
+			size += c.text.size
+		}
+	}
+	return size
+}
