@@ -87,8 +87,9 @@ func (l *log) load() error {
 	return nil
 }
 
-// loadOpen reads the open segment and truncates it at the first damaged line. Everything from there on
-// was never synced, so replaying the Raft log appends it again.
+// loadOpen reads the open segment and truncates it at the first damaged line. After a crash, everything
+// from there on was never synced, so replaying the Raft log appends it again. Whatever the replay
+// does not cover becomes a gap.
 func (l *log) loadOpen(s *segment) error {
 	data, err := os.ReadFile(l.openName(s))
 	if err != nil {
@@ -97,16 +98,17 @@ func (l *log) loadOpen(s *segment) error {
 	l.last = position{s.after, lastIndex}
 	s.until = s.after
 	valid := 0
-	for rest := data; ; {
-		line, following, ended := bytes.Cut(rest, []byte{'\n'})
+	for line := range bytes.Lines(data) {
 		p, isRecord, err := positionOf(line)
-		if !ended || err != nil || !json.Valid(line) || isRecord && !p.isAfter(l.last) {
+		if err != nil || !isIntact(line) || isRecord && !p.isAfter(l.last) {
 			break
 		}
 		l.last = p
 		s.until = p.at
-		rest = following
-		valid += len(line) + 1
+		valid += len(line)
+	}
+	if err := l.keepDamaged(s, data, valid); err != nil {
+		return err
 	}
 	s.data = data[:valid:valid]
 	s.written = valid

@@ -31,6 +31,10 @@ const (
 type log struct {
 	dir string
 	Options
+	// isReplicated says that other members have the same records.
+	isReplicated bool
+	// damageFound receives a signal when a sealed segment cannot be read. Its capacity is 1.
+	damageFound chan struct{}
 
 	// saving is held while files are written or deleted.
 	saving sync.Mutex
@@ -59,8 +63,8 @@ type log struct {
 	full chan struct{}
 }
 
-// A segment holds all records of the revisions in (after, until]. A sealed segment has nil data and is
-// immutable.
+// A segment holds all records of the revisions in (after, until]. A sealed segment has nil data, and
+// only its condition changes.
 type segment struct {
 	after, until uint64
 	// first and last are the times of the first and the last record. first is zero once the segment
@@ -72,6 +76,8 @@ type segment struct {
 	written int
 	// size is the size of the compressed file, in bytes.
 	size int64
+	// condition is guarded by log.mu.
+	condition condition
 }
 
 // isOld reports whether s should be finished because of the age of its first record.
@@ -110,7 +116,7 @@ func (l *log) append(p position, recordTime time.Time, line []byte) {
 	if s.first.IsZero() {
 		s.first = recordTime
 	}
-	s.data = append(s.data, line...)
+	s.data = appendWithSum(s.data, line)
 	s.last = recordTime
 	s.until = p.at
 	l.last = p
@@ -281,7 +287,9 @@ func (l *log) write(sync bool) error {
 }
 
 // untilLine returns the marker line that says that the log is complete up to the revision rev.
-func untilLine(rev uint64) []byte { return fmt.Appendf(nil, "%s%d}\n", untilStart, rev) }
+func untilLine(rev uint64) []byte {
+	return appendWithSum(nil, fmt.Appendf(nil, "%s%d}\n", untilStart, rev))
+}
 
 // writeNewest writes the part of data that is not yet in the file of the open segment s.
 func (l *log) writeNewest(s *segment, data []byte, sync bool) (err error) {
@@ -393,26 +401,29 @@ func (l *log) isOldestExpired(now time.Time) bool {
 type Part struct {
 	After, Until uint64
 	Lines        []byte // oldest first
+	// followsDamage says that the records before After are missing because a file is damaged.
+	followsDamage bool
 }
 
 // part returns records from one segment. Normally these are the first records after the revision at.
 // If newest is set, they are the last records up to and including at. If at lies in a gap, the
 // returned range does not touch at.
 func (l *log) part(at uint64, newest bool) (p Part, err error) {
-	s, data := l.find(at, newest)
+	s, followsDamage := l.find(at, newest)
 	if s == nil {
 		return Part{}, nil
 	}
+	if s.condition == damaged {
+		return Part{}, ErrFilling
+	}
+	data := s.data
 	if data == nil {
-		text, err := os.ReadFile(l.sealedName(s))
-		if err == nil {
-			data, err = Decompress(text)
-		}
+		data, err = l.readSealed(s)
 		if err != nil {
-			return Part{}, fmt.Errorf("read the audit trail: %w", err)
+			return Part{}, l.noteDamage(s, err)
 		}
 	}
-	p = Part{After: s.after, Until: s.until}
+	p = Part{After: s.after, Until: s.until, followsDamage: followsDamage}
 	if newest {
 		p.Until = min(p.Until, at)
 	} else {
@@ -423,11 +434,16 @@ func (l *log) part(at uint64, newest bool) (p Part, err error) {
 }
 
 // find returns a copy of the segment that part should read, or nil if there is none. The copy's range
-// excludes a revision that is still being appended. data is nil if the segment is sealed.
-func (l *log) find(at uint64, newest bool) (found *segment, data []byte) {
+// excludes a revision that is still being appended. find skips lost segments, and reports whether one
+// of them has records after at.
+func (l *log) find(at uint64, newest bool) (found *segment, hasSkipped bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.segments {
+		if s.condition == lost {
+			hasSkipped = hasSkipped || s.until > at
+			continue
+		}
 		s := *s
 		if l.last.index != lastIndex {
 			s.until = min(s.until, l.last.at-1)
@@ -440,10 +456,7 @@ func (l *log) find(at uint64, newest bool) (found *segment, data []byte) {
 			break
 		}
 	}
-	if found == nil {
-		return nil, nil
-	}
-	return found, found.data
+	return found, hasSkipped
 }
 
 // offsetAfter returns the offset of the first line whose revision is greater than at, or len(lines)

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -100,6 +101,10 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 	}
 	if q.From != "" && from.NewestFirst != q.NewestFirst {
 		return nil, fmt.Errorf("%w: it belongs to the other order", ErrPosition)
+	}
+	others = maps.Clone(others)
+	for node, read := range others {
+		others[node] = read.verified()
 	}
 	if q.NewestFirst {
 		return t.readNewest(ctx, q, from, others)
@@ -365,7 +370,7 @@ func (c *cursor) load(ctx context.Context) bool {
 		return false
 	}
 	gap := Record{Kind: Gap, After: c.nextStart, Revision: p.After, Time: firstTime(p.Lines)}
-	if c.known && c.node == "" && gap.After < gap.Revision {
+	if (c.known || p.followsDamage) && c.node == "" && gap.After < gap.Revision {
 		if c.isFilling() {
 			c.err = ErrFilling
 			return false

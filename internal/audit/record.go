@@ -37,7 +37,7 @@ const (
 	// Gap stands for a range of revisions whose records no member has.
 	Gap Kind = "gap"
 
-	// The remaining kinds are successful calls that change nothing but expose data. Their records
+	// The remaining kinds are accepted calls that change no data, such as those that expose it. Their records
 	// have the same fields as those of refused calls.
 
 	// Replica means that a client-side replica started to load a tenant.
@@ -48,6 +48,8 @@ const (
 	Backup Kind = "backup"
 	// Credential means that a caller obtained a token or an ephemeral key of another account.
 	Credential Kind = "credential"
+	// Snapshot means that an operator asked for a snapshot. Record.Message names the nodes.
+	Snapshot Kind = "snapshot"
 )
 
 // Record is an entry of the trail. Its JSON form is what the files contain.
@@ -146,7 +148,7 @@ const (
 // Any further lines in the argument are ignored.
 func positionOf(line []byte) (p position, isRecord bool, err error) {
 	if rest, ok := bytes.CutPrefix(line, []byte(untilStart)); ok {
-		number, _, _ := bytes.Cut(rest, []byte{'}'})
+		number, _, _ := bytes.Cut(rest, []byte{','})
 		p.at, err = strconv.ParseUint(string(number), 10, 64)
 		p.index = lastIndex
 		return p, false, err

@@ -95,6 +95,9 @@ func Open(dir string, o Options) (*Trail, error) {
 	if err != nil {
 		return nil, err
 	}
+	t.changes.isReplicated = true
+	t.changes.damageFound = make(chan struct{}, 1)
+	t.refused.damageFound = t.changes.damageFound
 	t.applied = t.changes.last.at
 	if !o.ReadOnly {
 		if err := t.changes.dropIncomplete(); err != nil {

@@ -12,7 +12,7 @@ const maxSegment = 1 << 30
 
 // Compress compresses lines with zstd, for storing them or sending them to another node.
 func Compress(lines []byte) []byte {
-	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithZeroFrames(true))
 	if err != nil {
 		panic(err) // cannot happen with constant options
 	}

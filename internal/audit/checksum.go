@@ -1,0 +1,81 @@
+package audit
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"hash/crc32"
+)
+
+// Each line ends with the field "sum", which is the CRC-32C of everything before that field. The
+// checksum stays with the line in files, in memory and on other nodes.
+const (
+	sumStart = `,"sum":"`
+	sumEnd   = "\"}\n"
+	// sumBytes is the length of the field and the end of the line.
+	sumBytes = len(sumStart) + 2*crc32.Size + len(sumEnd)
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// appendWithSum appends line, which is a JSON object and a newline, with its checksum.
+func appendWithSum(dst, line []byte) []byte {
+	body := line[:len(line)-len("}\n")]
+	return appendSum(append(dst, body...), body)
+}
+
+// appendSum appends the end of the line that begins with body.
+func appendSum(dst, body []byte) []byte {
+	var sum [crc32.Size]byte
+	binary.BigEndian.PutUint32(sum[:], crc32.Checksum(body, castagnoli))
+	dst = append(dst, sumStart...)
+	dst = hex.AppendEncode(dst, sum[:])
+	return append(dst, sumEnd...)
+}
+
+// isIntact reports whether line, including its newline, matches its checksum.
+func isIntact(line []byte) bool {
+	end := len(line) - sumBytes
+	var want [sumBytes]byte
+	return end > 0 && bytes.Equal(line[end:], appendSum(want[:0], line[:end]))
+}
+
+// verify returns an error unless all lines of p are intact and lie within its range.
+func (p Part) verify() error {
+	for line := range bytes.Lines(p.Lines) {
+		if !isIntact(line) {
+			return fmt.Errorf("the checksum of the line %.40q does not match", line)
+		}
+	}
+	if len(p.Lines) == 0 {
+		return nil
+	}
+	// The lines were in order when they were written, so the first and the last one show the range.
+	lastStart := bytes.LastIndexByte(p.Lines[:len(p.Lines)-1], '\n') + 1
+	for _, start := range []int{0, lastStart} {
+		at, _, err := positionOf(p.Lines[start:])
+		if err != nil {
+			return err
+		}
+		if at.at <= p.After || at.at > p.Until {
+			return fmt.Errorf("the position %d is not between %d and %d", at.at, p.After+1, p.Until)
+		}
+	}
+	return nil
+}
+
+// verified returns a Reader that returns an error instead of a damaged part of r.
+func (r Reader) verified() Reader {
+	return func(ctx context.Context, at uint64) (Part, error) {
+		p, err := r(ctx, at)
+		if err != nil {
+			return Part{}, err
+		}
+		if err := p.verify(); err != nil {
+			return Part{}, fmt.Errorf("another member has sent damaged records: %w", err)
+		}
+		return p, nil
+	}
+}
