@@ -11,7 +11,7 @@ var errNoCluster = errors.New("this node does not belong to a cluster yet")
 
 // admitMessage decides whether a message from another member is passed to Raft. It returns nil if
 // so, and otherwise the reason for the refusal. This keeps a node that may have lost data from
-// voting, and a node with a full disk from accepting entries.
+// voting, a node with a full disk from accepting entries, and any node from storing damage.
 func (n *Node) admitMessage(rpc raft.RPC) error {
 	switch voteStatus(n.voteStatus.Load()) {
 	case superseded:
@@ -29,6 +29,9 @@ func (n *Node) admitMessage(rpc raft.RPC) error {
 		return err
 	}
 	if err := n.admitTransfer(rpc); err != nil {
+		return err
+	}
+	if err := verifyRequest(rpc); err != nil {
 		return err
 	}
 	n.noteRival(rpc)

@@ -78,7 +78,7 @@ func (c *candidate) loadSnapshot() error {
 		return err
 	}
 	// snapshotStore.Open is reserved for Raft, because it notes the snapshot for fsm.Restore.
-	_, file, err := snaps.SnapshotStore.Open(meta.ID)
+	_, file, err := snaps.openVerified(meta.ID)
 	if err != nil {
 		return err
 	}
@@ -127,11 +127,7 @@ func (c *candidate) replay(ctx context.Context, index uint64) error {
 			return context.Cause(ctx)
 		}
 		var e raft.Log
-		err := c.node.logs.GetLog(c.index+1, &e)
-		if err == nil {
-			err = checkEntry(&e, c.index+1, 0)
-		}
-		if err != nil {
+		if err := c.node.logs.GetLog(c.index+1, &e); err != nil {
 			return fmt.Errorf("read log entry %d: %w", c.index+1, err)
 		}
 		if e.Type == raft.LogCommand {

@@ -299,7 +299,7 @@ func TestOpen_SaysThatALaterVersionWroteTheLog(t *testing.T) {
 	entry := store.Entry{Commands: []store.Command{later}}
 	data := entry.Append(nil)
 	e := &raft.Log{Index: must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: checksumOf(raft.LogCommand, data)}
-	if err := errors.Join(b.StoreLogs([]*raft.Log{e}), b.SetUint64([]byte("CurrentTerm"), 9), b.Close()); err != nil {
+	if err := errors.Join(b.StoreLogs(withChecksums([]*raft.Log{e})), b.SetUint64([]byte("CurrentTerm"), 9), b.Close()); err != nil {
 		t.Fatal(err)
 	}
 	_, err := Open(t.Context(), cfg)

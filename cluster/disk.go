@@ -4,23 +4,20 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
 
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
 // disk is the persistent state of a node: the files of a data directory, or
 // Config.Disk.
 type disk struct {
 	identity *nodeIdentity
-	dir      *dataDir              // nil if Config.Disk is used
-	bolt     *raftboltdb.BoltStore // nil if Config.Disk is used
+	dir      *dataDir // nil if Config.Disk is used
+	bolt     *logFile // nil if Config.Disk is used
 	log      raft.LogStore
 	stable   raft.StableStore
 	snaps    *snapshotStore
@@ -112,27 +109,6 @@ func (d *disk) openFiles(cfg *Config) error {
 		return err
 	}
 	return d.checkLog()
-}
-
-// openBolt opens raft.db after verifying all pages of its trees.
-func openBolt(path string) (b *raftboltdb.BoltStore, err error) {
-	if err := checkBolt(path); err != nil {
-		return nil, &CorruptError{path, err, corruptFix}
-	}
-	defer func() {
-		if r := recover(); r != nil {
-			err = &CorruptError{path, fmt.Errorf("%v", r), corruptFix}
-		}
-	}()
-	b, err = raftboltdb.New(raftboltdb.Options{
-		Path:        path,
-		NoSync:      faulty.NoSync,
-		BoltOptions: &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: time.Second},
-	})
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, err)
-	}
-	return b, nil
 }
 
 // whyRequired returns the evidence that this directory has been used before, in which case raft.db

@@ -92,7 +92,7 @@ func TestOpen_RefusesALogOfAnEarlierFormat(t *testing.T) {
 	// The first byte of an entry is its format version.
 	data[0]--
 	e := &raft.Log{Index: must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: checksumOf(raft.LogCommand, data)}
-	if err := errors.Join(b.StoreLogs([]*raft.Log{e}), b.SetUint64([]byte("CurrentTerm"), 9), b.Close()); err != nil {
+	if err := errors.Join(b.StoreLogs(withChecksums([]*raft.Log{e})), b.SetUint64([]byte("CurrentTerm"), 9), b.Close()); err != nil {
 		t.Fatal(err)
 	}
 	_, openErr := Open(t.Context(), cfg)

@@ -1,11 +1,8 @@
 package cluster
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 
 	"github.com/hashicorp/raft"
@@ -122,21 +119,3 @@ func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 }
 
 func (s fsmSnapshot) Release() {}
-
-// castagnoli is the table for CRC-32C checksums.
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// checksumOf returns the checksum of a log entry's data and type. Commands and configurations carry
-// it in raft.Log.Extensions, because neither bbolt nor Raft's transport detects damaged entries.
-func checksumOf(t raft.LogType, data []byte) []byte {
-	sum := crc32.Update(crc32.Checksum(data, castagnoli), castagnoli, []byte{byte(t)})
-	return binary.LittleEndian.AppendUint32(nil, sum)
-}
-
-// verifyChecksum returns an error unless l carries the checksum that checksumOf computes.
-func verifyChecksum(l *raft.Log) error {
-	if !bytes.Equal(l.Extensions, checksumOf(l.Type, l.Data)) {
-		return fmt.Errorf("the checksum of entry %d does not match its data", l.Index)
-	}
-	return nil
-}

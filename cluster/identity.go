@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"sync"
 
 	"github.com/pemba-authz/pemba/store"
@@ -42,6 +43,19 @@ type identity struct {
 	Diverged *divergence `json:"diverged,omitempty"`
 }
 
+// identityFile is an identity with its checksum. One wrong digit in the generation would otherwise
+// tell all other members that the cluster was recovered without them.
+type identityFile struct {
+	identity
+	// Checksum is empty if an operator has removed it to edit the file.
+	Checksum string `json:"checksum"`
+}
+
+func (id *identity) checksum() (string, error) {
+	text, err := json.Marshal(id)
+	return fmt.Sprintf("%08x", crc32.Checksum(text, castagnoli)), err
+}
+
 // identityFormat is the format version of the whole data directory, including the log, the
 // snapshots and the audit trail. A node opens only directories of exactly this format. Raise it
 // whenever the format of one of these files changes without a feature level.
@@ -77,12 +91,17 @@ func checkIdentityFormat(text []byte) error {
 
 // readIdentity decodes and checks the identity of nodeID.
 func readIdentity(text []byte, nodeID string) (identity, error) {
-	var id identity
 	if err := checkIdentityFormat(text); err != nil {
-		return id, err
+		return identity{}, err
 	}
-	if err := json.Unmarshal(text, &id); err != nil || id.Format == 0 || id.NodeID == "" || id.DiskID == "" {
+	var file identityFile
+	err := json.Unmarshal(text, &file)
+	id := file.identity
+	if err != nil || id.Format == 0 || id.NodeID == "" || id.DiskID == "" {
 		return id, errNoIdentity
+	}
+	if sum, err := id.checksum(); err != nil || file.Checksum != "" && file.Checksum != sum {
+		return id, fmt.Errorf(`%w: its checksum does not match; if you have edited the file, remove the entry "checksum"`, errNoIdentity)
 	}
 	if id.NodeID != nodeID {
 		return id, fmt.Errorf("it belongs to node %q, not to %q: %w", id.NodeID, nodeID, ErrForeignDir)
@@ -96,7 +115,11 @@ func newIdentity(nodeID string) identity {
 
 func saveIdentity(to IdentityStore, id identity) error {
 	id.Format = identityFormat
-	text, err := json.MarshalIndent(id, "", "  ")
+	sum, err := id.checksum()
+	if err != nil {
+		return err
+	}
+	text, err := json.MarshalIndent(identityFile{id, sum}, "", "  ")
 	if err != nil {
 		return err
 	}

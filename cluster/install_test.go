@@ -18,12 +18,14 @@ func sendSnapshot(t *testing.T, l *lab, from, to string, meta *raft.SnapshotMeta
 	defer content.Close()
 	sender, receiver := l.nodes[from], l.nodes[to]
 	var resp raft.InstallSnapshotResponse
-	err = l.transports[sender.addr()].InstallSnapshot(raft.ServerID(to), raft.ServerAddress(receiver.addr()), &raft.InstallSnapshotRequest{
+	r := &raft.InstallSnapshotRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from), Addr: []byte(sender.addr())},
 		Term:      term, Leader: []byte(sender.addr()), SnapshotVersion: raft.SnapshotVersionMax,
 		LastLogIndex: meta.Index, LastLogTerm: meta.Term,
 		Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex, Size: meta.Size,
-	}, &resp, content)
+	}
+	r.Peers = snapshotSum(r)
+	err = l.transports[sender.addr()].InstallSnapshot(raft.ServerID(to), raft.ServerAddress(receiver.addr()), r, &resp, content)
 	if err != nil {
 		t.Fatal(err)
 	}

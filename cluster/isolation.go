@@ -35,7 +35,7 @@ type isolation struct {
 }
 
 var errRecoverDiverged = errors.New("the data of this node has diverged and may be wrong; recover another member or restore a backup; " +
-	"to use it nevertheless, remove the entry \"diverged\" from node.json")
+	"to use it nevertheless, remove the entries \"diverged\" and \"checksum\" from node.json")
 
 func (n *Node) isIsolated() bool { return n.isolation.isActive.Load() }
 

@@ -172,6 +172,10 @@ func (p *labPeer) Disk(ctx context.Context, probe bool) (DiskReport, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (DiskReport, error) { return s.Disk(ctx, probe) })
 }
 
+func (p *labPeer) TakeSnapshot(ctx context.Context, force bool) (uint64, error) {
+	return call(ctx, p, func(ctx context.Context, s *Service) (uint64, error) { return s.TakeSnapshot(ctx, force) })
+}
+
 func (p *labPeer) Status(ctx context.Context) (NodeStatus, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (NodeStatus, error) { return s.Status(ctx) })
 }

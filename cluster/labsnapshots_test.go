@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -16,12 +18,19 @@ type memorySnapshots struct {
 	mu     sync.Mutex
 	meta   *raft.SnapshotMeta // nil before the first snapshot; guarded by mu
 	state  []byte             // guarded by mu
+	sum    uint32             // checksum of state, which Open verifies as the real store does; guarded by mu
 	serial int                // guarded by mu
+
+	// isFailing makes Create fail.
+	isFailing atomic.Bool
 }
 
 func (s *memorySnapshots) Create(
 	version raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {
+	if s.isFailing.Load() {
+		return nil, errors.New("no snapshot can be written")
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.serial++
@@ -45,6 +54,9 @@ func (s *memorySnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 	if s.meta == nil || s.meta.ID != id {
 		return nil, nil, errors.New("no such snapshot")
 	}
+	if crc32.Checksum(s.state, castagnoli) != s.sum {
+		return nil, nil, errors.New("CRC mismatch")
+	}
 	return s.meta, io.NopCloser(bytes.NewReader(s.state)), nil
 }
 
@@ -62,5 +74,6 @@ func (k *memorySink) Close() error {
 	defer k.store.mu.Unlock()
 	k.meta.Size = int64(k.Len())
 	k.store.meta, k.store.state = &k.meta, k.Bytes()
+	k.store.sum = crc32.Checksum(k.Bytes(), castagnoli)
 	return nil
 }

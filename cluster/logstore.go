@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +21,8 @@ const deleteBatchSize = 4096
 // not respond.
 type logStore struct {
 	raft.LogStore
+	// verified is the same log as LogStore.
+	verified *verifiedLog
 	commands commandIndex
 	trailing trailingLog
 	watchdog diskWatchdog
@@ -78,26 +79,6 @@ func (l *logStore) StoreLogs(logs []*raft.Log) error {
 		}
 	}
 	return nil
-}
-
-// withChecksums adds a checksum to each configuration, which Raft itself proposes.
-// Commands already have one. It copies what it changes, because Raft shares the
-// entries.
-func withChecksums(logs []*raft.Log) []*raft.Log {
-	out := logs
-	for i, e := range logs {
-		if e.Type != raft.LogConfiguration || len(e.Extensions) > 0 {
-			continue
-		}
-		// Copy the slice before the first change.
-		if &out[0] == &logs[0] {
-			out = slices.Clone(logs)
-		}
-		c := *e
-		c.Extensions = checksumOf(c.Type, c.Data)
-		out[i] = &c
-	}
-	return out
 }
 
 // DeleteRange deletes the entries lo to hi. A suffix of the log, which conflicts with a new leader,

@@ -44,6 +44,7 @@ type Node struct {
 	freshness    freshness
 	clock        *clock
 	alarms       *alarms
+	damage       *damageReports
 	started      time.Time
 	hashRounds   *hashRounds
 	isolation    isolation
@@ -214,8 +215,11 @@ func newNode(cfg Config, d *disk) *Node {
 	if cfg.WrapLog != nil {
 		inner = cfg.WrapLog(inner)
 	}
+	n.damage = newDamageReports(n)
+	verified := &verifiedLog{inner: inner, disk: d, damage: n.damage, fail: n.fail}
 	n.logs = &logStore{
-		LogStore:      inner,
+		LogStore:      verified,
+		verified:      verified,
 		watchdog:      diskWatchdog{deadline: cfg.WriteDeadline, fail: n.fail, observe: cfg.OnSync, meter: &n.diskSpeed.meter},
 		onFull:        make(chan struct{}, 1),
 		snapshotBytes: cfg.SnapshotBytes,
@@ -250,6 +254,7 @@ func (n *Node) start() error {
 	n.transport.admit = n.admitMessage
 	n.transport.answerHeartbeat = n.answerHeartbeat
 	n.transport.admitSnapshot = n.refuseIfIsolated
+	n.transport.skipApplied = n.skipApplied
 	n.transport.isInstalled = n.hasInstalled
 	n.transport.isCommitted = n.hasCommitted
 	n.transport.sendCommits = n.sendCommits
@@ -290,6 +295,7 @@ func (n *Node) start() error {
 	n.loops.Go(n.scheduleHashRounds)
 	n.loops.Go(n.repairDivergence)
 	n.loops.Go(n.injectMemoryFaults)
+	n.loops.Go(n.repairDamage)
 	n.loops.Go(n.watchDiskSpeed)
 	n.loops.Go(n.probeDisk)
 	n.loops.Go(n.watchDiskSpace)
@@ -303,6 +309,7 @@ func (n *Node) start() error {
 	}
 	if n.disk.trail != nil {
 		n.loops.Go(n.backfillAudit)
+		n.loops.Go(n.repairAudit)
 	}
 	if n.isSoleVoter() && n.voteStatus.Load() == int32(mayVote) {
 		// A sole voter wins any election, so it need not wait for the election timeout.
@@ -376,6 +383,9 @@ func (n *Node) startRaft(stable raft.StableStore) (err error) {
 	}
 	trim := func() error { return n.trimTrailing(n.raft) }
 	snaps.trim.Store(&trim)
+	// From now on, damage is repaired instead of ending the start.
+	snaps.reports.Store(n.damage)
+	n.logs.verified.raft.Store(n.raft)
 	return nil
 }
 

@@ -51,6 +51,7 @@ type Peer interface {
 	Operate(ctx context.Context, o Operation) (string, error)
 	Status(ctx context.Context) (NodeStatus, error)
 	ReportRollback(ctx context.Context, r Rollback) error
+	TakeSnapshot(ctx context.Context, force bool) (index uint64, err error)
 	Disk(ctx context.Context, probe bool) (DiskReport, error)
 	Mark(ctx context.Context, marker string) error
 	Hash(ctx context.Context, request HashRequest) (HashReport, error)

@@ -33,10 +33,12 @@ type scanner struct {
 	// disks maps member IDs to disk IDs according to the entries after the snapshot. A removed member
 	// maps to "".
 	disks map[string]string
+	// coveredDamage is the last damage in entries that the snapshot covers, or nil if there is none.
+	coveredDamage *CorruptError
 }
 
 // scan verifies that the log continues the newest snapshot in snaps, and that its entries are
-// intact. Every failure, including a panic, is returned as a *CorruptError.
+// intact. It removes damaged entries that the snapshot covers. Every failure, including a panic, is returned as a *CorruptError.
 func (s *scanner) scan(snaps *snapshotStore) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -52,14 +54,11 @@ func (s *scanner) scan(snaps *snapshotStore) (err error) {
 	}
 	s.members, s.term = s.snap.Configuration, s.snap.Term
 	s.disks = map[string]string{}
-	first, err := s.log.FirstIndex()
-	if err != nil {
+	if err := s.log.verified.open(); err != nil {
 		return err
 	}
-	last, err := s.log.LastIndex()
-	if err != nil {
-		return err
-	}
+	span := s.log.verified.currentSpan()
+	first, last := span.first, span.last
 	if last == 0 && s.snap.Index == 0 {
 		return nil
 	}
@@ -71,25 +70,45 @@ func (s *scanner) scan(snaps *snapshotStore) (err error) {
 			return err
 		}
 	}
-	return s.checkMember()
+	if err := s.checkMember(); err != nil {
+		return err
+	}
+	return s.dropCovered(span)
 }
 
-// checkEntries verifies the entries first to last. Entries that the snapshot covers
-// may be missing.
+// dropCovered removes entries that the snapshot covers if they are damaged, or if they end before
+// it. The latter happens after a crash in the installation of a snapshot, and would leave a hole.
+func (s *scanner) dropCovered(span logSpan) error {
+	log := s.log.verified
+	if s.coveredDamage != nil {
+		log.damage.report(damagedLog, s.coveredDamage)
+		if err := log.rewrite(); err != nil {
+			return err
+		}
+		log.damage.resolve(damagedLog)
+		return nil
+	}
+	if span.last > 0 && span.last < s.snap.Index {
+		return log.DeleteRange(span.first, span.last)
+	}
+	return nil
+}
+
+// checkEntries verifies the entries first to last.
 func (s *scanner) checkEntries(first, last uint64) error {
 	var term uint64
 	var lastCommand []byte
 	for i := first; i <= last; i++ {
 		var e raft.Log
-		err := s.log.GetLog(i, &e)
-		if errors.Is(err, raft.ErrLogNotFound) && i <= s.snap.Index {
+		damage := s.log.verified.read(i, &e)
+		switch {
+		case damage != nil && i <= s.snap.Index:
+			s.coveredDamage = damage
 			continue
-		}
-		if err == nil {
-			err = checkEntry(&e, i, term)
-		}
-		if err != nil {
-			return fmt.Errorf("entry %d: %w", i, err)
+		case damage != nil:
+			return damage
+		case e.Term < term:
+			return fmt.Errorf("the term %d of entry %d is older than its predecessor's", e.Term, i)
 		}
 		term = e.Term
 		if i <= s.snap.Index {
@@ -129,24 +148,4 @@ func (s *scanner) checkMember() error {
 		return fmt.Errorf("node %q is not a member of the cluster, by the latest configuration in log and snapshot", s.nodeID)
 	}
 	return nil
-}
-
-// checkEntry verifies the entry e that was read at index. lastTerm is the term of its predecessor.
-func checkEntry(e *raft.Log, index, lastTerm uint64) error {
-	switch {
-	case e.Index != index:
-		return fmt.Errorf("it says that it is entry %d", e.Index)
-	case e.Term < lastTerm:
-		return fmt.Errorf("its term %d is older than its predecessor's", e.Term)
-	}
-	switch e.Type {
-	case raft.LogCommand, raft.LogConfiguration:
-		return verifyChecksum(e)
-	case raft.LogNoop, raft.LogBarrier:
-		if len(e.Data) > 0 {
-			return fmt.Errorf("it has data, but entries of type %v have none", e.Type)
-		}
-		return nil
-	}
-	return fmt.Errorf("its type %v is unknown", e.Type)
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/store"
 )
 
 // snapshotStore is Raft's snapshot store, but stricter. If Raft cannot read a
@@ -39,13 +40,20 @@ type snapshotStore struct {
 	sinks atomic.Int32
 	// trail, if set, is synced before a snapshot becomes durable.
 	trail *audit.Trail
+	// reports receives the damage that is found. It is nil until Raft has started.
+	reports atomic.Pointer[damageReports]
 
 	mu sync.Mutex // guards the fields below
 
-	marked  int64  // size of the log when the current snapshot was captured
-	index   uint64 // last log index that the last opened snapshot covers
-	name    string // file name of the last opened snapshot
-	damaged error  // the first CorruptError that was found
+	marked int64 // size of the log when the current snapshot was captured
+	// current describes the newest snapshot in dir, and is zero if there is none. Raft would read the
+	// metadata each time, and believe or skip it if it is damaged.
+	current raft.SnapshotMeta
+	// opened describes the snapshot that Open has opened last.
+	opened raft.SnapshotMeta
+	// damaged is the *CorruptError of the snapshot damagedID, or nil if no damage has been found.
+	damaged   error
+	damagedID string
 }
 
 // openSnapshots opens the snapshots in dir and removes incomplete ones. Raft
@@ -59,7 +67,7 @@ func openSnapshots(dir string, logger hclog.Logger) (*snapshotStore, error) {
 		return nil, fmt.Errorf("keep other users out of the snapshots; the directory must belong to the user that runs the node: %w", err)
 	}
 	s := &snapshotStore{dir: dir}
-	if err := s.removeIncomplete(); err != nil {
+	if err := s.removeIncomplete(logger); err != nil {
 		return nil, err
 	}
 	parent, base := filepath.Split(dir)
@@ -71,16 +79,34 @@ func openSnapshots(dir string, logger hclog.Logger) (*snapshotStore, error) {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
 	s.SnapshotStore = files
+	if err := s.findNewest(); err != nil {
+		return nil, fmt.Errorf("open snapshots: %w", err)
+	}
 	return s, nil
 }
 
-// removeIncomplete removes incomplete snapshots and verifies the metadata of the others,
-// which Raft would otherwise ignore if damaged.
-func (s *snapshotStore) removeIncomplete() error {
+// findNewest sets s.current from the files.
+func (s *snapshotStore) findNewest() error {
+	all, err := s.SnapshotStore.List()
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.current = raft.SnapshotMeta{}
+	if len(all) > 0 {
+		s.current = *all[0]
+	}
+	return nil
+}
+
+// removeIncomplete removes incomplete snapshots and verifies the metadata of the others.
+func (s *snapshotStore) removeIncomplete(logger hclog.Logger) error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
 		return fmt.Errorf("open snapshots: %w", err)
 	}
+	var complete []string
 	for _, e := range entries {
 		path := filepath.Join(s.dir, e.Name())
 		switch {
@@ -91,18 +117,16 @@ func (s *snapshotStore) removeIncomplete() error {
 				return fmt.Errorf("open snapshots: %w", err)
 			}
 		default:
-			if err := checkMeta(path); err != nil {
-				return err
-			}
+			complete = append(complete, e.Name())
 		}
 	}
-	return nil
+	return s.checkAllMeta(complete, logger.Warn)
 }
 
 // checkMeta verifies meta.json of the snapshot in dir. If the checksum file is
 // missing, the process ended before it was written; the snapshot is complete,
 // because Raft syncs it before moving it to its final name.
-func checkMeta(dir string) error {
+func checkMeta(dir string) *CorruptError {
 	var meta raft.SnapshotMeta
 	name := filepath.Join(dir, "meta.json")
 	text, err := os.ReadFile(name)
@@ -123,7 +147,7 @@ func checkMeta(dir string) error {
 		}
 	}
 	if err != nil {
-		return &CorruptError{name, err, snapshotFix}
+		return &CorruptError{name, err, corruptFix}
 	}
 	return nil
 }
@@ -145,12 +169,19 @@ func writeMetaChecksum(dir string) error {
 	return system.WriteFileAtomic(filepath.Join(dir, checksumFile), []byte(metaChecksum(meta)), time.Time{})
 }
 
-const snapshotFix = "if there is a newer snapshot, move the directory of this one away; otherwise " + corruptFix
-
 // List returns only the newest snapshot.
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
-	all, err := s.SnapshotStore.List()
-	return all[:min(1, len(all))], err
+	if s.dir == "" {
+		all, err := s.SnapshotStore.List()
+		return all[:min(1, len(all))], err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current.ID == "" {
+		return nil, nil
+	}
+	current := s.current
+	return []*raft.SnapshotMeta{&current}, nil
 }
 
 // newest returns the last log index that the newest snapshot covers, or 0 if there is none.
@@ -169,40 +200,22 @@ func (s *snapshotStore) newestMeta() (raft.SnapshotMeta, error) {
 	return *all[0], nil
 }
 
-// removeOlder removes all snapshots but the newest.
-func (s *snapshotStore) removeOlder() error {
-	all, err := s.SnapshotStore.List()
-	if err != nil || len(all) < 2 || s.dir == "" {
-		return err
-	}
-	for _, meta := range all[1:] {
-		// After a crash, the next start removes what is left under this name.
-		path := filepath.Join(s.dir, meta.ID)
-		if err := os.Rename(path, path+".tmp"); err != nil {
-			return err
-		}
-		if err := os.RemoveAll(path + ".tmp"); err != nil {
-			return err
-		}
-	}
-	return system.SyncDir(s.dir)
-}
-
-// Open opens a snapshot and verifies its checksum.
+// Open opens a snapshot and verifies its checksums. It does not read one again that is known to be
+// damaged, because Raft repeats the call without a pause.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	meta, r, err := s.SnapshotStore.Open(id)
 	s.mu.Lock()
-	s.name = id
-	if s.dir != "" {
-		s.name = filepath.Join(s.dir, id, "state.bin")
-	}
-	if err == nil {
-		s.index = meta.Index
-	}
+	damagedID, damaged := s.damagedID, s.damaged
 	s.mu.Unlock()
-	if err != nil {
-		return nil, nil, s.corrupt(err)
+	if id == damagedID {
+		return nil, nil, damaged
 	}
+	meta, r, err := s.openVerified(id)
+	if err != nil {
+		return nil, nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.opened = *meta
 	return meta, r, nil
 }
 
@@ -210,26 +223,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 func (s *snapshotStore) lastOpened() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.index
-}
-
-// corrupt wraps err in a CorruptError for the last opened snapshot. It also keeps the first such
-// error for damage to return, because Raft only logs it.
-func (s *snapshotStore) corrupt(err error) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e := &CorruptError{s.name, err, snapshotFix}
-	if s.damaged == nil {
-		s.damaged = e
-	}
-	return e
-}
-
-// damage returns the first error that corrupt has recorded, or nil if there is none.
-func (s *snapshotStore) damage() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.damaged
+	return s.opened.Index
 }
 
 // mark records the size of the log when a snapshot is captured.
@@ -246,7 +240,8 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 		return nil, err
 	}
 	s.sinks.Add(1)
-	return &snapshotSink{SnapshotSink: sink, store: s}, nil
+	meta := raft.SnapshotMeta{Version: version, ID: sink.ID(), Index: index, Term: term, Configuration: c, ConfigurationIndex: ci}
+	return &snapshotSink{SnapshotSink: sink, store: s, meta: meta}, nil
 }
 
 // isWriting reports whether a snapshot is being written.
@@ -256,7 +251,10 @@ func (s *snapshotStore) isWriting() bool { return s.sinks.Load() > 0 }
 // ends it with Close or Cancel.
 type snapshotSink struct {
 	raft.SnapshotSink
-	store      *snapshotStore
+	store *snapshotStore
+	meta  raft.SnapshotMeta
+	// verifier keeps a damaged snapshot from replacing a good one.
+	verifier   store.SnapshotVerifier
 	done       bool
 	untilCheck int // bytes that may be written before the next disk check
 }
@@ -280,6 +278,10 @@ func (k *snapshotSink) Write(p []byte) (int, error) {
 		}
 		k.untilCheck = checkEvery
 	}
+	if _, err := k.verifier.Write(p); err != nil {
+		return 0, err
+	}
+	k.meta.Size += int64(len(p))
 	return k.SnapshotSink.Write(p)
 }
 
@@ -312,6 +314,9 @@ func (k *snapshotSink) Close() error {
 	}
 	s := k.store
 	defer s.sinks.Add(-1)
+	if err := k.verifier.Close(); err != nil {
+		return errors.Join(err, k.SnapshotSink.Cancel())
+	}
 	if err := s.trail.Sync(); err != nil {
 		return errors.Join(err, k.SnapshotSink.Cancel())
 	}
@@ -330,6 +335,9 @@ func (k *snapshotSink) Close() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if k.meta.Index >= s.current.Index {
+		s.current = k.meta
+	}
 	if s.log != nil {
 		s.log.snapshotted(s.marked)
 	}

@@ -41,6 +41,8 @@ type transport struct {
 	answerHeartbeat func(raft.RPC) bool
 	// admitSnapshot returns an error if this node must not send a snapshot.
 	admitSnapshot func() error
+	// skipApplied removes the entries that this node has applied from a request.
+	skipApplied func(raft.RPC) raft.RPC
 	// isInstalled reports whether this node already has everything that a snapshot contains.
 	isInstalled func(*raft.InstallSnapshotRequest) bool
 	// isCommitted reports whether this node leads in term and has committed the entry at index.
@@ -79,6 +81,7 @@ func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*tra
 		admit:             func(raft.RPC) error { return nil },
 		answerHeartbeat:   func(raft.RPC) bool { return false },
 		admitSnapshot:     func() error { return nil },
+		skipApplied:       func(rpc raft.RPC) raft.RPC { return rpc },
 		isInstalled:       func(*raft.InstallSnapshotRequest) bool { return false },
 	}
 	switch {
@@ -169,6 +172,7 @@ func (t *transport) InstallSnapshot(
 	if err := t.admitSnapshot(); err != nil {
 		return err
 	}
+	args.Peers = snapshotSum(args)
 	done := t.followers.sendSnapshot(id, args.LastLogIndex)
 	err := t.Transport.InstallSnapshot(id, t.addresses.current(id, target), args, resp, data)
 	done(err)
@@ -217,7 +221,7 @@ func (t *transport) forwardRequests() {
 			}
 			t.isBacklogged.Store(true)
 			t.noteCommit(rpc)
-			t.send(withID(capCommitIndex(rpc)))
+			t.send(withID(t.skipApplied(capCommitIndex(rpc))))
 			t.isBacklogged.Store(false)
 		case <-t.stop:
 			return

@@ -102,6 +102,11 @@ func (p *peer) Disk(ctx context.Context, probe bool) (cluster.DiskReport, error)
 	return invoke(ctx, p, nodev1.NodeServiceClient.Disk, &nodev1.DiskRequest{Probe: probe}, diskReportIn)
 }
 
+func (p *peer) TakeSnapshot(ctx context.Context, force bool) (uint64, error) {
+	request := &nodev1.TakeSnapshotRequest{Force: force}
+	return invoke(ctx, p, nodev1.NodeServiceClient.TakeSnapshot, request, (*nodev1.TakeSnapshotResponse).GetIndex)
+}
+
 func (p *peer) Status(ctx context.Context) (cluster.NodeStatus, error) {
 	return invoke(ctx, p, nodev1.NodeServiceClient.Status, &nodev1.StatusRequest{}, statusIn)
 }

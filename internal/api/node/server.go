@@ -137,6 +137,11 @@ func (s *server) Disk(ctx context.Context, r *nodev1.DiskRequest) (*nodev1.DiskR
 	return responseOrStatus(report, err, diskReportOut)
 }
 
+func (s *server) TakeSnapshot(ctx context.Context, r *nodev1.TakeSnapshotRequest) (*nodev1.TakeSnapshotResponse, error) {
+	index, err := s.service.TakeSnapshot(ctx, r.GetForce())
+	return responseOrStatus(index, err, func(index uint64) *nodev1.TakeSnapshotResponse { return &nodev1.TakeSnapshotResponse{Index: index} })
+}
+
 func (s *server) Status(ctx context.Context, _ *nodev1.StatusRequest) (*nodev1.StatusResponse, error) {
 	st, err := s.service.Status(ctx)
 	return responseOrStatus(st, err, statusOut)

@@ -22,6 +22,7 @@ const (
 	StaleAny          = false
 	IgnoresDivergence = false
 	SearchDenies      = false
+	TrustFiles        = false
 	TrustStrangers    = false
 	ReplicaLoses      = false
 )

@@ -47,6 +47,8 @@ var (
 	IgnoresDivergence = bug("ignores-divergence")
 	// SearchDenies makes the shortcut for unions deny one check in 10,000.
 	SearchDenies = bug("search-denies")
+	// TrustFiles makes a node send and store log entries without verifying them.
+	TrustFiles = bug("trust-files")
 	// TrustStrangers makes the node service answer any node, and believe any node's answers.
 	TrustStrangers = bug("trust-strangers")
 	// ReplicaLoses makes replicas miss one change in 10,000.

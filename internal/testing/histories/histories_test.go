@@ -119,6 +119,19 @@ func TestHistory_Leadership(t *testing.T) {
 	}
 }
 
+// TestHistory_DamageAndStrangers mixes damaged files and foreign nodes with crashes and cuts.
+func TestHistory_DamageAndStrangers(t *testing.T) {
+	seed, length := simulation(t)
+	if length == 0 {
+		t.Skip("takes a minute; set PEMBA_SIM")
+	}
+	runPlan(t, plan{setup: setup{program: buildProgram(t, true), nodes: 3 + 2*int(seed%2), cut: true}, seed: seed, length: max(2*roundTime, length/8),
+		faults: []string{
+			"damaged log", "damaged log of the leader", "damaged pages of the leader", "damaged snapshot of the leader", "damaged stopped node",
+			"damaged audit trail", "foreign node", "foreign node for the leader", "kill", "cut one pair",
+		}})
+}
+
 // TestHistory_Staleness freezes nodes for longer than the staleness limit of "any"
 // and asks them before they can have caught up.
 func TestHistory_Staleness(t *testing.T) {

@@ -141,6 +141,11 @@ func (m *nemesis) setClock(ctx context.Context, n *node) error {
 // tearLog kills n, damages its Raft log and restarts it. The node must either recover or refuse to
 // start. If it refuses, tearLog replaces it with a node that has an empty disk and a new ID.
 func (m *nemesis) tearLog(ctx context.Context, n *node) error {
+	return m.restartDamaged(ctx, n, func() error { return m.damage(n.sandbox.path(filepath.Join(n.dataDir(), "raft.db"))) })
+}
+
+// restartDamaged kills n, calls damage, and restarts or replaces n.
+func (m *nemesis) restartDamaged(ctx context.Context, n *node, damage func() error) error {
 	// Damage a log only while all nodes are healthy, so that a majority never loses its data.
 	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
 		return nil
@@ -148,13 +153,18 @@ func (m *nemesis) tearLog(ctx context.Context, n *node) error {
 	if err := n.kill(); err != nil {
 		return err
 	}
-	if err := m.damage(n.sandbox.path(filepath.Join(n.dataDir(), "raft.db"))); err != nil {
+	if err := damage(); err != nil {
 		return err
 	}
 	if err := m.cluster.start(n); err != nil {
 		return err
 	}
 	n.expectExit()
+	return m.awaitOrReplace(ctx, n, func(ctx context.Context) error { return m.cluster.checkReady(ctx, n) })
+}
+
+// awaitOrReplace repeats check until it succeeds. If the process of n ends, it replaces n instead.
+func (m *nemesis) awaitOrReplace(ctx context.Context, n *node, check func(context.Context) error) error {
 	life := n.current()
 	// Keep waiting even if ctx ends. Otherwise a node that exits later would never be replaced.
 	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), nodeTimeout)
@@ -164,7 +174,7 @@ func (m *nemesis) tearLog(ctx context.Context, n *node) error {
 		case <-life.ended:
 			return nil
 		default:
-			return m.cluster.checkReady(wait, n)
+			return check(wait)
 		}
 	})
 	select {

@@ -115,6 +115,10 @@ func (p *peer) Disk(ctx context.Context, probe bool) (cluster.DiskReport, error)
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.DiskReport, error) { return s.Disk(ctx, probe) })
 }
 
+func (p *peer) TakeSnapshot(ctx context.Context, force bool) (uint64, error) {
+	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (uint64, error) { return s.TakeSnapshot(ctx, force) })
+}
+
 func (p *peer) Status(ctx context.Context) (cluster.NodeStatus, error) {
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.NodeStatus, error) { return s.Status(ctx) })
 }

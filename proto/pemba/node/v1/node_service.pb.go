@@ -1569,6 +1569,98 @@ func (*ReportRollbackResponse) Descriptor() ([]byte, []int) {
 	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
 }
 
+// TakeSnapshotRequest is an operator's request for a snapshot.
+type TakeSnapshotRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Proceed even if too few voters are available to compare the data.
+	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeSnapshotRequest) Reset() {
+	*x = TakeSnapshotRequest{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeSnapshotRequest) ProtoMessage() {}
+
+func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *TakeSnapshotRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+// TakeSnapshotResponse means that the files have been replaced.
+type TakeSnapshotResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Last log index that the snapshot covers.
+	Index         uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeSnapshotResponse) Reset() {
+	*x = TakeSnapshotResponse{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeSnapshotResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeSnapshotResponse) ProtoMessage() {}
+
+func (x *TakeSnapshotResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeSnapshotResponse.ProtoReflect.Descriptor instead.
+func (*TakeSnapshotResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *TakeSnapshotResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 // StatusRequest has no settings.
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1578,7 +1670,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1682,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1695,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 // StatusResponse is the state of a node.
@@ -1657,7 +1749,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1669,7 +1761,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1682,7 +1774,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StatusResponse) GetId() string {
@@ -1845,7 +1937,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +1949,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +1962,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Alarm) GetCause() string {
@@ -1898,7 +1990,7 @@ type MarkRequest struct {
 
 func (x *MarkRequest) Reset() {
 	*x = MarkRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1910,7 +2002,7 @@ func (x *MarkRequest) String() string {
 func (*MarkRequest) ProtoMessage() {}
 
 func (x *MarkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1923,7 +2015,7 @@ func (x *MarkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkRequest.ProtoReflect.Descriptor instead.
 func (*MarkRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MarkRequest) GetMarker() string {
@@ -1942,7 +2034,7 @@ type MarkResponse struct {
 
 func (x *MarkResponse) Reset() {
 	*x = MarkResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1954,7 +2046,7 @@ func (x *MarkResponse) String() string {
 func (*MarkResponse) ProtoMessage() {}
 
 func (x *MarkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1967,7 +2059,7 @@ func (x *MarkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkResponse.ProtoReflect.Descriptor instead.
 func (*MarkResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 // HashRequest asks for the hash at a marker.
@@ -1983,7 +2075,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1995,7 +2087,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2008,7 +2100,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{29}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HashRequest) GetMarker() string {
@@ -2040,7 +2132,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2144,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2157,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{30}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HashResponse) GetRevision() uint64 {
@@ -2098,7 +2190,7 @@ type ReadStateRequest struct {
 
 func (x *ReadStateRequest) Reset() {
 	*x = ReadStateRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +2202,7 @@ func (x *ReadStateRequest) String() string {
 func (*ReadStateRequest) ProtoMessage() {}
 
 func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +2215,7 @@ func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateRequest.ProtoReflect.Descriptor instead.
 func (*ReadStateRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{31}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{33}
 }
 
 // ReadStateResponse is a part of the state.
@@ -2137,7 +2229,7 @@ type ReadStateResponse struct {
 
 func (x *ReadStateResponse) Reset() {
 	*x = ReadStateResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2149,7 +2241,7 @@ func (x *ReadStateResponse) String() string {
 func (*ReadStateResponse) ProtoMessage() {}
 
 func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2162,7 +2254,7 @@ func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateResponse.ProtoReflect.Descriptor instead.
 func (*ReadStateResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{32}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReadStateResponse) GetData() []byte {
@@ -2185,7 +2277,7 @@ type ReadAuditRequest struct {
 
 func (x *ReadAuditRequest) Reset() {
 	*x = ReadAuditRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[33]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2289,7 @@ func (x *ReadAuditRequest) String() string {
 func (*ReadAuditRequest) ProtoMessage() {}
 
 func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[33]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2302,7 @@ func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditRequest.ProtoReflect.Descriptor instead.
 func (*ReadAuditRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{33}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReadAuditRequest) GetRefused() bool {
@@ -2243,7 +2335,7 @@ type ReadAuditResponse struct {
 
 func (x *ReadAuditResponse) Reset() {
 	*x = ReadAuditResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[34]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2347,7 @@ func (x *ReadAuditResponse) String() string {
 func (*ReadAuditResponse) ProtoMessage() {}
 
 func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[34]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2360,7 @@ func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditResponse.ProtoReflect.Descriptor instead.
 func (*ReadAuditResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{34}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReadAuditResponse) GetAfter() uint64 {
@@ -2413,7 +2505,11 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\tgoal_term\x18\x03 \x01(\x04R\bgoalTerm\x12\x1d\n" +
 	"\n" +
 	"goal_index\x18\x04 \x01(\x04R\tgoalIndex\"\x18\n" +
-	"\x16ReportRollbackResponse\"\x0f\n" +
+	"\x16ReportRollbackResponse\"+\n" +
+	"\x13TakeSnapshotRequest\x12\x14\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\",\n" +
+	"\x14TakeSnapshotResponse\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\x0f\n" +
 	"\rStatusRequest\"\x88\x05\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
@@ -2461,7 +2557,7 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x11ReadAuditResponse\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x14\n" +
-	"\x05lines\x18\x03 \x01(\fR\x05lines2\xe0\b\n" +
+	"\x05lines\x18\x03 \x01(\fR\x05lines2\xb9\t\n" +
 	"\vNodeService\x12L\n" +
 	"\aPropose\x12\x1d.pemba.node.v1.ProposeRequest\x1a\x1e.pemba.node.v1.ProposeResponse(\x010\x01\x12N\n" +
 	"\tReadIndex\x12\x1f.pemba.node.v1.ReadIndexRequest\x1a .pemba.node.v1.ReadIndexResponse\x12?\n" +
@@ -2470,7 +2566,8 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\aPromise\x12\x1d.pemba.node.v1.PromiseRequest\x1a\x1e.pemba.node.v1.PromiseResponse\x12?\n" +
 	"\x04Join\x12\x1a.pemba.node.v1.JoinRequest\x1a\x1b.pemba.node.v1.JoinResponse\x12E\n" +
 	"\x06Invite\x12\x1c.pemba.node.v1.InviteRequest\x1a\x1d.pemba.node.v1.InviteResponse\x12H\n" +
-	"\aOperate\x12\x1d.pemba.node.v1.OperateRequest\x1a\x1e.pemba.node.v1.OperateResponse\x12E\n" +
+	"\aOperate\x12\x1d.pemba.node.v1.OperateRequest\x1a\x1e.pemba.node.v1.OperateResponse\x12W\n" +
+	"\fTakeSnapshot\x12\".pemba.node.v1.TakeSnapshotRequest\x1a#.pemba.node.v1.TakeSnapshotResponse\x12E\n" +
 	"\x06Status\x12\x1c.pemba.node.v1.StatusRequest\x1a\x1d.pemba.node.v1.StatusResponse\x12?\n" +
 	"\x04Disk\x12\x1a.pemba.node.v1.DiskRequest\x1a\x1b.pemba.node.v1.DiskResponse\x12]\n" +
 	"\x0eReportRollback\x12$.pemba.node.v1.ReportRollbackRequest\x1a%.pemba.node.v1.ReportRollbackResponse\x12?\n" +
@@ -2491,7 +2588,7 @@ func file_pemba_node_v1_node_service_proto_rawDescGZIP() []byte {
 	return file_pemba_node_v1_node_service_proto_rawDescData
 }
 
-var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*Failure)(nil),                // 0: pemba.node.v1.Failure
 	(*ProposeRequest)(nil),         // 1: pemba.node.v1.ProposeRequest
@@ -2517,17 +2614,19 @@ var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*DiskResponse)(nil),           // 21: pemba.node.v1.DiskResponse
 	(*ReportRollbackRequest)(nil),  // 22: pemba.node.v1.ReportRollbackRequest
 	(*ReportRollbackResponse)(nil), // 23: pemba.node.v1.ReportRollbackResponse
-	(*StatusRequest)(nil),          // 24: pemba.node.v1.StatusRequest
-	(*StatusResponse)(nil),         // 25: pemba.node.v1.StatusResponse
-	(*Alarm)(nil),                  // 26: pemba.node.v1.Alarm
-	(*MarkRequest)(nil),            // 27: pemba.node.v1.MarkRequest
-	(*MarkResponse)(nil),           // 28: pemba.node.v1.MarkResponse
-	(*HashRequest)(nil),            // 29: pemba.node.v1.HashRequest
-	(*HashResponse)(nil),           // 30: pemba.node.v1.HashResponse
-	(*ReadStateRequest)(nil),       // 31: pemba.node.v1.ReadStateRequest
-	(*ReadStateResponse)(nil),      // 32: pemba.node.v1.ReadStateResponse
-	(*ReadAuditRequest)(nil),       // 33: pemba.node.v1.ReadAuditRequest
-	(*ReadAuditResponse)(nil),      // 34: pemba.node.v1.ReadAuditResponse
+	(*TakeSnapshotRequest)(nil),    // 24: pemba.node.v1.TakeSnapshotRequest
+	(*TakeSnapshotResponse)(nil),   // 25: pemba.node.v1.TakeSnapshotResponse
+	(*StatusRequest)(nil),          // 26: pemba.node.v1.StatusRequest
+	(*StatusResponse)(nil),         // 27: pemba.node.v1.StatusResponse
+	(*Alarm)(nil),                  // 28: pemba.node.v1.Alarm
+	(*MarkRequest)(nil),            // 29: pemba.node.v1.MarkRequest
+	(*MarkResponse)(nil),           // 30: pemba.node.v1.MarkResponse
+	(*HashRequest)(nil),            // 31: pemba.node.v1.HashRequest
+	(*HashResponse)(nil),           // 32: pemba.node.v1.HashResponse
+	(*ReadStateRequest)(nil),       // 33: pemba.node.v1.ReadStateRequest
+	(*ReadStateResponse)(nil),      // 34: pemba.node.v1.ReadStateResponse
+	(*ReadAuditRequest)(nil),       // 35: pemba.node.v1.ReadAuditRequest
+	(*ReadAuditResponse)(nil),      // 36: pemba.node.v1.ReadAuditResponse
 }
 var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.node.v1.ProposeResponse.results:type_name -> pemba.node.v1.Result
@@ -2536,7 +2635,7 @@ var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	4,  // 3: pemba.node.v1.ReadIndexRequest.caller:type_name -> pemba.node.v1.TermReport
 	12, // 4: pemba.node.v1.PromiseRequest.founders:type_name -> pemba.node.v1.Founder
 	4,  // 5: pemba.node.v1.DiskResponse.member:type_name -> pemba.node.v1.TermReport
-	26, // 6: pemba.node.v1.StatusResponse.alarms:type_name -> pemba.node.v1.Alarm
+	28, // 6: pemba.node.v1.StatusResponse.alarms:type_name -> pemba.node.v1.Alarm
 	1,  // 7: pemba.node.v1.NodeService.Propose:input_type -> pemba.node.v1.ProposeRequest
 	7,  // 8: pemba.node.v1.NodeService.ReadIndex:input_type -> pemba.node.v1.ReadIndexRequest
 	5,  // 9: pemba.node.v1.NodeService.Term:input_type -> pemba.node.v1.TermRequest
@@ -2545,30 +2644,32 @@ var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	14, // 12: pemba.node.v1.NodeService.Join:input_type -> pemba.node.v1.JoinRequest
 	16, // 13: pemba.node.v1.NodeService.Invite:input_type -> pemba.node.v1.InviteRequest
 	18, // 14: pemba.node.v1.NodeService.Operate:input_type -> pemba.node.v1.OperateRequest
-	24, // 15: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
-	20, // 16: pemba.node.v1.NodeService.Disk:input_type -> pemba.node.v1.DiskRequest
-	22, // 17: pemba.node.v1.NodeService.ReportRollback:input_type -> pemba.node.v1.ReportRollbackRequest
-	27, // 18: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
-	29, // 19: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
-	31, // 20: pemba.node.v1.NodeService.ReadState:input_type -> pemba.node.v1.ReadStateRequest
-	33, // 21: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
-	2,  // 22: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
-	8,  // 23: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
-	6,  // 24: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
-	10, // 25: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
-	13, // 26: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
-	15, // 27: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
-	17, // 28: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
-	19, // 29: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
-	25, // 30: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
-	21, // 31: pemba.node.v1.NodeService.Disk:output_type -> pemba.node.v1.DiskResponse
-	23, // 32: pemba.node.v1.NodeService.ReportRollback:output_type -> pemba.node.v1.ReportRollbackResponse
-	28, // 33: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
-	30, // 34: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
-	32, // 35: pemba.node.v1.NodeService.ReadState:output_type -> pemba.node.v1.ReadStateResponse
-	34, // 36: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
-	22, // [22:37] is the sub-list for method output_type
-	7,  // [7:22] is the sub-list for method input_type
+	24, // 15: pemba.node.v1.NodeService.TakeSnapshot:input_type -> pemba.node.v1.TakeSnapshotRequest
+	26, // 16: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
+	20, // 17: pemba.node.v1.NodeService.Disk:input_type -> pemba.node.v1.DiskRequest
+	22, // 18: pemba.node.v1.NodeService.ReportRollback:input_type -> pemba.node.v1.ReportRollbackRequest
+	29, // 19: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
+	31, // 20: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
+	33, // 21: pemba.node.v1.NodeService.ReadState:input_type -> pemba.node.v1.ReadStateRequest
+	35, // 22: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
+	2,  // 23: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
+	8,  // 24: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
+	6,  // 25: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
+	10, // 26: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
+	13, // 27: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
+	15, // 28: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
+	17, // 29: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
+	19, // 30: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
+	25, // 31: pemba.node.v1.NodeService.TakeSnapshot:output_type -> pemba.node.v1.TakeSnapshotResponse
+	27, // 32: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
+	21, // 33: pemba.node.v1.NodeService.Disk:output_type -> pemba.node.v1.DiskResponse
+	23, // 34: pemba.node.v1.NodeService.ReportRollback:output_type -> pemba.node.v1.ReportRollbackResponse
+	30, // 35: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
+	32, // 36: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
+	34, // 37: pemba.node.v1.NodeService.ReadState:output_type -> pemba.node.v1.ReadStateResponse
+	36, // 38: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
+	23, // [23:39] is the sub-list for method output_type
+	7,  // [7:23] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
 	7,  // [7:7] is the sub-list for extension extendee
 	0,  // [0:7] is the sub-list for field type_name
@@ -2585,7 +2686,7 @@ func file_pemba_node_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_node_v1_node_service_proto_rawDesc), len(file_pemba_node_v1_node_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,7 @@ const (
 	NodeService_Join_FullMethodName           = "/pemba.node.v1.NodeService/Join"
 	NodeService_Invite_FullMethodName         = "/pemba.node.v1.NodeService/Invite"
 	NodeService_Operate_FullMethodName        = "/pemba.node.v1.NodeService/Operate"
+	NodeService_TakeSnapshot_FullMethodName   = "/pemba.node.v1.NodeService/TakeSnapshot"
 	NodeService_Status_FullMethodName         = "/pemba.node.v1.NodeService/Status"
 	NodeService_Disk_FullMethodName           = "/pemba.node.v1.NodeService/Disk"
 	NodeService_ReportRollback_FullMethodName = "/pemba.node.v1.NodeService/ReportRollback"
@@ -66,6 +67,8 @@ type NodeServiceClient interface {
 	Invite(ctx context.Context, in *InviteRequest, opts ...grpc.CallOption) (*InviteResponse, error)
 	// Operate asks the leader to carry out an operator's change of the members.
 	Operate(ctx context.Context, in *OperateRequest, opts ...grpc.CallOption) (*OperateResponse, error)
+	// TakeSnapshot makes the node verify its memory, and replace its snapshot and log by new files.
+	TakeSnapshot(ctx context.Context, in *TakeSnapshotRequest, opts ...grpc.CallOption) (*TakeSnapshotResponse, error)
 	// Status returns the state of the node.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// Disk describes the node's disk.
@@ -168,6 +171,16 @@ func (c *nodeServiceClient) Operate(ctx context.Context, in *OperateRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OperateResponse)
 	err := c.cc.Invoke(ctx, NodeService_Operate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) TakeSnapshot(ctx context.Context, in *TakeSnapshotRequest, opts ...grpc.CallOption) (*TakeSnapshotResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TakeSnapshotResponse)
+	err := c.cc.Invoke(ctx, NodeService_TakeSnapshot_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -283,6 +296,8 @@ type NodeServiceServer interface {
 	Invite(context.Context, *InviteRequest) (*InviteResponse, error)
 	// Operate asks the leader to carry out an operator's change of the members.
 	Operate(context.Context, *OperateRequest) (*OperateResponse, error)
+	// TakeSnapshot makes the node verify its memory, and replace its snapshot and log by new files.
+	TakeSnapshot(context.Context, *TakeSnapshotRequest) (*TakeSnapshotResponse, error)
 	// Status returns the state of the node.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// Disk describes the node's disk.
@@ -331,6 +346,9 @@ func (UnimplementedNodeServiceServer) Invite(context.Context, *InviteRequest) (*
 }
 func (UnimplementedNodeServiceServer) Operate(context.Context, *OperateRequest) (*OperateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Operate not implemented")
+}
+func (UnimplementedNodeServiceServer) TakeSnapshot(context.Context, *TakeSnapshotRequest) (*TakeSnapshotResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TakeSnapshot not implemented")
 }
 func (UnimplementedNodeServiceServer) Status(context.Context, *StatusRequest) (*StatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
@@ -507,6 +525,24 @@ func _NodeService_Operate_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_TakeSnapshot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TakeSnapshotRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).TakeSnapshot(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_TakeSnapshot_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).TakeSnapshot(ctx, req.(*TakeSnapshotRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StatusRequest)
 	if err := dec(in); err != nil {
@@ -660,6 +696,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Operate",
 			Handler:    _NodeService_Operate_Handler,
+		},
+		{
+			MethodName: "TakeSnapshot",
+			Handler:    _NodeService_TakeSnapshot_Handler,
 		},
 		{
 			MethodName: "Status",

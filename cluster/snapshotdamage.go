@@ -1,0 +1,154 @@
+package cluster
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+// This file has the methods of snapshotStore that find and remove damaged snapshots.
+
+// openVerified opens a snapshot after verifying its metadata and its content. The error is a *CorruptError.
+func (s *snapshotStore) openVerified(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	if s.dir != "" {
+		if damage := checkMeta(filepath.Join(s.dir, id)); damage != nil {
+			return nil, nil, s.noteDamage(id, damage)
+		}
+	}
+	meta, r, err := s.SnapshotStore.Open(id)
+	if err != nil {
+		return nil, nil, s.noteDamage(id, &CorruptError{s.stateFile(id), err, corruptFix})
+	}
+	return meta, r, nil
+}
+
+// stateFile returns the name of the file that holds the content of a snapshot.
+func (s *snapshotStore) stateFile(id string) string {
+	if s.dir == "" {
+		return "snapshot " + id
+	}
+	return filepath.Join(s.dir, id, "state.bin")
+}
+
+// noteDamage records and returns damage, which was found in the snapshot id. It records nothing if
+// that is no longer the newest one, because it may just have been removed.
+func (s *snapshotStore) noteDamage(id string, damage *CorruptError) error {
+	if newest, err := s.newestMeta(); err == nil && newest.ID != id {
+		return damage
+	}
+	s.mu.Lock()
+	s.damagedID, s.damaged = id, damage
+	s.mu.Unlock()
+	if reports := s.reports.Load(); reports != nil {
+		reports.report(damagedSnapshot, damage)
+	}
+	return damage
+}
+
+// verifyNewest reads the newest snapshot, if there is one. It returns a *CorruptError if that is damaged.
+func (s *snapshotStore) verifyNewest() error {
+	newest, err := s.newestMeta()
+	if err != nil || newest.ID == "" {
+		return err
+	}
+	_, r, err := s.openVerified(newest.ID)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.damagedID, s.damaged = "", nil
+	s.mu.Unlock()
+	return r.Close()
+}
+
+// corrupt is called if the last opened snapshot cannot be loaded, and returns err as a *CorruptError.
+// A running node loads only snapshots that it has just received. It returns to the previous one,
+// whose log it still has, so that the sender's damage does not keep it from starting.
+func (s *snapshotStore) corrupt(err error) error {
+	s.mu.Lock()
+	id := s.opened.ID
+	s.mu.Unlock()
+	damage := &CorruptError{s.stateFile(id), err, corruptFix}
+	if s.reports.Load() == nil || s.dir == "" {
+		return s.noteDamage(id, damage)
+	}
+	return errors.Join(damage, s.remove(id), s.findNewest())
+}
+
+// damage returns the damage that was last found in the newest snapshot, or nil. Raft only logs it.
+func (s *snapshotStore) damage() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.damaged
+}
+
+// removeOlder removes the snapshots before the newest one.
+func (s *snapshotStore) removeOlder() error {
+	if s.dir == "" {
+		return nil
+	}
+	newest, err := s.newestMeta()
+	if err != nil {
+		return err
+	}
+	entries, err := os.ReadDir(s.dir)
+	for _, e := range entries {
+		// The suffix marks a snapshot that is being written.
+		if e.Name() != newest.ID && !strings.HasSuffix(e.Name(), ".tmp") && isCoveredBy(e.Name(), newest.ID) {
+			err = errors.Join(err, s.remove(e.Name()))
+		}
+	}
+	return err
+}
+
+// remove removes a snapshot durably, if it exists.
+func (s *snapshotStore) remove(id string) error {
+	// After a crash, the next start removes what is left under the new name.
+	path := filepath.Join(s.dir, id)
+	if err := os.Rename(path, path+".tmp"); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return errors.Join(system.SyncDir(s.dir), os.RemoveAll(path+".tmp"))
+}
+
+// isCoveredBy reports whether the snapshot called id contains nothing that the one called other
+// lacks. It uses only the names, which have the form TERM-INDEX-TIME.
+func isCoveredBy(id, other string) bool {
+	var a, b logPosition
+	_, errA := fmt.Sscanf(id, "%d-%d-", &a.term, &a.index)
+	_, errB := fmt.Sscanf(other, "%d-%d-", &b.term, &b.index)
+	return errA == nil && errB == nil && cmp.Or(cmp.Compare(a.term, b.term), cmp.Compare(a.index, b.index)) <= 0
+}
+
+// checkAllMeta verifies the metadata of the snapshots called ids, which Raft would ignore if it is
+// damaged. It removes a damaged snapshot if an intact one covers it, and otherwise returns the damage.
+func (s *snapshotStore) checkAllMeta(ids []string, warn func(msg string, args ...any)) error {
+	var intact []string
+	damaged := map[string]*CorruptError{}
+	for _, id := range ids {
+		if damage := checkMeta(filepath.Join(s.dir, id)); damage != nil {
+			damaged[id] = damage
+		} else {
+			intact = append(intact, id)
+		}
+	}
+	for id, damage := range damaged {
+		if !slices.ContainsFunc(intact, func(other string) bool { return isCoveredBy(id, other) }) {
+			return damage
+		}
+		warn("a file is damaged", "file", damage.File, "err", damage.Err, "repair", "the node removes this snapshot, because it has a newer one")
+		if err := s.remove(id); err != nil {
+			return fmt.Errorf("open snapshots: %w", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,206 @@
+//go:build linux
+
+package histories
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A majority must keep its data. So each of these faults begins only while all nodes are healthy,
+// damages one node, and does not end before that node has been repaired or replaced.
+
+// damageLog flips a bit in the log of the running node n, in an entry that another node still needs.
+func (m *nemesis) damageLog(ctx context.Context, n *node) error {
+	return m.damageRunning(ctx, n, func() error {
+		st, err := m.cluster.status(ctx, n)
+		if err != nil {
+			return m.flipInFiles(n, "raft.db")
+		}
+		return m.flipInEntry(n, st.GetAppliedRevision())
+	})
+}
+
+// damagePages flips bits anywhere in the log file of the running node n.
+func (m *nemesis) damagePages(ctx context.Context, n *node) error {
+	return m.damageRunning(ctx, n, func() (err error) {
+		for range 20 {
+			err = errors.Join(err, m.flipInFiles(n, "raft.db"))
+		}
+		return err
+	})
+}
+
+// damageSnapshot flips a bit in a snapshot of the running node n, which another node may need.
+func (m *nemesis) damageSnapshot(ctx context.Context, n *node) error {
+	return m.damageRunning(ctx, n, func() error {
+		// Without a new snapshot, an older one is damaged.
+		_ = m.takeSnapshot(ctx, n)
+		return m.flipInFiles(n, "snapshots/*/*")
+	})
+}
+
+// damageRunning lets another node fall behind, calls damage, and restarts that node. It must catch up
+// by itself. Only n may exit, and is then replaced.
+func (m *nemesis) damageRunning(ctx context.Context, n *node, damage func() error) error {
+	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
+		return nil
+	}
+	late := m.cluster.nodes[m.otherIndexes(n)[m.rand.IntN(len(m.cluster.nodes)-1)]]
+	if err := late.kill(); err != nil {
+		return err
+	}
+	m.hold(ctx)
+	n.expectExit()
+	if err := errors.Join(damage(), m.cluster.start(late)); err != nil {
+		return err
+	}
+	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), nodeTimeout)
+	defer cancel()
+	err := retryUntil(wait, func() error {
+		if late.unexpectedExit() != "" {
+			return nil
+		}
+		return m.cluster.checkReady(wait, late)
+	})
+	if why := late.unexpectedExit(); why != "" {
+		return fmt.Errorf("the damage has spread: %s", why)
+	}
+	if err != nil {
+		return fmt.Errorf("node %s does not catch up: %w", late.name(), err)
+	}
+	// The node may not have read the damaged part yet, and would then find it at its next start.
+	return m.awaitOrReplace(ctx, n, func(ctx context.Context) error { return m.takeSnapshot(ctx, n) })
+}
+
+// takeSnapshot makes n replace its snapshot and its log.
+func (m *nemesis) takeSnapshot(ctx context.Context, n *node) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	reply, err := pb.NewClusterServiceClient(m.cluster.conns[n.index]).TakeSnapshot(ctx, &pb.TakeSnapshotRequest{Id: n.name()})
+	if err == nil && reply.GetNodes()[0].GetProblem() != "" {
+		return errors.New(reply.GetNodes()[0].GetProblem())
+	}
+	return err
+}
+
+// damageStopped flips a bit in the log, a snapshot or the identity of n while it is down.
+func (m *nemesis) damageStopped(ctx context.Context, n *node) error {
+	patterns := []string{"raft.db", "snapshots/*/*", "node.json"}
+	pattern := patterns[m.rand.IntN(len(patterns))]
+	return m.restartDamaged(ctx, n, func() error { return m.flipInFiles(n, pattern) })
+}
+
+// damageAudit flips a bit in the audit trail of n before and after it is killed. The node must start,
+// and must not return a record that differs from that of another node.
+func (m *nemesis) damageAudit(ctx context.Context, n *node) error {
+	const files = "audit/changes/*.jsonl*"
+	if err := errors.Join(m.flipInFiles(n, files), n.kill(), m.flipInFiles(n, files), m.cluster.start(n)); err != nil {
+		return err
+	}
+	if retryUntil(ctx, func() error { return m.cluster.checkReady(ctx, n) }) != nil {
+		return nil
+	}
+	want := m.cluster.auditedWrites(ctx, m.cluster.nodes[m.otherIndexes(n)[0]])
+	for id, got := range m.cluster.auditedWrites(ctx, n) {
+		if want[id] != nil && !proto.Equal(got, want[id]) {
+			return fmt.Errorf("got the audit record %v, want %v", got, want[id])
+		}
+	}
+	return nil
+}
+
+// auditedWrites returns the records of writes that n returns within a few seconds, by ID.
+func (c *cluster) auditedWrites(ctx context.Context, n *node) map[string]*pb.AuditRecord {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	records := map[string]*pb.AuditRecord{}
+	stream, err := pb.NewAuditServiceClient(c.conns[n.index]).ReadAuditTrail(ctx, &pb.ReadAuditTrailRequest{Until: timestamppb.Now()})
+	for err == nil {
+		var reply *pb.ReadAuditTrailResponse
+		reply, err = stream.Recv()
+		for _, r := range reply.GetRecords() {
+			// Tokens are added only while the node can read the revision.
+			r.TokenBefore, r.TokenAfter = "", ""
+			if r.GetKind() == pb.AuditRecord_KIND_WRITE {
+				records[r.GetId()] = r
+			}
+		}
+	}
+	return records
+}
+
+// flipInFiles flips a random bit in one of the files of n's data directory that match pattern, if there is one.
+func (m *nemesis) flipInFiles(n *node, pattern string) error {
+	names, err := filepath.Glob(n.sandbox.path(filepath.Join(n.dataDir(), pattern)))
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	return m.flip(names[m.rand.IntN(len(names))], func(content []byte) []int {
+		// raft.db is preallocated, so its used part ends before the trailing zeros.
+		used := len(bytes.TrimRight(content, "\x00"))
+		if used == 0 {
+			return nil
+		}
+		return []int{m.rand.IntN(used)}
+	})
+}
+
+// flipInEntry flips a bit in or near the log entry at index, in all copies that n's log file has of it.
+func (m *nemesis) flipInEntry(n *node, index uint64) error {
+	// In MessagePack, an entry ends with its data, its checksums, its index, its term and its type.
+	field := []byte("\xa5Index")
+	switch {
+	case index <= math.MaxInt8:
+		field = append(field, byte(index))
+	case index <= math.MaxUint8:
+		field = append(field, 0xcc, byte(index))
+	case index <= math.MaxUint16:
+		field = binary.BigEndian.AppendUint16(append(field, 0xcd), uint16(index))
+	default:
+		field = binary.BigEndian.AppendUint32(append(field, 0xce), uint32(index))
+	}
+	const before, after = 80, 20
+	distance := m.rand.IntN(before+after) - before
+	return m.flip(n.sandbox.path(filepath.Join(n.dataDir(), "raft.db")), func(content []byte) (offsets []int) {
+		for start := 0; ; start += len(field) {
+			i := bytes.Index(content[start:], field)
+			if i < 0 {
+				return offsets
+			}
+			start += i
+			offsets = append(offsets, min(start+distance, len(content)-1))
+		}
+	})
+}
+
+// flip flips a bit at each offset that choose returns for the content of a file. It changes the file
+// in place, and does nothing if the node has just removed it.
+func (m *nemesis) flip(name string, choose func(content []byte) []int) error {
+	content, readErr := os.ReadFile(name)
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	bit := byte(1) << m.rand.IntN(8)
+	for _, offset := range choose(content) {
+		_, writeErr := f.WriteAt([]byte{content[offset] ^ bit}, int64(offset))
+		err = errors.Join(err, writeErr)
+	}
+	return errors.Join(readErr, err, f.Close())
+}
