@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/opscmd"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/querycmd"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/schemacmd"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/synccmd"
 )
 
 // newRoot returns the command "pemba" with all its subcommands.
@@ -40,7 +41,7 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 		datacmd.NewImportCommand(env),
 		schemacmd.NewSchemaCommand(env),
 		datacmd.NewTupleCommand(env),
-		datacmd.NewTenantCommand(env))
+		datacmd.NewTenantCommand(env), synccmd.NewSyncCommand(env))
 	addGroup(root, "Servers:",
 		opscmd.NewServeCommand(env.IO),
 		opscmd.NewConfigCommand(env.IO),

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -85,6 +86,7 @@ func TestScripts(t *testing.T) {
 			"retry":     retryUntil,
 			"until":     until,
 			"next":      next,
+			"post":      postJSON,
 		},
 		UpdateScripts: os.Getenv("PEMBA_UPDATE_SCRIPTS") != "",
 	})
@@ -94,6 +96,16 @@ func await(ts *testscript.TestScript, _ bool, args []string) {
 	addr, err := awaitFile(ts.MkAbs(args[0]))
 	ts.Check(err)
 	ts.Setenv("PEMBA_ADDR", addr)
+}
+
+// postJSON implements "post PATH BODY", which calls the server's JSON API and requires success.
+func postJSON(ts *testscript.TestScript, _ bool, args []string) {
+	reply, err := http.Post("http://"+ts.Getenv("PEMBA_ADDR")+args[0], "application/json", strings.NewReader(args[1]))
+	ts.Check(err)
+	defer reply.Body.Close()
+	if reply.StatusCode != http.StatusOK {
+		ts.Fatalf("got %s, want 200", reply.Status)
+	}
 }
 
 // awaitFile waits until a file exists, and returns its content.

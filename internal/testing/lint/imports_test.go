@@ -22,6 +22,7 @@ const everything = "*"
 var plan = []row{
 	{"cmd/pemba/internal/cli", 9, []string{everything}},
 	{"cmd/pemba/internal/datacmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/synccmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd/pemba/internal/querycmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd/pemba/internal/schemacmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd/pemba/internal/opscmd", 9, []string{everything, "cmd/pemba/internal/cli"}},

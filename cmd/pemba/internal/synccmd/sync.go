@@ -1,0 +1,81 @@
+// Package synccmd contains the commands for syncs, which copy tuples from an application's database.
+package synccmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+// NewSyncCommand returns "pemba sync".
+func NewSyncCommand(env *cli.Env) *cobra.Command {
+	cmd := cli.Group("sync", "Manage the syncs that copy tuples from a database")
+	cmd.AddCommand(newListCommand(env), newReleaseCommand(env), newResumeCommand(env))
+	return cmd
+}
+
+func newListCommand(env *cli.Env) *cobra.Command {
+	return env.TenantCommand(&cobra.Command{
+		Use:   "list",
+		Short: "List the tenant's syncs and the relations that they manage",
+		Long: `List the tenant's syncs, one per line, with their state and the shapes of their tuples. While
+a sync is registered, nobody else can write tuples of these shapes.`,
+		Args: cli.ExactArgs(0),
+	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, _ []string) error {
+		syncs, _, err := c.ListSyncs(ctx, env.Tenant)
+		if err != nil {
+			return c.WrapError(err)
+		}
+		for _, s := range syncs {
+			if err := printSync(env.IO, s); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+}
+
+func printSync(stdio *cli.IO, s client.Sync) error {
+	state := "registered"
+	if s.IsReleased {
+		state = "released"
+	}
+	if stdio.JSON {
+		return cli.PrintJSON(stdio.Out, map[string]any{"name": s.Fence.Name, "state": state, "shapes": s.Shapes, "source": s.Source})
+	}
+	_, err := fmt.Fprintf(stdio.Out, "%s\t%s\t%s\n", s.Fence.Name, state, strings.Join(s.Shapes, " "))
+	return err
+}
+
+func newReleaseCommand(env *cli.Env) *cobra.Command {
+	return env.TenantCommand(&cobra.Command{
+		Use:   "release NAME",
+		Short: "Stop a sync from managing its relations",
+		Long: `End the registration of a sync, for example to revoke access by hand while its database is
+down. The tuples stay, and everybody may write them again. The sync can neither write nor
+register until you run "pemba sync resume". This needs the scope "schema", and is audited.`,
+		Example: "  pemba sync release shop",
+		Args:    cli.ExactArgs(1),
+	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) error {
+		return c.WrapWriteError(c.ReleaseSync(ctx, env.Tenant, args[0]), "it is unknown whether the sync was released; releasing it again is safe")
+	}))
+}
+
+func newResumeCommand(env *cli.Env) *cobra.Command {
+	return env.TenantCommand(&cobra.Command{
+		Use:   "resume NAME",
+		Short: "Let a released sync register again",
+		Long: `Let a released sync register again. It then makes the tuples equal to its database, which
+undoes the changes that were made by hand. So make them in the database first. This needs the
+scope "schema", and is audited.`,
+		Example: "  pemba sync resume shop",
+		Args:    cli.ExactArgs(1),
+	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) error {
+		return c.WrapWriteError(c.ResumeSync(ctx, env.Tenant, args[0]), `it is unknown whether the sync was resumed; "pemba sync list" shows its state`)
+	}))
+}
