@@ -160,8 +160,11 @@ func TestAlarms_EachCauseHasAnAlertATestAndARunbookEntry(t *testing.T) {
 		if sample := fmt.Sprintf("{alertname=%q,cause=%q}", match[1], cause); !strings.Contains(tests, sample) {
 			t.Errorf("%s does not expect %s", alertTests, sample)
 		}
-		if heading := "\n## Alarm: " + string(cause) + "\n"; !strings.Contains(entries, heading) {
-			t.Errorf("the runbook has no heading %q", heading)
+		heading := "\n## Alarm: " + string(cause) + "\n"
+		_, rest, _ := strings.Cut(entries, heading)
+		entry, _, _ := strings.Cut(rest, "\n## ")
+		if strings.TrimSpace(entry) == "" {
+			t.Errorf("the runbook has no text under the heading %q", heading)
 		}
 	}
 }
