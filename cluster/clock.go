@@ -22,6 +22,9 @@ const (
 type clock struct {
 	// wall returns the wall clock in Unix nanoseconds, and mono the nanoseconds since an arbitrary start.
 	wall, mono func() int64
+	// trustsWall says that there is no monotonic clock, as in tests that set the time. mono is then wall, and
+	// the time is that of the wall clock or of the newest command, whichever is later.
+	trustsWall bool
 	// lost receives a value when the time becomes unknown. Its capacity is 1.
 	lost chan struct{}
 
@@ -46,8 +49,11 @@ type clockSetting struct {
 	isKnown bool
 }
 
-// at returns the cluster's time at which the monotonic clock shows mono.
-func (s *clockSetting) at(mono int64) int64 {
+// at returns the cluster's time according to s when the monotonic clock shows mono.
+func (c *clock) at(s *clockSetting, mono int64) int64 {
+	if c.trustsWall {
+		return max(s.time, mono)
+	}
 	elapsed := max(mono-s.mono, 0)
 	limit := elapsed / slewRate
 	return s.time + elapsed + min(max(s.slew, -limit), limit)
@@ -56,30 +62,19 @@ func (s *clockSetting) at(mono int64) int64 {
 // newClock returns a clock that does not know the time yet. If mono is nil, the wall clock replaces it,
 // so that jumps are not detected.
 func newClock(wall, mono func() int64) *clock {
-	if mono == nil {
-		mono = neverDecreasing(wall)
-	}
 	c := &clock{wall: wall, mono: mono, lost: make(chan struct{}, 1)}
-	c.setting.Store(&clockSetting{mono: mono()})
-	return c
-}
-
-// neverDecreasing returns a function that returns the highest result of now so far.
-func neverDecreasing(now func() int64) func() int64 {
-	var mu sync.Mutex
-	var highest int64
-	return func() int64 {
-		mu.Lock()
-		defer mu.Unlock()
-		highest = max(highest, now())
-		return highest
+	if mono == nil {
+		c.mono = wall
+		c.trustsWall = true
 	}
+	c.setting.Store(&clockSetting{mono: c.mono()})
+	return c
 }
 
 // read returns the cluster's time in Unix nanoseconds, and the setting from which it was computed.
 func (c *clock) read() (int64, *clockSetting) {
 	s := c.setting.Load()
-	return s.at(c.mono()), s
+	return c.at(s, c.mono()), s
 }
 
 // now returns the cluster's time in Unix nanoseconds.
@@ -104,7 +99,7 @@ func (c *clock) observe(record *store.Clock, t int64) {
 	defer c.mu.Unlock()
 	old := c.setting.Load()
 	mono := c.mono()
-	now := old.at(mono)
+	now := c.at(old, mono)
 	if record.Version == old.version && t <= now {
 		return
 	}
@@ -141,7 +136,7 @@ func (c *clock) adjust(version uint64, t int64, slew time.Duration) {
 		return
 	}
 	mono := c.mono()
-	c.setting.Store(&clockSetting{time: max(old.at(mono), t), mono: mono, slew: int64(slew), version: version, epoch: old.epoch, isKnown: true})
+	c.setting.Store(&clockSetting{time: max(c.at(old, mono), t), mono: mono, slew: int64(slew), version: version, epoch: old.epoch, isKnown: true})
 	c.wasKnown.Store(true)
 }
 

@@ -45,9 +45,12 @@ func (n *Node) watchClock() {
 	w := &clockWatch{node: n}
 	for {
 		t := n.leaderTerm.Load()
-		if t == nil {
+		switch {
+		case n.clock.trustsWall && n.clock.isKnown():
+			// There is nothing to compare the wall clock with.
+		case t == nil:
 			w.follow(ctx)
-		} else if t.isReady() {
+		case t.isReady():
 			w.lead(ctx)
 		}
 		interval := clockRetryInterval

@@ -96,7 +96,8 @@ type outcome struct {
 
 // volatile lists the JSON names of the fields whose values differ from call to call.
 var volatile = map[string]bool{"token": true, "decisionTime": true, "work": true, "cursor": true, "text": true, "since": true, "lastContact": true,
-	"commitIndex": true, "appliedRevision": true, "lastLogIndex": true, "logBytes": true, "diskFreeBytes": true, "memoryUsedBytes": true, "data": true}
+	"commitIndex": true, "appliedRevision": true, "lastLogIndex": true, "logBytes": true, "diskFreeBytes": true, "memoryUsedBytes": true, "data": true,
+	"time": true}
 
 func (o *outcome) add(t *testing.T, m proto.Message) {
 	t.Helper()

@@ -23,7 +23,9 @@ func (s *clusterServer) ResetTime(ctx context.Context, r *pembav1.ResetTimeReque
 	}
 	reply := &pembav1.ResetTimeResponse{Time: timestamppb.New(plan.Time), Ahead: durationpb.New(plan.Ahead), Late: plan.IsLate}
 	for _, revived := range plan.Revived {
-		reply.Revived = append(reply.Revived, &pembav1.Revived{Tenant: revived.Tenant, Kind: revived.Kind, Count: uint64(revived.Count), Partial: revived.IsPartial})
+		reply.Revived = append(reply.Revived, &pembav1.Revived{
+			Tenant: revived.Tenant, Kind: revived.Kind, Count: uint64(revived.Count), Partial: revived.IsPartial,
+		})
 	}
 	return reply, nil
 }
