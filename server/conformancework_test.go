@@ -38,7 +38,7 @@ const (
 	maxTimeAfterCancel = 100 * time.Millisecond
 	// A request may hold heapFactor times the bytes that are charged for it, plus heapAllowance. The allowance is
 	// for a schema that is being compiled, or for the state of a walk. Only work with a slot holds that much.
-	heapFactor    = 64
+	heapFactor    = 32
 	heapAllowance = 32 << 20
 	// maxHeapAfterDeletion limits the growth of the heap when all tenants of the test have been deleted.
 	maxHeapAfterDeletion = 16 << 20

@@ -316,3 +316,25 @@ func TestConformance_KeysOfATenantShareItsPart(t *testing.T) {
 	}
 	a.reset()
 }
+
+// A context of many small values takes far more memory than its bytes, and so it counts as more.
+func TestConformance_DenseRequestsCountAsMore(t *testing.T) {
+	n := openConformance(t, func(c *guard.Config) { c.MaxBytes = 1 << 20 })
+	n.createTenant("shop")
+	key := n.keys.of["admin"]
+	// These calls announce most of the caller's share, and leave 68 KiB.
+	a := n.newAttacker()
+	a.flood(pb.PermissionService_Check_FullMethodName[1:], key, 2, attack{data: message(0, 350<<10, []byte("begin"))})
+	n.eventually("the bytes are counted", func() bool { return n.used("question_bytes") == 700<<10 })
+	for context, wantsRefusal := range map[string]bool{
+		`{"a":"` + strings.Repeat("x", 30_000) + `"}`:     false,
+		`{"a":[{}` + strings.Repeat(",{}", 10_000) + `]}`: true,
+	} {
+		request := &pb.CheckRequest{Tenant: "shop", Object: question.GetObject(), Permission: "viewer", Subject: question.GetSubject(), ContextJson: context}
+		_, err := n.send(key, pb.PermissionService_Check_FullMethodName, request)
+		if (err != nil) != wantsRefusal || err != nil && infoOf(err).GetReason() != "TOO_MANY_BYTES" {
+			t.Errorf("a context that begins with %.10s: got %v, want TOO_MANY_BYTES: %v", context, err, wantsRefusal)
+		}
+	}
+	a.reset()
+}

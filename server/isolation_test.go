@@ -53,21 +53,21 @@ func TestSim_Isolation(t *testing.T) {
 	inputs := workInputs(1)
 	mediumCheck := `{"tenant":"shop",` + cheapItem + `,"contextJson":` + quoted(`{"a":`+array(5000, "{}")+`}`) + `}`
 	attackers := map[string]neighbour{
-		"batches that share contexts":          {batchMethod, inputs["batch"][0], 10, shopKeys},
-		"batches with large contexts":          {batchMethod, inputs["batch"][2], 4, shopKeys},
-		"checks just below a slot":             {checkMethod, mediumCheck, 250, shopKeys},
-		"the same through a key for all":       {checkMethod, mediumCheck, 250, []string{"other", "other", "other", "other"}},
-		"schemas with partials":                {"pemba.v1.SchemaService/ValidateSchema", inputs["draft"][0], 10, shopKeys},
-		"caveats that are slow to compile":     {"pemba.v1.SchemaService/ValidateSchema", inputs["draft"][2], 10, shopKeys},
-		"lists that evaluate expensive caveat": {listMethod, inputs["objects"][0], 10, shopKeys},
-		"large writes":                         {writeMethod, `{"tenant":"shop","updates":` + array(3000, touchViewers) + `}`, 16, shopKeys},
+		"batches that share contexts":           {batchMethod, inputs["batch"][0], 10, shopKeys},
+		"batches with large contexts":           {batchMethod, inputs["batch"][2], 4, shopKeys},
+		"checks just below a slot":              {checkMethod, mediumCheck, 250, shopKeys},
+		"the same through a key for all":        {checkMethod, mediumCheck, 250, []string{"other", "other", "other", "other"}},
+		"schemas with partials":                 {"pemba.v1.SchemaService/ValidateSchema", inputs["draft"][0], 10, shopKeys},
+		"caveats that are slow to compile":      {"pemba.v1.SchemaService/ValidateSchema", inputs["draft"][2], 10, shopKeys},
+		"lists that evaluate expensive caveats": {listMethod, inputs["objects"][0], 10, shopKeys},
+		"large writes":                          {writeMethod, `{"tenant":"shop","updates":` + array(3000, touchViewers) + `}`, 16, shopKeys},
 	}
 	before := n.latenciesBeside(honest...)
 	t.Logf("beside an honest tenant: %v", before)
 	for _, name := range slices.Sorted(maps.Keys(attackers)) {
 		for method, p99 := range n.latenciesBeside(attackers[name]) {
 			ratio := float64(p99) / float64(before[method])
-			t.Logf("%-36s %-38s p99 %8v, ratio %.2f", name, method, p99.Round(10*time.Microsecond), ratio)
+			t.Logf("%-37s %-38s p99 %8v, ratio %.2f", name, method, p99.Round(10*time.Microsecond), ratio)
 			if ratio > maxRatio {
 				t.Errorf("beside %s, the p99 of %s is %.1f times that beside an honest tenant, want at most %d", name, method, ratio, maxRatio)
 			}

@@ -373,6 +373,10 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		ClientCAs:     clientCAs(s.tls),
 		Authenticator: s.callers.authenticator(),
 		Scheduler:     service.Scheduler(),
+		HasTenant: func(name string) bool {
+			_, exists := node.Store().Tenant(name)
+			return exists
+		},
 		Meter:         m.meter,
 		Tracer:        m.tracer,
 		Refused:       node.Refused,

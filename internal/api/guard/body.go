@@ -42,7 +42,8 @@ func Body(ctx context.Context) []byte { return callOf(ctx).http.body }
 // until the request ends.
 func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 	source, size := c.measureBody(r)
-	if _, err := c.holdRequest(size, false); err != nil {
+	held, err := c.holdRequest(size, false)
+	if err != nil {
 		return nil, err
 	}
 	// A stream reads even a body that it does not need, because net/http notices that the client
@@ -71,6 +72,13 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 		if err := checkFrames(body, format, limit); err != nil {
 			return nil, err
 		}
+	}
+	marks := protoMarks
+	if format == BodyJSON || format == bodyJSONFrames {
+		marks = jsonMarks
+	}
+	if _, err := c.holdValues(len(body), countMarks(body, marks), held); err != nil {
+		return nil, err
 	}
 	// The deadline for reading would otherwise end the context of a longer call.
 	_ = http.NewResponseController(c.http).SetReadDeadline(time.Time{}) // fails only if the client is gone

@@ -68,6 +68,10 @@ type Config struct {
 	// authz.Service. The default is a new one.
 	Scheduler *work.Scheduler
 
+	// HasTenant reports whether a tenant exists. With it, the decoding of a large request is charged to the
+	// tenant even if the caller has many. It may be nil.
+	HasTenant func(name string) bool
+
 	// Meter counts requests. It may be nil.
 	Meter *telemetry.Meter
 

@@ -76,8 +76,9 @@ func (d directConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, path stri
 	if err != nil {
 		return nil, err
 	}
+	x.hasPipe = true
 	p := &pipe{
-		ctx: ctx, httpHeader: x.Header(), headers: responseHeaders{path, http.Header{}},
+		ctx: ctx, outer: x.call, httpHeader: x.Header(), headers: responseHeaders{path, http.Header{}},
 		requests: make(chan proto.Message), targets: make(chan proto.Message), filled: make(chan struct{}),
 		started: make(chan struct{}), done: make(chan struct{}),
 	}
@@ -102,6 +103,8 @@ func (d directConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, path stri
 // so a slow HTTP client stops the handler.
 type pipe struct {
 	ctx context.Context
+	// outer is the call of the HTTP request. Its task is suspended while the gateway waits for the handler.
+	outer *call
 	// httpHeader is the header of the HTTP response. Only the gateway's goroutine uses it.
 	httpHeader http.Header
 	// headers collects the headers that the handler sets. Only the handler's goroutine uses it.
@@ -134,6 +137,7 @@ func (p *pipe) Trailer() metadata.MD { return nil }
 // Header waits until the handler sends its first response or returns. Then it copies the handler's
 // headers to the HTTP response.
 func (p *pipe) Header() (metadata.MD, error) {
+	defer p.outer.task.Suspend().Resume(p.ctx)
 	<-p.started
 	maps.Copy(p.httpHeader, p.sentHeader)
 	p.httpHeader.Set(noBufferingHeader, "no")
@@ -147,16 +151,19 @@ func (p *pipe) CloseSend() error {
 }
 
 func (p *pipe) SendMsg(m any) error {
+	defer p.outer.task.Suspend().Resume(p.ctx)
 	select {
 	case p.requests <- asMessage(m):
 		return nil
 	case <-p.started:
-		// The handler has already answered or failed, and RecvMsg will report that.
-		return nil
+		// The handler has already answered or failed, and RecvMsg will report that. The gateway decodes the rest
+		// of an upload all the same, unless the client has left.
+		return context.Cause(p.outer.Context)
 	}
 }
 
 func (p *pipe) RecvMsg(into any) error {
+	defer p.outer.task.Suspend().Resume(p.ctx)
 	select {
 	case p.targets <- asMessage(into):
 		<-p.filled

@@ -35,8 +35,8 @@ func (c *call) dispatch(handler func(context.Context) error) (err error) {
 			err = c.endRPC(ctx, err)
 		}
 	}()
-	if c.protocol.isInner() {
-		// The outer call has decoded the request, and now waits for this call.
+	if c.protocol.isInner() && !c.http.hasPipe {
+		// The outer call has decoded the request, and now waits for this call. A pipe suspends it by itself.
 		c.outer.task.Suspend()
 	}
 	ctx, err = c.begin()

@@ -192,6 +192,9 @@ type exchange struct {
 	retry atomic.Int64
 	// translation is the state of a Transcoding's request.
 	translation translation
+	// hasPipe is true once a Gateway has started a stream handler. The HTTP request then continues to decode
+	// and encode messages.
+	hasPipe bool
 	// streams counts the stream handlers that a Gateway has started.
 	streams sync.WaitGroup
 }
@@ -231,8 +234,12 @@ func (e *exchange) WriteHeader(status int) {
 }
 
 func (e *exchange) Write(b []byte) (int, error) {
-	// The response is ready, and from now on the client may be slow.
-	e.call.task.End()
+	if e.hasPipe {
+		defer e.call.task.Suspend().Resume(e.call)
+	} else {
+		// The response is ready, and from now on the client may be slow.
+		e.call.task.End()
+	}
 	if e.status == 0 {
 		e.status = http.StatusOK
 	}
@@ -250,6 +257,7 @@ func (e *exchange) Write(b []byte) (int, error) {
 
 // FlushError sends buffered data to the client. http.ResponseController calls it.
 func (e *exchange) FlushError() error {
+	defer e.call.task.Suspend().Resume(e.call)
 	e.status = cmp.Or(e.status, http.StatusOK)
 	e.call.sends.Add(1)
 	defer e.call.sends.Add(1)

@@ -66,10 +66,11 @@ func (c *call) receive(into any) (held int64, err error) {
 	if !isCompressed {
 		t := c.beginWork()
 		defer c.endDecoding(t)
+		c.chargeEarly(t, data)
 		if err := c.prepareDecoding(t, size); err != nil {
 			return held, err
 		}
-		return held, c.decode(data, into)
+		return c.holdAndDecode(data, held, into)
 	}
 
 	if c.transport.RecvCompress() != gzip.Name {
@@ -95,13 +96,15 @@ func (c *call) receive(into any) (held int64, err error) {
 		return held, err
 	}
 	expanded, err := gunzip(data, size)
+	message := mem.BufferSlice{mem.SliceBuffer(expanded)}
 	if err == nil {
+		c.chargeEarly(t, message)
 		err = c.prepareDecoding(t, size)
 	}
 	if err != nil {
 		return held, err
 	}
-	return held, c.decode(mem.BufferSlice{mem.SliceBuffer(expanded)}, into)
+	return c.holdAndDecode(message, held, into)
 }
 
 // readMessage reads the size bytes of a message. If the method takes only one message, readMessage also
@@ -167,14 +170,23 @@ func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 	if err != nil {
 		return 0, err
 	}
+	if err := c.keepRequest(held); err != nil {
+		return 0, err
+	}
+	return held, nil
+}
+
+// keepRequest notes that the call has taken n bytes of its budget for requests. If the call has ended, it
+// returns them and fails.
+func (c *call) keepRequest(n int64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hasEnded { // another goroutine of the handler was still receiving
-		budget.release(c.id, held)
-		return 0, context.Canceled
+		c.pool.requestBytes(c.method).release(c.id, n)
+		return context.Canceled
 	}
-	c.requestBytes += held
-	return held, nil
+	c.requestBytes += n
+	return nil
 }
 
 // releaseRequest returns what holdRequest has counted for a message, without waiting for the call to end.
@@ -185,6 +197,23 @@ func (c *call) releaseRequest(held int64) {
 		c.requestBytes -= held
 		c.pool.requestBytes(c.method).release(c.id, held)
 	}
+}
+
+// holdAndDecode counts the values of a message for which the call holds held bytes, and decodes it. It
+// returns what the call then holds for the message.
+func (c *call) holdAndDecode(data mem.BufferSlice, held int64, into any) (int64, error) {
+	if size := data.Len(); size > maxFreeValues {
+		values := 0
+		for _, part := range data {
+			values += countMarks(part.ReadOnlyData(), protoMarks)
+		}
+		var err error
+		held, err = c.holdValues(size, values, held)
+		if err != nil {
+			return held, err
+		}
+	}
+	return held, c.decode(data, into)
 }
 
 // decode decodes a protobuf message, unless it has too many objects or an unknown field.

@@ -2,6 +2,10 @@ package guard
 
 import (
 	"context"
+	"strings"
+
+	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/work"
@@ -48,6 +52,42 @@ func (c *call) prepareDecoding(t *work.Task, size int) error {
 	}
 	return nil
 }
+
+// minEarlyCharge is the size in bytes from which a message is charged to its tenant before it is decoded.
+const minEarlyCharge = 512
+
+// chargeEarly charges t to the tenant of a message that is about to be decoded, if that tenant is easy to find.
+// Otherwise the tenants behind one key would wait for each other's decoding. Encoders write fields in the order
+// of their numbers, and the tenant is usually the first.
+func (c *call) chargeEarly(t *work.Task, data mem.BufferSlice) {
+	switch m := c.method; {
+	case data.Len() < minEarlyCharge:
+		// Decoding is cheap.
+	case m.Tenant == CallerTenant:
+		c.chargeTenant(t, Tenant(c))
+	case len(m.tenantPath) == 1:
+		head := data[0].ReadOnlyData()
+		number, kind, n := protowire.ConsumeTag(head)
+		if n < 0 || number != m.tenantPath[0].Number() || kind != protowire.BytesType {
+			return
+		}
+		if name, n := protowire.ConsumeString(head[n:]); n > 0 {
+			c.chargeTenant(t, name)
+		}
+	}
+}
+
+// chargeTenant charges the rest of t to a tenant, if that tenant exists and the caller may use it.
+func (c *call) chargeTenant(t *work.Task, name string) {
+	hasTenant := c.server.HasTenant
+	if hasTenant != nil && !strings.HasPrefix(name, "_") && c.caller.Rights.Reaches(name) && hasTenant(name) {
+		t.Serve(c, name)
+	}
+}
+
+// ChargeTenant charges the rest of the task of ctx to a tenant, if that tenant exists and the caller may use it.
+// The handler of a long stream calls it before it translates a large message.
+func ChargeTenant(ctx context.Context, name string) { callOf(ctx).chargeTenant(work.Of(ctx), name) }
 
 // endDecoding is called with the result of beginWork when the message has been decoded.
 func (c *call) endDecoding(t *work.Task) {

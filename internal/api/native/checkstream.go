@@ -197,6 +197,9 @@ func (s *permissionServer) streamAnswer(ctx context.Context, request *pembav1.St
 	ctx, task := work.Fork(ctx)
 	task.Begin(ctx)
 	defer task.End()
+	if check := request.GetCheck(); check == nil || check.GetContextJson() != "" || len(check.GetContextualTuples()) > 0 {
+		guard.ChargeTenant(ctx, cmp.Or(request.GetBatch().GetTenant(), check.GetTenant(), authz.DefaultTenant))
+	}
 	ctx, span := s.tracer.Sample(ctx, pembav1.PermissionService_ServiceDesc.ServiceName, name)
 	ctx, slow := s.slow.Begin(ctx)
 	if slow != nil {

@@ -116,3 +116,27 @@ func TestStreamCheck_AnswersBehindExpensiveQuestions(t *testing.T) {
 		t.Errorf("at the end: got %v, want EOF", err)
 	}
 }
+
+// A caller with many tenants is not charged for decoding a large request, because its other tenants would wait.
+func TestCheck_ALargeRequestIsChargedToItsTenantBeforeItIsDecoded(t *testing.T) {
+	asked := make(chan string, 1)
+	hasTenant := func(name string) bool {
+		asked <- name
+		return true
+	}
+	f, _ := serverWith(t, t.TempDir(), guard.Config{HasTenant: hasTenant}, func(*Config) {}, authz.Options{})
+	// The message cannot be decoded, so only the guard can have found its tenant.
+	request := &pembav1.CheckRequest{Tenant: "shop", ContextJson: strings.Repeat(" ", 1000)}
+	request.ProtoReflect().SetUnknown([]byte{0xff})
+	if _, err := f.permissions.Check(deadline(t), request); err == nil {
+		t.Error("got no error for a malformed message")
+	}
+	select {
+	case got := <-asked:
+		if got != "shop" {
+			t.Errorf("got the tenant %q, want shop", got)
+		}
+	default:
+		t.Error("the guard has not looked for the tenant")
+	}
+}
