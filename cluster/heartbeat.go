@@ -6,14 +6,14 @@ import (
 
 // Raft's main loop answers nothing while it waits for the disk, loads a snapshot or replays a long
 // log. If that happened on most followers, the leader would step down although it is healthy. So the
-// node answers the heartbeats of its leader itself. Unlike Raft's unsafe fast path, this only reads
+// node answers heartbeats itself. Unlike Raft's unsafe fast path, this only reads
 // Raft's state. The answer proves no more than Service.Term does.
 
 // maxQueuedRequests limits the requests that wait for Raft's main loop. A connection has only one at a time.
 const maxQueuedRequests = 32
 
 // receive runs until the node stops. It moves the requests of other members to queue, and answers
-// heartbeats at once where that is possible.
+// heartbeats at once.
 func (t *transport) receive(queue chan<- raft.RPC) {
 	in := t.Transport.Consumer()
 	for {
@@ -38,25 +38,21 @@ func (t *transport) receive(queue chan<- raft.RPC) {
 	}
 }
 
-// answerHeartbeat answers rpc if it is a heartbeat for which Raft is not needed, and reports whether it did.
+// answerHeartbeat answers rpc if it is an admitted heartbeat, and reports whether it did.
 func (n *Node) answerHeartbeat(rpc raft.RPC) bool {
 	r, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok || !isHeartbeat(r) || n.admitMessage(rpc) != nil {
 		return false
 	}
-	response := &raft.AppendEntriesResponse{RPCHeader: n.rpcHeader(), Term: n.raft.CurrentTerm(), LastLog: n.raft.LastIndex()}
-	if n.termReport() == (TermReport{}) {
-		// The leader would count a success as a confirmation for reads, which this node must not give.
-		rpc.Respond(response, nil)
-		return true
+	report := n.termReport()
+	mayConfirm := report != TermReport{}
+	if mayConfirm {
+		n.noteLeader(r)
 	}
-	n.noteLeader(r)
-	_, leader := n.raft.LeaderWithID()
-	if r.Term != response.Term || leader == "" || string(leader) != string(r.ID) {
-		return false
-	}
-	response.Success = true
-	rpc.Respond(response, nil)
+	// The leader takes every answer as contact, and a success as a confirmation for reads.
+	rpc.Respond(&raft.AppendEntriesResponse{
+		RPCHeader: n.rpcHeader(), Term: n.raft.CurrentTerm(), LastLog: n.raft.LastIndex(), Success: mayConfirm && report.Term == r.Term,
+	}, nil)
 	return true
 }
 

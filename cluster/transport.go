@@ -37,7 +37,7 @@ type transport struct {
 
 	// admit returns an error if a request must not be passed to Raft.
 	admit func(raft.RPC) error
-	// answerHeartbeat answers a request if it is a heartbeat that need not wait for Raft, and reports whether it did.
+	// answerHeartbeat answers a request without Raft if it is a heartbeat, and reports whether it did.
 	answerHeartbeat func(raft.RPC) bool
 	// admitSnapshot returns an error if this node must not send a snapshot.
 	admitSnapshot func() error
