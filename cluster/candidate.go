@@ -150,7 +150,9 @@ func (c *candidate) install(ctx context.Context) error {
 		}
 		n.store.Adopt(c.store)
 		n.logs.commands.restored(c.baseIndex, c.baseRevision)
-		n.disk.trail.Applied(n.store.Revision(), n.store.Time())
+		// The trail has seen the replayed entries, so it must learn of them before it looks for a gap.
+		record, now := n.store.Clock()
+		n.disk.trail.Applied(n.store.Revision(), record.Reliable(now))
 		n.newFSM().replaced()
 		return nil
 	})
