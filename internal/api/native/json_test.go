@@ -74,6 +74,10 @@ var jsonRequests = map[string]string{
 	"TenantService/FinishRestore":       `{"tenant": "none", "source": "a"}`,
 	"TenantService/ImportStore":         `{"tenant": "default", "model": {"id": "a"}}`,
 	"TenantService/DiffTenants":         `{}`,
+	"SyncService/RegisterSync":          `{"name": "shop", "shapes": ["group#member@user"]}`,
+	"SyncService/ListSyncs":             `{}`,
+	"SyncService/ReleaseSync":           `{"name": "shop"}`,
+	"SyncService/ResumeSync":            `{"name": "none"}`,
 	"AuditService/ReadAuditTrail":       `{"from": "no token"}`,
 	"ClusterService/Status":             `{}`,
 	"ClusterService/Diagnose":           `{}`,
@@ -84,6 +88,7 @@ var jsonRequests = map[string]string{
 	"ClusterService/PromoteNode":        `{"id": "none"}`,
 	"ClusterService/DemoteNode":         `{"id": "none"}`,
 	"ClusterService/TransferLeadership": `{"id": "none"}`,
+	"ClusterService/TakeSnapshot":       `{"id": "none"}`,
 	"ClusterService/ResetTime":          `{}`,
 	"ClusterService/HoldLevel":          `{"release": true}`,
 }
@@ -97,7 +102,7 @@ type outcome struct {
 // volatile lists the JSON names of the fields whose values differ from call to call.
 var volatile = map[string]bool{"token": true, "decisionTime": true, "work": true, "cursor": true, "text": true, "since": true, "lastContact": true,
 	"commitIndex": true, "appliedRevision": true, "lastLogIndex": true, "logBytes": true, "diskFreeBytes": true, "memoryUsedBytes": true, "data": true,
-	"time": true}
+	"time": true, "registration": true}
 
 func (o *outcome) add(t *testing.T, m proto.Message) {
 	t.Helper()
