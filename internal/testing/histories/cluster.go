@@ -188,6 +188,9 @@ func (c *cluster) awaitAll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	for _, n := range c.nodes {
+		if why := n.unexpectedExit(); why != "" {
+			return fmt.Errorf("node %s does not get ready: %s", n.name(), why)
+		}
 		if err := retryUntil(ctx, func() error { return c.checkReady(ctx, n) }); err != nil {
 			return fmt.Errorf("node %s does not get ready: %w", n.name(), err)
 		}
