@@ -88,6 +88,7 @@ func TestTask_IsChargedForItsTimeButNotForWaiting(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
 		ctx, gateway := t.Context(), Owner{"caller", "gateway"}
 		task := s.begin(ctx, Caller{Owner: gateway, HasManyTenants: true})
+		task.NoteLarge()
 		<-time.After(time.Second)
 		task.Serve(ctx, "shop")
 		<-time.After(2 * time.Second)

@@ -49,6 +49,8 @@ const (
 type Task struct {
 	scheduler *Scheduler
 	caller    Caller
+	// firstOwner is the owner with which the task begins.
+	firstOwner Owner
 
 	// mu guards the fields below. It stays locked while the task waits for the scheduler, which then
 	// reads the fields and sets slot, turnOf, turnRound and refusal under its own lock.
@@ -62,6 +64,8 @@ type progress struct {
 	state taskState
 	// isServing is set by the first call of Serve.
 	isServing bool
+	// isLarge is set by NoteLarge.
+	isLarge bool
 	// isCheapOnly is valid if knowsCheapOnly is set.
 	knowsCheapOnly, isCheapOnly bool
 
@@ -88,12 +92,14 @@ func (t *Task) Init(s *Scheduler, c Caller) {
 	t.scheduler = s
 	t.caller = c
 	t.owner = c.Owner
+	t.firstOwner = c.Owner
 }
 
 // InitFrom prepares an unused task to work for the current owner of parent, which need not be active.
 func (t *Task) InitFrom(parent *Task) {
 	t.Init(parent.scheduler, parent.caller)
 	t.owner = parent.Owner()
+	t.firstOwner = t.owner
 }
 
 // Begin starts the task. If its owner needs turns, Begin first waits for one, or for the end of ctx. The
@@ -105,6 +111,7 @@ func (t *Task) Begin(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.progress = progress{}
+	t.owner = t.firstOwner
 	t.run(ctx, t.scheduler.now())
 }
 
@@ -141,6 +148,17 @@ func (t *Task) Owner() Owner {
 	return t.owner
 }
 
+// NoteLarge says that the request is large enough to cost something before Serve is called. That time is then
+// charged to the caller. For other requests, Serve does not read the clock, and the tenant is charged for all.
+func (t *Task) NoteLarge() {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.isLarge = true
+}
+
 // Serve says that the task is about to use the data of a tenant that exists. If the caller has many
 // tenants, the rest of the task is charged to this one. tenant is "" for data that belongs to no single
 // tenant. Only the first call has an effect.
@@ -159,7 +177,9 @@ func (t *Task) Serve(ctx context.Context, tenant string) {
 	case t.state != running && changesOwner:
 		t.owner = Tenant(tenant)
 	case changesOwner:
-		t.settle()
+		if t.isLarge || t.firstPause != 0 || t.turnOf != nil {
+			t.settle()
+		}
 		t.owner = Tenant(tenant)
 		t.scheduler.noteServed(t, t.read)
 		t.run(ctx, t.read)

@@ -63,6 +63,10 @@ func (c *call) receive(into any) (held int64, err error) {
 		return held, err
 	}
 	defer data.Free()
+	if !isCompressed && size < minEarlyCharge && c.method.Kind == KindLongStream {
+		// A task of its own would cost more than decoding this message.
+		return held, c.decode(data, into)
+	}
 	if !isCompressed {
 		t := c.beginWork()
 		defer c.endDecoding(t)

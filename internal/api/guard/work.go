@@ -60,9 +60,11 @@ const minEarlyCharge = 512
 // Otherwise the tenants behind one key would wait for each other's decoding. Encoders write fields in the order
 // of their numbers, and the tenant is usually the first.
 func (c *call) chargeEarly(t *work.Task, data mem.BufferSlice) {
+	if data.Len() < minEarlyCharge {
+		return
+	}
+	t.NoteLarge()
 	switch m := c.method; {
-	case data.Len() < minEarlyCharge:
-		// Decoding is cheap.
 	case m.Tenant == CallerTenant:
 		c.chargeTenant(t, Tenant(c))
 	case len(m.tenantPath) == 1:

@@ -103,6 +103,7 @@ func (c *checkStream) work(replace func()) (err error) {
 	})
 	// The timer runs only while a request is being answered.
 	timer.Stop()
+	ctx, task := work.Fork(c.ctx)
 	for c.ctx.Err() == nil {
 		request := new(pembav1.StreamCheckRequest)
 		c.receiving.Lock()
@@ -118,7 +119,7 @@ func (c *checkStream) work(replace func()) (err error) {
 			continue
 		}
 		timer.Reset(maxInlineTime)
-		err = c.send(c.server.streamAnswer(c.ctx, request))
+		err = c.send(c.server.streamAnswer(ctx, task, request))
 		if !timer.Stop() {
 			if release := <-replaced; release != nil {
 				release()
@@ -173,8 +174,9 @@ func (c *checkStream) answerAsync(request *pembav1.StreamCheckRequest) bool {
 	}
 	c.workers.Go(func() {
 		defer release()
+		ctx, task := work.Fork(c.ctx)
 		// Sending fails only if the stream is broken, which the workers notice when they receive.
-		_ = c.send(c.server.streamAnswer(c.ctx, request))
+		_ = c.send(c.server.streamAnswer(ctx, task, request))
 	})
 	return true
 }
@@ -187,14 +189,14 @@ func (c *checkStream) send(reply *pembav1.StreamCheckResponse) error {
 }
 
 // streamAnswer answers one request of a stream and records its metrics and its trace. An error or a
-// panic becomes an error response to that request and does not end the stream.
-func (s *permissionServer) streamAnswer(ctx context.Context, request *pembav1.StreamCheckRequest) (reply *pembav1.StreamCheckResponse) {
+// panic becomes an error response to that request and does not end the stream. task is that of ctx,
+// and is begun for this request.
+func (s *permissionServer) streamAnswer(ctx context.Context, task *work.Task, request *pembav1.StreamCheckRequest) (reply *pembav1.StreamCheckResponse) {
 	meter, name := s.checks, "StreamCheck/Check"
 	if request.GetBatch() != nil {
 		meter, name = s.batches, "StreamCheck/BatchCheck"
 	}
 	measurement := meter.Begin()
-	ctx, task := work.Fork(ctx)
 	task.Begin(ctx)
 	defer task.End()
 	if check := request.GetCheck(); check == nil || check.GetContextJson() != "" || len(check.GetContextualTuples()) > 0 {
