@@ -1,13 +1,15 @@
 package authz
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
+	"sort"
 	"strconv"
 	"strings"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 // fencePrefix begins the key of the record that holds a sync's registration and the sequence number
@@ -50,51 +52,71 @@ func fencedError(name string) *Error {
 		Fix:     "register again and compare all tuples"}
 }
 
-// managers says which sync manages each shape of a tenant. The zero value says that none does.
-type managers struct {
-	byShape map[tuple.Shape]string
-	// byRelation has one managed shape for each relation that has any. Its keys have only a type and a relation.
-	byRelation map[tuple.Shape]tuple.Shape
-}
+// managers says which sync manages each shape of a tenant. It is the value of store.SyncsRecord: an empty
+// line, followed by a sorted line "SHAPE SYNC" for each managed shape. Every write consults it, so it is
+// searched without being decoded. The zero value says that no shape is managed.
+type managers []byte
 
 // managersOf returns the managers in v.
-func managersOf(v store.View) (managers, error) {
-	table, err := syncsOf(v)
-	if len(table) == 0 {
-		return managers{}, err
-	}
-	m := managers{byShape: map[tuple.Shape]string{}, byRelation: map[tuple.Shape]tuple.Shape{}}
-	for name, entry := range table {
+func managersOf(v store.View) managers {
+	value, _, _ := v.Record(store.SyncsRecord)
+	return value
+}
+
+// managers returns the managers that t describes.
+func (t syncTable) managers() managers {
+	lines := []string{"\n"}
+	for name, entry := range t {
 		if entry.IsReleased {
 			continue
 		}
-		for _, text := range entry.Shapes {
-			shape, err := tuple.ParseShape(text)
-			if err != nil {
-				return managers{}, internal(fmt.Errorf("read the shapes of the sync %s: %w", name, err))
-			}
-			m.byShape[shape] = name
-			m.byRelation[tuple.Shape{Type: shape.Type, Relation: shape.Relation}] = shape
+		for _, shape := range entry.Shapes {
+			lines = append(lines, shape+" "+name+"\n")
 		}
 	}
-	return m, nil
+	slices.Sort(lines)
+	return managers(strings.Join(lines, ""))
+}
+
+// isEmpty reports whether no shape is managed.
+func (m managers) isEmpty() bool { return len(m) <= 1 }
+
+// find returns the shape and the sync of the first line that begins with prefix, or "" twice if there is none.
+func (m managers) find(prefix string) (shape, sync string) {
+	start := sort.Search(len(m), func(i int) bool {
+		lineStart := bytes.LastIndexByte(m[:i], '\n') + 1
+		return string(m[lineStart:]) >= prefix
+	})
+	line, _, _ := bytes.Cut(m[start:], []byte{'\n'})
+	if !bytes.HasPrefix(line, []byte(prefix)) {
+		return "", ""
+	}
+	shape, sync, _ = strings.Cut(string(line), " ")
+	return shape, sync
+}
+
+// of returns a managed shape whose tuples u may change, and its sync. It returns "" twice if there is none.
+func (m managers) of(u *Update) (shape, sync string) {
+	switch {
+	case m.isEmpty():
+		return "", ""
+	case u.Op == Replace:
+		// A replacement deletes tuples with every kind of subject.
+		return m.find(u.Tuple.Object.Type + "#" + u.Tuple.Relation + "@")
+	}
+	return m.find(u.Tuple.Shape().String() + " ")
 }
 
 // requireUnmanaged returns an error if u may change a tuple that a sync manages.
 func (m managers) requireUnmanaged(u *Update) *Error {
-	shape := u.Tuple.Shape()
-	if u.Op == Replace {
-		// A replacement deletes tuples with every kind of subject.
-		shape = m.byRelation[tuple.Shape{Type: shape.Type, Relation: shape.Relation}]
-	}
-	name, isManaged := m.byShape[shape]
-	if !isManaged {
+	shape, name := m.of(u)
+	if name == "" {
 		return nil
 	}
 	return &Error{Reason: apierr.ManagedRelation, Value: u.Tuple.Key().String(),
 		Message:  fmt.Sprintf("the sync %q manages %s", name, shape),
 		Fix:      fmt.Sprintf(`change the database that it copies; in an emergency, "pemba sync release %s" allows other writes`, name),
-		Metadata: map[string]string{"sync": name, "shape": shape.String()}}
+		Metadata: map[string]string{"sync": name, "shape": shape}}
 }
 
 // requireWriter returns an error unless writer may make all updates of c, according to v. A sync may write
@@ -102,9 +124,9 @@ func (m managers) requireUnmanaged(u *Update) *Error {
 // requireWriter also makes c fail with store.CodeSchemaChanged if the syncs change after v.
 func requireWriter(v store.View, c *store.Command, writer string) error {
 	c.SyncsCheckedAt = v.Revision()
-	m, err := managersOf(v)
-	if err != nil || writer == "" && len(m.byShape) == 0 {
-		return err
+	m := managersOf(v)
+	if writer == "" && m.isEmpty() {
+		return nil
 	}
 	for i := range c.Updates {
 		u := &c.Updates[i]
@@ -114,10 +136,12 @@ func requireWriter(v store.View, c *store.Command, writer string) error {
 			refused = m.requireUnmanaged(u)
 		case u.Op == Replace:
 			refused = &Error{Reason: apierr.InvalidWrite, Message: "a sync cannot replace tuples", Fix: "delete and write them in the same request"}
-		case m.byShape[u.Tuple.Shape()] != writer:
-			e := fencedError(writer)
-			e.Message = fmt.Sprintf("the sync %q does not manage %s", truncate(writer), u.Tuple.Shape())
-			return e
+		default:
+			if _, manager := m.of(u); manager != writer {
+				e := fencedError(writer)
+				e.Message = fmt.Sprintf("the sync %q does not manage %s", truncate(writer), u.Tuple.Shape())
+				return e
+			}
 		}
 		if refused != nil {
 			return refused.underField(fmt.Sprintf("updates[%d].tuple", i))

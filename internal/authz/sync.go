@@ -37,12 +37,15 @@ type Sync struct {
 	Sequence     uint64 `json:"-"`
 }
 
-// syncTable holds the syncs of a tenant by name. Its JSON is the value of store.SyncsRecord.
+// syncTableRecord is the key of the record that holds the JSON of a tenant's syncTable.
+const syncTableRecord = "sync-table"
+
+// syncTable holds the syncs of a tenant by name.
 type syncTable map[string]Sync
 
 // syncsOf returns the syncs in v. The result is nil if the tenant has never had one.
 func syncsOf(v store.View) (syncTable, error) {
-	value, _, ok := v.Record(store.SyncsRecord)
+	value, _, ok := v.Record(syncTableRecord)
 	if !ok {
 		return nil, nil
 	}
@@ -206,7 +209,7 @@ func (s *Service) changeSync(ctx context.Context, by Caller, change syncChange) 
 			return "", proposeError(err)
 		case out.Code == store.OK:
 			return s.tokenAt(c.Incarnation, out.Revision), nil
-		case out.Code != store.CodePrecondition:
+		case out.Code != store.CodePrecondition && out.Code != store.CodeHorizon:
 			return "", outcomeError(out, &c)
 		}
 	}
@@ -224,25 +227,26 @@ func (change *syncChange) command(v store.View, by Caller) (store.Command, error
 	if err := change.edit(table); err != nil {
 		return store.Command{}, err
 	}
-	before, _, _ := v.Record(store.SyncsRecord)
+	before, _, _ := v.Record(syncTableRecord)
 	after, err := json.Marshal(table)
 	if err != nil {
 		return store.Command{}, internal(err)
 	}
 	c := store.Command{
 		Kind: store.KindWrite, Tenant: v.Tenant(), Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address,
-		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: store.SyncsRecord, Value: before}},
+		Preconditions: []store.Precondition{{Kind: store.PreRecordUnchanged, Record: syncTableRecord, Since: v.Revision()}},
 		Records: []store.RecordUpdate{
 			// The audit trail lists the keys that a command names. This record never exists; its key says what has happened.
 			{Key: fenceKey(change.name) + "/" + change.action, Delete: true},
 			{Key: fenceKey(change.name), Value: change.fence, Delete: len(change.fence) == 0},
 		},
-		// A full store must accept revocations, and they may need a registration or a release first. A new
-		// sync, or one with more shapes, is ordinary growth.
-		Revokes: len(change.fence) == 0 || len(after) <= len(before),
+		// A full store must accept revocations, and they may need a registration or a release first. A
+		// registration that changes the syncs is ordinary growth.
+		Revokes: len(change.fence) == 0 || slices.Equal(before, after),
 	}
 	if !slices.Equal(before, after) {
-		c.Records = append(c.Records, store.RecordUpdate{Key: store.SyncsRecord, Value: after})
+		c.Records = append(c.Records,
+			store.RecordUpdate{Key: syncTableRecord, Value: after}, store.RecordUpdate{Key: store.SyncsRecord, Value: table.managers()})
 	}
 	return c, nil
 }

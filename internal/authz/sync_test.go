@@ -1,10 +1,12 @@
 package authz
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -99,4 +101,69 @@ func TestSync_ReleaseAndResume(t *testing.T) {
 	w.wantReason(w.ResumeSync(t.Context(), ann, "", "shop"), "")
 	w.wantReason(register("shop", "main", false), "")
 	w.wantReason(register("shop", "staging", true), "")
+}
+
+func TestSync_ImportsAndFirstLoadsRespectIt(t *testing.T) {
+	w := newWorld(t)
+	viewers := []tuple.Tuple{updates(t, Touch, "doc:a#viewer@user:ann")[0].Tuple}
+	w.register()
+	i, err := w.Import(t.Context(), ann, ImportRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.wantReason(i.Add(t.Context(), 1, viewers), "MANAGED_RELATION")
+
+	_, err = w.CreateTenant(t.Context(), ann, "new")
+	w.wantReason(err, "")
+	_, _, err = w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Tenant: "new", Name: "shop", Shapes: []string{"doc#viewer@user"}})
+	w.wantReason(err, "")
+	_, err = w.LoadTenant(t.Context(), ann, "new", docs, viewers)
+	w.wantReason(err, "MANAGED_RELATION")
+}
+
+func TestSync_OnlyOneOfTwoRacingSyncsGetsAShape(t *testing.T) {
+	w := newWorld(t)
+	w.node = &racingNode{w.node, func() { w.register() }}
+	_, _, err := w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Name: "other", Shapes: []string{"doc#viewer@user"}})
+	w.wantReason(err, "SYNC_CONFLICT")
+}
+
+func TestManagers_FindsExactlyTheManagedShapes(t *testing.T) {
+	m := syncTable{
+		"a":   {Shapes: []string{"doc#view@user", "doc#viewer@user:*", "zone#owner@user"}},
+		"b":   {Shapes: []string{"doc#viewer@group#member", "doc#viewer@users"}},
+		"old": {Shapes: []string{"doc#banned@user"}, IsReleased: true},
+	}.managers()
+	for _, c := range []struct {
+		op          Op
+		tuple, want string
+	}{
+		{Touch, "doc:1#view@user:u", "a"}, {Touch, "doc:1#viewer@user:*", "a"}, {Delete, "zone:1#owner@user:u", "a"},
+		{Touch, "doc:1#viewer@group:g#member", "b"}, {Touch, "doc:1#viewer@users:u", "b"}, {Replace, "doc:1#viewer@bot:b", "b"},
+		{Touch, "doc:1#viewer@user:u", ""}, {Touch, "doc:1#viewer@group:g", ""}, {Touch, "doc:1#banned@user:u", ""},
+		{Touch, "area:1#owner@user:u", ""}, {Touch, "zone:1#owner@users:u", ""}, {Replace, "doc:1#vie@user:u", ""},
+	} {
+		if _, got := m.of(&updates(t, c.op, c.tuple)[0]); got != c.want {
+			t.Errorf("%v %s: got the sync %q, want %q", c.op, c.tuple, got, c.want)
+		}
+	}
+}
+
+// Otherwise a tenant could make each of its small writes cost milliseconds.
+func TestSync_ManyShapesDoNotSlowDownAWrite(t *testing.T) {
+	w := newWorld(t)
+	request := RegisterSyncRequest{Name: "shop"}
+	for i := range maxSyncShapes {
+		request.Shapes = append(request.Shapes, fmt.Sprintf("doc#r%d@user", i))
+	}
+	_, _, err := w.RegisterSync(t.Context(), ann, request)
+	w.wantReason(err, "")
+	v, err := w.latestView(DefaultTenant)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := store.Command{Updates: updates(t, Touch, "doc:a#viewer@user:ann")}
+	if got := testing.AllocsPerRun(100, func() { w.wantReason(requireWriter(v, &c, ""), "") }); got > 100 {
+		t.Errorf("comparing one update with the syncs allocates %v times, want at most 100", got)
+	}
 }

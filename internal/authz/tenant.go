@@ -100,10 +100,15 @@ func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string
 		// Without a value, this precondition requires that the record does not exist.
 		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: store.SchemaRecord}},
 	}
+	if err := requireWriter(v, &c, ""); err != nil {
+		return false, err
+	}
 	out, err := s.replicate(ctx, c)
 	switch {
 	case err != nil:
 		return false, proposeError(err)
+	case out.Code == store.CodeSchemaChanged:
+		return false, &Error{Reason: apierr.SchemaBusy, Message: "a sync has just registered in the tenant", Fix: "try again"}
 	case out.Code == store.CodePrecondition:
 		// Another node has loaded the tenant first.
 		return false, nil
