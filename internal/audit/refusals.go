@@ -20,6 +20,9 @@ const (
 	maxNamed = 10_000
 	// maxPerSender is the limit for one sender.
 	maxPerSender = 250
+
+	// maxTenantSummaries limits the summaries per mergeWindow that name both a sender and a tenant.
+	maxTenantSummaries = 10_000
 )
 
 // Anonymous is the caller of requests without valid credentials.
@@ -88,6 +91,8 @@ type refusals struct {
 	// named and anonymous count the distinct refusals of all authenticated and all anonymous callers
 	// in the current window.
 	named, anonymous int
+	// tenantSummaries counts the summaries in the current window that name both a sender and a tenant.
+	tenantSummaries int
 	// anonymousBytes estimates how much of maxAnonymousBytes has been used. It decays over time.
 	anonymousBytes int64
 	// last is the position of the last record that was written.
@@ -145,13 +150,11 @@ func (r *refusals) add(c *Refusal) {
 // cannot hide the refusals of authenticated callers. r.mu must be held.
 func (r *refusals) limit(c *Refusal) *Refusal {
 	source := c.sender()
-	summary := &Refusal{Kind: Refused, Code: c.Code, Reason: summaryReason, Message: "more calls than can be recorded one by one"}
 	switch {
 	case source.name != "" && r.named >= maxNamed, source.name == "" && (r.anonymous >= maxAnonymous || r.anonymousBytes >= r.maxAnonymousBytes()):
-		return summary
+		return summaryOf(c, sender{})
 	case r.bySender[source] >= maxPerSender:
-		summary.Caller, summary.Address = source.name, source.address
-		return summary
+		return r.summaryFor(c, source)
 	case source.name != "":
 		r.named++
 	default:
@@ -161,6 +164,35 @@ func (r *refusals) limit(c *Refusal) *Refusal {
 	}
 	r.bySender[source]++
 	return c
+}
+
+// summaryFor returns the summary in which to count c for its sender. If the window has too many summaries
+// for tenants, it returns one that names only the tenant. r.mu must be held.
+func (r *refusals) summaryFor(c *Refusal, source sender) *Refusal {
+	summary := summaryOf(c, source)
+	switch {
+	case summary.Tenant == "" || r.repeats[summary.key()] != nil:
+		return summary
+	case r.tenantSummaries >= maxTenantSummaries:
+		return summaryOf(c, sender{})
+	}
+	r.tenantSummaries++
+	return summary
+}
+
+// summaryOf returns a refusal that stands for c and similar ones of source. It keeps the tenant, so that a
+// caller cannot hide from a tenant's auditors by exceeding a limit. That applies only to tenants that exist,
+// which bounds the number of summaries. Reserved tenants interpret their records, so they get no summaries.
+func summaryOf(c *Refusal, source sender) *Refusal {
+	summary := &Refusal{
+		Call: Call{Caller: source.name}, Kind: Refused, Address: source.address,
+		Code: c.Code, Reason: summaryReason, Message: "more calls than can be recorded one by one",
+	}
+	if c.sender().name != "" && c.Incarnation != 0 && !strings.HasPrefix(c.Tenant, "_") {
+		summary.Tenant = c.Tenant
+		summary.Incarnation = c.Incarnation
+	}
+	return summary
 }
 
 // recordBytes is the estimated size of a record's line, not counting its event and message.
@@ -193,6 +225,7 @@ func (r *refusals) flush() {
 	r.repeats = map[refusalKey]*Record{}
 	r.bySender = map[sender]int{}
 	r.named, r.anonymous = 0, 0
+	r.tenantSummaries = 0
 	// Refill this window's share of the allowance for anonymous callers.
 	r.anonymousBytes = max(r.anonymousBytes-r.maxAnonymousBytes()/max(int64(r.log.Keep/mergeWindow), 1), 0)
 }

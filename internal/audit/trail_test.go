@@ -343,6 +343,25 @@ func TestTrail_OthersCannotHideTheRefusalOfANamedCaller(t *testing.T) {
 	}
 }
 
+func TestTrail_ACallerCannotHideItsRefusalsFromATenant(t *testing.T) {
+	trail := open(t, t.TempDir(), Options{})
+	defer closed(t, trail)
+	for i := range 2 * maxPerSender {
+		// These tenants do not exist.
+		trail.Refused(Refusal{Call: Call{Caller: "mallory", Tenant: fmt.Sprint("t", i)}, Reason: "FLOOD"})
+	}
+	for _, method := range []string{"Read", "Write", "Export"} {
+		trail.Refused(Refusal{Call: Call{Caller: "mallory", Tenant: "shop"}, Incarnation: 7, Method: method, Reason: "MISSING_SCOPE"})
+	}
+	trail.refusals.flush()
+	if got, want := read(t, trail, Query{Caller: "mallory", Tenant: "shop"}, nil), "OTHERS×1 OTHERS×2"; got != want {
+		t.Errorf("the tenant's auditor sees %q, want %q", got, want)
+	}
+	if got := read(t, trail, Query{Tenant: fmt.Sprint("t", maxPerSender)}, nil); got != "" {
+		t.Errorf("a tenant that does not exist has the records %q, want none", got)
+	}
+}
+
 func TestTrail_AnonymousCallersCannotFillTheLog(t *testing.T) {
 	const size = 64 << 20
 	trail := open(t, t.TempDir(), Options{Size: size})

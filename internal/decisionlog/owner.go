@@ -41,8 +41,9 @@ func (t tally) keyOf(owner ownerID) ownerID {
 }
 
 // minKeep is how long after a rotation no single owner can cause the next one, if that would delete the
-// lines of other owners.
-const minKeep = 10 * time.Minute
+// lines of other owners. It is long enough for a log collector to read them. It must stay short, because it
+// also limits the rate of an honest owner, whose dropped lines are lost even to a collector.
+const minKeep = time.Minute
 
 // fileShares keeps one owner from rotating the lines of the others out of the files. It knows only the lines
 // that this process has written. It is not safe for concurrent use.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unique"
 )
 
 // addFor adds a batch of n lines for a tenant.
@@ -89,14 +90,14 @@ func TestOpen_OneOwnerCannotRotateOthersOut(t *testing.T) {
 				const flood = 4000 // 2.4 MB
 
 				addFor(l, "greedy", flood)
-				if after(time.Minute); l.Dropped() > 0 {
+				if after(minKeep / 4); l.Dropped() > 0 {
 					t.Errorf("a single owner: %d lines were dropped, want none", l.Dropped())
 				}
 				for range 3 {
 					addFor(l, "quiet", 1)
 					addFor(l, "greedy", flood)
 				}
-				kept, dropped := after(time.Minute)
+				kept, dropped := after(minKeep / 4)
 				if want := map[string]int{"greedy": int(l.Dropped())}; kept["quiet"] != 3 || !maps.Equal(dropped, want) {
 					t.Errorf("beside another owner: kept %v and dropped %v, want 3 quiet lines and %v", kept, dropped, want)
 				}
@@ -105,7 +106,7 @@ func TestOpen_OneOwnerCannotRotateOthersOut(t *testing.T) {
 					after(minKeep)
 					addFor(l, "greedy", flood)
 				}
-				if kept, _ := after(time.Minute); kept["quiet"] > 0 {
+				if kept, _ := after(minKeep / 4); kept["quiet"] > 0 {
 					t.Errorf("after %v: kept %v, want only greedy lines", 3*minKeep, kept)
 				}
 				if err := l.Close(); err != nil {
@@ -114,4 +115,21 @@ func TestOpen_OneOwnerCannotRotateOthersOut(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFileShares_ABusyOwnerBesideAQuietOneLosesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lineBytes, linesPerSecond = 230, 25_000
+		busy, quiet := unique.Make(Owner{Tenant: "busy"}), unique.Make(Owner{Tenant: "quiet"})
+		shares := newFileShares(DefaultSize / 2)
+		for second := range 600 {
+			if !shares.admit(quiet, lineBytes) || !shares.admit(busy, linesPerSecond*lineBytes) {
+				t.Fatalf("lines are dropped after %d s, want none at %d lines a second", second, linesPerSecond)
+			}
+			if shares.current[busy]+shares.current[quiet] >= shares.limit {
+				shares.rotate()
+			}
+			<-time.After(time.Second)
+		}
+	})
 }
