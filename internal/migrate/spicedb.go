@@ -19,6 +19,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -249,7 +250,7 @@ func contextText(values *structpb.Struct) (string, error) {
 	if len(values.GetFields()) == 0 {
 		return "", nil
 	}
-	text, err := json.Marshal(values.AsMap())
+	text, err := json.Marshal(authz.MarkRounded(values.AsMap()))
 	if err != nil {
 		return "", err
 	}

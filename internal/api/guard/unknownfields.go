@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -25,7 +26,7 @@ const maxUnknownFields = 100
 // SpiceDB and OpenFGA ignore all unknown fields, so their newer clients may send some. But an ignored
 // field can grant access: a tuple with a misspelled condition is unconditional. So an unknown field is an
 // error inside a strict message, and also wherever it resembles a known field. Other unknown fields, and
-// those whose value is null, are ignored and counted.
+// those whose value is null, are ignored and counted. Unknown values of enums are treated in the same way.
 type FieldPolicy struct {
 	// IsStrict reports whether a message, and everything inside it, must have no unknown fields or
 	// enum values. Required.
@@ -137,11 +138,31 @@ func (s fieldSearch) checkField(value any, field protoreflect.FieldDescriptor, i
 			}
 		}
 		name, isName := element.(string)
-		if isStrict && isName && field.Enum() != nil && field.Enum().Values().ByName(protoreflect.Name(name)) == nil {
-			return fmt.Errorf("unknown value %q for the field %s", Truncate(name, MaxQuoted), field.Name())
+		if isName && field.Enum() != nil {
+			if err := checkEnumValue(name, field, isStrict); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
+}
+
+// checkEnumValue returns an error unless name is a value of the field's enum, or may be ignored. Ignoring
+// a misspelled consistency would answer from older data, which may lack a revocation.
+func checkEnumValue(name string, field protoreflect.FieldDescriptor, isStrict bool) error {
+	values := field.Enum().Values()
+	if values.ByName(protoreflect.Name(name)) != nil {
+		return nil
+	}
+	known := make([]string, values.Len())
+	for i := range known {
+		known[i] = string(values.Get(i).Name())
+	}
+	hint := hintForName(strings.ToUpper(name), known)
+	if hint == "" && !isStrict {
+		return nil
+	}
+	return fmt.Errorf("unknown value %q for the field %s: %s", Truncate(name, MaxQuoted), field.Name(), cmp.Or(hint, "use one of "+strings.Join(known, ", ")))
 }
 
 // checkUnknown returns an error unless the unknown field name of a message of type d may be ignored.
@@ -168,13 +189,35 @@ func (s fieldSearch) checkUnknown(name string, d protoreflect.MessageDescriptor,
 // elements of one of its lists. Otherwise it returns "".
 func hintForField(name string, d protoreflect.MessageDescriptor) string {
 	name = strings.ToLower(name)
-	if hint := schema.DidYouMean(name, fieldNames(d)); hint != "" {
+	if hint := hintForName(name, fieldNames(d)); hint != "" {
 		return hint
 	}
 	for i := range d.Fields().Len() {
 		list := d.Fields().Get(i)
 		if list.IsList() && list.Message() != nil && schema.DidYouMean(name, fieldNames(list.Message())) != "" {
 			return fmt.Sprintf("it belongs in the elements of %q", list.Name())
+		}
+	}
+	return ""
+}
+
+// minNamePart is the length from which the beginning or the end of a name counts as resembling it.
+const minNamePart = 5
+
+// hintForName returns advice if name resembles one of the known names, and otherwise "". Besides a typing
+// error, that is a name with words missing, such as "relation" for "optional_relation".
+func hintForName(name string, known []string) string {
+	if hint := schema.DidYouMean(name, known); hint != "" {
+		return hint
+	}
+	part := strings.ReplaceAll(name, "_", "")
+	if len(part) < minNamePart {
+		return ""
+	}
+	for _, candidate := range known {
+		whole := strings.ReplaceAll(candidate, "_", "")
+		if strings.HasPrefix(whole, part) || strings.HasSuffix(whole, part) {
+			return fmt.Sprintf("did you mean %q?", candidate)
 		}
 	}
 	return ""
