@@ -57,8 +57,8 @@ func (c *call) prepareDecoding(t *work.Task, size int) error {
 const minEarlyCharge = 512
 
 // chargeEarly charges t to the tenant of a message that is about to be decoded, if that tenant is easy to find.
-// Otherwise the tenants behind one key would wait for each other's decoding. Encoders write fields in the order
-// of their numbers, and the tenant is usually the first.
+// Otherwise the tenants behind one key would wait for each other's decoding. Most encoders write fields in the
+// order of their numbers, and the tenant is usually the first.
 func (c *call) chargeEarly(t *work.Task, data mem.BufferSlice) {
 	if data.Len() < minEarlyCharge {
 		return
@@ -68,15 +68,33 @@ func (c *call) chargeEarly(t *work.Task, data mem.BufferSlice) {
 	case m.Tenant == CallerTenant:
 		c.chargeTenant(t, Tenant(c))
 	case len(m.tenantPath) == 1:
-		head := data[0].ReadOnlyData()
-		number, kind, n := protowire.ConsumeTag(head)
-		if n < 0 || number != m.tenantPath[0].Number() || kind != protowire.BytesType {
-			return
-		}
-		if name, n := protowire.ConsumeString(head[n:]); n > 0 {
+		if name := earlyField(data[0].ReadOnlyData(), m.tenantPath[0].Number()); name != "" {
 			c.chargeTenant(t, name)
 		}
 	}
+}
+
+// earlyField returns a string field if it is among the first fields in head, which is the beginning of an encoded
+// message. Otherwise it returns "".
+func earlyField(head []byte, want protowire.Number) string {
+	const maxFields = 16
+	for range maxFields {
+		number, kind, tagBytes := protowire.ConsumeTag(head)
+		if tagBytes < 0 {
+			break
+		}
+		head = head[tagBytes:]
+		if number == want && kind == protowire.BytesType {
+			value, _ := protowire.ConsumeString(head) // empty if the value is cut off
+			return value
+		}
+		valueBytes := protowire.ConsumeFieldValue(number, kind, head)
+		if valueBytes < 0 {
+			break
+		}
+		head = head[valueBytes:]
+	}
+	return ""
 }
 
 // chargeTenant charges the rest of t to a tenant, if that tenant exists and the caller may use it.
