@@ -19,6 +19,8 @@ func TestJSON_RefusesEmptyAndIgnoredInput(t *testing.T) {
 		{"SchemaService/WriteSchema?tenant=acme", `{"schema": "definition user {}"}`, "query parameters"},
 		{"PermissionService/Explain", `{"check": {"tenant": ""}}`, `empty field \"tenant\"`},
 		{"TupleService/Read", `{"filter": {"type": "doc", "subject": {"type": "user", "id": ""}}}`, `empty field \"id\"`},
+		{"TupleService/Read", `{"filter": {"type": "doc", "ids": []}}`, `empty field \"ids\"`},
+		{"TupleService/DeleteMatching", `{"filter": {"type": "doc", "id": "a", "relations": []}}`, `empty field \"relations\"`},
 		{"TupleService/Write", `{"preconditions": [{"tuplesMatch": {"type": "doc", "id": ""}}]}`, `empty field \"id\"`},
 		{"TupleService/Export?tenant=acme", `{}`, "query parameters"},
 		{"TenantService/ListTenants", `{"pageToken": ""}`, `"default"`},

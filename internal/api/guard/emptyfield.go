@@ -25,7 +25,9 @@ func (c jsonCodec) Unmarshal(text []byte, m proto.Message) error {
 		return err
 	}
 	d := m.ProtoReflect().Descriptor()
-	mayHaveEmptySelector := bytes.Contains(text, []byte(`""`)) || d.Name() == "ReadRequest"
+	// In these requests, an empty list in the filter would select more tuples.
+	hasFilter := d.Name() == "ReadRequest" || d.Name() == "DeleteMatchingRequest"
+	mayHaveEmptySelector := hasFilter || bytes.Contains(text, []byte(`""`))
 	if d.ParentFile().Package() != "pemba.v1" || !mayHaveEmptySelector {
 		return nil
 	}

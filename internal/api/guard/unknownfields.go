@@ -186,11 +186,15 @@ func (s fieldSearch) checkUnknown(name string, d protoreflect.MessageDescriptor,
 }
 
 // hintForField returns advice if the unknown field name resembles a field of d, or belongs to the
-// elements of one of its lists. Otherwise it returns "".
+// elements of one of its lists or to its consistency. Otherwise it returns "".
 func hintForField(name string, d protoreflect.MessageDescriptor) string {
 	name = strings.ToLower(name)
 	if hint := hintForName(name, fieldNames(d)); hint != "" {
 		return hint
+	}
+	consistency := d.Fields().ByName("consistency")
+	if consistency != nil && consistency.Message() != nil && schema.DidYouMean(name, fieldNames(consistency.Message())) != "" {
+		return `it belongs in "consistency"`
 	}
 	for i := range d.Fields().Len() {
 		list := d.Fields().Get(i)

@@ -207,7 +207,9 @@ func recordText(record *audit.Record) string {
 		fmt.Fprintf(&b, "keys file of %s: %s\n", r.Node, r.Message)
 		return b.String()
 	case audit.Refused:
-		fmt.Fprintf(&b, "%s from %s was refused by %s: %s %s", r.Caller, r.Address, r.Node, r.Method, r.Code)
+		// A record that only counts calls above a limit lacks some fields.
+		fmt.Fprintf(&b, "%s from %s was refused by %s: %s %s",
+			cmp.Or(r.Caller, "a caller"), cmp.Or(r.Address, "some address"), r.Node, cmp.Or(r.Method, "some method"), r.Code)
 		if r.Message != "" {
 			fmt.Fprintf(&b, ", %s", r.Message)
 		}

@@ -1,0 +1,19 @@
+package guard
+
+import (
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// SpiceDB's requests have a consistency of the same form. Ignoring it would answer from older data.
+func TestGatewayCodec_RefusesAMisplacedConsistency(t *testing.T) {
+	codec := new(Server).GatewayCodec(FieldPolicy{IsStrict: func(protoreflect.MessageDescriptor) bool { return false }})
+	err := codec.NewDecoder(strings.NewReader(`{"latest": {}}`)).Decode(&pembav1.CheckRequest{})
+	if want := `it belongs in "consistency"`; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want an error with %s", err, want)
+	}
+}
