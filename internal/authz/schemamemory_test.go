@@ -26,6 +26,8 @@ func partials(prefix string, n int) string {
 }
 
 func liveHeap() int64 {
+	// What earlier tests have left in a sync.Pool survives one collection.
+	runtime.GC()
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
