@@ -196,25 +196,14 @@ func (n *Node) freeDisk() (free, size int64, err error) {
 	return freeDisk(n.disk.dir.path)
 }
 
-// transferIfFull transfers leadership if this leader's disk is too full for
-// writes and another voter has space.
-func (n *Node) transferIfFull(ctx context.Context) error {
-	why := n.checkDisk(0, n.cfg.MinFreeDisk)
-	if why == nil || len(n.voters()) < 2 {
-		return nil
+// transferIfFull hands over leadership if this leader's disk is too full for ordinary writes and
+// another voter has room. It reports whether it did.
+func (n *Node) transferIfFull(ctx context.Context) bool {
+	if !n.isDiskLow() {
+		return false
 	}
-	for _, m := range n.members() {
-		if m.Suffrage != raft.Voter || string(m.ID) == n.cfg.NodeID || n.hasFailedTransfer(m) {
-			continue
-		}
-		if s, err := n.peer(m).Status(ctx); err != nil || s.DiskFull || !s.Ready {
-			continue
-		}
-		n.log.Error("transferring leadership to a member with free disk space", "to", m.ID, "why", why)
-		_, err := n.transfer(ctx, string(m.ID))
-		return err
-	}
-	return nil
+	withRoom, _ := n.readySuccessors(ctx)
+	return n.handOverToAny(withRoom, "this node's disk is almost full")
 }
 
 // isDiskFullRefusal reports whether err is a follower's answer from withDiskFullReason.

@@ -143,13 +143,9 @@ func (n *Node) resign(ctx context.Context) {
 		return // Raft cannot act now; see requestTakeover
 	}
 	term := n.raft.CurrentTerm()
-	for _, id := range n.healthySuccessors(ctx) {
-		n.log.Warn("transferring leadership because this node is unhealthy", "to", id)
-		err := n.transferLeadership(id)
-		if err == nil || !n.leadsIn(term) {
-			return
-		}
-		n.log.Warn("transfer leadership", "err", err)
+	withRoom, full := n.readySuccessors(ctx)
+	if n.handOverToAny(append(withRoom, full...), "this node is unhealthy") {
+		return
 	}
 	if n.eligibility.strictest() == neverLead && n.leadsIn(term) {
 		n.log.Warn("stepping down because this node is unhealthy, although no other voter has taken over")
@@ -157,21 +153,49 @@ func (n *Node) resign(ctx context.Context) {
 	}
 }
 
-// healthySuccessors returns the other voters that answer and are ready, the most up-to-date one first.
-func (n *Node) healthySuccessors(ctx context.Context) []string {
-	voters := slices.DeleteFunc(slices.Clone(n.members()), func(m raft.Server) bool {
-		return m.Suffrage != raft.Voter || string(m.ID) == n.cfg.NodeID || n.hasFailedTransfer(m) || !n.isReachable(m.ID, n.cfg.HeartbeatTimeout)
+// handOverToAny offers leadership to one successor after the other. It reports whether one of them
+// has accepted, or this node has lost leadership in another way. why is the reason for the log.
+func (n *Node) handOverToAny(successors []raft.Server, why string) bool {
+	term := n.raft.CurrentTerm()
+	for _, m := range successors {
+		n.log.Warn("transferring leadership", "to", m.ID, "why", why)
+		var err error
+		if n.hasFailedTransfer(m) {
+			// Raft's transfer must not be repeated (see transferState).
+			err = n.requestCampaign(m)
+		} else {
+			err = n.transferLeadership(string(m.ID))
+		}
+		if err == nil || !n.leadsIn(term) {
+			return true
+		}
+		n.log.Warn("transfer leadership", "to", m.ID, "err", err)
+	}
+	return false
+}
+
+// readySuccessors returns the other voters that answer and are ready, divided by whether their disks
+// have room. Each list begins with the most up-to-date voter. After a failed transfer, a voter counts
+// only if it has all committed entries.
+func (n *Node) readySuccessors(ctx context.Context) (withRoom, full []raft.Server) {
+	voters := slices.DeleteFunc(n.votingMembers(), func(m raft.Server) bool {
+		return string(m.ID) == n.cfg.NodeID || !n.isReachable(m.ID, n.cfg.HeartbeatTimeout)
 	})
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeout/4)
 	defer cancel()
-	statuses := make([]NodeStatus, len(voters))
-	n.forEachMember(voters, func(i int, p Peer) { statuses[i] = n.statusOf(ctx, voters[i], p) })
+	committed := n.raft.CommitIndex()
+	statuses := n.statusesOf(ctx, voters)
 	slices.SortStableFunc(statuses, func(a, b NodeStatus) int { return cmp.Compare(b.LastLogIndex, a.LastLogIndex) })
-	var ids []string
 	for _, s := range statuses {
-		if s.Ready {
-			ids = append(ids, s.ID)
+		m, isMember := n.member(s.ID)
+		switch {
+		case !isMember, !s.Ready, n.hasFailedTransfer(m) && s.LastLogIndex < committed:
+			// The voter cannot take over.
+		case s.DiskFull:
+			full = append(full, m)
+		default:
+			withRoom = append(withRoom, m)
 		}
 	}
-	return ids
+	return withRoom, full
 }

@@ -1,9 +1,12 @@
 package cluster
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/member"
 )
@@ -60,4 +63,61 @@ func TestEligibility_NobodyLeadsUntilARestrictionIsLifted(t *testing.T) {
 			t.Fatalf("%s leads, want %s", got, old)
 		}
 	})
+}
+
+func TestEligibility_LeaderHandsOverAfterFailedTransfers(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		old := l.nodes[l.leaderOf(t, ids...)]
+		for _, id := range ids {
+			old.transfers.noteFailure(raft.ServerID(id), old.raft.CurrentTerm())
+		}
+		old.eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
+		eventually(t, "another node leads", func() bool { return l.leaderOf(t, ids...) != old.cfg.NodeID })
+	})
+}
+
+// The node that starts as the leader gets the first reason.
+func TestEligibility_LeadershipSettlesOnTheBestNode(t *testing.T) {
+	const healthy, full, damaged, diverged = "healthy", "full", "damaged", "diverged"
+	for _, c := range []struct {
+		reasons [3]string
+		want    string
+	}{
+		{[3]string{full, damaged, healthy}, healthy},
+		{[3]string{full, healthy, diverged}, healthy},
+		{[3]string{damaged, full, healthy}, healthy},
+		{[3]string{diverged, healthy, full}, healthy},
+		{[3]string{full, damaged, diverged}, full},
+		{[3]string{diverged, full, full}, full},
+		{[3]string{diverged, diverged, damaged}, damaged},
+	} {
+		t.Run(fmt.Sprint(c.reasons), func(t *testing.T) {
+			labTest(t, func(t *testing.T, l *lab) {
+				ids, free := l.startWithDisks(t)
+				first := l.leaderOf(t, ids...)
+				ids = append([]string{first}, except(ids, first)...)
+				for i, id := range slices.Backward(ids) {
+					switch c.reasons[i] {
+					case full:
+						free[id].Store(50 << 20)
+					case damaged:
+						l.nodes[id].eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
+					case diverged:
+						l.nodes[id].eligibility.restrict(member.AlarmDiverged, neverLead)
+					}
+				}
+				<-time.After(10 * time.Second)
+				leader := l.leaderOf(t, ids...)
+				if got := c.reasons[slices.Index(ids, leader)]; got != c.want {
+					t.Fatalf("the leader is %s, want one that is %s", got, c.want)
+				}
+				term := l.nodes[leader].raft.CurrentTerm()
+				<-time.After(5 * time.Second)
+				if !l.nodes[leader].leadsIn(term) {
+					t.Errorf("%s no longer leads in term %d, want no further election", leader, term)
+				}
+			})
+		})
+	}
 }

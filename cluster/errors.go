@@ -16,6 +16,7 @@ var (
 	ErrOverloaded     = member.ErrOverloaded
 	ErrTooLarge       = member.ErrTooLarge
 	ErrDiskFull       = member.ErrDiskFull
+	ErrDiskHangs      = member.ErrDiskHangs
 	ErrStoreFull      = member.ErrStoreFull
 	ErrFuture         = member.ErrFuture
 	ErrClosed         = member.ErrClosed

@@ -51,7 +51,7 @@ func (n *Node) monitorLeader() {
 	for wait := probeAfter; sleep(ctx, wait); {
 		term := n.raft.CurrentTerm()
 		// The leader has sent this address itself, so it is current even if the leader has moved.
-		id, addr := n.leader()
+		addr, id := n.raft.LeaderWithID()
 		contact := n.raft.LastContact()
 		wait = probeAfter - time.Since(contact)
 		// The leader has not been silent for long enough.
@@ -63,7 +63,7 @@ func (n *Node) monitorLeader() {
 			continue
 		}
 		wait = n.pollInterval()
-		why := n.whyLost(ctx, addr, contact)
+		why := n.whyLost(ctx, string(addr), contact)
 		if why != "" && n.raft.LastContact().Equal(contact) && !n.transport.isBacklogged.Load() {
 			n.log.Warn("the leader is lost; asking the other voters for an election", "leader", id, "why", why)
 			n.replaceLeader(ctx, term)
@@ -72,6 +72,13 @@ func (n *Node) monitorLeader() {
 }
 
 func (n *Node) pollInterval() time.Duration { return n.cfg.ElectionTimeout / pollsPerTimeout }
+
+// raftHasLeader reports whether Raft follows a leader. Elections must not depend on Node.leader,
+// because an announced leader may have been lost since its last heartbeat.
+func (n *Node) raftHasLeader() bool {
+	_, id := n.raft.LeaderWithID()
+	return id != ""
+}
 
 // mayCampaign reports whether this node may start an election. It must be a healthy voter that is
 // allowed to vote, and still a follower in term.
@@ -128,7 +135,7 @@ func (n *Node) replaceLeader(ctx context.Context, term uint64) {
 	// which the request of a better candidate arrives.
 	wonBefore := false
 	for sleep(ctx, n.pollInterval()) {
-		if id, _ := n.leader(); id != "" || !n.mayCampaign(term) {
+		if n.raftHasLeader() || !n.mayCampaign(term) {
 			return
 		}
 		wins := hasMajority() && !n.hasRival(term+1)
@@ -182,7 +189,7 @@ func (n *Node) noteRival(rpc raft.RPC) {
 	case *raft.RequestVoteRequest:
 		n.failover.rival.Store(&rival{r.Term, time.Now()})
 	case *raft.RequestPreVoteRequest:
-		if id, _ := n.leader(); id != "" {
+		if n.raftHasLeader() {
 			// Raft will refuse the pre-vote because there is a leader. The candidate may not ask again
 			// soon, so this node must not wait for it.
 			return

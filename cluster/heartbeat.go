@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"time"
+
 	"github.com/hashicorp/raft"
 )
 
@@ -12,8 +14,13 @@ import (
 // maxQueuedRequests limits the requests that wait for Raft's main loop. A connection has only one at a time.
 const maxQueuedRequests = 32
 
+// stuckLoopTimeouts is how many heartbeat timeouts Raft's main loop may take for one request before the
+// node stops answering heartbeats. Otherwise a stuck node could keep a leader without
+// a working majority in office, and the followers of that leader would refuse to elect another one.
+const stuckLoopTimeouts = 10
+
 // receive runs until the node stops. It moves the requests of other members to queue, and answers
-// heartbeats at once.
+// heartbeats at once, unless Raft's main loop is stuck.
 func (t *transport) receive(queue chan<- raft.RPC) {
 	in := t.Transport.Consumer()
 	for {
@@ -23,7 +30,8 @@ func (t *transport) receive(queue chan<- raft.RPC) {
 		case <-t.stop:
 			return
 		}
-		if t.answerHeartbeat(rpc) {
+		isStuck := len(queue) > 0 && time.Since(*t.dequeuedAt.Load()) > t.stuckAfter
+		if !isStuck && t.answerHeartbeat(rpc) {
 			if len(queue) > 0 {
 				continue
 			}
@@ -83,7 +91,7 @@ func (n *Node) announcedLeader() (leader route, ok bool) {
 		return route{}, false
 	}
 	last := n.lastHeartbeat.Load()
-	if last == nil {
+	if last == nil || last.term <= n.failover.lostTerm.Load() {
 		return route{}, false
 	}
 	// After Raft has stored the new term, it may still have to store its vote.

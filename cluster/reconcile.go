@@ -47,8 +47,8 @@ func (n *Node) reconcileMembers() error {
 		return err
 	}
 	defer n.unlockMembership()
-	if err := n.transferIfFull(ctx); err != nil {
-		return err
+	if n.transferIfFull(ctx) {
+		return nil
 	}
 	for _, m := range n.members() {
 		r, _, err := n.memberRecord(string(m.ID))

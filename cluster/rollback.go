@@ -86,13 +86,11 @@ func (s *Service) ReportRollback(r Rollback) error {
 	return nil
 }
 
-// publishRollback makes the node's alarm and eligibility agree with its identity. Once the node has
-// started, the caller must hold n.rollback.mu.
+// publishRollback raises the alarm and keeps the node from leading if its identity has a notice. Once
+// the node has started, the caller must hold n.rollback.mu.
 func (n *Node) publishRollback() {
 	id := n.disk.identity.get()
 	if !id.isRolledBack() {
-		n.eligibility.lift(member.AlarmRolledBack)
-		n.alarms.clear(member.AlarmRolledBack)
 		return
 	}
 	n.eligibility.restrict(member.AlarmRolledBack, neverLead)
@@ -121,12 +119,21 @@ func (n *Node) watchRollback() {
 	}
 }
 
-// endRollback forgets the leader's notice if the node has caught up. It reports whether no notice remains.
+// rollbackAlarmTime is how long the alarm stays after the node has caught up. Catching up often takes
+// less than a second, in which nobody would see the alarm in the cluster's status.
+const rollbackAlarmTime = 15 * time.Second
+
+// endRollback forgets the leader's notice if the node has caught up, and clears the alarm
+// rollbackAlarmTime later. It reports whether neither of them remains.
 func (n *Node) endRollback() bool {
 	n.rollback.mu.Lock()
 	defer n.rollback.mu.Unlock()
 	id := n.disk.identity.get()
 	if !id.isRolledBack() {
+		if time.Since(n.rollback.caughtUpAt) < rollbackAlarmTime {
+			return false
+		}
+		n.alarms.clear(member.AlarmRolledBack)
 		return true
 	}
 	last, err := n.lastEntry()
@@ -140,14 +147,19 @@ func (n *Node) endRollback() bool {
 	if n.failOnIdentityError(err) != nil {
 		return false
 	}
-	n.publishRollback()
-	return true
+	n.eligibility.lift(member.AlarmRolledBack)
+	n.rollback.caughtUpAt = time.Now()
+	n.alarms.raise(member.AlarmRolledBack, fmt.Sprintf("The node had forgotten log entries up to %d that it had acknowledged. It has fetched them "+
+		"and votes again. Find out whether its data directory was an older copy, or its disk loses synced writes.", id.Rollback.AckedIndex))
+	return false
 }
 
 // rollbackState coordinates the goroutines that change identity.Rollback.
 type rollbackState struct {
 	// mu is held while identity.Rollback is changed and published.
 	mu sync.Mutex
+	// caughtUpAt is when the last notice was forgotten, or zero. Guarded by mu.
+	caughtUpAt time.Time
 	// noticed is notified when a notice has been saved.
 	noticed signal
 }

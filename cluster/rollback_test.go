@@ -152,3 +152,22 @@ func TestRollback_NoAlarmAfterRestartsOrReplacement(t *testing.T) {
 		}
 	})
 }
+
+func TestRollback_AlarmOutlastsAQuickCatchUp(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		leader := l.leaderOf(t, ids...)
+		victim := followers(leader, ids)[0]
+		older, room := l.olderCopy(t, victim)
+		propose(t, l.nodes[leader].Node, write(1))
+		<-time.After(time.Second)
+		l.kill(victim)
+		room.Store(1 << 40)
+		n := l.start(t, older)
+		<-time.After(10 * time.Second)
+		if r := n.termReport(); r == (TermReport{}) || n.eligibility.strictest() != unrestricted || !isAlarmActive(n, member.AlarmRolledBack) {
+			t.Errorf("got the report %+v and the alarms %v, want a node that votes and may lead, and an alarm", r, n.Status().Alarms)
+		}
+		eventually(t, "the alarm ends", func() bool { return !isAlarmActive(n, member.AlarmRolledBack) })
+	})
+}

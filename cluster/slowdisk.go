@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
@@ -35,10 +33,6 @@ func (c *Config) slowWrite() time.Duration { return c.HeartbeatTimeout / 4 }
 
 // hangingWrite returns the duration from which a single synced write counts as hanging.
 func (c *Config) hangingWrite() time.Duration { return c.HeartbeatTimeout * 3 / 2 }
-
-// errDiskHangs ends waits for revisions that this node cannot store. It wraps ErrNotLeader because
-// the remedy is the same: the client must ask another node.
-var errDiskHangs = fmt.Errorf("%w: this node cannot follow the leader because its disk hangs", ErrNotLeader)
 
 // diskSpeed is what a node knows about the speed of its disk.
 type diskSpeed struct {
@@ -187,12 +181,9 @@ func (n *Node) requestTakeover(voters []voterDisk) {
 		return // an election has already begun
 	}
 	slices.SortFunc(voters, func(a, b voterDisk) int { return cmp.Compare(b.LastIndex, a.LastIndex) })
-	request := &raft.TimeoutNowRequest{RPCHeader: n.rpcHeader()}
 	for _, v := range voters {
 		n.log.Warn("asking another voter to take over because this leader's disk hangs", "to", v.voter.ID)
-		err := retryOnStaleConn(func() error {
-			return n.transport.TimeoutNow(v.voter.ID, v.voter.Address, request, new(raft.TimeoutNowResponse))
-		})
+		err := n.requestCampaign(v.voter)
 		if err == nil {
 			return
 		}

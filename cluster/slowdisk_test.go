@@ -208,8 +208,8 @@ func TestSlowDisk_ReadsOnAHangingNodeFailQuickly(t *testing.T) {
 		if err != nil || rev < written.Revision {
 			t.Fatalf("got the read index %d and %v, want at least %d", rev, err, written.Revision)
 		}
-		if err := sick.Wait(ctx, rev); !errors.Is(err, ErrNotLeader) {
-			t.Errorf("got %v, want ErrNotLeader", err)
+		if err := sick.Wait(ctx, rev); !errors.Is(err, ErrDiskHangs) {
+			t.Errorf("got %v, want ErrDiskHangs", err)
 		}
 	})
 }
@@ -306,6 +306,62 @@ func TestSlowDisk_StatusDoesNotWaitForTheDisk(t *testing.T) {
 		nodes, err := n.Nodes(t.Context(), false)
 		if err != nil || len(nodes[0].Alarms) != 1 || !isAlarmActive(n, member.AlarmSlowDisk) || time.Since(began) > 0 {
 			t.Errorf("got %+v and %v after %v, want an alarm at once", nodes, err, time.Since(began))
+		}
+	})
+}
+
+// A node that is writing must not take the last heartbeat of a lost leader for the news of an election.
+func TestSlowDisk_FollowersReplaceALostLeaderWhileTheyWrite(t *testing.T) {
+	slowClusterTest(t, 3, func(t *testing.T, c *slowCluster) {
+		for _, id := range c.followers {
+			// This write lasts until the end of the test, but does not delay the log.
+			meter := &c.nodes[id].diskSpeed.meter
+			defer meter.end(meter.begin())
+		}
+		<-time.After(3 * time.Second)
+		c.cut(c.leader)
+		<-time.After(10 * time.Second)
+		if !c.nodes[c.followers[0]].IsLeader() && !c.nodes[c.followers[1]].IsLeader() {
+			t.Errorf("got the status %+v, want a new leader", c.nodes[c.followers[0]].Status())
+		}
+		c.heal()
+	})
+}
+
+// Nobody takes requests from the transport, as if Raft's main loop were stuck.
+func TestHeartbeats_AreNotAnsweredWhileTheMainLoopIsStuck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, leader := raft.NewInmemTransport("leader")
+		_, follower := raft.NewInmemTransport("follower")
+		leader.Connect("follower", follower)
+		stop := make(chan struct{})
+		defer close(stop)
+		tr, _, err := newTransport(&Config{Transport: follower, HeartbeatTimeout: time.Second}, stop, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tr.answerHeartbeat = func(rpc raft.RPC) bool {
+			rpc.Respond(&raft.AppendEntriesResponse{}, nil)
+			return true
+		}
+		go tr.forwardRequests()
+		heartbeat := func() error {
+			return leader.AppendEntries("follower", "follower", &raft.AppendEntriesRequest{Term: 1}, new(raft.AppendEntriesResponse))
+		}
+		for i := range stuckLoopTimeouts {
+			if err := heartbeat(); err != nil {
+				t.Fatalf("after %d s: got %v, want an answer", i, err)
+			}
+			<-time.After(time.Second)
+		}
+		<-time.After(time.Second)
+		if heartbeat() == nil {
+			t.Error("got an answer from a stuck node, want none")
+		}
+		<-tr.Consumer()
+		synctest.Wait()
+		if err := heartbeat(); err != nil {
+			t.Errorf("after the main loop has resumed: got %v, want an answer", err)
 		}
 	})
 }

@@ -124,6 +124,13 @@ func (n *Node) transferTo(target raft.Server) error {
 	}
 }
 
+// requestCampaign asks the voter m to start an election at once, without Raft's main loop. Unlike a
+// transfer, it does not stop writes or bring m up to date first, so another voter may win.
+func (n *Node) requestCampaign(m raft.Server) error {
+	request := &raft.TimeoutNowRequest{RPCHeader: n.rpcHeader()}
+	return retryOnStaleConn(func() error { return n.transport.TimeoutNow(m.ID, m.Address, request, new(raft.TimeoutNowResponse)) })
+}
+
 // isTransferring reports whether Raft has refused a transfer because it is busy with another one.
 func isTransferring(err error) bool {
 	return errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout)

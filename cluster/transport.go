@@ -29,6 +29,8 @@ type transport struct {
 	// isBacklogged is true while a request waits to be taken by Raft, which may be busy with its disk.
 	// The leader's silence is then no sign that it is lost.
 	isBacklogged atomic.Bool
+	// dequeuedAt is when forwardRequests began, or last took a request from its queue.
+	dequeuedAt atomic.Pointer[time.Time]
 
 	// isEligible reports whether this node may ask for pre-votes. It is nil until Raft has started.
 	isEligible atomic.Pointer[func() bool]
@@ -62,6 +64,8 @@ type transport struct {
 	heartbeatInterval time.Duration
 	// transferTimeout is how long the target of a leadership transfer may take to answer.
 	transferTimeout time.Duration
+	// stuckAfter is how long a request may wait for Raft before heartbeats have to wait for Raft, too.
+	stuckAfter time.Duration
 
 	addresses addressBook // current addresses of members that have moved
 	followers followerStates
@@ -76,6 +80,7 @@ func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*tra
 		requests:        make(chan raft.RPC),
 		stop:            stop,
 		transferTimeout: cfg.ElectionTimeout,
+		stuckAfter:      stuckLoopTimeouts * cfg.HeartbeatTimeout,
 		// Raft sends ten heartbeats per timeout.
 		heartbeatInterval: cfg.HeartbeatTimeout / 10,
 		admit:             func(raft.RPC) error { return nil },
@@ -205,12 +210,14 @@ func (t *transport) Close() error {
 // Raft.
 func (t *transport) forwardRequests() {
 	in := make(chan raft.RPC, maxQueuedRequests)
+	t.dequeuedAt.Store(new(time.Now()))
 	var receiver sync.WaitGroup
 	defer receiver.Wait()
 	receiver.Go(func() { t.receive(in) })
 	for {
 		select {
 		case rpc := <-in:
+			t.dequeuedAt.Store(new(time.Now()))
 			if err := t.admit(rpc); err != nil {
 				refuse(rpc, err)
 				continue

@@ -64,7 +64,7 @@ func (a *appliedWaiters) advance() {
 }
 
 // Wait returns once the store has applied rev. The error is the context's
-// error, ErrFailed or ErrClosed. It is ErrNotLeader if this node's disk hangs
+// error, ErrFailed or ErrClosed. It is ErrDiskHangs if this node's disk hangs
 // and other nodes can answer instead.
 func (n *Node) Wait(ctx context.Context, rev uint64) error {
 	done, cancel := n.applied.wait(rev)
@@ -79,7 +79,7 @@ func (n *Node) Wait(ctx context.Context, rev uint64) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-n.diskSpeed.stalled.changed():
-		return errDiskHangs
+		return ErrDiskHangs
 	case <-n.failed:
 		return failedBy(n.Err())
 	case <-n.closed:

@@ -32,6 +32,8 @@ var (
 	ErrOverloaded = errors.New("too many commands are waiting")
 	ErrTooLarge   = errors.New("the command is too large")
 	ErrDiskFull   = errors.New("the disk is almost full")
+	// ErrDiskHangs means that the node cannot apply new revisions for now, but other nodes can.
+	ErrDiskHangs = errors.New("the disk of this node hangs")
 	// ErrStoreFull means that a voter has no memory left for the command's owner. See StoreFullError.
 	ErrStoreFull = errors.New("the store is full")
 	ErrFuture    = errors.New("the revision is newer than the cluster's newest")

@@ -240,6 +240,8 @@ func nodeError(err error) *Error {
 			Fix: "repeat it with the same request ID", Err: err}
 	case is(member.ErrDiverged):
 		return &Error{Reason: apierr.NotReady, Message: "this node has found its data to be wrong, and is replacing it", Fix: "try another node", Err: err}
+	case is(member.ErrDiskHangs):
+		return &Error{Reason: apierr.NotReady, Message: "this node cannot follow the leader because its disk hangs", Fix: "try another node", Err: err}
 	case is(member.ErrNotLeader):
 		return &Error{Reason: apierr.NoLeader, Message: "the cluster has no leader at the moment",
 			Fix: "try again later", Err: err}

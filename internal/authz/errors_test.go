@@ -35,6 +35,13 @@ func TestNodeError_HasACode(t *testing.T) {
 	}
 }
 
+// Clients keep asking a node that answers NO_LEADER, because that reason concerns the whole cluster.
+func TestNodeError_SendsClientsAwayFromAHangingDisk(t *testing.T) {
+	if got := nodeError(cluster.ErrDiskHangs).Reason; got != apierr.NotReady {
+		t.Errorf("got the reason %s, want %s", got, apierr.NotReady)
+	}
+}
+
 // A front door that shuts down ends its contexts with a specific error. Requests that are waiting in
 // the node must return that error, not an internal one.
 func TestWatch_ReportsWhyItsContextEnded(t *testing.T) {

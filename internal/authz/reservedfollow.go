@@ -63,8 +63,7 @@ func (rt *ReservedTenant) Follow(ctx context.Context) {
 		waitCtx, cancel := context.WithTimeout(ctx, maxFollowInterval)
 		err := rt.node.Wait(waitCtx, upTo+1)
 		cancel()
-		// The node reports a missing leader while its disk hangs, and may recover from that.
-		isTemporary := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, member.ErrNotLeader)
+		isTemporary := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, member.ErrDiskHangs)
 		if err != nil && !isTemporary || ctx.Err() != nil {
 			return
 		}
