@@ -3,9 +3,11 @@ package iam
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
@@ -13,6 +15,24 @@ import (
 // it also writes an operation.
 func TestFullStore_AcceptsRevocations(t *testing.T) {
 	s := newTestIAM(t)
+	testRevocations(t, s, &s.full, "STORE_FULL", apierr.CodeResourceExhausted)
+}
+
+func TestFullDisk_AcceptsRevocations(t *testing.T) {
+	var isFull atomic.Bool
+	freeDisk := func() (free, size int64, err error) {
+		if isFull.Load() {
+			return 50 << 20, 1 << 40, nil
+		}
+		return 1 << 40, 1 << 40, nil
+	}
+	s := newEmptyIAMWith(t, cluster.Config{FreeDisk: freeDisk, MinFreeDisk: 64 << 20})
+	s.found()
+	testRevocations(t, s, &isFull, "DISK_FULL", apierr.CodeUnavailable)
+}
+
+// testRevocations sets isFull, and checks that only grants are then refused, with the given reason and code.
+func testRevocations(t *testing.T, s *testIAM, isFull *atomic.Bool, reason string, code apierr.Code) {
 	ctx := t.Context()
 	in := s.newFolder("f")
 	viewer := func(who Subject) Binding { return Binding{RoleID: "viewer", Subject: who} }
@@ -29,18 +49,18 @@ func TestFullStore_AcceptsRevocations(t *testing.T) {
 	s.done(s.Register(ctx, s.owner, vm, in, RunsAs{AccountID: suspended.ID}))
 	made := s.done(s.CreateRole(ctx, s.owner, s.OrganizationID, "reader", "", []string{"compute.instances.get", "compute.instances.list"}))
 
-	s.full.Store(true)
+	isFull.Store(true)
 	err = nil
 	for i, end := 0, time.Now().Add(time.Minute); err == nil && time.Now().Before(end); i++ {
 		_, err = s.CreateFolder(ctx, s.owner, s.CloudID, About{Name: fmt.Sprint("new-", i)})
 	}
-	if e := s.refusal("STORE_FULL", err); e.Code() != apierr.CodeResourceExhausted {
-		t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeResourceExhausted)
+	if e := s.refusal(reason, err); e.Code() != code {
+		t.Errorf("got %v (%v), want %v", e.Code(), e, code)
 	}
 	_, err = s.UpdateBindings(ctx, s.owner, in, []BindingDelta{{Binding: viewer(group.subject())}})
-	s.refuses("STORE_FULL", err)
+	s.refuses(reason, err)
 	_, err = s.UpdateGroupMembers(ctx, s.owner, group.ID, []MemberDelta{{Member: suspended}})
-	s.refuses("STORE_FULL", err)
+	s.refuses(reason, err)
 
 	for name, revoke := range map[string]func() error{
 		"a binding": func() error {
@@ -85,7 +105,7 @@ func TestFullStore_AcceptsRevocations(t *testing.T) {
 		}
 	}
 	_, err = s.ReactivateAccount(ctx, s.owner, suspended.ID)
-	s.refuses("STORE_FULL", err)
+	s.refuses(reason, err)
 	s.done(s.DeleteFolder(ctx, s.owner, in.ID, s.clock.Load()))
 	var e *Error
 	if _, err := s.Account(ctx, s.owner, bound.ID); !errors.As(err, &e) || e.Code() != apierr.CodeNotFound {

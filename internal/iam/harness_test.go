@@ -1,6 +1,7 @@
 package iam
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -62,7 +63,7 @@ func newEmptyIAMWith(t testing.TB, c cluster.Config) *testIAM {
 		}
 		return 1
 	}
-	c.MinFreeDisk = -1
+	c.MinFreeDisk = cmp.Or(c.MinFreeDisk, -1)
 	c.Now = s.clock.Load
 	c.MemoryLimit, c.MemoryUsed = 100<<20, used
 	s.node = testnode.Open(t, c)
