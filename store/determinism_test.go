@@ -1,0 +1,125 @@
+package store
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A mixedLog generates entries with every kind of command and precondition, on tuples that reach segments
+// and overflow rows.
+type mixedLog struct {
+	r *rand.Rand
+	// s is a store that has applied all earlier entries.
+	s *Store
+	// sent holds the earlier writes with request IDs.
+	sent []Command
+}
+
+func (l *mixedLog) entry() []Command {
+	r := l.r
+	clock, now := l.s.Clock()
+	now += r.Int64N(int64(40 * time.Second))
+	tenant := []string{"default", "default", "default", "other", RestoringPrefix + "other"}[r.IntN(5)]
+	commands := []Command{l.write(tenant, now)}
+	for range r.IntN(3) {
+		c := Command{Tenant: tenant, Actor: fmt.Sprint("a", r.IntN(3))}
+		switch n := r.IntN(16); {
+		case n < 3:
+			c.Kind, c.Horizon = KindHorizon, l.s.Revision()-min(l.s.Revision(), r.Uint64N(25))
+		case n < 5:
+			c.Kind = KindTime
+			c.TimeChange = TimeChange{Kind: TimeJump + TimeChangeKind(r.IntN(5)), By: time.Duration(r.IntN(4)*r.IntN(30)) * time.Minute, Version: clock.Version}
+		case n < 8:
+			c.Kind, c.Records = KindCreateTenant, []RecordUpdate{{Key: StoreRecord}}
+		case n < 9:
+			c.Kind, c.Tenant = []Kind{KindDeleteTenant, KindOpenTenant}[r.IntN(2)], "other"
+		case n < 12 && len(l.sent) > 0:
+			c = l.sent[r.IntN(len(l.sent))]
+		default:
+			c = l.write(tenant, now)
+		}
+		commands = append(commands, c)
+	}
+	for i := range commands {
+		commands[i].Time, commands[i].TimeEpoch = now, clock.Epoch
+	}
+	return commands
+}
+
+func (l *mixedLog) write(tenant string, now int64) Command {
+	r := l.r
+	c := Command{Kind: KindWrite, Tenant: tenant, Owner: []string{"", "org1", "org2"}[r.IntN(3)]}
+	seen := map[tuple.Key]bool{}
+	for range []int{0, 1, 5, 150}[r.IntN(4)] {
+		u := Update{Op: []Op{OpTouch, OpTouch, OpDelete}[r.IntN(3)], Tuple: crowdedTuple(r, 0)}
+		if u.Tuple.Expires != 0 {
+			u.Tuple.Expires = now + u.Tuple.Expires*int64(20*time.Second)
+		}
+		if r.IntN(100) == 0 {
+			u.Op = []Op{OpCreate, OpReplace}[r.IntN(2)]
+		}
+		if !seen[u.Tuple.Key()] {
+			seen[u.Tuple.Key()] = true
+			c.Updates = append(c.Updates, u)
+		}
+	}
+	record := fmt.Sprint("r", r.IntN(3))
+	c.Records = []RecordUpdate{{Key: record, Value: []byte{byte(r.IntN(2))}, Delete: r.IntN(3) == 0}}
+	if len(c.Updates) <= 5 {
+		example := crowdedTuple(r, 0)
+		c.Preconditions = []Precondition{{
+			Kind: PreTuplesMatch + PreconditionKind(r.IntN(int(PreNoneWritten))), Filter: filterFor(r, example), Record: record,
+			Object: example.Object, Relation: example.Relation, Params: []Param{{"c0", "p1"}}, Since: l.s.Revision() - min(l.s.Revision(), r.Uint64N(20)),
+		}}
+	}
+	if r.IntN(2) == 0 {
+		c.RequestID = uuid7(now+int64(r.IntN(13)-11)*int64(time.Minute), r.Uint64N(1<<48))
+		l.sent = append(l.sent, c)
+	}
+	return c
+}
+
+// One store never compacts, one compacts in small steps between the entries, and one is often restored from
+// the snapshot of another. A difference in an outcome or in the hash would make a cluster isolate a sound node.
+func TestApply_DoesNotDependOnCompactionsOrRestores(t *testing.T) {
+	seeds := uint64(2)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			const maxRequests = 12
+			compacting := Options{CollectMin: 1, CollectPercent: 5, MaxRequests: maxRequests, copyStep: 300}
+			stores := []*Store{New(Options{CollectMin: 1 << 30, MaxRequests: maxRequests}), New(compacting), New(compacting)}
+			log := mixedLog{r: rand.New(rand.NewPCG(seed, 11)), s: stores[0]}
+			commands := []Command{{Kind: KindInit, ClusterID: "c", Tenant: "default", Time: int64(1000 * time.Hour), Records: []RecordUpdate{{Key: StoreRecord}}}}
+			for rev := uint64(1); rev <= 400; rev++ {
+				want := apply(t, stores[0], rev, commands...)
+				for i, s := range stores[1:] {
+					if got := apply(t, s, rev, commands...); !slices.Equal(got, want) {
+						t.Fatalf("store %d, revision %d (-want +got): %s", i+1, rev, cmp.Diff(want, got))
+					}
+				}
+				if rev%10 == 0 {
+					compare(t, stores[0], stores[1], nil)
+					compare(t, stores[0], stores[2], nil)
+					var snapshot bytes.Buffer
+					must[int64](t)(stores[log.r.IntN(len(stores))].Capture().WriteTo(&snapshot))
+					stores[2] = New(compacting)
+					if err := stores[2].Restore(&snapshot); err != nil {
+						t.Fatal(err)
+					}
+				}
+				commands = log.entry()
+			}
+		})
+	}
+}
