@@ -19,19 +19,21 @@ func (a *applier) raiseHorizon(h uint64) Outcome {
 
 // HorizonStep returns the horizon to propose next on the way to goal. That is goal itself, unless the
 // move would discard so much history that it would delay other commands. The result is above the
-// current horizon if goal is. It may differ between nodes.
+// current horizon if goal is. It may differ between nodes. HorizonStep does not block the writer.
 func (s *Store) HorizonStep(goal uint64) uint64 { return s.horizonStep(goal, maxTrimmed) }
 
 // horizonStep implements HorizonStep. The step removes at most maxCount entries from the change logs,
 // unless a single revision has more.
 func (s *Store) horizonStep(goal uint64, maxCount int) uint64 {
-	s.writeMu.Lock()
-	horizon := s.state.Load().horizon
-	logs := make([]*changeLog, 0, len(s.active))
-	for ts := range s.active {
-		logs = append(logs, &ts.gen.Load().log)
+	st := s.state.Load()
+	horizon := st.horizon
+	var logs []*changeLog
+	for ts := range st.tenants.all() {
+		log := &ts.gen.Load().log
+		if log.countUntil(goal) > 0 {
+			logs = append(logs, log)
+		}
 	}
-	s.writeMu.Unlock()
 	for goal > horizon+1 {
 		n := 0
 		for _, l := range logs {

@@ -10,8 +10,11 @@ import (
 // does not depend on the time. Its keys differ between nodes, but the results of searches do not.
 
 const (
-	// segmentLen is the number of consecutive postings, or tuple versions, that share a key in the index.
+	// segmentLen is the number of consecutive postings of a row that share a key in the index.
 	segmentLen = 32
+	// runLen is the length of a run, which consists of consecutive tuple versions. The expiring tuples
+	// of a run that have the same shape share a key.
+	runLen = 128
 	// scannedRows is the number of an object's rows that a search visits one by one. The later rows
 	// are called overflow rows, and are found through the index.
 	scannedRows = 32
@@ -37,10 +40,11 @@ func (g *generation) liveUntil(ref uint32) int64 {
 	return expiryOf(meta)
 }
 
-// segmentUntil returns the latest liveUntil of the postings in one segment of a row.
-func (g *generation) segmentUntil(row *postings, segment int32) (until int64) {
+// segmentUntil returns the latest liveUntil of the postings in one segment of a row. It stops at the
+// first one that is at least enough.
+func (g *generation) segmentUntil(row *postings, segment int32, enough int64) (until int64) {
 	first := segment * segmentLen
-	for i := min(first+segmentLen, row.n) - 1; i >= first && until != forever; i-- {
+	for i := min(first+segmentLen, row.n) - 1; i >= first && until < enough; i-- {
 		x := row.at(i)
 		if !x.isMarked() {
 			return forever
@@ -79,14 +83,14 @@ func (g *generation) indexVersion(ref uint32, counters [2]uint32, rev uint64) {
 		g.indexPair(ref)
 	}
 	meta := g.meta(ver)
-	segment := (ref - 1) / segmentLen
+	run := (ref - 1) / runLen
 	switch isDeleted := meta.deleted.Load() != 0; {
-	case !isDeleted && ref%segmentLen == 0:
-		g.indexExpiring(segment)
-	case isDeleted && meta.expires != 0 && segment < g.versions.len()/segmentLen:
-		until := g.expiringUntil(ver.shape, segment)
+	case !isDeleted && ref%runLen == 0:
+		g.indexRun(run)
+	case isDeleted && meta.expires != 0 && run < g.versions.len()/runLen:
+		until := g.runUntil(ver.shape, run, meta.expires)
 		if until < meta.expires {
-			g.indexShape(ver.shape, segment+1, until)
+			g.indexShape(ver.shape, run+1, until)
 		}
 	}
 }
@@ -106,14 +110,14 @@ func (g *generation) indexPosting(ref uint32, row *postings, dir direction, isOv
 	}
 	segment := row.indexOf(ref) / segmentLen
 	hasKey := isOverflow || segment < row.n/segmentLen
-	if hasKey && g.segmentUntil(row, segment) < expiryOf(meta) {
+	if hasKey && g.segmentUntil(row, segment, expiryOf(meta)) < expiryOf(meta) {
 		g.indexSegment(row, dir, isOverflow, segment)
 	}
 }
 
 // indexSegment sets the keys of one segment of a row.
 func (g *generation) indexSegment(row *postings, dir direction, isOverflow bool, segment int32) {
-	until := g.segmentUntil(row, segment)
+	until := g.segmentUntil(row, segment, forever)
 	first := row.at(segment * segmentLen).ref()
 	ver := g.versions.at(first)
 	if isOverflow {
@@ -146,7 +150,7 @@ func (g *generation) indexChange(object ObjectID, shape ShapeID, rev uint64) {
 const permanent = 0
 
 // indexShape sets the keys of a group of tuples with one shape. The group is either permanent, or 1 plus
-// the number of a segment of generation.versions, and then consists of its tuples that have an expiry.
+// the number of a run, and then consists of its tuples that have an expiry.
 func (g *generation) indexShape(id ShapeID, group uint32, until int64) {
 	g.setAll(shapeOrders, g.patternOf(id, 0, 0), shapeSuffix(g.syms.Shape(id), group), until)
 }
@@ -157,35 +161,56 @@ func shapeSuffix(sh Shape, group uint32) uint32 {
 	return group<<1 | uint32(boolByte(sh.SubjectRelation == SymWildcard))
 }
 
-// expiringUntil returns the latest expiry of the live versions with a shape in a complete segment of
-// generation.versions, or 0 if none of them has an expiry.
-func (g *generation) expiringUntil(shape ShapeID, segment uint32) (until int64) {
-	for ref := segment*segmentLen + 1; ref <= (segment+1)*segmentLen; ref++ {
+// runUntil returns the latest expiry of the live versions with a shape in a complete run, or 0 if none
+// of them has an expiry. It stops at the first expiry that is at least enough.
+func (g *generation) runUntil(shape ShapeID, run uint32, enough int64) (until int64) {
+	for ref := (run + 1) * runLen; ref > run*runLen && until < enough; ref-- {
+		g.steps++
 		ver := g.versions.at(ref)
-		if ver.shape == shape && g.meta(ver).expires != 0 {
-			until = max(until, g.liveUntil(ref))
+		if ver.shape == shape {
+			until = max(until, g.liveExpiry(ver))
 		}
 	}
 	return until
 }
 
-// indexExpiring adds the tuples with an expiry in a complete segment of generation.versions.
-func (g *generation) indexExpiring(segment uint32) {
-	done := make([]ShapeID, 0, segmentLen)
-	for ref := segment*segmentLen + 1; ref <= (segment+1)*segmentLen; ref++ {
+// liveExpiry returns the expiry of ver, or 0 if it has none or has been deleted.
+func (g *generation) liveExpiry(ver *storedVersion) int64 {
+	meta := g.meta(ver)
+	if meta.deleted.Load() != 0 {
+		return 0
+	}
+	return meta.expires
+}
+
+// indexRun adds the keys for the expiring tuples of a complete run.
+func (g *generation) indexRun(run uint32) {
+	// untils[i] is the latest expiry of the tuples with the shape shapes[i].
+	shapes := make([]ShapeID, 0, runLen)
+	var untils [runLen]int64
+	for ref := run*runLen + 1; ref <= (run+1)*runLen; ref++ {
 		ver := g.versions.at(ref)
-		if g.meta(ver).expires != 0 && !slices.Contains(done, ver.shape) {
-			done = append(done, ver.shape)
-			g.indexShape(ver.shape, segment+1, g.expiringUntil(ver.shape, segment))
+		expires := g.liveExpiry(ver)
+		if expires == 0 {
+			continue
 		}
+		i := slices.Index(shapes, ver.shape)
+		if i < 0 {
+			i = len(shapes)
+			shapes = append(shapes, ver.shape)
+		}
+		untils[i] = max(untils[i], expires)
+	}
+	for i, shape := range shapes {
+		g.indexShape(shape, run+1, untils[i])
 	}
 }
 
 // buildLiveIndex completes the index of a restored generation, whose rows must have been built. So far
 // the index has only the keys that generation.count maintains.
 func (g *generation) buildLiveIndex() {
-	for segment := range g.versions.len() / segmentLen {
-		g.indexExpiring(segment)
+	for run := range g.versions.len() / runLen {
+		g.indexRun(run)
 	}
 	for obj := ObjectID(1); obj <= ObjectID(g.objects.len()); obj++ {
 		p, at := g.objects.at(obj)

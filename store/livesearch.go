@@ -90,8 +90,8 @@ func (s *liveSearch) hasShape() bool {
 	if !s.eachKey(shapeOrders, func(uint32) bool { return false }) {
 		return true
 	}
-	// The index lacks the expiring tuples of the last, incomplete segment.
-	for ref := g.versions.len(); ref%segmentLen != 0; ref-- {
+	// The index lacks the expiring tuples of the last, incomplete run.
+	for ref := g.versions.len(); ref%runLen != 0; ref-- {
 		if s.isWanted(ref) && s.shapes.selects(g.syms.Shape(g.versions.at(ref).shape)) {
 			return true
 		}

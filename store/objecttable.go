@@ -87,7 +87,7 @@ func (t *objectTable) enlarge(k, missing int) {
 	// Add headroom, so that the page is not copied again soon.
 	missing += len(p.body)/4 + 16
 	if 4*p.garbage > len(p.body) {
-		t.put(k, p.repacked(missing))
+		t.put(k, p.repacked(roomy, missing))
 	} else {
 		t.put(k, p.grown(len(p.headers)/headerWords, missing))
 	}
@@ -107,7 +107,7 @@ func (t *objectTable) needsRepack() bool { return t.unused >= minUnusedWords && 
 func (t *objectTable) repack(n int, horizon uint64) (more bool) {
 	for ; n > 0 && t.repacked < t.pages(); n-- {
 		if p := (*t.dir.Load())[t.repacked].Load(); p.written <= horizon && 16*p.unused() > len(p.body) {
-			t.put(t.repacked, p.repacked(0))
+			t.put(t.repacked, p.repacked(tight, 0))
 		}
 		t.repacked++
 	}

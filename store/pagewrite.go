@@ -197,63 +197,87 @@ func (p *page) grown(headers, moreWords int) *page {
 	return to
 }
 
+// A packing returns the capacity that a repacked page gives to a list or a block with n elements and the
+// given capacity.
+type packing func(n, capacity int) int
+
+// tight leaves no room. It is for pages that are no longer being written.
+func tight(n, _ int) int { return n }
+
+// roomy lets long lists and blocks keep their room. Otherwise the next write to each of them would copy it
+// again, and the garbage of a few such writes would cause the next repacking of the whole page.
+func roomy(n, capacity int) int {
+	const maxTight = 64
+	if n <= maxTight {
+		return n
+	}
+	return capacity
+}
+
 // repacked returns a copy of p that has no garbage and has freeWords free words in its body.
-func (p *page) repacked(freeWords int) *page {
+func (p *page) repacked(pack packing, freeWords int) *page {
 	inUse := 0
 	for at := 0; at < len(p.headers); at += headerWords {
-		inUse += p.wordsOf(at)
+		inUse += p.wordsOf(at, pack)
 	}
 	to := newPage(len(p.headers)/headerWords, inUse+freeWords)
 	to.written = p.written
 	for at := 0; at < len(p.headers); at += headerWords {
-		to.copyObject(p, at)
+		to.copyObject(p, at, pack)
 	}
 	return to
 }
 
 // wordsOf returns the number of body words that an object needs in a repacked page. at is the index
 // of the object's header.
-func (p *page) wordsOf(at int) (n int) {
-	rows := 0
+func (p *page) wordsOf(at int, pack packing) (n int) {
 	p.rows(at, func(_ rowKey, value *uint64) {
-		rows++
 		if v := *value; v >= isList && v < isBlock {
-			n += 1 + listHead(p.body[uint32(v)]).len()
+			h := listHead(p.body[uint32(v)])
+			n += 1 + pack(h.len(), h.capacity())
 		}
 	})
-	if rows > headerRows {
-		n += blockWords(rows)
+	if second := p.headers[at+wordSecond]; second>>tagShift == isBlock>>tagShift {
+		n += blockWords(p.packedCapacity(second, pack))
 	}
 	return n
 }
 
+// packedCapacity returns the capacity of a block in a repacked page. word is the header word that refers
+// to the block.
+func (p *page) packedCapacity(word uint64, pack packing) int {
+	head := p.body[uint32(word)]
+	return pack(int(head>>32), int(uint32(head)))
+}
+
 // copyObject copies the header at the index at, with its block and lists, from the page from into p.
 // p must have enough room and must not be visible to readers yet.
-func (p *page) copyObject(from *page, at int) {
+func (p *page) copyObject(from *page, at int, pack packing) {
 	r, old := p.headers[at:at+headerWords], from.headers[at:at+headerWords]
 	r[wordName], r[wordKeys] = old[wordName], old[wordKeys]
 	if old[wordSecond]>>tagShift != isBlock>>tagShift {
-		r[wordFirst] = p.copyList(from, old[wordFirst])
-		r[wordSecond] = p.copyList(from, old[wordSecond])
+		r[wordFirst] = p.copyList(from, old[wordFirst], pack)
+		r[wordSecond] = p.copyList(from, old[wordSecond], pack)
 		return
 	}
-	rows := int(from.body[uint32(old[wordSecond])] >> 32)
-	block := p.alloc(blockWords(rows))
-	p.body[block] = uint64(rows)
-	from.rows(at, func(key rowKey, value *uint64) { p.putInBlock(block, key, p.copyList(from, *value)) })
-	r[wordSecond] = blockOf(block, rows)
+	capacity := from.packedCapacity(old[wordSecond], pack)
+	block := p.alloc(blockWords(capacity))
+	p.body[block] = uint64(capacity)
+	from.rows(at, func(key rowKey, value *uint64) { p.putInBlock(block, key, p.copyList(from, *value, pack)) })
+	r[wordSecond] = blockOf(block, capacity)
 }
 
 // copyList copies the list that the row value v refers to from the page from into p, and returns the
 // row value of the copy. If v does not refer to a list, it returns v.
-func (p *page) copyList(from *page, v uint64) uint64 {
+func (p *page) copyList(from *page, v uint64, pack packing) uint64 {
 	if v < isList || v >= isBlock {
 		return v
 	}
 	list := int(uint32(v))
 	h := listHead(from.body[list])
-	newList := p.alloc(1 + h.len())
-	p.body[newList] = uint64(headOf(h.counters(), h.len(), h.len()))
+	capacity := pack(h.len(), h.capacity())
+	newList := p.alloc(1 + capacity)
+	p.body[newList] = uint64(headOf(h.counters(), capacity, h.len()))
 	copy(p.body[newList+1:], from.body[list+1:list+1+h.len()])
 	return isList | uint64(newList)
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"iter"
 	"math"
+	"slices"
 )
 
 const (
@@ -24,9 +25,8 @@ func (s *Store) startCompactions(tenants iter.Seq[*tenantState], horizon uint64,
 	for ts := range tenants {
 		g := ts.gen.Load()
 		s.steps += 1 + g.trim(horizon)
-		dead := g.deadVersions + g.deadRecords
-		total := int(g.versions.len() + g.records.versions.len())
-		isWasteful := s.isWasteful(g, dead, total, percent)
+		dead, total := g.countVersions()
+		isWasteful := s.isWasteful(g, percent)
 		if g.compaction == nil && isWasteful && s.reserveCopy(g, dead, total) {
 			h := newCompaction(g)
 			g.compaction = h
@@ -46,8 +46,14 @@ func (s *Store) startCompactions(tenants iter.Seq[*tenantState], horizon uint64,
 	s.steps += work
 }
 
-// isWasteful reports whether g should be compacted, given its dead and total versions.
-func (s *Store) isWasteful(g *generation, dead, total, percent int) bool {
+// countVersions returns the number of g's tuple versions and record versions, and how many of them are dead.
+func (g *generation) countVersions() (dead, total int) {
+	return g.deadVersions + g.deadRecords, int(g.versions.len() + g.records.versions.len())
+}
+
+// isWasteful reports whether g should be compacted, because the given percentage of it is dead.
+func (s *Store) isWasteful(g *generation, percent int) bool {
+	dead, total := g.countVersions()
 	hasManyDead := dead >= s.opts.CollectMin && 100*dead >= percent*total
 	hasLargeDead := g.deadRecordBytes >= int64(s.opts.CollectMin)*versionBytes &&
 		100*g.deadRecordBytes >= int64(percent)*(g.records.bytes+int64(total)*versionBytes)
@@ -80,13 +86,23 @@ const eagerPercent = 10
 // It returns the bytes that unfinished compactions have taken, and whether a compaction has been
 // postponed for lack of budget since the last call.
 func (s *Store) SetCopyBudget(budget int64, isShort bool) (taken int64, lacksBudget bool) {
+	var wasteful []*tenantState
+	if isShort {
+		s.eachTenant(func(ts *tenantState) {
+			g := ts.gen.Load()
+			if s.isWasteful(g, eagerPercent) || g.objects.needsRepack() {
+				wasteful = append(wasteful, ts)
+			}
+		})
+	}
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	s.copyBudget = budget
 	s.lacksBudget = false
 	st := s.state.Load()
-	if isShort && len(s.reclaiming) == 0 {
-		s.startCompactions(st.tenants.all(), st.horizon, eagerPercent)
+	if len(s.reclaiming) == 0 {
+		isRemoved := func(ts *tenantState) bool { return st.tenant(ts.info.Name) != ts }
+		s.startCompactions(slices.Values(slices.DeleteFunc(wasteful, isRemoved)), st.horizon, eagerPercent)
 	}
 	for _, ts := range s.reclaiming {
 		if h := ts.gen.Load().compaction; h != nil {

@@ -1,11 +1,6 @@
 package store
 
-import (
-	"slices"
-	"strings"
-
-	"github.com/pemba-authz/pemba/tuple"
-)
+import "github.com/pemba-authz/pemba/tuple"
 
 // A selection restricts a Capture to the data that a replica needs. A nil *selection includes everything.
 type selection struct {
@@ -58,7 +53,6 @@ func (s *Store) captureReplica(tenant string, incarnation uint64) (*Capture, *ge
 	system := st.tenant(SystemTenant)
 	if system != nil && system != ts && system.gen.Load().records.at(PredecessorsRecord, st.revision) != nil {
 		c.tenants = append(c.tenants, system.capture())
-		slices.SortFunc(c.tenants, func(a, b captured) int { return strings.Compare(a.info.Name, b.info.Name) })
 	}
 	for i := range c.tenants {
 		// A replica must not learn the name of another key.

@@ -54,15 +54,11 @@ func (g *generation) heldBytes() int64 {
 }
 
 // Size returns the memory of the replicated state in bytes: the tuples, history, records and symbols
-// of all tenants, and the outcomes of requests. Unfinished compactions do not count. It blocks the
-// writer for a time proportional to the number of tenants.
+// of all tenants, and the outcomes of requests. Unfinished compactions do not count. It visits all
+// tenants, and concurrent writes may be counted in part.
 func (s *Store) Size() int64 {
-	s.writeMu.Lock()
-	defer s.writeMu.Unlock()
 	size := int64(0)
-	for ts := range s.state.Load().tenants.all() {
-		size += ts.gen.Load().heldBytes() + ts.requests.bytes
-	}
+	s.eachTenant(func(ts *tenantState) { size += ts.gen.Load().heldBytes() + ts.requests.bytes })
 	return size
 }
 
@@ -77,13 +73,11 @@ type Holding struct {
 	HasData bool
 }
 
-// Holdings divides Size among the owners, in no particular order. It blocks the writer for a time
-// proportional to their number.
+// Holdings divides Size among the owners, in no particular order. It visits the named owners of
+// one tenant without releasing the writer's lock.
 func (s *Store) Holdings() []Holding {
-	s.writeMu.Lock()
-	defer s.writeMu.Unlock()
-	var all []Holding
-	for ts := range s.state.Load().tenants.all() {
+	all := make([]Holding, 0, s.state.Load().tenants.len())
+	s.eachTenant(func(ts *tenantState) {
 		g, name := ts.gen.Load(), ts.info.Name
 		rest := g.heldBytes() + ts.requests.bytes
 		for owner, account := range g.owners.accounts {
@@ -94,7 +88,7 @@ func (s *Store) Holdings() []Holding {
 		isReserved := strings.HasPrefix(strings.TrimPrefix(name, RestoringPrefix), "_")
 		hasData := !isReserved && (g.versions.len() > 0 || g.records.bytes > 0)
 		all = append(all, Holding{Owner: Owner{Tenant: name}, Creator: g.creator, Bytes: max(rest, 0), HasData: hasData})
-	}
+	})
 	return all
 }
 

@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
@@ -69,7 +70,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // A Capture holds the store's state at one revision, so that a snapshot can be written while the
 // store continues to apply commands. It keeps that state in memory for as long as it is referenced.
 type Capture struct {
-	state   *state
+	state *state
+	// tenants is in no particular order, because sorting it would block the writer for longer.
 	tenants []captured
 	// floor is the time at or before which request IDs are refused. See requests.floor.
 	floor int64
@@ -116,7 +118,8 @@ func (s *Store) Capture() *Capture {
 func (s *Store) captureLocked() *Capture {
 	st := s.state.Load()
 	c := &Capture{store: s, discards: s.Discards(), state: st, floor: s.requests.floor, forgotten: slices.Clone(s.requests.forgotten)}
-	for _, ts := range st.sortedTenants() {
+	c.tenants = make([]captured, 0, st.tenants.len())
+	for ts := range st.tenants.all() {
 		c.tenants = append(c.tenants, ts.capture())
 	}
 	return c
@@ -180,8 +183,8 @@ func (c *Capture) Record(tenant, key string) []byte {
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	sw := newSectionWriter(w, c.Yield)
 	sw.section(sectionMeta, c.meta())
-	for _, ts := range c.tenants {
-		c.writeTenant(sw, ts)
+	for _, ts := range c.sortedTenants() {
+		c.writeTenant(sw, *ts)
 	}
 	if sw.err == nil && c.store.Discards() != c.discards {
 		sw.err = ErrDiscarded
@@ -191,6 +194,16 @@ func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 		return sw.written, fmt.Errorf("write snapshot at revision %d: %w", c.state.revision, err)
 	}
 	return sw.written, nil
+}
+
+// sortedTenants lists the captured tenants, ordered by name.
+func (c *Capture) sortedTenants() []*captured {
+	sorted := make([]*captured, len(c.tenants))
+	for i := range sorted {
+		sorted[i] = &c.tenants[i]
+	}
+	slices.SortFunc(sorted, func(a, b *captured) int { return strings.Compare(a.info.Name, b.info.Name) })
+	return sorted
 }
 
 // meta encodes the snapshot's first section, which describes the cluster.

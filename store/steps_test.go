@@ -3,8 +3,11 @@ package store
 import (
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -362,4 +365,60 @@ func FuzzApplySteps(f *testing.F) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// Objects that grow in turn must not make each other's rows, and their whole page, be copied again and again.
+func TestApply_CopiesPagesInProportionToTheirGrowth(t *testing.T) {
+	for name, text := range map[string]func(i int) string{
+		"many rows": func(i int) string { return fmt.Sprintf("doc:%d#r%d@user:%d", i%8, i/8, i%8) },
+		"long rows": func(i int) string { return fmt.Sprintf("doc:%d#viewer@user:%d", i%16, i/16) },
+	} {
+		s := ready(t)
+		var last *page
+		copied := 0
+		const tuples, maxWordsPerTuple = 16_000, 200
+		for i := range tuples {
+			apply(t, s, s.Revision()+1, write(t, OpTouch, text(i)))
+			p, _ := must[View](t)(s.View("default", 0)).g.objects.at(1)
+			if p != last {
+				copied += len(p.body)
+				last = p
+			}
+		}
+		if copied > tuples*maxWordsPerTuple {
+			t.Errorf("%s: got %d copied words for each tuple, want at most %d", name, copied/tuples, maxWordsPerTuple)
+		}
+		if err := s.Verify(); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestEachTenant_LetsTheWriterRun(t *testing.T) {
+	s := ready(t)
+	const tenants = 4 * tenantsPerLock
+	for i := 1; i < tenants; i++ {
+		apply(t, s, s.Revision()+1, Command{Kind: KindCreateTenant, Tenant: fmt.Sprint("t", i)})
+	}
+	var isDone atomic.Bool
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer isDone.Store(true)
+	writer.Go(func() {
+		for !isDone.Load() {
+			apply(t, s, s.Revision()+1, Command{Kind: KindWrite, Tenant: "default"})
+			runtime.Gosched()
+		}
+	})
+	for range 10_000 {
+		var revisions []uint64
+		s.eachTenant(func(*tenantState) { revisions = append(revisions, s.Revision()) })
+		if len(revisions) != tenants {
+			t.Fatalf("got %d visits, want %d", len(revisions), tenants)
+		}
+		if revisions[0] != revisions[tenants-1] {
+			return
+		}
+	}
+	t.Error("no command was applied during a pass over the tenants")
 }

@@ -29,6 +29,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"runtime"
 	"sync"
 	"sync/atomic"
 )
@@ -208,6 +209,28 @@ func (st *state) find(tenant string, incarnation uint64) (*tenantState, error) {
 
 // sortedTenants lists the tenants, ordered by name.
 func (st *state) sortedTenants() []*tenantState { return st.tenants.sorted() }
+
+// tenantsPerLock is the number of tenants that eachTenant visits without releasing writeMu. That takes
+// about 0.1 ms.
+const tenantsPerLock = 256
+
+// eachTenant calls visit for all tenants, in no particular order, with writeMu held. The writer may run
+// between two calls, so a tenant may have been removed before it is visited.
+func (s *Store) eachTenant(visit func(*tenantState)) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	visited := 0
+	for ts := range s.state.Load().tenants.all() {
+		visit(ts)
+		visited++
+		if visited%tenantsPerLock == 0 {
+			s.writeMu.Unlock()
+			// Without yielding, this goroutine would take the lock again before a waiting writer wakes up.
+			runtime.Gosched()
+			s.writeMu.Lock()
+		}
+	}
+}
 
 // Apply applies one log entry at revision rev, which must be greater than any
 // before, and returns one outcome per command. It is deterministic: the same

@@ -59,6 +59,17 @@ func (m tenantMap) copied(name string) (tenantMap, map[string]*tenantState) {
 	return tenantMap{next}, shard
 }
 
+// len returns the number of tenants.
+func (m tenantMap) len() (n int) {
+	if m.shards == nil {
+		return 0
+	}
+	for _, shard := range m.shards {
+		n += len(shard)
+	}
+	return n
+}
+
 // all yields the tenants in no particular order.
 func (m tenantMap) all() iter.Seq[*tenantState] {
 	return func(yield func(*tenantState) bool) {
