@@ -17,6 +17,9 @@ const (
 	// measuresPerLimit is how often the ledger measures an almost full store while commands that would
 	// fill the whole memory are applied. Between measurements it relies on their estimates.
 	measuresPerLimit = 1024
+	// maxUnderestimate is the factor by which a command can take more memory than its claim. That happens
+	// if its tuples bring new shapes and need many keys in the store's index.
+	maxUnderestimate = 16
 )
 
 // almostFull is the beginning of every refusal.
@@ -60,10 +63,11 @@ type memoryLedger struct {
 	// inFlight holds the bytes of each owner's claims that are admitted and not settled.
 	inFlight map[store.Owner]int64
 	// shares is the division of the store as last measured, plus the claims admitted since. It is nil
-	// if it has not been needed since the last report. settledAtShares was settled at that measurement.
-	shares          *shares
-	settledAtShares int64
-	reserve         reserve
+	// if it has not been needed since the last report.
+	shares *shares
+	// measured is the value that settled had at the last report or measurement.
+	measured int64
+	reserve  reserve
 }
 
 // settledBytes returns a position that report needs. Call it before measuring the store.
@@ -81,6 +85,7 @@ func (l *memoryLedger) report(voter voterMemory, local, settled int64) {
 	l.voter = voter
 	l.offset = voter.Used - local
 	l.base = voter.Used - settled
+	l.measured = settled
 	l.shares = nil
 	if l.fits(0, openPart*fullMemory) {
 		l.reserve = reserve{}
@@ -95,7 +100,9 @@ func (l *memoryLedger) admit(c *claim) error {
 	if l.voter.Limit <= 0 {
 		return nil
 	}
-	if !l.fits(c.bytes, openPart*fullMemory) {
+	// base plus admitted already counts each claim since the last measurement once.
+	worstCase := maxUnderestimate*c.bytes + (maxUnderestimate-1)*(l.admitted-l.measured)
+	if !l.fits(worstCase, openPart*fullMemory) {
 		l.measureIfOutdated()
 		if err := l.admitToAlmostFull(c); err != nil {
 			return err
@@ -139,12 +146,12 @@ func (l *memoryLedger) bytesOf(share float64) int64 { return int64(share * float
 
 // measureIfOutdated replaces the estimates of settled claims by a measurement, unless they are small.
 func (l *memoryLedger) measureIfOutdated() {
-	if l.shares != nil && l.settled-l.settledAtShares <= l.voter.Limit/measuresPerLimit {
+	if l.shares != nil && l.settled-l.measured <= l.voter.Limit/measuresPerLimit {
 		return
 	}
 	size, holdings := l.measure()
 	l.base = size + l.offset - l.settled
-	l.settledAtShares = l.settled
+	l.measured = l.settled
 	l.shares = newShares(holdings)
 	for owner, bytes := range l.inFlight {
 		l.shares.add(store.Holding{Owner: owner, Bytes: bytes})

@@ -196,3 +196,21 @@ func TestMemory_WritesInFlightCount(t *testing.T) {
 		}
 	})
 }
+
+// Tuples with new shapes on crowded objects take many times their estimate.
+func TestMemory_UnderestimatedWritesDoNotOverfillTheStore(t *testing.T) {
+	withSharedStore(t, func(s *sharedStore) {
+		s.create("ops", "hog")
+		for isFull := false; !isFull && s.store.Size() < sharedLimit; {
+			c := s.command(hog, 100, false)
+			for i := range c.Updates {
+				c.Updates[i].Tuple.Object.ID = "a"
+				c.Updates[i].Tuple.Relation = fmt.Sprint("r", s.written+i)
+			}
+			isFull = s.try(c) != nil
+		}
+		if got := float64(s.store.Size()) / sharedLimit; got < openPart*fullMemory || got > exhaustedMemory {
+			t.Errorf("got %.3f of the memory in use, want about %.3f", got, fullMemory)
+		}
+	})
+}

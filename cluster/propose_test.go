@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -388,4 +389,30 @@ func TestProposeError_KnowsWhatIsCertain(t *testing.T) {
 			t.Errorf("%v: %v, want %v", err, got, want)
 		}
 	}
+}
+
+// A command with many preconditions is small, but can take as long to apply as a full group.
+func TestPropose_PreconditionsCountTowardsGroupsAndRanks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := gated(t, nil)
+		guarded := write(1)
+		absent := store.Precondition{Kind: store.PreRecordEquals, Record: "a"}
+		guarded.Preconditions = slices.Repeat([]store.Precondition{absent}, store.MaxPreconditions)
+		p := must(n.submit(t.Context(), guarded, &proposal{}))
+		must(p.Wait(t.Context()))
+		closed(t, n)
+
+		q := &proposer{node: &Node{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
+		for range 2 {
+			if err := q.add(&proposal{data: p.proposal.data, preconditions: p.proposal.preconditions}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := q.queue[1].rank - q.queue[0].rank; got < maxGroupBytes {
+			t.Errorf("got a distance of %d between the ranks, want at least %d", got, maxGroupBytes)
+		}
+		if got := len(q.take()); got != 1 {
+			t.Errorf("got a group of %d commands, want 1", got)
+		}
+	})
 }

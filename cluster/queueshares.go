@@ -14,7 +14,7 @@ const commandOverhead = maxGroupBytes / maxGroup
 
 // queueShares divides the queue of proposals among owners. An owner may fill three quarters of what the
 // others leave free. The order is that of start-time fair queueing (Goyal, Vin and Cheng, 1996): a command
-// is ranked by the bytes that its own owner has queued before it, and so passes the backlog of others.
+// is ranked by the cost that its own owner has queued before it, and so passes the backlog of others.
 // The zero value is ready to use. proposer.mu guards it.
 type queueShares struct {
 	// byOwner has an entry for each owner with a queued command.
@@ -53,7 +53,7 @@ func (s *queueShares) add(p *proposal, maxCommands int) error {
 		return &member.QueueFullError{Owner: p.owner.String(), Unit: "bytes of writes", Waiting: own.bytes, Share: share, Max: maxQueuedBytes}
 	}
 	p.rank = max(s.rank, own.nextRank)
-	own.nextRank = p.rank + int64(len(p.data)) + commandOverhead
+	own.nextRank = p.rank + int64(p.cost()) + commandOverhead
 	own.commands++
 	own.bytes += len(p.data)
 	s.total.commands++

@@ -1,9 +1,12 @@
 package cluster
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pemba-authz/pemba/store"
 )
 
 func TestRetention_FollowsTheWindow(t *testing.T) {
@@ -69,4 +72,24 @@ func TestRetention_Tick(t *testing.T) {
 		}
 		current = max(current, got)
 	}
+}
+
+func TestRaiseHorizon_DiscardsMuchHistoryInSeveralCommands(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := gated(t, nil)
+		c := store.Command{Kind: store.KindWrite, Tenant: DefaultTenant}
+		for i := range store.MaxRecords {
+			c.Records = append(c.Records, store.RecordUpdate{Key: fmt.Sprint(i)})
+		}
+		// One command may discard 262,144 changes.
+		var goal uint64
+		for range 270 {
+			goal = propose(t, n, c).Revision
+		}
+		out := must(n.raiseHorizon(goal))
+		if got := n.Store().Horizon(); got != goal || out.Revision != goal+2 {
+			t.Errorf("got the horizon %d after %d commands, want %d after 2", got, out.Revision-goal, goal)
+		}
+		closed(t, n)
+	})
 }
