@@ -3,6 +3,7 @@
 package histories
 
 import (
+	"fmt"
 	"os"
 	"testing"
 	"time"
@@ -67,37 +68,41 @@ func TestHistory_OneNode(t *testing.T) {
 // roundTime is the length of one round in a long run.
 const roundTime = 30 * time.Second
 
-// TestHistory_Cluster injects all possible faults into three nodes for a few seconds. If PEMBA_SIM
-// is set, it runs many rounds and varies the setup between them. The variations are fault hooks with
-// frequent snapshots, small separate disks, five nodes, a short history retention, and rapid faults.
+// TestHistory_Cluster injects all faults that need no hooks into three nodes for a few seconds. If
+// PEMBA_SIM is set, it runs rounds with all faults, and with three and five nodes in turn.
 func TestHistory_Cluster(t *testing.T) {
 	seed, length := simulation(t)
-	p := plan{setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed, length: 6 * time.Second}
 	if length == 0 {
 		t.Parallel()
-		runPlan(t, p)
+		runPlan(t, plan{setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed, length: 6 * time.Second})
 		return
 	}
-	p.length = min(length, roundTime)
+	// Build both programs first, so that the build does not count as time of the run.
+	buildProgram(t, false)
+	buildProgram(t, true)
 	end := time.Now().Add(length)
-	for round := uint64(0); round == 0 || time.Now().Before(end); round++ {
-		p.seed = seed + round
-		p.program, p.nodes, p.disk, p.retention, p.env = buildProgram(t, round%2 == 1), 3, 0, 0, nil
-		if p.seed%5 == 4 {
-			p.nodes = 5
-		}
-		if p.seed%3 == 2 {
-			p.disk = 192 << 20
-		}
-		if p.seed%7 == 6 {
-			p.retention = 5 * time.Second
-		}
-		p.rapid = p.seed%4 >= 2
-		if p.program.faulty {
-			p.env = []string{"PEMBA_FAULT_SNAPSHOT_BYTES=65536"}
-		}
-		t.Run("round", func(t *testing.T) { runPlan(t, p) })
+	for s := seed; s == seed || time.Now().Before(end); s++ {
+		t.Run(fmt.Sprint("seed ", s), func(t *testing.T) { runPlan(t, roundPlan(t, s, min(length, roundTime))) })
 	}
+}
+
+// roundPlan returns the plan of one round of TestHistory_Cluster. The setup depends only on the seed,
+// so that the seed of a failed round repeats it.
+func roundPlan(t *testing.T, seed uint64, length time.Duration) plan {
+	t.Helper()
+	p := plan{setup: setup{nodes: 3 + 2*int(seed%2), cut: true}, seed: seed, length: length, rapid: seed%4 >= 2}
+	// One round in five runs the program that users get, which has no hooks.
+	p.program = buildProgram(t, seed%5 != 0)
+	if p.program.faulty {
+		p.env = []string{"PEMBA_FAULT_SNAPSHOT_BYTES=65536"}
+	}
+	if seed%3 == 2 {
+		p.disk = 192 << 20
+	}
+	if seed%7 == 6 {
+		p.retention = 5 * time.Second
+	}
+	return p
 }
 
 // TestHistory_Leadership injects only the faults that change leaders and majorities, in

@@ -18,12 +18,11 @@ import (
 // nemesis injects faults into a cluster, one after another. Not safe for concurrent
 // use. The name comes from Jepsen.
 type nemesis struct {
-	cluster  *cluster
-	rand     *rand.Rand
-	logf     func(format string, args ...any)
-	quiet    bool     // do not log each fault
-	rapid    bool     // short faults with short pauses
-	injected []string // injected faults, in order
+	cluster *cluster
+	rand    *rand.Rand
+	logf    func(format string, args ...any)
+	quiet   bool // do not log each fault
+	rapid   bool // short faults with short pauses
 }
 
 // A fault is one kind of failure that a nemesis can inject.
@@ -146,7 +145,6 @@ func (m *nemesis) inject(ctx context.Context, f fault) error {
 			return nil
 		}
 	}
-	m.injected = append(m.injected, f.name)
 	if !m.quiet {
 		m.logf("%s: %s", f.name, n.name())
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -110,7 +111,7 @@ func (m *nemesis) resetTime(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(status.GetAlarms(), func(a *pb.Alarm) bool { return a.GetCause() == "time_ahead" }) {
+	if !hasAlarm(status, member.AlarmTimeAhead) {
 		return errors.New("there is no alarm")
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)

@@ -82,6 +82,11 @@ func (p plan) execute(ctx context.Context, dir string) (findings []string, err e
 		return v.findings, nil
 	}
 	findings = v.verify()
+	if len(findings) == 0 {
+		if err := r.cluster.awaitNoAlarms(ctx); err != nil {
+			findings = append(findings, "not healed: "+err.Error())
+		}
+	}
 	if len(findings) > 0 {
 		r.saveData()
 	}

@@ -1,0 +1,49 @@
+//go:build linux
+
+package histories
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// alarmTimeout is how long an alarm may last after all faults have ended.
+const alarmTimeout = time.Minute
+
+// hasAlarm reports whether status has an alarm with the given cause.
+func hasAlarm(status *pb.StatusResponse, cause member.AlarmCause) bool {
+	return slices.ContainsFunc(status.GetAlarms(), func(a *pb.Alarm) bool { return a.GetCause() == string(cause) })
+}
+
+// checkFalseAlarms records a violation if a node reports divergence before any bit in memory has been flipped.
+func (c *client) checkFalseAlarms(status *pb.StatusResponse) {
+	if c.cluster.flips.Load() == 0 && (hasAlarm(status, member.AlarmDiverged) || hasAlarm(status, member.AlarmNoAgreement)) {
+		c.history.violation("false alarm on %s: %v", status.GetNodeId(), status.GetAlarms())
+	}
+}
+
+// awaitNoAlarms waits until no node has an alarm, and returns an error if that takes too long. It
+// ignores slow disks, because the disk of a busy test machine can really be slow.
+func (c *cluster) awaitNoAlarms(ctx context.Context) error {
+	wait, cancel := context.WithTimeout(ctx, alarmTimeout)
+	defer cancel()
+	return retryUntil(wait, func() error {
+		for _, n := range c.nodes {
+			status, err := c.status(ctx, n)
+			if err != nil {
+				return err
+			}
+			for _, a := range status.GetAlarms() {
+				if a.GetCause() != string(member.AlarmSlowDisk) {
+					return fmt.Errorf("node %s still has the alarm %s: %s", n.name(), a.GetCause(), a.GetDetail())
+				}
+			}
+		}
+		return nil
+	})
+}
