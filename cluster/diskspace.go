@@ -46,6 +46,8 @@ type diskShortage struct {
 	ordinary error
 	// reserved is the error for commands that may use it. If it is set, ordinary is set, too.
 	reserved error
+	// isScarce says that a disk that is needed has less than three quarters of its reserve. See diskReserve.
+	isScarce bool
 }
 
 // refusal returns the error for p, or nil if there is room for it. The same commands may use the
@@ -65,7 +67,10 @@ func (n *Node) diskShortage() diskShortage {
 	if low == nil {
 		return voters
 	}
-	return diskShortage{ordinary: low, reserved: cmp.Or(n.checkDisk(0, n.cfg.MinFreeDisk/2), voters.reserved)}
+	return diskShortage{
+		ordinary: low, reserved: cmp.Or(n.checkDisk(0, n.cfg.MinFreeDisk/2), voters.reserved),
+		isScarce: voters.isScarce || n.checkDisk(0, n.cfg.MinFreeDisk/4*3) != nil,
+	}
 }
 
 // voterShortage returns which commands this leader must refuse because of the other voters' disks. It
@@ -78,10 +83,17 @@ func (n *Node) voterShortage() diskShortage {
 }
 
 // withinDiskSpace returns the commands of group for which the disks have room, and refuses the others.
-func (n *Node) withinDiskSpace(group []*proposal) []*proposal {
-	shortage := n.diskShortage()
+func (q *proposer) withinDiskSpace(group []*proposal) []*proposal {
+	shortage := q.node.diskShortage()
+	if shortage.ordinary == nil {
+		q.diskReserve = diskReserve{}
+		return group
+	}
 	return slices.DeleteFunc(group, func(p *proposal) bool {
 		err := shortage.refusal(p)
+		if err == nil && p.isOwnersWrite {
+			err = q.diskReserve.take(p, q.node.cfg.MinFreeDisk, shortage.isScarce)
+		}
 		if err != nil {
 			p.finish(store.Outcome{}, notProposed(err))
 		}
@@ -134,7 +146,7 @@ func (n *Node) askVoterShortage(ctx context.Context) diskShortage {
 	ctx, cancel := context.WithTimeout(ctx, diskSpaceInterval)
 	defer cancel()
 	answers, count := n.askVoterDisks(ctx, false)
-	var answered, low, full []string
+	var answered, low, scarce, full []string
 	for range count {
 		a := <-answers
 		if !a.isValid {
@@ -144,6 +156,9 @@ func (n *Node) askVoterShortage(ctx context.Context) diskShortage {
 		answered = append(answered, id)
 		if a.IsLow {
 			low = append(low, id)
+		}
+		if a.IsLow && a.Room < n.cfg.MinFreeDisk/4 {
+			scarce = append(scarce, id)
 		}
 		if a.Room < 0 {
 			full = append(full, id)
@@ -158,7 +173,7 @@ func (n *Node) askVoterShortage(ctx context.Context) diskShortage {
 		return fmt.Errorf("%w: on %s, so there is no majority", ErrDiskFull, strings.Join(ids, ", "))
 	}
 	reserved := refusalWithout(full)
-	return diskShortage{ordinary: cmp.Or(refusalWithout(low), reserved), reserved: reserved}
+	return diskShortage{ordinary: cmp.Or(refusalWithout(low), reserved), reserved: reserved, isScarce: refusalWithout(scarce) != nil}
 }
 
 // admitEntries refuses entries and snapshots for which this follower has no

@@ -241,3 +241,38 @@ func TestDiskSpace_FollowerCatchesUpAtOnce(t *testing.T) {
 		})
 	}
 }
+
+// Deleting tuples that do not exist takes no memory, but fills the log.
+func TestDiskSpace_OneOwnerCannotUseUpTheReserve(t *testing.T) {
+	for _, low := range []string{"all nodes", "the followers"} {
+		labTest(t, func(t *testing.T, l *lab) {
+			ids, free := l.startWithDisks(t)
+			leader := l.leaderOf(t, ids...)
+			follower := l.nodes[followers(leader, ids)[0]].Node
+			propose(t, follower, store.Command{Kind: store.KindCreateTenant, Tenant: "hog"})
+			flood := store.Command{Kind: store.KindWrite, Tenant: "hog", Records: []store.RecordUpdate{{Key: "k", Delete: true}}, Event: make([]byte, 60<<10)}
+			for _, c := range []struct{ free, want int64 }{{60 << 20, 5 << 20}, {40 << 20, 0}} {
+				for _, id := range ids {
+					if id != leader || low == "all nodes" {
+						free[id].Store(c.free)
+					}
+				}
+				<-time.After(time.Second)
+				written := int64(0)
+				_, err := follower.Propose(t.Context(), flood)
+				for ; err == nil && written <= c.want; _, err = follower.Propose(t.Context(), flood) {
+					written += int64(len(flood.Event))
+				}
+				if !errors.Is(err, ErrDiskFull) || written > c.want || written < c.want*9/10 {
+					t.Errorf("%s with %d bytes free: got %v after %d bytes, want ErrDiskFull after about %d", low, c.free, err, written, c.want)
+				}
+			}
+			for name, c := range revocations(follower) {
+				if _, err := follower.Propose(t.Context(), c); err != nil {
+					t.Errorf("%s low, another tenant's %s: got %v, want no error", low, name, err)
+				}
+			}
+			propose(t, follower, store.Command{Kind: store.KindDeleteTenant, Tenant: "hog"})
+		})
+	}
+}
