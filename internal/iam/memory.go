@@ -13,15 +13,36 @@ import (
 // commit commits the writes of the change, and returns their consistency token. What they add is
 // charged to an organization, whose quota of memory and whose share of the store then apply.
 func (c *change) commit(by authz.Caller) (token string, err error) {
-	payer, hasPayer, err := c.payer()
+	payers, err := c.payers()
 	if err != nil {
 		return "", err
 	}
-	limit, hasLimit := int64(0), false
-	if hasPayer {
-		c.write.Owner = payer.String()
-		limit, hasLimit = numberAt(c.view, memoryQuota.limitKey(payer.ID))
+	if len(payers) == 0 {
+		token, err = c.s.tenant.Commit(c.ctx, by, c.write)
+		return token, c.overLimit(err)
 	}
+	for _, payer := range payers {
+		token, err = c.commitAs(by, Resource{OrganizationKind, payer})
+		if !isOutOfRoom(err) {
+			break
+		}
+	}
+	return token, err
+}
+
+// isOutOfRoom reports whether err has refused a write that another organization might have room for.
+func isOutOfRoom(err error) bool {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Reason == apierr.QuotaExceeded && e.Value == memoryQuota.id || e.Reason == apierr.StoreFull || e.Reason == apierr.DiskFull
+	}
+	return false
+}
+
+// commitAs commits the writes of the change, and charges them to the organization payer.
+func (c *change) commitAs(by authz.Caller, payer Resource) (token string, err error) {
+	limit, hasLimit := numberAt(c.view, memoryQuota.limitKey(payer.ID))
+	c.write.Owner = payer.String()
+	c.write.MaxOwnerSize = 0
 	if hasLimit {
 		c.write.MaxOwnerSize = max(limit, 1)
 	}
@@ -36,24 +57,21 @@ func (c *change) commit(by authz.Caller) (token string, err error) {
 	return token, c.overLimit(err)
 }
 
-// payer returns the organization that the change is charged to: the one that its event concerns, or
-// else that of its caller. A user account may belong to several. Then the smallest pays, because any
-// organization can add any user account, and must not be able to block the account by being full.
-func (c *change) payer() (payer Resource, found bool, err error) {
+// payers returns the IDs of the organizations that the change may be charged to, the smallest first: the
+// one that its event concerns, or else that of its caller. A user account may belong to several. The first
+// one with room pays, because any organization can add any user account, and must not be able to block
+// the account by being full.
+func (c *change) payers() ([]string, error) {
 	ids := c.organizations
 	if len(ids) == 0 && c.caller.Subject != (Subject{}) {
 		path, shared, err := homeOf(c.view, c.caller.Subject, "")
 		if err != nil {
-			return Resource{}, false, err
+			return nil, err
 		}
 		ids = organizationsOf(path, shared)
 	}
-	if len(ids) == 0 {
-		return Resource{}, false, nil
-	}
 	sizeOf := func(id string) int64 { return c.s.tenant.OwnerSize(Resource{OrganizationKind, id}.String()) }
-	smallest := slices.MinFunc(ids, func(a, b string) int { return cmp.Compare(sizeOf(a), sizeOf(b)) })
-	return Resource{OrganizationKind, smallest}, true, nil
+	return slices.SortedFunc(slices.Values(ids), func(a, b string) int { return cmp.Compare(sizeOf(a), sizeOf(b)) }), nil
 }
 
 // organizationsOf returns the ID of the organization at the end of path or, if there is none, shared.

@@ -80,3 +80,25 @@ func TestMemoryQuota_LimitsSignIns(t *testing.T) {
 		t.Errorf("revoke the token: got %v, want success", err)
 	}
 }
+
+// Any organization can add any user account without its consent.
+func TestMemoryQuota_AFullOrganizationCannotBlockAUserAccount(t *testing.T) {
+	w := newStaff(t, Federation{}, "")
+	w.newUser("bob@example.com")
+	w.done(w.SetProvider(t.Context(), w.owner, "", w.provider("email")))
+	if err := w.addFolders(20); err != nil {
+		t.Fatal(err)
+	}
+	made, owner := w.newOrganization("small")
+	w.done(w.AddUser(t.Context(), owner, made.OrganizationID, User{Type: UserAccount, Login: "bob@example.com"}))
+	signIn := func() error {
+		_, err := w.Exchange(t.Context(), &Call{}, "", w.idToken(map[string]any{"email": "bob@example.com", "email_verified": true}))
+		return err
+	}
+	w.limit(Resource{OrganizationKind, made.OrganizationID}, memoryQuota.id, 1000)
+	if err := signIn(); err != nil {
+		t.Errorf("with one full organization: got %v, want success", err)
+	}
+	w.limit(w.organization(), memoryQuota.id, 1000)
+	w.refuses("QUOTA_EXCEEDED", signIn())
+}
