@@ -221,6 +221,9 @@ func (r *checkedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// DataSize returns the memory of the replicated state in bytes, as last measured. It is 0 without Config.MemoryLimit.
+func (n *Node) DataSize() int64 { return n.memory.used.Load() }
+
 func (n *Node) memoryUse() MemoryUse {
 	return MemoryUse{Used: n.memory.used.Load(), Limit: n.cfg.MemoryLimit}
 }

@@ -91,11 +91,14 @@ func (w *walk) letOthersRun() {
 }
 
 // pause lets other questions run. It returns an error if this question must end.
-func (b *budget) pause() error {
-	if b.scheduler == nil {
-		return b.ctx.Err()
+func (w *walk) pause() error {
+	if w.scheduler == nil {
+		return w.ctx.Err()
 	}
-	return b.scheduler.Pause(b.ctx)
+	if err := w.leaseMemory(); err != nil {
+		return err
+	}
+	return w.scheduler.Pause(w.ctx)
 }
 
 // schedulePause sets nextPause to the end of the current run of pauseEvery reads, or to the limit of

@@ -85,6 +85,7 @@ var walks = sync.Pool{New: func() any { return new(walk) }}
 func (w *walk) end() {
 	w.g, w.view, w.ctx, w.scheduler = nil, store.View{}, nil, nil
 	w.shortcut.rows.Close()
+	w.memory.release()
 	w.caveats.context, w.contextual, w.solver, w.err = nil, nil, nil, nil
 	if w.locals.n > 0 {
 		w.locals = locals{}

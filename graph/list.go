@@ -139,6 +139,7 @@ func (l *list) begin(ctx context.Context, g *Graph, v store.View, yield func(Lis
 	l.listed.reset()
 	l.rows = walks.Get().(*walk)
 	l.rows.begin(ctx, g, &v, &l.r)
+	l.rows.memory.list = l
 	l.rows.limits.Reads = l.r.limits.List
 	l.rows.caveats.maxTime = maxListCaveatTime
 	l.rows.schedulePause()
@@ -151,6 +152,7 @@ func (l *list) end(deciders ...*decider) (Answer, error) {
 	l.flush()
 	out := Answer{Steps: l.steps, Reads: l.rows.reads, Since: l.rows.since, Until: l.rows.until}
 	err := l.rows.err
+	l.rows.memory.list = nil
 	for _, d := range append(deciders, &decider{walk: l.rows}) {
 		if d.walk != nil {
 			out.Since, out.Until = max(out.Since, d.walk.since), min(out.Until, d.walk.until)

@@ -59,6 +59,10 @@ func (l *list) finishDecision(d *decider) {
 	if l.rows.err == nil {
 		l.rows.err = l.rows.checkCaveatTime()
 	}
+	if l.rows.err == nil {
+		// A memo that many cheap decisions share grows without a pause.
+		l.rows.err = w.leaseMemory()
+	}
 	if w.err != nil && l.rows.err == nil {
 		// A limit of this one decision does not end the list. An error from the context or the
 		// scheduler does, and pause returns such an error.

@@ -120,3 +120,5 @@ func (t *turnScheduler) Acquire(ctx context.Context) error {
 	}
 	return t.check.Acquire(ctx)
 }
+
+func (t *turnScheduler) Lease(ctx context.Context) Lease { return LeaseFrom(ctx, t.check) }

@@ -18,6 +18,7 @@ type walk struct {
 	contextual *contextual
 	locals     locals
 	budget
+	memory walkMemory
 	subjectSet
 	caveats  caveatResults
 	groups   membership
@@ -60,6 +61,7 @@ func (w *walk) begin(ctx context.Context, g *Graph, v *store.View, r *Resolved) 
 	w.shortcut.isOff, w.shortcut.mode = false, SearchMode(g.searchMode.Load())
 	w.shortcut.targets.Reset(g.subjectKinds)
 	w.shortcut.hasTargets = false
+	w.shortcut.visits.list = w.shortcut.visits.list[:0]
 	w.schedulePause()
 	w.setSubjects(r.Subjects())
 }

@@ -172,6 +172,13 @@ const (
 	minSchemaMemory     = 8 << 20
 )
 
+// questionMemory returns the bytes that large checks and lists may hold together, on a node with the given
+// memory limit and size of its data. They get what the data leaves of 60 % of the limit, and at least a 16th.
+func questionMemory(limit, data int64) int64 {
+	const minBytes = 16 << 20
+	return max(limit/10*6-data, limit/16, minBytes)
+}
+
 // withDefaults returns c with the defaults of this package in its zero fields.
 func (c Config) withDefaults() Config {
 	c.NodeID = cmp.Or(c.NodeID, "n1")

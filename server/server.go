@@ -342,6 +342,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		StartSpan:           m.spanStarter(node),
 		SchemaCache:         c.SchemaCacheSize,
 		MaxSchemaMemory:     max(minSchemaMemory, c.MemoryLimit/schemaMemoryDivisor),
+		QuestionMemory:      func() int64 { return questionMemory(c.MemoryLimit, node.DataSize()) },
 		Limits:              graph.Limits{Depth: c.MaxDepth},
 		MaxStaleness:        c.MaxStaleness,
 		ReportAge:           guard.ReportAge,

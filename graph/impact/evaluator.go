@@ -261,3 +261,21 @@ func (e *evaluator) listSide(side int, key atomKey, typ string, yield func(id st
 	}
 	return ok
 }
+
+// Lease implements graph.Lender for the questions that e asks.
+func (e *evaluator) Lease(context.Context) graph.Lease {
+	return evaluatorLease{graph.LeaseFrom(e.ctx, e.Scheduler), e}
+}
+
+// An evaluatorLease ends the whole evaluation if one of its questions is refused memory.
+type evaluatorLease struct {
+	graph.Lease
+	e *evaluator
+}
+
+func (l evaluatorLease) Raise(bytes int64) error {
+	if l.e.err == nil {
+		l.e.err = l.Lease.Raise(bytes)
+	}
+	return l.e.err
+}

@@ -74,6 +74,8 @@ var limitSections = []struct {
 		{"checks that are compared between two schemas in one request", "{internal/api/native.maxDiffChecks}", fixed, TooMany},
 		{"writes that wait to be proposed", "8,192, or {bytes cluster.maxQueuedBytes}; a tenant gets three quarters of what others leave", fixed, Overloaded},
 		{"expensive requests that wait for a processor", "{internal/work.MaxWaiting}", fixed, Overloaded},
+		{"memory of all large checks and lists; one of them gets at most half", "what the data leaves of 60 % of the memory, and at least 1/16 or 16 MiB",
+			"`--memory-limit`", Overloaded},
 		{"how long a node without a leader answers", "{internal/authz.DefaultMaxStaleness}", "`--max-staleness`", Stale},
 	}},
 	{"Writes and watches", "", []limit{

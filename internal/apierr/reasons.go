@@ -372,7 +372,8 @@ const (
 	// memory for requests or responses. Send fewer or smaller requests at a time.
 	TooManyBytes Reason = "TOO_MANY_BYTES"
 	// Overloaded has the code RESOURCE_EXHAUSTED. Too many writes or expensive requests of the
-	// tenant or organization are waiting. Send fewer at a time, and try again.
+	// tenant or organization are waiting, or they need too much memory. Send fewer at a time, and
+	// try again.
 	Overloaded Reason = "OVERLOADED"
 	// SlowReader has the code RESOURCE_EXHAUSTED. The stream ended because its client read too
 	// slowly. Read faster. For a Watch, the metadata has the token to resume from.

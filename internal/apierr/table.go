@@ -250,7 +250,7 @@ var sections = []Section{
 		{"TOO_MANY_BYTES", CodeResourceExhausted,
 			"The caller has used up its share of the node's memory for requests or responses. Send fewer or smaller requests at a time."},
 		{"OVERLOADED", CodeResourceExhausted,
-			"Too many writes or expensive requests of the tenant or organization are waiting. Send fewer at a time, and try again."},
+			"Too many writes or expensive requests of the tenant or organization are waiting, or they need too much memory. Send fewer at a time, and try again."},
 		{"SLOW_READER", CodeResourceExhausted,
 			"The stream ended because its client read too slowly. Read faster. For a Watch, the metadata has the token to resume from."},
 		{"TENANT_FULL", CodeResourceExhausted,

@@ -214,12 +214,15 @@ func contextError(err error) *Error {
 	var (
 		known    *Error
 		overload *work.OverloadError
+		memory   *work.MemoryError
 	)
 	switch {
 	case errors.As(err, &known):
 		return known
 	case errors.As(err, &overload):
 		return overloaded(overload)
+	case errors.As(err, &memory):
+		return memoryExhausted(memory)
 	case errors.Is(err, work.ErrExpensive):
 		return errExpensive
 	case errors.Is(err, context.DeadlineExceeded):

@@ -78,7 +78,8 @@ func (g *graphs) after(e *list.Element) *list.Element {
 }
 
 // holdings returns the bytes that each tenant holds in schemas that can be evicted, and the part of
-// maxBytes that is left for such schemas.
+// maxBytes that is left for such schemas. That is at least half, because any organization can enlarge the
+// IAM's schema with its roles.
 func (g *graphs) holdings() (held map[tenantID]int64, room int64) {
 	held, room = map[tenantID]int64{}, g.maxBytes
 	for e := g.order.Front(); e != nil; e = e.Next() {
@@ -88,7 +89,7 @@ func (g *graphs) holdings() (held map[tenantID]int64, room int64) {
 			held[c.origin.tenant] += c.sharedSize()
 		}
 	}
-	return held, room
+	return held, max(room, g.maxBytes/2)
 }
 
 // sharedSize returns the size of s with an equal part of its compiled text, rounded up.

@@ -201,12 +201,12 @@ func (i *Import) Close() { close(i.inFlight) }
 // submit validates b against this node's schema and proposes it.
 func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	seen := i.service.node.Store().Revision()
-	c, err := i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates})
+	c, err := i.commandOf(ctx, b)
 	if err != nil {
 		var retry bool
 		retry, err = i.service.shouldRevalidate(ctx, seen, err)
 		if retry {
-			c, err = i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates})
+			c, err = i.commandOf(ctx, b)
 		}
 	}
 	if err != nil {
@@ -223,6 +223,15 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 		return batchError(proposeError(err))
 	}
 	return nil
+}
+
+// commandOf validates b against this node's schema and the tenant's limit, and returns its command.
+func (i *Import) commandOf(ctx context.Context, b *importBatch) (store.Command, error) {
+	c, err := i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates})
+	if err == nil {
+		err = i.service.checkTenantLimit(&c)
+	}
+	return c, err
 }
 
 // batchError changes the field of an error about a write, so that it names the tuple in the batch.

@@ -168,6 +168,18 @@ func (p *pausedWalks) put(w *listWalk) {
 	}
 }
 
+// stopAllOf stops the walks of an owner, which frees their memory.
+func (p *pausedWalks) stopAllOf(owner work.Owner) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, w := range slices.Clone(p.all) {
+		if w.owner == owner {
+			p.removeLocked(w)
+			w.stop()
+		}
+	}
+}
+
 // excessLocked returns the next walk to evict, or nil if the walks are within the limits. It chooses
 // the oldest walk of the owner who uses the largest share of the exceeded limit.
 func (p *pausedWalks) excessLocked() *listWalk {

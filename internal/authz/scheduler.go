@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
 )
@@ -46,6 +47,11 @@ func (t *task) Pause(ctx context.Context) error { return t.join(ctx).Pause(ctx) 
 
 // Acquire implements graph.Scheduler. See work.Task.Acquire.
 func (t *task) Acquire(ctx context.Context) error { return t.join(ctx).Acquire(ctx) }
+
+// Lease implements graph.Lender. See work.Memory.
+func (t *task) Lease(ctx context.Context) graph.Lease {
+	return t.scheduler.Memory.Lease(work.Of(ctx).Owner())
+}
 
 // yield pauses between the items of a request. See work.Task.Yield. Errors have type *Error.
 func (t *task) yield(ctx context.Context) error {
@@ -105,6 +111,11 @@ var errExpensive = &Error{Reason: apierr.Expensive, Message: "the question is ex
 func overloaded(e *work.OverloadError) *Error {
 	return &Error{Reason: apierr.Overloaded, Message: e.Error(), Retry: time.Second, Metadata: map[string]string{"owner": e.Owner.String()}, Err: e,
 		Fix: "send fewer expensive requests at a time, and repeat this one later; more processors or nodes answer more of them"}
+}
+
+func memoryExhausted(e *work.MemoryError) *Error {
+	return &Error{Reason: apierr.Overloaded, Message: e.Error(), Retry: time.Second, Metadata: map[string]string{"owner": e.Owner.String()}, Err: e,
+		Fix: "send fewer expensive requests at a time, ask a narrower question, or raise --memory-limit"}
 }
 
 // Scheduler returns the scheduler of the service's own work. The guard uses it for requests, too.

@@ -186,3 +186,21 @@ func TestSchemaBudget_OneOwnerHoldsAtMostHalf(t *testing.T) {
 		}
 	})
 }
+
+func TestGraphs_AReservedSchemaLeavesHalfOfTheCacheToOthers(t *testing.T) {
+	w := newWorld(t)
+	w.tenant("large", partials("a", 14))
+	w.graphAt("large")
+	w.graphs.mu.Lock()
+	large := w.graphs.order.Back().Value.(*tenantSchema)
+	large.origin.reservedRevision = 1
+	w.graphs.maxBytes = large.text.size
+	w.graphs.mu.Unlock()
+	w.tenant("bank", "definition bank {}")
+	kept := w.graphAt("bank")
+	w.tenant("shop", "definition shop {}")
+	w.graphAt("shop")
+	if got := w.graphAt("bank"); got != kept {
+		t.Errorf("got graph %d, want the cached graph %d", got.ID(), kept.ID())
+	}
+}

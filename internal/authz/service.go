@@ -42,6 +42,8 @@ type Options struct {
 	// unless they are already stored. Drafts together may take twice as much, and so may stored schemas
 	// while they are compiled. The default is DefaultMaxSchemaMemory.
 	MaxSchemaMemory int64
+	// QuestionMemory, if set, returns the bytes that large checks and lists may hold together. See work.Memory.
+	QuestionMemory func() int64
 	// Now replaces the cluster's time, for replicas and tests. It returns Unix nanoseconds.
 	Now func() int64
 	// MinReplicaVersion is the oldest version of pemba that a replica may have, such as v1.2.3. By
@@ -86,6 +88,7 @@ type core struct {
 	scheduler   *work.Scheduler
 	graphs      graphs
 	reserves    reserveStarts
+	growing     growthInFlight
 	replicas    replicas
 	foreign     foreignTokens
 	cluster     atomic.Pointer[clusterName]
@@ -115,7 +118,7 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 	opts.MaxStaleness = cmp.Or(opts.MaxStaleness, DefaultMaxStaleness)
 	opts.SchemaCache = cmp.Or(opts.SchemaCache, DefaultSchemaCache)
 	opts.MaxSchemaMemory = cmp.Or(opts.MaxSchemaMemory, DefaultMaxSchemaMemory)
-	return &Service{core: &core{
+	s := &Service{core: &core{
 		node:       node,
 		checker:    checker,
 		opts:       opts,
@@ -127,6 +130,11 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 		watchSlots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
 		replicas:   replicas{slotFreed: make(chan struct{}), open: map[*ReplicaStream]struct{}{}, feeds: map[snapshotKey]*replicaFeed{}},
 	}}
+	s.scheduler.Memory.Reclaim = s.pausedWalks.stopAllOf
+	if opts.QuestionMemory != nil {
+		s.scheduler.Memory.Total = opts.QuestionMemory
+	}
+	return s
 }
 
 // clusterName caches the digest of the cluster's UUID.

@@ -97,10 +97,8 @@ func (s *Service) writeToStore(
 		if err := validate(v, &c); err != nil {
 			return c, err
 		}
-		if err := requireWriter(v, &c, ""); err != nil {
-			return c, err
-		}
-		return c, s.checkTenantLimit(&c)
+		err = requireWriter(v, &c, "")
+		return c, err
 	}, 0)
 }
 

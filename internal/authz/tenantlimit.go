@@ -127,8 +127,7 @@ type reserveStarts struct {
 
 // allows reports whether c keeps its owner, which has the given size, within limit. A command that takes
 // no memory is always allowed. One that only takes access away or only deletes may exceed the limit by
-// an eighth, or by minLimitReserve if that is more. Concurrent writes are checked against the same size,
-// so together they can exceed the limit.
+// an eighth, or by minLimitReserve if that is more.
 func (r *reserveStarts) allows(c *store.Command, size, limit int64) bool {
 	owner := store.Owner{Tenant: c.Tenant, Name: c.Owner}
 	if size < limit {
@@ -151,11 +150,24 @@ func (s *Service) checkTenantLimit(c *store.Command) error { return s.checkSchem
 // checkSchemaLimit works like checkTenantLimit for a command that may replace the schema. compiledSize is
 // the size of the new compiled schema in bytes, or 0 if the schema stays.
 func (s *Service) checkSchemaLimit(c *store.Command, compiledSize int64) error {
-	name := strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
-	limit := s.limitOf(name).MaxSize
-	if limit == NoLimit || strings.HasPrefix(name, "_") {
+	limit := s.maxSizeOf(c.Tenant)
+	if limit == NoLimit {
 		return nil
 	}
+	return s.checkSize(c, compiledSize, s.sizeBefore(c, compiledSize, limit), limit)
+}
+
+// maxSizeOf returns the limit for the commands of a tenant, which may be reserved or being restored.
+func (s *Service) maxSizeOf(tenant string) int64 {
+	name := strings.TrimPrefix(tenant, store.RestoringPrefix)
+	if strings.HasPrefix(name, "_") {
+		return NoLimit
+	}
+	return s.limitOf(name).MaxSize
+}
+
+// sizeBefore returns the size of c's tenant without c's growth, and with the new compiled schema, if any.
+func (s *Service) sizeBefore(c *store.Command, compiledSize, limit int64) int64 {
 	size := s.tenantSize(c.Tenant)
 	v, err := s.node.Store().View(c.Tenant, 0)
 	if err == nil && size+compiledSize+c.Growth() > limit {
@@ -167,9 +179,15 @@ func (s *Service) checkSchemaLimit(c *store.Command, compiledSize int64) error {
 	if compiledSize > 0 {
 		size = s.node.Store().OwnerSize(store.Owner{Tenant: c.Tenant}) + compiledSize
 	}
+	return size
+}
+
+// checkSize refuses c if it does not fit into the limit of its tenant, which has the given size.
+func (s *Service) checkSize(c *store.Command, compiledSize, size, limit int64) error {
 	if s.reserves.allows(c, size, limit) {
 		return nil
 	}
+	name := strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
 	if compiledSize > 0 {
 		return &Error{Reason: apierr.TenantFull, Field: "tenant", Value: name,
 			Message: fmt.Sprintf("the compiled schema takes %d KiB, with which tenant %q would exceed its limit of %d KiB", compiledSize>>10, name, limit>>10),

@@ -2,6 +2,7 @@ package work
 
 import (
 	"maps"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,9 @@ const (
 // the short work of an owner that has very much of it needs a turn (turns.go). A Scheduler is safe for
 // concurrent use.
 type Scheduler struct {
+	// Memory divides the memory for large questions. By default it has no limit.
+	Memory Memory
+
 	// start is the zero of the scheduler's clock.
 	start time.Time
 	// maxTurns limits the turns of one owner.
@@ -41,6 +45,7 @@ type Scheduler struct {
 // NewScheduler returns a scheduler for a number of processors.
 func NewScheduler(processors int) *Scheduler {
 	s := &Scheduler{
+		Memory: Memory{Total: func() int64 { return math.MaxInt64 }, Reclaim: func(Owner) {}, leases: map[Owner][]*Lease{}},
 		// The clock starts in the past, so that the time zero means "long ago".
 		start:    time.Now().Add(-time.Hour),
 		maxTurns: max(processors*3/4, 1),

@@ -1,0 +1,111 @@
+package authz
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// groupsWorld returns a world in which ann sees each of many documents through its own group, so that a
+// list holds about a megabyte. A check of doc:all for bob visits all groups.
+func groupsWorld(t *testing.T) *world {
+	w := newWorld(t)
+	w.schema(`definition user {}
+		definition group {
+			relation member: user
+			relation banned: user
+			relation parent: group
+			permission active = (member + parent->active) - banned
+		}
+		definition doc {
+			relation group: group
+			permission view = group->active
+		}`)
+	var texts []string
+	for i := range minPausePosition + 100 {
+		texts = append(texts, fmt.Sprintf("group:%d#member@user:ann", i), fmt.Sprintf("doc:%d#group@group:%d", i, i),
+			fmt.Sprintf("doc:all#group@group:%d", i), fmt.Sprintf("group:%d#member@user:bob", i), fmt.Sprintf("group:%d#banned@user:bob", i))
+	}
+	for part := range slices.Chunk(texts, 5000) {
+		w.touch(part...)
+	}
+	return w
+}
+
+// listAs lists the documents of ann on behalf of an owner, and calls atEnd while the list holds most.
+func (w *world) listAs(owner string, limit int, atEnd func()) error {
+	var t work.Task
+	t.Init(w.scheduler, work.Caller{Owner: work.Tenant(owner)})
+	ctx := work.With(context.Background(), &t)
+	r := objectsOf("user:ann")
+	r.Limit = limit
+	l, err := w.ListObjects(ctx, r)
+	if err != nil {
+		return err
+	}
+	seen := 0
+	return l.Each(ctx, func(x Listed) bool {
+		seen++
+		if x.Err != nil {
+			w.t.Errorf("got %v for one result, want an error for the whole list", x.Err)
+		}
+		if seen == minPausePosition {
+			l.ReleaseSlot()
+			atEnd()
+		}
+		return true
+	})
+}
+
+func TestQuestionMemory_IsSharedAmongOwners(t *testing.T) {
+	w := groupsWorld(t)
+	memory := &w.scheduler.Memory
+	var size int64
+	if err := w.listAs("shop", 0, func() { size = memory.Held() }); err != nil || size < 300<<10 {
+		t.Fatalf("got %v and a list of %d bytes, want at least 300 KiB", err, size)
+	}
+	memory.Total = func() int64 { return 12 * size }
+
+	// Each list waits for its client while the next one runs.
+	waiting := 0
+	var stall func()
+	stall = func() {
+		waiting++
+		if waiting > 12 {
+			t.Fatalf("got %d lists of one owner, want a refusal", waiting)
+		}
+		err := w.listAs("shop", 0, stall)
+		if err == nil {
+			return
+		}
+		if reasonOf(t, err) != "OVERLOADED" || !strings.Contains(err.Error(), "shop") {
+			t.Errorf("got %v, want OVERLOADED and the owner", err)
+		}
+		if err := w.listAs("bank", 0, func() {}); err != nil {
+			t.Errorf("another owner's list: got %v, want success", err)
+		}
+	}
+	stall()
+	if waiting < 3 || memory.Held() != 0 {
+		t.Errorf("got %d lists at a time, and %d bytes held afterwards, want at least 3 and 0", waiting, memory.Held())
+	}
+
+	// Walks that wait for their next page make room.
+	for i := range 12 {
+		if err := w.listAs("shop", minPausePosition, func() {}); err != nil {
+			t.Errorf("first page %d: got %v, want success", i, err)
+		}
+	}
+	w.pausedWalks.stopAllOf(work.Tenant("shop"))
+
+	memory.Total = func() int64 { return size / 4 }
+	q := Question{Object: tuple.Object{Type: "doc", ID: "all"}, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "bob"}}
+	if _, err := w.Check(t.Context(), CheckRequest{Question: q}); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Held() != 0 {
+		t.Errorf("a large check: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Held())
+	}
+}
