@@ -98,9 +98,9 @@ func TestMemory_ASingleOwnerCanUseAll(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
 		s.create("ops", "hog")
 		s.create("ops", "_limits")
-		s.fill(hog, false)
+		_ = s.fill(hog, false)
 		s.wantFilled("grants", fullMemory)
-		s.fill(hog, true)
+		_ = s.fill(hog, true)
 		s.wantFilled("bans", exhaustedMemory)
 	})
 }
@@ -119,14 +119,14 @@ func TestMemory_OneOwnerLeavesRoomForOthers(t *testing.T) {
 			if text := full.Error(); !strings.Contains(text, large.String()) || !strings.Contains(text, "share") || !strings.Contains(text, "--memory-limit") {
 				t.Errorf("got %q, want the owner, its share and the flag", text)
 			}
-			s.fill(large, true)
+			_ = s.fill(large, true)
 			s.wantFilled("bans", openPart*fullMemory+(exhaustedMemory-fullMemory)/2)
 			s.wantRoom(second, false)
 			s.wantRoom(third, false)
 
 			// Even two owners cannot prevent the revocations of a third.
-			s.fill(second, false)
-			s.fill(second, true)
+			_ = s.fill(second, false)
+			_ = s.fill(second, true)
 			s.wantRoom(third, true)
 		})
 	}
@@ -137,7 +137,7 @@ func TestMemory_DeletionsDoNotRenewTheReserve(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
 		s.create("ops", "hog")
 		s.create("ops", "bank")
-		s.fill(hog, false)
+		_ = s.fill(hog, false)
 		bans := s.command(hog, 20, true)
 		deletion := store.Command{Kind: store.KindWrite, Tenant: hog.Tenant}
 		for _, u := range bans.Updates {
@@ -163,19 +163,19 @@ func TestMemory_DeletionsDoNotRenewTheReserve(t *testing.T) {
 func TestMemory_ManyTenantsOfOneCallerLeaveRoomForOthers(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
 		s.create("ops", "bank")
-		s.try(s.command(bank, 500, false))
+		_ = s.try(s.command(bank, 500, false))
 		var many []store.Owner
 		for i := range 40 {
 			many = append(many, store.Owner{Tenant: fmt.Sprint("t", i)})
 			s.create("mallory", many[i].Tenant)
 		}
 		for _, owner := range many {
-			s.fill(owner, false)
+			_ = s.fill(owner, false)
 		}
 		s.wantFilled("grants", crowdedPart*fullMemory)
 		s.wantRoom(bank, false)
 		for _, owner := range many {
-			s.fill(owner, true)
+			_ = s.fill(owner, true)
 		}
 		s.wantRoom(bank, true)
 	})
@@ -188,7 +188,7 @@ func TestMemory_WritesInFlightCount(t *testing.T) {
 		var writers sync.WaitGroup
 		for range 24 {
 			c := s.command(hog, 1000, false)
-			writers.Go(func() { s.try(c) })
+			writers.Go(func() { _ = s.try(c) })
 		}
 		writers.Wait()
 		if got := float64(s.store.Size()) / sharedLimit; got > openPart*fullMemory || got < 0.3 {
