@@ -2,7 +2,8 @@ package client
 
 import (
 	"context"
-	"fmt"
+	"encoding/binary"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -110,10 +111,7 @@ type WriteResult struct {
 // ctx ends, or for Config.Timeout if ctx has no deadline. After an *Error with ReasonUnknownOutcome, the
 // change may or may not take effect. After any other error, it does not take effect.
 func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error) {
-	message, err := c.writeMessage(&r)
-	if err != nil {
-		return WriteResult{}, err
-	}
+	message := c.writeMessage(&r)
 	reply := new(pb.WriteResponse)
 	call := &unaryCall{method: pb.TupleService_Write_FullMethodName, request: message, reply: reply, waitForRateLimit: r.WaitForRateLimit}
 	if err := c.send(ctx, call, staticMethod...); err != nil {
@@ -135,7 +133,7 @@ func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error)
 	}, nil
 }
 
-func (c *Client) writeMessage(r *WriteRequest) (*pb.WriteRequest, error) {
+func (c *Client) writeMessage(r *WriteRequest) *pb.WriteRequest {
 	m := &pb.WriteRequest{Tenant: c.tenant(r.Tenant), RequestId: r.RequestID, MetadataJson: r.Metadata, Updates: updateMessages(r.Updates)}
 	for _, p := range r.Preconditions {
 		m.Preconditions = append(m.Preconditions, p.message)
@@ -144,13 +142,19 @@ func (c *Client) writeMessage(r *WriteRequest) (*pb.WriteRequest, error) {
 		m.Sync = &pb.SyncFence{Name: r.Sync.Name, Registration: r.Sync.Registration, Sequence: r.Sync.Sequence}
 	}
 	if m.RequestId == "" {
-		id, err := uuid.NewV7()
-		if err != nil {
-			return nil, fmt.Errorf("create a request ID: %w", err)
-		}
-		m.RequestId = id.String()
+		m.RequestId = newRequestID()
 	}
-	return m, nil
+	return m
+}
+
+// newRequestID returns a UUIDv7 with the current time. It does not use uuid.NewV7, whose times never
+// decrease. After a clock was ahead, all of its IDs would be in the future, and servers would refuse them.
+func newRequestID() string {
+	id := uuid.New()
+	// The first 6 bytes are Unix milliseconds, and the next 4 bits are the version.
+	random := binary.BigEndian.Uint16(id[6:]) & 0x0fff
+	binary.BigEndian.PutUint64(id[:], uint64(time.Now().UnixMilli())<<16|0x7000|uint64(random))
+	return id.String()
 }
 
 var operations = map[Op]pb.Update_Operation{

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -297,4 +299,15 @@ func TestDeleteMatching_WithALimitIsNotRepeated(t *testing.T) {
 	if !IsTemporary(err) || calls.Load() != 1 {
 		t.Errorf("got %v after %d calls, want a temporary error after 1", err, calls.Load())
 	}
+}
+
+func TestNewRequestID_FollowsAClockThatGoesBack(t *testing.T) {
+	newRequestID()
+	// The clock in a bubble starts in the year 2000.
+	synctest.Test(t, func(t *testing.T) {
+		got, err := store.RequestTime(newRequestID())
+		if want := time.Now().UnixNano(); got != want || err != nil {
+			t.Errorf("got the time %d and the error %v, want %d and no error", got, err, want)
+		}
+	})
 }
