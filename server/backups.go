@@ -242,11 +242,10 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	s.Archive = storage.Path(m.Name())
 	s.Time = m.Time
 	s.Size = size
-	// A jump of the time causes additional backups, which must not push out the older ones.
-	if b.config.Keep < 0 || !b.node.IsTimeReliable() {
+	if b.config.Keep < 0 {
 		return nil
 	}
-	deleted, err := backup.Prune(ctx, storage, m, b.config.Keep)
+	deleted, err := backup.Prune(ctx, storage, m, b.config.Keep, time.Unix(0, b.node.ReliableTime()))
 	if len(deleted) > 0 {
 		b.log.Info("deleted old backups", "names", deleted)
 	}

@@ -5,15 +5,17 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Prune deletes a cluster's oldest archives until keep undamaged archives are left, and returns the
 // deleted names. newest describes an archive that the caller has just verified. It counts as kept, and
-// only older archives are considered.
+// only older archives are considered. Archives from after the time reliable are neither counted nor deleted,
+// so that the additional backups that a jump of the time causes do not push out older ones.
 //
 // An archive counts as kept only after Prune has verified it. A file whose manifest is unreadable or does
 // not match its name is neither counted nor deleted. The error names the files that had such problems.
-func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int) (deleted []string, err error) {
+func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int, reliable time.Time) (deleted []string, err error) {
 	files, err := storage.List(ctx)
 	if err != nil {
 		return nil, err
@@ -30,6 +32,9 @@ func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int) (de
 	slices.Sort(older)
 	var problems []error
 	kept := 1
+	if newest.Time.After(reliable) {
+		kept = 0
+	}
 	for _, name := range slices.Backward(older) {
 		m, err := manifestOf(ctx, storage, name, Options{})
 		switch {
@@ -39,6 +44,8 @@ func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int) (de
 			// The file is left alone, and reported below.
 		case m.Name() != name:
 			err = errors.New(storage.Path(name) + " is a copy of " + m.Name())
+		case m.Time.After(reliable):
+			// The archive may be from a jump.
 		case kept < keep:
 			_, err = openIn(ctx, storage, name, Options{})
 			if err == nil {

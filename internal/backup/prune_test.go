@@ -64,7 +64,7 @@ func TestPrune_CountsOnlyCompleteArchivesOfTheCluster(t *testing.T) {
 	}
 	newest := manifestAt("c", 20)
 	s.put(newest, nil)
-	deleted, err := Prune(t.Context(), directory(s.dir), &newest, 3)
+	deleted, err := Prune(t.Context(), directory(s.dir), &newest, 3, newest.Time)
 	if !slices.Equal(deleted, want) {
 		t.Errorf("deleted %v, want %v", deleted, want)
 	}
@@ -123,4 +123,18 @@ func TestNewestOfCluster_DoesNotFallBackToAnOlderArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantError("nightly.backup")
+}
+
+// A cluster that restarts often always has a pending jump of its time, and must still prune.
+func TestPrune_IgnoresArchivesAfterTheReliableTime(t *testing.T) {
+	s := archiveDir{t, t.TempDir()}
+	want := []string{s.put(manifestAt("c", 1), nil)}
+	for _, hour := range []uint64{2, 3, 10, 11, 12} {
+		s.put(manifestAt("c", hour), nil)
+	}
+	newest := manifestAt("c", 12)
+	deleted, err := Prune(t.Context(), directory(s.dir), &newest, 2, manifestAt("c", 4).Time)
+	if err != nil || !slices.Equal(deleted, want) {
+		t.Errorf("deleted %v with the error %v, want %v and no error", deleted, err, want)
+	}
 }
