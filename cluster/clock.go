@@ -25,8 +25,10 @@ type clock struct {
 	// trustsWall says that there is no monotonic clock, as in tests that set the time. mono is then wall, and
 	// the time is that of the wall clock or of the newest command, whichever is later.
 	trustsWall bool
-	// lost receives a value when the time becomes unknown. Its capacity is 1.
-	lost chan struct{}
+	// doubts receives a value when the time becomes unknown or may lag. Its capacity is 1.
+	doubts chan struct{}
+	// compared describes the last comparison of this copy with the leader's, or with the voters' clocks.
+	compared atomic.Pointer[clockComparison]
 
 	// wasKnown is set once the time has been known.
 	wasKnown atomic.Bool
@@ -62,12 +64,13 @@ func (c *clock) at(s *clockSetting, mono int64) int64 {
 // newClock returns a clock that does not know the time yet. If mono is nil, the wall clock replaces it,
 // so that jumps are not detected.
 func newClock(wall, mono func() int64) *clock {
-	c := &clock{wall: wall, mono: mono, lost: make(chan struct{}, 1)}
+	c := &clock{wall: wall, mono: mono, doubts: make(chan struct{}, 1)}
 	if mono == nil {
 		c.mono = wall
 		c.trustsWall = true
 	}
 	c.setting.Store(&clockSetting{mono: c.mono()})
+	c.compared.Store(&clockComparison{skew: c.skew(), replaced: make(chan struct{})})
 	return c
 }
 
@@ -119,10 +122,15 @@ func (c *clock) observe(record *store.Clock, t int64) {
 	}
 	c.setting.Store(next)
 	if old.isKnown && !next.isKnown {
-		select {
-		case c.lost <- struct{}{}:
-		default:
-		}
+		c.doubt()
+	}
+}
+
+// doubt makes watchClock compare the time at once.
+func (c *clock) doubt() {
+	select {
+	case c.doubts <- struct{}{}:
+	default:
 	}
 }
 
@@ -178,14 +186,14 @@ func (c *clock) offset() time.Duration {
 // until it has learned the time. The time decreases if a jump is taken back.
 func (n *Node) Now() time.Time { return n.clock.nowOrWall() }
 
-// TimeOf returns the time at which to evaluate expiries in v, in Unix nanoseconds. It belongs to v's
-// epoch, and is not before v.Time.
+// TimeOf returns the time at which to evaluate expiries in v, in Unix nanoseconds. It is not before
+// v.Time, and does not include a jump that v has taken back.
 func (n *Node) TimeOf(v store.View) int64 {
 	if faulty.ReadsUseWallClock {
 		return max(n.cfg.Now(), v.Time())
 	}
 	now, s := n.clock.read()
-	if s.epoch != v.TimeEpoch() {
+	if s.epoch < v.TimeEpoch() {
 		// The time is being set back at this moment.
 		return v.Time()
 	}
@@ -201,10 +209,4 @@ func (n *Node) ReliableTime() int64 {
 		t = max(t, now)
 	}
 	return record.Reliable(t)
-}
-
-// IsTimeReliable reports whether no jump of the time is pending, and the voters' clocks agree with the time.
-func (n *Node) IsTimeReliable() bool {
-	record, _ := n.store.Clock()
-	return record.Ahead == 0 && len(record.Pending(n.clock.now())) == 0
 }

@@ -56,8 +56,8 @@ func TestClock_AsksAgainAfterACorrectionOfUnknownAge(t *testing.T) {
 	c.observe(&store.Clock{Version: 2, Epoch: 1}, f.wall-int64(time.Minute))
 	// An answer from before the correction must not bring the jump back.
 	c.adjust(1, jumped, 0)
-	if c.isKnown() || len(c.lost) != 1 || c.now() > f.wall {
-		t.Errorf("got known %v, %d signals and a lead of %v; want false, 1 and none", c.isKnown(), len(c.lost), time.Duration(c.now()-f.wall))
+	if c.isKnown() || len(c.doubts) != 1 || c.now() > f.wall {
+		t.Errorf("got known %v, %d signals and a lead of %v; want false, 1 and none", c.isKnown(), len(c.doubts), time.Duration(c.now()-f.wall))
 	}
 }
 

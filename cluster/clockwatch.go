@@ -14,66 +14,62 @@ const (
 	// clockCheckInterval is how often the leader compares the cluster's time with the voters' clocks, and
 	// how often the other members compare their copies with the leader's.
 	clockCheckInterval = time.Second
-	// clockRetryInterval replaces clockCheckInterval while a node does not know the time.
+	// clockRetryInterval replaces clockCheckInterval while a node does not know the time, or may have been suspended.
 	clockRetryInterval = 20 * time.Millisecond
 	// initClockTimeout is how long a new leader that does not know the time tries to reach a majority.
 	initClockTimeout = 2 * time.Second
 
 	// maxSlew is the largest difference that the cluster's time makes up gradually. A larger one is a jump.
 	maxSlew = 2 * time.Second
-	// soloClockDelay is how long a sole voter waits before it follows a jump of more than
-	// store.ClockTolerance, because no other clock can confirm it.
-	soloClockDelay = time.Minute
 	// clockAlarmDelay is how long after its start a node raises no alarm about the time, because NTP often
 	// sets the clock only a moment after a machine has started.
 	clockAlarmDelay = 5 * time.Second
 )
 
-// clockWatch keeps a node's clock in agreement with the cluster; see TIME.md. Only the goroutine of
-// watchClock uses it.
-type clockWatch struct {
-	node *Node
-	// aheadSince is when a sole voter first found its clock far ahead. It is zero otherwise.
-	aheadSince time.Time
-}
-
-// watchClock runs until the node stops.
+// watchClock runs until the node stops. It keeps the node's clock in agreement with the cluster; see TIME.md.
 func (n *Node) watchClock() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	n.cancelOnStop(ctx, cancel)
-	w := &clockWatch{node: n}
 	for {
 		t := n.leaderTerm.Load()
+		skew := n.clock.skew()
+		isCompared := false
 		switch {
 		case n.clock.trustsWall && n.clock.isKnown():
 			// There is nothing to compare the wall clock with.
+			isCompared = true
 		case t == nil:
-			w.follow(ctx)
+			isCompared = n.followLeaderTime(ctx)
 		case t.isReady():
-			w.lead(ctx)
+			isCompared = n.followVoterClocks(ctx)
 		}
-		interval := clockRetryInterval
+		if isCompared {
+			n.clock.noteComparison(skew)
+		}
 		if n.clock.isKnown() {
-			w.updateAlarms()
-			interval = clockCheckInterval
+			n.updateTimeAlarms()
+		}
+		interval := clockCheckInterval
+		if !n.clock.isKnown() || n.clock.mayLag(n.clock.compared.Load()) {
+			interval = clockRetryInterval
 		}
 		select {
 		case <-time.After(interval):
-		case <-n.clock.lost:
+		case <-n.clock.doubts:
 		case <-n.stop:
 			return
 		}
 	}
 }
 
-// follow adjusts this node's clock to the leader's copy of the cluster's time.
-func (w *clockWatch) follow(ctx context.Context) {
-	n := w.node
+// followLeaderTime adjusts this node's clock to the leader's copy of the cluster's time. It reports false if
+// it must be repeated.
+func (n *Node) followLeaderTime(ctx context.Context) bool {
 	id, _ := n.leader()
 	leader, ok := n.member(id)
 	if !ok || id == n.cfg.NodeID {
-		return
+		return false
 	}
 	asked, setting := n.clock.read()
 	if !n.hasPeers() {
@@ -81,13 +77,13 @@ func (w *clockWatch) follow(ctx context.Context) {
 		if !setting.isKnown {
 			n.clock.adjust(setting.version, n.cfg.Now(), 0)
 		}
-		return
+		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, clockCheckInterval)
 	defer cancel()
 	s := n.statusOf(ctx, leader, n.peer(leader))
 	if s.Time == 0 || s.TimeVersion != setting.version {
-		return
+		return false
 	}
 	// If the wall clock is among the times that the answer allows, it is the best estimate.
 	t := s.Time
@@ -102,11 +98,12 @@ func (w *clockWatch) follow(ctx context.Context) {
 		offset = 0
 	}
 	n.clock.adjust(setting.version, t, min(offset, 0))
+	return true
 }
 
-// lead compares the cluster's time with the voters' clocks, and changes it if a majority calls for that.
-func (w *clockWatch) lead(ctx context.Context) {
-	n := w.node
+// followVoterClocks compares the cluster's time with the voters' clocks, and changes it if a majority calls for
+// that. Only the leader calls it. It reports false if it must be repeated.
+func (n *Node) followVoterClocks(ctx context.Context) bool {
 	record, _ := n.store.Clock()
 	if !n.clock.isKnown() {
 		// This leader has just applied its own correction, so the time continues from there.
@@ -114,23 +111,21 @@ func (w *clockWatch) lead(ctx context.Context) {
 	}
 	clocks := n.readVoterClocks(ctx, record.Version)
 	if !clocks.hasQuorum() {
-		return
+		return !n.hasPeers()
 	}
 	change, isDue := nextTimeChange(record, n.clock.now(), &clocks)
-	if w.delays(change) {
-		return
-	}
 	if isDue {
 		err := n.changeTime(change, n.clock.now(), record.Epoch)
 		if err != nil && !isLeadershipLost(err) {
 			n.log.Warn("change the cluster's time", "err", err)
 		}
-		return
+		return err == nil
 	}
 	// Clocks that are far behind must not slow the time down.
 	if offset := clocks.offset(); offset >= -store.ClockTolerance {
 		n.clock.adjust(record.Version, 0, offset)
 	}
+	return true
 }
 
 // nextTimeChange returns the change that the clocks of a majority call for at the time now, if any.
@@ -155,21 +150,8 @@ func nextTimeChange(record store.Clock, now int64, clocks *voterClocks) (change 
 	return change, true
 }
 
-// delays reports whether change is a large jump that a sole voter must not follow yet.
-func (w *clockWatch) delays(change store.TimeChange) bool {
-	if change.Kind != store.TimeJump || change.By <= store.ClockTolerance || !w.node.isSoleVoter() {
-		w.aheadSince = time.Time{}
-		return false
-	}
-	if w.aheadSince.IsZero() {
-		w.aheadSince = time.Now()
-	}
-	return time.Since(w.aheadSince) < soloClockDelay
-}
-
-// updateAlarms raises or clears the alarms about the time.
-func (w *clockWatch) updateAlarms() {
-	n := w.node
+// updateTimeAlarms raises or clears the alarms about the time.
+func (n *Node) updateTimeAlarms() {
 	if time.Since(n.started) < clockAlarmDelay {
 		return
 	}
@@ -280,14 +262,25 @@ func (n *Node) changeTime(change store.TimeChange, from int64, epoch uint32) err
 	if err := n.setLevel(&c); err != nil {
 		return err
 	}
+	began := n.clock.mono()
 	entry := store.Entry{Commands: []store.Command{c}}
 	results := localSender{n}.send(Group{Entry: entry.Append(nil)}, 1)
 	result := results()[0]
 	if result.Err != nil {
 		return result.Err
 	}
-	if result.Outcome.Code == store.OK {
-		n.log.Info("the cluster's time has changed", "change", change.String())
+	if err := result.Outcome.Err(); err != nil {
+		return err
 	}
-	return result.Outcome.Err()
+	// The time has advanced during the commit. If that were lost, a slow commit would look like another jump.
+	now := from + n.clock.mono() - began
+	switch change.Kind {
+	case store.TimeJump, store.TimeRestart:
+		now += int64(change.By)
+	case store.TimeCorrect, store.TimeReset:
+		now -= int64(change.By)
+	}
+	n.clock.adjust(change.Version+1, now, 0)
+	n.log.Info("the cluster's time has changed", "change", change.String())
+	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -160,16 +159,12 @@ func TestTime_FollowsTheMajority(t *testing.T) {
 	})
 }
 
-// A single node has no other clock to compare with. It accepts a jump after a while, and takes it back.
-func TestTime_SingleNodeWaitsBeforeItAcceptsAJump(t *testing.T) {
+// A single node has no other clock to compare with. It follows a jump, and takes it back.
+func TestTime_SingleNodeFollowsItsClock(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		l.start(t, l.config("n1"))
 		l.awaitReady(t, "n1")
 		l.setClocks(year, "n1")
-		<-time.After(soloClockDelay / 2)
-		l.wantTime(t, 0, "n1")
-		l.wantTimeAlarms(t, []string{"n1"}, member.AlarmClockWrong)
-		<-time.After(soloClockDelay / 2)
 		l.wantTime(t, year, "n1")
 		l.setClocks(0, "n1")
 		l.wantTime(t, 0, "n1")

@@ -79,7 +79,8 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	}
 }
 
-// joinRound joins the next read index round and waits for its result.
+// joinRound joins the next read index round and waits for its result. After a suspension of the machine,
+// it also waits until the node has the current time.
 func (n *Node) joinRound(ctx context.Context) (uint64, error) {
 	if ctx.Err() != nil {
 		// Check ctx first, because the select below chooses at random if the round is done, too.
@@ -88,7 +89,10 @@ func (n *Node) joinRound(ctx context.Context) (uint64, error) {
 	r := n.reads.join()
 	select {
 	case <-r.done:
-		return r.rev, r.err
+		if r.err != nil {
+			return r.rev, r.err
+		}
+		return r.rev, n.awaitCurrentTime(ctx)
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	case <-n.failed:

@@ -83,8 +83,8 @@ func TestTime_JumpIsTakenBackWithoutAnOperator(t *testing.T) {
 				l.wantTime(t, 2*jump, ids...)
 				writeWithID(t, n)
 				<-time.After(expiryInterval)
-				if n.Store().Stats().Tuples != 2 || n.IsTimeReliable() {
-					t.Fatal("the tuple that expired during the jump is deleted, or the time counts as reliable; want neither")
+				if n.Store().Stats().Tuples != 2 || n.ReliableTime() > time.Now().Add(maxSlew).UnixNano() {
+					t.Fatal("the tuple that expired during the jump is deleted, or the jump counts as reliable; want neither")
 				}
 
 				// Another leader completes the correction, although its own clock stays wrong.
@@ -179,4 +179,40 @@ func TestResetTime_AfterARestart(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTime_SlowCommitIsNotAnotherJump(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		disk := &slowDisk{}
+		cfg := l.config("n1")
+		cfg.Disk.Log = slowDiskLog{cfg.Disk.Log, disk}
+		l.start(t, cfg)
+		l.awaitReady(t, "n1")
+		disk.set(3 * time.Second)
+		defer disk.set(0)
+		for i, ahead := range []time.Duration{time.Hour, 0} {
+			l.setClock("n1", ahead)
+			<-time.After(30 * time.Second)
+			l.wantTime(t, ahead, "n1")
+			if record, _ := l.running("n1").Store().Clock(); record.Version != uint64(i+1) {
+				t.Fatalf("got %d changes of the time, want %d: %+v", record.Version, i+1, record)
+			}
+		}
+	})
+}
+
+// The newest command of an idle cluster is old, so its time must not replace the corrected time.
+func TestTimeOf_ViewFromBeforeACorrection(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		l.start(t, l.config("n1"))
+		l.awaitReady(t, "n1")
+		n := l.running("n1")
+		l.setClocks(2*store.ClockTolerance, "n1")
+		<-time.After(time.Minute)
+		v := must(n.Store().View(DefaultTenant, 0))
+		l.setClocks(0, "n1")
+		if behind := time.Since(time.Unix(0, n.TimeOf(v))); behind.Abs() > maxSlew {
+			t.Errorf("the time is %v behind, want 0", behind)
+		}
+	})
 }

@@ -254,3 +254,28 @@ func asError(t testing.TB, err error) *authz.Error {
 	}
 	return e
 }
+
+func TestCallers_ExpireByTheClustersTime(t *testing.T) {
+	issuer := oidctest.New(t)
+	key, line, err := NewKey("app")
+	if err != nil {
+		t.Fatal(err)
+	}
+	inAnHour := time.Now().Add(time.Hour).UTC()
+	c, err := openCallers(discard, &Config{
+		OIDC:     OIDCConfig{Issuer: issuer.URL, Audience: "pemba"},
+		KeysFile: writeFile(t, line+" expires="+inAnHour.Format(time.RFC3339), "oidc:sub=ann may=check"),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	tokens := map[string]string{"key": key, "ID token": issuer.Token(map[string]any{"sub": "ann", "aud": "pemba", "exp": inAnHour.Unix()})}
+	for _, ahead := range []time.Duration{0, 2 * time.Hour, 0} {
+		c.useTime(func() time.Time { return time.Now().Add(ahead) })
+		for kind, token := range tokens {
+			if _, err := c.find(t.Context(), token, ""); (err == nil) != (ahead == 0) {
+				t.Errorf("the %s at a time that is %v ahead: got the error %v, want one only after the expiry", kind, ahead, err)
+			}
+		}
+	}
+}

@@ -13,17 +13,17 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A timedWorld is a world whose monotonic clock stands still, and whose wall clock the test sets.
+// A timedWorld is a world whose clocks the test sets.
 type timedWorld struct {
 	*world
-	wall atomic.Int64
+	wall, mono atomic.Int64
 }
 
 // newTimedWorld returns a world at noon, in which ann may view two documents until 12:30.
 func newTimedWorld(t *testing.T) *timedWorld {
 	w := &timedWorld{}
 	w.wall.Store(time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC).UnixNano())
-	w.world = newWorldOf(t, cluster.Config{Now: w.wall.Load, Mono: func() int64 { return 0 }})
+	w.world = newWorldOf(t, cluster.Config{Now: w.wall.Load, Mono: w.mono.Load})
 	w.touch("doc:a#viewer@user:ann[expiration:2030-01-01T12:30:00Z]", "doc:b#viewer@user:ann[expiration:2030-01-01T12:30:00Z]")
 	return w
 }
@@ -57,9 +57,9 @@ func (w *timedWorld) reset() {
 
 func TestTime_ReadsIgnoreTheWallClock(t *testing.T) {
 	w := newTimedWorld(t)
-	w.wall.Add(int64(time.Hour))
-	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "allowed" {
-		t.Errorf("got %s with a clock that is ahead, want allowed", got)
+	w.mono.Add(int64(time.Hour))
+	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "denied" {
+		t.Errorf("got %s with a clock that is behind, want denied", got)
 	}
 }
 

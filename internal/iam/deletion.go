@@ -78,8 +78,11 @@ func (c *change) deleteLater(r Resource, status Status, deleteAfter int64) (Stat
 	}
 	d.Operations = append(d.Operations, c.op.ID)
 	d.DeleteAfter = deleteAfter
-	if d.isDue(c.view.Time) {
-		// An immediate deletion does not depend on the time, so it need not wait for a pending jump.
+	// A caller who passes the current time means "now", which need not wait for a pending jump of the time. An
+	// earlier time may still be in the future by the caller's clock, if the jump was wrong.
+	isNow := d.isDue(c.view.Time) && c.view.Time-deleteAfter <= int64(time.Minute)
+	isImmediate := isNow || d.isDue(c.view.ReliableTime())
+	if isImmediate {
 		d.DeleteAfter = 0
 	}
 	c.saveJob(&d)
@@ -89,7 +92,7 @@ func (c *change) deleteLater(r Resource, status Status, deleteAfter int64) (Stat
 	if err := c.recordAncestors(r); err != nil {
 		return status, 0, err
 	}
-	if d.isDue(c.view.Time) {
+	if isImmediate {
 		return Deleting, deleteAfter, nil
 	}
 	return PendingDeletion, deleteAfter, nil

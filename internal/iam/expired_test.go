@@ -1,7 +1,7 @@
 package iam
 
 import (
-	"sync/atomic"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,26 +16,32 @@ import (
 // timedStaff is a staff whose node can tell a jump of its clock from the passing of time.
 type timedStaff struct {
 	*staff
-	mono atomic.Int64
+	// mu guards mono, and lets both clocks advance at the same moment.
+	mu   sync.Mutex
+	mono int64
 }
 
 const testJump = 48 * time.Hour
 
 func newTimedStaff(t *testing.T) *timedStaff {
 	w := &timedStaff{}
-	s := newEmptyIAMWith(t, cluster.Config{Mono: w.mono.Load})
+	s := newEmptyIAMWith(t, cluster.Config{Mono: func() int64 {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return w.mono
+	}})
 	s.found()
 	w.staff = &staff{s, s.newFederation(Federation{CreateUsers: true}), oidctest.NewProvider(t)}
 	s.done(s.SetProvider(t.Context(), s.owner, w.ID, w.provider("")))
 	return w
 }
 
-// changeTime changes the cluster's time by testJump. It retries if the node has changed the record itself.
-func (w *timedStaff) changeTime(kind store.TimeChangeKind) {
+// changeTime changes the cluster's time. It retries if the node has changed the record itself.
+func (w *timedStaff) changeTime(kind store.TimeChangeKind, by time.Duration) {
 	w.t.Helper()
 	for {
 		clock, _ := w.node.Store().Clock()
-		change := store.TimeChange{Kind: kind, By: testJump, Version: clock.Version}
+		change := store.TimeChange{Kind: kind, By: by, Version: clock.Version}
 		out, err := w.node.Propose(w.t.Context(), store.Command{Kind: store.KindTime, TimeChange: change})
 		if err != nil {
 			w.t.Fatal(err)
@@ -46,24 +52,25 @@ func (w *timedStaff) changeTime(kind store.TimeChangeKind) {
 	}
 }
 
-// jump moves the clock and the cluster's time ahead, as a restart with a wrong clock does.
+// jump moves the clock and the cluster's time ahead, and records a restart, so that only a reset can take the jump back.
 func (w *timedStaff) jump() {
-	w.clock.Add(int64(testJump))
-	w.changeTime(store.TimeRestart)
-	w.pass(0)
+	w.pass(testJump)
+	w.changeTime(store.TimeRestart, 0)
 	w.renew()
 }
 
 func (w *timedStaff) reset() {
 	w.clock.Add(-int64(testJump))
-	w.changeTime(store.TimeReset)
+	w.changeTime(store.TimeReset, testJump)
 	w.renew()
 }
 
-// run lets time really pass. The wall clock moves first, because the node waits before it follows it.
+// run lets time really pass.
 func (w *timedStaff) run(d time.Duration) {
+	w.mu.Lock()
 	w.clock.Add(int64(d))
-	w.mono.Add(int64(d))
+	w.mono += int64(d)
+	w.mu.Unlock()
 	w.pass(0)
 }
 
@@ -155,5 +162,24 @@ func TestTimeReset_AfterTheWaitVoidsAllTokens(t *testing.T) {
 	var progress maintenanceRecord
 	if _, err := load(w.now(), maintenanceKey, &progress); err != nil || progress.Hour > lastExpiredHour(w.clock.Load()) {
 		t.Errorf("maintenance is at hour %d (%v), want at most %d", progress.Hour, err, lastExpiredHour(w.clock.Load()))
+	}
+}
+
+func TestDeleteFolder_WaitsIfItIsDueOnlyBecauseOfAJump(t *testing.T) {
+	w := newTimedStaff(t)
+	later, now := w.newFolder("later"), w.newFolder("now")
+	inAnHour := w.clock.Load() + int64(time.Hour)
+	w.jump()
+	for id, deleteAfter := range map[string]int64{later.ID: inAnHour, now.ID: w.clock.Load()} {
+		if _, err := w.DeleteFolder(t.Context(), w.owner, id, deleteAfter); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.pass(0)
+	if f, err := w.Folder(t.Context(), w.owner, later.ID); err != nil || f.Status != PendingDeletion {
+		t.Errorf("got %+v and %v, want a folder whose deletion is still pending", f, err)
+	}
+	if _, found := parentOf(w.now(), Resource{FolderKind, now.ID}); found {
+		t.Error("the folder that was to be deleted now exists, want it to be gone")
 	}
 }
