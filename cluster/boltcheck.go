@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 	"os"
 	"slices"
+	"sync"
 )
 
 // boltFile is a bbolt file that checkBolt is verifying. bbolt trusts its file, so damage causes
@@ -32,6 +33,10 @@ type boltFile struct {
 	unused   uint64          // the first page that has never been used
 	seen     map[uint64]bool // pages that the tree has referred to
 	buckets  []string        // names of the buckets found so far, in order
+	// tail holds copies of the pages that an append replaces, by ID. They are read instead of the file.
+	tail map[uint64][]byte
+	// isCopyingTail makes walk follow only the last element of each branch, and add the pages to tail.
+	isCopyingTail bool
 }
 
 const (
@@ -53,7 +58,22 @@ var nativeEndian = binary.NativeEndian
 
 // checkBolt verifies the tree of a bbolt file. A missing or empty file is
 // valid.
-func checkBolt(path string) error {
+func checkBolt(path string) error { return checkBoltBesideAppends(path, new(sync.Mutex)) }
+
+// checkBoltInUse is checkBolt for a file that is being written. Locking writes must keep bbolt from
+// changing the file. The lock is held for long only if the file is damaged, or entries are being deleted.
+func checkBoltInUse(path string, writes sync.Locker) error {
+	if checkBoltBesideAppends(path, writes) == nil {
+		return nil
+	}
+	writes.Lock()
+	defer writes.Unlock()
+	return checkBolt(path)
+}
+
+// checkBoltBesideAppends holds writes while it copies the few pages that an append replaces, and then
+// verifies the tree. A concurrent deletion replaces other pages, too, and may cause a false error.
+func checkBoltBesideAppends(path string, writes sync.Locker) error {
 	f, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -62,16 +82,14 @@ func checkBolt(path string) error {
 		return err
 	}
 	defer f.Close()
-	info, err := f.Stat()
-	if err != nil || info.Size() == 0 {
+	b := &boltFile{f: f, tail: map[uint64][]byte{}}
+	writes.Lock()
+	root, err := b.copyTail()
+	writes.Unlock()
+	if err != nil || b.size == 0 {
 		return err
 	}
-	b := &boltFile{f: f, size: info.Size(), seen: map[uint64]bool{0: true, 1: true}}
-	root, err := b.readMeta()
-	if err != nil {
-		return err
-	}
-	if err := b.walk(root, new(keyOrder)); err != nil {
+	if err := b.walkTree(root); err != nil {
 		return err
 	}
 	// raft-boltdb creates both buckets at once, and creates them again if they
@@ -80,6 +98,30 @@ func checkBolt(path string) error {
 		return fmt.Errorf("its buckets are %q", b.buckets)
 	}
 	return nil
+}
+
+// copyTail sets b.size and fills b.tail. It returns the root page, or 0 if the file is empty.
+func (b *boltFile) copyTail() (root uint64, err error) {
+	info, err := b.f.Stat()
+	if err != nil || info.Size() == 0 {
+		return 0, err
+	}
+	b.size = info.Size()
+	root, err = b.readMeta()
+	if err != nil {
+		return 0, err
+	}
+	b.isCopyingTail = true
+	err = b.walkTree(root)
+	b.isCopyingTail = false
+	return root, err
+}
+
+// walkTree checks the tree with the given root page.
+func (b *boltFile) walkTree(root uint64) error {
+	b.seen = map[uint64]bool{0: true, 1: true}
+	b.buckets = nil
+	return b.walk(root, new(keyOrder))
 }
 
 // readMeta returns the root page according to the newer meta page. Both must be
@@ -160,6 +202,9 @@ func (b *boltFile) walk(id uint64, order *keyOrder) error {
 	if err != nil {
 		return err
 	}
+	if b.isCopyingTail {
+		b.tail[id] = page
+	}
 	if err := b.checkElements(page, order); err != nil {
 		return fmt.Errorf("page %d: %w", id, err)
 	}
@@ -171,8 +216,8 @@ func (b *boltFile) read(id uint64) ([]byte, error) {
 	if id >= b.unused || id >= uint64(b.size/b.pageSize) {
 		return nil, fmt.Errorf("page %d is out of bounds", id)
 	}
-	head := make([]byte, boltHeader)
-	if _, err := b.f.ReadAt(head, int64(id)*b.pageSize); err != nil {
+	head, err := b.bytesAt(id, boltHeader)
+	if err != nil {
 		return nil, fmt.Errorf("page %d: %w", id, err)
 	}
 	pages := uint64(nativeEndian.Uint32(head[12:])) + 1
@@ -185,9 +230,17 @@ func (b *boltFile) read(id uint64) ([]byte, error) {
 		}
 		b.seen[p] = true
 	}
-	page := make([]byte, int64(pages)*b.pageSize)
-	_, err := b.f.ReadAt(page, int64(id)*b.pageSize)
-	return page, err
+	return b.bytesAt(id, int64(pages)*b.pageSize)
+}
+
+// bytesAt returns n bytes from the beginning of page id.
+func (b *boltFile) bytesAt(id uint64, n int64) ([]byte, error) {
+	if page, ok := b.tail[id]; ok {
+		return page[:n], nil
+	}
+	data := make([]byte, n)
+	_, err := b.f.ReadAt(data, int64(id)*b.pageSize)
+	return data, err
 }
 
 // checkElements checks all elements of a branch or leaf page, and the subtrees below them.
@@ -205,7 +258,11 @@ func (b *boltFile) checkElements(page []byte, order *keyOrder) error {
 	if !countFits(page, flags, count) {
 		return errors.New("the number of elements is not what was written")
 	}
-	for i := range count {
+	first := 0
+	if flags == boltBranch && b.isCopyingTail {
+		first = count - 1
+	}
+	for i := first; i < count; i++ {
 		offset := boltHeader + i*boltElement
 		var err error
 		if flags == boltBranch {

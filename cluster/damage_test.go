@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/audit"
 )
 
 // entryDamage lists ways to damage a copy of a log entry.
@@ -258,6 +260,7 @@ func TestDamage_OfAnEntryThatIsNotAppliedStopsTheNodeWithoutAPanic(t *testing.T)
 		l.cut(m.leader.cfg.NodeID)
 		n := l.start(t, m.good.cfg)
 		damageEntry(t, l.nodes[m.good.cfg.NodeID], m.index, entryDamage["data"])
+		forgetRecent(n)
 		l.heal()
 		<-n.Failed()
 		if !errors.As(n.Err(), new(*CorruptError)) {
@@ -296,15 +299,24 @@ func replacing(old, replacement string) func([]byte) []byte {
 	return func(b []byte) []byte { return bytes.ReplaceAll(b, []byte(old), []byte(replacement)) }
 }
 
-// breakLeaves gives all leaf pages with log entries an invalid type, on which bbolt panics.
-func breakLeaves(b []byte) []byte {
-	size := os.Getpagesize()
-	for at := 2 * size; at+size <= len(b); at += size {
-		if nativeEndian.Uint64(b[at:]) == uint64(at/size) && bytes.Contains(b[at:at+size], []byte("viewer")) {
-			b[at+8] = 0x40
+var (
+	// breakLeaves gives pages an invalid type, on which bbolt panics.
+	breakLeaves = changeLeaves(8)
+	// lengthenLeaves gives pages too many overflow pages. bbolt can still read them, but would free the others with them.
+	lengthenLeaves = changeLeaves(12)
+)
+
+// changeLeaves returns a function that flips a bit in the byte at offset of all leaf pages with log entries.
+func changeLeaves(offset int) func([]byte) []byte {
+	return func(b []byte) []byte {
+		size := os.Getpagesize()
+		for at := 2 * size; at+size <= len(b); at += size {
+			if nativeEndian.Uint64(b[at:]) == uint64(at/size) && bytes.Contains(b[at:at+size], []byte("viewer")) {
+				b[at+offset] ^= 0x40
+			}
 		}
+		return b
 	}
-	return b
 }
 
 func TestDamage_RunningNodeFindsAndRepairsItsFiles(t *testing.T) {
@@ -316,6 +328,8 @@ func TestDamage_RunningNodeFindsAndRepairsItsFiles(t *testing.T) {
 		"undecodable entries": {"raft.db", replacing("\xa5Index", "\xc1Index")},
 		"key of an entry":     {"raft.db", replacing("\x00\x00\x00\x00\x00\x00\x00\x46", "\x00\x00\x00\x00\x00\x00\x01\x46")},
 		"pages":               {"raft.db", breakLeaves},
+		"overflow of pages":   {"raft.db", lengthenLeaves},
+		"meta page":           {"raft.db", func(b []byte) []byte { return flipped(b, 0) }},
 		"term":                {"raft.db", replacing("CurrentTerm", "CurrentTern")},
 		"snapshot":            {"snapshots/*/state.bin", func(b []byte) []byte { return flipped(b, len(b)/2) }},
 		"snapshot's members":  {"snapshots/*/meta.json", replacing(`"n1"`, `"n3"`)},
@@ -358,6 +372,9 @@ func TestDamage_WriteThatMeetsADamagedPageSucceeds(t *testing.T) {
 	for i := range 40 {
 		propose(t, n, write(i))
 	}
+	// The node must have copies of the entries even if it has not written them since its start.
+	closed(t, n)
+	n = open(t, cfg)
 	overwrite(t, filepath.Join(cfg.DataDir, "raft.db"), breakLeaves)
 	propose(t, n, write(40))
 	want := stateOf(t, n)
@@ -365,6 +382,78 @@ func TestDamage_WriteThatMeetsADamagedPageSucceeds(t *testing.T) {
 	if got := stateOf(t, open(t, cfg)); got != want {
 		t.Errorf("after a restart, got the state %v, want %v", got, want)
 	}
+}
+
+// writesOnUnlock is a lock that calls write whenever it is released, and counts how often that happens.
+type writesOnUnlock struct {
+	write   func()
+	unlocks int
+}
+
+func (*writesOnUnlock) Lock() {}
+
+func (w *writesOnUnlock) Unlock() {
+	w.unlocks++
+	w.write()
+}
+
+func TestCheckBoltInUse_BlocksWritesOnlyAfterADeletion(t *testing.T) {
+	f := must(openBolt(filepath.Join(fastDir(t), "raft.db")))
+	defer f.Close()
+	var last uint64
+	appendEntries := func() {
+		for range 100 {
+			last++
+			must(0, errors.Join(f.StoreLog(&raft.Log{Index: last, Data: make([]byte, 500)}), f.SetUint64([]byte("term"), last)))
+		}
+	}
+	appendEntries()
+	appends := &writesOnUnlock{write: appendEntries}
+	if err := checkBoltInUse(f.path, appends); err != nil || appends.unlocks != 1 {
+		t.Errorf("beside appends: got the error %v and %d locks, want no error and 1 lock", err, appends.unlocks)
+	}
+	deletions := &writesOnUnlock{write: func() {
+		must(0, f.DeleteRange(1, last))
+		appendEntries()
+	}}
+	if err := checkBoltInUse(f.path, deletions); err != nil || deletions.unlocks != 2 {
+		t.Errorf("beside a deletion: got the error %v and %d locks, want no error and 2 locks", err, deletions.unlocks)
+	}
+}
+
+func TestDamage_AuditFileRaisesTheAlarmUntilAMemberSuppliesIt(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		nodes := l.startWithCanary(t, func(c *Config) { c.AuditDir = fastDir(t) })
+		sick := nodes[1]
+		// A record of the next day finishes the first file.
+		for _, n := range nodes {
+			l.setClock(n.cfg.NodeID, 25*time.Hour)
+		}
+		var sealed []string
+		next := 0
+		eventually(t, "a sealed file", func() bool {
+			next++
+			propose(t, nodes[0], write(next))
+			must(0, sick.disk.trail.Sync())
+			sealed = must(filepath.Glob(filepath.Join(sick.cfg.AuditDir, "changes", "*.zst")))
+			return len(sealed) > 0
+		})
+		must(0, sick.Wait(t.Context(), nodes[0].store.Revision()))
+		synctest.Wait()
+		want := must(sick.Audit(t.Context(), audit.Query{Tenant: DefaultTenant})).Records
+		damage(t, sealed[0], func(b []byte) []byte { return flipped(b, len(b)/2) })
+		l.cut(sick.cfg.NodeID)
+		if _, err := sick.disk.trail.ChangesPart(t.Context(), 0); err == nil {
+			t.Fatal("got records from the damaged file, want an error")
+		}
+		eventually(t, "an alarm that names the file", func() bool { return strings.Contains(alarmText(sick, member.AlarmDamagedFile), sealed[0]) })
+		l.reconnect(sick.cfg.NodeID)
+		<-time.After(maxFileRepairPause)
+		eventually(t, "the end of the alarm", func() bool { return !isAlarmActive(sick, member.AlarmDamagedFile) })
+		if got := must(sick.Audit(t.Context(), audit.Query{Tenant: DefaultTenant})).Records; len(got) == 0 || !reflect.DeepEqual(got, want) {
+			t.Errorf("got the records %+v, want %+v", got, want)
+		}
+	})
 }
 
 func TestDamage_StartRemovesWhatTheSnapshotCovers(t *testing.T) {

@@ -197,8 +197,12 @@ func (f *logFile) readValues() (map[string][]byte, error) {
 	return values, err
 }
 
-// verifyValues returns an error unless the file holds the same values as memory.
-func (f *logFile) verifyValues() error {
+// verify returns an error unless the pages of the file are valid, and it holds the same values as memory.
+// It does not verify the entries.
+func (f *logFile) verify() error {
+	if err := checkBoltInUse(f.path, &f.mu); err != nil {
+		return err
+	}
 	f.valuesMu.Lock()
 	defer f.valuesMu.Unlock()
 	stored, err := f.readValues()

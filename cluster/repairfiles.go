@@ -19,6 +19,8 @@ const (
 	// The pause after a failed repair doubles from minFileRepairPause to maxFileRepairPause.
 	minFileRepairPause = time.Second
 	maxFileRepairPause = 30 * time.Second
+	// fileRepairRest times the duration of the failed repair is added to that pause.
+	fileRepairRest = 2
 )
 
 // repairDamage runs until the node stops. It looks for damage in the log and the snapshot, and
@@ -38,12 +40,14 @@ func (n *Node) repairDamage() {
 			return
 		}
 		for pause := minFileRepairPause; n.Err() == nil; pause = min(2*pause, maxFileRepairPause) {
+			began := time.Now()
 			err := n.repairFiles(ctx)
 			if err == nil || ctx.Err() != nil {
 				break
 			}
 			n.damage.noteObstacle(err)
-			if !sleep(ctx, pause) {
+			// An attempt may have made all members hash their data, which they must not do all the time.
+			if !sleep(ctx, pause+fileRepairRest*time.Since(began)) {
 				return
 			}
 		}
@@ -62,7 +66,7 @@ func (n *Node) scrub(ctx context.Context) {
 	if n.disk.bolt == nil {
 		return
 	}
-	if err := n.disk.bolt.verifyValues(); err != nil {
+	if err := n.disk.bolt.verify(); err != nil {
 		n.damage.report(damagedLog, n.logs.verified.corrupt(err))
 	}
 }

@@ -111,6 +111,7 @@ func (s *scanner) checkEntries(first, last uint64) error {
 			return fmt.Errorf("the term %d of entry %d is older than its predecessor's", e.Term, i)
 		}
 		term = e.Term
+		s.log.verified.remember(&e)
 		if i <= s.snap.Index {
 			continue
 		}

@@ -133,6 +133,13 @@ func (l *verifiedLog) corrupt(err error) *CorruptError {
 	return &CorruptError{l.disk.logName(), err, corruptFix}
 }
 
+// remember keeps e in memory as the second copy of the newest entry. e must not change afterwards.
+func (l *verifiedLog) remember(e *raft.Log) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.recent.add(e)
+}
+
 // recall copies the entry at index from memory to e. It returns false if there is no intact copy.
 func (l *verifiedLog) recall(index uint64, e *raft.Log) bool {
 	l.mu.Lock()
