@@ -22,8 +22,8 @@ const (
 // Audit returns one page of the audit trail. Each member records only the calls that it has refused
 // itself, so Audit also collects those records from the other members that answer.
 func (n *Node) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
-	if n.disk.trail == nil {
-		return nil, ErrNoTrail
+	if err := n.requireTrail(); err != nil {
+		return nil, err
 	}
 	others := map[string]audit.Reader{}
 	for _, m := range n.otherMembers() {
@@ -38,18 +38,27 @@ func (n *Node) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 func (n *Node) Written(
 	ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool,
 ) ([]*audit.Record, time.Time, error) {
-	if n.disk.trail == nil {
-		return nil, time.Time{}, ErrNoTrail
+	if err := n.requireTrail(); err != nil {
+		return nil, time.Time{}, err
 	}
 	return n.disk.trail.Written(ctx, tenant, incarnation, revision, tuples, shouldContinue)
 }
 
 // AuditedWrites reads the writes of a tenant from the audit trail; see audit.Trail.Writes.
 func (n *Node) AuditedWrites(ctx context.Context, tenant string, after, until uint64) ([]audit.Record, uint64, error) {
-	if n.disk.trail == nil {
-		return nil, 0, ErrNoTrail
+	if err := n.requireTrail(); err != nil {
+		return nil, 0, err
 	}
 	return n.disk.trail.Writes(ctx, tenant, after, until)
+}
+
+// requireTrail returns ErrNoTrail if this node has no audit trail. It returns ErrDiverged while the node is
+// isolated, because its trail then lacks the newest changes.
+func (n *Node) requireTrail() error {
+	if n.disk.trail == nil {
+		return ErrNoTrail
+	}
+	return n.refuseIfIsolated()
 }
 
 // Refused adds r to this node's audit trail, together with the current incarnation of its tenant.
@@ -127,6 +136,9 @@ func (s *Service) Audit(ctx context.Context, refused bool, position uint64) (aud
 		return audit.Part{}, ErrNoTrail
 	case refused:
 		return t.RefusedPart(ctx, position)
+	}
+	if err := s.node.refuseIfIsolated(); err != nil {
+		return audit.Part{}, err
 	}
 	return t.ChangesPart(ctx, position)
 }

@@ -15,6 +15,7 @@ import (
 	"unsafe"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -164,6 +165,11 @@ func TestDivergence_IsolatesAcrossRestarts(t *testing.T) {
 			if viewErr == nil || !errors.Is(readErr, ErrDiverged) || !errors.Is(writeErr, ErrDiverged) || !errors.Is(writeErr, ErrNotProposed) {
 				t.Errorf("got the errors %v, %v and %v, want a view, a read and a write to be refused", viewErr, readErr, writeErr)
 			}
+			_, auditErr := sick.Audit(t.Context(), audit.Query{})
+			_, partErr := (&Service{sick}).Audit(t.Context(), false, 0)
+			if !errors.Is(auditErr, ErrDiverged) || !errors.Is(partErr, ErrDiverged) {
+				t.Errorf("got the errors %v and %v, want the audit trail to be refused to clients and members", auditErr, partErr)
+			}
 			if sick.Snapshot() == nil || sick.transport.admitSnapshot() == nil || (&Service{sick}).WriteState(io.Discard) == nil {
 				t.Error("the isolated node makes or sends a snapshot, want errors")
 			}
@@ -242,6 +248,21 @@ func TestRepair_RefusesAStateThatNoMajorityHas(t *testing.T) {
 		}
 		awaitRepair(t, nodes[0])
 		awaitRepair(t, nodes[1])
+	})
+}
+
+// One of two voters cannot be a majority, so the repair needs an operator.
+func TestRepair_OfOneOfTwoVotersEndsWithTheAdviceOfTheAlarm(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		nodes := l.startWithCanary(t, nil)
+		leader, sick, lost := nodes[0], nodes[1], nodes[2]
+		l.kill(lost.cfg.NodeID)
+		flipRecord(sick, 0)
+		sick.isolate(0, divergence{IsOutvoted: true})
+		must(leader.Operate(t.Context(), Operation{Kind: member.Remove, ID: lost.cfg.NodeID}))
+		eventually(t, "the advice", func() bool { return strings.Contains(alarmText(sick, member.AlarmDiverged), "pemba cluster demote") })
+		must(leader.Operate(t.Context(), Operation{Kind: member.Demote, ID: sick.cfg.NodeID}))
+		awaitRepair(t, sick)
 	})
 }
 

@@ -115,6 +115,9 @@ func (r *repair) replaceStore(ctx context.Context) error {
 	if err := r.announce(ctx); err != nil {
 		return err
 	}
+	if len(voters)-1 < majority && n.hasVote() {
+		return fmt.Errorf(`too few other voters exist to confirm the data; add a voter, or run "pemba cluster demote %s"`, n.cfg.NodeID)
+	}
 	if len(ready) < majority {
 		return fmt.Errorf("only %d of the %d voters are ready, and a majority must confirm the data; start the others", len(ready), len(voters))
 	}

@@ -1,12 +1,15 @@
 package authz
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"testing"
 	"time"
 	"unsafe"
 
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -95,5 +98,24 @@ func TestDivergence_EndsBackups(t *testing.T) {
 	_, err = b.Data.WriteTo(io.Discard)
 	if err == nil || reasonOf(t, b.WriteError(err)) != "NOT_READY" {
 		t.Errorf("got the error %v, want NOT_READY", err)
+	}
+}
+
+// An isolatedNode is a node that has diverged, and cannot replace its data yet.
+type isolatedNode struct{ Node }
+
+func (isolatedNode) ReadIndex(context.Context) (uint64, error) { return 0, member.ErrDiverged }
+
+func (isolatedNode) Audit(context.Context, audit.Query) (*audit.Page, error) {
+	return nil, member.ErrDiverged
+}
+
+func TestDivergence_SendsOperatorsToAnotherNode(t *testing.T) {
+	w := newWorld(t)
+	s := New(isolatedNode{w.node}, w.checker, Options{})
+	_, auditErr := s.Audit(t.Context(), audit.Query{})
+	_, resetErr := s.PlanTimeReset(t.Context())
+	if reasonOf(t, auditErr) != "NOT_READY" || reasonOf(t, resetErr) != "NOT_READY" {
+		t.Errorf("got the errors %v and %v, want NOT_READY", auditErr, resetErr)
 	}
 }

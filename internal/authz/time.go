@@ -84,7 +84,7 @@ type Revived struct {
 
 // PlanTimeReset returns what ResetTime would do, and changes nothing.
 func (s *Service) PlanTimeReset(ctx context.Context) (TimeReset, error) {
-	if err := s.readIndex(ctx); err != nil {
+	if err := s.catchUp(ctx); err != nil {
 		return TimeReset{}, err
 	}
 	ahead, err := s.node.TimeAhead(ctx)
