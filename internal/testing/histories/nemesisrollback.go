@@ -13,6 +13,10 @@ import (
 
 // rollBack copies the data directory of n, lets n run for a while, and restarts it from the copy.
 func (m *nemesis) rollBack(ctx context.Context, n *node) (err error) {
+	// A node that has just replaced another may have no directory yet, or one from before it joined.
+	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
+		return nil
+	}
 	older := filepath.Join(n.dir, "older")
 	defer func() { err = errors.Join(err, os.RemoveAll(older)) }()
 	if err := n.kill(); err != nil {
