@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/pemba-authz/pemba/cluster/member"
 )
 
@@ -43,12 +45,21 @@ func (t tally) contradicting(own StateHash) []string {
 // pollVoters asks the voters for their hashes in a round. It returns as soon as a majority agrees, and
 // otherwise when all have answered or failed.
 func (n *Node) pollVoters(ctx context.Context, marker string) tally {
+	voters := n.votingMembers()
+	return n.pollPresent(ctx, marker, voters, make([]error, len(voters)))
+}
+
+// pollPresent is like pollVoters, but skips the voters that startRound has reported as absent. Such a voter
+// may have learned of the marker only after applying it, and would not answer before hashMarkerTimeout.
+func (n *Node) pollPresent(ctx context.Context, marker string, voters []raft.Server, absent []error) tally {
 	ctx, cancel := context.WithTimeout(ctx, defaultHashInterval)
 	defer cancel()
-	voters := n.votingMembers()
 	t := tally{voters: len(voters), byHash: map[StateHash][]string{}}
 	var mu sync.Mutex // guards t.byHash
 	n.forEachMember(voters, func(i int, _ Peer) {
+		if absent[i] != nil {
+			return
+		}
 		report, err := n.hasherOf(voters[i]).Hash(ctx, HashRequest{Marker: marker})
 		if err != nil || report.Problem != "" {
 			return

@@ -195,6 +195,27 @@ func TestDivergence_IsolatesAcrossRestarts(t *testing.T) {
 	})
 }
 
+// A voter that learns of a round after it has applied the marker waits for that marker in vain.
+func TestDivergence_RepairDoesNotWaitForALateVoter(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		nodes := l.startWithCanary(t, nil)
+		sick := nodes[2]
+		flipRecord(sick, 0)
+		// Busy sources keep the repair from beginning its round.
+		nodes[0].isSendingState.Store(true)
+		nodes[1].isSendingState.Store(true)
+		must(sick.Nodes(t.Context(), true))
+		l.delayNextMark.Store(true)
+		nodes[0].isSendingState.Store(false)
+		nodes[1].isSendingState.Store(false)
+		began := time.Now()
+		awaitRepair(t, sick)
+		if got := time.Since(began); got > hashMarkerTimeout/4 || l.delayNextMark.Load() {
+			t.Errorf("got a repair after %v, want one within %v, and after a delayed call", got, hashMarkerTimeout/4)
+		}
+	})
+}
+
 func TestDivergence_ChangesNothingWithoutAMajority(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		nodes := l.startWithCanary(t, func(c *Config) { c.hashInterval = time.Minute })

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"time"
 
 	"github.com/pemba-authz/pemba/internal/audit"
 )
@@ -181,6 +182,12 @@ func (p *labPeer) Status(ctx context.Context) (NodeStatus, error) {
 }
 
 func (p *labPeer) Mark(ctx context.Context, marker string) error {
+	if p.lab.delayNextMark.Swap(false) {
+		// The call times out, and the network delivers the request later.
+		time.AfterFunc(2*statusTimeout, func() { _ = p.Mark(context.Background(), marker) })
+		<-ctx.Done()
+		return context.Cause(ctx)
+	}
 	_, err := call(ctx, p, func(ctx context.Context, s *Service) (int, error) { return 0, s.Mark(ctx, marker) })
 	return err
 }

@@ -147,11 +147,12 @@ func (r *repair) copyFrom(ctx context.Context, m raft.Server) error {
 	if err := c.fetch(ctx, m); err != nil {
 		return fmt.Errorf("copy the state of node %s: %w", m.ID, err)
 	}
-	marker, _, err := n.startRound(ctx, n.votingMembers())
+	voters := n.votingMembers()
+	marker, absent, err := n.startRound(ctx, voters)
 	if err != nil {
 		return err
 	}
-	agreed, ok := n.pollVoters(ctx, marker).majority()
+	agreed, ok := n.pollPresent(ctx, marker, voters, absent).majority()
 	if !ok {
 		return errors.New("no majority of the voters has reported the same hash")
 	}
