@@ -10,11 +10,21 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
+// liveHeap collects garbage until the heap stops shrinking, and returns its size. The garbage of earlier tests
+// can survive several collections, because a sync.Pool or a cleanup refers to it.
 func liveHeap() int64 {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
+	const minCollections, noise = 3, 4 << 10
+	var previous int64
+	for i := 1; ; i++ {
+		runtime.GC()
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		size := int64(m.HeapAlloc)
+		if i >= minCollections && size > previous-noise {
+			return size
+		}
+		previous = size
+	}
 }
 
 // numbered repeats pattern n times, with each # replaced by the number of the repetition.

@@ -3,6 +3,8 @@ package authz
 import (
 	"context"
 	"fmt"
+	"os"
+	"os/exec"
 	"runtime"
 	"strings"
 	"testing"
@@ -32,6 +34,19 @@ func liveHeap() int64 {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
+}
+
+// isInOwnProcess reports whether t is the only test of its process. Otherwise it runs t in a new process. Timers
+// keep the nodes of earlier tests in memory for a while, so the heap could shrink during a measurement.
+func isInOwnProcess(t *testing.T) bool {
+	only := "-test.run=^" + t.Name() + "$"
+	if len(os.Args) == 2 && os.Args[1] == only {
+		return true
+	}
+	if output, err := exec.CommandContext(t.Context(), os.Args[0], only).CombinedOutput(); err != nil {
+		t.Errorf("in its own process: %v\n%s", err, output)
+	}
+	return false
 }
 
 func allocatedBytes() uint64 {
@@ -83,6 +98,9 @@ func TestSchema_IsRefusedBeforeItTakesTooMuchMemory(t *testing.T) {
 
 // The compiled forms of old schemas and their symbols are charged to the tenant, and freed with it.
 func TestTenantSize_CountsCompiledSchemas(t *testing.T) {
+	if !isInOwnProcess(t) {
+		return
+	}
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
 	before := liveHeap()
