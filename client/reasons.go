@@ -365,7 +365,8 @@ const (
 	// node's open reads and lists. Finish or cancel some of them.
 	ReasonTooManyReads Reason = "TOO_MANY_READS"
 	// ReasonTooManyStreams has the code RESOURCE_EXHAUSTED. The caller has used up its share of the
-	// node's watches, imports and other long streams. Close some of them.
+	// node's watches, imports and other long streams, or its tenant's replicas ask for too many
+	// different sets of object types. Close some of them.
 	ReasonTooManyStreams Reason = "TOO_MANY_STREAMS"
 	// ReasonTooManyConnections has the code RESOURCE_EXHAUSTED. The caller has used up its share of
 	// the node's connections. Reuse connections, or close some of them.
@@ -700,9 +701,6 @@ const (
 
 // The server cannot answer now (IAM).
 const (
-	// ReasonAuditBusy has the code RESOURCE_EXHAUSTED. The node is busy reading the audit trail for
-	// other callers. Try again later.
-	ReasonAuditBusy Reason = "AUDIT_BUSY"
 	// ReasonKeyMakerBusy has the code RESOURCE_EXHAUSTED. The node is busy creating other keys. Try
 	// again, or create the key yourself and send the public key.
 	ReasonKeyMakerBusy Reason = "KEY_MAKER_BUSY"

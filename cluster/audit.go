@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -91,6 +92,7 @@ func (n *Node) otherMembers() []raft.Server {
 // calls if refused is true, and the records of changes otherwise.
 func (n *Node) auditOf(m raft.Server, refused bool, timeout time.Duration) audit.Reader {
 	return func(ctx context.Context, position uint64) (audit.Part, error) {
+		defer work.Suspend(ctx).Resume(ctx)
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		return n.peer(m).Audit(ctx, refused, position)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -19,6 +20,7 @@ func (n *Node) TimeAhead(ctx context.Context) (time.Duration, error) {
 
 // measureTimeAhead implements TimeAhead. It also returns the version of the store.Clock that was measured.
 func (n *Node) measureTimeAhead(ctx context.Context) (ahead time.Duration, version uint64, err error) {
+	defer work.Suspend(ctx).Resume(ctx)
 	_, setting := n.clock.read()
 	clocks := n.readVoterClocks(ctx, setting.version)
 	if !setting.isKnown || !clocks.hasQuorum() {

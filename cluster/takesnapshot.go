@@ -11,6 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -18,6 +19,7 @@ import (
 // member after the other. It may be called on any member, and returns a result for each selected
 // one, ordered by ID. The error is a *RefusedError if there is no such member.
 func (n *Node) TakeSnapshots(ctx context.Context, r member.SnapshotRequest) ([]member.SnapshotResult, error) {
+	defer work.Suspend(ctx).Resume(ctx)
 	members := slices.SortedFunc(slices.Values(n.members()), func(a, b raft.Server) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	members = slices.DeleteFunc(members, func(m raft.Server) bool { return !r.All && string(m.ID) != r.ID })
 	if len(members) == 0 {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // namedProfile returns one of the runtime's profiles, such as "heap", in the compressed format of pprof. The
@@ -33,6 +34,7 @@ func cpuProfile(ctx context.Context, d time.Duration) ([]byte, error) {
 	if err := pprof.StartCPUProfile(&profile); err != nil {
 		return nil, &authz.Error{Reason: apierr.Overloaded, Message: "another CPU profile is running", Fix: "try again when it has ended", Err: err}
 	}
+	defer work.Suspend(ctx).Resume(ctx)
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():

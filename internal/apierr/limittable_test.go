@@ -110,6 +110,7 @@ var limitSections = []struct {
 			{"open reads and lists", "{internal/api/guard.defaultReads}", fixed, TooManyReads},
 			{"watches and other long streams",
 				"{internal/api/guard.defaultStreams}, or one for each {bytes internal/api/guard.memoryPerStream} of memory", "`--memory-limit`", TooManyStreams},
+			{"different sets of object types among the replicas of one tenant", "{internal/authz.maxTenantFeeds}", fixed, TooManyStreams},
 			{"bytes in large messages, separately for questions, writes and unread responses",
 				"{bytes internal/api/guard.defaultBytes}, or 1/{internal/api/guard.memoryPerByte} of the memory", "`--memory-limit`", TooManyBytes},
 			{"connections", "{internal/api/guard.defaultConnections}, or one for each {bytes internal/api/guard.memoryPerConnection} of memory",

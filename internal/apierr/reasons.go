@@ -363,7 +363,8 @@ const (
 	// open reads and lists. Finish or cancel some of them.
 	TooManyReads Reason = "TOO_MANY_READS"
 	// TooManyStreams has the code RESOURCE_EXHAUSTED. The caller has used up its share of the
-	// node's watches, imports and other long streams. Close some of them.
+	// node's watches, imports and other long streams, or its tenant's replicas ask for too many
+	// different sets of object types. Close some of them.
 	TooManyStreams Reason = "TOO_MANY_STREAMS"
 	// TooManyConnections has the code RESOURCE_EXHAUSTED. The caller has used up its share of the
 	// node's connections. Reuse connections, or close some of them.
@@ -691,9 +692,6 @@ const (
 
 // The server cannot answer now (IAM).
 const (
-	// AuditBusy has the code RESOURCE_EXHAUSTED. The node is busy reading the audit trail for other
-	// callers. Try again later.
-	AuditBusy Reason = "AUDIT_BUSY"
 	// KeyMakerBusy has the code RESOURCE_EXHAUSTED. The node is busy creating other keys. Try
 	// again, or create the key yourself and send the public key.
 	KeyMakerBusy Reason = "KEY_MAKER_BUSY"

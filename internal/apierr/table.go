@@ -244,7 +244,8 @@ var sections = []Section{
 		{"TOO_MANY_READS", CodeResourceExhausted,
 			"The caller has used up its share of the node's open reads and lists. Finish or cancel some of them."},
 		{"TOO_MANY_STREAMS", CodeResourceExhausted,
-			"The caller has used up its share of the node's watches, imports and other long streams. Close some of them."},
+			"The caller has used up its share of the node's watches, imports and other long streams, or its tenant's replicas ask for too many different " +
+				"sets of object types. Close some of them."},
 		{"TOO_MANY_CONNECTIONS", CodeResourceExhausted,
 			"The caller has used up its share of the node's connections. Reuse connections, or close some of them."},
 		{"TOO_MANY_BYTES", CodeResourceExhausted,
@@ -458,8 +459,6 @@ var sections = []Section{
 			"There are too many sign-ins from this address. Try again in a few seconds."},
 	}},
 	{Source: SourceIAM, Title: "The server cannot answer now", Entries: []Entry{
-		{"AUDIT_BUSY", CodeResourceExhausted,
-			"The node is busy reading the audit trail for other callers. Try again later."},
 		{"KEY_MAKER_BUSY", CodeResourceExhausted,
 			"The node is busy creating other keys. Try again, or create the key yourself and send the public key."},
 		{"TOO_BUSY", CodeAborted,

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 const (
@@ -184,6 +185,7 @@ func (l *log) markComplete(until uint64) {
 // await waits until all revisions up to until have been appended or skipped, or until ctx ends. The
 // store must already have applied that revision.
 func (l *log) await(ctx context.Context, until uint64) error {
+	defer work.Suspend(ctx).Resume(ctx)
 	stop := context.AfterFunc(ctx, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()

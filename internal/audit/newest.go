@@ -8,8 +8,9 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // maxClockSkew is how far another node's clock may be ahead of this node's. A search for that node's
@@ -24,17 +25,21 @@ func (t *Trail) readNewest(ctx context.Context, q Query, from bookmark, others m
 	for node, read := range others {
 		cursors = append(cursors, t.newestRefused(&q, from, node, read))
 	}
-	var firstReads sync.WaitGroup
-	for _, c := range cursors {
-		firstReads.Go(func() { c.next(ctx) })
+	err := readFirst(ctx, cursors[2:], cursors[:2]...)
+	if err != nil {
+		return nil, err
 	}
-	firstReads.Wait()
 
 	// Take the newest head of all cursors until the page is full.
 	page := &Page{}
+	task := work.Of(ctx)
 	changes := cursors[0]
 	size := 0
-	for read := 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize && cmp.Or(changes.err, ctx.Err()) == nil; read++ {
+	for read := 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize && changes.err == nil; read++ {
+		err = task.Pause(ctx)
+		if err != nil {
+			break
+		}
 		c := latest(cursors)
 		page.End = c == nil
 		if page.End {
@@ -46,7 +51,7 @@ func (t *Trail) readNewest(ctx context.Context, q Query, from bookmark, others m
 		}
 		c.next(ctx)
 	}
-	if err := cmp.Or(changes.err, ctx.Err()); err != nil && len(page.Records) == 0 {
+	if err := cmp.Or(changes.err, err, ctx.Err()); err != nil && len(page.Records) == 0 {
 		return nil, err
 	}
 

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -90,7 +91,7 @@ func (t *Trail) RefusedPart(_ context.Context, at uint64) (Part, error) {
 
 // Read returns a page of records. It merges the changes with the refused calls of this node and of the
 // other nodes, whose Readers others holds by node ID. Records are ordered by time, to the extent that
-// the nodes' clocks agree.
+// the nodes' clocks agree. If the task of ctx is cancelled or refused, the page ends early.
 func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*Page, error) {
 	if q.Limit <= 0 || q.Limit > maxPage {
 		q.Limit = maxPage
@@ -119,16 +120,20 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 		cursors = append(cursors, t.refusedCursor(&q, from, node, read))
 	}
 	cursors = append(cursors, t.refusedCursor(&q, from, t.node, t.RefusedPart))
-	var firstReads sync.WaitGroup
-	for _, c := range cursors {
-		firstReads.Go(func() { c.next(ctx) })
+	last := len(cursors) - 1
+	if err := readFirst(ctx, cursors[1:last], cursors[0], cursors[last]); err != nil {
+		return nil, err
 	}
-	firstReads.Wait()
 
 	// Take the oldest head of all cursors until the page is full.
 	page := &Page{}
+	task := work.Of(ctx)
 	size := 0
-	for read := 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize && ctx.Err() == nil; read++ {
+	for read := 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize; read++ {
+		err = task.Pause(ctx)
+		if err != nil {
+			break
+		}
 		c := earliest(cursors)
 		if c == nil {
 			// If reading the changes failed, this is not the end. The next page returns the error.
@@ -141,11 +146,30 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 		}
 		c.next(ctx)
 	}
-	if err := cmp.Or(cursors[0].err, ctx.Err()); err != nil && len(page.Records) == 0 {
+	if err := cmp.Or(cursors[0].err, err, ctx.Err()); err != nil && len(page.Records) == 0 {
 		return nil, err
 	}
 	page.finish(from, cursors)
 	return page, nil
+}
+
+// readFirst reads the first record of each cursor. It asks all other nodes at once. A local cursor may have to
+// decompress a segment, so the task of ctx needs a slot for those.
+func readFirst[C interface{ next(context.Context) }](ctx context.Context, remote []C, local ...C) error {
+	suspended := work.Suspend(ctx)
+	var reads sync.WaitGroup
+	for _, c := range remote {
+		reads.Go(func() { c.next(ctx) })
+	}
+	reads.Wait()
+	suspended.Resume(ctx)
+	if err := work.Of(ctx).Acquire(ctx); err != nil {
+		return err
+	}
+	for _, c := range local {
+		c.next(ctx)
+	}
+	return nil
 }
 
 // finish sets page.Next and page.Missing. cursors[0] must be the cursor of the changes.

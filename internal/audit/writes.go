@@ -7,6 +7,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // ErrGap says that the trail lacks the records of some revisions.
@@ -20,6 +22,10 @@ var ErrGap = errors.New("the audit trail does not have them")
 // other members may still supply them.
 func (t *Trail) Writes(ctx context.Context, tenant string, after, until uint64) (records []Record, next uint64, err error) {
 	if err := t.changes.await(ctx, until); err != nil {
+		return nil, 0, err
+	}
+	task := work.Of(ctx)
+	if err := task.Acquire(ctx); err != nil {
 		return nil, 0, err
 	}
 	p, err := t.changes.part(after, false)
@@ -43,6 +49,9 @@ func (t *Trail) Writes(ctx context.Context, tenant string, after, until uint64) 
 	for line := range bytes.Lines(p.Lines[:offsetAfter(p.Lines, next)]) {
 		if !bytes.Contains(line, field) { // faster than decoding
 			continue
+		}
+		if err := task.Pause(ctx); err != nil {
+			return nil, 0, err
 		}
 		var r Record
 		if err := json.Unmarshal(line, &r); err != nil {

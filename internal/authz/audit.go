@@ -11,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -19,6 +20,13 @@ import (
 // limited to some tenants sees only the records of these tenants and the gaps in the trail. It does
 // not see the records of a deleted tenant that had the same name.
 func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	endRead, err := s.beginAuditRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer endRead()
+	ctx, step := work.BeginStep(ctx)
+	defer step.End()
 	page, err := s.node.Audit(ctx, q)
 	if errors.Is(err, audit.ErrPosition) {
 		return nil, &Error{Reason: apierr.InvalidField, Field: "from", Value: q.From, Message: err.Error(), Fix: "send what an earlier answer has returned"}
@@ -41,6 +49,19 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 		s.addTokens(&page.Records[i])
 	}
 	return page, nil
+}
+
+// maxAuditReads limits the reads of the audit trail that one owner has in progress, because each holds a
+// decompressed segment.
+const maxAuditReads = 2
+
+// beginAuditRead waits until the owner of the request may read the audit trail. The caller must call end.
+func (s *Service) beginAuditRead(ctx context.Context) (end func(), err error) {
+	end, err = s.auditReads.Acquire(ctx, work.Of(ctx).Owner())
+	if err != nil {
+		return nil, contextError(err)
+	}
+	return end, nil
 }
 
 // auditWait limits the wait for a leader, because a stream of records has no deadline.
@@ -82,7 +103,7 @@ func auditError(ctx context.Context, err error) *Error {
 	case ctx.Err() != nil:
 		return contextError(ctx.Err())
 	}
-	return internal(err)
+	return contextError(err)
 }
 
 // maxSearchTime limits the time that addWritten searches the audit trail.
@@ -92,10 +113,15 @@ const maxSearchTime = 30 * time.Second
 // to e. t is the task of the question.
 func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Explained) error {
 	tuples := e.Why.Stored()
-	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, maxSearchTime))
-	defer cancel()
 	// Give up the slot, because the audit trail may wait for the state machine.
 	t.release()
+	endRead, err := s.beginAuditRead(ctx)
+	if err != nil {
+		return err
+	}
+	defer endRead()
+	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, maxSearchTime))
+	defer cancel()
 	records, since, err := s.node.Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() bool { return t.Pause(search) == nil })
 	if err != nil {
 		return auditError(ctx, err)

@@ -139,6 +139,11 @@ func (s *Service) auditedChanges(ctx context.Context, v store.View, after, until
 	if err := RightsOf(ctx).requireIn(v.Tenant(), ScopeAudit, "reading changes that are older than the history"); err != nil {
 		return part, 0, err
 	}
+	endRead, err := s.beginAuditRead(ctx)
+	if err != nil {
+		return part, 0, err
+	}
+	defer endRead()
 	records, next, err := s.node.AuditedWrites(ctx, v.Tenant(), after, until)
 	if errors.Is(err, audit.ErrGap) || errors.Is(err, member.ErrNoTrail) {
 		return part, 0, changesUnavailable(fmt.Sprintf("the changes after revision %d are older than the history, and %v", after, err))

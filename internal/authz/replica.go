@@ -3,6 +3,7 @@ package authz
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -129,6 +130,7 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 	if err != nil {
 		return nil, s.watchError(err)
 	}
+	s.serve(ctx, name)
 	rs.incarnation = v.Incarnation()
 	needed, unknown, err := s.replicaTypes(ctx, v, r.Permissions)
 	switch {
@@ -140,14 +142,17 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 	case r.From != "" && needed != nil:
 		// The copy must not be nil, which would mean all types.
 		rs.types = append([]string{}, r.Types...)
+		slices.Sort(rs.types)
 		rs.needsSnapshot = !rs.hasTypes(needed)
+	}
+	if !rs.needsSnapshot {
+		if err := s.replicas.subscribe(rs); err != nil {
+			return nil, err
+		}
 	}
 	s.recordCall(audit.Replica, by, name, "pemba.v1.TupleService/Replicate")
 	rs.caughtUpAt.Store(time.Now().UnixNano())
 	s.replicas.add(rs)
-	if !rs.needsSnapshot {
-		s.replicas.subscribe(rs)
-	}
 	return rs, nil
 }
 
@@ -158,26 +163,41 @@ func (s *Service) replicaTypes(ctx context.Context, v store.View, permissions []
 	if len(permissions) == 0 {
 		return nil, nil, nil
 	}
+	ctx, step := work.BeginStep(ctx)
+	defer step.End()
 	g, _, err := s.graphOf(ctx, v)
 	if err != nil {
 		return nil, nil, err
 	}
-	types = []string{}
+	needed := map[string]bool{}
 	for i, p := range permissions {
+		if err := Yield(ctx); err != nil {
+			return nil, nil, err
+		}
 		typ, name, _ := strings.Cut(p, "#")
 		dependencies, err := g.DependsOnTypes(typ, name)
 		if err != nil && unknown == nil {
 			unknown = questionError(err).underField(fmt.Sprintf("permissions[%d]", i))
 		}
-		types = append(types, dependencies...)
+		for _, typ := range dependencies {
+			needed[typ] = true
+		}
 	}
+	// The result must not be nil, which would mean all types.
+	types = slices.AppendSeq([]string{}, maps.Keys(needed))
 	slices.Sort(types)
-	return slices.Compact(types), unknown, nil
+	return types, unknown, nil
 }
 
 // hasTypes reports whether the replica contains the tuples of these types.
 func (rs *ReplicaStream) hasTypes(types []string) bool {
-	return rs.types == nil || !slices.ContainsFunc(types, func(t string) bool { return !slices.Contains(rs.types, t) })
+	return !slices.ContainsFunc(types, func(t string) bool { return !includesType(rs.types, t) })
+}
+
+// includesType reports whether a sorted list of types includes typ. A nil list includes all types.
+func includesType(types []string, typ string) bool {
+	_, isFound := slices.BinarySearch(types, typ)
+	return isFound || types == nil
 }
 
 // Close ends the stream and releases its resources.
@@ -212,7 +232,7 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 			return rs.nextOfSnapshot(ctx)
 		}
 		ping := rs.ping.Load()
-		changes, changed, err := rs.feed.next(rs.sentRevision)
+		changes, changed, err := rs.feed.next(ctx, rs.sentRevision)
 		// Check for a restore only now, so that neither the changes nor the ping can be from after one.
 		if _, current := rs.service.clusterIncarnation(); current != rs.clusterIncarnation {
 			return ReplicaPart{}, &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}

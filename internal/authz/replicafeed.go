@@ -2,12 +2,16 @@ package authz
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -27,6 +31,10 @@ const (
 	// maxFeedBytes limits the size of those messages. It separately limits the messages that are kept
 	// for replicas that are further behind.
 	maxFeedBytes = 8 << 20
+	// maxTenantFeeds limits the feeds of one tenant, because each reads and keeps the tenant's changes by itself.
+	maxTenantFeeds = 64
+	// fullFeeds is the number of a tenant's feeds that may each use maxFeedBytes. More feeds divide that memory.
+	fullFeeds = 4
 )
 
 // A replicaFeed reads the changes of a tenant for all replicas with the same object types. They all get
@@ -35,11 +43,13 @@ type replicaFeed struct {
 	service *Service
 	// key identifies the feed. Its schemaRevision is zero.
 	key snapshotKey
-	// types holds the object types whose changes are sent. If it is nil, all changes are sent.
+	// types holds the sorted object types whose changes are sent. If it is nil, all changes are sent.
 	types []string
 	// replicas is the number of subscribers. It is guarded by the mutex of Service.replicas.
 	replicas int
 	stop     context.CancelFunc
+	// maxBytes is the feed's part of its tenant's memory for messages. It is at most maxFeedBytes.
+	maxBytes atomic.Int64
 
 	// mu guards the fields below.
 	mu sync.Mutex
@@ -94,21 +104,30 @@ func (c *ReplicaChanges) Encoded(encode func() any) any {
 	return c.encoded
 }
 
-// subscribe connects stream to the feed for its object types, and starts that feed if necessary.
-func (reg *replicas) subscribe(stream *ReplicaStream) {
+// subscribe connects stream to the feed for its object types, and starts that feed if necessary. It fails if the
+// tenant has too many feeds.
+func (reg *replicas) subscribe(stream *ReplicaStream) error {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	reg.leave(stream)
 	key := snapshotKey{tenant: stream.tenant, clusterIncarnation: stream.clusterIncarnation, incarnation: stream.incarnation, types: typesKey(stream.types)}
 	f := reg.feeds[key]
 	if f == nil {
-		// The feed runs until its last replica leaves.
-		ctx, stop := context.WithCancel(context.Background())
+		if len(reg.feedsOf(stream.tenant)) >= maxTenantFeeds {
+			return &Error{Reason: apierr.TooManyStreams, Retry: time.Second,
+				Message: fmt.Sprintf("the replicas of tenant %q on this node already have %d different sets of object types", stream.tenant, maxTenantFeeds),
+				Fix:     "let more replicas ask for the same permissions, or add nodes"}
+		}
+		// The feed runs until its last replica leaves, and its work belongs to the tenant.
+		task := new(work.Task)
+		task.Init(stream.service.scheduler, work.Caller{Owner: work.Tenant(stream.tenant)})
+		ctx, stop := context.WithCancel(work.With(context.Background(), task))
 		f = &replicaFeed{
 			service: stream.service, key: key, types: stream.types, stop: stop,
 			until: stream.service.node.Store().Revision(), changed: make(chan struct{}),
 		}
 		reg.feeds[key] = f
+		reg.divideMemory(stream.tenant)
 		go func() {
 			err := f.run(ctx)
 			reg.mu.Lock()
@@ -121,6 +140,25 @@ func (reg *replicas) subscribe(stream *ReplicaStream) {
 	}
 	f.replicas++
 	stream.feed = f
+	return nil
+}
+
+// feedsOf returns the feeds of a tenant. The caller holds reg.mu.
+func (reg *replicas) feedsOf(tenant string) (feeds []*replicaFeed) {
+	for key, f := range reg.feeds {
+		if key.tenant == tenant {
+			feeds = append(feeds, f)
+		}
+	}
+	return feeds
+}
+
+// divideMemory sets maxBytes in the feeds of a tenant. The caller holds reg.mu.
+func (reg *replicas) divideMemory(tenant string) {
+	feeds := reg.feedsOf(tenant)
+	for _, f := range feeds {
+		f.maxBytes.Store(int64(maxFeedBytes * fullFeeds / max(len(feeds), fullFeeds)))
+	}
 }
 
 // leave disconnects stream from its feed, and stops the feed if that was its last replica. The caller
@@ -137,6 +175,7 @@ func (reg *replicas) leave(stream *ReplicaStream) {
 		if reg.feeds[f.key] == f {
 			delete(reg.feeds, f.key)
 		}
+		reg.divideMemory(f.key.tenant)
 	}
 }
 
@@ -167,7 +206,7 @@ func (f *replicaFeed) run(ctx context.Context) error {
 		// Read the new revisions.
 		now := time.Now()
 		data := node.Store()
-		changes, err := f.read(data, read, data.Revision())
+		changes, err := f.read(ctx, data, read, data.Revision())
 		if err != nil {
 			return err
 		}
@@ -209,7 +248,7 @@ func (f *replicaFeed) publish(changes *ReplicaChanges, err error) {
 		f.changes = append(f.changes, changes)
 		f.until = changes.until
 		f.size += changes.size
-		for len(f.changes) > maxFeed || f.size > maxFeedBytes && len(f.changes) > 1 {
+		for len(f.changes) > maxFeed || f.size > int(f.maxBytes.Load()) && len(f.changes) > 1 {
 			f.size -= f.changes[0].size
 			f.changes[0] = nil
 			f.changes = f.changes[1:]
@@ -221,7 +260,7 @@ func (f *replicaFeed) publish(changes *ReplicaChanges, err error) {
 
 // next returns the changes that follow revision after. If there are none yet, it returns a channel
 // that is closed when there may be some.
-func (f *replicaFeed) next(after uint64) (changes *ReplicaChanges, changed <-chan struct{}, err error) {
+func (f *replicaFeed) next(ctx context.Context, after uint64) (changes *ReplicaChanges, changed <-chan struct{}, err error) {
 	f.mu.Lock()
 	until, changed, err := f.until, f.changed, f.err
 	i := slices.IndexFunc(f.changes, func(c *ReplicaChanges) bool { return c.after == after })
@@ -236,7 +275,7 @@ func (f *replicaFeed) next(after uint64) (changes *ReplicaChanges, changed <-cha
 	}
 
 	// The replica is behind the feed's messages, so read its changes from the store and cache them.
-	changes, err = f.read(f.service.node.Store(), after, until)
+	changes, err = f.read(ctx, f.service.node.Store(), after, until)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -245,7 +284,7 @@ func (f *replicaFeed) next(after uint64) (changes *ReplicaChanges, changed <-cha
 	// emptyMessageBytes estimates the memory of a message without changes.
 	const emptyMessageBytes = 1000
 	f.olderSize += changes.size + emptyMessageBytes
-	if f.older == nil || f.olderSize > maxFeedBytes {
+	if f.older == nil || f.olderSize > int(f.maxBytes.Load()) {
 		f.older, f.olderSize = map[uint64]*ReplicaChanges{}, changes.size
 	}
 	f.older[after] = changes
@@ -253,14 +292,23 @@ func (f *replicaFeed) next(after uint64) (changes *ReplicaChanges, changed <-cha
 }
 
 // read reads and encodes the changes in (after, until]. If there are many, it stops before until.
-func (f *replicaFeed) read(data *store.Store, after, until uint64) (*ReplicaChanges, error) {
+func (f *replicaFeed) read(ctx context.Context, data *store.Store, after, until uint64) (changes *ReplicaChanges, err error) {
+	err = f.service.readChanges(ctx, f.key.tenant, func() (err error) {
+		changes, err = f.changesBetween(data, after, until)
+		return err
+	})
+	return changes, err
+}
+
+// changesBetween does the work of read.
+func (f *replicaFeed) changesBetween(data *store.Store, after, until uint64) (*ReplicaChanges, error) {
 	revisions, next, err := data.Changes(f.key.tenant, f.key.incarnation, after, until, maxWatched)
 	if err != nil {
 		return nil, f.service.watchError(err)
 	}
 	changes := &ReplicaChanges{after: after}
 	for _, r := range revisions {
-		if changes.size >= maxFeedBytes {
+		if changes.size >= int(f.maxBytes.Load()) {
 			next = r.Revision - 1
 			break
 		}
@@ -289,7 +337,7 @@ func (f *replicaFeed) entry(data *store.Store, r store.Revision) ([]byte, error)
 	e := store.Entry{Commands: []store.Command{{Kind: store.KindWrite, Tenant: f.key.tenant}}}
 	last := &e.Commands[0]
 	for _, change := range r.Tuples {
-		if f.types != nil && !slices.Contains(f.types, change.Tuple.Object.Type) {
+		if !includesType(f.types, change.Tuple.Object.Type) {
 			continue
 		}
 		if faulty.ReplicaLoses && rand.Uint32()%10_000 == 0 {

@@ -406,7 +406,9 @@ func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error
 		part.Counted = rs.snapshot.isCounted
 		part.Tuples = rs.snapshot.tuples
 		rs.endSnapshot()
-		rs.service.replicas.subscribe(rs)
+		if err := rs.service.replicas.subscribe(rs); err != nil {
+			return ReplicaPart{}, err
+		}
 	}
 	return part, nil
 }

@@ -104,8 +104,10 @@ type core struct {
 
 	// newest is the view that Reader.Refresh has prepared, if any. Its Time is not set.
 	newest atomic.Pointer[Evaluator]
-	// watchSlots is a semaphore that limits the watches that read changes at the same time.
-	watchSlots chan struct{}
+	// changeReads limits the watches and replica feeds that read changes at the same time. See readChanges.
+	changeReads *work.Semaphore
+	// largeWatches and auditReads enforce maxLargeWatches and maxAuditReads.
+	largeWatches, auditReads *work.Semaphore
 
 	// reservedMu guards reserved, which maps names to the reserved tenants that are open.
 	reservedMu sync.RWMutex
@@ -119,16 +121,18 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 	opts.SchemaCache = cmp.Or(opts.SchemaCache, DefaultSchemaCache)
 	opts.MaxSchemaMemory = cmp.Or(opts.MaxSchemaMemory, DefaultMaxSchemaMemory)
 	s := &Service{core: &core{
-		node:       node,
-		checker:    checker,
-		opts:       opts,
-		checks:     new(checkCounts),
-		scheduler:  work.NewScheduler(runtime.GOMAXPROCS(0)),
-		graphs:     graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
-		drafts:     newSchemaBudget(opts.MaxSchemaMemory),
-		compiling:  newSchemaBudget(opts.MaxSchemaMemory),
-		watchSlots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
-		replicas:   replicas{slotFreed: make(chan struct{}), open: map[*ReplicaStream]struct{}{}, feeds: map[snapshotKey]*replicaFeed{}},
+		node:         node,
+		checker:      checker,
+		opts:         opts,
+		checks:       new(checkCounts),
+		scheduler:    work.NewScheduler(runtime.GOMAXPROCS(0)),
+		graphs:       graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
+		drafts:       newSchemaBudget(opts.MaxSchemaMemory),
+		compiling:    newSchemaBudget(opts.MaxSchemaMemory),
+		changeReads:  work.NewSemaphore(max(runtime.GOMAXPROCS(0)/2, 1)),
+		largeWatches: work.NewSemaphore(maxLargeWatches),
+		auditReads:   work.NewSemaphore(maxAuditReads),
+		replicas:     replicas{slotFreed: make(chan struct{}), open: map[*ReplicaStream]struct{}{}, feeds: map[snapshotKey]*replicaFeed{}},
 	}}
 	s.scheduler.Memory.Reclaim = s.pausedWalks.stopAllOf
 	if opts.QuestionMemory != nil {

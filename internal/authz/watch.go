@@ -56,15 +56,29 @@ type Watch struct {
 	// deliveredRevision is set to readRevision.
 	ready        []store.Revision
 	readRevision uint64
+	// releasePlace is set while the watch holds a place in Service.largeWatches.
+	releasePlace func()
+	// needsPlace says that the next changes are known to be large.
+	needsPlace bool
 
 	// signal announces the tenant's first change after signalFrom. It is nil until wait requests it.
 	signal     *store.Signal
 	signalFrom uint64
 }
 
-// maxWatched is the maximum number of changes that a watch buffers, unless one
-// revision has more.
-const maxWatched = 4096
+const (
+	// maxWatched is the maximum number of changes that are read from the history at once, unless one revision
+	// has more.
+	maxWatched = 4096
+	// maxBuffered is the same for a watch, which keeps the changes until its client has received them.
+	maxBuffered = 256
+	// maxLargeWatches limits the watches of one tenant that hold more than largeWatchBytes of changes. Each has
+	// its own copy, so one large write would otherwise take memory for every watch.
+	maxLargeWatches = 16
+	largeWatchBytes = 128 << 10
+	// changeBytes is the memory of a TupleChange in addition to the size of its tuple.
+	changeBytes = 128
+)
 
 // watchStep is the number of revisions that are read between two checks of the context. Tests lower it.
 var watchStep = uint64(4096)
@@ -94,6 +108,7 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 		// The token has just been validated.
 		p, _ := consistencytoken.Parse(r.From)
 		w.incarnation = p.Tenant
+		s.serve(ctx, name)
 	}
 	_, w.clusterIncarnation = s.clusterIncarnation()
 	w.readRevision = w.deliveredRevision
@@ -116,7 +131,8 @@ func (w *Watch) Token() string { return w.service.tokenAt(w.incarnation, w.deliv
 
 // Next returns the next revision that has requested changes. If none arrives within timeout, it returns
 // a revision without changes. It fails with the reason STALE if the node's data is no longer fresh,
-// because the node may then be missing changes.
+// because the node may then be missing changes. The result counts as memory of the tenant until the next
+// call, or until ctx ends.
 func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevision, error) {
 	if err := w.service.checkFresh(); err != nil {
 		return WatchedRevision{}, err
@@ -129,12 +145,12 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 			r := w.ready[0]
 			w.ready = w.ready[1:]
 			w.deliveredRevision = r.Revision
-			if r := w.requested(r); r.Schema || len(r.Tuples) > 0 {
-				r.Token = w.Token()
-				return r, nil
+			if r.Schema || len(r.Tuples) > 0 {
+				return WatchedRevision{Token: w.Token(), Tuples: r.Tuples, Schema: r.Schema, Metadata: string(r.Metadata)}, nil
 			}
 		}
 		w.deliveredRevision = w.readRevision
+		w.clearBuffer()
 
 		// Wait for more. The first round runs even if the timeout has passed, so that a call with a
 		// short timeout still makes progress.
@@ -151,7 +167,7 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 			}
 			return WatchedRevision{Token: w.Token()}, nil
 		}
-		if err := w.read(ctx); err != nil {
+		if err := w.fillBuffer(ctx, waitCtx); err != nil {
 			return WatchedRevision{}, err
 		}
 	}
@@ -179,12 +195,6 @@ func (w *Watch) wait(ctx context.Context) bool {
 	return isDone
 }
 
-// requested returns the changes of r that the watch has asked for.
-func (w *Watch) requested(r store.Revision) WatchedRevision {
-	tuples := slices.DeleteFunc(r.Tuples, func(c TupleChange) bool { return !w.selects(c.Tuple) })
-	return WatchedRevision{Schema: r.Schema, Metadata: string(r.Metadata), Tuples: tuples}
-}
-
 // selects reports whether t passes the watch's types, its filter and one of its anyOf filters.
 func (w *Watch) selects(t tuple.Tuple) bool {
 	if len(w.types) > 0 && !slices.Contains(w.types, t.Object.Type) || !w.filter.Matches(t) {
@@ -193,25 +203,99 @@ func (w *Watch) selects(t tuple.Tuple) bool {
 	return len(w.anyOf) == 0 || slices.ContainsFunc(w.anyOf, func(f tuple.Filter) bool { return f.Matches(t) })
 }
 
-// read reads newly applied revisions into w.ready. Only a few watches read at a time. Otherwise a write
-// could wake thousands of them at once, and checks would have to wait for all of them.
-func (w *Watch) read(ctx context.Context) error {
-	s := w.service
-	ctx, t := work.Fork(ctx)
-	t.Begin(ctx)
-	defer t.End()
-	s.watchSlots <- struct{}{}
-	defer func() { <-s.watchSlots }()
-	if _, current := s.clusterIncarnation(); current != w.clusterIncarnation {
-		return &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "read again and watch from the token of that response"}
+// fillBuffer reads newly applied revisions into w.ready. If they are large, it first waits for a place, and
+// reads nothing if waitCtx ends before it has one.
+func (w *Watch) fillBuffer(ctx, waitCtx context.Context) error {
+	places, owner := w.service.largeWatches, work.Tenant(w.tenant)
+	if !w.needsPlace {
+		size, err := w.read(ctx)
+		if err != nil || size <= largeWatchBytes {
+			return err
+		}
+		if release, isAcquired := places.TryAcquire(owner); isAcquired {
+			w.holdPlace(ctx, release)
+			return nil
+		}
+		// The watch must wait without the changes, and read them again.
+		w.ready, w.readRevision = nil, w.deliveredRevision
+		w.needsPlace = true
 	}
-	upTo := min(s.node.Store().Revision(), w.deliveredRevision+watchStep)
-	ready, next, err := s.node.Store().Changes(w.tenant, w.incarnation, w.deliveredRevision, upTo, maxWatched)
+	release, err := places.Acquire(waitCtx, owner)
 	if err != nil {
-		return s.watchError(err)
+		// Next notices that its time is over.
+		return nil
 	}
-	w.ready, w.readRevision = ready, next
-	return nil
+	w.holdPlace(ctx, release)
+	w.needsPlace = false
+	_, err = w.read(ctx)
+	return err
+}
+
+// holdPlace keeps a place in Service.largeWatches until clearBuffer is called or ctx ends.
+func (w *Watch) holdPlace(ctx context.Context, release func()) {
+	stop := context.AfterFunc(ctx, release)
+	w.releasePlace = func() {
+		if stop() {
+			release()
+		}
+	}
+}
+
+// clearBuffer frees the memory of the revisions that have been delivered.
+func (w *Watch) clearBuffer() {
+	w.ready = nil
+	if w.releasePlace != nil {
+		w.releasePlace()
+		w.releasePlace = nil
+	}
+}
+
+// read reads the requested changes of newly applied revisions into w.ready, and returns their memory in bytes.
+func (w *Watch) read(ctx context.Context) (size int, err error) {
+	s := w.service
+	err = s.readChanges(ctx, w.tenant, func() error {
+		if _, current := s.clusterIncarnation(); current != w.clusterIncarnation {
+			return &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored",
+				Fix: "read again and watch from the token of that response"}
+		}
+		upTo := min(s.node.Store().Revision(), w.deliveredRevision+watchStep)
+		ready, next, err := s.node.Store().Changes(w.tenant, w.incarnation, w.deliveredRevision, upTo, maxBuffered)
+		if err != nil {
+			return s.watchError(err)
+		}
+		for i := range ready {
+			ready[i].Tuples = w.requested(ready[i].Tuples)
+			for _, c := range ready[i].Tuples {
+				size += changeBytes + c.Tuple.Size()
+			}
+		}
+		w.ready, w.readRevision = ready, next
+		return nil
+	})
+	return size, err
+}
+
+// requested returns the changes that the watch has asked for. The result keeps no others in memory.
+func (w *Watch) requested(changes []TupleChange) []TupleChange {
+	selected := slices.DeleteFunc(changes, func(c TupleChange) bool { return !w.selects(c.Tuple) })
+	if len(selected) < len(changes) {
+		return append([]TupleChange(nil), selected...)
+	}
+	return selected
+}
+
+// readChanges calls read, which reads changes of a tenant for a watch or for replicas, and charges its time to the
+// owner of ctx. Only a few calls for one tenant run at a time. Otherwise a write could wake thousands of streams at
+// once, and checks would have to wait for all of them.
+func (s *Service) readChanges(ctx context.Context, tenant string, read func() error) error {
+	release, err := s.changeReads.Acquire(ctx, work.Tenant(tenant))
+	if err != nil {
+		return contextError(err)
+	}
+	defer release()
+	_, step := work.BeginStep(ctx)
+	defer step.End()
+	return read()
 }
 
 // watchError converts an error of the store like viewError, but words an expired token for a watch.

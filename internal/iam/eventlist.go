@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
@@ -94,28 +93,16 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 	for limit := cmp.Or(int(q.Page.Size), DefaultPage); ; limit /= 2 {
 		r.size = 0
 		r.err = nil
-		page, err := s.readTrail(ctx, audit.Query{
+		page, err := s.tenant.Audit(ctx, audit.Query{
 			Since: q.Since, Until: q.Until, From: q.Page.Token, NewestFirst: q.NewestFirst, Match: r.selects, Limit: limit,
 		})
-		if err := cmp.Or(r.err, err); err != nil {
+		if err := cmp.Or(r.err, atField("page_token", err)); err != nil {
 			return nil, err
 		}
 		if r.size <= maxEventPage || limit == 1 {
 			return r.page(page)
 		}
 	}
-}
-
-// readTrail reads a page of the audit trail. Only one call reads at a time, because a page can
-// take seconds of CPU time even if the caller may see none of its events.
-func (s *Service) readTrail(ctx context.Context, q audit.Query) (*audit.Page, error) {
-	busy := &Error{Reason: apierr.AuditBusy, Message: "this node is busy reading the audit trail for other callers", Fix: "try again later"}
-	if err := acquire(ctx, s.trailSlot, busy); err != nil {
-		return nil, err
-	}
-	defer func() { <-s.trailSlot }()
-	page, err := s.tenant.Audit(ctx, q)
-	return page, atField("page_token", err)
 }
 
 // checkEventTime refuses times that the audit trail cannot encode. Zero is valid.

@@ -1,7 +1,6 @@
 package iam
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -345,16 +344,4 @@ func TestEvents_RefusesTimesOutOfRange(t *testing.T) {
 			s.refuses("INVALID_FIELD", err)
 		}
 	}
-}
-
-func TestEvents_OneCallReadsAtATime(t *testing.T) {
-	s := newTestIAM(t)
-	s.trailSlot <- struct{}{}
-	ctx, cancel := context.WithDeadline(t.Context(), time.Unix(0, 0))
-	defer cancel()
-	_, err := s.readTrail(ctx, audit.Query{})
-	s.refuses("AUDIT_BUSY", err)
-	<-s.trailSlot
-	s.events(s.owner, Resource{})
-	s.events(s.owner, Resource{})
 }

@@ -127,17 +127,28 @@ func acquire(ctx context.Context, semaphore chan struct{}, busy *Error) error {
 	case semaphore <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		if errors.Is(ctx.Err(), context.Canceled) {
-			return &Error{Reason: apierr.Canceled, Message: "the call was canceled", Err: ctx.Err()}
-		}
-		return busy
+		return waitError(ctx, busy)
 	}
+}
+
+// waitError returns the error for a wait that ctx has ended. It is busy unless the call was canceled.
+func waitError(ctx context.Context, busy *Error) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return &Error{Reason: apierr.Canceled, Message: "the call was canceled", Err: ctx.Err()}
+	}
+	return busy
 }
 
 // generateKey generates an RSA key pair. Concurrent calls run one after another.
 func (s *Service) generateKey(ctx context.Context, bits int) (private, public string, err error) {
 	busy := &Error{Reason: apierr.KeyMakerBusy, Message: "this node is busy creating other keys",
 		Fix: "try again, or create the key yourself and send the public key"}
+	// Each organization has only one call in the shared queue, so that its backlog does not delay others.
+	release, err := s.keyGenOwners.Acquire(ctx, work.Of(ctx).Owner())
+	if err != nil {
+		return "", "", waitError(ctx, busy)
+	}
+	defer release()
 	if err := acquire(ctx, s.keyGenSlot, busy); err != nil {
 		return "", "", err
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 func TestCreateKey_ShowsThePrivateHalfOnce(t *testing.T) {
@@ -57,6 +58,17 @@ func TestCreateKey_FailsIfItCannotStartInTime(t *testing.T) {
 	if e := s.refusal("KEY_MAKER_BUSY", err); e.Code() != apierr.CodeResourceExhausted {
 		t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeResourceExhausted)
 	}
+}
+
+// A call waits for the other calls of its organization outside the queue that all organizations share.
+func TestCreateKey_WaitsForItsOwnOrganizationFirst(t *testing.T) {
+	s := newTestIAM(t)
+	release, _ := s.keyGenOwners.TryAcquire(work.Owner{})
+	defer release()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	defer cancel()
+	_, _, err := s.generateKey(ctx, 2048)
+	s.refuses("KEY_MAKER_BUSY", err)
 }
 
 // Managing authorized keys requires the role authorizedKeyAdmin or keyAdmin on the service

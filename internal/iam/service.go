@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/oidc"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // Tenant is the reserved tenant that stores all IAM data. Only this package writes
@@ -81,8 +82,8 @@ type Service struct {
 	// keyGenSlot is a semaphore that lets one call at a time generate an RSA key, which takes
 	// seconds of CPU time.
 	keyGenSlot chan struct{}
-	// trailSlot is a semaphore that lets one call at a time read the audit trail.
-	trailSlot chan struct{}
+	// keyGenOwners lets one call of each organization wait for keyGenSlot.
+	keyGenOwners *work.Semaphore
 }
 
 // maxCachedTokens is the number of verified tokens in the cache.
@@ -97,10 +98,10 @@ func New(c Config) *Service {
 		c.Issuers = oidc.New(oidc.Config{})
 	}
 	s := &Service{
-		config:     c,
-		tokens:     credential.NewTokens(maxCachedTokens),
-		keyGenSlot: make(chan struct{}, 1),
-		trailSlot:  make(chan struct{}, 1),
+		config:       c,
+		tokens:       credential.NewTokens(maxCachedTokens),
+		keyGenSlot:   make(chan struct{}, 1),
+		keyGenOwners: work.NewSemaphore(1),
 	}
 	s.operations.init(maxOperationBytes)
 	s.revocations = revocationLimit{subjectLimit: maxSubjectRevocations, counts: map[Subject]int{}}

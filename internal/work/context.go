@@ -34,3 +34,14 @@ func Fork(ctx context.Context) (context.Context, *Task) {
 //
 //	defer work.Suspend(ctx).Resume(ctx)
 func Suspend(ctx context.Context) *Task { return Of(ctx).Suspend() }
+
+// BeginStep begins a task for one step of a long stream, and returns it with a context that has it. The caller
+// must call End. If the task of ctx is active, or ctx has none, BeginStep returns ctx and nil.
+func BeginStep(ctx context.Context) (context.Context, *Task) {
+	if Of(ctx).IsActive() {
+		return ctx, nil
+	}
+	ctx, t := Fork(ctx)
+	t.Begin(ctx)
+	return ctx, t
+}

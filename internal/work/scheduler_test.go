@@ -319,3 +319,33 @@ func TestScheduler_ForgetsIdleOwners(t *testing.T) {
 		}
 	})
 }
+
+func TestSemaphore_OwnersWaitOnlyForThemselvesAndAreNotCharged(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
+		places := NewSemaphore(1)
+		release, _ := places.TryAcquire(Tenant("shop"))
+		releaseOther, isAcquired := places.TryAcquire(Tenant("bank"))
+		if !isAcquired {
+			t.Fatal("another owner got no place")
+		}
+		releaseOther()
+		task := s.begin(t.Context(), of("shop"))
+		defer task.End()
+		ctx := With(t.Context(), task)
+		impatient, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if _, err := places.Acquire(impatient, Tenant("shop")); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want the deadline to pass", err)
+		}
+		time.AfterFunc(time.Second, release)
+		releaseAgain, err := places.Acquire(ctx, Tenant("shop"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		releaseAgain()
+		task.End()
+		if got := s.Load().Charged; got != 0 || len(places.owners) != 0 {
+			t.Errorf("got %v charged and %d owners left, want none", got, len(places.owners))
+		}
+	})
+}

@@ -48,9 +48,8 @@ const (
 // graph.Scheduler.
 type Task struct {
 	scheduler *Scheduler
-	caller    Caller
-	// firstOwner is the owner with which the task begins.
-	firstOwner Owner
+	// caller has the owner with which the task begins.
+	caller Caller
 
 	// mu guards the fields below. It stays locked while the task waits for the scheduler, which then
 	// reads the fields and sets slot, turnOf, turnRound and refusal under its own lock.
@@ -92,14 +91,13 @@ func (t *Task) Init(s *Scheduler, c Caller) {
 	t.scheduler = s
 	t.caller = c
 	t.owner = c.Owner
-	t.firstOwner = c.Owner
 }
 
 // InitFrom prepares an unused task to work for the current owner of parent, which need not be active.
 func (t *Task) InitFrom(parent *Task) {
-	t.Init(parent.scheduler, parent.caller)
-	t.owner = parent.Owner()
-	t.firstOwner = t.owner
+	c := parent.caller
+	c.Owner = parent.Owner()
+	t.Init(parent.scheduler, c)
 }
 
 // Begin starts the task. If its owner needs turns, Begin first waits for one, or for the end of ctx. The
@@ -111,7 +109,7 @@ func (t *Task) Begin(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.progress = progress{}
-	t.owner = t.firstOwner
+	t.owner = t.caller.Owner
 	t.run(ctx, t.scheduler.now())
 }
 

@@ -85,10 +85,10 @@ func (c *call) encode(response any) (*outgoing, error) {
 	return o, nil
 }
 
-// marshal encodes a response into exactly one buffer. A watch has no active task, and its responses can be
-// much larger than its request, so marshal charges their encoding itself.
+// marshal encodes a response into exactly one buffer. A stream of changes or audit records has no active task, and
+// its responses can be much larger than its request, so marshal charges their encoding itself.
 func (c *call) marshal(response any) (mem.BufferSlice, error) {
-	if c.method.Kind == KindLongStream && c.method.Scopes&authz.ScopeWatch != 0 {
+	if c.method.Kind == KindLongStream && c.method.Scopes&(authz.ScopeWatch|authz.ScopeAudit) != 0 {
 		defer c.beginWork().End()
 	}
 	return codec.Codec{}.Marshal(response)

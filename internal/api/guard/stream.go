@@ -86,7 +86,12 @@ func (s *serverStream) SendMsg(m any) error {
 		return err
 	}
 	c.sends.Add(1)
-	err = c.task.Send(c, func() error { return s.ServerStream.SendMsg(response) })
+	if c.method.Kind == KindLongStream {
+		// The task of a long stream is never active, so there is nothing to suspend.
+		err = s.ServerStream.SendMsg(response)
+	} else {
+		err = c.task.Send(c, func() error { return s.ServerStream.SendMsg(response) })
+	}
 	c.sends.Add(1)
 	if n := s.answered.Load(); n < s.received.Load() {
 		s.answered.Store(n + 1)

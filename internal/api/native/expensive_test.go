@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	reflectionv1 "google.golang.org/grpc/reflection/grpc_reflection_v1"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -114,6 +115,26 @@ func TestStreamCheck_AnswersBehindExpensiveQuestions(t *testing.T) {
 	}
 	if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
 		t.Errorf("at the end: got %v, want EOF", err)
+	}
+}
+
+func TestReflection_IsCharged(t *testing.T) {
+	scheduler := work.NewScheduler(2)
+	f, _ := serverWith(t, t.TempDir(), guard.Config{Scheduler: scheduler}, func(*Config) {}, authz.Options{})
+	stream, err := reflectionv1.NewServerReflectionClient(f.conn).ServerReflectionInfo(deadline(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := scheduler.Load().Charged
+	symbol := &reflectionv1.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: "pemba.v1.TupleService"}
+	if err := stream.Send(&reflectionv1.ServerReflectionRequest{MessageRequest: symbol}); err != nil {
+		t.Fatal(err)
+	}
+	if reply, err := stream.Recv(); err != nil || reply.GetFileDescriptorResponse() == nil {
+		t.Fatalf("got %v, %v, want descriptors", reply, err)
+	}
+	if scheduler.Load().Charged == before {
+		t.Error("got no charge for encoding the descriptors, want one")
 	}
 }
 

@@ -119,8 +119,7 @@ func receiveBatches(ctx context.Context, stream importStream, run *authz.Import)
 
 // batchOf translates a batch. The stream has no active task, so batchOf begins one.
 func batchOf(ctx context.Context, r *pembav1.ImportRequest) ([]tuple.Tuple, error) {
-	ctx, task := work.Fork(ctx)
-	task.Begin(ctx)
+	ctx, task := work.BeginStep(ctx)
 	defer task.End()
 	switch n := len(r.GetBatch().GetTuples()); {
 	case r.GetBatch() == nil:

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/reflection"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
@@ -34,12 +33,4 @@ func Register(server *guard.Server, c Config) {
 	server.Transcode(transcoding())
 	server.Handle(descriptionHandler)
 	reflection.Register(reflectionRegistrar{server})
-}
-
-// A reflectionRegistrar adapts a guard.Server to reflection.Register, so that the reflection
-// services are registered with reflectionRules.
-type reflectionRegistrar struct{ *guard.Server }
-
-func (r reflectionRegistrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
-	r.Register(guard.Service{Desc: desc, Impl: impl, Rules: reflectionRules, Bare: true, MaxRequestBytes: maxBareRequest})
 }

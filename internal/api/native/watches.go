@@ -1,10 +1,13 @@
 package native
 
 import (
+	"context"
+
 	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -63,10 +66,7 @@ func sendChanges(stream grpc.ServerStreamingServer[pembav1.WatchResponse], r aut
 	for first := true; first || len(r.Tuples) > 0; first = false {
 		part := r.Tuples[:batchLen(r.Tuples, watchBatch, func(c authz.TupleChange) int { return c.Tuple.Size() })]
 		r.Tuples = r.Tuples[len(part):]
-		reply := &pembav1.WatchResponse{SchemaChanged: r.Schema && first}
-		for _, c := range part {
-			reply.Changes = append(reply.Changes, protoChange(c))
-		}
+		reply := &pembav1.WatchResponse{SchemaChanged: r.Schema && first, Changes: protoChanges(stream.Context(), part)}
 		if len(r.Tuples) == 0 {
 			reply.Token, reply.MetadataJson = r.Token, r.Metadata
 		}
@@ -75,6 +75,16 @@ func sendChanges(stream grpc.ServerStreamingServer[pembav1.WatchResponse], r aut
 		}
 	}
 	return nil
+}
+
+// protoChanges translates the changes of one message, and charges the stream's owner for that.
+func protoChanges(ctx context.Context, changes []authz.TupleChange) (out []*pembav1.TupleChange) {
+	_, step := work.BeginStep(ctx)
+	defer step.End()
+	for _, c := range changes {
+		out = append(out, protoChange(c))
+	}
+	return out
 }
 
 func protoChange(c authz.TupleChange) *pembav1.TupleChange {

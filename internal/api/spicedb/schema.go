@@ -65,6 +65,9 @@ func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaReq
 	reply := &v1.ReflectSchemaResponse{ReadAt: &v1.ZedToken{Token: evaluator.Token}}
 	bytes := 0
 	for _, d := range evaluator.Schema().Definitions {
+		if err := authz.Yield(ctx); err != nil {
+			return nil, err
+		}
 		if selected := filters.ofDefinition(d.Name); len(filters) == 0 || len(selected) > 0 {
 			definition := reflectDefinition(d, selected)
 			reply.Definitions = append(reply.Definitions, definition)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -95,18 +96,8 @@ func (s *watchServer) requestOf(ctx context.Context, r *v1.WatchRequest) (reques
 // that a client that resumes from one of them misses nothing.
 func sendRevision(stream grpc.ServerStreamingServer[v1.WatchResponse], r authz.WatchedRevision, previousToken string) error {
 	for changes := r.Tuples; len(changes) > 0 || r.Schema; {
-		reply := &v1.WatchResponse{ChangesThrough: &v1.ZedToken{Token: previousToken}, OptionalTransactionMetadata: protoStruct(r.Metadata)}
-		if r.Metadata != "" {
-			reply.FullRevisionMetadata = []*structpb.Struct{reply.OptionalTransactionMetadata}
-		}
-		for bytes := 0; len(changes) > 0 && bytes < watchBytes; changes = changes[1:] {
-			update := &v1.RelationshipUpdate{Operation: v1.RelationshipUpdate_OPERATION_TOUCH, Relationship: protoTuple(changes[0].Tuple)}
-			if changes[0].Deleted {
-				update.Operation = v1.RelationshipUpdate_OPERATION_DELETE
-			}
-			reply.Updates = append(reply.Updates, update)
-			bytes += update.SizeVT() + elementOverhead
-		}
+		reply := fillResponse(stream.Context(), changes, r.Metadata, previousToken)
+		changes = changes[len(reply.Updates):]
 		if len(changes) == 0 {
 			reply.ChangesThrough.Token = r.Token
 			reply.SchemaUpdated = r.Schema
@@ -118,6 +109,25 @@ func sendRevision(stream grpc.ServerStreamingServer[v1.WatchResponse], r authz.W
 		}
 	}
 	return nil
+}
+
+// fillResponse returns a message with as many of the changes as fit, and charges the stream's owner for translating them.
+func fillResponse(ctx context.Context, changes []authz.TupleChange, metadata, token string) *v1.WatchResponse {
+	_, step := work.BeginStep(ctx)
+	defer step.End()
+	reply := &v1.WatchResponse{ChangesThrough: &v1.ZedToken{Token: token}, OptionalTransactionMetadata: protoStruct(metadata)}
+	if metadata != "" {
+		reply.FullRevisionMetadata = []*structpb.Struct{reply.OptionalTransactionMetadata}
+	}
+	for bytes := 0; len(changes) > 0 && bytes < watchBytes; changes = changes[1:] {
+		update := &v1.RelationshipUpdate{Operation: v1.RelationshipUpdate_OPERATION_TOUCH, Relationship: protoTuple(changes[0].Tuple)}
+		if changes[0].Deleted {
+			update.Operation = v1.RelationshipUpdate_OPERATION_DELETE
+		}
+		reply.Updates = append(reply.Updates, update)
+		bytes += update.SizeVT() + elementOverhead
+	}
+	return reply
 }
 
 // watchBytes is the size at which a Watch message is full. It leaves room for one more update of the

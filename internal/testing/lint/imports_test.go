@@ -39,7 +39,7 @@ var plan = []row{
 	{"internal/api/guard", 6, []string{
 		"store", "internal/audit", "internal/authz", "proto", "schema", "internal/telemetry", "internal/system", "internal/work",
 	}},
-	{"internal/api/spicedb", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard"}},
+	{"internal/api/spicedb", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard", "internal/work"}},
 	{"internal/api/openfga", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard", "internal/system/pace"}},
 	// AuthZEN reports errors in the same way as OpenFGA.
 	{"internal/api/authzen", 7, []string{"internal/authz", "tuple", "internal/api/guard", "internal/api/openfga"}},
@@ -63,7 +63,7 @@ var plan = []row{
 	{"cluster/member", 3, []string{"store"}},
 	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/system", "internal/work"}},
 	{"internal/validationfile", 3, []string{"graph", "schema", "store", "tuple", "internal/system/pace"}},
-	{"internal/audit", 2, []string{"store", "tuple", "internal/system"}},
+	{"internal/audit", 2, []string{"store", "tuple", "internal/system", "internal/work"}},
 	{"internal/backup", 2, []string{"store", "internal/system"}},
 	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}},
