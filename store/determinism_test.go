@@ -36,7 +36,7 @@ func (l *mixedLog) entry() []Command {
 			c.Kind, c.Horizon = KindHorizon, l.s.Revision()-min(l.s.Revision(), r.Uint64N(25))
 		case n < 5:
 			c.Kind = KindTime
-			c.TimeChange = TimeChange{Kind: TimeJump + TimeChangeKind(r.IntN(5)), By: time.Duration(r.IntN(4)*r.IntN(30)) * time.Minute, Version: clock.Version}
+			c.TimeChange = TimeChange{Kind: TimeJump + TimeChangeKind(r.IntN(5)), By: time.Duration(r.IntN(4)*r.IntN(60)) * time.Minute, Version: clock.Version}
 		case n < 8:
 			c.Kind, c.Records = KindCreateTenant, []RecordUpdate{{Key: StoreRecord}}
 		case n < 9:
@@ -94,15 +94,19 @@ func TestApply_DoesNotDependOnCompactionsOrRestores(t *testing.T) {
 	if testing.Short() {
 		seeds = 1
 	}
+	seen := map[Code]int{}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			const maxRequests = 12
-			compacting := Options{CollectMin: 1, CollectPercent: 5, MaxRequests: maxRequests, copyStep: 300}
+			compacting := Options{CollectMin: 1, CollectPercent: 5, MaxRequests: maxRequests, copyStep: 150}
 			stores := []*Store{New(Options{CollectMin: 1 << 30, MaxRequests: maxRequests}), New(compacting), New(compacting)}
 			log := mixedLog{r: rand.New(rand.NewPCG(seed, 11)), s: stores[0]}
 			commands := []Command{{Kind: KindInit, ClusterID: "c", Tenant: "default", Time: int64(1000 * time.Hour), Records: []RecordUpdate{{Key: StoreRecord}}}}
 			for rev := uint64(1); rev <= 400; rev++ {
 				want := apply(t, stores[0], rev, commands...)
+				for _, out := range want {
+					seen[out.Code]++
+				}
 				for i, s := range stores[1:] {
 					if got := apply(t, s, rev, commands...); !slices.Equal(got, want) {
 						t.Fatalf("store %d, revision %d (-want +got): %s", i+1, rev, cmp.Diff(want, got))
@@ -121,5 +125,10 @@ func TestApply_DoesNotDependOnCompactionsOrRestores(t *testing.T) {
 				commands = log.entry()
 			}
 		})
+	}
+	for _, code := range []Code{OK, CodePrecondition, CodeHorizon, CodeRequestTooOld, CodeAlreadyExists} {
+		if seen[code] < 5 {
+			t.Errorf("got the outcomes %v, want %q at least 5 times to cover it", seen, code)
+		}
 	}
 }
