@@ -87,6 +87,14 @@ func (l *mixedLog) write(tenant string, now int64) Command {
 	return c
 }
 
+// initWithTimeline returns the commands that create a cluster whose tenant "default" is an OpenFGA store.
+func initWithTimeline(now int64) []Command {
+	return []Command{
+		{Kind: KindInit, ClusterID: "c", Tenant: "default", Time: now},
+		{Kind: KindWrite, Tenant: "default", Records: []RecordUpdate{{Key: StoreRecord}}},
+	}
+}
+
 // One store never compacts, one compacts in small steps between the entries, and one is often restored from
 // the snapshot of another. A difference in an outcome or in the hash would make a cluster isolate a sound node.
 func TestApply_DoesNotDependOnCompactionsOrRestores(t *testing.T) {
@@ -101,7 +109,7 @@ func TestApply_DoesNotDependOnCompactionsOrRestores(t *testing.T) {
 			compacting := Options{CollectMin: 1, CollectPercent: 5, MaxRequests: maxRequests, copyStep: 150}
 			stores := []*Store{New(Options{CollectMin: 1 << 30, MaxRequests: maxRequests}), New(compacting), New(compacting)}
 			log := mixedLog{r: rand.New(rand.NewPCG(seed, 11)), s: stores[0]}
-			commands := []Command{{Kind: KindInit, ClusterID: "c", Tenant: "default", Time: int64(1000 * time.Hour), Records: []RecordUpdate{{Key: StoreRecord}}}}
+			commands := initWithTimeline(int64(1000 * time.Hour))
 			for rev := uint64(1); rev <= 400; rev++ {
 				want := apply(t, stores[0], rev, commands...)
 				for _, out := range want {
@@ -131,4 +139,23 @@ func TestApply_DoesNotDependOnCompactionsOrRestores(t *testing.T) {
 			t.Errorf("got the outcomes %v, want %q at least 5 times to cover it", seen, code)
 		}
 	}
+}
+
+func TestApply_SetsTheTimeBackInAnUnfinishedCompaction(t *testing.T) {
+	stores := []*Store{New(Options{CollectMin: 1 << 30}), New(Options{CollectMin: 1, CollectPercent: 1, copyStep: 4})}
+	tuples := many(OpTouch, 10, func(i int) string { return fmt.Sprintf("doc:%d#viewer@user:ann", i) })
+	tuples.Time = int64(10 * time.Hour)
+	for _, s := range stores {
+		apply(t, s, 1, initWithTimeline(0)...)
+		apply(t, s, 2, tuples, write(t, OpDelete, "doc:9#viewer@user:ann"))
+		apply(t, s, 3, Command{Kind: KindHorizon, Horizon: 2})
+		apply(t, s, 4, Command{Kind: KindTime, TimeChange: TimeChange{Kind: TimeReset, By: 5 * time.Hour}})
+		for range 5 {
+			apply(t, s, s.Revision()+1, Command{Kind: KindHorizon})
+		}
+	}
+	if got := stores[1].Stats().Versions; got != 9 {
+		t.Fatalf("got %d versions, want 9 after the compaction", got)
+	}
+	compare(t, stores[0], stores[1], nil)
 }
