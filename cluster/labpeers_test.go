@@ -183,8 +183,7 @@ func (p *labPeer) Status(ctx context.Context) (NodeStatus, error) {
 
 func (p *labPeer) Mark(ctx context.Context, marker string) error {
 	if p.lab.delayNextMark.Swap(false) {
-		// The call times out, and the network delivers the request later.
-		time.AfterFunc(2*statusTimeout, func() { _ = p.Mark(context.Background(), marker) })
+		p.lab.lateMarker.Store(marker)
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
@@ -193,6 +192,13 @@ func (p *labPeer) Mark(ctx context.Context, marker string) error {
 }
 
 func (p *labPeer) Hash(ctx context.Context, request HashRequest) (HashReport, error) {
+	if p.lab.lateMarker.Load() == request.Marker {
+		// The connection recovers, and delivers the delayed request first.
+		<-time.After(statusTimeout)
+		if err := p.Mark(ctx, request.Marker); err != nil {
+			return HashReport{}, err
+		}
+	}
 	return call(ctx, p, func(ctx context.Context, s *Service) (HashReport, error) { return s.Hash(ctx, request) })
 }
 
