@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // maxErrors is the maximum number of errors that Validate reports.
@@ -64,6 +65,8 @@ func (es Errors) Unwrap() []error {
 // QuoteWord quotes w and shortens it to keep errors readable.
 func QuoteWord(w string) string {
 	const maxLen = 80
+	// The word may have megabytes, and be quoted for every item of a batch. So only its beginning is converted.
+	w = w[:min(len(w), (maxLen+1)*utf8.UTFMax)]
 	if r := []rune(w); len(r) > maxLen {
 		return strconv.QuoteToGraphic(string(r[:maxLen])) + "..."
 	}
