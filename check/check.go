@@ -44,8 +44,8 @@ type Options struct {
 	Eager bool
 }
 
-// Checker answers checks and caches the expensive answers. All its methods, including Close, are safe for
-// concurrent use.
+// Checker answers checks and caches the expensive answers. Its methods, including Close, are safe for
+// concurrent use unless they say otherwise.
 type Checker struct {
 	limits graph.Limits
 	// minWork is Options.MinWork with its default applied, or 0 if every answer is cached.
@@ -108,6 +108,21 @@ func (c *Checker) Close() {
 		}
 		c.cache.Close()
 	})
+}
+
+// Resize limits the cache to maxCost bytes. If that is less than before, it discards all entries. It does nothing
+// if the cache is disabled or closed. It must not run concurrently with itself or with Wait.
+func (c *Checker) Resize(maxCost int64) {
+	n := c.counters()
+	if c.cache == nil || !n.closeMu.TryRLock() {
+		return
+	}
+	defer n.closeMu.RUnlock()
+	isSmaller := maxCost < c.cache.MaxCost()
+	c.cache.UpdateMaxCost(maxCost)
+	if isSmaller {
+		c.cache.Clear()
+	}
 }
 
 // Wait blocks until the cache, which works in the background, has stored or rejected all answers so far.

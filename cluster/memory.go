@@ -31,6 +31,7 @@ const (
 	minHistoryMemory = 0.6  // the history retention has shrunk to minRetention
 	fullMemory       = 0.65 // new data is refused unless it revokes access
 	exhaustedMemory  = 0.7  // the reserve for revocations ends
+	overdrawnMemory  = 0.72 // owners above their share lose their own parts of the reserve
 
 	// maxMemory is the share of the limit that data and unfinished compactions may use together.
 	maxMemory = 0.85
@@ -91,6 +92,9 @@ func (n *Node) watchMemory() {
 		n.memory.fullest.Store(fullest)
 		// A follower reports its own use, so that the ledger is ready if this node becomes the leader.
 		n.memory.ledger.report(*cmp.Or(fullest, &local), local.Used, settled)
+		if fullest == nil {
+			n.memory.ledger.inherit()
+		}
 		select {
 		case <-tick.C:
 		case <-n.stop:

@@ -92,6 +92,14 @@ func (l *memoryLedger) report(voter voterMemory, local, settled int64) {
 	}
 }
 
+// inherit is called after report while this node does not lead. The node cannot see what the leader grants from
+// the reserve, so it assumes that of everything beyond nine tenths of the store.
+func (l *memoryLedger) inherit() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reserve = reserve{inherited: max(l.voter.Used-l.bytesOf(openPart*fullMemory), 0)}
+}
+
 // admit returns a *member.StoreFullError if there is no room for c. Otherwise it counts c as in flight,
 // and the caller must call settle when the command has its outcome.
 func (l *memoryLedger) admit(c *claim) error {
@@ -213,11 +221,17 @@ func (l *memoryLedger) hasReserveFor(c *claim, owner standing) bool {
 		return l.fits(c.bytes, exhaustedMemory)
 	}
 	half := l.bytesOf(exhaustedMemory-fullMemory) / 2
-	if l.reserve.total+c.bytes <= half && l.fits(c.bytes, exhaustedMemory) {
+	// An owner within its share keeps its part even if the store has grown far beyond the reserve, as the
+	// history of a large deletion can make it.
+	taken, ceiling := l.reserve.total, maxMemory
+	if float64(owner.bytes) > owner.share*float64(l.bytesOf(fullMemory)) {
+		// A new leader must not let a large owner take the same memory again.
+		taken += l.reserve.inherited
+		ceiling = overdrawnMemory
+	}
+	if taken+c.bytes <= half && l.fits(c.bytes, exhaustedMemory) {
 		return true
 	}
-	// An owner keeps its part even if the store has grown beyond the reserve, as the history of a large
-	// deletion can make it.
 	part := int64(owner.share * float64(half) / 2)
-	return l.reserve.takenBy(c.owner)+c.bytes <= part && l.fits(c.bytes, maxMemory)
+	return l.reserve.takenBy(c.owner)+c.bytes <= part && l.fits(c.bytes, ceiling)
 }

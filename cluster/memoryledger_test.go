@@ -132,6 +132,29 @@ func TestMemory_OneOwnerLeavesRoomForOthers(t *testing.T) {
 	}
 }
 
+func TestMemory_ANewLeaderRenewsOnlyAnOwnersPartOfTheReserve(t *testing.T) {
+	withSharedStore(t, func(s *sharedStore) {
+		s.create("ops", "hog")
+		s.create("ops", "bank")
+		changeLeaderAndBan := func() {
+			use := MemoryUse{Used: s.store.Size(), Limit: sharedLimit}
+			s.memory.ledger.report(voterMemory{MemoryUse: use}, use.Used, s.memory.ledger.settledBytes())
+			s.memory.ledger.inherit()
+			_ = s.fill(hog, true)
+		}
+		_ = s.fill(hog, false)
+		for range 4 {
+			changeLeaderAndBan()
+		}
+		s.wantRoom(bank, false)
+		for range 20 {
+			changeLeaderAndBan()
+		}
+		s.wantFilled("bans under many leaders", overdrawnMemory)
+		s.wantRoom(bank, true)
+	})
+}
+
 // Deleted tuples stay in the history, and deletions leave the outcomes of their request IDs.
 func TestMemory_DeletionsDoNotRenewTheReserve(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
@@ -186,11 +209,14 @@ func TestMemory_WritesInFlightCount(t *testing.T) {
 		s.create("ops", "hog")
 		s.create("ops", "bank")
 		var writers sync.WaitGroup
-		for range 24 {
-			c := s.command(hog, 1000, false)
-			writers.Go(func() { _ = s.try(c) })
+		for range 4 {
+			// An owner's share of the queue holds six of these commands.
+			for range 6 {
+				c := s.command(hog, 1000, false)
+				writers.Go(func() { _ = s.try(c) })
+			}
+			writers.Wait()
 		}
-		writers.Wait()
 		if got := float64(s.store.Size()) / sharedLimit; got > openPart*fullMemory || got < 0.3 {
 			t.Errorf("got %.3f of the memory in use, want 0.3 to %.3f", got, openPart*fullMemory)
 		}

@@ -43,14 +43,14 @@ func queueOwner(ctx context.Context, tenant string) work.Owner {
 }
 
 // add counts p and sets its rank. It returns a *member.QueueFullError if p exceeds its owner's share of
-// maxCommands or of maxQueuedBytes.
-func (s *queueShares) add(p *proposal, maxCommands int) error {
+// maxCommands or of maxBytes.
+func (s *queueShares) add(p *proposal, maxCommands, maxBytes int) error {
 	own := s.byOwner[p.owner]
 	if share := shareOf(maxCommands, s.total.commands-own.commands); own.commands >= share {
 		return &member.QueueFullError{Owner: p.owner.String(), Unit: "writes", Waiting: own.commands, Share: share, Max: maxCommands}
 	}
-	if share := shareOf(maxQueuedBytes, s.total.bytes-own.bytes); own.bytes+len(p.data) > share {
-		return &member.QueueFullError{Owner: p.owner.String(), Unit: "bytes of writes", Waiting: own.bytes, Share: share, Max: maxQueuedBytes}
+	if share := shareOf(maxBytes, s.total.bytes-own.bytes); own.bytes+len(p.data) > share {
+		return &member.QueueFullError{Owner: p.owner.String(), Unit: "bytes of writes", Waiting: own.bytes, Share: share, Max: maxBytes}
 	}
 	p.rank = max(s.rank, own.nextRank)
 	own.nextRank = p.rank + int64(p.cost()) + commandOverhead
@@ -63,6 +63,14 @@ func (s *queueShares) add(p *proposal, maxCommands int) error {
 	}
 	s.byOwner[p.owner] = own
 	return nil
+}
+
+// queueBytes returns the size of the queue of proposals on a node with the given memory limit, which may be 0 for none.
+func queueBytes(memoryLimit int64) int {
+	if memoryLimit == 0 {
+		return maxQueuedBytes
+	}
+	return int(min(max(memoryLimit/32, minQueuedBytes), maxQueuedBytes))
 }
 
 // shareOf returns three quarters, rounded up, of what the others leave of a limit.

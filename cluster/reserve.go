@@ -9,6 +9,8 @@ type reserve struct {
 	// total is how much the owners have grown by using the reserve, in bytes. Unlike the amounts in uses,
 	// it includes growth beyond the estimates.
 	total int64
+	// inherited is what owners may have taken under other leaders, in bytes.
+	inherited int64
 }
 
 // A reserveUse is what one owner has taken, and what it held before that, in bytes.

@@ -150,6 +150,8 @@ type Config struct {
 
 	// newGuard lets tests replace guard.New.
 	newGuard func(guard.Config) *guard.Server
+	// liveHeap lets tests replace gc.LiveHeap.
+	liveHeap func() int64
 }
 
 // A Playground is a page of the console on which people edit and test validation files.
@@ -194,6 +196,9 @@ func (c Config) withDefaults() Config {
 	c.Backup.Keep = cmp.Or(c.Backup.Keep, 7)
 	if c.newGuard == nil {
 		c.newGuard = guard.New
+	}
+	if c.liveHeap == nil {
+		c.liveHeap = gc.LiveHeap
 	}
 	if c.Log == nil {
 		c.Log = slog.Default()

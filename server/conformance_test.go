@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -46,6 +47,9 @@ type conformanceNode struct {
 
 	mu      sync.Mutex
 	refused map[string]int // guarded by mu; by "METHOD REASON"
+
+	// heap is what the node takes for the size of its live heap.
+	heap atomic.Int64
 }
 
 // shopKeys names several keys that are limited to the tenant "shop".
@@ -75,6 +79,7 @@ func openConformance(t *testing.T, setLimits func(*guard.Config)) *conformanceNo
 	n.Server = open(t, Config{
 		KeysFile: n.keys.file, IAM: IAMConfig{MasterKey: credential.NewMasterKey().Text()}, Playground: playground,
 		ShutdownTimeout: time.Hour,
+		liveHeap:        n.heap.Load,
 		newGuard: func(c guard.Config) *guard.Server {
 			record := c.Refused
 			c.Recheck, c.Refused = 20*time.Millisecond, func(r audit.Refusal) {

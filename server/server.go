@@ -338,11 +338,12 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	defer endRetries()
 	stopAfterFunc := context.AfterFunc(ctx, func() { time.AfterFunc(c.ShutdownTimeout/2, endRetries) })
 	defer stopAfterFunc()
+	heap := newHeapWatch(c)
 	service := authz.New(node, checker, authz.Options{
 		StartSpan:           m.spanStarter(node),
 		SchemaCache:         c.SchemaCacheSize,
 		MaxSchemaMemory:     max(minSchemaMemory, c.MemoryLimit/schemaMemoryDivisor),
-		QuestionMemory:      func() int64 { return questionMemory(c.MemoryLimit, node.DataSize()) },
+		QuestionMemory:      func() int64 { return min(questionMemory(c.MemoryLimit, node.DataSize()), heap.questionRoom.Load()) },
 		Limits:              graph.Limits{Depth: c.MaxDepth},
 		MaxStaleness:        c.MaxStaleness,
 		ReportAge:           guard.ReportAge,
@@ -429,6 +430,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		auditShortfalls: node.AuditShortfalls,
 	})
 	s.jobs.every(healthInterval, updateHealth(service, guardServer))
+	s.jobs.every(heapInterval, func() { heap.adjust(time.Now(), service, guardServer) })
 
 	// Scheduled backups use the node, so unlike s.jobs they must stop before the node closes.
 	scheduled := newJobs()

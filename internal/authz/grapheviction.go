@@ -129,6 +129,14 @@ func (g *graphs) resize(t *schemaText) {
 	}
 }
 
+// setMaxBytes changes the limit of the cache.
+func (g *graphs) setMaxBytes(maxBytes int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.maxBytes = maxBytes
+	g.trim(nil)
+}
+
 // forget evicts all schemas of a tenant whose data is gone.
 func (g *graphs) forget(tenant tenantID) {
 	g.mu.Lock()

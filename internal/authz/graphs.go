@@ -23,11 +23,11 @@ import (
 type graphs struct {
 	// inUse maps the recordID of a schema record to its *tenantSchema.
 	inUse sync.Map
-	// maxBytes limits size. The cache keeps two schemas even if they exceed it.
-	maxBytes int64
 
 	// mu guards the fields below, and writes to inUse.
 	mu sync.Mutex
+	// maxBytes limits size. The cache keeps two schemas even if they exceed it.
+	maxBytes int64
 	// order holds every *tenantSchema, with the next candidate for eviction first.
 	order list.List
 	texts map[textKey]*schemaText

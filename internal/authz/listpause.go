@@ -180,6 +180,16 @@ func (p *pausedWalks) stopAllOf(owner work.Owner) {
 	}
 }
 
+// stopAll stops all walks.
+func (p *pausedWalks) stopAll() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, w := range slices.Clone(p.all) {
+		p.removeLocked(w)
+		w.stop()
+	}
+}
+
 // excessLocked returns the next walk to evict, or nil if the walks are within the limits. It chooses
 // the oldest walk of the owner who uses the largest share of the exceeded limit.
 func (p *pausedWalks) excessLocked() *listWalk {

@@ -141,6 +141,17 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 	return s
 }
 
+// ResizeCaches limits the caches of decisions and of compiled schemas to the given bytes. It must not run
+// concurrently with itself.
+func (s *Service) ResizeCaches(decisions, schemas int64) {
+	s.checker.Resize(decisions)
+	s.graphs.setMaxBytes(schemas)
+}
+
+// DropPausedLists frees the lists that wait for their next page, and the old data that they keep. Their
+// cursors stay valid.
+func (s *Service) DropPausedLists() { s.pausedWalks.stopAll() }
+
 // clusterName caches the digest of the cluster's UUID.
 type clusterName struct {
 	id     string

@@ -24,9 +24,11 @@ type limiter struct {
 	eighths int64
 
 	// mu guards the fields below. The maps have no entries that are zero or empty.
-	mu     sync.Mutex
-	used   int64
-	usedBy map[callerID]int64
+	mu sync.Mutex
+	// current is the amount that is divided now. It is below max while the heap has little room.
+	current int64
+	used    int64
+	usedBy  map[callerID]int64
 	// usedByGroup has the total of each group's callers.
 	usedByGroup map[work.Owner]int64
 	// waiters has a queue for each caller, oldest first.
@@ -51,7 +53,7 @@ type waiter struct {
 }
 
 func newLimiter(r resource, pool string, limit int, eighths int64) *limiter {
-	return &limiter{resource: r, pool: pool, max: int64(max(limit, 1)), eighths: eighths,
+	return &limiter{resource: r, pool: pool, max: int64(max(limit, 1)), current: int64(max(limit, 1)), eighths: eighths,
 		usedBy: map[callerID]int64{}, usedByGroup: map[work.Owner]int64{}, waiters: map[callerID][]*waiter{}}
 }
 
@@ -74,10 +76,10 @@ func (l *limiter) weight(n int) int64 {
 func (l *limiter) shareLocked(id callerID, held int64) int64 {
 	if group := id.Value().group; group != (work.Owner{}) {
 		heldByGroup := l.usedByGroup[group]
-		groupShare := l.fraction(l.max - (l.used - heldByGroup))
+		groupShare := l.fraction(l.current - (l.used - heldByGroup))
 		return l.fraction(groupShare - (heldByGroup - held))
 	}
-	return l.fraction(l.max - (l.used - held))
+	return l.fraction(l.current - (l.used - held))
 }
 
 // fraction returns a caller's share of the amount that the others leave free. It is at least 1 if
@@ -143,6 +145,14 @@ func (l *limiter) release(id callerID, n int64) {
 	if len(l.waiters) > 0 {
 		l.grantLocked()
 	}
+}
+
+// resize sets the amount that is divided to n, but at most to the configured limit. Callers keep what they hold.
+func (l *limiter) resize(n int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.current = min(n, l.max)
+	l.grantLocked()
 }
 
 // grantLocked serves each caller's waiters in order, and stops at the first one that does not fit.
@@ -215,12 +225,15 @@ func (l *limiter) refusalLocked(id callerID) *authz.Error {
 	held := l.usedBy[id]
 	return &authz.Error{Reason: l.reason,
 		Message: fmt.Sprintf("the caller (%s) has %d %s, and its share is %d of this node's limit of %d for %s",
-			id.Value(), held, l.unit, l.shareLocked(id, held), l.max, l.pool),
-		Fix: "try again later, with fewer at a time; " + l.howToRaise(), Metadata: map[string]string{"limit": l.name, "pool": l.pool}}
+			id.Value(), held, l.unit, l.shareLocked(id, held), l.current, l.pool),
+		Fix: "try again later, with fewer at a time; " + l.howToRaiseLocked(), Metadata: map[string]string{"limit": l.name, "pool": l.pool}}
 }
 
-// howToRaise says what gives callers more of the resource. See Config.WithMemory.
-func (l *limiter) howToRaise() string {
+// howToRaiseLocked says what gives callers more of the resource. See Config.WithMemory.
+func (l *limiter) howToRaiseLocked() string {
+	if l.current < l.max {
+		return "the limit is lower than usual because the node has little free memory: send smaller messages, or raise --memory-limit"
+	}
 	if l.name == LimitReads {
 		return "each further node adds to the limit"
 	}
@@ -230,5 +243,5 @@ func (l *limiter) howToRaise() string {
 func (l *limiter) usage() Usage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Usage{Pool: l.pool, Limit: l.name, Used: l.used, Max: l.max}
+	return Usage{Pool: l.pool, Limit: l.name, Used: l.used, Max: l.current}
 }

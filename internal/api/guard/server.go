@@ -64,6 +64,7 @@ type Server struct {
 	methods                    map[string]*method
 	pools                      pools
 	conns                      *connTable
+	readers                    readerTable
 	unauthenticated, overLimit *refusalLog
 	origins                    *http.CrossOriginProtection
 	// withIgnoredFields counts the requests in which a GatewayCodec has ignored unknown fields.

@@ -161,7 +161,9 @@ func (c *call) startWatchdog() (stop func()) {
 	if m.Kind == KindLongStream || m.Interruptible {
 		ignoreShutdown = context.AfterFunc(s.stopping, func() { c.abort(errShuttingDown) })
 	}
+	s.readers.add(c)
 	return func() {
+		s.readers.remove(c)
 		ignoreShutdown()
 		mu.Lock()
 		defer mu.Unlock()

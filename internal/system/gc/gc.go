@@ -112,6 +112,13 @@ func MemoryLimit() uint64 {
 	return limit
 }
 
+// LiveHeap returns the bytes that have survived the last collection.
+func LiveHeap() int64 {
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	return int64(live[0].Value.Uint64())
+}
+
 // nextHeadroom returns the new headroom, given the time between the last two collections. The result
 // is at least the size of the scanned heap, so the collector scans at most one byte for each byte
 // that is allocated.

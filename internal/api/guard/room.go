@@ -1,0 +1,90 @@
+package guard
+
+import (
+	"sync"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// SetRoom lowers the limits for callers with credentials to what fits into room, the free bytes of the heap.
+// It never raises a limit above its value in Config. Calls that are open keep what they hold.
+func (s *Server) SetRoom(room int64) {
+	p := s.pools.clients
+	// A request takes about ten times its encoded size, so the three budgets for bytes add up to the room.
+	p.questionBytes.resize(max(room/24, minRequestBudget))
+	p.writeBytes.resize(max(room/24, minRequestBudget))
+	p.responseBytes.resize(max(room/6, minResponseBudget))
+	p.reads.resize(max(room/heapPerRead, minReads))
+	p.requests.resize(max(room/heapPerRequest, p.requests.max/4, minRequests))
+}
+
+// These are the bytes of heap that SetRoom requires for each open call.
+const (
+	heapPerRead    = 2 << 20
+	heapPerRequest = 16 << 10
+)
+
+// These limits remain without any room, so that ordinary requests are still served.
+const (
+	minRequestBudget  = 256 << 10 // bytes
+	minResponseBudget = 2 << 20   // bytes
+	minReads          = 8
+	minRequests       = 1024
+)
+
+var errNoMemoryForReader = &authz.Error{Reason: apierr.SlowReader,
+	Message: "this node is almost out of memory, and has ended the streams that may keep old data in it",
+	Fix:     "continue from the last cursor or token, and read faster; if this happens often, raise --memory-limit"}
+
+// EndReaders ends the reads, lists, exports, watches and replica streams that began before the given time,
+// and returns their number. Such a stream keeps the data that it started with in memory.
+func (s *Server) EndReaders(before time.Time) int {
+	calls := s.readers.takeOlder(before)
+	for _, c := range calls {
+		c.abort(errNoMemoryForReader)
+	}
+	return len(calls)
+}
+
+// A readerTable holds the open streams that read data. The zero value is ready to use. It is safe for
+// concurrent use.
+type readerTable struct {
+	mu      sync.Mutex
+	beganAt map[*call]time.Time // guarded by mu
+}
+
+// add registers a stream, unless it writes or keeps no data between its messages.
+func (t *readerTable) add(c *call) {
+	m := c.method
+	isStreamOfChecks := m.Kind == KindLongStream && m.isQuestion()
+	if m.Auth == AuthProbe || m.Kind == KindWrite || m.Scopes&authz.ScopeWrite != 0 || isStreamOfChecks {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.beganAt == nil {
+		t.beganAt = map[*call]time.Time{}
+	}
+	t.beganAt[c] = time.Now()
+}
+
+func (t *readerTable) remove(c *call) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.beganAt, c)
+}
+
+// takeOlder removes and returns the streams that began before the given time.
+func (t *readerTable) takeOlder(before time.Time) (calls []*call) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for c, beganAt := range t.beganAt {
+		if beganAt.Before(before) {
+			calls = append(calls, c)
+			delete(t.beganAt, c)
+		}
+	}
+	return calls
+}

@@ -1,0 +1,94 @@
+package server
+
+import (
+	"log/slog"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+const (
+	// heapInterval is how often a node reads the size of its live heap.
+	heapInterval = 50 * time.Millisecond
+	// minHeapLimit is the lowest limit that a heapWatch defends, in bytes. A smaller one leaves too little for requests.
+	minHeapLimit = 256 << 20
+
+	// The room is what the live heap leaves of roomPercent of the limit.
+	roomPercent = 95
+	// From criticalPercent on, readers are ended. That is above the 85 % up to which compactions may start.
+	criticalPercent = 88
+	// minReaderAge spares the short reads, which end by themselves.
+	minReaderAge = time.Second
+	// releaseDelay is how long ended readers have to return, before a collection frees their data.
+	releaseDelay = 200 * time.Millisecond
+
+	// While the room is small, the caches have their sizes divided by smallCacheDivisor, and the node
+	// collects garbage every collectInterval, so that it notices when the room has grown.
+	smallCacheDivisor = 4
+	collectInterval   = 5 * time.Second
+)
+
+// A heapWatch keeps the live heap below the memory limit. The budgets of a node add up to more than the
+// limit, because they are rarely all used, so it lowers them as the heap grows. See cluster/MEMORY.md.
+type heapWatch struct {
+	log *slog.Logger
+	// limit, decisionCache and schemaCache are the configured sizes in bytes.
+	limit, decisionCache, schemaCache int64
+	// live returns the bytes that have survived the last garbage collection.
+	live func() int64
+	// questionRoom is the most that large questions may hold now, in bytes.
+	questionRoom atomic.Int64
+
+	// Only adjust uses the fields below.
+	hasSmallCaches bool
+	collectAt      time.Time
+}
+
+func newHeapWatch(c *Config) *heapWatch {
+	h := &heapWatch{log: c.Log, limit: max(c.MemoryLimit, minHeapLimit), decisionCache: max(c.CacheSize, 0), schemaCache: c.SchemaCacheSize,
+		live: c.liveHeap}
+	h.questionRoom.Store(h.limit)
+	return h
+}
+
+// adjust fits the budgets into the room that the live heap leaves. It must not run concurrently with itself.
+func (h *heapWatch) adjust(now time.Time, service *authz.Service, guardServer *guard.Server) {
+	if h.hasSmallCaches && now.After(h.collectAt) {
+		runtime.GC()
+		h.collectAt = now.Add(collectInterval)
+	}
+	live := h.live()
+	room := h.limit/100*roomPercent - live
+	guardServer.SetRoom(room)
+	// What questions hold is already part of the live heap.
+	h.questionRoom.Store(max(service.Scheduler().Memory.Held()+room/2, h.limit/64))
+	h.adjustCaches(room, service)
+	if live < h.limit/100*criticalPercent {
+		return
+	}
+	service.DropPausedLists()
+	if ended := guardServer.EndReaders(now.Add(-minReaderAge)); ended > 0 {
+		h.log.Warn("ended reads and watches, because the heap is almost full", "streams", ended, "heap", live, "limit", h.limit)
+		h.collectAt = now.Add(releaseDelay)
+	}
+}
+
+// adjustCaches shrinks the caches if the room is less than their sizes. It restores them when they can
+// fill up without causing that again.
+func (h *heapWatch) adjustCaches(room int64, service *authz.Service) {
+	sizes := h.decisionCache + h.schemaCache
+	minRoom := min(sizes, h.limit/5)
+	switch {
+	case !h.hasSmallCaches && room < minRoom:
+		h.log.Warn("shrinking the caches, because the heap has little room", "room", room, "limit", h.limit)
+		service.ResizeCaches(h.decisionCache/smallCacheDivisor, h.schemaCache/smallCacheDivisor)
+		h.hasSmallCaches = true
+	case h.hasSmallCaches && room > minRoom+sizes-sizes/smallCacheDivisor:
+		h.log.Info("the caches have their full sizes again")
+		service.ResizeCaches(h.decisionCache, h.schemaCache)
+		h.hasSmallCaches = false
+	}
+}
