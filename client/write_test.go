@@ -10,13 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/google/uuid"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -305,9 +305,10 @@ func TestNewRequestID_FollowsAClockThatGoesBack(t *testing.T) {
 	newRequestID()
 	// The clock in a bubble starts in the year 2000.
 	synctest.Test(t, func(t *testing.T) {
-		got, err := store.RequestTime(newRequestID())
-		if want := time.Now().UnixNano(); got != want || err != nil {
-			t.Errorf("got the time %d and the error %v, want %d and no error", got, err, want)
+		id, err := uuid.Parse(newRequestID())
+		got := time.Unix(id.Time().UnixTime())
+		if want := time.Now(); !got.Equal(want) || id.Version() != 7 || id.Variant() != uuid.RFC4122 || err != nil {
+			t.Errorf("got %v with the time %v and the error %v, want a UUIDv7 with the time %v", id, got, err, want)
 		}
 	})
 }
