@@ -45,6 +45,8 @@ func TestReadIndex_WaitsForTheTimeAfterASuspensionOfAFollower(t *testing.T) {
 			c.Mono = func() int64 { return mono() - own.Load() }
 		})
 		id := followers(l.leaderOf(t, ids...), ids)[0]
+		// Let the cluster become idle, because every command brings the time.
+		<-time.After(5*clockCheckInterval + clockCheckInterval/3)
 		clock := l.running(id).clock
 		clock.mu.Lock()
 		lost[id].Store(int64(time.Hour))

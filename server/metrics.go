@@ -101,6 +101,11 @@ func (w metricWriter) counter(name, help string, value uint64, labels ...string)
 	w.send(prometheus.CounterValue, name, help, float64(value), labels...)
 }
 
+// timeCounter sends a counter of seconds.
+func (w metricWriter) timeCounter(name, help string, value time.Duration, labels ...string) {
+	w.send(prometheus.CounterValue, name, help, value.Seconds(), labels...)
+}
+
 // unzip splits a list of alternating label names and values.
 func unzip(labels []string) (names, values []string) {
 	for i := 0; i < len(labels); i += 2 {
@@ -158,9 +163,9 @@ func (w metricWriter) load(l work.Load) {
 	w.counter("pemba_expensive_questions_refused_total", "Expensive requests that were refused with OVERLOADED.", l.Refused)
 	w.counter("pemba_work_delayed_total", "Requests that waited for a turn, because their owner had much short work while others were served.", l.Delayed)
 	const help = "Processor time that was charged to a tenant, an organization or a caller that has used at least a second."
-	w.send(prometheus.CounterValue, "pemba_work_seconds_total", "Processor time that was charged to all owners together.", l.Charged.Seconds())
+	w.timeCounter("pemba_work_seconds_total", "Processor time that was charged to all owners together.", l.Charged)
 	for owner, charged := range l.ChargedTo {
-		w.send(prometheus.CounterValue, "pemba_work_owner_seconds_total", help, charged.Seconds(), "owner", owner.String())
+		w.timeCounter("pemba_work_owner_seconds_total", help, charged, "owner", owner.String())
 	}
 }
 

@@ -169,12 +169,12 @@ func metricReference(t *testing.T) string {
 		case *ast.CallExpr:
 			if fun, ok := n.Fun.(*ast.SelectorExpr); ok {
 				switch args := values.evaluate(n.Args...); fun.Sel.Name {
-				case "gauge", "counter":
+				case "gauge", "counter", "timeCounter":
 					// Blank out the values of the metric and of its labels.
 					for i := 2; i < len(args); i += 2 {
 						args[i] = ""
 					}
-					add(fun.Sel.Name, args)
+					add(strings.Replace(fun.Sel.Name, "timeCounter", "counter", 1), args)
 				case "NewDesc", "NewHistogram":
 					add("histogram", args)
 				}

@@ -62,6 +62,8 @@ const kinds: Record<Kind, [Tone, string]> = {
   [Kind.EXPORT]: ["neutral", "Export"],
   [Kind.BACKUP]: ["neutral", "Backup"],
   [Kind.CREDENTIAL]: ["neutral", "Credential"],
+  [Kind.TIME_CHANGE]: ["warn", "Time changed"],
+  [Kind.SNAPSHOT]: ["neutral", "Snapshot"],
 };
 
 const timeOf = (text?: string) => (text ? timestampFromDate(new Date(text + "Z")) : undefined);
@@ -171,6 +173,7 @@ function Details({ record: r }: { record: AuditRecord }) {
           <span className="muted">{sentence(r.refused.message)}</span>
         </p>
       )}
+      {r.timeChange && <p>{sentence(r.timeChange)}</p>}
       {r.keysFile && <p>{visible(r.keysFile.message)}</p>}
       {r.kind === Kind.GAP && <p>{`Revisions ${r.afterRevision + 1n} to ${r.revision}`}</p>}
     </div>
