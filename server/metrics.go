@@ -1,6 +1,7 @@
 package server
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -164,7 +165,10 @@ func (w metricWriter) load(l work.Load) {
 	w.counter("pemba_work_delayed_total", "Requests that waited for a turn, because their owner had much short work while others were served.", l.Delayed)
 	const help = "Processor time that was charged to a tenant, an organization or a caller that has used at least a second."
 	w.timeCounter("pemba_work_seconds_total", "Processor time that was charged to all owners together.", l.Charged)
-	for owner, charged := range l.ChargedTo {
+	// The server's own work is always listed, so that the metric exists from the start.
+	owners := map[work.Owner]time.Duration{{}: 0}
+	maps.Copy(owners, l.ChargedTo)
+	for owner, charged := range owners {
 		w.timeCounter("pemba_work_owner_seconds_total", help, charged, "owner", owner.String())
 	}
 }

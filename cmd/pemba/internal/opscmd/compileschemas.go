@@ -41,7 +41,8 @@ func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
 		return 0, err
 	}
 	defer checker.Close()
-	service := authz.New(loadedData{store: data}, checker, authz.Options{})
+	// There is no cluster that could be asked for the time, so the time is that of the archive.
+	service := authz.New(loadedData{store: data}, checker, authz.Options{Now: data.Time})
 	const pageSize = 100
 	after := ""
 	for {
