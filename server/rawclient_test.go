@@ -13,7 +13,7 @@ import (
 )
 
 // A flood sends the same unary gRPC call again and again over one connection, and counts the
-// answers. It stands in for clients on other machines, so it sends prebuilt frames and uses far less
+// answers. It simulates clients on other machines, so it sends prebuilt frames and uses far less
 // CPU time than the server.
 type flood struct {
 	conn     net.Conn

@@ -213,7 +213,7 @@ func (rs *ReplicaStream) Ping(n uint64) {
 	// Read the age before the revision, so that the revision is at least as new as the age says.
 	p := &replicaPing{number: n, age: node.LastContact()}
 	p.revision = node.Store().Revision()
-	p.time = rs.service.now()
+	p.time = max(rs.service.now(), node.Store().Time())
 	rs.ping.Store(p)
 	select {
 	case rs.pinged <- struct{}{}:

@@ -63,7 +63,7 @@ func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description
 // are left unchanged, but the operation lists them too.
 func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federationID string, names []string) (*Operation, error) {
 	for i, name := range names {
-		// Only the name is validated here, so a placeholder stands in for the federation.
+		// Only the name is validated here, so a placeholder replaces the federation.
 		u := User{Type: FederatedUser, Login: name, FederationID: "any"}
 		if err := u.check(); err != nil {
 			return nil, atField(fmt.Sprintf("name_ids[%d]", i), err)

@@ -343,7 +343,7 @@ func (q *quota) checkLimit(limit *int64) error {
 // CheckQuota returns an error if the quota id does not apply to a kind of resource, or if the
 // limit is out of range.
 func CheckQuota(kind, id string, limit *int64) error {
-	// Only the kind matters here, so a placeholder stands in for the ID.
+	// Only the kind matters here, so a placeholder replaces the ID.
 	q, err := quotaOf(Resource{kind, "any"}, id)
 	if err != nil {
 		return err

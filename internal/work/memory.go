@@ -7,7 +7,7 @@ import (
 )
 
 // Memory divides the memory for large questions among owners. Of what the other owners leave free, an
-// owner's largest lease may have one half, and its other leases together one quarter. So many smaller
+// owner's largest lease may have one half, and its other leases together one quarter. Therefore many smaller
 // questions cannot stop a large one, and an owner always leaves room for the next. Memory is safe for
 // concurrent use.
 type Memory struct {

@@ -166,7 +166,7 @@ func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 		return 0, nil
 	}
 	if mayWait {
-		// Meanwhile, flow control stops the client from sending more.
+		// During that wait, flow control stops the client from sending more.
 		err = budget.await(c, c.id, held, math.MaxInt64, c.method.maxStall)
 	} else {
 		err = budget.acquire(c.id, held)
