@@ -332,7 +332,7 @@ func (n *workNode) costOf(m guard.Method, r workRequest, cancelAt time.Duration)
 	cancelled := processorTime()
 	cancel()
 	if isRunning {
-		_ = <-ended // a cancelled call may end with any error
+		<-ended //nolint:errcheck // a cancelled call may end with any error
 	}
 	// Polling more often would add to the processor time.
 	for timeout := time.Now().Add(time.Minute); n.used("requests") > 0 || scheduler.Load().Running > 0; <-time.After(2 * time.Millisecond) {
