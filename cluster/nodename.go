@@ -41,7 +41,7 @@ func (n NodeName) String() string {
 func (n NodeName) Check(got NodeName) error {
 	isSameCluster := n.Cluster != "" && n.Cluster == got.Cluster && n.Generation == got.Generation
 	isSameNode := n.ID == AnyMember || n.ID == got.ID
-	if isSameCluster && isSameNode || faulty.TrustStrangers {
+	if isSameCluster && isSameNode || faulty.TrustAnyNode {
 		return nil
 	}
 	return &WrongNodeError{Want: n, Got: got}

@@ -15,7 +15,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// diagnostics supplies the files of "pemba debug bundle". Operators pass these on to strangers. So every
+// diagnostics supplies the files of "pemba debug bundle". Operators share these files with others. So every
 // text is omitted unless it is listed here as harmless, which also covers settings and labels that are
 // added later. The command line, the environment and the log are never read.
 type diagnostics struct {

@@ -23,7 +23,7 @@ const (
 	IgnoresDivergence = false
 	SearchDenies      = false
 	TrustFiles        = false
-	TrustStrangers    = false
+	TrustAnyNode      = false
 	ReplicaLoses      = false
 )
 

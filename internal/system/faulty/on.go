@@ -49,8 +49,8 @@ var (
 	SearchDenies = bug("search-denies")
 	// TrustFiles makes a node send and store log entries without verifying them.
 	TrustFiles = bug("trust-files")
-	// TrustStrangers makes the node service answer any node, and believe any node's answers.
-	TrustStrangers = bug("trust-strangers")
+	// TrustAnyNode makes the node service answer any node, and believe any node's answers.
+	TrustAnyNode = bug("trust-any-node")
 	// ReplicaLoses makes replicas miss one change in 10,000.
 	ReplicaLoses = bug("replica-loses")
 )

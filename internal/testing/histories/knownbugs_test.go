@@ -53,7 +53,7 @@ var knownBugs = []knownBug{
 	{name: "reads-use-wall-clock", faults: []string{"clocks jump"}, timeout: 2 * time.Minute, symptoms: []string{"time: a minority"}},
 	{name: "trust-files", faults: []string{"damaged log of the leader"}, timeout: time.Minute, length: 4 * time.Second,
 		symptoms: []string{"the damage has spread", "ended by itself"}},
-	{name: "trust-strangers", faults: []string{"foreign node for the leader"}, timeout: time.Minute, length: 4 * time.Second,
+	{name: "trust-any-node", faults: []string{"foreign node for the leader"}, timeout: time.Minute, length: 4 * time.Second,
 		symptoms: []string{"the foreign node has accepted", "real time: ", "acknowledged write: "}},
 	{name: "heartbeat-fast-path", timeout: 30 * time.Minute, length: time.Minute, faults: []string{"slow network", "restart the leader"},
 		symptoms: []string{"two leaders: ", "acknowledged write: ", "has a history that differs", "the state of "}},
