@@ -130,7 +130,9 @@ func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 			}
 			propose(t, l.nodes["n2"].Node, write(100))
 		}
-		cluster, _ := l.nodes["n1"].Store().Cluster()
+		// A recovery keeps only what the remaining node has stored.
+		eventually(t, "n3 has the last write", func() bool { return has(t, l.nodes["n3"].Node, 100) })
+		cluster, _ := l.nodes["n3"].Store().Cluster()
 		for _, id := range ids {
 			l.kill(id)
 		}
@@ -140,8 +142,11 @@ func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 		}
 		n := l.start(t, cfgs["n3"])
 		l.awaitReady(t, "n3")
-		if id, incarnation := n.Store().Cluster(); id != cluster || incarnation != got.Incarnation || !has(t, n, 49) || !has(t, n, 100) {
-			t.Errorf("cluster %s (was %s), incarnation %d", id, cluster, incarnation)
+		if id, incarnation := n.Store().Cluster(); id != cluster || incarnation != got.Incarnation {
+			t.Errorf("got cluster %s with incarnation %d, want %s with %d", id, incarnation, cluster, got.Incarnation)
+		}
+		if !has(t, n, 49) || !has(t, n, 100) {
+			t.Error("the recovered node lacks writes that it had stored")
 		}
 		propose(t, n, write(200))
 

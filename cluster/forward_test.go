@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -117,21 +118,21 @@ func TestForward_KeepsTheOrderOfSubmits(t *testing.T) {
 func TestForward_RefusalsOfTheLeaderKeepTheirMeaning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		full := false
+		var isFull atomic.Bool
 		ids := l.startThree(t, func(c *Config) {
 			c.FreeDisk = func() (int64, int64, error) {
-				if full {
+				if isFull.Load() {
 					return 0, 1 << 40, nil
 				}
 				return 1 << 40, 1 << 40, nil
 			}
 		})
 		follower := l.nodes[followers(l.leaderOf(t, ids...), ids)[0]]
-		full = true
+		isFull.Store(true)
 		if _, err := follower.Propose(t.Context(), write(1)); !errors.Is(err, ErrNotProposed) || !errors.Is(err, ErrDiskFull) {
 			t.Errorf("got %v, want ErrNotProposed and ErrDiskFull", err)
 		}
-		full = false
+		isFull.Store(false)
 		c := write(1)
 		c.Tenant = "nobody"
 		if out, err := follower.Propose(t.Context(), c); err != nil || out.Code != store.CodeTenantUnknown {

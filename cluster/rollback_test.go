@@ -108,7 +108,8 @@ func TestRollback_ForgottenAcknowledgmentCommitsNothing(t *testing.T) {
 		}
 		pending := must(leader.Submit(t.Context(), write(1)))
 		<-time.After(200 * time.Millisecond)
-		index := leader.raft.LastIndex()
+		// The first entry that lacks a majority is the write, or a command of the leader just before it.
+		index := leader.raft.CommitIndex() + 1
 		c.kill(victim)
 		n := c.start(t, older)
 		eventually(t, "the alarm", func() bool { return isAlarmActive(n, member.AlarmRolledBack) })
