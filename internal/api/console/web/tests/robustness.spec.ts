@@ -106,3 +106,33 @@ test("a preview shows the tuple that a write replaces", async ({ page, serve }) 
   await page.keyboard.type("user:ann\n");
   await expect(page.getByRole("dialog")).toContainText(/This replaces a stored tuple.*until 2200-01-01/);
 });
+
+test("managed relations are read-only until their sync is released", async ({ page, serve }) => {
+  const server = await serve();
+  server.run(["schema", "write", "-"], "definition user {}\ndefinition page {\n relation reader: user | user:*\n}");
+  server.run(["tuple", "write", "page:1#reader@user:ann", "page:2#reader@user:*"]);
+  const data = { name: "shop", shapes: ["page#reader@user"] };
+  await expect(await page.request.post(`http://${server.addr}/pemba.v1.SyncService/RegisterSync`, { data })).toBeOK();
+  const notice = /The sync shop manages page#reader@user\. .* change them in its database/;
+
+  await page.goto(`${server.url}#/ask?subject=user:ann&permission=reader&object=page:1`);
+  await expect(page.locator(".remedies")).toContainText(notice);
+  await expect(page.getByRole("button", { name: "Review…" })).toHaveCount(0);
+
+  await page.getByRole("link", { name: "Tuples" }).click();
+  await expect(page.getByRole("row", { name: "user:ann" })).toContainText("sync shop");
+  await expect(page.getByRole("main")).toContainText(notice);
+  // The wildcard is another shape, which the sync does not manage.
+  await expect(page.getByRole("button", { name: "Delete" })).toHaveAccessibleName("Delete page:2#reader@user:*");
+  await review(page, "tuples-managed");
+
+  await page.getByRole("button", { name: "Add a tuple" }).click();
+  for (const text of ["page:1", "reader"]) await page.keyboard.type(text).then(() => page.keyboard.press("Tab"));
+  await page.keyboard.type("user:ben\n");
+  await expect(page.getByRole("dialog")).toContainText(/user:ben.*manages.*Effect on access.*user:ben/);
+  await expect(page.getByRole("button", { name: "Apply" })).toBeDisabled();
+
+  server.run(["sync", "release", "shop"]);
+  await page.reload();
+  await expect(page.getByRole("button", { name: "Delete" })).toHaveCount(2);
+});

@@ -6,6 +6,7 @@ import { CallerService } from "../gen/pemba/v1/caller_service_pb";
 import { ClusterService } from "../gen/pemba/v1/cluster_service_pb";
 import { PermissionService } from "../gen/pemba/v1/permission_pb";
 import { SchemaService } from "../gen/pemba/v1/schema_service_pb";
+import { SyncService } from "../gen/pemba/v1/sync_service_pb";
 import { TenantService } from "../gen/pemba/v1/tenant_service_pb";
 import { TupleService } from "../gen/pemba/v1/tuple_service_pb";
 import { Stored } from "../ui/stored";
@@ -26,6 +27,7 @@ export const api = {
   cluster: createClient(ClusterService, engine),
   permissions: createClient(PermissionService, engine),
   schemas: createClient(SchemaService, engine),
+  syncs: createClient(SyncService, engine),
   tenants: createClient(TenantService, engine),
   tuples: createClient(TupleService, engine),
 };

@@ -6,6 +6,7 @@ import { api, exactly } from "../api/engine";
 import { useRead, useSession } from "../api/session";
 import type { Remedy } from "../gen/pemba/v1/permission_pb";
 import { ChangeCommands, ChangeDialog, ChangeLines } from "../tuples/Change";
+import { ManagedNotice, useManaged } from "../tuples/managed";
 import { Button } from "../ui/Button";
 import { Badge, Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
@@ -17,26 +18,31 @@ const shown = 3;
 
 export function Remedies({ check, token, isAllowed }: { check: Check; token: string; isAllowed: boolean }) {
   const { can } = useSession();
+  const managedOf = useManaged();
   const [chosen, setChosen] = useState<Remedy>();
   const query = useRead(["remedies", check, token], (tenant, options) =>
     api.permissions.explain({ check: { tenant, ...check, consistency: exactly(token) }, remedies: true }, options),
   );
   const list = (remedies: Remedy[]) => (
     <ul className="remedies">
-      {remedies.map((remedy, i) => (
-        <li key={i}>
-          <div className="stack tight">
-            <ChangeLines change={remedy} />
-            <Effects remedy={remedy} />
-            {!can("write") && <ChangeCommands change={remedy} />}
-          </div>
-          {can("write") && (
-            <Button small onPress={() => setChosen(remedy)}>
-              Review…
-            </Button>
-          )}
-        </li>
-      ))}
+      {remedies.map((remedy, i) => {
+        const managed = managedOf([...remedy.delete, ...remedy.add]);
+        return (
+          <li key={i}>
+            <div className="stack tight">
+              <ChangeLines change={remedy} />
+              <Effects remedy={remedy} />
+              <ManagedNotice managed={managed} />
+              {!can("write") && !managed.length && <ChangeCommands change={remedy} />}
+            </div>
+            {can("write") && !managed.length && (
+              <Button small onPress={() => setChosen(remedy)}>
+                Review…
+              </Button>
+            )}
+          </li>
+        );
+      })}
     </ul>
   );
   return (

@@ -22,6 +22,7 @@ import { count } from "../ui/text";
 import { toast } from "../ui/Toast";
 import { IdField, NameField, RelationField } from "./fields";
 import { Impact } from "./Impact";
+import { ManagedNotice, useManaged } from "./managed";
 import { keyOf, parseObject, parseParts, parseSubject, relationsOf, tupleText } from "./names";
 import { Command, TupleLine } from "./parts";
 
@@ -57,6 +58,7 @@ async function readStored(tenant: string, tuple: Tuple, token: string, options: 
 /** Previews the effect of a change and applies it after confirmation. In the playground, it edits the validation file instead. */
 export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Change; onClose: () => void; onDone?: () => void }) {
   const { tenant, isPlayground } = useSession();
+  const managed = useManaged()([...change.delete, ...change.add]);
   const updates = [
     ...change.delete.map(({ object, relation, subject }) => ({ operation: Update_Operation.DELETE, tuple: { object, relation, subject } })),
     ...change.add.map((tuple) => ({ operation: Update_Operation.TOUCH, tuple })),
@@ -89,7 +91,8 @@ export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Ch
     onError(error) {
       if (uncertain.includes(failureOf(error).code)) return;
       attempt.current = undefined;
-      void preview.refetch();
+      // The schema, the tuples or the syncs may have changed.
+      refresh();
     },
   });
   return (
@@ -98,7 +101,7 @@ export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Ch
       title="Review the change"
       action="Apply"
       danger={!change.add.length}
-      isDisabled={!preview.isSuccess || preview.isFetching}
+      isDisabled={managed.length > 0 || !preview.isSuccess || preview.isFetching}
       mutation={write}
       onSubmit={() => write.mutate()}
       onClose={onClose}
@@ -106,6 +109,7 @@ export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Ch
       <div className="well">
         <ChangeLines change={change} />
       </div>
+      <ManagedNotice managed={managed} />
       {preview.data?.replaced.map((t) => (
         <Alert key={keyOf(t)} tone="warn">
           This replaces a stored tuple, with its caveat and its expiry:
@@ -118,7 +122,7 @@ export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Ch
           p.unchangedUpdates.length === updates.length ? <Alert>The stored tuples are already like this.</Alert> : <Impact {...p} />
         }
       </Loaded>
-      {!isPlayground && (
+      {!isPlayground && !managed.length && (
         <details>
           <summary>As a command</summary>
           <ChangeCommands change={change} />
@@ -140,6 +144,7 @@ interface Initial {
 /** A button that adds a tuple, shown if the API key may write. Its form keeps what was typed until the tuple is written. */
 export function AddTuple({ small, object = "", relation = "", subject = "" }: Initial & { small?: boolean }) {
   const { can, types } = useSession();
+  const managedOf = useManaged();
   const [step, setStep] = useState<"form" | Tuple>();
   const [added, setAdded] = useState(0);
   const [values, field] = useFields({ object, relation, subject, caveat: "", context: "", expires: "", added: String(added) });
@@ -148,14 +153,14 @@ export function AddTuple({ small, object = "", relation = "", subject = "" }: In
   const declared = relationsOf(types, type).find((r) => r.name === values.relation);
   const caveats = declared?.subjectKinds.flatMap((k) => (k.caveat ? { value: k.caveat } : [])) ?? [];
   const canExpire = declared?.subjectKinds.some((k) => k.expiration);
+  const key = { object: parseObject(values.object), relation: values.relation, subject: parseSubject(values.subject) };
   const tuple = () =>
     create(TupleSchema, {
-      object: parseObject(values.object),
-      relation: values.relation,
-      subject: parseSubject(values.subject),
+      ...key,
       caveat: caveats.length && values.caveat ? { name: values.caveat, contextJson: values.context } : undefined,
       expires: canExpire && values.expires ? timestampFromDate(new Date(values.expires + "Z")) : undefined,
     });
+  const managed = managedOf(key.object && key.subject ? [create(TupleSchema, key)] : []);
   return (
     <>
       <Button variant={small ? undefined : "primary"} small={small} icon={Plus} onPress={() => setStep("form")}>
@@ -177,6 +182,7 @@ export function AddTuple({ small, object = "", relation = "", subject = "" }: In
             <TextField label="Context of the caveat" rows={2} placeholder="{}" {...field("context")} />
           )}
           {canExpire && <TextField label="Expires (UTC)" type="datetime-local" validate={validateTime} {...field("expires")} />}
+          <ManagedNotice managed={managed} />
         </FormDialog>
       )}
       {typeof step === "object" && (

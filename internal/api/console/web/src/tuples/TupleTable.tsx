@@ -10,6 +10,7 @@ import { Pager } from "../ui/Pager";
 import { Loaded } from "../ui/states";
 import { Name, shorten, visible } from "../ui/text";
 import { ChangeDialog } from "./Change";
+import { ManagedBadge, ManagedNotice, useManaged } from "./managed";
 import { keyOf, type Named } from "./names";
 import { Conditions, Id } from "./parts";
 
@@ -30,9 +31,10 @@ interface Props {
   empty: ReactNode;
 }
 
-/** Shows stored tuples, one page at a time. If the API key may write, the user can delete them. */
+/** Shows stored tuples, one page at a time. If the API key may write, the user can delete those that no sync manages. */
 export function TupleTable({ filters, pageSize, omit, empty }: Props) {
   const { can } = useSession();
+  const managedOf = useManaged();
   const [deleting, setDeleting] = useState<Tuple>();
   const query = usePages<{ tuples: Tuple[]; next?: { index: number; cursor: string } }>(
     ["tuples", filters],
@@ -68,24 +70,30 @@ export function TupleTable({ filters, pageSize, omit, empty }: Props) {
               { header: "Relation", cell: (t) => <Name>{t.relation}</Name> },
               (omit !== "subject" || tuples.some((t) => t.subject!.relation)) && { header: "Subject", cell: (t) => <Id of={t.subject!} /> },
               tuples.some((t) => t.caveat || t.expires) && { header: "Conditions", cell: (t) => <Conditions tuple={t} /> },
+              managedOf(tuples).length > 0 && {
+                header: "Managed by",
+                cell: (t) => managedOf([t]).map((m) => <ManagedBadge key={m.shape} {...m} />),
+              },
               can("write") && {
                 header: "Actions",
                 align: "actions",
-                cell: (t) => (
-                  <Button
-                    variant="quiet"
-                    small
-                    icon={Trash2}
-                    aria-label={`Delete ${shorten(visible(keyOf(t)), 120)}`}
-                    onPress={() => setDeleting(t)}
-                  />
-                ),
+                cell: (t) =>
+                  !managedOf([t]).length && (
+                    <Button
+                      variant="quiet"
+                      small
+                      icon={Trash2}
+                      aria-label={`Delete ${shorten(visible(keyOf(t)), 120)}`}
+                      onPress={() => setDeleting(t)}
+                    />
+                  ),
               },
             ]}
           />
         )}
       </Loaded>
       <Pager {...query.pager} />
+      <ManagedNotice managed={managedOf(query.data?.tuples ?? [])} />
       {deleting && <ChangeDialog change={{ add: [], delete: [deleting] }} onClose={() => setDeleting(undefined)} />}
     </>
   );

@@ -1,0 +1,45 @@
+// Managed relations. A sync copies them from a database, and the server refuses all other writes to them.
+
+import { Lock } from "lucide-react";
+import { api } from "../api/engine";
+import { useRead, useSession } from "../api/session";
+import type { Tuple } from "../gen/pemba/v1/tuple_pb";
+import { Badge } from "../ui/layout";
+import { Alert } from "../ui/states";
+import { Name } from "../ui/text";
+
+/** A shape of tuples, such as doc#viewer@user, and the name of the sync that manages it. */
+export interface Managed {
+  shape: string;
+  sync: string;
+}
+
+function shapeOf({ object, relation, subject }: Tuple) {
+  const suffix = subject!.relation ? "#" + subject!.relation : subject!.id === "*" ? ":*" : "";
+  return `${object!.type}#${relation}@${subject!.type}${suffix}`;
+}
+
+/**
+ * Returns a function that finds the managed shapes among those of some tuples. It finds none while the list of syncs
+ * is unknown. That is safe, because the server enforces the rule.
+ */
+export function useManaged(): (tuples: Tuple[]) => Managed[] {
+  const { can } = useSession();
+  const { data } = useRead(["syncs"], (tenant, options) => api.syncs.listSyncs({ tenant }, options), { enabled: can("read") });
+  const all = (data?.syncs ?? []).filter((s) => !s.released).flatMap((s) => s.shapes.map((shape) => ({ shape, sync: s.name })));
+  return (tuples) => all.filter(({ shape }) => tuples.some((t) => shapeOf(t) === shape));
+}
+
+export const ManagedBadge = ({ sync }: Managed) => <Badge icon={Lock}>sync {sync}</Badge>;
+
+/** Says for each sync which of its shapes are read-only, and where to change them. */
+export function ManagedNotice({ managed }: { managed: Managed[] }) {
+  return [...new Set(managed.map((m) => m.sync))].map((sync) => {
+    const shapes = managed.filter((m) => m.sync === sync).map((m) => m.shape);
+    return (
+      <Alert key={sync}>
+        The sync <Name>{sync}</Name> manages <Name>{shapes.join(", ")}</Name>. These tuples are read-only here: change them in its database.
+      </Alert>
+    );
+  });
+}
