@@ -21,9 +21,10 @@ NOT_RACY := Rows_OfAnySize|Store_AgreesWithModel|SharedUnionsStaySmall|DepthAgre
 
 # Each combination of build flags compiles all dependencies again. So every target uses the same
 # flags, except for those with the race detector. The flags are exported to reach the go commands
-# that tests and tools run, too.
+# that tests and tools run, too. Without the information for debuggers, compiling is faster.
+BUILD_FLAGS        := -trimpath -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
-export GOFLAGS     := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+export GOFLAGS     := $(filter-out $(BUILD_FLAGS),$(shell $(GO) env GOFLAGS)) $(BUILD_FLAGS)
 
 .PHONY: help
 help: ## List the main targets
@@ -66,11 +67,13 @@ BUSY = -p $(shell echo $$(( $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) +
 test: ## Run the short tests, which need only Go
 	$(GO) $(GOTEST) $(BUSY) -short ./...
 
-# The integration tests mostly wait, so the linters run beside them, at the lowest priority.
+# Many tests mostly wait. So the linters and the compiler of the race run work beside them, at the
+# lowest priority.
 .PHONY: ci
-ci: ## Run the linters, the integration tests, all other tests and the race detector; .ci/run installs what they need
-	nice -n 19 $(MAKE) lint & lint=$$!; status=0; $(MAKE) integration || status=$$?; wait $$lint || status=$$?; exit $$status
-	$(MAKE) test-all race
+ci: ## Run what "make test" leaves out: linters, integration tests, long tests and the race detector; .ci/run installs what they need
+	nice -n 19 $(MAKE) lint race-build & background=$$!; status=0; \
+	$(MAKE) integration test-long || status=$$?; wait $$background || status=$$?; exit $$status
+	$(MAKE) race
 
 # test-all also runs what -short leaves out: more seeds, larger sizes, and tests that kill processes.
 .PHONY: test-all
@@ -78,10 +81,25 @@ test-all:
 	$(GO) $(GOTEST) ./...
 	$(GO) -C bench/peers $(GOTEST) ./...
 
+# LONG lists the packages whose tests do more without -short. It omits cluster, because the race run
+# repeats the tests of that package.
+LONG = $(filter-out ./cluster/ $(addprefix ./,$(addsuffix /%,$(MODULES))),$(sort $(dir $(shell grep -rlE 'testing\.Short|/oracletest"' --include='*_test.go' --exclude-dir=node_modules .))))
+
+# test-long is test-all without the packages that "make test" has already covered.
+.PHONY: test-long
+test-long:
+	$(GO) $(GOTEST) $(LONG)
+	$(GO) -C bench/peers $(GOTEST) ./...
+
 # race runs the tests of the concurrent packages under the race detector, which needs a C compiler.
 .PHONY: race
 race:
 	CGO_ENABLED=1 $(GO) $(GOTEST) -race -skip '$(NOT_RACY)' $(RACY)
+
+# race-build compiles what "make race" needs, and runs no test.
+.PHONY: race-build
+race-build:
+	CGO_ENABLED=1 $(GO) list -race -test -deps -export $(RACY) >/dev/null
 
 # race-all runs the tests of all packages under the race detector.
 .PHONY: race-all

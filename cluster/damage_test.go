@@ -38,7 +38,10 @@ func damageEntry(t *testing.T, n *labNode, index uint64, change func(*raft.Log))
 }
 
 // forgetRecent removes the copies of entries in n's memory, as many later writes would.
-func forgetRecent(n *Node) {
+func forgetRecent(t *testing.T, n *Node) {
+	t.Helper()
+	// Raft counts a command as applied only a moment after its outcome is known.
+	eventually(t, "Raft has counted the applied commands", func() bool { return n.raft.AppliedIndex() >= n.store.Revision() })
 	log := n.logs.verified
 	log.mu.Lock()
 	defer log.mu.Unlock()
@@ -89,7 +92,7 @@ func TestDamage_InTheLeadersLogDoesNotSpread(t *testing.T) {
 				m := startMissedWrites(t, l)
 				want := logAt(t, m.leader.Node, m.index)
 				damageEntry(t, m.leader, m.index, change)
-				forgetRecent(m.leader.Node)
+				forgetRecent(t, m.leader.Node)
 				late := l.start(t, m.late)
 				l.awaitReady(t, m.late.NodeID)
 				var got raft.Log
@@ -109,7 +112,7 @@ func TestDamage_LeaderHandsOverWhileItCannotRepair(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		m := startMissedWrites(t, l)
 		damageEntry(t, m.leader, m.index, entryDamage["data"])
-		forgetRecent(m.leader.Node)
+		forgetRecent(t, m.leader.Node)
 		snapshots := m.leader.cfg.Disk.Snapshots.(*memorySnapshots)
 		snapshots.isFailing.Store(true)
 		l.start(t, m.late)
@@ -128,7 +131,7 @@ func TestDamage_FollowerCatchesUpWhileTheThirdNodeIsDown(t *testing.T) {
 	for name, prepare := range map[string]func(*testing.T, *Node){
 		"from the copy in memory": func(*testing.T, *Node) {},
 		"from the snapshot": func(t *testing.T, leader *Node) {
-			forgetRecent(leader)
+			forgetRecent(t, leader)
 			if err := leader.Snapshot(); err != nil {
 				t.Fatal(err)
 			}
@@ -154,7 +157,7 @@ func TestDamage_UnconfirmedMemoryIsSavedOnlyByForce(t *testing.T) {
 		m := startMissedWrites(t, l)
 		l.kill(m.good.cfg.NodeID)
 		damageEntry(t, m.leader, m.index, entryDamage["data"])
-		forgetRecent(m.leader.Node)
+		forgetRecent(t, m.leader.Node)
 		late := l.start(t, m.late)
 		<-time.After(30 * time.Second)
 		request := member.SnapshotRequest{ID: m.leader.cfg.NodeID}
@@ -260,7 +263,7 @@ func TestDamage_OfAnEntryThatIsNotAppliedStopsTheNodeWithoutAPanic(t *testing.T)
 		l.cut(m.leader.cfg.NodeID)
 		n := l.start(t, m.good.cfg)
 		damageEntry(t, l.nodes[m.good.cfg.NodeID], m.index, entryDamage["data"])
-		forgetRecent(n)
+		forgetRecent(t, n)
 		l.heal()
 		<-n.Failed()
 		if !errors.As(n.Err(), new(*CorruptError)) {
@@ -347,7 +350,7 @@ func TestDamage_RunningNodeFindsAndRepairsItsFiles(t *testing.T) {
 					must(0, n.Snapshot())
 				}
 			}
-			forgetRecent(n)
+			forgetRecent(t, n)
 			file := must(filepath.Glob(filepath.Join(cfg.DataDir, c.pattern)))[0]
 			overwrite(t, file, c.change)
 			n.scrub(t.Context())

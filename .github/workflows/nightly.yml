@@ -16,6 +16,7 @@ jobs:
       fail-fast: false
       matrix:
         target:
+          - test-all
           - sim TIME=30m
           - fuzz FUZZTIME=1m
           - vulncheck
