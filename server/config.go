@@ -120,9 +120,13 @@ type Config struct {
 	// default is 10 s. With a negative value, they are canceled at once.
 	ShutdownTimeout time.Duration
 
-	// Load optionally names a validation file, which holds a schema and tuples. If the default
-	// tenant has no schema yet, the node writes them to that tenant before it becomes ready.
+	// Load optionally names a file that has a schema, and may have tuples: a validation file, a schema, or
+	// an OpenFGA model. If the default tenant has no schema yet, the node writes them to that tenant before
+	// it becomes ready. An OpenFGA store file becomes a store instead, whose ID depends only on its name.
 	Load string
+
+	// AllowExternalFiles lets the file that Load names refer to files outside its directory.
+	AllowExternalFiles bool
 
 	// Playground, if not nil, adds a page to the web console on which every client can replace the
 	// default tenant's schema and tuples. Addr must then be a loopback address.

@@ -28,6 +28,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/system/descriptors"
+	"github.com/pemba-authz/pemba/internal/validationfile"
 )
 
 // ErrFailed is wrapped by the error of Open or Close if the node cannot continue, for example because
@@ -226,7 +227,7 @@ func (s *Server) load() (err error) {
 		return err
 	}
 	if c.Load != "" {
-		s.policy, err = readPolicy(s.log, c.Load)
+		s.policy, err = readPolicy(s.log, c.Load, validationfile.Options{AllowExternalFiles: c.AllowExternalFiles})
 	}
 	return err
 }

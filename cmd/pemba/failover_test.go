@@ -193,7 +193,7 @@ func TestServers_AStalledAddressLeavesTimeForTheOthers(t *testing.T) {
 		addrs := strings.Join([]string{stalled, hanging, good}, ",")
 		start := time.Now()
 		for _, args := range [][]string{{"tuple", "write", "a:b#c@d:e"}, {"schema", "write", "-"}, {"tuple", "read", "a"}} {
-			status, _, stderr := pemba("", append(args, "--addr", addrs, "--timeout", "900ms")...)
+			status, _, stderr := pemba("definition a {}\n", append(args, "--addr", addrs, "--timeout", "900ms")...)
 			if status != cli.ExitOK {
 				t.Errorf("%v after %s: status %d, %s", args, time.Since(start), status, stderr)
 			}
@@ -203,7 +203,7 @@ func TestServers_AStalledAddressLeavesTimeForTheOthers(t *testing.T) {
 
 func TestErrors_AMessageThatIsTooLargeSaysWhatToDo(t *testing.T) {
 	_, addr := serveFaulty(t, &faultyServer{}, grpc.MaxRecvMsgSize(64))
-	status, _, stderr := pemba(strings.Repeat("// long\n", 100), "schema", "write", "-", "--addr", addr)
+	status, _, stderr := pemba(strings.Repeat("// long\n", 100)+"definition a {}\n", "schema", "write", "-", "--addr", addr)
 	if status != cli.ExitError || !strings.HasSuffix(stderr, "; send smaller requests\n") {
 		t.Errorf("status %d, %s", status, stderr)
 	}

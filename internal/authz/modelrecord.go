@@ -58,6 +58,8 @@ type modelChange struct {
 	// index is the index as it will be after the change.
 	index   modelIndex
 	records []store.RecordUpdate
+	// updates are tuples that are written together with the records.
+	updates []Update
 	// compiledSize is the size of the added model's compiled schema in bytes, or 0 if no model is added.
 	compiledSize int64
 }
@@ -99,7 +101,7 @@ func (c *modelChange) setAssertions(model string, data []byte) {
 // since c.view.
 func (c *modelChange) command(by Caller) store.Command {
 	return store.Command{
-		Kind: store.KindWrite, Tenant: c.view.Tenant(), Incarnation: c.view.Incarnation(), Actor: by.Name, Address: by.Address,
+		Kind: store.KindWrite, Tenant: c.view.Tenant(), Incarnation: c.view.Incarnation(), Actor: by.Name, Address: by.Address, Updates: c.updates,
 		Records:       append(c.records, store.RecordUpdate{Key: modelsKey, Value: []byte(c.index.newest)}),
 		Preconditions: []store.Precondition{{Kind: store.PreRecordUnchanged, Record: modelsKey, Since: c.view.Revision()}},
 	}

@@ -75,16 +75,8 @@ func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string
 	if err != nil {
 		return false, err
 	}
-	compiled, err := s.compileStandalone(ctx, source, schema.MaxSource)
+	updates, err := s.checkFirstTuples(ctx, source, tuples)
 	if err != nil {
-		return false, err
-	}
-	defer compiled.release()
-	updates := make([]Update, len(tuples))
-	for i, t := range tuples {
-		updates[i] = Update{Op: Touch, Tuple: t}
-	}
-	if err := s.checkUpdates(ctx, compiled.graph, updates); err != nil {
 		return false, err
 	}
 	v, err := s.latestView(name)
@@ -116,6 +108,18 @@ func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string
 		return false, outcomeError(out, &c)
 	}
 	return true, nil
+}
+
+// checkFirstTuples checks tuples against a schema that has not been written yet, and returns the updates
+// that write them.
+func (s *Service) checkFirstTuples(ctx context.Context, source string, tuples []tuple.Tuple) ([]Update, error) {
+	compiled, err := s.compileStandalone(ctx, source, schema.MaxSource)
+	if err != nil {
+		return nil, err
+	}
+	defer compiled.release()
+	updates := updatesOf(nil, tuples, Touch)
+	return updates, s.checkUpdates(ctx, compiled.graph, updates)
 }
 
 // propose proposes c and returns an error for every outcome except OK.

@@ -14,6 +14,9 @@ import (
 // tuples and the warnings about the schema. It fails if the schema is invalid, or if a tuple is
 // invalid or duplicated.
 func (f *File) Check() (tuples []tuple.Tuple, warnings Errors, err error) {
+	if err := f.RequireSchema(); err != nil {
+		return nil, nil, err
+	}
 	parsed, warnings, errs := f.Schema.Check()
 	if len(errs) > 0 {
 		return nil, nil, errs
@@ -37,7 +40,7 @@ func (f *File) CheckTuples(g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
 
 // checkTuples implements CheckTuples. It stops early if pause fails.
 func (f *File) checkTuples(pause schema.Pauser, g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
-	lineOf := make(map[tuple.Key]int)
+	seen := make(map[tuple.Key]TupleLine)
 	for _, source := range f.Tuples {
 		if pause() != nil {
 			break
@@ -46,15 +49,23 @@ func (f *File) checkTuples(pause schema.Pauser, g *graph.Graph) (tuples []tuple.
 		if err == nil {
 			err = g.CheckTuple(t)
 		}
-		if line, isDuplicate := lineOf[t.Key()]; err == nil && isDuplicate {
-			err = fmt.Errorf("%s is a duplicate of line %d", t.Key(), line)
+		if first, isDuplicate := seen[t.Key()]; err == nil && isDuplicate {
+			err = fmt.Errorf("%s is a duplicate of %s", t.Key(), f.describeLine(first))
 		}
 		if err != nil {
-			errs = append(errs, &Error{Name: f.Name, Line: source.Line, Text: err.Error()})
+			errs = append(errs, &Error{Name: source.File, Line: source.Line, Text: err.Error()})
 			continue
 		}
-		lineOf[t.Key()] = source.Line
+		seen[t.Key()] = source
 		tuples = append(tuples, t)
 	}
 	return tuples, errs
+}
+
+// describeLine names the line of a tuple. It includes the file if the tuples of f may come from several.
+func (f *File) describeLine(t TupleLine) string {
+	if f.Kind == StoreFile {
+		return fmt.Sprintf("%s:%d", t.File, t.Line)
+	}
+	return fmt.Sprintf("line %d", t.Line)
 }

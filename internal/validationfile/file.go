@@ -1,8 +1,8 @@
-// Package validationfile reads and runs validation files in SpiceDB's format. Such a file has a
-// schema, tuples, and assertions about the permissions that result from them. The package also runs
-// the tests in OpenFGA's store files.
+// Package validationfile reads every kind of file that has a schema or tuples, and runs the tests in them.
+// A validation file, in SpiceDB's format, has a schema, tuples, and assertions about the permissions that
+// result from them. Schemas, and OpenFGA's models, store files and tuples, are read into the same form.
 //
-// It is used by "pemba validate", "pemba import", "pemba serve --load" and "pemba play".
+// It is used by "pemba validate", "pemba import", "pemba schema", "pemba serve --load" and "pemba play".
 package validationfile
 
 import (
@@ -10,8 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,14 +17,25 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// A File is a parsed validation file. Parsing does not check the schema, the tuples or the
+// A File is a parsed file of any kind. Parsing does not check the schema, the tuples or the
 // assertions. Call Check or Validate for that.
 type File struct {
 	Name       string
+	Kind       Kind
 	Schema     Schema
-	Tuples     []Part
+	Tuples     []TupleLine
 	Assertions []Assertion
 	Expected   []Expectation
+
+	// Model is set if Schema was converted from an OpenFGA model. It is that model, encoded as a store keeps it.
+	Model []byte
+
+	// StoreName is the name of the store that a StoreFile describes, and storeTests are its tests.
+	StoreName  string
+	storeTests []storeTest
+
+	// files reads the files that this one refers to.
+	files directory
 
 	// isText is set by ParseText. It forbids reading other files.
 	isText bool
@@ -36,6 +45,13 @@ type File struct {
 type Part struct {
 	Text string
 	Line int
+}
+
+// A TupleLine is the text form of a tuple, and where it was written.
+type TupleLine struct {
+	Part
+	// File is the name of the file that has the tuple. A store file can take tuples from other files.
+	File string
 }
 
 // An Assertion is a check with its expected decision. Kind is "assertTrue", "assertCaveated" or
@@ -94,14 +110,7 @@ func yamlError(name, prefix, message string) *Error {
 	return &Error{Name: name, Line: line, Text: prefix + yamlLine.ReplaceAllString(strings.ReplaceAll(strings.TrimSpace(message), "\n", "; "), "")}
 }
 
-// Parse parses the content of the named file. It also reads the schema files that the content refers
-// to, relative to name. If the file is wrong, the error is an *Error.
-func Parse(name string, data []byte) (*File, error) { return parse(&File{Name: name}, data) }
-
-// ParseText parses a validation file that does not come from the file system, such as one in a
-// request. It never reads other files, so it refuses schemaFile and does not resolve imports.
-func ParseText(data []byte) (*File, error) { return parse(&File{isText: true}, data) }
-
+// parse parses a validation file into f.
 func parse(f *File, data []byte) (*File, error) {
 	var root yaml.Node
 	documents := yaml.NewDecoder(bytes.NewReader(data))
@@ -120,9 +129,6 @@ func parse(f *File, data []byte) (*File, error) {
 	if len(root.Content) == 0 || root.Content[0].Kind != yaml.MappingNode {
 		return nil, &Error{Name: f.Name, Line: 1, Text: "a validation file must be a mapping with the keys schema, relationships, assertions and validation"}
 	}
-	if IsStoreFile(f.Name, data) {
-		return nil, &Error{Name: f.Name, Line: 1, Text: `this is a store file of OpenFGA; test it with "pemba validate", or load it with "fga store import"`}
-	}
 	seen := map[string]int{}
 	for key, value := range pairs(root.Content[0]) {
 		if first := seen[key.Value]; first > 0 {
@@ -136,7 +142,8 @@ func parse(f *File, data []byte) (*File, error) {
 			return nil, err
 		}
 	}
-	if f.Schema.Text == "" {
+	hasOnlyTuples := len(seen) == 1 && len(f.Tuples) > 0
+	if !f.HasSchema() && !hasOnlyTuples {
 		return nil, &Error{Name: f.Name, Line: 1, Text: "the file has no schema; add it with the key schema"}
 	}
 	return f, nil
@@ -196,7 +203,7 @@ func (f *File) parseSchema(n *yaml.Node) error {
 	if f.isText {
 		return nil
 	}
-	return f.Schema.ResolveImports()
+	return f.Schema.resolveImports(f.files)
 }
 
 func (f *File) parseSchemaFile(n *yaml.Node) error {
@@ -207,23 +214,11 @@ func (f *File) parseSchemaFile(n *yaml.Node) error {
 	if f.isText {
 		return f.errorAt(n, "schemaFile works only in files; write the schema itself, with the key schema")
 	}
-	name, data, err := readBeside(f.Name, path.Text)
+	name, data, err := f.files.read(f.Name, path.Text)
 	if err != nil {
 		return f.errorAt(n, "read schemaFile %s: %v", path.Text, err)
 	}
-	f.Schema = NewSchema(name, string(data), 1)
-	return f.Schema.ResolveImports()
-}
-
-// readBeside reads a file whose path is relative to the directory of the file referrer. The error does
-// not contain the file's name, so that callers can report the path as the user wrote it.
-func readBeside(referrer, path string) (name string, data []byte, err error) {
-	name = filepath.Join(filepath.Dir(referrer), path)
-	data, err = os.ReadFile(name)
-	if e := new(os.PathError); errors.As(err, &e) {
-		err = e.Err
-	}
-	return name, data, err
+	return f.setSchema(name, data)
 }
 
 func (f *File) parseRelationships(n *yaml.Node) error {
@@ -234,7 +229,7 @@ func (f *File) parseRelationships(n *yaml.Node) error {
 	for i, text := range strings.Split(block.Text, "\n") {
 		text = strings.TrimSpace(text)
 		if text != "" && !strings.HasPrefix(text, "//") {
-			f.Tuples = append(f.Tuples, Part{text, block.Line + i})
+			f.Tuples = append(f.Tuples, TupleLine{Part{text, block.Line + i}, f.Name})
 		}
 	}
 	return nil

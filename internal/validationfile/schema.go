@@ -28,6 +28,9 @@ type origin struct {
 	textLine int
 	name     string
 	line     int
+
+	// isConverted is set if the text was converted from a model, so that its lines are not those of the file.
+	isConverted bool
 }
 
 // NewSchema returns a schema whose source begins at line firstLine of the named file.
@@ -35,7 +38,7 @@ func NewSchema(name, source string, firstLine int) Schema {
 	return Schema{Text: source, origins: []origin{{textLine: 1, name: name, line: firstLine}}}
 }
 
-// IsCombined reports whether ResolveImports has changed the text.
+// IsCombined reports whether the text was combined from a schema and the files that it imports.
 func (s Schema) IsCombined() bool { return len(s.origins) > 1 }
 
 // locate converts a line of s.Text to the name of a file and a line in that file.
@@ -45,6 +48,9 @@ func (s Schema) locate(line int) (string, int) {
 		if next.textLine <= line {
 			o = next
 		}
+	}
+	if o.isConverted {
+		return o.name, o.line
 	}
 	return o.name, o.line + max(line, 1) - o.textLine
 }
@@ -57,6 +63,9 @@ var otherLine = regexp.MustCompile(`\b(on|from) line \d+`)
 func (s Schema) errorAt(line, column int, text string) *Error {
 	e := &Error{Column: column}
 	e.Name, e.Line = s.locate(line)
+	if s.origins[0].isConverted {
+		e.Column = 0
+	}
 	e.Text = otherLine.ReplaceAllStringFunc(text, func(mention string) string {
 		words := strings.Fields(mention)
 		other, _ := strconv.Atoi(words[2])
@@ -105,18 +114,18 @@ func (s Schema) check(pause schema.Pauser) (parsed *schema.Schema, warnings, err
 	return parsed, warnings, nil
 }
 
-// ResolveImports combines a schema that has "use import" with the files that it imports. The new
+// resolveImports combines a schema that has "use import" with the files that it imports. The new
 // text begins with the "use" flags of all files. Each file then follows once, after the files that
 // it imports. Paths are relative to the importing file.
 //
-// The error is an *Error. If s itself has a syntax error, ResolveImports does nothing and leaves it
+// The error is an *Error. If s itself has a syntax error, resolveImports does nothing and leaves it
 // to Check to report.
-func (s *Schema) ResolveImports() error {
+func (s *Schema) resolveImports(d directory) error {
 	parsed, err := schema.Parse(s.Text)
 	if err != nil || !slices.ContainsFunc(parsed.Uses, func(u schema.Use) bool { return u.Flag == "import" }) {
 		return nil
 	}
-	r := &importResolver{isDone: map[string]bool{}}
+	r := &importResolver{directory: d, isDone: map[string]bool{}}
 	if err := r.add(*s); err != nil {
 		return err
 	}
@@ -135,6 +144,8 @@ func (s *Schema) ResolveImports() error {
 
 // An importResolver collects a schema and all files that it imports, directly or not.
 type importResolver struct {
+	directory directory
+
 	// flags holds the distinct "use" lines of all files, except "use import".
 	flags []string
 
@@ -163,17 +174,14 @@ func (r *importResolver) add(s Schema) *Error {
 		fail := func(problem any) *Error {
 			return s.errorAt(i.Pos.Line, i.Pos.Col, fmt.Sprintf("import %q: %v", i.Path, problem))
 		}
-		if !filepath.IsLocal(i.Path) {
-			return fail("the file must be in the directory of this one, or below it")
-		}
-		isDone, isKnown := r.isDone[filepath.Join(filepath.Dir(name), i.Path)]
+		isDone, isKnown := r.isDone[resolve(name, i.Path)]
 		if isDone {
 			continue
 		}
 		if isKnown {
 			return fail("the files import each other")
 		}
-		next, data, err := readBeside(name, i.Path)
+		next, data, err := r.directory.read(name, i.Path)
 		if err != nil {
 			return fail(err)
 		}

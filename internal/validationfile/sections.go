@@ -1,6 +1,7 @@
 package validationfile
 
 import (
+	"path/filepath"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -22,11 +23,14 @@ type Sections struct {
 	Rest string `json:"rest"`
 }
 
-// Cut parses a validation file and divides it into sections.
-func Cut(name string, data []byte) (*Sections, error) {
-	f, err := Parse(name, data)
+// Cut parses a file that has a schema, and divides it into sections.
+func Cut(name string, data []byte, o Options) (*Sections, error) {
+	f, err := o.Parse(name, data)
 	if err != nil {
 		return nil, err
+	}
+	if f.Kind != ValidationFile {
+		return f.convertedSections(), nil
 	}
 	var root yaml.Node
 	if err := yaml.Unmarshal(data, &root); err != nil {
@@ -66,4 +70,20 @@ func Cut(name string, data []byte) (*Sections, error) {
 	s.Head = strings.TrimLeft(s.Head, "\n")
 	s.Rest = strings.Trim(s.Rest, "\n")
 	return s, nil
+}
+
+// convertedSections returns the sections of a validation file that has the schema and the tuples of f.
+func (f *File) convertedSections() *Sections {
+	// The name becomes that of the download, which must not replace the original.
+	baseName, _, _ := strings.Cut(filepath.Base(f.Name), ".")
+	s := &Sections{Name: baseName + "-playground.yaml", Schema: f.Schema.Text, Rest: "assertions:\n  assertTrue:\n  assertFalse:"}
+	var tuples []string
+	for _, t := range f.Tuples {
+		tuples = append(tuples, t.Text)
+	}
+	s.Tuples = strings.Join(tuples, "\n")
+	if len(f.storeTests) > 0 {
+		s.Rest = "# The tests of the store file are not shown here. Run them with \"pemba validate\".\n" + s.Rest
+	}
+	return s
 }

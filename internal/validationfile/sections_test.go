@@ -35,13 +35,13 @@ validation: {}
 		Rest:   "assertions:\n  # Ann\n  assertTrue:\n    - doc:a#view@user:ann # a comment\n\n# Everybody\nvalidation: {}",
 	}
 	for _, text := range []string{file, strings.ReplaceAll(file, "\n", "\r\n")} {
-		got, err := Cut("f", []byte(text))
+		got, err := Cut("f", []byte(text), Options{})
 		if diff := cmp.Diff(want, got); err != nil || diff != "" {
 			t.Errorf("%v (-want +got):\n%s", err, diff)
 		}
 	}
 	for text, want := range map[string]string{"assertions: {}": "f:1: the file has no schema", "{schema: definition user {}}": "f:1"} {
-		if _, err := Cut("f", []byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
+		if _, err := Cut("f", []byte(text), Options{}); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

@@ -2,9 +2,11 @@ package validationfile
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"regexp"
 	"strings"
 
@@ -79,13 +81,6 @@ func (l *located[T]) UnmarshalYAML(decode func(any) error) error {
 	return decode(&l.value)
 }
 
-var storeKey = regexp.MustCompile(`(?m)^(model|model_file|tests):`)
-
-// IsStoreFile reports whether a YAML file is a store file of OpenFGA.
-func IsStoreFile(name string, data []byte) bool {
-	return strings.HasSuffix(name, ".fga.yaml") || strings.HasSuffix(name, ".fga.yml") || storeKey.Match(data)
-}
-
 // These patterns match the parts of the decoder's messages that name Go types, which mean nothing to
 // users.
 var (
@@ -116,25 +111,38 @@ func decodeStrictly(name string, data []byte, target any) *Error {
 	return nil
 }
 
-// A ModelReader converts an OpenFGA model to the text of a pemba schema. For the positions of errors,
-// it is told that data begins at line firstLine of the named file.
-type ModelReader func(name string, data []byte, firstLine int) (string, *Error)
+// parseStore parses a store file into f. The error is an *Error.
+func (f *File) parseStore(data []byte) error {
+	var s storeFile
+	if invalid := decodeStrictly(f.Name, data, &s); invalid != nil {
+		return invalid
+	}
+	if err := f.setStoreModel(s.Model, s.ModelFile); err != nil {
+		return err
+	}
+	baseName, _, _ := strings.Cut(filepath.Base(f.Name), ".")
+	f.StoreName = cmp.Or(s.Name, baseName, "store")
+	f.storeTests = s.Tests
+	var err error
+	f.Tuples, err = f.readTuples(s.Tuples, append([]located[string]{s.TupleFile}, s.TupleFiles...)...)
+	return err
+}
 
-// schemaText converts the model of the store file, which may be inline or in another file.
-func (f *storeFile) schemaText(name string, read ModelReader) (string, *Error) {
-	switch model, file := f.Model, f.ModelFile; {
-	case model.value != "" && file.value != "":
-		return "", &Error{Name: name, Line: max(model.line, file.line), Text: "use only one of model and model_file"}
-	case model.value != "" && model.isBlock:
-		return read(name, []byte(model.value), model.line+1)
-	case model.value != "":
-		return read(name, []byte(model.value), model.line)
+// setStoreModel converts the model of a store file, which is either inline or in another file.
+func (f *File) setStoreModel(inline, file located[string]) error {
+	switch {
+	case inline.value != "" && file.value != "":
+		return &Error{Name: f.Name, Line: max(inline.line, file.line), Text: "use only one of model and model_file"}
+	case inline.value != "" && inline.isBlock:
+		return f.setModel(f.Name, []byte(inline.value), inline.line+1)
+	case inline.value != "":
+		return f.setModel(f.Name, []byte(inline.value), inline.line)
 	case file.value == "":
-		return "", &Error{Name: name, Line: 1, Text: "the file has no model; add it with the key model or model_file"}
+		return &Error{Name: f.Name, Line: 1, Text: "the file has no model; add it with the key model or model_file"}
 	}
-	path, data, err := readBeside(name, f.ModelFile.value)
+	path, data, err := f.files.read(f.Name, file.value)
 	if err != nil {
-		return "", &Error{Name: name, Line: f.ModelFile.line, Text: fmt.Sprintf("read model_file %s: %v", f.ModelFile.value, err)}
+		return &Error{Name: f.Name, Line: file.line, Text: fmt.Sprintf("read model_file %s: %v", file.value, err)}
 	}
-	return read(path, data, 1)
+	return f.setModel(path, data, 1)
 }

@@ -16,52 +16,28 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A StoreResult is the outcome of the tests of a store file.
-type StoreResult struct {
-	// Schema is nil if the store file cannot be parsed, a file that it names cannot be read, or its
-	// model is invalid.
-	Schema *schema.Schema
+// StoreCounts counts the tuples and tests in a store file, and the assertions that were run.
+type StoreCounts struct{ Tuples, Tests, Checks, Lists int }
 
-	// These fields count the tuples and tests in the file, and the assertions that were run.
-	Tuples, Tests, Checks, Lists int
-
-	Errors Errors
+// validateStore runs the tests of a store file, whose schema is parsed. It gives the same answers as pemba's
+// OpenFGA API.
+func (f *File) validateStore(ctx context.Context, parsed *schema.Schema) (*Result, error) {
+	r := &storeRun{ctx: ctx, file: f, schema: parsed, StoreCounts: StoreCounts{Tuples: len(f.Tuples), Tests: len(f.storeTests)}}
+	base, shared, err := r.load(f.Tuples)
+	for i := 0; i < len(f.storeTests) && base != nil && err == nil; i++ {
+		err = r.test(base, &f.storeTests[i])
+	}
+	return &Result{IsSchemaValid: true, Tuples: shared, Errors: r.Errors, Store: r.StoreCounts}, cmp.Or(err, context.Cause(ctx))
 }
 
-// ValidateStore runs the tests of an OpenFGA store file. It gives the same answers as pemba's OpenFGA
-// API. Mistakes in the file and failed tests are reported in the result. The error reports other
-// failures, such as the cancellation of ctx.
-func ValidateStore(ctx context.Context, name string, data []byte, read ModelReader) (*StoreResult, error) {
-	var f storeFile
-	var text string
-	var shared []located[storeTuple]
-	invalid := decodeStrictly(name, data, &f)
-	if invalid == nil {
-		text, invalid = f.schemaText(name, read)
-	}
-	if invalid == nil {
-		shared, invalid = readTuples(name, f.Tuples, append([]located[string]{f.TupleFile}, f.TupleFiles...)...)
-	}
-	if invalid != nil {
-		return &StoreResult{Errors: Errors{invalid}}, nil
-	}
-	parsed, err := schema.Parse(text)
-	if err != nil {
-		return nil, err
-	}
-	r := &storeRun{ctx: ctx, file: name, StoreResult: StoreResult{Schema: parsed, Tuples: len(shared), Tests: len(f.Tests)}}
-	base, err := r.load(shared)
-	for i := 0; i < len(f.Tests) && base != nil && err == nil; i++ {
-		err = r.test(base, shared, &f.Tests[i])
-	}
-	return &r.StoreResult, cmp.Or(err, context.Cause(ctx))
-}
-
-// A storeRun holds the state of ValidateStore.
+// A storeRun holds the state of validateStore.
 type storeRun struct {
-	StoreResult
-	ctx  context.Context
-	file string
+	StoreCounts
+	Errors Errors
+
+	ctx    context.Context
+	file   *File
+	schema *schema.Schema
 
 	// testName is the name of the current test.
 	testName string
@@ -70,49 +46,39 @@ type storeRun struct {
 	evaluator *evaluator
 }
 
-// load returns an evaluator for the tuples. If any tuple is invalid, it records the mistakes and
-// returns a nil evaluator and a nil error.
-func (r *storeRun) load(all []located[storeTuple]) (*evaluator, error) {
+// load returns the valid tuples in lines, and an evaluator for them. If any tuple is invalid, it records
+// the mistakes and returns a nil evaluator and a nil error.
+func (r *storeRun) load(lines []TupleLine) (*evaluator, []tuple.Tuple, error) {
 	s := store.New(store.Options{})
-	g, err := graph.Compile(r.Schema, s.Symbols())
+	g, err := graph.Compile(r.schema, s.Symbols())
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var tuples []tuple.Tuple
-	seen := map[tuple.Key]located[storeTuple]{}
-	for _, source := range all {
-		t, err := source.value.parse()
-		if err == nil {
-			err = g.CheckTuple(t)
-		}
-		if first, isDuplicate := seen[t.Key()]; err == nil && isDuplicate {
-			err = fmt.Errorf("%s is a duplicate of %s:%d", t.Key(), first.value.file, first.line)
-		}
-		if err != nil {
-			r.Errors = append(r.Errors, &Error{Name: source.value.file, Line: source.line, Text: err.Error()})
-			continue
-		}
-		seen[t.Key()] = source
-		tuples = append(tuples, t)
+	source := &File{Kind: StoreFile, Tuples: lines}
+	tuples, errs := source.CheckTuples(g)
+	if len(errs) > 0 {
+		r.Errors = append(r.Errors, errs...)
+		return nil, tuples, nil
 	}
-	if len(tuples) < len(all) {
-		return nil, nil
-	}
-	return newEvaluator(s, g, tuples)
+	ev, err := newEvaluator(s, g, tuples)
+	return ev, tuples, err
 }
 
 // test runs one test. base holds the shared tuples, and is used if the test adds none.
-func (r *storeRun) test(base *evaluator, shared []located[storeTuple], t *storeTest) (err error) {
-	testTuples, invalid := readTuples(r.file, t.Tuples, t.TupleFile)
-	if invalid != nil {
+func (r *storeRun) test(base *evaluator, t *storeTest) error {
+	testTuples, err := r.file.readTuples(t.Tuples, t.TupleFile)
+	if invalid, ok := errors.AsType[*Error](err); ok {
 		r.Errors = append(r.Errors, invalid)
 		return nil
+	}
+	if err != nil {
+		return err
 	}
 	r.testName = t.Name
 	r.evaluator = base
 	r.Tuples += len(testTuples)
 	if len(testTuples) > 0 {
-		r.evaluator, err = r.load(slices.Concat(shared, testTuples))
+		r.evaluator, _, err = r.load(slices.Concat(r.file.Tuples, testTuples))
 		if r.evaluator == nil || err != nil {
 			return err
 		}
@@ -141,7 +107,7 @@ func (r *storeRun) report(line int, question string, err error) {
 	if err == nil {
 		return
 	}
-	e := &Error{Name: r.file, Line: line, Text: fmt.Sprintf("test %q: %s: %v", r.testName, question, err)}
+	e := &Error{Name: r.file.Name, Line: line, Text: fmt.Sprintf("test %q: %s: %v", r.testName, question, err)}
 	if wrong := new(wrongAnswer); errors.As(err, &wrong) {
 		e.Reason = wrong.reason
 	}

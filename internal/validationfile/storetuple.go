@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -21,8 +20,6 @@ type storeTuple struct {
 		Name    string
 		Context map[string]any
 	}
-	// file is the name of the file that contains the tuple.
-	file string
 }
 
 // parse converts s to a tuple and validates it.
@@ -56,41 +53,61 @@ func contextText(values map[string]any) (string, error) {
 	return tuple.CanonicalContext(text)
 }
 
-// readTuples returns the inline tuples of the store file name, followed by the tuples in the given
-// files. It records in each tuple which file it comes from.
-func readTuples(name string, inline []located[storeTuple], files ...located[string]) ([]located[storeTuple], *Error) {
-	var all []located[storeTuple]
-	add := func(file string, tuples []located[storeTuple]) {
-		for _, t := range tuples {
-			t.value.file = file
-			all = append(all, t)
-		}
+// readTuples returns the inline tuples of a store file, followed by the tuples in the given files. The error
+// is an *Error.
+func (f *File) readTuples(inline []located[storeTuple], files ...located[string]) ([]TupleLine, error) {
+	all, err := tupleLines(f.Name, inline)
+	if err != nil {
+		return nil, err
 	}
-	add(name, inline)
 	for _, file := range files {
 		if file.value == "" {
 			continue
 		}
-		path, data, err := readBeside(name, file.value)
-		parse := tupleFormats[filepath.Ext(path)]
-		if parse == nil {
-			err = errors.New("the name must end with .yaml, .yml, .json, .jsonl or .csv")
+		path, data, err := f.files.read(f.Name, file.value)
+		format := recognize(path, inMemory(data))
+		if err == nil && format.kind != StoreTupleFile {
+			err = errors.New("expected tuples with user, relation and object, in YAML, JSON, JSON lines or CSV")
 		}
 		if err != nil {
-			return nil, &Error{Name: name, Line: file.line, Text: fmt.Sprintf("read tuple file %s: %v", file.value, err)}
+			return nil, &Error{Name: f.Name, Line: file.line, Text: fmt.Sprintf("read tuple file %s: %v", file.value, err)}
 		}
-		tuples, invalid := parse(path, data)
-		if invalid != nil {
-			return nil, invalid
+		tuples, err := parseStoreTuples(path, data, format.syntax)
+		if err != nil {
+			return nil, err
 		}
-		add(path, tuples)
+		all = append(all, tuples...)
 	}
 	return all, nil
 }
 
-// tupleFormats maps the extension of a tuple file to its parser.
-var tupleFormats = map[string]func(name string, data []byte) ([]located[storeTuple], *Error){
-	".yaml": parseTupleList, ".yml": parseTupleList, ".json": parseTupleList, ".jsonl": parseTupleLines, ".csv": parseTupleTable,
+// parseStoreTuples parses a StoreTupleFile. The error is an *Error.
+func parseStoreTuples(name string, data []byte, s syntax) ([]TupleLine, error) {
+	parse := parseTupleList
+	switch s {
+	case jsonLines:
+		parse = parseTupleLines
+	case csvTable:
+		parse = parseTupleTable
+	}
+	tuples, invalid := parse(name, data)
+	if invalid != nil {
+		return nil, invalid
+	}
+	return tupleLines(name, tuples)
+}
+
+// tupleLines converts the tuples of the named file to their text form.
+func tupleLines(name string, tuples []located[storeTuple]) ([]TupleLine, error) {
+	lines := make([]TupleLine, len(tuples))
+	for i, source := range tuples {
+		t, err := source.value.parse()
+		if err != nil {
+			return nil, &Error{Name: name, Line: source.line, Text: err.Error()}
+		}
+		lines[i] = TupleLine{Part{t.String(), source.line}, name}
+	}
+	return lines, nil
 }
 
 // parseTupleList reads a list of tuples in YAML or JSON.

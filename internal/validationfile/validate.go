@@ -30,6 +30,9 @@ type Result struct {
 
 	// Passed lists the lines of the assertions and expected subjects that hold.
 	Passed []int
+
+	// Store counts the content of a store file.
+	Store StoreCounts
 }
 
 // Validate checks the schema and the tuples, and runs the assertions and expectations. Mistakes in
@@ -48,6 +51,9 @@ func (unscheduled) Acquire(ctx context.Context) error { return context.Cause(ctx
 // ValidateScheduled works like Validate, but shares the processors with other work. If the scheduler fails,
 // ValidateScheduled returns its error.
 func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler) (*Result, error) {
+	if err := f.RequireSchema(); err != nil {
+		return nil, err
+	}
 	pause := schema.Pauser(func() error { return scheduler.Pause(ctx) })
 	parsed, _, errs := f.Schema.check(pause)
 	if err := pause(); err != nil {
@@ -55,6 +61,9 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 	}
 	if len(errs) > 0 {
 		return &Result{Errors: errs}, nil
+	}
+	if f.Kind == StoreFile {
+		return f.validateStore(ctx, parsed)
 	}
 	s := store.New(store.Options{})
 	g, err := graph.CompileWithPauses(pause, parsed, s.Symbols())

@@ -32,11 +32,14 @@ const (
 // replace a tenant.
 var playRule = guard.Rule{Kind: guard.KindWrite, Scopes: authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite, MaxRequestBytes: maxFileBytes}
 
-// A File is an example for the playground: a validation file and its display name. A validation file
-// holds a schema, tuples and assertions about them.
+// A File is an example for the playground, with its display name. It is a validation file, which holds a
+// schema, tuples and assertions about them, or any other kind of file that has a schema.
 type File struct {
 	Name string
 	Text []byte
+
+	// AllowExternalFiles lets Text refer to files outside the directory of Name.
+	AllowExternalFiles bool
 }
 
 // A Playground is a console page on which users edit a validation file and see the results at once.
@@ -56,7 +59,7 @@ func NewPlayground(files ...File) (*Playground, error) {
 	sections := make([]*validationfile.Sections, len(files))
 	for i, f := range files {
 		var err error
-		sections[i], err = validationfile.Cut(f.Name, f.Text)
+		sections[i], err = validationfile.Cut(f.Name, f.Text, validationfile.Options{AllowExternalFiles: f.AllowExternalFiles})
 		if err != nil {
 			return nil, err
 		}

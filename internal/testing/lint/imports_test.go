@@ -62,7 +62,7 @@ var plan = []row{
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
 	{"cluster/member", 3, []string{"store"}},
 	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/system", "internal/work"}},
-	{"internal/validationfile", 3, []string{"graph", "schema", "store", "tuple", "internal/system/pace"}},
+	{"internal/validationfile", 7, []string{"graph", "schema", "store", "tuple", "internal/api/openfga/model", "internal/system"}},
 	{"internal/audit", 2, []string{"store", "tuple", "internal/system", "internal/work"}},
 	{"internal/backup", 2, []string{"store", "internal/system"}},
 	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}},
@@ -99,6 +99,7 @@ var wholeNodeTests = []string{"internal/api/openfga", "internal/api/authzen"}
 // wire lists the packages that may import gRPC and protobuf.
 var wire = []string{
 	"internal/api", "internal/failover", "internal/migrate", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "internal/testing",
+	"internal/validationfile", // reads OpenFGA's models, which are protobuf messages
 }
 
 // A home lists the directories that may import a third-party library. It also applies to tests.
@@ -130,8 +131,8 @@ var homes = []home{
 	{"github.com/authzed/authzed-go", []string{"internal/api/spicedb", "internal/migrate", "cmd", "bench", "internal/testing"}},
 	{"github.com/getkin/kin-openapi", nil}, // generates and tests the OpenAPI description
 	{"google.golang.org/grpc", wire},
-	{"github.com/openfga/language", []string{"cmd", "internal/testing/openfgatest"}}, // OpenFGA's modelling language
-	{"github.com/openfga/api/proto", wire},                                           // OpenFGA's API definitions
+	{"github.com/openfga/language", []string{"cmd", "internal/validationfile", "internal/testing/openfgatest"}}, // OpenFGA's modelling language
+	{"github.com/openfga/api/proto", wire}, // OpenFGA's API definitions
 	{"google.golang.org/protobuf", wire},
 	{"google.golang.org/genproto", wire},
 	{"github.com/planetscale/vtprotobuf", []string{"proto"}}, // encodes checks faster than the protobuf library
@@ -139,7 +140,7 @@ var homes = []home{
 	{"github.com/prometheus/client_golang", []string{"server"}},
 	{"github.com/prometheus/common", []string{"server"}}, // writes metrics as text
 	{"github.com/google/uuid", []string{"cluster", "internal/authz", "internal/validationfile", "client", "cmd", "bench", "internal/testing"}},
-	{"github.com/oklog/ulid", []string{"internal/authz"}},                          // generates the IDs of OpenFGA stores and models
+	{"github.com/oklog/ulid", []string{"internal/authz", "internal/migrate"}},      // generates the IDs of OpenFGA stores and models
 	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}},      // reads the memory limit of a container
 	{"github.com/klauspost/compress", []string{"internal/audit"}},                  // provides zstd, which is much faster than gzip
 	{"filippo.io/age", []string{"internal/backup"}},                                // encrypts backups in a standard format

@@ -1,68 +1,56 @@
 package cli
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"iter"
 	"os"
-	"path/filepath"
-	"regexp"
-	"strings"
+
+	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/internal/validationfile"
 )
 
-// A FileKind says what a file for "pemba validate" or "pemba import" contains.
-type FileKind uint8
+// FileKindHelp describes the rules of validationfile.Read in the help of a command.
+const FileKindHelp = `A file, or standard input for "-", is recognized by its content: a schema, a validation file,
+tuples, or OpenFGA's model (in its language, in JSON or as fga.mod), store file or tuples. The
+files that it refers to must be in its directory or below it, unless --allow-external-files is set.`
 
-// The kinds of files.
-const (
-	TupleFile FileKind = iota
-	SchemaFile
-	ValidationFile
-)
+// AddFileFlags adds the flags that set FileOptions.
+func (stdio *IO) AddFileFlags(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&stdio.FileOptions.AllowExternalFiles, "allow-external-files", false, "let a file refer to files outside its directory")
+}
 
-// FileKindHelp describes the rules of DetectFileKind in the help of a command.
-const FileKindHelp = `Files named *.yaml or *.yml are validation files, and *.zed schemas. Other files, and
-standard input for "-", are recognized by their first line that is not a comment.`
-
-var (
-	// schemaStart and yamlStart match the first line of a schema and of a YAML document.
-	schemaStart = regexp.MustCompile(`^(/\*|;|(definition|caveat|partial|use|import)(\s|/[/*]|$))`)
-	yamlStart   = regexp.MustCompile(`^([#%{]|---|["']?\w+["']?\s*:(\s|$))`)
-)
-
-// DetectFileKind returns the kind of a file, judging by its extension or else by its first line. A
-// file that is neither a schema nor YAML counts as a TupleFile, whose parser then reports the errors.
-func DetectFileKind(name string, data *io.SectionReader) FileKind {
-	switch filepath.Ext(name) {
-	case ".yaml", ".yml":
-		return ValidationFile
-	case ".zed":
-		return SchemaFile
+// ReadSchemaFile reads a file of any kind that has a schema, or standard input for "-". It refuses a file
+// that has only tuples.
+func (stdio *IO) ReadSchemaFile(ctx context.Context, name string) (*validationfile.File, error) {
+	data, release, err := stdio.OpenRereadable(ctx, name)
+	if err != nil {
+		return nil, err
 	}
-	lines := bufio.NewScanner(io.NewSectionReader(data, 0, data.Size()))
-	lines.Buffer(nil, MaxLine)
-	for lines.Scan() {
-		var t TupleJSON
-		switch line := strings.TrimSpace(strings.TrimPrefix(lines.Text(), "\ufeff")); {
-		case line == "" || strings.HasPrefix(line, "//"):
-			// Skip empty lines and comments.
-		case schemaStart.MatchString(line):
-			return SchemaFile
-		case json.Unmarshal([]byte(line), &t) == nil && t.Object+t.Relation+t.Subject != "":
-			// A tuple in JSON is valid YAML too, so it has to be recognized first.
-			return TupleFile
-		case yamlStart.MatchString(line):
-			return ValidationFile
-		default:
-			return TupleFile
+	defer release()
+	file, err := validationfile.Read(name, data, stdio.FileOptions)
+	if err != nil {
+		return nil, err
+	}
+	return file, file.RequireSchema()
+}
+
+// TupleLines yields the tuples of a file of any kind that validationfile.Read has read from data. Errors in a
+// file of tuples begin with name, which is empty for standard input.
+func TupleLines(ctx context.Context, file *validationfile.File, data *io.SectionReader, name string) iter.Seq2[Input, error] {
+	if file.Kind == validationfile.TupleFile {
+		return FileLines(ctx, data, name)
+	}
+	return func(yield func(Input, error) bool) {
+		for _, t := range file.Tuples {
+			if !yield(Input{Text: t.Text, File: t.File, Line: t.Line}, nil) {
+				return
+			}
 		}
 	}
-	return TupleFile
 }
 
 // OpenRereadable opens a file, or standard input for "-", so that it can be read several times.

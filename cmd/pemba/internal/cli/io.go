@@ -8,6 +8,8 @@ import (
 	"io"
 	"os"
 	"strings"
+
+	"github.com/pemba-authz/pemba/internal/validationfile"
 )
 
 // IO holds the standard streams of a command and the format of its output.
@@ -16,6 +18,8 @@ type IO struct {
 	Out, Err io.Writer
 	// JSON is the value of --json.
 	JSON bool
+	// FileOptions holds the values of the flags of AddFileFlags.
+	FileOptions validationfile.Options
 }
 
 // Confirm asks a question on standard error and reads the answer from standard input. It returns nil

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -35,6 +36,10 @@ func NewImportCommand(env *cli.Env) *cobra.Command {
   a schema         It replaces the tenant's schema, as with "pemba schema write".
   validation file  Its schema, and then its tuples. Nothing is written if the schema is invalid
                    or does not allow one of the tuples. The assertions are not used.
+                   A file with only relationships leaves the schema as it is.
+  OpenFGA's files  A model is written like a schema, and tuples like other tuples. A store file
+                   creates a new store if its tests pass, and the command prints the store's
+                   ID. With --tenant, it is written to that tenant like a validation file.
 
 ` + cli.FileKindHelp + `
 
@@ -62,6 +67,7 @@ continues after the last durable batch.
 	cmd.Flags().StringVar(&o.id, "id", "", "ID of the import, for --resume (default: derived from the input)")
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "continue behind the last durable batch of the import with this ID")
 	cmd.Flags().IntVar(&o.batch, "batch", defaultBatch, "tuples per atomic write, 1 to 10,000")
+	env.AddFileFlags(cmd)
 	env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return importFile(ctx, env, s, cmd, o, args[0])
 	})
@@ -89,21 +95,27 @@ type importInput struct {
 	tuples inputs
 }
 
-// importFile imports a schema, a validation file or a file of tuples, whichever the named file is.
+// importFile imports a file of any kind.
 func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, o *importOptions, name string) error {
 	data, release, err := env.OpenRereadable(ctx, name)
 	if err != nil {
 		return err
 	}
 	defer release()
+	file, err := validationfile.Read(name, data, env.FileOptions)
+	if err != nil {
+		return err
+	}
 	var in *importInput
-	switch cli.DetectFileKind(name, data) {
-	case cli.SchemaFile:
-		return importSchema(ctx, env, s, cmd, name, data)
-	case cli.ValidationFile:
-		in, err = readValidationFile(name, data)
-	default:
+	switch {
+	case file.Kind == validationfile.SchemaFile || file.Kind == validationfile.ModelFile:
+		return importSchema(ctx, env, s, cmd, file.Schema)
+	case file.Kind == validationfile.StoreFile && env.Tenant == "":
+		return importStore(ctx, env, s, cmd, file)
+	case file.Kind == validationfile.TupleFile:
 		in, err = readTupleFile(ctx, name, data)
+	default:
+		in, err = readValidationFile(ctx, file, data)
 	}
 	if err != nil {
 		return err
@@ -116,16 +128,8 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 	return importTuples(ctx, env, c, cmd, o, in)
 }
 
-func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, name string, data *io.SectionReader) error {
-	text, err := cli.ReadAll(name, data)
-	if err != nil {
-		return err
-	}
+func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, source validationfile.Schema) error {
 	if err := cli.RefuseFlags(cmd, "with a schema file", "id", "resume", "batch"); err != nil {
-		return err
-	}
-	source := validationfile.NewSchema(name, string(text), 1)
-	if err := source.ResolveImports(); err != nil {
 		return err
 	}
 	if _, _, errs := source.Check(); len(errs) > 0 {
@@ -134,31 +138,29 @@ func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	return cli.WriteSchemaAndPrint(ctx, env, s, client.WriteSchemaRequest{Schema: source.Text})
 }
 
-// readValidationFile checks a validation file, and returns its schema and its tuples.
-func readValidationFile(name string, data *io.SectionReader) (*importInput, error) {
-	text, err := cli.ReadAll(name, data)
+// readValidationFile checks a file whose tuples are in memory, and returns its schema and its tuples.
+func readValidationFile(ctx context.Context, file *validationfile.File, data *io.SectionReader) (*importInput, error) {
+	text, err := cli.ReadAll(file.Name, data)
 	if err != nil {
 		return nil, err
 	}
-	if len(text) > 0 && !bytes.HasSuffix(text, []byte("\n")) {
-		return nil, &validationfile.Error{Name: name, Line: 1 + bytes.Count(text, []byte("\n")), Text: cli.ErrNoFinalNewline.Error()}
+	// Truncated JSON is invalid, and many published store files end without a newline.
+	if !bytes.HasSuffix(text, []byte("\n")) && !json.Valid(text) && file.Kind != validationfile.StoreFile {
+		return nil, &validationfile.Error{Name: file.Name, Line: 1 + bytes.Count(text, []byte("\n")), Text: cli.ErrNoFinalNewline.Error()}
 	}
-	file, err := validationfile.Parse(name, text)
-	if err != nil {
-		return nil, err
-	}
-	if _, _, err := file.Check(); err != nil {
-		return nil, err
-	}
-	tuples := func(yield func(cli.Input, error) bool) {
-		for _, part := range file.Tuples {
-			if !yield(cli.Input{Text: part.Text, File: name, Line: part.Line}, nil) {
-				return
-			}
+	if file.HasSchema() {
+		if _, _, err := file.Check(); err != nil {
+			return nil, err
 		}
 	}
-	digest := sha256.Sum256(text)
-	return &importInput{name: name, digest: digest[:], schema: file.Schema.Text, tuples: tuples}, nil
+	digest := sha256.New()
+	digest.Write(text)
+	for _, t := range file.Tuples {
+		if t.File != file.Name {
+			digest.Write([]byte(t.Text + "\n"))
+		}
+	}
+	return &importInput{name: file.Name, digest: digest.Sum(nil), schema: file.Schema.Text, tuples: cli.TupleLines(ctx, file, data, file.Name)}, nil
 }
 
 // readTupleFile hashes a file of tuples. The result reads its lines from data.

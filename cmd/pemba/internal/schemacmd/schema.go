@@ -3,14 +3,12 @@ package schemacmd
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/validationfile"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -29,8 +27,8 @@ func newSchemaWriteCommand(env *cli.Env) *cobra.Command {
 	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "write FILE",
 		Short: "Replace the tenant's schema; print the consistency token",
-		Long: `Replace the tenant's schema with a file in the SpiceDB schema language, with the schema
-of a validation file (*.yaml, *.yml), or with standard input for "-". The server refuses
+		Long: `Replace the tenant's schema with a file in the SpiceDB schema language, or with the schema
+of a validation file, an OpenFGA model or a store file; "-" is standard input. The server refuses
 a schema that does not allow all stored tuples, or that would void values that they store
 for a caveat. "pemba schema diff" shows these tuples and all other changes in advance.
 Expired tuples that the schema does not allow are deleted. A schema with "use import" is
@@ -40,6 +38,7 @@ combined with the files that it imports.`,
 		return writeSchemaFile(ctx, env, s, args[0], request)
 	})
 	cmd.Flags().BoolVar(&request.AllowUnusedValues, "allow-unused-values", false, "let a caveat stop using a parameter for which tuples store values")
+	env.AddFileFlags(cmd)
 	return cmd
 }
 
@@ -69,39 +68,24 @@ consistency token. "pemba schema read --at TOKEN" prints one.`,
 	return cmd
 }
 
-// readSchemaFile reads the schema in a schema file or a validation file, and resolves its imports.
-func readSchemaFile(stdio *cli.IO, name string) (validationfile.Schema, error) {
-	data, err := stdio.ReadFile(name)
-	if err != nil {
-		return validationfile.Schema{}, err
-	}
-	if ext := filepath.Ext(name); ext != ".yaml" && ext != ".yml" {
-		source := validationfile.NewSchema(name, string(data), 1)
-		err := source.ResolveImports()
-		return source, err
-	}
-	file, err := validationfile.Parse(name, data)
-	if err != nil {
-		return validationfile.Schema{}, err
-	}
-	return file.Schema, nil
-}
-
 // schemaForServer reads a schema and returns the text to send to a server. If the schema was combined
 // from several files, it is validated here, because the server's errors could not name the files.
-func schemaForServer(stdio *cli.IO, name string) (string, error) {
-	source, err := readSchemaFile(stdio, name)
-	if err == nil && source.IsCombined() {
-		if _, _, errs := source.Check(); len(errs) > 0 {
+func schemaForServer(ctx context.Context, stdio *cli.IO, name string) (string, error) {
+	file, err := stdio.ReadSchemaFile(ctx, name)
+	if err != nil {
+		return "", err
+	}
+	if file.Schema.IsCombined() {
+		if _, _, errs := file.Schema.Check(); len(errs) > 0 {
 			return "", errs
 		}
 	}
-	return source.Text, err
+	return file.Schema.Text, nil
 }
 
 // writeSchemaFile sends request with the schema in the named file.
 func writeSchemaFile(ctx context.Context, env *cli.Env, s *cli.Servers, file string, request client.WriteSchemaRequest) error {
-	source, err := schemaForServer(env.IO, file)
+	source, err := schemaForServer(ctx, env.IO, file)
 	if err != nil {
 		return err
 	}

@@ -54,6 +54,7 @@ read and check.`,
 		},
 	})
 	o.add(cmd)
+	env.AddFileFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cli.OneStdin(cmd, append([]string{o.questions}, args...)); err != nil {
 			return err
@@ -94,7 +95,7 @@ func (o *diffOptions) wantsImpact() bool { return o.impact || o.impactTime != 0 
 
 // diffSchema compares the schema in the named file with the tenant's current schema.
 func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, o *diffOptions) error {
-	source, err := schemaForServer(env.IO, name)
+	source, err := schemaForServer(ctx, env.IO, name)
 	if err != nil {
 		return err
 	}
@@ -190,11 +191,11 @@ func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
 func diffFiles(ctx context.Context, stdio *cli.IO, oldName, name string) error {
 	var schemas [2]*schema.Schema
 	for i, file := range []string{oldName, name} {
-		source, err := readSchemaFile(stdio, file)
+		source, err := stdio.ReadSchemaFile(ctx, file)
 		if err != nil {
 			return err
 		}
-		parsed, _, mistakes := source.Check()
+		parsed, _, mistakes := source.Schema.Check()
 		if len(mistakes) > 0 {
 			return mistakes[0]
 		}

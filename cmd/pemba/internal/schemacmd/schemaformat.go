@@ -79,8 +79,9 @@ func formatSchemas(stdio *cli.IO, o *formatOptions, names []string) error {
 // formatSchema returns a schema in the canonical format. It requires only correct syntax, so that an
 // unfinished schema can be formatted.
 func formatSchema(name string, source []byte) (string, error) {
-	if cli.DetectFileKind(name, io.NewSectionReader(bytes.NewReader(source), 0, int64(len(source)))) == cli.ValidationFile {
-		return "", fmt.Errorf("%s is a validation file; only files that contain just a schema can be formatted", name)
+	kind := validationfile.Recognize(name, io.NewSectionReader(bytes.NewReader(source), 0, int64(len(source))))
+	if kind != validationfile.SchemaFile {
+		return "", fmt.Errorf("%s is %s; only files that contain just a schema can be formatted", name, kind)
 	}
 	parsed, err := schema.Parse(string(source))
 	if err != nil {

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -36,9 +34,10 @@ status is then 1. Warnings are printed to standard error.
   a schema         Its syntax, names and types, with the files that it imports.
   store file       YAML in OpenFGA's format (*.fga.yaml): a model, tuples, and tests with check,
                    list_objects and list_users. Failures are printed with their reason.
-  a model          OpenFGA's *.fga or fga.mod, as for "pemba schema convert".
+  a model          In OpenFGA's language, in JSON or as fga.mod, as for "pemba schema convert".
   tuples           Their syntax, and that the schema of the last file before them that has one
-                   allows them. At most 100 errors are printed.
+                   allows them. At most 100 errors are printed. This also applies to OpenFGA's
+                   tuples, and to a validation file that has only relationships.
 
 ` + cli.FileKindHelp,
 		Example: `  pemba validate examples/docs.yaml
@@ -50,6 +49,7 @@ status is then 1. Warnings are printed to standard error.
 		},
 	}
 	cmd.Flags().BoolVar(&stdio.JSON, "json", false, "print JSON")
+	stdio.AddFileFlags(cmd)
 	return cmd
 }
 
@@ -132,44 +132,36 @@ func (v *validator) validate(ctx context.Context, name string) (validationResult
 		return validationResult{}, err
 	}
 	defer release()
-	kind := cli.DetectFileKind(name, data)
-	isModel := filepath.Ext(name) == ".fga" || filepath.Ext(name) == ".mod"
-	if kind == cli.TupleFile && !isModel {
-		return v.validateTuples(ctx, name, data)
+	f, err := validationfile.Read(name, data, v.stdio.FileOptions)
+	if invalid, ok := errors.AsType[*validationfile.Error](err); ok {
+		// The tuples in later files must not be checked against the schema of an earlier one.
+		v.schema = nil
+		return validationResult{File: name, Errors: []string{cli.OneLine(invalid.Error())}}, nil
 	}
-	text, err := cli.ReadAll(name, data)
 	if err != nil {
 		return validationResult{}, err
 	}
-	// Every other kind of file has a schema, which applies to the tuple files that follow it.
+	if !f.HasSchema() {
+		return v.validateTuples(ctx, name, cli.TupleLines(ctx, f, data, name))
+	}
+	// The schema applies to the files of tuples that follow.
 	v.schemaName = name
 	v.schema = nil
-	run := v.runTests
-	switch {
-	case isModel:
-		source, invalid := modelText(name, text, 1)
-		if invalid != nil {
-			return validationResult{File: name, Errors: []string{cli.OneLine(invalid.Error())}}, nil
-		}
-		v.schema, err = schema.Parse(source)
-		return validationResult{File: name, OK: true, summary: "model"}, err
-	case kind == cli.SchemaFile:
-		return v.validateSchema(name, string(text)), nil
-	case validationfile.IsStoreFile(name, text):
-		run = v.runStoreTests
+	switch f.Kind {
+	case validationfile.ModelFile:
+		v.schema, _, _ = f.Schema.Check()
+		return validationResult{File: name, OK: true, summary: "model"}, nil
+	case validationfile.SchemaFile:
+		return v.validateSchema(name, f.Schema), nil
 	}
-	result, err := run(ctx, name, text)
+	result, err := v.runTests(ctx, f)
 	if err != nil {
 		return result, fmt.Errorf("validate %s: %w", name, err)
 	}
 	return result, nil
 }
 
-func (v *validator) validateSchema(name, text string) validationResult {
-	source := validationfile.NewSchema(name, text, 1)
-	if err := source.ResolveImports(); err != nil {
-		return validationResult{File: name, Errors: []string{cli.OneLine(err.Error())}}
-	}
+func (v *validator) validateSchema(name string, source validationfile.Schema) validationResult {
 	parsed, warnings, errs := source.Check()
 	v.schema = parsed
 	result := validationResult{File: name, OK: len(errs) == 0, summary: "schema"}
@@ -187,7 +179,7 @@ const maxTupleErrors = 100
 
 var errTooManyErrors = errors.New("too many errors; the rest of the file was not checked")
 
-func (v *validator) validateTuples(ctx context.Context, name string, data *io.SectionReader) (validationResult, error) {
+func (v *validator) validateTuples(ctx context.Context, name string, lines iter.Seq2[cli.Input, error]) (validationResult, error) {
 	result := validationResult{File: name}
 	// Without a schema, every tuple that can be parsed is valid.
 	check := func(tuple.Tuple) error { return nil }
@@ -200,7 +192,7 @@ func (v *validator) validateTuples(ctx context.Context, name string, data *io.Se
 		check = g.CheckTuple
 		scope = "allowed by the schema in " + v.schemaName
 	}
-	err := checkTupleLines(cli.FileLines(ctx, data, name), check, &result)
+	err := checkTupleLines(lines, check, &result)
 	switch {
 	case ctx.Err() != nil:
 		return result, ctx.Err()
@@ -236,18 +228,9 @@ func checkTupleLines(lines iter.Seq2[cli.Input, error], check func(tuple.Tuple) 
 	return nil
 }
 
-// runTests checks a validation file and runs its assertions.
-func (v *validator) runTests(ctx context.Context, name string, data []byte) (validationResult, error) {
-	result := validationResult{File: name}
-	f, err := validationfile.Parse(name, data)
-	var invalid *validationfile.Error
-	if errors.As(err, &invalid) {
-		result.Errors = []string{invalid.Error()}
-		return result, nil
-	}
-	if err != nil {
-		return result, err
-	}
+// runTests checks a validation file or a store file, and runs its tests.
+func (v *validator) runTests(ctx context.Context, f *validationfile.File) (validationResult, error) {
+	result := validationResult{File: f.Name}
 	r, err := f.Validate(ctx)
 	if err != nil {
 		return result, err
@@ -268,22 +251,11 @@ func (v *validator) runTests(ctx context.Context, name string, data []byte) (val
 		result.summary = fmt.Sprintf("%d tuples, %d assertions, %d expected relations", result.Tuples, result.Assertions, result.Expected)
 		v.schema, _, _ = f.Schema.Check()
 	}
+	if f.Kind == validationfile.StoreFile {
+		result.Tuples = r.Store.Tuples
+		result.Assertions = r.Store.Checks + r.Store.Lists
+		result.summary = fmt.Sprintf("%d tuples, %d tests, %d checks, %d lists", r.Store.Tuples, r.Store.Tests, r.Store.Checks, r.Store.Lists)
+	}
 	result.OK = len(r.Errors) == 0
-	return result, nil
-}
-
-// runStoreTests checks an OpenFGA store file and runs its tests.
-func (v *validator) runStoreTests(ctx context.Context, name string, data []byte) (validationResult, error) {
-	r, err := validationfile.ValidateStore(ctx, name, data, modelText)
-	if err != nil {
-		return validationResult{}, err
-	}
-	v.schema = r.Schema
-	result := validationResult{File: name, OK: len(r.Errors) == 0, Tuples: r.Tuples, Assertions: r.Checks + r.Lists}
-	result.summary = fmt.Sprintf("%d tuples, %d tests, %d checks, %d lists", r.Tuples, r.Tests, r.Checks, r.Lists)
-	for _, e := range r.Errors {
-		result.Errors = append(result.Errors, cli.OneLine(e.Error()))
-		result.Reasons = append(result.Reasons, e.Reason)
-	}
 	return result, nil
 }

@@ -5,11 +5,19 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
+
+// validateText validates standard input with the given content.
+func validateText(t *testing.T, file string) (validationResult, error) {
+	v := &validator{stdio: &cli.IO{In: strings.NewReader(file)}}
+	return v.validate(t.Context(), "-")
+}
 
 func validationErrors(t *testing.T, file string) []string {
 	t.Helper()
-	v, err := new(validator).runTests(t.Context(), "f", []byte(file))
+	v, err := validateText(t, file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,20 +83,20 @@ func TestValidate_FindsEverySubject(t *testing.T) {
 func TestValidate_NamesTheLineOfAError(t *testing.T) {
 	const schema = "schema: |-\n  definition user {}\n  definition doc { relation viewer: user }\n"
 	for _, c := range []struct{ file, want string }{
-		{"", "f:1: a validation file must be a mapping"},
-		{"- a", "f:1: a validation file must be a mapping"},
-		{"relationships: ''", "f:1: the file has no schema"},
-		{schema + "relationships: [a]\n", "f:4: expected text here"},
-		{schema + "assertions: [a]\n", "f:4: assertions must be a mapping"},
-		{schema + "assertions:\n  assertMaybe: []\n", `f:5: unknown key "assertMaybe"`},
-		{schema + "assertions:\n  assertTrue: no\n", "f:5: expected a list here"},
+		{"", "-: the file has no schema and no tuples"},
+		{"---\na", "-:1: a validation file must be a mapping"},
+		{"relationships: ''", "-:1: the file has no schema"},
+		{schema + "relationships: [a]\n", "-:4: expected text here"},
+		{schema + "assertions: [a]\n", "-:4: assertions must be a mapping"},
+		{schema + "assertions:\n  assertMaybe: []\n", `-:5: unknown key "assertMaybe"`},
+		{schema + "assertions:\n  assertTrue: no\n", "-:5: expected a list here"},
 		{schema + "assertions:\n  assertTrue:\n    - doc:a#viewer@user:*\n", "a wildcard cannot be the subject of a check"},
 		{schema + "assertions:\n  assertTrue:\n    - doc:a#viewer@user:ann with 5\n", "a context must be one JSON object"},
 		{schema + "assertions:\n  assertTrue:\n    - doc:a#viewer@user:ann[x]\n", "an assertion cannot have a caveat"},
-		{schema + "validation:\n  doc:a:\n    - x\n", "f:5: doc:a: expected object#permission"},
-		{schema + "validation:\n  doc:a#viewer:\n    - user:ann\n", `f:6: doc:a#viewer: "user:ann": an expected subject looks like`},
+		{schema + "validation:\n  doc:a:\n    - x\n", "-:5: doc:a: expected object#permission"},
+		{schema + "validation:\n  doc:a#viewer:\n    - user:ann\n", `-:6: doc:a#viewer: "user:ann": an expected subject looks like`},
 		{schema + "validation:\n  doc:a#owner: []\n", `type "doc" has no relation or permission "owner"`},
-		{"schemaFile: absent.zed\n", "f:1: read schemaFile absent.zed: no such file or directory"},
+		{"schemaFile: absent.zed\n", "-:1: read schemaFile absent.zed: no such file or directory"},
 	} {
 		got := validationErrors(t, c.file)
 		if len(got) != 1 || !strings.Contains(got[0], c.want) {
@@ -112,7 +120,7 @@ func FuzzValidate(f *testing.F) {
 			// The test must not read files that the fuzzer names.
 			return
 		}
-		v, err := new(validator).runTests(t.Context(), "f", []byte(file))
+		v, err := validateText(t, file)
 		if err == nil && v.OK != (len(v.Errors) == 0) {
 			t.Errorf("%+v", v)
 		}

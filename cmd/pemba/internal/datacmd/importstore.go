@@ -1,0 +1,50 @@
+package datacmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/migrate"
+	"github.com/pemba-authz/pemba/internal/validationfile"
+)
+
+// importStore creates a new store from an OpenFGA store file whose tests pass, and prints the store's ID.
+func importStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, file *validationfile.File) error {
+	if err := cli.RefuseFlags(cmd, "when a store file creates a new store", "id", "resume", "batch"); err != nil {
+		return err
+	}
+	tested, err := file.Validate(ctx)
+	if err != nil {
+		return err
+	}
+	if len(tested.Errors) > 0 {
+		for _, failure := range tested.Errors {
+			fmt.Fprintln(env.Err, cli.OneLine(failure.Error()))
+		}
+		fmt.Fprintln(env.Err, "nothing was written, because the file has failures")
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	c, err := env.NewClient(s, cli.Retrying)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	model := authz.Model{Original: file.Model, Schema: file.Schema.Text}
+	result, err := migrate.CreateStore(ctx, c.Client, file.StoreName, model, tested.Tuples, &movePrinter{stdio: env.IO, client: c})
+	if failed, ok := errors.AsType[*migrate.StageError](err); ok {
+		return &cli.HintError{Err: c.WrapError(err), OnSignal: true, Hint: "remove the incomplete store with: " + deleteTenantCommand(failed.Tenant)}
+	}
+	if err != nil {
+		return c.WrapError(err)
+	}
+	if env.JSON {
+		return cli.PrintJSON(env.Out, map[string]any{"tenant": result.Tenant, "tuples": result.Tuples, "token": result.Token})
+	}
+	fmt.Fprintf(env.Err, "created the store %q with %s; select it with --tenant %s\n", file.StoreName, cli.TuplesText(result.Tuples), result.Tenant)
+	return cli.PrintText(env.Out, result.Tenant)
+}

@@ -1,0 +1,52 @@
+package migrate
+
+import (
+	"context"
+
+	"github.com/oklog/ulid/v2"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/authz"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// CreateStore creates an OpenFGA store with a new ID, one model and the given tuples. The store answers no
+// requests until it is complete. Nothing is compared, so the Result has only Tenant, Token and Tuples.
+func CreateStore(ctx context.Context, c *client.Client, name string, m authz.Model, tuples []tuple.Tuple, reporter Reporter) (Result, error) {
+	id := ulid.Make().String()
+	r := restore{client: c, reporter: reporter, request: &pb.BeginRestoreRequest{
+		Tenant: id, Source: "store-file", Store: &pb.Store{Name: name, CreateTime: timestamppb.Now()},
+	}}
+	if err := r.begin(ctx); err != nil {
+		return Result{}, err
+	}
+	token, err := r.fillStore(ctx, m, tuples)
+	if err != nil {
+		return Result{}, &StageError{Copying, id, err}
+	}
+	return Result{Tenant: id, Token: token, Tuples: len(tuples)}, nil
+}
+
+// fillStore writes the model and the tuples, and finishes the restore.
+func (r restore) fillStore(ctx context.Context, m authz.Model, tuples []tuple.Tuple) (token string, err error) {
+	model := &pb.StoreModel{Id: ulid.Make().String(), Original: m.Original, Schema: m.Schema}
+	request := &pb.ImportStoreRequest{Tenant: r.request.GetTenant(), Restoring: true, Model: model}
+	if _, err := tenantService(r.client).ImportStore(ctx, request); err != nil {
+		return "", err
+	}
+	if len(tuples) > 0 {
+		all := func(yield func(tuple.Tuple, error) bool) {
+			for _, t := range tuples {
+				if !yield(t, nil) {
+					return
+				}
+			}
+		}
+		if _, err := r.importTuples(ctx, all, r.request.GetSource()); err != nil {
+			return "", err
+		}
+	}
+	return r.finish(ctx, uint64(len(tuples)))
+}

@@ -1,0 +1,176 @@
+package validationfile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+// Options configures Read.
+type Options struct {
+	// AllowExternalFiles lets a file refer to files outside its directory. By default, such a reference is an
+	// error, whether it leaves through "..", an absolute path or a symbolic link. A file from a pull request
+	// could otherwise make its errors quote any file of the machine that checks it.
+	AllowExternalFiles bool
+}
+
+// Read recognizes the kind of the named file, and parses it. It also reads the files that this file refers to.
+// If the name is "-", these are relative to the working directory. A mistake in a file is an *Error.
+//
+// Read does not read the lines of a TupleFile, which may not fit into memory. Callers must either stream
+// such a file, or refuse it with RequireSchema.
+func Read(name string, data *io.SectionReader, o Options) (*File, error) {
+	format := recognize(name, data)
+	f := &File{Name: name, Kind: format.kind, files: directory{path: filepath.Dir(name), Options: o}}
+	if f.Kind == TupleFile {
+		return f, nil
+	}
+	text, err := readAll(data)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, system.RootCause(err))
+	}
+	switch f.Kind {
+	case ValidationFile:
+		return parse(f, text)
+	case StoreFile:
+		err = f.parseStore(text)
+	case StoreTupleFile:
+		f.Tuples, err = parseStoreTuples(name, text, format.syntax)
+	default:
+		err = f.setSchema(name, text)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// Parse is like Read with the default options, for a file in memory that must have a schema.
+func Parse(name string, data []byte) (*File, error) { return Options{}.Parse(name, data) }
+
+// Parse is like Read, for a file in memory that must have a schema.
+func (o Options) Parse(name string, data []byte) (*File, error) {
+	return withSchema(Read(name, inMemory(data), o))
+}
+
+// ParseText parses a validation file that does not come from the file system, such as one in a
+// request. It never reads other files, so it refuses schemaFile and does not resolve imports.
+func ParseText(data []byte) (*File, error) { return withSchema(parse(&File{isText: true}, data)) }
+
+// withSchema passes on the result of a parser, and turns a file without a schema into an error.
+func withSchema(f *File, err error) (*File, error) {
+	if err == nil {
+		err = f.RequireSchema()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// HasSchema reports whether the file has a schema or a model. Other files have only tuples.
+func (f *File) HasSchema() bool { return f.Schema.Text != "" }
+
+// RequireSchema returns an *Error if the file has no schema.
+func (f *File) RequireSchema() error {
+	if f.HasSchema() {
+		return nil
+	}
+	return &Error{Name: f.Name, Line: 1, Text: `the file has no schema; if it has only tuples, write them with "pemba import"`}
+}
+
+// setSchema makes a schema file or a model file the schema of f.
+func (f *File) setSchema(name string, data []byte) error {
+	switch kind := Recognize(name, inMemory(data)); {
+	case firstLine(inMemory(data)) == "":
+		return &Error{Name: name, Line: 1, Text: "the file has no schema: it is empty, or has only comments"}
+	case kind == ModelFile:
+		return f.setModel(name, data, 1)
+	case kind != SchemaFile:
+		return &Error{Name: name, Line: 1, Text: fmt.Sprintf("expected a schema, but this is %s", kind)}
+	}
+	f.Schema = NewSchema(name, string(data), 1)
+	return f.Schema.resolveImports(f.files)
+}
+
+func inMemory(data []byte) *io.SectionReader {
+	return io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data)))
+}
+
+// readAll returns the content of a file without a byte order mark.
+func readAll(data *io.SectionReader) ([]byte, error) {
+	text, err := io.ReadAll(io.NewSectionReader(data, 0, data.Size()))
+	return bytes.TrimPrefix(text, []byte(byteOrderMark)), err
+}
+
+// A directory reads the files that other files refer to. Its path is the directory of the file that the
+// user has named.
+type directory struct {
+	path string
+	Options
+}
+
+var errExternalFile = errors.New("the path leads out of the directory of the file that was named; allow that with --allow-external-files")
+
+// resolve returns the name of the file that the file referrer means by path.
+func resolve(referrer, path string) string {
+	if filepath.IsAbs(path) {
+		return filepath.Clean(path)
+	}
+	return filepath.Join(filepath.Dir(referrer), path)
+}
+
+// read reads the file that the file referrer means by path. The error does not contain the file's name, so
+// that callers can report the path as the user wrote it.
+func (d directory) read(referrer, path string) (name string, data []byte, err error) {
+	name = resolve(referrer, path)
+	switch {
+	case d.AllowExternalFiles:
+		data, err = readRegularFile(name, os.Stat, os.ReadFile)
+	case filepath.IsAbs(path):
+		err = errExternalFile
+	default:
+		data, err = d.readInside(name)
+	}
+	if err != nil {
+		return "", nil, system.RootCause(err)
+	}
+	return name, bytes.TrimPrefix(data, []byte(byteOrderMark)), nil
+}
+
+// readInside reads a file that must be in the directory or below it.
+func (d directory) readInside(name string) ([]byte, error) {
+	relative, err := filepath.Rel(d.path, name)
+	if err != nil {
+		return nil, errExternalFile
+	}
+	root, err := os.OpenRoot(d.path)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	data, err := readRegularFile(relative, root.Stat, root.ReadFile)
+	// Package os does not export its error for a path that leaves a root. Its other errors come from the system.
+	if errors.As(err, new(*os.PathError)) && !errors.As(err, new(syscall.Errno)) {
+		return nil, errExternalFile
+	}
+	return data, err
+}
+
+// readRegularFile refuses pipes and devices, because reading them may never end.
+func readRegularFile(name string, stat func(string) (os.FileInfo, error), read func(string) ([]byte, error)) ([]byte, error) {
+	info, err := stat(name)
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, errors.New("not a regular file")
+	}
+	return read(name)
+}
