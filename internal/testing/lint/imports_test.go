@@ -34,6 +34,7 @@ var plan = []row{
 	{"internal/migrate", 9, []string{
 		"client", "internal/api/openfga/model", "internal/authz", "internal/backup", "internal/failover", "internal/system", "proto", "schema", "store", "tuple",
 	}},
+	{"internal/dbsync", 9, []string{"client", "internal/system", "schema", "tuple"}},
 	{"internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
 	{"server", 8, []string{everything}},
 	{"internal/api/guard", 6, []string{
@@ -147,7 +148,9 @@ var homes = []home{
 	{"github.com/minio/minio-go", []string{"internal/backup", "internal/api/iam"}}, // stores backups in S3, and signs S3 requests in tests
 	{"github.com/spf13/cobra", []string{"cmd"}},
 	{"github.com/spf13/pflag", []string{"cmd"}},
-	{"go.yaml.in/yaml", []string{"cmd", "bench", "internal/clusterconfig", "internal/validationfile", "internal/iam/iamfile", "internal/testing"}},
+	{"go.yaml.in/yaml", []string{
+		"cmd", "bench", "internal/clusterconfig", "internal/dbsync", "internal/validationfile", "internal/iam/iamfile", "internal/testing",
+	}},
 	{"github.com/HdrHistogram/hdrhistogram-go", []string{"bench", "cmd"}},
 	{"github.com/lib/pq", []string{"bench/search"}}, // this separate module benchmarks searches in PostgreSQL
 	{"golang.org/x/mod/semver", []string{"internal/authz"}},

@@ -1,0 +1,240 @@
+// Package syncfile parses the file that describes a sync: its name, and for each relation an SQL query
+// and the tables that the query reads.
+package syncfile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A File describes a sync.
+type File struct {
+	// Path names the file in messages.
+	Path string
+	// Name identifies the sync, both in the tenant and in the database.
+	Name string
+	// Relations has the order of the file. It is not empty, and its shapes are distinct.
+	Relations []Relation
+}
+
+// A Relation says which tuples of one shape must exist.
+type Relation struct {
+	Shape tuple.Shape
+	// Query is a SELECT statement without a final semicolon. It returns one row for each tuple.
+	Query string
+	// Tables lists the tables that the query reads.
+	Tables []Table
+	// Line is the line of the shape in the file.
+	Line int
+}
+
+// A Table says which tuples of a relation can change when a row of a table changes.
+type Table struct {
+	Name TableName
+	// Object and Subject name the columns that hold the IDs of these tuples. Either or both may be empty.
+	Object, Subject string
+	// Line is the line of the table's name in the file.
+	Line int
+}
+
+// IsAll reports whether a change of the table can change any tuple of the relation.
+func (t Table) IsAll() bool { return t.Object == "" && t.Subject == "" }
+
+// Load reads and parses the file at path.
+func Load(path string) (*File, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return Parse(path, data)
+}
+
+// Parse parses the content of a file. Errors begin with the path and, if possible, the line. Parse
+// does not look into the queries, because only the database can verify them.
+func Parse(path string, data []byte) (*File, error) {
+	p := parser{path}
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	var document, second yaml.Node
+	err := decoder.Decode(&document)
+	if errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf(`%s: the file is empty; it needs the keys "name" and "relations"`, path)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if err := decoder.Decode(&second); !errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("%s: the file has more than one YAML document; give each sync its own file", path)
+	}
+	return p.file(document.Content[0])
+}
+
+type parser struct{ path string }
+
+func (p parser) errorf(at *yaml.Node, format string, args ...any) error {
+	return fmt.Errorf("%s:%d: %w", p.path, at.Line, fmt.Errorf(format, args...))
+}
+
+// validName matches the names that the server accepts for a sync.
+var validName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}$`)
+
+func (p parser) file(node *yaml.Node) (*File, error) {
+	fields, err := p.fields(node, "the file", "name", "relations")
+	if err != nil {
+		return nil, err
+	}
+	name, relations := fields["name"], fields["relations"]
+	if name == nil || relations == nil {
+		return nil, p.errorf(node, `the file needs the keys "name" and "relations"`)
+	}
+	if !validName.MatchString(text(name)) {
+		return nil, p.errorf(name, "the name of a sync has 1 to 64 letters, digits, '-', '_' and '.', and does not start with '-' or '.'")
+	}
+	entries, err := p.entries(relations, `"relations"`)
+	if err != nil {
+		return nil, err
+	}
+	if len(entries) == 0 {
+		return nil, p.errorf(relations, `"relations" is empty; add a key such as doc#viewer@user`)
+	}
+	file := &File{Path: p.path, Name: name.Value}
+	for _, e := range entries {
+		relation, err := p.relation(e)
+		if err != nil {
+			return nil, err
+		}
+		file.Relations = append(file.Relations, relation)
+	}
+	return file, nil
+}
+
+func (p parser) relation(e entry) (Relation, error) {
+	shape, err := tuple.ParseShape(e.key.Value)
+	if err != nil {
+		return Relation{}, p.errorf(e.key, "%w", err)
+	}
+	fields, err := p.fields(e.value, shape.String(), "query", "tables")
+	if err != nil {
+		return Relation{}, err
+	}
+	if fields["query"] == nil || fields["tables"] == nil {
+		return Relation{}, p.errorf(e.key, `%s needs the keys "query" and "tables"`, shape)
+	}
+	relation := Relation{Shape: shape, Query: strings.TrimRight(text(fields["query"]), "; \t\r\n"), Line: e.key.Line}
+	if relation.Query == "" || strings.ContainsRune(relation.Query, 0) {
+		return Relation{}, p.errorf(fields["query"], "the query of %s must be the text of a SELECT statement", shape)
+	}
+	entries, err := p.entries(fields["tables"], `"tables"`)
+	if err != nil {
+		return Relation{}, err
+	}
+	for _, e := range entries {
+		table, err := p.table(e)
+		if err != nil {
+			return Relation{}, err
+		}
+		if slices.ContainsFunc(relation.Tables, func(t Table) bool { return t.Name == table.Name }) {
+			return Relation{}, p.errorf(e.key, "the table %s is listed twice; remove one of the entries", table.Name)
+		}
+		if shape.IsWildcard && table.Subject != "" {
+			return Relation{}, p.errorf(e.key, `the subject of %s is always the wildcard; list %s as {object: COLUMN} or "all"`, shape, table.Name)
+		}
+		relation.Tables = append(relation.Tables, table)
+	}
+	return relation, nil
+}
+
+func (p parser) table(e entry) (Table, error) {
+	name, err := parseTableName(e.key.Value)
+	if err != nil {
+		return Table{}, p.errorf(e.key, "%w", err)
+	}
+	table := Table{Name: name, Line: e.key.Line}
+	if text(e.value) == "all" {
+		return table, nil
+	}
+	if e.value.Kind != yaml.MappingNode || len(e.value.Content) == 0 {
+		return Table{}, p.errorf(e.key, `list the table %s as {object: COLUMN}, {subject: COLUMN} or "all"`, name)
+	}
+	fields, err := p.fields(e.value, "the table "+name.String(), "object", "subject")
+	if err != nil {
+		return Table{}, err
+	}
+	table.Object, err = p.column(fields["object"])
+	if err != nil {
+		return Table{}, err
+	}
+	table.Subject, err = p.column(fields["subject"])
+	return table, err
+}
+
+// column returns the column that an optional field names.
+func (p parser) column(node *yaml.Node) (string, error) {
+	if node == nil {
+		return "", nil
+	}
+	parts := splitName(text(node))
+	if len(parts) != 1 {
+		return "", p.errorf(node, `%q is not the name of a column; write a name such as team_id or '"teamId"', or list the table as "all"`, node.Value)
+	}
+	return parts[0], nil
+}
+
+type entry struct{ key, value *yaml.Node }
+
+// entries returns the entries of a mapping, and refuses duplicate keys. what names the mapping in errors.
+func (p parser) entries(node *yaml.Node, what string) ([]entry, error) {
+	if node.Kind != yaml.MappingNode {
+		return nil, p.errorf(node, "%s must be a mapping of keys to values", what)
+	}
+	var entries []entry
+	lines := map[string]int{}
+	for pair := range slices.Chunk(node.Content, 2) {
+		key, value := pair[0], pair[1]
+		if key.Kind != yaml.ScalarNode {
+			return nil, p.errorf(key, "the keys of %s must be text", what)
+		}
+		if line, isDuplicate := lines[key.Value]; isDuplicate {
+			return nil, p.errorf(key, "%q is already on line %d; merge the two entries", key.Value, line)
+		}
+		lines[key.Value] = key.Line
+		if value.Kind == yaml.AliasNode {
+			value = value.Alias
+		}
+		entries = append(entries, entry{key, value})
+	}
+	return entries, nil
+}
+
+// fields returns the values of a mapping that may have only the two given keys.
+func (p parser) fields(node *yaml.Node, what, first, second string) (map[string]*yaml.Node, error) {
+	entries, err := p.entries(node, what)
+	if err != nil {
+		return nil, err
+	}
+	fields := map[string]*yaml.Node{}
+	for _, e := range entries {
+		if e.key.Value != first && e.key.Value != second {
+			return nil, p.errorf(e.key, "unknown key %q in %s; the keys are %q and %q", e.key.Value, what, first, second)
+		}
+		fields[e.key.Value] = e.value
+	}
+	return fields, nil
+}
+
+// text returns the value of a scalar. It returns "" for null and for other nodes.
+func text(node *yaml.Node) string {
+	if node.Kind != yaml.ScalarNode || node.Tag == "!!null" {
+		return ""
+	}
+	return node.Value
+}
