@@ -128,7 +128,7 @@ tidy:
 # Integration tests run programs of other projects against pemba. In the main module, they have
 # the build tag "external". Each name below has a rule integration-NAME. The slow ones take minutes
 # to compile or need root, so they run only if ONLY names them.
-INTEGRATION      := sdk aws node tls signin alerts proxies console browser
+INTEGRATION      := sdk aws node tls signin alerts proxies sync console browser
 SLOW_INTEGRATION := sdk-v1 openfga zed deploy
 ALL_INTEGRATION  := $(INTEGRATION) $(SLOW_INTEGRATION)
 UNKNOWN_NAMES     = $(filter-out $(ALL_INTEGRATION),$(ONLY))
@@ -171,6 +171,9 @@ integration-signin: $(TOOLS)/signintest/node_modules
 
 integration-proxies: build
 	PATH=$$PATH:/usr/sbin $(WITH_PEMBA) $(GO) $(EXTERNAL) ./internal/testing/proxytest
+
+integration-sync: build
+	$(WITH_PEMBA) $(GO) $(EXTERNAL) ./internal/dbsync/... ./internal/testing/pgtest
 
 integration-alerts:
 	promtool check rules deploy/prometheus/pemba.rules.yml

@@ -1,6 +1,6 @@
 //go:build unix
 
-// Package postgres runs a temporary PostgreSQL server for benchmarks.
+// Package postgres runs a temporary PostgreSQL server for benchmarks and tests.
 //
 // This package is not part of the supported API and may change in any version.
 package postgres
@@ -15,12 +15,26 @@ import (
 	"syscall"
 )
 
-// A Server is a running PostgreSQL server. It listens only on a Unix socket in its directory.
+// A Server is a PostgreSQL server whose data is in the subdirectory "postgres" of its directory. Its
+// superuser is "bench", and it asks for no passwords.
 type Server struct{ dir, bin string }
 
-// Start creates a database in dir and starts a server with settings such as "fsync=off". The caller
-// must call Stop.
+// Start creates a database in dir and starts a server with settings such as "fsync=off". The server
+// listens only on a Unix socket in dir. The caller must call Stop.
 func Start(dir string, settings ...string) (*Server, error) {
+	s, err := Create(dir)
+	if err != nil {
+		return nil, err
+	}
+	options := strings.Join(append([]string{"-h '' -k " + dir}, settings...), " -c ")
+	if _, err := s.run("pg_ctl", "start", "-D", "postgres", "-l", "postgres.log", "-o", options); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Create creates a database in dir without starting its server.
+func Create(dir string) (*Server, error) {
 	ctl, err := exec.LookPath("pg_ctl")
 	if err != nil {
 		// Debian does not put pg_ctl in the PATH.
@@ -41,11 +55,7 @@ func Start(dir string, settings ...string) (*Server, error) {
 		}
 	}
 	s := &Server{dir, filepath.Dir(ctl)}
-	if _, err := s.run("pg_ctl", "initdb", "-D", "postgres", "-o", "-U bench -A trust --no-locale --no-sync"); err != nil {
-		return nil, err
-	}
-	options := strings.Join(append([]string{"-h '' -k " + dir}, settings...), " -c ")
-	if _, err := s.run("pg_ctl", "start", "-D", "postgres", "-l", "postgres.log", "-o", options); err != nil {
+	if _, err := s.run("pg_ctl", "initdb", "-D", "postgres", "-o", "-U bench -A trust --no-locale -E UTF8 --no-sync"); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -55,14 +65,23 @@ func Start(dir string, settings ...string) (*Server, error) {
 // its programs under this ID.
 const unprivileged = 65534
 
-// run runs one of PostgreSQL's programs in the server's directory and returns its output.
-func (s *Server) run(program string, args ...string) (string, error) {
-	cmd := exec.Command(filepath.Join(s.bin, program), args...)
+// Command returns a command that runs in the server's directory, as the server's user. program is the
+// name of one of PostgreSQL's programs, or an absolute path.
+func (s *Server) Command(program string, args ...string) *exec.Cmd {
+	if !filepath.IsAbs(program) {
+		program = filepath.Join(s.bin, program)
+	}
+	cmd := exec.Command(program, args...)
 	cmd.Dir = s.dir
 	if os.Geteuid() == 0 {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: unprivileged, Gid: unprivileged}}
 	}
-	out, err := cmd.CombinedOutput()
+	return cmd
+}
+
+// run runs one of PostgreSQL's programs and returns its output.
+func (s *Server) run(program string, args ...string) (string, error) {
+	out, err := s.Command(program, args...).CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("%s %s: %w\n%s", program, args[0], err, out)
 	}

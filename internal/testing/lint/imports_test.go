@@ -152,6 +152,8 @@ var homes = []home{
 		"cmd", "bench", "internal/clusterconfig", "internal/dbsync", "internal/validationfile", "internal/iam/iamfile", "internal/testing",
 	}},
 	{"github.com/HdrHistogram/hdrhistogram-go", []string{"bench", "cmd"}},
+	// A sync follows PostgreSQL with this driver.
+	{"github.com/jackc/pgx", []string{"internal/dbsync", "internal/testing", "examples"}},
 	{"github.com/lib/pq", []string{"bench/search"}}, // this separate module benchmarks searches in PostgreSQL
 	{"golang.org/x/mod/semver", []string{"internal/authz"}},
 	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench"}},

@@ -1,0 +1,52 @@
+package synccmd
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
+	"github.com/pemba-authz/pemba/internal/dbsync/syncfile"
+)
+
+func newSQLCommand(env *cli.Env) *cobra.Command {
+	var role string
+	var remove bool
+	cmd := &cobra.Command{
+		Use:   "sql FILE",
+		Short: "Print the tables, triggers and grants that a follower needs",
+		Long: `Print the SQL that prepares PostgreSQL for "pemba sync follow". It creates the schema "pemba",
+the function pemba.token, and triggers on the listed tables and their partitions. It also lets
+the follower's role read these tables. Create that role first. The application needs no new
+privileges.
+
+The output is one statement for your migration tool. Apply it as the owner of the tables. Apply
+it again after you change "tables" in the file or the type of a key column, and after you add
+partitions. Repeating it is harmless. This command connects to nothing.`,
+		Example: `  pemba sync sql sync.yaml --role pemba_sync > migrations/0042_pemba.up.sql
+  pemba sync sql sync.yaml --remove > migrations/0042_pemba.down.sql`,
+		Args: cli.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if role == "" {
+				return cli.UsageError(cmd, "--role must name the follower's role in the database")
+			}
+			file, err := syncfile.Load(args[0])
+			if err != nil {
+				return err
+			}
+			sql := postgres.InstallSQL(file, role)
+			if remove {
+				sql = postgres.RemoveSQL(file)
+			}
+			if env.IO.JSON {
+				return cli.PrintJSON(env.IO.Out, map[string]string{"sql": sql})
+			}
+			_, err = fmt.Fprint(env.IO.Out, sql)
+			return err
+		},
+	}
+	cmd.Flags().StringVar(&role, "role", "pemba_sync", "the `name` of the role with which the follower connects")
+	cmd.Flags().BoolVar(&remove, "remove", false, "print the SQL that removes the sync from the database")
+	return cmd
+}

@@ -1,0 +1,83 @@
+package postgres
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// A connection keeps no state in the server between transactions, so it works through a pooler. It is
+// not safe for concurrent use.
+type connection struct {
+	config *pgconn.Config
+	// pg is nil before the first use.
+	pg *pgconn.PgConn
+	// parseTree is the last parse tree that the server sent because of debug_print_rewritten.
+	parseTree string
+}
+
+// closeTimeout limits the wait for a server when a transaction or a connection ends.
+const closeTimeout = 5 * time.Second
+
+// open connects unless the connection is open.
+func (c *connection) open(ctx context.Context) error {
+	if c.pg != nil && !c.pg.IsClosed() {
+		return nil
+	}
+	config := c.config.Copy()
+	config.OnNotice = func(_ *pgconn.PgConn, notice *pgconn.Notice) {
+		if strings.HasPrefix(notice.Message, "rewritten parse tree") {
+			c.parseTree = notice.Detail
+		}
+	}
+	pg, err := pgconn.ConnectConfig(ctx, config)
+	if err != nil {
+		return connectError(ctx, err)
+	}
+	c.pg = pg
+	return nil
+}
+
+func (c *connection) close() {
+	if c.pg == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	_ = c.pg.Close(ctx) // The socket is closed in any case.
+}
+
+// query opens the connection if necessary, and runs statements outside a snapshot. They form one
+// transaction, which the server completes without waiting for the client. So a paused follower holds no
+// locks on rows. A commit that a crash loses is noticed like a restore, so nothing waits for the disk.
+func (c *connection) query(ctx context.Context, statements string) ([][]string, error) {
+	if err := c.open(ctx); err != nil {
+		return nil, err
+	}
+	const settings = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = off; SET LOCAL jit = off; SET LOCAL enable_seqscan = off;"
+	return run(ctx, c.pg, settings+statements)
+}
+
+// run sends statements in one message, and returns the rows of all of them as text. NULL becomes "".
+func run(ctx context.Context, pg *pgconn.PgConn, statements string) ([][]string, error) {
+	results, err := pg.Exec(ctx, statements).ReadAll()
+	if err != nil {
+		return nil, queryError(ctx, err)
+	}
+	var rows [][]string
+	for _, result := range results {
+		for _, values := range result.Rows {
+			row := make([]string, len(values))
+			for i, value := range values {
+				row[i] = string(value)
+			}
+			rows = append(rows, row)
+		}
+	}
+	return rows, nil
+}
+
+// sqlTrue is the text of the Boolean value true.
+const sqlTrue = "t"

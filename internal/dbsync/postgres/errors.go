@@ -1,0 +1,95 @@
+package postgres
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+var (
+	// ErrChanged means that the result of Verify is out of date, and that rows may have changed without marks.
+	ErrChanged = errors.New("the database has restarted, or its tables, views, partitions or triggers have changed")
+	// ErrFenced means that another follower has taken over, or that the database was restored.
+	ErrFenced = errors.New("another follower has taken over, or the database was restored")
+	// ErrBusy means that a lock was not granted in time. The call had no effect and may be repeated.
+	ErrBusy = errors.New("another transaction, such as a migration, has locked a table of the sync")
+)
+
+// A SetupError says that somebody must correct the file, the URL, the privileges or the triggers.
+type SetupError struct{ Message string }
+
+func (e *SetupError) Error() string { return e.Message }
+
+func setupErrorf(format string, args ...any) error { return &SetupError{fmt.Sprintf(format, args...)} }
+
+// These are SQLSTATE codes and classes from appendix A of PostgreSQL's manual.
+const (
+	lockNotAvailable      = "55P03"
+	deadlockDetected      = "40P01"
+	insufficientPrivilege = "42501"
+	unknownDatabase       = "3D000"
+	invalidAuthorization  = "28"
+)
+
+// setupClasses are the classes of errors in a query's text, privileges or data.
+var setupClasses = []string{"0A", "21", "22", "3F", "42"}
+
+// queryError translates the error of a statement.
+func queryError(ctx context.Context, err error) error {
+	server, isFromServer := errors.AsType[*pgconn.PgError](err)
+	if !isFromServer {
+		return fmt.Errorf("the connection to the database failed: %w", networkCause(ctx, err))
+	}
+	message := fmt.Sprintf("%s (SQLSTATE %s)", server.Message, server.Code)
+	switch {
+	case server.Code == lockNotAvailable || server.Code == deadlockDetected:
+		return ErrBusy
+	case server.Code == insufficientPrivilege:
+		return setupErrorf("%s; the sync's role needs SELECT on the listed tables and on the views, and BYPASSRLS if they have row-level security", message)
+	case slices.ContainsFunc(setupClasses, func(class string) bool { return strings.HasPrefix(server.Code, class) }):
+		return &SetupError{message}
+	}
+	return errors.New("the database reports: " + message)
+}
+
+// connectError translates the error of an attempt to connect. It drops all texts, because they quote the
+// host, the user or the database. In a URL with an unescaped character, these can hold parts of the password.
+func connectError(ctx context.Context, err error) error {
+	server, isFromServer := errors.AsType[*pgconn.PgError](err)
+	switch {
+	case !isFromServer:
+		return fmt.Errorf("cannot connect to the database: %w", networkCause(ctx, err))
+	case strings.HasPrefix(server.Code, invalidAuthorization):
+		return setupErrorf("the database refuses the credentials (SQLSTATE %s); check the user and the password in the URL, and pg_hba.conf", server.Code)
+	case server.Code == unknownDatabase:
+		return setupErrorf("the server has no database with the name in the URL; correct the URL")
+	}
+	return fmt.Errorf("the database refuses the connection (SQLSTATE %s); the log of the server or the pooler says why", server.Code)
+}
+
+// networkCause returns the reason for err without any address.
+func networkCause(ctx context.Context, err error) error {
+	var errno syscall.Errno
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.As(err, &errno):
+		return errno
+	case errors.As(err, new(*net.DNSError)):
+		return errors.New("the host in the URL cannot be resolved")
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		return errors.New("the server's certificate is not trusted; check the host and sslrootcert in the URL")
+	case pgconn.Timeout(err) || errors.Is(err, context.DeadlineExceeded):
+		return errors.New("the server does not answer")
+	}
+	return errors.New("the server closed the connection, or does not support the URL's settings for TLS and authentication")
+}
+
+func isSetupError(err error) bool { return errors.As(err, new(*SetupError)) }

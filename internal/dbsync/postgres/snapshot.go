@@ -1,0 +1,164 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A Snapshot is a read-only transaction, in which all queries see the same state of the database. It
+// blocks migrations of the listed tables, so close it as soon as its rows have been read.
+type Snapshot struct {
+	db *DB
+	// pg is the connection of the transaction. If it fails, the snapshot must not continue on a new one.
+	pg *pgconn.PgConn
+	// usedAt is when the last statement ended.
+	usedAt   time.Time
+	isClosed bool
+}
+
+// beginSnapshot starts the transaction. None of its statements takes the snapshot yet.
+//
+// The lock timeout is below the default deadlock_timeout, so in a deadlock with a migration, the follower
+// yields. The next two settings end the transaction of a follower that is paused between or during
+// statements. Without row_security, a query fails if a policy applies to it.
+const beginSnapshot = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = '500ms';
+	SET LOCAL idle_in_transaction_session_timeout = '30s'; SET LOCAL tcp_user_timeout = '30s';
+	SET LOCAL row_security = off; SET LOCAL jit = off;`
+
+var errSnapshotClosed = errors.New("the snapshot of the database is closed")
+
+// Snapshot takes a snapshot for the queries that Verify has accepted. It needs neither the triggers nor a
+// primary. The errors include ErrBusy and ErrChanged.
+func (db *DB) Snapshot(ctx context.Context) (*Snapshot, error) {
+	if db.layout == nil {
+		return nil, ErrChanged
+	}
+	s, err := db.lockTables(ctx)
+	if err != nil {
+		return nil, err
+	}
+	fingerprint, err := s.fingerprint(ctx, db.layout)
+	if err == nil && fingerprint != db.layout.fingerprint {
+		err = ErrChanged
+	}
+	if err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// lockTables starts a transaction whose next query takes the snapshot. The locks must come first: after
+// TRUNCATE or a rewriting ALTER TABLE, an older snapshot would see an empty table.
+func (db *DB) lockTables(ctx context.Context) (*Snapshot, error) {
+	if err := db.work.open(ctx); err != nil {
+		return nil, err
+	}
+	var tables []string
+	for _, relation := range db.file.Relations {
+		for _, table := range relation.Tables {
+			tables = append(tables, "LOCK "+tableIdentifier(table.Name)+" IN ACCESS SHARE MODE;")
+		}
+	}
+	slices.Sort(tables)
+	s := &Snapshot{db: db, pg: db.work.pg}
+	if _, err := s.run(ctx, beginSnapshot+strings.Join(slices.Compact(tables), "")); err != nil {
+		s.Close()
+		return nil, fmt.Errorf("lock the tables of %s: %w", db.file.Path, err)
+	}
+	return s, nil
+}
+
+// Close ends the transaction. Further calls do nothing.
+func (s *Snapshot) Close() {
+	if s.isClosed {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	if _, err := s.run(ctx, "ROLLBACK"); err != nil {
+		_ = s.pg.Close(ctx) // This also ends the transaction.
+	}
+	s.isClosed = true
+}
+
+// KeepAlive prevents the server from ending the transaction, which it does after 30 idle seconds. It sends
+// at most one statement per second, so call it after each step of other work.
+func (s *Snapshot) KeepAlive(ctx context.Context) error {
+	if time.Since(s.usedAt) < time.Second {
+		return nil
+	}
+	_, err := s.run(ctx, "SELECT")
+	return err
+}
+
+// Rows calls visit for the rows of a relation that keys selects, in no particular order and possibly more
+// than once. It holds only one row in memory. visit must not use the snapshot. If visit fails, Rows returns its error.
+func (s *Snapshot) Rows(ctx context.Context, shape tuple.Shape, keys Keys, visit func(Row) error) error {
+	q, ok := s.db.layout.queries[shape]
+	if !ok {
+		return fmt.Errorf("%s has no relation %s", s.db.file.Path, shape)
+	}
+	for _, statement := range q.statements(keys) {
+		err := s.stream(ctx, statement, func(values [][]byte) error { return visit(decodeRow(values)) })
+		if err != nil {
+			return fmt.Errorf("query %s: %w", shape, err)
+		}
+	}
+	return nil
+}
+
+func (s *Snapshot) run(ctx context.Context, statements string) ([][]string, error) {
+	if s.isClosed {
+		return nil, errSnapshotClosed
+	}
+	rows, err := run(ctx, s.pg, statements)
+	s.usedAt = time.Now()
+	return rows, err
+}
+
+// A statement is one SQL statement with its parameters as text.
+type statement struct {
+	sql        string
+	parameters [][]byte
+}
+
+// stream calls visit with the values of each row in PostgreSQL's binary format. NULL is nil. The values
+// are valid only during the call.
+func (s *Snapshot) stream(ctx context.Context, st statement, visit func(values [][]byte) error) error {
+	if s.isClosed {
+		return errSnapshotClosed
+	}
+	const binaryFormat = 1
+	reader := s.pg.ExecParams(ctx, st.sql, st.parameters, nil, nil, []int16{binaryFormat})
+	var visitErr error
+	for visitErr == nil && reader.NextRow() {
+		visitErr = visit(reader.Values())
+	}
+	_, err := reader.Close()
+	s.usedAt = time.Now()
+	if visitErr == nil && err != nil {
+		return queryError(ctx, err)
+	}
+	return visitErr
+}
+
+// describe parses a statement without running it, and returns its columns.
+func (s *Snapshot) describe(ctx context.Context, sql string) ([]pgconn.FieldDescription, error) {
+	description, err := s.pg.Prepare(ctx, "", sql, nil)
+	if err != nil {
+		return nil, queryError(ctx, err)
+	}
+	if len(description.ParamOIDs) > 0 {
+		return nil, setupErrorf("the query has a parameter such as $1; replace it with a value")
+	}
+	return description.Fields, nil
+}
