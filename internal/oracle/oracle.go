@@ -87,6 +87,12 @@ func Solve(w *World, q *graph.Question) Table {
 	}
 }
 
+// SolveFor works like Solve, for a question about one subject and object that has no context. now is in
+// Unix nanoseconds.
+func SolveFor(w *World, subject tuple.Subject, object tuple.Object, now int64) Table {
+	return Solve(w, &graph.Question{Object: object, Subjects: []tuple.Subject{subject}, Now: now})
+}
+
 // leastFixpoint computes one round of Solve. It starts with every atom denied and re-evaluates all
 // atoms until none changes.
 func (q *questionView) leastFixpoint() Table {

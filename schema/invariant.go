@@ -1,0 +1,152 @@
+package schema
+
+import (
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
+)
+
+// An Invariant says that an expression grants nobody on any object of a type, whatever tuples are
+// stored. Package prove decides whether that is true.
+type Invariant struct {
+	Type string
+	// Expr could be the expression of a permission of Type.
+	Expr Expr
+	// For limits the invariant to subjects that only these relations name, and the relations that
+	// their usersets pass through. If it is empty, the invariant is about all subjects.
+	For []RelationName
+}
+
+// A RelationName identifies a relation or a permission of a type.
+type RelationName struct {
+	Type, Name string
+}
+
+// String returns "type#name".
+func (r RelationName) String() string { return r.Type + "#" + r.Name }
+
+// ParseInvariant parses an invariant about a type of the valid schema s, and checks its names. The
+// text is an expression, optionally followed by "for" and relations that are separated by commas:
+//
+//	edit - view for project#guest, document#guest
+//
+// If the invariant is wrong, the error has the type Errors and one element, whose position refers to text.
+func (pause Pauser) ParseInvariant(s *Schema, typ, text string) (*Invariant, error) {
+	invariant := &Invariant{Type: typ}
+	err := pace.Run(pause, func(pacer *pace.Pacer) error {
+		p := &invariantParser{parser{pacer: pacer, lex: newLexer(text), schema: s, flags: map[string]bool{}}}
+		for _, u := range s.Uses {
+			p.flags[u.Flag] = true
+		}
+		p.err = checkSource(text, MaxSource)
+		p.advance()
+		p.invariant(invariant)
+		if p.err != nil {
+			return Errors{p.err}
+		}
+		return nil
+	})
+	return invariant, err
+}
+
+// An invariantParser parses an invariant. It only reads the schema of its parser.
+type invariantParser struct{ parser }
+
+func (p *invariantParser) invariant(invariant *Invariant) {
+	d := p.findType(invariant.Type, Pos{})
+	invariant.Expr = p.exclusion()
+	for more := p.accept("for"); more; more = p.accept(",") {
+		invariant.For = append(invariant.For, p.relationName())
+	}
+	if p.tok.kind != tokenEOF {
+		p.unexpected(`an operator, "for" or the end of the invariant`)
+	}
+	if p.err != nil && p.err.Word == "" && p.err.Line > 0 {
+		// The parser's message would speak of the end of the schema.
+		p.err.Message = "the invariant is incomplete"
+	}
+	for _, e := range operands(invariant.Expr) {
+		if p.err == nil {
+			p.checkOperand(d, e)
+		}
+	}
+}
+
+// relationName parses "type#relation".
+func (p *invariantParser) relationName() RelationName {
+	typ, typePos := p.name("a type")
+	p.expect("#")
+	name, pos := p.name("a relation")
+	d := p.findType(typ, typePos)
+	if d == nil {
+		return RelationName{}
+	}
+	r := p.findRelation(d, name, pos)
+	if r != nil && r.IsPermission() {
+		p.fail(ErrorAt(pos, name, `this is a permission, but "for" takes the relations whose tuples may name the subject`))
+	}
+	return RelationName{typ, name}
+}
+
+// findType returns the definition of a type. If there is none, it fails and returns nil.
+func (p *invariantParser) findType(typ string, pos Pos) *Definition {
+	p.pacer.Step(len(p.schema.Definitions))
+	d := p.schema.Definition(typ)
+	if d == nil {
+		err := ErrorAt(pos, typ, "unknown type")
+		err.Hint = p.schema.SuggestType(typ)
+		p.fail(err)
+	}
+	return d
+}
+
+// findRelation returns a relation or permission of d. If there is none, it fails and returns nil.
+func (p *invariantParser) findRelation(d *Definition, name string, pos Pos) *Relation {
+	p.pacer.Step(len(d.Relations))
+	r := d.Relation(name)
+	if r == nil {
+		err := ErrorAt(pos, name, "%s has no such relation or permission", d.Name)
+		err.Hint = d.SuggestRelation(name)
+		p.fail(err)
+	}
+	return r
+}
+
+func (p *invariantParser) checkOperand(d *Definition, e Expr) {
+	switch e := e.(type) {
+	case *Ref:
+		p.findRelation(d, e.Name, e.Pos)
+	case *Arrow:
+		p.checkArrow(d, e)
+	case *This:
+		p.fail(ErrorAt(e.Pos, "_this", "an invariant has no direct subjects; name a relation instead"))
+	}
+}
+
+// checkArrow applies the rules for the arrows of a permission. An unknown target, which is only a warning
+// in a permission, is an error here, because a misspelled name would make the invariant true.
+func (p *invariantParser) checkArrow(d *Definition, a *Arrow) {
+	tupleset := p.findRelation(d, a.Tupleset, a.Pos)
+	if tupleset == nil {
+		return
+	}
+	if tupleset.Rewrite != nil || slices.ContainsFunc(tupleset.Types, func(t TypeRestriction) bool { return t.Wildcard }) {
+		p.fail(ErrorAt(a.Pos, a.Tupleset, "the left side of an arrow must be a relation that has no expression and accepts no wildcard"))
+		return
+	}
+	hint := ""
+	for _, t := range tupleset.Types {
+		target := p.findType(t.Type, Pos{})
+		p.pacer.Step(len(target.Relations))
+		if target.Relation(a.Target) != nil {
+			return
+		}
+		if hint == "" {
+			p.pacer.Pause()
+			hint = target.SuggestRelation(a.Target)
+		}
+	}
+	err := ErrorAt(a.TargetPos, a.Target, "no type of %s has such a relation or permission", a.Tupleset)
+	err.Hint = hint
+	p.fail(err)
+}

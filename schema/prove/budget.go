@@ -1,0 +1,70 @@
+package prove
+
+import (
+	"fmt"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
+	"github.com/pemba-authz/pemba/schema"
+)
+
+const (
+	// maxSteps limits each phase of a proof to a few tenths of a second. A step is about as much work as
+	// looking at one literal.
+	maxSteps = 50_000_000
+	// allocationSteps is the price of allocating a variable, a clause or an entry of a map. It limits the
+	// memory of a proof, too.
+	allocationSteps = 100
+	// stepsPerPacerStep converts steps to the larger unit of package pace.
+	stepsPerPacerStep = 64
+)
+
+// An undecidedError says why the prover gave up.
+type undecidedError string
+
+func (e undecidedError) Error() string { return string(e) }
+
+// A budget counts the steps of one phase of a proof, and stops the phase when they are used up.
+type budget struct {
+	pacer *pace.Pacer
+	left  int
+	// unpaced is the number of steps that the pacer does not know about yet.
+	unpaced int
+	// err makes the next pause stop the phase.
+	err error
+}
+
+// withBudget calls phase. It returns an undecidedError if the phase takes more than the given number of
+// steps or gives up, and the error of pause if that fails.
+func withBudget(pause schema.Pauser, steps int, phase func(*budget) error) error {
+	b := &budget{left: steps}
+	pauseOrStop := func() error {
+		if b.err != nil {
+			return b.err
+		}
+		return pause()
+	}
+	return pace.Run(pauseOrStop, func(pacer *pace.Pacer) error {
+		b.pacer = pacer
+		pacer.Pause()
+		return phase(b)
+	})
+}
+
+// spend counts steps. It may pause, and does not return if the phase must stop.
+func (b *budget) spend(steps int) {
+	b.left -= steps
+	if b.left < 0 {
+		b.giveUp("the proof takes too many steps; try several simpler invariants")
+	}
+	b.unpaced += steps
+	if b.unpaced >= stepsPerPacerStep {
+		b.pacer.Step(b.unpaced / stepsPerPacerStep)
+		b.unpaced %= stepsPerPacerStep
+	}
+}
+
+// giveUp stops the phase with an undecidedError. It does not return.
+func (b *budget) giveUp(format string, args ...any) {
+	b.err = undecidedError(fmt.Sprintf(format, args...))
+	b.pacer.Pause()
+}

@@ -1,0 +1,287 @@
+package prove
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pemba-authz/pemba/schema"
+)
+
+// A slot is a relation together with one kind of its subjects. Tuples of one slot differ only in the ID of
+// their subject, their caveat and their expiry. The objects of these subjects are the slot's children.
+type slot struct {
+	relation *member
+	// typ is the type of the subjects, and userset is their relation or "".
+	typ, userset string
+}
+
+// A fact is a statement about one object that the solver may choose to be true or false.
+type fact struct {
+	kind factKind
+	slot slot
+	// target is the relation or permission of the child, for the kinds that speak of one.
+	target *member
+}
+
+type factKind uint8
+
+const (
+	// isSubject says that the object is the subject.
+	isSubject factKind = iota
+	// hasFalseCaveat says that the slot has a tuple whose caveat is false. Only .all() notices such a tuple.
+	hasFalseCaveat
+	// hasWildcard says that the relation has a tuple with the wildcard of the subject's type.
+	hasWildcard
+	// childLacks says that some child does not grant the target.
+	childLacks
+	// childGrants says that some child grants the target.
+	childGrants
+	// childGrantsEarlier says that some child grants the target, by a shorter derivation than the one by
+	// which this object grants the focus of its demand.
+	childGrantsEarlier
+)
+
+// An input is a fact with its variable.
+type input struct {
+	fact
+	literal literal
+}
+
+// A term is the value of a member on the object.
+type term struct {
+	member *member
+	// isFounded selects a value that counts recursion only through childGrantsEarlier.
+	isFounded bool
+}
+
+// A formula describes one object: it defines the object's relations and permissions in terms of facts.
+type formula struct {
+	search *search
+	solver *solver
+	// inputs lists the facts in the order in which the solver tries to make them false.
+	inputs []input
+	facts  map[fact]literal
+	terms  map[term]literal
+
+	// open holds the terms that are being defined.
+	open map[term]openTerm
+	// low is the smallest depth of an open term on which the current term depends.
+	low int
+	// negations counts the exclusions on whose right side the current term is.
+	negations int
+}
+
+type openTerm struct {
+	depth, negations int
+}
+
+// newFormula returns a formula whose solutions are the objects that meet d, if their children exist.
+func newFormula(s *search, d demand) *formula {
+	f := &formula{search: s, solver: newSolver(s.budget), facts: map[fact]literal{}, terms: map[term]literal{}, open: map[term]openTerm{}}
+	for _, c := range d.conditions {
+		l := f.term(term{member: c.member, isFounded: c.member == d.focus && c.isGranted})
+		if !c.isGranted {
+			l = l.not()
+		}
+		f.require(l)
+	}
+	slices.SortStableFunc(f.inputs, func(a, b input) int { return cmp.Compare(a.rank(), b.rank()) })
+	return f
+}
+
+// rank orders facts so that a counterexample prefers tuples that name the subject, then wildcards, usersets and arrows.
+func (f fact) rank() int {
+	switch {
+	case f.kind == isSubject:
+		return 0
+	case f.kind == hasWildcard:
+		return 3
+	case f.kind == childGrants && f.target.Name == self:
+		return 4
+	case f.slot.userset != "":
+		return 2
+	}
+	return 1
+}
+
+// solve reports whether the formula has a solution.
+func (f *formula) solve() bool {
+	order := make([]literal, len(f.inputs))
+	for i, in := range f.inputs {
+		order[i] = in.literal
+	}
+	return f.solver.solve(order)
+}
+
+// isTrue returns the value of an input in the solution.
+func (f *formula) isTrue(in input) bool { return f.solver.isTrue[in.literal] }
+
+// require adds the clause that one of the literals is true.
+func (f *formula) require(literals ...literal) { f.solver.add(f.search.editClause(literals)) }
+
+// fact returns the variable of a fact.
+func (f *formula) fact(key fact) literal {
+	f.search.budget.spend(allocationSteps / 4)
+	l, isKnown := f.facts[key]
+	if isKnown {
+		return l
+	}
+	l = f.solver.newVariable()
+	f.facts[key] = l
+	f.inputs = append(f.inputs, input{key, l})
+	if key.kind == childGrantsEarlier {
+		key.kind = childGrants
+		f.require(l.not(), f.fact(key))
+	}
+	return l
+}
+
+// or returns a literal that is true exactly if one of the literals is. It takes ownership of the slice.
+func (f *formula) or(literals []literal) literal {
+	literals = slices.DeleteFunc(literals, func(l literal) bool { return l == never })
+	switch {
+	case len(literals) == 0:
+		return never
+	case len(literals) == 1:
+		return literals[0]
+	case slices.Contains(literals, always):
+		return always
+	}
+	result := f.solver.newVariable()
+	for _, l := range literals {
+		f.require(l.not(), result)
+	}
+	f.require(append(literals, result.not())...)
+	return result
+}
+
+// and returns a literal that is true exactly if all the literals are. It takes ownership of the slice.
+func (f *formula) and(literals ...literal) literal {
+	for i, l := range literals {
+		literals[i] = l.not()
+	}
+	return f.or(literals).not()
+}
+
+// term returns a literal that equals t. Permissions may refer to each other on one object. The shortest
+// derivation of a permission does not use that permission, so a reference to an open term counts as false.
+// A value that relies on this is valid only while that term is open, and is not kept.
+func (f *formula) term(t term) literal {
+	f.search.budget.spend(allocationSteps)
+	if l, isKnown := f.terms[t]; isKnown {
+		return l
+	}
+	if o, isOpen := f.open[t]; isOpen {
+		if o.negations != f.negations {
+			f.search.budget.giveUp("%s#%s depends on its own exclusion on the same object", t.member.typ, t.member.Name)
+		}
+		f.low = min(f.low, o.depth)
+		return never
+	}
+	depth, outerLow := len(f.open), f.low
+	f.open[t] = openTerm{depth: depth, negations: f.negations}
+	f.low = unconditional
+	l := f.expr(t, t.member.Expr())
+	delete(f.open, t)
+	if f.low >= depth {
+		f.terms[t] = l
+	}
+	f.low = min(f.low, outerLow)
+	return l
+}
+
+// expr returns a literal that equals e, which is a part of the expression of t.
+func (f *formula) expr(t term, e schema.Expr) literal {
+	f.search.budget.spend(1)
+	switch e := e.(type) {
+	case *schema.Nil:
+		return never
+	case *schema.Self:
+		if t.member.typ != f.search.subjectType {
+			return never
+		}
+		return f.fact(fact{kind: isSubject})
+	case *schema.Ref:
+		m := f.search.problem.member(t.member.typ, e.Name)
+		return f.term(term{member: m, isFounded: t.isFoundedOn(m)})
+	case *schema.This:
+		return f.direct(t)
+	case *schema.Arrow:
+		return f.arrow(t, e)
+	case *schema.Union:
+		return f.or(f.exprs(t, e.Children))
+	case *schema.Intersection:
+		return f.and(f.exprs(t, e.Children)...)
+	case *schema.Exclusion:
+		base := f.expr(t, e.Base)
+		f.negations++
+		minus := f.expr(t, e.Minus)
+		f.negations--
+		return f.and(base, minus.not())
+	}
+	panic(unhandled(e))
+}
+
+func (f *formula) exprs(t term, children []schema.Expr) []literal {
+	literals := make([]literal, len(children))
+	for i, child := range children {
+		literals[i] = f.expr(t, child)
+	}
+	return literals
+}
+
+// isFoundedOn reports whether t is founded, and its dependency on m is recursive.
+func (t term) isFoundedOn(m *member) bool { return t.isFounded && m.component == t.member.component }
+
+// direct returns a literal that says that the tuples of the relation t grant the subject.
+func (f *formula) direct(t term) literal {
+	var ways []literal
+	for _, r := range t.member.Types {
+		f.search.budget.spend(1)
+		s := slot{relation: t.member, typ: r.Type, userset: r.Relation}
+		switch {
+		case r.Relation != "":
+			ways = append(ways, f.childGrants(t, s, r.Relation))
+		case r.Type != f.search.subjectType:
+			// The tuples are about other subjects.
+		case r.Wildcard:
+			ways = append(ways, f.fact(fact{kind: hasWildcard, slot: s}))
+		case !f.search.excludesSubject(s):
+			ways = append(ways, f.childGrants(t, s, self))
+		}
+	}
+	return f.or(ways)
+}
+
+// childGrants returns a literal that says that some child in s grants the target.
+func (f *formula) childGrants(t term, s slot, target string) literal {
+	m := f.search.problem.member(s.typ, target)
+	switch {
+	case m == nil:
+		return never
+	case t.isFoundedOn(m):
+		return f.fact(fact{kind: childGrantsEarlier, slot: s, target: m})
+	}
+	return f.fact(fact{kind: childGrants, slot: s, target: m})
+}
+
+// arrow returns a literal that equals a. An arrow ignores the relation of a userset.
+func (f *formula) arrow(t term, a *schema.Arrow) literal {
+	tupleset := f.search.problem.member(t.member.typ, a.Tupleset)
+	var grants, denials []literal
+	for _, r := range tupleset.Types {
+		f.search.budget.spend(allocationSteps / 4)
+		s := slot{relation: tupleset, typ: r.Type, userset: r.Relation}
+		grants = append(grants, f.childGrants(t, s, a.Target))
+		if !a.All {
+			continue
+		}
+		// A child whose type does not have the target denies it.
+		target := cmp.Or(f.search.problem.member(r.Type, a.Target), f.search.problem.nobody)
+		denials = append(denials, f.fact(fact{kind: childLacks, slot: s, target: target}))
+		if r.Caveat != "" {
+			denials = append(denials, f.fact(fact{kind: hasFalseCaveat, slot: s}))
+		}
+	}
+	return f.and(f.or(grants), f.or(denials).not())
+}

@@ -1,0 +1,206 @@
+package prove
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/schema"
+)
+
+// The prover adds two permissions to a schema. No schema can have these names.
+const (
+	// goal is the expression of the invariant.
+	goal = "#goal"
+	// self is true on the subject itself. Every type has it.
+	self = "#self"
+)
+
+// A problem is a schema and an invariant, indexed for the search.
+type problem struct {
+	// members holds the relations and permissions of all types, with goal and self.
+	members map[schema.RelationName]*member
+	// nobody is a permission that grants nobody.
+	nobody *member
+	// isLimited is set if only the members with mayNameSubject can have tuples that name the subject.
+	isLimited bool
+	// subjectTypes lists the types whose objects the explored members can grant.
+	subjectTypes []string
+	// components is the number of strongly connected components among the explored members.
+	components int
+	// hasNegativeCycle is set if an explored member depends on itself through an exclusion or .all().
+	hasNegativeCycle bool
+}
+
+// A member is a relation or permission of one type.
+type member struct {
+	*schema.Relation
+	typ string
+	// id is unique within a problem.
+	id             int
+	mayNameSubject bool
+	// component is equal for members that depend on each other. It is 0 until the member is explored.
+	component int
+}
+
+// An edge leads from a member to a member on which it depends.
+type edge struct {
+	to *member
+	// tupleset is the left side of the arrow, if the edge belongs to one.
+	tupleset            *member
+	isSubtracted, isAll bool
+}
+
+func newProblem(b *budget, s *schema.Schema, invariant *schema.Invariant) *problem {
+	p := &problem{members: map[schema.RelationName]*member{}, isLimited: len(invariant.For) > 0}
+	p.nobody = &member{Relation: &schema.Relation{Rewrite: &schema.Nil{}}}
+	declare := func(typ string, r *schema.Relation) {
+		b.spend(allocationSteps)
+		p.members[schema.RelationName{Type: typ, Name: r.Name}] = &member{Relation: r, typ: typ, id: len(p.members) + 1}
+	}
+	selfPermission := &schema.Relation{Name: self, Rewrite: &schema.Self{}}
+	for _, d := range s.Definitions {
+		declare(d.Name, selfPermission)
+		for _, r := range d.Relations {
+			declare(d.Name, r)
+		}
+	}
+	declare(invariant.Type, &schema.Relation{Name: goal, Rewrite: invariant.Expr})
+	p.limitTo(b, invariant.For)
+
+	e := &explorer{problem: p, budget: b, index: map[*member]int{}, isSubjectType: map[string]bool{}}
+	e.visit(p.member(invariant.Type, goal))
+	// The relations after "for" are explored for their subject types, but the proof does not depend on them.
+	hasNegativeCycle := p.hasNegativeCycle
+	for _, r := range invariant.For {
+		e.visit(p.members[r])
+	}
+	p.hasNegativeCycle = hasNegativeCycle
+
+	// Types such as "user" come first, because their counterexamples are the easiest to read.
+	relations := map[string]int{}
+	for _, d := range s.Definitions {
+		if e.isSubjectType[d.Name] {
+			p.subjectTypes = append(p.subjectTypes, d.Name)
+			relations[d.Name] = len(d.Relations)
+		}
+	}
+	slices.SortStableFunc(p.subjectTypes, func(a, b string) int { return cmp.Compare(relations[a], relations[b]) })
+	return p
+}
+
+// member returns a relation or permission of a type, or nil if the type has none of this name.
+func (p *problem) member(typ, name string) *member {
+	return p.members[schema.RelationName{Type: typ, Name: name}]
+}
+
+// limitTo sets mayNameSubject for the relations, and for those that their usersets pass through.
+func (p *problem) limitTo(b *budget, relations []schema.RelationName) {
+	var queue []edge
+	for _, r := range relations {
+		m := p.members[r]
+		m.mayNameSubject = true
+		queue = p.appendEdges(b, queue, m, &schema.This{}, false)
+	}
+	isVisited := map[*member]bool{}
+	for i := 0; i < len(queue); i++ {
+		e := queue[i]
+		if e.isSubtracted {
+			continue
+		}
+		if e.tupleset != nil {
+			e.tupleset.mayNameSubject = true
+		}
+		if !isVisited[e.to] {
+			isVisited[e.to] = true
+			e.to.mayNameSubject = true
+			queue = p.appendEdges(b, queue, e.to, e.to.Expr(), false)
+		}
+	}
+}
+
+// appendEdges appends the edges of e, which is a part of the expression of m.
+func (p *problem) appendEdges(b *budget, edges []edge, m *member, e schema.Expr, isSubtracted bool) []edge {
+	add := func(next edge) {
+		b.spend(allocationSteps)
+		if next.to != nil {
+			next.isSubtracted = isSubtracted
+			edges = append(edges, next)
+		}
+	}
+	b.spend(1)
+	switch e := e.(type) {
+	case *schema.Ref:
+		add(edge{to: p.member(m.typ, e.Name)})
+	case *schema.Self:
+		add(edge{to: p.member(m.typ, self)})
+	case *schema.This:
+		for _, t := range m.Types {
+			// A tuple with a plain subject or a wildcard grants that subject itself.
+			add(edge{to: p.member(t.Type, cmp.Or(t.Relation, self))})
+		}
+	case *schema.Arrow:
+		tupleset := p.member(m.typ, e.Tupleset)
+		for _, t := range tupleset.Types {
+			add(edge{to: p.member(t.Type, e.Target), tupleset: tupleset, isAll: e.All})
+		}
+	case *schema.Exclusion:
+		edges = p.appendEdges(b, edges, m, e.Base, isSubtracted)
+		edges = p.appendEdges(b, edges, m, e.Minus, true)
+	case *schema.Union, *schema.Intersection, *schema.Nil:
+		for _, child := range schema.Children(e) {
+			edges = p.appendEdges(b, edges, m, child, isSubtracted)
+		}
+	default:
+		panic(unhandled(e))
+	}
+	return edges
+}
+
+// unhandled returns the panic message for a switch that lacks a case for e. Ignoring an expression
+// could prove something false.
+func unhandled(e schema.Expr) string { return fmt.Sprintf("prove: a switch does not handle %T", e) }
+
+// An explorer finds the strongly connected components of the members that it visits (Tarjan 1972).
+type explorer struct {
+	problem *problem
+	budget  *budget
+	// index numbers the members in the order of their visits, from 1.
+	index         map[*member]int
+	stack         []*member
+	isSubjectType map[string]bool
+}
+
+// visit explores m and all that it depends on. It returns the smallest index of a member on the stack that
+// m leads to, or unconditional if the component of m is complete.
+func (e *explorer) visit(m *member) int {
+	if m.component != 0 {
+		return unconditional
+	}
+	if e.index[m] != 0 {
+		return e.index[m]
+	}
+	e.index[m] = len(e.index) + 1
+	if m.Name == self {
+		e.isSubjectType[m.typ] = true
+	}
+	height := len(e.stack)
+	e.stack = append(e.stack, m)
+	low := e.index[m]
+	for _, next := range e.problem.appendEdges(e.budget, nil, m, m.Expr(), false) {
+		low = min(low, e.visit(next.to))
+		// A member that is still on the stack belongs to the component of m.
+		if next.to.component == 0 && (next.isSubtracted || next.isAll) {
+			e.problem.hasNegativeCycle = true
+		}
+	}
+	if low < e.index[m] {
+		return low
+	}
+	e.problem.components++
+	for _, done := range e.stack[height:] {
+		done.component = e.problem.components
+	}
+	e.stack = e.stack[:height]
+	return unconditional
+}

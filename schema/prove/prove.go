@@ -1,0 +1,175 @@
+// Package prove decides whether an invariant of a schema holds, whatever tuples are stored. It either
+// proves the invariant, finds a counterexample, or says that it cannot decide. DESIGN.md explains how.
+package prove
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/schema"
+)
+
+// A Verdict says what is known about an invariant.
+type Verdict uint8
+
+const (
+	// Undecided means that there is neither a proof nor a confirmed counterexample.
+	Undecided Verdict = iota
+	// Violated means that there is a confirmed counterexample.
+	Violated
+	// ProvedWithoutCycles means that the invariant holds if no object leads back to itself through usersets and arrows.
+	ProvedWithoutCycles
+	// Proved means that the invariant holds for all tuples.
+	Proved
+)
+
+func (v Verdict) String() string {
+	return [...]string{"undecided", "violated", "proved for data without cycles", "proved"}[v]
+}
+
+// IsProved reports whether v is Proved or ProvedWithoutCycles.
+func (v Verdict) IsProved() bool { return v == Proved || v == ProvedWithoutCycles }
+
+// A Result is the outcome of Prove.
+type Result struct {
+	Verdict Verdict
+	// Counterexample is set if the verdict is Violated. It is no longer confirmed if any one tuple is removed.
+	Counterexample *Counterexample
+	// Reason says why the verdict is Undecided.
+	Reason string
+}
+
+// A Confirm function asks an evaluator whether the expression of the invariant grants c.Subject on
+// c.Object, given only c.Tuples. It must not modify c. An error ends the proof.
+type Confirm func(c *Counterexample) (bool, error)
+
+// An EmptyError means that no subject can hold a relation after the "for" of an invariant.
+type EmptyError struct {
+	Relation schema.RelationName
+}
+
+func (e *EmptyError) Error() string {
+	return fmt.Sprintf(`nobody can hold %s through the relations after "for" alone, so the proof would be empty`, e.Relation)
+}
+
+// Prove decides an invariant that ParseInvariant has returned for the valid schema s. A proof covers checks
+// of one plain subject of any type, with any values of caveats and at any time. It does not cover checks
+// whose subject is a userset.
+//
+// Prove takes a limited number of steps, and its result depends only on its arguments. It calls pause as a
+// schema.Pauser does. The error is an *EmptyError, or an error of pause or confirm. Prove is safe for
+// concurrent use.
+func Prove(pause schema.Pauser, s *schema.Schema, invariant *schema.Invariant, confirm Confirm) (Result, error) {
+	return defaultSettings.prove(pause, s, invariant, confirm)
+}
+
+// settings holds what tests change.
+type settings struct {
+	maxSteps int
+	// editClause returns the clause that the solver gets instead of c.
+	editClause func(c clause) clause
+}
+
+var defaultSettings = settings{maxSteps: maxSteps, editClause: func(c clause) clause { return c }}
+
+// A prover holds the state of one call of Prove.
+type prover struct {
+	settings
+	invariant *schema.Invariant
+	confirm   Confirm
+	problem   *problem
+	// isCut is set if a search has used induction, so that its failure is valid only for its scope.
+	isCut bool
+}
+
+func (set settings) prove(pause schema.Pauser, s *schema.Schema, invariant *schema.Invariant, confirm Confirm) (Result, error) {
+	p := &prover{settings: set, invariant: invariant, confirm: confirm}
+	var found *Counterexample
+	err := withBudget(pause, p.maxSteps, func(b *budget) (err error) {
+		p.problem = newProblem(b, s, invariant)
+		if err := p.requireHolders(b); err != nil {
+			return err
+		}
+		found, err = p.refute(b, acyclicData)
+		return err
+	})
+	reason, isUndecided := errors.AsType[undecidedError](err)
+	switch {
+	case isUndecided:
+		return Result{Verdict: Undecided, Reason: string(reason)}, nil
+	case err != nil:
+		return Result{}, err
+	case found != nil:
+		return Result{Verdict: Violated, Counterexample: found}, nil
+	case p.problem.hasNegativeCycle:
+		return Result{Verdict: ProvedWithoutCycles}, nil
+	case !p.isCut:
+		return Result{Verdict: Proved}, nil
+	}
+	return p.extendToCycles(pause)
+}
+
+// extendToCycles decides an invariant that has been proved for data without cycles.
+func (p *prover) extendToCycles(pause schema.Pauser) (Result, error) {
+	var found *Counterexample
+	err := withBudget(pause, p.maxSteps, func(b *budget) (err error) {
+		found, err = p.refute(b, allData)
+		return err
+	})
+	_, isUndecided := errors.AsType[undecidedError](err)
+	switch {
+	case isUndecided:
+		return Result{Verdict: ProvedWithoutCycles}, nil
+	case err != nil:
+		return Result{}, err
+	case found != nil:
+		return Result{Verdict: Violated, Counterexample: found}, nil
+	}
+	return Result{Verdict: Proved}, nil
+}
+
+func (p *prover) newSearch(b *budget, subjectType string, scope scope) *search {
+	return &search{settings: p.settings, problem: p.problem, budget: b, subjectType: subjectType, scope: scope, known: map[string]*object{}}
+}
+
+// requireHolders returns an *EmptyError unless each relation after "for" can grant some subject.
+func (p *prover) requireHolders(b *budget) error {
+	for _, relation := range p.invariant.For {
+		isHeld := false
+		for _, typ := range p.problem.subjectTypes {
+			isHeld = isHeld || p.newSearch(b, typ, acyclicData).grant(p.problem.members[relation]) != nil
+		}
+		if !isHeld {
+			return &EmptyError{Relation: relation}
+		}
+	}
+	return nil
+}
+
+// refute returns a confirmed counterexample, or nil if there is none in the scope for any type of subject.
+// If it finds only counterexamples that are not confirmed, it returns an undecidedError.
+func (p *prover) refute(b *budget, scope scope) (*Counterexample, error) {
+	confirm := func(c *Counterexample) (bool, error) {
+		b.spend(allocationSteps * (10 + len(c.Tuples)))
+		return p.confirm(c)
+	}
+	var undecided error
+	for _, typ := range p.problem.subjectTypes {
+		s := p.newSearch(b, typ, scope)
+		root := s.grant(p.problem.member(p.invariant.Type, goal))
+		p.isCut = p.isCut || s.isCut
+		if root == nil {
+			continue
+		}
+		c := newCounterexample(b, root, typ)
+		isConfirmed, err := confirm(c)
+		if err != nil {
+			return nil, err
+		}
+		if isConfirmed {
+			return c, c.minimize(confirm)
+		}
+		undecided = undecidedError("the evaluator does not confirm a possible counterexample for a subject of type " + typ)
+	}
+	return nil, undecided
+}

@@ -1,0 +1,413 @@
+package prove
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/system/pace"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/random"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A trial compares the prover with the oracle on one schema.
+type trial struct {
+	*rand.Rand
+	settings settings
+	schema   *schema.Schema
+	// world has the schema with a permission for each invariant so far. Its caveats return their argument.
+	world *oracle.World
+	// proofs lists the invariants that were proved.
+	proofs []proof
+	counts map[string]int
+}
+
+type proof struct {
+	invariant  *schema.Invariant
+	permission string
+	verdict    Verdict
+}
+
+var switchCaveat = func() *schema.CompiledCaveat {
+	c, err := schema.CompileCaveat(&schema.Caveat{Name: "on", Params: []schema.Param{{Name: "on", Type: schema.ParamType{Name: "bool"}}}, Body: "on"})
+	if err != nil {
+		panic(err)
+	}
+	return c
+}()
+
+func newTrial(r *rand.Rand, s *schema.Schema, set settings, counts map[string]int) *trial {
+	extended := &schema.Schema{Uses: s.Uses}
+	for _, d := range s.Definitions {
+		extended.Definitions = append(extended.Definitions, &schema.Definition{Name: d.Name, Relations: slices.Clone(d.Relations)})
+	}
+	world := &oracle.World{Schema: extended, Caveats: map[string]*schema.CompiledCaveat{}}
+	for _, c := range s.Caveats {
+		world.Caveats[c.Name] = switchCaveat
+	}
+	return &trial{Rand: r, settings: set, schema: s, world: world, counts: counts}
+}
+
+func (tr *trial) solve(tuples []tuple.Tuple, subject tuple.Object, object tuple.Object) oracle.Table {
+	tr.world.Tuples = tuples
+	return oracle.SolveFor(tr.world, tuple.Subject{Type: subject.Type, ID: subject.ID}, object, random.Begin)
+}
+
+// prove runs the prover with the oracle as its evaluator, and verifies a counterexample.
+func (tr *trial) prove(invariant *schema.Invariant) (Result, error) {
+	d := tr.world.Schema.Definition(invariant.Type)
+	permission := fmt.Sprint("invariant", len(d.Relations))
+	d.Relations = append(d.Relations, &schema.Relation{Name: permission, Rewrite: invariant.Expr})
+	confirm := func(c *Counterexample) (bool, error) {
+		table := tr.solve(withContexts(c.Tuples), c.Subject, c.Object)
+		return table[oracle.Atom{Object: c.Object, Relation: permission}].Value() == oracle.Allowed, nil
+	}
+	result, err := tr.settings.prove(pace.Never, tr.schema, invariant, confirm)
+	if err == nil && result.Verdict == Violated {
+		err = tr.verify(invariant, result.Counterexample, confirm)
+	}
+	if result.Verdict.IsProved() {
+		tr.proofs = append(tr.proofs, proof{invariant, permission, result.Verdict})
+	} else {
+		d.Relations = d.Relations[:len(d.Relations)-1]
+	}
+	return result, err
+}
+
+// verify checks that c is confirmed, respects the "for" of the invariant and has no needless tuple.
+func (tr *trial) verify(invariant *schema.Invariant, c *Counterexample, confirm Confirm) error {
+	if isConfirmed, _ := confirm(c); !isConfirmed || !tr.isCovered(invariant, withContexts(c.Tuples), c.Subject) {
+		return fmt.Errorf("got the wrong counterexample %v", c)
+	}
+	for i := range c.Tuples {
+		smaller := &Counterexample{c.Object, c.Subject, slices.Delete(slices.Clone(c.Tuples), i, i+1)}
+		if isConfirmed, _ := confirm(smaller); isConfirmed {
+			return fmt.Errorf("got the counterexample %v, which does not need %v", c, c.Tuples[i])
+		}
+	}
+	return nil
+}
+
+func withContexts(tuples []Tuple) (out []tuple.Tuple) {
+	for _, t := range tuples {
+		if t.Caveat != "" {
+			t.Context = fmt.Sprintf(`{"on":%t}`, !t.IsCaveatFalse)
+		}
+		out = append(out, t.Tuple)
+	}
+	return out
+}
+
+// isCovered reports whether the "for" of the invariant allows all tuples that name the subject.
+func (tr *trial) isCovered(invariant *schema.Invariant, tuples []tuple.Tuple, subject tuple.Object) bool {
+	if len(invariant.For) == 0 {
+		return true
+	}
+	passed, tuplesets := map[schema.RelationName]bool{}, map[schema.RelationName]bool{}
+	var walk func(typ string, r *schema.Relation, e schema.Expr)
+	enter := func(typ, name string) {
+		key := schema.RelationName{Type: typ, Name: name}
+		if r := tr.schema.Definition(typ).Relation(name); r != nil && !passed[key] {
+			passed[key] = true
+			walk(typ, r, r.Expr())
+		}
+	}
+	walk = func(typ string, r *schema.Relation, e schema.Expr) {
+		switch e := e.(type) {
+		case *schema.This:
+			for _, t := range r.Types {
+				enter(t.Type, t.Relation)
+			}
+		case *schema.Ref:
+			enter(typ, e.Name)
+		case *schema.Arrow:
+			for _, t := range tr.schema.Definition(typ).Relation(e.Tupleset).Types {
+				if tr.schema.Definition(t.Type).Relation(e.Target) != nil {
+					tuplesets[schema.RelationName{Type: typ, Name: e.Tupleset}] = true
+					enter(t.Type, e.Target)
+				}
+			}
+		case *schema.Exclusion:
+			walk(typ, r, e.Base)
+		default:
+			for _, child := range schema.Children(e) {
+				walk(typ, r, child)
+			}
+		}
+	}
+	for _, r := range invariant.For {
+		walk(r.Type, tr.schema.Definition(r.Type).Relation(r.Name), &schema.This{})
+	}
+	return !slices.ContainsFunc(tuples, func(t tuple.Tuple) bool {
+		key := schema.RelationName{Type: t.Object.Type, Name: t.Relation}
+		return t.Subject == tuple.Subject{Type: subject.Type, ID: subject.ID} && !passed[key] && !tuplesets[key] && !slices.Contains(invariant.For, key)
+	})
+}
+
+// hasCycle reports whether an object leads back to itself. It ignores tuples with plain subjects that no arrow follows.
+func (tr *trial) hasCycle(tuples []tuple.Tuple) bool {
+	var follows func(e schema.Expr, relation string) bool
+	follows = func(e schema.Expr, relation string) bool {
+		a, isArrow := e.(*schema.Arrow)
+		return isArrow && a.Tupleset == relation || slices.ContainsFunc(schema.Children(e), func(c schema.Expr) bool { return follows(c, relation) })
+	}
+	left := slices.DeleteFunc(slices.Clone(tuples), func(t tuple.Tuple) bool {
+		relations := tr.world.Schema.Definition(t.Object.Type).Relations
+		return t.Subject.Relation == "" && !slices.ContainsFunc(relations, func(r *schema.Relation) bool { return follows(r.Rewrite, t.Relation) })
+	})
+	for before := -1; before != len(left); {
+		before = len(left)
+		all := slices.Clone(left)
+		left = slices.DeleteFunc(left, func(t tuple.Tuple) bool {
+			return !slices.ContainsFunc(all, func(next tuple.Tuple) bool { return next.Object == t.Subject.Object() })
+		})
+	}
+	return len(left) > 0
+}
+
+// refute returns an error if the oracle contradicts a proof for the tuples and the subject.
+func (tr *trial) refute(tuples []tuple.Tuple, subject tuple.Object) error {
+	tr.counts["worlds"]++
+	table := tr.solve(tuples, subject, subject)
+	for _, p := range tr.proofs {
+		for object, value := range table.Objects(p.invariant.Type, p.permission) {
+			if value == oracle.Allowed && tr.isCovered(p.invariant, tuples, subject) && (p.verdict == Proved || !tr.hasCycle(tuples)) {
+				return fmt.Errorf("%s: got %q, but it grants %s on %s with %v", describe(p.invariant), p.verdict, subject, object, tuples)
+			}
+		}
+	}
+	return nil
+}
+
+func describe(invariant *schema.Invariant) string {
+	return fmt.Sprintf("%s: %s for %v", invariant.Type, schema.PrintExpr(invariant.Expr), invariant.For)
+}
+
+func pick[T any](r *rand.Rand, choices []T) T { return choices[r.IntN(len(choices))] }
+
+func (tr *trial) randomInvariant() *schema.Invariant {
+	types := slices.DeleteFunc(slices.Clone(tr.schema.Definitions), func(d *schema.Definition) bool { return len(d.Relations) == 0 })
+	d := pick(tr.Rand, types)
+	invariant := &schema.Invariant{Type: d.Name, Expr: tr.randomExpr(d, 0)}
+	for tr.IntN(4) == 0 {
+		d := pick(tr.Rand, types)
+		if r := pick(tr.Rand, d.Relations); !r.IsPermission() {
+			invariant.For = append(invariant.For, schema.RelationName{Type: d.Name, Name: r.Name})
+		}
+	}
+	return invariant
+}
+
+// randomExpr combines the names of d and the operands of its permissions, which makes many invariants true.
+func (tr *trial) randomExpr(d *schema.Definition, depth int) schema.Expr {
+	if depth == 0 || depth == 1 && tr.IntN(3) == 0 {
+		first, second := tr.randomExpr(d, depth+1), tr.randomExpr(d, depth+1)
+		if tr.IntN(3) == 0 {
+			return &schema.Intersection{Children: []schema.Expr{first, second}}
+		}
+		return &schema.Exclusion{Base: first, Minus: second}
+	}
+	r := pick(tr.Rand, d.Relations)
+	e := r.Expr()
+	for len(schema.Children(e)) > 0 {
+		e = pick(tr.Rand, schema.Children(e))
+	}
+	if _, isThis := e.(*schema.This); isThis || tr.IntN(3) > 0 {
+		return &schema.Ref{Name: r.Name}
+	}
+	return e
+}
+
+// proveRandom proves n random invariants, and returns an error if a result is wrong or needlessly undecided.
+func (tr *trial) proveRandom(n int) error {
+	for range n {
+		invariant := tr.randomInvariant()
+		result, err := tr.prove(invariant)
+		if _, isEmpty := errors.AsType[*EmptyError](err); isEmpty {
+			tr.counts["empty"]++
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", describe(invariant), err)
+		}
+		tr.counts["invariants"]++
+		tr.counts[result.Verdict.String()]++
+		// The search is exact unless the subject has tuples of its own, or the evaluator fails on a negative cycle.
+		_, typ, isUnconfirmed := strings.Cut(result.Reason, "for a subject of type ")
+		if isUnconfirmed && len(tr.schema.Definition(typ).Relations) == 0 {
+			return fmt.Errorf("%s: got %q, want a verdict", describe(invariant), result.Reason)
+		}
+		for _, cause := range []string{"confirm", "steps", "own exclusion"} {
+			if strings.Contains(result.Reason, cause) {
+				tr.counts["undecided: "+cause]++
+			}
+		}
+	}
+	return nil
+}
+
+// allTuples returns every tuple that the schema allows between objects with the given IDs.
+func (tr *trial) allTuples(ids ...string) []tuple.Tuple {
+	var all []Tuple
+	for _, d := range tr.schema.Definitions {
+		for _, r := range d.Relations {
+			for _, kind := range r.Types {
+				for i := range len(ids) * len(ids) {
+					t := tuple.Tuple{Object: tuple.Object{Type: d.Name, ID: ids[i/len(ids)]}, Relation: r.Name, Caveat: kind.Caveat}
+					t.Subject = tuple.Subject{Type: kind.Type, ID: ids[i%len(ids)], Relation: kind.Relation}
+					if kind.Wildcard {
+						t.Subject.ID = tuple.Wildcard
+					}
+					if kind.Expiration {
+						t.Expires = tuple.Forever
+					}
+					for _, next := range []Tuple{{t, false}, {t, kind.Caveat != ""}} {
+						if !slices.Contains(all, next) {
+							all = append(all, next)
+						}
+					}
+				}
+			}
+		}
+	}
+	return withContexts(all)
+}
+
+// refuteOnRandomWorlds tests the proofs on n worlds with few objects, so that cycles and shared objects are common.
+func (tr *trial) refuteOnRandomWorlds(n int) error {
+	all := tr.allTuples("a", "b", "c")
+	for i := 0; i < n && len(tr.proofs) > 0; i++ {
+		var tuples []tuple.Tuple
+		for range 1 + tr.IntN(24) {
+			t := pick(tr.Rand, all)
+			// Half of the worlds have no cycles. Some tuples have expired, and some caveats lack their context.
+			if i%2 == 0 && tr.hasCycle(append(tuples, t)) || slices.ContainsFunc(tuples, func(o tuple.Tuple) bool { return o.Key() == t.Key() }) {
+				continue
+			}
+			if t.Expires != 0 && tr.IntN(4) == 0 {
+				t.Expires = 1
+			}
+			if tr.IntN(8) == 0 {
+				t.Context = ""
+			}
+			tuples = append(tuples, t)
+		}
+		subject := tuple.Object{Type: pick(tr.Rand, all).Subject.Type, ID: "a"}
+		if err := tr.refute(tuples, subject); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// refuteOnAllWorlds tests the proofs on the tuples, and on the tuples with up to more of the candidates.
+// It asks only for subjects with the ID "a", because the candidates are symmetric in their IDs.
+func (tr *trial) refuteOnAllWorlds(tuples, candidates []tuple.Tuple, more int) error {
+	for _, d := range tr.schema.Definitions {
+		if err := tr.refute(tuples, tuple.Object{Type: d.Name, ID: "a"}); err != nil {
+			return err
+		}
+	}
+	for i := 0; i < len(candidates) && more > 0; i++ {
+		if err := tr.refuteOnAllWorlds(append(tuples, candidates[i]), candidates[i+1:], more-1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func randomTrial(seed uint64, set settings, counts map[string]int) *trial {
+	r := rand.New(rand.NewPCG(seed, 7))
+	kinds := random.Kinds{Negation: seed%8 != 0, NegativeCycles: seed%4 != 1, Traits: seed%3 == 0, Dense: seed%5 == 0}
+	return newTrial(r, random.Schema(r, kinds), set, counts)
+}
+
+// runRandomTrials runs trials until the prover has had the given number of invariants, and returns the first mistake.
+func runRandomTrials(first uint64, invariants int, set settings, counts map[string]int) error {
+	for seed := first; counts["invariants"] < invariants; seed++ {
+		tr := randomTrial(seed, set, counts)
+		err := tr.proveRandom(20)
+		if err == nil {
+			err = tr.refuteOnRandomWorlds(60)
+		}
+		if err != nil {
+			return fmt.Errorf("seed %d: %w\n%s", seed, err, schema.Print(tr.schema))
+		}
+	}
+	return nil
+}
+
+// share returns the first seed, and the amount of work for a short run, a full run or "make sim".
+func share(t *testing.T, short, full, simulation int) (uint64, int) {
+	seed, duration := harness.Simulation(t)
+	t.Logf("first seed: %d", seed)
+	switch {
+	case duration > 0:
+		return seed, simulation
+	case testing.Short():
+		return seed, short
+	}
+	return seed, full
+}
+
+func TestProve_AgreesWithTheOracleOnRandomWorlds(t *testing.T) {
+	seed, invariants := share(t, 300, 1500, 10_000)
+	counts := map[string]int{}
+	if err := runRandomTrials(seed, invariants, defaultSettings, counts); err != nil {
+		t.Fatal(err)
+	}
+	t.Log(counts)
+	if counts["proved"] < invariants/10 || counts["violated"] < invariants/10 {
+		t.Errorf("got %v, want at least a tenth proved and a tenth violated", counts)
+	}
+}
+
+func TestProve_AgreesWithTheOracleOnAllSmallWorlds(t *testing.T) {
+	first, schemas := share(t, 1, 4, 200)
+	counts := map[string]int{}
+	for seed := first; counts["schemas"] < schemas; seed++ {
+		tr := randomTrial(seed, defaultSettings, counts)
+		all := tr.allTuples("a", "b")
+		if len(tr.schema.Definitions) > 2 || len(all) > 24 {
+			continue
+		}
+		err := tr.proveRandom(20)
+		if err == nil && len(tr.proofs) > 0 {
+			counts["schemas"]++
+			err = tr.refuteOnAllWorlds(nil, all, 3)
+		}
+		if err != nil {
+			t.Fatalf("seed %d: %v\n%s", seed, err, schema.Print(tr.schema))
+		}
+	}
+	t.Log(counts)
+}
+
+func TestProve_RandomTrialsCatchABrokenProver(t *testing.T) {
+	for name, fault := range map[string]struct {
+		edit func(c clause) clause
+		want string
+	}{
+		"forgets a clause":  {func(clause) clause { return clause{always} }, "want a verdict"},
+		"forgets a literal": {func(c clause) clause { return c[1:] }, "but it grants"},
+	} {
+		set, clauses := defaultSettings, 0
+		set.editClause = func(c clause) clause {
+			clauses++
+			if clauses%20 == 0 && len(c) > 1 {
+				return fault.edit(c)
+			}
+			return c
+		}
+		err := runRandomTrials(1, 1500, set, map[string]int{})
+		if err == nil || !strings.Contains(err.Error(), fault.want) {
+			t.Errorf("a prover that sometimes %s: got %v, want an error with %q", name, err, fault.want)
+		}
+	}
+}

@@ -1,0 +1,210 @@
+package prove
+
+import (
+	"math"
+	"slices"
+)
+
+// maxDepth limits the length of a chain of objects.
+const maxDepth = 100
+
+// unconditional is the depth on which a result relies if it relies on nothing above it.
+const unconditional = math.MaxInt
+
+// A scope is the data that a search covers.
+type scope uint8
+
+const (
+	// acyclicData is all data in which no object leads back to itself through usersets and arrows.
+	acyclicData scope = iota
+	// allData includes cycles. It requires a problem without a negative cycle.
+	allData
+)
+
+// An object is a node of a counterexample. Objects may share children, and form cycles in the scope allData.
+type object struct {
+	typ       string
+	isSubject bool
+	links     []link
+}
+
+// A link is a tuple of an object. It has no child if its kind is hasWildcard.
+type link struct {
+	fact
+	child *object
+}
+
+// An answer is the result of the search for one demand.
+type answer struct {
+	// object is nil if there is no object that meets the demand.
+	object *object
+	// reliesOn is the depth of the highest demand on the path for whose sake the answer is valid.
+	reliesOn int
+}
+
+// An ancestor is a demand whose search is in progress.
+type ancestor struct {
+	demand demand
+	key    string
+	// object is what the search will return if it succeeds.
+	object *object
+	// isSmaller is set if the object must be smaller than its parent: lower in acyclic data, or else with a
+	// shorter derivation of its focus.
+	isSmaller bool
+}
+
+// A search looks for objects that meet demands, for one type of subject. If it finds none, there is none
+// in its scope. An object that it finds may be wrong, so the evaluator must confirm it.
+type search struct {
+	settings
+	problem     *problem
+	budget      *budget
+	subjectType string
+	scope       scope
+	path        []ancestor
+	// known holds the objects, or nil, of the demands whose answers are unconditional.
+	known map[string]*object
+	// isCut is set once the search has refused a demand because it repeats an ancestor.
+	isCut bool
+}
+
+// grant returns an object that grants m to the subject, or nil if there is none.
+func (s *search) grant(m *member) *object {
+	return s.find(newDemand(m.typ, s.problem.nobody, []condition{{m, true}}), false).object
+}
+
+// excludesSubject reports whether the "for" of the invariant forbids that the subject is a child in a slot.
+func (s *search) excludesSubject(in slot) bool {
+	return s.problem.isLimited && !in.relation.mayNameSubject && in.typ == s.subjectType && in.userset == ""
+}
+
+// find looks for an object that meets d, as a child of the last object on the path.
+func (s *search) find(d demand, isSmaller bool) answer {
+	s.budget.spend(allocationSteps + (1+len(s.path))*len(d.conditions))
+	key := d.key()
+	if o, isKnown := s.known[key]; isKnown {
+		return answer{o, unconditional}
+	}
+	// The smallest object that meets an ancestor's demand has no smaller descendant that also meets it.
+	for i, descends := len(s.path)-1, isSmaller; i >= 0 && descends; i-- {
+		if d.implies(s.path[i].demand) {
+			s.isCut = true
+			return answer{nil, i}
+		}
+		descends = s.path[i].isSmaller
+	}
+	// Any other repetition may be a cycle in the data.
+	if i := slices.IndexFunc(s.path, func(a ancestor) bool { return a.key == key }); i >= 0 {
+		return answer{s.path[i].object, i}
+	}
+	depth := len(s.path)
+	if depth == maxDepth {
+		s.budget.giveUp("the proof needs a chain of more than %d objects", maxDepth)
+	}
+	o := &object{typ: d.typ}
+	s.path = append(s.path, ancestor{demand: d, key: key, object: o, isSmaller: isSmaller})
+	result := s.solve(d, o)
+	s.path = s.path[:depth]
+	if result.reliesOn >= depth {
+		result.reliesOn = unconditional
+		s.known[key] = result.object
+	}
+	return result
+}
+
+// solve tries the solutions of the formula for d until all children of one exist, and fills o with it.
+func (s *search) solve(d demand, o *object) answer {
+	f := newFormula(s, d)
+	reliesOn := unconditional
+	for f.solve() {
+		result := s.build(f, o)
+		if result.object != nil {
+			return result
+		}
+		reliesOn = min(reliesOn, result.reliesOn)
+	}
+	return answer{nil, reliesOn}
+}
+
+// build fills o with the tuples that the solution of f calls for. If a child does not exist, it adds a
+// clause to f that says so, and returns no object.
+func (s *search) build(f *formula, o *object) answer {
+	*o = object{typ: o.typ}
+	reliesOn := unconditional
+	for _, in := range f.inputs {
+		switch {
+		case !f.isTrue(in):
+			// A false fact needs no tuple.
+		case in.kind == isSubject:
+			o.isSubject = true
+		case in.kind == hasWildcard:
+			o.links = append(o.links, link{fact: in.fact})
+		case in.kind == hasFalseCaveat:
+			o.links = append(o.links, link{in.fact, &object{typ: in.slot.typ}})
+		case in.kind == childGrants && isGrantedEarlier(f, in.fact):
+			// The child of the stronger fact serves both.
+		default:
+			limits := s.limitsOf(f, in.slot)
+			child := s.findChild(in.fact, limits)
+			if child.object == nil {
+				return s.forbid(f, in, limits, child)
+			}
+			o.links = append(o.links, link{in.fact, child.object})
+			reliesOn = min(reliesOn, child.reliesOn)
+		}
+	}
+	return answer{o, reliesOn}
+}
+
+// isGrantedEarlier reports whether the solution of f has the fact childGrantsEarlier for the slot and target of key.
+func isGrantedEarlier(f *formula, key fact) bool {
+	key.kind = childGrantsEarlier
+	l, exists := f.facts[key]
+	return exists && f.solver.isTrue[l]
+}
+
+// limitsOf returns the false facts that limit every child in a slot: if no child grants view, each lacks it.
+func (s *search) limitsOf(f *formula, of slot) (limits []input) {
+	s.budget.spend(len(f.inputs))
+	for _, in := range f.inputs {
+		if in.slot == of && (in.kind == childGrants || in.kind == childLacks) && !f.isTrue(in) {
+			limits = append(limits, in)
+		}
+	}
+	return limits
+}
+
+// findChild looks for a child that makes a fact true, and leaves the limits false.
+func (s *search) findChild(wanted fact, limits []input) answer {
+	conditions := []condition{{wanted.target, wanted.kind != childLacks}}
+	for _, in := range limits {
+		conditions = append(conditions, condition{in.target, in.kind == childLacks})
+	}
+	if s.excludesSubject(wanted.slot) {
+		conditions = append(conditions, condition{s.problem.member(s.subjectType, self), false})
+	}
+	focus := s.problem.nobody
+	if s.scope == allData && wanted.kind != childLacks {
+		focus = wanted.target
+	}
+	return s.find(newDemand(wanted.slot.typ, focus, conditions), s.scope == acyclicData || wanted.kind == childGrantsEarlier)
+}
+
+// forbid adds the clause that wanted is false or one of the limits is true. First it drops the limits that
+// are not the cause of the failure, because the solver would otherwise try all their combinations.
+func (s *search) forbid(f *formula, wanted input, limits []input, failure answer) answer {
+	for i := len(limits) - 1; i >= 0 && len(limits) > 1; i-- {
+		fewer := slices.Delete(slices.Clone(limits), i, i+1)
+		child := s.findChild(wanted.fact, fewer)
+		if child.object == nil {
+			limits = fewer
+			failure = child
+		}
+	}
+	literals := []literal{wanted.literal.not()}
+	for _, in := range limits {
+		literals = append(literals, in.literal)
+	}
+	f.require(literals...)
+	return failure
+}
