@@ -591,3 +591,16 @@ validation:
     - "[group:team#member] is <group:department#member>"
     - "[service_account:deployer] is <group:payments#member>"
     - "[user:pat] is <group:payments#member>"
+
+# What must never be possible, whatever tuples are stored.
+never:
+  # Each primitive role includes the one below it
+  - folder: (administer - edit) + (edit - view) + (view - inspect)
+  # Whoever may change an instance may see it
+  - instance: (update + start + stop + delete) - get
+  # Nobody changes an instance without being allowed to operate it
+  - instance: update - start
+  # Only owners can delete an organization
+  - organization: delete - organizations_owner
+  # Nobody runs an instance group as an account that they may not use
+  - instance_group: update - service_account->use

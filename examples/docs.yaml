@@ -144,3 +144,16 @@ validation:
   document:budget#share:
     - "[user:fin] is <document:budget#owner>"
     - "[user:pia] is <document:budget#editor>/<folder:plans#editor>"
+
+# What must never be possible, whatever tuples are stored.
+never:
+  # Whoever may edit may view
+  - folder: edit - view
+  - document: edit - view
+  # Sharing, deleting and moving require the right to edit
+  - document: (share + delete) - edit
+  - folder: move - edit
+  # Blocking a user always works
+  - document: (view + edit + share + delete) & blocked
+  # Nobody edits a document without a role on it or on its folder
+  - document: edit - (owner + editor + folder->edit)

@@ -661,3 +661,21 @@ validation:
   document:cedar/runbook#read:
     - "[user:carl] is <document:cedar/runbook#author>/<organization:cedar#member>/<project:cedar/ops#contributor>"
     - "[user:cleo] is <organization:cedar#owner>"
+
+# What must never be possible, whatever tuples are stored.
+never:
+  # A suspended member loses everything
+  - organization: (belong + administer + pay + transfer + add_project + define_role) & suspended
+  - project: (read + add_document + manage) & organization->suspended
+  - document: read & project->barred
+  # Nothing changes in a frozen organization
+  - organization: (add_project + define_role) & frozen
+  - project: (add_document + manage) & organization->frozen
+  - document: (comment + edit + share + delete) & project->closed
+  # Whoever may edit may comment, and whoever may comment may read
+  - document: edit - comment
+  - document: comment - read
+  # Being a guest or a support engineer alone never suffices to change or share
+  - document: edit + comment + share + delete for project#guest, document#guest_viewer
+  - document: share + delete for document#guest_editor
+  - document: edit + comment + share + delete for organization#support_case, platform#engineer

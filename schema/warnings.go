@@ -26,8 +26,8 @@ const (
 )
 
 // ignoreDirective begins a comment that silences the named warning for the relation, permission,
-// partial or caveat that the comment belongs to.
-const ignoreDirective = "spicedb-ignore-warning:"
+// partial or caveat that the comment belongs to. SpiceDB writes it with the prefix "spicedb-".
+const ignoreDirective = "ignore-warning:"
 
 const (
 	// maxWarnings limits the warnings that Validate returns.
@@ -41,7 +41,7 @@ const (
 // A Warning points at a possible mistake in a valid schema.
 type Warning struct {
 	// Name is a stable identifier such as "unused-partial". The comment
-	// "// spicedb-ignore-warning: NAME" silences the warning.
+	// "// ignore-warning: NAME" silences the warning.
 	Name string
 	// Type is the name of the definition. It is empty if the warning is about a caveat or a partial.
 	Type string
@@ -79,7 +79,8 @@ func (v *validator) warn(rel *relationInfo, name string, pos Pos, format string,
 func isIgnored(doc []string, name string) bool {
 	for _, comment := range doc {
 		for line := range strings.SplitSeq(comment, "\n") {
-			rest, found := strings.CutPrefix(strings.Trim(line, "/* \t"), ignoreDirective)
+			line = strings.TrimPrefix(strings.Trim(line, "/* \t"), "spicedb-")
+			rest, found := strings.CutPrefix(line, ignoreDirective)
 			if found && strings.TrimSpace(rest) == name {
 				return true
 			}

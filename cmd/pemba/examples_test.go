@@ -2,6 +2,7 @@ package main
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
@@ -15,9 +16,10 @@ func TestExamples_AreValid(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d files, %v", len(files), err)
 	}
-	files = append(files, "../../examples/notes/policy.yaml")
-	if status, out, stderr := pemba("", append([]string{"validate"}, files...)...); status != cli.ExitOK {
-		t.Errorf("status %d, %s%s", status, out, stderr)
+	files = append(files, "../../examples/notes/policy.yaml", "../../examples/sharing/policy.yaml")
+	status, out, stderr := pemba("", append([]string{"validate"}, files...)...)
+	if status != cli.ExitOK || strings.Count(out, " invariants)") != len(files) {
+		t.Errorf("got status %d and %s%s, want %d valid files with invariants", status, out, stderr, len(files))
 	}
 }
 

@@ -29,3 +29,8 @@ assertions:
     - 'note:packing#edit@user:ann'
   assertFalse:
     - note:packing#view@user:ben
+
+# What must never be possible, whatever tuples are stored.
+never:
+  - note: edit - view # whoever may edit may view
+  - note: (view & private) - edit # only its editors can view a private note

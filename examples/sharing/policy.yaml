@@ -32,3 +32,7 @@ assertions:
   assertFalse:
     - document:plan#view@user:ben
     - 'document:prices#view@user:ben with {"address": "127.0.0.1"}'
+
+never:
+  - document: share - view # whoever may share may view
+  - document: share for document#reader # a reader cannot share

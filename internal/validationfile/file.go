@@ -26,6 +26,10 @@ type File struct {
 	Tuples     []TupleLine
 	Assertions []Assertion
 	Expected   []Expectation
+	Invariants []Invariant
+
+	// isSilenced has the lines for which a comment silences the warning about unknown IDs.
+	isSilenced map[int]bool
 
 	// Model is set if Schema was converted from an OpenFGA model. It is that model, encoded as a store keeps it.
 	Model []byte
@@ -77,7 +81,8 @@ type Error struct {
 	// Column is 0 if the column is not known.
 	Column int
 	Text   string
-	// Reason is set for a failed assertion. It explains the actual decision, in several lines.
+	// Reason has several lines. For a failed assertion, it explains the actual decision. For a violated
+	// invariant, it has the tuples of the counterexample.
 	Reason string
 }
 
@@ -129,6 +134,7 @@ func parse(f *File, data []byte) (*File, error) {
 	if len(root.Content) == 0 || root.Content[0].Kind != yaml.MappingNode {
 		return nil, &Error{Name: f.Name, Line: 1, Text: "a validation file must be a mapping with the keys schema, relationships, assertions and validation"}
 	}
+	f.isSilenced = silencedLines(data)
 	seen := map[string]int{}
 	for key, value := range pairs(root.Content[0]) {
 		if first := seen[key.Value]; first > 0 {
@@ -173,8 +179,10 @@ func (f *File) parseSection(key, value *yaml.Node) error {
 		return f.parseAssertions(value)
 	case "validation":
 		return f.parseValidation(value)
+	case "never":
+		return f.parseInvariants(value)
 	}
-	return f.errorAt(key, "unknown key %q; the keys are schema, schemaFile, relationships, assertions and validation", key.Value)
+	return f.errorAt(key, "unknown key %q; the keys are schema, schemaFile, relationships, assertions, validation and never", key.Value)
 }
 
 func (f *File) errorAt(node *yaml.Node, format string, args ...any) error {

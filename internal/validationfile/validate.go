@@ -22,11 +22,17 @@ type Result struct {
 	// Tuples holds the valid tuples of the file.
 	Tuples []tuple.Tuple
 
-	// Errors holds the mistakes and the failed assertions, sorted by line.
+	// Errors holds the mistakes, the failed assertions and the invariants that are not proved, sorted by line.
 	Errors Errors
 
 	// Warnings reports IDs that an assertion uses but that appear in no tuple.
 	Warnings Errors
+
+	// SchemaWarnings holds the warnings about the schema of a validation file.
+	SchemaWarnings Errors
+
+	// Proofs has an entry for each valid invariant, in the order of the file.
+	Proofs []Proof
 
 	// Passed lists the lines of the assertions and expected subjects that hold.
 	Passed []int
@@ -35,9 +41,9 @@ type Result struct {
 	Store StoreCounts
 }
 
-// Validate checks the schema and the tuples, and runs the assertions and expectations. Mistakes in
-// the file and failed assertions are reported in the result. The error reports other failures, such
-// as the cancellation of ctx.
+// Validate checks the schema and the tuples, runs the assertions and expectations, and proves the
+// invariants. Mistakes in the file and failed tests are reported in the result. The error reports other
+// failures, such as the cancellation of ctx.
 func (f *File) Validate(ctx context.Context) (*Result, error) {
 	return f.ValidateScheduled(ctx, unscheduled{})
 }
@@ -55,7 +61,7 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 		return nil, err
 	}
 	pause := schema.Pauser(func() error { return scheduler.Pause(ctx) })
-	parsed, _, errs := f.Schema.check(pause)
+	parsed, schemaWarnings, errs := f.Schema.check(pause)
 	if err := pause(); err != nil {
 		return nil, err
 	}
@@ -70,7 +76,7 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 	if err != nil {
 		return nil, err
 	}
-	r := &Result{IsSchemaValid: true}
+	r := &Result{IsSchemaValid: true, SchemaWarnings: schemaWarnings}
 	r.Tuples, r.Errors = f.checkTuples(pause, g)
 	if err := pause(); err != nil {
 		return nil, err
@@ -108,10 +114,14 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 			lines = append(lines, subject.Line)
 		}
 	}
+	if err := f.proveInvariants(ctx, scheduler, parsed, r); err != nil {
+		return nil, err
+	}
 	if err := pause(); err != nil {
 		return nil, err
 	}
 	slices.SortStableFunc(r.Errors, func(a, b *Error) int { return a.Line - b.Line })
+	r.Warnings = slices.DeleteFunc(r.Warnings, func(w *Error) bool { return f.isSilenced[w.Line] })
 	// Warn only once about each ID.
 	warned := map[string]bool{}
 	r.Warnings = slices.DeleteFunc(r.Warnings, func(w *Error) bool {
@@ -131,7 +141,7 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 // an assertFalse would pass without testing anything.
 func (ev *evaluator) warnOfUnknownIDs(ctx context.Context, file string, line int, q *graph.Question) (warnings Errors) {
 	for _, u := range reason.FindUnknown(ctx, ev.view, q) {
-		warnings = append(warnings, &Error{Name: file, Line: line, Text: "warning: " + u.String()})
+		warnings = append(warnings, &Error{Name: file, Line: line, Text: fmt.Sprintf("warning: %s (%s)", u, unknownIDWarning)})
 	}
 	return warnings
 }

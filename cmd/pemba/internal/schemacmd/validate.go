@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,6 +20,7 @@ import (
 
 // NewValidateCommand returns the command "pemba validate".
 func NewValidateCommand(stdio *cli.IO) *cobra.Command {
+	var strict strictness
 	cmd := &cobra.Command{
 		Use:   "validate FILE...",
 		Short: "Check validation files, schemas and tuples, without a server",
@@ -31,6 +33,9 @@ status is then 1. Warnings are printed to standard error.
                    subjects of permissions (validation). A failed assertion is printed with
                    the reason for the actual decision. There is a warning for IDs in assertions
                    that appear in no tuple, because they may be misspelled.
+                   Invariants (never), such as "document: edit - view", must grant nobody
+                   whatever tuples are stored. Each is proved, or fails with the tuples of a
+                   counterexample, or fails as undecided.
   a schema         Its syntax, names and types, with the files that it imports.
   store file       YAML in OpenFGA's format (*.fga.yaml): a model, tuples, and tests with check,
                    list_objects and list_users. Failures are printed with their reason.
@@ -39,16 +44,25 @@ status is then 1. Warnings are printed to standard error.
                    allows them. At most 100 errors are printed. This also applies to OpenFGA's
                    tuples, and to a validation file that has only relationships.
 
+--coverage removes each operand of each permission of a validation file in turn, and lists those
+without which no test or invariant fails. The comment "// ignore-warning: NAME" in a schema, or
+"# ignore-warning: unknown-id" at an assertion, silences a warning there.
+
 ` + cli.FileKindHelp,
 		Example: `  pemba validate examples/docs.yaml
+  pemba validate --min-coverage 80 --fail-on-warn policy.yaml
   pemba validate schema.zed all.tuples
   pemba validate store.fga.yaml`,
 		Args: cobra.MatchAll(cli.MinArgs(1), cli.OneStdin),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return validateFiles(cmd.Context(), stdio, args)
+			if err := strict.complete(cmd); err != nil {
+				return err
+			}
+			return validateFiles(cmd.Context(), stdio, strict, args)
 		},
 	}
 	cmd.Flags().BoolVar(&stdio.JSON, "json", false, "print JSON")
+	strict.addFlags(cmd)
 	stdio.AddFileFlags(cmd)
 	return cmd
 }
@@ -66,8 +80,11 @@ type validationResult struct {
 	Warnings []string `json:"warnings,omitempty"`
 
 	// Reasons is empty or has one element for each error. For a failed assertion, that element explains
-	// the actual decision. For other errors it is "".
+	// the actual decision, and for a violated invariant it has the counterexample. For other errors it is "".
 	Reasons []string `json:"reasons,omitempty"`
+
+	Invariants []invariantResult `json:"invariants,omitempty"`
+	Coverage   *coverageResult   `json:"coverage,omitempty"`
 
 	// summary describes the content of a file that is OK.
 	summary string
@@ -75,7 +92,8 @@ type validationResult struct {
 
 // A validator checks files in order. It checks a file of tuples against the latest schema before it.
 type validator struct {
-	stdio *cli.IO
+	stdio      *cli.IO
+	strictness strictness
 
 	// schemaName is the name of the latest file that has a schema, or "" if there was none.
 	schemaName string
@@ -86,14 +104,15 @@ type validator struct {
 
 // validateFiles checks the named files in order and prints the result of each. If any file has a
 // mistake, it returns an error that sets the exit status to 1.
-func validateFiles(ctx context.Context, stdio *cli.IO, names []string) error {
-	files := &validator{stdio: stdio}
+func validateFiles(ctx context.Context, stdio *cli.IO, strict strictness, names []string) error {
+	files := &validator{stdio: stdio, strictness: strict}
 	ok := true
 	for _, name := range names {
 		result, err := files.validate(ctx, name)
 		if err != nil {
 			return err
 		}
+		strict.applyToWarnings(&result)
 		ok = ok && result.OK
 		if err := printValidationResult(stdio, result); err != nil {
 			return err
@@ -101,6 +120,9 @@ func validateFiles(ctx context.Context, stdio *cli.IO, names []string) error {
 	}
 	if !ok {
 		return cli.ExitStatus(cli.ExitNo)
+	}
+	if strict.hasCoverage && files.schemaName == "" {
+		return errors.New("coverage needs a validation file with a schema, but these files have only tuples")
 	}
 	return nil
 }
@@ -112,6 +134,7 @@ func printValidationResult(stdio *cli.IO, result validationResult) error {
 	for _, w := range result.Warnings {
 		fmt.Fprintln(stdio.Err, w)
 	}
+	printProofsAndCoverage(stdio.Out, result)
 	for i, m := range result.Errors {
 		fmt.Fprintln(stdio.Out, m)
 		if len(result.Reasons) > 0 && result.Reasons[i] != "" {
@@ -147,18 +170,26 @@ func (v *validator) validate(ctx context.Context, name string) (validationResult
 	// The schema applies to the files of tuples that follow.
 	v.schemaName = name
 	v.schema = nil
-	switch f.Kind {
-	case validationfile.ModelFile:
-		v.schema, _, _ = f.Schema.Check()
-		return validationResult{File: name, OK: true, summary: "model"}, nil
-	case validationfile.SchemaFile:
-		return v.validateSchema(name, f.Schema), nil
+	result, err := v.validateWithSchema(ctx, f)
+	if err == nil {
+		err = v.strictness.measure(ctx, f, &result)
 	}
-	result, err := v.runTests(ctx, f)
 	if err != nil {
 		return result, fmt.Errorf("validate %s: %w", name, err)
 	}
 	return result, nil
+}
+
+// validateWithSchema checks a file that has a schema.
+func (v *validator) validateWithSchema(ctx context.Context, f *validationfile.File) (validationResult, error) {
+	switch f.Kind {
+	case validationfile.ModelFile:
+		v.schema, _, _ = f.Schema.Check()
+		return validationResult{File: f.Name, OK: true, summary: "model"}, nil
+	case validationfile.SchemaFile:
+		return v.validateSchema(f.Name, f.Schema), nil
+	}
+	return v.runTests(ctx, f)
 }
 
 func (v *validator) validateSchema(name string, source validationfile.Schema) validationResult {
@@ -241,7 +272,7 @@ func (v *validator) runTests(ctx context.Context, f *validationfile.File) (valid
 			result.Reasons = append(result.Reasons, m.Reason)
 		}
 	}
-	for _, w := range r.Warnings {
+	for _, w := range slices.Concat(r.SchemaWarnings, r.Warnings) {
 		result.Warnings = append(result.Warnings, cli.OneLine(w.Error()))
 	}
 	if r.IsSchemaValid {
@@ -250,6 +281,10 @@ func (v *validator) runTests(ctx context.Context, f *validationfile.File) (valid
 		result.Expected = len(f.Expected)
 		result.summary = fmt.Sprintf("%d tuples, %d assertions, %d expected relations", result.Tuples, result.Assertions, result.Expected)
 		v.schema, _, _ = f.Schema.Check()
+	}
+	result.Invariants = invariantResults(r.Proofs)
+	if len(r.Proofs) > 0 {
+		result.summary += fmt.Sprintf(", %d invariants", len(r.Proofs))
 	}
 	if f.Kind == validationfile.StoreFile {
 		result.Tuples = r.Store.Tuples

@@ -1,0 +1,134 @@
+package schemacmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/validationfile"
+)
+
+// strictness holds the flags that make "pemba validate" ask more of a file than that its tests pass.
+type strictness struct {
+	hasCoverage bool
+	// minCoverage is a percentage.
+	minCoverage float64
+	failOnWarn  bool
+}
+
+func (s *strictness) addFlags(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&s.hasCoverage, "coverage", false, "list the operands of permissions without which no test or invariant fails")
+	cmd.Flags().Float64Var(&s.minCoverage, "min-coverage", 0, "fail if less than this `percent` of the operands is covered; implies --coverage")
+	cmd.Flags().BoolVar(&s.failOnWarn, "fail-on-warn", false, "treat warnings as errors")
+}
+
+// complete checks the flags after they have been parsed, and applies what they imply.
+func (s *strictness) complete(cmd *cobra.Command) error {
+	if math.IsNaN(s.minCoverage) || s.minCoverage < 0 || s.minCoverage > 100 {
+		return cli.UsageError(cmd, "--min-coverage must be a percentage from 0 to 100")
+	}
+	s.hasCoverage = s.hasCoverage || cmd.Flags().Changed("min-coverage")
+	return nil
+}
+
+// applyToWarnings turns the warnings of result into errors if the flags say so.
+func (s *strictness) applyToWarnings(result *validationResult) {
+	if !s.failOnWarn {
+		return
+	}
+	for _, w := range result.Warnings {
+		result.addError(w)
+	}
+	result.Warnings = nil
+}
+
+// measure adds the coverage of f to its result if the flags ask for it. A file that fails has no coverage.
+func (s *strictness) measure(ctx context.Context, f *validationfile.File, result *validationResult) error {
+	if !s.hasCoverage || !result.OK {
+		return nil
+	}
+	if f.Kind != validationfile.ValidationFile {
+		result.addError(fmt.Sprintf("%s: coverage needs a validation file, but this is %s", f.Name, f.Kind))
+		return nil
+	}
+	coverage, err := f.Coverage(ctx)
+	if err != nil {
+		return fmt.Errorf("measure the coverage: %w", err)
+	}
+	// Rounding down keeps a coverage that is too low from looking sufficient.
+	percent := math.Floor(10*coverage.Percent()) / 10
+	result.Coverage = &coverageResult{Operands: coverage.Operands, Covered: coverage.Covered(), Percent: percent, Uncovered: []string{}}
+	for _, e := range coverage.Uncovered {
+		result.Coverage.Uncovered = append(result.Coverage.Uncovered, cli.OneLine(e.Error()))
+	}
+	if coverage.Percent() < s.minCoverage {
+		result.addError(fmt.Sprintf("%s: the coverage of %g%% is below --min-coverage %g; add assertions or invariants", f.Name, percent, s.minCoverage))
+	}
+	return nil
+}
+
+// addError adds an error without a reason, and fails the file.
+func (r *validationResult) addError(text string) {
+	r.OK = false
+	r.Errors = append(r.Errors, text)
+	if len(r.Reasons) > 0 {
+		r.Reasons = append(r.Reasons, "")
+	}
+}
+
+// A coverageResult is the coverage of one file.
+type coverageResult struct {
+	Operands int     `json:"operands"`
+	Covered  int     `json:"covered"`
+	Percent  float64 `json:"percent"`
+	// Uncovered has the form "FILE:LINE: MESSAGE".
+	Uncovered []string `json:"uncovered"`
+}
+
+// An invariantResult is the verdict on one invariant. If it is not proved, the file also has an error for it.
+type invariantResult struct {
+	Line           int                   `json:"line"`
+	Invariant      string                `json:"invariant"`
+	Verdict        string                `json:"verdict"`
+	Reason         string                `json:"reason,omitempty"`
+	Counterexample *counterexampleResult `json:"counterexample,omitempty"`
+
+	proof validationfile.Proof
+}
+
+type counterexampleResult struct {
+	Subject string `json:"subject"`
+	Object  string `json:"object"`
+	// Tuples includes the comments about caveats and expiries.
+	Tuples []string `json:"tuples"`
+}
+
+func invariantResults(proofs []validationfile.Proof) (results []invariantResult) {
+	for _, p := range proofs {
+		r := invariantResult{Line: p.Invariant.Line, Invariant: p.Invariant.String(), Verdict: p.Verdict.String(), Reason: p.Reason, proof: p}
+		if c := p.Counterexample; c != nil {
+			r.Counterexample = &counterexampleResult{Subject: c.Subject.String(), Object: c.Object.String(), Tuples: c.Lines}
+		}
+		results = append(results, r)
+	}
+	return results
+}
+
+// printProofsAndCoverage prints the invariants of a file that are proved, and its coverage.
+func printProofsAndCoverage(w io.Writer, result validationResult) {
+	for _, r := range result.Invariants {
+		if r.proof.Verdict.IsProved() {
+			fmt.Fprintf(w, "%s:%d: %s\n", result.File, r.Line, cli.OneLine(r.proof.String()))
+		}
+	}
+	if c := result.Coverage; c != nil {
+		for _, line := range c.Uncovered {
+			fmt.Fprintln(w, line)
+		}
+		fmt.Fprintf(w, "%s: coverage %g%% (%d of %d operands)\n", result.File, c.Percent, c.Covered, c.Operands)
+	}
+}

@@ -1,0 +1,107 @@
+package validationfile
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pemba-authz/pemba/schema"
+)
+
+// An operand is a name, an arrow, "self" or "_this" in the expression of a permission.
+type operand struct {
+	// typ is the first type that has the permission. Several types have it if it belongs to a partial.
+	typ      string
+	relation *schema.Relation
+	expr     schema.Expr
+	// operator is the operator before the operand, followed by a space, or "" if there is none.
+	operator string
+}
+
+// String returns the operand as it was written, such as "- banned".
+func (o operand) String() string { return o.operator + schema.PrintExpr(o.expr) }
+
+// operandsOf returns the operands of all permissions of s, in the order of the text.
+func operandsOf(s *schema.Schema) (operands []operand) {
+	isListed := map[*schema.Relation]bool{}
+	for _, d := range s.Definitions {
+		for _, r := range d.Relations {
+			if r.Rewrite != nil && !isListed[r] {
+				isListed[r] = true
+				operands = appendOperands(operands, operand{typ: d.Name, relation: r, expr: r.Rewrite})
+			}
+		}
+	}
+	slices.SortStableFunc(operands, func(a, b operand) int { return cmp.Compare(a.expr.Position().Line, b.expr.Position().Line) })
+	return operands
+}
+
+// appendOperands appends the operands within part.expr.
+func appendOperands(operands []operand, part operand) []operand {
+	operator := ""
+	switch part.expr.(type) {
+	case *schema.Nil:
+		return operands
+	case *schema.Union:
+		operator = "+ "
+	case *schema.Intersection:
+		operator = "& "
+	case *schema.Exclusion:
+		operator = "- "
+	default:
+		return append(operands, part)
+	}
+	part.operator = ""
+	for _, child := range schema.Children(part.expr) {
+		part.expr = child
+		operands = appendOperands(operands, part)
+		part.operator = operator
+	}
+	return operands
+}
+
+// removeFrom returns a schema that is like s, but lacks the operand. The two share all that is equal.
+func (o operand) removeFrom(s *schema.Schema) *schema.Schema {
+	changed := *o.relation
+	changed.Rewrite = o.removeFromExpr(o.relation.Rewrite)
+	if _, isThis := o.expr.(*schema.This); isThis {
+		// The expression of a relation must contain "_this", so it stays where it has no effect.
+		unused := &schema.Intersection{Children: []schema.Expr{o.expr, &schema.Nil{}}}
+		changed.Rewrite = &schema.Union{Children: []schema.Expr{changed.Rewrite, unused}}
+	}
+	variant := &schema.Schema{Uses: s.Uses, Caveats: s.Caveats, Definitions: slices.Clone(s.Definitions)}
+	for i, d := range s.Definitions {
+		if at := slices.Index(d.Relations, o.relation); at >= 0 {
+			relations := slices.Clone(d.Relations)
+			relations[at] = &changed
+			variant.Definitions[i] = &schema.Definition{Name: d.Name, Relations: relations}
+		}
+	}
+	return variant
+}
+
+// removeFromExpr returns e without the operand. In an intersection, the operand is left out. Everywhere
+// else it is replaced by nil, which is the same in a union and on the right side of an exclusion.
+func (o operand) removeFromExpr(e schema.Expr) schema.Expr {
+	if e == o.expr {
+		return &schema.Nil{}
+	}
+	var children []schema.Expr
+	_, isIntersection := e.(*schema.Intersection)
+	for _, child := range schema.Children(e) {
+		if child != o.expr || !isIntersection {
+			children = append(children, o.removeFromExpr(child))
+		}
+	}
+	switch e.(type) {
+	case *schema.Union:
+		return &schema.Union{Children: children}
+	case *schema.Exclusion:
+		return &schema.Exclusion{Base: children[0], Minus: children[1]}
+	case *schema.Intersection:
+		if len(children) == 1 {
+			return children[0]
+		}
+		return &schema.Intersection{Children: children}
+	}
+	return e
+}
