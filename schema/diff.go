@@ -3,6 +3,7 @@ package schema
 import (
 	"maps"
 	"slices"
+	"strings"
 )
 
 // ChangeKind is the effect of a change on access.
@@ -62,7 +63,8 @@ type Change struct {
 // An Effect is a change that a relation or permission inherits from something that it depends on.
 type Effect struct {
 	Type, Name string
-	Kind       ChangeKind // Widened, Narrowed or Changed
+	// Kind is Widened, Narrowed or Changed. In the result of Summarize, it may also be Removed.
+	Kind ChangeKind
 }
 
 // maxEffectSteps is the maximum number of steps for computing the effects of all
@@ -245,23 +247,30 @@ func (k kindChange) direction() direction {
 	return out
 }
 
+// withoutPositions returns t in a form that can be compared between schemas. Its text cannot, because
+// "with expiration" names a caveat in a schema without "use expiration".
+func (t TypeRestriction) withoutPositions() TypeRestriction {
+	t.Pos, t.RelationPos, t.CaveatPos = Pos{}, Pos{}, Pos{}
+	return t
+}
+
 // kindsOf compares the subject types that two versions of a relation accept.
 func (d *differ) kindsOf(old, new *Relation) kindChange {
-	inOld, inNew := map[string]bool{}, map[string]bool{}
+	inOld, inNew := map[TypeRestriction]bool{}, map[TypeRestriction]bool{}
 	for _, t := range old.Types {
-		inOld[t.String()] = true
+		inOld[t.withoutPositions()] = true
 	}
 	var k kindChange
 	for _, t := range new.Types {
-		inNew[t.String()] = true
-		if !inOld[t.String()] {
+		inNew[t.withoutPositions()] = true
+		if !inOld[t.withoutPositions()] {
 			k.added = append(k.added, t)
 		} else if t.Caveat != "" && !d.sameCaveat(t.Caveat) {
 			k.caveatChanged = append(k.caveatChanged, t)
 		}
 	}
 	for _, t := range old.Types {
-		if !inNew[t.String()] {
+		if !inNew[t.withoutPositions()] {
 			k.removed = append(k.removed, t)
 		}
 	}
@@ -317,6 +326,9 @@ func celTokens(body string) []string {
 			continue
 		case isWordByte(c), c == '"', c == '\'':
 			n = max(1, celWordLen(body[i:]))
+		case c == '`':
+			// A quoted field name may contain spaces and slashes.
+			n = 2 + strings.IndexByte(body[i+1:], '`')
 		}
 		out = append(out, body[i:i+n])
 		i += n

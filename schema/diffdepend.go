@@ -99,14 +99,14 @@ func (d *differ) throughKinds(k kindChange, e *Arrow) direction {
 // addKindDependencies records what m depends on through its tuples. These are the usersets that it
 // accepts in both schemas, and the caveats that have changed.
 func (d *differ) addKindDependencies(m member, new *Relation, k kindChange, negative bool) {
-	added := map[string]bool{}
+	added := map[TypeRestriction]bool{}
 	for _, t := range k.added {
-		added[t.String()] = true
+		added[t.withoutPositions()] = true
 	}
 	seen := map[member]bool{}
 	for _, t := range new.Types {
 		userset := member{t.Type, t.Relation}
-		if t.Relation == "" || added[t.String()] || seen[userset] || !d.inBoth(userset) {
+		if t.Relation == "" || added[t.withoutPositions()] || seen[userset] || !d.inBoth(userset) {
 			continue
 		}
 		seen[userset] = true

@@ -9,7 +9,15 @@ import (
 )
 
 // String returns a text such as "doc#view: wider".
-func (e Effect) String() string { return fmt.Sprintf("%s#%s: %v", e.Type, e.Name, e.Kind) }
+func (e Effect) String() string { return fmt.Sprintf("%s: %v", e.Target(), e.Kind) }
+
+// Target returns "type#name", or only the type if the effect is on a whole type.
+func (e Effect) Target() string {
+	if e.Name == "" {
+		return e.Type
+	}
+	return e.Type + "#" + e.Name
+}
 
 // String returns the kind of the change and its description, on one line.
 func (c Change) String() string { return c.Kind.String() + ": " + c.Text }
@@ -278,7 +286,16 @@ func truncated(text string) string {
 	return text
 }
 
-func sameExpr(a, b *Relation) bool { return PrintExpr(a.Expr()) == PrintExpr(b.Expr()) }
+// sameExpr reports whether two versions of a relation have the same expression. Equal text is not enough,
+// because "self" is the name of a relation in a schema without "use self".
+func sameExpr(a, b *Relation) bool {
+	return PrintExpr(a.Expr()) == PrintExpr(b.Expr()) && usesSelf(a.Expr()) == usesSelf(b.Expr())
+}
+
+func usesSelf(e Expr) bool {
+	_, isSelf := e.(*Self)
+	return isSelf || slices.ContainsFunc(Children(e), usesSelf)
+}
 
 // WriteChanges prints changes for people to read, grouped by definition. Each change is followed by its
 // effects and by the old and the new text. If there are no changes, it says so.

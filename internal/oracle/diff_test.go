@@ -20,22 +20,10 @@ type kind struct{ typ, relation string }
 type claim struct{ gain, lose, named bool }
 
 // claims collects the claims about everything that both schemas have.
-func claims(changes []schema.Change) map[kind]claim {
+func claims(effects []schema.Effect) map[kind]claim {
 	out := map[kind]claim{}
-	add := func(k kind, c schema.ChangeKind) {
-		s := out[k]
-		s.named = true
-		s.gain = s.gain || c != schema.Narrowed
-		s.lose = s.lose || c != schema.Widened
-		out[k] = s
-	}
-	for _, c := range changes {
-		if c.Decl == schema.DeclRelation || c.Decl == schema.DeclPermission {
-			add(kind{c.Type, c.Name}, c.Kind)
-		}
-		for _, e := range c.Effects {
-			add(kind{e.Type, e.Name}, e.Kind)
-		}
+	for _, e := range effects {
+		out[kind{e.Type, e.Name}] = claim{gain: e.Kind != schema.Narrowed, lose: e.Kind != schema.Widened, named: true}
 	}
 	return out
 }
@@ -53,17 +41,30 @@ func (s claim) broken(old, new oracle.Value) string {
 	return ""
 }
 
-// The claims of Diff hold for random pairs of schemas on random tuples, including
-// tuples that only one of the schemas allows.
-func TestDiff_ClaimsHold(t *testing.T) {
+// The claims of Diff hold for random pairs of schemas on random tuples, including tuples that only one
+// of the schemas allows. "pemba schema write" decides by these claims.
+func TestDiff_ClaimsHold(t *testing.T) { testClaims(t, 600, 200, oracletest.Mutant) }
+
+func TestDiff_ClaimsHoldForCaveatsSubjectTypesAndRenames(t *testing.T) {
+	testClaims(t, 360, 50, func(r *rand.Rand, s *schema.Schema) *schema.Schema {
+		if r.IntN(3) == 0 {
+			s = oracletest.Mutant(r, s)
+		}
+		return editedText(r, s)
+	})
+}
+
+// testClaims compares random schemas with their mutants. minCases is the number of differing answers that
+// each kind of claim must have met.
+func testClaims(t *testing.T, pairs, minCases int, mutant func(*rand.Rand, *schema.Schema) *schema.Schema) {
 	count := map[string]int{}
-	oracletest.ForEachSeed(t, 600, func(seed uint64) {
+	oracletest.ForEachSeed(t, pairs, func(seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		kinds := random.Everything
 		kinds.Dense = seed%4 == 0
 		kinds.NegativeCycles = seed%2 == 0
 		old := random.Schema(r, kinds)
-		new := oracletest.Mutant(r, old)
+		new := mutant(r, old)
 		if r.IntN(2) == 0 {
 			old, new = new, old
 		}
@@ -71,7 +72,7 @@ func TestDiff_ClaimsHold(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		all := claims(changes)
+		all := claims(schema.Summarize(old, new, changes))
 		for range 3 {
 			tuples := oracletest.Distinct(append(random.Tuples(r, old, 20, true), random.Tuples(r, new, 20, true)...))
 			for range 3 {
@@ -92,8 +93,8 @@ func TestDiff_ClaimsHold(t *testing.T) {
 	})
 	t.Log(count)
 	for _, s := range []claim{{gain: true, named: true}, {lose: true, named: true}, {gain: true, lose: true, named: true}} {
-		if key := fmt.Sprintf("%+v differs=true", s); count[key] < oracletest.MinCases(200) {
-			t.Errorf("got %d answers with %s, want at least %d", count[key], key, oracletest.MinCases(200))
+		if key := fmt.Sprintf("%+v differs=true", s); count[key] < oracletest.MinCases(minCases) {
+			t.Errorf("got %d answers with %s, want at least %d", count[key], key, oracletest.MinCases(minCases))
 		}
 	}
 }

@@ -1,0 +1,62 @@
+package schema
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// Summarize returns what the changes do to the things that the schema old declares. changes must be the
+// result of Diff for old and new.
+//
+// The result has one Effect for each relation and permission that is Widened, Narrowed, Changed or
+// Removed, and one without a Name for each removed type. It is sorted by type and name. Additions do
+// not appear, except through their effects. Whatever does not appear gives the same answers as before.
+// So if a change is Truncated, everything that both schemas have is Changed.
+func Summarize(old, new *Schema, changes []Change) []Effect {
+	kinds := map[member]ChangeKind{}
+	add := func(m member, kind ChangeKind) {
+		previous, isKnown := kinds[m]
+		if isKnown && previous != kind {
+			kind = Changed
+		}
+		kinds[m] = kind
+	}
+	for _, c := range changes {
+		if c.Decl != DeclCaveat && c.Kind != Added {
+			add(member{c.Type, c.Name}, c.Kind)
+		}
+		for _, e := range c.Effects {
+			add(member{e.Type, e.Name}, e.Kind)
+		}
+	}
+	if slices.ContainsFunc(changes, func(c Change) bool { return c.Truncated }) {
+		for _, m := range commonMembers(old, new) {
+			kinds[m] = Changed
+		}
+	}
+	var effects []Effect
+	for _, m := range slices.SortedFunc(maps.Keys(kinds), compareMembers) {
+		effects = append(effects, Effect{Type: m.typ, Name: m.name, Kind: kinds[m]})
+	}
+	return effects
+}
+
+// commonMembers returns the relations and permissions that both schemas have.
+func commonMembers(old, new *Schema) []member {
+	var common []member
+	after := newSide(new)
+	for _, d := range old.Definitions {
+		for _, r := range d.Relations {
+			m := member{d.Name, r.Name}
+			if after.relation(m) != nil {
+				common = append(common, m)
+			}
+		}
+	}
+	return common
+}
+
+func compareMembers(a, b member) int {
+	return cmp.Or(cmp.Compare(a.typ, b.typ), cmp.Compare(a.name, b.name))
+}
