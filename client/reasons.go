@@ -151,6 +151,9 @@ const (
 	// ReasonUnknownSync has the code NOT_FOUND. The tenant has no such sync. "pemba sync list"
 	// shows its syncs.
 	ReasonUnknownSync Reason = "UNKNOWN_SYNC"
+	// ReasonUnknownSchemaVersion has the code NOT_FOUND. The schema history has no version with
+	// this number. "pemba schema history" shows the versions that it has.
+	ReasonUnknownSchemaVersion Reason = "UNKNOWN_SCHEMA_VERSION"
 	// ReasonNoSchema has the code FAILED_PRECONDITION. The tenant has no schema. Write one first.
 	ReasonNoSchema Reason = "NO_SCHEMA"
 	// ReasonTupleExists has the code ALREADY_EXISTS. A tuple that the write creates exists already.

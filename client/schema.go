@@ -63,6 +63,9 @@ func (c *Client) WriteSchema(ctx context.Context, r WriteSchemaRequest) (WriteSc
 type ReadSchemaRequest struct {
 	Tenant      string
 	Consistency Consistency
+
+	// Version is the number of one of the tenant's last 20 schemas. The default is the schema in force.
+	Version uint64
 }
 
 // A Schema is the schema of a tenant at one view.
@@ -79,7 +82,7 @@ func (c *Client) ReadSchema(ctx context.Context, r ReadSchemaRequest) (Schema, e
 	tenant := c.tenant(r.Tenant)
 	reply := new(pb.ReadSchemaResponse)
 	err := c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
-		request := &pb.ReadSchemaRequest{Tenant: tenant, Consistency: consistency.message()}
+		request := &pb.ReadSchemaRequest{Tenant: tenant, Consistency: consistency.message(), Version: r.Version}
 		return c.query(ctx, pb.SchemaService_ReadSchema_FullMethodName, request, reply)
 	})
 	if err != nil {

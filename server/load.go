@@ -84,7 +84,7 @@ func (s *Server) loadPolicy(ctx context.Context, service *authz.Service) error {
 	case p.storeName != "":
 		s.log.Info("did not load the file, because its store already has a model", "file", p.file, "tenant", tenant)
 	default:
-		s.log.Info("did not load the file, because the default tenant already has a schema; \"pemba import\" replaces it", "file", p.file)
+		s.log.Info(`did not load the file, because the default tenant already has a schema; "pemba schema write" replaces it, and writes no tuples`, "file", p.file)
 	}
 	return nil
 }

@@ -21,6 +21,10 @@ type Config struct {
 	// updates are validated and ordered for this schema.
 	Schema string
 
+	// SchemaUnchangedSince is an optional consistency token for the write of Schema. If the tenant's
+	// schema has changed since that token, nothing is written.
+	SchemaUnchangedSince string
+
 	// Preconditions must hold for each write of Plan.Write. Plan.Import refuses them. They cannot be
 	// combined with Schema, because they would not guard the write of the schema.
 	Preconditions []client.Precondition
@@ -41,6 +45,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Schema != "" && len(c.Preconditions) > 0 {
 		return c, errors.New("preconditions cannot guard the write of a schema; write the schema separately")
+	}
+	if c.Schema == "" && c.SchemaUnchangedSince != "" {
+		return c, errors.New("the setting SchemaUnchangedSince guards only the write of a schema; set Schema too")
 	}
 	c.BatchSize = cmp.Or(c.BatchSize, MaxBatchSize)
 	if c.Progress == nil {

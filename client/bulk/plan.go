@@ -209,7 +209,8 @@ func (p *Plan) writeSchema(ctx context.Context) (Result, error) {
 	if p.config.Schema == "" {
 		return Result{}, nil
 	}
-	written, err := p.client.WriteSchema(ctx, client.WriteSchemaRequest{Tenant: p.config.Tenant, Schema: p.config.Schema})
+	request := client.WriteSchemaRequest{Tenant: p.config.Tenant, Schema: p.config.Schema, IfUnchangedSince: p.config.SchemaUnchangedSince}
+	written, err := p.client.WriteSchema(ctx, request)
 	if err != nil {
 		return Result{}, &SchemaError{err}
 	}

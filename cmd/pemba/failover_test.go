@@ -42,6 +42,10 @@ func (f *faultyServer) WriteSchema(ctx context.Context, _ *pb.WriteSchemaRequest
 	return &pb.WriteSchemaResponse{Token: "t"}, f.write(ctx)
 }
 
+func (f *faultyServer) DiffSchema(context.Context, *pb.DiffSchemaRequest) (*pb.DiffSchemaResponse, error) {
+	return &pb.DiffSchemaResponse{}, nil
+}
+
 func (f *faultyServer) Read(_ *pb.ReadRequest, stream grpc.ServerStreamingServer[pb.ReadResponse]) error {
 	if f.read != nil {
 		return f.read(stream.Context())

@@ -50,6 +50,7 @@ var limitSections = []struct {
 		{"the text of a schema", "{bytes internal/api/native.maxSchemaBytes}", fixed, TooLong},
 		{"the memory for compiling a schema", "1/{server.schemaMemoryDivisor} of the memory limit, and at least {bytes server.minSchemaMemory}",
 			"`--memory-limit`", TooLarge},
+		{"schemas that a tenant keeps in its history", "{internal/authz.schemaVersions}", fixed, ""},
 		{"nested parentheses, or exclusions in a row", "{schema.maxDepth}", fixed, InvalidSchema},
 		{"relations, subject types and parts of expressions that partials add", "{schema.maxIncluded}", fixed, InvalidSchema},
 		{"the expression of a caveat",

@@ -151,6 +151,9 @@ const (
 	// UnknownSync has the code NOT_FOUND. The tenant has no such sync. "pemba sync list" shows its
 	// syncs.
 	UnknownSync Reason = "UNKNOWN_SYNC"
+	// UnknownSchemaVersion has the code NOT_FOUND. The schema history has no version with this
+	// number. "pemba schema history" shows the versions that it has.
+	UnknownSchemaVersion Reason = "UNKNOWN_SCHEMA_VERSION"
 	// NoSchema has the code FAILED_PRECONDITION. The tenant has no schema. Write one first.
 	NoSchema Reason = "NO_SCHEMA"
 	// TupleExists has the code ALREADY_EXISTS. A tuple that the write creates exists already. Touch

@@ -103,6 +103,8 @@ var sections = []Section{
 			"The sync last copied from another database. Connect to the right database, or confirm that the sync has moved."},
 		{"UNKNOWN_SYNC", CodeNotFound,
 			`The tenant has no such sync. "pemba sync list" shows its syncs.`},
+		{"UNKNOWN_SCHEMA_VERSION", CodeNotFound,
+			`The schema history has no version with this number. "pemba schema history" shows the versions that it has.`},
 		{"NO_SCHEMA", CodeFailedPrecondition,
 			"The tenant has no schema. Write one first."},
 		{"TUPLE_EXISTS", CodeAlreadyExists,

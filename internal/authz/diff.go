@@ -2,6 +2,7 @@ package authz
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
@@ -29,6 +30,12 @@ const (
 // A SchemaDiff describes the effect that writing a schema would have.
 type SchemaDiff struct {
 	Changes []Change
+	// Effects says what the changes do to existing types, relations and permissions. See schema.Summarize.
+	Effects []schema.Effect
+	// Refusal is the error with which WriteSchema would refuse the schema. It is nil if there is none.
+	Refusal *Error
+	// HasSchema says that the tenant has a schema, and HasTuples that it has tuples now.
+	HasSchema, HasTuples bool
 	// Orphans describes the tuples that must be deleted or rewritten before the schema is written.
 	Orphans  []Orphans
 	Warnings []Warning
@@ -45,6 +52,8 @@ type DiffSchemaRequest struct {
 	Consistency Consistency
 	// Impact is the time to spend on finding who gains or loses access. Zero skips that search.
 	Impact time.Duration
+	// AllowUnusedValues has the same meaning as in WriteSchemaRequest.
+	AllowUnusedValues bool
 }
 
 // DiffSchema compares a schema with the one in force at a view that satisfies
@@ -66,16 +75,25 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	old := &schema.Schema{}
 	var current *graph.Graph
 	change := &schemaChange{}
-	if _, _, written := v.Record(store.SchemaRecord); written {
+	_, _, d.HasSchema = v.Record(store.SchemaRecord)
+	if d.HasSchema {
 		current, _, err = s.graphOf(ctx, v)
 		if err != nil {
 			return nil, err
 		}
 		old = current.Schema()
-		change, err = s.schemaChangeOf(ctx, current, next, false)
+		change, err = s.schemaChangeOf(ctx, current, next, r.AllowUnusedValues)
 		if err != nil {
 			return nil, err
 		}
+	}
+	for range v.Shapes() {
+		d.HasTuples = true
+		break
+	}
+	d.Refusal, err = s.schemaRefusal(ctx, v, r.Source, next)
+	if err != nil {
+		return nil, err
 	}
 	t, err := s.acquireSlot(ctx)
 	if err != nil {
@@ -86,10 +104,14 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	if err != nil {
 		return nil, err
 	}
+	if d.Refusal == nil && len(d.Orphans) > 0 {
+		d.Refusal = orphansError(ctx, d.Orphans)
+	}
 	d.Changes, err = schema.Diff(func() error { return t.Pause(ctx) }, old, next.Schema())
 	if err != nil {
 		return nil, contextError(err)
 	}
+	d.Effects = schema.Summarize(old, next.Schema(), d.Changes)
 	var text strings.Builder
 	if err := schema.WriteChanges(&text, d.Changes); err != nil {
 		return nil, internal(err)
@@ -103,6 +125,26 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 		}
 	}
 	return d, nil
+}
+
+// schemaRefusal returns why the tenant of v could not get the schema next, whose text is source, even
+// without orphans. The refusal is nil if it could.
+func (s *Service) schemaRefusal(ctx context.Context, v store.View, source string, next *graph.Graph) (refusal *Error, err error) {
+	if isStore(v) {
+		return tenantHasModels(v.Tenant()), nil
+	}
+	if s.maxSizeOf(v.Tenant()) == NoLimit {
+		return nil, nil
+	}
+	records, err := s.schemaRecords(ctx, v, Caller{}, source)
+	if err != nil {
+		return nil, err
+	}
+	err = s.checkSchemaLimit(&store.Command{Tenant: v.Tenant(), Records: records}, next.Size())
+	if errors.As(err, &refusal) {
+		return refusal, nil
+	}
+	return nil, err
 }
 
 // beforeDeadline shortens d, if necessary, to nine tenths of the time until the deadline of ctx.

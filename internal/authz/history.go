@@ -38,32 +38,3 @@ func (s *Service) Definitions(ctx context.Context, tenant string, c Consistency)
 	}
 	return g.Schema().Definitions, s.token(v), nil
 }
-
-// A SchemaVersion is one version of a tenant's schema.
-type SchemaVersion struct {
-	// Token is the token of the oldest readable view that has this version.
-	Token string
-	Bytes int
-}
-
-// maxVersions is the maximum length of a schema history.
-const maxVersions = 1000
-
-// SchemaHistory returns the schemas that are still readable, newest first.
-func (s *Service) SchemaHistory(ctx context.Context, tenant string, c Consistency) (versions []SchemaVersion, token string, err error) {
-	v, err := s.view(ctx, tenant, c)
-	if err != nil {
-		return nil, "", err
-	}
-	horizon := s.node.Store().Horizon()
-	for _, rev := range v.RecordVersions(store.SchemaRecord) {
-		past, err := s.node.Store().View(v.Tenant(), max(rev, horizon, v.Incarnation()))
-		if err != nil || past.Incarnation() != v.Incarnation() || len(versions) == maxVersions {
-			// The version is older than the history retention, or the list is full.
-			break
-		}
-		text, _, _ := past.Record(store.SchemaRecord)
-		versions = append(versions, SchemaVersion{Token: s.token(past), Bytes: len(text)})
-	}
-	return versions, s.token(v), nil
-}

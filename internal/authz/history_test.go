@@ -3,33 +3,7 @@ package authz
 import (
 	"strings"
 	"testing"
-
-	"github.com/google/go-cmp/cmp"
 )
-
-func TestSchemaHistory_ReadsEachSchemaBack(t *testing.T) {
-	w := newWorld(t)
-	sources := []string{docs + "\n// two", docs + "\n// three", docs}
-	for _, source := range sources {
-		w.schema(source)
-		w.touch("doc:a#viewer@user:ann")
-	}
-	versions, _, err := w.SchemaHistory(t.Context(), "", Consistency{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var got []string
-	for _, v := range versions {
-		source, _, err := w.ReadSchema(t.Context(), "", Consistency{Exactly, v.Token})
-		if err != nil || len(source) != v.Bytes {
-			t.Fatal(len(source), v.Bytes, err)
-		}
-		got = append(got, source)
-	}
-	if diff := cmp.Diff([]string{docs, docs + "\n// three", docs + "\n// two", docs}, got); diff != "" {
-		t.Error(diff)
-	}
-}
 
 func TestDiffSchema_NamesWhatWouldBeOrphaned(t *testing.T) {
 	w := newWorld(t)

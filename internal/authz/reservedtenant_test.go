@@ -333,7 +333,7 @@ func TestReserved_IsClosedToOthers(t *testing.T) {
 			return err
 		},
 		"read schema": func(ctx context.Context) error { _, _, err := w.ReadSchema(ctx, "_test", Consistency{}); return err },
-		"history":     func(ctx context.Context) error { _, _, err := w.SchemaHistory(ctx, "_test", Consistency{}); return err },
+		"history":     func(ctx context.Context) error { _, err := w.SchemaHistory(ctx, "_test", Consistency{}); return err },
 		"diff": func(ctx context.Context) error {
 			_, err := w.DiffSchema(ctx, DiffSchemaRequest{Tenant: "_test", Source: "definition user {}"})
 			return err

@@ -93,7 +93,7 @@ func (w *world) questions(tenant string) map[string]string {
 		"export":      func() error { _, err := w.Export(ctx, ann, ReadRequest{Tenant: tenant}); return err },
 		"watch":       func() error { _, err := w.Watch(ctx, WatchRequest{Tenant: tenant}); return err },
 		"schema":      func() error { _, _, err := w.ReadSchema(ctx, tenant, Consistency{}); return err },
-		"history":     func() error { _, _, err := w.SchemaHistory(ctx, tenant, Consistency{}); return err },
+		"history":     func() error { _, err := w.SchemaHistory(ctx, tenant, Consistency{}); return err },
 		"import":      func() error { _, err := w.Import(ctx, ann, ImportRequest{Tenant: tenant}); return err },
 		"diff":        func() error { _, err := w.DiffTenants(ctx, DiffTenantsRequest{Old: tenant}); return err },
 		"diff new":    func() error { _, err := w.DiffTenants(ctx, DiffTenantsRequest{New: tenant}); return err },
@@ -182,8 +182,8 @@ func TestRestore_AnswersNothingUntilComplete(t *testing.T) {
 	if diff := cmp.Diff(restored, got); diff != "" {
 		t.Error(diff)
 	}
-	if versions, _, err := w.SchemaHistory(t.Context(), "old", Consistency{}); err != nil || len(versions) != 1 {
-		t.Errorf("%d versions of the schema, %v", len(versions), err)
+	if history, err := w.SchemaHistory(t.Context(), "old", Consistency{}); err != nil || len(history.Versions) != 1 {
+		t.Errorf("got the schema history %+v and the error %v, want one version", history, err)
 	}
 	if got := w.Restoring(t.Context()); got != nil {
 		t.Errorf("restoring %v", got)

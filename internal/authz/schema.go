@@ -133,29 +133,35 @@ var errDeletedExpired = errors.New("expired tuples were deleted")
 // schemaCommand returns a command that replaces the schema that this node has now. The command fails
 // if tuples that the new schema does not allow are written before it.
 func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r *WriteSchemaRequest, next *graph.Graph) (store.Command, error) {
-	c := store.Command{
-		Kind: store.KindWrite, Tenant: tenant, Actor: by.Name, Address: by.Address,
-		Records: []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(r.Source)}},
+	c := store.Command{Kind: store.KindWrite, Tenant: tenant, Actor: by.Name, Address: by.Address}
+	// Wait for the token before taking the view, so that the view is not older than the precondition.
+	var since uint64
+	if r.IfUnchangedSince != "" {
+		var err error
+		since, err = s.revisionOfToken(ctx, tenant, r.IfUnchangedSince, "if_unchanged_since")
+		if err != nil {
+			return c, err
+		}
 	}
 	v, err := s.latestView(tenant)
 	if err != nil {
 		return c, err
 	}
+	if r.IfUnchangedSince == "" {
+		since = v.Revision()
+	}
 	if isStore(v) {
 		return c, tenantHasModels(tenant)
+	}
+	c.Records, err = s.schemaRecords(ctx, v, by, r.Source)
+	if err != nil {
+		return c, err
 	}
 	if err := s.checkSchemaLimit(&c, next.Size()); err != nil {
 		return c, err
 	}
 	c.Incarnation = v.Incarnation()
 	_, _, written := v.Record(store.SchemaRecord)
-	since := v.Revision()
-	if r.IfUnchangedSince != "" {
-		since, err = s.revisionOfToken(ctx, tenant, r.IfUnchangedSince, "if_unchanged_since")
-		if err != nil {
-			return c, err
-		}
-	}
 	// The first schema always has a precondition, so that concurrent writers do not overwrite each other.
 	if !written || r.IfUnchangedSince != "" {
 		c.Preconditions = []store.Precondition{{Kind: store.PreRecordUnchanged, Record: store.SchemaRecord, Since: since}}

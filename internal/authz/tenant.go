@@ -86,9 +86,12 @@ func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string
 	if _, _, written := v.Record(store.SchemaRecord); written || isStore(v) {
 		return false, nil
 	}
+	records, err := s.schemaRecords(ctx, v, by, source)
+	if err != nil {
+		return false, err
+	}
 	c := store.Command{
-		Kind: store.KindWrite, Tenant: name, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Updates: updates,
-		Records: []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(source)}},
+		Kind: store.KindWrite, Tenant: name, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Updates: updates, Records: records,
 		// Without a value, this precondition requires that the record does not exist.
 		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: store.SchemaRecord}},
 	}

@@ -41,9 +41,9 @@ func TestLoadTenant_WritesOnlyTheFirstSchema(t *testing.T) {
 	if got := w.decide(r); got != "allowed" {
 		t.Errorf("ann: %s", got)
 	}
-	versions, _, err := w.SchemaHistory(ctx, "fresh", Consistency{})
-	if err != nil || len(versions) != 1 {
-		t.Errorf("%d versions of the schema, %v", len(versions), err)
+	history, err := w.SchemaHistory(ctx, "fresh", Consistency{})
+	if err != nil || len(history.Versions) != 1 {
+		t.Errorf("got the schema history %+v and the error %v, want one version", history, err)
 	}
 	ben := tuplesOf(updates(t, Touch, "doc:a#viewer@user:ben"))
 	if loaded, err := w.LoadTenant(ctx, ann, "fresh", docs, ben); loaded || err != nil {

@@ -3,6 +3,8 @@ package native
 import (
 	"context"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -52,7 +54,12 @@ func (s *schemaServer) ReadSchema(ctx context.Context, r *pembav1.ReadSchemaRequ
 	if err != nil {
 		return nil, err
 	}
-	source, token, err := s.service.ReadSchema(ctx, r.GetTenant(), consistency)
+	var source, token string
+	if r.GetVersion() == 0 {
+		source, token, err = s.service.ReadSchema(ctx, r.GetTenant(), consistency)
+	} else {
+		source, token, err = s.service.ReadSchemaVersion(ctx, r.GetTenant(), r.GetVersion(), consistency)
+	}
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
 	}
@@ -118,7 +125,7 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 	if err != nil {
 		return nil, err
 	}
-	request := authz.DiffSchemaRequest{Tenant: r.GetTenant(), Source: r.GetSchema(), Consistency: consistency}
+	request := authz.DiffSchemaRequest{Tenant: r.GetTenant(), Source: r.GetSchema(), Consistency: consistency, AllowUnusedValues: r.GetAllowUnusedValues()}
 	request.Impact, err = impactTimeOf(r)
 	if err != nil {
 		return nil, err
@@ -127,7 +134,13 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
 	}
-	reply := &pembav1.DiffSchemaResponse{Warnings: protoWarnings(d.Warnings), Text: d.Text, Token: d.Token}
+	reply := &pembav1.DiffSchemaResponse{Warnings: protoWarnings(d.Warnings), Text: d.Text, Token: d.Token, HasSchema: d.HasSchema, HasTuples: d.HasTuples}
+	if d.Refusal != nil {
+		reply.Refusal = d.Refusal.Error()
+	}
+	for _, e := range d.Effects {
+		reply.Effects = append(reply.Effects, &pembav1.SchemaEffect{Kind: protoChangeKind(e.Kind), Type: e.Type, Name: e.Name})
+	}
 	for _, c := range d.Changes {
 		reply.Changes = append(reply.Changes, protoSchemaChange(c))
 	}
@@ -140,29 +153,32 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 	return reply, nil
 }
 
-// SchemaHistory lists the versions of a tenant's schema that are still retained.
+// SchemaHistory lists the last versions of a tenant's schema.
 func (s *schemaServer) SchemaHistory(ctx context.Context, r *pembav1.SchemaHistoryRequest) (*pembav1.SchemaHistoryResponse, error) {
 	consistency, err := consistencyOf(r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
-	versions, token, err := s.service.SchemaHistory(ctx, r.GetTenant(), consistency)
+	history, err := s.service.SchemaHistory(ctx, r.GetTenant(), consistency)
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
 	}
-	reply := &pembav1.SchemaHistoryResponse{Token: token}
-	for _, v := range versions {
-		reply.Versions = append(reply.Versions, &pembav1.SchemaVersion{Token: v.Token, Bytes: int64(v.Bytes)})
+	reply := &pembav1.SchemaHistoryResponse{Token: history.Token, OldestToken: history.OldestToken}
+	for _, v := range history.Versions {
+		version := &pembav1.SchemaVersion{Number: v.Number, Bytes: int64(v.Bytes), WriteTime: timestamppb.New(v.Time), Author: v.Author}
+		reply.Versions = append(reply.Versions, version)
 	}
 	return reply, nil
 }
 
-// protoSchemaChange converts a schema change to its message. The .proto file lists the kinds in the
-// same order as package authz, but numbers them from 1 instead of 0.
+// protoChangeKind converts the kind of a change. The .proto file lists the kinds in the same order as
+// package authz, but numbers them from 1 instead of 0.
+func protoChangeKind(kind authz.ChangeKind) pembav1.SchemaChange_Kind {
+	return pembav1.SchemaChange_Kind(kind + 1)
+}
+
 func protoSchemaChange(c authz.Change) *pembav1.SchemaChange {
-	out := &pembav1.SchemaChange{
-		Kind: pembav1.SchemaChange_Kind(c.Kind + 1), Type: c.Type, Name: c.Name, Before: c.Before, After: c.After, Text: c.Text,
-	}
+	out := &pembav1.SchemaChange{Kind: protoChangeKind(c.Kind), Type: c.Type, Name: c.Name, Before: c.Before, After: c.After, Text: c.Text}
 	for _, e := range c.Effects {
 		out.Effects = append(out.Effects, e.String())
 	}

@@ -108,7 +108,7 @@ func TestImport_ContinuesAtTheBodyLimit(t *testing.T) {
 
 func TestMistakes_NameTheSetting(t *testing.T) {
 	s := newSite(t, 1)
-	large := s.writeFile("large.zed", strings.Repeat("// a comment\n", 1000))
+	large := s.writeFile("large.zed", strings.Repeat("// a comment\n", 1000)+"definition user {}\n")
 	for _, c := range []struct {
 		name, program, old, new string
 		// args is the pemba command that must fail. If it is nil, a JSON request must fail instead.

@@ -10,6 +10,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -84,7 +85,7 @@ func (x SchemaChange_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SchemaChange_Kind.Descriptor instead.
 func (SchemaChange_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{14, 0}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{15, 0}
 }
 
 // WriteSchemaRequest is a new schema.
@@ -297,7 +298,9 @@ type ReadSchemaRequest struct {
 	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Selects the revision to read. The default is any.
-	Consistency   *Consistency `protobuf:"bytes,2,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	Consistency *Consistency `protobuf:"bytes,2,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	// Number of a version in the schema history. The default is the schema in force.
+	Version       uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -344,6 +347,13 @@ func (x *ReadSchemaRequest) GetConsistency() *Consistency {
 		return x.Consistency
 	}
 	return nil
+}
+
+func (x *ReadSchemaRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
 }
 
 // ReadSchemaResponse is a schema.
@@ -791,9 +801,11 @@ type DiffSchemaRequest struct {
 	Impact bool `protobuf:"varint,4,opt,name=impact,proto3" json:"impact,omitempty"`
 	// How long to compare, up to 30 s. The default is 2 s. If that is not enough, the result is
 	// marked as incomplete. The comparison ends earlier if the deadline of the request requires it.
-	ImpactTime    *durationpb.Duration `protobuf:"bytes,5,opt,name=impact_time,json=impactTime,proto3" json:"impact_time,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ImpactTime *durationpb.Duration `protobuf:"bytes,5,opt,name=impact_time,json=impactTime,proto3" json:"impact_time,omitempty"`
+	// See WriteSchemaRequest.allow_unused_values.
+	AllowUnusedValues bool `protobuf:"varint,6,opt,name=allow_unused_values,json=allowUnusedValues,proto3" json:"allow_unused_values,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DiffSchemaRequest) Reset() {
@@ -861,6 +873,13 @@ func (x *DiffSchemaRequest) GetImpactTime() *durationpb.Duration {
 	return nil
 }
 
+func (x *DiffSchemaRequest) GetAllowUnusedValues() bool {
+	if x != nil {
+		return x.AllowUnusedValues
+	}
+	return false
+}
+
 // DiffSchemaResponse lists the differences.
 type DiffSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -876,7 +895,17 @@ type DiffSchemaResponse struct {
 	// Token of the revision that was read.
 	Token string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
 	// Who would gain and lose access, if the request asks for it.
-	Impact        *SchemaImpact `protobuf:"bytes,6,opt,name=impact,proto3" json:"impact,omitempty"`
+	Impact *SchemaImpact `protobuf:"bytes,6,opt,name=impact,proto3" json:"impact,omitempty"`
+	// What the changes do to existing types, relations and permissions, whatever tuples are stored.
+	// Those that are not listed give the same answers as before.
+	Effects []*SchemaEffect `protobuf:"bytes,7,rep,name=effects,proto3" json:"effects,omitempty"`
+	// Why WriteSchema would refuse the schema, in human-readable form: because of orphans, the tenant's
+	// limit, or because the tenant is an OpenFGA store. It is empty if none of these applies.
+	Refusal string `protobuf:"bytes,8,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// True if the tenant has a schema.
+	HasSchema bool `protobuf:"varint,9,opt,name=has_schema,json=hasSchema,proto3" json:"has_schema,omitempty"`
+	// True if the tenant has tuples now.
+	HasTuples     bool `protobuf:"varint,10,opt,name=has_tuples,json=hasTuples,proto3" json:"has_tuples,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -953,6 +982,98 @@ func (x *DiffSchemaResponse) GetImpact() *SchemaImpact {
 	return nil
 }
 
+func (x *DiffSchemaResponse) GetEffects() []*SchemaEffect {
+	if x != nil {
+		return x.Effects
+	}
+	return nil
+}
+
+func (x *DiffSchemaResponse) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+func (x *DiffSchemaResponse) GetHasSchema() bool {
+	if x != nil {
+		return x.HasSchema
+	}
+	return false
+}
+
+func (x *DiffSchemaResponse) GetHasTuples() bool {
+	if x != nil {
+		return x.HasTuples
+	}
+	return false
+}
+
+// SchemaEffect is the combined effect of all changes on one type, relation or permission.
+type SchemaEffect struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The effect. It is never KIND_ADDED. An effect that cannot be classified is KIND_CHANGED.
+	Kind SchemaChange_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=pemba.v1.SchemaChange_Kind" json:"kind,omitempty"`
+	// Object type.
+	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	// Name of the relation or permission. It is empty if the whole type is removed.
+	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SchemaEffect) Reset() {
+	*x = SchemaEffect{}
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SchemaEffect) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SchemaEffect) ProtoMessage() {}
+
+func (x *SchemaEffect) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SchemaEffect.ProtoReflect.Descriptor instead.
+func (*SchemaEffect) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *SchemaEffect) GetKind() SchemaChange_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return SchemaChange_KIND_UNSPECIFIED
+}
+
+func (x *SchemaEffect) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *SchemaEffect) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // SchemaImpact compares who has access under two schemas, as if the orphaned tuples were
 // deleted.
 type SchemaImpact struct {
@@ -969,7 +1090,7 @@ type SchemaImpact struct {
 
 func (x *SchemaImpact) Reset() {
 	*x = SchemaImpact{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -981,7 +1102,7 @@ func (x *SchemaImpact) String() string {
 func (*SchemaImpact) ProtoMessage() {}
 
 func (x *SchemaImpact) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -994,7 +1115,7 @@ func (x *SchemaImpact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaImpact.ProtoReflect.Descriptor instead.
 func (*SchemaImpact) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SchemaImpact) GetPermissions() []*PermissionImpact {
@@ -1041,7 +1162,7 @@ type SchemaChange struct {
 
 func (x *SchemaChange) Reset() {
 	*x = SchemaChange{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1174,7 @@ func (x *SchemaChange) String() string {
 func (*SchemaChange) ProtoMessage() {}
 
 func (x *SchemaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1187,7 @@ func (x *SchemaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaChange.ProtoReflect.Descriptor instead.
 func (*SchemaChange) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SchemaChange) GetKind() SchemaChange_Kind {
@@ -1138,7 +1259,7 @@ type OrphanedTuples struct {
 
 func (x *OrphanedTuples) Reset() {
 	*x = OrphanedTuples{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1271,7 @@ func (x *OrphanedTuples) String() string {
 func (*OrphanedTuples) ProtoMessage() {}
 
 func (x *OrphanedTuples) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1284,7 @@ func (x *OrphanedTuples) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanedTuples.ProtoReflect.Descriptor instead.
 func (*OrphanedTuples) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *OrphanedTuples) GetShape() string {
@@ -1214,7 +1335,7 @@ type SchemaHistoryRequest struct {
 
 func (x *SchemaHistoryRequest) Reset() {
 	*x = SchemaHistoryRequest{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1226,7 +1347,7 @@ func (x *SchemaHistoryRequest) String() string {
 func (*SchemaHistoryRequest) ProtoMessage() {}
 
 func (x *SchemaHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1239,7 +1360,7 @@ func (x *SchemaHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaHistoryRequest.ProtoReflect.Descriptor instead.
 func (*SchemaHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SchemaHistoryRequest) GetTenant() string {
@@ -1259,17 +1380,20 @@ func (x *SchemaHistoryRequest) GetConsistency() *Consistency {
 // SchemaHistoryResponse lists schemas.
 type SchemaHistoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 1,000 schemas, the newest first.
+	// At most 20 schemas, the newest first. The list is empty for an OpenFGA store, whose models are
+	// its history.
 	Versions []*SchemaVersion `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty"`
 	// Token of the revision that was read.
-	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	// Token of the oldest readable revision at which the tenant has a schema, if there is one.
+	OldestToken   string `protobuf:"bytes,3,opt,name=oldest_token,json=oldestToken,proto3" json:"oldest_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SchemaHistoryResponse) Reset() {
 	*x = SchemaHistoryResponse{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1405,7 @@ func (x *SchemaHistoryResponse) String() string {
 func (*SchemaHistoryResponse) ProtoMessage() {}
 
 func (x *SchemaHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1418,7 @@ func (x *SchemaHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaHistoryResponse.ProtoReflect.Descriptor instead.
 func (*SchemaHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SchemaHistoryResponse) GetVersions() []*SchemaVersion {
@@ -1311,20 +1435,31 @@ func (x *SchemaHistoryResponse) GetToken() string {
 	return ""
 }
 
+func (x *SchemaHistoryResponse) GetOldestToken() string {
+	if x != nil {
+		return x.OldestToken
+	}
+	return ""
+}
+
 // SchemaVersion is one schema that was written.
 type SchemaVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Token of the oldest readable revision with this schema.
-	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// Counts the tenant's schemas from 1. Writing the text that is in force adds no version.
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	// Size of its text, in bytes.
-	Bytes         int64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes int64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// When it was written.
+	WriteTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=write_time,json=writeTime,proto3" json:"write_time,omitempty"`
+	// Name of the caller that wrote it. It is empty unless the request has the scope audit.
+	Author        string `protobuf:"bytes,4,opt,name=author,proto3" json:"author,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SchemaVersion) Reset() {
 	*x = SchemaVersion{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1471,7 @@ func (x *SchemaVersion) String() string {
 func (*SchemaVersion) ProtoMessage() {}
 
 func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,14 +1484,14 @@ func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaVersion.ProtoReflect.Descriptor instead.
 func (*SchemaVersion) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{18}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{19}
 }
 
-func (x *SchemaVersion) GetToken() string {
+func (x *SchemaVersion) GetNumber() uint64 {
 	if x != nil {
-		return x.Token
+		return x.Number
 	}
-	return ""
+	return 0
 }
 
 func (x *SchemaVersion) GetBytes() int64 {
@@ -1364,6 +1499,20 @@ func (x *SchemaVersion) GetBytes() int64 {
 		return x.Bytes
 	}
 	return 0
+}
+
+func (x *SchemaVersion) GetWriteTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.WriteTime
+	}
+	return nil
+}
+
+func (x *SchemaVersion) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
 }
 
 // DiffChecksRequest is a schema with the checks to try it on.
@@ -1383,7 +1532,7 @@ type DiffChecksRequest struct {
 
 func (x *DiffChecksRequest) Reset() {
 	*x = DiffChecksRequest{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1395,7 +1544,7 @@ func (x *DiffChecksRequest) String() string {
 func (*DiffChecksRequest) ProtoMessage() {}
 
 func (x *DiffChecksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1408,7 +1557,7 @@ func (x *DiffChecksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffChecksRequest.ProtoReflect.Descriptor instead.
 func (*DiffChecksRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DiffChecksRequest) GetTenant() string {
@@ -1455,7 +1604,7 @@ type DiffChecksResponse struct {
 
 func (x *DiffChecksResponse) Reset() {
 	*x = DiffChecksResponse{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1467,7 +1616,7 @@ func (x *DiffChecksResponse) String() string {
 func (*DiffChecksResponse) ProtoMessage() {}
 
 func (x *DiffChecksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1480,7 +1629,7 @@ func (x *DiffChecksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffChecksResponse.ProtoReflect.Descriptor instead.
 func (*DiffChecksResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{20}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DiffChecksResponse) GetDifferences() []*DiffChecksResponse_Difference {
@@ -1525,7 +1674,7 @@ type ObjectType_Relation struct {
 
 func (x *ObjectType_Relation) Reset() {
 	*x = ObjectType_Relation{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1686,7 @@ func (x *ObjectType_Relation) String() string {
 func (*ObjectType_Relation) ProtoMessage() {}
 
 func (x *ObjectType_Relation) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1607,7 +1756,7 @@ type ObjectType_SubjectKind struct {
 
 func (x *ObjectType_SubjectKind) Reset() {
 	*x = ObjectType_SubjectKind{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1768,7 @@ func (x *ObjectType_SubjectKind) String() string {
 func (*ObjectType_SubjectKind) ProtoMessage() {}
 
 func (x *ObjectType_SubjectKind) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1683,7 +1832,7 @@ type DiffChecksRequest_Check struct {
 
 func (x *DiffChecksRequest_Check) Reset() {
 	*x = DiffChecksRequest_Check{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1695,7 +1844,7 @@ func (x *DiffChecksRequest_Check) String() string {
 func (*DiffChecksRequest_Check) ProtoMessage() {}
 
 func (x *DiffChecksRequest_Check) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1708,7 +1857,7 @@ func (x *DiffChecksRequest_Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffChecksRequest_Check.ProtoReflect.Descriptor instead.
 func (*DiffChecksRequest_Check) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{19, 0}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{20, 0}
 }
 
 func (x *DiffChecksRequest_Check) GetItem() *BatchCheckItem {
@@ -1742,7 +1891,7 @@ type DiffChecksResponse_Difference struct {
 
 func (x *DiffChecksResponse_Difference) Reset() {
 	*x = DiffChecksResponse_Difference{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1903,7 @@ func (x *DiffChecksResponse_Difference) String() string {
 func (*DiffChecksResponse_Difference) ProtoMessage() {}
 
 func (x *DiffChecksResponse_Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1916,7 @@ func (x *DiffChecksResponse_Difference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffChecksResponse_Difference.ProtoReflect.Descriptor instead.
 func (*DiffChecksResponse_Difference) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{20, 0}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{21, 0}
 }
 
 func (x *DiffChecksResponse_Difference) GetIndex() uint32 {
@@ -1802,7 +1951,7 @@ var File_pemba_v1_schema_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/schema_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\xa2\x01\n" +
+	"\x1dpemba/v1/schema_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\xa2\x01\n" +
 	"\x12WriteSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06schema\x18\x02 \x01(\tR\x06schema\x12,\n" +
@@ -1815,10 +1964,11 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x12\n" +
 	"\x04line\x18\x02 \x01(\x05R\x04line\x12\x16\n" +
 	"\x06column\x18\x03 \x01(\x05R\x06column\x12\x12\n" +
-	"\x04name\x18\x04 \x01(\tR\x04name\"d\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name\"~\n" +
 	"\x11ReadSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x127\n" +
-	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"B\n" +
+	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"B\n" +
 	"\x12ReadSchemaResponse\x12\x16\n" +
 	"\x06schema\x18\x01 \x01(\tR\x06schema\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\"h\n" +
@@ -1863,21 +2013,33 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\x06caveat\x18\x04 \x01(\tR\x06caveat\x12\x1e\n" +
 	"\n" +
 	"expiration\x18\x05 \x01(\bR\n" +
-	"expiration\"\xd0\x01\n" +
+	"expiration\"\x80\x02\n" +
 	"\x11DiffSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06schema\x18\x02 \x01(\tR\x06schema\x127\n" +
 	"\vconsistency\x18\x03 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12\x16\n" +
 	"\x06impact\x18\x04 \x01(\bR\x06impact\x12:\n" +
 	"\vimpact_time\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"impactTime\"\x89\x02\n" +
+	"impactTime\x12.\n" +
+	"\x13allow_unused_values\x18\x06 \x01(\bR\x11allowUnusedValues\"\x93\x03\n" +
 	"\x12DiffSchemaResponse\x120\n" +
 	"\achanges\x18\x01 \x03(\v2\x16.pemba.v1.SchemaChangeR\achanges\x122\n" +
 	"\aorphans\x18\x02 \x03(\v2\x18.pemba.v1.OrphanedTuplesR\aorphans\x123\n" +
 	"\bwarnings\x18\x03 \x03(\v2\x17.pemba.v1.SchemaWarningR\bwarnings\x12\x12\n" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\tR\x05token\x12.\n" +
-	"\x06impact\x18\x06 \x01(\v2\x16.pemba.v1.SchemaImpactR\x06impact\"|\n" +
+	"\x06impact\x18\x06 \x01(\v2\x16.pemba.v1.SchemaImpactR\x06impact\x120\n" +
+	"\aeffects\x18\a \x03(\v2\x16.pemba.v1.SchemaEffectR\aeffects\x12\x18\n" +
+	"\arefusal\x18\b \x01(\tR\arefusal\x12\x1d\n" +
+	"\n" +
+	"has_schema\x18\t \x01(\bR\thasSchema\x12\x1d\n" +
+	"\n" +
+	"has_tuples\x18\n" +
+	" \x01(\bR\thasTuples\"g\n" +
+	"\fSchemaEffect\x12/\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1b.pemba.v1.SchemaChange.KindR\x04kind\x12\x12\n" +
+	"\x04type\x18\x02 \x01(\tR\x04type\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\"|\n" +
 	"\fSchemaImpact\x12<\n" +
 	"\vpermissions\x18\x01 \x03(\v2\x1a.pemba.v1.PermissionImpactR\vpermissions\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1a\n" +
@@ -1906,13 +2068,17 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\x03fix\x18\x05 \x01(\tR\x03fix\"g\n" +
 	"\x14SchemaHistoryRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x127\n" +
-	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"b\n" +
+	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"\x85\x01\n" +
 	"\x15SchemaHistoryResponse\x123\n" +
 	"\bversions\x18\x01 \x03(\v2\x17.pemba.v1.SchemaVersionR\bversions\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\tR\x05token\";\n" +
-	"\rSchemaVersion\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\tR\x05token\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xac\x02\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\x12!\n" +
+	"\foldest_token\x18\x03 \x01(\tR\voldestToken\"\x90\x01\n" +
+	"\rSchemaVersion\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x129\n" +
+	"\n" +
+	"write_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\twriteTime\x12\x16\n" +
+	"\x06author\x18\x04 \x01(\tR\x06author\"\xac\x02\n" +
 	"\x11DiffChecksRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06schema\x18\x02 \x01(\tR\x06schema\x129\n" +
@@ -1956,7 +2122,7 @@ func file_pemba_v1_schema_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_schema_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pemba_v1_schema_service_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_pemba_v1_schema_service_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_pemba_v1_schema_service_proto_goTypes = []any{
 	(SchemaChange_Kind)(0),                // 0: pemba.v1.SchemaChange.Kind
 	(*WriteSchemaRequest)(nil),            // 1: pemba.v1.WriteSchemaRequest
@@ -1972,71 +2138,76 @@ var file_pemba_v1_schema_service_proto_goTypes = []any{
 	(*ObjectType)(nil),                    // 11: pemba.v1.ObjectType
 	(*DiffSchemaRequest)(nil),             // 12: pemba.v1.DiffSchemaRequest
 	(*DiffSchemaResponse)(nil),            // 13: pemba.v1.DiffSchemaResponse
-	(*SchemaImpact)(nil),                  // 14: pemba.v1.SchemaImpact
-	(*SchemaChange)(nil),                  // 15: pemba.v1.SchemaChange
-	(*OrphanedTuples)(nil),                // 16: pemba.v1.OrphanedTuples
-	(*SchemaHistoryRequest)(nil),          // 17: pemba.v1.SchemaHistoryRequest
-	(*SchemaHistoryResponse)(nil),         // 18: pemba.v1.SchemaHistoryResponse
-	(*SchemaVersion)(nil),                 // 19: pemba.v1.SchemaVersion
-	(*DiffChecksRequest)(nil),             // 20: pemba.v1.DiffChecksRequest
-	(*DiffChecksResponse)(nil),            // 21: pemba.v1.DiffChecksResponse
-	(*ObjectType_Relation)(nil),           // 22: pemba.v1.ObjectType.Relation
-	(*ObjectType_SubjectKind)(nil),        // 23: pemba.v1.ObjectType.SubjectKind
-	(*DiffChecksRequest_Check)(nil),       // 24: pemba.v1.DiffChecksRequest.Check
-	(*DiffChecksResponse_Difference)(nil), // 25: pemba.v1.DiffChecksResponse.Difference
-	(*Consistency)(nil),                   // 26: pemba.v1.Consistency
-	(*durationpb.Duration)(nil),           // 27: google.protobuf.Duration
-	(*PermissionImpact)(nil),              // 28: pemba.v1.PermissionImpact
-	(*BatchCheckItem)(nil),                // 29: pemba.v1.BatchCheckItem
-	(*Tuple)(nil),                         // 30: pemba.v1.Tuple
-	(Decision)(0),                         // 31: pemba.v1.Decision
+	(*SchemaEffect)(nil),                  // 14: pemba.v1.SchemaEffect
+	(*SchemaImpact)(nil),                  // 15: pemba.v1.SchemaImpact
+	(*SchemaChange)(nil),                  // 16: pemba.v1.SchemaChange
+	(*OrphanedTuples)(nil),                // 17: pemba.v1.OrphanedTuples
+	(*SchemaHistoryRequest)(nil),          // 18: pemba.v1.SchemaHistoryRequest
+	(*SchemaHistoryResponse)(nil),         // 19: pemba.v1.SchemaHistoryResponse
+	(*SchemaVersion)(nil),                 // 20: pemba.v1.SchemaVersion
+	(*DiffChecksRequest)(nil),             // 21: pemba.v1.DiffChecksRequest
+	(*DiffChecksResponse)(nil),            // 22: pemba.v1.DiffChecksResponse
+	(*ObjectType_Relation)(nil),           // 23: pemba.v1.ObjectType.Relation
+	(*ObjectType_SubjectKind)(nil),        // 24: pemba.v1.ObjectType.SubjectKind
+	(*DiffChecksRequest_Check)(nil),       // 25: pemba.v1.DiffChecksRequest.Check
+	(*DiffChecksResponse_Difference)(nil), // 26: pemba.v1.DiffChecksResponse.Difference
+	(*Consistency)(nil),                   // 27: pemba.v1.Consistency
+	(*durationpb.Duration)(nil),           // 28: google.protobuf.Duration
+	(*PermissionImpact)(nil),              // 29: pemba.v1.PermissionImpact
+	(*timestamppb.Timestamp)(nil),         // 30: google.protobuf.Timestamp
+	(*BatchCheckItem)(nil),                // 31: pemba.v1.BatchCheckItem
+	(*Tuple)(nil),                         // 32: pemba.v1.Tuple
+	(Decision)(0),                         // 33: pemba.v1.Decision
 }
 var file_pemba_v1_schema_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
-	26, // 1: pemba.v1.ReadSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	26, // 2: pemba.v1.DescribeSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	27, // 1: pemba.v1.ReadSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	27, // 2: pemba.v1.DescribeSchemaRequest.consistency:type_name -> pemba.v1.Consistency
 	11, // 3: pemba.v1.DescribeSchemaResponse.types:type_name -> pemba.v1.ObjectType
 	10, // 4: pemba.v1.ValidateSchemaResponse.errors:type_name -> pemba.v1.SchemaError
 	3,  // 5: pemba.v1.ValidateSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
 	11, // 6: pemba.v1.ValidateSchemaResponse.types:type_name -> pemba.v1.ObjectType
-	22, // 7: pemba.v1.ObjectType.relations:type_name -> pemba.v1.ObjectType.Relation
-	26, // 8: pemba.v1.DiffSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	27, // 9: pemba.v1.DiffSchemaRequest.impact_time:type_name -> google.protobuf.Duration
-	15, // 10: pemba.v1.DiffSchemaResponse.changes:type_name -> pemba.v1.SchemaChange
-	16, // 11: pemba.v1.DiffSchemaResponse.orphans:type_name -> pemba.v1.OrphanedTuples
+	23, // 7: pemba.v1.ObjectType.relations:type_name -> pemba.v1.ObjectType.Relation
+	27, // 8: pemba.v1.DiffSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	28, // 9: pemba.v1.DiffSchemaRequest.impact_time:type_name -> google.protobuf.Duration
+	16, // 10: pemba.v1.DiffSchemaResponse.changes:type_name -> pemba.v1.SchemaChange
+	17, // 11: pemba.v1.DiffSchemaResponse.orphans:type_name -> pemba.v1.OrphanedTuples
 	3,  // 12: pemba.v1.DiffSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
-	14, // 13: pemba.v1.DiffSchemaResponse.impact:type_name -> pemba.v1.SchemaImpact
-	28, // 14: pemba.v1.SchemaImpact.permissions:type_name -> pemba.v1.PermissionImpact
-	0,  // 15: pemba.v1.SchemaChange.kind:type_name -> pemba.v1.SchemaChange.Kind
-	26, // 16: pemba.v1.SchemaHistoryRequest.consistency:type_name -> pemba.v1.Consistency
-	19, // 17: pemba.v1.SchemaHistoryResponse.versions:type_name -> pemba.v1.SchemaVersion
-	24, // 18: pemba.v1.DiffChecksRequest.checks:type_name -> pemba.v1.DiffChecksRequest.Check
-	26, // 19: pemba.v1.DiffChecksRequest.consistency:type_name -> pemba.v1.Consistency
-	25, // 20: pemba.v1.DiffChecksResponse.differences:type_name -> pemba.v1.DiffChecksResponse.Difference
-	23, // 21: pemba.v1.ObjectType.Relation.subject_kinds:type_name -> pemba.v1.ObjectType.SubjectKind
-	29, // 22: pemba.v1.DiffChecksRequest.Check.item:type_name -> pemba.v1.BatchCheckItem
-	30, // 23: pemba.v1.DiffChecksRequest.Check.contextual_tuples:type_name -> pemba.v1.Tuple
-	31, // 24: pemba.v1.DiffChecksResponse.Difference.before:type_name -> pemba.v1.Decision
-	31, // 25: pemba.v1.DiffChecksResponse.Difference.after:type_name -> pemba.v1.Decision
-	1,  // 26: pemba.v1.SchemaService.WriteSchema:input_type -> pemba.v1.WriteSchemaRequest
-	4,  // 27: pemba.v1.SchemaService.ReadSchema:input_type -> pemba.v1.ReadSchemaRequest
-	6,  // 28: pemba.v1.SchemaService.DescribeSchema:input_type -> pemba.v1.DescribeSchemaRequest
-	8,  // 29: pemba.v1.SchemaService.ValidateSchema:input_type -> pemba.v1.ValidateSchemaRequest
-	12, // 30: pemba.v1.SchemaService.DiffSchema:input_type -> pemba.v1.DiffSchemaRequest
-	20, // 31: pemba.v1.SchemaService.DiffChecks:input_type -> pemba.v1.DiffChecksRequest
-	17, // 32: pemba.v1.SchemaService.SchemaHistory:input_type -> pemba.v1.SchemaHistoryRequest
-	2,  // 33: pemba.v1.SchemaService.WriteSchema:output_type -> pemba.v1.WriteSchemaResponse
-	5,  // 34: pemba.v1.SchemaService.ReadSchema:output_type -> pemba.v1.ReadSchemaResponse
-	7,  // 35: pemba.v1.SchemaService.DescribeSchema:output_type -> pemba.v1.DescribeSchemaResponse
-	9,  // 36: pemba.v1.SchemaService.ValidateSchema:output_type -> pemba.v1.ValidateSchemaResponse
-	13, // 37: pemba.v1.SchemaService.DiffSchema:output_type -> pemba.v1.DiffSchemaResponse
-	21, // 38: pemba.v1.SchemaService.DiffChecks:output_type -> pemba.v1.DiffChecksResponse
-	18, // 39: pemba.v1.SchemaService.SchemaHistory:output_type -> pemba.v1.SchemaHistoryResponse
-	33, // [33:40] is the sub-list for method output_type
-	26, // [26:33] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	15, // 13: pemba.v1.DiffSchemaResponse.impact:type_name -> pemba.v1.SchemaImpact
+	14, // 14: pemba.v1.DiffSchemaResponse.effects:type_name -> pemba.v1.SchemaEffect
+	0,  // 15: pemba.v1.SchemaEffect.kind:type_name -> pemba.v1.SchemaChange.Kind
+	29, // 16: pemba.v1.SchemaImpact.permissions:type_name -> pemba.v1.PermissionImpact
+	0,  // 17: pemba.v1.SchemaChange.kind:type_name -> pemba.v1.SchemaChange.Kind
+	27, // 18: pemba.v1.SchemaHistoryRequest.consistency:type_name -> pemba.v1.Consistency
+	20, // 19: pemba.v1.SchemaHistoryResponse.versions:type_name -> pemba.v1.SchemaVersion
+	30, // 20: pemba.v1.SchemaVersion.write_time:type_name -> google.protobuf.Timestamp
+	25, // 21: pemba.v1.DiffChecksRequest.checks:type_name -> pemba.v1.DiffChecksRequest.Check
+	27, // 22: pemba.v1.DiffChecksRequest.consistency:type_name -> pemba.v1.Consistency
+	26, // 23: pemba.v1.DiffChecksResponse.differences:type_name -> pemba.v1.DiffChecksResponse.Difference
+	24, // 24: pemba.v1.ObjectType.Relation.subject_kinds:type_name -> pemba.v1.ObjectType.SubjectKind
+	31, // 25: pemba.v1.DiffChecksRequest.Check.item:type_name -> pemba.v1.BatchCheckItem
+	32, // 26: pemba.v1.DiffChecksRequest.Check.contextual_tuples:type_name -> pemba.v1.Tuple
+	33, // 27: pemba.v1.DiffChecksResponse.Difference.before:type_name -> pemba.v1.Decision
+	33, // 28: pemba.v1.DiffChecksResponse.Difference.after:type_name -> pemba.v1.Decision
+	1,  // 29: pemba.v1.SchemaService.WriteSchema:input_type -> pemba.v1.WriteSchemaRequest
+	4,  // 30: pemba.v1.SchemaService.ReadSchema:input_type -> pemba.v1.ReadSchemaRequest
+	6,  // 31: pemba.v1.SchemaService.DescribeSchema:input_type -> pemba.v1.DescribeSchemaRequest
+	8,  // 32: pemba.v1.SchemaService.ValidateSchema:input_type -> pemba.v1.ValidateSchemaRequest
+	12, // 33: pemba.v1.SchemaService.DiffSchema:input_type -> pemba.v1.DiffSchemaRequest
+	21, // 34: pemba.v1.SchemaService.DiffChecks:input_type -> pemba.v1.DiffChecksRequest
+	18, // 35: pemba.v1.SchemaService.SchemaHistory:input_type -> pemba.v1.SchemaHistoryRequest
+	2,  // 36: pemba.v1.SchemaService.WriteSchema:output_type -> pemba.v1.WriteSchemaResponse
+	5,  // 37: pemba.v1.SchemaService.ReadSchema:output_type -> pemba.v1.ReadSchemaResponse
+	7,  // 38: pemba.v1.SchemaService.DescribeSchema:output_type -> pemba.v1.DescribeSchemaResponse
+	9,  // 39: pemba.v1.SchemaService.ValidateSchema:output_type -> pemba.v1.ValidateSchemaResponse
+	13, // 40: pemba.v1.SchemaService.DiffSchema:output_type -> pemba.v1.DiffSchemaResponse
+	22, // 41: pemba.v1.SchemaService.DiffChecks:output_type -> pemba.v1.DiffChecksResponse
+	19, // 42: pemba.v1.SchemaService.SchemaHistory:output_type -> pemba.v1.SchemaHistoryResponse
+	36, // [36:43] is the sub-list for method output_type
+	29, // [29:36] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_schema_service_proto_init() }
@@ -2053,7 +2224,7 @@ func file_pemba_v1_schema_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_schema_service_proto_rawDesc), len(file_pemba_v1_schema_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -38,7 +38,7 @@ type SchemaServiceClient interface {
 	// tuples, and its caveats must fit the contexts that they store. Expired tuples that it
 	// does not allow are deleted.
 	WriteSchema(ctx context.Context, in *WriteSchemaRequest, opts ...grpc.CallOption) (*WriteSchemaResponse, error)
-	// ReadSchema returns the schema at a revision, as it was written.
+	// ReadSchema returns the schema at a revision, or a version from the schema history, as it was written.
 	// FAILED_PRECONDITION if the tenant has no schema.
 	ReadSchema(ctx context.Context, in *ReadSchemaRequest, opts ...grpc.CallOption) (*ReadSchemaResponse, error)
 	// DescribeSchema returns the types of the schema with their relations and permissions, so
@@ -54,7 +54,7 @@ type SchemaServiceClient interface {
 	// DiffChecks decides checks with the current schema and with another one, at one revision
 	// and time, and returns those whose outcomes differ. It needs the scopes read and check.
 	DiffChecks(ctx context.Context, in *DiffChecksRequest, opts ...grpc.CallOption) (*DiffChecksResponse, error)
-	// SchemaHistory lists the tenant's schemas that are still readable.
+	// SchemaHistory lists the tenant's last 20 schemas. They are kept beyond the history retention.
 	SchemaHistory(ctx context.Context, in *SchemaHistoryRequest, opts ...grpc.CallOption) (*SchemaHistoryResponse, error)
 }
 
@@ -146,7 +146,7 @@ type SchemaServiceServer interface {
 	// tuples, and its caveats must fit the contexts that they store. Expired tuples that it
 	// does not allow are deleted.
 	WriteSchema(context.Context, *WriteSchemaRequest) (*WriteSchemaResponse, error)
-	// ReadSchema returns the schema at a revision, as it was written.
+	// ReadSchema returns the schema at a revision, or a version from the schema history, as it was written.
 	// FAILED_PRECONDITION if the tenant has no schema.
 	ReadSchema(context.Context, *ReadSchemaRequest) (*ReadSchemaResponse, error)
 	// DescribeSchema returns the types of the schema with their relations and permissions, so
@@ -162,7 +162,7 @@ type SchemaServiceServer interface {
 	// DiffChecks decides checks with the current schema and with another one, at one revision
 	// and time, and returns those whose outcomes differ. It needs the scopes read and check.
 	DiffChecks(context.Context, *DiffChecksRequest) (*DiffChecksResponse, error)
-	// SchemaHistory lists the tenant's schemas that are still readable.
+	// SchemaHistory lists the tenant's last 20 schemas. They are kept beyond the history retention.
 	SchemaHistory(context.Context, *SchemaHistoryRequest) (*SchemaHistoryResponse, error)
 	mustEmbedUnimplementedSchemaServiceServer()
 }

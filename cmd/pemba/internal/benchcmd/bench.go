@@ -99,7 +99,8 @@ Otherwise --workload selects the kind of generated data:
   nested   documents shared with groups, --depth levels deep, with --members users
 
 A sample of the answers is compared with an independent reference implementation; a
-wrong answer is an error. --load writes the schema and the tuples first. --spawn
+wrong answer is an error. --load writes the schema and the tuples first, unless the
+tenant has another schema. --spawn
 starts a server in a temporary directory, loads the data, and stops it at the end.
 With --nodes 3 it starts a cluster, and --kill-leader shows what a failover costs.`,
 		Example: `  pemba bench --spawn --callers 1,64

@@ -148,6 +148,9 @@ func (b *benchRun) close() {
 
 // install writes the workload's schema and tuples, and prints how long that took.
 func (b *benchRun) install(ctx context.Context) error {
+	if err := b.requireNoOtherSchema(ctx); err != nil {
+		return err
+	}
 	before := b.spawned.resident()
 	installed, err := b.population.Install(ctx, b.conns[0], b.env.Tenant)
 	if err != nil {
@@ -161,6 +164,24 @@ func (b *benchRun) install(ctx context.Context) error {
 		fmt.Fprintf(b.env.Err, ", %d bytes of memory per tuple", grown/int64(installed.Tuples))
 	}
 	fmt.Fprintln(b.env.Err)
+	return nil
+}
+
+// requireNoOtherSchema returns an error if the workload's schema would change what the tenant's schema
+// declares. Such a tenant probably belongs to an application.
+func (b *benchRun) requireNoOtherSchema(ctx context.Context) error {
+	source, err := b.population.Schema()
+	if err != nil {
+		return err
+	}
+	request := &pb.DiffSchemaRequest{Tenant: b.env.Tenant, Schema: source, Consistency: cli.Latest()}
+	diff, err := pb.NewSchemaServiceClient(b.conns[0]).DiffSchema(ctx, request)
+	if err != nil {
+		return remoteError(b.addrs[0], fmt.Errorf("compare the schemas: %w", err))
+	}
+	if len(diff.GetEffects()) > 0 {
+		return errors.New(`the tenant has another schema, which the workload would replace; create a tenant with "pemba tenant create", and use --tenant`)
+	}
 	return nil
 }
 

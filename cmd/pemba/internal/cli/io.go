@@ -25,11 +25,16 @@ type IO struct {
 // Confirm asks a question on standard error and reads the answer from standard input. It returns nil
 // only if the answer is "y" or "yes". The caller should return any error without making changes.
 func (stdio *IO) Confirm(ctx context.Context, question string) error {
+	return stdio.confirm(ctx, stdio.In, question, "--yes")
+}
+
+// confirm implements Confirm, and reads the answer from in. flag is the flag that makes the question unnecessary.
+func (stdio *IO) confirm(ctx context.Context, in io.Reader, question, flag string) error {
 	fmt.Fprint(stdio.Err, question)
 	answer := make(chan string, 1)
 	// A read of standard input cannot be canceled. Without an answer, this goroutine ends with the process.
 	go func() {
-		line, _ := bufio.NewReader(stdio.In).ReadString('\n')
+		line, _ := bufio.NewReader(in).ReadString('\n')
 		answer <- line
 	}()
 	select {
@@ -41,7 +46,7 @@ func (stdio *IO) Confirm(ctx context.Context, question string) error {
 		if line == "" {
 			// The input has ended without an answer.
 			fmt.Fprintln(stdio.Err)
-			return errors.New("nothing was changed, because there was no answer; use --yes")
+			return errors.New("nothing was changed, because there was no answer; use " + flag)
 		}
 		fmt.Fprintln(stdio.Err, "nothing was changed")
 		return ExitStatus(ExitNo)

@@ -1,32 +1,21 @@
 package cli
 
 import (
-	"context"
+	"errors"
 	"fmt"
 
 	"github.com/pemba-authz/pemba/client"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// UnknownSchemaOutcome begins the error of a command that may have written a schema.
-const UnknownSchemaOutcome = "it is unknown whether the schema was written; writing it again is safe"
-
-// WriteSchemaAndPrint replaces the schema of the tenant, and prints the server's warnings and the
-// consistency token.
-func WriteSchemaAndPrint(ctx context.Context, env *Env, s *Servers, request client.WriteSchemaRequest) error {
-	c, err := env.NewClient(s, FailFast)
-	if err != nil {
-		return err
+// WrapSchemaError converts the error of a write of a schema that has passed a SchemaGate.
+func (c *Client) WrapSchemaError(err error) error {
+	e, isRemote := errors.AsType[*client.Error](err)
+	if isRemote && e.Reason == client.ReasonSchemaChanged {
+		return errors.New("nothing was written, because the tenant's schema has changed since the comparison; " +
+			`see the change with "pemba schema history", and repeat the command`)
 	}
-	defer c.Close()
-	result, err := c.WriteSchema(ctx, request)
-	if err != nil {
-		return c.WrapWriteError(err, UnknownSchemaOutcome)
-	}
-	for _, w := range result.Warnings {
-		PrintSchemaWarning(env.IO, w)
-	}
-	return PrintToken(env.IO, result.Token)
+	return c.WrapWriteError(err, "it is unknown whether the schema was written; writing it again is safe")
 }
 
 // PrintToken prints a consistency token as the result of a command.

@@ -44,6 +44,21 @@ func IsTerminal(stream any) bool {
 	return false
 }
 
+// isInteractive reports whether stream is a terminal on which a person may answer. Pipelines often
+// connect the null device, which is a character device too.
+func isInteractive(stream any) bool {
+	if terminal, isWrapped := stream.(*Terminal); isWrapped {
+		stream = terminal.Raw
+	}
+	file, isFile := stream.(*os.File)
+	if !isFile || !IsTerminal(file) {
+		return false
+	}
+	info, err := file.Stat()
+	null, nullErr := os.Stat(os.DevNull)
+	return err == nil && nullErr == nil && !os.SameFile(info, null)
+}
+
 // Write writes p with everything escaped but printable text, newlines and tabs.
 func (t *Terminal) Write(p []byte) (int, error) {
 	t.mu.Lock()

@@ -35,11 +35,15 @@ func NewImportCommand(env *cli.Env) *cobra.Command {
                    the later line counts. The schema must already exist.
   a schema         It replaces the tenant's schema, as with "pemba schema write".
   validation file  Its schema, and then its tuples. Nothing is written if the schema is invalid
-                   or does not allow one of the tuples. The assertions are not used.
+                   or does not allow one of the tuples, or if a test or an invariant fails.
                    A file with only relationships leaves the schema as it is.
   OpenFGA's files  A model is written like a schema, and tuples like other tuples. A store file
                    creates a new store if its tests pass, and the command prints the store's
                    ID. With --tenant, it is written to that tenant like a validation file.
+
+A change of the schema needs the same consent as with "pemba schema write"; see there for --allow.
+The tuples of a validation file are made for tests. So if the tenant already has tuples, the
+command asks before it adds them. Without a terminal, that needs --allow tuples.
 
 ` + cli.FileKindHelp + `
 
@@ -67,6 +71,7 @@ continues after the last durable batch.
 	cmd.Flags().StringVar(&o.id, "id", "", "ID of the import, for --resume (default: derived from the input)")
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "continue behind the last durable batch of the import with this ID")
 	cmd.Flags().IntVar(&o.batch, "batch", defaultBatch, "tuples per atomic write, 1 to 10,000")
+	o.gate.AddFlags(cmd, cli.RiskTuples)
 	env.AddFileFlags(cmd)
 	env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return importFile(ctx, env, s, cmd, o, args[0])
@@ -80,6 +85,7 @@ type importOptions struct {
 	id     string
 	resume bool
 	batch  int
+	gate   cli.SchemaGate
 }
 
 // importInput is the content of a file of tuples or of a validation file.
@@ -93,6 +99,9 @@ type importInput struct {
 	// schema is written before the tuples. It is empty for a file of tuples.
 	schema string
 	tuples inputs
+
+	// comparedAt is the token at which the gate has compared schema with the tenant's.
+	comparedAt string
 }
 
 // importFile imports a file of any kind.
@@ -109,9 +118,9 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 	var in *importInput
 	switch {
 	case file.Kind == validationfile.SchemaFile || file.Kind == validationfile.ModelFile:
-		return importSchema(ctx, env, s, cmd, file.Schema)
+		return importSchema(ctx, env, s, cmd, &o.gate, file)
 	case file.Kind == validationfile.StoreFile && env.Tenant == "":
-		return importStore(ctx, env, s, cmd, file)
+		return importStore(ctx, env, s, cmd, &o.gate, file)
 	case file.Kind == validationfile.TupleFile:
 		in, err = readTupleFile(ctx, name, data)
 	default:
@@ -125,17 +134,25 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 		return err
 	}
 	defer c.Close()
+	if err := checkBatch(o.batch); err != nil {
+		return err
+	}
+	if file.HasSchema() {
+		in.comparedAt, err = o.gate.Review(ctx, env, c, cli.SchemaWrite{File: file, WithTuples: true})
+	} else {
+		err = cli.RefuseFlags(cmd, "with a file that has no schema", "allow", "dry-run")
+	}
+	if err != nil {
+		return err
+	}
 	return importTuples(ctx, env, c, cmd, o, in)
 }
 
-func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, source validationfile.Schema) error {
+func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, gate *cli.SchemaGate, file *validationfile.File) error {
 	if err := cli.RefuseFlags(cmd, "with a schema file", "id", "resume", "batch"); err != nil {
 		return err
 	}
-	if _, _, errs := source.Check(); len(errs) > 0 {
-		return errs
-	}
-	return cli.WriteSchemaAndPrint(ctx, env, s, client.WriteSchemaRequest{Schema: source.Text})
+	return gate.Write(ctx, env, s, file)
 }
 
 // readValidationFile checks a file whose tuples are in memory, and returns its schema and its tuples.
@@ -178,13 +195,10 @@ func readTupleFile(ctx context.Context, name string, data *io.SectionReader) (*i
 
 // importTuples imports the schema and the tuples of in, and prints the result.
 func importTuples(ctx context.Context, env *cli.Env, c *cli.Client, cmd *cobra.Command, o *importOptions, in *importInput) error {
-	if err := checkBatch(o.batch); err != nil {
-		return err
-	}
 	// The progress line is created after planning, which would otherwise lower the rate that it shows.
 	var progress *cli.Progress
 	plan, err := bulk.NewPlan(ctx, c.Client, parseUpdates(in.tuples, client.Touch), bulk.Config{
-		BatchSize: o.batch, Schema: in.schema, AllowUnsafe: true,
+		BatchSize: o.batch, Schema: in.schema, SchemaUnchangedSince: in.comparedAt, AllowUnsafe: true,
 		Progress: func(p bulk.Progress) {
 			progress.Begin(int64(p.Resumed))
 			progress.Show(int64(p.Written))
@@ -194,6 +208,9 @@ func importTuples(ctx context.Context, env *cli.Env, c *cli.Client, cmd *cobra.C
 		return wrapBatchError(c, err)
 	}
 	warnOfHazards(env.IO, plan.Hazards()...)
+	if o.gate.DryRun {
+		return nil
+	}
 	// The default ID is the first 8 bytes of the digest, followed by the name of the file.
 	id := cmp.Or(o.id, fmt.Sprintf("%.8x-%s", in.digest, nameForID(in.name)))
 	progress = env.NewProgress("tuples")
@@ -206,9 +223,15 @@ func importTuples(ctx context.Context, env *cli.Env, c *cli.Client, cmd *cobra.C
 	case err == nil:
 		return printResult(env.IO, result)
 	case errors.As(err, new(*bulk.SchemaError)):
-		return c.WrapWriteError(err, cli.UnknownSchemaOutcome)
+		return c.WrapSchemaError(err)
 	case result.Written == 0 && !cli.IsUnknownOutcome(err):
 		return wrapBatchError(c, err)
+	}
+	if in.schema != "" && !o.gate.Allow.Covers(cli.Risk{Kind: cli.RiskTuples}) {
+		// The command that resumes will find a tenant that has tuples.
+		if err := cmd.Flags().Set("allow", string(cli.RiskTuples)); err != nil {
+			return err
+		}
 	}
 	// If the file must be corrected first, its new content would give the import another ID.
 	needsID := o.id != "" || !client.IsTemporary(err)

@@ -14,8 +14,8 @@ import (
 )
 
 // importStore creates a new store from an OpenFGA store file whose tests pass, and prints the store's ID.
-func importStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, file *validationfile.File) error {
-	if err := cli.RefuseFlags(cmd, "when a store file creates a new store", "id", "resume", "batch"); err != nil {
+func importStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, gate *cli.SchemaGate, file *validationfile.File) error {
+	if err := cli.RefuseFlags(cmd, "when a store file creates a new store", "id", "resume", "batch", "allow"); err != nil {
 		return err
 	}
 	tested, err := file.Validate(ctx)
@@ -28,6 +28,9 @@ func importStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.C
 		}
 		fmt.Fprintln(env.Err, "nothing was written, because the file has failures")
 		return cli.ExitStatus(cli.ExitNo)
+	}
+	if gate.DryRun {
+		return nil
 	}
 	c, err := env.NewClient(s, cli.Retrying)
 	if err != nil {

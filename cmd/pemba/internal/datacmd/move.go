@@ -48,9 +48,9 @@ func (o *moveOptions) add(env *cli.Env, cmd *cobra.Command) {
 		case len(args) > 0:
 			return cli.UsageError(cmd, "import either a file or from a server")
 		case o.openfga != "":
-			return cli.RefuseFlags(cmd, "with --from-openfga", "id", "resume", "batch", "from-spicedb", "from-tls", "tenant")
+			return cli.RefuseFlags(cmd, "with --from-openfga", "id", "resume", "batch", "allow", "dry-run", "from-spicedb", "from-tls", "tenant")
 		}
-		return cli.RefuseFlags(cmd, "with a server as the source", "id", "resume", "batch")
+		return cli.RefuseFlags(cmd, "with a server as the source", "id", "resume", "batch", "allow", "dry-run")
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !o.isSet() {

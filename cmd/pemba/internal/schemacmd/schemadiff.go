@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/validationfile"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
 )
@@ -27,6 +28,10 @@ func newSchemaDiffCommand(env *cli.Env) *cobra.Command {
 the one in the file OLD. It prints the permissions and relations that are new, gone, wider (no
 subject loses access), narrower (no subject gains access) or different, and what else is
 affected.
+
+With --fail-on, the command decides as "pemba schema write" does. The exit status is 1 if a test
+or an invariant of NEW fails, or if an existing relation or permission changes in one of the named
+ways and --allow does not cover that. "changed" is both wider and narrower.
 
 The command also counts and shows stored tuples that the new schema does not allow, or whose
 context no longer fits their caveat. The server would refuse the schema, and the
@@ -45,7 +50,8 @@ read and check.`,
 		Example: `  pemba schema diff new.zed
   pemba schema diff new.zed --impact
   pemba schema diff new.zed --questions decisions.log
-  pemba schema diff old.zed new.zed`,
+  pemba schema diff old.zed new.zed
+  pemba schema diff old.yaml new.yaml --fail-on wider,removed --allow 'wider=document#view'`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return cli.MinArgs(1)(cmd, args)
@@ -66,7 +72,7 @@ read and check.`,
 			if err := cli.RefuseFlags(cmd, "with two files", append(cli.ConnectionFlags, "tenant", "at", "at-least", "latest", "questions")...); err != nil {
 				return err
 			}
-			return diffFiles(cmd.Context(), env.IO, args[0], args[1])
+			return diffFiles(cmd.Context(), env.IO, args[0], args[1], &o.failOn)
 		}
 		return env.WithServers(func(ctx context.Context, s *cli.Servers, args []string) error {
 			return diffSchema(ctx, env, s, args[0], o)
@@ -81,6 +87,7 @@ type diffOptions struct {
 	impact     bool
 	impactTime time.Duration
 	questions  string
+	failOn     failOnFlags
 }
 
 func (o *diffOptions) add(cmd *cobra.Command) {
@@ -89,16 +96,24 @@ func (o *diffOptions) add(cmd *cobra.Command) {
 	f.DurationVar(&o.impactTime, "impact-time", 0, "like --impact, but compare for this time, up to 30s")
 	f.StringVar(&o.questions, "questions", "", "also show which checks in this `FILE` would be decided differently; - is standard input")
 	o.ConsistencyFlags.Add(cmd)
+	o.failOn.add(cmd)
 }
 
 func (o *diffOptions) wantsImpact() bool { return o.impact || o.impactTime != 0 }
 
 // diffSchema compares the schema in the named file with the tenant's current schema.
 func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, o *diffOptions) error {
-	source, err := schemaForServer(ctx, env.IO, name)
+	file, err := env.ReadSchemaFile(ctx, name)
 	if err != nil {
 		return err
 	}
+	// The server's errors could not name the files that a schema was combined from.
+	if file.Schema.IsCombined() {
+		if _, _, errs := file.Schema.Check(); len(errs) > 0 {
+			return errs
+		}
+	}
+	source := file.Schema.Text
 	consistency, err := o.Message()
 	if err != nil {
 		return err
@@ -123,8 +138,11 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	if err := printDiffAndReplay(env.IO, reply, replay); err != nil {
 		return err
 	}
+	passes, err := o.failOn.passes(ctx, env.IO, file, reply)
 	switch {
-	case replay != nil && len(replay.Differences) > 0:
+	case err != nil:
+		return err
+	case !passes, replay != nil && len(replay.Differences) > 0:
 		return cli.ExitStatus(cli.ExitNo)
 	case o.wantsImpact() && !reply.GetImpact().GetComplete():
 		return cli.ExitStatus(cli.ExitInconclusive)
@@ -159,20 +177,7 @@ func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
 		return cli.PrintSparseMessage(stdio.Out, reply)
 	}
 	cli.PrintSchemaWarnings(stdio, reply.GetWarnings())
-	text := reply.GetText()
-	if len(reply.GetChanges()) == 0 {
-		text = "no changes\n"
-	}
-	switch impact := reply.GetImpact(); {
-	case impact == nil:
-		// The impact was not requested.
-	case impact.GetComplete():
-		text += "\n" + cmp.Or(impact.GetText(), "nobody gains or loses access\n")
-	default:
-		// An inconclusive comparison goes first, so that the reader does not miss it.
-		text = impact.GetText() + "\n" + text
-	}
-	if err := cli.PrintText(stdio.Out, text); err != nil {
+	if err := cli.PrintText(stdio.Out, cli.DiffText(reply)); err != nil {
 		return err
 	}
 	for i, o := range reply.GetOrphans() {
@@ -188,14 +193,16 @@ func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
 }
 
 // diffFiles compares the schemas in two files, without a server. It fails if either is invalid.
-func diffFiles(ctx context.Context, stdio *cli.IO, oldName, name string) error {
+func diffFiles(ctx context.Context, stdio *cli.IO, oldName, newName string, failOn *failOnFlags) error {
+	var files [2]*validationfile.File
 	var schemas [2]*schema.Schema
-	for i, file := range []string{oldName, name} {
-		source, err := stdio.ReadSchemaFile(ctx, file)
+	for i, name := range []string{oldName, newName} {
+		file, err := stdio.ReadSchemaFile(ctx, name)
 		if err != nil {
 			return err
 		}
-		parsed, _, mistakes := source.Schema.Check()
+		files[i] = file
+		parsed, _, mistakes := file.Schema.Check()
 		if len(mistakes) > 0 {
 			return mistakes[0]
 		}
@@ -214,7 +221,17 @@ func diffFiles(ctx context.Context, stdio *cli.IO, oldName, name string) error {
 	for _, c := range changes {
 		reply.Changes = append(reply.Changes, changeMessage(c))
 	}
-	return printDiff(stdio, reply)
+	for _, e := range schema.Summarize(schemas[0], schemas[1], changes) {
+		reply.Effects = append(reply.Effects, &pb.SchemaEffect{Kind: changeKinds[e.Kind], Type: e.Type, Name: e.Name})
+	}
+	if err := printDiff(stdio, reply); err != nil {
+		return err
+	}
+	passes, err := failOn.passes(ctx, stdio, files[1], reply)
+	if err == nil && !passes {
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	return err
 }
 
 var changeKinds = map[schema.ChangeKind]pb.SchemaChange_Kind{

@@ -210,7 +210,7 @@ test("preview a schema change", async ({ page, visit, company }) => {
   await page.getByRole("button", { name: "Apply", exact: true }).click();
   await expect(page.getByText("You have applied the schema.")).toBeVisible();
   expect(company.run(["check", "document:salaries", "view", "user:mallory"])).toContain("allowed");
-  company.run(["schema", "write", "-"], schema);
+  company.run(["schema", "write", "-", "--allow", "wider,narrower,removed"], schema);
 
   const separator = page.getByRole("separator");
   const before = await separator.getAttribute("aria-valuenow");

@@ -214,13 +214,13 @@ const maxChanges = 50;
 function RecentChanges({ object }: { object: Named }) {
   const { types } = useSession();
   const query = useRead(["changes", object], async (tenant, options) => {
-    const { versions } = await api.schemas.schemaHistory({ tenant, consistency: latest }, options);
+    const { oldestToken } = await api.schemas.schemaHistory({ tenant, consistency: latest }, options);
     const filters = [...(relationsOf(types, object.type).length ? [object] : []), { subject: object }];
     return Promise.all(
       filters.map(async (filter) => {
         let changes: { old?: Tuple; new?: Tuple }[] = [];
         let total = 0;
-        for await (const part of api.tuples.readChanges({ tenant, from: versions.at(-1)!.token, filter }, options)) {
+        for await (const part of api.tuples.readChanges({ tenant, from: oldestToken, filter }, options)) {
           changes = [...changes, ...part.changes].slice(-maxChanges);
           total += part.changes.length;
         }

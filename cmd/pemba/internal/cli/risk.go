@@ -1,0 +1,181 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A RiskKind is a kind of change that a command makes only with consent.
+type RiskKind string
+
+// The kinds of risk, as the flags --allow and --fail-on name them.
+const (
+	RiskWider    RiskKind = "wider"
+	RiskNarrower RiskKind = "narrower"
+	RiskRemoved  RiskKind = "removed"
+	// RiskTuples is the import of a file's test tuples into a tenant that has tuples. It has no target.
+	RiskTuples RiskKind = "tuples"
+)
+
+// SchemaRiskKinds lists the kinds of risk that a change of a schema can have.
+var SchemaRiskKinds = []RiskKind{RiskWider, RiskNarrower, RiskRemoved}
+
+// A Risk is a change that needs consent.
+type Risk struct {
+	Kind RiskKind
+	// Target is "type#name", or the name of a removed type. A risk without a target stands for all risks
+	// of its kind.
+	Target string
+}
+
+// String returns r as an item of --allow.
+func (r Risk) String() string {
+	if r.Target == "" {
+		return string(r.Kind)
+	}
+	return string(r.Kind) + "=" + r.Target
+}
+
+// covers reports whether r, as an item of a flag, includes other.
+func (r Risk) covers(other Risk) bool {
+	return r.Kind == other.Kind && (r.Target == "" || r.Target == other.Target)
+}
+
+// RisksOf returns the risks of a schema change. An effect that is not classified is both wider and narrower.
+func RisksOf(effects []*pb.SchemaEffect) []Risk {
+	var risks []Risk
+	for _, e := range effects {
+		target := schema.Effect{Type: e.GetType(), Name: e.GetName()}.Target()
+		switch e.GetKind() {
+		case pb.SchemaChange_KIND_WIDENED:
+			risks = append(risks, Risk{RiskWider, target})
+		case pb.SchemaChange_KIND_NARROWED:
+			risks = append(risks, Risk{RiskNarrower, target})
+		case pb.SchemaChange_KIND_REMOVED:
+			risks = append(risks, Risk{RiskRemoved, target})
+		default:
+			risks = append(risks, Risk{RiskWider, target}, Risk{RiskNarrower, target})
+		}
+	}
+	return risks
+}
+
+// JoinRisks returns risks as the value of a flag.
+func JoinRisks(risks []Risk) string { return strings.Join(riskTexts(risks), ",") }
+
+func riskTexts(risks []Risk) []string {
+	texts := make([]string, len(risks))
+	for i, r := range risks {
+		texts[i] = r.String()
+	}
+	return texts
+}
+
+// A RiskFlag is the value of a flag that lists risks. The flag may be repeated, and its items may be
+// separated by commas.
+type RiskFlag struct {
+	// Kinds lists the kinds that the flag accepts.
+	Kinds []RiskKind
+	// AcceptsTargets lets an item have the form KIND=TARGET.
+	AcceptsTargets bool
+
+	items []Risk
+}
+
+// Type implements pflag.Value.
+func (f *RiskFlag) Type() string { return "strings" }
+
+// String implements pflag.Value.
+func (f *RiskFlag) String() string { return JoinRisks(f.items) }
+
+// GetSlice implements pflag.SliceValue.
+func (f *RiskFlag) GetSlice() []string { return riskTexts(f.items) }
+
+// Set implements pflag.Value.
+func (f *RiskFlag) Set(text string) error {
+	return f.Replace(append(f.GetSlice(), strings.Split(text, ",")...))
+}
+
+// Append implements pflag.SliceValue.
+func (f *RiskFlag) Append(text string) error { return f.Replace(append(f.GetSlice(), text)) }
+
+// Replace implements pflag.SliceValue.
+func (f *RiskFlag) Replace(texts []string) error {
+	var items []Risk
+	for _, text := range texts {
+		item, err := f.parse(text)
+		if err != nil {
+			return err
+		}
+		items = append(items, item)
+	}
+	f.items = items
+	return nil
+}
+
+// parse parses one item. "wider=TYPE" is an error, so that a "#" that begins a comment, as in a Makefile,
+// cannot turn the consent for one permission into that for a whole type.
+func (f *RiskFlag) parse(text string) (Risk, error) {
+	kind, target, hasTarget := strings.Cut(text, "=")
+	item := Risk{RiskKind(kind), target}
+	typ, name, hasName := strings.Cut(target, "#")
+	switch {
+	case text == "":
+		return Risk{}, errEmptyItem
+	case !slices.Contains(f.Kinds, item.Kind):
+		return Risk{}, strictError(fmt.Sprintf("%q is not one of %s", kind, strings.Trim(fmt.Sprint(f.Kinds), "[]")))
+	case !hasTarget:
+		return item, nil
+	case !f.AcceptsTargets || item.Kind == RiskTuples:
+		return Risk{}, strictError(fmt.Sprintf(`write %s without "="`, kind))
+	case !tuple.ValidType(typ), hasName && !tuple.ValidName(name), !hasName && item.Kind != RiskRemoved:
+		return Risk{}, strictError(fmt.Sprintf("write %s=TYPE#NAME, or only %[1]s for all such changes", kind))
+	}
+	return item, nil
+}
+
+// IsEmpty reports whether the flag has no items.
+func (f *RiskFlag) IsEmpty() bool { return len(f.items) == 0 }
+
+// Covers reports whether an item of the flag includes r.
+func (f *RiskFlag) Covers(r Risk) bool {
+	return slices.ContainsFunc(f.items, func(item Risk) bool { return item.covers(r) })
+}
+
+// Uncovered returns the risks that no item of the flag includes.
+func (f *RiskFlag) Uncovered(risks []Risk) []Risk {
+	return slices.DeleteFunc(slices.Clone(risks), f.Covers)
+}
+
+// RequireTargetsIn returns an error if an item of --allow lets something get wider or narrower that the
+// new schema does not have.
+func (f *RiskFlag) RequireTargetsIn(next *schema.Schema) error {
+	declared := map[string]bool{}
+	for _, d := range next.Definitions {
+		for _, r := range d.Relations {
+			declared[d.Name+"#"+r.Name] = true
+		}
+	}
+	for _, item := range f.items {
+		if item.Target != "" && item.Kind != RiskRemoved && !declared[item.Target] {
+			return fmt.Errorf("--allow %s: the new schema has no relation or permission %s; correct the name", item, item.Target)
+		}
+	}
+	return nil
+}
+
+// NoteUnusedTargets prints a note for each item of --allow that has a target and covers none of the risks.
+// That is no error, because it must be possible to repeat a deployment.
+func (f *RiskFlag) NoteUnusedTargets(stderr io.Writer, risks []Risk) {
+	for _, item := range f.items {
+		if item.Target != "" && !slices.Contains(risks, item) {
+			fmt.Fprintf(stderr, "note: --allow %s matches no change\n", item)
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package schemacmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/schema"
+)
+
+func newSchemaHistoryCommand(env *cli.Env) *cobra.Command {
+	flags := &cli.ConsistencyFlags{}
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "history",
+		Short: "List the tenant's last 20 schemas",
+		Long: `List the tenant's last 20 schemas, newest first, with their number, their time, their author, and
+what they changed. Authors are shown only with the scope audit. Writing the text that is already
+in force adds no version. "pemba schema read --version N" prints a version.`,
+		Args: cli.ExactArgs(0),
+	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, _ []string) error {
+		return c.WrapError(schemaHistory(ctx, env, c, flags))
+	}))
+	flags.Add(cmd)
+	return cmd
+}
+
+// A schemaVersion is a line of the output of "pemba schema history".
+type schemaVersion struct {
+	Version uint64    `json:"version"`
+	Time    time.Time `json:"time"`
+	Author  string    `json:"author,omitempty"`
+	Bytes   int64     `json:"bytes"`
+	// Changes has texts such as "wider doc#view". It is nil if the previous version is no longer kept.
+	Changes []string `json:"changes"`
+}
+
+func schemaHistory(ctx context.Context, env *cli.Env, c *cli.Client, flags *cli.ConsistencyFlags) error {
+	consistency, err := flags.Message()
+	if err != nil {
+		return err
+	}
+	request := &pb.SchemaHistoryRequest{Tenant: env.Tenant, Consistency: consistency}
+	history, err := pb.NewSchemaServiceClient(c.RetryingConn()).SchemaHistory(ctx, request)
+	if err != nil {
+		return err
+	}
+	if len(history.GetVersions()) == 0 {
+		fmt.Fprintln(env.Err, "note: the history is empty, because the tenant has no schema or is an OpenFGA store")
+		return nil
+	}
+	var versions []schemaVersion
+	previous := &schema.Schema{}
+	for _, v := range slices.Backward(history.GetVersions()) {
+		current, err := readParsedSchema(ctx, c, client.ReadSchemaRequest{Version: v.GetNumber(), Consistency: client.Exactly(history.GetToken())})
+		if err != nil {
+			return fmt.Errorf("read version %d: %w", v.GetNumber(), err)
+		}
+		version := schemaVersion{Version: v.GetNumber(), Time: v.GetWriteTime().AsTime(), Author: v.GetAuthor(), Bytes: v.GetBytes()}
+		if len(versions) > 0 || v.GetNumber() == 1 {
+			version.Changes, err = changeTexts(ctx, previous, current)
+			if err != nil {
+				return err
+			}
+		}
+		versions = append(versions, version)
+		previous = current
+	}
+	slices.Reverse(versions)
+	return printSchemaVersions(env.IO, versions)
+}
+
+func readParsedSchema(ctx context.Context, c *cli.Client, request client.ReadSchemaRequest) (*schema.Schema, error) {
+	stored, err := c.ReadSchema(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	parsed, err := schema.Parse(stored.Text)
+	if err != nil {
+		return nil, err
+	}
+	_, err = schema.Validate(parsed)
+	return parsed, err
+}
+
+// changeTexts lists the effects on what the schema old has, and then the other changes. The result is
+// never nil.
+func changeTexts(ctx context.Context, old, new *schema.Schema) ([]string, error) {
+	changes, err := schema.Diff(ctx.Err, old, new)
+	if err != nil {
+		return nil, err
+	}
+	texts := []string{}
+	for _, e := range schema.Summarize(old, new, changes) {
+		texts = append(texts, fmt.Sprintf("%v %s", e.Kind, e.Target()))
+	}
+	for _, c := range changes {
+		switch {
+		case c.Decl == schema.DeclCaveat:
+			texts = append(texts, fmt.Sprintf("%v caveat %s", c.Kind, c.Name))
+		case c.Kind == schema.Added:
+			texts = append(texts, "added "+schema.Effect{Type: c.Type, Name: c.Name}.Target())
+		}
+	}
+	return texts, nil
+}
+
+func printSchemaVersions(stdio *cli.IO, versions []schemaVersion) error {
+	if stdio.JSON {
+		for _, v := range versions {
+			if err := cli.PrintJSON(stdio.Out, v); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "VERSION\tTIME\tAUTHOR\tCHANGES")
+	for _, v := range versions {
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\n", v.Version, v.Time.Format(time.RFC3339), stdio.Cell(cmp.Or(v.Author, "-")), v.changesCell())
+	}
+	return w.Flush()
+}
+
+// changesCell returns the first few changes of v, for a table.
+func (v *schemaVersion) changesCell() string {
+	const maxChanges = 6
+	switch {
+	case v.Changes == nil:
+		return "unknown; the previous version is no longer kept"
+	case len(v.Changes) == 0:
+		return "none"
+	case len(v.Changes) > maxChanges:
+		return fmt.Sprintf("%s and %d more", strings.Join(v.Changes[:maxChanges], ", "), len(v.Changes)-maxChanges)
+	}
+	return strings.Join(v.Changes, ", ")
+}

@@ -1,0 +1,204 @@
+package authz
+
+import (
+	"bytes"
+	"cmp"
+	"compress/flate"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// The schema history of a tenant is a ring of records. The command that writes a schema also overwrites
+// the record of the oldest version, so snapshots, backups, hashes and sizes cover the history like any
+// other record. That command requires that the schema has not changed since the proposer's view, so no
+// two commands use the same number.
+//
+// A record holds a SchemaVersion as one line of JSON, followed by the text. The text is compressed,
+// because two copies of the largest schema would not fit into a command.
+
+const (
+	// schemaVersions is the number of schemas that a tenant keeps, including the one in force.
+	schemaVersions = 20
+	// schemaHistoryKey is followed by the number of a version modulo schemaVersions.
+	schemaHistoryKey = "schema-history/"
+	// bytesPerPause is the amount of a schema's text that is compressed or decompressed between two pauses.
+	bytesPerPause = 32 << 10
+)
+
+// A SchemaVersion describes a schema that a tenant has had.
+type SchemaVersion struct {
+	// Number counts the tenant's schemas from 1. Writing the text that is in force adds no version.
+	Number uint64    `json:"number"`
+	Time   time.Time `json:"time"`
+	// Author is the name of the caller that wrote the schema, as the audit trail has it.
+	Author string `json:"author"`
+	// Bytes is the size of the text.
+	Bytes int `json:"bytes"`
+}
+
+// A SchemaHistory lists the last schemas of a tenant.
+type SchemaHistory struct {
+	// Versions is sorted newest first. It is empty for an OpenFGA store, whose models are its history.
+	Versions []SchemaVersion
+	// Token is the token of the view that was read.
+	Token string
+	// OldestToken is the token of the oldest readable view that has a schema, or "" if there is none.
+	OldestToken string
+}
+
+// SchemaHistory returns the last schemas of a tenant at a view that satisfies c. It names their authors
+// only to callers who may read the audit trail.
+func (s *Service) SchemaHistory(ctx context.Context, tenant string, c Consistency) (*SchemaHistory, error) {
+	v, err := s.view(ctx, tenant, c)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := storedSchemasAt(v)
+	if err != nil {
+		return nil, err
+	}
+	history := &SchemaHistory{Token: s.token(v)}
+	for _, version := range stored {
+		if !RightsOf(ctx).May(ScopeAudit) {
+			version.Author = ""
+		}
+		history.Versions = append(history.Versions, version.SchemaVersion)
+	}
+	if writes := v.RecordVersions(store.SchemaRecord); len(writes) > 0 {
+		oldest := max(slices.Min(writes), s.node.Store().Horizon(), v.Incarnation())
+		history.OldestToken = s.tokenAt(v.Incarnation(), oldest)
+	}
+	return history, nil
+}
+
+// ReadSchemaVersion returns the text of a version in the schema history at a view that satisfies c, and
+// the token of that view.
+func (s *Service) ReadSchemaVersion(ctx context.Context, tenant string, number uint64, c Consistency) (source, token string, err error) {
+	v, err := s.view(ctx, tenant, c)
+	if err != nil {
+		return "", "", err
+	}
+	stored, err := storedSchemasAt(v)
+	if err != nil {
+		return "", "", err
+	}
+	i := slices.IndexFunc(stored, func(version storedSchema) bool { return version.Number == number })
+	if i < 0 {
+		return "", "", unknownSchemaVersion(v.Tenant(), number, stored)
+	}
+	var text bytes.Buffer
+	if err := s.copyWithPauses(ctx, &text, flate.NewReader(bytes.NewReader(stored[i].compressed))); err != nil {
+		return "", "", err
+	}
+	return text.String(), s.token(v), nil
+}
+
+func unknownSchemaVersion(tenant string, number uint64, stored []storedSchema) *Error {
+	fix := "its schema history is empty"
+	if len(stored) > 0 {
+		fix = fmt.Sprintf("use a version from %d to %d", stored[len(stored)-1].Number, stored[0].Number)
+	}
+	return &Error{Reason: apierr.UnknownSchemaVersion, Field: "version", Value: fmt.Sprint(number),
+		Message: fmt.Sprintf("tenant %q has no schema with the version %d", tenant, number), Fix: fix}
+}
+
+// A storedSchema is the content of one record of the schema history.
+type storedSchema struct {
+	SchemaVersion
+	// compressed is the text in the DEFLATE format. It is shared with the store.
+	compressed []byte
+}
+
+// storedSchemasAt returns the schema history at v, newest first.
+func storedSchemasAt(v store.View) ([]storedSchema, error) {
+	var all []storedSchema
+	for slot := range uint64(schemaVersions) {
+		value, _, exists := v.Record(schemaVersionKey(slot))
+		if !exists {
+			continue
+		}
+		header, compressed, _ := bytes.Cut(value, []byte("\n"))
+		version := storedSchema{compressed: compressed}
+		if err := json.Unmarshal(header, &version.SchemaVersion); err != nil {
+			return nil, internal(fmt.Errorf("read the record %s: %w", schemaVersionKey(slot), err))
+		}
+		all = append(all, version)
+	}
+	slices.SortFunc(all, func(a, b storedSchema) int { return cmp.Compare(b.Number, a.Number) })
+	return all, nil
+}
+
+func schemaVersionKey(number uint64) string {
+	return schemaHistoryKey + strconv.FormatUint(number%schemaVersions, 10)
+}
+
+// schemaRecords returns the record updates that replace the schema at v by source. Their command must
+// fail if the schema has changed since v.
+func (s *Service) schemaRecords(ctx context.Context, v store.View, by Caller, source string) ([]store.RecordUpdate, error) {
+	records := []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(source)}}
+	inForce, _, hasSchema := v.Record(store.SchemaRecord)
+	if hasSchema && string(inForce) == source {
+		// Deployments that write an unchanged schema must not push the earlier ones out of the history.
+		return records, nil
+	}
+	stored, err := storedSchemasAt(v)
+	if err != nil {
+		return nil, err
+	}
+	number := uint64(1)
+	if len(stored) > 0 {
+		number = stored[0].Number + 1
+	}
+	version, err := s.schemaVersionRecord(ctx, number, s.timeOf(v), by, source)
+	if err != nil {
+		return nil, err
+	}
+	return append(records, version), nil
+}
+
+// schemaVersionRecord returns the update that enters source into the schema history. now is in Unix
+// nanoseconds.
+func (s *Service) schemaVersionRecord(ctx context.Context, number uint64, now int64, by Caller, source string) (store.RecordUpdate, error) {
+	var value bytes.Buffer
+	version := SchemaVersion{Number: number, Time: time.Unix(0, now).UTC().Truncate(time.Second), Author: by.Name, Bytes: len(source)}
+	if err := json.NewEncoder(&value).Encode(version); err != nil {
+		return store.RecordUpdate{}, internal(err)
+	}
+	compressor, err := flate.NewWriter(&value, flate.BestSpeed)
+	if err != nil {
+		return store.RecordUpdate{}, internal(err)
+	}
+	if err := s.copyWithPauses(ctx, compressor, bytes.NewBufferString(source)); err != nil {
+		return store.RecordUpdate{}, err
+	}
+	if err := compressor.Close(); err != nil {
+		return store.RecordUpdate{}, internal(err)
+	}
+	return store.RecordUpdate{Key: schemaVersionKey(number), Value: value.Bytes()}, nil
+}
+
+// copyWithPauses copies from r to w under the scheduler. Neither may block.
+func (s *Service) copyWithPauses(ctx context.Context, w io.Writer, r io.Reader) error {
+	t := &task{scheduler: s.scheduler}
+	defer t.release()
+	for {
+		n, err := io.Copy(w, io.LimitReader(r, bytesPerPause))
+		if err != nil {
+			return internal(fmt.Errorf("copy the text of a schema: %w", err))
+		}
+		if n < bytesPerPause {
+			return nil
+		}
+		if err := t.yield(ctx); err != nil {
+			return err
+		}
+	}
+}
