@@ -132,8 +132,10 @@ type Config struct {
 	// default tenant's schema and tuples. Addr must then be a loopback address.
 	Playground *Playground
 
-	// Testing makes the node accept every bearer key and give each key its own empty tenant. Callers
-	// without a key may do everything. It cannot be combined with KeysFile, TLSClientCA or Cluster.
+	// Testing makes the node accept every bearer key and give each key its own tenant. That tenant is
+	// empty, or has the content of the file that Load names. If this is an OpenFGA model or store file, the
+	// tenant is a store. Callers without a key may do everything. Testing cannot be combined with KeysFile,
+	// TLSClientCA or Cluster.
 	Testing bool
 
 	// Version is the version of the program, which the node reports to clients and in metrics.

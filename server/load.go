@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -22,6 +23,9 @@ type policy struct {
 	model []byte
 	// storeName is set if the file is an OpenFGA store file.
 	storeName string
+
+	// isLoadStarted is set by the first call of Server.loadPolicy.
+	isLoadStarted bool
 }
 
 // readPolicy reads and checks a file of any kind that has a schema. It logs the schema's warnings. Errors in the file's
@@ -49,18 +53,18 @@ func readPolicy(log *slog.Logger, file string, o validationfile.Options) (*polic
 }
 
 // loadStore makes the policy, which must have a model, the content of a store that has no model yet.
-func (p *policy) loadStore(ctx context.Context, service *authz.Service, by authz.Caller, id, name string) (loaded bool, err error) {
-	return service.LoadStore(ctx, by, id, name, authz.Model{Original: p.model, Schema: p.schema}, p.tuples)
+func (p *policy) loadStore(ctx context.Context, service *authz.Service, by authz.Caller, id string) (loaded bool, err error) {
+	return service.LoadStore(ctx, by, id, cmp.Or(p.storeName, "test"), authz.Model{Original: p.model, Schema: p.schema}, p.tuples)
 }
 
 // loadPolicy writes the policy if the default tenant has no schema yet. A store file becomes a store
 // instead. Later calls do nothing.
 func (s *Server) loadPolicy(ctx context.Context, service *authz.Service) error {
 	p := s.policy
-	if p == nil {
+	if p == nil || p.isLoadStarted {
 		return nil
 	}
-	s.policy = nil
+	p.isLoadStarted = true
 	by := authz.Caller{Name: "pemba serve --load"}
 	tenant := authz.DefaultTenant
 	if p.storeName != "" {
@@ -70,7 +74,7 @@ func (s *Server) loadPolicy(ctx context.Context, service *authz.Service) error {
 	var loaded bool
 	err := retryTransient(ctx, func() (err error) {
 		if p.storeName != "" {
-			loaded, err = p.loadStore(ctx, service, by, tenant, p.storeName)
+			loaded, err = p.loadStore(ctx, service, by, tenant)
 		} else {
 			loaded, err = service.LoadTenant(ctx, by, tenant, p.schema, p.tuples)
 		}

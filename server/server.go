@@ -393,7 +393,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		return fmt.Errorf("--trusted-proxies %w", err)
 	}
 	if c.Testing {
-		guardConfig.Authenticator = (&testTenants{service: service}).find
+		guardConfig.Authenticator = (&testTenants{service: service, policy: s.policy}).find
 		guardConfig.AcceptsAnyKey = true
 	}
 	guardConfig.MaxConnections = min(guardConfig.MaxConnections, descriptors.MaxClients())

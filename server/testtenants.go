@@ -15,7 +15,9 @@ import (
 // testTenants implements Config.Testing. It accepts every bearer key and gives each its own tenant.
 type testTenants struct {
 	service *authz.Service
-	// clients maps the name of each tenant that has been created to its guard.Caller.
+	// policy is what each new tenant contains. It is nil if Config.Load is not set.
+	policy *policy
+	// clients maps the name of each tenant that is ready to its guard.Caller.
 	clients sync.Map
 }
 
@@ -25,18 +27,47 @@ func (t *testTenants) find(ctx context.Context, key, _ string) (guard.Caller, er
 	if key == "" {
 		return guard.Caller{}, nil
 	}
-	sum := sha256.Sum256([]byte(key))
-	name := "test-" + hex.EncodeToString(sum[:16])
+	name := t.tenantOf(key)
 	if client, ok := t.clients.Load(name); ok {
 		return client.(guard.Caller), nil
 	}
-	_, err := t.service.CreateTenant(ctx, authz.Caller{Name: name, Address: guard.AuditCaller(ctx).Address}, name)
-	e, ok := errors.AsType[*authz.Error](err)
-	if exists := ok && e.Code() == apierr.CodeAlreadyExists; err != nil && !exists {
+	if err := t.prepare(ctx, name); err != nil {
 		return guard.Caller{}, err
 	}
-	client, _ := t.clients.LoadOrStore(name, guard.Caller{
-		Name: name, Credential: guard.CredentialKey, Rights: &authz.Rights{Scopes: authz.AllScopes &^ authz.ClusterScopes, Tenants: []string{name}},
-	})
+	rights := &authz.Rights{Scopes: authz.AllScopes &^ authz.ClusterScopes, Tenants: []string{name}, Default: name}
+	client, _ := t.clients.LoadOrStore(name, guard.Caller{Name: name, Credential: guard.CredentialKey, Rights: rights})
 	return client.(guard.Caller), nil
+}
+
+// hasStores reports whether the tenants are OpenFGA stores. Only a model can be the schema of a store.
+func (t *testTenants) hasStores() bool { return t.policy != nil && t.policy.model != nil }
+
+// tenantOf returns the name of a key's tenant.
+func (t *testTenants) tenantOf(key string) string {
+	if t.hasStores() {
+		return authz.DeriveStoreID("key " + key)
+	}
+	sum := sha256.Sum256([]byte(key))
+	return "test-" + hex.EncodeToString(sum[:16])
+}
+
+// prepare creates a tenant and loads the policy into it. Each of several concurrent first calls of a key runs
+// all steps, so none of them proceeds before the tenant is complete, even if another one is canceled halfway.
+// Only one of them writes the policy, because that write requires that the tenant has no schema.
+func (t *testTenants) prepare(ctx context.Context, name string) error {
+	by := authz.Caller{Name: name, Address: guard.AuditCaller(ctx).Address}
+	if t.hasStores() {
+		_, err := t.policy.loadStore(ctx, t.service, by, name)
+		return err
+	}
+	_, err := t.service.CreateTenant(ctx, by, name)
+	e, ok := errors.AsType[*authz.Error](err)
+	if exists := ok && e.Code() == apierr.CodeAlreadyExists; err != nil && !exists {
+		return err
+	}
+	if t.policy == nil {
+		return nil
+	}
+	_, err = t.service.LoadTenant(ctx, by, name, t.policy.schema, t.policy.tuples)
+	return err
 }

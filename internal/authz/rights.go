@@ -64,6 +64,8 @@ type Rights struct {
 	// Tenants, unless it is nil, restricts the caller to these tenants. Each element is a name or a
 	// pattern "PREFIX*". Patterns never match reserved tenants.
 	Tenants []string
+	// Default, if set, is the tenant that takes the place of DefaultTenant for this caller.
+	Default string
 	// Expires, unless it is zero, is when the rights end.
 	Expires time.Time
 	// Rate, if set, limits the requests per second. Each check of a batch counts as a request.

@@ -185,6 +185,10 @@ func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
 	if name == "" {
 		name = cmp.Or(s.reservedName, DefaultTenant)
 	}
+	rights := RightsOf(ctx)
+	if rights != nil && rights.Default != "" && name == DefaultTenant {
+		name = rights.Default
+	}
 	switch {
 	case name == s.reservedName, strings.HasPrefix(name, hiddenPrefix):
 		// The name is this Service's own reserved tenant, or the result of an earlier call.
@@ -194,7 +198,7 @@ func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
 	case !store.ValidTenant(name):
 		return "", unknownTenant(name)
 	}
-	if !strings.HasPrefix(name, hiddenPrefix) && !RightsOf(ctx).Reaches(strings.TrimPrefix(name, store.RestoringPrefix)) {
+	if !strings.HasPrefix(name, hiddenPrefix) && !rights.Reaches(strings.TrimPrefix(name, store.RestoringPrefix)) {
 		name = hiddenPrefix + name
 	}
 	return name, nil

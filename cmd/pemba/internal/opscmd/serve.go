@@ -54,7 +54,7 @@ SIGHUP, it reloads its keys file and certificates. It refuses to start with dama
 		Example: `  pemba serve
   pemba serve --load examples/docs.yaml
   pemba serve --data-dir /var/lib/pemba --listen 127.0.0.1:50051
-  pemba serve --testing
+  pemba serve --testing --load examples/docs.yaml
   pemba serve --config /etc/pemba/pemba.yaml`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
