@@ -17,6 +17,10 @@ type Config struct {
 	// is MaxBatchSize.
 	BatchSize int
 
+	// IgnoreBatchBytes makes a change of up to BatchSize updates one write, even if it is larger than
+	// MaxBatchBytes. A server refuses a write of more than 2 MiB, with client.ReasonTooLarge.
+	IgnoreBatchBytes bool
+
 	// Schema, if set, replaces the schema of the tenant before the first update is written. The
 	// updates are validated and ordered for this schema.
 	Schema string
@@ -28,6 +32,10 @@ type Config struct {
 	// Preconditions must hold for each write of Plan.Write. Plan.Import refuses them. They cannot be
 	// combined with Schema, because they would not guard the write of the schema.
 	Preconditions []client.Precondition
+
+	// Sync is the fence of a sync's registration or last write, and zero for other writers. The writes of
+	// Plan.Write then carry the fences that follow it. Plan.Import refuses it.
+	Sync client.SyncFence
 
 	// AllowUnsafe lets a plan write although it has Hazards. Until it has finished, subjects may
 	// then have access that they have neither before nor after the change.
@@ -67,6 +75,9 @@ type Result struct {
 	// counts. The token is empty if nothing was written. An import cannot count resumed updates,
 	// nor batches whose answers were lost.
 	client.WriteResult
+
+	// Sync is the fence of the last acknowledged write, or Config.Sync if there was none.
+	Sync client.SyncFence
 
 	// SchemaWarnings are the server's warnings about Config.Schema.
 	SchemaWarnings []client.SchemaWarning

@@ -32,7 +32,7 @@ type ImportConfig struct {
 	Restoring bool
 }
 
-var errNotImportable = errors.New("an import can only touch tuples, without preconditions; use Plan.Write")
+var errNotImportable = errors.New("an import can only touch tuples, without preconditions or a fence; use Plan.Write")
 
 // Import writes the plan like Write does, but it is faster and can be resumed: it sends several
 // batches ahead, and the cluster stores the progress. All updates must have the operation
@@ -46,7 +46,7 @@ var errNotImportable = errors.New("an import can only touch tuples, without prec
 // again and set ImportConfig.Resume.
 func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) {
 	onlyTouches := !p.hasOp(client.Create) && !p.hasOp(client.Delete) && !p.hasOp(client.Replace)
-	if p.undo != nil || len(p.config.Preconditions) > 0 || !onlyTouches {
+	if p.undo != nil || len(p.config.Preconditions) > 0 || p.config.Sync != (client.SyncFence{}) || !onlyTouches {
 		return Result{}, errNotImportable
 	}
 	if err := p.requireSafe(); err != nil {

@@ -17,6 +17,9 @@ type Plan struct {
 	source Source
 	summary
 
+	// onlyBatch holds the updates of an atomic plan.
+	onlyBatch []Update
+
 	// steps assigns a step to each kind of update. Lower steps are written first. It is nil if the
 	// updates are written in the order of the source.
 	steps   map[updateKind]int
@@ -40,14 +43,15 @@ func NewPlan(ctx context.Context, c *client.Client, source Source, config Config
 	if err != nil {
 		return nil, err
 	}
-	s, err := newSurvey(source.checked(ctx), config.BatchSize)
+	s, err := newSurvey(source.checked(ctx), config)
 	if err != nil {
 		return nil, err
 	}
 	p := &Plan{client: c, config: config, source: source, summary: s.summary}
 	switch {
 	case p.isAtomic:
-		p.source = Updates(s.firstBatch.updates...)
+		p.onlyBatch = s.firstBatch.updates
+		p.source = Updates(p.onlyBatch...)
 	case p.hasOp(client.Replace):
 		return nil, ErrReplaceNotAtomic
 	default:

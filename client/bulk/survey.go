@@ -53,8 +53,8 @@ type summary struct {
 	fingerprint    fingerprint
 }
 
-// newSurvey reads all updates of source. batchSize is the number of updates in one write.
-func newSurvey(source Source, batchSize int) (*survey, error) {
+// newSurvey reads all updates of source. config says how much fits into one write.
+func newSurvey(source Source, config Config) (*survey, error) {
 	s := &survey{
 		summary: summary{isAtomic: true, counts: map[updateKind]uint64{}},
 		shapes:  map[shape]bool{}, conditional: map[uint64]uint64{},
@@ -68,7 +68,8 @@ func newSurvey(source Source, batchSize int) (*survey, error) {
 		s.counts[kindOf(u)]++
 		s.fingerprint = s.fingerprint.extend(u)
 		s.sample(u)
-		s.isAtomic = s.isAtomic && s.total <= batchSize && s.firstBatch.hasRoomFor(u)
+		hasRoom := s.firstBatch.hasRoomFor(u) || config.IgnoreBatchBytes && !s.firstBatch.keys[u.Tuple.Key()]
+		s.isAtomic = s.isAtomic && s.total <= config.BatchSize && hasRoom
 		if s.isAtomic {
 			s.firstBatch.add(u, true)
 		}

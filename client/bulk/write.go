@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"context"
+	"iter"
 	"slices"
 
 	"github.com/pemba-authz/pemba/client"
@@ -20,9 +21,10 @@ import (
 // with the operation client.Create, which would then fail.
 func (p *Plan) Write(ctx context.Context) (Result, error) {
 	if err := p.requireSafe(); err != nil {
-		return Result{}, err
+		return Result{Sync: p.config.Sync}, err
 	}
 	result, err := p.writeSchema(ctx)
+	result.Sync = p.config.Sync
 	if err != nil {
 		return result, err
 	}
@@ -30,7 +32,7 @@ func (p *Plan) Write(ctx context.Context) (Result, error) {
 	if p.undo != nil {
 		write = p.writeUnlessSuperseded
 	}
-	for batch, err := range p.ordered(ctx).Batches(p.config.BatchSize) {
+	for batch, err := range p.batches(ctx) {
 		if err != nil {
 			return result, err
 		}
@@ -44,14 +46,25 @@ func (p *Plan) Write(ctx context.Context) (Result, error) {
 	return result, nil
 }
 
+// batches yields the updates of each write.
+func (p *Plan) batches(ctx context.Context) iter.Seq2[[]Update, error] {
+	if !p.isAtomic || p.total == 0 {
+		return p.ordered(ctx).Batches(p.config.BatchSize)
+	}
+	return func(yield func([]Update, error) bool) { yield(slices.Clone(p.onlyBatch), nil) }
+}
+
 // writeBatch makes one write, adds it to result and reports the progress.
 func (p *Plan) writeBatch(ctx context.Context, batch []Update, preconditions []client.Precondition, result *Result) error {
-	written, err := p.client.Write(ctx, client.WriteRequest{
-		Tenant: p.config.Tenant, Updates: clientUpdates(batch), Preconditions: preconditions, WaitForRateLimit: true,
-	})
+	request := client.WriteRequest{Tenant: p.config.Tenant, Updates: clientUpdates(batch), Preconditions: preconditions, WaitForRateLimit: true}
+	if result.Sync != (client.SyncFence{}) {
+		request.Sync = result.Sync.Next()
+	}
+	written, err := p.client.Write(ctx, request)
 	if err != nil {
 		return &BatchError{Batch: batch, Err: err}
 	}
+	result.Sync = request.Sync
 	result.Token = written.Token
 	result.Written += uint64(len(batch))
 	result.Created += written.Created

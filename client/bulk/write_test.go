@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 func TestWrite_TakesAccessAwayBeforeItGivesAccess(t *testing.T) {
@@ -41,6 +42,41 @@ func TestWrite_IsAtomicUpToTheLimitOfOneWrite(t *testing.T) {
 			t.Errorf("%d updates: got %d writes, IsAtomic %v, %v; want %d writes", size, writes, p.IsAtomic(), err, wantWrites)
 		}
 	}
+}
+
+func TestWrite_IgnoresTheBytesOfABatchOnRequest(t *testing.T) {
+	c := openNode(t)
+	var lines []string
+	for i := range 1000 {
+		lines = append(lines, fmt.Sprintf("doc:%d#viewer@user:%s", i, strings.Repeat("x", tuple.MaxIDLen)))
+	}
+	for ignores, wantWrites := range map[bool]int{true: 1, false: 2} {
+		writes := 0
+		p := newPlan(t, c, Config{IgnoreBatchBytes: ignores, Progress: func(Progress) { writes++ }}, lines...)
+		if _, err := p.Write(t.Context()); err != nil || writes != wantWrites {
+			t.Errorf("IgnoreBatchBytes %v: got %d writes, %v; want %d writes", ignores, writes, err, wantWrites)
+		}
+	}
+}
+
+func TestWrite_CarriesTheFencesOfASync(t *testing.T) {
+	c := openNode(t)
+	shapes := []tuple.Shape{{Type: "doc", Relation: "viewer", SubjectType: "user"}}
+	fence, err := c.RegisterSync(t.Context(), client.RegisterSyncRequest{Name: "shop", Shapes: shapes})
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := Config{BatchSize: 1, Sync: fence}
+	result, err := newPlan(t, c, config, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann").Write(t.Context())
+	if want := fence.Next().Next(); err != nil || result.Sync != want {
+		t.Fatalf("got the fence %+v, %v; want %+v", result.Sync, err, want)
+	}
+	result, err = newPlan(t, c, config, "doc:c#viewer@user:ann").Write(t.Context())
+	refused, ok := errors.AsType[*client.Error](err)
+	if !ok || refused.Reason != client.ReasonSyncFenced || result.Sync != fence {
+		t.Errorf("with an old fence: got the fence %+v, %v; want %+v and the reason %s", result.Sync, err, fence, client.ReasonSyncFenced)
+	}
+	wantStored(t, c, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
 }
 
 func TestPlan_RefusesHazardsUnlessTheyAreAllowed(t *testing.T) {
