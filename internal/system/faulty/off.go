@@ -25,6 +25,8 @@ const (
 	TrustFiles        = false
 	TrustAnyNode      = false
 	ReplicaLoses      = false
+	SyncNoFence       = false
+	SyncSplitWrites   = false
 )
 
 // Control always reports that there is no file.

@@ -53,6 +53,10 @@ var (
 	TrustAnyNode = bug("trust-any-node")
 	// ReplicaLoses makes replicas miss one change in 10,000.
 	ReplicaLoses = bug("replica-loses")
+	// SyncNoFence makes the follower of a database write without a registration.
+	SyncNoFence = bug("sync-no-fence")
+	// SyncSplitWrites makes the follower of a database make one write for each relation.
+	SyncSplitWrites = bug("sync-split-writes")
 )
 
 func bug(name string) bool {
