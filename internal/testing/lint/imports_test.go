@@ -34,7 +34,7 @@ var plan = []row{
 	{"internal/migrate", 9, []string{
 		"client", "internal/api/openfga/model", "internal/authz", "internal/backup", "internal/failover", "internal/system", "proto", "schema", "store", "tuple",
 	}},
-	{"internal/dbsync", 9, []string{"client", "internal/system", "schema", "tuple"}},
+	{"internal/dbsync", 9, []string{"client", "graph", "internal/system", "schema", "store", "tuple"}},
 	{"internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
 	{"server", 8, []string{everything}},
 	{"internal/api/guard", 6, []string{
@@ -138,7 +138,7 @@ var homes = []home{
 	{"google.golang.org/genproto", wire},
 	{"github.com/planetscale/vtprotobuf", []string{"proto"}}, // encodes checks faster than the protobuf library
 	{"go.opentelemetry.io/otel", []string{"internal/telemetry"}},
-	{"github.com/prometheus/client_golang", []string{"server"}},
+	{"github.com/prometheus/client_golang", []string{"server", "cmd/pemba/internal/synccmd"}},
 	{"github.com/prometheus/common", []string{"server"}}, // writes metrics as text
 	{"github.com/google/uuid", []string{"cluster", "internal/authz", "internal/validationfile", "client", "cmd", "bench", "internal/testing"}},
 	{"github.com/oklog/ulid", []string{"internal/authz", "internal/migrate"}},      // generates the IDs of OpenFGA stores and models

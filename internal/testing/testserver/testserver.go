@@ -36,6 +36,14 @@ func (n *Node) WriteSchema(schema string) {
 	}
 }
 
+// LimitSize sets the maximum size of the default tenant in bytes, or authz.NoLimit.
+func (n *Node) LimitSize(maxSize int64) {
+	n.t.Helper()
+	if _, err := n.service.SetTenantLimit(n.t.Context(), authz.Caller{Name: "test"}, authz.DefaultTenant, maxSize); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
 // Config configures a server. The zero value accepts all callers.
 type Config struct {
 	// Keys returns the name of the caller who owns an API key. If it is nil, no key is required.

@@ -2,9 +2,13 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"hash"
+	"io"
+	"iter"
 	"strings"
 )
 
@@ -32,6 +36,41 @@ func (s *exportSum) Write(lines []byte) (int, error) {
 // End returns the last line of the export.
 func (s *exportSum) End() string {
 	return fmt.Sprintf("%s%s, sha256 %x", exportEnd, TuplesText(s.tuples), s.hash.Sum(nil))
+}
+
+// CompleteLines yields the lines of a file by the rules of FileLines, and ends with an error unless the
+// file proves that it is complete. Its last line must be that of an export, which may omit the hash.
+func CompleteLines(ctx context.Context, data *io.SectionReader, name string) iter.Seq2[Input, error] {
+	return func(yield func(Input, error) bool) {
+		sum := NewExportSum()
+		for line, err := range FileLines(ctx, data, name) {
+			if !yield(line, err) || err != nil {
+				return
+			}
+			_, _ = io.WriteString(sum, line.Text+"\n")
+		}
+		// The end line has about 120 bytes.
+		const maxTail = 1024
+		tail, err := io.ReadAll(io.NewSectionReader(data, max(0, data.Size()-maxTail), maxTail))
+		if err == nil {
+			text := strings.TrimSpace(string(tail))
+			err = sum.requireEnd(strings.TrimSpace(text[strings.LastIndexByte(text, '\n')+1:]))
+		}
+		if err != nil {
+			yield(Input{}, fmt.Errorf("%s: %w", cmp.Or(name, "standard input"), err))
+		}
+	}
+}
+
+// requireEnd returns an error unless line is an end line for the tuples of s, with or without their hash.
+func (s *exportSum) requireEnd(line string) error {
+	switch {
+	case line == s.End(), line == exportEnd+TuplesText(s.tuples), line == fmt.Sprintf("%s%d tuples", exportEnd, s.tuples):
+		return nil
+	case strings.HasPrefix(line, exportEnd):
+		return fmt.Errorf("the input is incomplete or damaged: it has %s, which does not match its last line", TuplesText(s.tuples))
+	}
+	return fmt.Errorf(`the input may be truncated: its last line must be "%sN tuples", where N is the number of tuples`, exportEnd)
 }
 
 // An exportCheck verifies the exports in an input, which may have several of them among other lines.

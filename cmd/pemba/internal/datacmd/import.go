@@ -207,7 +207,7 @@ func importTuples(ctx context.Context, env *cli.Env, c *cli.Client, cmd *cobra.C
 	if err != nil {
 		return wrapBatchError(c, err)
 	}
-	warnOfHazards(env.IO, plan.Hazards()...)
+	cli.WarnOfHazards(env.IO, plan.Hazards()...)
 	if o.gate.DryRun {
 		return nil
 	}
@@ -253,7 +253,7 @@ func nameForID(file string) string {
 // resumeCommand returns the command line that continues an import, with --id if needsID is set.
 func resumeCommand(cmd *cobra.Command, file, id string, needsID bool) string {
 	words := []string{cmd.CommandPath(), cli.ShellWord(file)}
-	words = append(words, givenFlags(cmd, func(name string) bool { return name != "id" && name != "resume" })...)
+	words = append(words, cli.GivenFlags(cmd, func(name string) bool { return name != "id" && name != "resume" })...)
 	if needsID {
 		words = append(words, "--id", cli.ShellWord(id))
 	}

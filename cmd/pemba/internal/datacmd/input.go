@@ -4,9 +4,6 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
-
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
@@ -69,23 +66,4 @@ func parseOptionalFilter(text string) (tuple.Filter, error) {
 		return tuple.Filter{}, nil
 	}
 	return tuple.ParseFilter(text)
-}
-
-// givenFlags returns the flags on the command line that wanted selects, as words for a shell. It does
-// not repeat the key, because standard error often goes to a log.
-func givenFlags(cmd *cobra.Command, wanted func(name string) bool) (words []string) {
-	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if !wanted(f.Name) {
-			return
-		}
-		switch {
-		case f.Name == "key":
-			words = append(words, "--key", "KEY")
-		case f.Value.Type() != "bool":
-			words = append(words, "--"+f.Name, cli.ShellWord(f.Value.String()))
-		case f.Value.String() == "true":
-			words = append(words, "--"+f.Name)
-		}
-	})
-	return words
 }

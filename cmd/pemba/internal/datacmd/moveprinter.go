@@ -37,7 +37,7 @@ func (p *movePrinter) Retrying(err error) {
 	fmt.Fprintf(p.stdio.Err, "warning: %s; trying again\n", cli.FormatError(p.client.WrapError(err)))
 }
 
-func (p *movePrinter) Unsafe(hazards []bulk.Hazard) { warnOfHazards(p.stdio, hazards...) }
+func (p *movePrinter) Unsafe(hazards []bulk.Hazard) { cli.WarnOfHazards(p.stdio, hazards...) }
 
 // finish prints the result of a move, or explains its error. It returns the error of the command, which
 // is cli.ExitNo if the tenant differs from its source. A move that follows ends after a signal.

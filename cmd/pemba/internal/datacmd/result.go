@@ -14,14 +14,6 @@ const orderHelp = `If several writes are needed, those that take access away com
 last, so that an interruption leaves no subject with more access than before or after. Where
 the schema has no such order, or caveats or expiries are replaced, a warning says so first.`
 
-// warnOfHazards warns that there is no safe order for the writes that follow.
-func warnOfHazards(stdio *cli.IO, hazards ...bulk.Hazard) {
-	for _, h := range hazards {
-		fmt.Fprintf(stdio.Err, "warning: no order of the writes is safe, because %v\n", h)
-		fmt.Fprintln(stdio.Err, "until all writes are complete, subjects may have access that they have neither before nor after")
-	}
-}
-
 // resultJSON is the result of a change as --json prints it.
 type resultJSON struct {
 	Token     string `json:"token"`

@@ -74,7 +74,7 @@ func (u *undo) run(ctx context.Context, c *cli.Client, args []string) error {
 	if err != nil {
 		return wrapBatchError(c, err)
 	}
-	warnOfHazards(u.env.IO, plan.Hazards()...)
+	cli.WarnOfHazards(u.env.IO, plan.Hazards()...)
 	if plan.Len() > 0 && !u.yes {
 		if err := u.env.Confirm(ctx, fmt.Sprintf("Change %s? [y/N] ", cli.TuplesText(plan.Len()))); err != nil {
 			return err

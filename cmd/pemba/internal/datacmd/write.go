@@ -83,7 +83,7 @@ func writeTuples(ctx context.Context, env *cli.Env, c *cli.Client, args []string
 	if err != nil {
 		return wrapBatchError(c, err)
 	}
-	warnOfHazards(env.IO, plan.Hazards()...)
+	cli.WarnOfHazards(env.IO, plan.Hazards()...)
 	return writePlan(ctx, env, c, plan, o)
 }
 

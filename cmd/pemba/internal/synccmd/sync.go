@@ -15,6 +15,7 @@ import (
 // NewSyncCommand returns "pemba sync".
 func NewSyncCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("sync", "Manage the syncs that copy tuples from a database")
+	cmd.AddCommand(newDiffCommand(env), newRunCommand(env), newFollowCommand(env))
 	cmd.AddCommand(newSQLCommand(env), newListCommand(env), newReleaseCommand(env), newResumeCommand(env))
 	return cmd
 }

@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pemba-authz/pemba/client/bulk"
+)
+
+// WarnOfHazards warns that there is no safe order for the writes that follow.
+func WarnOfHazards(stdio *IO, hazards ...bulk.Hazard) {
+	for _, h := range hazards {
+		fmt.Fprintf(stdio.Err, "warning: no order of the writes is safe, because %v\n", h)
+		fmt.Fprintln(stdio.Err, "until all writes are complete, subjects may have access that they have neither before nor after")
+	}
+}
+
+// UndoHint returns a line with the command that reverts the changes after the consistency token from, up to
+// the token to. That command has the tenant and the connection flags of cmd, and the given flags.
+func (env *Env) UndoHint(cmd *cobra.Command, from, to string, flags ...string) string {
+	words := append([]string{"undo with:", cmd.Root().Name(), "tuple", "undo", from, to}, flags...)
+	if env.Tenant != "" {
+		words = append(words, "--tenant", ShellWord(env.Tenant))
+	}
+	words = append(words, GivenFlags(cmd, func(name string) bool { return slices.Contains(ConnectionFlags, name) })...)
+	return strings.Join(words, " ")
+}
+
+// GivenFlags returns the flags on the command line that wanted selects, as words for a shell. It does
+// not repeat the key, because standard error often goes to a log.
+func GivenFlags(cmd *cobra.Command, wanted func(name string) bool) (words []string) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if !wanted(f.Name) {
+			return
+		}
+		switch {
+		case f.Name == "key":
+			words = append(words, "--key", "KEY")
+		case f.Value.Type() != "bool":
+			words = append(words, "--"+f.Name, ShellWord(f.Value.String()))
+		case f.Value.String() == "true":
+			words = append(words, "--"+f.Name)
+		}
+	})
+	return words
+}

@@ -1,0 +1,96 @@
+package synccmd
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/pemba-authz/pemba/internal/dbsync"
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+// serveAdmin serves a handler on addr until stop is called.
+func serveAdmin(addr string, handler http.Handler, log *slog.Logger) (stop func(), err error) {
+	listener, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("--admin-addr: listen on %s: %w", addr, system.RootCause(err))
+	}
+	log.Info("serving metrics and probes", "addr", listener.Addr().String())
+	server := &http.Server{
+		Handler: handler, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+			log.Error("the admin listener failed", "err", err)
+		}
+	}()
+	return func() {
+		_ = server.Close() // The process is about to end.
+		<-done
+	}, nil
+}
+
+// newAdminHandler returns the handler for the metrics and probes of the named sync's follower.
+func newAdminHandler(name string, status func() dbsync.Status) http.Handler {
+	registry := prometheus.NewRegistry()
+	prometheus.WrapRegistererWith(prometheus.Labels{"sync": name}, registry).MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
+		collect(status(), out)
+	}))
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4}))
+	// A restart cures nothing that the follower's own retries do not.
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	// A standby is ready, because a rolling update stops the old follower only when the new one is ready.
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		state := status().State
+		if state == dbsync.StateStarting || state == dbsync.StateFailing {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		fmt.Fprintln(w, state)
+	})
+	return mux
+}
+
+var (
+	states = []dbsync.State{dbsync.StateStarting, dbsync.StateStandby, dbsync.StateLeading, dbsync.StateReleased, dbsync.StateFailing}
+	// holdLabels holds the values of the label "reason".
+	holdLabels = map[dbsync.Hold]string{
+		dbsync.HoldBadRows: "bad_rows", dbsync.HoldMaxDelete: "max_delete", dbsync.HoldRefusedGrants: "refused_grants", dbsync.HoldSetup: "setup",
+	}
+)
+
+// collect sends the metrics that describe s.
+func collect(s dbsync.Status, out chan<- prometheus.Metric) {
+	send := func(kind prometheus.ValueType, name, help string, value float64, labels prometheus.Labels) {
+		out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), kind, value)
+	}
+	const gauge, counter = prometheus.GaugeValue, prometheus.CounterValue
+	for _, state := range states {
+		send(gauge, "pemba_sync_state", "1 for the follower's state, otherwise 0.", oneIf(s.State == state), prometheus.Labels{"state": string(state)})
+	}
+	for hold, label := range holdLabels {
+		send(gauge, "pemba_sync_held", "1 while grants are held back for this reason, otherwise 0.", oneIf(s.Hold&hold != 0), prometheus.Labels{"reason": label})
+	}
+	send(gauge, "pemba_sync_lag_seconds", "Time since the follower last knew that pemba had all committed changes; 0 on a standby.", s.Lag.Seconds(), nil)
+	send(gauge, "pemba_sync_bad_rows", "Rows that cannot be tuples.", float64(s.BadRows), nil)
+	send(counter, "pemba_sync_rounds_total", "Finished rounds.", float64(s.Rounds), nil)
+	send(counter, "pemba_sync_comparisons_total", "Finished comparisons of all tuples.", float64(s.Comparisons), nil)
+	send(counter, "pemba_sync_written_tuples_total", "Tuples that were written or deleted.", float64(s.Written), nil)
+	send(counter, "pemba_sync_drift_tuples_total", "Differences without a mark that periodic comparisons have found.", float64(s.Drift), nil)
+	send(counter, "pemba_sync_errors_total", "Errors after which the follower started again.", float64(s.Errors), nil)
+}
+
+func oneIf(condition bool) float64 {
+	if condition {
+		return 1
+	}
+	return 0
+}

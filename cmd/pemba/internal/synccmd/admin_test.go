@@ -1,0 +1,42 @@
+package synccmd
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/dbsync"
+)
+
+func get(status dbsync.Status, path string) *httptest.ResponseRecorder {
+	response := httptest.NewRecorder()
+	newAdminHandler("shop", func() dbsync.Status { return status }).ServeHTTP(response, httptest.NewRequest(http.MethodGet, path, nil))
+	return response
+}
+
+func TestAdmin_IsReadyUnlessTheFollowerStartsOrFails(t *testing.T) {
+	for state, want := range map[dbsync.State]int{
+		dbsync.StateStarting: 503, dbsync.StateFailing: 503, dbsync.StateStandby: 200, dbsync.StateLeading: 200, dbsync.StateReleased: 200,
+	} {
+		status := dbsync.Status{State: state}
+		if ready, alive := get(status, "/readyz").Code, get(status, "/healthz").Code; ready != want || alive != http.StatusOK {
+			t.Errorf("%s: got the readiness %d and the liveness %d, want %d and 200", state, ready, alive, want)
+		}
+	}
+}
+
+func TestAdmin_ServesTheStatusAsMetrics(t *testing.T) {
+	status := dbsync.Status{State: dbsync.StateLeading, Hold: dbsync.HoldMaxDelete, Lag: 1500 * time.Millisecond, Drift: 3}
+	got := get(status, "/metrics").Body.String()
+	for _, want := range []string{
+		`pemba_sync_state{state="leading",sync="shop"} 1`, `pemba_sync_state{state="failing",sync="shop"} 0`,
+		`pemba_sync_held{reason="max_delete",sync="shop"} 1`, `pemba_sync_held{reason="bad_rows",sync="shop"} 0`,
+		`pemba_sync_lag_seconds{sync="shop"} 1.5`, `pemba_sync_drift_tuples_total{sync="shop"} 3`, `pemba_sync_errors_total{sync="shop"} 0`,
+	} {
+		if !strings.Contains(got, want+"\n") {
+			t.Errorf("got\n%s\nwant the line %s", got, want)
+		}
+	}
+}

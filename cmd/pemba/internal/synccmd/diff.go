@@ -1,0 +1,170 @@
+package synccmd
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/dbsync"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const sourceHelp = urlHelp + `
+No triggers are needed. Each key of FILE, such as doc#viewer@user, owns only the tuples of that
+shape. Expired rows count as absent.
+
+For any other database, --from reads a list of tuples instead. It replaces the tuples of each
+shape in --relation. A truncated list would delete bans, so the last line must count the tuples:
+
+  // end of pemba export: 42 tuples`
+
+func newDiffCommand(env *cli.Env) *cobra.Command {
+	var source sourceFlags
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "diff [FILE]",
+		Short: "Compare the tuples with a database",
+		Long: `Run the queries in FILE at one snapshot of the database, and print the tuples that are missing
+in pemba, surplus or changed. Nothing is written. The exit status is 1 if there are differences,
+or rows that cannot be tuples.
+
+` + sourceHelp,
+		Example: `  pemba sync diff sync.yaml
+  pemba sync diff --from members.txt --relation 'team#member@user'`,
+	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) error {
+		comparison, err := source.compare(ctx, env, c, args)
+		if err == nil && len(comparison.Differences)+len(comparison.BadRows) > 0 {
+			return cli.ExitStatus(cli.ExitNo)
+		}
+		return err
+	}))
+	source.add(cmd)
+	return cmd
+}
+
+// sourceFlags holds the flags that choose between a database and a list of tuples.
+type sourceFlags struct {
+	databaseFlags
+	from      string
+	relations []string
+}
+
+// add adds the flags to cmd, and makes it require either a file or a list.
+func (s *sourceFlags) add(cmd *cobra.Command) {
+	s.databaseFlags.add(cmd)
+	cmd.Flags().StringVar(&s.from, "from", "", "compare with the list in the file `TUPLES` (\"-\" for standard input) instead of a database")
+	cmd.Flags().StringArrayVar(&s.relations, "relation", nil, "with --from: a `SHAPE` of the list's tuples, such as doc#viewer@user; can be repeated")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case s.from == "":
+			return cli.ExactArgs(1)(cmd, args)
+		case len(args) > 0:
+			return cli.UsageError(cmd, "give either FILE or --from")
+		case len(s.relations) == 0:
+			return cli.UsageError(cmd, "--from needs --relation, such as --relation 'doc#viewer@user'")
+		}
+		return cli.RefuseFlags(cmd, "with --from", "database-url-file", "allow-new-database")
+	}
+}
+
+// compare compares the tenant with the source, and prints the result.
+func (s *sourceFlags) compare(ctx context.Context, env *cli.Env, c *cli.Client, args []string) (comparison *dbsync.Comparison, err error) {
+	if s.from == "" {
+		comparison, err = s.compareDatabase(ctx, c, args[0])
+	} else {
+		comparison, err = s.compareList(ctx, env.IO, c)
+	}
+	if err != nil {
+		return nil, c.WrapError(err)
+	}
+	return comparison, printComparison(ctx, env.IO, comparison)
+}
+
+func (s *sourceFlags) compareDatabase(ctx context.Context, c *cli.Client, path string) (*dbsync.Comparison, error) {
+	file, url, err := s.load(path)
+	if err != nil {
+		return nil, err
+	}
+	return dbsync.CompareDatabase(ctx, c.Client, file, url)
+}
+
+func (s *sourceFlags) compareList(ctx context.Context, stdio *cli.IO, c *cli.Client) (*dbsync.Comparison, error) {
+	var shapes []tuple.Shape
+	for _, text := range s.relations {
+		shape, err := tuple.ParseShape(text)
+		if err != nil {
+			return nil, fmt.Errorf("--relation: %w", err)
+		}
+		shapes = append(shapes, shape)
+	}
+	data, release, err := stdio.OpenRereadable(ctx, s.from)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	name := s.from
+	if name == "-" {
+		name = ""
+	}
+	return dbsync.CompareList(ctx, c.Client, shapes, func(yield func(tuple.Tuple, error) bool) {
+		for line, err := range cli.CompleteLines(ctx, data, name) {
+			if err != nil {
+				yield(tuple.Tuple{}, err)
+				return
+			}
+			t, err := cli.ParseTupleLine(line.Text)
+			if !yield(t, line.WrapError(err)) || err != nil {
+				return
+			}
+		}
+	})
+}
+
+// differenceJSON is a difference as --json prints it.
+type differenceJSON struct {
+	Kind string `json:"kind"`
+	cli.TupleJSON
+	Stored cli.TupleJSON `json:"stored,omitzero"`
+}
+
+// printComparison prints the differences to standard output, and everything else to standard error.
+func printComparison(ctx context.Context, stdio *cli.IO, comparison *dbsync.Comparison) error {
+	for _, warning := range comparison.Warnings {
+		fmt.Fprintln(stdio.Err, "warning: "+warning)
+	}
+	out := bufio.NewWriter(stdio.Out)
+	counts := map[dbsync.Kind]int{}
+	for _, d := range comparison.Differences {
+		counts[d.Kind]++
+		if err := cmp.Or(ctx.Err(), printDifference(out, d, stdio.JSON)); err != nil {
+			return err
+		}
+	}
+	if err := out.Flush(); err != nil {
+		return err
+	}
+	for _, row := range comparison.BadRows {
+		fmt.Fprintf(stdio.Err, "bad row: %s\n", row)
+	}
+	summary := fmt.Sprintf("%d missing, %d surplus, %d changed", counts[dbsync.Missing], counts[dbsync.Surplus], counts[dbsync.Changed])
+	if n := len(comparison.BadRows); n > 0 {
+		summary += fmt.Sprintf("; bad rows: %d", n)
+	}
+	fmt.Fprintln(stdio.Err, summary)
+	return nil
+}
+
+func printDifference(out *bufio.Writer, d dbsync.Difference, asJSON bool) error {
+	if !asJSON {
+		_, err := fmt.Fprintln(out, d)
+		return err
+	}
+	line := differenceJSON{Kind: d.Kind.String(), TupleJSON: cli.TupleToJSON(d.Tuple)}
+	if d.Kind == dbsync.Changed {
+		line.Stored = cli.TupleToJSON(*d.Stored)
+	}
+	return cli.PrintJSON(out, line)
+}

@@ -1,0 +1,92 @@
+package synccmd
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/dbsync"
+)
+
+func newFollowCommand(env *cli.Env) *cobra.Command {
+	f := &followCommand{env: env}
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "follow FILE",
+		Short: "Keep the tuples equal to a PostgreSQL database",
+		Long: `Become the only writer of the relations in FILE, compare them with the database, and then follow
+its changes until interrupted. The database needs the triggers that "pemba sync sql" prints.
+` + urlHelp + `
+
+Up to 10,000 tuples (and 2 MiB) change atomically, from one snapshot of the database to a later
+one. Larger changes take access away first; if no order is safe, a warning says so at the start.
+
+A second follower waits, and takes over within seconds. A wrong setup at the start ends the
+command with status 2. After any other failure, the follower tries again and compares everything.
+
+The follower holds back grants, and continues with revocations, while a row that may take access
+away cannot be a tuple, while pemba is full, or while a comparison would delete more than 100
+tuples and 5 % of a relation without --max-delete. Deletions that triggers have marked never count.`,
+		Example: "  pemba sync follow sync.yaml --admin-addr :9090",
+		Args:    cli.ExactArgs(1),
+	}, env.WithClient(cli.Retrying, f.run))
+	f.database.add(cmd)
+	addOverrideFlags(cmd, &f.overrides)
+	flags := cmd.Flags()
+	flags.DurationVar(&f.compareEvery, "compare-every", time.Hour, "time between two comparisons of all tuples")
+	flags.DurationVar(&f.takeover, "takeover", 5*time.Second, "how long other followers wait for this one if it is silent")
+	flags.StringVar(&f.adminAddr, "admin-addr", "", "serve /metrics, /healthz and /readyz over plain HTTP on `HOST:PORT`")
+	flags.StringVar(&f.logFormat, "log-format", "text", "`FORMAT` of the log: text or json")
+	return cmd
+}
+
+// followCommand is "pemba sync follow" with its flags.
+type followCommand struct {
+	env                    *cli.Env
+	database               databaseFlags
+	overrides              dbsync.Overrides
+	compareEvery, takeover time.Duration
+	adminAddr, logFormat   string
+}
+
+func (f *followCommand) run(ctx context.Context, c *cli.Client, args []string) error {
+	if err := f.checkFlags(); err != nil {
+		return err
+	}
+	file, url, err := f.database.load(args[0])
+	if err != nil {
+		return err
+	}
+	log := slog.New(slog.NewTextHandler(f.env.Err, nil))
+	if f.logFormat == "json" || f.env.JSON {
+		log = slog.New(slog.NewJSONHandler(f.env.Err, nil))
+	}
+	follower := dbsync.NewFollower(c.Client, dbsync.FollowerConfig{
+		File: file, DatabaseURL: url, MaxDelete: f.overrides.MaxDelete, AllowNewDatabase: f.overrides.AllowNewDatabase,
+		CompareEvery: f.compareEvery, Takeover: f.takeover, Log: log,
+	})
+	if f.adminAddr != "" {
+		stop, err := serveAdmin(f.adminAddr, newAdminHandler(file.Name, follower.Status), log)
+		if err != nil {
+			return err
+		}
+		defer stop()
+	}
+	return c.WrapError(follower.Run(ctx))
+}
+
+func (f *followCommand) checkFlags() error {
+	const shortest = 100 * time.Millisecond
+	switch {
+	case f.compareEvery < shortest:
+		return fmt.Errorf("--compare-every %s: use at least %s", f.compareEvery, shortest)
+	case f.takeover < shortest:
+		return fmt.Errorf("--takeover %s: use at least %s", f.takeover, shortest)
+	case f.logFormat != "text" && f.logFormat != "json":
+		return fmt.Errorf("--log-format %q: expected text or json", f.logFormat)
+	}
+	return checkOverrides(f.overrides)
+}

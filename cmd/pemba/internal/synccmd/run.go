@@ -1,0 +1,100 @@
+package synccmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/client/bulk"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/dbsync"
+)
+
+func newRunCommand(env *cli.Env) *cobra.Command {
+	r := &runCommand{env: env}
+	r.cmd = env.TenantCommand(&cobra.Command{
+		Use:   "run [FILE]",
+		Short: "Make the tuples equal to a database, once",
+		Long: `Print the differences as "pemba sync diff" does, ask, and repair them. Then print the command
+that undoes the repair, and the consistency token. Up to 10,000 tuples (and 2 MiB) change
+atomically. Larger repairs take access away first; if no order is safe, a warning says so before
+the question.
+
+Deleting more than 100 tuples and 5 % of a relation needs --max-delete. A row that cannot be a
+tuple is skipped. If it may take access away, only revocations are written. In both cases the
+exit status is 1.
+
+The command does not become the manager of the relations. It refuses those that a follower
+manages, until you run "pemba sync release".
+
+` + sourceHelp,
+		Example: `  pemba sync run sync.yaml
+  pemba sync run --from members.txt --relation 'team#member@user' --yes`,
+	}, env.WithClient(cli.Retrying, r.run))
+	r.source.add(r.cmd)
+	addOverrideFlags(r.cmd, &r.overrides)
+	r.cmd.Flags().BoolVar(&r.yes, "yes", false, "write without asking")
+	return r.cmd
+}
+
+// runCommand is "pemba sync run" with its flags.
+type runCommand struct {
+	env       *cli.Env
+	cmd       *cobra.Command
+	source    sourceFlags
+	overrides dbsync.Overrides
+	yes       bool
+}
+
+func (r *runCommand) run(ctx context.Context, c *cli.Client, args []string) error {
+	if err := checkOverrides(r.overrides); err != nil {
+		return err
+	}
+	comparison, err := r.source.compare(ctx, r.env, c, args)
+	if err != nil {
+		return err
+	}
+	repair, err := dbsync.NewRepair(ctx, c.Client, comparison, r.overrides)
+	if err != nil {
+		return c.WrapError(err)
+	}
+	if held := len(comparison.Differences) - repair.Len(); held > 0 {
+		fmt.Fprintf(r.env.Err, "warning: only revocations are written until the bad rows are fixed; held back: %s\n", cli.TuplesText(held))
+	}
+	if repair.Len() > 0 {
+		if err := r.write(ctx, c, repair); err != nil {
+			return err
+		}
+	}
+	if len(comparison.BadRows) > 0 {
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	return nil
+}
+
+// write asks for confirmation, writes the repair, and prints its undo and its token.
+func (r *runCommand) write(ctx context.Context, c *cli.Client, repair *dbsync.Repair) error {
+	cli.WarnOfHazards(r.env.IO, repair.Hazards()...)
+	if !r.yes {
+		if err := r.env.Confirm(ctx, fmt.Sprintf("Change %s? [y/N] ", cli.TuplesText(repair.Len()))); err != nil {
+			return err
+		}
+	}
+	before, err := bulk.Checkpoint(ctx, c.Client, "")
+	if err != nil {
+		return c.WrapError(err)
+	}
+	result, err := repair.Write(ctx)
+	if err != nil {
+		hasChanged := result.Written > 0 || cli.IsUnknownOutcome(err)
+		err = c.WrapWriteError(err, "it is unknown whether the last write took effect")
+		if !hasChanged {
+			return err
+		}
+		return &cli.HintError{Err: err, OnSignal: true, Hint: "repeat the command to continue, or " + r.env.UndoHint(r.cmd, before, bulk.Now)}
+	}
+	fmt.Fprintf(r.env.Err, "%d created, %d changed, %d deleted\n", result.Created, result.Changed, result.Deleted)
+	fmt.Fprintln(r.env.Err, r.env.UndoHint(r.cmd, before, result.Token))
+	return cli.PrintToken(r.env.IO, result.Token)
+}

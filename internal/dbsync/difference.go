@@ -1,0 +1,63 @@
+package dbsync
+
+import (
+	"fmt"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A Kind says how pemba differs from the source in one tuple.
+type Kind uint8
+
+const (
+	// Missing means that only the source has the tuple.
+	Missing Kind = iota + 1
+	// Surplus means that only pemba has the tuple.
+	Surplus
+	// Changed means that the two have different caveats, contexts or expiries.
+	Changed
+)
+
+// String returns "missing", "surplus" or "changed".
+func (k Kind) String() string {
+	return [...]string{Missing: "missing", Surplus: "surplus", Changed: "changed"}[k]
+}
+
+// A Difference is a tuple in which pemba differs from the source.
+type Difference struct {
+	Kind Kind
+	// isMarked says that a trigger has marked the tuple's object, its subject or its whole relation.
+	isMarked bool
+	// isRevocation says that the repair of the difference can only take access away.
+	isRevocation bool
+
+	// Tuple is the source's tuple, or pemba's if Kind is Surplus.
+	Tuple tuple.Tuple
+	// Stored is pemba's tuple. It is set only if Kind is Changed.
+	Stored *tuple.Tuple
+}
+
+// String describes the difference in one line.
+func (d Difference) String() string {
+	if d.Kind == Changed {
+		return fmt.Sprintf("%s  %s to %s", d.Kind, d.Stored, d.Tuple)
+	}
+	return fmt.Sprintf("%s  %s", d.Kind, d.Tuple)
+}
+
+// updatesOf returns the updates that repair the differences.
+func updatesOf(differences []Difference) bulk.Source {
+	return func(yield func(bulk.Update, error) bool) {
+		for _, d := range differences {
+			u := bulk.Update{Op: client.Touch, Tuple: d.Tuple}
+			if d.Kind == Surplus {
+				u = bulk.Update{Op: client.Delete, Tuple: tuple.Tuple{Object: d.Tuple.Object, Relation: d.Tuple.Relation, Subject: d.Tuple.Subject}}
+			}
+			if !yield(u, nil) {
+				return
+			}
+		}
+	}
+}

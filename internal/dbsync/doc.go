@@ -1,0 +1,6 @@
+// Package dbsync keeps tuples equal to the results of queries in an application's database.
+//
+// CompareDatabase and CompareList find the differences once, and a Repair writes them. A Follower
+// compares everything, and then follows the marks that triggers leave in PostgreSQL. The package prints
+// nothing. See DESIGN.md.
+package dbsync

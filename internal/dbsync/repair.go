@@ -1,0 +1,146 @@
+package dbsync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Overrides confirms changes that are usually mistakes. The zero value confirms none.
+type Overrides struct {
+	// MaxDelete lets a whole comparison delete this number of unmarked tuples of each shape. It may always
+	// delete 100 tuples, and 5 % of them.
+	MaxDelete int
+	// AllowNewDatabase accepts another database than that of the sync's last registration.
+	AllowNewDatabase bool
+}
+
+// A Repair writes the differences of a Comparison once. It does not register, so the relations stay open
+// to other writers and to an undo.
+type Repair struct {
+	client     *client.Client
+	comparison *Comparison
+	plan       *bulk.Plan
+}
+
+// NewRepair plans the repair of a comparison, and writes nothing. It refuses shapes that a sync manages,
+// because its follower repairs them. It returns a *DeletionsError if too many tuples are surplus. If a bad
+// row holds back grants, the repair has only the revocations.
+func NewRepair(ctx context.Context, c *client.Client, comparison *Comparison, overrides Overrides) (*Repair, error) {
+	syncs, _, err := c.ListSyncs(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	if err := comparison.requireNoConflict(syncs, overrides.AllowNewDatabase); err != nil {
+		return nil, err
+	}
+	if err := comparison.requireFewDeletions(overrides.MaxDelete); err != nil {
+		return nil, err
+	}
+	// If another repair has overtaken this one, its newer snapshot must win.
+	preconditions := []client.Precondition{client.SchemaUnchanged(comparison.token), client.UpdatesUnchanged(comparison.token)}
+	plan, err := newPlan(ctx, c, comparison.writable(holdOf(comparison.BadRows)), bulk.Config{Preconditions: preconditions})
+	if err != nil {
+		return nil, err
+	}
+	return &Repair{client: c, comparison: comparison, plan: plan}, nil
+}
+
+// requireNoConflict returns an error if a sync manages a compared shape, or if the compared sync last
+// followed another database.
+func (c *Comparison) requireNoConflict(syncs []client.Sync, allowNewDatabase bool) error {
+	for _, s := range syncs {
+		name := s.Fence.Name
+		for shape := range c.stored {
+			if !s.IsReleased && slices.Contains(s.Shapes, shape.String()) {
+				return fmt.Errorf(`the sync %q manages %s, and its follower repairs differences; to repair them by hand, first run "pemba sync release %s"`,
+					name, shape, name)
+			}
+		}
+		if name == c.syncName && s.Source != c.database && !allowNewDatabase {
+			return otherDatabaseError(name)
+		}
+	}
+	return nil
+}
+
+func otherDatabaseError(name string) error {
+	return fmt.Errorf("the sync %q last copied from another database; check the URL and, if the sync has moved, add --allow-new-database", name)
+}
+
+// Len returns the number of tuples that Write changes.
+func (r *Repair) Len() int { return r.plan.Len() }
+
+// Hazards returns the reasons why no order of the writes is safe. It is empty if the repair is safe.
+func (r *Repair) Hazards() []bulk.Hazard { return r.plan.Hazards() }
+
+// Write makes the repair, atomically if it fits into one write, and otherwise in the safe order. It fails
+// if the schema or one of its tuples has changed since the comparison. If pemba refuses grants, Write
+// writes the revocations and returns the refusal. After an error, only Result.Written is meaningful, which
+// is zero if no write was acknowledged.
+func (r *Repair) Write(ctx context.Context) (bulk.Result, error) {
+	result, err := r.plan.Write(ctx)
+	if hasReason(err, client.ReasonPreconditionFailed, client.ReasonTokenTooOld) {
+		return result, errors.New("the schema or the tuples may have changed since the comparison; repeat the command")
+	}
+	if !refusesGrants(err) {
+		return result, err
+	}
+	refusal := err
+	config := bulk.Config{Preconditions: []client.Precondition{client.SchemaUnchanged(r.comparison.token)}}
+	plan, err := newPlan(ctx, r.client, r.comparison.writable(HoldRefusedGrants), config)
+	if err != nil {
+		return result, err
+	}
+	revoked, err := plan.Write(ctx)
+	result.Written = max(result.Written, revoked.Written)
+	if err != nil {
+		return result, err
+	}
+	return result, fmt.Errorf("all revocations are written, but not all grants: %w", refusal)
+}
+
+// newPlan returns the plan that repairs the differences. It is one write if they fit into one command. If
+// no order is safe, the plan still writes, because a sync that stopped would also stop revoking.
+func newPlan(ctx context.Context, c *client.Client, differences []Difference, config bulk.Config) (*bulk.Plan, error) {
+	config.AllowUnsafe = true
+	config.IgnoreBatchBytes = fitsOneCommand(differences)
+	return bulk.NewPlan(ctx, c, updatesOf(differences), config)
+}
+
+// fitsOneCommand reports whether a server accepts the repair of the differences as one write.
+func fitsOneCommand(differences []Difference) bool {
+	// room leaves 8 KiB for the names, the fence and the preconditions.
+	const room = store.MaxCommandBytes - 8<<10
+	if len(differences) > store.MaxUpdates {
+		return false
+	}
+	command := store.Command{Kind: store.KindWrite}
+	textBytes := 0
+	for u := range updatesOf(differences) {
+		// Do not encode hundreds of megabytes to learn that they are too many.
+		textBytes += u.Tuple.Size() - tuple.Tuple{}.Size()
+		if textBytes > room {
+			return false
+		}
+		command.Updates = append(command.Updates, store.Update{Tuple: u.Tuple})
+	}
+	return len(command.Append(nil)) <= room
+}
+
+// refusesGrants reports whether a write has certainly failed, and would succeed if it only took access away.
+func refusesGrants(err error) bool {
+	return hasReason(err, client.ReasonStoreFull, client.ReasonTenantFull, client.ReasonDiskFull)
+}
+
+// hasReason reports whether err is a *client.Error with one of the reasons.
+func hasReason(err error, reasons ...client.Reason) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && slices.Contains(reasons, e.Reason)
+}

@@ -1,0 +1,70 @@
+package dbsync
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A pair holds the IDs that identify a tuple among those of its shape.
+type pair struct{ object, subject string }
+
+func pairOf(t *tuple.Tuple) pair { return pair{t.Object.ID, t.Subject.ID} }
+
+func (p pair) compare(q pair) int {
+	return cmp.Or(cmp.Compare(p.object, q.object), cmp.Compare(p.subject, q.subject))
+}
+
+// A condition holds the fields Caveat, Context and Expires of a tuple.
+type condition struct {
+	caveat, context string
+	expires         int64
+}
+
+func conditionOf(t *tuple.Tuple) condition { return condition{t.Caveat, t.Context, t.Expires} }
+
+// tupleOf returns the tuple with the given parts. A wildcard shape ignores the subject's ID.
+func tupleOf(shape tuple.Shape, p pair, c condition) tuple.Tuple {
+	if shape.IsWildcard {
+		p.subject = tuple.Wildcard
+	}
+	return tuple.Tuple{
+		Object: tuple.Object{Type: shape.Type, ID: p.object}, Relation: shape.Relation,
+		Subject: tuple.Subject{Type: shape.SubjectType, ID: p.subject, Relation: shape.SubjectRelation},
+		Caveat:  c.caveat, Context: c.context, Expires: c.expires,
+	}
+}
+
+// A BadRow is a row of the source that cannot be a tuple.
+type BadRow struct {
+	Shape tuple.Shape
+	// Object and Subject are the row's IDs, which may be invalid. An ID that is NULL is empty.
+	Object, Subject string
+	// Problem says what is wrong.
+	Problem string
+	// HoldsBackGrants says that the row may take access away. Its old tuple then stays, and no grant is
+	// written until the row is fixed. Other bad rows count as absent.
+	HoldsBackGrants bool
+}
+
+// String describes the row and its effect in one line.
+func (b BadRow) String() string {
+	effect := "the row is skipped"
+	if b.HoldsBackGrants {
+		effect = "the row may take access away, so grants are held back until it is fixed"
+	}
+	return fmt.Sprintf("%s, object %s, subject %s: %s; %s", b.Shape, schema.QuoteWord(b.Object), schema.QuoteWord(b.Subject), b.Problem, effect)
+}
+
+// idProblem says why id is not a valid ID. column is "object" or "subject".
+func idProblem(column, id string) string {
+	switch id {
+	case "":
+		return "the " + column + " is NULL or empty"
+	case tuple.Wildcard:
+		return `"*" is not an ID, and wildcards need a key of their own, such as doc#viewer@user:*`
+	}
+	return fmt.Sprintf(`the %s is not a valid ID, which has at most %d bytes, and no blank, "#" or control character`, column, tuple.MaxIDLen)
+}
