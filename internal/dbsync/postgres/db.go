@@ -7,7 +7,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -19,8 +18,8 @@ import (
 // A DB is the database of one sync. It has two connections, which it opens on demand and again after a
 // failure. Its errors never contain the URL.
 //
-// Lead and Lag are safe for concurrent use. All other methods share one connection with the Snapshot that
-// they return. Call them from one goroutine, and close the Snapshot before the next call.
+// A DB is not safe for concurrent use, but the function that Lead runs may call the other methods. They share
+// one connection with the Snapshot that they return, so close the Snapshot before the next call.
 type DB struct {
 	file *syncfile.File
 	// name is the name of the sync as an SQL literal.
@@ -38,8 +37,7 @@ type DB struct {
 	// checkedAt is when Begin or HasWork last compared the fingerprint with the database.
 	checkedAt time.Time
 
-	// mu guards control, which renews the lease while work is busy with a long comparison.
-	mu      sync.Mutex
+	// control belongs to Lead, which renews the lease while work is busy with a long comparison.
 	control connection
 }
 

@@ -30,9 +30,9 @@ func InstallSQL(file *syncfile.File, role string) string {
 	var names, tables []string
 	for _, t := range triggersOf(file) {
 		fmt.Fprintf(&functions, "  CREATE OR REPLACE FUNCTION pemba.%s() RETURNS trigger\n", t.name())
-		fmt.Fprintf(&functions, "  LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $mark$%s$mark$;\n\n", t.body())
+		fmt.Fprintf(&functions, "  LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS %s;\n\n", functionBody(t.body()))
 		names = append(names, literal(t.name()))
-		tables = append(tables, literal(quotedName(t.table)))
+		tables = append(tables, literal(tableIdentifier(t.table)))
 	}
 	return strings.NewReplacer(
 		"{{name}}", file.Name,

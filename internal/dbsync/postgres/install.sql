@@ -31,7 +31,6 @@ BEGIN
     CREATE TABLE pemba.leases (sync text PRIMARY KEY, holder text, expires timestamptz, renewed timestamptz);
     CREATE TABLE pemba.marks (
       xid xid8 NOT NULL DEFAULT pg_current_xact_id(),
-      created timestamptz NOT NULL DEFAULT clock_timestamp(),
       is_kept boolean NOT NULL DEFAULT false,
       sync text COLLATE "C" NOT NULL,
       source text COLLATE "C" NOT NULL,

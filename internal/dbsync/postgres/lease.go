@@ -106,7 +106,5 @@ func (db *DB) releaseLease(ctx context.Context) {
 func (db *DB) queryControl(ctx context.Context, statements string) ([][]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
-	db.mu.Lock()
-	defer db.mu.Unlock()
 	return db.control.query(ctx, statements)
 }

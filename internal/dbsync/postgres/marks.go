@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/pemba-authz/pemba/internal/dbsync/syncfile"
 	"github.com/pemba-authz/pemba/tuple"
@@ -104,15 +103,4 @@ func encodeMarks(marks map[tuple.Shape]Keys) (sources, keys []string) {
 		add(target{shape, subjectSide}, k.Subjects...)
 	}
 	return sources, keys
-}
-
-// Lag returns the age of the oldest mark, or 0 if there is none. The age counts from the statement that
-// made the mark, not from its commit.
-func (db *DB) Lag(ctx context.Context) (time.Duration, error) {
-	const seconds = "greatest(extract(epoch FROM clock_timestamp() - min(created)), 0)::numeric"
-	rows, err := db.queryControl(ctx, "SELECT "+seconds+" FROM pemba.marks WHERE "+db.isPending())
-	if err != nil {
-		return 0, fmt.Errorf("measure the lag: %w", err)
-	}
-	return time.ParseDuration(rows[0][0] + "s")
 }

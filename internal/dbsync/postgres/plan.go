@@ -117,7 +117,9 @@ func (n planNode) table() syncfile.TableName {
 
 // scans plans the query with an SQL condition, and returns the nodes that read tables.
 func (v *verifier) scans(ctx context.Context, condition string) ([]planNode, error) {
-	rows, err := v.snapshot.run(ctx, "EXPLAIN (VERBOSE, COSTS OFF, FORMAT JSON) SELECT *"+v.query.from+" WHERE "+condition)
+	explain := "EXPLAIN (VERBOSE, COSTS OFF, FORMAT JSON) SELECT *" + v.query.from + " WHERE " + condition
+	// Rolling back restores the settings.
+	rows, err := v.snapshot.run(ctx, "SAVEPOINT plan;"+plainPlans+explain+"; ROLLBACK TO plan; RELEASE plan")
 	if err != nil {
 		return nil, err
 	}

@@ -6,14 +6,13 @@ import (
 	"github.com/pemba-authz/pemba/internal/dbsync/syncfile"
 )
 
-// The results of literal and identifier contain no dollar sign, so they cannot end a dollar-quoted body.
 var (
-	literalEscaper    = strings.NewReplacer(`'`, `''`, `\`, `\\`, `$`, `\044`)
-	identifierEscaper = strings.NewReplacer(`"`, `""`, `\`, `\\`, `$`, `\0024`)
-	elementEscaper    = strings.NewReplacer(`"`, `\"`, `\`, `\\`)
+	literalEscaper = strings.NewReplacer(`'`, `''`, `\`, `\\`, `$`, `\044`)
+	elementEscaper = strings.NewReplacer(`"`, `\"`, `\`, `\\`)
 )
 
-// literal quotes text. The result does not depend on standard_conforming_strings.
+// literal quotes text. The result does not depend on standard_conforming_strings. It has no dollar sign,
+// so it cannot end a dollar-quoted body.
 func literal(text string) string {
 	quoted := "'" + literalEscaper.Replace(text) + "'"
 	if strings.Contains(quoted, `\`) {
@@ -22,13 +21,15 @@ func literal(text string) string {
 	return quoted
 }
 
-func identifier(name string) string {
-	quoted := `"` + identifierEscaper.Replace(name) + `"`
-	if strings.Contains(quoted, `\`) {
-		return "U&" + quoted
+// functionBody quotes code, in the more readable way if that is safe.
+func functionBody(code string) string {
+	if strings.Contains(code, "$") {
+		return literal(code)
 	}
-	return quoted
+	return "$mark$" + code + "$mark$"
 }
+
+func identifier(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
 func tableIdentifier(name syncfile.TableName) string {
 	if name.Schema == "" {
@@ -51,16 +52,7 @@ func array(elements []string, elementType string) string {
 	return literal(arrayText(elements)) + "::" + elementType + "[]"
 }
 
-// quotedName returns the text that the type regclass accepts for a table.
-func quotedName(name syncfile.TableName) string {
-	quote := func(part string) string { return `"` + strings.ReplaceAll(part, `"`, `""`) + `"` }
-	if name.Schema == "" {
-		return quote(name.Table)
-	}
-	return quote(name.Schema) + "." + quote(name.Table)
-}
-
 // regclass returns an SQL expression for an array that holds the OID of a table.
 func regclass(name syncfile.TableName) string {
-	return "ARRAY[" + literal(quotedName(name)) + "::regclass::oid]"
+	return "ARRAY[" + literal(tableIdentifier(name)) + "::regclass::oid]"
 }

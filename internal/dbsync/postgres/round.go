@@ -19,8 +19,8 @@ type Round struct {
 
 	// visible is the text of the pg_snapshot, which says which transactions the round has seen.
 	visible string
-	// serverStart is the value of serverStartTime. The IDs in visible mean nothing to a restored server.
-	serverStart string
+	// serverRun is the value of the SQL expression of that name. The IDs in visible can be reused after a crash or a restore.
+	serverRun string
 }
 
 // An Outcome is the result of a round.
@@ -32,11 +32,9 @@ type Outcome struct {
 	Token string
 	// Obstacle says why there is no token. Every role can read it in the error of pemba.token.
 	Obstacle string
-	// Keep holds marks for later rounds. They count for Lag, but not for HasWork.
+	// Keep holds marks for later rounds. HasWork ignores them.
 	Keep map[tuple.Shape]Keys
 }
-
-const serverStartTime = "extract(epoch FROM pg_postmaster_start_time())::text"
 
 // Register stores the fence of a new registration, and withdraws the last token. Call it inside Lead. The
 // next round must compare everything. The error is ErrFenced if this follower does not hold the lease.
@@ -107,14 +105,14 @@ func (db *DB) Begin(ctx context.Context) (*Round, error) {
 
 func (r *Round) readMarks(ctx context.Context) error {
 	// The statistics of a queue are always out of date, so the planner has to be told to use the index.
-	rows, err := r.run(ctx, "SELECT pg_current_snapshot(), "+serverStartTime+" FROM pemba.syncs WHERE "+r.db.hasFence()+"; SET LOCAL enable_seqscan = off")
+	rows, err := r.run(ctx, "SELECT pg_current_snapshot(), "+serverRun+" FROM pemba.syncs WHERE "+r.db.hasFence()+"; SET LOCAL enable_seqscan = off")
 	if err != nil {
 		return err
 	}
 	if len(rows) == 0 {
 		return ErrFenced
 	}
-	r.visible, r.serverStart = rows[0][0], rows[0][1]
+	r.visible, r.serverRun = rows[0][0], rows[0][1]
 	r.Marks, err = r.marks(ctx)
 	if err != nil {
 		return err
@@ -134,14 +132,14 @@ func (r *Round) Finish(ctx context.Context, outcome Outcome) error {
 			UPDATE pemba.syncs SET sequence = %[1]d, rounds = rounds + 1, snapshot = %[2]s, token = nullif(%[3]s, ''), obstacle = %[4]s
 			WHERE %[5]s AND registration = %[6]s AND %[7]s = %[8]s RETURNING name
 		), deleted AS (
-			DELETE FROM pemba.marks WHERE %[9]s AND pg_visible_in_snapshot(xid, %[2]s) AND EXISTS (SELECT FROM fenced) RETURNING created
+			DELETE FROM pemba.marks WHERE %[9]s AND pg_visible_in_snapshot(xid, %[2]s) AND EXISTS (SELECT FROM fenced)
 		), kept AS (
-			INSERT INTO pemba.marks (sync, source, key, is_kept, created)
-			SELECT name, source, key, true, (SELECT coalesce(min(created), now()) FROM deleted) FROM fenced, unnest(%[10]s, %[11]s) AS k(source, key)
+			INSERT INTO pemba.marks (sync, source, key, is_kept)
+			SELECT name, source, key, true FROM fenced, unnest(%[10]s, %[11]s) AS k(source, key)
 		)
 		SELECT name FROM fenced`,
 		outcome.Fence.Sequence, literal(r.visible), literal(outcome.Token), literal(outcome.Obstacle),
-		db.hasFence(), literal(outcome.Fence.Registration), serverStartTime, literal(r.serverStart),
+		db.hasFence(), literal(outcome.Fence.Registration), serverRun, literal(r.serverRun),
 		db.isPending(), array(sources, "text"), array(keys, "text")))
 	if err != nil {
 		return fmt.Errorf("delete the marks: %w", err)

@@ -50,7 +50,6 @@ func TestRound_DeletesOnlyTheMarksOfItsSnapshot(t *testing.T) {
 func TestRound_KeepsMarksWithoutCausingWork(t *testing.T) {
 	f := newFollower(t, shopTables, shopFile)
 	f.app("INSERT INTO memberships VALUES (1, 'ann'), (2, 'ann')")
-	f.database.Exec(t, "UPDATE pemba.marks SET created = created - interval '1 hour'")
 	keep := func(keys postgres.Keys) {
 		f.finish(f.begin(), postgres.Outcome{Keep: map[tuple.Shape]postgres.Keys{members: keys}})
 	}
@@ -58,19 +57,11 @@ func TestRound_KeepsMarksWithoutCausingWork(t *testing.T) {
 	if f.hasWork() {
 		t.Error("got work from kept marks")
 	}
-	lag, err := f.Lag(t.Context())
-	if err != nil || lag.Hours() < 1 {
-		t.Errorf("got the lag %v, %v, want at least an hour", lag, err)
-	}
 	f.app("INSERT INTO memberships VALUES (3, 'ann')")
 	f.register()
 	f.wantMarks("with kept marks", `1 3 @ @NULL @a'"\$,{}`)
 	keep(postgres.Keys{IsAll: true})
 	f.wantMarks("with a kept relation", "all")
-	lag, err = f.Lag(t.Context())
-	if err != nil || lag != 0 {
-		t.Errorf("got the lag %v, %v without marks, want 0", lag, err)
-	}
 }
 
 func TestRound_IsFenced(t *testing.T) {

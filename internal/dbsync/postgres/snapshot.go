@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -14,13 +11,12 @@ import (
 )
 
 // A Snapshot is a read-only transaction, in which all queries see the same state of the database. It
-// blocks migrations of the listed tables, so close it as soon as its rows have been read.
+// blocks migrations of the listed tables, so close it as soon as its rows have been read. The server ends
+// it after 30 idle seconds.
 type Snapshot struct {
 	db *DB
 	// pg is the connection of the transaction. If it fails, the snapshot must not continue on a new one.
-	pg *pgconn.PgConn
-	// usedAt is when the last statement ended.
-	usedAt   time.Time
+	pg       *pgconn.PgConn
 	isClosed bool
 }
 
@@ -41,7 +37,16 @@ func (db *DB) Snapshot(ctx context.Context) (*Snapshot, error) {
 	if db.layout == nil {
 		return nil, ErrChanged
 	}
-	s, err := db.lockTables(ctx)
+	if err := db.work.open(ctx); err != nil {
+		return nil, err
+	}
+	// The locks must come first. After TRUNCATE, a rewriting ALTER TABLE, or a view that switches to a new
+	// table, an older snapshot would see no rows.
+	s, err := db.begin(ctx, db.layout.locks)
+	if isSetupError(err) {
+		// Verify was able to take these locks, and its next call says what has changed.
+		return nil, fmt.Errorf("%w: %s", ErrChanged, err.Error())
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -56,23 +61,12 @@ func (db *DB) Snapshot(ctx context.Context) (*Snapshot, error) {
 	return s, nil
 }
 
-// lockTables starts a transaction whose next query takes the snapshot. The locks must come first: after
-// TRUNCATE or a rewriting ALTER TABLE, an older snapshot would see an empty table.
-func (db *DB) lockTables(ctx context.Context) (*Snapshot, error) {
-	if err := db.work.open(ctx); err != nil {
-		return nil, err
-	}
-	var tables []string
-	for _, relation := range db.file.Relations {
-		for _, table := range relation.Tables {
-			tables = append(tables, "LOCK "+tableIdentifier(table.Name)+" IN ACCESS SHARE MODE;")
-		}
-	}
-	slices.Sort(tables)
+// begin starts a transaction on the open connection, with the given statements. Its first query takes the snapshot.
+func (db *DB) begin(ctx context.Context, statements string) (*Snapshot, error) {
 	s := &Snapshot{db: db, pg: db.work.pg}
-	if _, err := s.run(ctx, beginSnapshot+strings.Join(slices.Compact(tables), "")); err != nil {
+	if _, err := s.run(ctx, beginSnapshot+statements); err != nil {
 		s.Close()
-		return nil, fmt.Errorf("lock the tables of %s: %w", db.file.Path, err)
+		return nil, err
 	}
 	return s, nil
 }
@@ -90,18 +84,9 @@ func (s *Snapshot) Close() {
 	s.isClosed = true
 }
 
-// KeepAlive prevents the server from ending the transaction, which it does after 30 idle seconds. It sends
-// at most one statement per second, so call it after each step of other work.
-func (s *Snapshot) KeepAlive(ctx context.Context) error {
-	if time.Since(s.usedAt) < time.Second {
-		return nil
-	}
-	_, err := s.run(ctx, "SELECT")
-	return err
-}
-
 // Rows calls visit for the rows of a relation that keys selects, in no particular order and possibly more
-// than once. It holds only one row in memory. visit must not use the snapshot. If visit fails, Rows returns its error.
+// than once. It holds only one row in memory. visit must not use the snapshot. The errors include
+// that of visit, and ErrChanged. After an error, the rows that were visited must not be used.
 func (s *Snapshot) Rows(ctx context.Context, shape tuple.Shape, keys Keys, visit func(Row) error) error {
 	q, ok := s.db.layout.queries[shape]
 	if !ok {
@@ -113,16 +98,14 @@ func (s *Snapshot) Rows(ctx context.Context, shape tuple.Shape, keys Keys, visit
 			return fmt.Errorf("query %s: %w", shape, err)
 		}
 	}
-	return nil
+	return s.requireSamePartitions(ctx)
 }
 
 func (s *Snapshot) run(ctx context.Context, statements string) ([][]string, error) {
 	if s.isClosed {
 		return nil, errSnapshotClosed
 	}
-	rows, err := run(ctx, s.pg, statements)
-	s.usedAt = time.Now()
-	return rows, err
+	return run(ctx, s.pg, statements)
 }
 
 // A statement is one SQL statement with its parameters as text.
@@ -144,7 +127,6 @@ func (s *Snapshot) stream(ctx context.Context, st statement, visit func(values [
 		visitErr = visit(reader.Values())
 	}
 	_, err := reader.Close()
-	s.usedAt = time.Now()
 	if visitErr == nil && err != nil {
 		return queryError(ctx, err)
 	}

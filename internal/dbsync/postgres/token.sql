@@ -39,10 +39,10 @@
           AND NOT EXISTS (SELECT FROM pg_snapshot_xip(s.snapshot) AS running WHERE pg_visible_in_snapshot(running, call.snapshot));
         IF FOUND THEN
           -- Only an error releases the lock before the caller's transaction ends.
-          RAISE SQLSTATE 'PB000';
+          RAISE SQLSTATE 'PB999';
         END IF;
       END LOOP;
-    EXCEPTION WHEN SQLSTATE 'PB000' THEN
+    EXCEPTION WHEN SQLSTATE 'PB999' THEN
       NULL;
     END;
     IF round.token IS NULL THEN

@@ -23,17 +23,18 @@ type Report struct {
 // *SetupError and ErrBusy. Call it before the first snapshot, and again after ErrChanged.
 func (db *DB) Verify(ctx context.Context) (Report, error) {
 	db.layout = nil
-	s, err := db.lockTables(ctx)
+	if err := db.work.open(ctx); err != nil {
+		return Report{}, err
+	}
+	// The snapshot must not be newer than the definitions that are verified, or the fingerprint would hide a change.
+	s, err := db.begin(ctx, "SELECT")
 	if err != nil {
 		return Report{}, err
 	}
 	defer s.Close()
-	// The snapshot must not be newer than the definitions that are verified, or the fingerprint would hide a change.
-	if _, err := s.run(ctx, "SELECT;"+plainPlans); err != nil {
-		return Report{}, err
-	}
 	report := Report{Columns: map[tuple.Shape]Columns{}}
-	l := &layout{queries: map[tuple.Shape]query{}}
+	queries := map[tuple.Shape]query{}
+	var relations []catalogEntry
 	for _, relation := range db.file.Relations {
 		where := fmt.Sprintf("%s:%d: %s", db.file.Path, relation.Line, relation.Shape)
 		v := verifier{snapshot: s, relation: relation}
@@ -44,12 +45,10 @@ func (db *DB) Verify(ctx context.Context) (Report, error) {
 			report.Warnings = append(report.Warnings, where+": "+warning)
 		}
 		report.Columns[relation.Shape] = Columns{v.query.has("caveat"), v.query.has("context"), v.query.has("expires")}
-		l.queries[relation.Shape] = v.query
-		l.relations = append(l.relations, v.relations...)
+		queries[relation.Shape] = v.query
+		relations = append(relations, v.relations...)
 	}
-	slices.Sort(l.relations)
-	l.relations = slices.Compact(l.relations)
-	l.fingerprint, err = s.fingerprint(ctx, l)
+	l, err := s.newLayout(ctx, queries, relations)
 	if err != nil {
 		return Report{}, err
 	}
@@ -63,8 +62,8 @@ type verifier struct {
 	relation syncfile.Relation
 
 	query query
-	// relations holds the OIDs of the tables and views that the query reads or lists.
-	relations []string
+	// relations holds the tables and views that the query reads or lists.
+	relations []catalogEntry
 	warnings  []string
 }
 
@@ -98,11 +97,11 @@ func (v *verifier) verify(ctx context.Context) error {
 		}
 	}
 	listed := slices.Concat(families...)
-	for _, e := range slices.Concat(read, listed) {
+	v.relations = slices.Concat(read, listed)
+	for _, e := range v.relations {
 		if err := requireTracked(e, listed); err != nil {
 			return err
 		}
-		v.relations = append(v.relations, e.oid)
 	}
 	// Planning also checks the privileges.
 	if _, err := v.scans(ctx, "true"); err != nil {

@@ -1,0 +1,148 @@
+//go:build external
+
+package postgres_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
+	"github.com/pemba-authz/pemba/internal/testing/pgtest"
+)
+
+func TestTriggers_MarkEveryChange(t *testing.T) {
+	f := newFollower(t, shopTables, shopFile)
+	for _, c := range []struct{ statements, want string }{
+		{"INSERT INTO memberships VALUES (1, 'ann'), (1, 'bob'), (2, 'bob')", "1 2"},
+		{"UPDATE memberships SET team_id = 3 WHERE team_id = 2", "2 3"},
+		{"UPDATE users SET disabled = true WHERE id = 'ann'", "@ann"},
+		{"DELETE FROM users WHERE id = 'ann'", "@ann"},
+		{"UPDATE memberships SET team_id = NULL WHERE team_id = 3", " 3"},
+		{"BEGIN; DELETE FROM users; ROLLBACK", ""},
+		{"TRUNCATE users", "all"},
+	} {
+		f.app(c.statements)
+		f.wantMarks(c.statements, c.want)
+	}
+	pgtest.Query(t, f.database.SuperuserURL, "SET session_replication_role = replica; INSERT INTO users VALUES ('eve')")
+	f.wantMarks("as a replica", "@eve")
+
+	f = newFollower(t, shopTables, fileOf("SELECT 1 AS object, lower(id) AS subject FROM users", "users: all"))
+	f.app("DELETE FROM users WHERE id = 'ann'")
+	f.wantMarks(`with "all"`, "all")
+}
+
+const partitionedTables = `
+	CREATE TABLE m (t integer, u text) PARTITION BY RANGE (t);
+	CREATE TABLE low PARTITION OF m FOR VALUES FROM (0) TO (10);
+	CREATE TABLE high PARTITION OF m FOR VALUES FROM (10) TO (20) PARTITION BY HASH (t);
+	CREATE TABLE high0 PARTITION OF high FOR VALUES WITH (MODULUS 1, REMAINDER 0);`
+
+var partitionedFile = fileOf("SELECT t AS object, u AS subject FROM m", "m: {object: t}")
+
+func TestTriggers_CoverPartitions(t *testing.T) {
+	f := newFollower(t, partitionedTables, partitionedFile)
+	f.app("INSERT INTO low VALUES (1, 'ann'); UPDATE m SET t = 11")
+	f.wantMarks("after moving a row", "1 11")
+	f.app("TRUNCATE high0")
+	f.wantMarks("after truncating a partition", "all")
+
+	f.database.Exec(t, "CREATE TABLE later PARTITION OF m DEFAULT")
+	if warnings := f.register(); len(warnings) != 1 || !strings.Contains(warnings[0], "later has no trigger for TRUNCATE") {
+		t.Errorf("got the warnings %q, want one about the new partition", warnings)
+	}
+	f.app("INSERT INTO later VALUES (21, 'ann')")
+	f.wantMarks("in a new partition", "21")
+	f.app("TRUNCATE later")
+	_, err := f.Begin(t.Context())
+	wantError(t, "after truncating the new partition", err, postgres.ErrChanged)
+}
+
+func TestTriggers_SurviveMigrationsOfTheKeyColumn(t *testing.T) {
+	f := newFollower(t, shopTables, shopFile)
+	app := pgtest.Connect(t, f.database.AppURL)
+	for i, migration := range []string{"SELECT", "ALTER TABLE memberships ALTER team_id TYPE bigint", "ALTER TABLE memberships RENAME team_id TO team"} {
+		f.database.Exec(t, migration+"; DELETE FROM pemba.marks")
+		_, err := app.Exec(t.Context(), fmt.Sprintf("INSERT INTO memberships VALUES (%[1]d, 'ann'); DELETE FROM memberships", i))
+		check(t, err)
+		if got := f.database.Query(t, fmt.Sprintf("SELECT count(*) FROM pemba.marks WHERE key = '%d' OR key IS NULL", i)); got != "2" {
+			t.Errorf("after %s: got %s marks, want 2", migration, got)
+		}
+	}
+}
+
+func TestInstallSQL_QuotesNames(t *testing.T) {
+	const table = `"a'b\ $pemba$"."$mark$ ""{{sync}}"" %s"`
+	const column = `"$mark$'\"`
+	yaml := func(name string) string { return "'" + strings.ReplaceAll(name, "'", "''") + "'" }
+	f := newFollower(t, fmt.Sprintf(`CREATE SCHEMA "a'b\ $pemba$"; CREATE TABLE %s (%s text)`, table, column),
+		fileOf(fmt.Sprintf("SELECT %s AS object, 1 AS subject FROM %s", column, table), fmt.Sprintf("%s: {object: %s}", yaml(table), yaml(column))))
+	f.database.Exec(t, "INSERT INTO "+table+" VALUES ('x')")
+	f.wantMarks("with unusual names", "x")
+}
+
+func TestInstallSQL_IsIdempotentAndSeparatesSyncs(t *testing.T) {
+	shop := newFollower(t, shopTables, shopFile)
+	d := shop.database
+	pgtest.Query(t, d.SuperuserURL, "CREATE PUBLICATION everything FOR ALL TABLES")
+	other := startFollower(t, d, parse(t, strings.Replace(shopFile, "shop", "other", 1)))
+	d.Install(t, shop.file)
+	shop.app("INSERT INTO memberships VALUES (1, 'ann')")
+	shop.wantMarks("in the first sync", "1")
+	other.wantMarks("in the second sync", "1")
+
+	const countTriggers = "SELECT count(*) FROM pg_trigger WHERE tgname LIKE 'pemba%'"
+	d.Install(t, parse(t, fileOf("SELECT 1 AS object, id AS subject FROM users", "users: all")))
+	if got := d.Query(t, countTriggers); got != "6" {
+		t.Errorf("got %s triggers after a table left the file, want 6", got)
+	}
+	d.Exec(t, postgres.RemoveSQL(shop.file))
+	shop.app("INSERT INTO memberships VALUES (2, 'ann')")
+	other.wantMarks("after the first sync was removed", "2")
+	d.Exec(t, postgres.RemoveSQL(other.file)+postgres.RemoveSQL(other.file))
+	if got := d.Query(t, countTriggers+"; SELECT to_regnamespace('pemba') IS NULL"); got != "0\nt" {
+		t.Errorf("got %q after removing all syncs, want no triggers and no schema", got)
+	}
+}
+
+func TestInstallSQL_LetsTheApplicationForgeNothing(t *testing.T) {
+	f := newFollower(t, shopTables+"ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC; GRANT CREATE ON SCHEMA public TO PUBLIC", shopFile)
+	for _, attack := range []string{"UPDATE pemba.syncs SET token = 'x'", "DELETE FROM pemba.marks", "TABLE pemba.marks", "UPDATE pemba.leases SET holder = 'x'"} {
+		_, err := pgtest.TryQuery(t.Context(), f.database.AppURL, attack)
+		wantErrorText(t, attack, err, "permission denied")
+	}
+	f.app(`CREATE FUNCTION public.concat(text) RETURNS text LANGUAGE sql AS $$SELECT 'forged'$$;
+		SET search_path = public, pg_catalog; INSERT INTO users VALUES ('eve')`)
+	f.wantMarks("with a function on the search path", "@eve")
+}
+
+// BenchmarkTriggers compares the rates of single-row transactions with and without triggers. The two
+// tables take turns, so that other load affects both alike. Without fsync, the triggers weigh the most.
+func BenchmarkTriggers(b *testing.B) {
+	for _, fsync := range []string{"fsync=on", "fsync=off"} {
+		b.Run(fsync, func(b *testing.B) {
+			d := pgtest.Start(b, fsync).NewDatabase(b)
+			d.Exec(b, shopTables+"CREATE TABLE plain (LIKE memberships INCLUDING ALL)")
+			d.Install(b, parse(b, shopFile))
+			conn := pgtest.Connect(b, d.AppURL).PgConn()
+			elapsed := map[string]time.Duration{}
+			tables := []string{"plain", "memberships"}
+			for _, table := range tables {
+				_, err := conn.Prepare(b.Context(), table, "INSERT INTO "+table+" VALUES ($1, 'ann')", nil)
+				check(b, err)
+			}
+			for i := 0; b.Loop(); i++ {
+				for _, table := range tables {
+					start := time.Now()
+					_, err := conn.ExecPrepared(b.Context(), table, [][]byte{fmt.Append(nil, i)}, nil, nil).Close()
+					elapsed[table] += time.Since(start)
+					check(b, err)
+				}
+			}
+			b.ReportMetric(float64(elapsed["plain"])/float64(elapsed["memberships"]), "with/without")
+			b.ReportMetric(float64(elapsed["memberships"]-elapsed["plain"])/float64(b.N), "added-ns/op")
+		})
+	}
+}
