@@ -82,6 +82,7 @@ func TestFiles_EveryCommandReadsEveryKind(t *testing.T) {
 		for _, name := range []string{f.name, "-"} {
 			f.expect(t, true, name+": ok (", "validate schema.zed "+name)
 			f.expect(t, f.hasSchema, "relation taker: user", "schema convert "+name)
+			f.expect(t, f.hasSchema, "func ShelfTakerTuple(", "schema generate --lang go "+name)
 			f.expect(t, f.hasSchema, "", "schema diff schema.zed "+name)
 			status, _, stderr := pemba(f.text, "schema", "format", name)
 			if (status == 0) != (f.name == "schema.zed") || status != 0 && !strings.Contains(stderr, "only files that contain just a schema") {

@@ -11,10 +11,10 @@ import (
 
 // NewSchemaCommand returns the command "pemba schema" with its subcommands.
 func NewSchemaCommand(env *cli.Env) *cobra.Command {
-	cmd := cli.Group("schema", "Write, read, compare, format and convert schemas")
+	cmd := cli.Group("schema", "Write, read, compare, format and convert schemas, and generate code")
 	cmd.AddCommand(
 		newSchemaWriteCommand(env), newSchemaReadCommand(env), newSchemaHistoryCommand(env),
-		newSchemaDiffCommand(env), newSchemaFormatCommand(env.IO), newSchemaConvertCommand(env.IO),
+		newSchemaDiffCommand(env), newSchemaFormatCommand(env.IO), newSchemaConvertCommand(env.IO), newSchemaGenerateCommand(env.IO),
 	)
 	return cmd
 }

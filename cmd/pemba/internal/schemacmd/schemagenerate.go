@@ -1,0 +1,67 @@
+package schemacmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/schema/generate"
+)
+
+type generateOptions struct{ language, goPackage, out string }
+
+func newSchemaGenerateCommand(stdio *cli.IO) *cobra.Command {
+	o := &generateOptions{}
+	cmd := &cobra.Command{
+		Use:   "generate FILE --lang LANGUAGE",
+		Short: "Print typed code for a schema, without a server",
+		Long: `Print constants and functions for the types, relations, permissions and caveats of the schema
+in a file. With them, a compiler or type checker refuses a removed permission, and a subject
+of the wrong type. Go code is for pemba's package client. TypeScript and Python code is for
+SpiceDB's SDKs, and imports no package. The same schema always gives the same code. It is an
+error if two names of the schema would get the same identifier.
+
+` + cli.FileKindHelp,
+		Example: `  pemba schema generate policy.yaml --lang go --package policy --out policy/policy.go
+  pemba schema generate policy.yaml --lang typescript --out src/policy.ts
+  pemba schema read | pemba schema generate - --lang python`,
+		Args: cli.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if o.language == "" {
+				return cli.UsageError(cmd, "--lang is required: go, typescript or python")
+			}
+			return generateCode(cmd.Context(), stdio, o, args[0])
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&o.language, "lang", "", "`LANGUAGE` of the code: go, typescript or python")
+	f.StringVar(&o.goPackage, "package", "", "with --lang go: `NAME` of the package (default: "+generate.DefaultPackage+")")
+	f.StringVar(&o.out, "out", "", "replace this `FILE` instead of printing the code; an error leaves it unchanged")
+	stdio.AddFileFlags(cmd)
+	return cmd
+}
+
+func generateCode(ctx context.Context, stdio *cli.IO, o *generateOptions, name string) error {
+	config := generate.Config{Language: generate.Language(o.language), Package: o.goPackage}
+	if err := config.Validate(); err != nil {
+		return err
+	}
+	file, err := stdio.ReadSchemaFile(ctx, name)
+	if err != nil {
+		return err
+	}
+	parsed, _, errs := file.Schema.Check()
+	if len(errs) > 0 {
+		return errs
+	}
+	code, err := generate.Code(parsed, config)
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	if o.out == "" || o.out == "-" {
+		return cli.PrintText(stdio.Out, code)
+	}
+	return cli.ReplaceFile(o.out, code)
+}

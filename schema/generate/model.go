@@ -1,0 +1,148 @@
+package generate
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/schema"
+)
+
+// A model is the input of a template. All its lists are sorted.
+type model struct {
+	Language Language
+	Package  string
+	Types    []objectType
+	Caveats  []*schema.Caveat
+
+	// These fields say which helpers and imports the code needs.
+	HasRelations, HasCaveatedTuples, HasExpiringTuples, HasTimestamps bool
+}
+
+type objectType struct {
+	Name string
+
+	// Subjects has the plain subject of the type, and those of its usersets and wildcards that a relation accepts.
+	Subjects  []subjectKind
+	Relations []relation
+}
+
+// A relation is a relation or a permission.
+type relation struct {
+	Type, Name string
+
+	// Kind is "relation" or "permission".
+	Kind string
+
+	// Holders has the kinds of subjects that a check accepts. It is never empty.
+	Holders []subjectKind
+
+	// Tuples is empty for a permission.
+	Tuples []tupleForm
+}
+
+func (r relation) String() string { return r.Type + "#" + r.Name }
+
+// A tupleForm is the tuples of a relation that have the same caveat or none, and all have an expiry or none.
+type tupleForm struct {
+	Name       name
+	Caveat     string
+	IsExpiring bool
+	Subjects   []subjectKind
+}
+
+func newModel(s *schema.Schema, c Config) *model {
+	m := &model{Language: c.Language, Package: cmp.Or(c.Package, DefaultPackage)}
+	plain := kindSet{}
+	subjectsOfType := map[string]kindSet{}
+	for _, d := range s.Definitions {
+		plain[subjectKind{Type: d.Name}] = true
+		subjectsOfType[d.Name] = kindSet{{Type: d.Name}: true}
+	}
+	holders := findHolders(s)
+	for _, r := range holders.relations {
+		m.HasRelations = true
+		for _, t := range r.Types {
+			subjectsOfType[t.Type][kindOf(t)] = true
+			m.HasCaveatedTuples = m.HasCaveatedTuples || t.Caveat != ""
+			m.HasExpiringTuples = m.HasExpiringTuples || t.Expiration
+		}
+	}
+	for _, d := range s.Definitions {
+		t := objectType{Name: d.Name, Subjects: subjectsOfType[d.Name].sorted()}
+		for _, r := range d.Relations {
+			kinds := holders.kinds[relationKey{d.Name, r.Name}]
+			if len(kinds) == 0 {
+				// Applications already check a permission that grants nobody yet, such as a placeholder "nil".
+				kinds = plain
+			}
+			t.Relations = append(t.Relations, newRelation(d.Name, r, kinds))
+		}
+		slices.SortFunc(t.Relations, func(a, b relation) int { return strings.Compare(a.Name, b.Name) })
+		m.Types = append(m.Types, t)
+	}
+	slices.SortFunc(m.Types, func(a, b objectType) int { return strings.Compare(a.Name, b.Name) })
+	m.addCaveats(s.Caveats)
+	return m
+}
+
+func (m *model) addCaveats(caveats []*schema.Caveat) {
+	for _, c := range caveats {
+		params := slices.SortedFunc(slices.Values(c.Params), func(a, b schema.Param) int { return strings.Compare(a.Name, b.Name) })
+		m.Caveats = append(m.Caveats, &schema.Caveat{Name: c.Name, Params: params})
+		for _, p := range params {
+			innermost := &p.Type
+			for innermost.Elem != nil {
+				innermost = innermost.Elem
+			}
+			m.HasTimestamps = m.HasTimestamps || innermost.Name == "timestamp"
+		}
+	}
+	slices.SortFunc(m.Caveats, func(a, b *schema.Caveat) int { return strings.Compare(a.Name, b.Name) })
+}
+
+func newRelation(typ string, r *schema.Relation, holders kindSet) relation {
+	result := relation{Type: typ, Name: r.Name, Kind: "relation", Holders: holders.sorted()}
+	if r.IsPermission() {
+		result.Kind = "permission"
+	}
+	type traits struct {
+		caveat     string
+		isExpiring bool
+	}
+	subjects := map[traits]kindSet{}
+	for _, t := range r.Types {
+		key := traits{t.Caveat, t.Expiration}
+		if subjects[key] == nil {
+			subjects[key] = kindSet{}
+		}
+		subjects[key][kindOf(t)] = true
+	}
+	for key, kinds := range subjects {
+		parts := []string{typ, r.Name}
+		if key.caveat != "" {
+			parts = append(parts, "With", key.caveat)
+		}
+		if key.isExpiring {
+			parts = append(parts, "Expiring")
+		}
+		form := tupleForm{Name: nameOf(append(parts, "Tuple")...), Caveat: key.caveat, IsExpiring: key.isExpiring, Subjects: kinds.sorted()}
+		result.Tuples = append(result.Tuples, form)
+	}
+	// Of two forms with the same caveat, the one with an expiry has the longer name.
+	slices.SortFunc(result.Tuples, func(a, b tupleForm) int { return cmp.Or(strings.Compare(a.Caveat, b.Caveat), len(a.Name)-len(b.Name)) })
+	return result
+}
+
+// Traits describes the caveat and the expiry as the end of a sentence. It is empty if there are none.
+func (f tupleForm) Traits() string {
+	switch {
+	case f.Caveat != "" && f.IsExpiring:
+		return " with the caveat " + f.Caveat + " and an expiry"
+	case f.Caveat != "":
+		return " with the caveat " + f.Caveat
+	case f.IsExpiring:
+		return " with an expiry"
+	}
+	return ""
+}
