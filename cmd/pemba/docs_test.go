@@ -330,3 +330,22 @@ func TestDocs_GoCodeOfTheTutorialIsTheExample(t *testing.T) {
 		t.Error("the tutorial has no Go code")
 	}
 }
+
+// The code in the guide to syncs must be copied from the examples, which have tests.
+func TestDocs_CodeOfTheSyncGuideIsTested(t *testing.T) {
+	var examples strings.Builder
+	for _, file := range []string{"sync/sync.yaml", "sync/service.go", "outbox/tables.sql", "outbox/relay.go"} {
+		examples.WriteString(readSource(t, "../../examples/"+file))
+	}
+	for _, language := range []string{"yaml", "go", "sql"} {
+		found := blocks(t, "../../docs/guides/sync.md", language)
+		if len(found) == 0 {
+			t.Errorf("got no block of %s in the guide, want one", language)
+		}
+		for _, code := range found {
+			if !strings.Contains(examples.String(), code) {
+				t.Errorf("not in examples/sync or examples/outbox:\n%s", code)
+			}
+		}
+	}
+}

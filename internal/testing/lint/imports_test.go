@@ -102,6 +102,7 @@ var wholeNodeTests = []string{"internal/api/openfga", "internal/api/authzen"}
 var wire = []string{
 	"internal/api", "internal/failover", "internal/migrate", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "internal/testing",
 	"internal/validationfile", // reads OpenFGA's models, which are protobuf messages
+	"examples/outbox",         // its test delays and loses calls
 }
 
 // A home lists the directories that may import a third-party library. It also applies to tests.

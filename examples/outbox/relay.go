@@ -1,0 +1,116 @@
+// Package outbox is an example of a transactional outbox, for databases that "pemba sync follow" does
+// not support. Copy it and adapt it; docs/guides/sync.md explains it.
+//
+// Each transaction that changes a membership also inserts its team and user into the table outbox.
+// That row does not say what has changed, only which tuple to compare with the database.
+//
+// This package is not part of the supported API and may change in any version.
+package outbox
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A Relay copies the memberships that the outbox names to pemba. It is not safe for concurrent use.
+// Several relays may run at once, but they interrupt each other, so run one except during a deployment.
+type Relay struct {
+	// DB is the primary database. A replica could return older data than an earlier relay has written.
+	DB    *sql.DB
+	Pemba *client.Client
+
+	// fence belongs to the last registration or write. It is zero if the relay has to register.
+	fence client.SyncFence
+}
+
+// Run relays until ctx ends. It logs errors and tries again.
+func (r *Relay) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		var wait time.Duration
+		relayed, err := r.relay(ctx)
+		switch {
+		case err != nil:
+			slog.Error("cannot relay the outbox", "error", err)
+			wait = time.Second
+		case relayed == 0:
+			wait = 50 * time.Millisecond
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(wait):
+		}
+	}
+}
+
+// relay handles one batch of the outbox, and returns the number of its rows.
+func (r *Relay) relay(ctx context.Context) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	// Register before reading. From then on, pemba refuses the writes of all earlier registrations.
+	if r.fence == (client.SyncFence{}) {
+		shapes := []tuple.Shape{{Type: "team", Relation: "member", SubjectType: "user"}}
+		fence, err := r.Pemba.RegisterSync(ctx, client.RegisterSyncRequest{Name: "outbox", Shapes: shapes})
+		if err != nil {
+			return 0, fmt.Errorf("register: %w", err)
+		}
+		r.fence = fence
+	}
+	ids, updates, err := r.read(ctx)
+	if err != nil || len(ids) == 0 {
+		return 0, err
+	}
+	r.fence = r.fence.Next()
+	if _, err := r.Pemba.Write(ctx, client.WriteRequest{Updates: updates, Sync: r.fence}); err != nil {
+		// The write may still arrive. After a new registration, it cannot take effect.
+		r.fence = client.SyncFence{}
+		return 0, fmt.Errorf("write tuples: %w", err)
+	}
+	// Delete exactly the rows that were read. A row with a lower ID may have been committed since.
+	if _, err := r.DB.ExecContext(ctx, "DELETE FROM outbox WHERE id IN ("+strings.Join(ids, ",")+")"); err != nil {
+		return 0, fmt.Errorf("delete from the outbox: %w", err)
+	}
+	return len(ids), nil
+}
+
+// pending returns the oldest rows of the outbox, and whether each membership exists now.
+const pending = `
+	SELECT o.id, o.team_id, o.user_id, m.user_id IS NOT NULL
+	FROM outbox o LEFT JOIN memberships m ON m.team_id = o.team_id AND m.user_id = o.user_id
+	ORDER BY o.id LIMIT 1000`
+
+// read returns the IDs of a batch of the outbox, and one update for each tuple that the batch names.
+func (r *Relay) read(ctx context.Context) (ids []string, updates []client.Update, err error) {
+	rows, err := r.DB.QueryContext(ctx, pending)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read the outbox: %w", err)
+	}
+	defer rows.Close()
+	isListed := map[[2]string]bool{}
+	for rows.Next() {
+		var id, team, user string
+		var exists bool
+		if err := rows.Scan(&id, &team, &user, &exists); err != nil {
+			return nil, nil, fmt.Errorf("read the outbox: %w", err)
+		}
+		ids = append(ids, id)
+		if isListed[[2]string{team, user}] {
+			continue
+		}
+		isListed[[2]string{team, user}] = true
+		op := client.Delete
+		if exists {
+			op = client.Touch
+		}
+		updates = append(updates, client.Update{Op: op, Tuple: tuple.Tuple{
+			Object: tuple.Object{Type: "team", ID: team}, Relation: "member", Subject: tuple.Subject{Type: "user", ID: user},
+		}})
+	}
+	return ids, updates, rows.Err()
+}
