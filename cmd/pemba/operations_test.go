@@ -64,7 +64,7 @@ func TestDocs_FlagsAndVariablesExist(t *testing.T) {
 		}
 	})
 	for _, page := range []string{operations, "../../docs/operations/backup.md",
-		"../../deploy/helm/pemba/templates/statefulsets.yaml", "../../deploy/compose/compose.yaml"} {
+		"../../deploy/helm/pemba/templates/statefulsets.yaml", "../../deploy/helm/pemba/templates/syncs.yaml", "../../deploy/compose/compose.yaml"} {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -100,7 +100,8 @@ func TestOperations_MetricsExist(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, name := range metricWord.FindAllString(string(text), -1) {
-			if !strings.Contains(served, "# TYPE "+strings.TrimSuffix(name, "_bucket")+" ") {
+			// Followers serve the metrics of syncs, so package synccmd checks these names.
+			if !strings.HasPrefix(name, "pemba_sync_") && !strings.Contains(served, "# TYPE "+strings.TrimSuffix(name, "_bucket")+" ") {
 				t.Errorf("%s: there is no %s", file, name)
 			}
 		}

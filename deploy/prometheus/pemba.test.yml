@@ -141,3 +141,66 @@ tests:
         exp_samples:
           - {labels: '{alertname="PembaDamagedFile"}', value: 1}
           - {labels: '{alertname="PembaRolledBack"}', value: 1}
+
+  - name: a sync with a takeover, a short delay and old drift raises no alert
+    interval: 15s
+    input_series:
+      - {series: 'up{job="pemba-sync",instance="f1"}', values: 1x20 0x4 1x200}
+      - {series: 'pemba_sync_state{job="pemba-sync",instance="f1",sync="shop",state="leading"}', values: 1x20 stale _x4 0x200}
+      - {series: 'pemba_sync_state{job="pemba-sync",instance="f2",sync="shop",state="leading"}', values: 0x22 1x200}
+      - {series: 'pemba_sync_state{job="pemba-sync",instance="f2",sync="shop",state="standby"}', values: 1x22 0x200}
+      - {series: 'pemba_sync_lag_seconds{job="pemba-sync",instance="f2",sync="shop"}', values: 0x22 15 30 45 0x200}
+      - {series: 'pemba_sync_held{job="pemba-sync",instance="f2",sync="shop",reason="bad_rows"}', values: 0x200}
+      - {series: 'pemba_sync_bad_rows{job="pemba-sync",instance="f2",sync="shop"}', values: 0x200}
+      - {series: 'pemba_sync_drift_tuples_total{job="pemba-sync",instance="f2",sync="shop"}', values: 7x200}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m45s}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 6m30s}
+      - {expr: 'ALERTS', eval_time: 30m}
+
+  - name: syncs without an active follower
+    interval: 15s
+    input_series:
+      - {series: 'pemba_sync_state{job="pemba-sync",instance="f1",sync="shop",state="leading"}', values: 1x200}
+      - {series: 'pemba_sync_state{job="pemba-sync",instance="f2",sync="gone",state="leading"}', values: 1x10 stale}
+      - {series: 'pemba_sync_state{job="pemba-sync",instance="f3",sync="released",state="leading"}', values: 0x200}
+      - {series: 'pemba_sync_state{job="pemba-sync",instance="f3",sync="released",state="released"}', values: 1x200}
+      - {series: 'pemba_sync_state{job="pemba-sync-eu",instance="f4",sync="shop",state="failing"}', values: 1x200}
+      - {series: 'up{job="pemba-sync-new",instance="f5"}', values: 0x200}
+    promql_expr_test:
+      - expr: 'count by (alertname, job, sync) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="PembaSyncNotFollowing",job="pemba-sync",sync="gone"}', value: 1}
+          - {labels: '{alertname="PembaSyncNotFollowing",job="pemba-sync",sync="released"}', value: 1}
+          - {labels: '{alertname="PembaSyncNotFollowing",job="pemba-sync-eu",sync="shop"}', value: 1}
+          - {labels: '{alertname="PembaSyncFollowerDown",job="pemba-sync-eu",sync="shop"}', value: 1}
+          - {labels: '{alertname="PembaSyncFollowerDown",job="pemba-sync-new"}', value: 1}
+
+  - name: a sync that lags, holds back changes, has bad rows and finds drift
+    interval: 15s
+    input_series:
+      - {series: 'pemba_sync_lag_seconds{job="pemba-sync",instance="f1",sync="shop"}', values: 0+15x200}
+      - {series: 'pemba_sync_lag_seconds{job="pemba-sync",instance="f2",sync="shop"}', values: 0x200}
+      - {series: 'pemba_sync_held{job="pemba-sync",instance="f1",sync="shop",reason="max_delete"}', values: 1x200}
+      - {series: 'pemba_sync_held{job="pemba-sync",instance="f1",sync="shop",reason="bad_rows"}', values: 1x200}
+      - {series: 'pemba_sync_held{job="pemba-sync",instance="f1",sync="shop",reason="setup"}', values: 0x200}
+      - {series: 'pemba_sync_bad_rows{job="pemba-sync",instance="f1",sync="shop"}', values: 3x200}
+      - {series: 'pemba_sync_drift_tuples_total{job="pemba-sync",instance="f1",sync="shop"}', values: 0x10 1x200}
+    promql_expr_test:
+      - expr: 'count by (alertname, reason) (ALERTS{alertstate="firing",sync="shop"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="PembaSyncLags"}', value: 1}
+          - {labels: '{alertname="PembaSyncHoldsBack",reason="max_delete"}', value: 1}
+          - {labels: '{alertname="PembaSyncHoldsBack",reason="bad_rows"}', value: 1}
+          - {labels: '{alertname="PembaSyncBadRows"}', value: 1}
+          - {labels: '{alertname="PembaSyncDrift"}', value: 1}
+    alert_rule_test:
+      - alertname: PembaSyncLags
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: pemba-sync, sync: shop}
+            exp_annotations:
+              summary: The sync shop is 10m 0s behind its database.
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-lags

@@ -1,6 +1,7 @@
 """Installs the chart in a real API server and runs its pods as processes. Then does the same with the compose file."""
 
 import base64
+import glob
 import json
 import os
 import pathlib
@@ -34,7 +35,7 @@ def start_kubernetes():
     run("sh", "-ec", """kubectl config set-cluster test --server https://127.0.0.1:6443 --insecure-skip-tls-verify
         kubectl config set-credentials test --token test; kubectl config set-context test --cluster test --user test; kubectl config use-context test""")
     wait_for("the API server", lambda: succeeds("kubectl", "get", "--raw", "/readyz"))
-    start("controllers", "kube-controller-manager", "--kubeconfig=kubeconfig", "--controllers=statefulset,serviceaccount,garbagecollector", "--leader-elect=false", "--secure-port=0")
+    start("controllers", "kube-controller-manager", "--kubeconfig=kubeconfig", "--controllers=statefulset,deployment,replicaset,serviceaccount,garbagecollector", "--leader-elect=false", "--secure-port=0")
     kubectl("create", "namespace", "authz")
     kubectl("label", "namespace", "authz", "pod-security.kubernetes.io/enforce=restricted")
     wait_for("the controllers", lambda: succeeds("kubectl", "-n", "authz", "get", "serviceaccount", "default"))
@@ -49,7 +50,8 @@ def render(template, *args):
 def check_values():
     run("helm", "lint", "--strict", CHART)
     for wrong in ["replicas=2", "replica=3", "backup.to=/backups", "backup.every=1d", "restore.identitySecret=x", "tls.existingSecret=x,tls.extraNames={y}",
-                  "tls.extraNames={10.0.0.1}", "resources.limit.memory=1Gi", "storage.size=0Gi", "podSecurityContext.runAsUser=0", "podSecurityContext.user=1"]:
+                  "tls.extraNames={10.0.0.1}", "resources.limit.memory=1Gi", "storage.size=0Gi", "podSecurityContext.runAsUser=0", "podSecurityContext.user=1",
+                  "syncs.a.file=f,syncs.a.keySecret=k", "syncs.a.file=f,syncs.a.keySecret=k,syncs.a.databaseSecret=d,syncs.a.replica=1"]:
         assert not succeeds("helm", "template", CHART, "--set", wrong), wrong
     rules = re.search(r"(?ms)^  groups:.*?(?=^---|\Z)", render("monitoring", "--set", "monitoring.enabled=true"))[0]
     (WORK / "rules.yml").write_text(rules)
@@ -66,7 +68,9 @@ def check_all_features():
               "restore.identitySecret=r", "image.pullSecrets={p}", "storage.className=fast", "spread.machines=preferred", "spread.zones=required",
               "nodeSelector.a=b", "tolerations[0].operator=Exists", "priorityClassName=high", "podLabels.a=b", "podAnnotations.a=b", "podSecurityContext=null",
               "serviceAccount.annotations.a=b", "service.type=LoadBalancer", "networkPolicy.clients[0].podSelector.matchLabels.a=b", "extraArgs={--history-retention=2h}",
-              "extraEnv[0].name=A", "extraVolumes[0].name=x", "extraVolumes[0].configMap.name=x", "extraVolumeMounts[0].name=x", "extraVolumeMounts[0].mountPath=/x"]
+              "extraEnv[0].name=A", "extraVolumes[0].name=x", "extraVolumes[0].configMap.name=x", "extraVolumeMounts[0].name=x", "extraVolumeMounts[0].mountPath=/x",
+              "syncs.a.file=f", "syncs.a.databaseSecret=d", "syncs.a.keySecret=k", "syncs.a.tenant=t", "syncs.a.replicas=1", "syncs.a.extraArgs={--max-delete=5000}",
+              "syncs.a.resources.limits.memory=2Gi", "syncs.b.file=f", "syncs.b.databaseSecret=d", "syncs.b.keySecret=k"]
     manifests = run("helm", "template", "all", CHART, "-n", "features", "--set", ",".join(values))
     run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f", "-", stdin=manifests)
 
@@ -79,6 +83,8 @@ def create_secrets():
     names = re.search(r"dnsNames:((?:\n +- .*)+)", render("certificates", "--set", "tls.extraNames={localhost}"))[1]
     assert sorted(issued) == sorted(re.findall(r"- '?([^'\n]+)", names)), (issued, names)
     run("pemba", "key", "create", "ops", "--may", "all", "--keys-file", "keys.txt", "--out", "ops.key")
+    run("pemba", "key", "create", "shop", "--may", "read,write", "--keys-file", "keys.txt", "--out", "shop.key")
+    kubectl("create", "secret", "generic", "shop-key", "--from-file=key=shop.key")
     (WORK / "master.key").write_text(run("pemba", "iam", "master-key"))
     kubectl("create", "secret", "generic", "pemba-iam", "--from-file=master.key")
     (WORK / "backups").mkdir()
@@ -100,7 +106,7 @@ def dns_names(pod):
         name = service["metadata"]["name"]
         if service["spec"]["selector"].items() <= pod["metadata"]["labels"].items():
             yield f"{name}.{DOMAIN}"
-            if name == pod["spec"]["subdomain"] and service["spec"]["publishNotReadyAddresses"]:
+            if name == pod["spec"].get("subdomain") and service["spec"]["publishNotReadyAddresses"]:
                 yield f"{pod['spec']['hostname']}.{name}.{DOMAIN}"
 
 
@@ -108,10 +114,18 @@ def start_pod(machine, pod):
     spec, container, volumes = pod["spec"], pod["spec"]["containers"][0], {}
     paths = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
     for volume in spec["volumes"]:
-        if "secret" in volume:
+        if "configMap" in volume:
             directory = volumes[paths[volume["name"]]] = WORK / f"{machine.name}-{volume['name']}"
             directory.mkdir(exist_ok=True)
-            for name, data in get("secret", volume["secret"]["secretName"])["data"].items():
+            for name, text in get("configmap", volume["configMap"]["name"])["data"].items():
+                (directory / name).write_text(text)
+        elif "secret" in volume:
+            directory = volumes[paths[volume["name"]]] = WORK / f"{machine.name}-{volume['name']}"
+            directory.mkdir(exist_ok=True)
+            files = get("secret", volume["secret"]["secretName"])["data"]
+            if "items" in volume["secret"]:
+                files = {item["path"]: files[item["key"]] for item in volume["secret"]["items"]}
+            for name, data in files.items():
                 (directory / name).write_bytes(base64.b64decode(data))
                 os.chown(directory / name, 0, spec["securityContext"]["fsGroup"])
                 os.chmod(directory / name, volume["secret"]["defaultMode"])
@@ -119,6 +133,43 @@ def start_pod(machine, pod):
             volumes[paths[volume["name"]]] = WORK / volume["persistentVolumeClaim"]["claimName"]
     args = [arg.replace("$(POD_NAME)", machine.name) for arg in container["args"]]
     machine.start("{runAsUser}:{runAsGroup}".format(**spec["securityContext"]), IMAGE["Env"], IMAGE["Entrypoint"] + args, volumes)
+
+
+def answers_probes(machine, pod):
+    container = pod["spec"]["containers"][0]
+    ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+    probes = [container[kind]["httpGet"] for kind in ["readinessProbe", "livenessProbe"]]
+    return all(succeeds("curl", "--noproxy", "*", "-f", f"http://{machine.ip}:{ports[probe['port']]}{probe['path']}") for probe in probes)
+
+
+def check_sync(pemba):
+    """Adds the followers of examples/sync to the release, which has four nodes."""
+    def sql(text):
+        return run("psql", "-qAt", "-v", "ON_ERROR_STOP=1", "postgres://postgres@10.77.0.1/postgres", stdin=text).strip()
+
+    example = REPOSITORY / "examples/sync"
+    programs = max(glob.glob("/usr/lib/postgresql/*/bin"))
+    start("postgres", "setpriv", "--reuid=postgres", "sh", "-ec", f"""cd /dev/shm; {programs}/initdb -N -A trust database
+        echo 'host all all 10.77.0.0/24 trust' >>database/pg_hba.conf; exec {programs}/postgres -D database -h 10.77.0.1 -k ''""")
+    wait_for("PostgreSQL", lambda: succeeds("pg_isready", "-h", "10.77.0.1"))
+    sql("CREATE ROLE pemba_sync LOGIN;" + (example / "tables.sql").read_text() + run("pemba", "sync", "sql", example / "sync.yaml"))
+    kubectl("create", "secret", "generic", "shop-database", "--from-literal=url=postgres://pemba_sync@10.77.0.1/postgres")
+    pemba("tenant", "create", "shop")
+    pemba("schema", "write", example / "schema.zed", "--tenant", "shop")
+
+    shop = {"file": (example / "sync.yaml").read_text(), "databaseSecret": "shop-database", "keySecret": "shop-key", "tenant": "shop"}
+    pods = [pod for pod in install(6, nonvoters=1, syncs={"shop": shop}) if "-sync-" in pod["metadata"]["name"]]
+    followers = [Machine(f"follower{i}", []) for i in range(2)]
+    for machine, pod in zip(followers, pods, strict=True):
+        assert not list(dns_names(pod)), "a Service leads to a follower"
+        start_pod(machine, pod)
+        assert os.listdir(WORK / f"{machine.name}-tls") == ["ca.crt"], "a follower has the private key of the nodes"
+        wait_for(f"the probes of {machine.name}", lambda: answers_probes(machine, pod))
+    for machine, user in zip(followers, ["ann", "eve"]):
+        sql(f"DELETE FROM memberships WHERE user_id = '{user}'; INSERT INTO memberships VALUES ('support', '{user}')")
+        pemba("check", "team:support", "member", f"user:{user}", "--tenant", "shop", "--at-least", sql("SELECT pemba.token('1min')"))
+        machine.stop()
+    print("chart: two followers are ready, and one takes over from the other", flush=True)
 
 
 def check_chart():
@@ -140,6 +191,8 @@ def check_chart():
     for host in ["pemba", "pemba-1.pemba-voters", "pemba-nonvoter-0.pemba-nonvoters"]:
         check_tls_clients(f"{host}.{DOMAIN}", "ca.crt", "ops.key")
     print("chart: three voters and a nonvoter answer curl, Python and Node.js", flush=True)
+
+    check_sync(pemba)
 
     for pod in reversed(pods):
         machine = machines[pod["metadata"]["name"]]

@@ -6,7 +6,7 @@ tool=$(realpath "$1")
 cd "$(dirname "$0")/../.."
 PATH=$PATH:/usr/sbin
 [ "$(id -u)" = 0 ] || { echo "$0: chroots and network namespaces need root" >&2; exit 2; }
-for program in mmdebstrap systemd-analyze rpm buildah ip openssl curl python3 node promtool helm kubectl kube-apiserver kube-controller-manager etcd docker-compose actionlint; do
+for program in mmdebstrap systemd-analyze rpm buildah ip openssl curl python3 node promtool psql helm kubectl kube-apiserver kube-controller-manager etcd docker-compose actionlint; do
 	command -v $program >/dev/null || { echo "$0: $program is missing; see docs/getting-started/install.md" >&2; exit 2; }
 done
 
@@ -20,7 +20,7 @@ PATH=$work:$PATH
 
 # isolated runs a test in an empty directory and in its own network, mount and process namespaces.
 isolated() {
-	WORK=$(mktemp -d -p "$work") unshare --net --mount --pid --kill-child --mount-proc sh -c 'ip link set lo up && "$@"' sh "$@"
+	WORK=$(mktemp -d -p "$work") unshare --net --mount --pid --kill-child --mount-proc sh -c 'ip link set lo up && mount -t tmpfs tmpfs /dev/shm && "$@"' sh "$@"
 }
 
 for part in ${PARTS:-workflows reproducible packages image secured pods}; do

@@ -60,6 +60,26 @@ restore:
   # A Secret with the identity.txt of age, for an encrypted archive.
   identitySecret: ""
 
+# A Deployment of "pemba sync follow" for each entry; see docs/guides/sync.md. Its pods share the nodes' image,
+# nodeSelector, tolerations, priorityClassName, podAnnotations, podLabels and podSecurityContext.
+syncs: {}
+#  shop:
+#    # The text of the sync file, for example from --set-file syncs.shop.file=sync.yaml. Required.
+#    file: ""
+#    # A Secret with the database's URL, as url. It is mounted at /etc/pemba/database, so it can also hold
+#    # the files that the URL names, as in sslrootcert=/etc/pemba/database/ca.crt. Required.
+#    databaseSecret: shop-database
+#    # A Secret with a key of pemba that has the scopes read and write, as key. Required.
+#    keySecret: shop-key
+#    tenant: default
+#    # One follower works, and the others wait to take over.
+#    replicas: 2
+#    # More arguments, such as --max-delete=5000.
+#    extraArgs: []
+#    resources:
+#      requests: {cpu: 200m, memory: 256Mi}
+#      limits: {memory: 1Gi}
+
 # Addresses or networks of the proxies that append to X-Forwarded-For, such as an ingress controller. Every pod in
 # these networks can claim any address, so narrow them, or let networkPolicy.clients admit only the proxies.
 trustedProxies: []
@@ -116,10 +136,10 @@ networkPolicy:
     - namespaceSelector:
         matchLabels: {kubernetes.io/metadata.name: monitoring}
 
-# A ServiceMonitor and a PrometheusRule, for the Prometheus Operator.
+# A ServiceMonitor, a PodMonitor for each sync, and a PrometheusRule, for the Prometheus Operator.
 monitoring:
   enabled: false
   alerts: true
   interval: 30s
-  # Labels by which your Prometheus selects both.
+  # Labels by which your Prometheus selects them.
   labels: {}

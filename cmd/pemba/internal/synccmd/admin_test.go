@@ -3,6 +3,8 @@ package synccmd
 import (
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -37,6 +39,21 @@ func TestAdmin_ServesTheStatusAsMetrics(t *testing.T) {
 	} {
 		if !strings.Contains(got, want+"\n") {
 			t.Errorf("got\n%s\nwant the line %s", got, want)
+		}
+	}
+}
+
+func TestAdmin_ServesTheMetricsThatAlertsAndTheRunbookName(t *testing.T) {
+	served := get(dbsync.Status{}, "/metrics").Body.String()
+	for _, file := range []string{"deploy/prometheus/pemba.rules.yml", "docs/operations/runbook.md"} {
+		text, err := os.ReadFile("../../../../" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range regexp.MustCompile(`\bpemba_sync_\w+`).FindAllString(string(text), -1) {
+			if !strings.Contains(served, "# TYPE "+name+" ") {
+				t.Errorf("%s: there is no %s", file, name)
+			}
 		}
 	}
 }

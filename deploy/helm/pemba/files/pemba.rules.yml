@@ -1,4 +1,5 @@
-# Alert rules for pemba. They expect the scrape job to be named "pemba".
+# Alert rules for pemba. They expect the scrape job to be named "pemba", and the jobs of
+# "pemba sync follow" to have names that begin with "pemba-sync".
 # Each runbook_url leads to what users notice, the causes and the commands that help.
 groups:
   - name: pemba
@@ -207,3 +208,47 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} reports that the states of the nodes differ, and that no majority agrees.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-no_agreement
+  - name: pemba-sync
+    rules:
+      # The range remembers a sync whose followers have all disappeared.
+      - alert: PembaSyncNotFollowing
+        expr: max by (job, sync) (max_over_time(pemba_sync_state[1d])) unless on (job, sync) pemba_sync_state{state="leading"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No follower of the sync {{ $labels.sync }} is active, so revocations do not reach pemba.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-has-no-active-follower
+      - alert: PembaSyncFollowerDown
+        expr: up{job=~"pemba-sync.*"} == 0 or pemba_sync_state{state=~"starting|failing"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The follower {{ $labels.instance }} does not work, and cannot take over.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-has-no-active-follower
+      - alert: PembaSyncLags
+        expr: max by (job, sync) (pemba_sync_lag_seconds) > 30
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The sync {{ $labels.sync }} is {{ $value | humanizeDuration }} behind its database.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-lags
+      - alert: PembaSyncHoldsBack
+        expr: max by (job, sync, reason) (pemba_sync_held) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The sync {{ $labels.sync }} holds back changes because of {{ $labels.reason }}.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-holds-back-changes
+      - alert: PembaSyncBadRows
+        expr: max by (job, sync) (pemba_sync_bad_rows) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The sync {{ $labels.sync }} has {{ $value }} rows that cannot be tuples.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-has-bad-rows
+      - alert: PembaSyncDrift
+        expr: sum by (job, sync) (increase(pemba_sync_drift_tuples_total[2h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The sync {{ $labels.sync }} has found changes that no trigger had marked.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-has-found-drift

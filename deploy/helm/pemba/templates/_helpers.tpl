@@ -35,6 +35,12 @@ app.kubernetes.io/name: pemba
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* Selects the followers of all syncs. Their name differs from that of the nodes, so that no Service sends them requests. */}}
+{{- define "pemba.syncSelector" -}}
+app.kubernetes.io/name: pemba-sync
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
 {{- define "pemba.labels" -}}
 {{ include "pemba.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}

@@ -18,8 +18,32 @@ spec:
       {{- with .Values.networkPolicy.clients }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if .Values.syncs }}
+    - ports: [{port: 50051}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "pemba.syncSelector" . | nindent 14 }}
+    {{- end }}
     {{- with .Values.networkPolicy.monitoring }}
     - ports: [{port: 9464}]
       from: {{- toYaml . | nindent 8 }}
     {{- end }}
+{{- if .Values.syncs }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "pemba.name" . }}-syncs
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "pemba.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "pemba.syncSelector" . | nindent 6 }}
+  policyTypes: [Ingress]
+  {{- with .Values.networkPolicy.monitoring }}
+  ingress:
+    - ports: [{port: 9464}]
+      from: {{- toYaml . | nindent 8 }}
+  {{- end }}
+{{- end }}
 {{- end }}

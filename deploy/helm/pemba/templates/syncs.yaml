@@ -1,0 +1,133 @@
+{{- $v := .Values }}
+{{- range $sync, $given := $v.syncs }}
+{{- $s := mergeOverwrite (dict "replicas" 2 "tenant" "default") $given }}
+{{- $name := printf "%s-sync-%s" (include "pemba.name" $) $sync }}
+{{- $selector := printf "%s\napp.kubernetes.io/component: %q" (include "pemba.syncSelector" $) $sync }}
+{{- $labels := merge (fromYaml $selector) (include "pemba.labels" $ | fromYaml) }}
+{{- $addresses := list }}
+{{- range until (max 1 $v.replicas | int) }}
+{{- $addresses = append $addresses (printf "%s-%d.%s:50051" (include "pemba.name" $) . (include "pemba.voters" $)) }}
+{{- end }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- toYaml $labels | nindent 4 }}
+data:
+  sync.yaml: {{ toJson $s.file }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- toYaml $labels | nindent 4 }}
+spec:
+  replicas: {{ int $s.replicas }}
+  selector:
+    matchLabels: {{- $selector | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- merge (fromYaml $selector) $v.podLabels | toYaml | nindent 8 }}
+      {{- /* A follower reads its file only at the start, so a new file must replace the pods. */}}
+      annotations: {{- merge (dict "checksum/file" (sha256sum $s.file)) $v.podAnnotations | toYaml | nindent 8 }}
+    spec:
+      automountServiceAccountToken: false
+      # A Service named pemba would otherwise set variables that begin with PEMBA_.
+      enableServiceLinks: false
+      {{- with $v.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      {{- with $v.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
+      nodeSelector: {{- toYaml $v.nodeSelector | nindent 8 }}
+      tolerations: {{- toYaml $v.tolerations | nindent 8 }}
+      securityContext:
+        {{- $fixed := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") }}
+        {{- mergeOverwrite $fixed ($v.podSecurityContext | default dict) | toYaml | nindent 8 }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- $selector | nindent 20 }}
+      containers:
+        - name: follower
+          image: {{ printf "%s:%s" $v.image.repository ($v.image.tag | default $.Chart.AppVersion) | quote }}
+          imagePullPolicy: {{ $v.image.pullPolicy }}
+          args:
+            - sync
+            - follow
+            - /etc/pemba/sync/sync.yaml
+            - --database-url-file=/etc/pemba/database/url
+            - --addr={{ join "," $addresses }}
+            - --tls-ca=/etc/pemba/tls/ca.crt
+            - --key-file=/etc/pemba/key/key
+            - {{ print "--tenant=" $s.tenant | quote }}
+            - --admin-addr=:9464
+            - --log-format=json
+            {{- range $s.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          ports:
+            - {name: admin, containerPort: 9464}
+          # A follower that waits for another one is ready, too.
+          readinessProbe:
+            httpGet: {path: /readyz, port: admin}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          livenessProbe:
+            httpGet: {path: /healthz, port: admin}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          {{- $resources := dict "requests" (dict "cpu" "200m" "memory" "256Mi") "limits" (dict "memory" "1Gi") }}
+          resources: {{- $s.resources | default $resources | toYaml | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            {{- range list "sync" "database" "key" "tls" }}
+            - {name: {{ . }}, mountPath: /etc/pemba/{{ . }}, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: sync
+          configMap: {name: {{ $name }}}
+        - name: database
+          secret: {secretName: {{ quote $s.databaseSecret }}, defaultMode: 0440}
+        - name: key
+          secret: {secretName: {{ quote $s.keySecret }}, defaultMode: 0440}
+        # Only the authority. With the private key in this Secret, a follower could act as a node.
+        - name: tls
+          secret:
+            secretName: {{ include "pemba.tlsSecret" $ | quote }}
+            defaultMode: 0440
+            items: [{key: ca.crt, path: ca.crt}]
+{{- if $v.monitoring.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- merge (deepCopy $labels) $v.monitoring.labels | toYaml | nindent 4 }}
+spec:
+  podTargetLabels: [app.kubernetes.io/instance]
+  selector:
+    matchLabels: {{- $selector | nindent 6 }}
+  podMetricsEndpoints:
+    - port: admin
+      interval: {{ $v.monitoring.interval }}
+      relabelings:
+        - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
+        - {action: replace, replacement: pemba-sync-{{ $sync }}, targetLabel: job}
+{{- end }}
+{{- end }}
