@@ -173,7 +173,8 @@ integration-proxies: build
 	PATH=$$PATH:/usr/sbin $(WITH_PEMBA) $(GO) $(EXTERNAL) ./internal/testing/proxytest
 
 integration-sync: build
-	$(WITH_PEMBA) $(GO) $(EXTERNAL) ./internal/dbsync/... ./internal/testing/pgtest
+	$(WITH_PEMBA) $(GO) $(EXTERNAL) ./internal/dbsync/... ./internal/testing/pgtest ./examples/outbox
+	$(GO) $(EXTERNAL) -parallel 4 -run '^TestSync(_|Example)' ./internal/testing/histories ./cmd/pemba
 
 integration-alerts:
 	promtool check rules deploy/prometheus/pemba.rules.yml
