@@ -155,6 +155,8 @@ type ReadRequest struct {
 	Cursor string
 	// Page, if not nil, receives the position of the list.
 	Page *Page
+	// WaitForRateLimit makes ReadTuples wait while the caller is over its rate limit. By default, it fails at once.
+	WaitForRateLimit bool
 }
 
 // ReadTuples yields the stored tuples that match a filter. If a server fails, the list resumes on another
@@ -166,7 +168,7 @@ func (c *Client) ReadTuples(ctx context.Context, r ReadRequest) iter.Seq2[tuple.
 		filter.Subject = &pb.SubjectFilter{Type: r.Filter.SubjectType, Id: r.Filter.SubjectID, Relation: r.Filter.SubjectRelation, Ids: r.SubjectIDs}
 	}
 	return list(ctx, c, listStream[pb.ReadResponse, tuple.Tuple]{
-		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
+		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page, waitForRateLimit: r.WaitForRateLimit,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
 			return pb.NewTupleServiceClient(conn).Read(ctx, &pb.ReadRequest{
 				Tenant: c.tenant(r.Tenant), Filter: filter,

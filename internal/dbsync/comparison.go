@@ -152,6 +152,7 @@ func compare(ctx context.Context, c *client.Client, consistency client.Consisten
 		matchers[i] = nil
 		for _, request := range readRequests(m.rules, m.shape, m.keys) {
 			request.Consistency = consistency
+			request.WaitForRateLimit = true
 			for t, err := range c.ReadTuples(ctx, request) {
 				if err != nil {
 					return nil, fmt.Errorf("read %s: %w", m.shape, err)

@@ -122,7 +122,11 @@ func (f *Follower) report(err error) {
 	default:
 		f.board.enter(StateFailing)
 		f.board.update(func(s *Status) { s.Errors++ })
-		f.log.Error("cannot follow the database; trying again", "err", err)
+		message := "cannot follow the database; trying again"
+		if errors.As(err, new(*client.Error)) {
+			message = "a request to pemba has failed; trying again"
+		}
+		f.log.Error(message, "err", err)
 	}
 }
 

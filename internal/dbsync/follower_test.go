@@ -188,11 +188,16 @@ func TestFollower_NeedsMaxDeleteOnlyForUnmarkedDeletions(t *testing.T) {
 
 func TestFollower_RevokesWhileTheTenantIsFull(t *testing.T) {
 	s := newShop(t)
-	s.exec(`INSERT INTO viewers VALUES ('a', 'ann')`)
+	s.exec(`INSERT INTO viewers VALUES ('a', 'ann'), ('a', 'bob')`)
 	f, _ := s.follow(FollowerConfig{CompareEvery: 200 * time.Millisecond})
 	s.node.LimitSize(128 << 10)
-	s.exec(`DELETE FROM viewers; INSERT INTO viewers SELECT i, 'ann' FROM generate_series(1, 3000) i; INSERT INTO bans VALUES ('a', 'eve')`)
+	s.exec(`DELETE FROM viewers WHERE who = 'ann'; INSERT INTO viewers SELECT i, 'ann' FROM generate_series(1, 3000) i; INSERT INTO bans VALUES ('a', 'eve')`)
 	s.wantNoToken(HoldRefusedGrants)
+	wantStored(t, s.c, "doc:a#viewer@user:bob", "doc:a#banned@user:eve")
+
+	// These bans exceed the reserve.
+	s.exec(`DELETE FROM viewers WHERE who = 'bob'; INSERT INTO bans SELECT i, repeat('x', 500) || i FROM generate_series(1, 3000) i`)
+	s.wantNoToken(HoldRefusedGrants | HoldRefusedBans)
 	wantStored(t, s.c, "doc:a#banned@user:eve")
 	s.node.LimitSize(authz.NoLimit)
 	s.awaitHold(f, 0)

@@ -22,7 +22,18 @@ const (
 	HoldRefusedGrants
 	// HoldSetup means that a trigger is missing or wrong, so that a revocation may lack its mark.
 	HoldSetup
+	// HoldRefusedBans means that pemba has also used up its reserve for bans, so that only deletions are left.
+	// It is always set together with HoldRefusedGrants.
+	HoldRefusedBans
 )
+
+// afterRefusal returns the hold for the next attempt, after pemba had no room for what h allows.
+func (h Hold) afterRefusal() Hold {
+	if h == 0 {
+		return HoldRefusedGrants
+	}
+	return h | HoldRefusedGrants | HoldRefusedBans
+}
 
 // String explains the reasons. It contains no data of the application.
 func (h Hold) String() string {
@@ -32,6 +43,7 @@ func (h Hold) String() string {
 		"a comparison would delete too many tuples",
 		"pemba refuses grants",
 		"a trigger is missing or wrong",
+		"pemba refuses bans",
 	} {
 		if h&(1<<i) != 0 {
 			reasons = append(reasons, reason)
@@ -42,7 +54,10 @@ func (h Hold) String() string {
 
 // allows reports whether d may be repaired in spite of h.
 func (h Hold) allows(d *Difference) bool {
-	return h == 0 || d.isRevocation && (d.isMarked || h&HoldMaxDelete == 0)
+	if h&HoldMaxDelete != 0 && !d.isMarked || h&HoldRefusedBans != 0 && d.Kind != Surplus {
+		return false
+	}
+	return h == 0 || d.isRevocation
 }
 
 // writable returns the differences that may be repaired in spite of h.

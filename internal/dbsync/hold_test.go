@@ -35,6 +35,7 @@ func TestHold_AllowsOnlyRevocations(t *testing.T) {
 		wantLines(t, h.String(), c.writable(h), "surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u", "missing  doc:new#banned@user:u")
 	}
 	wantLines(t, "too many deletions", c.writable(HoldMaxDelete|HoldBadRows), "surplus  doc:old#viewer@user:u", "missing  doc:new#banned@user:u")
+	wantLines(t, "no room for bans", c.writable(HoldBadRows.afterRefusal()), "surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u")
 
 	banned := parseShape(t, "doc#banned@user")
 	marks[banned] = keySet{Objects: marks[banned].Objects, Subjects: []string{"bad", "other"}}

@@ -27,7 +27,7 @@ type matcher struct {
 	now int64
 
 	// wanted holds the valid rows for which no stored tuple has been added yet.
-	wanted map[pair]*condition
+	wanted map[joinedPair]*condition
 	// justExpired holds the expiries of the rows that may not have expired by the cluster's clock.
 	justExpired map[pair]int64
 	// bad holds the bad rows. No pair is in both bad and wanted.
@@ -40,7 +40,7 @@ type matcher struct {
 func newMatcher(r *rules, shape tuple.Shape, keys keySet, now time.Time) *matcher {
 	return &matcher{
 		rules: r, shape: shape, keys: keys, now: now.UnixNano(),
-		wanted: map[pair]*condition{}, justExpired: map[pair]int64{}, bad: map[pair]BadRow{},
+		wanted: map[joinedPair]*condition{}, justExpired: map[pair]int64{}, bad: map[pair]BadRow{},
 	}
 }
 
@@ -76,7 +76,8 @@ func (m *matcher) addIdentified(p pair, c condition) {
 	if err == nil {
 		err = m.rules.graph.CheckTuple(tupleOf(m.shape, p, c))
 	}
-	earlier, isRepeated := m.wanted[p]
+	key := p.join()
+	earlier, isRepeated := m.wanted[key]
 	switch {
 	case err != nil:
 		m.addBad(p, err.Error(), true)
@@ -85,15 +86,15 @@ func (m *matcher) addIdentified(p pair, c condition) {
 	case isRepeated && *earlier != c:
 		m.addBad(p, "two rows disagree about the caveat, the context or the expiry", true)
 	case c == condition{}:
-		m.wanted[p] = noCondition
+		m.wanted[key] = noCondition
 	default:
-		m.wanted[p] = new(c)
+		m.wanted[key] = new(c)
 	}
 }
 
 // addBad records a bad row. canMatter says that a check could depend on the tuple that the row stands for.
 func (m *matcher) addBad(p pair, problem string, canMatter bool) {
-	delete(m.wanted, p)
+	delete(m.wanted, p.join())
 	m.bad[p] = BadRow{Shape: m.shape, Object: p.object, Subject: p.subject, Problem: problem, HoldsBackGrants: canMatter && !m.rules.onlyGrants(m.shape)}
 }
 
@@ -104,8 +105,9 @@ func (m *matcher) addStored(t tuple.Tuple) {
 	}
 	m.stored++
 	p := pairOf(&t)
-	want, isWanted := m.wanted[p]
-	delete(m.wanted, p)
+	key := p.join()
+	want, isWanted := m.wanted[key]
+	delete(m.wanted, key)
 	switch {
 	case isWanted && *want == conditionOf(&t):
 		// The two sides agree.
@@ -124,9 +126,9 @@ func (m *matcher) addStored(t tuple.Tuple) {
 // the stored tuples were read, so that a tuple that has expired since the rows were read is not missing.
 func (m *matcher) finish(now time.Time, marked keySet) ([]Difference, []BadRow) {
 	differences := slices.Grow(m.differences, len(m.wanted))
-	for p, c := range m.wanted {
+	for key, c := range m.wanted {
 		if c.expires == 0 || c.expires > now.UnixNano() {
-			differences = append(differences, Difference{Kind: Missing, Tuple: tupleOf(m.shape, p, *c)})
+			differences = append(differences, Difference{Kind: Missing, Tuple: tupleOf(m.shape, key.split(), *c)})
 		}
 	}
 	for i := range differences {

@@ -81,29 +81,41 @@ func (r *Repair) Len() int { return r.plan.Len() }
 func (r *Repair) Hazards() []bulk.Hazard { return r.plan.Hazards() }
 
 // Write makes the repair, atomically if it fits into one write, and otherwise in the safe order. It fails
-// if the schema or one of its tuples has changed since the comparison. If pemba refuses grants, Write
-// writes the revocations and returns the refusal. After an error, only Result.Written is meaningful, which
+// if the schema or one of its tuples has changed since the comparison. If pemba is full, Write writes
+// the revocations that fit, and returns the refusal. After an error, only Result.Written is meaningful, which
 // is zero if no write was acknowledged.
 func (r *Repair) Write(ctx context.Context) (bulk.Result, error) {
 	result, err := r.plan.Write(ctx)
 	if hasReason(err, client.ReasonPreconditionFailed, client.ReasonTokenTooOld) {
 		return result, errors.New("the schema or the tuples may have changed since the comparison; repeat the command")
 	}
-	if !refusesGrants(err) {
+	if !isFull(err) {
 		return result, err
 	}
 	refusal := err
+	hold := holdOf(r.comparison.BadRows)
+	for isFull(err) && hold&HoldRefusedBans == 0 {
+		hold = hold.afterRefusal()
+		var revoked uint64
+		revoked, err = r.revoke(ctx, hold)
+		result.Written += revoked
+	}
+	if err != nil {
+		return result, err
+	}
+	return result, fmt.Errorf("the repair has continued only with revocations, because %v: %w", hold, refusal)
+}
+
+// revoke writes what a hold allows, and returns the number of acknowledged updates. Some of them may have
+// been written already, so it cannot require that its tuples are unchanged.
+func (r *Repair) revoke(ctx context.Context, hold Hold) (written uint64, err error) {
 	config := bulk.Config{Preconditions: []client.Precondition{client.SchemaUnchanged(r.comparison.token)}}
-	plan, err := newPlan(ctx, r.client, r.comparison.writable(HoldRefusedGrants), config)
+	plan, err := newPlan(ctx, r.client, r.comparison.writable(hold), config)
 	if err != nil {
-		return result, err
+		return 0, err
 	}
-	revoked, err := plan.Write(ctx)
-	result.Written = max(result.Written, revoked.Written)
-	if err != nil {
-		return result, err
-	}
-	return result, fmt.Errorf("all revocations are written, but not all grants: %w", refusal)
+	result, err := plan.Write(ctx)
+	return result.Written, err
 }
 
 // newPlan returns the plan that repairs the differences. It is one write if they fit into one command. If
@@ -134,8 +146,8 @@ func fitsOneCommand(differences []Difference) bool {
 	return len(command.Append(nil)) <= room
 }
 
-// refusesGrants reports whether a write has certainly failed, and would succeed if it only took access away.
-func refusesGrants(err error) bool {
+// isFull reports whether a write has certainly failed, because pemba has no room for it.
+func isFull(err error) bool {
 	return hasReason(err, client.ReasonStoreFull, client.ReasonTenantFull, client.ReasonDiskFull)
 }
 

@@ -3,6 +3,7 @@ package dbsync
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
@@ -12,6 +13,17 @@ import (
 type pair struct{ object, subject string }
 
 func pairOf(t *tuple.Tuple) pair { return pair{t.Object.ID, t.Subject.ID} }
+
+// A joinedPair is a pair of valid IDs in one string, which takes a third less memory as the key of a map.
+type joinedPair string
+
+// join returns the joined form of p. No valid ID contains the separator.
+func (p pair) join() joinedPair { return joinedPair(p.object + "#" + p.subject) }
+
+func (j joinedPair) split() pair {
+	object, subject, _ := strings.Cut(string(j), "#")
+	return pair{object, subject}
+}
 
 func (p pair) compare(q pair) int {
 	return cmp.Or(cmp.Compare(p.object, q.object), cmp.Compare(p.subject, q.subject))

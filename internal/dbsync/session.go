@@ -102,6 +102,12 @@ func (s *session) awaitWork(ctx context.Context) error {
 func (s *session) round(ctx context.Context, isWhole bool) error {
 	f := s.follower
 	start := time.Now()
+	if isWhole && s.setupErr != nil {
+		_, s.setupErr = s.db.VerifyTriggers(ctx)
+		if s.setupErr != nil && !isPermanent(s.setupErr) {
+			return s.setupErr
+		}
+	}
 	round, err := s.db.Begin(ctx)
 	if err != nil {
 		return err
@@ -130,8 +136,8 @@ func (s *session) round(ctx context.Context, isWhole bool) error {
 
 	hold, cause := s.holdFor(comparison, isWhole)
 	token, err := s.write(ctx, comparison.writable(hold), schemaToken)
-	if hold == 0 && refusesGrants(err) {
-		hold, cause = HoldRefusedGrants, err
+	for isFull(err) && hold&HoldRefusedBans == 0 {
+		hold, cause = hold.afterRefusal(), errors.Join(cause, err)
 		token, err = s.write(ctx, comparison.writable(hold), schemaToken)
 	}
 	if err != nil {

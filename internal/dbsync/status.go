@@ -24,9 +24,9 @@ const (
 // A Status describes a Follower at one moment.
 type Status struct {
 	State State
-	// Hold says why the follower holds back grants. It is zero on a standby.
+	// Hold says why the follower holds back grants. It is zero on a standby, and after a release.
 	Hold Hold
-	// BadRows counts the rows that cannot be tuples. It is zero on a standby.
+	// BadRows counts the rows that cannot be tuples. It is zero on a standby, and after a release.
 	BadRows int
 	// Lag is the time since the follower last knew that pemba had all committed changes. It is zero on a standby.
 	Lag time.Duration
@@ -72,9 +72,12 @@ func (b *statusBoard) enter(state State) (isNew bool) {
 	defer b.mu.Unlock()
 	isNew = b.status.State != state
 	b.status.State = state
+	if state == StateStandby || state == StateReleased {
+		b.status.Hold, b.status.BadRows = 0, 0
+	}
 	if state == StateStandby {
-		// The leader reports these.
-		b.status.Hold, b.status.BadRows, b.currentAt = 0, 0, time.Now()
+		// The leader reports the lag. If this follower takes over, its lag begins here.
+		b.currentAt = time.Now()
 	}
 	return isNew
 }
