@@ -129,7 +129,7 @@ func (f *RiskFlag) parse(text string) (Risk, error) {
 	case text == "":
 		return Risk{}, errEmptyItem
 	case !slices.Contains(f.Kinds, item.Kind):
-		return Risk{}, strictError(fmt.Sprintf("%q is not one of %s", kind, strings.Trim(fmt.Sprint(f.Kinds), "[]")))
+		return Risk{}, strictError(fmt.Sprintf("%q is not one of %s", kind, f.kindsText()))
 	case !hasTarget:
 		return item, nil
 	case !f.AcceptsTargets || item.Kind == RiskTuples:
@@ -138,6 +138,15 @@ func (f *RiskFlag) parse(text string) (Risk, error) {
 		return Risk{}, strictError(fmt.Sprintf("write %s=TYPE#NAME, or only %[1]s for all such changes", kind))
 	}
 	return item, nil
+}
+
+// kindsText lists the kinds that the flag accepts.
+func (f *RiskFlag) kindsText() string {
+	var names []string
+	for _, kind := range f.Kinds {
+		names = append(names, string(kind))
+	}
+	return strings.Join(names, ", ")
 }
 
 // IsEmpty reports whether the flag has no items.

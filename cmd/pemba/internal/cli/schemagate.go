@@ -31,7 +31,7 @@ type SchemaGate struct {
 // AddFlags adds --allow and --dry-run to cmd. --allow accepts SchemaRiskKinds and the kinds in more.
 func (g *SchemaGate) AddFlags(cmd *cobra.Command, more ...RiskKind) {
 	g.Allow = RiskFlag{Kinds: slices.Concat(SchemaRiskKinds, more), AcceptsTargets: true}
-	cmd.Flags().Var(&g.Allow, "allow", "accept these `CHANGES` without asking: wider, narrower or removed, each optionally with =TYPE#NAME")
+	cmd.Flags().Var(&g.Allow, "allow", "accept these `CHANGES` without asking: "+g.Allow.kindsText()+"; KIND=TYPE#NAME accepts only one")
 	cmd.Flags().BoolVar(&g.DryRun, "dry-run", false, "print the changes and write nothing; the exit status is that of a write without a terminal")
 }
 
