@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/schema/prove"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -48,13 +50,27 @@ func (f *File) Coverage(ctx context.Context) (*Coverage, error) {
 	if err != nil {
 		return nil, err
 	}
+	dependencies := make([]map[*schema.Relation]bool, len(f.Invariants))
+	for i, invariant := range f.Invariants {
+		parsedInvariant, err := schema.Pauser(ctx.Err).ParseInvariant(parsed, invariant.Type, invariant.Text)
+		if err != nil {
+			return nil, err
+		}
+		dependencies[i] = prove.Dependencies(parsed, parsedInvariant)
+	}
 	coverage := &Coverage{}
 	for _, o := range operandsOf(parsed) {
 		ev.graph, err = graph.Compile(o.removeFrom(parsed), s.Symbols())
 		if err != nil {
 			return nil, fmt.Errorf("compile the schema without %s: %w", o, err)
 		}
-		passes, err := f.passes(ctx, ev)
+		var affected []Invariant
+		for i, invariant := range f.Invariants {
+			if dependencies[i][o.relation] {
+				affected = append(affected, invariant)
+			}
+		}
+		passes, err := f.passes(ctx, ev, affected)
 		if err != nil {
 			return nil, err
 		}
@@ -67,14 +83,14 @@ func (f *File) Coverage(ctx context.Context) (*Coverage, error) {
 	return coverage, nil
 }
 
-// passes reports whether all assertions, expected subjects and invariants of f hold for the schema of ev.
-func (f *File) passes(ctx context.Context, ev *evaluator) (bool, error) {
+// passes reports whether the assertions and expected subjects of f, and the given invariants, hold for the schema of ev.
+func (f *File) passes(ctx context.Context, ev *evaluator, invariants []Invariant) (bool, error) {
 	failsAssertion := func(a Assertion) bool { return !ev.holds(ctx, a) }
 	failsExpectation := func(e Expectation) bool { return len(ev.expect(ctx, f.Name, e)) > 0 }
 	if slices.ContainsFunc(f.Assertions, failsAssertion) || slices.ContainsFunc(f.Expected, failsExpectation) {
 		return false, context.Cause(ctx)
 	}
-	for _, invariant := range f.Invariants {
+	for _, invariant := range invariants {
 		_, result, err := proveInvariant(ctx, ev.scheduler, ev.graph.Schema(), invariant)
 		if isInvalidInvariant(err) {
 			return false, nil

@@ -26,6 +26,8 @@ type problem struct {
 	isLimited bool
 	// subjectTypes lists the types whose objects the explored members can grant.
 	subjectTypes []string
+	// explored lists the relations and permissions that the invariant and its "for" depend on.
+	explored []*schema.Relation
 	// components is the number of strongly connected components among the explored members.
 	components int
 	// hasNegativeCycle is set if an explored member depends on itself through an exclusion or .all().
@@ -181,6 +183,7 @@ func (e *explorer) visit(m *member) int {
 		return e.index[m]
 	}
 	e.index[m] = len(e.index) + 1
+	e.problem.explored = append(e.problem.explored, m.Relation)
 	if m.Name == self {
 		e.isSubjectType[m.typ] = true
 	}

@@ -5,7 +5,9 @@ package prove
 import (
 	"errors"
 	"fmt"
+	"math"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
 )
 
@@ -61,6 +63,16 @@ func (e *EmptyError) Error() string {
 // concurrent use.
 func Prove(pause schema.Pauser, s *schema.Schema, invariant *schema.Invariant, confirm Confirm) (Result, error) {
 	return defaultSettings.prove(pause, s, invariant, confirm)
+}
+
+// Dependencies returns the relations and permissions of s whose expressions can affect the result of Prove
+// for the invariant. It takes time proportional to the size of s.
+func Dependencies(s *schema.Schema, invariant *schema.Invariant) map[*schema.Relation]bool {
+	dependencies := map[*schema.Relation]bool{}
+	for _, r := range newProblem(&budget{pacer: pace.Unpaced(), left: math.MaxInt}, s, invariant).explored {
+		dependencies[r] = true
+	}
+	return dependencies
 }
 
 // settings holds what tests change.
