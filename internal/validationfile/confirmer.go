@@ -47,7 +47,7 @@ func (c *confirmer) confirm(ctx context.Context, found *prove.Counterexample) (b
 }
 
 // compile creates the evaluator. Its schema has the invariant as a permission, and its caveats return the
-// value that the tuple stores.
+// value that the tuple stores. A contextGuesser later finds contexts that give the real caveats these values.
 func (c *confirmer) compile(ctx context.Context) error {
 	extended := &schema.Schema{Uses: c.schema.Uses, Definitions: slices.Clone(c.schema.Definitions)}
 	for i, d := range extended.Definitions {

@@ -84,6 +84,8 @@ type Error struct {
 	// Reason has several lines. For a failed assertion, it explains the actual decision. For a violated
 	// invariant, it has the tuples of the counterexample.
 	Reason string
+	// Counterexample is set for an invariant whose Proof has one.
+	Counterexample *Counterexample
 }
 
 func (e *Error) Error() string {

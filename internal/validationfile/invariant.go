@@ -29,9 +29,13 @@ type Proof struct {
 	Verdict   prove.Verdict
 	// Reason says why the verdict is prove.Undecided.
 	Reason string
-	// Counterexample is set if the verdict is prove.Violated.
+	// Counterexample is set if the verdict is prove.Violated. It is also set if the invariant is undecided
+	// only because no context was found for a caveat of the counterexample.
 	Counterexample *Counterexample
 }
+
+// IsProved reports whether the invariant lets its file pass.
+func (p Proof) IsProved() bool { return p.Verdict.IsProved() }
 
 // String returns the invariant and its verdict on one line, without the tuples of a counterexample.
 func (p Proof) String() string {
@@ -70,6 +74,7 @@ func (f *File) parseInvariants(n *yaml.Node) error {
 // invalid or not proved.
 func (f *File) proveInvariants(ctx context.Context, scheduler graph.Scheduler, s *schema.Schema, r *Result) error {
 	names := newNamer(f, r.Tuples)
+	contexts := &contextGuesser{pause: func() error { return scheduler.Pause(ctx) }, schema: s, known: map[caveatValue]string{}}
 	for _, invariant := range f.Invariants {
 		parsed, result, err := proveInvariant(ctx, scheduler, s, invariant)
 		if isInvalidInvariant(err) {
@@ -82,12 +87,20 @@ func (f *File) proveInvariants(ctx context.Context, scheduler graph.Scheduler, s
 		proof := Proof{Invariant: invariant, Verdict: result.Verdict, Reason: result.Reason}
 		tuples := ""
 		if result.Verdict == prove.Violated {
+			lacking, err := contexts.addContexts(result.Counterexample.Tuples)
+			if err != nil {
+				return err
+			}
+			if len(lacking) > 0 {
+				proof.Verdict = prove.Undecided
+				proof.Reason = fmt.Sprintf("these tuples violate it if the caveat %s can be %t, but no such context was found", lacking[0].caveat, lacking[0].value)
+			}
 			proof.Counterexample = newCounterexample(result.Counterexample, parsed, names)
 			tuples = strings.Join(proof.Counterexample.Lines, "\n")
 		}
 		r.Proofs = append(r.Proofs, proof)
-		if !proof.Verdict.IsProved() {
-			r.Errors = append(r.Errors, &Error{Name: f.Name, Line: invariant.Line, Text: proof.String(), Reason: tuples})
+		if !proof.IsProved() {
+			r.Errors = append(r.Errors, &Error{Name: f.Name, Line: invariant.Line, Text: proof.String(), Reason: tuples, Counterexample: proof.Counterexample})
 		}
 	}
 	return nil

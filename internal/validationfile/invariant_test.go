@@ -31,8 +31,8 @@ func validateText(t *testing.T, text string) (*File, *Result) {
 
 func indented(text string) string { return "  " + strings.ReplaceAll(text, "\n", "\n  ") + "\n" }
 
-// The prover's own tests use the oracle. Here the evaluator must confirm the counterexamples, and those
-// without caveats must work when they are pasted into the file.
+// The prover's own tests use the oracle. Here the evaluator must confirm the counterexamples, and they
+// must work when they are pasted into the file.
 func TestValidate_CounterexamplesCanBePasted(t *testing.T) {
 	pasted := 0
 	for seed := range uint64(40) {
@@ -45,7 +45,7 @@ func TestValidate_CounterexamplesCanBePasted(t *testing.T) {
 		if proof.Verdict == prove.Undecided {
 			t.Errorf("seed %d: got %s, want a verdict", seed, proof)
 		}
-		if proof.Verdict != prove.Violated || strings.Contains(r.Errors[0].Reason, "caveat") {
+		if proof.Verdict != prove.Violated {
 			continue
 		}
 		pasted++
@@ -73,11 +73,35 @@ never:
 	want := []string{
 		"doc:doc1#team@team:team1",
 		"// The caveat open of the next tuple is false.",
-		"doc:doc1#team@team:team2[open]",
+		`doc:doc1#team@team:team2[open:{"hour":8}]`,
 		"team:team1#member@user:user1",
 	}
 	if c := r.Proofs[0].Counterexample; c == nil || !slices.Equal(c.Lines, want) {
 		t.Errorf("got %s with %v, want the tuples %q", r.Proofs[0], c, want)
+	}
+}
+
+func TestValidate_FindsContextsForCaveats(t *testing.T) {
+	for caveat, want := range map[string]prove.Verdict{
+		`(hour int, opens int, closes int) { hour >= opens && hour < closes }`:       prove.Violated,
+		`(ip ipaddress, network string) { ip.in_cidr(network) }`:                     prove.Violated,
+		`(ip ipaddress) { ip.in_cidr("172.16.0.0/12") }`:                             prove.Violated,
+		`(link string, opened list<string>) { link in opened }`:                      prove.Violated,
+		`(ticket string, case string, mfa bool) { ticket == case && mfa }`:           prove.Violated,
+		`(now timestamp, since timestamp, ttl duration) { now < since + ttl }`:       prove.Violated,
+		`(user map<any>, amount double) { user.role == 'boss' && amount > 10000.0 }`: prove.Violated,
+		`(n int) { n > 5 && n < 3 }`:                                                 prove.Undecided,
+	} {
+		head := "schema: |-\n  caveat c" + caveat + "\n  definition user {}\n  definition doc { relation viewer: user with c }\n"
+		_, r := validateText(t, head+"never:\n  - doc: viewer\n")
+		if len(r.Proofs) != 1 || r.Proofs[0].Verdict != want || r.Proofs[0].Counterexample == nil {
+			t.Errorf("%s: got %v, want %s with tuples", caveat, r.Errors, want)
+			continue
+		}
+		_, r = validateText(t, head+"relationships: |-\n"+indented(r.Errors[0].Reason)+"assertions:\n  assertTrue: [doc:doc1#viewer@user:user1]\n")
+		if isAllowed := len(r.Errors) == 0; isAllowed != (want == prove.Violated) {
+			t.Errorf("%s: got %v with the pasted tuples, want no error exactly if the invariant is violated", caveat, r.Errors)
+		}
 	}
 }
 

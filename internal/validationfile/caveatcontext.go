@@ -1,0 +1,178 @@
+package validationfile
+
+import (
+	"encoding/json"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/schema/prove"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	// maxGuesses limits the contexts that are tried for one value of one caveat.
+	maxGuesses = 3000
+	// maxLiterals limits the literals that are taken from the expression of a caveat.
+	maxLiterals = 16
+	// maxCandidates limits the values that are tried for a map.
+	maxCandidates = 200
+	// maxGuessedParams and maxGuessedNesting limit the memory of all candidates. Lists and maps below that
+	// nesting are empty.
+	maxGuessedParams  = 64
+	maxGuessedNesting = 3
+)
+
+// caveatLiteral matches a string, a whole number, or a name after a dot, which may be a key of a map.
+var caveatLiteral = regexp.MustCompile(`"[^"\\]{0,64}"|'[^'\\]{0,64}'|\b\d{1,15}\b|\.[A-Za-z_]\w{0,63}`)
+
+// A contextGuesser looks for contexts that make the caveats of a counterexample true or false. It tries
+// common values and the literals in the caveat, always in the same order.
+type contextGuesser struct {
+	pause  schema.Pauser
+	schema *schema.Schema
+	// known holds the results of guess.
+	known map[caveatValue]string
+}
+
+type caveatValue struct {
+	caveat string
+	value  bool
+}
+
+// addContexts gives each tuple of a counterexample that has a caveat the context that it needs. It returns
+// the values of caveats for which it has found no context.
+func (g *contextGuesser) addContexts(tuples []prove.Tuple) (lacking []caveatValue, err error) {
+	for i, t := range tuples {
+		if t.Caveat == "" {
+			continue
+		}
+		want := caveatValue{t.Caveat, !t.IsCaveatFalse}
+		tuples[i].Context, err = g.guess(want)
+		if err != nil {
+			return nil, err
+		}
+		if tuples[i].Context == "" {
+			lacking = append(lacking, want)
+		}
+	}
+	return lacking, nil
+}
+
+// guess returns a context in canonical form that gives the caveat its value, or "" if it finds none.
+func (g *contextGuesser) guess(want caveatValue) (string, error) {
+	if text, isKnown := g.known[want]; isKnown {
+		return text, nil
+	}
+	i := slices.IndexFunc(g.schema.Caveats, func(c *schema.Caveat) bool { return c.Name == want.caveat })
+	text, err := g.search(g.schema.Caveats[i], want.value)
+	if err == nil {
+		g.known[want] = text
+	}
+	return text, err
+}
+
+func (g *contextGuesser) search(caveat *schema.Caveat, want bool) (string, error) {
+	if len(caveat.Params) > maxGuessedParams {
+		return "", nil
+	}
+	compiled, err := g.pause.CompileCaveat(caveat)
+	if err != nil {
+		return "", err
+	}
+	scalars := scalarsOf(caveat.Body)
+	candidates := make([][]any, len(caveat.Params))
+	for i, p := range caveat.Params {
+		if err := g.pause(); err != nil {
+			return "", err
+		}
+		candidates[i] = slices.DeleteFunc(valuesOf(&p.Type, scalars, 1), func(v any) bool { return compiled.Check(p.Name, v) != nil })
+		if len(candidates[i]) == 0 {
+			return "", nil
+		}
+	}
+	random := rand.New(rand.NewPCG(1, 1))
+	for attempt := range maxGuesses {
+		if err := g.pause(); err != nil {
+			return "", err
+		}
+		// The first attempts use only the first candidates, which are the simplest.
+		args := map[string]any{}
+		for i, p := range caveat.Params {
+			args[p.Name] = candidates[i][random.IntN(min(len(candidates[i]), 1+attempt/4))]
+		}
+		got, missing, err := compiled.EvalQuick(args)
+		if err == nil && len(missing) == 0 && got == want {
+			return encodeContext(args), nil
+		}
+	}
+	return "", nil
+}
+
+// encodeContext returns args in canonical form, or "" if a tuple cannot store them.
+func encodeContext(args map[string]any) string {
+	data, err := json.Marshal(args)
+	if err != nil {
+		return ""
+	}
+	text, err := tuple.CanonicalContext(data)
+	if err != nil {
+		return ""
+	}
+	return text
+}
+
+// scalarsOf returns values of all scalar types: the literals in the expression of a caveat, values near
+// them, and some common values.
+func scalarsOf(body string) []any {
+	number := func(n int64) any { return json.Number(strconv.FormatInt(n, 10)) }
+	values := []any{true, false}
+	for _, literal := range caveatLiteral.FindAllString(body, maxLiterals) {
+		n, err := strconv.ParseInt(literal, 10, 64)
+		if err == nil {
+			values = append(values, number(n), number(n+1), number(n-1))
+			continue
+		}
+		if key, isKey := strings.CutPrefix(literal, "."); isKey {
+			values = append(values, key)
+			continue
+		}
+		text := literal[1 : len(literal)-1]
+		values = append(values, text)
+		// A network such as 10.0.0.0/8 also gives an address.
+		if address, _, isNetwork := strings.Cut(text, "/"); isNetwork {
+			values = append(values, address)
+		}
+	}
+	return append(values, number(1), number(0), number(2), "a", "b", "10.0.0.1", "192.0.2.1", "10.0.0.0/8", "YQ==",
+		"2030-01-01T12:00:00Z", "2000-01-01T00:00:00Z", "2100-01-01T00:00:00Z", "1h", "0s", "10000h")
+}
+
+// valuesOf returns a new slice of values that are lists and maps where t is, with the scalars inside.
+func valuesOf(t *schema.ParamType, scalars []any, nesting int) []any {
+	if t.Elem == nil {
+		return slices.Clone(scalars)
+	}
+	var elements []any
+	if nesting <= maxGuessedNesting {
+		elements = valuesOf(t.Elem, scalars, nesting+1)
+	}
+	if t.Name == "list" {
+		values := []any{[]any{}}
+		for _, e := range elements {
+			values = append(values, []any{e})
+		}
+		return values
+	}
+	values := []any{map[string]any{}}
+	for _, scalar := range scalars {
+		key, isText := scalar.(string)
+		for i := 0; isText && i < len(elements) && len(values) < maxCandidates; i++ {
+			values = append(values, map[string]any{key: elements[i]})
+		}
+	}
+	return values
+}
