@@ -86,6 +86,30 @@ func TestPlayground_ChecksAndLoadsEachFile(t *testing.T) {
 	}
 }
 
+func TestPlayground_ProvesInvariants(t *testing.T) {
+	p, err := NewPlayground(PlaygroundFile{Name: "policy.yaml", Text: []byte(policyFile)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	type list = []any
+	const counterexample = "doc:doc1#viewer@user:user1"
+	want := map[string]any{
+		"isSchemaValid": true, "held": list{},
+		"proved": list{map[string]any{"line": 9., "text": "never doc: viewer - viewer: proved"}},
+		"mistakes": list{map[string]any{
+			"line": 10., "column": 0., "text": "never doc: viewer: violated by user:user1 on doc:doc1", "reason": counterexample, "isInvariant": true,
+			"counterexample": map[string]any{
+				"tuples":   list{counterexample},
+				"question": map[string]any{"subject": "user:user1", "permission": "viewer", "object": "doc:doc1", "context": ""},
+			},
+		}},
+	}
+	status, got := openPlayground(t, p).play(t, policyFile+"never:\n  - doc: viewer - viewer\n  - doc: viewer\n")
+	if diff := cmp.Diff(want, got); status != http.StatusOK || diff != "" {
+		t.Errorf("%d (-want +got):\n%s", status, diff)
+	}
+}
+
 // Clients of an ordinary node must not replace its data by accident.
 func TestPlayground_IsOnlyOnRequest(t *testing.T) {
 	if status, got := openPlayground(t, nil).play(t, policyFile); status != http.StatusNotFound || got["reason"] != "UNKNOWN_PATH" {

@@ -91,6 +91,14 @@ type result struct {
 	Errors        []lineError `json:"mistakes"`
 	// Passed lists the lines of the assertions and expected subjects that hold.
 	Passed []int `json:"held"`
+	// Proved lists the invariants that are proved. The others are in Errors.
+	Proved []provedInvariant `json:"proved,omitempty"`
+}
+
+type provedInvariant struct {
+	Line int `json:"line"`
+	// Text has the invariant and its verdict, which may limit the proof to data without cycles.
+	Text string `json:"text"`
 }
 
 // A lineError is an error on one line of a validation file.
@@ -103,6 +111,16 @@ type lineError struct {
 	// Question is the check that the assertion makes.
 	Reason   string    `json:"reason"`
 	Question *question `json:"question,omitempty"`
+
+	// IsInvariant is set if an invariant begins on the line. Counterexample is set if it is violated.
+	IsInvariant    bool            `json:"isInvariant,omitempty"`
+	Counterexample *counterexample `json:"counterexample,omitempty"`
+}
+
+// A counterexample has the lines to add to the file's tuples, and a check that shows the violation.
+type counterexample struct {
+	Tuples   []string `json:"tuples"`
+	Question question `json:"question"`
 }
 
 // A question describes a check, so that the playground can link to it on the console's Ask page.
@@ -129,7 +147,8 @@ func asDomainError(err error) *authz.Error {
 		return e
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return &authz.Error{Reason: apierr.DeadlineExceeded, Message: fmt.Sprintf("the assertions take more than %s", maxPlayTime), Fix: "remove some of them"}
+		message := fmt.Sprintf("the assertions and invariants take more than %s", maxPlayTime)
+		return &authz.Error{Reason: apierr.DeadlineExceeded, Message: message, Fix: "remove some of them"}
 	}
 	if e := authz.WorkError(err); e.Reason != apierr.Internal {
 		return e
@@ -148,14 +167,14 @@ func (p *Playground) load(ctx context.Context, text []byte) (*result, error) {
 	defer cancel()
 	f, err := validationfile.ParseText(text)
 	if invalid := (*validationfile.Error)(nil); errors.As(err, &invalid) {
-		return resultOf(&validationfile.Result{Errors: validationfile.Errors{invalid}}), nil
+		return refusal(invalid), nil
 	}
 	if err != nil {
 		return nil, err
 	}
 	if len(f.Tuples) > maxTuples {
 		invalid := &validationfile.Error{Line: f.Tuples[maxTuples].Line, Text: fmt.Sprintf("the playground takes at most %d tuples", maxTuples)}
-		return resultOf(&validationfile.Result{Errors: validationfile.Errors{invalid}}), nil
+		return refusal(invalid), nil
 	}
 	r, err := f.ValidateScheduled(ctx, work.Of(ctx))
 	if err != nil {
@@ -166,7 +185,7 @@ func (p *Playground) load(ctx context.Context, text []byte) (*result, error) {
 			return nil, fmt.Errorf("load the file: %w", err)
 		}
 	}
-	return resultOf(r, f.Assertions...), nil
+	return resultOf(f, r), nil
 }
 
 // lock waits until no other file is being loaded.
@@ -199,11 +218,29 @@ func (p *Playground) replace(ctx context.Context, schema string, r *validationfi
 	return err
 }
 
-func resultOf(r *validationfile.Result, assertions ...validationfile.Assertion) *result {
-	questions := questionsOf(assertions)
+// refusal returns the response to a file that was not checked because of a mistake.
+func refusal(mistake *validationfile.Error) *result {
+	return resultOf(&validationfile.File{}, &validationfile.Result{Errors: validationfile.Errors{mistake}})
+}
+
+func resultOf(f *validationfile.File, r *validationfile.Result) *result {
+	questions := questionsOf(f.Assertions)
+	isInvariant := map[int]bool{}
+	for _, invariant := range f.Invariants {
+		isInvariant[invariant.Line] = true
+	}
 	response := &result{IsSchemaValid: r.IsSchemaValid, Passed: append([]int{}, r.Passed...), Errors: []lineError{}}
 	for _, m := range r.Errors {
-		response.Errors = append(response.Errors, lineError{Line: m.Line, Column: m.Column, Text: m.Text, Reason: m.Reason, Question: questions[m.Line]})
+		e := lineError{Line: m.Line, Column: m.Column, Text: m.Text, Reason: m.Reason, Question: questions[m.Line], IsInvariant: isInvariant[m.Line]}
+		if c := m.Counterexample; c != nil {
+			e.Counterexample = &counterexample{Tuples: c.Lines, Question: question{Subject: c.Subject.String(), Permission: c.Permission, Object: c.Object.String()}}
+		}
+		response.Errors = append(response.Errors, e)
+	}
+	for _, proof := range r.Proofs {
+		if proof.IsProved() {
+			response.Proved = append(response.Proved, provedInvariant{Line: proof.Invariant.Line, Text: proof.String()})
+		}
 	}
 	return response
 }

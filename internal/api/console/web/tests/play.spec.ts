@@ -22,7 +22,7 @@ const test = base.extend<{ state: Locator; choose: (file: string) => Promise<voi
 test("a newcomer writes a model, and the other pages work on it", async ({ page, state, choose }) => {
   const { keyboard } = page;
   const editor = (name: string) => page.getByRole("textbox", { name, exact: true });
-  await expect(state).toHaveText("All 3 assertions hold");
+  await expect(state).toHaveText("All 3 assertions hold, 2 invariants proved");
   await review(page, "play");
   await choose("new.yaml");
   await expect(state).toHaveText("No assertions");
@@ -45,6 +45,17 @@ test("a newcomer writes a model, and the other pages work on it", async ({ page,
   await expect(editor("Tuples")).not.toContainText("user:ben");
 });
 
+test("a counterexample is loaded with one click", async ({ page, state }) => {
+  await expect(page.getByText("never note: edit - view: proved")).toBeVisible();
+  await replace(page, "Schema", "view - private", "view - nil");
+  await expect(state).toHaveText("1 of 2 invariants fails");
+  await review(page, "play-counterexample");
+  await page.getByRole("button", { name: "Load the counterexample" }).click();
+  await expect(page.getByRole("heading", { name: "Allowed" })).toBeVisible();
+  await page.goBack();
+  await expect(page.getByRole("textbox", { name: "Tuples", exact: true })).toContainText("note:note1#private@user:*");
+});
+
 test("errors lead to their line, and no text is lost", async ({ page, state }) => {
   await replace(page, "Schema", "permission manage", "permission");
   await expect(state).toHaveText("1 error");
@@ -52,7 +63,7 @@ test("errors lead to their line, and no text is lost", async ({ page, state }) =
   await page.getByRole("button", { name: "Schema, line 7" }).click();
   await expect(page.locator(".cm-focused .cm-activeLine")).toHaveText("permission = owner");
   await page.getByRole("button", { name: "Undo all changes" }).click();
-  await expect(state).toHaveText("All 3 assertions hold");
+  await expect(state).toHaveText("All 3 assertions hold, 2 invariants proved");
 
   await page.route("**/play", (route) => route.abort());
   await replace(page, "Tuples", "user:ann", "user:<img/src=x>");

@@ -1,8 +1,8 @@
-// The Playground page edits a validation file, with its schema, tuples and assertions side by side.
+// The Playground page edits a validation file, with its schema, tuples, assertions and invariants side by side.
 
 import { CircleCheck, Download, FileCode, ListChecks, Undo2 } from "lucide-react";
 import { useEffect, useMemo, useRef, useState } from "react";
-import { Link } from "react-router";
+import { Link, useNavigate } from "react-router";
 import { useSession } from "../api/session";
 import { Diagram } from "../schema/Diagram";
 import { Editor, type EditorHandle, type Mark } from "../schema/Editor";
@@ -14,7 +14,21 @@ import { Select } from "../ui/fields";
 import { Badge, Page, Tabs, type Tone } from "../ui/layout";
 import { Empty, ErrorAlert, Loading } from "../ui/states";
 import { count, Lines, visible } from "../ui/text";
-import { current, edit, files, isChanged, join, kept, load, open, shown, watch, type Outcome } from "./file";
+import {
+  addCounterexample,
+  current,
+  edit,
+  files,
+  isChanged,
+  join,
+  kept,
+  load,
+  open,
+  shown,
+  watch,
+  type Counterexample,
+  type Outcome,
+} from "./file";
 
 const parts = [
   { key: "schema", label: "Schema", language: schemaLanguage, placeholder: "definition user {}" },
@@ -23,7 +37,7 @@ const parts = [
     key: "rest",
     label: "Assertions",
     language: tupleLanguage(current, true),
-    placeholder: "assertions:\n  assertTrue:\n    - document:readme#view@user:emma",
+    placeholder: "assertions:\n  assertTrue:\n    - document:readme#view@user:emma\nnever:\n  - document: edit - view",
   },
 ] as const;
 
@@ -31,7 +45,7 @@ const parts = [
 const maxShown = 20;
 
 /** An editor mark, together with the index of the part of the file that it belongs to. */
-type Finding = Mark & { part: number; reason?: string; question?: Record<string, string> };
+type Finding = Mark & { part: number; reason?: string; question?: Record<string, string>; counterexample?: Counterexample };
 
 function findingsOf({ file, result }: Outcome): Finding[] {
   const { starts } = join(file);
@@ -45,6 +59,7 @@ function findingsOf({ file, result }: Outcome): Finding[] {
   return [
     ...(result?.mistakes ?? []).map((m) => ({ ...m, ...place(m.line), severity: "error" as const, message: visible(m.text) })),
     ...(result?.held ?? []).map((line) => ({ ...place(line), column: 0, severity: "hint" as const, message: "This holds." })),
+    ...(result?.proved ?? []).map((p) => ({ ...place(p.line), column: 0, severity: "hint" as const, message: visible(p.text) })),
   ];
 }
 
@@ -153,13 +168,21 @@ function summaryOf(outcome: Outcome | undefined, findings: Finding[]): [Tone, st
   if (!outcome) return ["neutral", "Checking"];
   if (outcome.error) return ["bad", "Not checked"];
   if (!outcome.result) return ["neutral", "No schema"];
-  const { isSchemaValid, held, mistakes } = outcome.result;
+  const { isSchemaValid, held, proved = [], mistakes } = outcome.result;
   const errors = findings.filter((f) => f.severity === "error" && (!isSchemaValid || f.part < 2)).length;
-  const failed = mistakes.length - errors;
+  const unproved = mistakes.filter((m) => m.isInvariant).length;
+  const failed = mistakes.length - errors - unproved;
+  const share = (n: number, others: number, noun: string) => `${n} of ${count(n + others, noun)} ${n === 1 ? "fails" : "fail"}`;
   if (errors) return ["bad", count(errors, "error")];
-  if (failed) return ["bad", `${failed} of ${count(failed + held.length, "assertion")} ${failed === 1 ? "fails" : "fail"}`];
-  if (held.length) return ["good", held.length === 1 ? "The assertion holds" : `All ${held.length} assertions hold`];
-  return ["neutral", "No assertions"];
+  if (failed || unproved) {
+    const failures = [failed && share(failed, held.length, "assertion"), unproved && share(unproved, proved.length, "invariant")];
+    return ["bad", failures.filter(Boolean).join(", ")];
+  }
+  const successes = [
+    held.length && (held.length === 1 ? "The assertion holds" : `All ${held.length} assertions hold`),
+    proved.length && `${count(proved.length, "invariant")} proved`,
+  ].filter(Boolean);
+  return successes.length ? ["good", successes.join(", ")] : ["neutral", "No assertions"];
 }
 
 function Results({
@@ -172,6 +195,7 @@ function Results({
   goTo: (finding: Finding) => void;
 }) {
   const { href } = useSession();
+  const navigate = useNavigate();
   const mistakes = findings.filter((f) => f.severity === "error");
   if (error) {
     return (
@@ -191,17 +215,25 @@ function Results({
   if (!findings.length) {
     return (
       <Empty icon={ListChecks} title="There are no assertions yet.">
-        <p>Write what must be allowed below assertTrue, and what must be denied below assertFalse:</p>
+        <p>
+          Write what must be allowed below assertTrue, what must be denied below assertFalse, and what no tuples may ever grant below never:
+        </p>
         <Lines>{parts[2].placeholder}</Lines>
       </Empty>
     );
   }
+  const proofs = result.proved && <Lines>{result.proved.map((p) => p.text).join("\n")}</Lines>;
+  const show = (counterexample: Counterexample) => {
+    addCounterexample(counterexample);
+    void navigate(href("ask", counterexample.question));
+  };
   if (!mistakes.length) {
     return (
       <Empty icon={CircleCheck} title="The model does what the assertions say.">
         <p>
           The other pages work on it, too: <Link to={href("ask")}>ask why somebody has access</Link>.
         </p>
+        {proofs}
       </Empty>
     );
   }
@@ -212,10 +244,16 @@ function Results({
           <Problem key={i} mark={m} place={`${parts[m.part].label}, line ${m.line}`} onPress={() => goTo(m)}>
             {m.reason && <Lines>{m.reason.trim()}</Lines>}
             {m.question && <Link to={href("ask", m.question)}>Show as a picture</Link>}
+            {m.counterexample && (
+              <p>
+                <button onClick={() => show(m.counterexample!)}>Load the counterexample</button>
+              </p>
+            )}
           </Problem>
         ))}
       </ul>
       {mistakes.length > maxShown && <p className="muted">and {mistakes.length - maxShown} more</p>}
+      {proofs}
       {!result.isSchemaValid && <p className="muted">The other pages use the last version with a valid schema.</p>}
     </>
   );

@@ -11,11 +11,23 @@ import { Stored } from "../ui/stored";
 /** The sections of a validation file. This mirrors the Go type validationfile.Sections. */
 export type File = Record<"name" | "head" | "schema" | "tuples" | "rest", string>;
 
+/** The lines to add to the tuples in order to violate an invariant, and a check that shows the violation. */
+export type Counterexample = { tuples: string[]; question: Record<string, string> };
+
 /** The response that playground.go sends. Its line numbers refer to the whole file. */
 export interface Result {
   isSchemaValid: boolean;
   held: number[];
-  mistakes: { line: number; column: number; text: string; reason: string; question?: Record<string, string> }[];
+  proved?: { line: number; text: string }[];
+  mistakes: {
+    line: number;
+    column: number;
+    text: string;
+    reason: string;
+    isInvariant?: boolean;
+    question?: Record<string, string>;
+    counterexample?: Counterexample;
+  }[];
 }
 
 /** The outcome of loading a file. If the file has no schema, there is neither a result nor an error. */
@@ -75,6 +87,11 @@ export function changeTuples(change: Change) {
   const lines = current().tuples.split("\n");
   const left = lines.filter((line) => !keys.some((key) => line.trim() === key || line.trim().startsWith(key + "[")));
   edit({ tuples: [...left, ...change.add.map(tupleText)].join("\n").trim() });
+}
+
+/** Adds the tuples of a counterexample. Its IDs are new, so it does not affect the assertions. */
+export function addCounterexample({ tuples }: Counterexample) {
+  edit({ tuples: [current().tuples.trimEnd(), "", "// A counterexample", ...tuples].join("\n").trim() });
 }
 
 let loads = 0;
