@@ -52,7 +52,8 @@ func queryError(ctx context.Context, err error) error {
 	case server.Code == lockNotAvailable || server.Code == deadlockDetected:
 		return ErrBusy
 	case server.Code == insufficientPrivilege:
-		return setupErrorf("%s; the sync's role needs SELECT on the listed tables and on the views, and BYPASSRLS if they have row-level security", message)
+		return setupErrorf(`%s; grant the sync's role SELECT on the views and the listed tables ("pemba sync sql" covers the tables), `+
+			"and BYPASSRLS if they have row-level security", message)
 	case slices.ContainsFunc(setupClasses, func(class string) bool { return strings.HasPrefix(server.Code, class) }):
 		return &SetupError{message}
 	}

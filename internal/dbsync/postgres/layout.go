@@ -11,6 +11,7 @@ import (
 
 // A layout holds what Verify has learned about the database. It is valid while the fingerprint stays the same.
 type layout struct {
+	report  Report
 	queries map[tuple.Shape]query
 	// relations holds the OIDs of the listed tables, and of the tables and views that the queries read.
 	relations []string

@@ -98,6 +98,20 @@ func TestSnapshot_NeverSeesATableEmptiedByALaterTruncate(t *testing.T) {
 	}
 }
 
+func TestSnapshot_LimitsItsIdleTimeAndRefusesLaterPolicies(t *testing.T) {
+	f := newFollower(t, shopTables, shopFile)
+	round := f.begin()
+	if got := postgres.Setting(t, round.Snapshot, "idle_in_transaction_session_timeout"); got != "30s" {
+		t.Errorf("got the idle timeout %s, want 30s", got)
+	}
+	round.Close()
+	f.database.Exec(t, "ALTER TABLE users ENABLE ROW LEVEL SECURITY")
+	_, err := f.Begin(t.Context())
+	wantError(t, "Begin with row-level security", err, postgres.ErrChanged)
+	_, err = f.Verify(t.Context())
+	wantErrorText(t, "Verify with row-level security", err, "row-level security policy")
+}
+
 func TestSnapshot_NeverMixesInLaterDefinitions(t *testing.T) {
 	f := newFollower(t, partitionedTables+`CREATE VIEW hidden AS TABLE m; CREATE VIEW v AS TABLE hidden; GRANT SELECT ON v TO PUBLIC;
 		CREATE TABLE later AS SELECT 21 AS t, 'eve' AS u`, fileOf("SELECT t AS object, u AS subject FROM v", "m: {object: t}"))

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -21,7 +22,22 @@ type Report struct {
 // Verify checks that the result of each query depends only on its listed tables, and only in the way
 // that their keys say. It needs nothing of InstallSQL except the privilege to read. The errors include
 // *SetupError and ErrBusy. Call it before the first snapshot, and again after ErrChanged.
+//
+// The server logs the parse tree of each query. So that a follower that keeps starting again does not fill
+// that log, Verify returns its previous report while the fingerprint stays the same.
 func (db *DB) Verify(ctx context.Context) (Report, error) {
+	s, err := db.Snapshot(ctx)
+	if errors.Is(err, ErrChanged) {
+		return db.verify(ctx)
+	}
+	if err != nil {
+		return Report{}, err
+	}
+	s.Close()
+	return db.layout.report, nil
+}
+
+func (db *DB) verify(ctx context.Context) (Report, error) {
 	db.layout = nil
 	if err := db.work.open(ctx); err != nil {
 		return Report{}, err
@@ -52,6 +68,7 @@ func (db *DB) Verify(ctx context.Context) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	l.report = report
 	db.layout = l
 	return report, nil
 }

@@ -165,6 +165,19 @@ func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 	}
 }
 
+func TestVerify_RepeatsItsWorkOnlyAfterAChange(t *testing.T) {
+	f := newFollower(t, shopTables, shopFile)
+	// The fingerprint ignores indexes that are not unique.
+	f.database.Exec(t, "DROP INDEX memberships_user_id_idx")
+	for want, change := range []string{"SELECT", "ALTER TABLE users ADD name text"} {
+		f.database.Exec(t, change)
+		report, err := f.Verify(t.Context())
+		if err != nil || len(report.Warnings) != want {
+			t.Errorf("after %s: got the warnings %q, %v, want %d", change, report.Warnings, err, want)
+		}
+	}
+}
+
 func TestVerifyTriggers_RefusesWhatCouldMissAChange(t *testing.T) {
 	d := pgtest.Shared(t).NewDatabase(t)
 	d.Exec(t, shopTables)

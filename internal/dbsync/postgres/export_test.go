@@ -1,0 +1,15 @@
+//go:build external
+
+package postgres
+
+import "testing"
+
+// Setting returns the value of a setting inside a snapshot.
+func Setting(t *testing.T, s *Snapshot, name string) string {
+	t.Helper()
+	rows, err := s.run(t.Context(), "SHOW "+name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return rows[0][0]
+}
