@@ -128,7 +128,7 @@ tidy:
 # Integration tests run programs of other projects against pemba. In the main module, they have
 # the build tag "external". Each name below has a rule integration-NAME. The slow ones take minutes
 # to compile or need root, so they run only if ONLY names them.
-INTEGRATION      := sdk aws node tls signin alerts proxies sync console browser
+INTEGRATION      := sdk aws node tls signin alerts proxies sync console browser generate
 SLOW_INTEGRATION := sdk-v1 openfga zed deploy
 ALL_INTEGRATION  := $(INTEGRATION) $(SLOW_INTEGRATION)
 UNKNOWN_NAMES     = $(filter-out $(ALL_INTEGRATION),$(ONLY))
@@ -168,6 +168,9 @@ integration-tls:
 
 integration-signin: $(TOOLS)/signintest/node_modules
 	NODE_MODULES=$(CURDIR)/$< $(GO) $(EXTERNAL) -run OIDCProvider ./cmd/pemba
+
+integration-generate: internal/api/console/web/node_modules examples/sharing/node_modules
+	$(GO) $(EXTERNAL) -run GenerateExternal ./cmd/pemba
 
 integration-proxies: build
 	PATH=$$PATH:/usr/sbin $(WITH_PEMBA) $(GO) $(EXTERNAL) ./internal/testing/proxytest
