@@ -107,9 +107,12 @@ func (n *Node) probe() error {
 	return n.disk.probe()
 }
 
+// probeFile is the file that a node writes to measure its disk.
+const probeFile = "probe"
+
 // probe writes and syncs a file twice, as bbolt does for one transaction. The file holds no data.
 func (d *dataDir) probe() error {
-	f, err := os.OpenFile(d.file("probe"), os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(d.file(probeFile), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}

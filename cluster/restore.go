@@ -131,7 +131,7 @@ func removeFresh(cfg Config) error {
 	if err := errors.Join(logErr, err); err != nil || stageOf(d.dir.id, last > 0 || covered > 0) != Fresh {
 		return err
 	}
-	for _, name := range append([]string{"audit", "node.json.tmp"}, stateFiles...) {
+	for _, name := range append([]string{"audit", "node.json.tmp", probeFile, timeFile}, stateFiles...) {
 		if err := os.RemoveAll(d.dir.file(name)); err != nil {
 			return err
 		}

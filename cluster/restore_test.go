@@ -139,6 +139,19 @@ func TestRestore_RefusesDirectoriesInUse(t *testing.T) {
 
 // A crash can leave any of these states. No node starts with an incomplete one, and the restore
 // can be repeated.
+// The node that restores first waits for the others, and writes files of its own during that time.
+func TestRestore_ReplacesTheFilesOfANodeThatHasWaited(t *testing.T) {
+	file, _ := someState(t)
+	cfg := must(testConfig(t.TempDir()).withDefaults())
+	d := must(openState(&cfg))
+	if err := errors.Join(d.dir.probe(), d.dir.saveTime(1, 1), d.close()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Restore(cfg, loading(file)); err != nil {
+		t.Errorf("got the error %q, want none", err)
+	}
+}
+
 func TestRestore_CanBeRepeatedAfterACrash(t *testing.T) {
 	file, _ := someState(t)
 	for moved := range stateFiles {
@@ -182,7 +195,10 @@ func TestRestore_CanBeRepeatedAfterACrash(t *testing.T) {
 		}
 		var names []string
 		for _, e := range entries {
-			names = append(names, e.Name())
+			// The node writes this file only if it runs for long enough.
+			if e.Name() != probeFile {
+				names = append(names, e.Name())
+			}
 		}
 		if diff := cmp.Diff([]string{"LOCK", "audit", "node.json", "raft.db", "snapshots", timeFile}, names); diff != "" {
 			t.Error(diff)
