@@ -29,11 +29,11 @@ import (
 const quickTakeover = "--takeover=1s"
 
 // newSyncWorld starts a site with the tables of syncworld_test.go. bug names a deliberate bug, or is empty.
-func newSyncWorld(t *testing.T, nodes int, bug string) *syncSite {
+func newSyncWorld(t *testing.T, nodes int, postgres *pgtest.Server, bug string) *syncSite {
 	t.Helper()
 	return newSyncSite(t, syncSetup{
-		setup:  setup{program: buildProgram(t, true), nodes: nodes, env: []string{"PEMBA_FAULT=" + bug}},
-		tables: syncTables, schema: syncSchema, file: syncFile,
+		setup:    setup{program: buildProgram(t, true), nodes: nodes, env: []string{"PEMBA_FAULT=" + bug}},
+		postgres: postgres, tables: syncTables, schema: syncSchema, file: syncFile,
 	})
 }
 
@@ -111,7 +111,7 @@ func (s *syncSite) disturb(ctx context.Context, faults []syncFault, limit time.D
 func TestSync_RevisionsAreSnapshots(t *testing.T) {
 	t.Parallel()
 	seed, length := simulation(t)
-	s := newSyncWorld(t, 3, "")
+	s := newSyncWorld(t, 3, pgtest.Start(t), "")
 	s.addFollower(s.cluster.addresses(), s.db.FollowerURL, quickTakeover, "--compare-every=3s")
 	s.addFollower(s.cluster.addresses(), s.db.ThroughPgBouncer(t).FollowerURL, quickTakeover, "--compare-every=3s")
 
@@ -173,11 +173,12 @@ func TestSync_LargeChangesAllowNothingThatBothEndsDeny(t *testing.T) {
 	t.Parallel()
 	seed, length := simulation(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	nodes := 1
+	// Only a simulation injects faults into the cluster and the database.
+	nodes, postgres := 1, pgtest.Shared(t)
 	if length > 0 {
-		nodes = 3
+		nodes, postgres = 3, pgtest.Start(t)
 	}
-	s := newSyncWorld(t, nodes, "")
+	s := newSyncWorld(t, nodes, postgres, "")
 	s.commit("INSERT INTO users SELECT generate_series(1, 100), 0", "INSERT INTO docs SELECT generate_series(1, 120), 1, 0")
 	s.addFollower(s.cluster.addresses(), s.db.FollowerURL, quickTakeover)
 	s.awaitToken()
@@ -241,12 +242,12 @@ func (s *syncSite) verifyLargeChanges() error {
 func withAndWithoutBug(t *testing.T, bug string, scenario func(*syncSite)) {
 	t.Parallel()
 	t.Run("correct", func(t *testing.T) {
-		s := newSyncWorld(t, 1, "")
+		s := newSyncWorld(t, 1, pgtest.Shared(t), "")
 		scenario(s)
 		harness.NoError(t, s.verifySnapshots())
 	})
 	t.Run(bug, func(t *testing.T) {
-		s := newSyncWorld(t, 1, bug)
+		s := newSyncWorld(t, 1, pgtest.Shared(t), bug)
 		scenario(s)
 		if err := s.verifySnapshots(); err == nil || !strings.Contains(err.Error(), "it is not a snapshot") {
 			t.Errorf("got %v, want a revision that is not a snapshot", err)

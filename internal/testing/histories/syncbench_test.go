@@ -26,7 +26,7 @@ func newMembersSite(b *testing.B, memberships int) *syncSite {
 	harness.NoError(b, err)
 	return newSyncSite(b, syncSetup{
 		setup:    setup{program: program, nodes: 1},
-		postgres: []string{"fsync=on", "shared_buffers=128MB"},
+		postgres: pgtest.Start(b, "fsync=on", "shared_buffers=128MB"),
 		schema:   "definition user {}\ndefinition team { relation member: user }",
 		file: `{name: bench, relations: {"team#member@user": {query: "` + membersQuery + `",
   tables: {memberships: {object: team_id}, users: {subject: id}}}}}`,

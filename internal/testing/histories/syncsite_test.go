@@ -41,8 +41,7 @@ type syncSite struct {
 // A syncSetup describes a syncSite.
 type syncSetup struct {
 	setup
-	// postgres holds settings of the database server, as NAME=VALUE.
-	postgres []string
+	postgres *pgtest.Server
 	// tables is SQL, schema is pemba's schema, and file is the text of the sync file.
 	tables, schema, file string
 }
@@ -57,7 +56,7 @@ type syncFollower struct {
 // newSyncSite starts a site without followers, and installs the triggers. All of it ends with the test.
 func newSyncSite(t testing.TB, config syncSetup) *syncSite {
 	t.Helper()
-	s := &syncSite{t: t, postgres: pgtest.Start(t, config.postgres...), file: filepath.Join(t.TempDir(), "sync.yaml")}
+	s := &syncSite{t: t, postgres: config.postgres, file: filepath.Join(t.TempDir(), "sync.yaml")}
 	var err error
 	s.cluster, err = launch(t.Context(), t.TempDir(), config.setup)
 	harness.NoError(t, err)
