@@ -133,6 +133,8 @@ func TestForward_RefusalsOfTheLeaderKeepTheirMeaning(t *testing.T) {
 			t.Errorf("got %v, want ErrNotProposed and ErrDiskFull", err)
 		}
 		isFull.Store(false)
+		// The leader may have asked the followers while their disks were full.
+		<-time.After(2 * diskSpaceInterval)
 		c := write(1)
 		c.Tenant = "nobody"
 		if out, err := follower.Propose(t.Context(), c); err != nil || out.Code != store.CodeTenantUnknown {
