@@ -2,30 +2,16 @@ package graph
 
 import (
 	"fmt"
+	"maps"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/allocations"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
-
-// liveHeap collects garbage until the heap stops shrinking, and returns its size. The garbage of earlier tests
-// can survive several collections, because a sync.Pool or a cleanup refers to it.
-func liveHeap() int64 {
-	const minCollections, noise = 3, 4 << 10
-	var previous int64
-	for i := 1; ; i++ {
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		size := int64(m.HeapAlloc)
-		if i >= minCollections && size > previous-noise {
-			return size
-		}
-		previous = size
-	}
-}
 
 // numbered repeats pattern n times, with each # replaced by the number of the repetition.
 func numbered(n int, pattern, separator string) string {
@@ -77,17 +63,25 @@ func useFully(g *Graph) {
 
 // Estimate must be an upper bound that is known in advance, and Size must be close to the truth.
 func TestEstimate_BoundsTheHeap(t *testing.T) {
+	if !allocations.IsInOwnProcess(t) {
+		return
+	}
 	// The first caveat initializes CEL, whose memory belongs to no schema.
 	if _, err := schema.CompileCaveat(&schema.Caveat{Name: "c", Body: "true"}); err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range multiplyingSchemas() {
-		before := liveHeap()
+	// Nothing may be freed during a later measurement, so all schemas stay in memory. Their order is fixed,
+	// because the first to use a part of CEL initializes it.
+	texts := multiplyingSchemas()
+	var kept []any
+	for _, name := range slices.Sorted(maps.Keys(texts)) {
+		text := texts[name]
+		before := allocations.LiveHeap()
 		s, err := schema.Parse(text)
 		if err != nil {
 			t.Fatal(name, err)
 		}
-		if tree := liveHeap() - before; tree > schema.ParseBytes(text) {
+		if tree := allocations.LiveHeap() - before; tree > schema.ParseBytes(text) {
 			t.Errorf("%s: the syntax tree takes %d bytes, want at most the estimate of %d", name, tree, schema.ParseBytes(text))
 		}
 		estimate := Estimate(s)
@@ -97,15 +91,18 @@ func TestEstimate_BoundsTheHeap(t *testing.T) {
 		for _, c := range s.Caveats {
 			estimate += schema.PatternBytes(c)
 		}
-		g, err := Compile(s, store.New(store.Options{}).Symbols())
+		data := store.New(store.Options{})
+		g, err := Compile(s, data.Symbols())
 		if err != nil {
 			t.Fatal(name, err)
 		}
+		kept = append(kept, data, g)
 		useFully(g)
-		heap, size := liveHeap()-before, g.Size()
+		heap, size := allocations.LiveHeap()-before, g.Size()
 		t.Logf("%s: %d bytes of text, %d on the heap, Size %.2f, Estimate %.2f", name, len(text), heap, float64(size)/float64(heap), float64(estimate)/float64(heap))
 		if heap > estimate || size < heap*4/5 || size > 3*heap {
 			t.Errorf("%s: got the estimate %d and the size %d, want at least and about the heap's growth of %d bytes", name, estimate, size, heap)
 		}
 	}
+	runtime.KeepAlive(kept)
 }

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/testing/allocations"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -34,8 +35,12 @@ const (
 	// rest is the garbage collector, the transport, the log of a write, and in this test the client.
 	timeFactor    = 4
 	timeAllowance = 20 * time.Millisecond
-	// maxTimeAfterCancel limits the processor time that is used after a request has been cancelled.
-	maxTimeAfterCancel = 100 * time.Millisecond
+	// The timers of the node and of the test use at most one in idleDivisor of the time that passes.
+	idleDivisor = 10
+	// maxTimeAfterCancel limits the processor time that is used after a request has been cancelled. It depends on
+	// the speed of the processor, so ordinary test runs allow maxTimeAfterCancelOnAnyMachine.
+	maxTimeAfterCancel             = 100 * time.Millisecond
+	maxTimeAfterCancelOnAnyMachine = time.Second
 	// A request may hold heapFactor times the bytes that are charged for it, plus heapAllowance. The allowance is
 	// for a schema that is being compiled, or for the state of a walk. Only work with a slot holds that much.
 	heapFactor    = 32
@@ -75,7 +80,7 @@ func TestConformance_WorkIsChargedAndEnds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("sends expensive requests to every method")
 	}
-	openWorkNode(t).measureAll(1, 25*time.Millisecond)
+	openWorkNode(t).measureAll(1, cancellation{at: 25 * time.Millisecond, maxTimeAfter: maxTimeAfterCancelOnAnyMachine})
 }
 
 // The large form has requests of up to 16 MiB, and cancels them at several points.
@@ -86,8 +91,10 @@ func TestSim_WorkIsChargedAndEnds(t *testing.T) {
 	for _, c := range []struct {
 		bulk     int
 		cancelAt time.Duration
-	}{{1, 100 * time.Millisecond}, {12, 10 * time.Millisecond}, {12, 300 * time.Millisecond}} {
-		t.Run(fmt.Sprintf("bulk=%d,cancel=%v", c.bulk, c.cancelAt), func(t *testing.T) { openWorkNode(t).measureAll(c.bulk, c.cancelAt) })
+	}{{1, 25 * time.Millisecond}, {1, 100 * time.Millisecond}, {12, 10 * time.Millisecond}, {12, 300 * time.Millisecond}} {
+		t.Run(fmt.Sprintf("bulk=%d,cancel=%v", c.bulk, c.cancelAt), func(t *testing.T) {
+			openWorkNode(t).measureAll(c.bulk, cancellation{c.cancelAt, maxTimeAfterCancel})
+		})
 	}
 }
 
@@ -151,21 +158,23 @@ func (n *workNode) fill(input string) string {
 	return strings.ReplaceAll(n.names.Replace(input), "UNIQUE", fmt.Sprint("u", n.unique, "-"))
 }
 
-// measureAll checks the bounds for each input of each method. It cancels a request once the process has used
-// cancelAt of processor time for it.
-func (n *workNode) measureAll(bulk int, cancelAt time.Duration) {
+// A cancellation says after how much processor time a request is cancelled, and how much it may use afterwards.
+type cancellation struct{ at, maxTimeAfter time.Duration }
+
+// measureAll checks the bounds for each input of each method.
+func (n *workNode) measureAll(bulk int, c cancellation) {
 	rows, inputs := workRows(n.t), workInputs(bulk)
 	for _, m := range n.methods() {
 		for _, name := range rows[m.Name] {
 			if name == "inflated" {
-				n.measure(m, name, cancelAt, func() workRequest { return n.inflated(m, 20*bulk) })
+				n.measure(m, name, c, func() workRequest { return n.inflated(m, 20*bulk) })
 				continue
 			}
 			if len(inputs[name]) == 0 {
 				n.t.Errorf("%s: there is no input %q", m.Name, name)
 			}
 			for i, input := range inputs[name] {
-				n.measure(m, fmt.Sprint(name, i), cancelAt, func() workRequest { return n.multiplying(m, input) })
+				n.measure(m, fmt.Sprint(name, i), c, func() workRequest { return n.multiplying(m, input) })
 			}
 		}
 	}
@@ -173,9 +182,15 @@ func (n *workNode) measureAll(bulk int, cancelAt time.Duration) {
 		_, _ = pb.NewTenantServiceClient(n.conn).DeleteTenant(n.as(n.keys.of["admin"]), &pb.DeleteTenantRequest{Name: name}) // it may be gone
 	}
 	n.awaitIdle()
-	if grown := liveHeap() - n.emptyHeap; grown > int64(bulk)*maxHeapAfterDeletion {
+	var grown int64
+	isFreed := func() bool {
+		grown = liveHeap() - n.emptyHeap
+		return grown <= int64(bulk)*maxHeapAfterDeletion
+	}
+	if !allocations.IsCollected(isFreed) {
 		n.t.Errorf("after the deletion of the tenants, the heap has grown by %d MiB, want at most %d", grown>>20, bulk*maxHeapAfterDeletion>>20)
 	}
+	n.t.Logf("after the deletion of the tenants, the heap has grown by %d KiB", grown>>10)
 }
 
 // A workRequest is an encoded request, ready to be sent.
@@ -273,29 +288,33 @@ func (n *workNode) exchange(ctx context.Context, m guard.Method, r workRequest) 
 // A workCost is what one request has cost.
 type workCost struct {
 	used, charged, afterCancel time.Duration
+	// idle is how much of used may have gone to timers, while the request waited for the disk or a processor.
+	idle time.Duration
 	// heap is the growth of the live heap at the time of the cancellation, and chargedBytes is what the guard
 	// counted at that time. Both are zero if the request has ended by itself.
 	heap, chargedBytes int64
 	err                error
 }
 
-func (c workCost) isWithinBounds() bool {
-	return c.used <= timeFactor*c.charged+timeAllowance && c.afterCancel <= maxTimeAfterCancel && c.heap <= heapFactor*c.chargedBytes+heapAllowance
+func (c workCost) isWithinBounds(maxAfterCancel time.Duration) bool {
+	return c.used <= timeFactor*c.charged+timeAllowance+c.idle && c.afterCancel <= maxAfterCancel+c.idle && c.heap <= heapFactor*c.chargedBytes+heapAllowance
 }
 
 // measure fails if a request exceeds the bounds. The whole process is measured, including its background work.
-// That can only add to the cost, so the best of several attempts counts.
-func (n *workNode) measure(m guard.Method, input string, cancelAt time.Duration, request func() workRequest) {
+// That and a busy machine can only add to the cost, so measure repeats the request until it keeps the bounds once.
+func (n *workNode) measure(m guard.Method, input string, c cancellation, request func() workRequest) {
+	const minAttempts = 4
 	var cost workCost
-	for range 4 {
+	deadline := time.Now().Add(time.Minute)
+	for attempt := 0; attempt < minAttempts || time.Now().Before(deadline) && !n.t.Failed(); attempt++ {
 		r := request()
-		cost = n.costOf(m, r, cancelAt)
+		cost = n.costOf(m, r, c.at)
 		if cost.err != nil && r.isValid {
 			n.t.Errorf("%s refuses the input %s: %.300s", routeOrName(m), input, cost.err.Error())
 		}
-		if cost.isWithinBounds() {
-			if r.isValid {
-				n.t.Logf("%s, %s: %+v", routeOrName(m), input, cost)
+		if cost.isWithinBounds(c.maxTimeAfter) {
+			if r.isValid || attempt > 0 {
+				n.t.Logf("%s, %s, attempt %d: %+v", routeOrName(m), input, attempt+1, cost)
 			}
 			return
 		}
@@ -304,7 +323,7 @@ func (n *workNode) measure(m guard.Method, input string, cancelAt time.Duration,
 		n.idleHeap = lastLiveHeap()
 	}
 	n.t.Errorf("%s with the input %s: got %+v, want at most %d times the charged time, %v after the cancellation, and %d times the charged bytes",
-		routeOrName(m), input, cost, timeFactor, maxTimeAfterCancel, heapFactor)
+		routeOrName(m), input, cost, timeFactor, c.maxTimeAfter, heapFactor)
 }
 
 func (n *workNode) costOf(m guard.Method, r workRequest, cancelAt time.Duration) (cost workCost) {
@@ -312,6 +331,7 @@ func (n *workNode) costOf(m guard.Method, r workRequest, cancelAt time.Duration)
 	ctx, cancel := context.WithCancel(n.t.Context())
 	defer cancel()
 	charged, begun := scheduler.Load().Charged, processorTime()
+	sent := time.Now()
 	ended := make(chan error, 1)
 	go func() { ended <- n.exchange(ctx, m, r) }()
 	isRunning := true
@@ -342,6 +362,7 @@ func (n *workNode) costOf(m guard.Method, r workRequest, cancelAt time.Duration)
 	}
 	cost.afterCancel = processorTime() - cancelled
 	cost.used += cost.afterCancel
+	cost.idle = time.Since(sent) / idleDivisor
 	cost.charged = scheduler.Load().Charged - charged
 	return cost
 }

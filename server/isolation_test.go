@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -33,6 +34,9 @@ const (
 	touchViewers = `{"operation":"OPERATION_TOUCH","tuple":{"object":{"type":"doc","id":"w#"},"relation":"viewer","subject":{"type":"user","id":"bob"}}}`
 )
 
+// sharedKeys gives four connections the key that the victim uses, too.
+var sharedKeys = []string{"other", "other", "other", "other"}
+
 // TestSim_Isolation compares the p99 of a tenant's checks, writes and lists beside an attacker with the same
 // beside an honest tenant at full load. It measures wall time, so it needs an idle machine.
 func TestSim_Isolation(t *testing.T) {
@@ -52,15 +56,28 @@ func TestSim_Isolation(t *testing.T) {
 	}
 	inputs := workInputs(1)
 	mediumCheck := `{"tenant":"shop",` + cheapItem + `,"contextJson":` + quoted(`{"a":`+array(5000, "{}")+`}`) + `}`
+	n.crowd()
+	// Each search reads all 32 rows of an object, and a refused replacement finds 10,000 tuples.
+	absent := `{"tuplesAbsent":{"type":"crowded","id":"a","subject":{"type":"user","id":"u#"}}}`
+	touch := `{"operation":"OPERATION_TOUCH","tuple":{"object":{"type":"crowded","id":"b"},"relation":"r0","subject":{"type":"user","id":"ann"}}}`
+	replace := `{"operation":"OPERATION_REPLACE","tuple":{"object":{"type":"crowded","id":"full"},"relation":"r0","subject":{"type":"user","id":"ann"}}}`
 	attackers := map[string]neighbour{
+		"writes with many preconditions":        {writeMethod, `{"tenant":"scratch","updates":[` + touch + `],"preconditions":` + array(100, absent) + `}`, 64, sharedKeys},
+		"replacements that are refused":         {writeMethod, `{"tenant":"scratch","updates":[` + replace + `]}`, 64, sharedKeys},
 		"batches that share contexts":           {batchMethod, inputs["batch"][0], 10, shopKeys},
 		"batches with large contexts":           {batchMethod, inputs["batch"][2], 4, shopKeys},
 		"checks just below a slot":              {checkMethod, mediumCheck, 250, shopKeys},
-		"the same through a key for all":        {checkMethod, mediumCheck, 250, []string{"other", "other", "other", "other"}},
+		"the same through a key for all":        {checkMethod, mediumCheck, 250, sharedKeys},
 		"schemas with partials":                 {"pemba.v1.SchemaService/ValidateSchema", inputs["draft"][0], 10, shopKeys},
 		"caveats that are slow to compile":      {"pemba.v1.SchemaService/ValidateSchema", inputs["draft"][2], 10, shopKeys},
 		"lists that evaluate expensive caveats": {listMethod, inputs["objects"][0], 10, shopKeys},
 		"large writes":                          {writeMethod, `{"tenant":"shop","updates":` + array(3000, touchViewers) + `}`, 16, shopKeys},
+	}
+	for name, want := range map[string]string{"writes with many preconditions": "", "replacements that are refused": "TOO_MANY_REPLACED"} {
+		_, err := n.send(n.keys.of["other"], "/"+writeMethod, n.parse(writeMethod, attackers[name].input))
+		if infoOf(err).GetReason() != want {
+			t.Fatalf("%s: got %v, want the reason %q", name, err, want)
+		}
 	}
 	before := n.latenciesBeside(honest...)
 	t.Logf("beside an honest tenant: %v", before)
@@ -72,6 +89,25 @@ func TestSim_Isolation(t *testing.T) {
 				t.Errorf("beside %s, the p99 of %s is %.1f times that beside an honest tenant, want at most %d", name, method, ratio, maxRatio)
 			}
 		}
+	}
+}
+
+// crowd gives the tenant "scratch" the data that makes preconditions and replacements expensive.
+func (n *workNode) crowd() {
+	const touch = `{"operation":"OPERATION_TOUCH","tuple":{"object":{"type":"crowded","id":"%s"},"relation":"r%d","subject":{"type":"user","id":"%s#"}}}`
+	send := func(method, input string) {
+		if _, err := n.send(n.keys.of["admin"], "/"+method, n.parse(method, input)); err != nil {
+			n.t.Fatal(err)
+		}
+	}
+	schema := "definition user {}\ndefinition crowded {\n" + joined(32, "\n", "relation r#: user") + "\n}"
+	send("pemba.v1.SchemaService/WriteSchema", `{"tenant":"scratch","schema":`+quoted(schema)+`}`)
+	for relation := range 32 {
+		send(writeMethod, `{"tenant":"scratch","updates":`+array(32, fmt.Sprintf(touch, "a", relation, "x"))+`}`)
+		send(writeMethod, `{"tenant":"scratch","updates":`+array(100, strings.Replace(fmt.Sprintf(touch, "c", relation, "u"), `"c"`, `"c#"`, 1))+`}`)
+	}
+	for _, prefix := range []string{"x", "y"} {
+		send(writeMethod, `{"tenant":"scratch","updates":`+array(6000, fmt.Sprintf(touch, "full", 0, prefix))+`}`)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/allocations"
 )
 
 // The size of a named owner must depend only on what it has written and on the horizon, whatever
@@ -96,7 +98,7 @@ func TestSymbols_LiveAsLongAsTheirUsers(t *testing.T) {
 		t.Fatalf("got the shape %d and the name %d, want %d and no name of another user", got, kept.Lookup("private"), shared)
 	}
 	runtime.KeepAlive(dropped)
-	if !isCollected(func() bool { return all.Lookup("private") == 0 }) {
+	if !allocations.IsCollected(func() bool { return all.Lookup("private") == 0 }) {
 		t.Fatal("a name without a user is kept")
 	}
 	if got := shapeOf(kept, "new"); got != private {

@@ -1,20 +1,15 @@
 package store
 
 import (
+	"bytes"
+	"encoding/binary"
 	"fmt"
-	"runtime"
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/allocations"
 	"github.com/pemba-authz/pemba/tuple"
 )
-
-func liveHeap() int64 {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
 
 type sizedStore struct{ *Store }
 
@@ -28,18 +23,6 @@ func (s sizedStore) apply(c Command) {
 	if err := s.Apply(s.Revision()+1, (&Entry{Commands: []Command{c}}).Append(nil))[0].Err(); err != nil {
 		panic(err)
 	}
-}
-
-// isCollected collects garbage until isFree returns true, and reports whether that has happened.
-// Symbols are freed by cleanups, which run some time after a collection.
-func isCollected(isFree func() bool) bool {
-	for range 200 {
-		runtime.GC()
-		if isFree() {
-			return true
-		}
-	}
-	return false
 }
 
 // touching returns a command that writes 100 tuples. edit makes each of them unique.
@@ -82,27 +65,32 @@ func TestSize_FollowsTheHeap(t *testing.T) {
 			return Command{Actor: "app", RequestID: fmt.Sprintf("00000000-0001-7000-8000-%012d", i)}
 		}},
 	} {
-		s := newSizedStore()
-		before := liveHeap()
-		for i := range test.commands {
-			c := test.command(i)
-			c.Kind, c.Tenant = KindWrite, "t"
-			s.apply(c)
-			if i == 10 {
-				// This call fills the size cache, which the later writes must invalidate.
-				s.Size()
+		t.Run(name, func(t *testing.T) {
+			if !allocations.IsInOwnProcess(t) {
+				return
 			}
-		}
-		heap := liveHeap() - before
-		size, tenant := s.Size(), s.OwnerSize(Owner{Tenant: "t"})
-		t.Logf("%s: heap %d, Size %.2f, OwnerSize %.2f", name, heap, float64(size)/float64(heap), float64(tenant)/float64(heap))
-		if size < heap*4/5 || size > heap*3/2 || tenant < heap*2/3 || tenant > heap*3/2 {
-			t.Errorf("%s: got Size %d and OwnerSize %d, want both near the heap's growth of %d bytes", name, size, tenant, heap)
-		}
-		s.apply(Command{Kind: KindDeleteTenant, Tenant: "t"})
-		if !isCollected(func() bool { return liveHeap()-before < heap/20 }) || s.Size() != 0 {
-			t.Errorf("%s: after the deletion, got %d of %d bytes on the heap and Size %d, want none", name, liveHeap()-before, heap, s.Size())
-		}
+			s := newSizedStore()
+			before := allocations.LiveHeap()
+			for i := range test.commands {
+				c := test.command(i)
+				c.Kind, c.Tenant = KindWrite, "t"
+				s.apply(c)
+				if i == 10 {
+					// This call fills the size cache, which the later writes must invalidate.
+					s.Size()
+				}
+			}
+			heap := allocations.LiveHeap() - before
+			size, tenant := s.Size(), s.OwnerSize(Owner{Tenant: "t"})
+			t.Logf("%s: heap %d, Size %.2f, OwnerSize %.2f", name, heap, float64(size)/float64(heap), float64(tenant)/float64(heap))
+			if size < heap*4/5 || size > heap*3/2 || tenant < heap*2/3 || tenant > heap*3/2 {
+				t.Errorf("%s: got Size %d and OwnerSize %d, want both near the heap's growth of %d bytes", name, size, tenant, heap)
+			}
+			s.apply(Command{Kind: KindDeleteTenant, Tenant: "t"})
+			if !allocations.IsCollected(func() bool { return allocations.LiveHeap()-before < heap/20 }) || s.Size() != 0 {
+				t.Errorf("%s: after the deletion, got %d of %d bytes on the heap and Size %d, want none", name, allocations.LiveHeap()-before, heap, s.Size())
+			}
+		})
 	}
 }
 
@@ -130,5 +118,27 @@ func TestSize_FallsWhenAFewLargeRecordsAreDead(t *testing.T) {
 	s.apply(Command{Kind: KindHorizon, Horizon: s.Revision()})
 	if after := s.Size(); before < 2_000_000 || after > 200_000 {
 		t.Errorf("the size fell from %d to %d, want from at least 2,000,000 to at most 200,000", before, after)
+	}
+}
+
+// The buffers of a snapshot are as large as its largest section.
+func TestSnapshot_LongIDsDoNotMakeLargeSections(t *testing.T) {
+	s := newSizedStore()
+	long := strings.Repeat("y", 900)
+	for i := range 30 {
+		c := touching(i, func(t *tuple.Tuple, u string) { t.Object.ID, t.Subject.ID = u+long, long+u })
+		c.Kind, c.Tenant = KindWrite, "t"
+		s.apply(c)
+	}
+	var file bytes.Buffer
+	if _, err := s.Capture().WriteTo(&file); err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := bytes.Cut(file.Bytes(), []byte("\n"))
+	for len(rest) > 0 {
+		if size := binary.LittleEndian.Uint32(rest[frameSizeAt:]); size > 2*bytesPerSection {
+			t.Errorf("got a section of %d bytes, want at most %d", size, 2*bytesPerSection)
+		}
+		rest = rest[frameBytes+binary.LittleEndian.Uint32(rest[framePackedAt:]):]
 	}
 }

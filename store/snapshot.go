@@ -36,7 +36,7 @@ const (
 	maxSectionBytes    = 64 << 20
 	versionsPerSection = 16 << 10
 	// bytesPerSection is the size at which the writer ends a section and starts another.
-	bytesPerSection = 4 << 20
+	bytesPerSection = 1 << 20
 	// versionsPerYield and bytesPerYield set how much work is done between calls of Capture.Yield.
 	versionsPerYield = 1 << 10
 	bytesPerYield    = 16 << 10

@@ -35,7 +35,7 @@ type versionEncoder struct {
 
 	// n is the number of versions in the section.
 	n int
-	// size is the total length of the section's caveat contexts, in bytes.
+	// size is the total length of the section's caveat contexts and object IDs, in bytes.
 	size int
 	// first is the number of objects that earlier sections have listed.
 	first uint32
@@ -100,7 +100,7 @@ func (e *versionEncoder) step(i int) {
 }
 
 // isFull reports whether the section must end, because it has enough versions or enough bytes of
-// caveat contexts. These two limits keep a section below maxSectionBytes.
+// contexts and IDs. These two limits keep a section far below maxSectionBytes, and so bound the encoder's buffers.
 func (e *versionEncoder) isFull() bool { return e.n == versionsPerSection || e.size >= bytesPerSection }
 
 // reset starts the next section.
@@ -120,6 +120,8 @@ func (e *versionEncoder) number(obj ObjectID) uint32 {
 		e.known++
 		e.numbers[obj] = e.known
 		e.objects = append(e.objects, obj)
+		_, id := e.g.objectName(obj)
+		e.size += len(id)
 	}
 	return e.numbers[obj]
 }

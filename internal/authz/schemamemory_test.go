@@ -3,13 +3,12 @@ package authz
 import (
 	"context"
 	"fmt"
-	"os"
-	"os/exec"
 	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
 
+	"github.com/pemba-authz/pemba/internal/testing/allocations"
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
@@ -27,28 +26,6 @@ func partials(prefix string, n int) string {
 	return b.String()
 }
 
-func liveHeap() int64 {
-	// What earlier tests have left in a sync.Pool survives one collection.
-	runtime.GC()
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
-
-// isInOwnProcess reports whether t is the only test of its process. Otherwise it runs t in a new process. Timers
-// keep the nodes of earlier tests in memory for a while, so the heap could shrink during a measurement.
-func isInOwnProcess(t *testing.T) bool {
-	only := "-test.run=^" + t.Name() + "$"
-	if len(os.Args) == 2 && os.Args[1] == only {
-		return true
-	}
-	if output, err := exec.CommandContext(t.Context(), os.Args[0], only).CombinedOutput(); err != nil {
-		t.Errorf("in its own process: %v\n%s", err, output)
-	}
-	return false
-}
-
 func allocatedBytes() uint64 {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -57,6 +34,9 @@ func allocatedBytes() uint64 {
 
 // Every call that takes a schema must refuse one that is too large before it has used the memory.
 func TestSchema_IsRefusedBeforeItTakesTooMuchMemory(t *testing.T) {
+	if !allocations.IsInOwnProcess(t) {
+		return
+	}
 	w, ctx := newWorld(t), t.Context()
 	const limit = 8 << 20
 	w.Service = New(w.node, w.checker, Options{MaxSchemaMemory: limit})
@@ -98,33 +78,36 @@ func TestSchema_IsRefusedBeforeItTakesTooMuchMemory(t *testing.T) {
 
 // The compiled forms of old schemas and their symbols are charged to the tenant, and freed with it.
 func TestTenantSize_CountsCompiledSchemas(t *testing.T) {
-	if !isInOwnProcess(t) {
+	if !allocations.IsInOwnProcess(t) {
 		return
 	}
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
-	before := liveHeap()
-	w.tenant("shop", partials("a", 30))
+	before := allocations.LiveHeap()
+	w.tenant("shop", partials("a", 50))
 	for _, prefix := range []string{"b", "c", "d"} {
 		w.graphAt("shop")
-		if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Tenant: "shop", Source: partials(prefix, 30)}); err != nil {
+		if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Tenant: "shop", Source: partials(prefix, 50)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	size := must[TenantLimit](t)(w.TenantLimit(t.Context(), "shop")).Size
-	var heap int64
+	var size, heap int64
 	isClose := func() bool {
-		heap = liveHeap() - before
+		size = must[TenantLimit](t)(w.TenantLimit(t.Context(), "shop")).Size
+		heap = allocations.LiveHeap() - before
 		return size > heap*2/3 && size < heap*3/2
 	}
-	if !isCollected(isClose) || size < 2<<20 {
+	if !allocations.IsCollected(isClose) || size < 2<<20 {
 		t.Errorf("got a size of %d bytes, want at least 2 MiB and about the heap's growth of %d", size, heap)
 	}
+	t.Logf("size %d, heap %d", size, heap)
 	if err := w.DeleteTenant(t.Context(), ann, "shop"); err != nil {
 		t.Fatal(err)
 	}
-	if !isCollected(func() bool { return w.node.Store().Symbols().Lookup("a1") == 0 && liveHeap()-before < size/5 }) {
-		t.Errorf("after the deletion, %d of %d bytes are left, want less than a fifth", liveHeap()-before, size)
+	if !allocations.IsCollected(func() bool {
+		return w.node.Store().Symbols().Lookup("a1") == 0 && allocations.LiveHeap()-before < size/5
+	}) {
+		t.Errorf("after the deletion, %d of %d bytes are left, want less than a fifth", allocations.LiveHeap()-before, size)
 	}
 }
 

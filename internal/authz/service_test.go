@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/internal/testing/allocations"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -195,7 +196,7 @@ func TestSchema_NotInForceLeavesNoNames(t *testing.T) {
 		t.Fatal(got)
 	}
 	for _, name := range []string{"compared", "refused"} {
-		if !isCollected(func() bool { return w.node.Store().Symbols().Lookup(name) == 0 }) {
+		if !allocations.IsCollected(func() bool { return w.node.Store().Symbols().Lookup(name) == 0 }) {
 			t.Errorf("the store keeps the name %q", name)
 		}
 	}

@@ -1,4 +1,4 @@
-// Package allocations helps tests count the memory allocations of a function.
+// Package allocations helps tests count the memory allocations of a function, and measure the heap.
 package allocations
 
 import (
