@@ -68,6 +68,8 @@ type memoryLedger struct {
 	// measured is the value that settled had at the last report or measurement.
 	measured int64
 	reserve  reserve
+	// observed is the division of an almost full store at the last call of inherit. It is nil on a leader.
+	observed *shares
 }
 
 // settledBytes returns a position that report needs. Call it before measuring the store.
@@ -93,11 +95,38 @@ func (l *memoryLedger) report(voter voterMemory, local, settled int64) {
 }
 
 // inherit is called after report while this node does not lead. The node cannot see what the leader grants from
-// the reserve, so it assumes that of everything beyond nine tenths of the store.
+// the reserve. So it charges the growth of each owner above its share to that owner's part. It may have missed
+// earlier grants, so it also assumes that everything beyond nine tenths of the store came from the shared half.
 func (l *memoryLedger) inherit() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.reserve = reserve{inherited: max(l.voter.Used-l.bytesOf(openPart*fullMemory), 0)}
+	before := l.observed
+	l.observed = nil
+	l.reserve.inherited = max(l.voter.Used-l.bytesOf(openPart*fullMemory), 0)
+	if l.reserve.inherited == 0 {
+		return
+	}
+	_, holdings := l.measure()
+	l.observed = newShares(holdings)
+	if before != nil {
+		l.chargeGrowth(before, l.observed)
+	}
+	l.reserve.refund(l.observed)
+}
+
+// chargeGrowth records in the reserve how the owners have grown under another leader. The caller must hold mu.
+func (l *memoryLedger) chargeGrowth(before, now *shares) {
+	for owner, earlier := range before.holdings {
+		growth := claim{owner: owner, bytes: now.holdings[owner].Bytes - earlier.Bytes}
+		if growth.bytes <= 0 {
+			continue
+		}
+		if s := now.standingOf(&growth); !s.isAlone && l.isAboveShare(s) {
+			l.reserve.take(&growth, earlier.Bytes)
+		} else {
+			l.reserve.exclude(&growth)
+		}
+	}
 }
 
 // admit returns a *member.StoreFullError if there is no room for c. Otherwise it counts c as in flight,
@@ -152,6 +181,10 @@ func (l *memoryLedger) fits(bytes int64, share float64) bool {
 // bytesOf converts a share of the fullest voter's limit to bytes.
 func (l *memoryLedger) bytesOf(share float64) int64 { return int64(share * float64(l.voter.Limit)) }
 
+func (l *memoryLedger) isAboveShare(owner standing) bool {
+	return float64(owner.bytes) > owner.share*float64(l.bytesOf(fullMemory))
+}
+
 // measureIfOutdated replaces the estimates of settled claims by a measurement, unless they are small.
 func (l *memoryLedger) measureIfOutdated() {
 	if l.shares != nil && l.settled-l.measured <= l.voter.Limit/measuresPerLimit {
@@ -161,6 +194,7 @@ func (l *memoryLedger) measureIfOutdated() {
 	l.base = size + l.offset - l.settled
 	l.measured = l.settled
 	l.shares = newShares(holdings)
+	l.observed = nil
 	for owner, bytes := range l.inFlight {
 		l.shares.add(store.Holding{Owner: owner, Bytes: bytes})
 	}
@@ -224,7 +258,7 @@ func (l *memoryLedger) hasReserveFor(c *claim, owner standing) bool {
 	// An owner within its share keeps its part even if the store has grown far beyond the reserve, as the
 	// history of a large deletion can make it.
 	taken, ceiling := l.reserve.total, maxMemory
-	if float64(owner.bytes) > owner.share*float64(l.bytesOf(fullMemory)) {
+	if l.isAboveShare(owner) {
 		// A new leader must not let a large owner take the same memory again.
 		taken += l.reserve.inherited
 		ceiling = overdrawnMemory

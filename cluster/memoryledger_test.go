@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"testing"
@@ -132,14 +133,46 @@ func TestMemory_OneOwnerLeavesRoomForOthers(t *testing.T) {
 	}
 }
 
-func TestMemory_ANewLeaderRenewsOnlyAnOwnersPartOfTheReserve(t *testing.T) {
+// follow lets a follower's ledger see the store.
+func (s *sharedStore) follow(follower *memoryLedger) {
+	use := MemoryUse{Used: s.store.Size(), Limit: sharedLimit}
+	follower.report(voterMemory{MemoryUse: use}, use.Used, 0)
+	follower.inherit()
+}
+
+// elect replaces what the leader knows about the reserve by what a follower knows.
+func (s *sharedStore) elect(follower *memoryLedger) {
+	s.follow(follower)
+	leader := &s.memory.ledger
+	leader.report(follower.voter, follower.voter.Used, leader.settledBytes())
+	leader.mu.Lock()
+	defer leader.mu.Unlock()
+	leader.reserve = follower.reserve
+	leader.reserve.uses = maps.Clone(follower.reserve.uses)
+}
+
+func TestMemory_ANewLeaderDoesNotRenewTheReserve(t *testing.T) {
+	withSharedStore(t, func(s *sharedStore) {
+		s.create("ops", "hog")
+		s.create("ops", "bank")
+		follower := &memoryLedger{measure: s.sizeAndHoldings}
+		_ = s.fill(hog, false)
+		for range 10 {
+			s.elect(follower)
+			_ = s.fill(hog, true)
+		}
+		s.wantFilled("bans under many leaders", openPart*fullMemory+(exhaustedMemory-fullMemory)/2)
+		s.wantRoom(bank, false)
+		s.wantRoom(bank, true)
+	})
+}
+
+func TestMemory_ARestartedLeaderRenewsOnlyAnOwnersPartOfTheReserve(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
 		s.create("ops", "hog")
 		s.create("ops", "bank")
 		changeLeaderAndBan := func() {
-			use := MemoryUse{Used: s.store.Size(), Limit: sharedLimit}
-			s.memory.ledger.report(voterMemory{MemoryUse: use}, use.Used, s.memory.ledger.settledBytes())
-			s.memory.ledger.inherit()
+			s.elect(&memoryLedger{measure: s.sizeAndHoldings})
 			_ = s.fill(hog, true)
 		}
 		_ = s.fill(hog, false)
