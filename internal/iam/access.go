@@ -3,11 +3,13 @@ package iam
 import (
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -220,26 +222,21 @@ func (l *listing) visibleGrants(ctx context.Context, m membership, who Subject) 
 			delete(m, public)
 		}
 	}
-	all, err := m.grants(ctx, l.view)
-	all = slices.DeleteFunc(all, func(g grant) bool { return slices.Contains(l.caller.revokedIn, g.organization) })
-	if err != nil || who == l.caller.Subject {
-		return withoutOrganization(all), err
-	}
 	canList := map[string]bool{}
-	var out []BindingAt
-	for _, g := range all {
-		ok, asked := canList[g.organization]
-		if !asked {
-			if ok, err = l.caller.allows(ctx, l.current, listOrganizationBindings, Resource{OrganizationKind, g.organization}); err != nil {
-				return nil, err
-			}
-			canList[g.organization] = ok
+	return l.sortedGrants(ctx, m, func(organization string) (ok bool, err error) {
+		if slices.Contains(l.caller.revokedIn, organization) {
+			return false, nil
 		}
-		if ok {
-			out = append(out, g.BindingAt)
+		if who == l.caller.Subject {
+			return true, nil
 		}
-	}
-	return out, nil
+		ok, isKnown := canList[organization]
+		if !isKnown {
+			ok, err = l.caller.allows(ctx, l.current, listOrganizationBindings, Resource{OrganizationKind, organization})
+			canList[organization] = ok
+		}
+		return ok, err
+	})
 }
 
 const listOrganizationBindings = "organization-manager.organizations.listAccessBindings"
@@ -250,40 +247,70 @@ type grant struct {
 	organization string
 }
 
-func withoutOrganization(grants []grant) []BindingAt {
-	out := make([]BindingAt, len(grants))
-	for i, g := range grants {
-		out[i] = g.BindingAt
+// grants yields all bindings of m's subjects, or an error as its last element. Those of the public groups come last,
+// because any organization can create any number of them.
+func (m membership) grants(ctx context.Context, v *authz.ReservedView) iter.Seq2[grant, error] {
+	isPublic := func(who tuple.Subject) bool { return who == allUsers || who == authenticated }
+	subjects := slices.DeleteFunc(m.subjects(), isPublic)
+	for who := range m {
+		if isPublic(who) {
+			subjects = append(subjects, who)
+		}
 	}
-	return out
+	return func(yield func(grant, error) bool) {
+		for _, who := range subjects {
+			for t := range v.Tuples(tuple.Filter{Type: resourceType, SubjectType: who.Type, SubjectID: who.ID, SubjectRelation: relationFilter(who)}) {
+				if err := authz.Yield(ctx); err != nil {
+					yield(grant{}, err)
+					return
+				}
+				if !isRole(t.Relation) {
+					continue
+				}
+				b := bindingOf(t)
+				top, _, err := organizationAbove(v, b.Resource)
+				if !yield(grant{b, top.ID}, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
 }
 
-// grants returns all bindings of m's subjects, ordered by resource.
-func (m membership) grants(ctx context.Context, v *authz.ReservedView) ([]grant, error) {
-	defer v.ShareTurn()()
-	var out []grant
-	for who := range m {
-		f := tuple.Filter{Type: resourceType, SubjectType: who.Type, SubjectID: who.ID, SubjectRelation: relationFilter(who)}
-		for t := range v.Tuples(f) {
-			if err := v.Pause(ctx); err != nil {
-				return nil, err
-			}
-			if !isRole(t.Relation) {
-				continue
-			}
-			b := bindingOf(t)
-			top, _, err := organizationAbove(v, b.Resource)
-			if err != nil {
-				return nil, err
-			}
-			out = append(out, grant{b, top.ID})
+// sortedGrants returns the bindings of m's subjects in the organizations that selects accepts, ordered by resource.
+// They count against the memory for large questions, because they can take more than they do in the store.
+func (l *listing) sortedGrants(ctx context.Context, m membership, selects func(organization string) (bool, error)) ([]BindingAt, error) {
+	const bindingBytes, bindingsPerRaise = 256, 1024
+	lease := l.s.tenant.Scheduler().Memory.Lease(work.Of(ctx).Owner())
+	defer lease.Release()
+	var out []BindingAt
+	for g, err := range m.grants(ctx, l.view) {
+		if err != nil {
+			return nil, err
+		}
+		isSelected, err := selects(g.organization)
+		if err != nil {
+			return nil, err
+		}
+		if !isSelected {
+			continue
+		}
+		out = append(out, g.BindingAt)
+		if len(out)%bindingsPerRaise != 0 {
+			continue
+		}
+		if err := lease.Raise(int64(len(out)) * bindingBytes); err != nil {
+			return nil, authz.WorkError(err)
 		}
 	}
-	slices.SortFunc(out, func(a, b grant) int {
-		if n := strings.Compare(a.Resource.String(), b.Resource.String()); n != 0 {
-			return n
+	slices.SortFunc(out, func(a, b BindingAt) int {
+		if a.Resource == b.Resource {
+			return compareBindings(a.Binding, b.Binding)
 		}
-		return compareBindings(a.Binding, b.Binding)
+		if a.Resource.Kind == b.Resource.Kind {
+			return strings.Compare(a.Resource.ID, b.Resource.ID)
+		}
+		return strings.Compare(a.Resource.String(), b.Resource.String())
 	})
 	return out, nil
 }
@@ -309,13 +336,12 @@ func (s *Service) SubjectBindings(ctx context.Context, call *Call, subjectID, or
 	if err != nil {
 		return nil, "", err
 	}
-	all, err := m.grants(ctx, l.view)
+	all, err := l.sortedGrants(ctx, m, func(organization string) (bool, error) { return organization == organizationID, nil })
 	if err != nil {
 		return nil, "", err
 	}
-	all = slices.DeleteFunc(all, func(g grant) bool { return g.organization != organizationID })
 	from, to, next := l.pageBounds(len(all))
-	return withoutOrganization(all[from:to]), next, nil
+	return all[from:to], next, nil
 }
 
 // subjectWithID finds out which type of subject has the given ID, and returns that subject.

@@ -133,18 +133,7 @@ func (s *Service) Accounts(ctx context.Context, call *Call, folder, name string,
 	if err := l.requirePermission(ctx, "iam.serviceAccounts.list", parent); err != nil {
 		return nil, "", err
 	}
-	var all []*Account
-	for _, id := range children(l.view, parent, ServiceAccountKind) {
-		var a Account
-		if found, err := load(l.view, accountKey(id), &a); err != nil {
-			return nil, "", err
-		} else if found && (name == "" || a.Name == name) {
-			all = append(all, &a)
-		}
-	}
-	slices.SortFunc(all, func(a, b *Account) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	from, to, next := l.pageBounds(len(all))
-	return all[from:to], next, nil
+	return pageByName[Account](ctx, l, parent, ServiceAccountKind, name)
 }
 
 // UpdateAccount changes an account's metadata.

@@ -1,7 +1,6 @@
 package iam
 
 import (
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -24,7 +23,11 @@ func (w *cascade) runJob(d *deletion) (gone bool, err error) {
 	default:
 		return w.removeAll(d.Resource, d.Subject), nil
 	}
-	for _, r := range withClouds(w.c.view, d.Resource) {
+	owned, err := w.c.withClouds(d.Resource)
+	if err != nil {
+		return false, err
+	}
+	for _, r := range owned {
 		if !w.removeOwnerBindings(r) {
 			return false, nil
 		}
@@ -33,12 +36,13 @@ func (w *cascade) runJob(d *deletion) (gone bool, err error) {
 }
 
 // withClouds returns a resource and the clouds in it.
-func withClouds(v *authz.ReservedView, r Resource) []Resource {
+func (c *change) withClouds(r Resource) ([]Resource, error) {
+	ids, err := children(c.ctx, c.view, r, CloudKind)
 	all := []Resource{r}
-	for _, id := range children(v, r, CloudKind) {
+	for _, id := range ids {
 		all = append(all, Resource{CloudKind, id})
 	}
-	return all
+	return all, err
 }
 
 // removeOwnerBindings removes the bindings on a folder, cloud or organization that is being

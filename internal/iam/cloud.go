@@ -3,7 +3,6 @@ package iam
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
@@ -137,19 +136,15 @@ func (s *Service) Clouds(ctx context.Context, call *Call, organizationID, name s
 	} else if _, ok := l.current.Record(organizationKey(organizationID)); !ok {
 		return nil, "", notFound(Resource{OrganizationKind, organizationID})
 	}
-	var all []*Cloud
+	var ids []string
 	for _, o := range organizations {
-		for _, id := range children(l.view, Resource{OrganizationKind, o}, CloudKind) {
-			var c Cloud
-			if found, err := load(l.view, cloudKey(id), &c); err != nil {
-				return nil, "", err
-			} else if found && (name == "" || c.Name == name) {
-				all = append(all, &c)
-			}
+		clouds, err := children(ctx, l.view, Resource{OrganizationKind, o}, CloudKind)
+		if err != nil {
+			return nil, "", err
 		}
+		ids = append(ids, clouds...)
 	}
-	slices.SortFunc(all, func(a, b *Cloud) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	return visiblePage(ctx, l, "resource-manager.clouds.get", all, (*Cloud).resource)
+	return visiblePageByName[Cloud](ctx, l, "resource-manager.clouds.get", CloudKind, ids, name)
 }
 
 // UpdateCloud changes a cloud's metadata.

@@ -143,10 +143,14 @@ func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, 
 	if err := s.authorizeSubjectSearch(ctx, l.current, l.caller, organization); err != nil {
 		return nil, "", err
 	}
+	subjects, err := subjectsIn(ctx, l.view, Resource{OrganizationKind, organization})
+	if err != nil {
+		return nil, "", err
+	}
 	defer l.view.ShareTurn()()
 	part := strings.ToLower(query)
 	var all []NamedSubject
-	for _, who := range subjectsIn(l.view, Resource{OrganizationKind, organization}) {
+	for _, who := range subjects {
 		if err := l.view.Pause(ctx); err != nil {
 			return nil, "", err
 		}
@@ -166,11 +170,10 @@ func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, 
 // authorizeSubjectSearch returns an error unless the caller may grant roles on at least one
 // resource in an organization. The error does not reveal whether the organization exists.
 func (s *Service) authorizeSubjectSearch(ctx context.Context, v *authz.ReservedView, caller *Caller, organization string) error {
-	grants, err := membershipOf(v, caller.identities()).grants(ctx, v)
-	if err != nil {
-		return err
-	}
-	for _, g := range grants {
+	for g, err := range membershipOf(v, caller.identities()).grants(ctx, v) {
+		if err != nil {
+			return err
+		}
 		if g.organization != organization {
 			continue
 		}
@@ -185,20 +188,41 @@ func (s *Service) authorizeSubjectSearch(ctx context.Context, v *authz.ReservedV
 }
 
 // subjectsIn returns the users, groups and service accounts of an organization.
-func subjectsIn(v *authz.ReservedView, organization Resource) []Subject {
+func subjectsIn(ctx context.Context, v *authz.ReservedView, organization Resource) ([]Subject, error) {
 	var all []Subject
-	for t := range v.Tuples(tuple.Filter{Type: resourceType, ID: organization.String(), Relation: userRelation}) {
+	err := scan(ctx, v, tuple.Filter{Type: resourceType, ID: organization.String(), Relation: userRelation}, func(t tuple.Tuple) {
 		all = append(all, subjectOf(t.Subject))
+	})
+	if err != nil {
+		return nil, err
 	}
-	for _, id := range children(v, organization, GroupKind) {
+	groups, err := children(ctx, v, organization, GroupKind)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range groups {
 		all = append(all, Subject{GroupSubject, id})
 	}
-	for _, cloud := range children(v, organization, CloudKind) {
-		for _, folder := range children(v, Resource{CloudKind, cloud}, FolderKind) {
-			for _, id := range children(v, Resource{FolderKind, folder}, ServiceAccountKind) {
-				all = append(all, Subject{ServiceAccount, id})
-			}
-		}
+	accounts, err := descendants(ctx, v, organization, CloudKind, FolderKind, ServiceAccountKind)
+	for _, id := range accounts {
+		all = append(all, Subject{ServiceAccount, id})
 	}
-	return all
+	return all, err
+}
+
+// descendants returns the IDs of the resources that are reached from r through one child of each kind, in that order.
+func descendants(ctx context.Context, v *authz.ReservedView, r Resource, kinds ...string) ([]string, error) {
+	ids, err := children(ctx, v, r, kinds[0])
+	if err != nil || len(kinds) == 1 {
+		return ids, err
+	}
+	var all []string
+	for _, id := range ids {
+		below, err := descendants(ctx, v, Resource{kinds[0], id}, kinds[1:]...)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, below...)
+	}
+	return all, nil
 }

@@ -114,7 +114,7 @@ func (c *change) checkCredentialLimits(k *FederatedCredential) error {
 	for range c.view.Tuples(tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}) {
 		federationCount++
 	}
-	accountCredentials, err := federatedCredentials(c.view, k.AccountID)
+	accountCredentials, err := federatedCredentials(c.ctx, c.view, k.AccountID)
 	if err != nil {
 		return err
 	}
@@ -133,9 +133,13 @@ func (c *change) checkCredentialLimits(k *FederatedCredential) error {
 }
 
 // federatedCredentials returns the federated credentials of an account, newest first.
-func federatedCredentials(v *authz.ReservedView, accountID string) ([]*FederatedCredential, error) {
+func federatedCredentials(ctx context.Context, v *authz.ReservedView, accountID string) ([]*FederatedCredential, error) {
+	ids, err := children(ctx, v, Resource{ServiceAccountKind, accountID}, FederatedCredentialKind)
+	if err != nil {
+		return nil, err
+	}
 	var all []*FederatedCredential
-	for _, id := range children(v, Resource{ServiceAccountKind, accountID}, FederatedCredentialKind) {
+	for _, id := range ids {
 		var k FederatedCredential
 		if found, err := load(v, federatedCredentialKey(id), &k); err != nil {
 			return nil, err
@@ -167,7 +171,7 @@ func (s *Service) FederatedCredentials(ctx context.Context, call *Call, accountI
 	if err := l.requirePermission(ctx, "iam.federatedCredentials.list", Resource{ServiceAccountKind, accountID}); err != nil {
 		return nil, "", err
 	}
-	all, err := federatedCredentials(l.view, accountID)
+	all, err := federatedCredentials(ctx, l.view, accountID)
 	if err != nil {
 		return nil, "", err
 	}

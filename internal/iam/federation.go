@@ -188,17 +188,7 @@ func (s *Service) Federations(ctx context.Context, call *Call, organizationID, n
 	if err := l.requirePermission(ctx, "organization-manager.federations.list", parent); err != nil {
 		return nil, "", err
 	}
-	var all []*Federation
-	for _, id := range children(l.view, parent, FederationKind) {
-		if f, err := federationAt(l.view, id); err != nil {
-			return nil, "", err
-		} else if f != nil && (name == "" || f.Name == name) {
-			all = append(all, f)
-		}
-	}
-	slices.SortFunc(all, func(a, b *Federation) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	from, to, next := l.pageBounds(len(all))
-	return all[from:to], next, nil
+	return pageByName[Federation](ctx, l, parent, FederationKind, name)
 }
 
 // UpdateFederation changes a federation's metadata and settings. To change its identity

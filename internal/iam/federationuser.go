@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
@@ -152,6 +153,9 @@ func (s *Service) FederationUsers(ctx context.Context, call *Call, id, name stri
 	var ids []string
 	if name == "" {
 		for who := range usersOf(l.view, f) {
+			if err := authz.Yield(ctx); err != nil {
+				return nil, "", err
+			}
 			ids = append(ids, who.ID)
 		}
 	} else {
@@ -261,8 +265,15 @@ func isOneOf(users []*User) func(*User) bool {
 // isGone returns true. If one of them owns the organization or one of its clouds, the caller must
 // own that resource too, and another owner must remain.
 func (c *change) authorizeUserRemoval(organizationID string, isGone func(*User) bool) error {
-	for _, r := range withClouds(c.view, Resource{OrganizationKind, organizationID}) {
+	owned, err := c.withClouds(Resource{OrganizationKind, organizationID})
+	if err != nil {
+		return err
+	}
+	for _, r := range owned {
 		isLost := func(who Subject) (bool, error) {
+			if err := authz.Yield(c.ctx); err != nil {
+				return false, err
+			}
 			var u User
 			found, err := load(c.view, userKey(who.ID), &u)
 			return found && who == u.Subject() && isGone(&u), err

@@ -2,7 +2,6 @@ package iam
 
 import (
 	"context"
-	"slices"
 
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
@@ -102,18 +101,7 @@ func (s *Service) Folders(ctx context.Context, call *Call, cloudID, name string,
 	if err := l.requirePermission(ctx, "resource-manager.folders.list", parent); err != nil {
 		return nil, "", err
 	}
-	var all []*Folder
-	for _, id := range children(l.view, parent, FolderKind) {
-		var f Folder
-		if found, err := load(l.view, folderKey(id), &f); err != nil {
-			return nil, "", err
-		} else if found && (name == "" || f.Name == name) {
-			all = append(all, &f)
-		}
-	}
-	slices.SortFunc(all, func(a, b *Folder) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	from, to, next := l.pageBounds(len(all))
-	return all[from:to], next, nil
+	return pageByName[Folder](ctx, l, parent, FolderKind, name)
 }
 
 // UpdateFolder changes a folder's metadata.

@@ -3,9 +3,9 @@ package iam
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
@@ -104,18 +104,7 @@ func (s *Service) Groups(ctx context.Context, call *Call, organizationID, name s
 	if err := l.requirePermission(ctx, "organization-manager.groups.list", parent); err != nil {
 		return nil, "", err
 	}
-	var all []*Group
-	for _, id := range children(l.view, parent, GroupKind) {
-		var g Group
-		if found, err := load(l.view, groupKey(id), &g); err != nil {
-			return nil, "", err
-		} else if found && (name == "" || g.Name == name) {
-			all = append(all, &g)
-		}
-	}
-	slices.SortFunc(all, func(a, b *Group) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	from, to, next := l.pageBounds(len(all))
-	return all[from:to], next, nil
+	return pageByName[Group](ctx, l, parent, GroupKind, name)
 }
 
 // UpdateGroup changes a group's metadata.
@@ -191,6 +180,9 @@ func (c *change) authorizeGrantRolesOf(who Subject) error {
 	roles := map[string]*Role{}
 	examined := 0
 	for t := range c.view.Tuples(grantedTo(who)) {
+		if err := authz.Yield(c.ctx); err != nil {
+			return err
+		}
 		if !isRole(t.Relation) {
 			continue
 		}

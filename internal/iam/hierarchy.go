@@ -1,6 +1,7 @@
 package iam
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -48,15 +49,14 @@ func organizationAbove(v *authz.ReservedView, r Resource) (Resource, bool, error
 }
 
 // children returns the IDs of the direct children of r that have the given kind, newest first.
-func children(v *authz.ReservedView, r Resource, kind string) []string {
+func children(ctx context.Context, v *authz.ReservedView, r Resource, kind string) (ids []string, err error) {
 	parent := r.subject()
-	var ids []string
-	for t := range v.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: parent.Type, SubjectID: parent.ID}) {
+	err = scan(ctx, v, tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: parent.Type, SubjectID: parent.ID}, func(t tuple.Tuple) {
 		if child := resourceOf(t.Object.ID); child.Kind == kind {
 			ids = append(ids, child.ID)
 		}
-	}
-	return ids
+	})
+	return ids, err
 }
 
 // activeOrganization loads an organization and returns an error if it is being deleted or is

@@ -51,10 +51,13 @@ func (s *Service) members(ctx context.Context, call *Call, id string, p Page, li
 	}
 	var all []Subject
 	o := g.members()
-	for t := range l.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: memberRelation}) {
+	err = scan(ctx, l.view, tuple.Filter{Type: o.Type, ID: o.ID, Relation: memberRelation}, func(t tuple.Tuple) {
 		if who := subjectOf(t.Subject); selects(l.view, who) {
 			all = append(all, who)
 		}
+	})
+	if err != nil {
+		return nil, "", err
 	}
 	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil

@@ -239,12 +239,18 @@ func (s *Service) Operations(ctx context.Context, call *Call, resource Resource,
 	}
 	target := resource.subject()
 	var ids []string
-	for t := range l.view.Tuples(tuple.Filter{Type: operationType, Relation: onRelation, SubjectType: target.Type, SubjectID: target.ID}) {
+	err = scan(ctx, l.view, tuple.Filter{Type: operationType, Relation: onRelation, SubjectType: target.Type, SubjectID: target.ID}, func(t tuple.Tuple) {
 		ids = append(ids, t.Object.ID)
+	})
+	if err != nil {
+		return nil, "", err
 	}
 	from, upTo, next := l.pageBounds(len(ids))
 	var out []*Operation
 	for _, id := range ids[from:upTo] {
+		if err := authz.Yield(ctx); err != nil {
+			return nil, "", err
+		}
 		var op Operation
 		if found, err := load(l.view, operationKey(id), &op); err != nil {
 			return nil, "", err

@@ -85,17 +85,7 @@ func (s *Service) Organizations(ctx context.Context, call *Call, name string, p 
 	if _, err := load(l.view, organizationsKey, &ids); err != nil {
 		return nil, "", err
 	}
-	var all []*Organization
-	for _, id := range ids {
-		var o Organization
-		if found, err := load(l.view, organizationKey(id), &o); err != nil {
-			return nil, "", err
-		} else if found && (name == "" || o.Name == name) {
-			all = append(all, &o)
-		}
-	}
-	slices.SortFunc(all, func(a, b *Organization) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	return visiblePage(ctx, l, "organization-manager.organizations.get", all, (*Organization).resource)
+	return visiblePageByName[Organization](ctx, l, getOrganization, OrganizationKind, ids, name)
 }
 
 // UpdateOrganization changes an organization's metadata.

@@ -104,7 +104,10 @@ func ownedKeys[K any](ctx context.Context, s *Service, call *Call, accountID, ki
 			return nil, "", err
 		}
 	}
-	ids := children(l.view, parent, kind)
+	ids, err := children(ctx, l.view, parent, kind)
+	if err != nil {
+		return nil, "", err
+	}
 	from, to, next := l.pageBounds(len(ids))
 	var out []*K
 	for _, id := range ids[from:to] {

@@ -10,6 +10,10 @@ import (
 
 // allows reports whether the caller has a permission, or a role, on a resource.
 func (c *Caller) allows(ctx context.Context, v *authz.ReservedView, name string, resource Resource) (bool, error) {
+	// One call can check the permissions for each binding of an account, or for each entry of a list.
+	if err := authz.Yield(ctx); err != nil {
+		return false, err
+	}
 	if revoked, err := c.isRevokedOn(v, resource); err != nil || revoked {
 		return false, err
 	}

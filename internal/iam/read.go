@@ -5,6 +5,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // read returns a view with the consistency that a call requests, and the authenticated caller.
@@ -39,4 +40,21 @@ func (s *Service) authorizeAction(ctx context.Context, v *authz.ReservedView, ca
 		return err
 	}
 	return caller.requirePermission(ctx, v, permission, resource)
+}
+
+// scan calls use for each tuple that f selects. It lets other requests run, and ends with ctx. Use it instead of
+// ReservedView.Tuples if nothing limits the number of the tuples.
+func scan(ctx context.Context, v *authz.ReservedView, f tuple.Filter, use func(tuple.Tuple)) error {
+	const tuplesPerYield = 64
+	n := 0
+	for t := range v.Tuples(f) {
+		if n%tuplesPerYield == 0 {
+			if err := authz.Yield(ctx); err != nil {
+				return err
+			}
+		}
+		n++
+		use(t)
+	}
+	return nil
 }

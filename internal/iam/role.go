@@ -162,6 +162,9 @@ func (l *listing) customRoles(ctx context.Context, f *RoleFilter) ([]*Role, erro
 	var out []*Role
 	canGet := map[string]bool{}
 	for _, id := range ids {
+		if err := authz.Yield(ctx); err != nil {
+			return nil, err
+		}
 		var r Role
 		if found, err := load(l.view, roleKey(id), &r); err != nil {
 			return nil, err

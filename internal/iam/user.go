@@ -323,8 +323,11 @@ func (s *Service) Users(ctx context.Context, call *Call, organizationID string, 
 		return nil, "", err
 	}
 	var ids []string
-	for t := range l.view.Tuples(tuple.Filter{Type: resourceType, ID: organization.String(), Relation: userRelation}) {
+	err = scan(ctx, l.view, tuple.Filter{Type: resourceType, ID: organization.String(), Relation: userRelation}, func(t tuple.Tuple) {
 		ids = append(ids, t.Subject.ID)
+	})
+	if err != nil {
+		return nil, "", err
 	}
 	users, next, err := l.users(ids)
 	for i, u := range users {

@@ -1,7 +1,6 @@
 package iam
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
 	"unicode/utf8"
@@ -117,11 +116,6 @@ func (a *About) checkUpdate() error {
 		}
 	}
 	return a.checkDescriptionAndLabels()
-}
-
-// byName compares two resources by name and then by ID.
-func byName(a, b *About, idA, idB string) int {
-	return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(idA, idB))
 }
 
 // CheckName returns an error if name is not valid for a resource of the given kind. If kind is

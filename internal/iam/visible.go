@@ -24,13 +24,13 @@ func (s *Service) get(ctx context.Context, call *Call, field string, r Resource,
 // visiblePage returns one page of the entries on which the caller currently has a permission, and the
 // token of the next page. The token holds a position in the unfiltered list, so no entry is
 // skipped or repeated if the caller's access changes between pages.
-func visiblePage[T any](ctx context.Context, l *listing, permission string, all []T, resource func(T) Resource) ([]T, string, error) {
-	var out []T
+func visiblePage(ctx context.Context, l *listing, permission string, all []NamedResource) ([]NamedResource, string, error) {
+	var out []NamedResource
 	for i := min(l.offset, len(all)); i < len(all); i++ {
 		if len(out) == l.size {
 			return out, l.s.pageToken(l.name, l.view.Revision(), uint64(i)), nil
 		}
-		ok, err := l.caller.allows(ctx, l.current, permission, resource(all[i]))
+		ok, err := l.caller.allows(ctx, l.current, permission, all[i].Resource)
 		if err != nil {
 			return nil, "", err
 		}

@@ -164,18 +164,7 @@ func (s *Service) WorkloadFederations(ctx context.Context, call *Call, folder st
 	if err := l.requirePermission(ctx, "iam.workloadIdentityFederations.list", parent); err != nil {
 		return nil, "", err
 	}
-	var all []*WorkloadFederation
-	for _, id := range children(l.view, parent, WorkloadFederationKind) {
-		var f WorkloadFederation
-		if found, err := load(l.view, workloadFederationKey(id), &f); err != nil {
-			return nil, "", err
-		} else if found {
-			all = append(all, &f)
-		}
-	}
-	slices.SortFunc(all, func(a, b *WorkloadFederation) int { return byName(&a.About, &b.About, a.ID, b.ID) })
-	from, to, next := l.pageBounds(len(all))
-	return all[from:to], next, nil
+	return pageByName[WorkloadFederation](ctx, l, parent, WorkloadFederationKind, "")
 }
 
 // UpdateWorkloadFederation changes a workload federation. Whoever can sign tokens that the

@@ -36,7 +36,7 @@ func (s *Service) workloadToken(ctx context.Context, call *Call, accountID, idTo
 // workloadCredential returns the federated credential that links an ID token's subject to a service
 // account. Several federations may have the token's issuer, so it tries each linked one in turn.
 func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView, accountID, idToken string) (*FederatedCredential, error) {
-	all, err := federatedCredentials(v, accountID)
+	all, err := federatedCredentials(ctx, v, accountID)
 	if err != nil {
 		return nil, err
 	}
