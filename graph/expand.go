@@ -113,8 +113,22 @@ func (x *expander) canContinue() bool {
 	return x.err == nil
 }
 
-// add counts t towards the limit of tree nodes, and returns t.
+// A tree node takes nodeBytes, and nodeCopies times the text of its tuple. That includes the text and the
+// response that a caller makes of it.
+const (
+	nodeBytes  = 640
+	nodeCopies = 4
+)
+
+// add counts t towards the limits of tree nodes and of memory, and returns t.
 func (x *expander) add(t *Tree) *Tree {
+	x.w.memory.kept += nodeBytes
+	if t.Tuple != nil {
+		x.w.memory.kept += nodeCopies * (len(t.Tuple.Object.ID) + len(t.Tuple.Subject.ID))
+	}
+	if x.err == nil {
+		x.err = x.w.leaseMemory()
+	}
 	x.nodes++
 	if x.nodes > x.maxNodes && x.err == nil {
 		x.err = &LimitError{Limit: LimitNodes, Max: x.maxNodes, Used: x.nodes}

@@ -84,6 +84,9 @@ func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, yield func(f e
 	}
 }
 
+// explainedTupleBytes is the memory that an explanation keeps for a tuple, and for the atom that it leads to.
+const explainedTupleBytes = 256
+
 // row returns the tuples of object n that have the given shape. It reads each row only once.
 func (x *explainer) row(n store.ObjectID, shape int32) []rowTuple {
 	key := rowKey{n, shape}
@@ -93,6 +96,7 @@ func (x *explainer) row(n store.ObjectID, shape int32) []rowTuple {
 	var row []rowTuple
 	for s := range x.w.rowTuples(n, &x.w.g.shapes[shape]) {
 		row = append(row, s)
+		x.w.memory.kept += explainedTupleBytes
 	}
 	// The row ends early if the walk stops. The call records why.
 	x.canContinue()

@@ -41,6 +41,8 @@ type walkMemory struct {
 	refusal error
 	// list is the list whose tables count as well, or nil.
 	list *list
+	// kept is the memory of the expansion or explanation that the walk serves, in bytes.
+	kept int
 }
 
 // bytes estimates the memory of the tables that grow with the data that w reads.
@@ -51,7 +53,7 @@ func (w *walk) bytes() int64 {
 	if l := w.memory.list; l != nil {
 		size += len(l.states.entries)*stateBytes + len(l.listed.words)*wordBytes
 	}
-	return int64(size)
+	return int64(size + w.memory.kept)
 }
 
 // leaseMemory raises the lease of w to cover its tables. After an error, the question must end.
@@ -73,6 +75,7 @@ func (w *walk) leaseMemory() error {
 
 // release ends the lease, if there is one.
 func (m *walkMemory) release() {
+	m.kept = 0
 	if m.lease != nil {
 		m.lease.Release()
 		*m = walkMemory{}

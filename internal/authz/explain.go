@@ -54,6 +54,8 @@ func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansi
 func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
 	t := &task{scheduler: ev.service.scheduler}
 	defer t.release()
+	lease := t.Lease(ctx)
+	defer lease.Release()
 	tree, cost, err := ev.graph.Expand(ctx, ev.view, &graph.ExpandQuestion{
 		Object:       r.Object,
 		Permission:   r.Permission,
@@ -61,7 +63,7 @@ func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expa
 		Contextual:   r.Contextual,
 		Now:          ev.Time,
 		Limits:       ev.service.opts.Limits,
-		Scheduler:    t,
+		Scheduler:    treeScheduler{t, treeLease{lease}},
 		Depth:        r.Depth,
 		MaxNodes:     r.MaxNodes,
 		Shallow:      r.Shallow,
@@ -76,6 +78,19 @@ func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expa
 	}
 	return use(&Expansion{Tree: tree, Cost: cost, Token: ev.Token, Revision: ev.Revision(), Time: ev.Time})
 }
+
+// A treeScheduler gives an expansion a lease that outlasts its walk, as the tree does.
+type treeScheduler struct {
+	*task
+	lease treeLease
+}
+
+func (s treeScheduler) Lease(context.Context) graph.Lease { return s.lease }
+
+// A treeLease is a lease that the walk can raise but not release.
+type treeLease struct{ graph.Lease }
+
+func (treeLease) Release() {}
 
 // These aliases let front doors read expansions and explanations without importing package graph.
 type (

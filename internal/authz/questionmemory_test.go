@@ -109,3 +109,33 @@ func TestQuestionMemory_IsSharedAmongOwners(t *testing.T) {
 		t.Errorf("a large check: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Held())
 	}
 }
+
+func TestQuestionMemory_CoversExpansionsAndExplanations(t *testing.T) {
+	w := groupsWorld(t)
+	memory := &w.scheduler.Memory
+	all := tuple.Object{Type: "doc", ID: "all"}
+	var held int64
+	expand := func() error {
+		return w.Expand(t.Context(), ExpandRequest{Object: all, Permission: "group", MaxNodes: 100_000}, func(*Expansion) error {
+			held = memory.Held()
+			return nil
+		})
+	}
+	if err := expand(); err != nil || held < 500*minPausePosition || memory.Held() != 0 {
+		t.Errorf("got %v, %d bytes held for the tree and %d afterwards, want success, 500 for each tuple and 0", err, held, memory.Held())
+	}
+	memory.Total = func() int64 { return held }
+	if err := expand(); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Held() != 0 {
+		t.Errorf("an expansion: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Held())
+	}
+
+	// The check ends at its first group, but the explanation reads them all.
+	memory.Total = func() int64 { return 128 << 10 }
+	r := CheckRequest{Question: Question{Object: all, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}}}
+	if _, err := w.Check(t.Context(), r); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := w.Explain(t.Context(), ExplainRequest{CheckRequest: r}); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Held() != 0 {
+		t.Errorf("an explanation: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Held())
+	}
+}

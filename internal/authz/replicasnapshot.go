@@ -25,6 +25,8 @@ const (
 	// snapshotPartBytes is the size of a part. For each message above 32 KiB, gRPC would clear a
 	// buffer of 1 MiB.
 	snapshotPartBytes = 31 << 10
+	// snapshotWindow is how many parts the writer of an oversized snapshot may be ahead of its slowest reader.
+	snapshotWindow = 32
 	// snapshotRate limits the bytes per second of all snapshots together, so that they do not delay
 	// questions.
 	snapshotRate = 32 << 20
@@ -95,21 +97,30 @@ func (s *Service) Replicas() (n int, lag time.Duration) {
 }
 
 // A replicaSnapshot is a snapshot that several streams share. They read it while it is being written.
+// If it is too large to be kept, it is only passed through to the streams that already read it.
 type replicaSnapshot struct {
 	key      snapshotKey
 	revision uint64
 	tuples   int64
 	// isCounted reports that tuples is the exact number of tuples, not an estimate.
 	isCounted bool
+	// maxBytes returns the size up to which the snapshot may be kept now.
+	maxBytes func() int64
 
 	// mu guards the fields below.
-	mu      sync.Mutex
-	readers int
+	mu sync.Mutex
+	// readers has the index of the next part of each reader.
+	readers map[*ReplicaStream]int
 	parts   [][]byte
+	size    int64
+	// isOversized is set once size has exceeded maxBytes. The first freed parts, which all readers have passed, are then nil.
+	isOversized bool
+	freed       int
 	// ended reports that parts is complete or err is set.
 	ended bool
 	err   error
-	// changed is closed and replaced when a part is added or the snapshot ends.
+	// changed is closed and replaced when a part is added, a reader of an oversized snapshot advances or
+	// leaves, or the snapshot ends.
 	changed chan struct{}
 }
 
@@ -160,7 +171,7 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 			schemaRevision:     schema,
 			types:              typesKey(types),
 		}
-		found, err := s.replicas.snapshot(s.node.Store(), key, types)
+		found, err := s.replicas.snapshot(rs, key, types)
 		if err != nil {
 			return s.watchError(err)
 		}
@@ -174,15 +185,16 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 	return &Error{Reason: apierr.SchemaBusy, Message: "the schema changes too often", Fix: "try again later"}
 }
 
-// snapshot returns a recent snapshot with this key, or starts a new one, and adds the caller to its
+// snapshot returns a recent snapshot with this key, or starts a new one, and adds rs to its
 // readers. It returns nil if the schema is no longer the one in key.
-func (reg *replicas) snapshot(data *store.Store, key snapshotKey, types []string) (*replicaSnapshot, error) {
+func (reg *replicas) snapshot(rs *ReplicaStream, key snapshotKey, types []string) (*replicaSnapshot, error) {
+	data := rs.service.node.Store()
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	for _, s := range reg.recent {
 		// A snapshot from before the horizon is useless, because the changes that follow it are gone.
 		// One from before a divergence may be wrong.
-		if s.key == key && s.revision >= max(data.Horizon(), lastDivergence(data)) && s.join() {
+		if s.key == key && s.revision >= max(data.Horizon(), lastDivergence(data)) && s.join(rs) {
 			return s, nil
 		}
 	}
@@ -204,7 +216,7 @@ func (reg *replicas) snapshot(data *store.Store, key snapshotKey, types []string
 	}
 	s := &replicaSnapshot{
 		key: key, revision: capture.Revision(), tuples: tuples, isCounted: countedRevision == capture.Revision(),
-		readers: 1, changed: make(chan struct{}),
+		maxBytes: rs.service.maxSnapshotBytes, readers: map[*ReplicaStream]int{rs: 0}, changed: make(chan struct{}),
 	}
 	if len(reg.recent) == maxSnapshots {
 		reg.recent = reg.recent[1:]
@@ -213,6 +225,10 @@ func (reg *replicas) snapshot(data *store.Store, key snapshotKey, types []string
 	go reg.write(s, capture)
 	return s, nil
 }
+
+// maxSnapshotBytes returns the size up to which a snapshot is kept for further replicas. A snapshot can be as large
+// as its tenant. The memory for questions shrinks with the free heap, so each kept snapshot leaves less for the next.
+func (s *Service) maxSnapshotBytes() int64 { return s.scheduler.Memory.Total() / 4 }
 
 // write fills a snapshot and schedules its eviction. snapshotTTL counts from the end, because writing
 // may take longer than that.
@@ -229,29 +245,62 @@ func (reg *replicas) evict(s *replicaSnapshot) {
 	reg.recent = slices.DeleteFunc(reg.recent, func(other *replicaSnapshot) bool { return other == s })
 }
 
-// join adds a reader. It returns false if the snapshot has failed, or is about to because it has lost
-// all its readers.
-func (s *replicaSnapshot) join() bool {
+// join adds a reader. It returns false if the snapshot is oversized or has failed, or is about to fail because
+// it has lost all its readers.
+func (s *replicaSnapshot) join(rs *ReplicaStream) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.err != nil || !s.ended && s.readers == 0 {
+	if s.err != nil || s.isOversized || !s.ended && len(s.readers) == 0 {
 		return false
 	}
-	s.readers++
+	s.readers[rs] = 0
 	return true
 }
 
-func (s *replicaSnapshot) leave() {
+// advance notes that rs has passed the parts before next.
+func (s *replicaSnapshot) advance(rs *ReplicaStream, next int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.readers--
+	s.readers[rs] = next
+	s.freePassed()
 }
 
-// Write adds bytes to the snapshot. It fails when there are no more readers.
+func (s *replicaSnapshot) leave(rs *ReplicaStream) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.readers, rs)
+	s.freePassed()
+}
+
+// freePassed frees the parts of an oversized snapshot that no reader needs, and wakes the writer. The caller holds s.mu.
+func (s *replicaSnapshot) freePassed() {
+	if !s.isOversized {
+		return
+	}
+	needed := len(s.parts)
+	for _, next := range s.readers {
+		needed = min(needed, next)
+	}
+	clear(s.parts[s.freed:needed])
+	s.freed = needed
+	s.notify()
+}
+
+// Write adds bytes to the snapshot. If that is oversized, Write first waits for its slowest reader. It fails when
+// there are no more readers.
 func (s *replicaSnapshot) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.readers == 0 {
+	s.size += int64(len(b))
+	s.isOversized = s.isOversized || s.size > s.maxBytes()
+	s.freePassed()
+	for s.isOversized && len(s.parts)-s.freed >= snapshotWindow {
+		changed := s.changed
+		s.mu.Unlock()
+		<-changed
+		s.mu.Lock()
+	}
+	if len(s.readers) == 0 {
 		return 0, errAbandoned
 	}
 	for part := range slices.Chunk(bytes.Clone(b), snapshotPartBytes) {
@@ -268,7 +317,7 @@ func (s *replicaSnapshot) end(err error) {
 	s.notify()
 }
 
-// notify wakes the readers. The caller holds s.mu.
+// notify wakes the readers and the writer. The caller holds s.mu.
 func (s *replicaSnapshot) notify() {
 	close(s.changed)
 	s.changed = make(chan struct{})
@@ -400,6 +449,7 @@ func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error
 		spendReads(ctx, int(rs.snapshot.tuples))
 	}
 	rs.part++
+	rs.snapshot.advance(rs, rs.part)
 	if isLast {
 		rs.sentRevision = rs.snapshot.revision
 		part.Token = rs.token()
@@ -416,7 +466,7 @@ func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error
 // endSnapshot leaves the snapshot that is being sent, if any, and releases its slot.
 func (rs *ReplicaStream) endSnapshot() {
 	if rs.snapshot != nil {
-		rs.snapshot.leave()
+		rs.snapshot.leave(rs)
 		rs.snapshot = nil
 		rs.service.replicas.releaseSlot(rs)
 	}

@@ -1,8 +1,12 @@
 package authz
 
 import (
+	"bytes"
 	"context"
+	"encoding/base64"
 	"io"
+	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -77,7 +81,7 @@ func TestReplica_NeverSendsASnapshotWithoutItsChanges(t *testing.T) {
 // tuples of a very large tenant may produce no data for longer than that.
 func TestReplicaSnapshot_DoesNotKeepClientsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &replicaSnapshot{readers: 1, changed: make(chan struct{})}
+		s := &replicaSnapshot{changed: make(chan struct{})}
 		if part, isLast, err := s.read(t.Context(), 0); part != nil || isLast || err != nil {
 			t.Errorf("%q, %t, %v", part, isLast, err)
 		}
@@ -92,7 +96,7 @@ func (f writerTo) WriteTo(w io.Writer) (int64, error) { return f(w) }
 // the start, the node would write a new snapshot for every few clients.
 func TestReplicaSnapshot_IsSharedAfterItIsComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &replicaSnapshot{readers: 1, changed: make(chan struct{})}
+		s := &replicaSnapshot{changed: make(chan struct{})}
 		c := replicas{recent: []*replicaSnapshot{s}}
 		c.write(s, writerTo(func(io.Writer) (int64, error) {
 			<-time.After(2 * snapshotTTL)
@@ -232,5 +236,64 @@ func TestReplica_ReportsTheTimeOfThePing(t *testing.T) {
 	c.load(t)
 	if part := c.next(t, func(p ReplicaPart) bool { return p.Ping == 1 }); part.Time != asked {
 		t.Errorf("the time is %v later", time.Duration(part.Time-asked))
+	}
+}
+
+func TestReplicaSnapshot_AnOversizedOneIsOnlyPassedThrough(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const parts = 4 * snapshotWindow
+		fast, slow := new(ReplicaStream), new(ReplicaStream)
+		s := &replicaSnapshot{readers: map[*ReplicaStream]int{fast: 0, slow: 0}, changed: make(chan struct{})}
+		s.maxBytes = func() int64 { return 3 * snapshotPartBytes }
+		go func() {
+			var err error
+			for i := 0; i < parts && err == nil; i++ {
+				_, err = s.Write(bytes.Repeat([]byte{byte(i)}, snapshotPartBytes))
+			}
+			s.end(err)
+		}()
+		for i := range parts {
+			for _, reader := range []*ReplicaStream{fast, slow} {
+				if reader == slow && i > parts/2 {
+					s.leave(slow)
+					continue
+				}
+				part, isLast, err := s.read(t.Context(), i)
+				if err != nil || len(part) == 0 || part[0] != byte(i) || isLast != (i == parts-1) {
+					t.Fatalf("part %d: got %d bytes, last %v and %v", i, len(part), isLast, err)
+				}
+				s.advance(reader, i+1)
+			}
+			synctest.Wait()
+			s.mu.Lock()
+			kept := len(slices.DeleteFunc(slices.Clone(s.parts), func(part []byte) bool { return part == nil }))
+			s.mu.Unlock()
+			if kept > snapshotWindow || s.join(new(ReplicaStream)) {
+				t.Fatalf("after part %d: got %d parts in memory, want at most %d and no new reader", i, kept, snapshotWindow)
+			}
+		}
+	})
+}
+
+func TestReplica_LoadsAnOversizedSnapshot(t *testing.T) {
+	const tuples = 2000
+	w := newWorld(t)
+	w.scheduler.Memory.Total = func() int64 { return 0 }
+	// Random IDs cannot be compressed, so the snapshot has more parts than snapshotWindow.
+	random := rand.NewChaCha8([32]byte{})
+	for range 2 {
+		var texts []string
+		for range tuples / 2 {
+			id := make([]byte, 750)
+			_, _ = random.Read(id) // never fails
+			texts = append(texts, "doc:"+base64.RawURLEncoding.EncodeToString(id)+"#viewer@user:ann")
+		}
+		w.touch(texts...)
+	}
+	for range 2 {
+		copied, _ := w.openReplica(ReplicaRequest{}).load(t)
+		if n, _, err := copied.CountTuples(DefaultTenant, 0, nil); n != tuples || err != nil {
+			t.Errorf("got %d tuples and %v, want %d", n, err, tuples)
+		}
 	}
 }
