@@ -1,6 +1,14 @@
 package check
 
-import "testing"
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/store"
+)
 
 func TestResize_DiscardsEntriesOnlyWhenItShrinks(t *testing.T) {
 	c, err := New(Options{MaxCost: 1 << 20})
@@ -20,4 +28,30 @@ func TestResize_DiscardsEntriesOnlyWhenItShrinks(t *testing.T) {
 			t.Errorf("got kept %v and a limit of %d, want %+v", isKept, c.cache.MaxCost(), step)
 		}
 	}
+}
+
+func TestResize_DuringQuestions(t *testing.T) {
+	w := newWorld(t, Options{MaxCost: 1 << 20, Eager: true})
+	w.change(store.OpTouch, "doc:a#viewer@user:ann")
+	v := w.view(0)
+	var isDone atomic.Bool
+	var askers sync.WaitGroup
+	for text, want := range map[string]graph.Decision{"doc:a#see@user:ann": graph.Allowed, "doc:a#see@user:bob": graph.Denied} {
+		q := w.question(text)
+		askers.Go(func() {
+			for !isDone.Load() {
+				if a, err := w.checker.Check(t.Context(), w.graph, v, q); err != nil || a.Decision != want {
+					t.Errorf("%s: got %v and %v, want %v", text, a.Decision, err, want)
+					return
+				}
+				runtime.Gosched()
+			}
+		})
+	}
+	for range 20 {
+		w.checker.Resize(1 << 18)
+		w.checker.Resize(1 << 20)
+	}
+	isDone.Store(true)
+	askers.Wait()
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -336,5 +337,40 @@ func TestConformance_DenseRequestsCountAsMore(t *testing.T) {
 			t.Errorf("a context that begins with %.10s: got %v, want TOO_MANY_BYTES: %v", context, err, wantsRefusal)
 		}
 	}
+	a.reset()
+}
+
+// These contexts have 600 KB, and would take 50 MB once they are decoded.
+func TestConformance_ARequestWithTooManyValuesIsNotDecoded(t *testing.T) {
+	n := openConformance(t, func(c *guard.Config) { c.MaxBytes = 4 << 20 })
+	n.createTenant("shop")
+	nested := strings.Repeat(`{"":`, 25) + "0" + strings.Repeat("}", 25)
+	batch := &pb.BatchCheckRequest{Tenant: "shop"}
+	for i := range 10 {
+		context := fmt.Sprintf(`{"a":[%s%d]}`, strings.Repeat(nested+",", 480), i)
+		batch.Items = append(batch.Items, &pb.BatchCheckItem{Object: question.GetObject(), Permission: "viewer", Subject: question.GetSubject(), ContextJson: context})
+	}
+	for method, request := range map[string]proto.Message{
+		pb.PermissionService_BatchCheck_FullMethodName:  batch,
+		pb.PermissionService_StreamCheck_FullMethodName: &pb.StreamCheckRequest{Question: &pb.StreamCheckRequest_Batch{Batch: batch}},
+	} {
+		if _, err := n.send(n.keys.of["admin"], method, request); infoOf(err).GetReason() != "TOO_MANY" || !strings.Contains(err.Error(), "--memory-limit") {
+			t.Errorf("%s: got %v, want TOO_MANY and the flag", method, err)
+		}
+	}
+	n.awaitIdle()
+}
+
+// An empty item has two bytes, and its error takes 700 while the answer waits for the client.
+func TestConformance_UnreadAnswersOfAStreamCount(t *testing.T) {
+	const items, batches = 1000, 4
+	n := openConformance(t, func(c *guard.Config) { c.MaxStall = time.Hour })
+	n.createTenant("shop")
+	batch := &pb.BatchCheckRequest{Tenant: "shop", Items: slices.Repeat([]*pb.BatchCheckItem{{}}, items)}
+	one := completeAttack(t, &pb.StreamCheckRequest{Question: &pb.StreamCheckRequest_Batch{Batch: batch}}, false).data
+	a := n.newAttacker()
+	a.flood(pb.PermissionService_StreamCheck_FullMethodName[1:], n.keys.of["admin"], 1, attack{data: bytes.Repeat(one, batches)})
+	// gRPC queues the first answer, and the later ones wait.
+	n.eventually("an answer that waits is counted", func() bool { return n.used("response_bytes") > 0 && n.used("question_bytes") >= 64*items })
 	a.reset()
 }

@@ -32,7 +32,7 @@ const (
 )
 
 // A heapWatch keeps the live heap below the memory limit. The budgets of a node add up to more than the
-// limit, because they are rarely all used, so it lowers them as the heap grows. See cluster/MEMORY.md.
+// limit, because they are rarely all used, so it lowers them as the heap grows. See cluster/HEAP.md.
 type heapWatch struct {
 	log *slog.Logger
 	// limit, decisionCache and schemaCache are the configured sizes in bytes.
@@ -42,9 +42,12 @@ type heapWatch struct {
 	// questionRoom is the most that large questions may hold now, in bytes.
 	questionRoom atomic.Int64
 
-	// Only adjust uses the fields below.
-	hasSmallCaches bool
-	collectAt      time.Time
+	// hasSmallCaches says that the caches are shrunk, and endedReaders counts the streams that were ended.
+	hasSmallCaches atomic.Bool
+	endedReaders   atomic.Uint64
+
+	// collectAt is the time of the next forced collection. Only adjust uses it.
+	collectAt time.Time
 }
 
 func newHeapWatch(c *Config) *heapWatch {
@@ -56,7 +59,7 @@ func newHeapWatch(c *Config) *heapWatch {
 
 // adjust fits the budgets into the room that the live heap leaves. It must not run concurrently with itself.
 func (h *heapWatch) adjust(now time.Time, service *authz.Service, guardServer *guard.Server) {
-	if h.hasSmallCaches && now.After(h.collectAt) {
+	if h.hasSmallCaches.Load() && now.After(h.collectAt) {
 		runtime.GC()
 		h.collectAt = now.Add(collectInterval)
 	}
@@ -72,6 +75,7 @@ func (h *heapWatch) adjust(now time.Time, service *authz.Service, guardServer *g
 	service.DropPausedLists()
 	if ended := guardServer.EndReaders(now.Add(-minReaderAge)); ended > 0 {
 		h.log.Warn("ended reads and watches, because the heap is almost full", "streams", ended, "heap", live, "limit", h.limit)
+		h.endedReaders.Add(uint64(ended))
 		h.collectAt = now.Add(releaseDelay)
 	}
 }
@@ -82,13 +86,13 @@ func (h *heapWatch) adjustCaches(room int64, service *authz.Service) {
 	sizes := h.decisionCache + h.schemaCache
 	minRoom := min(sizes, h.limit/5)
 	switch {
-	case !h.hasSmallCaches && room < minRoom:
+	case !h.hasSmallCaches.Load() && room < minRoom:
 		h.log.Warn("shrinking the caches, because the heap has little room", "room", room, "limit", h.limit)
 		service.ResizeCaches(h.decisionCache/smallCacheDivisor, h.schemaCache/smallCacheDivisor)
-		h.hasSmallCaches = true
-	case h.hasSmallCaches && room > minRoom+sizes-sizes/smallCacheDivisor:
+		h.hasSmallCaches.Store(true)
+	case h.hasSmallCaches.Load() && room > minRoom+sizes-sizes/smallCacheDivisor:
 		h.log.Info("the caches have their full sizes again")
 		service.ResizeCaches(h.decisionCache, h.schemaCache)
-		h.hasSmallCaches = false
+		h.hasSmallCaches.Store(false)
 	}
 }

@@ -31,6 +31,7 @@ type metricSources struct {
 	checker  *check.Checker
 	store    *store.Store
 	iamLayer *iamLayer
+	heap     *heapWatch
 	// backups returns the encoded state of scheduled backups, or nil if there has been none.
 	backups func() []byte
 	// auditShortfalls returns how much too short each log of the audit trail is.
@@ -53,6 +54,7 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 		e.requests(m.meter.Stats())
 	}
 	e.limits(m.guard)
+	e.heap(m.heap)
 	e.counter("pemba_requests_with_ignored_fields_total", "JSON requests to the APIs of SpiceDB and OpenFGA in which unknown fields were ignored.",
 		m.guard.RequestsWithIgnoredFields())
 	e.load(m.service.Scheduler().Load())
@@ -157,6 +159,12 @@ func (w metricWriter) limits(g *guard.Server) {
 		w.counter("pemba_limit_refusals_total", "Requests and connections that a limit has refused or ended, by reason.", n,
 			"reason", string(reason))
 	}
+}
+
+func (w metricWriter) heap(h *heapWatch) {
+	w.gauge("pemba_heap_live_bytes", "Heap that survived the last garbage collection; the node lowers its limits as this nears the memory limit.", float64(h.live()))
+	w.gauge("pemba_heap_caches_shrunk", "1 while the caches have a quarter of their sizes, because the heap has little room.", boolValue(h.hasSmallCaches.Load()))
+	w.counter("pemba_heap_ended_streams_total", "Reads, watches and backups that were ended because the heap was almost full.", h.endedReaders.Load())
 }
 
 func (w metricWriter) load(l work.Load) {

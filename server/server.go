@@ -421,6 +421,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		checker:   checker,
 		store:     node.Store(),
 		iamLayer:  iamLayer,
+		heap:      heap,
 		tls:       s.tls,
 		nodeTLS:   s.nodeTLS,
 		callers:   s.callers,

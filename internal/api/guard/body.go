@@ -77,7 +77,7 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 	if format == BodyJSON || format == bodyJSONFrames {
 		marks = jsonMarks
 	}
-	if _, err := c.holdValues(len(body), countMarks(body, marks), held); err != nil {
+	if _, err := c.holdValues(&c.task, valueBytes(body, marks), held); err != nil {
 		return nil, err
 	}
 	// The deadline for reading would otherwise end the context of a longer call.

@@ -75,6 +75,9 @@ type call struct {
 	resumeToken atomic.Pointer[string]
 	// sends is incremented before and after each send, so it is odd while a send is in progress.
 	sends atomic.Uint64
+	// latestBytes is what the call holds of the byte budget for the latest message of an upload or of a stream of
+	// questions. Only the goroutine that receives uses it.
+	latestBytes int64
 	// frameHeader and response are part of the call so that a unary call need not allocate them.
 	frameHeader [frameHeaderBytes]byte
 	response    outgoing

@@ -138,10 +138,11 @@ const (
 	defaultStall        = 30 * time.Second
 )
 
-// WithMemory requires this many bytes of memory for each unit of a limit.
+// WithMemory requires this many bytes of memory for each unit of a limit. The headers of a request can take 36 KiB, and
+// the buffers of a stream 190 KiB. A caller's share of either must fit beside a store that fills up afterwards.
 const (
-	memoryPerRequest    = 64 << 10
-	memoryPerStream     = 256 << 10
+	memoryPerRequest    = 128 << 10
+	memoryPerStream     = 1 << 20
 	memoryPerByte       = 16
 	memoryPerConnection = 256 << 10
 )

@@ -1,51 +1,91 @@
 package guard
 
-import "bytes"
+import (
+	"bytes"
+	"context"
+	"fmt"
 
-// A caveat context takes up to 200 times its size in memory, because each of its values becomes several objects.
-// So a request with many values counts as more than its size.
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
+)
+
+// The budgets assume that a request takes about ten times its size in memory. A caveat context takes up to 100 times
+// its size, so each value and each map in a request adds a tenth of its memory to the request's size.
 const (
-	// bytesPerValue is what a value adds to the size of its request.
 	bytesPerValue = 16
-	// maxFreeValues is the number of values up to which a request counts only as its size.
-	maxFreeValues = 512
+	bytesPerMap   = 40
+	// maxFreeValueBytes is the amount up to which the values of a request add nothing.
+	maxFreeValueBytes = 4 << 10
+	// maxUnexamined is the size in bytes up to which a message is not examined for values.
+	maxUnexamined = 512
 )
 
-// One of these bytes precedes almost every value of a context. In JSON, these are the comma and
-// the opening brackets. In protobuf, the tag of the elements of a Struct or a ListValue begins with 0x0a, or with
-// 0x8a if it is padded.
-const (
-	jsonMarks  = ",{["
-	protoMarks = jsonMarks + "\x0a\x8a"
+// A mark is a sequence of bytes that precedes a value or a map, and what that adds to the size of a request.
+type mark struct {
+	text  []byte
+	bytes int
+}
+
+var (
+	// In JSON, a context may itself be a string, in which an escape can replace the opening brace.
+	jsonMarks = []mark{{[]byte(","), bytesPerValue}, {[]byte("["), bytesPerValue}, {[]byte("{"), bytesPerMap}, {[]byte(`\u007`), bytesPerMap}}
+	// In protobuf, a context is either JSON text or a Struct. The tag of an element of a Struct or a ListValue is 0x0a,
+	// and that of a nested Struct is 0x2a. A padded tag also has its highest bit set.
+	protoMarks = []mark{
+		{[]byte(","), bytesPerValue}, {[]byte("["), bytesPerValue}, {[]byte("{"), bytesPerMap},
+		{[]byte{0x0a}, bytesPerValue}, {[]byte{0x8a}, bytesPerValue}, {[]byte{0x2a}, bytesPerMap}, {[]byte{0xaa}, bytesPerMap},
+	}
 )
 
-// countMarks returns how many of the bytes in data are among marks. It is far faster than parsing data, and may
-// count bytes that belong to no value.
-func countMarks(data []byte, marks string) (n int) {
-	for i := range len(marks) {
-		n += bytes.Count(data, []byte{marks[i]})
+// valueBytes returns what the values in data add to the size of their request. It is far faster than parsing data,
+// and may count bytes that belong to no value.
+func valueBytes(data []byte, marks []mark) (n int) {
+	for _, m := range marks {
+		n += m.bytes * bytes.Count(data, m.text)
 	}
 	return n
 }
 
-// holdValues counts the values of a request of size bytes, for which the call already holds held bytes. It
-// returns what the call then holds for the request, also with an error.
-func (c *call) holdValues(size, values int, held int64) (int64, error) {
-	if values <= maxFreeValues || c.protocol.isInner() {
+// holdValues counts the values of a request, for which the call already holds held bytes. values is the result of
+// valueBytes. It returns what the call then holds for the request, also with an error. t is suspended during a wait.
+func (c *call) holdValues(t *work.Task, values int, held int64) (int64, error) {
+	if values <= maxFreeValueBytes || c.protocol.isInner() {
 		return held, nil
 	}
+	more := int64(values)
+	if c.pool != c.server.pools.clients {
+		// The shares of the other pools are small. Their methods allow few objects, and decode no contexts.
+		more = max(c.pool.requestBytes(c.method).weight(int(held)+values)-held, 0)
+	}
+	return c.holdMore(work.With(c, t), more, held)
+}
+
+// holdMore adds more bytes to the held bytes of a message that has arrived. It returns what the call then holds
+// for the message, also with an error. A stream of requests waits for room, because it must not be refused halfway.
+func (c *call) holdMore(ctx context.Context, more, held int64) (int64, error) {
 	budget := c.pool.requestBytes(c.method)
-	more := budget.weight(size+values*bytesPerValue) - held
-	if more <= 0 {
-		return held, nil
+	if largest := budget.largestShare(c.id); held+more > largest {
+		return held, &authz.Error{Reason: apierr.TooMany,
+			Message: fmt.Sprintf("the request has too many values: it counts as %d bytes, and the caller (%s) can have %d on this node", held+more, c.id.Value(), largest),
+			Fix:     "split it, or send smaller contexts; on a small node, a higher --memory-limit raises the limit"}
 	}
-	if c.method.ClientStreams {
-		// A stream cannot wait while it holds bytes, and must not be refused halfway. Its next message waits.
-		budget.force(c.id, more)
-	} else if err := budget.acquire(c.id, more); err != nil {
-		return held, err
+	if !c.method.ClientStreams {
+		if err := budget.acquire(c.id, more); err != nil {
+			return held, err
+		}
+		if err := c.keepRequest(more); err != nil {
+			return 0, err
+		}
+		return held + more, nil
 	}
-	if err := c.keepRequest(more); err != nil {
+	if !c.forgetRequest(held) {
+		return 0, errCanceled
+	}
+	if err := budget.exchange(ctx, c.id, held, held+more, c.method.maxStall); err != nil {
+		return 0, err
+	}
+	if err := c.keepRequest(held + more); err != nil {
 		return 0, err
 	}
 	return held + more, nil

@@ -28,7 +28,10 @@ type limiter struct {
 	// current is the amount that is divided now. It is below max while the heap has little room.
 	current int64
 	used    int64
-	usedBy  map[callerID]int64
+	// excess is how much callers held above the largest share of current, when that was last set. It does not
+	// count against other callers. Otherwise a caller that fills its share and then the heap would leave them nothing.
+	excess int64
+	usedBy map[callerID]int64
 	// usedByGroup has the total of each group's callers.
 	usedByGroup map[work.Owner]int64
 	// waiters has a queue for each caller, oldest first.
@@ -72,14 +75,27 @@ func (l *limiter) weight(n int) int64 {
 	return min(int64(n), largestShare/2)
 }
 
+// largestShare returns how much a caller may hold if it is alone and the heap has room.
+func (l *limiter) largestShare(id callerID) int64 {
+	if id.Value().group != (work.Owner{}) {
+		return l.fraction(l.fraction(l.max))
+	}
+	return l.fraction(l.max)
+}
+
 // shareLocked returns how much a caller may hold in total, given how much it holds now.
 func (l *limiter) shareLocked(id callerID, held int64) int64 {
 	if group := id.Value().group; group != (work.Owner{}) {
 		heldByGroup := l.usedByGroup[group]
-		groupShare := l.fraction(l.current - (l.used - heldByGroup))
+		groupShare := l.fraction(l.leftByOthersLocked(heldByGroup))
 		return l.fraction(groupShare - (heldByGroup - held))
 	}
-	return l.fraction(l.current - (l.used - held))
+	return l.fraction(l.leftByOthersLocked(held))
+}
+
+// leftByOthersLocked returns what the others leave to a caller or group that holds the given amount.
+func (l *limiter) leftByOthersLocked(held int64) int64 {
+	return l.current - max(l.used-held-l.excess, 0)
 }
 
 // fraction returns a caller's share of the amount that the others leave free. It is at least 1 if
@@ -152,7 +168,24 @@ func (l *limiter) resize(n int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.current = min(n, l.max)
+	l.excess = 0
+	if l.current < l.max {
+		l.excess = l.heldAboveLocked(l.fraction(l.current))
+	}
 	l.grantLocked()
+}
+
+// heldAboveLocked returns how much the groups, and the callers without one, together hold above share each.
+func (l *limiter) heldAboveLocked(share int64) (excess int64) {
+	for _, held := range l.usedByGroup {
+		excess += max(held-share, 0)
+	}
+	for id, held := range l.usedBy {
+		if id.Value().group == (work.Owner{}) {
+			excess += max(held-share, 0)
+		}
+	}
+	return excess
 }
 
 // grantLocked serves each caller's waiters in order, and stops at the first one that does not fit.
@@ -176,6 +209,28 @@ func (l *limiter) await(ctx context.Context, id callerID, n, maxQueued int64, ti
 	if w == nil {
 		return err
 	}
+	return l.wait(ctx, id, w, timeout)
+}
+
+// exchange returns the held units of a caller, and takes n instead. If they do not fit, it waits as await does, but
+// ahead of the caller's other waiters. It holds nothing during the wait, so waiters cannot block each other.
+func (l *limiter) exchange(ctx context.Context, id callerID, held, n int64, timeout time.Duration) error {
+	l.mu.Lock()
+	l.addLocked(id, l.usedBy[id], -held)
+	if l.tryLocked(id, n) {
+		l.mu.Unlock()
+		return nil
+	}
+	w := &waiter{n, make(chan struct{})}
+	l.waiters[id] = slices.Insert(l.waiters[id], 0, w)
+	// Other callers may be waiting for the returned units.
+	l.grantLocked()
+	l.mu.Unlock()
+	return l.wait(ctx, id, w, timeout)
+}
+
+// wait waits until a queued waiter of a caller holds its units. After an error, the waiter has left the queue.
+func (l *limiter) wait(ctx context.Context, id callerID, w *waiter, timeout time.Duration) error {
 	defer work.Suspend(ctx).Resume(ctx)
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

@@ -124,3 +124,38 @@ func TestLimiter_Waiters(t *testing.T) {
 		t.Errorf("after the timeout: got %v, want TOO_MANY", err)
 	}
 }
+
+// A caller can first fill its share, and then lower the limit by filling the heap.
+func TestLimiter_ALowerLimitLeavesRoomBesideAFullShare(t *testing.T) {
+	for _, group := range []work.Owner{{}, work.Tenant("shop")} {
+		l := newTestLimiter(4096)
+		greedy := unique.Make(callerIdentity{"greedy", group})
+		l.force(greedy, l.largestShare(greedy))
+		l.resize(1024)
+		if err := l.acquire(greedy, 1); err == nil {
+			t.Errorf("%v: the greedy caller got more, want a refusal", group)
+		}
+		if err := l.acquire(unique.Make(callerIdentity{name: "other"}), 192); err != nil {
+			t.Errorf("%v: another caller got %v, want three quarters of the last quarter", group, err)
+		}
+	}
+}
+
+func TestLimiter_ExchangesDoNotBlockEachOther(t *testing.T) {
+	l, id := newTestLimiter(100), unique.Make(callerIdentity{name: "a"})
+	// Three messages have arrived and fill the share. Each needs all of it to be decoded, as does a fourth.
+	l.force(id, 75)
+	var messages sync.WaitGroup
+	finish := func(err error) {
+		if used := l.usage().Used; err != nil || used != 75 {
+			t.Errorf("got %v with %d units in use, want success and 75", err, used)
+		}
+		l.release(id, 75)
+	}
+	messages.Go(func() { finish(l.await(t.Context(), id, 75, math.MaxInt64, time.Minute)) })
+	awaitWaiters(t, l, 1)
+	for range 3 {
+		messages.Go(func() { finish(l.exchange(t.Context(), id, 25, 75, time.Minute)) })
+	}
+	messages.Wait()
+}

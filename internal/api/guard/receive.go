@@ -17,6 +17,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/proto/codec"
 )
 
@@ -71,10 +72,7 @@ func (c *call) receive(into any) (held int64, err error) {
 		t := c.beginWork()
 		defer c.endDecoding(t)
 		c.chargeEarly(t, data)
-		if err := c.prepareDecoding(t, size); err != nil {
-			return held, err
-		}
-		return c.holdAndDecode(data, held, into)
+		return c.holdAndDecode(t, data, held, into)
 	}
 
 	if c.transport.RecvCompress() != gzip.Name {
@@ -100,15 +98,12 @@ func (c *call) receive(into any) (held int64, err error) {
 		return held, err
 	}
 	expanded, err := gunzip(data, size)
-	message := mem.BufferSlice{mem.SliceBuffer(expanded)}
-	if err == nil {
-		c.chargeEarly(t, message)
-		err = c.prepareDecoding(t, size)
-	}
 	if err != nil {
 		return held, err
 	}
-	return c.holdAndDecode(message, held, into)
+	message := mem.BufferSlice{mem.SliceBuffer(expanded)}
+	c.chargeEarly(t, message)
+	return c.holdAndDecode(t, message, held, into)
 }
 
 // readMessage reads the size bytes of a message. If the method takes only one message, readMessage also
@@ -195,27 +190,38 @@ func (c *call) keepRequest(n int64) error {
 
 // releaseRequest returns what holdRequest has counted for a message, without waiting for the call to end.
 func (c *call) releaseRequest(held int64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.hasEnded {
-		c.requestBytes -= held
+	if held > 0 && c.forgetRequest(held) {
 		c.pool.requestBytes(c.method).release(c.id, held)
 	}
 }
 
-// holdAndDecode counts the values of a message for which the call holds held bytes, and decodes it. It
-// returns what the call then holds for the message.
-func (c *call) holdAndDecode(data mem.BufferSlice, held int64, into any) (int64, error) {
-	if size := data.Len(); size > maxFreeValues {
+// forgetRequest undoes keepRequest, so that the caller must return the bytes to the budget. It reports false if the
+// call has ended, which has already returned them.
+func (c *call) forgetRequest(held int64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.hasEnded {
+		c.requestBytes -= held
+	}
+	return !c.hasEnded
+}
+
+// holdAndDecode counts the values of a message for which the call holds held bytes, and decodes it as a part of
+// t. It returns what the call then holds for the message.
+func (c *call) holdAndDecode(t *work.Task, data mem.BufferSlice, held int64, into any) (int64, error) {
+	if data.Len() > maxUnexamined {
 		values := 0
 		for _, part := range data {
-			values += countMarks(part.ReadOnlyData(), protoMarks)
+			values += valueBytes(part.ReadOnlyData(), protoMarks)
 		}
 		var err error
-		held, err = c.holdValues(size, values, held)
+		held, err = c.holdValues(t, values, held)
 		if err != nil {
 			return held, err
 		}
+	}
+	if err := c.prepareDecoding(t, data.Len()); err != nil {
+		return held, err
 	}
 	return held, c.decode(data, into)
 }

@@ -17,12 +17,14 @@ func (s *Server) SetRoom(room int64) {
 	p.writeBytes.resize(max(room/24, minRequestBudget))
 	p.responseBytes.resize(max(room/6, minResponseBudget))
 	p.reads.resize(max(room/heapPerRead, minReads))
+	p.streams.resize(max(room/heapPerStream, minStreams))
 	p.requests.resize(max(room/heapPerRequest, p.requests.max/4, minRequests))
 }
 
 // These are the bytes of heap that SetRoom requires for each open call.
 const (
 	heapPerRead    = 2 << 20
+	heapPerStream  = 2 * streamWindow
 	heapPerRequest = 16 << 10
 )
 
@@ -31,6 +33,7 @@ const (
 	minRequestBudget  = 256 << 10 // bytes
 	minResponseBudget = 2 << 20   // bytes
 	minReads          = 8
+	minStreams        = 128
 	minRequests       = 1024
 )
 

@@ -18,7 +18,8 @@ import (
 
 // A serverStream is the stream that a handler gets from the gRPC server. It counts the bytes of messages.
 // A request counts until a response has been sent for it. So requests cannot pile up, even if the client
-// does not wait for responses or does not read them.
+// does not wait for responses or does not read them. Questions may be answered in any order, so their
+// handler releases them itself; see Inbox.
 type serverStream struct {
 	grpc.ServerStream
 	ctx  context.Context
@@ -26,8 +27,6 @@ type serverStream struct {
 	// received counts requests, and answered counts the responses to them. answered never exceeds received.
 	received atomic.Int64
 	answered atomic.Int64
-	// uploaded is what the call holds of the byte budget for the latest message of an upload.
-	uploaded int64
 
 	// hasLarge is true if large is not empty. It lets SendMsg skip the lock.
 	hasLarge atomic.Bool
@@ -50,11 +49,11 @@ func (s *serverStream) RecvMsg(m any) error {
 	if !c.method.ClientStreams {
 		return c.receiveSingle(m)
 	}
-	if c.method.isUpload {
-		// The handler asks for the next message, so it has finished with the previous one.
-		c.releaseRequest(s.uploaded)
+	if c.method.isUpload || c.method.isQuestion() {
+		// The handler asks for the next message, so it has finished with the previous one, or has kept it.
+		c.releaseRequest(c.latestBytes)
 		var err error
-		s.uploaded, err = c.receive(m)
+		c.latestBytes, err = c.receive(m)
 		return err
 	}
 	held, err := c.receive(m)
@@ -63,7 +62,7 @@ func (s *serverStream) RecvMsg(m any) error {
 	}
 	// The first message of an import or of a replica's stream describes the stream, and the handler keeps
 	// it. So that message counts until the call ends.
-	if number := s.received.Add(1); held > 0 && (number > 1 || c.method.isQuestion()) {
+	if number := s.received.Add(1); held > 0 && number > 1 {
 		s.mu.Lock()
 		s.large = append(s.large, largeRequest{number, held})
 		s.hasLarge.Store(true)

@@ -6,16 +6,24 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/internal/work"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // backupPart is the largest number of archive bytes in one message.
 const backupPart = 256 << 10
 
-// Backup streams a backup archive to the client.
+// Backup streams a backup archive to the client. It waits for the caller's earlier backups to end.
 func (s *clusterServer) Backup(_ *pembav1.BackupRequest, stream grpc.ServerStreamingServer[pembav1.BackupResponse]) error {
 	ctx := stream.Context()
+	// Writing an archive takes 4 bytes for each object and several megabytes of buffers.
+	release, err := s.backups.Acquire(ctx, work.Of(ctx).Owner())
+	if err != nil {
+		return authz.WorkError(err)
+	}
+	defer release()
 	b, err := s.service.Backup(ctx, guard.AuditCaller(ctx))
 	if err != nil {
 		return err

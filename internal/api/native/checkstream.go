@@ -27,6 +27,13 @@ const maxWaiting = 1024
 // maxInlineTime is how long a worker may spend on one answer before a new worker replaces it.
 const maxInlineTime = 2 * time.Millisecond
 
+// An answer may have to wait for the client, and an item with an error takes about 700 bytes. So each item of a batch
+// with more than maxFreeItems adds bytesPerItem to its request. See guard.Inbox.
+const (
+	bytesPerItem = 64
+	maxFreeItems = 16
+)
+
 // A checkStream serves one StreamCheck call. A few worker goroutines take turns receiving: each
 // worker answers the request that it has received, while the next worker receives. A request is
 // therefore read only when a worker is free, and gRPC's flow control slows down the client.
@@ -34,6 +41,7 @@ type checkStream struct {
 	server *permissionServer
 	stream grpc.ServerStream
 	ctx    context.Context
+	inbox  guard.Inbox
 
 	// receiving and sending serialize the calls of RecvMsg and of SendMsg, as gRPC requires.
 	receiving sync.Mutex
@@ -53,7 +61,7 @@ func (s *permissionServer) StreamCheck(stream grpc.BidiStreamingServer[pembav1.S
 	ctx := stream.Context()
 	// Every check looks up the caller's rights. In the outermost context they are found at once.
 	ctx = authz.WithRights(ctx, authz.RightsOf(ctx))
-	c := &checkStream{server: s, stream: stream, ctx: ctx}
+	c := &checkStream{server: s, stream: stream, ctx: ctx, inbox: guard.InboxOf(ctx)}
 	ended := make(chan error, 1)
 	n := max(2, runtime.GOMAXPROCS(0))
 	for range n {
@@ -105,21 +113,18 @@ func (c *checkStream) work(replace func()) (err error) {
 	timer.Stop()
 	ctx, task := work.Fork(c.ctx)
 	for c.ctx.Err() == nil {
-		request := new(pembav1.StreamCheckRequest)
-		c.receiving.Lock()
-		err := c.stream.RecvMsg(request)
-		c.receiving.Unlock()
+		request, held, err := c.receive()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		if mayWait(request) && c.answerAsync(request) {
+		if mayWait(request) && c.answerAsync(request, held) {
 			continue
 		}
 		timer.Reset(maxInlineTime)
-		err = c.send(c.server.streamAnswer(ctx, task, request))
+		err = c.send(c.server.streamAnswer(ctx, task, request), held)
 		if !timer.Stop() {
 			if release := <-replaced; release != nil {
 				release()
@@ -131,6 +136,23 @@ func (c *checkStream) work(replace func()) (err error) {
 		}
 	}
 	return c.ctx.Err()
+}
+
+// receive returns the next request, and the bytes that it holds until it is answered. It is safe for concurrent use.
+func (c *checkStream) receive() (request *pembav1.StreamCheckRequest, held int64, err error) {
+	request = new(pembav1.StreamCheckRequest)
+	c.receiving.Lock()
+	defer c.receiving.Unlock()
+	if err := c.stream.RecvMsg(request); err != nil {
+		return nil, 0, err
+	}
+	answerBytes := 0
+	// A batch with too many items gets a single error.
+	if items := len(request.GetBatch().GetItems()); items > maxFreeItems && items <= maxItems {
+		answerBytes = items * bytesPerItem
+	}
+	held, err = c.inbox.Keep(answerBytes)
+	return request, held, err
 }
 
 // mayWait reports whether the consistency of r may make the answer wait for another node or for a
@@ -167,7 +189,7 @@ func (c *checkStream) reserve() (release func()) {
 
 // answerAsync answers a request in a new goroutine. If reserve allows no further goroutine, it does
 // nothing and returns false.
-func (c *checkStream) answerAsync(request *pembav1.StreamCheckRequest) bool {
+func (c *checkStream) answerAsync(request *pembav1.StreamCheckRequest, held int64) bool {
 	release := c.reserve()
 	if release == nil {
 		return false
@@ -176,13 +198,14 @@ func (c *checkStream) answerAsync(request *pembav1.StreamCheckRequest) bool {
 		defer release()
 		ctx, task := work.Fork(c.ctx)
 		// Sending fails only if the stream is broken, which the workers notice when they receive.
-		_ = c.send(c.server.streamAnswer(ctx, task, request))
+		_ = c.send(c.server.streamAnswer(ctx, task, request), held)
 	})
 	return true
 }
 
-// send sends one response. It is safe for concurrent use.
-func (c *checkStream) send(reply *pembav1.StreamCheckResponse) error {
+// send sends one response, and releases the bytes that its request has held. It is safe for concurrent use.
+func (c *checkStream) send(reply *pembav1.StreamCheckResponse, held int64) error {
+	defer c.inbox.Release(held)
 	c.sending.Lock()
 	defer c.sending.Unlock()
 	return c.stream.SendMsg(reply)

@@ -114,7 +114,11 @@ func TestLargeRequests_AreRefusedAboveTheByteLimit(t *testing.T) {
 	giveChanges()
 	giveQuestions()
 	// This write needs the whole budget, so it shows that the earlier requests have released theirs.
-	if _, err := f.tuples.Write(deadline(t), largeWrite(t, 100<<10)); err != nil {
+	long := &pembav1.WriteRequest{}
+	for i := range 100 {
+		long.Updates = append(long.Updates, updates(t, pembav1.Update_OPERATION_TOUCH, fmt.Sprintf("doc:%01000d#viewer@user:ann", i))...)
+	}
+	if _, err := f.tuples.Write(deadline(t), long); err != nil {
 		t.Errorf("a write that is larger than the bound, alone: %v", err)
 	}
 	if _, err := f.permissions.BatchCheck(deadline(t), largeBatch(t, 10<<10)); err != nil {

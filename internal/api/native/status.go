@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/internal/work"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -19,6 +20,8 @@ type clusterServer struct {
 	version      string
 	backupRecord func() []byte // see Config.BackupRecord
 	diagnose     DiagnoseFunc  // see Config.Diagnose
+	// backups has one place for each caller.
+	backups *work.Semaphore
 }
 
 // Status describes the cluster as this node sees it.
