@@ -348,7 +348,8 @@ func TestConformance_ARequestWithTooManyValuesIsNotDecoded(t *testing.T) {
 	batch := &pb.BatchCheckRequest{Tenant: "shop"}
 	for i := range 10 {
 		context := fmt.Sprintf(`{"a":[%s%d]}`, strings.Repeat(nested+",", 480), i)
-		batch.Items = append(batch.Items, &pb.BatchCheckItem{Object: question.GetObject(), Permission: "viewer", Subject: question.GetSubject(), ContextJson: context})
+		item := &pb.BatchCheckItem{Object: question.GetObject(), Permission: "viewer", Subject: question.GetSubject(), ContextJson: context}
+		batch.Items = append(batch.Items, item)
 	}
 	for method, request := range map[string]proto.Message{
 		pb.PermissionService_BatchCheck_FullMethodName:  batch,

@@ -61,8 +61,9 @@ func TestSim_Isolation(t *testing.T) {
 	absent := `{"tuplesAbsent":{"type":"crowded","id":"a","subject":{"type":"user","id":"u#"}}}`
 	touch := `{"operation":"OPERATION_TOUCH","tuple":{"object":{"type":"crowded","id":"b"},"relation":"r0","subject":{"type":"user","id":"ann"}}}`
 	replace := `{"operation":"OPERATION_REPLACE","tuple":{"object":{"type":"crowded","id":"full"},"relation":"r0","subject":{"type":"user","id":"ann"}}}`
+	guarded := `{"tenant":"scratch","updates":[` + touch + `],"preconditions":` + array(100, absent) + `}`
 	attackers := map[string]neighbour{
-		"writes with many preconditions":        {writeMethod, `{"tenant":"scratch","updates":[` + touch + `],"preconditions":` + array(100, absent) + `}`, 64, sharedKeys},
+		"writes with many preconditions":        {writeMethod, guarded, 64, sharedKeys},
 		"replacements that are refused":         {writeMethod, `{"tenant":"scratch","updates":[` + replace + `]}`, 64, sharedKeys},
 		"batches that share contexts":           {batchMethod, inputs["batch"][0], 10, shopKeys},
 		"batches with large contexts":           {batchMethod, inputs["batch"][2], 4, shopKeys},

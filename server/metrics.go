@@ -162,7 +162,8 @@ func (w metricWriter) limits(g *guard.Server) {
 }
 
 func (w metricWriter) heap(h *heapWatch) {
-	w.gauge("pemba_heap_live_bytes", "Heap that survived the last garbage collection; the node lowers its limits as this nears the memory limit.", float64(h.live()))
+	w.gauge("pemba_heap_live_bytes", "Heap that survived the last garbage collection; the node lowers its limits as this nears the memory limit.",
+		float64(h.live()))
 	w.gauge("pemba_heap_caches_shrunk", "1 while the caches have a quarter of their sizes, because the heap has little room.", boolValue(h.hasSmallCaches.Load()))
 	w.counter("pemba_heap_ended_streams_total", "Reads, watches and backups that were ended because the heap was almost full.", h.endedReaders.Load())
 }

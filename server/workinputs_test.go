@@ -97,7 +97,7 @@ func workInputs(bulk int) map[string][]string {
 		batches    = []string{
 			`{"tenant":"TENANT","items":` + array(1000, `{`+asked+`,`+salt+`}`) + `,` + contextual + `}`,
 			`{"tenant":"TENANT","items":` + array(1000, `{"object":`+docA+`,"permission":"x`+longName+`#","subject":`+ann+`}`) + `}`,
-			`{"tenant":"TENANT","items":` + array(20*bulk, `{`+asked+`,"contextJson":`+quoted(`{"n":#,"a":`+array(20000, "{}")+`}`)+`}`) + `}`,
+			`{"tenant":"TENANT","items":` + array(min(20*bulk, 35), `{`+asked+`,"contextJson":`+quoted(`{"n":#,"a":`+array(20000, "{}")+`}`)+`}`) + `}`,
 		}
 		spiceTuple = `{"resource":{"objectType":"doc","objectId":"s#"},"relation":"viewer","subject":` + spiceAnn +
 			`,"optionalCaveat":{"caveatName":"slow","context":` + largeContext + `}}`

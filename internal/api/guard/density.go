@@ -67,8 +67,9 @@ func (c *call) holdMore(ctx context.Context, more, held int64) (int64, error) {
 	budget := c.pool.requestBytes(c.method)
 	if largest := budget.largestShare(c.id); held+more > largest {
 		return held, &authz.Error{Reason: apierr.TooMany,
-			Message: fmt.Sprintf("the request has too many values: it counts as %d bytes, and the caller (%s) can have %d on this node", held+more, c.id.Value(), largest),
-			Fix:     "split it, or send smaller contexts; on a small node, a higher --memory-limit raises the limit"}
+			Message: fmt.Sprintf("the request has too many values: it counts as %d bytes, and the caller (%s) can have %d on this node",
+				held+more, c.id.Value(), largest),
+			Fix: "split it, or send smaller contexts; on a small node, a higher --memory-limit raises the limit"}
 	}
 	if !c.method.ClientStreams {
 		if err := budget.acquire(c.id, more); err != nil {
