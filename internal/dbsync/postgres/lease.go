@@ -97,7 +97,7 @@ func (db *DB) extendLease(ctx context.Context, takeover time.Duration, isFree st
 
 // releaseLease lets another follower take over at once, even if ctx has ended.
 func (db *DB) releaseLease(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	// After an error, the lease expires by itself.
 	_, _ = db.queryControl(ctx, fmt.Sprintf("UPDATE pemba.leases SET holder = NULL WHERE sync = %s AND holder = %s", db.name, literal(db.id)))
