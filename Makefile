@@ -169,8 +169,8 @@ integration-tls:
 integration-signin: $(TOOLS)/signintest/node_modules
 	NODE_MODULES=$(CURDIR)/$< $(GO) $(EXTERNAL) -run OIDCProvider ./cmd/pemba
 
-integration-generate: internal/api/console/web/node_modules examples/sharing/node_modules
-	$(GO) $(EXTERNAL) -run GenerateExternal ./cmd/pemba
+integration-generate: internal/api/console/web/node_modules examples/sharing/node_modules $(TOOLS)/actionlint
+	ACTIONLINT_BINARY=$(CURDIR)/$(TOOLS)/actionlint $(GO) $(EXTERNAL) -run 'GenerateExternal|Actionlint' ./cmd/pemba
 
 integration-proxies: build
 	PATH=$$PATH:/usr/sbin $(WITH_PEMBA) $(GO) $(EXTERNAL) ./internal/testing/proxytest
@@ -356,6 +356,9 @@ $(TOOLS)/protoc-gen-go-vtproto: go.mod go.sum
 
 $(TOOLS)/protoc-gen-go: go.mod go.sum
 	$(GO) build -o $@ google.golang.org/protobuf/cmd/protoc-gen-go
+
+$(TOOLS)/actionlint:
+	GOBIN=$(CURDIR)/$(TOOLS) $(GO) install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 
 $(TOOLS)/fga:
 	GOBIN=$(CURDIR)/$(TOOLS) $(GO) install github.com/openfga/cli/cmd/fga@v0.7.8

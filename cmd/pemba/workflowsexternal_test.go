@@ -1,0 +1,19 @@
+//go:build unix && external
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestWorkflows_PassActionlint(t *testing.T) {
+	actionlint := os.Getenv("ACTIONLINT_BINARY")
+	if actionlint == "" {
+		t.Skip("set ACTIONLINT_BINARY, or run: make integration ONLY=generate")
+	}
+	pullRequest, deployment := guideWorkflows(t)
+	dir := t.TempDir()
+	runToEnd(t, actionlint, writeSource(t, filepath.Join(dir, "check.yml"), pullRequest), writeSource(t, filepath.Join(dir, "deploy.yml"), deployment))
+}
