@@ -88,8 +88,9 @@ func (w *syncWorker) changeRandomly(ctx context.Context, rng *rand.Rand, counts 
 		count := &counts.short
 		switch rng.IntN(40) {
 		case 0:
+			// The pause lets a follower begin a round while the table is locked.
 			count = &counts.truncations
-			statements = []string{randomTruncation(rng), randomStatement(rng)}
+			statements = []string{randomTruncation(rng), "SELECT pg_sleep(0.1)", randomStatement(rng)}
 		case 1:
 			// This transaction marks keys early, and commits after many that began later.
 			count = &counts.long
