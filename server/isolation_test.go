@@ -74,11 +74,12 @@ func TestSim_Isolation(t *testing.T) {
 		"lists that evaluate expensive caveats": {listMethod, inputs["objects"][0], 10, shopKeys},
 		"large writes":                          {writeMethod, `{"tenant":"shop","updates":` + array(3000, touchViewers) + `}`, 16, shopKeys},
 	}
-	for name, want := range map[string]string{"writes with many preconditions": "", "replacements that are refused": "TOO_MANY_REPLACED"} {
-		_, err := n.send(n.keys.of["other"], "/"+writeMethod, n.parse(writeMethod, attackers[name].input))
-		if infoOf(err).GetReason() != want {
-			t.Fatalf("%s: got %v, want the reason %q", name, err, want)
-		}
+	if _, err := n.send(n.keys.of["other"], "/"+writeMethod, n.parse(writeMethod, guarded)); err != nil {
+		t.Fatalf("a write with preconditions: got %v, want success", err)
+	}
+	_, err := n.send(n.keys.of["other"], "/"+writeMethod, n.parse(writeMethod, attackers["replacements that are refused"].input))
+	if infoOf(err).GetReason() != "TOO_MANY_REPLACED" {
+		t.Fatalf("a replacement: got %v, want TOO_MANY_REPLACED", err)
 	}
 	before := n.latenciesBeside(honest...)
 	t.Logf("beside an honest tenant: %v", before)
