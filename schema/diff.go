@@ -58,6 +58,9 @@ type Change struct {
 	// Truncated says that there were too many effects to compute. Effects is then empty, and Kind is
 	// never Widened or Narrowed.
 	Truncated bool
+	// KeepsAccess says that an expression was only rewritten. The change and its effects can turn
+	// "conditional" into an error or the reverse, but they allow and deny the same subjects as before.
+	KeepsAccess bool
 }
 
 // An Effect is a change that a relation or permission inherits from something that it depends on.
@@ -225,7 +228,7 @@ func (d *differ) compareMember(m member, old, new *Relation) {
 	d.seeds[m] = append(d.seeds[m], seed{m, dir})
 	d.changes = append(d.changes, Change{
 		Kind: kindOf(dir), Decl: declKindOf(new), Type: m.typ, Name: m.name, Before: old.line(), After: new.line(),
-		Text: d.sentence(m, old, new, kinds, dir, same),
+		Text: d.sentence(m, old, new, kinds, dir, same), KeepsAccess: same && kinds.direction() == 0,
 	})
 }
 

@@ -11,8 +11,8 @@ import (
 //
 // The result has one Effect for each relation and permission that is Widened, Narrowed, Changed or
 // Removed, and one without a Name for each removed type. It is sorted by type and name. Additions do
-// not appear, except through their effects. Whatever does not appear gives the same answers as before.
-// So if a change is Truncated, everything that both schemas have is Changed.
+// not appear, except through their effects. Whatever does not appear allows and denies the same subjects
+// as before. So if a change is Truncated, everything that both schemas have is Changed.
 func Summarize(old, new *Schema, changes []Change) []Effect {
 	kinds := map[member]ChangeKind{}
 	add := func(m member, kind ChangeKind) {
@@ -23,6 +23,9 @@ func Summarize(old, new *Schema, changes []Change) []Effect {
 		kinds[m] = kind
 	}
 	for _, c := range changes {
+		if c.KeepsAccess {
+			continue
+		}
 		if c.Decl != DeclCaveat && c.Kind != Added {
 			add(member{c.Type, c.Name}, c.Kind)
 		}

@@ -24,6 +24,7 @@ func TestSummarize_NamesEveryEffectOnWhatExists(t *testing.T) {
 	}
 	const plain = "relation viewer: user; relation banned: user | user:*; permission view = viewer - banned"
 	changed := func(old, new string) string { return doc("", strings.Replace(plain, old, new, 1)) }
+	const roles = "relation a: user; relation b: user; relation c: user; permission ab = a + b; permission read = view; permission view = "
 	withCaveat := func(body string) string {
 		return doc("caveat c(m map<int>) { "+body+" }", "relation viewer: user with c")
 	}
@@ -34,6 +35,12 @@ func TestSummarize_NamesEveryEffectOnWhatExists(t *testing.T) {
 		{"a new subject type", doc("", plain), changed("viewer: user", "viewer: user | user:*"), "doc#view: wider, doc#viewer: wider"},
 		{"opposite changes", doc("", plain), changed("user; relation banned: user", "user | doc; relation banned: doc | user"),
 			"doc#banned: wider, doc#view: changed, doc#viewer: wider"},
+		{"grouped exclusions", doc("", roles+"c - a - b"), doc("", roles+"c - (a + b)"), ""},
+		{"grouped exclusions with a wider operand", doc("", roles+"c - a - b"), doc("", strings.Replace(roles, "user", "user | doc", 1)+"c - (a + b)"),
+			"doc#a: wider, doc#ab: wider, doc#read: narrower, doc#view: narrower"},
+		{"a reused permission", doc("", roles+"a + b + c"), doc("", roles+"ab + c"), "doc#read: changed, doc#view: changed"},
+		{"a rewrite with a new subject type", doc("use openfga", roles+"a; relation d: user = _this - a - b"),
+			doc("use openfga", roles+"a; relation d: user | doc = _this - (a + b)"), "doc#d: changed"},
 		{"a rename", doc("", plain), changed("view =", "read ="), "doc#view: removed"},
 		{"a removed type", doc("definition team {}", plain), doc("", plain), "team: removed"},
 		{"a relation named self", doc("", "relation self: user; permission view = self"), doc("use self", "permission view = self"),

@@ -20,9 +20,18 @@ type kind struct{ typ, relation string }
 type claim struct{ gain, lose, named bool }
 
 // claims collects the claims about everything that both schemas have.
-func claims(effects []schema.Effect) map[kind]claim {
+func claims(old, new *schema.Schema, changes []schema.Change) map[kind]claim {
 	out := map[kind]claim{}
-	for _, e := range effects {
+	for _, c := range changes {
+		if !c.KeepsAccess {
+			continue
+		}
+		out[kind{c.Type, c.Name}] = claim{named: true}
+		for _, e := range c.Effects {
+			out[kind{e.Type, e.Name}] = claim{named: true}
+		}
+	}
+	for _, e := range schema.Summarize(old, new, changes) {
 		out[kind{e.Type, e.Name}] = claim{gain: e.Kind != schema.Narrowed, lose: e.Kind != schema.Widened, named: true}
 	}
 	return out
@@ -72,7 +81,7 @@ func testClaims(t *testing.T, pairs, minCases int, mutant func(*rand.Rand, *sche
 		if err != nil {
 			t.Fatal(err)
 		}
-		all := claims(schema.Summarize(old, new, changes))
+		all := claims(old, new, changes)
 		for range 3 {
 			tuples := oracletest.Distinct(append(random.Tuples(r, old, 20, true), random.Tuples(r, new, 20, true)...))
 			for range 3 {

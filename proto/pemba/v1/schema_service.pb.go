@@ -897,7 +897,7 @@ type DiffSchemaResponse struct {
 	// Who would gain and lose access, if the request asks for it.
 	Impact *SchemaImpact `protobuf:"bytes,6,opt,name=impact,proto3" json:"impact,omitempty"`
 	// What the changes do to existing types, relations and permissions, whatever tuples are stored.
-	// Those that are not listed give the same answers as before.
+	// Those that are not listed allow and deny the same subjects as before.
 	Effects []*SchemaEffect `protobuf:"bytes,7,rep,name=effects,proto3" json:"effects,omitempty"`
 	// Why WriteSchema would refuse the schema, in human-readable form: because of orphans, the tenant's
 	// limit, or because the tenant is an OpenFGA store. It is empty if none of these applies.
