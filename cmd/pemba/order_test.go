@@ -100,7 +100,8 @@ func TestCrash_AnInterruptedImportFailsClosed(t *testing.T) {
 	c.start()
 	defer c.kill()
 	halfway := w.allowed(w.state(w.token()))
-	if output := w.run("", "import", file, "--resume"); strings.Contains(output, "warning") || !strings.Contains(output, "not counted") {
+	output := w.run("", "import", file, "--resume", "--allow", "tuples")
+	if strings.Contains(output, "warning") || !strings.Contains(output, "not counted") {
 		t.Errorf("the import did not resume quietly: %s", output)
 	}
 	after := w.allowed(w.state(w.token()))

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"io"
 	"os"
 	"strings"
 	"testing"
@@ -64,21 +65,35 @@ func TestSchemaGate_RefusesTheSecondOfTwoRacingWriters(t *testing.T) {
 	for command, input := range map[string]string{"schema write": gatedChange, "import": gatedPolicy} {
 		node, addr := serveGatedSchema(t)
 		const other = gatedSchema + "definition other {}\n"
-		var stdout, stderr strings.Builder
-		// The command prints the changes after it has compared the schemas, and before it writes.
-		interfere := writerFunc(func(text string) {
-			if stderr.Len() == 0 {
-				node.WriteSchema(other)
-			}
-			stderr.WriteString(text)
-		})
-		env := &cli.Env{IO: &cli.IO{In: strings.NewReader(input), Out: &stdout, Err: interfere}}
-		status := execute(context.Background(), env, append(strings.Fields(command), "-", "--allow", gatedAllowed, "--addr", addr, "--timeout", "1m"))
-		if status != cli.ExitError || !strings.Contains(stderr.String(), "has changed since the comparison") {
-			t.Errorf("%s: got the status %d, want %d: %s", command, status, cli.ExitError, &stderr)
+		status, stderr := raceWithWriter(node, addr, command, input, other)
+		if status != cli.ExitError || !strings.Contains(stderr, "has changed since the comparison") {
+			t.Errorf("%s: got the status %d, want %d: %s", command, status, cli.ExitError, stderr)
 		}
 		requireSchema(t, addr, other)
 	}
+}
+
+func TestSchemaGate_AcceptsRacingWritersOfTheSameText(t *testing.T) {
+	node, addr := serveGatedSchema(t)
+	status, stderr := raceWithWriter(node, addr, "schema write", gatedChange, gatedChange)
+	if status != cli.ExitOK {
+		t.Errorf("got the status %d, want %d: %s", status, cli.ExitOK, stderr)
+	}
+}
+
+// raceWithWriter runs a command that reads input. Between its comparison and its write, the node gets the
+// schema other.
+func raceWithWriter(node *testserver.Node, addr, command, input, other string) (status int, stderr string) {
+	// The command prints the changes after it has compared the schemas, and before it writes.
+	interfere := writerFunc(func(text string) {
+		if stderr == "" {
+			node.WriteSchema(other)
+		}
+		stderr += text
+	})
+	env := &cli.Env{IO: &cli.IO{In: strings.NewReader(input), Out: io.Discard, Err: interfere}}
+	status = execute(context.Background(), env, append(strings.Fields(command), "-", "--allow", gatedAllowed, "--addr", addr, "--timeout", "1m"))
+	return status, stderr
 }
 
 func TestSchemaGate_AsksNeitherAPipeNorTheNullDevice(t *testing.T) {

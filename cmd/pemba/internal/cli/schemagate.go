@@ -55,6 +55,13 @@ func (g *SchemaGate) Write(ctx context.Context, env *Env, s *Servers, file *vali
 		return err
 	}
 	result, err := c.WriteSchema(ctx, client.WriteSchemaRequest{Schema: file.Schema.Text, IfUnchangedSince: token, AllowUnusedValues: g.AllowUnusedValues})
+	if failover.Reason(c.WrapError(err)) == apierr.SchemaChanged {
+		// The replicas of an application may all write the same file when they start.
+		live, readErr := c.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: client.Latest()})
+		if readErr == nil && live.Text == file.Schema.Text {
+			return PrintToken(env.IO, live.Token)
+		}
+	}
 	if err != nil {
 		return c.WrapSchemaError(err)
 	}

@@ -36,14 +36,15 @@ func NewImportCommand(env *cli.Env) *cobra.Command {
   a schema         It replaces the tenant's schema, as with "pemba schema write".
   validation file  Its schema, and then its tuples. Nothing is written if the schema is invalid
                    or does not allow one of the tuples, or if a test or an invariant fails.
-                   A file with only relationships leaves the schema as it is.
+                   A file with only relationships counts as tuples, and leaves the schema as it is.
   OpenFGA's files  A model is written like a schema, and tuples like other tuples. A store file
                    creates a new store if its tests pass, and the command prints the store's
                    ID. With --tenant, it is written to that tenant like a validation file.
 
 A change of the schema needs the same consent as with "pemba schema write"; see there for --allow.
 The tuples of a validation file are made for tests. So if the tenant already has tuples, the
-command asks before it adds them. Without a terminal, that needs --allow tuples.
+command asks before it adds them. Without a terminal, that needs --allow tuples. This also
+applies to --resume, which starts from the beginning if there is nothing to resume.
 
 ` + cli.FileKindHelp + `
 

@@ -36,9 +36,9 @@ or is removed, it asks. Without a terminal, --allow must cover each such change:
   wider=TYPE#NAME, narrower=TYPE#NAME      one relation or permission
   removed=TYPE#NAME, removed=TYPE          one relation or permission, or a whole type
 
-The comparison of the schemas decides, whatever tuples are stored. What it calls "changed" is
-both wider and narrower. It needs the scope read. If a test fails or a change is not accepted,
-nothing is written, and the exit status is 1. If somebody else changes the schema after the
+The comparison of the schemas decides, whatever tuples are stored. It needs the scope read. What
+it cannot classify is both wider and narrower. If a test fails or a change is not accepted,
+nothing is written, and the exit status is 1. If somebody writes a different schema after the
 comparison, the write fails.
 
 The server refuses a schema that does not allow all stored tuples, or that would void values that

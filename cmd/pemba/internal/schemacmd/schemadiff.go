@@ -31,7 +31,7 @@ affected.
 
 With --fail-on, the command decides as "pemba schema write" does. The exit status is 1 if a test
 or an invariant of NEW fails, or if an existing relation or permission changes in one of the named
-ways and --allow does not cover that. "changed" is both wider and narrower.
+ways and --allow does not cover that. What cannot be classified is both wider and narrower.
 
 The command also counts and shows stored tuples that the new schema does not allow, or whose
 context no longer fits their caveat. The server would refuse the schema, and the
