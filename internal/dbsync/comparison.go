@@ -61,7 +61,7 @@ func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File,
 	if err != nil {
 		return nil, err
 	}
-	matchers, err := readSnapshot(ctx, snapshot, r, shapes, wholeScope(shapes))
+	matchers, err := readSnapshot(ctx, snapshot, r, shapes)
 	if err != nil {
 		return nil, err
 	}
@@ -112,27 +112,29 @@ func shapesOf(file *syncfile.File) []tuple.Shape {
 	return shapes
 }
 
-// readSnapshot returns a matcher with the selected rows for each shape that has keys. It closes the
-// snapshot, so the locks on the application's tables never wait for pemba.
-func readSnapshot(ctx context.Context, snapshot *postgres.Snapshot, r *rules, shapes []tuple.Shape, selected scope) ([]*matcher, error) {
+// readSnapshot returns a matcher with all rows for each shape. It closes the snapshot, so the locks on the
+// application's tables never wait for pemba.
+func readSnapshot(ctx context.Context, snapshot *postgres.Snapshot, r *rules, shapes []tuple.Shape) ([]*matcher, error) {
 	defer snapshot.Close()
 	var matchers []*matcher
 	for _, shape := range shapes {
-		keys, isSelected := selected[shape]
-		if !isSelected {
-			continue
-		}
-		m := newMatcher(r, shape, keys, time.Now())
-		err := snapshot.Rows(ctx, shape, postgres.Keys(keys), func(row postgres.Row) error {
-			m.addRow(row)
-			return nil
-		})
+		m, err := readRows(ctx, snapshot, r, shape, keySet{IsAll: true})
 		if err != nil {
 			return nil, err
 		}
 		matchers = append(matchers, m)
 	}
 	return matchers, nil
+}
+
+// readRows returns a matcher with the rows of a shape that keys selects.
+func readRows(ctx context.Context, snapshot *postgres.Snapshot, r *rules, shape tuple.Shape, keys keySet) (*matcher, error) {
+	m := newMatcher(r, shape, keys, time.Now())
+	err := snapshot.Rows(ctx, shape, postgres.Keys(keys), func(row postgres.Row) error {
+		m.addRow(row)
+		return nil
+	})
+	return m, err
 }
 
 // compareAt compares the rows in the matchers with the view of a consistency token.
@@ -152,21 +154,46 @@ func compare(ctx context.Context, c *client.Client, consistency client.Consisten
 		matchers[i] = nil
 		for _, request := range readRequests(m.rules, m.shape, m.keys) {
 			request.Consistency = consistency
-			request.WaitForRateLimit = true
-			for t, err := range c.ReadTuples(ctx, request) {
-				if err != nil {
-					return nil, fmt.Errorf("read %s: %w", m.shape, err)
-				}
-				// A tuple whose object and subject are both selected is in the answers to two requests.
-				isRepeated := len(request.SubjectIDs) > 0 && m.keys.hasObject(t.Object.ID)
-				if !isRepeated {
-					m.addStored(t)
-				}
+			if err := readStored(ctx, c, request, m); err != nil {
+				return nil, fmt.Errorf("read %s: %w", m.shape, err)
 			}
 		}
 		comparison.add(m, time.Now(), marks[m.shape])
 	}
 	return comparison, nil
+}
+
+// readStored adds the tuples that a request finds to m.
+func readStored(ctx context.Context, c *client.Client, request client.ReadRequest, m *matcher) error {
+	request.WaitForRateLimit = true
+	request.Page = new(client.Page)
+	return outlastRateLimit(ctx, func() error {
+		request.Cursor = request.Page.Cursor
+		for t, err := range c.ReadTuples(ctx, request) {
+			if err != nil {
+				return err
+			}
+			// A tuple whose object and subject are both selected is in the answers to two requests.
+			isRepeated := len(request.SubjectIDs) > 0 && m.keys.hasObject(t.Object.ID)
+			if !isRepeated {
+				m.addStored(t)
+			}
+		}
+		return nil
+	})
+}
+
+// outlastRateLimit repeats a call while the caller is over a rate limit. After a large read, that can take
+// longer than the client's timeout. A comparison that started again would repeat the read, and never finish.
+func outlastRateLimit(ctx context.Context, call func() error) error {
+	const pause = 200 * time.Millisecond
+	for {
+		err := call()
+		if !hasReason(err, client.ReasonRateLimit, client.ReasonReadsRateLimit) || ctx.Err() != nil {
+			return err
+		}
+		sleep(ctx, pause)
+	}
 }
 
 // add finishes a matcher and adds its results.

@@ -218,6 +218,28 @@ func TestFollower_RevokesWhileATriggerIsMissing(t *testing.T) {
 	s.await("doc:b#banned@user:eve", "doc:b#viewer@user:eve")
 }
 
+func TestFollower_RevokesWhileAQueryFailsForOneRow(t *testing.T) {
+	s := newShop(t)
+	s.exec(`ALTER TABLE viewers ADD level text DEFAULT '1'; INSERT INTO viewers SELECT chr(i), 'ann' FROM generate_series(97, 101) i`)
+	s.file = harness.Must(syncfile.Parse("sync.yaml", []byte(strings.Replace(shopFile, "FROM viewers", "FROM viewers WHERE level::int > 0", 1))))
+	_, stop := s.follow(FollowerConfig{})
+	s.exec(`UPDATE viewers SET level = CASE doc WHEN 'b' THEN 'x' ELSE '0' END WHERE doc <= 'c';
+		INSERT INTO viewers VALUES ('f', 'eve'); INSERT INTO bans VALUES ('f', 'eve')`)
+	s.wantNoToken(HoldSetup)
+	wantStored(t, s.c, "doc:b#viewer@user:ann", "doc:d#viewer@user:ann", "doc:e#viewer@user:ann", "doc:f#banned@user:eve")
+
+	// The whole comparison of a successor fails, too.
+	stop()
+	s.exec(`DELETE FROM viewers WHERE doc = 'd'`)
+	f, _ := s.follow(FollowerConfig{CompareEvery: 200 * time.Millisecond})
+	s.wantNoToken(HoldSetup)
+	wantStored(t, s.c, "doc:b#viewer@user:ann", "doc:e#viewer@user:ann", "doc:f#banned@user:eve")
+
+	s.exec(`UPDATE viewers SET level = '0' WHERE doc = 'b'`)
+	s.awaitHold(f, 0)
+	wantStored(t, s.c, "doc:e#viewer@user:ann", "doc:f#viewer@user:eve", "doc:f#banned@user:eve")
+}
+
 func TestFollower_RepairsAndCountsDrift(t *testing.T) {
 	s := newShop(t)
 	touch(t, s.c, "doc:a#viewer@user:surplus")

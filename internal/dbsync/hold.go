@@ -20,7 +20,7 @@ const (
 	HoldMaxDelete
 	// HoldRefusedGrants means that pemba has no room for more tuples.
 	HoldRefusedGrants
-	// HoldSetup means that a trigger is missing or wrong, so that a revocation may lack its mark.
+	// HoldSetup means that a trigger is missing or wrong, or that a query fails. A ban may then go unnoticed.
 	HoldSetup
 	// HoldRefusedBans means that pemba has also used up its reserve for bans, so that only deletions are left.
 	// It is always set together with HoldRefusedGrants.
@@ -42,7 +42,7 @@ func (h Hold) String() string {
 		"a row that may take access away, such as a ban, cannot be written",
 		"a comparison would delete too many tuples",
 		"pemba refuses grants",
-		"a trigger is missing or wrong",
+		"a trigger is missing or wrong, or a query fails",
 		"pemba refuses bans",
 	} {
 		if h&(1<<i) != 0 {
@@ -100,24 +100,11 @@ const (
 	freePercent   = 5
 )
 
-// A DeletionsError says that a whole comparison would delete so much that its source is probably wrong.
-type DeletionsError struct {
-	// Shape is the shape with the most deletions, among those that have too many.
-	Shape tuple.Shape
-	// Deletions counts its surplus tuples that no trigger has marked, and Stored counts all its tuples.
-	Deletions, Stored int
-}
-
-func (e *DeletionsError) Error() string {
-	return fmt.Sprintf("the comparison would delete %d of the %d tuples of %s; check the source and, if that is intended, add --max-delete %d",
-		e.Deletions, e.Stored, e.Shape, e.Deletions)
-}
-
-// requireFewDeletions returns a *DeletionsError if a whole comparison would delete too many unmarked
-// tuples of one shape. maxDelete allows that number of deletions in each shape.
+// requireFewDeletions returns an error if a whole comparison would delete so many unmarked tuples of one
+// shape that its source is probably wrong. maxDelete allows that number of deletions in each shape.
 func (c *Comparison) requireFewDeletions(maxDelete int) error {
 	deletions := map[tuple.Shape]int{}
-	var worst DeletionsError
+	var worst tuple.Shape
 	for i := range c.Differences {
 		d := &c.Differences[i]
 		if d.Kind != Surplus || d.isMarked {
@@ -125,14 +112,15 @@ func (c *Comparison) requireFewDeletions(maxDelete int) error {
 		}
 		shape := d.Tuple.Shape()
 		deletions[shape]++
-		if n := deletions[shape]; n > max(freeDeletions, maxDelete, worst.Deletions) && n*100 > c.stored[shape]*freePercent {
-			worst = DeletionsError{Shape: shape, Deletions: n, Stored: c.stored[shape]}
+		if n := deletions[shape]; n > max(freeDeletions, maxDelete, deletions[worst]) && n*100 > c.stored[shape]*freePercent {
+			worst = shape
 		}
 	}
-	if worst.Deletions > 0 {
-		return &worst
+	if deletions[worst] == 0 {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("the comparison would delete %d of the %d tuples of %s; check the source and, if that is intended, add --max-delete %[1]d",
+		deletions[worst], c.stored[worst], worst)
 }
 
 // holdOf returns HoldBadRows if one of the rows holds back grants, and otherwise zero.

@@ -1,8 +1,8 @@
 package dbsync
 
 import (
-	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -31,10 +31,11 @@ func TestHold_AllowsOnlyRevocations(t *testing.T) {
 	if got := len(c.writable(0)); got != 12 {
 		t.Errorf("without a hold, %d differences are writable, want 12", got)
 	}
+	const widerBan = "changed  doc:changed#banned@user:u[limit] to doc:changed#banned@user:u"
 	for _, h := range []Hold{HoldBadRows, HoldRefusedGrants, HoldSetup} {
-		wantLines(t, h.String(), c.writable(h), "surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u", "missing  doc:new#banned@user:u")
+		wantLines(t, h.String(), c.writable(h), "surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u", widerBan, "missing  doc:new#banned@user:u")
 	}
-	wantLines(t, "too many deletions", c.writable(HoldMaxDelete|HoldBadRows), "surplus  doc:old#viewer@user:u", "missing  doc:new#banned@user:u")
+	wantLines(t, "too many deletions", c.writable(HoldMaxDelete|HoldBadRows), "surplus  doc:old#viewer@user:u", widerBan, "missing  doc:new#banned@user:u")
 	wantLines(t, "no room for bans", c.writable(HoldBadRows.afterRefusal()), "surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u")
 
 	banned := parseShape(t, "doc#banned@user")
@@ -42,11 +43,40 @@ func TestHold_AllowsOnlyRevocations(t *testing.T) {
 	c.BadRows = []BadRow{{Shape: banned, Object: "a b", Subject: "bad", HoldsBackGrants: true}, {Shape: banned, Object: "equal", Subject: "a b"}}
 	want := map[tuple.Shape]postgres.Keys{
 		parseShape(t, "doc#viewer@user"):  {Objects: []string{"changed", "new"}},
-		banned:                            {Objects: []string{"changed", "old"}, Subjects: []string{"bad"}},
+		banned:                            {Objects: []string{"old"}, Subjects: []string{"bad"}},
 		parseShape(t, "team#member@user"): {Objects: []string{"changed", "new", "old"}},
 	}
 	if diff := cmp.Diff(want, c.marksToKeep(HoldBadRows, marks)); diff != "" {
 		t.Errorf("kept marks (-want +got):\n%s", diff)
+	}
+}
+
+func TestRevokes_CountsNarrowerGrantsAndWiderBans(t *testing.T) {
+	r := testRules(t)
+	revokes := func(shape string, from, to condition) bool {
+		s, p := parseShape(t, shape), pair{"a", "u"}
+		return r.revokes(&Difference{Kind: Changed, Stored: new(tupleOf(s, p, from)), Tuple: tupleOf(s, p, to)})
+	}
+	for _, test := range []struct {
+		a, b condition
+		// isNarrower says that b is narrower than a. In no case is a narrower than b.
+		isNarrower bool
+	}{
+		{condition{}, condition{expires: 1}, true},
+		{condition{expires: 2}, condition{expires: 1}, true},
+		{condition{}, condition{caveat: "limit"}, true},
+		{condition{"limit", `{"n":1}`, 2}, condition{"limit", `{"n":1}`, 1}, true},
+		{condition{"limit", `{"n":1}`, 2}, condition{"limit", `{"n":2}`, 1}, false},
+		{condition{caveat: "limit"}, condition{caveat: "other"}, false},
+		{condition{expires: 1}, condition{caveat: "limit"}, false},
+	} {
+		var got []bool
+		for _, shape := range []string{"doc#viewer@user", "doc#banned@user", "team#member@user"} {
+			got = append(got, revokes(shape, test.a, test.b), revokes(shape, test.b, test.a))
+		}
+		if want := []bool{test.isNarrower, false, false, test.isNarrower, false, false}; !cmp.Equal(got, want) {
+			t.Errorf("%+v: got %v, want %v", test, got, want)
+		}
 	}
 }
 
@@ -76,10 +106,10 @@ func TestRequireFewDeletions_CountsUnmarkedTuplesOfEachShape(t *testing.T) {
 		add(500, banned, Difference{Kind: Missing})
 		add(test.marked, banned, Difference{Kind: Surplus, isMarked: true})
 		add(test.unmarked, banned, Difference{Kind: Surplus})
-		got, isRefused := errors.AsType[*DeletionsError](c.requireFewDeletions(test.maxDelete))
-		want := DeletionsError{Shape: banned, Deletions: test.unmarked, Stored: test.stored}
-		if isRefused != test.isRefused || isRefused && *got != want {
-			t.Errorf("%+v: got %v", test, got)
+		err := c.requireFewDeletions(test.maxDelete)
+		want := fmt.Sprintf("delete %d of the %d tuples of %s", test.unmarked, test.stored, banned)
+		if (err != nil) != test.isRefused || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: got %v", test, err)
 		}
 	}
 }
@@ -88,7 +118,7 @@ func TestBadRowSet_ForgetsOnlyTheRowsThatWereComparedAgain(t *testing.T) {
 	shape := parseShape(t, "doc#banned@user")
 	ban, skipped := BadRow{Shape: shape, Object: "a b", Subject: "eve", HoldsBackGrants: true}, BadRow{Shape: shape, Object: "c", Subject: "d e"}
 	s := badRowSet{}
-	wantLines(t, "new rows", s.update(wholeScope([]tuple.Shape{shape}), []BadRow{ban, skipped}), ban.String(), skipped.String())
+	wantLines(t, "new rows", s.update(scope{shape: {IsAll: true}}, []BadRow{ban, skipped}), ban.String(), skipped.String())
 	wantLines(t, "new rows of a second round", s.update(scope{shape: {Objects: []string{"c"}}}, []BadRow{skipped}))
 	if len(s) != 2 || !s.holdsBackGrants() {
 		t.Errorf("after a round for another key: got %v, want both rows", s)

@@ -134,7 +134,7 @@ func (m *matcher) finish(now time.Time, marked keySet) ([]Difference, []BadRow) 
 	for i := range differences {
 		d := &differences[i]
 		d.isMarked = marked.covers(pairOf(&d.Tuple))
-		d.isRevocation = m.rules.revokes(m.shape, d.Kind)
+		d.isRevocation = m.rules.revokes(d)
 	}
 	slices.SortFunc(differences, func(a, b Difference) int { return pairOf(&a.Tuple).compare(pairOf(&b.Tuple)) })
 	var bad []BadRow

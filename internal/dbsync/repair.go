@@ -30,10 +30,14 @@ type Repair struct {
 }
 
 // NewRepair plans the repair of a comparison, and writes nothing. It refuses shapes that a sync manages,
-// because its follower repairs them. It returns a *DeletionsError if too many tuples are surplus. If a bad
+// because its follower repairs them. It also fails if too many tuples are surplus. If a bad
 // row holds back grants, the repair has only the revocations.
 func NewRepair(ctx context.Context, c *client.Client, comparison *Comparison, overrides Overrides) (*Repair, error) {
-	syncs, _, err := c.ListSyncs(ctx, "")
+	var syncs []client.Sync
+	err := outlastRateLimit(ctx, func() (err error) {
+		syncs, _, err = c.ListSyncs(ctx, "")
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

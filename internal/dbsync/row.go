@@ -37,6 +37,13 @@ type condition struct {
 
 func conditionOf(t *tuple.Tuple) condition { return condition{t.Caveat, t.Context, t.Expires} }
 
+// implies reports whether other certainly holds whenever c does.
+func (c condition) implies(other condition) bool {
+	keepsCaveat := other.caveat == "" || c.caveat == other.caveat && c.context == other.context
+	endsNoLater := other.expires == 0 || c.expires != 0 && c.expires <= other.expires
+	return keepsCaveat && endsNoLater
+}
+
 // tupleOf returns the tuple with the given parts. A wildcard shape ignores the subject's ID.
 func tupleOf(shape tuple.Shape, p pair, c condition) tuple.Tuple {
 	if shape.IsWildcard {

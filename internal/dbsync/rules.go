@@ -38,12 +38,22 @@ func newRules(text string) (*rules, error) {
 
 // readRules returns the rules of the tenant's latest schema, and the consistency token of that view.
 func readRules(ctx context.Context, c *client.Client) (r *rules, token string, err error) {
-	stored, err := c.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: client.Latest()})
+	text, token, err := readSchema(ctx, c)
 	if err != nil {
 		return nil, "", err
 	}
-	r, err = newRules(stored.Text)
-	return r, stored.Token, err
+	r, err = newRules(text)
+	return r, token, err
+}
+
+// readSchema returns the text of the tenant's latest schema, and the consistency token of that view.
+func readSchema(ctx context.Context, c *client.Client) (text, token string, err error) {
+	err = outlastRateLimit(ctx, func() error {
+		stored, err := c.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: client.Latest()})
+		text, token = stored.Text, stored.Token
+		return err
+	})
+	return text, token, err
 }
 
 // restrictions returns the combinations of caveat and expiry with which the schema allows a shape.
@@ -104,11 +114,18 @@ func (r *rules) onlyGrants(shape tuple.Shape) bool {
 	return r.graph.Dependencies().Polarity(shape.Type, shape.Relation) == schema.Grants
 }
 
-// revokes reports whether a kind of difference can only take access away when it is repaired. A changed
-// caveat or expiry may hold in more cases or in fewer, so it never counts.
-func (r *rules) revokes(shape tuple.Shape, kind Kind) bool {
-	change := schema.TupleChange{Type: shape.Type, Relation: shape.Relation, Delete: kind == Surplus}
-	return kind != Changed && r.graph.Dependencies().Step(change) == schema.StepRevoke
+// revokes reports whether the repair of d can only take access away.
+func (r *rules) revokes(d *Difference) bool {
+	change := schema.TupleChange{Type: d.Tuple.Object.Type, Relation: d.Tuple.Relation, Delete: d.Kind == Surplus}
+	if d.Kind == Changed {
+		// A narrower condition acts like a deletion, and a wider one like a new tuple.
+		before, after := conditionOf(d.Stored), conditionOf(&d.Tuple)
+		change.Delete = after.implies(before)
+		if !change.Delete && !before.implies(after) {
+			return false
+		}
+	}
+	return r.graph.Dependencies().Step(change) == schema.StepRevoke
 }
 
 // hasRelations reports whether a type has relations or permissions.

@@ -51,17 +51,10 @@ func scopeOf(marks map[tuple.Shape]postgres.Keys) scope {
 		slices.Sort(keys.Objects)
 		slices.Sort(keys.Subjects)
 		// All tuples of a wildcard shape have the same subject.
-		keys.IsAll = keys.IsAll || shape.IsWildcard && len(keys.Subjects) > 0
+		if shape.IsWildcard && len(keys.Subjects) > 0 {
+			keys = postgres.Keys{IsAll: true}
+		}
 		s[shape] = keySet(keys)
-	}
-	return s
-}
-
-// wholeScope returns the scope that selects all tuples of the shapes.
-func wholeScope(shapes []tuple.Shape) scope {
-	s := scope{}
-	for _, shape := range shapes {
-		s[shape] = keySet{IsAll: true}
 	}
 	return s
 }

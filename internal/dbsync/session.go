@@ -14,8 +14,12 @@ import (
 )
 
 const (
-	// pollInterval is how often an idle follower asks the database for marks.
-	pollInterval = 5 * time.Millisecond
+	// Between rounds, a follower asks the database for marks every pollInterval. After quietAfter without
+	// work, it asks only every quietPollInterval, which saves processor time on both sides.
+	pollInterval      = 5 * time.Millisecond
+	quietPollInterval = 25 * time.Millisecond
+	quietAfter        = 2 * time.Second
+
 	// confirmInterval is how often an idle follower asks pemba for its registration and the schema.
 	confirmInterval = time.Second
 	// busyInterval is how long a follower waits after it has met the lock of a migration.
@@ -75,8 +79,9 @@ func (s *session) run(ctx context.Context) error {
 
 // awaitWork returns when there are new marks, a caller waits for a token, or a whole comparison is due.
 func (s *session) awaitWork(ctx context.Context) error {
-	confirmedAt := time.Now()
-	for now := confirmedAt; now.Before(s.compareAt); now = time.Now() {
+	start := time.Now()
+	confirmedAt := start
+	for now := start; now.Before(s.compareAt); now = time.Now() {
 		hasWork, err := s.db.HasWork(ctx)
 		if hasWork || err != nil {
 			return err
@@ -93,7 +98,11 @@ func (s *session) awaitWork(ctx context.Context) error {
 		if s.hold == 0 {
 			s.follower.board.setCurrent(now)
 		}
-		sleep(ctx, pollInterval)
+		interval := pollInterval
+		if now.Sub(start) >= quietAfter {
+			interval = quietPollInterval
+		}
+		sleep(ctx, interval)
 	}
 	return nil
 }
@@ -113,15 +122,11 @@ func (s *session) round(ctx context.Context, isWhole bool) error {
 		return err
 	}
 	marks := scopeOf(round.Marks)
-	selected := marks
-	if isWhole {
-		selected = wholeScope(f.shapes)
-	}
-	matchers, err := readSnapshot(ctx, round.Snapshot, s.rules, f.shapes, selected)
+	rows, err := s.read(ctx, round, marks, isWhole)
 	if err != nil {
 		return err
 	}
-	comparison, err := compare(ctx, f.client, client.Latest(), matchers, marks)
+	comparison, err := compare(ctx, f.client, client.Latest(), rows.matchers, marks)
 	if err != nil {
 		return err
 	}
@@ -129,12 +134,12 @@ func (s *session) round(ctx context.Context, isWhole bool) error {
 	if err != nil {
 		return err
 	}
-	s.reportBadRows(selected, comparison.BadRows)
+	s.reportBadRows(rows.scope, comparison.BadRows)
 	if isWhole {
 		s.reportDrift(comparison)
 	}
 
-	hold, cause := s.holdFor(comparison, isWhole)
+	hold, cause := s.holdFor(comparison, isWhole, rows.queryErr)
 	token, err := s.write(ctx, comparison.writable(hold), schemaToken)
 	for isFull(err) && hold&HoldRefusedBans == 0 {
 		hold, cause = hold.afterRefusal(), errors.Join(cause, err)
@@ -156,21 +161,58 @@ func (s *session) round(ctx context.Context, isWhole bool) error {
 	return nil
 }
 
-// holdFor returns the reasons to hold back the grants of a comparison. cause has the details of those that
-// a whole comparison has found, except for bad rows.
-func (s *session) holdFor(comparison *Comparison, isWhole bool) (hold Hold, cause error) {
-	hold = holdOf(comparison.BadRows)
-	if !isWhole {
-		return hold | s.hold, nil
+// roundRows holds what a round has read from the database.
+type roundRows struct {
+	matchers []*matcher
+	// scope selects the rows that the matchers have.
+	scope scope
+	// queryErr joins the errors of the queries that failed for some row.
+	queryErr error
+}
+
+// read reads the marked rows, or all of them, and closes the snapshot. If a query fails for some row, the
+// marked keys without such a row are still read, so that their revocations continue.
+func (s *session) read(ctx context.Context, round *postgres.Round, marks scope, isWhole bool) (roundRows, error) {
+	defer round.Close()
+	rows := roundRows{scope: scope{}}
+	for _, shape := range s.follower.shapes {
+		keys, isMarked := marks[shape]
+		if !isMarked && !isWhole {
+			continue
+		}
+		keys.IsAll = keys.IsAll || isWhole
+		m, err := readRows(ctx, round.Snapshot, s.rules, shape, keys)
+		if isPermanent(err) {
+			rows.queryErr = errors.Join(rows.queryErr, err)
+			m = newMatcher(s.rules, shape, keySet{}, time.Now())
+			var readable postgres.Keys
+			readable, err = round.ReadableRows(ctx, shape, postgres.Keys(keys), m.addRow)
+			m.keys = keySet(readable)
+		}
+		if err != nil {
+			return roundRows{}, err
+		}
+		rows.matchers = append(rows.matchers, m)
+		rows.scope[shape] = m.keys
 	}
-	if s.setupErr != nil {
+	return rows, nil
+}
+
+// holdFor returns the reasons to hold back the grants of a comparison. cause has the details of those that
+// this round has found, except for bad rows.
+func (s *session) holdFor(comparison *Comparison, isWhole bool, queryErr error) (hold Hold, cause error) {
+	hold = holdOf(comparison.BadRows)
+	if queryErr != nil || s.setupErr != nil {
 		hold |= HoldSetup
+	}
+	if !isWhole {
+		return hold | s.hold, queryErr
 	}
 	tooMany := comparison.requireFewDeletions(s.follower.config.MaxDelete)
 	if tooMany != nil {
 		hold |= HoldMaxDelete
 	}
-	return hold, errors.Join(s.setupErr, tooMany)
+	return hold, errors.Join(queryErr, s.setupErr, tooMany)
 }
 
 // write repairs the differences, provided that the schema is still that of schemaToken. It returns the token
@@ -230,11 +272,11 @@ func (s *session) confirmFence(ctx context.Context) (token string, err error) {
 
 // confirmSchema returns the token of the latest view, or an error if the session's schema is not that view's.
 func (s *session) confirmSchema(ctx context.Context) (token string, err error) {
-	latest, err := s.follower.client.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: client.Latest()})
-	if err == nil && latest.Text != s.rules.text {
+	text, token, err := readSchema(ctx, s.follower.client)
+	if err == nil && text != s.rules.text {
 		return "", errSchemaChanged
 	}
-	return latest.Token, err
+	return token, err
 }
 
 // reportBadRows logs the bad rows that are new.

@@ -48,7 +48,12 @@ type statusBoard struct {
 	status Status
 	// currentAt is the time up to which pemba has all committed changes.
 	currentAt time.Time
+	// failedAt is when the follower last entered StateFailing.
+	failedAt time.Time
 }
+
+// failureMemory is how long after a failure a standby still doubts that the other follower does better.
+const failureMemory = 5 * time.Minute
 
 func (b *statusBoard) read() Status {
 	b.mu.Lock()
@@ -75,8 +80,12 @@ func (b *statusBoard) enter(state State) (isNew bool) {
 	if state == StateStandby || state == StateReleased {
 		b.status.Hold, b.status.BadRows = 0, 0
 	}
-	if state == StateStandby {
-		// The leader reports the lag. If this follower takes over, its lag begins here.
+	if state == StateFailing {
+		b.failedAt = time.Now()
+	}
+	// The leader reports the lag, and the lag of a successor begins at its takeover. But followers that fail in
+	// turn must keep counting, or no alert would fire.
+	if state == StateStandby && time.Since(b.failedAt) > failureMemory {
 		b.currentAt = time.Now()
 	}
 	return isNew

@@ -117,7 +117,8 @@ func (r *Round) readMarks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = r.run(ctx, "SET LOCAL enable_seqscan TO DEFAULT")
+	// The savepoint is for ReadableRows.
+	_, err = r.run(ctx, "SET LOCAL enable_seqscan TO DEFAULT; SAVEPOINT before_rows")
 	return err
 }
 

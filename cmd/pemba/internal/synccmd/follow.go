@@ -28,8 +28,9 @@ A second follower waits, and takes over within seconds. A wrong setup at the sta
 command with status 2. After any other failure, the follower tries again and compares everything.
 
 The follower holds back grants, and continues with revocations, while a row that may take access
-away cannot be a tuple, while pemba is full, or while a comparison would delete more than 100
-tuples and 5 % of a relation without --max-delete. Deletions that triggers have marked never count.`,
+away cannot be a tuple, while a query fails, while pemba is full, or while a comparison would
+delete more than 100 tuples and 5 % of a relation without --max-delete. Deletions that triggers
+have marked do not count.`,
 		Example: "  pemba sync follow sync.yaml --admin-addr :9090",
 		Args:    cli.ExactArgs(1),
 	}, env.WithClient(cli.Retrying, f.run))

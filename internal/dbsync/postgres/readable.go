@@ -1,0 +1,72 @@
+package postgres
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// maxFailedQueries limits the failures in one call of ReadableRows. One bad key among 100,000 causes 18.
+const maxFailedQueries = 64
+
+// ReadableRows continues a round in which Rows has returned a *SetupError, for example because a cast fails
+// for one row. It splits the keys until their queries succeed, and calls visit for the rows of those queries.
+// It returns the keys whose rows it has visited completely, in their original order. keys.IsAll is ignored.
+func (r *Round) ReadableRows(ctx context.Context, shape tuple.Shape, keys Keys, visit func(Row)) (Keys, error) {
+	b := bisection{round: r, shape: shape, visit: visit}
+	if err := b.rollBack(ctx); err != nil {
+		return Keys{}, err
+	}
+	objects, err := b.read(ctx, keys.Objects, func(ids []string) Keys { return Keys{Objects: ids} })
+	if err != nil {
+		return Keys{}, err
+	}
+	subjects, err := b.read(ctx, keys.Subjects, func(ids []string) Keys { return Keys{Subjects: ids} })
+	return Keys{Objects: objects, Subjects: subjects}, err
+}
+
+// A bisection searches for the keys of one relation whose queries succeed.
+type bisection struct {
+	round    *Round
+	shape    tuple.Shape
+	visit    func(Row)
+	failures int
+}
+
+// read returns those of the IDs whose rows it has visited.
+func (b *bisection) read(ctx context.Context, ids []string, keysOf func([]string) Keys) ([]string, error) {
+	if len(ids) == 0 || b.failures >= maxFailedQueries {
+		return nil, nil
+	}
+	var rows []Row
+	err := b.round.Rows(ctx, b.shape, keysOf(ids), func(row Row) error {
+		rows = append(rows, row)
+		return nil
+	})
+	if err == nil {
+		for _, row := range rows {
+			b.visit(row)
+		}
+		return ids, nil
+	}
+	if !isSetupError(err) {
+		return nil, err
+	}
+	if err := b.rollBack(ctx); err != nil || len(ids) == 1 {
+		return nil, err
+	}
+	first, err := b.read(ctx, ids[:len(ids)/2], keysOf)
+	if err != nil {
+		return nil, err
+	}
+	second, err := b.read(ctx, ids[len(ids)/2:], keysOf)
+	return slices.Concat(first, second), err
+}
+
+// rollBack lets the transaction continue after a failure, with its snapshot and its locks.
+func (b *bisection) rollBack(ctx context.Context) error {
+	b.failures++
+	_, err := b.round.run(ctx, "ROLLBACK TO SAVEPOINT before_rows")
+	return err
+}
