@@ -10,7 +10,7 @@ import (
 // A RegisterSyncRequest describes a sync, which is a program that copies tuples from another database.
 type RegisterSyncRequest struct {
 	Tenant, Name string
-	// Shapes lists the shapes that only this sync may write.
+	// Shapes lists the shapes that only this sync may write. A registration without shapes only records Source.
 	Shapes []tuple.Shape
 	// Source identifies the database, in up to 256 bytes. It must not be secret.
 	Source string
@@ -80,7 +80,8 @@ func (c *Client) ReleaseSync(ctx context.Context, tenant, name string) error {
 	return c.change(ctx, pb.SyncService_ReleaseSync_FullMethodName, &pb.ReleaseSyncRequest{Tenant: c.tenant(tenant), Name: name}, new(pb.ReleaseSyncResponse))
 }
 
-// ResumeSync forgets a released sync, so that it can register again.
+// ResumeSync lets a released sync register again, and keeps only its source. A sync without shapes or without
+// a source is removed.
 func (c *Client) ResumeSync(ctx context.Context, tenant, name string) error {
 	return c.change(ctx, pb.SyncService_ResumeSync_FullMethodName, &pb.ResumeSyncRequest{Tenant: c.tenant(tenant), Name: name}, new(pb.ResumeSyncResponse))
 }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// maxSyncShapes limits the shapes of all syncs of a tenant together, and thereby the number of syncs.
+	// maxSyncShapes limits the shapes of all syncs of a tenant together. A sync without shapes counts as one.
 	maxSyncShapes = 1_000
 	// maxSyncSource limits the text that identifies a sync's database, in bytes.
 	maxSyncSource = 256
@@ -59,7 +59,7 @@ func syncsOf(v store.View) (syncTable, error) {
 // A RegisterSyncRequest describes a sync.
 type RegisterSyncRequest struct {
 	Tenant, Name string
-	// Shapes holds the texts of the shapes to manage.
+	// Shapes holds the texts of the shapes to manage. A registration without shapes only records Source.
 	Shapes []string
 	Source string
 	// AllowNewSource accepts another Source than that of the sync's earlier registration.
@@ -84,7 +84,7 @@ func (s *Service) RegisterSync(ctx context.Context, by Caller, r RegisterSyncReq
 
 func (r *RegisterSyncRequest) validate() error {
 	switch {
-	case len(r.Shapes) == 0:
+	case len(r.Shapes) == 0 && r.Source == "":
 		return &Error{Reason: apierr.MissingField, Field: "shapes", Message: "the sync has no shapes", Fix: "name at least one, such as doc#viewer@user"}
 	case len(r.Shapes) > maxSyncShapes:
 		return tooManyShapes(len(r.Shapes))
@@ -119,13 +119,17 @@ func (t syncTable) register(r *RegisterSyncRequest) error {
 			Message: fmt.Sprintf("the sync %q last copied from the database %q, not from %q", r.Name, old.Source, r.Source),
 			Fix:     "connect to the right database, or confirm that the sync has moved"}
 	}
+	if len(r.Shapes) == 0 && len(old.Shapes) > 0 {
+		return &Error{Reason: apierr.SyncConflict, Field: "shapes", Message: fmt.Sprintf("the sync %q manages shapes, and the registration has none", r.Name),
+			Fix: fmt.Sprintf(`name its shapes, or end it with "pemba sync release %s"`, r.Name)}
+	}
 	shapes := slices.Compact(slices.Sorted(slices.Values(r.Shapes)))
-	total := len(shapes)
+	total := max(len(shapes), 1)
 	for name, other := range t {
 		if name == r.Name {
 			continue
 		}
-		total += len(other.Shapes)
+		total += max(len(other.Shapes), 1)
 		for _, shape := range other.Shapes {
 			if _, isWanted := slices.BinarySearch(shapes, shape); isWanted && !other.IsReleased {
 				return &Error{Reason: apierr.SyncConflict, Field: "shapes", Value: shape, Message: fmt.Sprintf("the sync %q already manages %s", name, shape),
@@ -155,15 +159,20 @@ func (s *Service) ReleaseSync(ctx context.Context, by Caller, tenant, name strin
 	return err
 }
 
-// ResumeSync forgets a released sync, so that it can register again.
+// ResumeSync lets a released sync register again. It forgets the sync's shapes, but keeps its source, because
+// the database may have been replaced during an emergency. A sync without shapes or without a source is removed.
 func (s *Service) ResumeSync(ctx context.Context, by Caller, tenant, name string) error {
 	_, err := s.changeSync(ctx, by, syncChange{tenant: tenant, name: name, action: "resume", edit: func(t syncTable) error {
-		if !t[name].IsReleased {
+		old := t[name]
+		if !old.IsReleased {
 			e := unknownSync(name)
 			e.Message = fmt.Sprintf("there is no released sync %q", name)
 			return e
 		}
 		delete(t, name)
+		if len(old.Shapes) > 0 && old.Source != "" {
+			t[name] = Sync{Source: old.Source}
+		}
 		return nil
 	}})
 	return err

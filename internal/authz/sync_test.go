@@ -99,8 +99,27 @@ func TestSync_ReleaseAndResume(t *testing.T) {
 	w.wantReason(register("shop", "main", false), "SYNC_RELEASED")
 
 	w.wantReason(w.ResumeSync(t.Context(), ann, "", "shop"), "")
+	w.wantReason(register("shop", "staging", false), "SYNC_SOURCE_CHANGED")
 	w.wantReason(register("shop", "main", false), "")
 	w.wantReason(register("shop", "staging", true), "")
+}
+
+func TestSync_WithoutShapesOnlyRecordsItsSource(t *testing.T) {
+	w := newWorld(t)
+	record := func(source string) error {
+		_, _, err := w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Name: "shop", Source: source})
+		return err
+	}
+	w.wantReason(record(""), "MISSING_FIELD")
+	w.wantReason(record("staging"), "")
+	w.wantReason(record("main"), "SYNC_SOURCE_CHANGED")
+	w.wantReason(w.writeAs(SyncFence{}, Touch, "doc:a#viewer@user:ann"), "")
+
+	w.wantReason(w.ReleaseSync(t.Context(), ann, "", "shop"), "")
+	w.wantReason(w.ResumeSync(t.Context(), ann, "", "shop"), "")
+	fence := w.register()
+	w.wantReason(record("main"), "SYNC_CONFLICT")
+	w.wantReason(w.writeAs(fence, Delete, "doc:a#viewer@user:ann"), "")
 }
 
 func TestSync_ImportsAndFirstLoadsRespectIt(t *testing.T) {

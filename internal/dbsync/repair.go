@@ -21,12 +21,15 @@ type Overrides struct {
 	AllowNewDatabase bool
 }
 
-// A Repair writes the differences of a Comparison once. It does not register, so the relations stay open
+// A Repair writes the differences of a Comparison once. It manages no shapes, so the relations stay open
 // to other writers and to an undo.
 type Repair struct {
 	client     *client.Client
 	comparison *Comparison
 	plan       *bulk.Plan
+	overrides  Overrides
+	// isNewDatabase says that the source is a database, and that pemba has not recorded it for the sync.
+	isNewDatabase bool
 }
 
 // NewRepair plans the repair of a comparison, and writes nothing. It refuses shapes that a sync manages,
@@ -53,11 +56,14 @@ func NewRepair(ctx context.Context, c *client.Client, comparison *Comparison, ov
 	if err != nil {
 		return nil, err
 	}
-	return &Repair{client: c, comparison: comparison, plan: plan}, nil
+	isKnown := slices.ContainsFunc(syncs, func(s client.Sync) bool {
+		return s.Fence.Name == comparison.syncName && s.Source == comparison.database
+	})
+	return &Repair{client: c, comparison: comparison, plan: plan, overrides: overrides, isNewDatabase: comparison.database != "" && !isKnown}, nil
 }
 
 // requireNoConflict returns an error if a sync manages a compared shape, or if the compared sync last
-// followed another database.
+// copied from another database.
 func (c *Comparison) requireNoConflict(syncs []client.Sync, allowNewDatabase bool) error {
 	for _, s := range syncs {
 		name := s.Fence.Name
@@ -76,6 +82,24 @@ func (c *Comparison) requireNoConflict(syncs []client.Sync, allowNewDatabase boo
 
 func otherDatabaseError(name string) error {
 	return fmt.Errorf("the sync %q last copied from another database; check the URL and, if the sync has moved, add --allow-new-database", name)
+}
+
+// RecordDatabase stores the compared database in pemba, so that a later repair or follower notices another
+// one. Call it before Write, even if there is nothing to write.
+func (r *Repair) RecordDatabase(ctx context.Context) error {
+	if !r.isNewDatabase {
+		return nil
+	}
+	name := r.comparison.syncName
+	_, err := r.client.RegisterSync(ctx, client.RegisterSyncRequest{Name: name, Source: r.comparison.database, AllowNewSource: r.overrides.AllowNewDatabase})
+	switch {
+	case hasReason(err, client.ReasonSyncSourceChanged):
+		return otherDatabaseError(name)
+	case hasReason(err, client.ReasonSyncReleased, client.ReasonSyncConflict), isFull(err):
+		// A follower's record stays as it is, and a lack of room must not stop revocations.
+		return nil
+	}
+	return err
 }
 
 // Len returns the number of tuples that Write changes.

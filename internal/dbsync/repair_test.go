@@ -117,6 +117,32 @@ func TestNewRepair_RefusesManagedShapesAndAnotherDatabase(t *testing.T) {
 	wantError(Overrides{AllowNewDatabase: true}, "<nil>")
 }
 
+func TestRepair_RecordsItsDatabase(t *testing.T) {
+	c := openNode(t)
+	for i, step := range []struct {
+		database         string
+		allowNewDatabase bool
+		want             string
+	}{
+		{"production", false, "<nil>"},
+		{"staging", false, "--allow-new-database"},
+		{"staging", true, "<nil>"},
+		{"staging", false, "<nil>"},
+		{"production", false, "--allow-new-database"},
+	} {
+		comparison := compareLines(t, c, fmt.Sprintf("doc:%d#viewer@user:ann", i))
+		comparison.syncName, comparison.database = "shop", step.database
+		r, err := NewRepair(t.Context(), c, comparison, Overrides{AllowNewDatabase: step.allowNewDatabase})
+		if err == nil {
+			harness.NoError(t, r.RecordDatabase(t.Context()))
+			harness.Must(r.Write(t.Context()))
+		}
+		if !strings.Contains(fmt.Sprint(err), step.want) {
+			t.Errorf("step %d: got %v, want %q", i, err, step.want)
+		}
+	}
+}
+
 func TestNewPlan_IsAtomicUpToTheLimitsOfACommand(t *testing.T) {
 	c := openNode(t)
 	shape := parseShape(t, "doc#viewer@user")

@@ -29,7 +29,8 @@ type RegisterSyncRequest struct {
 	// Name of the sync. The rules for names of tenants apply. Required.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The shapes to manage, such as doc#viewer@user, doc#viewer@user:* or doc#viewer@team#member.
-	// Required. No other sync may manage one of them.
+	// No other sync may manage one of them. A registration without shapes only records its source,
+	// and fails if the sync has shapes.
 	Shapes []string `protobuf:"bytes,3,rep,name=shapes,proto3" json:"shapes,omitempty"`
 	// A text of up to 256 bytes that identifies the database, and is not secret. If the sync was
 	// registered with another source, the call fails with the reason SYNC_SOURCE_CHANGED.

@@ -42,7 +42,8 @@ type SyncServiceClient interface {
 	// ReleaseSync ends the registration of a sync, so that everybody may write its shapes again. Its
 	// tuples stay. The sync cannot register until ResumeSync is called.
 	ReleaseSync(ctx context.Context, in *ReleaseSyncRequest, opts ...grpc.CallOption) (*ReleaseSyncResponse, error)
-	// ResumeSync forgets a released sync, so that it can register again.
+	// ResumeSync lets a released sync register again, and keeps only its source. A sync without
+	// shapes or without a source is removed.
 	ResumeSync(ctx context.Context, in *ResumeSyncRequest, opts ...grpc.CallOption) (*ResumeSyncResponse, error)
 }
 
@@ -111,7 +112,8 @@ type SyncServiceServer interface {
 	// ReleaseSync ends the registration of a sync, so that everybody may write its shapes again. Its
 	// tuples stay. The sync cannot register until ResumeSync is called.
 	ReleaseSync(context.Context, *ReleaseSyncRequest) (*ReleaseSyncResponse, error)
-	// ResumeSync forgets a released sync, so that it can register again.
+	// ResumeSync lets a released sync register again, and keeps only its source. A sync without
+	// shapes or without a source is removed.
 	ResumeSync(context.Context, *ResumeSyncRequest) (*ResumeSyncResponse, error)
 	mustEmbedUnimplementedSyncServiceServer()
 }

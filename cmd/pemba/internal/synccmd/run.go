@@ -21,9 +21,11 @@ that undoes the repair, and the consistency token. Up to 10,000 tuples (and 2 Mi
 atomically. Larger repairs take access away first; if no order is safe, a warning says so before
 the question.
 
-Deleting more than 100 tuples and 5 % of a relation needs --max-delete. A row that cannot be a
-tuple is skipped. If it may take access away, only revocations are written. In both cases the
-exit status is 1.
+Deleting more than 100 tuples and 5 % of a relation needs --max-delete, and another database
+than last time needs --allow-new-database.
+
+A row that cannot be a tuple is skipped, and the exit status is 1. If that row may take access
+away, only revocations are written.
 
 The command does not become the manager of the relations. It refuses those that a follower
 manages, until you run "pemba sync release".
@@ -62,6 +64,15 @@ func (r *runCommand) run(ctx context.Context, c *cli.Client, args []string) erro
 	if held := len(comparison.Differences) - repair.Len(); held > 0 {
 		fmt.Fprintf(r.env.Err, "warning: only revocations are written until the bad rows are fixed; held back: %s\n", cli.TuplesText(held))
 	}
+	cli.WarnOfHazards(r.env.IO, repair.Hazards()...)
+	if repair.Len() > 0 && !r.yes {
+		if err := r.env.Confirm(ctx, fmt.Sprintf("Change %s? [y/N] ", cli.TuplesText(repair.Len()))); err != nil {
+			return err
+		}
+	}
+	if err := repair.RecordDatabase(ctx); err != nil {
+		return c.WrapError(err)
+	}
 	if repair.Len() > 0 {
 		if err := r.write(ctx, c, repair); err != nil {
 			return err
@@ -73,14 +84,8 @@ func (r *runCommand) run(ctx context.Context, c *cli.Client, args []string) erro
 	return nil
 }
 
-// write asks for confirmation, writes the repair, and prints its undo and its token.
+// write writes the repair, and prints its undo and its token.
 func (r *runCommand) write(ctx context.Context, c *cli.Client, repair *dbsync.Repair) error {
-	cli.WarnOfHazards(r.env.IO, repair.Hazards()...)
-	if !r.yes {
-		if err := r.env.Confirm(ctx, fmt.Sprintf("Change %s? [y/N] ", cli.TuplesText(repair.Len()))); err != nil {
-			return err
-		}
-	}
 	before, err := bulk.Checkpoint(ctx, c.Client, "")
 	if err != nil {
 		return c.WrapError(err)

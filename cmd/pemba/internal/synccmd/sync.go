@@ -25,7 +25,8 @@ func newListCommand(env *cli.Env) *cobra.Command {
 		Use:   "list",
 		Short: "List the tenant's syncs and the relations that they manage",
 		Long: `List the tenant's syncs, one per line, with their state and the shapes of their tuples. While
-a sync is registered, nobody else can write tuples of these shapes.`,
+a sync is registered, nobody else can write tuples of these shapes. An idle sync manages nothing,
+and pemba only remembers its database. To remove it, release and resume it.`,
 		Args: cli.ExactArgs(0),
 	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, _ []string) error {
 		syncs, _, err := c.ListSyncs(ctx, env.Tenant)
@@ -43,11 +44,14 @@ a sync is registered, nobody else can write tuples of these shapes.`,
 
 func printSync(stdio *cli.IO, s client.Sync) error {
 	state := "registered"
-	if s.IsReleased {
+	switch {
+	case s.IsReleased:
 		state = "released"
+	case len(s.Shapes) == 0:
+		state = "idle"
 	}
 	if stdio.JSON {
-		return cli.PrintJSON(stdio.Out, map[string]any{"name": s.Fence.Name, "state": state, "shapes": s.Shapes, "source": s.Source})
+		return cli.PrintJSON(stdio.Out, map[string]any{"name": s.Fence.Name, "state": state, "shapes": append([]string{}, s.Shapes...), "source": s.Source})
 	}
 	_, err := fmt.Fprintf(stdio.Out, "%s\t%s\t%s\n", s.Fence.Name, state, strings.Join(s.Shapes, " "))
 	return err
