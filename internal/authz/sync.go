@@ -249,9 +249,8 @@ func (change *syncChange) command(v store.View, by Caller) (store.Command, error
 			{Key: fenceKey(change.name) + "/" + change.action, Delete: true},
 			{Key: fenceKey(change.name), Value: change.fence, Delete: len(change.fence) == 0},
 		},
-		// A full store must accept revocations, and they may need a registration or a release first. A
-		// registration that changes the syncs is ordinary growth.
-		Revokes: len(change.fence) == 0 || slices.Equal(before, after),
+		// A full store must accept revocations, and they may need a registration or a release first.
+		Revokes: true,
 	}
 	if !slices.Equal(before, after) {
 		c.Records = append(c.Records,

@@ -122,6 +122,18 @@ func TestSync_WithoutShapesOnlyRecordsItsSource(t *testing.T) {
 	w.wantReason(w.writeAs(fence, Delete, "doc:a#viewer@user:ann"), "")
 }
 
+func TestSync_RegistersAndDeletesInAFullTenant(t *testing.T) {
+	w := newWorld(t)
+	w.setLimit("", 256<<10)
+	w.fillToLimit("viewer")
+	w.setLimit("", 128<<10)
+	registration, _, err := w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: []string{"doc#viewer@user", "doc#banned@user"}})
+	w.wantReason(err, "")
+	fence := SyncFence{Name: "shop", Registration: registration, Sequence: 1}
+	w.wantReason(w.writeAs(fence, Touch, "doc:a#viewer@user:ann"), "TENANT_FULL")
+	w.wantReason(w.writeAs(fence, Delete, "doc:a#banned@user:ann"), "")
+}
+
 func TestSync_ImportsAndFirstLoadsRespectIt(t *testing.T) {
 	w := newWorld(t)
 	viewers := []tuple.Tuple{updates(t, Touch, "doc:a#viewer@user:ann")[0].Tuple}
