@@ -149,6 +149,29 @@ func TestGenerate_GoCodeOfUnusualSchemasCompiles(t *testing.T) {
 	}
 }
 
+func TestGenerate_CreatesAnOrdinaryFileAndItsDirectory(t *testing.T) {
+	dir := t.TempDir()
+	out := filepath.Join(dir, "policy", "policy.py")
+	generateSample(t, out, "--lang", "python")
+	got, err := os.Stat(out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The mode of an ordinary file depends on the umask.
+	ordinary, err := os.Create(filepath.Join(dir, "ordinary"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ordinary.Close()
+	want, err := ordinary.Stat()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got.Mode() != want.Mode() {
+		t.Errorf("got the mode %s, want %s", got.Mode(), want.Mode())
+	}
+}
+
 func TestGenerate_AnErrorLeavesTheFileUnchanged(t *testing.T) {
 	out := writeSource(t, filepath.Join(t.TempDir(), "policy.py"), "old")
 	status, _, stderr := pemba("definition a/b {}\ndefinition a_b {}\n", "schema", "generate", "-", "--lang", "python", "--out", out)

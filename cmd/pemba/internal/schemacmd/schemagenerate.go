@@ -3,6 +3,8 @@ package schemacmd
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -38,7 +40,7 @@ error if two names of the schema would get the same identifier.
 	f := cmd.Flags()
 	f.StringVar(&o.language, "lang", "", "`LANGUAGE` of the code: go, typescript or python")
 	f.StringVar(&o.goPackage, "package", "", "with --lang go: `NAME` of the package (default: "+generate.DefaultPackage+")")
-	f.StringVar(&o.out, "out", "", "replace this `FILE` instead of printing the code; an error leaves it unchanged")
+	f.StringVar(&o.out, "out", "", "write the code to this `FILE` instead of printing it")
 	stdio.AddFileFlags(cmd)
 	return cmd
 }
@@ -63,5 +65,14 @@ func generateCode(ctx context.Context, stdio *cli.IO, o *generateOptions, name s
 	if o.out == "" || o.out == "-" {
 		return cli.PrintText(stdio.Out, code)
 	}
-	return cli.ReplaceFile(o.out, code)
+	return writeSourceFile(o.out, code)
+}
+
+// writeSourceFile writes a file and creates its directory. Unlike pemba's other output files, a source file is
+// not private, because the application often runs as another user.
+func writeSourceFile(name, code string) error {
+	if err := os.MkdirAll(filepath.Dir(name), 0o777); err != nil {
+		return err
+	}
+	return os.WriteFile(name, []byte(code), 0o666)
 }
