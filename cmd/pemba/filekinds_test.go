@@ -77,7 +77,7 @@ func TestFiles_EveryCommandReadsEveryKind(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	addr := " --addr " + node.Addr()
+	addr := " --timeout 1m --addr " + node.Addr()
 	for _, f := range sampleFiles {
 		for _, name := range []string{f.name, "-"} {
 			f.expect(t, true, name+": ok (", "validate schema.zed "+name)
@@ -116,6 +116,24 @@ func TestFiles_EveryCommandReadsEveryKind(t *testing.T) {
 	store.expect(t, true, "library", "tenant list --json"+addr)
 }
 
+func TestFiles_MayComeFromWindows(t *testing.T) {
+	useSampleFiles(t)
+	for _, f := range sampleFiles {
+		f.text = "\ufeff" + strings.ReplaceAll(f.text, "\n", "\r\n")
+		f.expect(t, true, "-: ok (", "validate schema.zed -")
+		if f.name == "schema.zed" {
+			f.expect(t, true, shelfSchema, "schema format -")
+		}
+	}
+}
+
+func TestFiles_ACommentHidesNoTuple(t *testing.T) {
+	status, stdout, _ := pemba(shelfTuple+"\n// Rex.\rshelf:a#taker@user:rex\n", "validate", "-")
+	if status != 1 || !strings.Contains(stdout, "carriage return") {
+		t.Errorf("got status %d and %q, want an error about the carriage return", status, stdout)
+	}
+}
+
 // expectLoaded checks that the tenant that flags selects has the schema, and the tuple if the file has it.
 func (f sampleFile) expectLoaded(t *testing.T, flags string) {
 	t.Helper()
@@ -139,7 +157,7 @@ func TestFiles_ANodeLoadsEveryKindThatHasASchema(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		flags := " --addr " + node.Addr()
+		flags := " --timeout 1m --addr " + node.Addr()
 		if f.name == "store.fga.yaml" {
 			flags += " --tenant " + authz.DeriveStoreID("load library")
 		}

@@ -6,10 +6,7 @@
 package validationfile
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -106,32 +103,14 @@ func (e Errors) Error() string {
 	return strings.Join(texts, "; ")
 }
 
-var yamlLine = regexp.MustCompile(`^(?:yaml: )?line (\d+): `)
-
-// yamlError converts a message of the YAML decoder to an Error at the line that the message names.
-func yamlError(name, prefix, message string) *Error {
-	line := 1
-	if m := yamlLine.FindStringSubmatch(message); m != nil {
-		_, _ = fmt.Sscan(m[1], &line)
-	}
-	return &Error{Name: name, Line: line, Text: prefix + yamlLine.ReplaceAllString(strings.ReplaceAll(strings.TrimSpace(message), "\n", "; "), "")}
-}
-
 // parse parses a validation file into f.
 func parse(f *File, data []byte) (*File, error) {
 	var root yaml.Node
-	documents := yaml.NewDecoder(bytes.NewReader(data))
-	err := documents.Decode(&root)
-	// Read on to the end. Further documents are allowed only if they are empty.
-	for err == nil {
-		var next yaml.Node
-		err = documents.Decode(&next)
-		if err == nil && next.Content[0].Tag != "!!null" {
-			return nil, f.errorAt(&next, "there is more than one YAML document; use a file for each")
-		}
+	if invalid := decodeStrictly(f.Name, data, &root); invalid != nil {
+		return nil, invalid
 	}
-	if !errors.Is(err, io.EOF) {
-		return nil, yamlError(f.Name, "not YAML: ", err.Error())
+	if n := findNode(&root, isAliasOrTagged); n != nil {
+		return nil, f.errorAt(n, "a validation file cannot use YAML's aliases (*name) and tags (!name); write the value itself")
 	}
 	if len(root.Content) == 0 || root.Content[0].Kind != yaml.MappingNode {
 		return nil, &Error{Name: f.Name, Line: 1, Text: "a validation file must be a mapping with the keys schema, relationships, assertions and validation"}
@@ -157,15 +136,10 @@ func parse(f *File, data []byte) (*File, error) {
 	return f, nil
 }
 
-// pairs yields the keys and values of a mapping.
-func pairs(n *yaml.Node) func(yield func(key, value *yaml.Node) bool) {
-	return func(yield func(key, value *yaml.Node) bool) {
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			if !yield(n.Content[i], n.Content[i+1]) {
-				return
-			}
-		}
-	}
+// isAliasOrTagged reports whether n uses a feature that validation files do not have. A tag such as !!null
+// could hide a list of tests, and aliases could multiply the work that a small file causes.
+func isAliasOrTagged(n *yaml.Node) bool {
+	return n.Kind == yaml.AliasNode || n.Style&yaml.TaggedStyle != 0
 }
 
 // parseSection parses one top-level key of the file.
@@ -231,13 +205,21 @@ func (f *File) parseSchemaFile(n *yaml.Node) error {
 	return f.setSchema(name, data)
 }
 
+// tupleInComment matches a comment that has a tuple after its first word.
+var tupleInComment = regexp.MustCompile(`^//\s*\S.*\s\S+:\S+#\S+@\S+:\S`)
+
 func (f *File) parseRelationships(n *yaml.Node) error {
 	var block Part
 	if err := f.parseScalar(n, &block); err != nil {
 		return err
 	}
+	// Double quotes are for JSON, whose strings have only one line.
+	joinsLines := n.Style&(yaml.LiteralStyle|yaml.DoubleQuotedStyle) == 0
 	for i, text := range strings.Split(block.Text, "\n") {
 		text = strings.TrimSpace(text)
+		if joinsLines && tupleInComment.MatchString(text) {
+			return f.errorAt(n, `YAML joins these lines, so a tuple has become part of the comment above it; write "relationships: |-"`)
+		}
 		if text != "" && !strings.HasPrefix(text, "//") {
 			f.Tuples = append(f.Tuples, TupleLine{Part{text, block.Line + i}, f.Name})
 		}

@@ -9,6 +9,7 @@ import (
 
 	openfgav1 "github.com/openfga/api/proto/openfga/v1"
 	"github.com/openfga/language/pkg/go/transformer"
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pemba-authz/pemba/internal/api/openfga/model"
@@ -66,13 +67,24 @@ func (f *File) parseModel(name string, data []byte) (m *openfgav1.AuthorizationM
 	case format.syntax == moduleList:
 		return f.parseModules(name, data)
 	case format.syntax == jsonModel || strings.HasPrefix(firstLine(inMemory(data)), "{"):
-		return transformer.LoadJSONStringToProto(string(data))
+		return parseJSONModel(data)
 	}
 	return transformer.TransformDSLToProto(string(data))
 }
 
+// parseJSONModel parses a model in JSON. Unlike OpenFGA's parser, it refuses unknown keys, because ignoring a
+// misspelled "condition" would grant access without that condition.
+func parseJSONModel(data []byte) (*openfgav1.AuthorizationModel, error) {
+	m := &openfgav1.AuthorizationModel{}
+	return m, protojson.Unmarshal(data, m)
+}
+
 // parseModules reads the modules that an fga.mod file lists, and combines them into one model.
 func (f *File) parseModules(name string, data []byte) (*openfgav1.AuthorizationModel, error) {
+	// OpenFGA's parser would ignore unknown keys and further documents.
+	if invalid := decodeStrictly(name, data, &struct{ Schema, Contents any }{}); invalid != nil {
+		return nil, invalid
+	}
 	list, err := transformer.TransformModFile(string(data))
 	if err != nil {
 		return nil, err

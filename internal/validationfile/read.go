@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"syscall"
 
 	"github.com/pemba-authz/pemba/internal/system"
@@ -34,6 +35,9 @@ func Read(name string, data *io.SectionReader, o Options) (*File, error) {
 	text, err := readAll(data)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, system.RootCause(err))
+	}
+	if err := requirePlainText(name, text); err != nil {
+		return nil, err
 	}
 	switch f.Kind {
 	case ValidationFile:
@@ -109,6 +113,22 @@ func readAll(data *io.SectionReader) ([]byte, error) {
 	return bytes.TrimPrefix(text, []byte(byteOrderMark)), err
 }
 
+// loneCarriageReturn matches a carriage return that has more text after it on the same line.
+var loneCarriageReturn = regexp.MustCompile(`\r[^\r\n]`)
+
+// requirePlainText returns an *Error if an editor would show other lines than the parsers see. A comment
+// does not end at a carriage return, so it would hide what looks like the next line.
+func requirePlainText(name string, text []byte) error {
+	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
+		return &Error{Name: name, Line: 1, Text: "the file is in UTF-16; save it as UTF-8"}
+	}
+	if at := loneCarriageReturn.FindIndex(text); at != nil {
+		line := 1 + bytes.Count(text[:at[0]], []byte("\n"))
+		return &Error{Name: name, Line: line, Text: "a carriage return is not followed by a line feed; end lines with LF or CRLF"}
+	}
+	return nil
+}
+
 // A directory reads the files that other files refer to. Its path is the directory of the file that the
 // user has named.
 type directory struct {
@@ -126,8 +146,8 @@ func resolve(referrer, path string) string {
 	return filepath.Join(filepath.Dir(referrer), path)
 }
 
-// read reads the file that the file referrer means by path. The error does not contain the file's name, so
-// that callers can report the path as the user wrote it.
+// read reads the file that the file referrer means by path. An error of the file system does not contain
+// the file's name, so that callers can report the path as the user wrote it.
 func (d directory) read(referrer, path string) (name string, data []byte, err error) {
 	name = resolve(referrer, path)
 	switch {
@@ -140,6 +160,9 @@ func (d directory) read(referrer, path string) (name string, data []byte, err er
 	}
 	if err != nil {
 		return "", nil, system.RootCause(err)
+	}
+	if err := requirePlainText(name, data); err != nil {
+		return "", nil, err
 	}
 	return name, bytes.TrimPrefix(data, []byte(byteOrderMark)), nil
 }

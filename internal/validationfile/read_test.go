@@ -54,6 +54,34 @@ func TestParse_NeverTakesAFileForAnEmptySchema(t *testing.T) {
 	}
 }
 
+func TestParse_LosesNoPartOfAFile(t *testing.T) {
+	const friends = "schema: 'definition user { relation friend: user }'\n"
+	dir := t.TempDir()
+	failOnError(t, os.WriteFile(filepath.Join(dir, "a.fga"), []byte("module a\ntype user\n"), 0o600))
+	failOnError(t, os.WriteFile(filepath.Join(dir, "a.zed"), []byte(userSchema+"// Robots.\rdefinition robot {}\n"), 0o600))
+	// An empty value means that the file is valid.
+	for text, want := range map[string]string{
+		friends + "relationships: >-\n  // Friends.\n  user:a#friend@user:b\n":   "f.yaml:2: YAML joins these lines",
+		friends + "relationships:\n  // Friends.\n  user:a#friend@user:b\n":      "f.yaml:3: YAML joins these lines",
+		friends + "relationships: >-\n  // Friends.\n\n  user:a#friend@user:b\n": "",
+		friends + "relationships: >-\n  // user:a#friend@user:b\n":               "",
+		friends + "relationships: |-\n  // Not user:a#friend@user:b\n":           "",
+		friends + "assertions:\n  assertTrue: !!null [user:a#friend@user:b]\n":   "f.yaml:3: a validation file cannot use",
+		friends + "assertions:\n  assertTrue: &a []\n  assertFalse: *a\n":        "f.yaml:4: a validation file cannot use",
+		userSchema + "// Robots.\rdefinition robot {}\n":                         "f.yaml:2: a carriage return",
+		"schemaFile: a.zed\n":                 "a.zed:2: a carriage return",
+		"// Users.\r\ndefinition user {}\r\n": "",
+		"\xff\xfes\x00":                       "UTF-16",
+		`{"schema_version": "1.1", "type_definition": [{"type": "user"}]}`: `unknown field "type_definition"`,
+		"schema: '1.2'\ncontents: [a.fga]\n---\ncontents: [b.fga]\n":       "more than one YAML document",
+	} {
+		err := readAndTest(t, filepath.Join(dir, "f.yaml"), text, Options{})
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", text, err, want)
+		}
+	}
+}
+
 func TestRead_StaysInTheDirectory(t *testing.T) {
 	inlineModel := "model: |\n  " + strings.ReplaceAll(strings.TrimSpace(userModel), "\n", "\n  ") + "\n"
 	// Each reference is a file that names PATH, and the content of the file at PATH.

@@ -38,9 +38,6 @@ func NewSchema(name, source string, firstLine int) Schema {
 	return Schema{Text: source, origins: []origin{{textLine: 1, name: name, line: firstLine}}}
 }
 
-// IsCombined reports whether the text was combined from a schema and the files that it imports.
-func (s Schema) IsCombined() bool { return len(s.origins) > 1 }
-
 // locate converts a line of s.Text to the name of a file and a line in that file.
 func (s Schema) locate(line int) (string, int) {
 	o := s.origins[0]

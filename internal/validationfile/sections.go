@@ -32,15 +32,11 @@ func Cut(name string, data []byte, o Options) (*Sections, error) {
 	if f.Kind != ValidationFile {
 		return f.convertedSections(), nil
 	}
-	var root yaml.Node
-	if err := yaml.Unmarshal(data, &root); err != nil {
+	root, lines, err := parseLines(data)
+	if err != nil {
 		return nil, err
 	}
-	if root.Content[0].Style&yaml.FlowStyle != 0 {
-		return nil, &Error{Name: name, Line: 1, Text: "write each key on a line of its own, without braces"}
-	}
 	s := &Sections{Name: name, Schema: f.Schema.Text}
-	lines := strings.SplitAfter(strings.ReplaceAll(string(data), "\r\n", "\n"), "\n")
 	// begin returns the index of a key's first line, including the comments and empty lines above it.
 	begin := func(key *yaml.Node) int {
 		first := key.Line - 1
@@ -50,7 +46,7 @@ func Cut(name string, data []byte, o Options) (*Sections, error) {
 		return first
 	}
 	// The content of a mapping alternates between keys and values.
-	nodes := root.Content[0].Content
+	nodes := root.Content
 	for i := 0; i < len(nodes); i += 2 {
 		key, value := nodes[i], nodes[i+1]
 		from, to := begin(key), len(lines)
@@ -70,6 +66,29 @@ func Cut(name string, data []byte, o Options) (*Sections, error) {
 	s.Head = strings.TrimLeft(s.Head, "\n")
 	s.Rest = strings.Trim(s.Rest, "\n")
 	return s, nil
+}
+
+// lineBreaks replaces everything that YAML counts as the end of a line.
+var lineBreaks = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u0085", "\n", "\u2028", "\n", "\u2029", "\n")
+
+// parseLines returns the top-level mapping of a valid validation file, and the lines to which it refers. It
+// rewrites a file in braces, such as JSON, so that each key begins a line.
+func parseLines(data []byte) (mapping *yaml.Node, lines []string, err error) {
+	var root yaml.Node
+	if err := yaml.Unmarshal(data, &root); err != nil {
+		return nil, nil, err
+	}
+	mapping = root.Content[0]
+	if mapping.Style&yaml.FlowStyle == 0 {
+		text := strings.TrimPrefix(string(data), byteOrderMark)
+		return mapping, strings.SplitAfter(lineBreaks.Replace(text), "\n"), nil
+	}
+	useBlockStyle(mapping)
+	rewritten, err := yaml.Marshal(mapping)
+	if err != nil {
+		return nil, nil, err
+	}
+	return parseLines(rewritten)
 }
 
 // convertedSections returns the sections of a validation file that has the schema and the tuples of f.

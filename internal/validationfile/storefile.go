@@ -1,13 +1,9 @@
 package validationfile
 
 import (
-	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -79,36 +75,6 @@ func (l *located[T]) UnmarshalYAML(decode func(any) error) error {
 		return err
 	}
 	return decode(&l.value)
-}
-
-// These patterns match the parts of the decoder's messages that name Go types, which mean nothing to
-// users.
-var (
-	unknownField = regexp.MustCompile(`field (\S+) not found in type .*`)
-	wrongType    = regexp.MustCompile(`cannot unmarshal !!(\w+)(.*?) into .*`)
-)
-
-// decodeStrictly decodes a file that has a single YAML or JSON document. It refuses unknown keys.
-func decodeStrictly(name string, data []byte, target any) *Error {
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	decoder.KnownFields(true)
-	err := decoder.Decode(target)
-	// Read on to the end. Further documents are allowed only if they are empty.
-	for err == nil {
-		var next yaml.Node
-		err = decoder.Decode(&next)
-		if err == nil && next.Content[0].Tag != "!!null" {
-			return &Error{Name: name, Line: next.Line, Text: "there is more than one YAML document; use a file for each"}
-		}
-	}
-	if e := new(yaml.TypeError); errors.As(err, &e) {
-		message := unknownField.ReplaceAllString(e.Errors[0], `unknown key "$1"`)
-		return yamlError(name, "", wrongType.ReplaceAllString(message, "a value of the type $1$2 does not belong here"))
-	}
-	if !errors.Is(err, io.EOF) {
-		return yamlError(name, "not YAML: ", err.Error())
-	}
-	return nil
 }
 
 // parseStore parses a store file into f. The error is an *Error.

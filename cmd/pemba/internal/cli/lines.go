@@ -17,6 +17,9 @@ import (
 // MaxLine is the maximum length of a line of input, in bytes.
 const MaxLine = 1 << 20
 
+// ByteOrderMark begins the text files of some editors. It is not part of the text.
+const ByteOrderMark = "\ufeff"
+
 // An Input is a command-line argument or a line of input, with its location.
 type Input struct {
 	Text string
@@ -110,10 +113,16 @@ func ReadLines(r io.Reader, file string, visit func(Input) bool) error {
 	n := 0
 	for scanner.Scan() {
 		n++
-		line := Input{Text: strings.Trim(scanner.Text(), " \t\r\v\f"), File: file, Line: n}
+		text := scanner.Text()
+		if n == 1 {
+			text = strings.TrimPrefix(text, ByteOrderMark)
+		}
+		line := Input{Text: strings.Trim(text, " \t\r\v\f"), File: file, Line: n}
 		switch {
 		case line.Text == "":
 			continue
+		case strings.HasPrefix(line.Text, "//") && strings.Contains(line.Text, "\r"):
+			return line.WrapError(errors.New("the comment has a carriage return, which may hide a line; end lines with LF or CRLF"))
 		case strings.HasPrefix(line.Text, "//"):
 			if err := export.addComment(line.Text, n); err != nil {
 				return line.WrapError(err)

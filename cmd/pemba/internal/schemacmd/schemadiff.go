@@ -107,11 +107,9 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	if err != nil {
 		return err
 	}
-	// The server's errors could not name the files that a schema was combined from.
-	if file.Schema.IsCombined() {
-		if _, _, errs := file.Schema.Check(); len(errs) > 0 {
-			return errs
-		}
+	// The server's errors could not name the file and the line.
+	if _, _, errs := file.Schema.Check(); len(errs) > 0 {
+		return errs
 	}
 	source := file.Schema.Text
 	consistency, err := o.Message()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -83,9 +84,10 @@ func formatSchema(name string, source []byte) (string, error) {
 	if kind != validationfile.SchemaFile {
 		return "", fmt.Errorf("%s is %s; only files that contain just a schema can be formatted", name, kind)
 	}
-	parsed, err := schema.Parse(string(source))
+	text := strings.TrimPrefix(string(source), cli.ByteOrderMark)
+	parsed, err := schema.Parse(text)
 	if err != nil {
-		return "", validationfile.NewSchema(name, string(source), 1).Errors(err)
+		return "", validationfile.NewSchema(name, text, 1).Errors(err)
 	}
 	return schema.Print(parsed), nil
 }
