@@ -56,7 +56,9 @@ func (c *connection) query(ctx context.Context, statements string) ([][]string, 
 	if err := c.open(ctx); err != nil {
 		return nil, err
 	}
-	const settings = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = off; SET LOCAL jit = off; SET LOCAL enable_seqscan = off;"
+	// With the role's own search path, a function in the schema public could replace a built-in one, and forge tokens.
+	const settings = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = pg_catalog, pg_temp;
+		SET LOCAL synchronous_commit = off; SET LOCAL jit = off; SET LOCAL enable_seqscan = off;`
 	return run(ctx, c.pg, settings+statements)
 }
 

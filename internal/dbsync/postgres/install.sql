@@ -18,6 +18,13 @@ BEGIN
   IF to_regnamespace('pemba') IS NULL THEN
     CREATE SCHEMA pemba;
   END IF;
+  -- The owner of the schema can replace its tables, and so run code with the privileges of the functions below.
+  SELECT nspowner AS owner, datdba INTO item FROM pg_namespace, pg_database WHERE nspname = 'pemba' AND datname = current_database();
+  IF NOT (pg_has_role(item.owner, current_user, 'MEMBER') OR pg_has_role(item.owner, item.datdba, 'MEMBER')
+    OR item.owner IN (SELECT relowner FROM pg_class WHERE oid = ANY (tables))) THEN
+    RAISE 'the schema pemba belongs to the role %, which owns neither the database nor a listed table', item.owner::regrole
+      USING HINT = 'If you trust that role, apply this statement as that role. Otherwise drop the schema.';
+  END IF;
   IF to_regclass('pemba.marks') IS NULL THEN
     CREATE TABLE pemba.syncs (
       name text PRIMARY KEY,
@@ -36,6 +43,8 @@ BEGIN
       source text COLLATE "C" NOT NULL,
       key text COLLATE "C"
     );
+    -- To shorten the emptied table, autovacuum would take a lock that blocks the application's writes.
+    ALTER TABLE pemba.marks SET (vacuum_truncate = false);
     CREATE INDEX ON pemba.marks (sync, xid);
     -- Without this, a publication FOR ALL TABLES would forbid deleting marks.
     ALTER TABLE pemba.marks REPLICA IDENTITY FULL;
@@ -66,8 +75,18 @@ BEGIN
       EXECUTE format('GRANT USAGE ON SCHEMA %s TO %I', item.relnamespace::regnamespace, follower);
     END IF;
     EXECUTE format('GRANT SELECT ON %s TO %I', tables[i], follower);
-    -- A role that creates a partition needs this, because the partition gets a copy of the trigger.
-    EXECUTE format('GRANT EXECUTE ON FUNCTION pemba.%I TO PUBLIC', triggers[i]);
+    -- A role that may execute the function can forge marks, with a trigger on a table of its own.
+    FOR item IN
+      SELECT DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS grantee
+      FROM pg_proc, aclexplode(coalesce(proacl, acldefault('f', proowner)))
+      WHERE pronamespace = 'pemba'::regnamespace AND proname = triggers[i] AND grantee <> proowner
+    LOOP
+      EXECUTE format('REVOKE ALL ON FUNCTION pemba.%I FROM %s', triggers[i], item.grantee);
+    END LOOP;
+    -- The owner of a partitioned table needs it, because each new partition gets a copy of the trigger.
+    FOR item IN SELECT DISTINCT relowner FROM pg_partition_tree(tables[i]) JOIN pg_class ON oid = relid WHERE NOT isleaf LOOP
+      EXECUTE format('GRANT EXECUTE ON FUNCTION pemba.%I TO %s', triggers[i], item.relowner::regrole);
+    END LOOP;
 
     -- The table, its partitions and its children each get two triggers.
     FOR item IN

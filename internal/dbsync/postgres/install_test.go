@@ -34,6 +34,27 @@ func TestTriggers_MarkEveryChange(t *testing.T) {
 	f.wantMarks(`with "all"`, "all")
 }
 
+func TestTriggers_MarkIndirectChanges(t *testing.T) {
+	d := pgtest.Start(t, "max_prepared_transactions=1").NewDatabase(t)
+	d.Exec(t, `CREATE TABLE teams (id integer PRIMARY KEY); INSERT INTO teams VALUES (1), (2);
+		CREATE TABLE m (team integer REFERENCES teams ON UPDATE CASCADE ON DELETE CASCADE, u text UNIQUE, t integer GENERATED ALWAYS AS (team * 10) STORED);
+		CREATE FUNCTION move() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.team := 2; RETURN NEW; END';
+		CREATE TRIGGER move BEFORE UPDATE OF u ON m FOR EACH ROW EXECUTE FUNCTION move()`)
+	f := startFollower(t, d, parse(t, partitionedFile))
+	for _, c := range []struct{ statements, want string }{
+		{"INSERT INTO m VALUES (1, 'ann')", "10"},
+		{"UPDATE m SET u = u", "10 20"},
+		{"INSERT INTO m VALUES (1, 'ann') ON CONFLICT (u) DO UPDATE SET team = 1", "10 20"},
+		{"UPDATE teams SET id = 3 WHERE id = 1", "10 30"},
+		{"BEGIN; DELETE FROM teams; PREPARE TRANSACTION 'later'", ""},
+		{"COMMIT PREPARED 'later'", "30"},
+		{"TRUNCATE teams CASCADE", "all"},
+	} {
+		f.app(c.statements)
+		f.wantMarks(c.statements, c.want)
+	}
+}
+
 const partitionedTables = `
 	CREATE TABLE m (t integer, u text) PARTITION BY RANGE (t);
 	CREATE TABLE low PARTITION OF m FOR VALUES FROM (0) TO (10);
@@ -73,6 +94,17 @@ func TestTriggers_SurviveMigrationsOfTheKeyColumn(t *testing.T) {
 	}
 }
 
+// Shortening a table takes an exclusive lock, for which the application's writes would wait.
+func TestInstallSQL_KeepsVacuumFromShorteningTheMarks(t *testing.T) {
+	f := newFollower(t, shopTables, shopFile)
+	f.app("DELETE FROM users")
+	f.wantMarks("after the deletion", "@ann @bob")
+	f.database.Exec(t, "VACUUM pemba.marks")
+	if got := f.database.Query(t, "SELECT pg_relation_size('pemba.marks')"); got == "0" {
+		t.Error("got an empty file after VACUUM, want it to keep its size")
+	}
+}
+
 func TestInstallSQL_QuotesNames(t *testing.T) {
 	const table = `"a'b\ $pemba$"."$mark$ ""{{sync}}"" %s"`
 	const column = `"$mark$'\"`
@@ -109,13 +141,36 @@ func TestInstallSQL_IsIdempotentAndSeparatesSyncs(t *testing.T) {
 
 func TestInstallSQL_LetsTheApplicationForgeNothing(t *testing.T) {
 	f := newFollower(t, shopTables+"ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC; GRANT CREATE ON SCHEMA public TO PUBLIC", shopFile)
-	for _, attack := range []string{"UPDATE pemba.syncs SET token = 'x'", "DELETE FROM pemba.marks", "TABLE pemba.marks", "UPDATE pemba.leases SET holder = 'x'"} {
+	function := f.database.Query(t, "SELECT min(tgfoid)::regprocedure FROM pg_trigger WHERE tgrelid = 'users'::regclass")
+	for _, attack := range []string{
+		"UPDATE pemba.syncs SET token = 'x'", "DELETE FROM pemba.marks", "TABLE pemba.marks", "UPDATE pemba.leases SET holder = 'x'",
+		"CREATE TEMP TABLE own (); CREATE TRIGGER forge AFTER TRUNCATE ON own EXECUTE FUNCTION " + function,
+	} {
 		_, err := pgtest.TryQuery(t.Context(), f.database.AppURL, attack)
 		wantErrorText(t, attack, err, "permission denied")
 	}
 	f.app(`CREATE FUNCTION public.concat(text) RETURNS text LANGUAGE sql AS $$SELECT 'forged'$$;
 		SET search_path = public, pg_catalog; INSERT INTO users VALUES ('eve')`)
 	f.wantMarks("with a function on the search path", "@eve")
+	f.app(`CREATE FUNCTION public.pg_try_advisory_xact_lock(integer, integer) RETURNS boolean LANGUAGE sql AS 'SELECT false'`)
+	pgtest.Query(t, f.database.FollowerURL, "ALTER ROLE CURRENT_USER SET search_path = public, pg_catalog")
+	f.resign()
+	if startFollower(t, f.database, f.file).hasWork() {
+		t.Error("got work, so the follower has called a function of the application")
+	}
+}
+
+func TestInstallSQL_RefusesTheSchemaOfAStranger(t *testing.T) {
+	d := pgtest.Shared(t).NewDatabase(t)
+	d.Exec(t, partitionedTables)
+	install := postgres.InstallSQL(parse(t, partitionedFile), d.FollowerRole)
+	pgtest.Query(t, d.SuperuserURL, "CREATE SCHEMA pemba AUTHORIZATION "+d.AppRole)
+	_, err := pgtest.TryQuery(t.Context(), d.SuperuserURL, install)
+	wantErrorText(t, "with a schema of the application", err, "the schema pemba belongs to the role "+d.AppRole)
+
+	// The owner of the tables can add partitions although another role owns the functions.
+	pgtest.Query(t, d.SuperuserURL, "DROP SCHEMA pemba;"+install+install)
+	d.Exec(t, "CREATE TABLE later PARTITION OF m DEFAULT")
 }
 
 // BenchmarkTriggers compares the rates of single-row transactions with and without triggers. The two

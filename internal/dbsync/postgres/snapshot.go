@@ -98,7 +98,7 @@ func (s *Snapshot) Rows(ctx context.Context, shape tuple.Shape, keys Keys, visit
 			return fmt.Errorf("query %s: %w", shape, err)
 		}
 	}
-	return s.requireSamePartitions(ctx)
+	return s.requireSameTables(ctx)
 }
 
 func (s *Snapshot) run(ctx context.Context, statements string) ([][]string, error) {

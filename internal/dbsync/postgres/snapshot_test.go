@@ -125,6 +125,35 @@ func TestSnapshot_NeverMixesInLaterDefinitions(t *testing.T) {
 	wantError(t, "Rows after a partition was attached", err, postgres.ErrChanged)
 }
 
+func TestSnapshot_NeverReadsAnotherTableOfTheSameName(t *testing.T) {
+	for _, swap := range []string{"ALTER SCHEMA app RENAME TO old; ALTER SCHEMA next RENAME TO app", "ALTER SCHEMA next RENAME TO first"} {
+		d := pgtest.Shared(t).NewDatabase(t)
+		d.Exec(t, `CREATE SCHEMA app; CREATE SCHEMA next; CREATE TABLE app.m AS SELECT 1 AS t, 'ann' AS u; CREATE TABLE next.m (LIKE app.m);
+			GRANT USAGE ON SCHEMA next TO PUBLIC; GRANT SELECT ON next.m TO PUBLIC; ALTER DATABASE `+d.Name+" SET search_path = first, app")
+		round := startFollower(t, d, parse(t, partitionedFile)).begin()
+		d.Exec(t, "INSERT INTO next.m TABLE app.m;"+swap)
+		err := round.Rows(t.Context(), members, postgres.Keys{IsAll: true}, func(postgres.Row) error { return nil })
+		wantError(t, swap, err, postgres.ErrChanged)
+	}
+}
+
+func TestSnapshot_NoticesChangesOfNestedTypes(t *testing.T) {
+	f := newFollower(t, `CREATE TYPE listed AS ENUM ('a'); CREATE TYPE inner_kind AS ENUM ('a'); CREATE TYPE parsed AS ENUM ('a');
+		CREATE DOMAIN wrapped AS inner_kind; CREATE TYPE pair AS (w wrapped); CREATE TABLE m (t integer, u text, l listed[], p pair)`,
+		fileOf("SELECT t AS object, concat(l, to_jsonb(p), u::parsed) AS subject FROM m", "m: {object: t}"))
+	for _, change := range []string{
+		"ALTER TYPE listed RENAME VALUE 'a' TO 'b'",
+		"ALTER TYPE inner_kind RENAME VALUE 'a' TO 'b'",
+		"ALTER TYPE parsed RENAME VALUE 'a' TO 'b'",
+		"ALTER TYPE pair RENAME ATTRIBUTE w TO x",
+	} {
+		f.database.Exec(t, change)
+		_, err := f.Begin(t.Context())
+		wantError(t, change, err, postgres.ErrChanged)
+		f.register()
+	}
+}
+
 func TestSnapshot_NoticesChangesThatLeaveNoMarks(t *testing.T) {
 	f := newFollower(t, partitionedTables+`CREATE TYPE kind AS ENUM ('a'); ALTER TABLE m ADD k kind;
 		CREATE VIEW v AS TABLE m; GRANT SELECT ON v TO PUBLIC`, fileOf("SELECT t AS object, u AS subject FROM v", "m: {object: t}"))
@@ -141,9 +170,9 @@ func TestSnapshot_NoticesChangesThatLeaveNoMarks(t *testing.T) {
 		"ALTER TABLE m DETACH PARTITION low",
 		"ALTER TABLE m ATTACH PARTITION low FOR VALUES FROM (0) TO (10)",
 		"DROP TABLE high0",
+		"ALTER TYPE kind RENAME VALUE 'a' TO 'b'",
 		"CREATE OR REPLACE VIEW v AS SELECT * FROM m WHERE t > 1",
 		"ALTER VIEW v RENAME TO old; CREATE VIEW v AS SELECT t, u FROM m; GRANT SELECT ON v TO PUBLIC; DROP VIEW old",
-		"ALTER TYPE kind RENAME VALUE 'a' TO 'b'",
 		"ALTER TABLE m ALTER k TYPE kind USING NULL",
 		"CREATE SCHEMA " + f.database.FollowerRole + "; CREATE VIEW " + f.database.FollowerRole + ".v AS TABLE m;" +
 			"GRANT USAGE ON SCHEMA " + f.database.FollowerRole + " TO PUBLIC; GRANT SELECT ON " + f.database.FollowerRole + ".v TO PUBLIC",

@@ -94,7 +94,8 @@ func (t trigger) name() string { return triggerPrefix(t.sync) + shortHash(t.sour
 
 // body returns the code of the function. A NULL key marks whole relations. That is also the result if a
 // migration has renamed the column or changed its type, so the application's writes do not fail. Unlike a
-// cast, concat cannot call code that the table's owner has defined.
+// cast, concat cannot call code that the table's owner has defined. PL/pgSQL prepares each expression again
+// in every transaction, so the code evaluates as few of them as possible.
 func (t trigger) body() string {
 	insert := fmt.Sprintf("INSERT INTO pemba.marks (sync, source, key) VALUES (%s, %s,", literal(t.sync), literal(t.source()))
 	if t.column == "" {
@@ -106,21 +107,23 @@ func (t trigger) body() string {
 	}
 	return fmt.Sprintf(`
   DECLARE
+    key text;
     old_key text;
-    new_key text;
   BEGIN
-    IF TG_OP <> 'TRUNCATE' THEN
-      BEGIN
+    BEGIN
+      IF TG_OP = 'INSERT' THEN
+        key := concat(NEW.%[2]s);
+      ELSIF TG_OP = 'UPDATE' THEN
+        key := concat(NEW.%[2]s);
         old_key := concat(OLD.%[2]s);
-        new_key := concat(NEW.%[2]s);
-      EXCEPTION WHEN undefined_column OR datatype_mismatch THEN
-        old_key := NULL;
-      END;
-    END IF;
-    IF TG_OP <> 'DELETE' THEN
-      %[1]s new_key);
-    END IF;
-    IF TG_OP = 'DELETE' OR TG_OP = 'UPDATE' AND old_key <> new_key THEN
+      ELSIF TG_OP = 'DELETE' THEN
+        key := concat(OLD.%[2]s);
+      END IF;
+    EXCEPTION WHEN undefined_column OR datatype_mismatch THEN
+      key := NULL;
+    END;
+    %[1]s key);
+    IF old_key <> key THEN
       %[1]s old_key);
     END IF;
     RETURN NULL;

@@ -51,6 +51,7 @@ func (db *DB) verify(ctx context.Context) (Report, error) {
 	report := Report{Columns: map[tuple.Shape]Columns{}}
 	queries := map[tuple.Shape]query{}
 	var relations []catalogEntry
+	var types []string
 	for _, relation := range db.file.Relations {
 		where := fmt.Sprintf("%s:%d: %s", db.file.Path, relation.Line, relation.Shape)
 		v := verifier{snapshot: s, relation: relation}
@@ -63,8 +64,9 @@ func (db *DB) verify(ctx context.Context) (Report, error) {
 		report.Columns[relation.Shape] = Columns{v.query.has("caveat"), v.query.has("context"), v.query.has("expires")}
 		queries[relation.Shape] = v.query
 		relations = append(relations, v.relations...)
+		types = append(types, v.types...)
 	}
-	l, err := s.newLayout(ctx, queries, relations)
+	l, err := s.newLayout(ctx, queries, relations, types)
 	if err != nil {
 		return Report{}, err
 	}
@@ -81,7 +83,9 @@ type verifier struct {
 	query query
 	// relations holds the tables and views that the query reads or lists.
 	relations []catalogEntry
-	warnings  []string
+	// types holds the OIDs of the types of the query's expressions.
+	types    []string
+	warnings []string
 }
 
 func (v *verifier) warnf(format string, args ...any) {
@@ -99,6 +103,7 @@ func (v *verifier) verify(ctx context.Context) error {
 	if err := v.verifyFunctions(ctx, tree); err != nil {
 		return err
 	}
+	v.types = captures(typeField, tree)
 	read, err := v.catalog(ctx, "SELECT unnest("+array(captures(relationField, tree), "oid")+")")
 	if err != nil {
 		return err
@@ -163,6 +168,7 @@ func (v *verifier) parse(ctx context.Context) (tree string, err error) {
 // These expressions match parts of a parse tree.
 var (
 	relationField = regexp.MustCompile(`:relid\s+(\d+)`)
+	typeField     = regexp.MustCompile(`:(?:var|const|result)type\s+(\d+)`)
 	functionField = regexp.MustCompile(`:(?:funcid|opfuncid|aggfnoid|winfnoid)\s+(\d+)`)
 	// The operations 0 to 8 are CURRENT_DATE and the like. The others are CURRENT_USER and the like.
 	timeValue    = regexp.MustCompile(`\{SQLVALUEFUNCTION\s+:op\s+[0-8]\s`)
@@ -184,7 +190,7 @@ func captures(pattern *regexp.Regexp, text string) []string {
 var (
 	timeFunction = regexp.MustCompile(`^(now|timeofday|(clock|statement|transaction)_timestamp)\(|^age\([^,]*$`)
 	// A stateFunction reads tables, catalogs or the session, although it is declared as stable.
-	stateFunction = regexp.MustCompile(`^(pg_|has_|txid_|current_|session_|inet_|row_security|to_reg|enum_)|_to_xml|_description\(`)
+	stateFunction = regexp.MustCompile(`^(pg_|has_|txid_|current_|session_|system_user|inet_|row_security|to_reg|enum_)|_to_xml|_description\(`)
 )
 
 // verifyFunctions refuses functions whose result can change while their arguments stay the same.

@@ -13,7 +13,6 @@ import (
 
 const verifiedTables = `
 	CREATE EXTENSION citext;
-	CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 	CREATE DOMAIN user_id AS bigint;
 	CREATE TABLE u (id bigint PRIMARY KEY, boss bigint, email text, login citext, nick text COLLATE nocase, code char(3), at timestamptz, ok boolean);
 	CREATE TABLE m (t integer, u integer, PRIMARY KEY (t, u));
@@ -30,7 +29,6 @@ const verifiedTables = `
 	CREATE TABLE secret (t integer, u integer);
 	ALTER TABLE secret ENABLE ROW LEVEL SECURITY;
 	CREATE VIEW owners_view AS SELECT * FROM secret;
-	CREATE VIEW invokers_view WITH (security_invoker) AS SELECT * FROM secret;
 	CREATE VIEW active AS SELECT m.t, m.u FROM m JOIN u ON u.id = m.u WHERE ok;
 	CREATE MATERIALIZED VIEW frozen AS SELECT * FROM m;
 	CREATE SEQUENCE counter;
@@ -41,6 +39,9 @@ const verifiedTables = `
 	CREATE AGGREGATE total(integer) (sfunc = int4pl, stype = integer);
 	CREATE VIEW calling AS SELECT * FROM m WHERE t = folded();
 	GRANT USAGE ON SCHEMA "A b" TO PUBLIC;`
+
+// looseCollation changes the catalog, because some builds of PostgreSQL lack ICU. No test compares values with it.
+const looseCollation = `CREATE COLLATION nocase FROM "C"; UPDATE pg_collation SET collisdeterministic = false WHERE collname = 'nocase'`
 
 const foreignTables = `
 	CREATE FOREIGN DATA WRAPPER nothing;
@@ -53,8 +54,9 @@ const foreignTables = `
 
 func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 	d := pgtest.Shared(t).NewDatabase(t)
+	pgtest.Query(t, d.SuperuserURL, looseCollation)
 	d.Exec(t, verifiedTables)
-	pgtest.Query(t, d.SuperuserURL, foreignTables)
+	pgtest.Query(t, d.SuperuserURL, "CREATE VIEW strangers_view AS TABLE secret; ALTER VIEW strangers_view OWNER TO "+d.AppRole+";"+foreignTables)
 	const (
 		fromM      = "SELECT t AS object, u AS subject FROM "
 		byObject   = "m: {object: t}"
@@ -78,6 +80,8 @@ func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 		{"SELECT lower(email) AS object, id AS subject, 'c' AS caveat, jsonb_build_object('a', ok) AS context, at AS expires FROM u", "u: {subject: id}", ""},
 		{"SELECT a.id AS object, b.id AS subject FROM u a JOIN u b ON b.boss = a.id", "u: all", ""},
 		{"SELECT 1 AS object, 2 AS subject", "", ""},
+		{"SELECT DISTINCT ON (t) t AS object, u AS subject FROM m ORDER BY t, u", byObject, ""},
+		{"SELECT id AS object, s AS subject FROM u, jsonb_array_elements_text(email::jsonb) s", "u: {object: id}", ""},
 
 		{fromM + "bare", "bare: {object: t}", "warning: no index of bare starts with the column t"},
 		{fromM + "bare", "bare: {subject: u}", "warning: no index of bare starts with the column u"},
@@ -102,7 +106,7 @@ func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 		{fromM + "remote", "remote: all", "error: foreign table public.remote"},
 		{fromM + "mixed", "mixed: all", "error: foreign table public.mixed1"},
 		{fromM + "secret", "secret: all", "error: row-level security"},
-		{fromM + "invokers_view", "secret: all", "error: row-level security"},
+		{fromM + "strangers_view", "secret: all", "error: row-level security"},
 		{fromM + "private", byObject, "error: permission denied"},
 		{fromM + "m", "missing: all", `error: "missing" does not exist`},
 
@@ -119,6 +123,12 @@ func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 
 		{fromM + "m", "m: {object: u}", notReached},
 		{fromM + "m LIMIT 5", byObject, notReached},
+		{fromM + "m EXCEPT SELECT u, t FROM m", byObject, notReached},
+		{fromM + "m, LATERAL (VALUES (1), ((SELECT boss FROM u WHERE id = t))) v(x) WHERE x = u", byObject + ", u: {subject: id}", notReached},
+		{"SELECT t AS object, sum((SELECT boss FROM u WHERE id = m.u)) OVER (PARTITION BY t) AS subject FROM m", byObject + ", u: {object: id}", notReached},
+		{"SELECT t AS object, max(u) FILTER (WHERE u IN (TABLE bans)) AS subject FROM m GROUP BY t", byObject + ", bans: {subject: u}", notReached},
+		{"SELECT t AS object, boss AS subject FROM m FULL JOIN u ON id = m.u", byObject + ", u: {object: id}", notReached},
+		{"SELECT s AS object, id AS subject FROM u, unnest(ARRAY[id, boss]) s", "u: {object: id}", notReached},
 		{fromM + "m UNION ALL SELECT u, t FROM m", byObject, notReached},
 		{fromM + "m UNION ALL SELECT 7, u FROM m WHERE t = 7", byObject, notReached},
 		{fromM + "m WHERE u IN (SELECT u FROM m WHERE t = 1)", byObject, notReached},

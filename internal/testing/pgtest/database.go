@@ -39,7 +39,8 @@ func (s *Server) NewDatabase(tb testing.TB) *Database {
 	d := s.database(fmt.Sprint("test", databases.Add(1)), s.port)
 	admin := url(superuser, s.port, "postgres")
 	Query(tb, admin, fmt.Sprintf("CREATE ROLE %s LOGIN; CREATE ROLE %s LOGIN; CREATE ROLE %s LOGIN", d.OwnerRole, d.AppRole, d.FollowerRole))
-	Query(tb, admin, fmt.Sprintf("CREATE DATABASE %s OWNER %s", d.Name, d.OwnerRole))
+	// Copying template1 can fail while autovacuum is connected to it.
+	Query(tb, admin, fmt.Sprintf("CREATE DATABASE %s OWNER %s TEMPLATE template0", d.Name, d.OwnerRole))
 	d.Exec(tb, fmt.Sprintf(`ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT, INSERT, UPDATE, DELETE, TRUNCATE ON TABLES TO %[1]s;
 		ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT USAGE ON SEQUENCES TO %[1]s`, d.AppRole))
 	return d
