@@ -17,6 +17,17 @@ type Invariant struct {
 	For []RelationName
 }
 
+// Warning returns a warning that ends with its name if the meaning of the invariant depends on operator
+// precedence, and otherwise "". For example, "a - b + b - a" means "(a - (b + b)) - a", which grants nobody
+// in any schema.
+func (i *Invariant) Warning() string {
+	message, _ := describeMixed(i.Expr)
+	if message == "" {
+		return ""
+	}
+	return message + " (" + warnMixedOperators + ")"
+}
+
 // A RelationName identifies a relation or a permission of a type.
 type RelationName struct {
 	Type, Name string

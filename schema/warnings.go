@@ -113,6 +113,8 @@ func (v *validator) allWarnings() []Warning {
 	slices.SortStableFunc(v.warnings, func(a, b Warning) int {
 		return cmp.Or(cmp.Compare(a.Pos.Line, b.Pos.Line), cmp.Compare(a.Pos.Col, b.Pos.Col))
 	})
+	// Several usersets of one "_this" can cause the same warning.
+	v.warnings = slices.Compact(v.warnings)
 	return v.warnings[:min(len(v.warnings), maxWarnings)]
 }
 
@@ -154,12 +156,19 @@ func (v *validator) selfReference(rel *relationInfo) {
 // mixedOperators warns once per permission if its meaning depends on operator
 // precedence, which differs from that of arithmetic.
 func (v *validator) mixedOperators(rel *relationInfo) {
-	outer, inner := mixed(rel.Rewrite)
-	if inner == nil {
-		return
+	if message, pos := describeMixed(rel.Rewrite); message != "" {
+		v.warn(rel, warnMixedOperators, pos, "%s", message)
 	}
-	v.warn(rel, warnMixedOperators, inner.Position(), "%q and %q are mixed without parentheses; this means %s",
-		operator(inner), operator(outer), parenthesized(rel.Rewrite))
+}
+
+// describeMixed returns the message and the position of the warning about mixed operators in e. The message
+// is "" if the meaning of e does not depend on operator precedence.
+func describeMixed(e Expr) (message string, pos Pos) {
+	outer, inner := mixed(e)
+	if inner == nil {
+		return "", Pos{}
+	}
+	return fmt.Sprintf("%q and %q are mixed without parentheses; this means %s", operator(inner), operator(outer), parenthesized(e)), inner.Position()
 }
 
 // mixed finds an operator that has a different operator as an operand, without parentheses. It returns

@@ -34,8 +34,15 @@ var caveatLiteral = regexp.MustCompile(`"[^"\\]{0,64}"|'[^'\\]{0,64}'|\b\d{1,15}
 type contextGuesser struct {
 	pause  schema.Pauser
 	schema *schema.Schema
-	// known holds the results of guess.
-	known map[caveatValue]string
+	// known holds the results of the searches so far.
+	known map[caveatValue]guess
+}
+
+// A guess is the result of looking for a context that gives a caveat a value.
+type guess struct {
+	// context is in canonical form. It is "" for a caveat without parameters.
+	context string
+	isFound bool
 }
 
 type caveatValue struct {
@@ -51,53 +58,54 @@ func (g *contextGuesser) addContexts(tuples []prove.Tuple) (lacking []caveatValu
 			continue
 		}
 		want := caveatValue{t.Caveat, !t.IsCaveatFalse}
-		tuples[i].Context, err = g.guess(want)
+		result, err := g.guess(want)
 		if err != nil {
 			return nil, err
 		}
-		if tuples[i].Context == "" {
+		tuples[i].Context = result.context
+		if !result.isFound {
 			lacking = append(lacking, want)
 		}
 	}
 	return lacking, nil
 }
 
-// guess returns a context in canonical form that gives the caveat its value, or "" if it finds none.
-func (g *contextGuesser) guess(want caveatValue) (string, error) {
-	if text, isKnown := g.known[want]; isKnown {
-		return text, nil
+// guess looks for a context that gives the caveat its value.
+func (g *contextGuesser) guess(want caveatValue) (guess, error) {
+	if result, isKnown := g.known[want]; isKnown {
+		return result, nil
 	}
 	i := slices.IndexFunc(g.schema.Caveats, func(c *schema.Caveat) bool { return c.Name == want.caveat })
-	text, err := g.search(g.schema.Caveats[i], want.value)
+	result, err := g.search(g.schema.Caveats[i], want.value)
 	if err == nil {
-		g.known[want] = text
+		g.known[want] = result
 	}
-	return text, err
+	return result, err
 }
 
-func (g *contextGuesser) search(caveat *schema.Caveat, want bool) (string, error) {
+func (g *contextGuesser) search(caveat *schema.Caveat, want bool) (guess, error) {
 	if len(caveat.Params) > maxGuessedParams {
-		return "", nil
+		return guess{}, nil
 	}
 	compiled, err := g.pause.CompileCaveat(caveat)
 	if err != nil {
-		return "", err
+		return guess{}, err
 	}
 	scalars := scalarsOf(caveat.Body)
 	candidates := make([][]any, len(caveat.Params))
 	for i, p := range caveat.Params {
 		if err := g.pause(); err != nil {
-			return "", err
+			return guess{}, err
 		}
 		candidates[i] = slices.DeleteFunc(valuesOf(&p.Type, scalars, 1), func(v any) bool { return compiled.Check(p.Name, v) != nil })
 		if len(candidates[i]) == 0 {
-			return "", nil
+			return guess{}, nil
 		}
 	}
 	random := rand.New(rand.NewPCG(1, 1))
 	for attempt := range maxGuesses {
 		if err := g.pause(); err != nil {
-			return "", err
+			return guess{}, err
 		}
 		// The first attempts use only the first candidates, which are the simplest.
 		args := map[string]any{}
@@ -106,23 +114,23 @@ func (g *contextGuesser) search(caveat *schema.Caveat, want bool) (string, error
 		}
 		got, missing, err := compiled.EvalQuick(args)
 		if err == nil && len(missing) == 0 && got == want {
-			return encodeContext(args), nil
+			return newGuess(args), nil
 		}
 	}
-	return "", nil
+	return guess{}, nil
 }
 
-// encodeContext returns args in canonical form, or "" if a tuple cannot store them.
-func encodeContext(args map[string]any) string {
+// newGuess returns the guess for args. It is not found if a tuple cannot store them.
+func newGuess(args map[string]any) guess {
 	data, err := json.Marshal(args)
 	if err != nil {
-		return ""
+		return guess{}
 	}
 	text, err := tuple.CanonicalContext(data)
 	if err != nil {
-		return ""
+		return guess{}
 	}
-	return text
+	return guess{context: text, isFound: true}
 }
 
 // scalarsOf returns values of all scalar types: the literals in the expression of a caveat, values near

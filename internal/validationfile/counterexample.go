@@ -81,6 +81,11 @@ func newNamer(f *File, tuples []tuple.Tuple) *namer {
 			take(q)
 		}
 	}
+	for _, e := range f.Expected {
+		if o, _, err := e.target(); err == nil {
+			n.isTaken[o] = true
+		}
+	}
 	return n
 }
 

@@ -69,7 +69,7 @@ func (ev *evaluator) expect(ctx context.Context, file string, e Expectation) (er
 	fail := func(line int, format string, args ...any) {
 		errs = append(errs, &Error{Name: file, Line: line, Text: e.Target.Text + ": " + fmt.Sprintf(format, args...)})
 	}
-	found, err := ev.members(ctx, e.Target.Text)
+	found, err := ev.members(ctx, e)
 	if err != nil {
 		fail(e.Target.Line, "%v", err)
 		return errs
@@ -95,14 +95,20 @@ func (ev *evaluator) expect(ctx context.Context, file string, e Expectation) (er
 	return errs
 }
 
-// members finds the subjects that have the permission target, which is "object#permission". The
-// result maps member.text to member.via.
-func (ev *evaluator) members(ctx context.Context, target string) (map[string][]string, error) {
-	object, permission, ok := strings.Cut(target, "#")
+// target parses e.Target.
+func (e Expectation) target() (o tuple.Object, permission string, err error) {
+	object, permission, ok := strings.Cut(e.Target.Text, "#")
 	if !ok {
-		return nil, errors.New("expected object#permission, for example doc:readme#view")
+		return tuple.Object{}, "", errors.New("expected object#permission, for example doc:readme#view")
 	}
-	o, err := tuple.ParseObject(object)
+	o, err = tuple.ParseObject(object)
+	return o, permission, err
+}
+
+// members finds the subjects that have the permission of an expectation. The result maps member.text to
+// member.via.
+func (ev *evaluator) members(ctx context.Context, expectation Expectation) (map[string][]string, error) {
+	o, permission, err := expectation.target()
 	if err != nil {
 		return nil, err
 	}

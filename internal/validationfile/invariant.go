@@ -37,6 +37,9 @@ type Proof struct {
 // IsProved reports whether the invariant lets its file pass.
 func (p Proof) IsProved() bool { return p.Verdict.IsProved() }
 
+// ExcludesCycles reports whether the invariant is proved only for data without cycles.
+func (p Proof) ExcludesCycles() bool { return p.Verdict == prove.ProvedWithoutCycles }
+
 // String returns the invariant and its verdict on one line, without the tuples of a counterexample.
 func (p Proof) String() string {
 	text := fmt.Sprintf("never %s: %s", p.Invariant, p.Verdict)
@@ -70,11 +73,11 @@ func (f *File) parseInvariants(n *yaml.Node) error {
 	return nil
 }
 
-// proveInvariants adds the proofs of the file's invariants to r, and an error for each invariant that is
-// invalid or not proved.
+// proveInvariants adds the proofs of the file's invariants to r, with their warnings, and an error for each
+// invariant that is invalid or not proved.
 func (f *File) proveInvariants(ctx context.Context, scheduler graph.Scheduler, s *schema.Schema, r *Result) error {
 	names := newNamer(f, r.Tuples)
-	contexts := &contextGuesser{pause: func() error { return scheduler.Pause(ctx) }, schema: s, known: map[caveatValue]string{}}
+	contexts := &contextGuesser{pause: func() error { return scheduler.Pause(ctx) }, schema: s, known: map[caveatValue]guess{}}
 	for _, invariant := range f.Invariants {
 		parsed, result, err := proveInvariant(ctx, scheduler, s, invariant)
 		if isInvalidInvariant(err) {
@@ -83,6 +86,9 @@ func (f *File) proveInvariants(ctx context.Context, scheduler graph.Scheduler, s
 		}
 		if err != nil {
 			return err
+		}
+		if warning := parsed.Warning(); warning != "" {
+			r.Warnings = append(r.Warnings, &Error{Name: f.Name, Line: invariant.Line, Text: fmt.Sprintf("warning: never %s: %s", invariant, warning)})
 		}
 		proof := Proof{Invariant: invariant, Verdict: result.Verdict, Reason: result.Reason}
 		tuples := ""

@@ -81,6 +81,41 @@ never:
 	}
 }
 
+func TestValidate_CounterexampleAvoidsTheObjectsOfTests(t *testing.T) {
+	_, r := validateText(t, `schema: |-
+  definition user {}
+  definition doc { relation viewer: user }
+assertions:
+  assertFalse: [doc:doc1#viewer@user:user1]
+validation:
+  doc:doc2#viewer: []
+never:
+  - doc: viewer
+`)
+	if got, want := r.Errors[0].Reason, "doc:doc3#viewer@user:user2"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// The first invariant looks like the second, but holds in every schema.
+func TestValidate_WarnsOfMixedOperatorsInAnInvariant(t *testing.T) {
+	_, r := validateText(t, `schema: |-
+  definition user {}
+  definition doc {
+    relation edit: user
+    relation view: user
+  }
+never:
+  - doc: edit - view + view - edit
+  - doc: (edit - view) + (view - edit)
+`)
+	const want = `:8: warning: never doc: edit - view + view - edit: "+" and "-" are mixed without parentheses; ` +
+		`this means (edit - (view + view)) - edit (mixed-operators-without-parentheses)`
+	if got := r.Warnings.Error(); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestValidate_FindsContextsForCaveats(t *testing.T) {
 	for caveat, want := range map[string]prove.Verdict{
 		`(hour int, opens int, closes int) { hour >= opens && hour < closes }`:       prove.Violated,
@@ -90,7 +125,9 @@ func TestValidate_FindsContextsForCaveats(t *testing.T) {
 		`(ticket string, case string, mfa bool) { ticket == case && mfa }`:           prove.Violated,
 		`(now timestamp, since timestamp, ttl duration) { now < since + ttl }`:       prove.Violated,
 		`(user map<any>, amount double) { user.role == 'boss' && amount > 10000.0 }`: prove.Violated,
-		`(n int) { n > 5 && n < 3 }`:                                                 prove.Undecided,
+		`() { true }`:                prove.Violated,
+		`() { false }`:               prove.Undecided,
+		`(n int) { n > 5 && n < 3 }`: prove.Undecided,
 	} {
 		head := "schema: |-\n  caveat c" + caveat + "\n  definition user {}\n  definition doc { relation viewer: user with c }\n"
 		_, r := validateText(t, head+"never:\n  - doc: viewer\n")
@@ -195,5 +232,39 @@ never:
 	}
 	if got := strings.Split(coverage.Uncovered.Error(), "; "); !slices.Equal(got, want) || coverage.Operands != 8 || coverage.Percent() != 50 {
 		t.Errorf("got %d operands and %q, want 8 and %q", coverage.Operands, got, want)
+	}
+}
+
+// Coverage skips the tests that do not depend on an operand. Running all of them must give the same result.
+func TestCoverage_SkipsOnlyUnaffectedTests(t *testing.T) {
+	outcomes := map[bool]int{}
+	for seed := range uint64(20) {
+		r := rand.New(rand.NewPCG(seed, 2))
+		s := random.Schema(r, random.Kinds{Negation: true})
+		d := s.Definitions[1]
+		name := d.Relations[len(d.Relations)-1].Name
+		head := "schema: |-\n" + indented(schema.Print(s))
+		_, result := validateText(t, fmt.Sprintf("%snever:\n  - %s: %s\n", head, d.Name, name))
+		c := result.Proofs[0].Counterexample
+		if c == nil {
+			continue
+		}
+		tests := fmt.Sprintf("relationships: |-\n%sassertions:\n  assertTrue: ['%s#%s@%s']\n", indented(strings.Join(c.Lines, "\n")), c.Object, name, c.Subject)
+		f, _ := validateText(t, head+tests)
+		suite, err := newSuite(t.Context(), f)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, o := range operandsOf(suite.schema) {
+			got, err := suite.passesWithout(t.Context(), o)
+			_, result := validateText(t, "schema: |-\n"+indented(schema.Print(o.removeFrom(suite.schema)))+tests)
+			if want := len(result.Errors) == 0; err != nil || got != want {
+				t.Errorf("seed %d, without %s in %s#%s: got %t and %v, want %t", seed, o, o.typ, o.relation.Name, got, err, want)
+			}
+			outcomes[got]++
+		}
+	}
+	if outcomes[true] < 10 || outcomes[false] < 10 {
+		t.Errorf("got %v, want at least 10 operands with each outcome", outcomes)
 	}
 }

@@ -25,7 +25,8 @@ type Result struct {
 	// Errors holds the mistakes, the failed assertions and the invariants that are not proved, sorted by line.
 	Errors Errors
 
-	// Warnings reports IDs that an assertion uses but that appear in no tuple.
+	// Warnings reports IDs that an assertion uses but that appear in no tuple, and invariants that mix
+	// operators without parentheses.
 	Warnings Errors
 
 	// SchemaWarnings holds the warnings about the schema of a validation file.
@@ -106,8 +107,7 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 			return nil, err
 		}
 		r.Errors = append(r.Errors, ev.expect(ctx, f.Name, e)...)
-		object, _, _ := strings.Cut(e.Target.Text, "#")
-		if o, err := tuple.ParseObject(object); err == nil {
+		if o, _, err := e.target(); err == nil {
 			r.Warnings = append(r.Warnings, ev.warnOfUnknownIDs(ctx, f.Name, e.Target.Line, &graph.Question{Object: o})...)
 		}
 		for _, subject := range e.Subjects {
