@@ -58,12 +58,29 @@ func (v *validator) negativeRecursion() {
 
 // addEdges adds the edges from rel to the usersets that it accepts and to the operands of its expression.
 func (v *validator) addEdges(rel *relationInfo) {
+	pos, negative := findExcludedThis(rel.Rewrite, false)
 	for _, t := range rel.Types {
 		if t.Relation != "" {
-			rel.edges = append(rel.edges, edge{to: &v.defs[t.Type].rels[t.Relation].node})
+			rel.edges = append(rel.edges, edge{to: &v.defs[t.Type].rels[t.Relation].node, negative: negative, pos: pos})
 		}
 	}
 	v.addRewrite(rel, rel.Rewrite, false)
+}
+
+// findExcludedThis returns the position of the first "_this" in e that is on the right side of an exclusion.
+// negative is true if e itself is on such a side.
+func findExcludedThis(e Expr, negative bool) (pos Pos, found bool) {
+	if this, ok := e.(*This); ok {
+		return this.Pos, negative
+	}
+	_, isExclusion := e.(*Exclusion)
+	for i, c := range Children(e) {
+		pos, found = findExcludedThis(c, negative || isExclusion && i == 1)
+		if found {
+			return pos, true
+		}
+	}
+	return Pos{}, false
 }
 
 // addRewrite adds the edges from rel to the operands of e. negative is true on the right side of an exclusion.
