@@ -110,6 +110,27 @@ func TestPlayground_ProvesInvariants(t *testing.T) {
 	}
 }
 
+func TestPlayground_MarksProofsThatExcludeCycles(t *testing.T) {
+	p, err := NewPlayground(PlaygroundFile{Name: "policy.yaml", Text: []byte(policyFile)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, got := openPlayground(t, p).play(t, `schema: |-
+  definition user {}
+  definition doc {
+    relation parent: doc
+    relation viewer: user
+    permission view = viewer - parent->view
+  }
+never:
+  - doc: view - viewer
+`)
+	want := []any{map[string]any{"line": 9., "text": "never doc: view - viewer: proved for data without cycles", "excludesCycles": true}}
+	if diff := cmp.Diff(want, got["proved"]); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
+
 // Clients of an ordinary node must not replace its data by accident.
 func TestPlayground_IsOnlyOnRequest(t *testing.T) {
 	if status, got := openPlayground(t, nil).play(t, policyFile); status != http.StatusNotFound || got["reason"] != "UNKNOWN_PATH" {

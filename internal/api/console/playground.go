@@ -97,8 +97,10 @@ type result struct {
 
 type provedInvariant struct {
 	Line int `json:"line"`
-	// Text has the invariant and its verdict, which may limit the proof to data without cycles.
+	// Text has the invariant and its verdict.
 	Text string `json:"text"`
+	// ExcludesCycles is set if the proof covers only data without cycles.
+	ExcludesCycles bool `json:"excludesCycles,omitempty"`
 }
 
 // A lineError is an error on one line of a validation file.
@@ -239,7 +241,8 @@ func resultOf(f *validationfile.File, r *validationfile.Result) *result {
 	}
 	for _, proof := range r.Proofs {
 		if proof.IsProved() {
-			response.Proved = append(response.Proved, provedInvariant{Line: proof.Invariant.Line, Text: proof.String()})
+			proved := provedInvariant{Line: proof.Invariant.Line, Text: proof.String(), ExcludesCycles: proof.ExcludesCycles()}
+			response.Proved = append(response.Proved, proved)
 		}
 	}
 	return response

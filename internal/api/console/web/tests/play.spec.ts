@@ -56,6 +56,12 @@ test("a counterexample is loaded with one click", async ({ page, state }) => {
   await expect(page.getByRole("textbox", { name: "Tuples", exact: true })).toContainText("note:note1#private@user:*");
 });
 
+test("a proof that does not cover cycles is counted separately", async ({ page, state }) => {
+  await replace(page, "Schema", "manage + reader", "manage + (reader - parent->view)\nrelation parent: notebook");
+  await replace(page, "Assertions", "never:", "never:\n  - notebook: manage - owner");
+  await expect(state).toHaveText("All 3 assertions hold, 1 invariant proved, 2 invariants proved for data without cycles");
+});
+
 test("errors lead to their line, and no text is lost", async ({ page, state }) => {
   await replace(page, "Schema", "permission manage", "permission");
   await expect(state).toHaveText("1 error");

@@ -178,9 +178,12 @@ function summaryOf(outcome: Outcome | undefined, findings: Finding[]): [Tone, st
     const failures = [failed && share(failed, held.length, "assertion"), unproved && share(unproved, proved.length, "invariant")];
     return ["bad", failures.filter(Boolean).join(", ")];
   }
+  const limited = proved.filter((p) => p.excludesCycles).length;
+  const complete = proved.length - limited;
   const successes = [
     held.length && (held.length === 1 ? "The assertion holds" : `All ${held.length} assertions hold`),
-    proved.length && `${count(proved.length, "invariant")} proved`,
+    complete && `${count(complete, "invariant")} proved`,
+    limited && `${count(limited, "invariant")} proved for data without cycles`,
   ].filter(Boolean);
   return successes.length ? ["good", successes.join(", ")] : ["neutral", "No assertions"];
 }

@@ -18,7 +18,7 @@ export type Counterexample = { tuples: string[]; question: Record<string, string
 export interface Result {
   isSchemaValid: boolean;
   held: number[];
-  proved?: { line: number; text: string }[];
+  proved?: { line: number; text: string; excludesCycles?: boolean }[];
   mistakes: {
     line: number;
     column: number;
