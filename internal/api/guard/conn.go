@@ -40,6 +40,10 @@ type conn struct {
 	// stop ends the goroutine of watchCertificate. It is nil if there is no such goroutine.
 	stop func()
 
+	// unansweredBytes is the memory of the gRPC calls that have begun since the last call of awaitWrite.
+	// Only the goroutine that reads from the connection uses it.
+	unansweredBytes int
+
 	// lastCaller caches the ID of the most recent caller. Most connections have only one.
 	lastCaller atomic.Pointer[cachedID]
 	// owner is the caller that the connection counts against, which is the first verified one, or

@@ -2,34 +2,83 @@ package guard
 
 import (
 	"context"
+	"syscall"
+	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 )
 
-// maxHeaderBytes limits the headers of one request. Config.MaxTokenBytes adds to it. The limit is low
-// because HTTP/2 makes large headers cheap to send, and every open request keeps its headers in memory.
-const maxHeaderBytes = 16 << 10
+const (
+	// maxHeaderBytes limits the headers of one request. Config.MaxTokenBytes adds to it. The limit is low
+	// because HTTP/2 makes large headers cheap to send, and every open request keeps its headers in memory.
+	maxHeaderBytes = 16 << 10
+	// callBytes estimates the memory that gRPC keeps for a call, apart from its headers.
+	callBytes = 1 << 10
+	// maxUnansweredBytes limits the memory of the calls that a client can begin while it does not read.
+	maxUnansweredBytes = 64 << 10
+	// minStallAtShutdown is how long a write must have been blocked before a shutdown closes its connection early.
+	minStallAtShutdown = time.Second
+)
 
-// limitAnonymousHeaders denies the extra room of Config.MaxTokenBytes to gRPC methods that the guard does
-// not authenticate, because anybody can keep such calls open. Calls of other methods end at once unless
-// their token is valid.
-func (s *Server) limitAnonymousHeaders(ctx context.Context, call *tap.Info) (context.Context, error) {
+// admitHeaders is called when the headers of a gRPC call have arrived. It runs in the goroutine that reads
+// from the connection.
+func (s *Server) admitHeaders(ctx context.Context, call *tap.Info) (context.Context, error) {
+	size := headerBytes(call.Header)
+	// gRPC keeps a call in memory until it has written the call's status. No limit counts a call that has
+	// failed, so a client that does not read must not begin further calls.
+	c := connOf(ctx)
+	c.unansweredBytes += callBytes + size
+	if c.unansweredBytes > maxUnansweredBytes {
+		c.awaitWrite(s.stopping)
+		c.unansweredBytes = 0
+	}
+	if size <= maxHeaderBytes {
+		return ctx, nil
+	}
+	// The extra room of Config.MaxTokenBytes is only for methods that the guard authenticates. Anybody can
+	// keep calls of other methods open.
 	if m := s.methodAt(call.FullMethodName); m != nil && m.Auth == AuthKey {
 		return ctx, nil
 	}
-	// HTTP/2 counts this many bytes for each field, besides its name and value (RFC 9113, 6.5.2).
+	return nil, status.Errorf(codes.InvalidArgument,
+		"the headers have %d bytes, and the limit of this method is %d; it needs no ID token", size, maxHeaderBytes)
+}
+
+// headerBytes returns the size of headers as HTTP/2 counts it (RFC 9113, 6.5.2).
+func headerBytes(headers metadata.MD) (size int) {
 	const fieldOverhead = 32
-	size := 0
-	for name, values := range call.Header {
+	for name, values := range headers {
 		for _, value := range values {
 			size += len(name) + len(value) + fieldOverhead
 		}
 	}
-	if size > maxHeaderBytes {
-		return nil, status.Errorf(codes.InvalidArgument,
-			"the headers have %d bytes, and the limit of this method is %d; it needs no ID token", size, maxHeaderBytes)
+	return size
+}
+
+// awaitWrite waits until no write to the socket is in progress. Usually there is none. If the wait is long
+// and stopping ends, awaitWrite closes the socket, because gRPC cannot shut down while its reader waits here.
+func (c *conn) awaitWrite(stopping context.Context) {
+	socket, ok := c.raw.(syscall.Conn)
+	if !ok {
+		return
 	}
-	return ctx, nil
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return
+	}
+	done := make(chan struct{})
+	defer close(done)
+	timer := time.AfterFunc(minStallAtShutdown, func() {
+		select {
+		case <-stopping.Done():
+			c.raw.Close()
+		case <-done:
+		}
+	})
+	defer timer.Stop()
+	// This takes the socket's lock for writers, and writes nothing. It fails only if the socket is closed.
+	_ = raw.Write(func(uintptr) bool { return true })
 }

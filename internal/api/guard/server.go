@@ -97,10 +97,10 @@ func New(c Config) *Server {
 	s.port = newPort(c, s.conns, s.stopping)
 
 	// The gRPC server accepts all connections, and s.port hands the HTTP ones to the HTTP server.
-	options := []grpc.ServerOption{
+	s.grpc = grpc.NewServer(
 		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.StaticConnWindowSize(connWindow),
-		grpc.MaxHeaderListSize(uint32(maxHeaderBytes + c.MaxTokenBytes)),
+		grpc.MaxHeaderListSize(uint32(maxHeaderBytes+c.MaxTokenBytes)),
 		grpc.MaxConcurrentStreams(maxConnStreams),
 		grpc.ConnectionTimeout(connectTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
@@ -109,11 +109,8 @@ func New(c Config) *Server {
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.ForceServerCodecV2(outgoingCodec{}),
 		grpc.Creds(s.port),
-	}
-	if c.MaxTokenBytes > 0 {
-		options = append(options, grpc.InTapHandle(s.limitAnonymousHeaders))
-	}
-	s.grpc = grpc.NewServer(options...)
+		grpc.InTapHandle(s.admitHeaders),
+	)
 	s.http = &http.Server{
 		Handler:           s.port.refuseGRPC(s.paths),
 		ReadHeaderTimeout: connectTimeout,
