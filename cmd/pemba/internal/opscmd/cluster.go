@@ -47,9 +47,10 @@ The exit status is 1 if a member does not answer or has an alarm. An alarm means
 that a node is running but unhealthy; the runbook has an entry for each cause.
 
 With --wait, the command waits for up to --timeout until the cluster is healthy: it
-has a leader, and every member answers, is ready, has caught up and has no alarm.
-Otherwise the exit status is 1. Use it in scripts that restart one node at a time.
-If the restarts are the remedy for an alarm, name its cause in --ignore-alarm.`,
+has a leader, and every member answers, follows the leader, is ready, has caught
+up and has no alarm. Otherwise the exit status is 1. Use it in scripts that restart
+one node at a time. If the restarts are the remedy for an alarm, name its cause in
+--ignore-alarm.`,
 		Example: `  pemba cluster status
   pemba cluster status --wait --timeout 1m && systemctl restart pemba`,
 		Args: cli.ExactArgs(0),

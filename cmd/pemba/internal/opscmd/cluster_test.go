@@ -19,6 +19,9 @@ func TestHealthCriteria_NamesWhatIsMissing(t *testing.T) {
 			r.Nodes[1].Problem = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
 		},
 		"node n2 is not ready": func(r *pb.StatusResponse) { r.Nodes[1].Ready = false },
+		"node n2 has no leader": func(r *pb.StatusResponse) {
+			r.Nodes[1].State = pb.NodeState_NODE_STATE_CANDIDATE
+		},
 		"node n2 is 1001 revisions behind": func(r *pb.StatusResponse) {
 			r.Nodes[1].Lag = 1001
 		},

@@ -75,6 +75,9 @@ func (c healthCriteria) whyUnsettled(r *pb.StatusResponse) string {
 			// The node's state is unknown, and faults reports that.
 		case !n.GetReady():
 			return fmt.Sprintf("node %s is not ready", n.GetId())
+		case n.GetState() == pb.NodeState_NODE_STATE_CANDIDATE:
+			// A node stays ready after it has lost contact with the leader.
+			return fmt.Sprintf("node %s has no leader", n.GetId())
 		case n.GetLag() > maxHealthyLag:
 			return fmt.Sprintf("node %s is %d revisions behind", n.GetId(), n.GetLag())
 		}
