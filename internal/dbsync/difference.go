@@ -51,13 +51,17 @@ func (d Difference) String() string {
 func updatesOf(differences []Difference) bulk.Source {
 	return func(yield func(bulk.Update, error) bool) {
 		for _, d := range differences {
-			u := bulk.Update{Op: client.Touch, Tuple: d.Tuple}
-			if d.Kind == Surplus {
-				u = bulk.Update{Op: client.Delete, Tuple: tuple.Tuple{Object: d.Tuple.Object, Relation: d.Tuple.Relation, Subject: d.Tuple.Subject}}
-			}
-			if !yield(u, nil) {
+			if !yield(d.update(), nil) {
 				return
 			}
 		}
 	}
+}
+
+// update returns the update that repairs the difference.
+func (d Difference) update() bulk.Update {
+	if d.Kind == Surplus {
+		return bulk.Update{Op: client.Delete, Tuple: tuple.Tuple{Object: d.Tuple.Object, Relation: d.Tuple.Relation, Subject: d.Tuple.Subject}}
+	}
+	return bulk.Update{Op: client.Touch, Tuple: d.Tuple}
 }

@@ -163,7 +163,8 @@ func fitsOneCommand(differences []Difference) bool {
 	}
 	command := store.Command{Kind: store.KindWrite}
 	textBytes := 0
-	for u := range updatesOf(differences) {
+	for _, d := range differences {
+		u := d.update()
 		// Do not encode hundreds of megabytes to learn that they are too many.
 		textBytes += u.Tuple.Size() - tuple.Tuple{}.Size()
 		if textBytes > room {
