@@ -100,8 +100,8 @@ const (
 	freePercent   = 5
 )
 
-// requireFewDeletions returns an error if a whole comparison would delete so many unmarked tuples of one
-// shape that its source is probably wrong. maxDelete allows that number of deletions in each shape.
+// requireFewDeletions returns an error if a whole comparison would delete too many unmarked tuples of one
+// shape. Such a deletion suggests a wrong source. Up to maxDelete deletions per shape are always allowed.
 func (c *Comparison) requireFewDeletions(maxDelete int) error {
 	deletions := map[tuple.Shape]int{}
 	var worst tuple.Shape
