@@ -10,12 +10,16 @@ import (
 // A RegisterSyncRequest describes a sync, which is a program that copies tuples from another database.
 type RegisterSyncRequest struct {
 	Tenant, Name string
-	// Shapes lists the shapes that only this sync may write. A registration without shapes only records Source.
+	// Shapes lists the shapes that only this sync may write. A registration without shapes is for a single
+	// repair. It records Source and fences earlier repairs, and a released sync accepts it.
 	Shapes []tuple.Shape
 	// Source identifies the database, in up to 256 bytes. It must not be secret.
 	Source string
 	// AllowNewSource accepts another Source than that of the sync's earlier registration.
 	AllowNewSource bool
+	// UnchangedSince is an optional consistency token. If the sync has registered or written since then,
+	// the call fails with ReasonSyncFenced.
+	UnchangedSince string
 }
 
 // A SyncFence identifies a registration of a sync, and one of its writes.
@@ -35,7 +39,9 @@ func (f SyncFence) Next() SyncFence {
 // sync. The first write needs the fence that follows the result. After an error with ReasonUnknownOutcome,
 // register again.
 func (c *Client) RegisterSync(ctx context.Context, r RegisterSyncRequest) (SyncFence, error) {
-	request := &pb.RegisterSyncRequest{Tenant: c.tenant(r.Tenant), Name: r.Name, Source: r.Source, AllowNewSource: r.AllowNewSource}
+	request := &pb.RegisterSyncRequest{
+		Tenant: c.tenant(r.Tenant), Name: r.Name, Source: r.Source, AllowNewSource: r.AllowNewSource, UnchangedSince: r.UnchangedSince,
+	}
 	for _, shape := range r.Shapes {
 		request.Shapes = append(request.Shapes, shape.String())
 	}
@@ -49,12 +55,12 @@ func (c *Client) RegisterSync(ctx context.Context, r RegisterSyncRequest) (SyncF
 
 // A Sync is the state of a sync in a tenant.
 type Sync struct {
-	// Fence is the fence of the sync's last write or registration. A released sync has only a name.
+	// Fence is the fence of the sync's last write or registration. Without a registration, it has only a name.
 	Fence SyncFence
 	// Shapes holds the texts of the shapes of the last registration, sorted.
 	Shapes []string
 	Source string
-	// IsReleased says that the sync manages nothing, and cannot register until it is resumed.
+	// IsReleased says that the sync manages nothing, and cannot register shapes until it is resumed.
 	IsReleased bool
 }
 
@@ -75,7 +81,7 @@ func (c *Client) ListSyncs(ctx context.Context, tenant string) (syncs []Sync, to
 }
 
 // ReleaseSync ends the registration of a sync, so that everybody may write its shapes again. The sync
-// cannot register until ResumeSync is called. Repeating the call is harmless.
+// cannot register shapes until ResumeSync is called. Repeating the call is harmless.
 func (c *Client) ReleaseSync(ctx context.Context, tenant, name string) error {
 	return c.change(ctx, pb.SyncService_ReleaseSync_FullMethodName, &pb.ReleaseSyncRequest{Tenant: c.tenant(tenant), Name: name}, new(pb.ReleaseSyncResponse))
 }

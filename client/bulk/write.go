@@ -46,6 +46,10 @@ func (p *Plan) Write(ctx context.Context) (Result, error) {
 	return result, nil
 }
 
+// SetSync replaces Config.Sync, for a caller that registers only after it has seen the plan. It must not
+// be called during Write.
+func (p *Plan) SetSync(fence client.SyncFence) { p.config.Sync = fence }
+
 // batches yields the updates of each write.
 func (p *Plan) batches(ctx context.Context) iter.Seq2[[]Update, error] {
 	if !p.isAtomic || p.total == 0 {

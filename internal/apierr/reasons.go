@@ -136,8 +136,8 @@ const (
 	// so nobody else may write them. Change that database. In an emergency, "pemba sync release"
 	// allows other writes.
 	ManagedRelation Reason = "MANAGED_RELATION"
-	// SyncFenced has the code FAILED_PRECONDITION. The write is not the next one of its sync's
-	// current registration. Register again, and compare all tuples.
+	// SyncFenced has the code FAILED_PRECONDITION. The sync has registered or written in the
+	// meantime. Register again, and compare all tuples.
 	SyncFenced Reason = "SYNC_FENCED"
 	// SyncReleased has the code FAILED_PRECONDITION. The sync has been released. It can register
 	// again after "pemba sync resume".

@@ -94,7 +94,7 @@ var sections = []Section{
 			"A sync copies these tuples from a database, so nobody else may write them. Change that database. " +
 				`In an emergency, "pemba sync release" allows other writes.`},
 		{"SYNC_FENCED", CodeFailedPrecondition,
-			"The write is not the next one of its sync's current registration. Register again, and compare all tuples."},
+			"The sync has registered or written in the meantime. Register again, and compare all tuples."},
 		{"SYNC_RELEASED", CodeFailedPrecondition,
 			`The sync has been released. It can register again after "pemba sync resume".`},
 		{"SYNC_CONFLICT", CodeFailedPrecondition,

@@ -119,8 +119,8 @@ func (m managers) requireUnmanaged(u *Update) *Error {
 		Metadata: map[string]string{"sync": name, "shape": shape}}
 }
 
-// requireWriter returns an error unless writer may make all updates of c, according to v. A sync may write
-// only its own shapes. The writer "" is everybody else, who may write only shapes that no sync manages.
+// requireWriter returns an error unless writer may make all updates of c, according to v. The writer is the
+// name of a sync, or "" for everybody else. Only its manager may write a managed shape.
 // requireWriter also makes c fail with store.CodeSchemaChanged if the syncs change after v.
 func requireWriter(v store.View, c *store.Command, writer string) error {
 	c.SyncsCheckedAt = v.Revision()
@@ -130,18 +130,13 @@ func requireWriter(v store.View, c *store.Command, writer string) error {
 	}
 	for i := range c.Updates {
 		u := &c.Updates[i]
+		_, manager := m.of(u)
 		var refused *Error
 		switch {
-		case writer == "":
-			refused = m.requireUnmanaged(u)
-		case u.Op == Replace:
+		case writer != "" && u.Op == Replace:
 			refused = &Error{Reason: apierr.InvalidWrite, Message: "a sync cannot replace tuples", Fix: "delete and write them in the same request"}
-		default:
-			if _, manager := m.of(u); manager != writer {
-				e := fencedError(writer)
-				e.Message = fmt.Sprintf("the sync %q does not manage %s", truncate(writer), u.Tuple.Shape())
-				return e
-			}
+		case manager != writer:
+			refused = m.requireUnmanaged(u)
 		}
 		if refused != nil {
 			return refused.underField(fmt.Sprintf("updates[%d].tuple", i))

@@ -59,11 +59,15 @@ func syncsOf(v store.View) (syncTable, error) {
 // A RegisterSyncRequest describes a sync.
 type RegisterSyncRequest struct {
 	Tenant, Name string
-	// Shapes holds the texts of the shapes to manage. A registration without shapes only records Source.
+	// Shapes holds the texts of the shapes to manage. A registration without shapes is for a single repair.
+	// It records Source and fences earlier repairs, and a released sync accepts it.
 	Shapes []string
 	Source string
 	// AllowNewSource accepts another Source than that of the sync's earlier registration.
 	AllowNewSource bool
+	// UnchangedSince is an optional consistency token. The registration fails if the sync has registered
+	// or written since then.
+	UnchangedSince string
 }
 
 // RegisterSync makes a new registration the only writer of some shapes, and ends the earlier registration
@@ -73,9 +77,15 @@ func (s *Service) RegisterSync(ctx context.Context, by Caller, r RegisterSyncReq
 		return "", "", err
 	}
 	first := SyncFence{Name: r.Name, Registration: rand.Text()}
-	token, err = s.changeSync(ctx, by, syncChange{
-		tenant: r.Tenant, name: r.Name, action: "register", fence: first.value(), edit: func(t syncTable) error { return t.register(&r) },
-	})
+	change := syncChange{tenant: r.Tenant, name: r.Name, action: "register", fence: first.value(), edit: func(t syncTable) error { return t.register(&r) }}
+	if r.UnchangedSince != "" {
+		earlier, err := s.view(ctx, r.Tenant, Consistency{Mode: Exactly, Token: r.UnchangedSince})
+		if err != nil {
+			return "", "", err
+		}
+		change.replaces = fenceIn(earlier, r.Name)
+	}
+	token, err = s.changeSync(ctx, by, change)
 	if err != nil {
 		return "", "", err
 	}
@@ -110,6 +120,10 @@ func tooManyShapes(n int) *Error {
 // register enters the sync that r describes into t, unless that conflicts with what t holds.
 func (t syncTable) register(r *RegisterSyncRequest) error {
 	old, exists := t[r.Name]
+	if old.IsReleased && len(r.Shapes) == 0 {
+		// A repair during an emergency changes only the fence. The sync keeps the source of its followers.
+		return nil
+	}
 	if old.IsReleased {
 		return &Error{Reason: apierr.SyncReleased, Field: "name", Value: r.Name, Message: fmt.Sprintf("the sync %q has been released", r.Name),
 			Fix: fmt.Sprintf(`let it manage its relations again with "pemba sync resume %s"`, r.Name)}
@@ -144,7 +158,7 @@ func (t syncTable) register(r *RegisterSyncRequest) error {
 	return nil
 }
 
-// ReleaseSync ends the registration of a sync, and prevents new ones until ResumeSync is called.
+// ReleaseSync ends the registration of a sync, and prevents new ones with shapes until ResumeSync is called.
 // Everybody may then write its shapes. Releasing a sync twice is not an error.
 func (s *Service) ReleaseSync(ctx context.Context, by Caller, tenant, name string) error {
 	_, err := s.changeSync(ctx, by, syncChange{tenant: tenant, name: name, action: "release", edit: func(t syncTable) error {
@@ -190,6 +204,8 @@ type syncChange struct {
 	action string
 	// fence is the new value of the sync's fence record. If it is empty, the record is deleted.
 	fence []byte
+	// replaces is the fence that the sync must still have. If it is zero, the change replaces any fence.
+	replaces SyncFence
 	// edit changes the tenant's syncs, or refuses the change. It may be called several times.
 	edit func(syncTable) error
 }
@@ -251,6 +267,13 @@ func (change *syncChange) command(v store.View, by Caller) (store.Command, error
 		},
 		// A full store must accept revocations, and they may need a registration or a release first.
 		Revokes: true,
+	}
+	if change.replaces != (SyncFence{}) {
+		if fenceIn(v, change.name) != change.replaces {
+			return store.Command{}, &Error{Reason: apierr.SyncFenced, Field: "unchanged_since",
+				Message: fmt.Sprintf("the sync %q has registered or written since this token", change.name), Fix: "compare all tuples again"}
+		}
+		c.Preconditions = append(c.Preconditions, store.Precondition{Kind: store.PreRecordUnchanged, Record: fenceKey(change.name), Since: v.Revision()})
 	}
 	if !slices.Equal(before, after) {
 		c.Records = append(c.Records,

@@ -67,7 +67,6 @@ func TestSync_OnlyTheNextFenceWrites(t *testing.T) {
 	first := w.register()
 	second := SyncFence{Name: first.Name, Registration: first.Registration, Sequence: 2}
 	w.wantReason(w.writeAs(second, Touch, viewer), "SYNC_FENCED")
-	w.wantReason(w.writeAs(first, Touch, "doc:a#banned@user:ann"), "SYNC_FENCED")
 	w.wantReason(w.writeAs(first, Touch, viewer), "")
 	w.wantReason(w.writeAs(first, Delete, viewer), "SYNC_FENCED")
 	if syncs, _, err := w.ListSyncs(t.Context(), ""); err != nil || len(syncs) != 1 || syncs[0].Registration != first.Registration || syncs[0].Sequence != 1 {
@@ -77,6 +76,34 @@ func TestSync_OnlyTheNextFenceWrites(t *testing.T) {
 	successor := w.register()
 	w.wantReason(w.writeAs(second, Delete, viewer), "SYNC_FENCED")
 	w.wantReason(w.writeAs(successor, Delete, viewer), "")
+}
+
+func TestSync_ARepairWritesOnlyUnmanagedShapes(t *testing.T) {
+	w := newWorld(t)
+	w.register()
+	registration, _, err := w.RegisterSync(t.Context(), Caller{}, RegisterSyncRequest{Name: "repair", Source: "list"})
+	w.wantReason(err, "")
+	fence := SyncFence{Name: "repair", Registration: registration, Sequence: 1}
+	w.wantReason(w.writeAs(fence, Touch, "doc:a#viewer@user:ann"), "MANAGED_RELATION")
+	w.wantReason(w.writeAs(fence, Touch, "doc:a#banned@user:ann"), "")
+}
+
+func TestSync_AConditionalRegistrationLosesARace(t *testing.T) {
+	w := newWorld(t)
+	request := RegisterSyncRequest{Name: "repair", Source: "list"}
+	register := func() (token string, err error) {
+		_, token, err = w.RegisterSync(t.Context(), Caller{}, request)
+		return token, err
+	}
+	token, err := register()
+	w.wantReason(err, "")
+	request.UnchangedSince = token
+	w.node = &racingNode{w.node, func() {
+		_, err := register()
+		w.wantReason(err, "")
+	}}
+	_, err = register()
+	w.wantReason(err, "SYNC_FENCED")
 }
 
 func TestSync_ReleaseAndResume(t *testing.T) {

@@ -2,9 +2,11 @@ package dbsync
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
@@ -28,8 +30,8 @@ type Comparison struct {
 	stored map[tuple.Shape]int
 	// token is the consistency token of the view that was compared. A follower's comparisons have none.
 	token string
-	// syncName and database identify the source, unless it is a list.
-	syncName, database string
+	// syncName and source are the name and the source under which a repair registers.
+	syncName, source string
 }
 
 // CompareDatabase compares the relations of a file, at one snapshot of the PostgreSQL database at url,
@@ -69,7 +71,7 @@ func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File,
 	if err != nil {
 		return nil, err
 	}
-	comparison.Warnings, comparison.syncName, comparison.database = report.Warnings, file.Name, database
+	comparison.Warnings, comparison.syncName, comparison.source = report.Warnings, file.Name, database
 	return comparison, nil
 }
 
@@ -101,7 +103,26 @@ func CompareList(ctx context.Context, c *client.Client, shapes []tuple.Shape, li
 		}
 		m.addRow(postgres.Row{Object: t.Object.ID, Subject: t.Subject.ID, Caveat: t.Caveat, Context: t.Context, Expires: t.Expires})
 	}
-	return compareAt(ctx, c, token, matchers)
+	comparison, err := compareAt(ctx, c, token, matchers)
+	if err != nil {
+		return nil, err
+	}
+	comparison.syncName, comparison.source = listName(shapes), listSource
+	return comparison, nil
+}
+
+// listSource is the source of all repairs from a list.
+const listSource = "list"
+
+// listName returns the name of the sync for lists of these shapes, in whatever order they are given.
+func listName(shapes []tuple.Shape) string {
+	var texts []string
+	for _, shape := range shapes {
+		texts = append(texts, shape.String())
+	}
+	slices.Sort(texts)
+	sum := sha256.Sum256([]byte(strings.Join(slices.Compact(texts), " ")))
+	return fmt.Sprintf("list-%x", sum[:6])
 }
 
 func shapesOf(file *syncfile.File) []tuple.Shape {

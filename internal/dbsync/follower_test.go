@@ -188,6 +188,35 @@ func TestFollower_NeedsMaxDeleteOnlyForUnmarkedDeletions(t *testing.T) {
 	wantStored(t, s.c, "doc:a#viewer@user:new", "doc:a#banned@user:eve")
 }
 
+func TestFollower_TakesNoMarkOfAWholeRelationForAConfirmation(t *testing.T) {
+	s := newShop(t)
+	bans := numbered("doc:a#banned@user:%d", 200)
+	touch(t, s.c, bans...)
+	_, stop := s.follow(FollowerConfig{})
+	s.exec(`TRUNCATE bans`)
+	s.wantNoToken(HoldMaxDelete)
+
+	stop()
+	s.exec(`TRUNCATE bans; INSERT INTO bans VALUES ('a', 'eve')`)
+	_, stop = s.follow(FollowerConfig{})
+	s.wantNoToken(HoldMaxDelete)
+	wantStored(t, s.c, append(bans, "doc:a#banned@user:eve")...)
+
+	stop()
+	s.follow(FollowerConfig{MaxDelete: 200})
+	wantStored(t, s.c, "doc:a#banned@user:eve")
+}
+
+func TestFollower_CountsNoDeletionOfATruncatedTable(t *testing.T) {
+	s := newShop(t)
+	s.exec(`INSERT INTO bans SELECT 'a', i FROM generate_series(1, 200) i`)
+	_, stop := s.follow(FollowerConfig{})
+	stop()
+	s.exec(`TRUNCATE bans`)
+	s.follow(FollowerConfig{})
+	wantStored(t, s.c)
+}
+
 func TestFollower_RevokesWhileTheTenantIsFull(t *testing.T) {
 	s := newShop(t)
 	s.exec(`INSERT INTO viewers VALUES ('a', 'ann'), ('a', 'bob')`)

@@ -123,6 +123,18 @@ func (c *Comparison) requireFewDeletions(maxDelete int) error {
 		deletions[worst], c.stored[worst], worst)
 }
 
+// distrustWholeMarks lets the mark of a whole relation count only for revocations. Call it while deletions wait
+// for a confirmation. Such a mark does not say what has changed, so any later change of a table that is listed
+// as "all" would otherwise confirm the deletion of all bans.
+func (c *Comparison) distrustWholeMarks(marks scope) {
+	for i := range c.Differences {
+		d := &c.Differences[i]
+		if !d.isRevocation && marks[d.Tuple.Shape()].IsAll {
+			d.isMarked = false
+		}
+	}
+}
+
 // holdOf returns HoldBadRows if one of the rows holds back grants, and otherwise zero.
 func holdOf(rows []BadRow) Hold {
 	if slices.ContainsFunc(rows, func(b BadRow) bool { return b.HoldsBackGrants }) {

@@ -28,8 +28,10 @@ type Repair struct {
 	comparison *Comparison
 	plan       *bulk.Plan
 	overrides  Overrides
-	// isNewDatabase says that the source is a database, and that pemba has not recorded it for the sync.
-	isNewDatabase bool
+	// fence is the fence of the repair's registration or last write.
+	fence client.SyncFence
+	// refusal is the error with which a full pemba has refused the registration or a write, if any.
+	refusal error
 }
 
 // NewRepair plans the repair of a comparison, and writes nothing. It refuses shapes that a sync manages,
@@ -50,20 +52,17 @@ func NewRepair(ctx context.Context, c *client.Client, comparison *Comparison, ov
 	if err := comparison.requireFewDeletions(overrides.MaxDelete); err != nil {
 		return nil, err
 	}
-	// If another repair has overtaken this one, its newer snapshot must win.
+	// The fence stops only other repairs, so these preconditions protect what other writers change.
 	preconditions := []client.Precondition{client.SchemaUnchanged(comparison.token), client.UpdatesUnchanged(comparison.token)}
 	plan, err := newPlan(ctx, c, comparison.writable(holdOf(comparison.BadRows)), bulk.Config{Preconditions: preconditions})
 	if err != nil {
 		return nil, err
 	}
-	isKnown := slices.ContainsFunc(syncs, func(s client.Sync) bool {
-		return s.Fence.Name == comparison.syncName && s.Source == comparison.database
-	})
-	return &Repair{client: c, comparison: comparison, plan: plan, overrides: overrides, isNewDatabase: comparison.database != "" && !isKnown}, nil
+	return &Repair{client: c, comparison: comparison, plan: plan, overrides: overrides}, nil
 }
 
-// requireNoConflict returns an error if a sync manages a compared shape, or if the compared sync last
-// copied from another database.
+// requireNoConflict returns an error if a sync manages a compared shape, or if the compared sync has a
+// follower or last copied from another database.
 func (c *Comparison) requireNoConflict(syncs []client.Sync, allowNewDatabase bool) error {
 	for _, s := range syncs {
 		name := s.Fence.Name
@@ -73,7 +72,10 @@ func (c *Comparison) requireNoConflict(syncs []client.Sync, allowNewDatabase boo
 					name, shape, name)
 			}
 		}
-		if name == c.syncName && s.Source != c.database && !allowNewDatabase {
+		if name == c.syncName && !s.IsReleased && len(s.Shapes) > 0 {
+			return fmt.Errorf("a follower has registered the sync %q with other relations; give this file another name", name)
+		}
+		if name == c.syncName && s.Source != c.source && !allowNewDatabase {
 			return otherDatabaseError(name)
 		}
 	}
@@ -84,20 +86,37 @@ func otherDatabaseError(name string) error {
 	return fmt.Errorf("the sync %q last copied from another database; check the URL and, if the sync has moved, add --allow-new-database", name)
 }
 
-// RecordDatabase stores the compared database in pemba, so that a later repair or follower notices another
-// one. Call it before Write, even if there is nothing to write.
-func (r *Repair) RecordDatabase(ctx context.Context) error {
-	if !r.isNewDatabase {
-		return nil
-	}
-	name := r.comparison.syncName
-	_, err := r.client.RegisterSync(ctx, client.RegisterSyncRequest{Name: name, Source: r.comparison.database, AllowNewSource: r.overrides.AllowNewDatabase})
+// errOvertaken says that a repair must not write, because its snapshot may be older than what pemba has.
+var errOvertaken = errors.New("another run or a follower of this sync has written since the comparison; repeat the command")
+
+// Register makes this repair the only one of its sync that can write. It fails if another one has registered
+// or written since the comparison. It also records the database, so that a later repair or follower notices
+// another one. Call it before Write, and also if there is nothing to write: an older repair may be waiting.
+func (r *Repair) Register(ctx context.Context) error {
+	c := r.comparison
+	request := client.RegisterSyncRequest{Name: c.syncName, Source: c.source, AllowNewSource: r.overrides.AllowNewDatabase, UnchangedSince: c.token}
+	fence, err := r.client.RegisterSync(ctx, request)
 	switch {
-	case hasReason(err, client.ReasonSyncSourceChanged):
-		return otherDatabaseError(name)
-	case hasReason(err, client.ReasonSyncReleased, client.ReasonSyncConflict), isFull(err):
-		// A follower's record stays as it is, and a lack of room must not stop revocations.
+	case err == nil:
+		r.fence = fence
 		return nil
+	case isFull(err):
+		// A lack of room must not stop revocations. Write makes nothing else without a fence.
+		r.refusal = err
+		return nil
+	case hasReason(err, client.ReasonSyncSourceChanged):
+		return otherDatabaseError(c.syncName)
+	}
+	return explainConflict(err)
+}
+
+// explainConflict replaces an error that says that pemba has changed since the comparison by one with advice.
+func explainConflict(err error) error {
+	switch {
+	case hasReason(err, client.ReasonSyncFenced):
+		return errOvertaken
+	case hasReason(err, client.ReasonPreconditionFailed, client.ReasonTokenTooOld):
+		return errors.New("the schema or the tuples may have changed since the comparison; repeat the command")
 	}
 	return err
 }
@@ -108,20 +127,20 @@ func (r *Repair) Len() int { return r.plan.Len() }
 // Hazards returns the reasons why no order of the writes is safe. It is empty if the repair is safe.
 func (r *Repair) Hazards() []bulk.Hazard { return r.plan.Hazards() }
 
-// Write makes the repair, atomically if it fits into one write, and otherwise in the safe order. It fails
-// if the schema or one of its tuples has changed since the comparison. If pemba is full, Write writes
-// the revocations that fit, and returns the refusal. After an error, only Result.Written is meaningful, which
-// is zero if no write was acknowledged.
-func (r *Repair) Write(ctx context.Context) (bulk.Result, error) {
-	result, err := r.plan.Write(ctx)
-	if hasReason(err, client.ReasonPreconditionFailed, client.ReasonTokenTooOld) {
-		return result, errors.New("the schema or the tuples may have changed since the comparison; repeat the command")
+// Write makes the repair, atomically if it fits into one write, and otherwise in the safe order. It fails if
+// another repair has registered, or if the schema or one of its tuples has changed since the comparison. If pemba
+// is full, Write writes the revocations that fit, and returns the refusal. After an error, only Result.Written
+// is meaningful, which is zero if no write was acknowledged.
+func (r *Repair) Write(ctx context.Context) (result bulk.Result, err error) {
+	if r.refusal == nil {
+		result, err = r.write(ctx, r.plan)
+		if !isFull(err) {
+			return result, err
+		}
+		r.refusal = err
 	}
-	if !isFull(err) {
-		return result, err
-	}
-	refusal := err
 	hold := holdOf(r.comparison.BadRows)
+	err = r.refusal
 	for isFull(err) && hold&HoldRefusedBans == 0 {
 		hold = hold.afterRefusal()
 		var revoked uint64
@@ -131,7 +150,7 @@ func (r *Repair) Write(ctx context.Context) (bulk.Result, error) {
 	if err != nil {
 		return result, err
 	}
-	return result, fmt.Errorf("the repair has continued only with revocations, because %v: %w", hold, refusal)
+	return result, fmt.Errorf("the repair has continued only with revocations, because %v: %w", hold, r.refusal)
 }
 
 // revoke writes what a hold allows, and returns the number of acknowledged updates. Some of them may have
@@ -142,8 +161,16 @@ func (r *Repair) revoke(ctx context.Context, hold Hold) (written uint64, err err
 	if err != nil {
 		return 0, err
 	}
-	result, err := plan.Write(ctx)
+	result, err := r.write(ctx, plan)
 	return result.Written, err
+}
+
+// write writes a plan with the repair's fence, and advances the fence by the writes that were acknowledged.
+func (r *Repair) write(ctx context.Context, plan *bulk.Plan) (bulk.Result, error) {
+	plan.SetSync(r.fence)
+	result, err := plan.Write(ctx)
+	r.fence = result.Sync
+	return result, explainConflict(err)
 }
 
 // newPlan returns the plan that repairs the differences. It is one write if they fit into one command. If

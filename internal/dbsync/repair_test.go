@@ -43,9 +43,16 @@ func newRepair(t *testing.T, c *client.Client, lines ...string) *Repair {
 
 func repair(t *testing.T, c *client.Client, lines ...string) {
 	t.Helper()
-	if _, err := newRepair(t, c, lines...).Write(t.Context()); err != nil {
-		t.Fatal(err)
+	harness.NoError(t, apply(t, newRepair(t, c, lines...)))
+}
+
+// apply registers and writes a repair, as "pemba sync run" does.
+func apply(t *testing.T, r *Repair) error {
+	if err := r.Register(t.Context()); err != nil {
+		return err
 	}
+	_, err := r.Write(t.Context())
+	return err
 }
 
 func TestRepair_LeavesNoDifferenceAndOtherShapesAlone(t *testing.T) {
@@ -76,22 +83,72 @@ func TestRepair_RevokesAlthoughTheTenantIsFull(t *testing.T) {
 	c := serve(t, node)
 	touch(t, c, "doc:a#viewer@user:old")
 	node.LimitSize(128 << 10)
-	_, err := newRepair(t, c, append(numbered("doc:%d#viewer@user:ann", 3000), "doc:a#banned@user:eve")...).Write(t.Context())
+	err := apply(t, newRepair(t, c, append(numbered("doc:%d#viewer@user:ann", 3000), "doc:a#banned@user:eve")...))
 	if !hasReason(err, client.ReasonTenantFull) {
 		t.Errorf("got %v, want the reason %s", err, client.ReasonTenantFull)
 	}
 	wantStored(t, c, "doc:a#banned@user:eve")
 }
 
-func TestRepair_FailsIfAnotherOneHasOvertakenIt(t *testing.T) {
+func TestRepair_FailsIfSomebodyHasChangedOneOfItsTuples(t *testing.T) {
 	c := openNode(t)
 	stale := newRepair(t, c, "doc:a#viewer@user:ann")
 	const newer = "doc:a#viewer@user:ann[limit]"
-	repair(t, c, newer)
-	if _, err := stale.Write(t.Context()); err == nil || !strings.Contains(err.Error(), "repeat the command") {
+	touch(t, c, newer)
+	if err := apply(t, stale); !strings.Contains(fmt.Sprint(err), "repeat the command") {
 		t.Errorf("got %v, want the advice to repeat the command", err)
 	}
 	wantStored(t, c, newer)
+}
+
+// The newer repair finds nothing to write, because its source has already revoked the grant of the older one.
+func TestRepair_NeverOverwritesANewerSnapshot(t *testing.T) {
+	for _, test := range []struct {
+		name                     string
+		isReleased, isRegistered bool
+	}{
+		{name: "the older repair waits for its confirmation"},
+		{name: "the older repair is about to write", isRegistered: true},
+		{name: "the sync is released", isReleased: true},
+		{name: "the sync is released, and the older repair is about to write", isReleased: true, isRegistered: true},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			c := openNode(t)
+			if test.isReleased {
+				repair(t, c)
+				harness.NoError(t, c.ReleaseSync(t.Context(), "", compareLines(t, c).syncName))
+			}
+			older := newRepair(t, c, "doc:a#viewer@user:revoked")
+			var err error
+			if test.isRegistered {
+				harness.NoError(t, older.Register(t.Context()))
+				repair(t, c)
+				_, err = older.Write(t.Context())
+			} else {
+				repair(t, c)
+				err = apply(t, older)
+			}
+			if !errors.Is(err, errOvertaken) {
+				t.Errorf("got %v, want %v", err, errOvertaken)
+			}
+			wantStored(t, c)
+		})
+	}
+}
+
+// Together, the two repairs would lift the ban and write the grant, although neither source allows eve.
+func TestRepair_DoesNotMixTwoSnapshots(t *testing.T) {
+	c := openNode(t)
+	const ban = "doc:a#banned@user:eve"
+	touch(t, c, ban)
+	first := newRepair(t, c)
+	harness.NoError(t, first.Register(t.Context()))
+	second := newRepair(t, c, ban, "doc:a#viewer@user:eve")
+	harness.Must(first.Write(t.Context()))
+	if err := apply(t, second); !errors.Is(err, errOvertaken) {
+		t.Errorf("got %v, want %v", err, errOvertaken)
+	}
+	wantStored(t, c)
 }
 
 func TestNewRepair_RefusesManagedShapesAndAnotherDatabase(t *testing.T) {
@@ -112,7 +169,7 @@ func TestNewRepair_RefusesManagedShapesAndAnotherDatabase(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantError(Overrides{}, "<nil>")
-	comparison.syncName, comparison.database = "shop", "staging"
+	comparison.syncName, comparison.source = "shop", "staging"
 	wantError(Overrides{}, "--allow-new-database")
 	wantError(Overrides{AllowNewDatabase: true}, "<nil>")
 }
@@ -131,10 +188,10 @@ func TestRepair_RecordsItsDatabase(t *testing.T) {
 		{"production", false, "--allow-new-database"},
 	} {
 		comparison := compareLines(t, c, fmt.Sprintf("doc:%d#viewer@user:ann", i))
-		comparison.syncName, comparison.database = "shop", step.database
+		comparison.syncName, comparison.source = "shop", step.database
 		r, err := NewRepair(t.Context(), c, comparison, Overrides{AllowNewDatabase: step.allowNewDatabase})
 		if err == nil {
-			harness.NoError(t, r.RecordDatabase(t.Context()))
+			harness.NoError(t, r.Register(t.Context()))
 			harness.Must(r.Write(t.Context()))
 		}
 		if !strings.Contains(fmt.Sprint(err), step.want) {

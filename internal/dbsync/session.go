@@ -139,6 +139,9 @@ func (s *session) round(ctx context.Context, isWhole bool) error {
 		s.reportDrift(comparison)
 	}
 
+	if round.HoldsDeletions {
+		comparison.distrustWholeMarks(marks)
+	}
 	hold, cause := s.holdFor(comparison, isWhole, rows.queryErr)
 	token, err := s.write(ctx, comparison.writable(hold), schemaToken)
 	for isFull(err) && hold&HoldRefusedBans == 0 {
@@ -151,7 +154,7 @@ func (s *session) round(ctx context.Context, isWhole bool) error {
 
 	outcome := postgres.Outcome{Fence: s.fence, Token: token}
 	if hold != 0 {
-		outcome = postgres.Outcome{Fence: s.fence, Obstacle: hold.String(), Keep: comparison.marksToKeep(hold, marks)}
+		outcome = postgres.Outcome{Fence: s.fence, Obstacle: hold.String(), HoldsDeletions: hold&HoldMaxDelete != 0, Keep: comparison.marksToKeep(hold, marks)}
 	}
 	if err := round.Finish(ctx, outcome); err != nil {
 		return err

@@ -18,6 +18,7 @@ type syncServer struct {
 func (s *syncServer) RegisterSync(ctx context.Context, r *pembav1.RegisterSyncRequest) (*pembav1.RegisterSyncResponse, error) {
 	registration, token, err := s.service.RegisterSync(ctx, guard.AuditCaller(ctx), authz.RegisterSyncRequest{
 		Tenant: r.GetTenant(), Name: r.GetName(), Shapes: r.GetShapes(), Source: r.GetSource(), AllowNewSource: r.GetAllowNewSource(),
+		UnchangedSince: r.GetUnchangedSince(),
 	})
 	if err != nil {
 		return nil, err

@@ -33,7 +33,8 @@ BEGIN
       rounds bigint NOT NULL DEFAULT 0,
       snapshot pg_snapshot,
       token text,
-      obstacle text
+      obstacle text,
+      holds_deletions boolean NOT NULL DEFAULT false
     );
     CREATE TABLE pemba.leases (sync text PRIMARY KEY, holder text, expires timestamptz, renewed timestamptz);
     CREATE TABLE pemba.marks (

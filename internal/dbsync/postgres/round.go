@@ -16,6 +16,8 @@ type Round struct {
 	*Snapshot
 	// Marks includes the marks that earlier rounds kept. Shapes without marks are absent.
 	Marks map[tuple.Shape]Keys
+	// HoldsDeletions is that field of the last round's outcome, whichever follower made the round.
+	HoldsDeletions bool
 
 	// visible is the text of the pg_snapshot, which says which transactions the round has seen.
 	visible string
@@ -32,6 +34,8 @@ type Outcome struct {
 	Token string
 	// Obstacle says why there is no token. Every role can read it in the error of pemba.token.
 	Obstacle string
+	// HoldsDeletions says that deletions wait for the confirmation of a person.
+	HoldsDeletions bool
 	// Keep holds marks for later rounds. HasWork ignores them.
 	Keep map[tuple.Shape]Keys
 }
@@ -105,7 +109,8 @@ func (db *DB) Begin(ctx context.Context) (*Round, error) {
 
 func (r *Round) readMarks(ctx context.Context) error {
 	// The statistics of a queue are always out of date, so the planner has to be told to use the index.
-	rows, err := r.run(ctx, "SELECT pg_current_snapshot(), "+serverRun+" FROM pemba.syncs WHERE "+r.db.hasFence()+"; SET LOCAL enable_seqscan = off")
+	rows, err := r.run(ctx, fmt.Sprintf("SELECT pg_current_snapshot(), %s, holds_deletions FROM pemba.syncs WHERE %s; SET LOCAL enable_seqscan = off",
+		serverRun, r.db.hasFence()))
 	if err != nil {
 		return err
 	}
@@ -113,6 +118,7 @@ func (r *Round) readMarks(ctx context.Context) error {
 		return ErrFenced
 	}
 	r.visible, r.serverRun = rows[0][0], rows[0][1]
+	r.HoldsDeletions = rows[0][2] == sqlTrue
 	r.Marks, err = r.marks(ctx)
 	if err != nil {
 		return err
@@ -130,7 +136,7 @@ func (r *Round) Finish(ctx context.Context, outcome Outcome) error {
 	sources, keys := encodeMarks(outcome.Keep)
 	rows, err := db.work.query(ctx, fmt.Sprintf(`
 		WITH fenced AS (
-			UPDATE pemba.syncs SET sequence = %[1]d, rounds = rounds + 1, snapshot = %[2]s, token = nullif(%[3]s, ''), obstacle = %[4]s
+			UPDATE pemba.syncs SET sequence = %[1]d, rounds = rounds + 1, snapshot = %[2]s, token = nullif(%[3]s, ''), obstacle = %[4]s, holds_deletions = %[12]t
 			WHERE %[5]s AND registration = %[6]s AND %[7]s = %[8]s RETURNING name
 		), deleted AS (
 			DELETE FROM pemba.marks WHERE %[9]s AND pg_visible_in_snapshot(xid, %[2]s) AND EXISTS (SELECT FROM fenced)
@@ -141,7 +147,7 @@ func (r *Round) Finish(ctx context.Context, outcome Outcome) error {
 		SELECT name FROM fenced`,
 		outcome.Fence.Sequence, literal(r.visible), literal(outcome.Token), literal(outcome.Obstacle),
 		db.hasFence(), literal(outcome.Fence.Registration), serverRun, literal(r.serverRun),
-		db.isPending(), array(sources, "text"), array(keys, "text")))
+		db.isPending(), array(sources, "text"), array(keys, "text"), outcome.HoldsDeletions))
 	if err != nil {
 		return fmt.Errorf("delete the marks: %w", err)
 	}

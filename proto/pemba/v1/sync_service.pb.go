@@ -29,14 +29,19 @@ type RegisterSyncRequest struct {
 	// Name of the sync. The rules for names of tenants apply. Required.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The shapes to manage, such as doc#viewer@user, doc#viewer@user:* or doc#viewer@team#member.
-	// No other sync may manage one of them. A registration without shapes only records its source,
-	// and fails if the sync has shapes.
+	// No other sync may manage one of them. A registration without shapes is for a single repair: it
+	// records its source, and fences the writes of earlier repairs. It fails if the sync manages
+	// shapes. A released sync accepts it, and stays released.
 	Shapes []string `protobuf:"bytes,3,rep,name=shapes,proto3" json:"shapes,omitempty"`
 	// A text of up to 256 bytes that identifies the database, and is not secret. If the sync was
 	// registered with another source, the call fails with the reason SYNC_SOURCE_CHANGED.
 	Source string `protobuf:"bytes,4,opt,name=source,proto3" json:"source,omitempty"`
 	// Accepts another source than that of the earlier registration.
 	AllowNewSource bool `protobuf:"varint,5,opt,name=allow_new_source,json=allowNewSource,proto3" json:"allow_new_source,omitempty"`
+	// A consistency token. If it is set, and the sync has registered or written since then, the call
+	// fails with the reason SYNC_FENCED. So a program that has read its source before it registers
+	// never overwrites a newer copy.
+	UnchangedSince string `protobuf:"bytes,6,opt,name=unchanged_since,json=unchangedSince,proto3" json:"unchanged_since,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -104,6 +109,13 @@ func (x *RegisterSyncRequest) GetAllowNewSource() bool {
 		return x.AllowNewSource
 	}
 	return false
+}
+
+func (x *RegisterSyncRequest) GetUnchangedSince() string {
+	if x != nil {
+		return x.UnchangedSince
+	}
+	return ""
 }
 
 // RegisterSyncResponse means that the registration is durable.
@@ -335,7 +347,7 @@ type Sync struct {
 	Shapes []string `protobuf:"bytes,2,rep,name=shapes,proto3" json:"shapes,omitempty"`
 	// The source of its last registration.
 	Source string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
-	// True if the sync has been released. It then manages nothing and has no registration.
+	// True if the sync has been released. It then manages nothing.
 	Released bool `protobuf:"varint,4,opt,name=released,proto3" json:"released,omitempty"`
 	// ID of the current registration.
 	Registration string `protobuf:"bytes,5,opt,name=registration,proto3" json:"registration,omitempty"`
@@ -605,13 +617,14 @@ var File_pemba_v1_sync_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_sync_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpemba/v1/sync_service.proto\x12\bpemba.v1\"\x9b\x01\n" +
+	"\x1bpemba/v1/sync_service.proto\x12\bpemba.v1\"\xc4\x01\n" +
 	"\x13RegisterSyncRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06shapes\x18\x03 \x03(\tR\x06shapes\x12\x16\n" +
 	"\x06source\x18\x04 \x01(\tR\x06source\x12(\n" +
-	"\x10allow_new_source\x18\x05 \x01(\bR\x0eallowNewSource\"P\n" +
+	"\x10allow_new_source\x18\x05 \x01(\bR\x0eallowNewSource\x12'\n" +
+	"\x0funchanged_since\x18\x06 \x01(\tR\x0eunchangedSince\"P\n" +
 	"\x14RegisterSyncResponse\x12\"\n" +
 	"\fregistration\x18\x01 \x01(\tR\fregistration\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\"_\n" +

@@ -158,7 +158,7 @@ type WriteRequest struct {
 	// An optional JSON object of up to 65,000 bytes, which watches return with the changes. A write
 	// with metadata shares its revision with no other write of its tenant.
 	MetadataJson string `protobuf:"bytes,5,opt,name=metadata_json,json=metadataJson,proto3" json:"metadata_json,omitempty"`
-	// Set by a sync, which may write only the shapes that it has registered. If the fence is not the
+	// Set by a sync, which may then also write the shapes that it manages. If the fence is not the
 	// next one, nothing is written and the error has the reason SYNC_FENCED. See SyncService.
 	Sync          *SyncFence `protobuf:"bytes,6,opt,name=sync,proto3" json:"sync,omitempty"`
 	unknownFields protoimpl.UnknownFields

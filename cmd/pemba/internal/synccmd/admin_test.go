@@ -43,9 +43,9 @@ func TestAdmin_ServesTheStatusAsMetrics(t *testing.T) {
 	}
 }
 
-func TestAdmin_ServesTheMetricsThatAlertsAndTheRunbookName(t *testing.T) {
+func TestAdmin_ServesTheMetricsThatAlertsAndDocsName(t *testing.T) {
 	served := get(dbsync.Status{}, "/metrics").Body.String()
-	for _, file := range []string{"deploy/prometheus/pemba.rules.yml", "docs/operations/runbook.md"} {
+	for _, file := range []string{"deploy/prometheus/pemba.rules.yml", "docs/operations/runbook.md", "docs/guides/sync.md"} {
 		text, err := os.ReadFile("../../../../" + file)
 		if err != nil {
 			t.Fatal(err)

@@ -28,7 +28,8 @@ A row that cannot be a tuple is skipped, and the exit status is 1. If that row m
 away, only revocations are written.
 
 The command does not become the manager of the relations. It refuses those that a follower
-manages, until you run "pemba sync release".
+manages, until you run "pemba sync release". If two runs of one sync overlap, one of them fails,
+so that an older snapshot never overwrites a newer one.
 
 ` + sourceHelp,
 		Example: `  pemba sync run sync.yaml
@@ -70,7 +71,7 @@ func (r *runCommand) run(ctx context.Context, c *cli.Client, args []string) erro
 			return err
 		}
 	}
-	if err := repair.RecordDatabase(ctx); err != nil {
+	if err := repair.Register(ctx); err != nil {
 		return c.WrapError(err)
 	}
 	if repair.Len() > 0 {

@@ -25,8 +25,9 @@ func newListCommand(env *cli.Env) *cobra.Command {
 		Use:   "list",
 		Short: "List the tenant's syncs and the relations that they manage",
 		Long: `List the tenant's syncs, one per line, with their state and the shapes of their tuples. While
-a sync is registered, nobody else can write tuples of these shapes. An idle sync manages nothing,
-and pemba only remembers its database. To remove it, release and resume it.`,
+a sync is registered, nobody else can write tuples of these shapes. An idle sync manages nothing;
+pemba only remembers its database and its last "pemba sync run". Runs with --from appear under a
+name that begins with "list-". To remove an idle sync, release and resume it.`,
 		Args: cli.ExactArgs(0),
 	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, _ []string) error {
 		syncs, _, err := c.ListSyncs(ctx, env.Tenant)
