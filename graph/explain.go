@@ -61,8 +61,6 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Question) (*Explan
 		e.Err = err.Error()
 	}
 	x := newExplainer(ctx, g, v, &r, e.Subjects)
-	x.w.limits.Reads = min(x.w.limits.Reads, maxExplained)
-	x.w.schedulePause()
 	if err == nil {
 		// The depth limit did not matter to the decision, so it must not hide reasons.
 		x.w.limits.Depth = math.MaxInt32

@@ -163,51 +163,55 @@ func (x *explainer) findTuple(p part, depth, hops int) (out proofBranch, ok bool
 	}
 	for i := shapes.from; i < shapes.to && !ok && x.canContinue(); i++ {
 		if sh := &w.g.shapes[i]; sh.form == userset && w.canGrant(sh.program) {
-			out, ok = x.findMember(p, i, x.usersetDepth(sh.program, depth), hops)
+			ok = x.findMember(p.atom, i, x.usersetDepth(sh.program, depth), func(f edge) bool {
+				out.tuple = f
+				return x.proveTuple(f, hops)
+			})
 		}
 	}
 	return out, ok
 }
 
-// findMember looks for a tuple of the given shape whose userset is one of the subjects or contains one.
-func (x *explainer) findMember(p part, shape int32, depth, hops int) (out proofBranch, ok bool) {
+// findMember offers the tuples of a with the given shape whose userset may be one of the subjects or contain one.
+// It stops at the first that accept returns true for, and reports whether there was one.
+func (x *explainer) findMember(a atom, shape int32, depth int, accept func(f edge) bool) bool {
 	w := x.w
 	sh := &w.g.shapes[shape]
-	try := func(s *rowTuple) bool {
-		out.tuple = x.edgeOf(s, shape, sh.program, depth)
-		return x.proveTuple(out.tuple, hops)
-	}
+	try := func(s *rowTuple) bool { return accept(x.edgeOf(s, shape, sh.program, depth)) }
 	named := func(n store.ObjectID) bool {
-		s, ok := w.rowTupleOf(p.object, sh, n)
+		s, ok := w.rowTupleOf(a.object, sh, n)
 		return ok && try(&s)
 	}
 	for i := range w.subjects {
 		if s := &w.subjects[i]; s.Program == sh.program && named(s.ID) {
-			return out, true
+			return true
 		}
 	}
 	if c, ok := w.groupsOf(sh.program); ok {
-		ok = slices.ContainsFunc(w.groups.all[c.from:c.to], func(m group) bool { return m.program == sh.program && named(m.object) })
-		return out, ok
+		return slices.ContainsFunc(w.groups.all[c.from:c.to], func(m group) bool { return m.program == sh.program && named(m.object) })
 	}
-	row := x.row(p.object, shape)
+	row := x.row(a.object, shape)
 	for i := range row {
 		if try(&row[i]) {
-			return out, true
+			return true
 		}
 	}
-	return out, false
+	return false
 }
 
 // edgeOf returns the edge from tuple s to program on its subject. The bounds of the edge are those of the
 // tuple alone.
 func (x *explainer) edgeOf(s *rowTuple, shape, program int32, depth int) edge {
-	// Cached tuples do not count as reads, so the walk would never pause while they are scanned.
+	x.scan()
+	return edge{rowTuple: s, shape: shape, to: atom{program, s.subject}, depth: depth, bounds: exactly(s.value)}
+}
+
+// scan accounts for work on cached tuples. They do not count as reads, so the walk would never pause for them.
+func (x *explainer) scan() {
 	x.scanned++
 	if x.scanned%pauseEvery == 0 && x.err == nil {
 		x.err = x.w.pause()
 	}
-	return edge{rowTuple: s, shape: shape, to: atom{program, s.subject}, depth: depth, bounds: exactly(s.value)}
 }
 
 // proveTuple reports whether the tuple of f counts, and a path is found for the atom that it leads to.

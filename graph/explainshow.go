@@ -221,9 +221,23 @@ func (x *explainer) tuples(s *Step, a atom, e schema.Expr, pos position) {
 // tuple returns the step for the tuple f of a's object. Its child explains the atom that the tuple leads to.
 func (x *explainer) tuple(a atom, f *edge, pos position) *Step {
 	x.stepCount++
+	s := x.tupleStep(a, f, f.bounds)
+	switch {
+	case !f.rowTuple.isVisible() || f.rowTuple.value.truth == denied:
+		// The tuple is ignored or its caveat is false, so it is not followed.
+	case f.to.program >= 0:
+		s.Children = []*Step{x.atom(f.to, position{depth: f.depth, level: pos.level})}
+	case f.isHop:
+		s.Note = s.Tuple.Subject.Type + " has no such relation or permission"
+	}
+	return s
+}
+
+// tupleStep returns a step without children for the tuple f of a's object, with the outcome of b.
+func (x *explainer) tupleStep(a atom, f *edge, b bounds) *Step {
 	sh := &x.w.g.shapes[f.shape]
 	s := &Step{Kind: StepTuple, Tuple: x.w.tupleOf(a.object, sh, f.rowTuple), Contextual: f.rowTuple.contextual != nil, Expired: f.rowTuple.expired}
-	x.setOutcome(s, f.bounds)
+	x.setOutcome(s, b)
 	if !f.rowTuple.isVisible() {
 		s.Note = "ignored, because the schema does not allow this tuple"
 		if s.Expired {
@@ -233,14 +247,6 @@ func (x *explainer) tuple(a atom, f *edge, pos position) *Step {
 	}
 	if s.Tuple.Caveat != "" {
 		s.Caveat = x.caveat(sh, s.Tuple, f.rowTuple)
-	}
-	switch {
-	case f.rowTuple.value.truth == denied:
-		// The caveat is false, so the tuple is not followed.
-	case f.to.program >= 0:
-		s.Children = []*Step{x.atom(f.to, position{depth: f.depth, level: pos.level})}
-	case f.isHop:
-		s.Note = s.Tuple.Subject.Type + " has no such relation or permission"
 	}
 	return s
 }

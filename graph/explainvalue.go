@@ -100,6 +100,8 @@ func newExplainer(ctx context.Context, g *Graph, v store.View, r *Resolved, subj
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, r)
 	w.reusesMemo = true
+	w.limits.Reads = min(w.limits.Reads, maxExplained)
+	w.schedulePause()
 	return &explainer{
 		w:          w,
 		subjects:   subjects,

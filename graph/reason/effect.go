@@ -16,6 +16,10 @@ type Effects struct {
 	// Impact holds all side effects. It omits the permissions that are known not to change.
 	Impact impact.Result
 
+	// OtherSubjects and OtherObjects count the subjects and the objects in Impact, apart from those of the
+	// question. A wildcard counts as Everybody. If Impact is incomplete, they are lower bounds.
+	OtherSubjects, OtherObjects int
+
 	// Permissions, Objects and Subjects are the parts of Impact that differ from the question in one respect.
 
 	// Permissions names the other permissions that the subject gains or loses on the object.
@@ -43,17 +47,13 @@ type Names struct {
 
 const maxNames = 20
 
-// size returns the number of changed accesses, by which remedies are sorted. An unknown effect counts as the
-// largest, and an effect on a wildcard as the second largest.
+// Everybody is the number of subjects that a wildcard counts as.
+const Everybody = math.MaxInt32
+
+// size returns the number of changed accesses.
 func (e *Effects) size() int {
-	if !e.Impact.IsComplete() {
-		return math.MaxInt
-	}
 	n := 0
 	for _, p := range e.Impact.Permissions {
-		if p.Gained.HasWildcard || p.Lost.HasWildcard || p.Uncertain.HasWildcard {
-			return math.MaxInt - 1
-		}
 		n += p.Gained.Count + p.Lost.Count + p.Uncertain.Count
 	}
 	return n
@@ -80,6 +80,8 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 	if subject.Relation == tuple.Plain {
 		subject.Relation = ""
 	}
+	subjects, objects := map[tuple.Subject]bool{}, map[tuple.Object]bool{}
+	hasWildcard := false
 	var timeLimit time.Duration
 	if !s.end.IsZero() {
 		timeLimit = max(time.Until(s.end), 1)
@@ -106,10 +108,21 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 			case isObject && isPermission && a.Subject.Type == subject.Type && subject.Relation == "":
 				e.Subjects.add(a.Subject.ID, a.Direction())
 			}
+			if !isSubject {
+				subjects[a.Subject] = true
+				hasWildcard = hasWildcard || a.Subject.IsWildcard()
+			}
+			if !isObject {
+				objects[a.Object] = true
+			}
 			return true
 		},
 	})
 	s.charge(result.Reads, err)
+	e.OtherSubjects, e.OtherObjects = len(subjects), len(objects)
+	if hasWildcard {
+		e.OtherSubjects = Everybody
+	}
 	e.Impact.Permissions = slices.DeleteFunc(result.Permissions, func(p impact.Permission) bool { return p.IsUnchanged() })
 	// An incomplete comparison makes the corresponding lists unknown.
 	for _, p := range e.Impact.Permissions {

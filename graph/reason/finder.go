@@ -68,7 +68,7 @@ func (f *finder) index(s *graph.Step) {
 
 // accessOf returns the paths that lead to the outcome of e, which must be allowed, conditional or failed.
 func accessOf(e *graph.Explanation, assumed map[tuple.Key]*graph.Step) Access {
-	var a Access
+	a := Access{IsConditional: e.Decision == graph.Conditional && assumed == nil}
 	f := finder{root: e.Root, assumed: assumed}
 	f.follow(&a, e.Root, nil)
 	return a
@@ -133,7 +133,7 @@ func (a *Access) add(above []*graph.Step) bool {
 	if slices.ContainsFunc(a.Paths, func(p Path) bool { return slices.EqualFunc(p, path, same) }) {
 		return true
 	}
-	if len(a.Paths) == maxPaths {
+	if len(a.Paths) == graph.MaxGrantPaths {
 		a.Truncated = true
 		return true
 	}

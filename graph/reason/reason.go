@@ -23,6 +23,9 @@ type Reason struct {
 	// instead: paths that fail only because of an exclusion, an expired tuple, a false caveat or a missing
 	// operand of an intersection. It is empty if no path leads from the subject to the object.
 	Access []Access
+	// HasMore is set by FindAllAccess if the subject may have access in further ways. Otherwise, deleting
+	// the tuples on the paths ends the access.
+	HasMore bool
 
 	// Unknown lists the question's object and subjects if they appear in no tuple.
 	Unknown []Unknown
@@ -47,6 +50,8 @@ type Access struct {
 	Excluded []Path
 	// Missing names the permissions that the subject would need in addition, as "type:id#permission".
 	Missing []string
+	// IsConditional is set if the subject has this access only if a caveat with missing context allows it.
+	IsConditional bool
 	// Truncated is set if paths or parts of them are left out.
 	Truncated bool
 }
@@ -55,12 +60,8 @@ type Access struct {
 // if the subject is the object itself.
 type Path []*graph.Step
 
-const (
-	// maxPaths limits the length of Access.Paths.
-	maxPaths = 16
-	// maxMisses limits the near misses in Reason.Access.
-	maxMisses = 3
-)
+// maxMisses limits the near misses in Reason.Access.
+const maxMisses = 3
 
 // Explain explains q and derives the short form of the explanation. If the error is one that cannot be
 // explained, only TotalReads is set in the result. A denial that may be due to expired tuples or false caveats

@@ -3,6 +3,7 @@ package reason
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -21,7 +22,7 @@ type Remedy struct {
 }
 
 const (
-	// maxTuples limits the changes in one Remedy.
+	// maxTuples limits the changes in each set that the search for small remedies tries.
 	maxTuples = 3
 	// maxRemedies limits the remedies of a Reason.
 	maxRemedies = 6
@@ -29,8 +30,8 @@ const (
 	maxFound = 12
 	// maxCandidates limits the tuples that are tried as the next change of a set.
 	maxCandidates = 40
-	// maxAccessPaths limits the length of Reason.Access for a subject that is allowed.
-	maxAccessPaths = 3
+	// maxOwnTuples limits the changes in the remedy that deletes the subject's own tuples.
+	maxOwnTuples = 100
 	// maxFindReads is the budget of reads for finding sets of changes.
 	maxFindReads = 600_000
 	// maxEffectReads is the budget of reads for computing the effects of all sets.
@@ -39,18 +40,24 @@ const (
 	newTupleTTL = 24 * time.Hour
 )
 
-// FindRemedies fills r.Remedies with minimal sets of up to three tuples whose addition or deletion gives q the
-// opposite answer. Each set is confirmed by a check. The remedies with the smallest side effects come first,
-// and those whose side effects are not fully known come last.
+// FindRemedies fills r.Remedies with minimal sets of tuples whose addition or deletion gives q the opposite
+// answer. A set has up to three tuples, except for one that deletes the subject's own. Each set is confirmed by
+// a check. The remedies come in the order of their effect on other subjects, and then on other objects.
 //
-// r must be the result of Explain for the same arguments. If the subject is allowed, FindRemedies also adds to
-// r.Access the other ways of access that it discovers. It fails only if ctx or the scheduler ends it.
+// r must be the result of Explain for the same arguments. FindRemedies fails only if ctx or the scheduler ends it.
 func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) error {
 	if r.Err != "" {
 		return nil
 	}
 	s := &search{ctx: ctx, graph: g, view: v, question: q, budget: maxFindReads, tried: map[string]bool{}}
+	var own []graph.Override
+	if r.Decision == graph.Allowed {
+		s.withShare(2, func() { own = s.findOwn() })
+	}
 	found := s.find(r)
+	if len(own) > 0 && !containsAny(own, found) {
+		found = slices.Insert(found, 0, own)
+	}
 	r.Truncated = s.budget <= 0 || len(found) > maxRemedies
 	slices.SortStableFunc(found, func(a, b []graph.Override) int { return cmp.Compare(s.breadth(a), s.breadth(b)) })
 	found = found[:min(len(found), maxFound)]
@@ -64,13 +71,67 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	for i := 0; i < len(found) && s.err == nil; i++ {
 		s.withShare(min(len(found)-i, 3), func() { r.Remedies = append(r.Remedies, Remedy{found[i], s.effects(found[i])}) })
 	}
-	slices.SortStableFunc(r.Remedies, func(a, b Remedy) int { return cmp.Compare(a.size(), b.size()) })
+	slices.SortStableFunc(r.Remedies, s.compareHarm)
 	r.Remedies = r.Remedies[:min(len(r.Remedies), maxRemedies)]
 	r.TotalReads += s.reads
 	if s.err != nil {
 		r.Remedies = nil
 	}
 	return s.err
+}
+
+// compareHarm orders remedies by their effect on other subjects, and then on other objects. Among equals, changes
+// of the subject's own tuples come first.
+func (s *search) compareHarm(a, b Remedy) int {
+	harm := func(m Remedy) []int {
+		subjects, objects := m.OtherSubjects, m.OtherObjects
+		if !m.Impact.IsComplete() {
+			objects = math.MaxInt
+			// The subject's own tuples rarely concern anybody else, so they count as harmless until that is seen.
+			if subjects > 0 || !s.allNameSubject(m.Changes...) {
+				subjects = math.MaxInt
+			}
+		}
+		return []int{subjects, objects, s.breadth(m.Changes) / 2, m.size(), len(m.Changes)}
+	}
+	return slices.Compare(harm(a), harm(b))
+}
+
+// findOwn returns deletions that deny an allowed subject, of tuples that name the subject or, where that is not
+// enough, its wildcard. None of them is superfluous, unless the budget ends. It returns nil if it finds no such set.
+func (s *search) findOwn() (changes []graph.Override) {
+	for {
+		grants, err := FindGrants(s.ctx, s.graph, s.view, s.changed(changes), MaxGrants)
+		if !s.charge(grants.Reads, err) {
+			return nil
+		}
+		if grants.Decision == graph.Denied {
+			break
+		}
+		before := len(changes)
+		for _, a := range grants.Access {
+			for _, p := range a.Paths {
+				if len(p) > 0 && !p[0].Contextual && !slices.Contains(changes, graph.Hide(p[0].Tuple.Key())) {
+					changes = append(changes, graph.Hide(p[0].Tuple.Key()))
+				}
+			}
+		}
+		if len(changes) == before || len(changes) > maxOwnTuples || s.budget <= 0 {
+			return nil
+		}
+	}
+	// One operand of an intersection is enough. Try first to spare the tuples that reach furthest.
+	slices.SortStableFunc(changes, func(a, b graph.Override) int {
+		return cmp.Compare(s.breadth([]graph.Override{a}), s.breadth([]graph.Override{b}))
+	})
+	for i := len(changes) - 1; i >= 0 && s.budget > 0; i-- {
+		fewer := slices.Delete(slices.Clone(changes), i, i+1)
+		a, err := s.graph.Check(s.ctx, s.view, s.changed(fewer))
+		if s.charge(a.Reads, err) && a.Decision == graph.Denied {
+			changes = fewer
+		}
+	}
+	return changes
 }
 
 // breadth estimates how far changes reach: 0 if all name both the subject and the object, 1 if all
@@ -225,25 +286,9 @@ func (s *search) candidates(r *Reason, set []graph.Override) []graph.Override {
 		c.toAllow(e.Root)
 		return c.tuples
 	}
-	way := accessOf(e, nil)
-	c.hide(way.Paths)
+	c.hide(accessOf(e, nil).Paths)
 	c.toExclude(e.Root)
-	if text := way.key(); len(r.Access) < maxAccessPaths && !slices.ContainsFunc(r.Access, func(a Access) bool { return a.key() == text }) {
-		r.Access = append(r.Access, way)
-	}
 	return c.tuples
-}
-
-// key returns a string that is equal for accesses with the same paths.
-func (a *Access) key() string {
-	key := ""
-	for _, p := range a.Paths {
-		for _, s := range p {
-			key += s.Tuple.Key().String() + " "
-		}
-		key += "\n"
-	}
-	return key
 }
 
 // candidates collects changes to try. Those nearest to the question's object come first.

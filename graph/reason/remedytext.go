@@ -10,6 +10,9 @@ import (
 // maxShown is the number of remedies in the text of a reason.
 const maxShown = 3
 
+// maxAligned is the length of the longest remedy that the effects of the others are aligned with.
+const maxAligned = 80
+
 // remedies adds the first remedies with their effects.
 func (t *text) remedies(r *Reason) {
 	if len(r.Remedies) == 0 {
@@ -26,7 +29,9 @@ func (t *text) remedies(r *Reason) {
 	shown := r.Remedies[:min(len(r.Remedies), maxShown)]
 	width := 0
 	for i := range shown {
-		width = max(width, len(shown[i].String()))
+		if n := len(shown[i].String()); n <= maxAligned {
+			width = max(width, n)
+		}
 	}
 	for i := range shown {
 		t.add("  %-*s    %s", width, shown[i].String(), shown[i].Text())

@@ -3,6 +3,7 @@ package reason
 import (
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 
@@ -24,7 +25,10 @@ const maxUnknown = 2
 //	  cancelled by  page:salaries#restricted@user:*
 //	to allow it
 //	  delete page:salaries#restricted@user:*    38 more users could view it
-func (r *Reason) String() string {
+func (r *Reason) String() string { return r.format(maxLines) }
+
+// format returns the text of the reason in at most the given number of lines.
+func (r *Reason) format(lines int) string {
 	var out text
 	out.add("%s", r.headline())
 	label := "granted by"
@@ -32,7 +36,7 @@ func (r *Reason) String() string {
 		label = "reached"
 	}
 	for i := range r.Access {
-		if i > 0 && r.Decision == graph.Allowed {
+		if i > 0 && r.Decision != graph.Denied {
 			label = "also by"
 		}
 		out.access(label, r, &r.Access[i])
@@ -46,20 +50,26 @@ func (r *Reason) String() string {
 		out.add("  no path leads from %s to %s#%s", r.subjects(), r.Object, r.Permission)
 	}
 	var footer text
+	if r.HasMore {
+		footer.labelled("note", "there may be more paths")
+	}
 	for _, u := range r.Unknown[:min(len(r.Unknown), maxUnknown)] {
 		footer.labelled("note", u.String())
 	}
 	footer.remedies(r)
-	if limit := maxLines - len(footer); len(out) > limit {
+	if limit := lines - len(footer); len(out) > limit {
 		out[limit-1] = fmt.Sprintf("  ... %d more lines", len(out)-limit+1)
+		if r.Decision != graph.Denied && len(r.Access) > 1 {
+			out[limit-1] += fmt.Sprintf(" (%d paths in all)", len(r.Access))
+		}
 		out = out[:limit]
 	}
 	return strings.Join(append(out, footer...), "\n") + "\n"
 }
 
-// WriteText writes the reason and then the complete explanation. It returns the first error of w.
+// WriteText writes the reason with all its lines, and then the complete explanation. It returns the first error of w.
 func (r *Reason) WriteText(w io.Writer) error {
-	if _, err := io.WriteString(w, r.String()+"\n"); err != nil {
+	if _, err := io.WriteString(w, r.format(math.MaxInt)+"\n"); err != nil {
 		return err
 	}
 	return r.Explanation.WriteText(w)

@@ -196,6 +196,9 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	if why.Root == nil {
 		return nil, questionErrorFor(ctx, err)
 	}
+	if err := why.FindAllAccess(ctx, g, v, &q); err != nil {
+		return nil, questionErrorFor(ctx, err)
+	}
 	if r.Remedies {
 		if err := why.FindRemedies(ctx, g, v, &q); err != nil {
 			return nil, questionErrorFor(ctx, err)

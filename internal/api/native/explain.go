@@ -197,11 +197,15 @@ func protoCaveatUse(c *authz.CaveatUse) *pembav1.ExplainStep_CaveatUse {
 }
 
 func protoReason(e *authz.Explained) *pembav1.Reason {
-	p := &pembav1.Reason{Text: e.Why.String()}
+	p := &pembav1.Reason{Text: e.Why.String(), MoreAccess: e.Why.HasMore}
 	for _, a := range e.Why.Access {
 		p.Access = append(p.Access, &pembav1.Reason_Access{
 			GrantedBy: protoPaths(e, a.Paths), CancelledBy: protoPaths(e, a.Excluded), Missing: a.Missing, Truncated: a.Truncated,
+			Conditional: a.IsConditional,
 		})
+	}
+	for _, u := range e.Why.Unknown {
+		p.Unknown = append(p.Unknown, &pembav1.Reason_Unknown{Object: &pembav1.Object{Type: u.Type, Id: u.ID}, SimilarId: u.Similar})
 	}
 	return p
 }
@@ -226,6 +230,7 @@ func protoRemedy(m *authz.Remedy) *pembav1.Remedy {
 	p := &pembav1.Remedy{
 		Permissions: protoEffect(&m.Permissions), Objects: protoEffect(&m.Objects), Subjects: protoEffect(&m.Subjects),
 		Impact: protoImpact(&m.Impact), Complete: m.Impact.IsComplete(), Text: m.Text(),
+		OtherSubjects: clampInt32(m.OtherSubjects), OtherObjects: clampInt32(m.OtherObjects),
 	}
 	for _, t := range m.Changes {
 		if authz.IsDeletion(t) {

@@ -1995,8 +1995,8 @@ type ExplainResponse struct {
 	// A summary of the explanation in a few lines.
 	Reason *Reason `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The smallest changes that reverse the decision, if they were requested. Each has up to three
-	// tuples. The remedy with the smallest effect comes first, and remedies whose effects are not
-	// known completely come last. Wildcards are never added.
+	// tuples, except for one that deletes up to 100 of the subject's own. They come in the order of
+	// their effect on other subjects, and then on other objects. Wildcards are never added.
 	Remedies []*Remedy `protobuf:"bytes,8,rep,name=remedies,proto3" json:"remedies,omitempty"`
 	// True if there may be other remedies.
 	RemediesTruncated bool `protobuf:"varint,9,opt,name=remedies_truncated,json=remediesTruncated,proto3" json:"remedies_truncated,omitempty"`
@@ -2185,7 +2185,13 @@ type Remedy struct {
 	// themselves. Permissions that are known not to change are omitted.
 	Impact []*PermissionImpact `protobuf:"bytes,7,rep,name=impact,proto3" json:"impact,omitempty"`
 	// True if all effects are known. Only then does an empty impact mean "no other effect".
-	Complete      bool `protobuf:"varint,8,opt,name=complete,proto3" json:"complete,omitempty"`
+	Complete bool `protobuf:"varint,8,opt,name=complete,proto3" json:"complete,omitempty"`
+	// Number of subjects in the impact, apart from that of the check. A wildcard counts as
+	// 2147483647. It is a lower bound unless complete is true.
+	OtherSubjects int32 `protobuf:"varint,9,opt,name=other_subjects,json=otherSubjects,proto3" json:"other_subjects,omitempty"`
+	// Number of objects in the impact, apart from that of the check. It is a lower bound unless
+	// complete is true.
+	OtherObjects  int32 `protobuf:"varint,10,opt,name=other_objects,json=otherObjects,proto3" json:"other_objects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2274,6 +2280,20 @@ func (x *Remedy) GetComplete() bool {
 		return x.Complete
 	}
 	return false
+}
+
+func (x *Remedy) GetOtherSubjects() int32 {
+	if x != nil {
+		return x.OtherSubjects
+	}
+	return 0
+}
+
+func (x *Remedy) GetOtherObjects() int32 {
+	if x != nil {
+		return x.OtherObjects
+	}
+	return 0
 }
 
 // PermissionImpact says who would gain and lose a permission by a change of tuples or of the
@@ -2493,13 +2513,19 @@ type Reason struct {
 	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
 	// The ways in which the subject has access, or nearly has it.
 	//
-	// If the decision is allowed, they show how the subject has access. If it is conditional, they
-	// show how the subject may have access. After an error, they show what was reached.
+	// If the decision is allowed or conditional, they are all the ways that grant access, up to 20:
+	// the unconditional ones first, and the shortest first among equals. After an error, they show
+	// what was reached.
 	//
 	// If the decision is denied, they are up to three near misses, the nearest first: access that an
 	// exclusion cancels, that depends on an expired tuple or a false caveat, or that lacks a side of
 	// an intersection. If there is none, no path leads from the subject to the object.
-	Access        []*Reason_Access `protobuf:"bytes,2,rep,name=access,proto3" json:"access,omitempty"`
+	Access []*Reason_Access `protobuf:"bytes,2,rep,name=access,proto3" json:"access,omitempty"`
+	// True if a subject that is not denied may have access in further ways. Otherwise, deleting the
+	// tuples in granted_by ends the access.
+	MoreAccess bool `protobuf:"varint,3,opt,name=more_access,json=moreAccess,proto3" json:"more_access,omitempty"`
+	// The object and the subject of the check, if they appear in no tuple.
+	Unknown       []*Reason_Unknown `protobuf:"bytes,4,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2544,6 +2570,20 @@ func (x *Reason) GetText() string {
 func (x *Reason) GetAccess() []*Reason_Access {
 	if x != nil {
 		return x.Access
+	}
+	return nil
+}
+
+func (x *Reason) GetMoreAccess() bool {
+	if x != nil {
+		return x.MoreAccess
+	}
+	return false
+}
+
+func (x *Reason) GetUnknown() []*Reason_Unknown {
+	if x != nil {
+		return x.Unknown
 	}
 	return nil
 }
@@ -3308,6 +3348,61 @@ func (x *Remedy_Effect) GetTruncated() bool {
 	return false
 }
 
+// Unknown is an object or subject that appears in no tuple. Often its ID is misspelled.
+type Reason_Unknown struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The object or subject.
+	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// Another spelling of the ID that does appear in a tuple, or empty.
+	SimilarId     string `protobuf:"bytes,2,opt,name=similar_id,json=similarId,proto3" json:"similar_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reason_Unknown) Reset() {
+	*x = Reason_Unknown{}
+	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reason_Unknown) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reason_Unknown) ProtoMessage() {}
+
+func (x *Reason_Unknown) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reason_Unknown.ProtoReflect.Descriptor instead.
+func (*Reason_Unknown) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 0}
+}
+
+func (x *Reason_Unknown) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *Reason_Unknown) GetSimilarId() string {
+	if x != nil {
+		return x.SimilarId
+	}
+	return ""
+}
+
 // Access is one way in which a subject has access, or would have it.
 type Reason_Access struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3318,14 +3413,16 @@ type Reason_Access struct {
 	// What else the subject needs, as object#permission.
 	Missing []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
 	// True if some paths are omitted or incomplete.
-	Truncated     bool `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	Truncated bool `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	// True if this way depends on a caveat whose context is missing.
+	Conditional   bool `protobuf:"varint,5,opt,name=conditional,proto3" json:"conditional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Reason_Access) Reset() {
 	*x = Reason_Access{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3337,7 +3434,7 @@ func (x *Reason_Access) String() string {
 func (*Reason_Access) ProtoMessage() {}
 
 func (x *Reason_Access) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3350,7 +3447,7 @@ func (x *Reason_Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Access.ProtoReflect.Descriptor instead.
 func (*Reason_Access) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 1}
 }
 
 func (x *Reason_Access) GetGrantedBy() []*Reason_Path {
@@ -3381,6 +3478,13 @@ func (x *Reason_Access) GetTruncated() bool {
 	return false
 }
 
+func (x *Reason_Access) GetConditional() bool {
+	if x != nil {
+		return x.Conditional
+	}
+	return false
+}
+
 // Path is a chain of tuples.
 type Reason_Path struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3394,7 +3498,7 @@ type Reason_Path struct {
 
 func (x *Reason_Path) Reset() {
 	*x = Reason_Path{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3406,7 +3510,7 @@ func (x *Reason_Path) String() string {
 func (*Reason_Path) ProtoMessage() {}
 
 func (x *Reason_Path) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3419,7 +3523,7 @@ func (x *Reason_Path) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Path.ProtoReflect.Descriptor instead.
 func (*Reason_Path) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 1}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 2}
 }
 
 func (x *Reason_Path) GetTuples() []*Reason_PathTuple {
@@ -3449,7 +3553,7 @@ type Reason_PathTuple struct {
 
 func (x *Reason_PathTuple) Reset() {
 	*x = Reason_PathTuple{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[33]
+	mi := &file_pemba_v1_permission_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3461,7 +3565,7 @@ func (x *Reason_PathTuple) String() string {
 func (*Reason_PathTuple) ProtoMessage() {}
 
 func (x *Reason_PathTuple) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[33]
+	mi := &file_pemba_v1_permission_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3474,7 +3578,7 @@ func (x *Reason_PathTuple) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_PathTuple.ProtoReflect.Descriptor instead.
 func (*Reason_PathTuple) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 2}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 3}
 }
 
 func (x *Reason_PathTuple) GetTuple() *Tuple {
@@ -3527,7 +3631,7 @@ type Reason_Written struct {
 
 func (x *Reason_Written) Reset() {
 	*x = Reason_Written{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[34]
+	mi := &file_pemba_v1_permission_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3539,7 +3643,7 @@ func (x *Reason_Written) String() string {
 func (*Reason_Written) ProtoMessage() {}
 
 func (x *Reason_Written) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[34]
+	mi := &file_pemba_v1_permission_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3552,7 +3656,7 @@ func (x *Reason_Written) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Written.ProtoReflect.Descriptor instead.
 func (*Reason_Written) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 3}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 4}
 }
 
 func (x *Reason_Written) GetTime() *timestamppb.Timestamp {
@@ -3597,7 +3701,7 @@ type ExplainStep_CaveatUse struct {
 
 func (x *ExplainStep_CaveatUse) Reset() {
 	*x = ExplainStep_CaveatUse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[35]
+	mi := &file_pemba_v1_permission_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3609,7 +3713,7 @@ func (x *ExplainStep_CaveatUse) String() string {
 func (*ExplainStep_CaveatUse) ProtoMessage() {}
 
 func (x *ExplainStep_CaveatUse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[35]
+	mi := &file_pemba_v1_permission_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3846,7 +3950,7 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\vaudit_since\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"auditSince\";\n" +
 	"\x10SufficientTuples\x12'\n" +
-	"\x06tuples\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\"\xf2\x03\n" +
+	"\x06tuples\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\"\xbe\x04\n" +
 	"\x06Remedy\x12!\n" +
 	"\x03add\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x03add\x12'\n" +
 	"\x06delete\x18\x02 \x03(\v2\x0f.pemba.v1.TupleR\x06delete\x129\n" +
@@ -3855,7 +3959,10 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\bsubjects\x18\x05 \x01(\v2\x17.pemba.v1.Remedy.EffectR\bsubjects\x12\x12\n" +
 	"\x04text\x18\x06 \x01(\tR\x04text\x122\n" +
 	"\x06impact\x18\a \x03(\v2\x1a.pemba.v1.PermissionImpactR\x06impact\x12\x1a\n" +
-	"\bcomplete\x18\b \x01(\bR\bcomplete\x1a\x94\x01\n" +
+	"\bcomplete\x18\b \x01(\bR\bcomplete\x12%\n" +
+	"\x0eother_subjects\x18\t \x01(\x05R\rotherSubjects\x12#\n" +
+	"\rother_objects\x18\n" +
+	" \x01(\x05R\fotherObjects\x1a\x94\x01\n" +
 	"\x06Effect\x12!\n" +
 	"\fgained_count\x18\x01 \x01(\x03R\vgainedCount\x12\x16\n" +
 	"\x06gained\x18\x02 \x03(\tR\x06gained\x12\x1d\n" +
@@ -3882,16 +3989,24 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12+\n" +
 	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12*\n" +
 	"\x06before\x18\x03 \x01(\x0e2\x12.pemba.v1.DecisionR\x06before\x12(\n" +
-	"\x05after\x18\x04 \x01(\x0e2\x12.pemba.v1.DecisionR\x05after\"\x87\x05\n" +
+	"\x05after\x18\x04 \x01(\x0e2\x12.pemba.v1.DecisionR\x05after\"\xd2\x06\n" +
 	"\x06Reason\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12/\n" +
-	"\x06access\x18\x02 \x03(\v2\x17.pemba.v1.Reason.AccessR\x06access\x1a\xb0\x01\n" +
+	"\x06access\x18\x02 \x03(\v2\x17.pemba.v1.Reason.AccessR\x06access\x12\x1f\n" +
+	"\vmore_access\x18\x03 \x01(\bR\n" +
+	"moreAccess\x122\n" +
+	"\aunknown\x18\x04 \x03(\v2\x18.pemba.v1.Reason.UnknownR\aunknown\x1aR\n" +
+	"\aUnknown\x12(\n" +
+	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1d\n" +
+	"\n" +
+	"similar_id\x18\x02 \x01(\tR\tsimilarId\x1a\xd2\x01\n" +
 	"\x06Access\x124\n" +
 	"\n" +
 	"granted_by\x18\x01 \x03(\v2\x15.pemba.v1.Reason.PathR\tgrantedBy\x128\n" +
 	"\fcancelled_by\x18\x02 \x03(\v2\x15.pemba.v1.Reason.PathR\vcancelledBy\x12\x18\n" +
 	"\amissing\x18\x03 \x03(\tR\amissing\x12\x1c\n" +
-	"\ttruncated\x18\x04 \x01(\bR\ttruncated\x1a:\n" +
+	"\ttruncated\x18\x04 \x01(\bR\ttruncated\x12 \n" +
+	"\vconditional\x18\x05 \x01(\bR\vconditional\x1a:\n" +
 	"\x04Path\x122\n" +
 	"\x06tuples\x18\x01 \x03(\v2\x1a.pemba.v1.Reason.PathTupleR\x06tuples\x1a\xd9\x01\n" +
 	"\tPathTuple\x12%\n" +
@@ -4027,7 +4142,7 @@ func file_pemba_v1_permission_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_permission_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_pemba_v1_permission_proto_goTypes = []any{
 	(Decision)(0),                   // 0: pemba.v1.Decision
 	(ExpandNode_Kind)(0),            // 1: pemba.v1.ExpandNode.Kind
@@ -4065,73 +4180,74 @@ var file_pemba_v1_permission_proto_goTypes = []any{
 	(*BatchCheckResponse)(nil),      // 33: pemba.v1.BatchCheckResponse
 	(*BatchCheckResult)(nil),        // 34: pemba.v1.BatchCheckResult
 	(*Remedy_Effect)(nil),           // 35: pemba.v1.Remedy.Effect
-	(*Reason_Access)(nil),           // 36: pemba.v1.Reason.Access
-	(*Reason_Path)(nil),             // 37: pemba.v1.Reason.Path
-	(*Reason_PathTuple)(nil),        // 38: pemba.v1.Reason.PathTuple
-	(*Reason_Written)(nil),          // 39: pemba.v1.Reason.Written
-	(*ExplainStep_CaveatUse)(nil),   // 40: pemba.v1.ExplainStep.CaveatUse
-	(*Error)(nil),                   // 41: pemba.v1.Error
-	(*Subject)(nil),                 // 42: pemba.v1.Subject
-	(*Tuple)(nil),                   // 43: pemba.v1.Tuple
-	(*Consistency)(nil),             // 44: pemba.v1.Consistency
-	(*timestamppb.Timestamp)(nil),   // 45: google.protobuf.Timestamp
-	(*Object)(nil),                  // 46: pemba.v1.Object
+	(*Reason_Unknown)(nil),          // 36: pemba.v1.Reason.Unknown
+	(*Reason_Access)(nil),           // 37: pemba.v1.Reason.Access
+	(*Reason_Path)(nil),             // 38: pemba.v1.Reason.Path
+	(*Reason_PathTuple)(nil),        // 39: pemba.v1.Reason.PathTuple
+	(*Reason_Written)(nil),          // 40: pemba.v1.Reason.Written
+	(*ExplainStep_CaveatUse)(nil),   // 41: pemba.v1.ExplainStep.CaveatUse
+	(*Error)(nil),                   // 42: pemba.v1.Error
+	(*Subject)(nil),                 // 43: pemba.v1.Subject
+	(*Tuple)(nil),                   // 44: pemba.v1.Tuple
+	(*Consistency)(nil),             // 45: pemba.v1.Consistency
+	(*timestamppb.Timestamp)(nil),   // 46: google.protobuf.Timestamp
+	(*Object)(nil),                  // 47: pemba.v1.Object
 }
 var file_pemba_v1_permission_proto_depIdxs = []int32{
 	29,  // 0: pemba.v1.StreamCheckRequest.check:type_name -> pemba.v1.CheckRequest
 	31,  // 1: pemba.v1.StreamCheckRequest.batch:type_name -> pemba.v1.BatchCheckRequest
 	30,  // 2: pemba.v1.StreamCheckResponse.check:type_name -> pemba.v1.CheckResponse
 	33,  // 3: pemba.v1.StreamCheckResponse.batch:type_name -> pemba.v1.BatchCheckResponse
-	41,  // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
-	42,  // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
-	43,  // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	42,  // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
+	43,  // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
+	44,  // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
 	10,  // 8: pemba.v1.ListObjectsResponse.objects:type_name -> pemba.v1.ListedObject
-	45,  // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
 	9,   // 10: pemba.v1.ListObjectsResponse.candidates:type_name -> pemba.v1.Candidate
-	42,  // 11: pemba.v1.Candidate.subject:type_name -> pemba.v1.Subject
+	43,  // 11: pemba.v1.Candidate.subject:type_name -> pemba.v1.Subject
 	0,   // 12: pemba.v1.ListedObject.decision:type_name -> pemba.v1.Decision
-	41,  // 13: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
-	46,  // 14: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
-	43,  // 15: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 16: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	42,  // 13: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
+	47,  // 14: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
+	44,  // 15: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 16: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
 	13,  // 17: pemba.v1.ListSubjectsResponse.subjects:type_name -> pemba.v1.ListedSubject
-	45,  // 18: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 18: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
 	0,   // 19: pemba.v1.ListedSubject.decision:type_name -> pemba.v1.Decision
-	41,  // 20: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
-	46,  // 21: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
-	42,  // 22: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
-	43,  // 23: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 24: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
+	42,  // 20: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
+	47,  // 21: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
+	43,  // 22: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
+	44,  // 23: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 24: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
 	16,  // 25: pemba.v1.ListPermissionsResponse.permissions:type_name -> pemba.v1.ListedPermission
-	45,  // 26: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 26: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
 	0,   // 27: pemba.v1.ListedPermission.decision:type_name -> pemba.v1.Decision
-	41,  // 28: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
-	46,  // 29: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
-	43,  // 30: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 31: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
+	42,  // 28: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
+	47,  // 29: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
+	44,  // 30: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 31: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
 	19,  // 32: pemba.v1.ExpandResponse.tree:type_name -> pemba.v1.ExpandNode
 	28,  // 33: pemba.v1.ExpandResponse.work:type_name -> pemba.v1.Work
-	45,  // 34: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 34: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
 	1,   // 35: pemba.v1.ExpandNode.kind:type_name -> pemba.v1.ExpandNode.Kind
-	46,  // 36: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
-	43,  // 37: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
+	47,  // 36: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
+	44,  // 37: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
 	2,   // 38: pemba.v1.ExpandNode.caveat:type_name -> pemba.v1.ExpandNode.CaveatState
 	19,  // 39: pemba.v1.ExpandNode.children:type_name -> pemba.v1.ExpandNode
 	29,  // 40: pemba.v1.ExplainRequest.check:type_name -> pemba.v1.CheckRequest
-	45,  // 41: pemba.v1.ExplainRequest.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 41: pemba.v1.ExplainRequest.decision_time:type_name -> google.protobuf.Timestamp
 	30,  // 42: pemba.v1.ExplainResponse.answer:type_name -> pemba.v1.CheckResponse
 	27,  // 43: pemba.v1.ExplainResponse.why:type_name -> pemba.v1.ExplainStep
-	45,  // 44: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
-	45,  // 45: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
-	41,  // 46: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
+	46,  // 44: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
+	46,  // 45: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
+	42,  // 46: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
 	26,  // 47: pemba.v1.ExplainResponse.reason:type_name -> pemba.v1.Reason
 	23,  // 48: pemba.v1.ExplainResponse.remedies:type_name -> pemba.v1.Remedy
 	22,  // 49: pemba.v1.ExplainResponse.sufficient:type_name -> pemba.v1.SufficientTuples
-	45,  // 50: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
-	43,  // 51: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
-	43,  // 52: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
-	43,  // 53: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
+	46,  // 50: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
+	44,  // 51: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
+	44,  // 52: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
+	44,  // 53: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
 	35,  // 54: pemba.v1.Remedy.permissions:type_name -> pemba.v1.Remedy.Effect
 	35,  // 55: pemba.v1.Remedy.objects:type_name -> pemba.v1.Remedy.Effect
 	35,  // 56: pemba.v1.Remedy.subjects:type_name -> pemba.v1.Remedy.Effect
@@ -4139,63 +4255,65 @@ var file_pemba_v1_permission_proto_depIdxs = []int32{
 	25,  // 58: pemba.v1.PermissionImpact.gained:type_name -> pemba.v1.AccessChange
 	25,  // 59: pemba.v1.PermissionImpact.lost:type_name -> pemba.v1.AccessChange
 	25,  // 60: pemba.v1.PermissionImpact.uncertain:type_name -> pemba.v1.AccessChange
-	46,  // 61: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
-	42,  // 62: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
+	47,  // 61: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
+	43,  // 62: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
 	0,   // 63: pemba.v1.AccessChange.before:type_name -> pemba.v1.Decision
 	0,   // 64: pemba.v1.AccessChange.after:type_name -> pemba.v1.Decision
-	36,  // 65: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
-	3,   // 66: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
-	4,   // 67: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	46,  // 68: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
-	43,  // 69: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
-	40,  // 70: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	27,  // 71: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
-	46,  // 72: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
-	42,  // 73: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
-	43,  // 74: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 75: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
-	0,   // 76: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
-	28,  // 77: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
-	45,  // 78: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	32,  // 79: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
-	43,  // 80: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 81: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
-	46,  // 82: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
-	42,  // 83: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
-	34,  // 84: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
-	45,  // 85: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,   // 86: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
-	28,  // 87: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
-	41,  // 88: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
-	37,  // 89: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
-	37,  // 90: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
-	38,  // 91: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
-	43,  // 92: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
-	40,  // 93: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	39,  // 94: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
-	45,  // 95: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
-	4,   // 96: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	29,  // 97: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
-	31,  // 98: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
-	5,   // 99: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
-	7,   // 100: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
-	11,  // 101: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
-	14,  // 102: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
-	17,  // 103: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
-	20,  // 104: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
-	30,  // 105: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
-	33,  // 106: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
-	6,   // 107: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
-	8,   // 108: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
-	12,  // 109: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
-	15,  // 110: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
-	18,  // 111: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
-	21,  // 112: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
-	105, // [105:113] is the sub-list for method output_type
-	97,  // [97:105] is the sub-list for method input_type
-	97,  // [97:97] is the sub-list for extension type_name
-	97,  // [97:97] is the sub-list for extension extendee
-	0,   // [0:97] is the sub-list for field type_name
+	37,  // 65: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
+	36,  // 66: pemba.v1.Reason.unknown:type_name -> pemba.v1.Reason.Unknown
+	3,   // 67: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
+	4,   // 68: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	47,  // 69: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
+	44,  // 70: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
+	41,  // 71: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	27,  // 72: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
+	47,  // 73: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
+	43,  // 74: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
+	44,  // 75: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 76: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
+	0,   // 77: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
+	28,  // 78: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
+	46,  // 79: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	32,  // 80: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
+	44,  // 81: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 82: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
+	47,  // 83: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
+	43,  // 84: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
+	34,  // 85: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
+	46,  // 86: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	0,   // 87: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
+	28,  // 88: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
+	42,  // 89: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
+	47,  // 90: pemba.v1.Reason.Unknown.object:type_name -> pemba.v1.Object
+	38,  // 91: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
+	38,  // 92: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
+	39,  // 93: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
+	44,  // 94: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
+	41,  // 95: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	40,  // 96: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
+	46,  // 97: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
+	4,   // 98: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	29,  // 99: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
+	31,  // 100: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
+	5,   // 101: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
+	7,   // 102: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
+	11,  // 103: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
+	14,  // 104: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
+	17,  // 105: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
+	20,  // 106: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
+	30,  // 107: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
+	33,  // 108: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
+	6,   // 109: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
+	8,   // 110: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
+	12,  // 111: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
+	15,  // 112: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
+	18,  // 113: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
+	21,  // 114: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
+	107, // [107:115] is the sub-list for method output_type
+	99,  // [99:107] is the sub-list for method input_type
+	99,  // [99:99] is the sub-list for extension type_name
+	99,  // [99:99] is the sub-list for extension extendee
+	0,   // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_permission_proto_init() }
@@ -4221,7 +4339,7 @@ func file_pemba_v1_permission_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_permission_proto_rawDesc), len(file_pemba_v1_permission_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,116 @@
+package reason
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	// MaxGrants limits the length of Reason.Access for a subject that is not denied.
+	MaxGrants = 20
+	// maxGrantsTuples limits the tuples of all elements of Grants.Access together, except for the first.
+	maxGrantsTuples = 2000
+)
+
+// Grants is a decision with the ways in which the subject has access.
+type Grants struct {
+	Decision graph.Decision
+	// Access holds the unconditional ways first, and the shortest first among equals. It is empty only if
+	// the subject is denied.
+	Access []Access
+	// HasMore is set if there may be further ways.
+	HasMore bool
+	Reads   int
+}
+
+// FindGrants answers q and returns up to limit ways in which the subject has access. limit must be at least 1.
+// It costs as much as a few checks. If the check fails, it returns that error, and only Reads is set.
+func FindGrants(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question, limit int) (Grants, error) {
+	found, err := g.Grants(ctx, v, q, limit)
+	if err != nil || found.Decision == graph.Denied {
+		return Grants{Reads: found.Reads}, err
+	}
+	out := Grants{Decision: found.Decision, HasMore: found.HasMore, Reads: found.Reads}
+	isConditional := found.Decision == graph.Conditional
+	if len(found.List) == 0 || found.List[0].IsConditional != isConditional {
+		// The search has stopped before it found a grant that accounts for the decision. An explanation has one.
+		e, err := g.Explain(ctx, v, q)
+		out.Reads += e.TotalReads
+		if err != nil {
+			return Grants{Reads: out.Reads}, err
+		}
+		out.Access, out.HasMore = []Access{accessOf(e, nil)}, true
+		return out, nil
+	}
+	tuples := 0
+	for i, grant := range found.List {
+		a := Access{Paths: pathsOf(grant.Paths), Excluded: pathsOf(grant.Excluded), IsConditional: grant.IsConditional}
+		tuples += a.length()
+		if i > 0 && tuples > maxGrantsTuples {
+			out.HasMore = true
+			break
+		}
+		out.Access = append(out.Access, a)
+	}
+	return out, nil
+}
+
+func pathsOf(chains [][]*graph.Step) []Path {
+	var paths []Path
+	for _, chain := range chains {
+		paths = append(paths, chain)
+	}
+	return paths
+}
+
+// FindAllAccess replaces the one way in r.Access by up to MaxGrants ways, and sets r.HasMore. It does nothing
+// if the subject is denied or the check has failed. r must be the result of Explain for the same arguments.
+// It fails only if ctx or the scheduler ends it.
+func (r *Reason) FindAllAccess(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) error {
+	if r.Err != "" || r.Decision == graph.Denied {
+		return nil
+	}
+	r.HasMore = true
+	grants, err := FindGrants(ctx, g, v, q, MaxGrants)
+	r.TotalReads += grants.Reads
+	if err != nil {
+		return unlessQuestionError(err)
+	}
+	r.Access, r.HasMore = grants.Access, grants.HasMore
+	needsNoTuple := func(a Access) bool { return a.length() == 0 }
+	if r.HasMore || slices.ContainsFunc(r.Access, needsNoTuple) {
+		return nil
+	}
+	// A tuple on a path may also cancel another path, which would take over once the tuple is deleted.
+	a, err := g.Check(ctx, v, withoutPaths(q, r.Access))
+	r.TotalReads += a.Reads
+	r.HasMore = err != nil || a.Decision != graph.Denied
+	return unlessQuestionError(err)
+}
+
+// withoutPaths returns a copy of q in which no tuple on the granting paths exists, whether stored or contextual.
+func withoutPaths(q *graph.Question, ways []Access) *graph.Question {
+	changed := *q
+	changed.Contextual, changed.Overrides = slices.Clone(q.Contextual), slices.Clone(q.Overrides)
+	for _, a := range ways {
+		for _, s := range slices.Concat(a.Paths...) {
+			key := s.Tuple.Key()
+			changed.Contextual = slices.DeleteFunc(changed.Contextual, func(t tuple.Tuple) bool { return t.Key() == key })
+			changed.Overrides = slices.DeleteFunc(changed.Overrides, func(o graph.Override) bool { return o.Key() == key })
+			changed.Overrides = append(changed.Overrides, graph.Hide(key))
+		}
+	}
+	return &changed
+}
+
+// unlessQuestionError returns err, or nil if err concerns only one question.
+func unlessQuestionError(err error) error {
+	if isQuestionError(err) {
+		return nil
+	}
+	return err
+}
