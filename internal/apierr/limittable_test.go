@@ -86,6 +86,7 @@ var limitSections = []struct {
 		{"preconditions of a write", "{internal/api/native.maxPreconditions}", fixed, TooMany},
 		{"tuples that a write replaces", "{store.MaxReplaced}", fixed, TooManyReplaced},
 		{"the metadata of a write", "{bytes internal/authz.MaxMetadataBytes}", fixed, TooLong},
+		{"the reason for a change", "{bytes internal/api/guard.maxReasonBytes}", fixed, TooLong},
 		{"how long a write can be repeated with its request ID", "{store.RequestWindow}", fixed, RequestIDTooOld},
 		{"request IDs that all tenants together remember; the tenant with the most forgets its oldest", "{store.maxRequests}", fixed, RequestIDTooOld},
 		{"updates in the preview of a write", "{internal/api/native.maxPreviewUpdates}", fixed, TooMany},

@@ -68,16 +68,24 @@ type Record struct {
 	// Address is the client's network address.
 	Address   string `json:"address,omitempty"`
 	RequestID string `json:"request_id,omitempty"`
+	// Reason is the caller's own explanation of a change. For a refused call, it is the reason of the error.
+	Reason string `json:"reason,omitempty"`
 
 	// Deleted holds the old form of the tuples that were deleted or replaced, in the syntax of
 	// tuple.ParseTuple. Very large caveat contexts are replaced with tuple.OmittedContext.
 	Deleted []string `json:"deleted,omitempty"`
+	// HasOmittedContexts says that contexts in Deleted were replaced. Those in Written never are.
+	HasOmittedContexts bool `json:"contexts_omitted,omitempty"`
 	// Written holds the tuples that were created, and the new form of those that were replaced.
 	Written []string `json:"written,omitempty"`
 	// Records holds the keys of the store's named records that were written or deleted.
 	Records []string `json:"records,omitempty"`
 	// Schema is the text of the new schema, if the write changed it.
 	Schema string `json:"schema,omitempty"`
+	// Metadata is the metadata of a write, which is the text of a JSON object. If IsMetadataCut is set,
+	// it holds only the first maxMetadata bytes or slightly fewer, and need not be valid JSON.
+	Metadata      string `json:"metadata,omitempty"`
+	IsMetadataCut bool   `json:"metadata_cut,omitempty"`
 
 	// TokenBefore and TokenAfter are the tenant's consistency tokens before and after a write. They
 	// are not stored. Package authz fills them in for as long as the revisions are readable.
@@ -98,7 +106,6 @@ type Record struct {
 	Node   string `json:"node,omitempty"`
 	Method string `json:"method,omitempty"` // SERVICE/METHOD, or the pattern of an HTTP path
 	Code   string `json:"code,omitempty"`   // UNAUTHENTICATED, PERMISSION_DENIED or RESOURCE_EXHAUSTED
-	Reason string `json:"reason,omitempty"`
 	// Message is the error message of the first of the merged calls.
 	Message string `json:"message,omitempty"`
 	// Count is the number of equal calls that this record stands for.
@@ -196,16 +203,19 @@ func appendChange(dst []byte, e *store.Effect) []byte {
 	dst = time.Unix(0, e.Time).UTC().AppendFormat(append(dst, `","time":"`...), time.RFC3339Nano)
 	dst = strconv.AppendUint(append(dst, `","revision":`...), e.Revision, 10)
 	for _, f := range [...]struct{ name, value string }{
-		{`,"tenant":`, c.Tenant}, {`,"caller":`, c.Actor}, {`,"address":`, c.Address}, {`,"request_id":`, c.RequestID},
+		{`,"tenant":`, c.Tenant}, {`,"caller":`, c.Actor}, {`,"address":`, c.Address}, {`,"request_id":`, c.RequestID}, {`,"reason":`, c.Reason},
 	} {
 		if f.value != "" {
 			dst = appendText(append(dst, f.name...), f.value)
 		}
 	}
-	deleted := limitContexts(e.Deleted)
+	deleted, hasOmitted := limitContexts(e.Deleted)
 	// The tuples that a replacement deletes may come in a different order on each node.
 	hasReplacement := slices.ContainsFunc(c.Updates, func(u store.Update) bool { return u.Op == store.OpReplace })
 	dst = appendTuples(dst, `,"deleted":[`, deleted, hasReplacement)
+	if hasOmitted {
+		dst = append(dst, `,"contexts_omitted":true`...)
+	}
 	dst = appendTuples(dst, `,"written":[`, e.Written, false)
 	dst = appendRecords(dst, c.Records, strings.HasPrefix(c.Tenant, "_"))
 	if kind == TimeChange {
@@ -242,8 +252,8 @@ func kindOf(e *store.Effect) Kind {
 const maxDeletedContexts = 4 << 20
 
 // limitContexts returns tuples unchanged if their contexts fit into maxDeletedContexts. Otherwise it
-// returns a copy in which long contexts are replaced with tuple.OmittedContext.
-func limitContexts(tuples []tuple.Tuple) []tuple.Tuple {
+// returns a copy in which long contexts are replaced with tuple.OmittedContext, and true.
+func limitContexts(tuples []tuple.Tuple) (limited []tuple.Tuple, hasOmitted bool) {
 	var text []byte
 	size := 0
 	for i := 0; i < len(tuples) && size <= maxDeletedContexts; i++ {
@@ -253,7 +263,7 @@ func limitContexts(tuples []tuple.Tuple) []tuple.Tuple {
 		}
 	}
 	if size <= maxDeletedContexts {
-		return tuples
+		return tuples, false
 	}
 	tuples = slices.Clone(tuples)
 	for i := range tuples {
@@ -261,7 +271,7 @@ func limitContexts(tuples []tuple.Tuple) []tuple.Tuple {
 			tuples[i].Context = tuple.OmittedContext
 		}
 	}
-	return tuples
+	return tuples, true
 }
 
 // appendTuples appends tuples as a JSON array, after name, which includes the opening bracket. If sorted
@@ -290,8 +300,8 @@ func appendTuples(dst []byte, name string, tuples []tuple.Tuple, sorted bool) []
 }
 
 // appendRecords appends the keys of the named records that a command updates. It omits their values,
-// which may be secret, except for the text of a schema. The schema of a reserved tenant is omitted
-// too, because it is generated.
+// which may be secret, except for the text of a schema and the metadata of a write. A reserved tenant has
+// no exceptions, because its schema is generated.
 func appendRecords(dst []byte, records []store.RecordUpdate, isReserved bool) []byte {
 	if len(records) == 0 {
 		return dst
@@ -302,11 +312,30 @@ func appendRecords(dst []byte, records []store.RecordUpdate, isReserved bool) []
 	}
 	dst[len(dst)-1] = ']'
 	for _, r := range records {
-		if r.Key == store.SchemaRecord && !r.Delete && !isReserved {
+		if r.Delete || isReserved {
+			continue
+		}
+		switch r.Key {
+		case store.SchemaRecord:
 			dst = appendText(append(dst, `,"schema":`...), string(r.Value))
+		case store.MetadataRecord:
+			dst = appendMetadata(dst, r.Value)
 		}
 	}
 	return dst
+}
+
+// maxMetadata limits the part of a write's metadata that its record keeps, in bytes.
+const maxMetadata = 4 << 10
+
+// appendMetadata appends metadata as a string. It cuts long metadata between two characters, and marks the cut.
+func appendMetadata(dst, metadata []byte) []byte {
+	dst = append(dst, `,"metadata":`...)
+	if len(metadata) <= maxMetadata {
+		return appendText(dst, string(metadata))
+	}
+	dst = appendText(dst, strings.ToValidUTF8(string(metadata[:maxMetadata]), ""))
+	return append(dst, `,"metadata_cut":true`...)
 }
 
 // appendText appends s as a JSON string.

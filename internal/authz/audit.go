@@ -139,6 +139,9 @@ func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Expl
 		case !since.IsZero():
 			text = "before " + since.Format(time.RFC3339)
 		}
+		if r != nil && r.Reason != "" {
+			text += fmt.Sprintf(", reason %q", r.Reason)
+		}
 		key := tuples[i].Key()
 		e.Written[key] = r
 		e.Why.Written[key] = text

@@ -63,7 +63,7 @@ func (i *Import) record(sequence uint64) []byte {
 // value is nil.
 func (i *Import) recordCommand(value []byte, pre ...store.Precondition) store.Command {
 	return store.Command{
-		Kind: store.KindWrite, Tenant: i.tenant, Incarnation: i.incarnation, Actor: i.by.Name, Address: i.by.Address,
+		Kind: store.KindWrite, Tenant: i.tenant, Incarnation: i.incarnation, Actor: i.by.Name, Address: i.by.Address, Reason: i.by.Reason,
 		Records: []store.RecordUpdate{{Key: i.key, Value: value, Delete: value == nil}}, Preconditions: pre,
 		// A full store must still accept an import that only takes access away, such as a list of bans.
 		Revokes: true,

@@ -101,7 +101,8 @@ func (c *modelChange) setAssertions(model string, data []byte) {
 // since c.view.
 func (c *modelChange) command(by Caller) store.Command {
 	return store.Command{
-		Kind: store.KindWrite, Tenant: c.view.Tenant(), Incarnation: c.view.Incarnation(), Actor: by.Name, Address: by.Address, Updates: c.updates,
+		Kind: store.KindWrite, Tenant: c.view.Tenant(), Incarnation: c.view.Incarnation(),
+		Actor: by.Name, Address: by.Address, Reason: by.Reason, Updates: c.updates,
 		Records:       append(c.records, store.RecordUpdate{Key: modelsKey, Value: []byte(c.index.newest)}),
 		Preconditions: []store.Precondition{{Kind: store.PreRecordUnchanged, Record: modelsKey, Since: c.view.Revision()}},
 	}

@@ -133,7 +133,7 @@ var errDeletedExpired = errors.New("expired tuples were deleted")
 // schemaCommand returns a command that replaces the schema that this node has now. The command fails
 // if tuples that the new schema does not allow are written before it.
 func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r *WriteSchemaRequest, next *graph.Graph) (store.Command, error) {
-	c := store.Command{Kind: store.KindWrite, Tenant: tenant, Actor: by.Name, Address: by.Address}
+	c := store.Command{Kind: store.KindWrite, Tenant: tenant, Actor: by.Name, Address: by.Address, Reason: by.Reason}
 	// Wait for the token before taking the view, so that the view is not older than the precondition.
 	var since uint64
 	if r.IfUnchangedSince != "" {

@@ -173,6 +173,8 @@ func (s *Service) clusterIncarnation() (digest [16]byte, incarnation uint64) {
 // set of request IDs.
 type Caller struct {
 	Name, Address string
+	// Reason says why the caller makes a change, or is empty. The guard has validated it.
+	Reason string
 }
 
 // DefaultTenant is the tenant of requests that do not name one.

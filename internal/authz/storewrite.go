@@ -93,7 +93,9 @@ func (s *Service) writeToStore(
 			return store.Command{}, err
 		}
 		s.serve(ctx, name)
-		c := store.Command{Kind: store.KindWrite, Tenant: name, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Updates: updates}
+		c := store.Command{
+			Kind: store.KindWrite, Tenant: name, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason, Updates: updates,
+		}
 		if err := validate(v, &c); err != nil {
 			return c, err
 		}

@@ -258,7 +258,7 @@ func (change *syncChange) command(v store.View, by Caller) (store.Command, error
 		return store.Command{}, internal(err)
 	}
 	c := store.Command{
-		Kind: store.KindWrite, Tenant: v.Tenant(), Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address,
+		Kind: store.KindWrite, Tenant: v.Tenant(), Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason,
 		Preconditions: []store.Precondition{{Kind: store.PreRecordUnchanged, Record: syncTableRecord, Since: v.Revision()}},
 		Records: []store.RecordUpdate{
 			// The audit trail lists the keys that a command names. This record never exists; its key says what has happened.

@@ -34,7 +34,7 @@ func (s *Service) CreateTenant(ctx context.Context, by Caller, name string) (tok
 	if _, isRestoring := s.node.Store().Tenant(store.RestoringPrefix + name); isRestoring {
 		return "", s.unknownTenant(name)
 	}
-	out, err := s.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: name, Actor: by.Name, Address: by.Address})
+	out, err := s.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: name, Actor: by.Name, Address: by.Address, Reason: by.Reason})
 	if err != nil {
 		return "", err
 	}
@@ -56,7 +56,7 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 		stored = noTenant
 	}
 	for _, tenant := range []string{stored, store.RestoringPrefix + stored} {
-		_, err := s.propose(ctx, store.Command{Kind: store.KindDeleteTenant, Tenant: tenant, Actor: by.Name, Address: by.Address})
+		_, err := s.propose(ctx, store.Command{Kind: store.KindDeleteTenant, Tenant: tenant, Actor: by.Name, Address: by.Address, Reason: by.Reason})
 		if !hasReason(err, apierr.UnknownTenant) {
 			return err
 		}
@@ -91,7 +91,8 @@ func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string
 		return false, err
 	}
 	c := store.Command{
-		Kind: store.KindWrite, Tenant: name, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Updates: updates, Records: records,
+		Kind: store.KindWrite, Tenant: name, Incarnation: v.Incarnation(),
+		Actor: by.Name, Address: by.Address, Reason: by.Reason, Updates: updates, Records: records,
 		// Without a value, this precondition requires that the record does not exist.
 		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: store.SchemaRecord}},
 	}

@@ -51,7 +51,7 @@ func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, 
 	if _, err := s.TenantLimit(ctx, tenant); err != nil {
 		return TenantLimit{}, err
 	}
-	c := store.Command{Kind: store.KindCreateTenant, Tenant: limitsTenant, Actor: by.Name, Address: by.Address}
+	c := store.Command{Kind: store.KindCreateTenant, Tenant: limitsTenant, Actor: by.Name, Address: by.Address, Reason: by.Reason}
 	if _, exists := s.node.Store().Tenant(limitsTenant); !exists {
 		// The outcome does not matter, because another node may have created the tenant by now.
 		if _, err := s.replicateReserved(ctx, c); err != nil {

@@ -55,6 +55,8 @@ type call struct {
 	outer *call
 
 	caller Caller
+	// reason is the caller's reason for a change, or "". See reasonOf.
+	reason string
 	// pool and id say whose share the call uses. pool is nil until the caller has been authorized.
 	pool *pool
 	id   callerID
@@ -192,7 +194,13 @@ func (c *call) admit() (ctx context.Context, err error) {
 	if c.caller.Rights != nil {
 		ctx = authz.WithRights(ctx, c.caller.Rights)
 	}
-	return ctx, c.acquire()
+	if err := c.acquire(); err != nil {
+		return ctx, err
+	}
+	if c.method.Kind != KindCheck && !c.method.isBridge {
+		c.reason, err = reasonOf(c)
+	}
+	return ctx, err
 }
 
 // acquire takes the resources that the call needs before its request is read. These are the

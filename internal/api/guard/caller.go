@@ -120,7 +120,7 @@ func CallerOf(ctx context.Context) Caller {
 	return Caller{}
 }
 
-// AuditCaller returns the name and the address that the audit trail records for the request of ctx.
+// AuditCaller returns the name, the address and the reason that the audit trail records for the request of ctx.
 // The name is that of the caller's key or ID token, or else that of its certificate. Behind a trusted
 // proxy, the address is that of the proxy's client. Front doors must not use the address of the peer.
 func AuditCaller(ctx context.Context) authz.Caller {
@@ -131,7 +131,7 @@ func AuditCaller(ctx context.Context) authz.Caller {
 }
 
 func (c *call) auditCaller() authz.Caller {
-	return authz.Caller{Name: cmp.Or(c.caller.Name, c.conn.certificate.Name, audit.Anonymous), Address: c.source().address}
+	return authz.Caller{Name: cmp.Or(c.caller.Name, c.conn.certificate.Name, audit.Anonymous), Address: c.source().address, Reason: c.reason}
 }
 
 // callerName returns the name of the caller for the log.

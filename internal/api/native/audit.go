@@ -178,6 +178,7 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 		Id: r.ID, Kind: auditKinds[r.Kind], Time: timestamppb.New(r.Time), Revision: r.Revision, Tenant: r.Tenant, Caller: r.Caller, Address: r.Address,
 		RequestId: r.RequestID, Deleted: protoTuples(r.Deleted), Written: protoTuples(r.Written), RecordKeys: r.Records, Schema: r.Schema, Event: r.Event,
 		AfterRevision: r.After, TokenBefore: r.TokenBefore, TokenAfter: r.TokenAfter,
+		MetadataJson: r.Metadata, MetadataCut: r.IsMetadataCut, ContextsOmitted: r.HasOmittedContexts,
 	}
 	// Only records that describe calls have a count.
 	if r.Count > 0 {
@@ -185,6 +186,8 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 		if !r.Last.IsZero() {
 			out.Refused.LastTime = timestamppb.New(r.Last)
 		}
+	} else {
+		out.Reason = r.Reason
 	}
 	if r.Kind == audit.TimeChange {
 		out.TimeChange = r.Message

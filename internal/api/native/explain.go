@@ -218,7 +218,7 @@ func protoPaths(e *authz.Explained, paths []authz.Path) []*pembav1.Reason_Path {
 		for _, s := range p {
 			t := &pembav1.Reason_PathTuple{Tuple: protoTuple(*s.Tuple), Expired: s.Expired, Contextual: s.Contextual, Caveat: protoCaveatUse(s.Caveat)}
 			if r := e.Written[s.Tuple.Key()]; r != nil && !s.Contextual {
-				t.Written = &pembav1.Reason_Written{Time: timestamppb.New(r.Time), Caller: r.Caller, Revision: r.Revision}
+				t.Written = &pembav1.Reason_Written{Time: timestamppb.New(r.Time), Caller: r.Caller, Revision: r.Revision, Reason: r.Reason}
 			}
 			out[i].Tuples = append(out[i].Tuples, t)
 		}

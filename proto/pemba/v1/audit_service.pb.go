@@ -379,9 +379,19 @@ type AuditRecord struct {
 	// The change of a keys file.
 	KeysFile *KeysFileChange `protobuf:"bytes,16,opt,name=keys_file,json=keysFile,proto3" json:"keys_file,omitempty"`
 	// A description of the change of the cluster's time.
-	TimeChange    string `protobuf:"bytes,17,opt,name=time_change,json=timeChange,proto3" json:"time_change,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TimeChange string `protobuf:"bytes,17,opt,name=time_change,json=timeChange,proto3" json:"time_change,omitempty"`
+	// Why the caller made the change, from the request's header "pemba-reason". It is one line of up
+	// to 1,000 bytes, or empty.
+	Reason string `protobuf:"bytes,18,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The metadata_json of a write, or its first 4 KiB.
+	MetadataJson string `protobuf:"bytes,19,opt,name=metadata_json,json=metadataJson,proto3" json:"metadata_json,omitempty"`
+	// True if metadata_json is only the beginning of the metadata. It need not be valid JSON then.
+	MetadataCut bool `protobuf:"varint,22,opt,name=metadata_cut,json=metadataCut,proto3" json:"metadata_cut,omitempty"`
+	// True if the caveat contexts of the deleted tuples were too large to record, and have been
+	// replaced with a placeholder. These tuples must not be written back.
+	ContextsOmitted bool `protobuf:"varint,23,opt,name=contexts_omitted,json=contextsOmitted,proto3" json:"contexts_omitted,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AuditRecord) Reset() {
@@ -559,6 +569,34 @@ func (x *AuditRecord) GetTimeChange() string {
 		return x.TimeChange
 	}
 	return ""
+}
+
+func (x *AuditRecord) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *AuditRecord) GetMetadataJson() string {
+	if x != nil {
+		return x.MetadataJson
+	}
+	return ""
+}
+
+func (x *AuditRecord) GetMetadataCut() bool {
+	if x != nil {
+		return x.MetadataCut
+	}
+	return false
+}
+
+func (x *AuditRecord) GetContextsOmitted() bool {
+	if x != nil {
+		return x.ContextsOmitted
+	}
+	return false
 }
 
 // KeysFileChange describes a change of the keys file of one node.
@@ -740,7 +778,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x03(\v2\x15.pemba.v1.AuditRecordR\arecords\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\x12\x1a\n" +
-	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xfa\a\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\x85\t\n" +
 	"\vAuditRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.pemba.v1.AuditRecord.KindR\x04kind\x12.\n" +
@@ -767,7 +805,11 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"tokenAfter\x125\n" +
 	"\tkeys_file\x18\x10 \x01(\v2\x18.pemba.v1.KeysFileChangeR\bkeysFile\x12\x1f\n" +
 	"\vtime_change\x18\x11 \x01(\tR\n" +
-	"timeChange\"\x96\x02\n" +
+	"timeChange\x12\x16\n" +
+	"\x06reason\x18\x12 \x01(\tR\x06reason\x12#\n" +
+	"\rmetadata_json\x18\x13 \x01(\tR\fmetadataJson\x12!\n" +
+	"\fmetadata_cut\x18\x16 \x01(\bR\vmetadataCut\x12)\n" +
+	"\x10contexts_omitted\x18\x17 \x01(\bR\x0fcontextsOmitted\"\x96\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +

@@ -3624,7 +3624,9 @@ type Reason_Written struct {
 	// Who wrote it: the name of a key or certificate.
 	Caller string `protobuf:"bytes,2,opt,name=caller,proto3" json:"caller,omitempty"`
 	// Revision of the change.
-	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The reason that the caller gave, if any.
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3678,6 +3680,13 @@ func (x *Reason_Written) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *Reason_Written) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 // CaveatUse is the evaluation of a caveat.
@@ -3989,7 +3998,7 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12+\n" +
 	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12*\n" +
 	"\x06before\x18\x03 \x01(\x0e2\x12.pemba.v1.DecisionR\x06before\x12(\n" +
-	"\x05after\x18\x04 \x01(\x0e2\x12.pemba.v1.DecisionR\x05after\"\xd2\x06\n" +
+	"\x05after\x18\x04 \x01(\x0e2\x12.pemba.v1.DecisionR\x05after\"\xeb\x06\n" +
 	"\x06Reason\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12/\n" +
 	"\x06access\x18\x02 \x03(\v2\x17.pemba.v1.Reason.AccessR\x06access\x12\x1f\n" +
@@ -4016,11 +4025,12 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\n" +
 	"contextual\x18\x04 \x01(\bR\n" +
 	"contextual\x122\n" +
-	"\awritten\x18\x05 \x01(\v2\x18.pemba.v1.Reason.WrittenR\awritten\x1am\n" +
+	"\awritten\x18\x05 \x01(\v2\x18.pemba.v1.Reason.WrittenR\awritten\x1a\x85\x01\n" +
 	"\aWritten\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
 	"\x06caller\x18\x02 \x01(\tR\x06caller\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"\xc7\b\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xc7\b\n" +
 	"\vExplainStep\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.pemba.v1.ExplainStep.KindR\x04kind\x127\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x1d.pemba.v1.ExplainStep.OutcomeR\aoutcome\x12(\n" +

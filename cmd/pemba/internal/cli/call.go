@@ -5,6 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/client"
 )
 
 // A RunFunc does the work of a command that talks to servers. s is closed when it returns.
@@ -34,7 +36,7 @@ func (env *Env) WithServers(run RunFunc) func(*cobra.Command, []string) error {
 		}
 		defer s.Close()
 		defer s.age.note(env.Err)
-		return run(cmd.Context(), s, args)
+		return run(client.WithReason(cmd.Context(), env.Reason), s, args)
 	}
 }
 

@@ -15,6 +15,7 @@ type Env struct {
 	Addrs   string
 	Tenant  string
 	Timeout time.Duration
+	Reason  string
 	// Dialer replaces TCP if it is not nil. Tests use it.
 	Dialer func(context.Context, string) (net.Conn, error)
 
@@ -26,6 +27,13 @@ func (env *Env) AddTenantFlags(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&env.Tenant, "tenant", "", "name of the tenant (default: the default tenant)")
 	FromEnv(cmd, "tenant")
 	return env.AddClientFlags(cmd)
+}
+
+// AddReasonFlag adds --reason to a command that makes changes. WithServers sends the reason with each
+// request. It returns cmd.
+func (env *Env) AddReasonFlag(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().StringVar(&env.Reason, "reason", "", "why you make this change: one line of `TEXT` for the audit trail")
+	return cmd
 }
 
 // AddClientFlags adds the flags of AddConnectionFlags, and those for the key and TLS. It returns cmd.

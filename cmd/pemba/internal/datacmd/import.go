@@ -74,6 +74,7 @@ continues after the last durable batch.
 	cmd.Flags().IntVar(&o.batch, "batch", defaultBatch, "tuples per atomic write, 1 to 10,000")
 	o.gate.AddFlags(cmd, cli.RiskTuples)
 	env.AddFileFlags(cmd)
+	env.AddReasonFlag(cmd)
 	env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return importFile(ctx, env, s, cmd, o, args[0])
 	})

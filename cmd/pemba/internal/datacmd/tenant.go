@@ -14,8 +14,8 @@ import (
 func NewTenantCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("tenant", "Create, list, delete, limit, restore and compare tenants")
 	cmd.AddCommand(
-		newTenantCreateCommand(env), newTenantListCommand(env), newTenantDeleteCommand(env),
-		newTenantLimitCommand(env), newTenantRestoreCommand(env), newTenantDiffCommand(env),
+		env.AddReasonFlag(newTenantCreateCommand(env)), newTenantListCommand(env), env.AddReasonFlag(newTenantDeleteCommand(env)),
+		newTenantLimitCommand(env), env.AddReasonFlag(newTenantRestoreCommand(env)), newTenantDiffCommand(env),
 	)
 	return cmd
 }

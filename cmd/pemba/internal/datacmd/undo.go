@@ -41,7 +41,7 @@ there, nothing is written. The command needs the scopes read and write, and audi
 	f.BoolVar(&u.yes, "yes", false, "write without asking")
 	f.BoolVar(&u.dryRun, "dry-run", false, "print the whole plan, and write nothing")
 	f.IntVar(&u.batch, "batch", bulk.MaxBatchSize, "tuples per atomic write, 1 to 10,000")
-	return cmd
+	return env.AddReasonFlag(cmd)
 }
 
 // undo is "pemba tuple undo" with its flags.

@@ -24,7 +24,8 @@ type writeOptions struct {
 	unchangedSince string
 }
 
-func (o *writeOptions) add(cmd *cobra.Command) {
+func (o *writeOptions) add(env *cli.Env, cmd *cobra.Command) {
+	env.AddReasonFlag(cmd)
 	cmd.Flags().IntVar(&o.batch, "batch", defaultBatch, "tuples per atomic write, 1 to 10,000")
 	cmd.Flags().BoolVar(&o.print, "print", false,
 		"print each tuple when it is durable, instead of the consistency token; standard input is then written as it arrives, in its own order")

@@ -33,7 +33,7 @@ tenants, members and IAM data, and every refused call. A refused call had no val
 credentials or no right to call; a denied check is an answer and is not recorded.
 "+ TUPLE" is a tuple that is new or has a new caveat or expiry, "- TUPLE" is one that was
 deleted or replaced. "tokens" are the consistency tokens before and after a write, for "pemba
-tuple undo". Values of IAM records are never recorded.
+tuple undo". "reason" is the --reason of the change. Values of IAM records are never recorded.
 
 With --json, each record is one line, and some have a token: --from TOKEN continues after
 that record on any node. If the connection breaks, the command resumes automatically.
@@ -225,6 +225,14 @@ func recordText(record *audit.Record) string {
 		return b.String()
 	}
 	fmt.Fprintf(&b, ": %s %s, revision %d\n", kindTexts[r.Kind], r.Tenant, r.Revision)
+	if r.Reason != "" {
+		b.WriteString("  reason " + cli.Escape(r.Reason, "") + "\n")
+	}
+	if r.IsMetadataCut {
+		b.WriteString("  metadata (cut) " + cli.Escape(r.Metadata, "") + "\n")
+	} else if r.Metadata != "" {
+		b.WriteString("  metadata " + cli.Escape(r.Metadata, "") + "\n")
+	}
 	if r.TokenAfter != "" {
 		fmt.Fprintf(&b, "  tokens %s %s\n", r.TokenBefore, r.TokenAfter)
 	}
@@ -275,6 +283,7 @@ func recordFrom(p *pb.AuditRecord) audit.Record {
 		ID: p.GetId(), Kind: recordKinds[p.GetKind()], Time: p.GetTime().AsTime(), Revision: p.GetRevision(), Tenant: p.GetTenant(), Caller: p.GetCaller(),
 		Address: p.GetAddress(), RequestID: p.GetRequestId(), Records: p.GetRecordKeys(), Schema: p.GetSchema(), Event: p.GetEvent(), After: p.GetAfterRevision(),
 		TokenBefore: p.GetTokenBefore(), TokenAfter: p.GetTokenAfter(), Message: p.GetTimeChange(),
+		Reason: p.GetReason(), Metadata: p.GetMetadataJson(), IsMetadataCut: p.GetMetadataCut(), HasOmittedContexts: p.GetContextsOmitted(),
 	}
 	for _, t := range p.GetDeleted() {
 		r.Deleted = append(r.Deleted, cli.TupleFrom(t).String())

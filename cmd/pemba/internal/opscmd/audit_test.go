@@ -12,3 +12,11 @@ func TestRecordText_CannotForgeLines(t *testing.T) {
 		t.Errorf("want one line: %q", text)
 	}
 }
+
+func TestRecordText_EscapesReasonsAndMetadata(t *testing.T) {
+	got := recordText(&audit.Record{Kind: audit.Write, Reason: "a\x1b[2J", Metadata: "{\n\"k\":\"\u202e", IsMetadataCut: true})
+	want := "\n  reason a\\u001b[2J\n  metadata (cut) {\\u000a\"k\":\"\\u202e\n"
+	if !strings.HasSuffix(got, want) {
+		t.Errorf("got %q, want the suffix %q", got, want)
+	}
+}

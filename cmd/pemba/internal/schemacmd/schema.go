@@ -57,7 +57,7 @@ they store for a caveat. Expired tuples that the schema does not allow are delet
 	gate.AddFlags(cmd)
 	cmd.Flags().BoolVar(&gate.AllowUnusedValues, "allow-unused-values", false, "let a caveat stop using a parameter for which tuples store values")
 	env.AddFileFlags(cmd)
-	return cmd
+	return env.AddReasonFlag(cmd)
 }
 
 // readOptions holds the flags of "pemba schema read".
