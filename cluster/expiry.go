@@ -15,6 +15,9 @@ const (
 	// they do not delay other writes.
 	maxExpiredTuples   = 4_000
 	maxExpiredCommands = 64
+	// ReservedExpiredRetention is the minimum time for which a reserved tenant keeps an expired tuple. The
+	// IAM recognizes by these tuples that a request repeats an access binding that has expired.
+	ReservedExpiredRetention = 24 * time.Hour
 )
 
 // deleteExpired runs until the node stops. On the leader, it deletes the tuples that have been
@@ -44,7 +47,7 @@ func (n *Node) deleteExpired() {
 // deleteSomeExpired deletes up to maxExpiredTuples expired tuples of each tenant, so that a large
 // tenant does not delay the others. It reports whether it has made progress and more may remain.
 func (n *Node) deleteSomeExpired() (more bool, err error) {
-	before := n.ReliableTime() - int64(n.memory.retention(n.cfg.HistoryRetention))
+	now := n.ReliableTime()
 	var commands []store.Command
 	var tuples int
 	var hitLimit, progressed bool
@@ -53,7 +56,7 @@ func (n *Node) deleteSomeExpired() (more bool, err error) {
 		// Skip tenants that are being restored. A restore ends by comparing its number of tuples with
 		// that of its source.
 		if !strings.HasPrefix(t.Name, store.RestoringPrefix) {
-			keys := n.store.Expired(t.Name, before, maxExpiredTuples)
+			keys := n.store.Expired(t.Name, now-int64(n.expiredRetention(t.Name)), maxExpiredTuples)
 			c := store.Command{Kind: store.KindWrite, Tenant: t.Name, Incarnation: t.Incarnation, Actor: actor}
 			commands = append(commands, store.DeleteExpired(c, keys)...)
 			tuples += len(keys)
@@ -69,6 +72,15 @@ func (n *Node) deleteSomeExpired() (more bool, err error) {
 		}
 	}
 	return hitLimit && progressed, nil
+}
+
+// expiredRetention returns how long a tenant keeps its expired tuples.
+func (n *Node) expiredRetention(tenant string) time.Duration {
+	retention := n.memory.retention(n.cfg.HistoryRetention)
+	if strings.HasPrefix(tenant, "_") {
+		return max(retention, ReservedExpiredRetention)
+	}
+	return retention
 }
 
 // proposeAllLocal submits independent commands on the leader, without forwarding, and waits for all

@@ -28,6 +28,8 @@ func TestExpired_AreDeletedAfterTheRetention(t *testing.T) {
 			propose(t, n, store.Command{Kind: store.KindCreateTenant, Tenant: tenant})
 			propose(t, n, expiring(tenant, 0, 1, soon))
 		}
+		// A reserved tenant keeps its expired tuples for a day.
+		propose(t, n, expiring("_reserved", 1, 2, soon.Add(-ReservedExpiredRetention)))
 		const many = 2*maxExpiredTuples + 500
 		propose(t, n, expiring(DefaultTenant, 0, many, soon))
 		stored := func(want int64) {
@@ -39,12 +41,12 @@ func TestExpired_AreDeletedAfterTheRetention(t *testing.T) {
 			}
 		}
 		<-time.After(19 * time.Second)
-		stored(many + 2)
+		stored(many + 3)
 		propose(t, n, write(7))
 		propose(t, n, expiring(DefaultTenant, 8, 9, soon.Add(time.Hour)))
 		l.stop(first) // the next leader continues
 		<-time.After(3 * expiryInterval)
-		// Only the renewed tuples and the tuple of the tenant being restored remain.
-		stored(3)
+		// Only the renewed tuples, the younger tuple of the reserved tenant and that of the tenant being restored remain.
+		stored(4)
 	})
 }

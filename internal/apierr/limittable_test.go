@@ -154,6 +154,7 @@ var limitSections = []struct {
 		{"a description", "{internal/iam.maxDescription} characters", fixed, InvalidField},
 		{"labels of a resource", "{internal/iam.maxLabels}", fixed, InvalidField},
 		{"access bindings of a resource", "{internal/iam.MaxBindings}", fixed, TooManyBindings},
+		{"access bindings of a resource, with those that expired in the last day", "{internal/iam.maxStoredBindings}", fixed, TooManyBindings},
 		{"changes of access bindings in a call", "{internal/iam.MaxBindingDeltas}", fixed, InvalidField},
 		{"access bindings of a group or account that are compared with the caller's", "{internal/iam.maxGroupBindings}", fixed, TooManyBindingsToCompare},
 		{"changes of group members in a call", "{internal/iam.MaxMemberDeltas}", fixed, InvalidField},

@@ -21,7 +21,8 @@ func TestWhy_NamesEveryBinding(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := &Reasons{Allowed: true, Path: []Resource{w.folder, w.cloud, w.org}, Token: why.Token, Bindings: []BindingAt{
-		{w.folder, Binding{"editor", w.nobody}}, {w.cloud, Binding{"compute.viewer", crew}}, {w.org, Binding{"auditor", Subject{System, AllAuthenticatedUsers}}},
+		{w.folder, Binding{RoleID: "editor", Subject: w.nobody}}, {w.cloud, Binding{RoleID: "compute.viewer", Subject: crew}},
+		{w.org, Binding{RoleID: "auditor", Subject: Subject{System, AllAuthenticatedUsers}}},
 	}}
 	if diff := cmp.Diff(want, why); diff != "" {
 		t.Error(diff)
@@ -60,7 +61,9 @@ func TestWho_ListsSubjectsWithThePermission(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []Subject{w.admin, w.orgOwner, w.editor, w.cloudOwner, w.nobody, crew}
-	slices.SortFunc(want[:5], func(a, b Subject) int { return compareBindings(Binding{"", a}, Binding{"", b}) })
+	slices.SortFunc(want[:5], func(a, b Subject) int {
+		return compareBindings(Binding{RoleID: "", Subject: a}, Binding{RoleID: "", Subject: b})
+	})
 	if diff := cmp.Diff(want, who); diff != "" {
 		t.Error(diff)
 	}
@@ -80,7 +83,7 @@ func TestSubjectBindings_OfOneOrganization(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []BindingAt{{w.cloud, Binding{"viewer", crew}}, {w.folder, Binding{"editor", w.ann}}}
+	want := []BindingAt{{w.cloud, Binding{RoleID: "viewer", Subject: crew}}, {w.folder, Binding{RoleID: "editor", Subject: w.ann}}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}

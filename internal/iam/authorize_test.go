@@ -100,7 +100,7 @@ func TestAuthorize_TableOfRoles(t *testing.T) {
 		if w.can(mayNot, row.permission, row.on) {
 			t.Errorf("row %s: allowed with the role %s, want denied", row.row, row.not)
 		}
-		w.updates = append(w.updates, deleted(BindingAt{row.on, Binding{row.role, may}}.tuple()), deleted(BindingAt{row.on, Binding{row.not, mayNot}}.tuple()))
+		w.updates = append(w.updates, deleted(roleTuple(row.role, row.on, may)), deleted(roleTuple(row.not, row.on, mayNot)))
 		w.commit(false)
 		if w.can(may, row.permission, row.on) {
 			t.Errorf("row %s: allowed without the role, want denied", row.row)
@@ -214,7 +214,7 @@ func TestAuthorize_ExplainsByWhichBinding(t *testing.T) {
 		if err != nil || !a.Allowed {
 			t.Fatal(a, err)
 		}
-		if diff := cmp.Diff(&BindingAt{w.cloud, Binding{"compute.viewer", crew}}, a.Binding) + cmp.Diff(c.whole, a.Path); diff != "" {
+		if diff := cmp.Diff(&BindingAt{w.cloud, Binding{RoleID: "compute.viewer", Subject: crew}}, a.Binding) + cmp.Diff(c.whole, a.Path); diff != "" {
 			t.Error(diff)
 		}
 	}

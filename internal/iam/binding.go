@@ -15,7 +15,13 @@ import (
 type Binding struct {
 	RoleID  string  `json:"roleId"`
 	Subject Subject `json:"subject"`
+	// ExpiresAt is the time from which the binding grants nothing, in Unix nanoseconds. Zero means that a
+	// stored binding is permanent, and that a request keeps the expiry of an existing binding.
+	ExpiresAt int64 `json:"expiresAt,omitempty"`
 }
+
+// key returns the binding without its expiry. A resource has at most one binding with each key.
+func (b Binding) key() Binding { return Binding{RoleID: b.RoleID, Subject: b.Subject} }
 
 // BindingAt is a binding and its resource.
 type BindingAt struct {
@@ -42,12 +48,12 @@ func compareBindings(a, b Binding) int {
 
 // tuple returns the tuple that stores the binding.
 func (b BindingAt) tuple() tuple.Tuple {
-	return tuple.Tuple{Object: b.Resource.object(), Relation: catalogue.RelationOf(b.RoleID), Subject: b.Subject.tuple()}
+	return tuple.Tuple{Object: b.Resource.object(), Relation: catalogue.RelationOf(b.RoleID), Subject: b.Subject.tuple(), Expires: b.ExpiresAt}
 }
 
 // bindingOf converts a tuple of a role relation back to a binding.
 func bindingOf(t tuple.Tuple) BindingAt {
-	return BindingAt{resourceOf(t.Object.ID), Binding{roleOf(t.Relation), subjectOf(t.Subject)}}
+	return BindingAt{resourceOf(t.Object.ID), Binding{RoleID: roleOf(t.Relation), Subject: subjectOf(t.Subject), ExpiresAt: t.Expires}}
 }
 
 // isRole reports whether a relation stores bindings of a role.

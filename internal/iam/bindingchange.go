@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,7 +22,7 @@ const bindingsTTL = time.Hour
 func bindingsKey(resource Resource) string { return "bindings/" + resource.String() }
 
 // SetBindings replaces all bindings of a resource, including those that are added
-// concurrently.
+// concurrently. It leaves out bindings that have expired. See staysExpired.
 func (s *Service) SetBindings(ctx context.Context, call *Call, resource Resource, bindings []Binding) (*Operation, error) {
 	if len(bindings) > MaxBindings {
 		return nil, tooManyBindings(0, len(bindings), resource)
@@ -41,8 +42,8 @@ func (s *Service) SetBindings(ctx context.Context, call *Call, resource Resource
 }
 
 // UpdateBindings adds and removes bindings on a resource. If several deltas name the
-// same binding, the last one counts. Adding an existing binding or removing a
-// missing one has no effect.
+// same binding, the last one counts. Removing a missing binding has no effect, and
+// neither has adding an existing one, unless the delta gives it another expiry.
 func (s *Service) UpdateBindings(ctx context.Context, call *Call, resource Resource, deltas []BindingDelta) (*Operation, error) {
 	if len(deltas) == 0 || len(deltas) > MaxBindingDeltas {
 		return nil, invalid("access_binding_deltas", "", "a call can change 1 to 1000 access bindings", "use several calls")
@@ -79,6 +80,9 @@ func (b *Binding) check() error {
 	if b.RoleID == "" || len(b.RoleID) > maxRoleID {
 		return invalid("role_id", b.RoleID, "invalid role ID", "use a role from \"pemba iam roles list\"")
 	}
+	if tuple.ExpiryTime(b.ExpiresAt).Year() > LastExpiryYear {
+		return invalid(FieldExpiresAt, "", fmt.Sprintf("the time is after the year %d", LastExpiryYear), "use an earlier time, or none")
+	}
 	return b.Subject.check("subject")
 }
 
@@ -88,12 +92,15 @@ type bindingsChange struct {
 	resource Resource
 	// organization is the ID of the organization that contains the resource.
 	organization string
-	// before holds the bindings that existed before the change.
-	before map[Binding]bool
+	// before maps the keys of the bindings that existed before the change to their ExpiresAt. The map
+	// expired does the same for the bindings that have expired but are still stored.
+	before, expired map[Binding]int64
 	// count is the number of bindings after the edits made so far.
 	count int
 	// adds is true if the change adds at least one binding.
 	adds bool
+	// changesTemporary is true if the change sets an expiry or removes a binding that has one.
+	changesTemporary bool
 	// removed lists the bindings that the change removes.
 	removed []BindingAt
 	// subjects and grants cache the results of requireSubject and authorizeGrant.
@@ -111,12 +118,18 @@ func (c *change) beginBindings(resource Resource) (*bindingsChange, error) {
 	if err := c.require(permission, resource); err != nil {
 		return nil, err
 	}
-	b := &bindingsChange{c: c, resource: resource, before: map[Binding]bool{}, subjects: map[Subject]error{}, grants: map[string]error{}}
+	b := &bindingsChange{
+		c: c, resource: resource, before: map[Binding]int64{}, expired: map[Binding]int64{}, subjects: map[Subject]error{}, grants: map[string]error{},
+	}
 	if b.organization, err = c.organizationOf(resource); err != nil {
 		return nil, err
 	}
-	for _, old := range bindingsOn(c.view, resource) {
-		b.before[old] = true
+	for _, old := range bindingsOn(withExpired(c.view), resource) {
+		if old.hasExpired(c.view.Time) {
+			b.expired[old.key()] = old.ExpiresAt
+		} else {
+			b.before[old.key()] = old.ExpiresAt
+		}
 	}
 	b.count = len(b.before)
 	c.op.Resource = resource
@@ -154,16 +167,23 @@ func (c *change) requireTuple(k tuple.Key) {
 // bindings or the record of one of the subjects have changed.
 func (b *bindingsChange) set(wanted []Binding) error {
 	b.c.write.Require = append(b.c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: bindingsKey(b.resource)})
-	wantedSet := map[Binding]bool{}
+	// expiries maps the key of each wanted binding to its ExpiresAt.
+	expiries := map[Binding]int64{}
 	for i, binding := range wanted {
-		if wantedSet[binding] {
+		if b.staysExpired(binding) {
 			continue
 		}
-		wantedSet[binding] = true
+		if first, isRepeated := expiries[binding.key()]; isRepeated {
+			if first != binding.ExpiresAt {
+				return atField(setField(i), invalid(FieldExpiresAt, "", "the access binding is listed twice with different expiries", "list it once"))
+			}
+			continue
+		}
+		expiries[binding.key()] = binding.ExpiresAt
 		if err := b.requireSubject(binding.Subject); err != nil {
 			return atField(setField(i), err)
 		}
-		if b.before[binding] {
+		if old, exists := b.before[binding.key()]; exists && (binding.ExpiresAt == 0 || binding.ExpiresAt == old) {
 			continue
 		}
 		if err := b.add(binding); err != nil {
@@ -171,7 +191,7 @@ func (b *bindingsChange) set(wanted []Binding) error {
 		}
 	}
 	for _, old := range bindingsOn(b.c.view, b.resource) {
-		if wantedSet[old] {
+		if _, isWanted := expiries[old.key()]; isWanted {
 			continue
 		}
 		if err := b.remove(old); err != nil {
@@ -186,10 +206,13 @@ func (b *bindingsChange) set(wanted []Binding) error {
 func (b *bindingsChange) update(deltas []BindingDelta) error {
 	last := map[Binding]int{}
 	for i, d := range deltas {
-		last[d.Binding] = i
+		last[d.Binding.key()] = i
+	}
+	if slices.ContainsFunc(deltas, func(d BindingDelta) bool { return !d.Remove && d.Binding.ExpiresAt == 0 }) {
+		b.requireSameExpiries()
 	}
 	for i, d := range deltas {
-		if last[d.Binding] != i {
+		if last[d.Binding.key()] != i {
 			continue
 		}
 		do := b.add
@@ -219,10 +242,18 @@ func (b *bindingsChange) add(binding Binding) error {
 	if err := b.authorizeGrant(r); err != nil {
 		return err
 	}
+	binding.ExpiresAt, err = b.expiryFor(binding, r)
+	if err != nil {
+		return err
+	}
 	b.c.add(BindingAt{b.resource, binding}.tuple())
 	b.adds = true
-	if !b.before[binding] {
+	delete(b.expired, binding.key())
+	old, exists := b.before[binding.key()]
+	if !exists {
 		b.count++
+	}
+	if !exists || old != binding.ExpiresAt {
 		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Binding: binding})
 	}
 	return nil
@@ -242,9 +273,11 @@ func (b *bindingsChange) authorizeGrant(r *Role) error {
 // remove removes a binding if the caller may revoke it. An existing binding can be
 // removed even if its role can no longer be granted here.
 func (b *bindingsChange) remove(binding Binding) error {
+	binding = binding.key()
+	expiresAt, exists := b.before[binding]
 	r, err := b.role(binding.RoleID)
 	switch {
-	case isNoRole(err) && b.before[binding]:
+	case isNoRole(err) && exists:
 		// The role is unknown, but its binding exists and must remain removable.
 		r = &Role{ID: binding.RoleID}
 	case err != nil:
@@ -258,8 +291,9 @@ func (b *bindingsChange) remove(binding Binding) error {
 	}
 	b.c.remove(BindingAt{b.resource, binding}.tuple())
 	b.removed = append(b.removed, BindingAt{b.resource, binding})
-	if b.before[binding] {
+	if exists {
 		b.count--
+		b.changesTemporary = b.changesTemporary || expiresAt != 0
 		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Remove: true, Binding: binding})
 	}
 	return nil
@@ -272,6 +306,9 @@ func (b *bindingsChange) finish() error {
 	// increase the number.
 	if b.count > MaxBindings && b.count > len(b.before) {
 		return tooManyBindings(len(b.before), b.count, b.resource)
+	}
+	if err := b.finishTemporary(); err != nil {
+		return err
 	}
 	return b.c.keepOwners(b.removed)
 }

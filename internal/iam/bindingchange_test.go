@@ -59,8 +59,12 @@ func (w *sampleOrg) update(by Subject, on Resource, deltas ...BindingDelta) erro
 	return err
 }
 
-func plus(role string, who Subject) BindingDelta  { return BindingDelta{Binding: Binding{role, who}} }
-func minus(role string, who Subject) BindingDelta { return BindingDelta{true, Binding{role, who}} }
+func plus(role string, who Subject) BindingDelta {
+	return BindingDelta{Binding: Binding{RoleID: role, Subject: who}}
+}
+func minus(role string, who Subject) BindingDelta {
+	return BindingDelta{true, Binding{RoleID: role, Subject: who}}
+}
 
 // can asks whether a subject has a permission or role on a resource.
 func (w *sampleOrg) can(who Subject, name string, on Resource) bool {
@@ -185,7 +189,7 @@ func TestUpdateBindings_ServiceAdminsForTheirKinds(t *testing.T) {
 func TestBindings_AreReadByAuditors(t *testing.T) {
 	w := newSampleOrg(t, false)
 	got, next, err := w.Bindings(t.Context(), w.as(w.editor), w.folder, Page{})
-	want := []Binding{{"admin", w.admin}, {"editor", w.editor}}
+	want := []Binding{{RoleID: "admin", Subject: w.admin}, {RoleID: "editor", Subject: w.editor}}
 	if err != nil || next != "" {
 		t.Fatal(next, err)
 	}
@@ -264,7 +268,7 @@ func TestUpdateBindings_FederationsBelongToOneOrganization(t *testing.T) {
 
 func TestSetBindings_LeavesNoOthers(t *testing.T) {
 	w := newSampleOrg(t, false)
-	want := []Binding{{"admin", w.admin}, {"viewer", w.ann}}
+	want := []Binding{{RoleID: "admin", Subject: w.admin}, {RoleID: "viewer", Subject: w.ann}}
 	op, err := w.SetBindings(t.Context(), w.as(w.admin), w.folder, []Binding{want[1], want[0], want[1]})
 	if err != nil {
 		t.Fatal(err)
@@ -285,7 +289,7 @@ func TestSetBindings_ThousandOnAResource(t *testing.T) {
 	w := newSampleOrg(t, false)
 	var all []Binding
 	for i := range MaxBindings + 1 {
-		all = append(all, Binding{"viewer", w.addAccount(fmt.Sprintf("many%d", i), w.folder)})
+		all = append(all, Binding{RoleID: "viewer", Subject: w.addAccount(fmt.Sprintf("many%d", i), w.folder)})
 		if i%500 == 0 {
 			w.commit(false)
 		}
@@ -328,7 +332,7 @@ func TestUpdateBindings_RolesAndSubjectsMustExist(t *testing.T) {
 	w.commit(false)
 	for _, s := range strangers {
 		w.refused(w.update(w.admin, w.folder, plus("viewer", s)), "UNKNOWN_SUBJECT")
-		_, err := w.SetBindings(t.Context(), w.as(w.admin), w.folder, []Binding{{"viewer", s}})
+		_, err := w.SetBindings(t.Context(), w.as(w.admin), w.folder, []Binding{{RoleID: "viewer", Subject: s}})
 		w.refused(err, "UNKNOWN_SUBJECT")
 	}
 	for _, s := range []Subject{w.ann, w.nobody, w.group, {System, AllUsers}, {System, AllAuthenticatedUsers}, {System, "group:organization:org:users"}} {
@@ -356,7 +360,7 @@ func TestUpdateBindings_RemoveWhatHasLostItsRole(t *testing.T) {
 	w.refused(w.update(w.editor, w.folder, minus(role, w.nobody)), "PERMISSION_DENIED")
 	w.refused(w.update(w.admin, w.folder, minus(role, w.nobody)), "")
 	bindings, _, err := w.Bindings(t.Context(), w.as(w.admin), w.folder, Page{})
-	if err != nil || slices.Contains(bindings, Binding{role, w.nobody}) {
+	if err != nil || slices.Contains(bindings, Binding{RoleID: role, Subject: w.nobody}) {
 		t.Error(bindings, err)
 	}
 }

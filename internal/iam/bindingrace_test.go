@@ -44,7 +44,7 @@ func (w *sampleOrg) mustConflict(what string, err error) {
 func TestUpdateBindings_FailIfTheirBasisChanges(t *testing.T) {
 	w := newSampleOrg(t, false)
 	try := func(what string, concurrent func()) {
-		w.mustConflict(what, w.attempt(w.admin, w.adds(w.folder, Binding{"viewer", w.nobody}), concurrent))
+		w.mustConflict(what, w.attempt(w.admin, w.adds(w.folder, Binding{RoleID: "viewer", Subject: w.nobody}), concurrent))
 	}
 	try("the granter's role is revoked", func() { w.refused(w.update(w.cloudOwner, w.folder, minus("admin", w.admin)), "") })
 	w.refused(w.update(w.cloudOwner, w.folder, plus("admin", w.admin)), "")
@@ -72,7 +72,7 @@ func TestUpdateBindings_FailWhereTheGrantersGroupShrinks(t *testing.T) {
 	crew := w.addGroup("admins", w.org, member)
 	w.grant("admin", crew, w.folder)
 	w.commit(false)
-	w.mustConflict("he leaves the group", w.attempt(member, w.adds(w.folder, Binding{"viewer", w.nobody}), func() {
+	w.mustConflict("he leaves the group", w.attempt(member, w.adds(w.folder, Binding{RoleID: "viewer", Subject: w.nobody}), func() {
 		w.updates = append(w.updates, deleted(memberOf("admins", member)))
 		w.commit(false)
 	}))
@@ -85,7 +85,7 @@ func TestSetBindings_FailsAfterAConcurrentAddition(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return d.set([]Binding{{"admin", w.admin}})
+		return d.set([]Binding{{RoleID: "admin", Subject: w.admin}})
 	}
 	w.mustConflict("one is added", w.attempt(w.admin, sets, func() { w.refused(w.update(w.cloudOwner, w.folder, plus("viewer", w.ann)), "") }))
 	w.mustConflict("one that stays is removed", w.attempt(w.cloudOwner, sets, func() { w.refused(w.update(w.cloudOwner, w.folder, minus("admin", w.admin)), "") }))
@@ -103,7 +103,7 @@ func TestSetBindings_AgainstUpdates(t *testing.T) {
 		var ops [2]*Operation
 		calls := [2]*Call{w.as(w.cloudOwner), w.as(w.cloudOwner)}
 		wg.Go(func() {
-			ops[0], errs[0] = w.SetBindings(t.Context(), calls[0], w.folder, []Binding{{"admin", w.admin}})
+			ops[0], errs[0] = w.SetBindings(t.Context(), calls[0], w.folder, []Binding{{RoleID: "admin", Subject: w.admin}})
 		})
 		wg.Go(func() {
 			ops[1], errs[1] = w.UpdateBindings(t.Context(), calls[1], w.folder, []BindingDelta{plus("viewer", late)})

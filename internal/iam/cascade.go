@@ -36,9 +36,10 @@ func (w *cascade) isFull() bool {
 }
 
 // removeTuples removes the tuples that match f, except those with the relation keep. It
-// returns false if the command became full before all of them were removed.
+// returns false if the command became full before all of them were removed. It also removes
+// expired bindings, which would be valid again if the cluster's time were set back.
 func (w *cascade) removeTuples(f tuple.Filter, keep string) bool {
-	for t := range w.c.view.Tuples(f) {
+	for t := range withExpired(w.c.view).Tuples(f) {
 		if t.Relation == keep || w.removed[t.Key()] {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -170,10 +171,26 @@ func (c *change) add(t tuple.Tuple) {
 	c.count(t, 1)
 }
 
-// remove deletes a tuple. The tuple may be missing.
+// remove deletes a tuple, whatever its expiry. The tuple may be missing.
 func (c *change) remove(t tuple.Tuple) {
+	t.Expires = 0
 	c.write.Updates = append(c.write.Updates, authz.Update{Op: authz.Delete, Tuple: t})
 	c.count(t, -1)
+}
+
+// maxWarnings limits the warnings of one operation.
+const maxWarnings = 20
+
+// warn adds a sentence to the warnings of the operation, unless it is already there. Beyond
+// maxWarnings, it only notes that there are more.
+func (c *change) warn(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if len(c.op.Warnings) >= maxWarnings && !slices.Contains(c.op.Warnings, text) {
+		text = "more warnings were left out; to see them, make fewer changes in one call"
+	}
+	if !slices.Contains(c.op.Warnings, text) {
+		c.op.Warnings = append(c.op.Warnings, text)
+	}
 }
 
 // claimName reserves a name in a scope for id and refuses a name that is taken.

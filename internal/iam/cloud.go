@@ -63,7 +63,7 @@ func (s *Service) CreateCloud(ctx context.Context, call *Call, organizationID st
 
 // roleTuple returns the tuple that grants a role to who on a resource.
 func roleTuple(role string, resource Resource, who Subject) tuple.Tuple {
-	return BindingAt{resource, Binding{role, who}}.tuple()
+	return BindingAt{resource, Binding{RoleID: role, Subject: who}}.tuple()
 }
 
 // authorizeCreateCloud refuses callers that may not create a cloud in an organization.

@@ -114,7 +114,7 @@ func TestDeleteCloud_DeletesItsFoldersAndOwners(t *testing.T) {
 	f := s.done(s.CreateFolder(t.Context(), s.owner, c.ID, About{Name: "f"})).Resource
 	lord := s.newAccount("lord", f)
 	s.give(CloudOwner, lord, c)
-	s.done(s.UpdateBindings(t.Context(), s.as(lord), c, []BindingDelta{{Remove: true, Binding: Binding{CloudOwner, s.root()}}}))
+	s.done(s.UpdateBindings(t.Context(), s.as(lord), c, []BindingDelta{{Remove: true, Binding: Binding{RoleID: CloudOwner, Subject: s.root()}}}))
 	op, err := s.DeleteCloud(t.Context(), s.owner, c.ID, 0)
 	if err != nil || op.Done {
 		t.Fatal(op, err)

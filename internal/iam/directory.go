@@ -30,6 +30,7 @@ type NamedGrant struct {
 	RoleID, RoleName string
 	Subject          NamedSubject
 	Path             []NamedResource // the resource of the binding and its ancestors
+	ExpiresAt        int64           // see Binding
 }
 
 // nameResource looks up the current name of a resource.
@@ -99,6 +100,7 @@ func (l *listing) namedGrants(all []BindingAt) ([]NamedGrant, string, error) {
 			return nil, "", err
 		}
 		g.RoleID = b.RoleID
+		g.ExpiresAt = b.ExpiresAt
 		g.RoleName = role.Name
 	}
 	return out, next, nil

@@ -348,32 +348,41 @@ func subjectNames(v *authz.ReservedView, who Subject, organization Resource) (ou
 }
 
 // addChanges fills in e.Bindings, e.Members and e.Deleted from the tuples that the command wrote
-// and deleted. A tuple that was both deleted and written has not changed and is skipped.
+// and deleted. A tuple that was both deleted and written has at most a new expiry, so it counts only
+// as written, or not at all. Deleting an expired binding changes nothing.
 func (r *eventReader) addChanges(e *RecordedEvent) error {
-	added := map[tuple.Key]bool{}
+	var written []tuple.Tuple
+	added := map[tuple.Key]tuple.Tuple{}
 	for _, text := range e.Record.Written {
 		t, err := tuple.ParseTuple(text)
 		if err != nil {
 			return internalError("read the event "+e.Record.ID, err)
 		}
-		added[t.Key()] = true
+		written = append(written, t)
+		added[t.Key()] = t
 	}
 	for _, text := range e.Record.Deleted {
 		t, err := tuple.ParseTuple(text)
 		if err != nil {
 			return internalError("read the event "+e.Record.ID, err)
 		}
-		if added[t.Key()] {
+		replacement, isReplaced := added[t.Key()]
+		if replacement == t {
 			delete(added, t.Key())
-		} else if err := r.addChange(e, t.Key(), true); err != nil {
+		}
+		if isReplaced || t.Expires != 0 && t.Expires <= e.Record.Time.UnixNano() {
+			continue
+		}
+		if err := r.addChange(e, t, true); err != nil {
 			return err
 		}
 	}
-	for _, text := range e.Record.Written {
-		if t, _ := tuple.ParseTuple(text); added[t.Key()] {
-			if err := r.addChange(e, t.Key(), false); err != nil {
-				return err
-			}
+	for _, t := range written {
+		if _, isChange := added[t.Key()]; !isChange {
+			continue
+		}
+		if err := r.addChange(e, t, false); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -381,17 +390,17 @@ func (r *eventReader) addChanges(e *RecordedEvent) error {
 
 // addChange adds one written or removed tuple to e. Bindings and members of other resources than
 // the event's own are added only if the caller may also see the events of those resources.
-func (r *eventReader) addChange(e *RecordedEvent, k tuple.Key, removed bool) error {
-	resource := resourceOf(k.Object.ID)
+func (r *eventReader) addChange(e *RecordedEvent, t tuple.Tuple, removed bool) error {
+	resource := resourceOf(t.Object.ID)
 	switch {
-	case k.Object.Type == groupType:
-		resource = Resource{GroupKind, k.Object.ID}
-	case k.Object.Type != resourceType:
+	case t.Object.Type == groupType:
+		resource = Resource{GroupKind, t.Object.ID}
+	case t.Object.Type != resourceType:
 		return nil
-	case k.Relation == parentRelation && removed && resource != e.Path[0]:
+	case t.Relation == parentRelation && removed && resource != e.Path[0]:
 		e.Deleted = append(e.Deleted, resource)
 		return nil
-	case !isRole(k.Relation):
+	case !isRole(t.Relation):
 		return nil
 	}
 	if resource != e.Path[0] {
@@ -399,15 +408,14 @@ func (r *eventReader) addChange(e *RecordedEvent, k tuple.Key, removed bool) err
 			return err
 		}
 	}
-	if k.Object.Type == groupType {
-		d := MemberDelta{Remove: removed, Member: subjectOf(k.Subject)}
+	if t.Object.Type == groupType {
+		d := MemberDelta{Remove: removed, Member: subjectOf(t.Subject)}
 		if resource != e.Path[0] {
 			d.GroupID = resource.ID
 		}
 		e.Members = append(e.Members, d)
 		return nil
 	}
-	binding := Binding{RoleID: roleOf(k.Relation), Subject: subjectOf(k.Subject)}
-	e.Bindings = append(e.Bindings, BindingAtDelta{Remove: removed, BindingAt: BindingAt{resource, binding}})
+	e.Bindings = append(e.Bindings, BindingAtDelta{Remove: removed, BindingAt: bindingOf(t)})
 	return nil
 }

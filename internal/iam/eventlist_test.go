@@ -48,7 +48,7 @@ func TestFacts_AuditEvents(t *testing.T) {
 	account := Resource{ServiceAccountKind, robot.ID}
 	named := func(name string) About { return About{Name: name, Description: "changed"} }
 	description := []string{FieldDescription}
-	viewer := []BindingDelta{{Binding: Binding{"viewer", robot}}}
+	viewer := []BindingDelta{{Binding: Binding{RoleID: "viewer", Subject: robot}}}
 	// last is the resource that an earlier row has created.
 	var last Resource
 	create := func(op *Operation, err error) error {
@@ -123,7 +123,7 @@ func TestFacts_AuditEvents(t *testing.T) {
 		}},
 		{"resourcemanager.UpdateCloudAccessBindings", func() error { return only(s.UpdateBindings(ctx, s.owner, last, viewer)) }},
 		{"resourcemanager.SetCloudAccessBindings", func() error {
-			return only(s.SetBindings(ctx, s.owner, last, []Binding{{CloudOwner, s.root()}}))
+			return only(s.SetBindings(ctx, s.owner, last, []Binding{{RoleID: CloudOwner, Subject: s.root()}}))
 		}},
 		{"resourcemanager.DeleteCloud STARTED", func() error { return only(s.DeleteCloud(ctx, s.owner, last.ID, 0)) }},
 		{"resourcemanager.CreateFolder", func() error { last = s.newFolder("g"); return nil }},
@@ -214,7 +214,7 @@ func TestEvents_OfADeletion(t *testing.T) {
 		t.Errorf("got events %q, want them to end with STARTED, CANCELLED, STARTED, RUNNING and done", got)
 	}
 	running, done := all[len(all)-2], all[len(all)-1]
-	if len(running.Bindings) != 1 || !running.Bindings[0].Remove || running.Bindings[0].Binding != (Binding{"viewer", robot}) {
+	if len(running.Bindings) != 1 || !running.Bindings[0].Remove || running.Bindings[0].Binding != (Binding{RoleID: "viewer", Subject: robot}) {
 		t.Errorf("got binding changes %v, want only the removal of viewer", running.Bindings)
 	}
 	if !slices.Equal(done.Deleted, []Resource{account}) || done.Name != "f" || done.Subject != (Subject{}) || done.Operation != all[len(all)-3].Operation {

@@ -42,7 +42,7 @@ func TestFacts_SubjectsOfBindings(t *testing.T) {
 		{"public group: whoever has authenticated", "system", "allAuthenticatedUsers", []Subject{ann, robot, fed}, []Subject{anonymous}},
 		{"public group: everybody", "system", "allUsers", []Subject{ann, robot, fed, anonymous}, nil},
 	} {
-		b := Binding{"compute.images.user", Subject{SubjectType(row.typ), row.id}}
+		b := Binding{RoleID: "compute.images.user", Subject: Subject{SubjectType(row.typ), row.id}}
 		s.done(s.SetBindings(t.Context(), s.owner, s.folder(), []Binding{b}))
 		for _, who := range row.has {
 			if !s.allows(who, "compute.images.use", s.folder()) {
@@ -55,7 +55,7 @@ func TestFacts_SubjectsOfBindings(t *testing.T) {
 			}
 		}
 	}
-	_, err := s.SetBindings(t.Context(), s.owner, s.folder(), []Binding{{"viewer", Subject{"invitee", ann.ID}}})
+	_, err := s.SetBindings(t.Context(), s.owner, s.folder(), []Binding{{RoleID: "viewer", Subject: Subject{"invitee", ann.ID}}})
 	s.refuses("INVALID_FIELD", err) // invitees are not supported
 }
 
@@ -127,7 +127,7 @@ func TestFacts_ResourceKinds(t *testing.T) {
 		if row.kind == KeyKind || row.below == account {
 			continue // the parent of these kinds is a service account
 		}
-		s.done(s.SetBindings(t.Context(), s.owner, r, []Binding{{"viewer", lone}}))
+		s.done(s.SetBindings(t.Context(), s.owner, r, []Binding{{RoleID: "viewer", Subject: lone}}))
 		if !s.allows(lone, row.permission, r) || s.allows(lone, row.permission, row.below) {
 			t.Errorf("%s: a role on the resource gives allowed = %v on it and %v on its parent; want true and false",
 				row.kind, s.allows(lone, row.permission, r), s.allows(lone, row.permission, row.below))
@@ -188,7 +188,7 @@ func TestFacts_ChangesTakeEffectWithTheirToken(t *testing.T) {
 	s := newTestIAM(t)
 	robot := s.newAccount("robot", s.folder())
 	for _, remove := range []bool{false, true} {
-		op := s.done(s.UpdateBindings(t.Context(), s.owner, s.folder(), []BindingDelta{{Remove: remove, Binding: Binding{"viewer", robot}}}))
+		op := s.done(s.UpdateBindings(t.Context(), s.owner, s.folder(), []BindingDelta{{Remove: remove, Binding: Binding{RoleID: "viewer", Subject: robot}}}))
 		a, err := s.Authorize(t.Context(), &AuthorizeRequest{
 			Subject: robot, Permission: "resource-manager.folders.get", Path: []Resource{s.folder()},
 			Consistency: authz.Consistency{Mode: authz.AtLeast, Token: op.Token},

@@ -208,7 +208,7 @@ func TestFederation_KeepsOwners(t *testing.T) {
 			t.Errorf("%s as an admin: got %v, want PERMISSION_DENIED", what, err)
 		}
 	}
-	s.done(s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{{Remove: true, Binding: Binding{OrganizationOwner, s.root()}}}))
+	s.done(s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{minus(OrganizationOwner, s.root())}))
 	for what, err := range removals(s.as(ann)) {
 		if reason(err) != "LAST_OWNER" {
 			t.Errorf("%s as an owner: got %v, want LAST_OWNER", what, err)

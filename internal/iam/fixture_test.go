@@ -66,7 +66,7 @@ func (p *fixture) below(r, parent Resource) {
 }
 
 func (p *fixture) grant(role string, who Subject, on Resource) {
-	p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: BindingAt{on, Binding{role, who}}.tuple()})
+	p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: BindingAt{on, Binding{RoleID: role, Subject: who}}.tuple()})
 }
 
 // commit writes everything added since the last call.

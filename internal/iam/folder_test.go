@@ -309,14 +309,14 @@ func TestDeleteFolder_WaitsForAnotherOwner(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.done(s.UpdateBindings(t.Context(), s.owner, s.cloud(), []BindingDelta{{Remove: true, Binding: Binding{CloudOwner, s.root()}}}))
+	s.done(s.UpdateBindings(t.Context(), s.owner, s.cloud(), []BindingDelta{{Remove: true, Binding: Binding{RoleID: CloudOwner, Subject: s.root()}}}))
 	s.clock.Add(int64(25 * time.Hour))
 	s.renew()
 	s.refuses("LAST_OWNER", unjoin(s.maintain(t.Context())))
 	if _, err := s.Account(t.Context(), s.owner, heir.ID); err != nil {
 		t.Error(err)
 	}
-	s.done(s.UpdateBindings(t.Context(), s.as(heir), s.cloud(), []BindingDelta{{Binding: Binding{CloudOwner, ann}}}))
+	s.done(s.UpdateBindings(t.Context(), s.as(heir), s.cloud(), []BindingDelta{{Binding: Binding{RoleID: CloudOwner, Subject: ann}}}))
 	s.pass(0)
 	if op, err = s.Operation(t.Context(), s.owner, op.ID); err != nil || !op.Done {
 		t.Error(op, err)

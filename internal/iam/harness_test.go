@@ -227,7 +227,7 @@ func (s *testIAM) newGroup(name string, members ...Subject) *Group {
 
 func (s *testIAM) give(role string, who Subject, on Resource) {
 	s.t.Helper()
-	s.done(s.UpdateBindings(s.t.Context(), s.owner, on, []BindingDelta{{Binding: Binding{role, who}}}))
+	s.done(s.UpdateBindings(s.t.Context(), s.owner, on, []BindingDelta{{Binding: Binding{RoleID: role, Subject: who}}}))
 }
 
 // can reports whether a subject has a permission now.

@@ -43,7 +43,7 @@ func newTwoCompanies(t *testing.T) *twoCompanies {
 func (w *twoCompanies) hire(c company, email string) Subject {
 	w.t.Helper()
 	ann := w.done(w.AddUser(w.t.Context(), c.owner, c.OrganizationID, User{Type: UserAccount, Login: "ann", Email: email})).User.Subject()
-	w.done(w.UpdateBindings(w.t.Context(), c.owner, c.folder(), []BindingDelta{{Binding: Binding{"admin", ann}}}))
+	w.done(w.UpdateBindings(w.t.Context(), c.owner, c.folder(), []BindingDelta{{Binding: Binding{RoleID: "admin", Subject: ann}}}))
 	return ann
 }
 
@@ -151,7 +151,7 @@ func TestRevokeLogins_InOneOrganization(t *testing.T) {
 			t.Fatal(err)
 		}
 		spare := w.done(w.CreateFolder(ctx, w.a.owner, w.a.CloudID, About{Name: how})).Resource
-		w.done(w.UpdateBindings(ctx, w.a.owner, spare, []BindingDelta{{Binding: Binding{"admin", ann}}}))
+		w.done(w.UpdateBindings(ctx, w.a.owner, spare, []BindingDelta{{Binding: Binding{RoleID: "admin", Subject: ann}}}))
 		deletion := must(w.DeleteFolder(ctx, call, spare.ID, 0))(t)
 		end()
 		for _, token := range []string{session.Token, must(w.refresh(session.RefreshToken))(t).Token} {

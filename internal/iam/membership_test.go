@@ -92,7 +92,7 @@ func TestRemoveUser_KeepsTheOwnersOfTheOrganization(t *testing.T) {
 	_, err := s.RemoveUser(t.Context(), s.as(admin), in.ID, ann.ID)
 	s.refuses("PERMISSION_DENIED", err)
 	s.done(s.UpdateBindings(t.Context(), s.as(ann), in, []BindingDelta{
-		{Remove: true, Binding: Binding{OrganizationOwner, Subject{ServiceAccount, made.AccountID}}},
+		{Remove: true, Binding: Binding{RoleID: OrganizationOwner, Subject: Subject{ServiceAccount, made.AccountID}}},
 	}))
 	_, err = s.RemoveUser(t.Context(), s.as(ann), in.ID, ann.ID)
 	s.refuses("LAST_OWNER", err)
@@ -114,7 +114,7 @@ func TestRemoveUser_StopsConcurrentGrants(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			return b.update([]BindingDelta{{Binding: Binding{"viewer", ann}}})
+			return b.update([]BindingDelta{{Binding: Binding{RoleID: "viewer", Subject: ann}}})
 		},
 	} {
 		c, err := s.begin(t.Context(), s.owner)
@@ -160,7 +160,7 @@ func TestRemoveUser_FindsGrantsThatItHasNotSeen(t *testing.T) {
 	_, err = s.AddUser(t.Context(), s.owner, s.OrganizationID, User{Type: UserAccount, Login: "ann"})
 	s.refuses("BEING_DELETED", err)
 	// While her bindings are still being removed, ann does not count as an owner.
-	_, err = s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{{Remove: true, Binding: Binding{OrganizationOwner, s.root()}}})
+	_, err = s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{minus(OrganizationOwner, s.root())})
 	s.refuses("LAST_OWNER", err)
 	s.pass(time.Second)
 	if s.can(ann, OrganizationOwner, s.organization()) {

@@ -67,6 +67,8 @@ type Operation struct {
 	// Deltas and Members list only the changes that had an effect.
 	Deltas  []BindingDelta `json:"deltas,omitempty"`
 	Members []MemberDelta  `json:"members,omitempty"`
+	// Warnings has a sentence for each consequence of the change that the caller may not expect.
+	Warnings []string `json:"warnings,omitempty"`
 
 	WorkloadFederation  *WorkloadFederation  `json:"workloadFederation,omitempty"`
 	FederatedCredential *FederatedCredential `json:"federatedCredential,omitempty"`

@@ -38,7 +38,7 @@ func (s *testIAM) deleteReached() {
 // changeBinding changes a binding and returns the operation.
 func (s *testIAM) changeBinding(i int, who Subject) *Operation {
 	s.t.Helper()
-	return s.done(s.UpdateBindings(s.t.Context(), s.owner, s.folder(), []BindingDelta{{Remove: i%2 == 1, Binding: Binding{"viewer", who}}}))
+	return s.done(s.UpdateBindings(s.t.Context(), s.owner, s.folder(), []BindingDelta{{Remove: i%2 == 1, Binding: Binding{RoleID: "viewer", Subject: who}}}))
 }
 
 // The test makes a hundred changes a second for a minute. The limit leaves room for about twenty

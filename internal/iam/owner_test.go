@@ -18,9 +18,11 @@ func TestOwner_IsGrantedByOwnersAlone(t *testing.T) {
 	w.refused(w.update(admin, w.cloud, minus(CloudOwner, w.cloudOwner)), "PERMISSION_DENIED")
 	w.refused(w.update(admin, w.org, plus(OrganizationOwner, admin)), "PERMISSION_DENIED")
 	w.refused(w.update(admin, w.org, minus(OrganizationOwner, w.orgOwner)), "PERMISSION_DENIED")
-	_, err := w.SetBindings(t.Context(), w.as(admin), w.cloud, []Binding{{"admin", admin}})
+	_, err := w.SetBindings(t.Context(), w.as(admin), w.cloud, []Binding{{RoleID: "admin", Subject: admin}})
 	w.refused(err, "PERMISSION_DENIED")
-	_, err = w.SetBindings(t.Context(), w.as(admin), w.cloud, []Binding{{"admin", admin}, {CloudOwner, w.cloudOwner}, {"viewer", w.ann}})
+	_, err = w.SetBindings(t.Context(), w.as(admin), w.cloud, []Binding{
+		{RoleID: "admin", Subject: admin}, {RoleID: CloudOwner, Subject: w.cloudOwner}, {RoleID: "viewer", Subject: w.ann},
+	})
 	w.refused(err, "")
 	w.refused(w.update(w.cloudOwner, w.cloud, plus(CloudOwner, w.ann)), "")
 	w.refused(w.update(w.cloudOwner, w.org, plus(OrganizationOwner, w.cloudOwner)), "PERMISSION_DENIED")
@@ -92,7 +94,7 @@ func TestOwner_ExpiringOnesDoNotCount(t *testing.T) {
 	if op.Account.ExpiresAt == 0 {
 		t.Fatal(op.Account)
 	}
-	drop := []BindingDelta{{Remove: true, Binding: Binding{CloudOwner, s.root()}}}
+	drop := []BindingDelta{{Remove: true, Binding: Binding{RoleID: CloudOwner, Subject: s.root()}}}
 	_, err := s.UpdateBindings(t.Context(), s.owner, s.cloud(), drop)
 	s.refuses("LAST_OWNER", err)
 	s.done(s.UpdateAccount(t.Context(), s.owner, AccountUpdate{ID: passing.ID, Fields: []string{FieldExpiresAt}}))

@@ -8,7 +8,6 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
-	"math"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 )
@@ -27,15 +26,19 @@ const (
 	MaxPage     = 1000
 )
 
-// pageMACBytes is the length of the MAC in a page token, in bytes.
-const pageMACBytes = 16
+// A page token consists of pageContentBytes of content and pageMACBytes of MAC.
+const (
+	pageContentBytes = 20
+	pageMACBytes     = 16
+)
 
 // pageToken returns the token of the page that starts at offset. The token contains the revision
-// at which the first page was read, the offset, and a MAC that ties both to the named list.
-func (s *Service) pageToken(list string, revision, offset uint64) string {
-	raw := binary.AppendUvarint(nil, revision)
-	raw = binary.AppendUvarint(raw, offset)
-	return base64.RawURLEncoding.EncodeToString(append(raw, s.pageSum(list, raw)...))
+// and the time at which the first page was read, the offset, and a MAC that ties them to the list.
+func (l *listing) pageToken(offset int) string {
+	raw := binary.BigEndian.AppendUint64(nil, l.view.Revision())
+	raw = binary.BigEndian.AppendUint64(raw, uint64(l.view.Time))
+	raw = binary.BigEndian.AppendUint32(raw, uint32(offset))
+	return base64.RawURLEncoding.EncodeToString(append(raw, l.s.pageSum(l.name, raw)...))
 }
 
 // pageSum returns the MAC of a page token's content, raw, for the named list.
@@ -54,19 +57,22 @@ func badPageToken(token string) *Error {
 	return invalid("page_token", token, "invalid page token for this list", "send the token exactly as the previous page returned it, with the same request")
 }
 
-// splitPageToken returns the parts of a token. It does not verify the MAC.
-func splitPageToken(token string) (raw, sum []byte, revision, offset uint64, ok bool) {
+// pagePosition is the content of a page token.
+type pagePosition struct {
+	revision uint64
+	// time is in Unix nanoseconds. All pages use it, so that an entry that expires does not shift the others.
+	time   int64
+	offset int
+}
+
+// parsePageToken verifies that a token belongs to the named list, and returns its content.
+func (s *Service) parsePageToken(list, token string) (pagePosition, error) {
 	data, err := base64.RawURLEncoding.Strict().DecodeString(token)
-	if err != nil || len(data) <= pageMACBytes {
-		return nil, nil, 0, 0, false
+	if err != nil || len(data) != pageContentBytes+pageMACBytes || !hmac.Equal(data[pageContentBytes:], s.pageSum(list, data[:pageContentBytes])) {
+		return pagePosition{}, badPageToken(token)
 	}
-	raw, sum = data[:len(data)-pageMACBytes], data[len(data)-pageMACBytes:]
-	revision, n := binary.Uvarint(raw)
-	if n <= 0 {
-		return nil, nil, 0, 0, false
-	}
-	offset, m := binary.Uvarint(raw[n:])
-	return raw, sum, revision, offset, m > 0 && n+m == len(raw)
+	order := binary.BigEndian
+	return pagePosition{revision: order.Uint64(data), time: int64(order.Uint64(data[8:])), offset: int(order.Uint32(data[16:]))}, nil
 }
 
 // listing is the state of a request for one page of a list.
@@ -93,25 +99,25 @@ func (s *Service) list(ctx context.Context, call *Call, p Page, name string) (*l
 		return nil, badPageSize(p.Size)
 	}
 	l := &listing{s: s, name: name, size: cmp.Or(int(p.Size), DefaultPage)}
-	var revision uint64
-	if p.Token != "" {
-		raw, sum, firstRevision, offset, ok := splitPageToken(p.Token)
-		if !ok || offset > math.MaxInt32 || !hmac.Equal(sum, s.pageSum(name, raw)) {
-			return nil, badPageToken(p.Token)
-		}
-		revision = firstRevision
-		l.offset = int(offset)
-	}
+	var position pagePosition
 	var err error
+	if p.Token != "" {
+		position, err = s.parsePageToken(name, p.Token)
+		if err != nil {
+			return nil, err
+		}
+		l.offset = position.offset
+	}
 	if l.current, l.caller, err = s.read(ctx, call); err != nil {
 		return nil, err
 	}
 	l.view = l.current
 	if p.Token != "" {
-		v, err := s.tenant.ViewAt(ctx, revision)
+		v, err := s.tenant.ViewAt(ctx, position.revision)
 		if err != nil {
 			return nil, atField("page_token", err)
 		}
+		v.Time = position.time
 		l.view = &v
 	}
 	return l, nil
@@ -129,7 +135,7 @@ func (l *listing) pageBounds(n int) (from, to int, next string) {
 	from = min(l.offset, n)
 	to = min(from+l.size, n)
 	if to < n {
-		next = l.s.pageToken(l.name, l.view.Revision(), uint64(to))
+		next = l.pageToken(to)
 	}
 	return from, to, next
 }

@@ -119,7 +119,7 @@ func (l *randomWorld) plantSubjects() {
 	for _, r := range l.resources {
 		if role := ownerRoleOf(r.Kind); role != "" {
 			l.fixture.grant(role, l.superuser, r)
-			l.bindings[BindingAt{r, Binding{role, l.superuser}}] = true
+			l.bindings[BindingAt{r, Binding{RoleID: role, Subject: l.superuser}}] = true
 		}
 	}
 	for i, u := range []User{
@@ -171,7 +171,7 @@ func (l *randomWorld) grantAnyhow() {
 }
 
 func (l *randomWorld) someBinding() BindingAt {
-	return BindingAt{one(l.rand, l.resources), Binding{one(l.rand, l.roles), one(l.rand, l.grantees)}}
+	return BindingAt{one(l.rand, l.resources), Binding{RoleID: one(l.rand, l.roles), Subject: one(l.rand, l.grantees)}}
 }
 
 func (l *randomWorld) changeRole() {
@@ -200,7 +200,7 @@ func (l *randomWorld) updateBindings() {
 	delta := BindingDelta{Binding: b.Binding}
 	if old := l.sorted(); l.rand.IntN(3) == 0 {
 		b = one(l.rand, old)
-		delta = BindingDelta{true, b.Binding}
+		delta = BindingDelta{Remove: true, Binding: b.Binding}
 	}
 	if delta.Binding.Subject == l.superuser {
 		return

@@ -59,7 +59,7 @@ func TestSetProvider_RequiresTheRightToActAsAllUsers(t *testing.T) {
 
 	s.give(CloudOwner, bob, s.cloud())
 	s.refuses("PERMISSION_DENIED", set(s.as(editor)))
-	s.done(s.UpdateBindings(t.Context(), s.owner, s.cloud(), []BindingDelta{{Remove: true, Binding: Binding{CloudOwner, bob}}}))
+	s.done(s.UpdateBindings(t.Context(), s.owner, s.cloud(), []BindingDelta{{Remove: true, Binding: Binding{RoleID: CloudOwner, Subject: bob}}}))
 
 	owners := s.newGroup("owners", bob)
 	s.give(OrganizationOwner, owners.subject(), s.organization())

@@ -50,7 +50,7 @@ func BenchmarkRate(b *testing.B) {
 			if i%2 == 0 {
 				on = s.cloud()
 			}
-			return second(s.UpdateBindings(ctx, call, on, []BindingDelta{{Binding: Binding{"viewer", s.root()}, Remove: i%4 < 2}}))
+			return second(s.UpdateBindings(ctx, call, on, []BindingDelta{{Binding: Binding{RoleID: "viewer", Subject: s.root()}, Remove: i%4 < 2}}))
 		}},
 	}
 	for _, w := range works {

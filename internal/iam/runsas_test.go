@@ -106,7 +106,7 @@ func TestRegister_ForAUser(t *testing.T) {
 	if e := refusal("PERMISSION_DENIED", s.as(bob).Token); e.Metadata["subject"] != bob.String() {
 		t.Error(e)
 	}
-	s.done(s.UpdateBindings(t.Context(), s.owner, accountResource(a), []BindingDelta{{Remove: true, Binding: Binding{"iam.serviceAccounts.user", compute}}}))
+	s.done(s.UpdateBindings(t.Context(), s.owner, accountResource(a), []BindingDelta{minus("iam.serviceAccounts.user", compute)}))
 
 	_, err := s.Register(t.Context(), &Call{Token: annsToken, UserToken: annsToken}, g, s.folder(), RunsAs{AccountID: a.ID})
 	s.refuses("NOT_REGISTRAR", err)
@@ -140,7 +140,7 @@ func TestRegister_ForAUserFailsIfARightIsLost(t *testing.T) {
 			}
 		},
 		"the user loses the right to use the account": func(s *testIAM, _ *Call, _, ann, a Subject) {
-			s.done(s.UpdateBindings(t.Context(), s.owner, accountResource(a), []BindingDelta{{Remove: true, Binding: Binding{"iam.serviceAccounts.user", ann}}}))
+			s.done(s.UpdateBindings(t.Context(), s.owner, accountResource(a), []BindingDelta{minus("iam.serviceAccounts.user", ann)}))
 		},
 		"the service is no longer a registrar": func(s *testIAM, _ *Call, compute, _, _ Subject) {
 			s.done(s.RemoveRegistrar(t.Context(), s.owner, Registrar{"compute", compute.ID}))

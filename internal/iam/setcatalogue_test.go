@@ -58,9 +58,9 @@ func TestSetCatalogue_KeepsWhatIsGranted(t *testing.T) {
 	next := without(role + "\t")
 	_, err := s.SetCatalogue(t.Context(), s.owner, next)
 	s.refuses("SCHEMA_ORPHANS_TUPLES", err)
-	s.done(s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{{Remove: true, Binding: Binding{role, ann}}}))
+	s.done(s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{{Remove: true, Binding: Binding{RoleID: role, Subject: ann}}}))
 	s.done(s.SetCatalogue(t.Context(), s.owner, next))
-	_, err = s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{{Binding: Binding{role, ann}}})
+	_, err = s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{{Binding: Binding{RoleID: role, Subject: ann}}})
 	s.refuses("ROLE_NOT_FOUND", err)
 }
 

@@ -17,7 +17,9 @@ func TestStrict_GrantsRequireHoldingTheRole(t *testing.T) {
 	w.refused(w.update(granter, w.folder, plus("compute.viewer", w.ann)), "PERMISSION_DENIED")
 	w.refused(w.update(w.admin, w.folder, plus("compute.viewer", w.ann)), "") // admin has these permissions through another role
 	w.refused(w.update(granter, w.folder, minus("compute.viewer", w.ann)), "")
-	_, err := w.SetBindings(t.Context(), w.as(granter), w.folder, []Binding{{"iam.admin", granter}, {"admin", w.admin}, {"editor", w.editor}})
+	_, err := w.SetBindings(t.Context(), w.as(granter), w.folder, []Binding{
+		{RoleID: "iam.admin", Subject: granter}, {RoleID: "admin", Subject: w.admin}, {RoleID: "editor", Subject: w.editor},
+	})
 	w.refused(err, "") // existing bindings may stay
 }
 
@@ -47,7 +49,7 @@ func TestStrict_RequiresTheGrantersRolesAtCommit(t *testing.T) {
 	if err := c.authorizeGrant(r, w.folder); err != nil {
 		t.Fatal(err)
 	}
-	c.add(BindingAt{w.folder, Binding{"compute.viewer", w.ann}}.tuple())
+	c.add(BindingAt{w.folder, Binding{RoleID: "compute.viewer", Subject: w.ann}}.tuple())
 	w.refused(w.update(w.cloudOwner, w.folder, minus("admin", w.admin)), "")
 	if _, err := w.tenant.Commit(t.Context(), c.auditCaller(), c.write); !isConflict(err) {
 		t.Errorf("%v: want a conflict", err)

@@ -438,7 +438,7 @@ func (w *cascade) removeSubjectFrom(organization Resource, who Subject) (gone bo
 	for _, kind := range []string{resourceType, groupType} {
 		f := grantedTo(who)
 		f.Type = kind
-		for t := range w.c.view.Tuples(f) {
+		for t := range withExpired(w.c.view).Tuples(f) {
 			resource := resourceOf(t.Object.ID)
 			if kind == groupType {
 				resource = Resource{GroupKind, t.Object.ID}

@@ -99,10 +99,10 @@ func TestRemoveUser_KeepsOwners(t *testing.T) {
 		t.Error(e)
 	}
 	bob := s.newUser("bob")
-	s.done(s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{{Remove: true, Binding: Binding{OrganizationOwner, s.root()}}}))
+	s.done(s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{minus(OrganizationOwner, s.root())}))
 	_, err = s.RemoveUser(t.Context(), s.as(ann), s.OrganizationID, ann.ID)
 	s.refuses("LAST_OWNER", err)
-	s.done(s.UpdateBindings(t.Context(), s.as(ann), s.organization(), []BindingDelta{{Binding: Binding{OrganizationOwner, bob}}}))
+	s.done(s.UpdateBindings(t.Context(), s.as(ann), s.organization(), []BindingDelta{{Binding: Binding{RoleID: OrganizationOwner, Subject: bob}}}))
 	s.done(s.RemoveUser(t.Context(), s.as(ann), s.OrganizationID, ann.ID))
 }
 

@@ -28,7 +28,7 @@ func visiblePage(ctx context.Context, l *listing, permission string, all []Named
 	var out []NamedResource
 	for i := min(l.offset, len(all)); i < len(all); i++ {
 		if len(out) == l.size {
-			return out, l.s.pageToken(l.name, l.view.Revision(), uint64(i)), nil
+			return out, l.pageToken(i), nil
 		}
 		ok, err := l.caller.allows(ctx, l.current, permission, all[i].Resource)
 		if err != nil {

@@ -134,7 +134,7 @@ func pbResources(path []core.Resource) []*pb.Resource {
 }
 
 func pbBinding(b core.Binding) *pb.AccessBinding {
-	return &pb.AccessBinding{RoleId: b.RoleID, Subject: pbSubject(b.Subject)}
+	return &pb.AccessBinding{RoleId: b.RoleID, Subject: pbSubject(b.Subject), ExpiresAt: protoTime(b.ExpiresAt)}
 }
 
 func pbGrant(b core.BindingAt) *pb.Grant {

@@ -181,6 +181,9 @@ func addChanges(out map[string]any, e *core.RecordedEvent) {
 		row := map[string]any{"action": action(d.Remove), "access_binding": map[string]any{
 			"role_id": d.RoleID, "subject_id": d.Subject.ID, "subject_type": auditType(d.Subject.Type),
 		}}
+		if d.ExpiresAt != 0 {
+			row["expires_at"] = time.Unix(0, d.ExpiresAt).UTC().Format(time.RFC3339Nano)
+		}
 		if d.Resource != e.Path[0] {
 			row["resource_type"] = d.Resource.Kind
 			row["resource_id"] = d.Resource.ID

@@ -9,7 +9,7 @@ import (
 )
 
 func coreBinding(b *pb.AccessBinding) core.Binding {
-	return core.Binding{RoleID: b.GetRoleId(), Subject: coreSubject(b.GetSubject())}
+	return core.Binding{RoleID: b.GetRoleId(), Subject: coreSubject(b.GetSubject()), ExpiresAt: timeOf(b.GetExpiresAt())}
 }
 
 func pbDelta(d core.BindingDelta) *pb.AccessBindingDelta {
@@ -56,7 +56,7 @@ func (admin adminServer) setAccessBindings(ctx context.Context, call *core.Call,
 	}
 	op, err := admin.iam.SetBindings(ctx, call, resource, mapSlice(r.GetAccessBindings(), coreBinding))
 	return responseOf(op, err, func(op *core.Operation) *pb.SetAccessBindingsResponse {
-		return &pb.SetAccessBindingsResponse{EffectiveDeltas: mapSlice(op.Deltas, pbDelta), OperationId: op.ID}
+		return &pb.SetAccessBindingsResponse{EffectiveDeltas: mapSlice(op.Deltas, pbDelta), OperationId: op.ID, Warnings: op.Warnings}
 	})
 }
 
@@ -73,6 +73,6 @@ func (admin adminServer) updateAccessBindings(
 	}
 	op, err := admin.iam.UpdateBindings(ctx, call, resource, deltas)
 	return responseOf(op, err, func(op *core.Operation) *pb.UpdateAccessBindingsResponse {
-		return &pb.UpdateAccessBindingsResponse{EffectiveDeltas: mapSlice(op.Deltas, pbDelta), OperationId: op.ID}
+		return &pb.UpdateAccessBindingsResponse{EffectiveDeltas: mapSlice(op.Deltas, pbDelta), OperationId: op.ID, Warnings: op.Warnings}
 	})
 }

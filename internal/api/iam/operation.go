@@ -13,6 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // operations returns the service operation.OperationService, which gets and cancels operations.
@@ -127,8 +128,13 @@ func timeOf(t *timestamppb.Timestamp) int64 {
 	if t == nil {
 		return 0
 	}
-	// An empty timestamp means 1970. It must not become 0, which as an expiry would mean "never".
-	return max(t.AsTime().UnixNano(), 1)
+	// ExpiryOf does not overflow for a distant time.
+	ns, ok := tuple.ExpiryOf(t.AsTime())
+	if !ok {
+		// An empty timestamp means 1970. It must not become 0, which as an expiry would mean "never".
+		return 1
+	}
+	return ns
 }
 
 func internalError(what string, err error) *authz.Error {

@@ -189,7 +189,7 @@ func TestParse_RolesOfTheSameHoldersShareAClass(t *testing.T) {
 	}
 	text := c.Schema(nil)
 	for _, want := range []string{
-		"\trelation r.a.owner: iam.userAccount | iam.serviceAccount | iam.federatedUser | iam.group#member | iam.system\n",
+		"\trelation r.a.owner" + holderTypes,
 		"\tpermission c.x0 = r.a.mystery + parent->c.x0\n",
 		"\tpermission c.x3 = r.a.owner + r.a.parts.editor + r.a.viewer + parent->c.x3\n",
 		"\tpermission a.viewer = c.x3\n\tpermission a.parts.create = c.x2\n",

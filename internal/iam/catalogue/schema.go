@@ -15,7 +15,8 @@ const MaxCustomGrants = 200_000
 // head begins the schema. It defines the subjects and groups, and opens the definition of
 // iam.resource. Members of system groups are never stored, so callers pass these groups as additional
 // subjects. The relation c.node_account has a reserved prefix so that it cannot collide with a role.
-const head = `definition iam.userAccount {}
+const head = `use expiration
+definition iam.userAccount {}
 definition iam.serviceAccount {}
 definition iam.federatedUser {}
 definition iam.system {}
@@ -42,8 +43,10 @@ definition iam.expiry {
 `
 
 // holderTypes ends the declaration of every role's relation with the types of subjects that can hold a
-// role. Each tuple of such a relation is one access binding.
-const holderTypes = ": iam.userAccount | iam.serviceAccount | iam.federatedUser | iam.group#member | iam.system\n"
+// role. Each tuple of such a relation is one access binding, which may expire.
+const holderTypes = ": iam.userAccount | iam.serviceAccount | iam.federatedUser | iam.group#member | iam.system" +
+	" | iam.userAccount with expiration | iam.serviceAccount with expiration | iam.federatedUser with expiration" +
+	" | iam.group#member with expiration | iam.system with expiration\n"
 
 // A base is the part of a schema that does not depend on custom roles. Permissions that are granted
 // by the same set of roles share one expression, called a class. The size of the schema therefore

@@ -12,7 +12,7 @@ import (
 
 func TestSchema_CompilesAndStaysSmall(t *testing.T) {
 	text := Shipped().Schema(nil)
-	if len(text) > 700_000 {
+	if len(text) > 800_000 {
 		t.Errorf("%d bytes", len(text))
 	}
 	compile(t, text, store.New(store.Options{}).Symbols())

@@ -2,11 +2,38 @@ package iamfile
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pemba-authz/pemba/internal/iam"
 )
+
+// untilWord separates the subject of an access binding from its expiry.
+const untilWord = " until "
+
+// CutExpiry splits "TEXT until TIME" into the text and the time, in Unix nanoseconds. The time is 0 if
+// there is no "until".
+func CutExpiry(text string) (rest string, expiresAt int64, err error) {
+	rest, timeText, found := strings.Cut(text, untilWord)
+	if !found {
+		return text, 0, nil
+	}
+	at, err := time.Parse(time.RFC3339, strings.TrimSpace(timeText))
+	if err != nil || at.Unix() <= 0 || at.Year() > iam.LastExpiryYear {
+		return rest, 0, fmt.Errorf(`%q: expected a time from 1970 to %d after "until", such as 2030-01-02T15:04:05Z`, text, iam.LastExpiryYear)
+	}
+	return rest, at.UnixNano(), nil
+}
+
+// WithExpiry is the inverse of CutExpiry.
+func WithExpiry(text string, expiresAt int64) string {
+	if expiresAt == 0 {
+		return text
+	}
+	return text + untilWord + time.Unix(0, expiresAt).UTC().Format(time.RFC3339Nano)
+}
 
 // resolveSubject finds the subject that ref names in the declaration of a node. If there is no such
 // subject, it records an error and returns false.
@@ -99,20 +126,22 @@ func (p *planner) isOwnerRole(r GrantedRole) bool {
 }
 
 // changeBindings returns the steps that grant the declared access bindings of n, and revoke the
-// undeclared bindings of its authoritative roles.
+// undeclared bindings of its authoritative roles. A declaration without an expiry keeps that of an
+// existing binding. One whose expiry has passed says that the binding must not exist.
 func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 	d := n.Declared
 	if len(d.Bindings)+len(d.Authoritative) == 0 && !d.AllAuthoritative {
 		return nil
 	}
-	exists := map[string]bool{}
+	// existing and declared map the keys of bindings to their ExpiresAt.
+	existing, declared := map[string]int64{}, map[string]int64{}
 	current := p.bindingsOn(ctx, n)
 	for _, g := range current {
-		exists[g.key()] = true
+		existing[g.key()] = g.ExpiresAt
 	}
 
-	// Grant the declared bindings that do not exist yet.
-	want := map[string]bool{}
+	// Grant the declared bindings that do not exist yet, or have another expiry.
+	hasPassed := func(expiresAt int64) bool { return expiresAt != 0 && expiresAt <= p.Now }
 	var grant, revoke []Grant
 	for _, b := range d.Bindings {
 		role, ok := p.resolveRole(ctx, n, b.Role)
@@ -123,11 +152,22 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 		if who.Type == systemType && p.isOwnerRole(role) {
 			p.errorAt(b.Subject.Position, "only users, service accounts and groups can be owners")
 		}
-		g := Grant{role, who}
-		if !exists[g.key()] && !want[g.key()] {
+		if b.ExpiresAt != 0 && p.isOwnerRole(role) {
+			p.errorAt(b.Subject.Position, "the owners' role %s cannot expire", role)
+		}
+		g := Grant{role, who, b.ExpiresAt}
+		if first, isRepeated := declared[g.key()]; isRepeated {
+			if first != g.ExpiresAt {
+				p.errorAt(b.Subject.Position, "%s is listed twice with different expiries", b.Subject.Text)
+			}
+			continue
+		}
+		declared[g.key()] = g.ExpiresAt
+		old, exists := existing[g.key()]
+		isUnchanged := exists && (g.ExpiresAt == 0 || g.ExpiresAt == old)
+		if !isUnchanged && !hasPassed(g.ExpiresAt) {
 			grant = append(grant, g)
 		}
-		want[g.key()] = true
 	}
 
 	// Revoke the undeclared bindings of authoritative roles, unless that would be unsafe.
@@ -139,7 +179,9 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 	}
 	p.recordOwners(ctx, n, grant)
 	for _, g := range current {
-		if want[g.key()] || !d.AllAuthoritative && !authoritative[g.Role.RoleID()] {
+		expiresAt, isDeclared := declared[g.key()]
+		isUnwanted := !isDeclared && (d.AllAuthoritative || authoritative[g.Role.RoleID()])
+		if !isUnwanted && !hasPassed(expiresAt) {
 			continue
 		}
 		g.Subject = p.loadSubject(ctx, n, g.Subject)

@@ -79,4 +79,6 @@ type Binding struct {
 	Role Reference
 	// Subject has the form TYPE:NAME.
 	Subject Reference
+	// ExpiresAt is in Unix nanoseconds. It is 0 if the file gives no expiry.
+	ExpiresAt int64
 }

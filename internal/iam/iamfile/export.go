@@ -159,7 +159,7 @@ func (e *exporter) bindingsSection(ctx context.Context, n *Node) *yaml.Node {
 			e.skip("the access binding %s on %s for %s", g.Role, n, g.Subject.textIn(n))
 			continue
 		}
-		byRole[g.Role.String()] = append(byRole[g.Role.String()], g.Subject.textIn(n))
+		byRole[g.Role.String()] = append(byRole[g.Role.String()], WithExpiry(g.Subject.textIn(n), g.ExpiresAt))
 	}
 	out := mapping()
 	for _, role := range slices.Sorted(maps.Keys(byRole)) {

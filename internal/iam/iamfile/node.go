@@ -195,6 +195,8 @@ func (r GrantedRole) String() string {
 type Grant struct {
 	Role    GrantedRole
 	Subject Subject
+	// ExpiresAt has the meaning of iam.Binding.ExpiresAt.
+	ExpiresAt int64
 }
 
 // key identifies the binding in maps. A role that has no ID yet is represented by its path.

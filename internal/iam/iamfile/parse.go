@@ -196,7 +196,11 @@ func (p *parser) field(d *Declaration, key, value *yaml.Node) {
 	case key.Value == "bindings" && d.Kind.HasBindings:
 		p.keys(value, func(role, subjects *yaml.Node) {
 			for _, m := range p.list(subjects) {
-				d.Bindings = append(d.Bindings, Binding{Reference{role.Value, Position{p.file, role.Line}}, m})
+				subject, expiresAt, err := CutExpiry(m.Text)
+				if err != nil {
+					p.errorAt(m.Line, "%v", err)
+				}
+				d.Bindings = append(d.Bindings, Binding{Reference{role.Value, Position{p.file, role.Line}}, Reference{subject, m.Position}, expiresAt})
 			}
 		})
 	case key.Value == "authoritative_roles" && d.Kind.HasBindings:

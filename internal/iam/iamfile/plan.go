@@ -18,6 +18,9 @@ type Options struct {
 	// Caller is the subject that will carry out the plan.
 	Caller iam.Subject
 
+	// Now is the time by which the declared expiries of access bindings are judged, in Unix nanoseconds.
+	Now int64
+
 	// Prune deletes entries that the files do not list. It applies only to the sections that they have.
 	Prune bool
 

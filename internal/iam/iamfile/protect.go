@@ -37,7 +37,7 @@ func (p *planner) recordOwners(ctx context.Context, n *Node, grants []Grant) {
 // binding that the server will add to make the caller the owner.
 func (p *planner) bindingsOn(ctx context.Context, n *Node) []Grant {
 	if n.Kind == Cloud && n.ID == "" {
-		return []Grant{{GrantedRole{ID: iam.CloudOwner}, p.subject(p.Caller)}}
+		return []Grant{{Role: GrantedRole{ID: iam.CloudOwner}, Subject: p.subject(p.Caller)}}
 	}
 	return p.bindings(ctx, n)
 }

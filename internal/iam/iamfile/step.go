@@ -84,7 +84,7 @@ func (s *Step) Lines() []string {
 		line("delete federated credential %s of %s", s.Credential.textIn(s.Node), s.Node)
 	case Bind:
 		for _, g := range s.Grant {
-			line("grant %s on %s to %s", g.Role, s.Node, g.Subject.textIn(s.Node))
+			line("grant %s on %s to %s", g.Role, s.Node, WithExpiry(g.Subject.textIn(s.Node), g.ExpiresAt))
 		}
 		for _, g := range s.Revoke {
 			line("revoke %s on %s from %s", g.Role, s.Node, g.Subject.textIn(s.Node))

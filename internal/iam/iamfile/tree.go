@@ -208,7 +208,7 @@ func (t *tree) bindings(ctx context.Context, node *Node) []Grant {
 	var out []Grant
 	for _, b := range raw {
 		role := GrantedRole{ID: b.RoleID, Node: t.byID[b.RoleID]}
-		out = append(out, Grant{role, t.subject(b.Subject)})
+		out = append(out, Grant{role, t.subject(b.Subject), b.ExpiresAt})
 	}
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/metadata"
@@ -126,7 +127,7 @@ func runApply(ctx context.Context, stdio *cli.IO, f fileServer, files []*iamfile
 	if caller.ID == "" {
 		return errors.New("this program cannot read the IAM token, so it cannot protect the account that runs it; use the version of the server")
 	}
-	plan, err := iamfile.NewPlan(ctx, f, files, iamfile.Options{Catalogue: roles, Caller: caller, Prune: o.prune, DryRun: o.dryRun})
+	plan, err := iamfile.NewPlan(ctx, f, files, iamfile.Options{Catalogue: roles, Caller: caller, Now: time.Now().UnixNano(), Prune: o.prune, DryRun: o.dryRun})
 	if err != nil {
 		return reportErrors(stdio, err)
 	}

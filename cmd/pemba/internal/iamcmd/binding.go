@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam/iamfile"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -39,13 +42,15 @@ shows them.`,
 			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListAccessBindings,
 				&iamv1.ListAccessBindingsRequest{Resource: resource, PageSize: pageSize, PageToken: token})
 			return r.GetAccessBindings(), r.GetNextPageToken(), err
-		}, func(b *iamv1.AccessBinding) []string { return []string{b.GetRoleId(), subjectText(b.GetSubject())} })
+		}, func(b *iamv1.AccessBinding) []string { return []string{b.GetRoleId(), holderText(b)} })
 	})
 }
 
 // newBindingDeltaCommand returns "binding add" or "binding remove".
 func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.AccessBindingDelta_Action) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
+	var lifetime time.Duration
+	var cmd *cobra.Command
+	cmd = authenticatedCommand(env, &cobra.Command{
 		Use: verb + " RESOURCE ROLE SUBJECT...", Short: short,
 		Long:    short + ". It prints the access bindings that changed.",
 		Example: "  pemba iam binding " + verb + " folder/b1g0123456789abcdefg compute.editor serviceAccount:aje0123456789abcdefg",
@@ -55,6 +60,13 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 		if err != nil {
 			return err
 		}
+		var expiresAt *timestamppb.Timestamp
+		if cmd.Flags().Changed("for") {
+			if lifetime < time.Second {
+				return cli.UsageError(cmd, "--for must be at least 1s; omit it to grant the role permanently")
+			}
+			expiresAt = timestamppb.New(time.Now().Add(lifetime).Round(time.Second))
+		}
 		r := &iamv1.UpdateAccessBindingsRequest{Resource: resource}
 		var inputs []cli.Input
 		for _, text := range args[2:] {
@@ -63,15 +75,20 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 			if err != nil {
 				return err
 			}
-			binding := &iamv1.AccessBinding{RoleId: args[1], Subject: subject}
+			binding := &iamv1.AccessBinding{RoleId: args[1], Subject: subject, ExpiresAt: expiresAt}
 			r.AccessBindingDeltas = append(r.AccessBindingDeltas, &iamv1.AccessBindingDelta{Action: action, AccessBinding: binding})
 		}
 		reply, err := callMutation(ctx, s, "the change", newAdmin, iamv1.AdminServiceClient.UpdateAccessBindings, r)
 		if err != nil {
 			return cli.WithInputs(err, inputs)
 		}
+		printWarnings(env.IO, reply.GetWarnings())
 		return printDeltas(env.IO, reply.GetEffectiveDeltas())
 	})
+	if action == iamv1.AccessBindingDelta_ACTION_ADD {
+		cmd.Flags().DurationVar(&lifetime, "for", 0, "grant the role only for this `DURATION`, such as 2h; without it, an existing expiry stays")
+	}
+	return cmd
 }
 
 func newBindingSetCommand(env *cli.Env) *cobra.Command {
@@ -81,7 +98,7 @@ func newBindingSetCommand(env *cli.Env) *cobra.Command {
 		Long: `Atomically replace the access bindings of a resource with those in a file, one "ROLE
 SUBJECT" per line. Lines that begin with "//" are comments; "-" reads standard input. It
 prints the access bindings that changed. A file without access bindings is an error
-unless --empty is set.`,
+unless --empty is set. A line may end with "until TIME", as "pemba iam binding list" prints it.`,
 		Example: "  pemba iam binding set folder/b1g0123456789abcdefg bindings.txt",
 		Args:    cli.ExactArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
@@ -101,6 +118,7 @@ unless --empty is set.`,
 		if err != nil {
 			return cli.WithInputs(err, inputs)
 		}
+		printWarnings(env.IO, reply.GetWarnings())
 		return printDeltas(env.IO, reply.GetEffectiveDeltas())
 	})
 	cmd.Flags().BoolVar(&allowEmpty, "empty", false, "revoke all access bindings if the file has none")
@@ -121,7 +139,12 @@ func readBindings(stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Inp
 	var inputs []cli.Input
 	var invalid error
 	err = cli.ReadLines(bytes.NewReader(data), file, func(in cli.Input) bool {
-		words := strings.Fields(in.Text)
+		text, expiresAt, err := iamfile.CutExpiry(in.Text)
+		if err != nil {
+			invalid = in.WrapError(err)
+			return false
+		}
+		words := strings.Fields(text)
 		if len(words) != 2 {
 			invalid = in.WrapError(fmt.Errorf("%q: expected ROLE SUBJECT, for example viewer userAccount:ID", in.Text))
 			return false
@@ -131,7 +154,7 @@ func readBindings(stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Inp
 			invalid = in.WrapError(err)
 			return false
 		}
-		out = append(out, &iamv1.AccessBinding{RoleId: words[0], Subject: subject})
+		out = append(out, &iamv1.AccessBinding{RoleId: words[0], Subject: subject, ExpiresAt: expiryMessage(expiresAt)})
 		inputs = append(inputs, in)
 		return true
 	})
@@ -151,7 +174,35 @@ func printDeltas(stdio *cli.IO, deltas []*iamv1.AccessBindingDelta) error {
 		if d.GetAction() == iamv1.AccessBindingDelta_ACTION_REMOVE {
 			action = "revoked"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", action, d.GetAccessBinding().GetRoleId(), subjectText(d.GetAccessBinding().GetSubject()))
+		fmt.Fprintf(w, "%s\t%s\t%s\n", action, d.GetAccessBinding().GetRoleId(), holderText(d.GetAccessBinding()))
 	}
 	return w.Flush()
+}
+
+// printWarnings prints the server's warnings about a change on standard error.
+func printWarnings(stdio *cli.IO, warnings []string) {
+	for _, text := range warnings {
+		fmt.Fprintln(stdio.Err, "pemba: warning:", cli.OneLine(text))
+	}
+}
+
+// holderText returns the subject of an access binding, followed by "until TIME" if the binding expires.
+func holderText(b *iamv1.AccessBinding) string {
+	return iamfile.WithExpiry(subjectText(b.GetSubject()), expiryNanos(b.GetExpiresAt()))
+}
+
+// expiryNanos converts an expiry to Unix nanoseconds. An absent expiry becomes 0.
+func expiryNanos(t *timestamppb.Timestamp) int64 {
+	if t == nil {
+		return 0
+	}
+	return t.AsTime().UnixNano()
+}
+
+// expiryMessage is the inverse of expiryNanos.
+func expiryMessage(ns int64) *timestamppb.Timestamp {
+	if ns == 0 {
+		return nil
+	}
+	return timestamppb.New(time.Unix(0, ns))
 }

@@ -290,7 +290,7 @@ func (f fileServer) changeBindings(ctx context.Context, step *iamfile.Step) erro
 	r := &iamv1.UpdateAccessBindingsRequest{Resource: resourceOfNode(step.Node)}
 	add := func(action iamv1.AccessBindingDelta_Action, g iamfile.Grant) {
 		r.AccessBindingDeltas = append(r.AccessBindingDeltas, &iamv1.AccessBindingDelta{Action: action, AccessBinding: &iamv1.AccessBinding{
-			RoleId: g.Role.RoleID(), Subject: &iamv1.Subject{Type: g.Subject.Type, Id: g.Subject.ID()},
+			RoleId: g.Role.RoleID(), Subject: &iamv1.Subject{Type: g.Subject.Type, Id: g.Subject.ID()}, ExpiresAt: expiryMessage(g.ExpiresAt),
 		}})
 	}
 	for _, g := range step.Grant {

@@ -290,7 +290,8 @@ func (f fileServer) Bindings(ctx context.Context, node *iamfile.Node) ([]iam.Bin
 	})
 	var out []iam.Binding
 	for _, b := range all {
-		out = append(out, iam.Binding{RoleID: b.GetRoleId(), Subject: iam.Subject{Type: iam.SubjectType(b.GetSubject().GetType()), ID: b.GetSubject().GetId()}})
+		who := iam.Subject{Type: iam.SubjectType(b.GetSubject().GetType()), ID: b.GetSubject().GetId()}
+		out = append(out, iam.Binding{RoleID: b.GetRoleId(), Subject: who, ExpiresAt: expiryNanos(b.GetExpiresAt())})
 	}
 	return out, err
 }

@@ -21,7 +21,7 @@ func optionalSubject(args []string) (*iamv1.Subject, error) {
 
 // grantCells returns the role, the subject and the resource of an access binding.
 func grantCells(g *iamv1.Grant) []string {
-	return []string{g.GetAccessBinding().GetRoleId(), subjectText(g.GetAccessBinding().GetSubject()), resourceText(g.GetResource())}
+	return []string{g.GetAccessBinding().GetRoleId(), holderText(g.GetAccessBinding()), resourceText(g.GetResource())}
 }
 
 func newWhyCommand(env *cli.Env) *cobra.Command {

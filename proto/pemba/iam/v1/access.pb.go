@@ -9,6 +9,7 @@ package pembaiamv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -27,7 +28,7 @@ type AccessBindingDelta_Action int32
 const (
 	// Refused.
 	AccessBindingDelta_ACTION_UNSPECIFIED AccessBindingDelta_Action = 0
-	// Grant the role. Nothing happens if it is already granted.
+	// Grant the role. If it is already granted, only expires_at has an effect.
 	AccessBindingDelta_ACTION_ADD AccessBindingDelta_Action = 1
 	// Revoke the role. Nothing happens if it is not granted.
 	AccessBindingDelta_ACTION_REMOVE AccessBindingDelta_Action = 2
@@ -192,7 +193,10 @@ type AccessBinding struct {
 	// A role of the catalogue or a custom one. Required.
 	RoleId string `protobuf:"bytes,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
 	// Subject that gets the role. Required.
-	Subject       *Subject `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
+	Subject *Subject `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
+	// When the access binding ends. Owners' roles cannot expire. If a request omits the time, an existing
+	// access binding keeps its expiry, and a new one is permanent.
+	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +241,13 @@ func (x *AccessBinding) GetRoleId() string {
 func (x *AccessBinding) GetSubject() *Subject {
 	if x != nil {
 		return x.Subject
+	}
+	return nil
+}
+
+func (x *AccessBinding) GetExpiresAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpiresAt
 	}
 	return nil
 }
@@ -447,16 +458,18 @@ var File_pemba_iam_v1_access_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_access_proto_rawDesc = "" +
 	"\n" +
-	"\x19pemba/iam/v1/access.proto\x12\fpemba.iam.v1\"-\n" +
+	"\x19pemba/iam/v1/access.proto\x12\fpemba.iam.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"-\n" +
 	"\aSubject\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\".\n" +
 	"\bResource\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"Y\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\x94\x01\n" +
 	"\rAccessBinding\x12\x17\n" +
 	"\arole_id\x18\x01 \x01(\tR\x06roleId\x12/\n" +
-	"\asubject\x18\x02 \x01(\v2\x15.pemba.iam.v1.SubjectR\asubject\"\xde\x01\n" +
+	"\asubject\x18\x02 \x01(\v2\x15.pemba.iam.v1.SubjectR\asubject\x129\n" +
+	"\n" +
+	"expires_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\"\xde\x01\n" +
 	"\x12AccessBindingDelta\x12?\n" +
 	"\x06action\x18\x01 \x01(\x0e2'.pemba.iam.v1.AccessBindingDelta.ActionR\x06action\x12B\n" +
 	"\x0eaccess_binding\x18\x02 \x01(\v2\x1b.pemba.iam.v1.AccessBindingR\raccessBinding\"C\n" +
@@ -499,20 +512,22 @@ var file_pemba_iam_v1_access_proto_goTypes = []any{
 	(*AccessBindingDelta)(nil),     // 4: pemba.iam.v1.AccessBindingDelta
 	(*Grant)(nil),                  // 5: pemba.iam.v1.Grant
 	(*Caller)(nil),                 // 6: pemba.iam.v1.Caller
+	(*timestamppb.Timestamp)(nil),  // 7: google.protobuf.Timestamp
 }
 var file_pemba_iam_v1_access_proto_depIdxs = []int32{
 	1, // 0: pemba.iam.v1.AccessBinding.subject:type_name -> pemba.iam.v1.Subject
-	0, // 1: pemba.iam.v1.AccessBindingDelta.action:type_name -> pemba.iam.v1.AccessBindingDelta.Action
-	3, // 2: pemba.iam.v1.AccessBindingDelta.access_binding:type_name -> pemba.iam.v1.AccessBinding
-	2, // 3: pemba.iam.v1.Grant.resource:type_name -> pemba.iam.v1.Resource
-	3, // 4: pemba.iam.v1.Grant.access_binding:type_name -> pemba.iam.v1.AccessBinding
-	1, // 5: pemba.iam.v1.Caller.subject:type_name -> pemba.iam.v1.Subject
-	1, // 6: pemba.iam.v1.Caller.impersonator:type_name -> pemba.iam.v1.Subject
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	7, // 1: pemba.iam.v1.AccessBinding.expires_at:type_name -> google.protobuf.Timestamp
+	0, // 2: pemba.iam.v1.AccessBindingDelta.action:type_name -> pemba.iam.v1.AccessBindingDelta.Action
+	3, // 3: pemba.iam.v1.AccessBindingDelta.access_binding:type_name -> pemba.iam.v1.AccessBinding
+	2, // 4: pemba.iam.v1.Grant.resource:type_name -> pemba.iam.v1.Resource
+	3, // 5: pemba.iam.v1.Grant.access_binding:type_name -> pemba.iam.v1.AccessBinding
+	1, // 6: pemba.iam.v1.Caller.subject:type_name -> pemba.iam.v1.Subject
+	1, // 7: pemba.iam.v1.Caller.impersonator:type_name -> pemba.iam.v1.Subject
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_pemba_iam_v1_access_proto_init() }

@@ -145,7 +145,8 @@ type SetAccessBindingsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required.
 	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Up to 1,000 access bindings. All other access bindings of the resource are revoked.
+	// Up to 1,000 access bindings. All other access bindings of the resource are revoked. An access binding
+	// is left out if its expires_at has passed, or if it has no expires_at and has expired within the last day.
 	AccessBindings []*AccessBinding `protobuf:"bytes,2,rep,name=access_bindings,json=accessBindings,proto3" json:"access_bindings,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -201,7 +202,9 @@ type SetAccessBindingsResponse struct {
 	// What was granted and revoked.
 	EffectiveDeltas []*AccessBindingDelta `protobuf:"bytes,1,rep,name=effective_deltas,json=effectiveDeltas,proto3" json:"effective_deltas,omitempty"`
 	// ID of the operation.
-	OperationId   string `protobuf:"bytes,2,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	OperationId string `protobuf:"bytes,2,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	// Consequences of the change that the caller may not expect, as sentences for people.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +251,13 @@ func (x *SetAccessBindingsResponse) GetOperationId() string {
 		return x.OperationId
 	}
 	return ""
+}
+
+func (x *SetAccessBindingsResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // UpdateAccessBindingsRequest changes the access bindings of a resource.
@@ -311,7 +321,9 @@ type UpdateAccessBindingsResponse struct {
 	// Those that had an effect.
 	EffectiveDeltas []*AccessBindingDelta `protobuf:"bytes,1,rep,name=effective_deltas,json=effectiveDeltas,proto3" json:"effective_deltas,omitempty"`
 	// ID of the operation.
-	OperationId   string `protobuf:"bytes,2,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	OperationId string `protobuf:"bytes,2,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	// Consequences of the change that the caller may not expect, as sentences for people.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -360,6 +372,13 @@ func (x *UpdateAccessBindingsResponse) GetOperationId() string {
 	return ""
 }
 
+func (x *UpdateAccessBindingsResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_pemba_iam_v1_binding_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_binding_proto_rawDesc = "" +
@@ -375,16 +394,18 @@ const file_pemba_iam_v1_binding_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x94\x01\n" +
 	"\x18SetAccessBindingsRequest\x122\n" +
 	"\bresource\x18\x01 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\x12D\n" +
-	"\x0faccess_bindings\x18\x02 \x03(\v2\x1b.pemba.iam.v1.AccessBindingR\x0eaccessBindings\"\x8b\x01\n" +
+	"\x0faccess_bindings\x18\x02 \x03(\v2\x1b.pemba.iam.v1.AccessBindingR\x0eaccessBindings\"\xa7\x01\n" +
 	"\x19SetAccessBindingsResponse\x12K\n" +
 	"\x10effective_deltas\x18\x01 \x03(\v2 .pemba.iam.v1.AccessBindingDeltaR\x0feffectiveDeltas\x12!\n" +
-	"\foperation_id\x18\x02 \x01(\tR\voperationId\"\xa7\x01\n" +
+	"\foperation_id\x18\x02 \x01(\tR\voperationId\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xa7\x01\n" +
 	"\x1bUpdateAccessBindingsRequest\x122\n" +
 	"\bresource\x18\x01 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\x12T\n" +
-	"\x15access_binding_deltas\x18\x02 \x03(\v2 .pemba.iam.v1.AccessBindingDeltaR\x13accessBindingDeltas\"\x8e\x01\n" +
+	"\x15access_binding_deltas\x18\x02 \x03(\v2 .pemba.iam.v1.AccessBindingDeltaR\x13accessBindingDeltas\"\xaa\x01\n" +
 	"\x1cUpdateAccessBindingsResponse\x12K\n" +
 	"\x10effective_deltas\x18\x01 \x03(\v2 .pemba.iam.v1.AccessBindingDeltaR\x0feffectiveDeltas\x12!\n" +
-	"\foperation_id\x18\x02 \x01(\tR\voperationIdB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
+	"\foperation_id\x18\x02 \x01(\tR\voperationId\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarningsB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
 
 var (
 	file_pemba_iam_v1_binding_proto_rawDescOnce sync.Once

@@ -9,6 +9,7 @@ package pembaiamv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -160,7 +161,9 @@ type NamedGrant struct {
 	// Subject that has the role.
 	Subject *NamedSubject `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The resource that has the access binding, and then its parents up to the organization.
-	ResourcePath  []*NamedResource `protobuf:"bytes,4,rep,name=resource_path,json=resourcePath,proto3" json:"resource_path,omitempty"`
+	ResourcePath []*NamedResource `protobuf:"bytes,4,rep,name=resource_path,json=resourcePath,proto3" json:"resource_path,omitempty"`
+	// When the access binding ends. It is absent if the access binding is permanent.
+	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -219,6 +222,13 @@ func (x *NamedGrant) GetSubject() *NamedSubject {
 func (x *NamedGrant) GetResourcePath() []*NamedResource {
 	if x != nil {
 		return x.ResourcePath
+	}
+	return nil
+}
+
+func (x *NamedGrant) GetExpiresAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpiresAt
 	}
 	return nil
 }
@@ -814,7 +824,7 @@ var File_pemba_iam_v1_directory_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_directory_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpemba/iam/v1/directory.proto\x12\fpemba.iam.v1\x1a\x19pemba/iam/v1/access.proto\"W\n" +
+	"\x1cpemba/iam/v1/directory.proto\x12\fpemba.iam.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19pemba/iam/v1/access.proto\"W\n" +
 	"\rNamedResource\x122\n" +
 	"\bresource\x18\x01 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"\x9e\x01\n" +
@@ -822,13 +832,15 @@ const file_pemba_iam_v1_directory_proto_rawDesc = "" +
 	"\asubject\x18\x01 \x01(\v2\x15.pemba.iam.v1.SubjectR\asubject\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05email\x18\x03 \x01(\tR\x05email\x123\n" +
-	"\x06parent\x18\x04 \x01(\v2\x1b.pemba.iam.v1.NamedResourceR\x06parent\"\xba\x01\n" +
+	"\x06parent\x18\x04 \x01(\v2\x1b.pemba.iam.v1.NamedResourceR\x06parent\"\xf5\x01\n" +
 	"\n" +
 	"NamedGrant\x12\x17\n" +
 	"\arole_id\x18\x01 \x01(\tR\x06roleId\x12\x1b\n" +
 	"\trole_name\x18\x02 \x01(\tR\broleName\x124\n" +
 	"\asubject\x18\x03 \x01(\v2\x1a.pemba.iam.v1.NamedSubjectR\asubject\x12@\n" +
-	"\rresource_path\x18\x04 \x03(\v2\x1b.pemba.iam.v1.NamedResourceR\fresourcePath\"\x12\n" +
+	"\rresource_path\x18\x04 \x03(\v2\x1b.pemba.iam.v1.NamedResourceR\fresourcePath\x129\n" +
+	"\n" +
+	"expires_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\"\x12\n" +
 	"\x10GetCallerRequest\"\x98\x01\n" +
 	"\x11GetCallerResponse\x12,\n" +
 	"\x06caller\x18\x01 \x01(\v2\x14.pemba.iam.v1.CallerR\x06caller\x12\x12\n" +
@@ -897,7 +909,8 @@ var file_pemba_iam_v1_directory_proto_goTypes = []any{
 	(*SearchSubjectsResponse)(nil),        // 12: pemba.iam.v1.SearchSubjectsResponse
 	(*Resource)(nil),                      // 13: pemba.iam.v1.Resource
 	(*Subject)(nil),                       // 14: pemba.iam.v1.Subject
-	(*Caller)(nil),                        // 15: pemba.iam.v1.Caller
+	(*timestamppb.Timestamp)(nil),         // 15: google.protobuf.Timestamp
+	(*Caller)(nil),                        // 16: pemba.iam.v1.Caller
 }
 var file_pemba_iam_v1_directory_proto_depIdxs = []int32{
 	13, // 0: pemba.iam.v1.NamedResource.resource:type_name -> pemba.iam.v1.Resource
@@ -905,18 +918,19 @@ var file_pemba_iam_v1_directory_proto_depIdxs = []int32{
 	0,  // 2: pemba.iam.v1.NamedSubject.parent:type_name -> pemba.iam.v1.NamedResource
 	1,  // 3: pemba.iam.v1.NamedGrant.subject:type_name -> pemba.iam.v1.NamedSubject
 	0,  // 4: pemba.iam.v1.NamedGrant.resource_path:type_name -> pemba.iam.v1.NamedResource
-	15, // 5: pemba.iam.v1.GetCallerResponse.caller:type_name -> pemba.iam.v1.Caller
-	0,  // 6: pemba.iam.v1.GetCallerResponse.organizations:type_name -> pemba.iam.v1.NamedResource
-	2,  // 7: pemba.iam.v1.ListCallerGrantsResponse.grants:type_name -> pemba.iam.v1.NamedGrant
-	13, // 8: pemba.iam.v1.ListCallerPermissionsRequest.resource:type_name -> pemba.iam.v1.Resource
-	13, // 9: pemba.iam.v1.ListGrantsRequest.resource:type_name -> pemba.iam.v1.Resource
-	2,  // 10: pemba.iam.v1.ListGrantsResponse.grants:type_name -> pemba.iam.v1.NamedGrant
-	1,  // 11: pemba.iam.v1.SearchSubjectsResponse.subjects:type_name -> pemba.iam.v1.NamedSubject
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	15, // 5: pemba.iam.v1.NamedGrant.expires_at:type_name -> google.protobuf.Timestamp
+	16, // 6: pemba.iam.v1.GetCallerResponse.caller:type_name -> pemba.iam.v1.Caller
+	0,  // 7: pemba.iam.v1.GetCallerResponse.organizations:type_name -> pemba.iam.v1.NamedResource
+	2,  // 8: pemba.iam.v1.ListCallerGrantsResponse.grants:type_name -> pemba.iam.v1.NamedGrant
+	13, // 9: pemba.iam.v1.ListCallerPermissionsRequest.resource:type_name -> pemba.iam.v1.Resource
+	13, // 10: pemba.iam.v1.ListGrantsRequest.resource:type_name -> pemba.iam.v1.Resource
+	2,  // 11: pemba.iam.v1.ListGrantsResponse.grants:type_name -> pemba.iam.v1.NamedGrant
+	1,  // 12: pemba.iam.v1.SearchSubjectsResponse.subjects:type_name -> pemba.iam.v1.NamedSubject
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_pemba_iam_v1_directory_proto_init() }
