@@ -311,6 +311,12 @@ func TestREST_AnswersLikeGRPC(t *testing.T) {
 			if err := protojson.Unmarshal(body, got); err != nil {
 				t.Errorf("%s: %s: %v", m.FullName(), body, err)
 			}
+			// A page token contains the time of its call, so only its presence is compared.
+			for _, reply := range []protoreflect.Message{want.ProtoReflect(), got.ProtoReflect()} {
+				if f := reply.Descriptor().Fields().ByName("next_page_token"); f != nil && reply.Has(f) {
+					reply.Set(f, protoreflect.ValueOfString("present"))
+				}
+			}
 			if diff := gocmp.Diff(want, got, protocmp.Transform(), protocmp.IgnoreFields(&iamv1.CreateIamTokenResponse{}, "iam_token", "expires_at")); diff != "" {
 				t.Errorf("%s (-gRPC +REST):\n%s", m.FullName(), diff)
 			}
